@@ -76,12 +76,12 @@ export class Connection implements Client, AuthChannel {
   #accepted: Accepted | undefined;
   #will: WillPacket | undefined;
   /** A handler has deferred the current packet. */
-  #waiting = false;
+  #isPacketDeferred = false;
   /** The next PUBLISH is blocked by pending log writes, the rate limit or a quota. */
-  #throttled = false;
+  #isThrottled = false;
   /** Reading is paused until the client reads its pending output. */
-  #awaitingDrain = false;
-  #reading = false;
+  #isAwaitingDrain = false;
+  #isInReadLoop = false;
   readonly #rateLimiter: PublishRateLimiter | undefined;
   /** Created by the first publish while any quota exists. */
   #quota: PublishQuota | undefined;
@@ -99,7 +99,7 @@ export class Connection implements Client, AuthChannel {
     this.remoteAddress = options.remoteAddress;
     this.rejection = options.rejection;
     this.authentication = new Authentication(context.hub, this, options.security);
-    this.#rateLimiter = createPublishRateLimiter(context, this.#proceed);
+    this.#rateLimiter = createPublishRateLimiter(context, this.#continueReading);
     this.output = new Output(socket, options.buffers, options.flushQueue);
     this.#socket = socket;
     this.#isWebSocket = options.isWebSocket;
@@ -118,7 +118,7 @@ export class Connection implements Client, AuthChannel {
     socket.on('error', (error) =>
       context.hub.log.debug('mqtt-socket-error', { ...this.#logFields(), error }),
     );
-    socket.on('close', () => this.#closed());
+    socket.on('close', () => this.#onSocketClosed());
   }
 
   get session(): Session | undefined {
@@ -156,7 +156,7 @@ export class Connection implements Client, AuthChannel {
   receiveAuth(): Promise<AuthPacket> {
     return new Promise((resolve, reject) => {
       this.#authReceiver = { resolve, reject };
-      this.#waiting = false;
+      this.#isPacketDeferred = false;
       this.#read();
     });
   }
@@ -235,18 +235,18 @@ export class Connection implements Client, AuthChannel {
 
   /** Handles buffered packets until one blocks, then pauses or resumes the socket accordingly. */
   #read(): void {
-    if (this.#reading) return;
-    this.#reading = true;
-    this.#throttled = false;
+    if (this.#isInReadLoop) return;
+    this.#isInReadLoop = true;
+    this.#isThrottled = false;
     // One check per chunk is enough, because responses are not much larger than requests.
-    this.#awaitingDrain = this.output.pendingBytes > this.context.options.unreadBytesMax;
+    this.#isAwaitingDrain = this.output.pendingBytes > this.context.options.unreadBytesMax;
     try {
-      while (this.#isReading() && this.#next());
+      while (this.#isReading() && this.#handleNextPacket());
     } catch (error) {
       this.fail(error);
     }
     this.session?.afterInput(this.context.hub.clock);
-    this.#reading = false;
+    this.#isInReadLoop = false;
     this.#input.release();
     if (this.#socket.readableEnded && this.#isReading()) this.#end(undefined);
     else if (this.#isReading() || this.#state === 'ending') this.#resume();
@@ -273,19 +273,19 @@ export class Connection implements Client, AuthChannel {
   /** Called per packet. A private getter would cost 10 ns more than this method. */
   #isReading(): boolean {
     const isOpen = this.#state === 'awaiting-connect' || this.#state === 'connected';
-    return isOpen && !this.#waiting && !this.#throttled && !this.#awaitingDrain;
+    return isOpen && !this.#isPacketDeferred && !this.#isThrottled && !this.#isAwaitingDrain;
   }
 
   #pause(): void {
     this.#socket.pause();
     const { unstored } = this.context;
-    if (this.#throttled && unstored.isFull) unstored.waitForCapacity(this.#proceed);
+    if (this.#isThrottled && unstored.isFull) unstored.waitForCapacity(this.#continueReading);
   }
 
-  #proceed = (): void => this.#read();
+  #continueReading = (): void => this.#read();
 
   /** Handles one packet. Returns false if it is incomplete or blocked. */
-  #next(): boolean {
+  #handleNextPacket(): boolean {
     const input = this.#input;
     const { bytes, start } = input;
     if (input.length === 0) return false;
@@ -313,19 +313,19 @@ export class Connection implements Client, AuthChannel {
     }
     // Only PUBLISH is throttled. Delivery to a subscriber depends on reading its acknowledgements.
     if (firstByte >> 4 === PACKET_TYPE.PUBLISH) {
-      this.#throttled =
+      this.#isThrottled =
         this.publishes?.isFull === true || this.#rateLimiter?.isThrottled === true || this.#isOverQuota();
     }
-    if (this.#throttled) return false;
+    if (this.#isThrottled) return false;
     this.context.counters.received[firstByte >> 4]!++;
     const { bodyStart, bodyEnd } = this.#bounds;
     if (!isConnected) {
       input.start = bodyEnd;
       return this.#handleBeforeConnack(firstByte, bytes, bodyStart, bodyEnd);
     }
-    const handled = this.#handle(firstByte, bytes, bodyStart, bodyEnd);
-    if (handled !== undefined) {
-      this.#wait(handled);
+    const deferral = this.#handle(firstByte, bytes, bodyStart, bodyEnd);
+    if (deferral !== undefined) {
+      this.#pauseUntil(deferral);
       return false;
     }
     input.start = bodyEnd;
@@ -338,13 +338,13 @@ export class Connection implements Client, AuthChannel {
   #handleBeforeConnack(firstByte: number, bytes: Buffer, start: number, end: number): boolean {
     const receiver = this.#authReceiver;
     if (receiver === undefined) {
-      const accepting = handleConnect(this, this.#publishCallbacks, firstByte, bytes, start, end);
-      if (accepting !== undefined) this.#wait(accepting);
-      return accepting === undefined;
+      const pendingConnect = handleConnect(this, this.#publishCallbacks, firstByte, bytes, start, end);
+      if (pendingConnect !== undefined) this.#pauseUntil(pendingConnect);
+      return pendingConnect === undefined;
     }
     this.#authReceiver = undefined;
     // The pending CONNECT resumes reading when it settles.
-    this.#waiting = true;
+    this.#isPacketDeferred = true;
     try {
       if (firstByte === PACKET_TYPE.AUTH << 4) receiver.resolve(readAuth(bytes, start, end));
       else if (firstByte === PACKET_TYPE.DISCONNECT << 4) this.#closeSilently('authentication was cancelled');
@@ -358,7 +358,11 @@ export class Connection implements Client, AuthChannel {
   #isOverQuota(): boolean {
     if (this.#quota === undefined) {
       if (!this.context.hub.quotas.active || this.#accepted === undefined) return false;
-      this.#quota = new PublishQuota(this as ConnectedClient, this.#accepted.keepAliveMs, this.#proceed);
+      this.#quota = new PublishQuota(
+        this as ConnectedClient,
+        this.#accepted.keepAliveMs,
+        this.#continueReading,
+      );
     }
     return this.#quota.mustWait(this.#bounds.bodyEnd - this.#input.start);
   }
@@ -374,14 +378,14 @@ export class Connection implements Client, AuthChannel {
     return handler.handle(this as ConnectedClient, firstByte, bytes, start, end);
   }
 
-  /** Pauses until `handled` settles. The deferred packet is then retried, except CONNECT, which is already consumed. */
-  #wait(handled: Promise<unknown>): void {
-    this.#waiting = true;
+  /** Pauses until `deferral` settles. The deferred packet is then retried, except CONNECT, which is already consumed. */
+  #pauseUntil(deferral: Promise<unknown>): void {
+    this.#isPacketDeferred = true;
     const proceed = () => {
-      this.#waiting = false;
+      this.#isPacketDeferred = false;
       this.#read();
     };
-    handled.then(proceed, (error: unknown) => {
+    deferral.then(proceed, (error: unknown) => {
       this.fail(error);
       proceed();
     });
@@ -462,8 +466,8 @@ export class Connection implements Client, AuthChannel {
     const { clients, dispatchers, sessions, wills } = this.context;
     // Another connection may have taken the identifier already.
     if (clients.get(session.clientId) === this) clients.delete(session.clientId);
-    const published = wills.connectionEnded(session, this.#will);
-    sessions.detach(session, this.publishes, published);
+    const willWrite = wills.connectionEnded(session, this.#will);
+    sessions.detach(session, this.publishes, willWrite);
     session.close();
     if (session.durable !== undefined) session.retained?.suspend();
     dispatchers.removeSession(session);
@@ -471,13 +475,13 @@ export class Connection implements Client, AuthChannel {
     this.#quota?.close();
   }
 
-  #closed(): void {
+  #onSocketClosed(): void {
     if (this.#state !== 'ending') this.#endSession();
     this.#state = 'closed';
     this.#keepAlive?.close();
     this.#timer?.cancel();
     this.output.close();
-    this.context.unstored.cancelWait(this.#proceed);
+    this.context.unstored.cancelWait(this.#continueReading);
     this.#rateLimiter?.close();
     this.#resolveClosed();
   }

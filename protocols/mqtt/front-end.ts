@@ -125,9 +125,10 @@ class ListeningFrontEnd implements MqttFrontEnd {
 
   reconfigure(options: Partial<MqttOptions>): void {
     const { mappings } = this.#options;
-    const next = { ...DEFAULT_OPTIONS, ...options };
-    if (!isDeepStrictEqual(next.mappings, mappings)) this.#context?.mappings.replace(next.mappings);
-    Object.assign(this.#options, next);
+    const newOptions = { ...DEFAULT_OPTIONS, ...options };
+    if (!isDeepStrictEqual(newOptions.mappings, mappings))
+      this.#context?.mappings.replace(newOptions.mappings);
+    Object.assign(this.#options, newOptions);
     this.#context?.sys.intervalChanged();
     for (const listener of this.#listeners) listener.optionsChanged();
   }
@@ -155,7 +156,11 @@ class ListeningFrontEnd implements MqttFrontEnd {
   #localSubscriber(context: Context): MessagingDirectory['subscribe'] {
     return (principal, filter, from) => {
       const { listener, remoteAddress } = principal;
-      const local = { ...context, hooks: ALLOW_ALL, options: { ...context.options, keepaliveMaxSeconds: 0 } };
+      const localContext = {
+        ...context,
+        hooks: ALLOW_ALL,
+        options: { ...context.options, keepaliveMaxSeconds: 0 },
+      };
       const origin: Omit<Incoming, 'stream'> = {
         listener,
         remoteAddress,
@@ -163,7 +168,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
         rejection: undefined,
         security: { settings: {}, localPrincipal: principal },
       };
-      return subscribeLocally((stream) => this.#serve(local, { ...origin, stream }), filter, from);
+      return subscribeLocally((stream) => this.#serve(localContext, { ...origin, stream }), filter, from);
     };
   }
 
@@ -233,7 +238,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     const mappings = new Mappings(options.mappings);
     const matches = new Matches<Session>(tree, mappings);
     const topics = new RecordTopics(matches, options.topicLevelsMax, mappings);
-    const reader = () => new RecordReader({ cursor: hub.cursor(), clock: hub.clock, topics, counters });
+    const createReader = () => new RecordReader({ cursor: hub.cursor(), clock: hub.clock, topics, counters });
     const routes = new Routes(hub, options, mappings);
     mappings.onReplaced(() => {
       for (const connection of this.#connections) reroute(connection, routes);
@@ -241,9 +246,16 @@ class ListeningFrontEnd implements MqttFrontEnd {
     const retained = await RetainedMessages.open({ hub, counters, topics, limits: options });
     this.#retained = retained;
     const { followBytesMax } = options;
-    const dispatchers = new Dispatchers({ hub, tree, reader: reader(), counters, mappings, followBytesMax });
+    const dispatchers = new Dispatchers({
+      hub,
+      tree,
+      reader: createReader(),
+      counters,
+      mappings,
+      followBytesMax,
+    });
     const clients = new Map<string, Client>();
-    const catchUpReader = reader();
+    const catchUpReader = createReader();
     const wills = new Wills({ hub, routes, retained, counters, hooks: this.#hooks });
     this.#wills = wills;
     const queueLimits = new QueueLimits({

@@ -21,19 +21,19 @@ const IDENTITY: ResultRule = {
   // `{}` admits the client, so an Error, an array or a misspelled key must not be mistaken for it.
   isValid(result) {
     if (typeof result !== 'object' || result === null) return false;
-    const { principal = '', refusal, ...unknown } = result as Identity;
+    const { principal = '', refusal, ...unknownFields } = result as Identity;
     const prototype: unknown = Object.getPrototypeOf(result);
     const isPlain = prototype === null || Object.getPrototypeOf(prototype) === null;
     return (
       isPlain &&
-      Object.keys(unknown).length === 0 &&
+      Object.keys(unknownFields).length === 0 &&
       typeof principal === 'string' &&
       REASON_CODE.isValid(refusal)
     );
   },
 };
 const BOOLEAN: ResultRule = { expected: 'true or false', isValid: (result) => typeof result === 'boolean' };
-const IGNORED: ResultRule = { expected: 'any value', isValid: () => true };
+const ANY_RESULT: ResultRule = { expected: 'any value', isValid: () => true };
 
 export function guardHooks(hooks: Hooks, log: Logger): Hooks {
   /** Returns the guarded hook as a one-entry object. An absent hook stays absent, so it costs nothing. */
@@ -66,6 +66,6 @@ export function guardHooks(hooks: Hooks, log: Logger): Hooks {
     ...guard('authorizePublish', 'sync', REASON_CODE, DENIED),
     ...guard('authorizeSubscribe', 'sync', REASON_CODE, DENIED),
     ...guard('authorizeForward', 'sync', BOOLEAN, false),
-    ...guard('published', 'async', IGNORED, undefined),
+    ...guard('published', 'async', ANY_RESULT, undefined),
   };
 }

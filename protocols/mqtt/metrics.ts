@@ -9,12 +9,16 @@ const TYPES = Object.entries(PACKET_TYPE).map(([name, type]) => ({ name: name.to
 export function collectCounters(counters: MqttCounters, sink: MetricSink): void {
   const protocol = 'mqtt';
   const { connectionsAccepted, connectionsRefused, webSocketsAccepted, webSocketsRefused } = counters;
-  const connections = (transport: string, accepted: number, refused: number): void => {
+  const addConnectionCounts = (transport: string, accepted: number, refused: number): void => {
     sink.add('connections_total', accepted, { protocol: transport, result: 'accepted' });
     sink.add('connections_total', refused, { protocol: transport, result: 'refused' });
   };
-  connections('mqtt', connectionsAccepted - webSocketsAccepted, connectionsRefused - webSocketsRefused);
-  connections('mqtt-ws', webSocketsAccepted, webSocketsRefused);
+  addConnectionCounts(
+    'mqtt',
+    connectionsAccepted - webSocketsAccepted,
+    connectionsRefused - webSocketsRefused,
+  );
+  addConnectionCounts('mqtt-ws', webSocketsAccepted, webSocketsRefused);
   sink.add('records_appended_total', counters.publishesReceived - counters.publishesRefused, {
     source: protocol,
   });
@@ -32,13 +36,13 @@ export function collectCounters(counters: MqttCounters, sink: MetricSink): void 
 }
 
 export function collectContext({ clients, sessions, retained, tree }: Context, sink: MetricSink): void {
-  let [durable, inflight] = [0, 0];
+  let [persistentCount, inflight] = [0, 0];
   for (const { session } of clients.values()) {
-    if (session?.durable !== undefined) durable++;
+    if (session?.durable !== undefined) persistentCount++;
     inflight += session?.inflightCount ?? 0;
   }
   sink.add('mqtt_sessions', clients.size, { state: 'connected' });
-  sink.add('mqtt_sessions', Math.max(0, sessions.count - durable), { state: 'offline' });
+  sink.add('mqtt_sessions', Math.max(0, sessions.count - persistentCount), { state: 'offline' });
   sink.add('mqtt_subscriptions', tree.size);
   sink.add('mqtt_inflight', inflight);
   sink.add('mqtt_retained_messages', retained.count);

@@ -8,7 +8,7 @@ export const FROM_PROPERTY = 'polylog.from';
 const FILTER_PREFIX = '$replay/';
 
 /** Numbers from this value (2001-09-09 in epoch milliseconds) are timestamps; smaller ones are offsets. */
-const TIME_MIN = 1_000_000_000_000;
+const TIMESTAMP_MIN_MS = 1_000_000_000_000;
 const CONCURRENT_LOOKUPS_MAX = 16;
 
 export type ReplayStart =
@@ -19,7 +19,7 @@ export type ReplayStart =
 export function parseReplayStart(text: string, nowMs: number): ReplayStart | undefined {
   if (/^\d{1,15}$/.test(text)) {
     const number = Number(text);
-    return number < TIME_MIN ? { offset: number } : { timeMs: number };
+    return number < TIMESTAMP_MIN_MS ? { offset: number } : { timeMs: number };
   }
   const time = parseTimeSpec(text, nowMs);
   if ('message' in time) return undefined;
@@ -48,15 +48,18 @@ export async function replayOffsets(hub: Hub, start: ReplayStart): Promise<Map<P
     .filter(({ internal }) => !internal)
     .flatMap((topic) => topic.partitions);
   const entries = await mapConcurrently(partitions, CONCURRENT_LOOKUPS_MAX, async (partition) => {
-    return [partition, Math.max(await offsetIn(partition, start), partition.logStartOffset)] as const;
+    return [
+      partition,
+      Math.max(await resolveStartOffset(partition, start), partition.logStartOffset),
+    ] as const;
   });
   return new Map(entries);
 }
 
-async function offsetIn(partition: Partition, start: ReplayStart): Promise<number> {
+async function resolveStartOffset(partition: Partition, start: ReplayStart): Promise<number> {
   if (start.offset === 'latest') return partition.highWatermark;
   if (start.offset !== undefined) return start.offset;
   if (partition.highWatermark === partition.logStartOffset) return partition.highWatermark;
-  const found = await partition.offsetForTime(start.timeMs, 'highWatermark');
-  return found?.offset ?? partition.highWatermark;
+  const firstRecord = await partition.offsetForTime(start.timeMs, 'highWatermark');
+  return firstRecord?.offset ?? partition.highWatermark;
 }

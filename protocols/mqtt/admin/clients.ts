@@ -19,7 +19,7 @@ export function createClientAdmin({ clients, sessions }: Context): MqttClientAdm
     ids: (query) => pageOfNames(clients.keys(), query),
     get(clientId): ClientView | undefined {
       const client = clients.get(clientId);
-      return client?.session === undefined ? undefined : viewOf(client, client.session);
+      return client?.session === undefined ? undefined : toClientView(client, client.session);
     },
     top(by, query): readonly ClientView[] {
       const matches = nameMatcher(query);
@@ -27,11 +27,11 @@ export function createClientAdmin({ clients, sessions }: Context): MqttClientAdm
       for (const client of clients.values()) {
         const { session } = client;
         if (session === undefined) continue;
-        const value = by === 'backlog' ? backlogOf(session) : session.dropped;
+        const value = by === 'backlog' ? countBacklog(session) : session.dropped;
         if (value > 0 && matches(session.clientId)) ranked.push({ client, session, value });
       }
       ranked.sort((left, right) => right.value - left.value);
-      return ranked.slice(0, query.limit).map(({ client, session }) => viewOf(client, session));
+      return ranked.slice(0, query.limit).map(({ client, session }) => toClientView(client, session));
     },
     subscriptions(clientId): readonly SubscriptionView[] {
       const session = clients.get(clientId)?.session;
@@ -54,7 +54,7 @@ export function disconnectByAdmin(client: Client): void {
   );
 }
 
-function viewOf({ listener, remoteAddress, output }: Client, session: Session): ClientView {
+function toClientView({ listener, remoteAddress, output }: Client, session: Session): ClientView {
   const { clientId, version, connectInfo, durable, lag } = session;
   return {
     clientId,
@@ -69,12 +69,12 @@ function viewOf({ listener, remoteAddress, output }: Client, session: Session): 
     inflight: session.inflightCount,
     partitionsBehind: lag?.behind().length ?? 0,
     pendingBytes: output.pendingBytes + (durable?.heldBytes ?? 0),
-    backlog: backlogOf(session),
+    backlog: countBacklog(session),
     dropped: session.dropped,
   };
 }
 
-function backlogOf({ lag }: Session): number {
+function countBacklog({ lag }: Session): number {
   return lag?.behind().reduce((sum, [source, offset]) => sum + Math.max(0, source.position - offset), 0) ?? 0;
 }
 

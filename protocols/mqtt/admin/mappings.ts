@@ -23,17 +23,17 @@ import {
 export function createMappingAdmin(context: Context): MqttMappingAdmin {
   const { hub, mappings, options, routes } = context;
 
-  const indexOf = (rule: CompiledRule | undefined): number =>
+  const ruleIndex = (rule: CompiledRule | undefined): number =>
     rule === undefined ? -1 : mappings.rules.indexOf(rule);
 
-  function ofTopic(topic: string, clientId: string): TopicMapping | string {
+  function resolveTopic(topic: string, clientId: string): TopicMapping | string {
     const bytes = Buffer.from(topic);
     try {
-      const found = routes.find(bytes, 0, bytes.length);
-      const route = found.usesClientId ? found.forClient(new Map(), clientId) : found;
+      const topicRoute = routes.find(bytes, 0, bytes.length);
+      const route = topicRoute.usesClientId ? topicRoute.forClient(new Map(), clientId) : topicRoute;
       const { rule, kafkaTopic } = mappings.map(topic);
       return {
-        rule: indexOf(rule),
+        rule: ruleIndex(rule),
         topic: kafkaTopic,
         partition: route.partition()?.partition ?? -1,
         key: route.recordKey.toString('utf8'),
@@ -46,14 +46,14 @@ export function createMappingAdmin(context: Context): MqttMappingAdmin {
     }
   }
 
-  function ofFilter(filter: string, onlyTopic?: string): FilterMapping | string {
+  function resolveFilter(filter: string, onlyTopic?: string): FilterMapping | string {
     const isValid = isShared(filter) ? isValidSharedFilter(filter) : isTopicFilter(filter);
     if (!isValid) return '+ and # must each occupy a whole level, and # must be last';
     if (Buffer.byteLength(filter) > options.topicBytesMax)
       return `exceeds the limit of ${options.topicBytesMax} bytes`;
-    const plain = isShared(filter) ? sharedFilterOf(filter) : filter;
-    const pattern = filterPattern(plain);
-    const exact = isTopicName(plain) ? mappings.map(plain) : undefined;
+    const plainFilter = isShared(filter) ? sharedFilterOf(filter) : filter;
+    const pattern = filterPattern(plainFilter);
+    const exactMapping = isTopicName(plainFilter) ? mappings.map(plainFilter) : undefined;
     const candidates = onlyTopic === undefined ? hub.topics.list() : [hub.topics.get(onlyTopic) ?? []].flat();
     const mayReach = reachPrefilter(pattern, mappings.rules);
     const topics = candidates
@@ -62,16 +62,19 @@ export function createMappingAdmin(context: Context): MqttMappingAdmin {
         const rules = rulesReaching(pattern, name, mappings.rules);
         if (rules.length === 0) return [];
         // An MQTT topic maps to one partition unless its key includes the client ID.
-        const isSinglePartition = exact?.kafkaTopic === name && exact.rule?.keyUsesClientId !== true;
-        const only = isSinglePartition
-          ? [hub.partitionFor(Buffer.from(exact.keyOf('')), partitions.length)]
+        const isSinglePartition =
+          exactMapping?.kafkaTopic === name && exactMapping.rule?.keyUsesClientId !== true;
+        const singlePartition = isSinglePartition
+          ? [hub.partitionFor(Buffer.from(exactMapping.keyOf('')), partitions.length)]
           : undefined;
-        return [{ topic: name, rules, partitions: only ?? partitions.map(({ partition }) => partition) }];
+        return [
+          { topic: name, rules, partitions: singlePartition ?? partitions.map(({ partition }) => partition) },
+        ];
       });
     return { topics };
   }
 
-  function ofRecord(topic: string, key: Buffer | null, topicHeader: Buffer | undefined): RecordMapping {
+  function resolveRecord(topic: string, key: Buffer | null, topicHeader: Buffer | undefined): RecordMapping {
     const { messageTopic, by } = messageTopicOf(
       mappings,
       mappings.nameOf(topic),
@@ -83,16 +86,21 @@ export function createMappingAdmin(context: Context): MqttMappingAdmin {
     return {
       messageTopic,
       by,
-      rule: indexOf(rule),
+      rule: ruleIndex(rule),
       delivers: rule?.rule.direction !== 'in',
       qos: rule?.rule.qos ?? DEFAULT_QOS,
     };
   }
 
-  return { list: () => mappings.rules.map(({ rule }) => viewOf(rule)), ofTopic, ofFilter, ofRecord };
+  return {
+    list: () => mappings.rules.map(({ rule }) => toMappingView(rule)),
+    ofTopic: resolveTopic,
+    ofFilter: resolveFilter,
+    ofRecord: resolveRecord,
+  };
 }
 
-function viewOf(rule: MappingRule): MappingView {
+function toMappingView(rule: MappingRule): MappingView {
   const { match, preset, topic, key, qos, retain, direction, isolation, replay, declaredAt } = rule;
   return { match, preset, topic, key, qos, retain, direction, isolation, replay, declaredAt };
 }

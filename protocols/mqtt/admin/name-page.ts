@@ -22,14 +22,14 @@ export class SmallestNames {
   readonly #count: number;
   readonly #names = new Set<string>();
   /** Names greater than this cannot be in the result. */
-  #bound: string | undefined;
+  #upperBound: string | undefined;
 
   constructor(count: number) {
     this.#count = count;
   }
 
   add(name: string): void {
-    if (this.#bound !== undefined && name > this.#bound) return;
+    if (this.#upperBound !== undefined && name > this.#upperBound) return;
     this.#names.add(name);
     // Trimming only at twice the count amortises the cost of sorting.
     if (this.#names.size >= this.#count * 2) this.#trim();
@@ -44,7 +44,7 @@ export class SmallestNames {
     const sorted = [...this.#names].sort(byCodeUnits);
     this.#names.clear();
     for (const name of sorted.slice(0, this.#count)) this.#names.add(name);
-    if (sorted.length >= this.#count) this.#bound = sorted[this.#count - 1];
+    if (sorted.length >= this.#count) this.#upperBound = sorted[this.#count - 1];
   }
 }
 

@@ -21,26 +21,27 @@ export function messagePublisher(context: Context): MessagePublisher {
   return {
     async publish(principal, message, onAppended): Promise<MessagePublished | MessageNotPublished> {
       try {
-        const packet = packetOf(message, context.options);
+        const packet = buildPacket(message, context.options);
         if ('refused' in packet) return packet;
         const author = { clientId: message.clientId ?? DEFAULT_CLIENT_ID, principal };
         const publishing = publishDirectly(context, author, packet);
         // Avoid a needless await, so that `onAppended` runs synchronously with the append.
-        const direct = publishing instanceof Promise ? await publishing : publishing;
-        if (direct.reasonCode !== undefined) {
+        const appendResult = publishing instanceof Promise ? await publishing : publishing;
+        if (appendResult.reasonCode !== undefined) {
           counters.publishesRefused++;
-          const refused = direct.isTooLarge === true ? 'too-large' : ERROR_BY_REASON[direct.reasonCode];
-          return { refused: refused ?? 'storage', message: direct.message };
+          const refused =
+            appendResult.isTooLarge === true ? 'too-large' : ERROR_BY_REASON[appendResult.reasonCode];
+          return { refused: refused ?? 'storage', message: appendResult.message };
         }
-        const { topic, partition } = direct.partition;
-        const position = { topic, partition, offset: direct.offset };
+        const { topic, partition } = appendResult.partition;
+        const position = { topic, partition, offset: appendResult.offset };
         onAppended?.(position);
-        const settled = await direct.settled;
-        if (settled.refused !== undefined) {
+        const writeResult = await appendResult.settled;
+        if (writeResult.refused !== undefined) {
           counters.publishesRefused++;
           return {
-            refused: settled.refused === 'too-large' ? 'too-large' : 'storage',
-            message: settled.message,
+            refused: writeResult.refused === 'too-large' ? 'too-large' : 'storage',
+            message: writeResult.message,
           };
         }
         counters.publishesReceived++;
@@ -66,9 +67,9 @@ interface PublisherLimits {
 }
 
 /** @throws MqttError if the properties would be invalid in a PUBLISH packet. */
-function packetOf(message: MessageToPublish, limits: PublisherLimits): WillPacket | MessageNotPublished {
+function buildPacket(message: MessageToPublish, limits: PublisherLimits): WillPacket | MessageNotPublished {
   const { topic, payload, qos, retain } = message;
-  const bytes = propertyBytes(message);
+  const bytes = encodeProperties(message);
   if (bytes === undefined)
     return {
       refused: 'too-large',
@@ -84,13 +85,13 @@ function packetOf(message: MessageToPublish, limits: PublisherLimits): WillPacke
 }
 
 /** Encodes MQTT 5 PUBLISH properties (section 3.3.2.3). Returns undefined if a value is too long. */
-function propertyBytes(message: MessageToPublish): Buffer | undefined {
+function encodeProperties(message: MessageToPublish): Buffer | undefined {
   const { contentType, responseTopic, correlationData, expirySeconds, isText, userProperties } = message;
   const chunks: Buffer[] = [];
-  let fits = true;
-  const field = (value: string | Buffer): Buffer => {
+  let allValuesFit = true;
+  const lengthPrefixed = (value: string | Buffer): Buffer => {
     const bytes = Buffer.from(value);
-    fits &&= bytes.length <= STRING_BYTES_MAX;
+    allValuesFit &&= bytes.length <= STRING_BYTES_MAX;
     const length = Buffer.alloc(2);
     length.writeUInt16BE(bytes.length & 0xffff);
     return Buffer.concat([length, bytes]);
@@ -102,9 +103,10 @@ function propertyBytes(message: MessageToPublish): Buffer | undefined {
     seconds.writeUInt32BE(expirySeconds);
     add(PROPERTY.MESSAGE_EXPIRY_INTERVAL, seconds);
   }
-  if (contentType !== undefined) add(PROPERTY.CONTENT_TYPE, field(contentType));
-  if (responseTopic !== undefined) add(PROPERTY.RESPONSE_TOPIC, field(responseTopic));
-  if (correlationData !== undefined) add(PROPERTY.CORRELATION_DATA, field(correlationData));
-  for (const [name, value] of userProperties) add(PROPERTY.USER_PROPERTY, field(name), field(value));
-  return fits ? Buffer.concat(chunks) : undefined;
+  if (contentType !== undefined) add(PROPERTY.CONTENT_TYPE, lengthPrefixed(contentType));
+  if (responseTopic !== undefined) add(PROPERTY.RESPONSE_TOPIC, lengthPrefixed(responseTopic));
+  if (correlationData !== undefined) add(PROPERTY.CORRELATION_DATA, lengthPrefixed(correlationData));
+  for (const [name, value] of userProperties)
+    add(PROPERTY.USER_PROPERTY, lengthPrefixed(name), lengthPrefixed(value));
+  return allValuesFit ? Buffer.concat(chunks) : undefined;
 }

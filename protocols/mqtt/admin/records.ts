@@ -15,7 +15,7 @@ import { matchesFilter } from '../subscriptions/session-subscription.ts';
 const TOPIC_NAME = Buffer.from(ATTRIBUTE.TOPIC);
 
 export function createRecordReader({ hub }: Context, mappings: MqttMappingAdmin): MqttRecordReader {
-  function mappingOf(cursor: RecordCursor, kafkaTopic: string) {
+  function resolveMapping(cursor: RecordCursor, kafkaTopic: string) {
     const key = cursor.keyStart < 0 ? null : cursor.bytes.subarray(cursor.keyStart, cursor.keyEnd);
     return mappings.ofRecord(kafkaTopic, key, topicAttribute(cursor) ?? topicHeader(cursor));
   }
@@ -23,9 +23,9 @@ export function createRecordReader({ hub }: Context, mappings: MqttMappingAdmin)
   return {
     matches: matchesFilter,
     topicOf: (cursor, kafkaTopic) =>
-      topicAttribute(cursor)?.toString() ?? mappingOf(cursor, kafkaTopic).messageTopic,
+      topicAttribute(cursor)?.toString() ?? resolveMapping(cursor, kafkaTopic).messageTopic,
     messageOf(cursor, kafkaTopic) {
-      const { messageTopic: topic, ...mapping } = mappingOf(cursor, kafkaTopic);
+      const { messageTopic: topic, ...mapping } = resolveMapping(cursor, kafkaTopic);
       const message = new MessageView();
       // Reading at the record's own time yields the original expiry interval.
       message.read(cursor, Buffer.from(topic), cursor.timestampMs, mapping.qos as QoS);

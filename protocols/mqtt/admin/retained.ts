@@ -25,14 +25,14 @@ export function createRetainedAdmin({ hub, mappings, options, retained }: Contex
     return hub.access.allowsMqtt(principal, operation, name, kafkaTopic);
   }
 
-  async function* topicsOf(filter: string): AsyncGenerator<string> {
+  async function* matchingTopics(filter: string): AsyncGenerator<string> {
     const walk = retained.walk(filter);
-    for (let yieldAt = STEPS_PER_YIELD; !walk.ended; ) {
-      const topic = walk.next(yieldAt - walk.steps);
+    for (let yieldAtStep = STEPS_PER_YIELD; !walk.ended; ) {
+      const topic = walk.next(yieldAtStep - walk.steps);
       if (topic !== undefined) yield retained.nameOf(topic);
-      if (walk.steps < yieldAt) continue;
+      if (walk.steps < yieldAtStep) continue;
       await setImmediate();
-      yieldAt = walk.steps + STEPS_PER_YIELD;
+      yieldAtStep = walk.steps + STEPS_PER_YIELD;
     }
   }
 
@@ -55,7 +55,7 @@ export function createRetainedAdmin({ hub, mappings, options, retained }: Contex
     const { filter, limit, bytesMax, principal } = query;
     const page = new SmallestNames(limit + 1);
     const matches = nameMatcher(query);
-    for await (const name of topicsOf(filter))
+    for await (const name of matchingTopics(filter))
       if (matches(name) && allows(principal, 'read', name)) page.add(name);
     const names = page.sorted();
     const items: RetainedMessageView[] = [];
@@ -74,21 +74,21 @@ export function createRetainedAdmin({ hub, mappings, options, retained }: Contex
 
   async function clear(filter: string, principal?: Principal): Promise<number | AppendRejected> {
     await retained.settled();
-    let cleared = 0;
+    let clearedCount = 0;
     let batch: string[] = [];
     const deleteBatch = async (): Promise<AppendRejected | undefined> => {
       const deleted = await retained.delete(batch);
       if (typeof deleted !== 'number') return deleted;
-      cleared += deleted;
+      clearedCount += deleted;
       batch = [];
       return undefined;
     };
-    for await (const name of topicsOf(filter)) {
+    for await (const name of matchingTopics(filter)) {
       if (allows(principal, 'write', name)) batch.push(name);
-      const refused = batch.length < DELETE_BATCH_SIZE ? undefined : await deleteBatch();
-      if (refused !== undefined) return refused;
+      const rejection = batch.length < DELETE_BATCH_SIZE ? undefined : await deleteBatch();
+      if (rejection !== undefined) return rejection;
     }
-    return (await deleteBatch()) ?? cleared;
+    return (await deleteBatch()) ?? clearedCount;
   }
 
   return {
@@ -101,13 +101,13 @@ export function createRetainedAdmin({ hub, mappings, options, retained }: Contex
     find,
     clear,
     async *topics(filter, principal, operation) {
-      for await (const name of topicsOf(filter)) if (allows(principal, operation, name)) yield name;
+      for await (const name of matchingTopics(filter)) if (allows(principal, operation, name)) yield name;
     },
-    illegalFilter: (filter) => illegalFilter(filter, options.topicBytesMax),
+    illegalFilter: (filter) => filterError(filter, options.topicBytesMax),
   };
 }
 
-function illegalFilter(filter: string, bytesMax: number): string | undefined {
+function filterError(filter: string, bytesMax: number): string | undefined {
   if (isShared(filter)) return 'shared subscription filters do not match retained messages';
   if (Buffer.byteLength(filter) > bytesMax) return `exceeds the limit of ${bytesMax} bytes`;
   return isTopicFilter(filter) ? undefined : '+ and # must each occupy a whole level, and # must be last';

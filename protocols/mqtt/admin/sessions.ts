@@ -17,30 +17,40 @@ import { liveSubscriptions, storedSubscriptions } from './subscriptions.ts';
 export function createSessionAdmin(context: Context): MqttSessionAdmin {
   const { clients, dispatchers, hub, sessions } = context;
 
-  function viewOf(clientId: string): SessionView | undefined {
+  function getSessionView(clientId: string): SessionView | undefined {
     const summary = sessions.summaryOf(clientId);
     if (summary === undefined) return undefined;
-    const live = liveSession(context, clientId);
+    const connectedSession = liveSession(context, clientId);
     return {
       clientId,
-      connected: live !== undefined,
-      expirySeconds: reportedExpirySeconds(live?.durable?.expirySeconds ?? summary.expirySeconds),
-      expiresAtMs: live === undefined ? sessions.deadlineMs(clientId) : Number.POSITIVE_INFINITY,
-      subscriptions: live?.subscriptions.size ?? summary.subscriptionCount,
-      inflight: live?.inflightCount ?? summary.inFlightCount,
+      connected: connectedSession !== undefined,
+      expirySeconds: reportedExpirySeconds(connectedSession?.durable?.expirySeconds ?? summary.expirySeconds),
+      expiresAtMs: connectedSession === undefined ? sessions.deadlineMs(clientId) : Number.POSITIVE_INFINITY,
+      subscriptions: connectedSession?.subscriptions.size ?? summary.subscriptionCount,
+      inflight: connectedSession?.inflightCount ?? summary.inFlightCount,
     };
   }
 
   async function read(clientId: string): Promise<SessionDetail | undefined> {
-    const view = viewOf(clientId);
+    const view = getSessionView(clientId);
     if (view === undefined) return undefined;
-    const live = liveSession(context, clientId);
-    if (live !== undefined) {
-      return detailOf(view, liveSubscriptions(live), dispatchers.cursorsOf(live), hub.topics);
+    const connectedSession = liveSession(context, clientId);
+    if (connectedSession !== undefined) {
+      return toSessionDetail(
+        view,
+        liveSubscriptions(connectedSession),
+        dispatchers.cursorsOf(connectedSession),
+        hub.topics,
+      );
     }
-    const stored = await sessions.peek(clientId);
-    if (stored === undefined) return undefined;
-    return detailOf(view, storedSubscriptions(clientId, stored.subscriptions), stored.cursors, hub.topics);
+    const storedSession = await sessions.peek(clientId);
+    if (storedSession === undefined) return undefined;
+    return toSessionDetail(
+      view,
+      storedSubscriptions(clientId, storedSession.subscriptions),
+      storedSession.cursors,
+      hub.topics,
+    );
   }
 
   return {
@@ -48,7 +58,7 @@ export function createSessionAdmin(context: Context): MqttSessionAdmin {
       return sessions.count;
     },
     ids: (query) => pageOfNames(sessions.clientIds(), query),
-    get: viewOf,
+    get: getSessionView,
     read,
     end: (clientId) =>
       sessions.terminate(clientId, () => {
@@ -64,7 +74,7 @@ function liveSession({ clients }: Pick<Context, 'clients'>, clientId: string): S
   return session?.durable === undefined ? undefined : session;
 }
 
-function detailOf(
+function toSessionDetail(
   view: SessionView,
   filters: readonly SubscriptionView[],
   cursors: readonly LogPosition[],

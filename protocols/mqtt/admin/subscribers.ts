@@ -18,35 +18,35 @@ export function createSubscriberAdmin(
     for (const [clientId, { session }] of clients) if (session?.subscriptions.size) yield clientId;
   }
 
-  function partitionsOf(filters: readonly string[], onlyTopic: string | undefined): Set<Partition> {
-    const found = new Set<Partition>();
+  function subscribedPartitions(filters: readonly string[], onlyTopic: string | undefined): Set<Partition> {
+    const matchingPartitions = new Set<Partition>();
     for (const filter of filters.length > FILTERS_MAX ? ['#'] : filters) {
       const mapping = mappings.ofFilter(filter, onlyTopic);
       for (const { topic, partitions } of typeof mapping === 'string' ? [] : mapping.topics)
-        for (const partition of partitions) found.add(hub.topics.partition(topic, partition)!);
+        for (const partition of partitions) matchingPartitions.add(hub.topics.partition(topic, partition)!);
     }
-    return found;
+    return matchingPartitions;
   }
 
-  function positionsOf(
+  function subscriberPositions(
     filters: readonly string[],
     onlyTopic: string | undefined,
     offsetOf: (partition: Partition) => number | undefined,
   ) {
-    const own = partitionsOf(
+    const unsharedPartitions = subscribedPartitions(
       filters.filter((filter) => !isShared(filter)),
       onlyTopic,
     );
-    const shared = [...partitionsOf(filters.filter(isShared), onlyTopic)].filter(
-      (partition) => !own.has(partition),
+    const sharedPartitions = [...subscribedPartitions(filters.filter(isShared), onlyTopic)].filter(
+      (partition) => !unsharedPartitions.has(partition),
     );
     return [
-      ...[...own].map((partition) => ({
+      ...[...unsharedPartitions].map((partition) => ({
         partition,
         offset: Math.max(offsetOf(partition) ?? 0, partition.logStartOffset),
       })),
       // The backlog of a shared subscription belongs to its group.
-      ...shared.map((partition) => ({ partition, offset: partition.highWatermark })),
+      ...sharedPartitions.map((partition) => ({ partition, offset: partition.highWatermark })),
     ];
   }
 
@@ -61,17 +61,19 @@ export function createSubscriberAdmin(
       const session = clients.get(clientId)?.session;
       if (session !== undefined) {
         const filters = [...session.subscriptions.keys()];
-        const positions = positionsOf(filters, onlyTopic, (partition) => liveOffset(session, partition));
+        const positions = subscriberPositions(filters, onlyTopic, (partition) =>
+          liveOffset(session, partition),
+        );
         return { connected: true, persistent: session.durable !== undefined, filters, positions };
       }
-      const stored = await sessions.peek(clientId);
-      if (stored === undefined) return undefined;
-      const filters = stored.subscriptions.map(({ filter }) => filter);
+      const storedSession = await sessions.peek(clientId);
+      if (storedSession === undefined) return undefined;
+      const filters = storedSession.subscriptions.map(({ filter }) => filter);
       return {
         connected: false,
         persistent: true,
         filters,
-        positions: positionsOf(filters, onlyTopic, offsetLookup(stored.cursors)),
+        positions: subscriberPositions(filters, onlyTopic, offsetLookup(storedSession.cursors)),
       };
     },
   };

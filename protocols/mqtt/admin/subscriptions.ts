@@ -14,7 +14,7 @@ import { isShared, SHARE_PREFIX, sharedFilterOf } from '../topic-filter.ts';
 import { byCodeUnits, SmallestNames } from './name-page.ts';
 
 /** Clients examined per page. Each offline client costs one log read. */
-const CLIENTS_MAX = 500;
+const CLIENTS_PER_PAGE_MAX = 500;
 const CONCURRENT_READS_MAX = 16;
 /** Sorts after every filter; a valid filter cannot contain this character. */
 const LAST_FILTER = '\uffff';
@@ -24,7 +24,7 @@ export function createSubscriptionAdmin(context: Context): MqttSubscriptionAdmin
 
   /** Returns the subscriptions of connected clients that match a topic, by client ID. */
   function liveMatches(topic: string): Map<string, SubscriptionView[]> {
-    const found = new Map<string, SubscriptionView[]>();
+    const viewsByClient = new Map<string, SubscriptionView[]>();
     for (const subscription of tree.match(topic)) {
       const { subscriber } = subscription;
       const members = subscriber instanceof SharedGroup ? subscriber.members() : [subscriber];
@@ -32,15 +32,15 @@ export function createSubscriptionAdmin(context: Context): MqttSubscriptionAdmin
         const memberSubscription =
           subscriber === session ? subscription : session.subscriptions.get(subscriber.clientId);
         if (memberSubscription === undefined) continue;
-        const views = found.get(session.clientId) ?? [];
+        const views = viewsByClient.get(session.clientId) ?? [];
         views.push(subscriptionView(session.clientId, true, memberSubscription));
-        found.set(session.clientId, views);
+        viewsByClient.set(session.clientId, views);
       }
     }
-    return found;
+    return viewsByClient;
   }
 
-  async function subscriptionsOf(
+  async function readSubscriptions(
     clientId: string,
     topic: string | undefined,
     matches: ReadonlyMap<string, readonly SubscriptionView[]> | undefined,
@@ -48,9 +48,11 @@ export function createSubscriptionAdmin(context: Context): MqttSubscriptionAdmin
     const session = clients.get(clientId)?.session;
     if (session !== undefined)
       return matches?.get(clientId) ?? (topic === undefined ? liveSubscriptions(session) : []);
-    const stored = await sessions.peek(clientId);
-    const all = storedSubscriptions(clientId, stored?.subscriptions ?? []);
-    return topic === undefined ? all : all.filter(({ filter }) => matchesFilter(plainFilter(filter), topic));
+    const storedSession = await sessions.peek(clientId);
+    const subscriptions = storedSubscriptions(clientId, storedSession?.subscriptions ?? []);
+    return topic === undefined
+      ? subscriptions
+      : subscriptions.filter(({ filter }) => matchesFilter(plainFilter(filter), topic));
   }
 
   async function find({
@@ -62,26 +64,26 @@ export function createSubscriptionAdmin(context: Context): MqttSubscriptionAdmin
     if (topic !== undefined && mappings.ruleOf(topic)?.direction === 'in')
       return { items: [], next: undefined };
     const matches = topic === undefined ? undefined : liveMatches(topic);
-    const candidates = new SmallestNames(CLIENTS_MAX + 1);
-    const offer = (clientId: string): void => {
+    const candidates = new SmallestNames(CLIENTS_PER_PAGE_MAX + 1);
+    const addCandidate = (clientId: string): void => {
       if (after === undefined || clientId >= after.clientId) candidates.add(clientId);
     };
-    for (const clientId of matches?.keys() ?? clients.keys()) offer(clientId);
-    for (const clientId of sessions.clientIds()) if (!clients.has(clientId)) offer(clientId);
+    for (const clientId of matches?.keys() ?? clients.keys()) addCandidate(clientId);
+    for (const clientId of sessions.clientIds()) if (!clients.has(clientId)) addCandidate(clientId);
     const clientIds = candidates.sorted();
-    const examined = clientIds.slice(0, CLIENTS_MAX);
+    const pageClientIds = clientIds.slice(0, CLIENTS_PER_PAGE_MAX);
     const items: SubscriptionView[] = [];
-    for (let at = 0; at < examined.length; at += CONCURRENT_READS_MAX) {
-      const batch = examined.slice(at, at + CONCURRENT_READS_MAX);
-      for (const views of await Promise.all(batch.map((id) => subscriptionsOf(id, topic, matches)))) {
+    for (let at = 0; at < pageClientIds.length; at += CONCURRENT_READS_MAX) {
+      const batch = pageClientIds.slice(at, at + CONCURRENT_READS_MAX);
+      for (const views of await Promise.all(batch.map((id) => readSubscriptions(id, topic, matches)))) {
         const remaining = views.filter(({ clientId, filter }) => isAfter({ clientId, filter }, after));
         for (const item of remaining.sort((left, right) => byCodeUnits(left.filter, right.filter)))
           items.push(item);
       }
       if (items.length > limit) return { items: items.slice(0, limit), next: items[limit - 1] };
     }
-    const last = examined.at(-1);
-    const isLastPage = clientIds.length === examined.length || last === undefined;
+    const last = pageClientIds.at(-1);
+    const isLastPage = clientIds.length === pageClientIds.length || last === undefined;
     return { items, next: isLastPage ? undefined : { clientId: last, filter: LAST_FILTER } };
   }
 

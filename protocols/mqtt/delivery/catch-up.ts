@@ -36,14 +36,14 @@ export class CatchUp implements Lag {
   /** Next offset to send for each lagging partition. The first entry is being read. */
   readonly #offsets = new Map<LogSource, number>();
   /** End offsets of the records appended while the client was offline. */
-  readonly #missedEnds = new Map<LogSource, number>();
+  readonly #offlineEndOffsets = new Map<LogSource, number>();
   /** Partitions being replayed, which are exempt from the queue limits. */
-  readonly #replayed = new Set<LogSource>();
+  readonly #replayingSources = new Set<LogSource>();
   /** True while in-flight messages are being resent or the queue limits are being applied. */
   #isPaused = false;
   #tailer: TailerHandle | undefined;
   /** Consecutive partition read failures. */
-  #failures = 0;
+  #consecutiveFailures = 0;
   #closed = false;
 
   constructor(session: Session, options: CatchUpOptions) {
@@ -72,23 +72,23 @@ export class CatchUp implements Lag {
     // The tailer may be reading this partition at a later offset.
     this.#stopTailing();
     this.#offsets.set(source, offset);
-    this.#missedEnds.delete(source);
-    this.#replayed.add(source);
+    this.#offlineEndOffsets.delete(source);
+    this.#replayingSources.add(source);
   }
 
   beginMissed(source: LogSource, offset: number): void {
     this.#isPaused = true;
     this.#offsets.set(source, offset);
-    if (offset < source.position) this.#missedEnds.set(source, source.position);
+    if (offset < source.position) this.#offlineEndOffsets.set(source, source.position);
   }
 
   behind(): [LogSource, number][] {
-    return [...this.#offsets].filter(([source]) => !this.#replayed.has(source));
+    return [...this.#offsets].filter(([source]) => !this.#replayingSources.has(source));
   }
 
   skipTo(source: LogSource, offset: number): boolean {
     // The partition may have gone live or been rewound since the limit was computed.
-    if (this.#closed || this.#replayed.has(source) || offset <= (this.#offsets.get(source) ?? offset))
+    if (this.#closed || this.#replayingSources.has(source) || offset <= (this.#offsets.get(source) ?? offset))
       return false;
     this.#offsets.set(source, offset);
     this.#session.noteSkipped(source);
@@ -103,7 +103,7 @@ export class CatchUp implements Lag {
   resume(): void {
     if (this.#tailer !== undefined || this.#closed || this.#isPaused || this.#offsets.size === 0) return;
     if (this.#limits?.isDue(this.#session)) void this.#applyLimits(this.#limits);
-    else this.#tailFirst();
+    else this.#tailNextPartition();
   }
 
   /** Never rejects. */
@@ -116,18 +116,18 @@ export class CatchUp implements Lag {
     }
     this.#isPaused = false;
     // A replay may have started a tailer during the await.
-    if (this.#tailer === undefined && !this.#closed) this.#tailFirst();
+    if (this.#tailer === undefined && !this.#closed) this.#tailNextPartition();
   }
 
   close(): void {
     this.#closed = true;
     this.#stopTailing();
     this.#offsets.clear();
-    this.#missedEnds.clear();
-    this.#replayed.clear();
+    this.#offlineEndOffsets.clear();
+    this.#replayingSources.clear();
   }
 
-  #tailFirst(): void {
+  #tailNextPartition(): void {
     for (const [source, fromOffset] of this.#offsets) {
       if (source.closed || fromOffset >= source.position) {
         this.#goLive(source);
@@ -141,8 +141,8 @@ export class CatchUp implements Lag {
           this.#send(source, range);
           this.#reader.close(range);
         },
-        onSkip: (from, to) => this.#skip(source, from, to),
-        onError: (errorCode) => this.#fail(source, errorCode),
+        onSkip: (from, to) => this.#onRetentionSkip(source, from, to),
+        onError: (errorCode) => this.#onReadError(source, errorCode),
       });
       return;
     }
@@ -157,7 +157,7 @@ export class CatchUp implements Lag {
   #send(source: LogSource, range: RecordRange): void {
     const fromOffset = this.#offsets.get(source);
     if (fromOffset === undefined) return;
-    this.#failures = 0;
+    this.#consecutiveFailures = 0;
     const reader = this.#reader;
     const end = source.position;
     reader.open(range);
@@ -173,7 +173,7 @@ export class CatchUp implements Lag {
     else if (this.#offsets.size > 1) this.#rotate(source);
     else return;
     this.#stopTailing();
-    this.#tailFirst();
+    this.#tailNextPartition();
   }
 
   /** Moves a partition to the back of the round-robin order. */
@@ -185,8 +185,8 @@ export class CatchUp implements Lag {
 
   #goLive(source: LogSource): void {
     this.#offsets.delete(source);
-    this.#missedEnds.delete(source);
-    this.#replayed.delete(source);
+    this.#offlineEndOffsets.delete(source);
+    this.#replayingSources.delete(source);
     for (const subscription of this.#session.subscriptions.values()) {
       const start = subscription.starts.get(source);
       if (start !== undefined && start <= source.position) subscription.starts.delete(source);
@@ -198,11 +198,14 @@ export class CatchUp implements Lag {
     const reader = this.#reader;
     try {
       const match = reader.match(source);
-      const delivery = this.#deliveryOf(match, source, reader.offset);
+      const delivery = this.#resolveDelivery(match, source, reader.offset);
       if (!delivery || !this.#session.mayRead(match.topic, source.partition.topic) || !reader.read(match))
         return true;
       // QoS 0 messages are not queued for offline clients.
-      if (Math.min(reader.message.qos, delivery.qos) === 0 && this.#isMissed(source, reader.offset)) {
+      if (
+        Math.min(reader.message.qos, delivery.qos) === 0 &&
+        this.#wasPublishedOffline(source, reader.offset)
+      ) {
         this.#options.counters.droppedOffline++;
         return true;
       }
@@ -217,14 +220,16 @@ export class CatchUp implements Lag {
     }
   }
 
-  #isMissed(source: LogSource, offset: number): boolean {
-    return this.#missedEnds.size > 0 && offset < (this.#missedEnds.get(source) ?? 0);
+  #wasPublishedOffline(source: LogSource, offset: number): boolean {
+    return this.#offlineEndOffsets.size > 0 && offset < (this.#offlineEndOffsets.get(source) ?? 0);
   }
 
-  #deliveryOf(match: Match<Session>, source: LogSource, offset: number): Delivery<Session> | undefined {
-    const merged = deliveryOf(match, this.#session);
-    if (!merged) return undefined;
-    return this.#predatesSubscription(source, offset) ? this.#deliveryAt(match, source, offset) : merged;
+  #resolveDelivery(match: Match<Session>, source: LogSource, offset: number): Delivery<Session> | undefined {
+    const mergedDelivery = deliveryOf(match, this.#session);
+    if (!mergedDelivery) return undefined;
+    return this.#predatesSubscription(source, offset)
+      ? this.#deliveryAt(match, source, offset)
+      : mergedDelivery;
   }
 
   /** Whether any subscription starts after this offset. */
@@ -237,14 +242,14 @@ export class CatchUp implements Lag {
 
   /** Slow path: considers only the subscriptions that had started at this offset. */
   #deliveryAt(match: Match<Session>, source: LogSource, offset: number): Delivery<Session> | undefined {
-    const started = [...this.#session.subscriptions.values()].filter(
+    const startedSubscriptions = [...this.#session.subscriptions.values()].filter(
       (subscription) =>
         hasStarted(subscription, source, offset) && matchesFilter(subscription.filter, match.topic),
     );
-    return mergeSubscriptions(started)[0];
+    return mergeSubscriptions(startedSubscriptions)[0];
   }
 
-  #skip(source: LogSource, fromOffset: number, toOffset: number): void {
+  #onRetentionSkip(source: LogSource, fromOffset: number, toOffset: number): void {
     this.#options.counters.droppedRetention += toOffset - fromOffset;
     this.#session.perClient.skipped += toOffset - fromOffset;
     this.#session.dropped += toOffset - fromOffset;
@@ -257,18 +262,18 @@ export class CatchUp implements Lag {
     // Caught up. No further range may arrive, so move on to the other partitions now.
     this.#goLive(source);
     this.#stopTailing();
-    this.#tailFirst();
+    this.#tailNextPartition();
   }
 
   /** Moves on from an unreadable partition. If all are unreadable, the tailer retries after a delay. */
-  #fail(source: LogSource, errorCode: string): void {
+  #onReadError(source: LogSource, errorCode: string): void {
     if (errorCode === 'unknown-topic') this.#offsets.delete(source);
-    else if (++this.#failures < this.#offsets.size) this.#rotate(source);
+    else if (++this.#consecutiveFailures < this.#offsets.size) this.#rotate(source);
     else {
-      this.#failures = 0;
+      this.#consecutiveFailures = 0;
       return;
     }
     this.#stopTailing();
-    this.#tailFirst();
+    this.#tailNextPartition();
   }
 }

@@ -44,13 +44,13 @@ export class Dispatcher implements LogSource {
   /**
    * Below this offset the tree alone cannot determine recipients, because a subscription has since started or ended.
    */
-  #unsettledEnd = 0;
-  /** Start offsets to clear at `#unsettledEnd`. Keyed by the map, which survives replacement of its subscription. */
-  readonly #started = new Map<SessionSubscription['starts'], Session>();
-  #ended: { readonly subscription: SessionSubscription; readonly end: number }[] = [];
+  #lastBoundaryOffset = 0;
+  /** Start offsets to clear at `#lastBoundaryOffset`. Keyed by the map, which survives replacement of its subscription. */
+  readonly #pendingStarts = new Map<SessionSubscription['starts'], Session>();
+  #endedSubscriptions: { readonly subscription: SessionSubscription; readonly end: number }[] = [];
   #closed = false;
   /** A payload in the current range was sent by reference, so the range's buffer cannot be reused. */
-  #isReferenced = false;
+  #isRangeReferenced = false;
 
   constructor(partition: Partition, fromOffset: number, options: DispatcherOptions) {
     this.partition = partition;
@@ -83,8 +83,8 @@ export class Dispatcher implements LogSource {
       maxBytes: this.#options.followBytesMax,
       visibility: this.#visibility,
       onRange: (range) => this.#dispatch(range, token),
-      onSkip: (from, to) => this.#skip(from, to),
-      onError: (refusal, message) => this.#report(refusal, message),
+      onSkip: (from, to) => this.#onRetentionSkip(from, to),
+      onError: (refusal, message) => this.#logReadError(refusal, message),
     });
   }
 
@@ -100,8 +100,8 @@ export class Dispatcher implements LogSource {
     this.#closed = true;
     this.#tailer.close();
     // Subscriptions outlive the topic.
-    for (const starts of this.#started.keys()) starts.delete(this);
-    this.#started.clear();
+    for (const starts of this.#pendingStarts.keys()) starts.delete(this);
+    this.#pendingStarts.clear();
   }
 
   /** The end offset visible at this isolation level. Records of an open transaction count as new when it commits. */
@@ -116,13 +116,13 @@ export class Dispatcher implements LogSource {
   begin(subscriptions: readonly SessionSubscription[]): void {
     const start = this.readableEnd;
     for (const { subscriber, starts } of subscriptions) {
-      const isUnsettled = start > this.#position;
+      const startsAhead = start > this.#position;
       // A lagging session clears its own start offsets.
-      if (!isUnsettled && subscriber.lag?.covers(this) !== true) return;
+      if (!startsAhead && subscriber.lag?.covers(this) !== true) return;
       starts.set(this, start);
-      if (!isUnsettled) continue;
-      this.#started.set(starts, subscriber);
-      this.#unsettledEnd = Math.max(this.#unsettledEnd, start);
+      if (!startsAhead) continue;
+      this.#pendingStarts.set(starts, subscriber);
+      this.#lastBoundaryOffset = Math.max(this.#lastBoundaryOffset, start);
     }
   }
 
@@ -134,25 +134,27 @@ export class Dispatcher implements LogSource {
     const end = this.partition.logEndOffset;
     if (end <= this.#position) return;
     for (const subscription of subscriptions) {
-      this.#started.delete(subscription.starts);
+      this.#pendingStarts.delete(subscription.starts);
       // Nothing has been published since it began.
       if ((subscription.starts.get(this) ?? 0) >= end) continue;
-      this.#ended.push({ subscription, end });
-      this.#unsettledEnd = Math.max(this.#unsettledEnd, end);
+      this.#endedSubscriptions.push({ subscription, end });
+      this.#lastBoundaryOffset = Math.max(this.#lastBoundaryOffset, end);
     }
   }
 
   /** Drops references to a closed session, which would otherwise leak while the log is unreadable. */
   removeSession(session: Session): void {
-    for (const [starts, subscriber] of this.#started)
-      if (subscriber === session) this.#started.delete(starts);
-    if (this.#ended.length === 0) return;
-    this.#ended = this.#ended.filter(({ subscription }) => subscription.subscriber !== session);
+    for (const [starts, subscriber] of this.#pendingStarts)
+      if (subscriber === session) this.#pendingStarts.delete(starts);
+    if (this.#endedSubscriptions.length === 0) return;
+    this.#endedSubscriptions = this.#endedSubscriptions.filter(
+      ({ subscription }) => subscription.subscriber !== session,
+    );
   }
 
   /** Whether an ended subscription still has records to receive. */
   get hasEnding(): boolean {
-    return this.#ended.length > 0;
+    return this.#endedSubscriptions.length > 0;
   }
 
   /** Dispatches a range. Returns a promise if it had to yield to the event loop before finishing. */
@@ -162,13 +164,13 @@ export class Dispatcher implements LogSource {
     reader.open(range);
     const tree = this.#tree;
     const initialSteps = tree.steps;
-    let sent = 0;
+    let deliveryCount = 0;
     try {
       while (reader.next(this.#position)) {
-        sent += this.#sendRecord();
+        deliveryCount += this.#sendRecord();
         this.#position = reader.offset + 1;
-        if (sent + tree.steps - initialSteps < STEPS_PER_YIELD) continue;
-        this.#isReferenced ||= reader.message.isReferenced;
+        if (deliveryCount + tree.steps - initialSteps < STEPS_PER_YIELD) continue;
+        this.#isRangeReferenced ||= reader.message.isReferenced;
         return nextTurn().then(() => this.#dispatch(range, token));
       }
     } catch (error) {
@@ -177,9 +179,9 @@ export class Dispatcher implements LogSource {
       throw error;
     }
     this.#position = range.nextOffset;
-    if (!this.#isReferenced) reader.close(range);
-    this.#isReferenced = false;
-    if (this.#unsettledEnd > 0 && this.#position >= this.#unsettledEnd) this.#settle();
+    if (!this.#isRangeReferenced) reader.close(range);
+    this.#isRangeReferenced = false;
+    if (this.#lastBoundaryOffset > 0 && this.#position >= this.#lastBoundaryOffset) this.#clearBoundaries();
     return undefined;
   }
 
@@ -199,15 +201,15 @@ export class Dispatcher implements LogSource {
   }
 
   /** Clears subscription start and end offsets once the dispatcher has passed them all. */
-  #settle(): void {
-    for (const [starts, subscriber] of this.#started) {
+  #clearBoundaries(): void {
+    for (const [starts, subscriber] of this.#pendingStarts) {
       // A lagging session still needs its start offset and clears it later.
       if (!subscriber.lag?.covers(this)) starts.delete(this);
     }
-    this.#started.clear();
-    this.#unsettledEnd = 0;
-    if (this.#ended.length === 0) return;
-    this.#ended = [];
+    this.#pendingStarts.clear();
+    this.#lastBoundaryOffset = 0;
+    if (this.#endedSubscriptions.length === 0) return;
+    this.#endedSubscriptions = [];
     this.#onSettled();
   }
 
@@ -215,7 +217,8 @@ export class Dispatcher implements LogSource {
     const reader = this.#reader;
     const match = reader.match(this);
     const offset = reader.offset;
-    const deliveries = offset < this.#unsettledEnd ? this.#deliveriesAt(match, offset) : match.deliveries;
+    const deliveries =
+      offset < this.#lastBoundaryOffset ? this.#deliveriesAt(match, offset) : match.deliveries;
     if (deliveries.length === 0 || !reader.read(match)) return 0;
     reader.message.isShared = deliveries.length > 1;
     for (let index = 0; index < deliveries.length; index++)
@@ -232,23 +235,25 @@ export class Dispatcher implements LogSource {
   /** Slow path for records that precede a subscription's start or end offset. */
   #deliveriesAt({ topic, delivers }: Match<Session>, offset: number): readonly Delivery<Session>[] {
     if (!delivers) return [];
-    const started = this.#tree.match(topic).filter((subscription) => hasStarted(subscription, this, offset));
-    const ended = this.#ended
+    const startedSubscriptions = this.#tree
+      .match(topic)
+      .filter((subscription) => hasStarted(subscription, this, offset));
+    const endedSubscriptions = this.#endedSubscriptions
       .filter(
         ({ subscription, end }) =>
           offset < end && hasStarted(subscription, this, offset) && matchesFilter(subscription.filter, topic),
       )
       .map(({ subscription }) => subscription);
-    return mergeSubscriptions([...started, ...ended]);
+    return mergeSubscriptions([...startedSubscriptions, ...endedSubscriptions]);
   }
 
-  #skip(fromOffset: number, toOffset: number): void {
+  #onRetentionSkip(fromOffset: number, toOffset: number): void {
     this.#counters.droppedRetention += toOffset - fromOffset;
     this.#position = toOffset;
     this.#hub.log.warn('mqtt-dispatcher-overtaken', { ...this.#logFields(), fromOffset, toOffset });
   }
 
-  #report(refusal: string, message: string): void {
+  #logReadError(refusal: string, message: string): void {
     this.#hub.log.warn('mqtt-dispatcher-cannot-read', { ...this.#logFields(), refusal, message });
   }
 

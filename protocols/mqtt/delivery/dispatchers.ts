@@ -45,33 +45,33 @@ export class Dispatchers {
   subscribe(requests: readonly NewSubscription[]): void {
     if (requests.length === 0) return;
     if (!this.#running) this.#start();
-    const started: SessionSubscription[] = [];
-    const replayed: [SessionSubscription, ReadonlyMap<Partition, number>][] = [];
+    const newSubscriptions: SessionSubscription[] = [];
+    const replays: [SessionSubscription, ReadonlyMap<Partition, number>][] = [];
     for (const { from, ...request } of requests) {
       const { subscriptions } = request.subscriber;
       const previous = from === undefined ? subscriptions.get(request.filter) : undefined;
-      const added = { ...request, starts: previous?.starts ?? new Map() };
-      if (from !== undefined) replayed.push([added, from]);
-      else if (!previous) started.push(added);
-      subscriptions.set(added.filter, added);
-      this.#options.tree.set(added);
+      const subscription = { ...request, starts: previous?.starts ?? new Map() };
+      if (from !== undefined) replays.push([subscription, from]);
+      else if (!previous) newSubscriptions.push(subscription);
+      subscriptions.set(subscription.filter, subscription);
+      this.#options.tree.set(subscription);
     }
-    for (const dispatcher of this.#dispatchers.values()) dispatcher.begin(started);
-    for (const [added, from] of replayed) this.#replay(added, from);
+    for (const dispatcher of this.#dispatchers.values()) dispatcher.begin(newSubscriptions);
+    for (const [subscription, from] of replays) this.#replay(subscription, from);
   }
 
   /** Rewinds the session for one subscription. Its other subscriptions get start offsets, so they see no duplicates. */
-  #replay(added: SessionSubscription, from: ReadonlyMap<Partition, number>): void {
-    const { subscriber: session, starts } = added;
+  #replay(subscription: SessionSubscription, from: ReadonlyMap<Partition, number>): void {
+    const { subscriber: session, starts } = subscription;
     for (const dispatcher of this.#dispatchers.values()) {
       const start = from.get(dispatcher.partition);
       if (start === undefined || start >= dispatcher.readableEnd) {
-        dispatcher.begin([added]);
+        dispatcher.begin([subscription]);
         continue;
       }
-      const cursor = cursorOf(session, dispatcher);
+      const cursor = sessionCursor(session, dispatcher);
       for (const other of session.subscriptions.values()) {
-        const isEarlier = other !== added && (other.starts.get(dispatcher) ?? 0) < cursor;
+        const isEarlier = other !== subscription && (other.starts.get(dispatcher) ?? 0) < cursor;
         if (isEarlier) other.starts.set(dispatcher, cursor);
       }
       starts.set(dispatcher, start);
@@ -82,16 +82,17 @@ export class Dispatchers {
 
   /** Returns, for each filter, whether the subscription existed. */
   unsubscribe(session: Session, filters: readonly string[]): readonly boolean[] {
-    const ended: SessionSubscription[] = [];
+    const endedSubscriptions: SessionSubscription[] = [];
     const existed = filters.map((filter) => {
       const subscription = session.subscriptions.get(filter);
       if (subscription === undefined) return false;
       session.subscriptions.delete(filter);
       this.#options.tree.delete(filter, session);
-      ended.push(subscription);
+      endedSubscriptions.push(subscription);
       return true;
     });
-    if (ended.length > 0) for (const dispatcher of this.#dispatchers.values()) dispatcher.end(ended);
+    if (endedSubscriptions.length > 0)
+      for (const dispatcher of this.#dispatchers.values()) dispatcher.end(endedSubscriptions);
     this.#stopIfIdle();
     return existed;
   }
@@ -100,7 +101,7 @@ export class Dispatchers {
   cursorsOf(session: Session): LogPosition[] {
     const positions: LogPosition[] = [];
     for (const dispatcher of this.#dispatchers.values()) {
-      const offset = cursorOf(session, dispatcher);
+      const offset = sessionCursor(session, dispatcher);
       if (offset > 0) positions.push(positionIn(dispatcher, offset));
     }
     return positions;
@@ -113,7 +114,7 @@ export class Dispatchers {
     const rulesReplacedMs = () => this.#rulesReplacedMs;
     return {
       all: this.#dispatchers,
-      cursorOf: (source) => cursorOf(session, source),
+      cursorOf: (source) => sessionCursor(session, source),
       sourceOf: (position) => this.sourceOf(position),
       snapshot: () => snapshots.current(this.#dispatchers, clock.monotonic()),
       get latestSnapshot() {
@@ -134,7 +135,7 @@ export class Dispatchers {
       const { filter, qos, noLocal, retainAsPublished, identifier } = subscription;
       const starts: LogPosition[] = [];
       for (const [source, offset] of subscription.starts) {
-        if (offset > cursorOf(session, source)) starts.push(positionIn(source, offset));
+        if (offset > sessionCursor(session, source)) starts.push(positionIn(source, offset));
       }
       const isPending = session.retained?.isPending(filter) === true;
       stored.push({
@@ -161,8 +162,8 @@ export class Dispatchers {
   ): void {
     if (subscriptions.length === 0) return;
     if (!this.#running) this.#start();
-    const startsOf = new Map<string, Map<string, number>>();
-    for (const { filter, starts } of subscriptions) startsOf.set(filter, offsetsByPartition(starts));
+    const startsByFilter = new Map<string, Map<string, number>>();
+    for (const { filter, starts } of subscriptions) startsByFilter.set(filter, offsetsByPartition(starts));
     for (const { starts: _starts, isRetainedPending: _isPending, ...subscription } of subscriptions) {
       const restored = { ...subscription, subscriber: session, starts: new Map<LogSource, number>() };
       session.subscriptions.set(restored.filter, restored);
@@ -174,7 +175,7 @@ export class Dispatchers {
       // A crash may have truncated a log that is not flushed after every batch.
       const cursor = Math.min(offsets.get(key) ?? 0, dispatcher.partition.logEndOffset);
       session.lag?.beginMissed(dispatcher, cursor);
-      for (const [filter, starts] of startsOf) {
+      for (const [filter, starts] of startsByFilter) {
         const start = starts.get(key);
         if (start !== undefined) session.subscriptions.get(filter)?.starts.set(dispatcher, start);
       }
@@ -211,7 +212,7 @@ export class Dispatchers {
     this.#running = true;
     for (const topic of this.#options.hub.topics.list()) {
       if (topic.internal) continue;
-      for (const partition of topic.partitions) this.#add(partition, this.#endOf(partition));
+      for (const partition of topic.partitions) this.#add(partition, this.#readableEndOffset(partition));
     }
   }
 
@@ -229,7 +230,7 @@ export class Dispatchers {
   }
 
   /** The initial dispatcher position. It must be readable, or catch-up would stall on an open transaction. */
-  #endOf(partition: Partition): number {
+  #readableEndOffset(partition: Partition): number {
     return this.#options.mappings.visibilityOf(partition.topic) === 'lastStable'
       ? partition.lastStableOffset
       : partition.highWatermark;
@@ -256,7 +257,7 @@ export class Dispatchers {
 }
 
 /** The session's next offset in a partition, whether live or lagging. */
-function cursorOf(session: Session, source: LogSource): number {
+function sessionCursor(session: Session, source: LogSource): number {
   return session.lag?.offsetOf(source) ?? source.position;
 }
 

@@ -23,15 +23,15 @@ export class RecordReader implements Origin {
   readonly #counters: MqttCounters;
   #nowMs = 0;
   /**
-   * The previous record's match, if it depends only on the attributes at `#lastStart`. Consecutive records often have
+   * The previous record's match, if it depends only on the attributes at `#lastAttributesStart`. Consecutive records often have
    * identical attributes. Reset for each range, because range buffers are reused.
    */
-  #last: Match<Session> | undefined;
-  #lastStart = 0;
-  #lastEnd = 0;
+  #lastMatch: Match<Session> | undefined;
+  #lastAttributesStart = 0;
+  #lastAttributesEnd = 0;
   /** The current record has the same attributes as the previous one. */
-  #sameAttributes = false;
-  #isLastRead = false;
+  #hasSameAttributes = false;
+  #isLastMatchDecoded = false;
   #source: LogSource | undefined;
 
   constructor(options: RecordReaderOptions) {
@@ -65,7 +65,7 @@ export class RecordReader implements Origin {
   open(range: RecordRange): void {
     this.#nowMs = this.#clock.now();
     this.#cursor.reset(range);
-    this.#last = undefined;
+    this.#lastMatch = undefined;
     this.message.beginRange(range.bytes, range.end);
   }
 
@@ -91,22 +91,23 @@ export class RecordReader implements Origin {
   match(source: LogSource): Match<Session> {
     this.#source = source;
     const cursor = this.#cursor;
-    const last = this.#last;
-    this.#sameAttributes = last !== undefined && this.#hasLastAttributes() && this.#topics.isCurrent(last);
-    this.#lastStart = cursor.attributesStart;
-    this.#lastEnd = cursor.attributesEnd;
-    if (last !== undefined && this.#sameAttributes) return last;
+    const lastMatch = this.#lastMatch;
+    this.#hasSameAttributes =
+      lastMatch !== undefined && this.#hasLastAttributes() && this.#topics.isCurrent(lastMatch);
+    this.#lastAttributesStart = cursor.attributesStart;
+    this.#lastAttributesEnd = cursor.attributesEnd;
+    if (lastMatch !== undefined && this.#hasSameAttributes) return lastMatch;
     const match = this.#topics.match(cursor, source.name);
-    this.#last = cursor.headerCount === 0 && this.#topics.matchedByAttribute(cursor) ? match : undefined;
-    this.#isLastRead = false;
+    this.#lastMatch = cursor.headerCount === 0 && this.#topics.matchedByAttribute(cursor) ? match : undefined;
+    this.#isLastMatchDecoded = false;
     return match;
   }
 
   #hasLastAttributes(): boolean {
     const { bytes, attributesStart: start, headerCount } = this.#cursor;
-    const length = this.#lastEnd - this.#lastStart;
+    const length = this.#lastAttributesEnd - this.#lastAttributesStart;
     if (headerCount > 0 || this.#cursor.attributesEnd - start !== length) return false;
-    const lastStart = this.#lastStart;
+    const lastStart = this.#lastAttributesStart;
     for (let at = length - 1; at >= 0; at--) if (bytes[start + at] !== bytes[lastStart + at]) return false;
     return true;
   }
@@ -122,11 +123,11 @@ export class RecordReader implements Origin {
   /** Returns false if the session is blocked and the record must be retried. */
   deliver(session: Session, delivery: Delivery<Session>): boolean {
     const message = this.message;
-    let effective: Delivery<Session> | null | undefined = delivery;
-    if (delivery.own !== undefined && message.isFrom(session.clientIdBytes)) effective = delivery.own;
-    if (effective === null) return true;
+    let effectiveDelivery: Delivery<Session> | null | undefined = delivery;
+    if (delivery.own !== undefined && message.isFrom(session.clientIdBytes)) effectiveDelivery = delivery.own;
+    if (effectiveDelivery === null) return true;
     if (session.version === 5) message.buildProperties(this.#cursor);
-    return session.deliver(message, effective, this);
+    return session.deliver(message, effectiveDelivery, this);
   }
 
   /** Decodes an in-flight message for resending. Message expiry no longer applies. */
@@ -137,8 +138,13 @@ export class RecordReader implements Origin {
   }
 
   #read({ encodedTopic, defaultQos, ignoresRetain }: Match<Session>): void {
-    if (this.#sameAttributes && this.#isLastRead && this.message.readWithSameAttributes(this.#cursor)) return;
-    this.#isLastRead = true;
+    if (
+      this.#hasSameAttributes &&
+      this.#isLastMatchDecoded &&
+      this.message.readWithSameAttributes(this.#cursor)
+    )
+      return;
+    this.#isLastMatchDecoded = true;
     this.message.read(this.#cursor, encodedTopic, this.#nowMs, defaultQos);
     if (ignoresRetain) this.message.retain = false;
   }

@@ -44,9 +44,9 @@ export function handleConnect(
     if (!hasValidFlags(firstByte, packet.version))
       throw malformed('Invalid fixed header flags in CONNECT [MQTT-2.1.3-1]');
     checkPacket(client, packet);
-    const identified = identify(client, packet);
-    if (!(identified instanceof Promise)) return accept(client, callbacks, packet, identified)?.catch(reject);
-    return identified
+    const identity = identify(client, packet);
+    if (!(identity instanceof Promise)) return accept(client, callbacks, packet, identity)?.catch(reject);
+    return identity
       .then((result) => (client.isAwaitingConnect ? accept(client, callbacks, packet, result) : undefined))
       .catch(reject);
   } catch (error) {
@@ -115,7 +115,10 @@ export function grantedExpirySeconds(
 }
 
 /** An MQTT 3 session ends with its connection if clean, and otherwise gets the maximum (3.1.1 section 3.1.2.4). */
-function expiryOf({ version, clean, sessionExpirySeconds }: ConnectPacket, options: MqttOptions): number {
+function negotiateExpirySeconds(
+  { version, clean, sessionExpirySeconds }: ConnectPacket,
+  options: MqttOptions,
+): number {
   const requestedSeconds = version === 5 ? sessionExpirySeconds : clean ? 0 : NEVER_EXPIRES;
   return grantedExpirySeconds(requestedSeconds, options);
 }
@@ -135,7 +138,7 @@ function accept(
     clientId,
     principal: { ...principal, clientId },
     authenticationData,
-    expirySeconds: expiryOf(packet, context.options),
+    expirySeconds: negotiateExpirySeconds(packet, context.options),
   };
   checkWillAccess(connect);
   if (connect.expirySeconds === 0 && context.sessions.isUnknown(clientId)) {
@@ -175,43 +178,47 @@ function takeOver({ client: { context }, clientId, principal }: ConnectAttempt):
 async function acceptPersistent(connect: ConnectAttempt): Promise<void> {
   const { client, packet, clientId, principal, expirySeconds } = connect;
   const { hub, sessions } = client.context;
-  if (!sessions.isServing(clientId)) throw unavailable('Session state is unavailable');
+  if (!sessions.isServing(clientId)) throw unavailableError('Session state is unavailable');
   takeOver(connect);
   await sessions.detached(clientId);
   // Check the CONNACK size first, so that a rejection leaves the stored session unchanged.
   if (!client.isAwaitingConnect || !checkConnack(connect)) return;
-  const refused = packet.clean ? undefined : await sessions.qos2Recovery.applyRecovered(clientId);
-  if (refused !== undefined) throw unavailable(refused.message);
-  const previous = await sessions.load(clientId);
-  checkOwner(hub.access, principal, previous?.session.owner);
-  const resumed = packet.clean ? undefined : previous;
-  if (previous !== undefined && resumed === undefined && (await sessions.end(clientId)) !== undefined) {
-    throw unavailable('The previous session could not be discarded');
+  const rejection = packet.clean ? undefined : await sessions.qos2Recovery.applyRecovered(clientId);
+  if (rejection !== undefined) throw unavailableError(rejection.message);
+  const previousRecords = await sessions.load(clientId);
+  checkOwner(hub.access, principal, previousRecords?.session.owner);
+  const resumedRecords = packet.clean ? undefined : previousRecords;
+  if (
+    previousRecords !== undefined &&
+    resumedRecords === undefined &&
+    (await sessions.end(clientId)) !== undefined
+  ) {
+    throw unavailableError('The previous session could not be discarded');
   }
   if (!client.isAwaitingConnect) return;
-  if (expirySeconds === 0 && resumed === undefined) {
+  if (expirySeconds === 0 && resumedRecords === undefined) {
     completeConnect(connect, undefined, false);
     return;
   }
-  if (previous === undefined && sessions.isFull) {
+  if (previousRecords === undefined && sessions.isFull) {
     throw new MqttError('sessions', REASON.QUOTA_EXCEEDED, 'Persistent session limit reached');
   }
-  const owner = ownerToStore(hub.access, principal, resumed?.session);
+  const owner = ownerToStore(hub.access, principal, resumedRecords?.session);
   const records = await sessions.begin(
     clientId,
-    { expirySeconds, will: storedWillOf(connect), owner },
-    resumed,
+    { expirySeconds, will: toStoredWill(connect), owner },
+    resumedRecords,
   );
-  if ('refused' in records) throw unavailable(records.message);
-  if (client.isAwaitingConnect) completeConnect(connect, records, resumed !== undefined);
+  if ('refused' in records) throw unavailableError(records.message);
+  if (client.isAwaitingConnect) completeConnect(connect, records, resumedRecords !== undefined);
   else await sessions.abortConnect(clientId, records);
 }
 
-function unavailable(message: string): MqttError {
+function unavailableError(message: string): MqttError {
   return new MqttError('unavailable', REASON.SERVER_UNAVAILABLE, message);
 }
 
-function storedWillOf({ packet, principal }: ConnectAttempt): StoredWill | undefined {
+function toStoredWill({ packet, principal }: ConnectAttempt): StoredWill | undefined {
   const { will } = packet;
   if (will === undefined) return undefined;
   const { topic, payload, qos, retain, bytes } = will;
@@ -227,9 +234,9 @@ function storedWillOf({ packet, principal }: ConnectAttempt): StoredWill | undef
 }
 
 /** MQTT 3.1 has no Session Present flag. */
-function encodeAccepted(
+function encodeSuccessConnack(
   { client, packet, clientId, expirySeconds, authenticationData }: ConnectAttempt,
-  isPresent: boolean,
+  isSessionPresent: boolean,
 ): Buffer {
   const { authenticationMethod } = packet;
   const properties = {
@@ -237,31 +244,31 @@ function encodeAccepted(
     // [MQTT-4.12.0-5]
     ...(authenticationMethod && authenticationData ? { authenticationMethod, authenticationData } : {}),
   };
-  return encodeConnack(packet.version, REASON.SUCCESS, isPresent && packet.version > 3, properties);
+  return encodeConnack(packet.version, REASON.SUCCESS, isSessionPresent && packet.version > 3, properties);
 }
 
 /** Rejects the client and returns false if CONNACK would exceed its Maximum Packet Size. */
 function checkConnack(connect: ConnectAttempt): boolean {
   const { client, packet } = connect;
-  if (encodeAccepted(connect, false).length <= packet.packetBytesMax) return true;
+  if (encodeSuccessConnack(connect, false).length <= packet.packetBytesMax) return true;
   client.reject(undefined, 'CONNACK is larger than the Maximum Packet Size [MQTT-3.1.2-24]');
   return false;
 }
 
-/** Sends CONNACK and starts the session. `isPresent` is the Session Present flag [MQTT-3.2.2-3]. */
+/** Sends CONNACK and starts the session. `isSessionPresent` is the Session Present flag [MQTT-3.2.2-3]. */
 function completeConnect(
   connect: ConnectAttempt,
   records: StoredRecords | undefined,
-  isPresent: boolean,
+  isSessionPresent: boolean,
 ): void {
   const { client } = connect;
   client.context.counters.sent[PACKET_TYPE.CONNACK]!++;
-  client.output.write(encodeAccepted(connect, isPresent));
+  client.output.write(encodeSuccessConnack(connect, isSessionPresent));
   const accepted = newSession(connect);
   client.accept(accepted);
   if (records === undefined) return;
-  client.context.sessions.attach(accepted.session, records, (refused) =>
-    client.fail(new MqttError('unstorable', REASON_BY_ERROR[refused.refused], refused.message)),
+  client.context.sessions.attach(accepted.session, records, (rejection) =>
+    client.fail(new MqttError('unstorable', REASON_BY_ERROR[rejection.refused], rejection.message)),
   );
   client.context.shared.rejoin(accepted.session);
   resumeRetained(accepted.session, records.subscriptions, retainedContextOf(client.context));
@@ -282,14 +289,14 @@ function capabilities(
     maximumPacketSize: options.packetBytesMax,
     sharedSubscriptionAvailable: true,
     ...(packet.sessionExpirySeconds === expirySeconds ? {} : { sessionExpiryInterval: expirySeconds }),
-    ...(packet.wantsResponseInformation ? { responseInformation: responseInformationOf(clientId) } : {}),
+    ...(packet.wantsResponseInformation ? { responseInformation: responseTopicPrefix(clientId) } : {}),
     ...(packet.clientId === '' ? { assignedClientIdentifier: clientId } : {}),
     ...(keepAliveMaxSeconds === undefined ? {} : { serverKeepAlive: keepAliveMaxSeconds }),
   };
 }
 
 /** The client's response topic prefix (section 4.10.1). */
-function responseInformationOf(clientId: string): string {
+function responseTopicPrefix(clientId: string): string {
   return `response/${clientId.replaceAll(/[+#/]/g, '_')}/`;
 }
 
@@ -298,10 +305,11 @@ function effectiveKeepAlive(
   { options }: Context,
   { version, keepAliveSeconds }: ConnectPacket,
 ): { readonly keepAliveSeconds: number; readonly keepAliveMaxSeconds: number | undefined } {
-  const maximum = options.keepaliveMaxSeconds;
-  const isWithin = keepAliveSeconds > 0 && keepAliveSeconds <= maximum;
-  if (version < 5 || maximum === 0 || isWithin) return { keepAliveSeconds, keepAliveMaxSeconds: undefined };
-  return { keepAliveSeconds: maximum, keepAliveMaxSeconds: maximum };
+  const maxSeconds = options.keepaliveMaxSeconds;
+  const isWithinLimit = keepAliveSeconds > 0 && keepAliveSeconds <= maxSeconds;
+  if (version < 5 || maxSeconds === 0 || isWithinLimit)
+    return { keepAliveSeconds, keepAliveMaxSeconds: undefined };
+  return { keepAliveSeconds: maxSeconds, keepAliveMaxSeconds: maxSeconds };
 }
 
 function newSession({ client, callbacks, packet, clientId, principal }: ConnectAttempt): Accepted {

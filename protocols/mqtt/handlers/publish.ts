@@ -37,7 +37,7 @@ export const publishHandler: PacketHandler = {
     if (version === 5)
       properties.read(bytes, bounds.propertiesStart, bounds.propertiesEnd, PROPERTY_SCOPE.PUBLISH);
     const route =
-      version === 5 && properties.topicAlias >= 0 ? resolveAlias(client, bytes) : routeOf(client, bytes);
+      version === 5 && properties.topicAlias >= 0 ? resolveAlias(client, bytes) : resolveRoute(client, bytes);
     if (bounds.qos === 2 && isDuplicate(client)) return undefined;
     const rejection = route.rejection || (mayWrite(client, route) ? 0 : REASON.NOT_AUTHORIZED);
     if (route.rejection !== 0) client.context.counters.topicsRefused++;
@@ -54,12 +54,12 @@ export const publishHandler: PacketHandler = {
       );
     }
     if (bounds.qos === 2 && client.session.durable !== undefined) {
-      const written = client.context.sessions.qos2Recovery.ensureCheckpoint(partition);
-      if (written !== undefined) return written;
+      const checkpointWrite = client.context.sessions.qos2Recovery.ensureCheckpoint(partition);
+      if (checkpointWrite !== undefined) return checkpointWrite;
     }
     const payloadLength = bounds.payloadEnd - bounds.payloadStart;
     bounds.retain = bounds.retain && !route.ignoresRetain;
-    let stored: Promise<Published | AppendRejected>;
+    let logWrite: Promise<Published | AppendRejected>;
     if (bounds.retain) {
       const topic = route.mqttTopic;
       const { retained } = client.context;
@@ -68,16 +68,16 @@ export const publishHandler: PacketHandler = {
       if (retainRejection !== 0)
         return reject(client, retainRejection, `Retained message limit exceeded for "${topic}"`);
       prepareRecord(client, route, bytes);
-      stored = retained.publish(topic, partition, record.fill);
+      logWrite = retained.publish(topic, partition, record.fill);
     } else {
       prepareRecord(client, route, bytes);
-      stored = client.context.hub.publish(partition, record.fill);
+      logWrite = client.context.hub.publish(partition, record.fill);
     }
     client.context.counters.publishesReceived++;
     client.context.counters.publishBytesReceived += payloadLength;
     if (bounds.qos === 2) client.session.durable?.receiving(bounds.packetId, partition, record.offset);
-    client.publishes.add(stored, bounds.qos, bounds.packetId, payloadLength);
-    if (client.context.hooks.published !== undefined) callPublishedHook(client, route, stored);
+    client.publishes.add(logWrite, bounds.qos, bounds.packetId, payloadLength);
+    if (client.context.hooks.published !== undefined) callPublishedHook(client, route, logWrite);
     return undefined;
   },
 };
@@ -95,7 +95,7 @@ function hasTooManyProperties(client: ConnectedClient): boolean {
 
 function isAuthorized(client: ConnectedClient, route: Route): boolean {
   const { hooks, counters } = client.context;
-  const reasonCode = hooks.authorizePublish?.(hookClientOf(client), hookPublishOf(route));
+  const reasonCode = hooks.authorizePublish?.(hookClientOf(client), toHookPublish(route));
   if (reasonCode === undefined) return true;
   counters.hookRefusals++;
   reject(client, reasonCode, `Publishing to "${route.key}" is denied by the access policy`);
@@ -105,19 +105,19 @@ function isAuthorized(client: ConnectedClient, route: Route): boolean {
 function callPublishedHook(
   client: ConnectedClient,
   route: Route,
-  stored: Promise<Published | AppendRejected>,
+  logWrite: Promise<Published | AppendRejected>,
 ): void {
-  const publish = hookPublishOf(route);
-  void stored.then((result) => {
+  const publish = toHookPublish(route);
+  void logWrite.then((result) => {
     if (result.refused === undefined) client.context.hooks.published?.(hookClientOf(client), publish);
   });
 }
 
-function hookPublishOf(route: Route): HookPublish {
+function toHookPublish(route: Route): HookPublish {
   return { topic: route.mqttTopic, qos: bounds.qos, retain: bounds.retain };
 }
 
-function routeOf({ context, session, clientRoutes }: ConnectedClient, bytes: Buffer): Route {
+function resolveRoute({ context, session, clientRoutes }: ConnectedClient, bytes: Buffer): Route {
   const route = context.routes.find(bytes, bounds.topicStart, bounds.topicEnd);
   return route.usesClientId ? route.forClient(clientRoutes, session.clientId) : route;
 }
@@ -130,11 +130,11 @@ function resolveAlias(client: ConnectedClient, bytes: Buffer): Route {
     throw new MqttError('topic-alias', REASON.TOPIC_ALIAS_INVALID, `Topic alias ${alias} is out of range`);
   }
   if (bounds.topicEnd === bounds.topicStart) {
-    const known = client.aliases.get(alias);
-    if (known === undefined) throw protocolError(`Topic alias ${alias} has not been set`);
-    return known;
+    const aliasedRoute = client.aliases.get(alias);
+    if (aliasedRoute === undefined) throw protocolError(`Topic alias ${alias} has not been set`);
+    return aliasedRoute;
   }
-  const route = routeOf(client, bytes);
+  const route = resolveRoute(client, bytes);
   client.aliases.set(alias, route);
   return route;
 }
@@ -189,11 +189,11 @@ function prepareRecord(client: ConnectedClient, route: Route, bytes: Buffer): vo
   record.propertyBytes = bytes;
   record.attributes =
     withProperties && properties.hasStandardProperties
-      ? encodeAttributes(attributesOf(client, route), { bytes, values: properties })
+      ? encodeAttributes(publishAttributes(client, route), { bytes, values: properties })
       : cachedAttributes(client, route);
 }
 
-function attributesOf({ session }: ConnectedClient, route: Route) {
+function publishAttributes({ session }: ConnectedClient, route: Route) {
   const { qos, retain, packetId } = bounds;
   const sessionNumber = session.durable?.sessionNumber;
   return { topic: route.key, clientId: session.clientIdBytes, qos, retain, packetId, sessionNumber };
@@ -201,10 +201,10 @@ function attributesOf({ session }: ConnectedClient, route: Route) {
 
 /** Attributes of a publish without properties. They are cached, since only the packet ID varies. */
 function cachedAttributes(client: ConnectedClient, route: Route): Uint8Array {
-  if (route.key.length > CACHED_TOPIC_BYTES_MAX) return encodeAttributes(attributesOf(client, route));
+  if (route.key.length > CACHED_TOPIC_BYTES_MAX) return encodeAttributes(publishAttributes(client, route));
   const variant = bounds.qos + (bounds.retain ? 3 : 0);
   const variants = client.attributes.get(route) ?? addCacheEntry(client, route);
-  const cached = variants[variant] ?? encodeAttributes(attributesOf(client, route));
+  const cached = variants[variant] ?? encodeAttributes(publishAttributes(client, route));
   variants[variant] = cached;
   if (bounds.qos === 2) patchPacketId(cached, bounds.packetId);
   return cached;

@@ -23,20 +23,20 @@ export const subscribeHandler: PacketHandler = {
   name: 'SUBSCRIBE',
   handle(client, _firstByte, bytes, start, end) {
     const { session } = client;
-    const packet = readReplays(readSubscribe(bytes, start, end, session.version));
+    const packet = parseReplayRequests(readSubscribe(bytes, start, end, session.version));
     // Validate every filter first, so that an invalid packet has no partial effect.
     for (const request of packet.requests) checkRequest(request);
     const preparing = prepare(client, packet);
     if (preparing !== undefined) return preparing;
-    const added: Added = { filters: new Set(), bytes: 0 };
-    const codes = packet.requests.map((request) => codeOf(client, request, added));
-    const subscriptions = granted(client, packet, codes);
+    const added: AddedFilters = { filters: new Set(), bytes: 0 };
+    const codes = packet.requests.map((request) => decideSubackCode(client, request, added));
+    const subscriptions = grantedSubscriptions(client, packet, codes);
     const requests = retainedRequests(client, packet, codes);
     client.context.dispatchers.subscribe(subscriptions);
     joinGroups(client, packet, codes);
-    prepared.delete(client);
+    preparationByClient.delete(client);
     if (subscriptions.length > 0) session.durable?.subscribed(subscriptions.map(({ filter }) => filter));
-    session.sendDurably(subackOf(session, packet.packetId, codes));
+    session.sendDurably(buildSuback(session, packet.packetId, codes));
     if (requests.length > 0) {
       client.context.sys.sendCurrent(session, requests);
       retainedDeliveryOf(session, retainedContextOf(client.context)).add(requests);
@@ -46,15 +46,15 @@ export const subscribeHandler: PacketHandler = {
 };
 
 /** A filter and its optional replay start. */
-interface Request extends SubscriptionRequest {
+interface ReplayableRequest extends SubscriptionRequest {
   readonly from: string | undefined;
 }
 
-interface Packet extends SubscribePacket {
-  readonly requests: readonly Request[];
+interface ReplayablePacket extends SubscribePacket {
+  readonly requests: readonly ReplayableRequest[];
 }
 
-function readReplays(packet: SubscribePacket): Packet {
+function parseReplayRequests(packet: SubscribePacket): ReplayablePacket {
   const requests = packet.requests.map((request) => {
     const { filter, from } = splitReplayFilter(request.filter);
     return { ...request, filter, from: from ?? packet.from };
@@ -63,49 +63,51 @@ function readReplays(packet: SubscribePacket): Packet {
 }
 
 /** Results of the asynchronous work for the deferred packet. */
-interface Prepared {
+interface PreparationResult {
   /** Start offsets by replay start; undefined if the lookup failed. */
   readonly offsets: ReadonlyMap<string, ReadonlyMap<Partition, number> | undefined>;
   /** Storage errors by shared filter. */
   readonly refused: ReadonlyMap<string, AppendRejected>;
 }
-const prepared = new WeakMap<ConnectedClient, Prepared>();
+const preparationByClient = new WeakMap<ConnectedClient, PreparationResult>();
 
 /** Defers the packet to look up replay offsets and to store shared groups, which must be on disk before SUBACK. */
-function prepare(client: ConnectedClient, { requests }: Packet): undefined | Promise<void> {
-  if (prepared.has(client)) return undefined;
+function prepare(client: ConnectedClient, { requests }: ReplayablePacket): undefined | Promise<void> {
+  if (preparationByClient.has(client)) return undefined;
   const { hub, shared } = client.context;
   const starts = new Map<string, ReplayStart>();
-  const groups: Promise<readonly [string, AppendRejected | undefined]>[] = [];
+  const groupWrites: Promise<readonly [string, AppendRejected | undefined]>[] = [];
   for (const { filter, from } of requests) {
     if (!maySubscribe(client, filter)) continue;
     const isGroup = isShared(filter) && from === undefined && !shared.isFull(filter);
-    const stored = isGroup ? shared.prepare(filter, client.session) : undefined;
-    if (stored !== undefined) groups.push(stored.then((refused) => [filter, refused] as const));
+    const groupWrite = isGroup ? shared.prepare(filter, client.session) : undefined;
+    if (groupWrite !== undefined) groupWrites.push(groupWrite.then((refused) => [filter, refused] as const));
     const start = from === undefined ? undefined : parseReplayStart(from, client.receivedAtMs);
     if (from !== undefined && start !== undefined) starts.set(from, start);
   }
-  if (starts.size === 0 && groups.length === 0) return undefined;
-  const searches = [...starts].map(async ([from, start]) => {
+  if (starts.size === 0 && groupWrites.length === 0) return undefined;
+  const offsetLookups = [...starts].map(async ([from, start]) => {
     const offsets = await replayOffsets(hub, start).catch((error: unknown) => {
       hub.log.error('mqtt-replay-failed', { clientId: client.session.clientId, error });
       return undefined;
     });
     return [from, offsets] as const;
   });
-  return Promise.all([Promise.all(searches), Promise.all(groups)]).then(([found, stored]) => {
-    const refused = stored.flatMap(([filter, error]) =>
-      error === undefined ? [] : [[filter, error] as const],
-    );
-    prepared.set(client, { offsets: new Map(found), refused: new Map(refused) });
-  });
+  return Promise.all([Promise.all(offsetLookups), Promise.all(groupWrites)]).then(
+    ([offsetEntries, writeResults]) => {
+      const refused = writeResults.flatMap(([filter, error]) =>
+        error === undefined ? [] : [[filter, error] as const],
+      );
+      preparationByClient.set(client, { offsets: new Map(offsetEntries), refused: new Map(refused) });
+    },
+  );
 }
 
 /** The closest reason code in section 3.9.3 to "unsupported kind of subscription". */
 const REPLAY_FORBIDDEN = REASON.SHARED_SUBSCRIPTIONS_NOT_SUPPORTED;
 
 /** Adds a reason string if the client wants one and it fits the Maximum Packet Size [MQTT-3.9.2-1]. */
-function subackOf(session: Session, packetId: number, codes: readonly number[]): Buffer {
+function buildSuback(session: Session, packetId: number, codes: readonly number[]): Buffer {
   const failure = codes.find(isFailure);
   const reason = failure === undefined || !session.wantsReasons ? undefined : REASON_STRINGS[failure];
   const packet = encodeSuback(session.version, packetId, codes, reason);
@@ -121,7 +123,7 @@ const REASON_STRINGS: Readonly<Record<number, string>> = {
 };
 
 /** The new filters in one packet, and an upper bound on their memory. */
-interface Added {
+interface AddedFilters {
   readonly filters: Set<string>;
   bytes: number;
 }
@@ -133,7 +135,7 @@ function checkRequest({ filter, noLocal }: SubscriptionRequest): void {
 }
 
 /** The code that SUBACK gives for one filter [MQTT-3.8.4-5]. */
-function codeOf(client: ConnectedClient, request: Request, added: Added): number {
+function decideSubackCode(client: ConnectedClient, request: ReplayableRequest, added: AddedFilters): number {
   const reasonCode =
     checkAccess(client, request) ||
     checkGroup(client, request) ||
@@ -153,21 +155,21 @@ function maySubscribe({ session, context }: ConnectedClient, filter: string): bo
   return access.allowsSubscription(session.principal, filter);
 }
 
-function checkAccess(client: ConnectedClient, { filter }: Request): number {
+function checkAccess(client: ConnectedClient, { filter }: ReplayableRequest): number {
   if (maySubscribe(client, filter)) return REASON.SUCCESS;
   client.context.hub.access.denied(client.session.principal, 'read', 'mqtt', filter);
   return REASON.NOT_AUTHORIZED;
 }
 
-function checkGroup(client: ConnectedClient, { filter }: Request): number {
-  const refused = prepared.get(client)?.refused.get(filter);
-  return refused === undefined ? REASON.SUCCESS : REASON_BY_ERROR[refused.refused];
+function checkGroup(client: ConnectedClient, { filter }: ReplayableRequest): number {
+  const rejection = preparationByClient.get(client)?.refused.get(filter);
+  return rejection === undefined ? REASON.SUCCESS : REASON_BY_ERROR[rejection.refused];
 }
 
 /** Joins the granted shared subscriptions and undoes the preparation of rejected ones. */
 function joinGroups(
   { session, context }: ConnectedClient,
-  { requests }: Packet,
+  { requests }: ReplayablePacket,
   codes: readonly number[],
 ): void {
   for (const [index, { filter }] of requests.entries()) {
@@ -178,12 +180,12 @@ function joinGroups(
   }
 }
 
-function checkReplay(client: ConnectedClient, { filter, from }: Request): number {
+function checkReplay(client: ConnectedClient, { filter, from }: ReplayableRequest): number {
   if (from === undefined) return REASON.SUCCESS;
   // All members of a shared group use the same cursor.
   if (isShared(filter) || !client.context.mappings.allowsReplay(filter)) return REPLAY_FORBIDDEN;
-  const isFound = prepared.get(client)?.offsets.get(from) !== undefined;
-  return isFound ? REASON.SUCCESS : REASON.IMPLEMENTATION_SPECIFIC_ERROR;
+  const hasOffsets = preparationByClient.get(client)?.offsets.get(from) !== undefined;
+  return hasOffsets ? REASON.SUCCESS : REASON.IMPLEMENTATION_SPECIFIC_ERROR;
 }
 
 function checkHook(client: ConnectedClient, { filter, qos }: SubscriptionRequest): number {
@@ -194,16 +196,16 @@ function checkHook(client: ConnectedClient, { filter, qos }: SubscriptionRequest
   return reasonCode;
 }
 
-function granted(
+function grantedSubscriptions(
   client: ConnectedClient,
-  { requests, identifier }: Packet,
+  { requests, identifier }: ReplayablePacket,
   codes: readonly number[],
 ): NewSubscription[] {
   return requests
     .filter((_request, index) => !isFailure(codes[index]!))
     .map(({ filter, from, qos, noLocal, retainAsPublished }) => ({
       subscriber: client.session,
-      from: from === undefined ? undefined : prepared.get(client)?.offsets.get(from),
+      from: from === undefined ? undefined : preparationByClient.get(client)?.offsets.get(from),
       filter,
       qos,
       noLocal,
@@ -230,7 +232,7 @@ function retainedRequests(
 function checkLimits(
   { session, context }: ConnectedClient,
   { filter }: SubscriptionRequest,
-  added: Added,
+  added: AddedFilters,
 ): number {
   const { subscriptionsMax, subscriptionBytesTotalMax } = context.options;
   if (isShared(filter) && context.shared.isFull(filter)) return REASON.QUOTA_EXCEEDED;

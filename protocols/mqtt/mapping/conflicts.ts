@@ -16,30 +16,33 @@ export function mappingConflicts(
   label: (index: number) => string,
 ): MappingConflict[] {
   const conflicts: MappingConflict[] = [];
-  const valid: { readonly index: number; readonly compiled: CompiledRule }[] = [];
+  const validRules: { readonly index: number; readonly compiled: CompiledRule }[] = [];
   for (const [index, rule] of rules.entries()) {
     const problems = ruleProblems(rule);
     conflicts.push(...problems.map((problem) => ({ index, ...problem })));
     if (problems.length > 0) continue;
     const compiled = new CompiledRule(rule);
-    const shadowing = valid.find((earlier) => covers(earlier.compiled.pattern, compiled.pattern));
-    if (shadowing) conflicts.push({ index, ...unreachableRule(rule, label(shadowing.index)) });
-    else conflicts.push(...ambiguitiesOf(compiled, valid, label).map((problem) => ({ index, ...problem })));
-    valid.push({ index, compiled });
+    const shadowingRule = validRules.find((earlier) => covers(earlier.compiled.pattern, compiled.pattern));
+    if (shadowingRule) conflicts.push({ index, ...unreachableRule(rule, label(shadowingRule.index)) });
+    else
+      conflicts.push(
+        ...findAmbiguities(compiled, validRules, label).map((problem) => ({ index, ...problem })),
+      );
+    validRules.push({ index, compiled });
   }
   return conflicts;
 }
 
-function unreachableRule({ match }: MappingRule, shadowing: string): RuleProblem {
+function unreachableRule({ match }: MappingRule, shadowingRule: string): RuleProblem {
   return {
     key: 'match',
-    message: `"${match}" is unreachable: ${shadowing} comes first and matches all of its topics`,
+    message: `"${match}" is unreachable: ${shadowingRule} comes first and matches all of its topics`,
     hint: 'the first matching rule wins; put the narrower rule first',
   };
 }
 
 /** Reports earlier rules that can produce the same Kafka topic and key as this one. */
-function ambiguitiesOf(
+function findAmbiguities(
   compiled: CompiledRule,
   earlier: readonly { readonly index: number; readonly compiled: CompiledRule }[],
   label: (index: number) => string,
@@ -64,9 +67,10 @@ function areAmbiguous(left: CompiledRule, right: CompiledRule): boolean {
 }
 
 function encodesWholeTopic({ rule, keyTemplate }: CompiledRule): boolean {
-  const [only, ...more] = keyTemplate;
+  const [firstPart, ...otherParts] = keyTemplate;
   return (
-    rule.preset === 'dotted' || (more.length === 0 && only?.kind === 'value' && only.name === 'mqttTopic')
+    rule.preset === 'dotted' ||
+    (otherParts.length === 0 && firstPart?.kind === 'value' && firstPart.name === 'mqttTopic')
   );
 }
 
@@ -74,69 +78,72 @@ function encodesWholeTopic({ rule, keyTemplate }: CompiledRule): boolean {
 type Glob = readonly string[];
 
 /** Wildcards for one level and for any text. They cannot collide with a single character. */
-const LEVEL = 'level';
-const ANYTHING = 'anything';
+const ANY_LEVEL = 'level';
+const ANY_TEXT = 'anything';
 
 function topicGlob({ pattern, topicTemplate, rule, defaultTopic }: CompiledRule): Glob {
-  if (rule.preset === 'dotted') return globOf(pattern, '.');
-  if (topicTemplate === undefined) return defaultTopic === undefined ? [ANYTHING] : [...defaultTopic];
-  return templateGlob(topicTemplate, [ANYTHING]);
+  if (rule.preset === 'dotted') return patternGlob(pattern, '.');
+  if (topicTemplate === undefined) return defaultTopic === undefined ? [ANY_TEXT] : [...defaultTopic];
+  return templateGlob(topicTemplate, [ANY_TEXT]);
 }
 
 function keyGlob({ pattern, keyTemplate }: CompiledRule): Glob {
-  return templateGlob(keyTemplate, globOf(pattern, '/'));
+  return templateGlob(keyTemplate, patternGlob(pattern, '/'));
 }
 
-function templateGlob(template: Template, whole: Glob): Glob {
+function templateGlob(template: Template, mqttTopicGlob: Glob): Glob {
   return template.flatMap((part) => {
     if (part.kind === 'text') return [...part.text];
-    if (part.name === 'mqttTopic') return whole;
-    return part.name === 'clientId' ? [ANYTHING] : [LEVEL];
+    if (part.name === 'mqttTopic') return mqttTopicGlob;
+    return part.name === 'clientId' ? [ANY_TEXT] : [ANY_LEVEL];
   });
 }
 
-function globOf({ levels, isOpen }: Pattern, separator: string): Glob {
+function patternGlob({ levels, isOpen }: Pattern, separator: string): Glob {
   const glob = levels.flatMap((level, depth) => [
     ...(depth > 0 ? [separator] : []),
-    ...(level.kind === 'literal' ? level.text : [LEVEL]),
+    ...(level.kind === 'literal' ? level.text : [ANY_LEVEL]),
   ]);
-  return isOpen ? [...glob, ANYTHING] : glob;
+  return isOpen ? [...glob, ANY_TEXT] : glob;
 }
 
 /** Whether any string matches both globs, by dynamic programming over pairs of positions. */
 function overlaps(left: Glob, right: Glob): boolean {
-  let row = reachable(new Array<boolean>(right.length + 1).fill(false), undefined, right, true);
-  for (const element of left) row = reachable(row, element, right, false);
+  let row = nextOverlapRow(new Array<boolean>(right.length + 1).fill(false), undefined, right, true);
+  for (const element of left) row = nextOverlapRow(row, element, right, false);
   return row[right.length]!;
 }
 
-/** Computes the next row from `above` by consuming `element` of the left glob (undefined for the first row). */
-function reachable(
-  above: readonly boolean[],
+/** Computes the next row from `previousRow` by consuming `element` of the left glob (undefined for the first row). */
+function nextOverlapRow(
+  previousRow: readonly boolean[],
   element: string | undefined,
   right: Glob,
   isStart: boolean,
 ): boolean[] {
-  const row: boolean[] = [isStart || (isWildcard(element) && above[0]!)];
+  const row: boolean[] = [isStart || (isWildcard(element) && previousRow[0]!)];
   for (let at = 0; at < right.length; at++) {
     const other = right[at]!;
-    const bothMove = element !== undefined && !isWildcard(element) && canMatch(other, element) && above[at]!;
-    const leftEnds = isWildcard(element) && above[at + 1]!;
+    const bothMove =
+      element !== undefined && !isWildcard(element) && canMatch(other, element) && previousRow[at]!;
+    const leftEnds = isWildcard(element) && previousRow[at + 1]!;
     const leftGrows = isWildcard(element) && canMatch(element, other) && row[at]!;
     const rightEnds = isWildcard(other) && row[at]!;
     const rightGrows =
-      element !== undefined && isWildcard(other) && canMatch(other, element) && above[at + 1]!;
+      element !== undefined && isWildcard(other) && canMatch(other, element) && previousRow[at + 1]!;
     row.push(bothMove || leftEnds || leftGrows || rightEnds || rightGrows);
   }
   return row;
 }
 
 function isWildcard(element: string | undefined): boolean {
-  return element === LEVEL || element === ANYTHING;
+  return element === ANY_LEVEL || element === ANY_TEXT;
 }
 
 /** Whether two glob elements can match the same character. */
 function canMatch(element: string | undefined, other: string): boolean {
-  if (element === ANYTHING || element === other) return true;
-  return element === LEVEL ? other !== '/' : other === ANYTHING || (other === LEVEL && element !== '/');
+  if (element === ANY_TEXT || element === other) return true;
+  return element === ANY_LEVEL
+    ? other !== '/'
+    : other === ANY_TEXT || (other === ANY_LEVEL && element !== '/');
 }

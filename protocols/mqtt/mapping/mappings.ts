@@ -24,14 +24,14 @@ interface CachedKey {
   readonly topic: Buffer | undefined;
 }
 
-const SLOTS = 16_384;
+const CACHE_SLOTS = 16_384;
 const KEY_BYTES_MAX = 512;
 
 export class Mappings {
   #rules: readonly CompiledRule[];
   #version = 0;
   readonly #listeners: (() => void)[] = [];
-  readonly #keyCache = new ByteKeyedCache<CachedKey>(SLOTS, KEY_BYTES_MAX);
+  readonly #keyCache = new ByteKeyedCache<CachedKey>(CACHE_SLOTS, KEY_BYTES_MAX);
   #seed = 0;
 
   /** @throws TypeError if a rule cannot be parsed. */
@@ -66,11 +66,11 @@ export class Mappings {
 
   /** @param mqttTopic a topic name that clients may publish to. */
   map(mqttTopic: string): Mapped {
-    const found = this.#rules.length === 0 ? undefined : this.#find(mqttTopic);
-    if (found === undefined) {
+    const ruleMatch = this.#rules.length === 0 ? undefined : this.#find(mqttTopic);
+    if (ruleMatch === undefined) {
       return { rule: undefined, kafkaTopic: kafkaTopicOf(mqttTopic), keyOf: () => mqttTopic };
     }
-    const { rule, captures } = found;
+    const { rule, captures } = ruleMatch;
     return {
       rule,
       kafkaTopic: rule.kafkaTopicOf(mqttTopic, captures),

@@ -15,9 +15,9 @@ export function mayStore(kafkaTopic: string, filter: Pattern, rules: readonly Co
   if (first?.kind !== 'literal' || first.text === kafkaTopic) return true;
   if (first.text.startsWith('$')) return false;
   for (const rule of rules) {
-    const part = intersection(rule.pattern, filter);
-    if (part === undefined) continue;
-    if (ruleMayStore(kafkaTopic, part, rule)) return true;
+    const commonPattern = intersection(rule.pattern, filter);
+    if (commonPattern === undefined) continue;
+    if (ruleMayStore(kafkaTopic, commonPattern, rule)) return true;
     if (covers(rule.pattern, filter)) return false;
   }
   return defaultMayStore(kafkaTopic, filter);
@@ -28,22 +28,22 @@ export function kafkaTopicsOf(filter: Pattern, rules: readonly CompiledRule[]): 
   const [first] = filter.levels;
   if (first?.kind !== 'literal') return undefined;
   const rule = rules.find(({ pattern }) => intersects(pattern, filter));
-  const topic = rule === undefined ? defaultTopicOf(filter) : mappedTopicOf(filter, rule);
+  const topic = rule === undefined ? singleDefaultTopic(filter) : singleMappedTopic(filter, rule);
   if (topic === undefined) return undefined;
   return rule === undefined || topic === first.text ? [topic] : [topic, first.text];
 }
 
 /** Undefined unless the rule maps every topic that matches the filter to the same Kafka topic. */
-function mappedTopicOf(filter: Pattern, rule: CompiledRule): string | undefined {
+function singleMappedTopic(filter: Pattern, rule: CompiledRule): string | undefined {
   if (!covers(rule.pattern, filter)) return undefined;
   // A name that depends on a wildcard changes when the wildcards are filled in differently.
-  const [one, other] = ['x', 'y'].map((filler) => {
+  const [firstTopic, secondTopic] = ['x', 'y'].map((filler) => {
     const levels = filter.levels.map((level) => (level.kind === 'literal' ? level.text : filler));
     if (filter.isOpen) levels.push(filler);
     const captures = rule.captures(levels);
     return captures && rule.kafkaTopicOf(levels.join('/'), captures);
   });
-  return one === other ? one : undefined;
+  return firstTopic === secondTopic ? firstTopic : undefined;
 }
 
 function ruleMayStore(kafkaTopic: string, filter: Pattern, compiled: CompiledRule): boolean {
@@ -56,16 +56,16 @@ function ruleMayStore(kafkaTopic: string, filter: Pattern, compiled: CompiledRul
     if (start?.kind !== 'text' || kafkaTopic.startsWith(start.text)) return true;
   }
   if (kafkaTopic.length === TRUNCATED_NAME_LENGTH) return true;
-  const stored = patternIn(compiled, kafkaTopic);
-  return stored !== undefined && intersects(stored, filter);
+  const storedPattern = patternIn(compiled, kafkaTopic);
+  return storedPattern !== undefined && intersects(storedPattern, filter);
 }
 
 function defaultMayStore(kafkaTopic: string, filter: Pattern): boolean {
-  return (defaultTopicOf(filter) ?? kafkaTopic) === kafkaTopic;
+  return (singleDefaultTopic(filter) ?? kafkaTopic) === kafkaTopic;
 }
 
 /** Undefined if the first non-empty level is a wildcard. */
-function defaultTopicOf({ levels, isOpen }: Pattern): string | undefined {
+function singleDefaultTopic({ levels, isOpen }: Pattern): string | undefined {
   const first = levels.find((level) => level.kind === 'any' || level.text !== '');
   if (first === undefined) return isOpen ? undefined : kafkaTopicOf('/');
   return first.kind === 'literal' ? kafkaTopicOf(first.text) : undefined;

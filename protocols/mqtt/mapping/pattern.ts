@@ -40,8 +40,8 @@ export function parsePattern(filter: string): Pattern | string {
   }
   const isOpen = texts.at(-1) === '#';
   if (isOpen) levels.pop();
-  const plain = levels.map((level) => (level.kind === 'any' ? '+' : level.text));
-  if (!isTopicFilter([...plain, ...(isOpen ? ['#'] : [])].join('/'))) {
+  const filterLevels = levels.map((level) => (level.kind === 'any' ? '+' : level.text));
+  if (!isTopicFilter([...filterLevels, ...(isOpen ? ['#'] : [])].join('/'))) {
     return '+ and # must each occupy a whole level, and # must be last';
   }
   return { levels, isOpen, names };
@@ -92,8 +92,8 @@ export function covers(outer: Pattern, inner: Pattern): boolean {
 export function intersects(left: Pattern, right: Pattern): boolean {
   if (!left.isOpen && right.levels.length > left.levels.length) return false;
   if (!right.isOpen && left.levels.length > right.levels.length) return false;
-  const common = Math.min(left.levels.length, right.levels.length);
-  for (let depth = 0; depth < common; depth++) {
+  const commonDepth = Math.min(left.levels.length, right.levels.length);
+  for (let depth = 0; depth < commonDepth; depth++) {
     const leftLevel = left.levels[depth]!;
     const rightLevel = right.levels[depth]!;
     if (leftLevel.kind === 'literal' && rightLevel.kind === 'literal' && leftLevel.text !== rightLevel.text)

@@ -11,19 +11,19 @@ export function rulesReaching(
   kafkaTopic: string,
   rules: readonly CompiledRule[],
 ): readonly number[] {
-  const found: number[] = [];
+  const ruleIndexes: number[] = [];
   for (const [index, rule] of rules.entries()) {
     if (rule.rule.direction === 'in') continue;
     const rulePattern = patternIn(rule, kafkaTopic);
     if (rulePattern === undefined || !intersects(rulePattern, filter)) continue;
     // Skip the rule if an earlier one shadows it for this filter.
     const narrower = covers(rulePattern, filter) ? filter : rulePattern;
-    if (!rules.slice(0, index).some((earlier) => covers(earlier.pattern, narrower))) found.push(index);
+    if (!rules.slice(0, index).some((earlier) => covers(earlier.pattern, narrower))) ruleIndexes.push(index);
   }
   if (patternsWithoutRule(kafkaTopic).some((pattern) => reachesWithoutRule(pattern, filter, rules))) {
-    found.push(-1);
+    ruleIndexes.push(-1);
   }
-  return found;
+  return ruleIndexes;
 }
 
 /** Returns a cheap test that is false only for Kafka topics for which `rulesReaching` would find nothing. */
@@ -33,18 +33,19 @@ export function reachPrefilter(
 ): (kafkaTopic: string) => boolean {
   const [first] = filter.levels;
   if (first?.kind !== 'literal' || first.text === '') return () => true;
-  const byDefault = kafkaTopicOf(first.text);
-  const overlapping = rules.filter(({ pattern }) => intersects(pattern, filter));
-  return (name) => name === byDefault || overlapping.some((rule) => rule.readKafkaTopic(name) !== undefined);
+  const defaultTopic = kafkaTopicOf(first.text);
+  const overlappingRules = rules.filter(({ pattern }) => intersects(pattern, filter));
+  return (name) =>
+    name === defaultTopic || overlappingRules.some((rule) => rule.readKafkaTopic(name) !== undefined);
 }
 
 /** Returns the pattern of MQTT topics that a rule maps to `kafkaTopic`, if any. */
 export function patternIn(rule: CompiledRule, kafkaTopic: string): Pattern | undefined {
   const captures = rule.readKafkaTopic(kafkaTopic);
   if (captures === undefined) return undefined;
-  const whole = captures.get('mqttTopic');
-  if (whole !== undefined) {
-    const exact = exactPattern(whole);
+  const mqttTopic = captures.get('mqttTopic');
+  if (mqttTopic !== undefined) {
+    const exact = exactPattern(mqttTopic);
     return intersects(exact, rule.pattern) ? exact : undefined;
   }
   const { pattern } = rule;

@@ -74,7 +74,7 @@ export class CompiledRule {
     if (this.topicTemplate === undefined) return kafkaTopicOf(mqttTopic);
     return fillTemplate(this.topicTemplate, (name, next) => {
       const value = name === BUILT_IN.TOPIC ? mqttTopic : (captures.get(name) ?? '');
-      return escapeTopicPart(value, delimiterOf(next));
+      return escapeTopicPart(value, leadingDelimiter(next));
     });
   }
 
@@ -92,8 +92,8 @@ export class CompiledRule {
       return topic === undefined ? undefined : new Map([[BUILT_IN.TOPIC as string, topic]]);
     }
     if (this.topicTemplate === undefined) {
-      const only = this.defaultTopic;
-      return only === undefined || only === name ? NO_CAPTURES : undefined;
+      const defaultTopic = this.defaultTopic;
+      return defaultTopic === undefined || defaultTopic === name ? NO_CAPTURES : undefined;
     }
     const escaped = readTemplate(this.topicTemplate, name);
     if (escaped === undefined) return undefined;
@@ -115,8 +115,8 @@ export class CompiledRule {
   /** Rebuilds the MQTT topic from the Kafka topic's captures and the key. The caller must check that it round-trips. */
   readMqttTopic(topicCaptures: Captures, key: string | undefined): string | undefined {
     const keyCaptures = key === undefined ? undefined : readTemplate(this.keyTemplate, key);
-    const whole = topicCaptures.get(BUILT_IN.TOPIC) ?? keyCaptures?.get(BUILT_IN.TOPIC);
-    if (whole !== undefined) return whole;
+    const mqttTopic = topicCaptures.get(BUILT_IN.TOPIC) ?? keyCaptures?.get(BUILT_IN.TOPIC);
+    if (mqttTopic !== undefined) return mqttTopic;
     for (const [name, value] of keyCaptures ?? []) {
       if (topicCaptures.has(name) && topicCaptures.get(name) !== value) return undefined;
     }
@@ -148,7 +148,7 @@ function expectValid<T>(parsed: T | string): T {
  * Returns the first character of the following literal, which is escaped inside the value so that it can delimit it.
  * Characters used in escape sequences cannot be delimiters; see {@link separatorProblems}.
  */
-function delimiterOf(next: string): string {
+function leadingDelimiter(next: string): string {
   return /^[.\-A-Zg-z]/.test(next) ? next.charAt(0) : '';
 }
 
@@ -204,7 +204,7 @@ function* separatorProblems(template: Template): Generator<RuleProblem> {
     const next = template[index + 1];
     if (part.kind === 'text' || next === undefined) continue;
     const isLast = next.kind === 'text' && index + 2 === template.length;
-    if (isLast || (next.kind === 'text' && delimiterOf(next.text) !== '')) continue;
+    if (isLast || (next.kind === 'text' && leadingDelimiter(next.text) !== '')) continue;
     yield {
       key: 'topic',
       message: `{${part.name}} needs a delimiter for reverse mapping`,
@@ -223,18 +223,18 @@ function* unknownNames(
   key: 'topic' | 'key',
   template: Template,
   pattern: Pattern,
-  others: readonly string[],
+  builtInNames: readonly string[],
 ): Generator<RuleProblem> {
-  const known = [...pattern.names, ...others];
+  const availableNames = [...pattern.names, ...builtInNames];
   for (const name of namesOf(template)) {
-    if (known.includes(name)) continue;
-    const isClient = name === BUILT_IN.CLIENT_ID;
+    if (availableNames.includes(name)) continue;
+    const isClientId = name === BUILT_IN.CLIENT_ID;
     yield {
       key,
-      message: isClient ? '{clientId} is allowed only in key' : `{${name}} is not captured by match`,
-      hint: isClient
+      message: isClientId ? '{clientId} is allowed only in key' : `{${name}} is not captured by match`,
+      hint: isClientId
         ? 'an MQTT topic must map to the same Kafka topic for every publisher'
-        : `available: ${known.map((variable) => `{${variable}}`).join(', ')}`,
+        : `available: ${availableNames.map((variable) => `{${variable}}`).join(', ')}`,
     };
   }
 }

@@ -35,41 +35,41 @@ export function namesOf(template: Template): readonly string[] {
 
 /** @param value returns a variable's text, given its name and the literal that follows it. */
 export function fillTemplate(template: Template, value: (name: string, next: string) => string): string {
-  let filled = '';
+  let filledText = '';
   template.forEach((part, index) => {
-    filled += part.kind === 'text' ? part.text : value(part.name, textAt(template, index + 1));
+    filledText += part.kind === 'text' ? part.text : value(part.name, textAt(template, index + 1));
   });
-  return filled;
+  return filledText;
 }
 
 /** Extracts the variables from a filled template. A value ends at the first occurrence of the next literal. */
-export function readTemplate(template: Template, filled: string): Captures | undefined {
+export function readTemplate(template: Template, filledText: string): Captures | undefined {
   const captures = new Map<string, string>();
   let at = 0;
   for (let index = 0; index < template.length; index++) {
     const part = template[index]!;
     if (part.kind === 'text') {
-      if (!filled.startsWith(part.text, at)) return undefined;
+      if (!filledText.startsWith(part.text, at)) return undefined;
       at += part.text.length;
       continue;
     }
-    const end = valueEnd(template, index, filled, at);
+    const end = valueEnd(template, index, filledText, at);
     if (end < at) return undefined;
-    const value = filled.slice(at, end);
-    const known = captures.get(part.name);
-    if (known !== undefined && known !== value) return undefined;
+    const value = filledText.slice(at, end);
+    const previousValue = captures.get(part.name);
+    if (previousValue !== undefined && previousValue !== value) return undefined;
     captures.set(part.name, value);
     at = end;
   }
-  return at === filled.length ? captures : undefined;
+  return at === filledText.length ? captures : undefined;
 }
 
-function valueEnd(template: Template, index: number, filled: string, at: number): number {
-  if (index === template.length - 1) return filled.length;
+function valueEnd(template: Template, index: number, filledText: string, at: number): number {
+  if (index === template.length - 1) return filledText.length;
   const next = textAt(template, index + 1);
   // Adjacent variables are ambiguous, so the first is empty.
   if (next === '') return at;
-  return index === template.length - 2 ? filled.length - next.length : filled.indexOf(next, at);
+  return index === template.length - 2 ? filledText.length - next.length : filledText.indexOf(next, at);
 }
 
 function textAt(template: Template, index: number): string {

@@ -2,7 +2,7 @@
 // underscore is escaped only if it would look like an escape sequence.
 
 const SAFE_CHARACTER = /^[A-Za-z0-9.-]$/;
-const ESCAPED = /_[0-9a-f]{2}/y;
+const ESCAPE_SEQUENCE = /_[0-9a-f]{2}/y;
 
 /** @param delimiter an additional character to escape. */
 export function escapeTopicPart(text: string, delimiter = ''): string {
@@ -14,12 +14,12 @@ export function escapeTopicPart(text: string, delimiter = ''): string {
       character === '_'
         ? !/^[0-9a-f]{2}/.test(bytes.toString('latin1', at + 1, at + 3))
         : SAFE_CHARACTER.test(character);
-    escaped += isSafe && character !== delimiter ? character : escapeOf(bytes[at]!);
+    escaped += isSafe && character !== delimiter ? character : escapeByte(bytes[at]!);
   }
   return escaped;
 }
 
-function escapeOf(byte: number): string {
+function escapeByte(byte: number): string {
   return `_${byte.toString(16).padStart(2, '0')}`;
 }
 
@@ -28,8 +28,8 @@ export function unescapeTopicPart(escaped: string): string | undefined {
   if (!escaped.includes('_')) return escaped;
   const bytes: number[] = [];
   for (let at = 0; at < escaped.length; at++) {
-    ESCAPED.lastIndex = at;
-    if (ESCAPED.test(escaped)) {
+    ESCAPE_SEQUENCE.lastIndex = at;
+    if (ESCAPE_SEQUENCE.test(escaped)) {
       bytes.push(Number.parseInt(escaped.slice(at + 1, at + 3), 16));
       at += 2;
     } else {

@@ -30,9 +30,9 @@ export class PerClientState {
     if (this.#aliases === undefined && (this.skipped === 0 || this.#version < 5)) return NO_CLIENT_PROPERTIES;
     SCRATCH.clear();
     if (this.#aliases !== undefined) {
-      const existing = this.#aliases.aliasOf(topicKey(message));
-      const alias = existing || this.#aliases.next;
-      if (alias > 0) SCRATCH.topicAlias(alias, existing > 0);
+      const existingAlias = this.#aliases.aliasOf(topicKey(message));
+      const alias = existingAlias || this.#aliases.next;
+      if (alias > 0) SCRATCH.topicAlias(alias, existingAlias > 0);
     }
     if (this.skipped > 0) SCRATCH.userProperty(SKIPPED_PROPERTY, String(this.skipped));
     return SCRATCH;
@@ -70,11 +70,11 @@ export function writeMessage(
   const payloadLength = payloadEnd - payloadStart;
   const isLarge = payloadLength > COPY_BYTES_MAX;
   const start = output.reserve(packetLength(length) - (isLarge ? payloadLength : 0));
-  const first = firstByteOf(qos, retain);
+  const firstByte = firstByteOf(qos, retain);
   const at = writePublishHead(
     output.bytes,
     start,
-    first,
+    firstByte,
     length,
     message,
     version,

@@ -17,20 +17,21 @@ const WINDOWED_BYTES_MAX = 1024;
 
 /** A buffer pool shared by all connections. */
 export class OutputBuffers {
-  readonly #medium: Buffer[] = [];
-  readonly #large: Buffer[] = [];
+  readonly #mediumPool: Buffer[] = [];
+  readonly #largePool: Buffer[] = [];
 
   take(bytes: number): Buffer {
     if (bytes <= BUFFER_BYTES[0]) return Buffer.allocUnsafe(BUFFER_BYTES[0]);
-    if (bytes <= BUFFER_BYTES[1]) return this.#medium.pop() ?? Buffer.allocUnsafeSlow(BUFFER_BYTES[1]);
-    if (bytes <= LARGE_CAPACITY) return this.#large.pop() ?? Buffer.allocUnsafeSlow(LARGE_BUFFER_BYTES);
+    if (bytes <= BUFFER_BYTES[1]) return this.#mediumPool.pop() ?? Buffer.allocUnsafeSlow(BUFFER_BYTES[1]);
+    if (bytes <= LARGE_CAPACITY) return this.#largePool.pop() ?? Buffer.allocUnsafeSlow(LARGE_BUFFER_BYTES);
     return Buffer.allocUnsafeSlow(bytes);
   }
 
   /** Call only after the socket has finished writing the buffer. */
   release(buffer: Buffer): void {
-    if (buffer.length === BUFFER_BYTES[1] && this.#medium.length < 256) this.#medium.push(buffer);
-    else if (buffer.length === LARGE_BUFFER_BYTES && this.#large.length < 64) this.#large.push(buffer);
+    if (buffer.length === BUFFER_BYTES[1] && this.#mediumPool.length < 256) this.#mediumPool.push(buffer);
+    else if (buffer.length === LARGE_BUFFER_BYTES && this.#largePool.length < 64)
+      this.#largePool.push(buffer);
   }
 }
 
@@ -48,7 +49,7 @@ interface PayloadSlice {
 /** The part of a socket that an output needs. */
 export interface Sink {
   readonly writableLength: number;
-  write(chunk: Buffer, written: (error?: Error | null) => void): boolean;
+  write(chunk: Buffer, onWritten: (error?: Error | null) => void): boolean;
   cork(): void;
   uncork(): void;
 }
@@ -56,8 +57,8 @@ export interface Sink {
 /** Flushes each pending output once per event-loop iteration. */
 export class FlushQueue {
   readonly #schedule: (flush: () => void) => void;
-  #waiting: Output[] = [];
-  #scheduled = false;
+  #pendingOutputs: Output[] = [];
+  #isScheduled = false;
 
   /** @param schedule runs a function at the end of the current iteration. */
   constructor(schedule: (flush: () => void) => void) {
@@ -65,16 +66,16 @@ export class FlushQueue {
   }
 
   add(output: Output): void {
-    this.#waiting.push(output);
-    if (this.#scheduled) return;
-    this.#scheduled = true;
+    this.#pendingOutputs.push(output);
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
     this.#schedule(this.#flush);
   }
 
   #flush = (): void => {
-    this.#scheduled = false;
-    const outputs = this.#waiting;
-    this.#waiting = [];
+    this.#isScheduled = false;
+    const outputs = this.#pendingOutputs;
+    this.#pendingOutputs = [];
     for (const output of outputs) output.flush();
   };
 }
@@ -83,11 +84,11 @@ export class Output {
   readonly #sink: Sink;
   readonly #buffers: OutputBuffers;
   readonly #queue: FlushQueue;
-  #queued = false;
+  #isQueued = false;
   #closed = false;
   /** The buffer for the next packet; valid between `reserve` and `commit`. */
   bytes: Buffer = EMPTY;
-  #at = 0;
+  #writePosition = 0;
   /** The last flush needed a large buffer, so the next one probably will too. */
   #expectsLargeWrite = false;
   /** Usable length of `bytes`, excluding the window. */
@@ -100,9 +101,9 @@ export class Output {
   #chunks: Buffer[] = [];
   #chunkBytes = 0;
   /** A shared packet, held by reference while it is the only pending output. */
-  #shared: Buffer | undefined;
+  #sharedPacket: Buffer | undefined;
   /** Pool buffers handed to the socket, in the order of its writes; undefined = not from the pool. */
-  readonly #inSocket: (Buffer | undefined)[] = [];
+  readonly #buffersInSocket: (Buffer | undefined)[] = [];
 
   constructor(sink: Sink, buffers: OutputBuffers, queue: FlushQueue) {
     this.#sink = sink;
@@ -112,20 +113,22 @@ export class Output {
 
   /** Bytes not yet passed to the kernel. */
   get pendingBytes(): number {
-    return this.#at + this.#chunkBytes + (this.#shared?.length ?? 0) + this.#sink.writableLength;
+    return (
+      this.#writePosition + this.#chunkBytes + (this.#sharedPacket?.length ?? 0) + this.#sink.writableLength
+    );
   }
 
   /** Reserves space for a packet and returns its position in `bytes`. */
   reserve(length: number): number {
-    if (this.#shared !== undefined) this.#copyShared(length);
-    if (this.#at + length > this.#capacity) this.#grow(length);
-    return this.#at;
+    if (this.#sharedPacket !== undefined) this.#copyShared(length);
+    if (this.#writePosition + length > this.#capacity) this.#grow(length);
+    return this.#writePosition;
   }
 
   /** Marks `length` reserved bytes as written. */
   commit(length: number): void {
-    this.#at += length;
-    if (this.#at + this.#chunkBytes >= LARGE_CAPACITY) this.flush();
+    this.#writePosition += length;
+    if (this.#writePosition + this.#chunkBytes >= LARGE_CAPACITY) this.flush();
     else this.#enqueue();
   }
 
@@ -165,8 +168,8 @@ export class Output {
   /** Writes an immutable packet, by reference if it is large or nothing else is pending. */
   writeShared(packet: Buffer): void {
     if (this.#closed) return;
-    if (this.#at === 0 && this.#chunks.length === 0 && this.#shared === undefined) {
-      this.#shared = packet;
+    if (this.#writePosition === 0 && this.#chunks.length === 0 && this.#sharedPacket === undefined) {
+      this.#sharedPacket = packet;
       this.#enqueue();
     } else if (packet.length > COPY_BYTES_MAX) {
       this.writeReference(packet);
@@ -178,102 +181,102 @@ export class Output {
   /** Appends bytes without copying them. */
   writeReference(bytes: Buffer): void {
     if (this.#closed) return;
-    if (this.#shared !== undefined) this.#copyShared(0);
+    if (this.#sharedPacket !== undefined) this.#copyShared(0);
     this.#finishChunk();
     this.#chunks.push(bytes);
     this.#chunkBytes += bytes.length;
-    this.#inSocket.push(undefined);
+    this.#buffersInSocket.push(undefined);
     if (this.#chunkBytes >= LARGE_CAPACITY) this.flush();
     else this.#enqueue();
   }
 
   flush(): void {
-    this.#queued = false;
+    this.#isQueued = false;
     if (this.#closed) {
       this.close();
       return;
     }
-    const shared = this.#shared;
-    if (shared !== undefined) {
-      this.#shared = undefined;
-      this.#inSocket.push(undefined);
-      this.#sink.write(shared, this.#written);
+    const sharedPacket = this.#sharedPacket;
+    if (sharedPacket !== undefined) {
+      this.#sharedPacket = undefined;
+      this.#buffersInSocket.push(undefined);
+      this.#sink.write(sharedPacket, this.#onWritten);
       return;
     }
-    this.#expectsLargeWrite = this.#at + this.#chunkBytes > BUFFER_BYTES[1];
+    this.#expectsLargeWrite = this.#writePosition + this.#chunkBytes > BUFFER_BYTES[1];
     this.#finishChunk();
     const chunks = this.#chunks;
     if (chunks.length === 0) return;
     this.#chunks = [];
     this.#chunkBytes = 0;
     if (chunks.length > 1) this.#sink.cork();
-    for (const chunk of chunks) this.#sink.write(chunk, this.#written);
+    for (const chunk of chunks) this.#sink.write(chunk, this.#onWritten);
     if (chunks.length > 1) this.#sink.uncork();
   }
 
   /** Discards pending and future output. */
   close(): void {
     this.#closed = true;
-    this.#use(EMPTY);
-    this.#at = 0;
+    this.#setBuffer(EMPTY);
+    this.#writePosition = 0;
     this.#chunks = [];
     this.#chunkBytes = 0;
-    this.#shared = undefined;
+    this.#sharedPacket = undefined;
   }
 
   #enqueue(): void {
-    if (this.#queued || this.#closed) return;
-    this.#queued = true;
+    if (this.#isQueued || this.#closed) return;
+    this.#isQueued = true;
     this.#queue.add(this);
   }
 
   #grow(length: number): void {
     const isLargest = this.bytes.length >= LARGE_CAPACITY;
-    const needed = isLargest
+    const neededBytes = isLargest
       ? length
-      : Math.max(length, this.#expectsLargeWrite ? LARGE_CAPACITY : this.#at + length);
-    if (isLargest || needed > LARGE_CAPACITY) {
+      : Math.max(length, this.#expectsLargeWrite ? LARGE_CAPACITY : this.#writePosition + length);
+    if (isLargest || neededBytes > LARGE_CAPACITY) {
       this.#finishChunk();
-      this.#use(this.#buffers.take(Math.max(length, this.#chunks.length > 0 ? LARGE_CAPACITY : 0)));
+      this.#setBuffer(this.#buffers.take(Math.max(length, this.#chunks.length > 0 ? LARGE_CAPACITY : 0)));
       return;
     }
-    const grown = this.#buffers.take(needed);
-    this.bytes.copy(grown, 0, 0, this.#at);
+    const grown = this.#buffers.take(neededBytes);
+    this.bytes.copy(grown, 0, 0, this.#writePosition);
     this.#buffers.release(this.bytes);
-    this.#use(grown);
+    this.#setBuffer(grown);
   }
 
-  #use(bytes: Buffer): void {
+  #setBuffer(bytes: Buffer): void {
     this.bytes = bytes;
     this.#capacity = bytes.length === LARGE_BUFFER_BYTES ? LARGE_CAPACITY : bytes.length;
     this.#windowRange = 0;
   }
 
   #finishChunk(): void {
-    if (this.#at > 0) {
-      this.#chunks.push(this.bytes.subarray(0, this.#at));
-      this.#chunkBytes += this.#at;
-      this.#inSocket.push(this.bytes);
+    if (this.#writePosition > 0) {
+      this.#chunks.push(this.bytes.subarray(0, this.#writePosition));
+      this.#chunkBytes += this.#writePosition;
+      this.#buffersInSocket.push(this.bytes);
     }
-    this.#use(EMPTY);
-    this.#at = 0;
+    this.#setBuffer(EMPTY);
+    this.#writePosition = 0;
   }
 
-  #copyShared(following: number): void {
-    const shared = this.#shared as Buffer; // checked by the caller
-    this.#shared = undefined;
-    if (shared.length > COPY_BYTES_MAX) {
-      this.writeReference(shared);
+  #copyShared(nextPacketBytes: number): void {
+    const sharedPacket = this.#sharedPacket as Buffer; // checked by the caller
+    this.#sharedPacket = undefined;
+    if (sharedPacket.length > COPY_BYTES_MAX) {
+      this.writeReference(sharedPacket);
       return;
     }
-    this.#use(this.#buffers.take(shared.length + following));
-    copyBytes(shared, 0, shared.length, this.bytes, 0);
-    this.#at = shared.length;
+    this.#setBuffer(this.#buffers.take(sharedPacket.length + nextPacketBytes));
+    copyBytes(sharedPacket, 0, sharedPacket.length, this.bytes, 0);
+    this.#writePosition = sharedPacket.length;
   }
 
   /** Writes complete in order. After an error the kernel may still hold the buffer, so it is not reused. */
-  #written = (error?: Error | null): void => {
-    const buffer = this.#inSocket.shift();
+  #onWritten = (error?: Error | null): void => {
+    const buffer = this.#buffersInSocket.shift();
     if (buffer && !error) this.#buffers.release(buffer);
   };
 }

@@ -7,9 +7,9 @@ export class TopicAliases {
   readonly #aliases = new Map<string, number>();
   readonly #aliasesMax: number;
 
-  /** @param allowed the client's Topic Alias Maximum. */
-  constructor(allowed: number) {
-    this.#aliasesMax = Math.min(allowed, ALIASES_MAX);
+  /** @param clientMaximum the client's Topic Alias Maximum. */
+  constructor(clientMaximum: number) {
+    this.#aliasesMax = Math.min(clientMaximum, ALIASES_MAX);
   }
 
   /** The topic's alias; 0 when it has none. */

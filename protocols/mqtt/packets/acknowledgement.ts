@@ -47,7 +47,7 @@ function readReason(
 ): void {
   const reader = new PacketReader(bytes, start, end);
   fields.reasonCode = reader.byte('Reason Code');
-  const allowed =
+  const allowedReasons =
     type === PACKET_TYPE.PUBACK || type === PACKET_TYPE.PUBREC ? PUBLISH_REASONS : RELEASE_REASONS;
   if (reader.remaining > 0) {
     const propertiesEnd = reader.propertiesEnd();
@@ -57,7 +57,7 @@ function readReason(
     reader.at = propertiesEnd;
     reader.expectEnd('Acknowledgement');
   }
-  if (!allowed.has(fields.reasonCode)) {
+  if (!allowedReasons.has(fields.reasonCode)) {
     throw protocolError(`Invalid acknowledgement reason code 0x${fields.reasonCode.toString(16)}`);
   }
 }

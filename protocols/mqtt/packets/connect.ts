@@ -72,17 +72,19 @@ export function readConnect(
   progress.packetBytesMax = properties.packetBytesMax;
   const clientId = reader.string('Client Identifier', 'refused');
   const will = (flags & FLAG.WILL) !== 0 ? readWill(reader, flags, version) : undefined;
-  const userName = present(reader, flags, FLAG.USER_NAME, version)
+  const userName = isFieldPresent(reader, flags, FLAG.USER_NAME, version)
     ? reader.string('User Name', 'refused')
     : undefined;
-  const password = present(reader, flags, FLAG.PASSWORD, version) ? reader.binary('Password') : undefined;
+  const password = isFieldPresent(reader, flags, FLAG.PASSWORD, version)
+    ? reader.binary('Password')
+    : undefined;
   reader.expectEnd('CONNECT');
   const clean = (flags & FLAG.CLEAN) !== 0;
   return { version, clean, keepAliveSeconds, clientId, will, userName, password, ...properties };
 }
 
 /** 3.1 lets a user name or password be missing although its flag is set (3.1 section 3.1). */
-function present(reader: PacketReader, flags: number, flag: number, version: Version): boolean {
+function isFieldPresent(reader: PacketReader, flags: number, flag: number, version: Version): boolean {
   return (flags & flag) !== 0 && !(version === 3 && reader.remaining === 0);
 }
 

@@ -17,8 +17,8 @@ export class InputBuffer {
 
   /** Appends a chunk, without copying if nothing is unread. */
   push(chunk: Buffer): void {
-    const unread = this.end - this.start;
-    if (unread === 0) {
+    const unreadBytes = this.end - this.start;
+    if (unreadBytes === 0) {
       this.bytes = chunk;
       this.start = 0;
       this.end = chunk.length;
@@ -44,17 +44,17 @@ export class InputBuffer {
 
   /** Releases consumed memory, so that an idle connection holds little more than its unread bytes. */
   release(): void {
-    const unread = this.end - this.start;
-    if (unread === 0) {
+    const unreadBytes = this.end - this.start;
+    if (unreadBytes === 0) {
       this.bytes = EMPTY;
-    } else if (unread < (this.#backing ?? this.bytes).length / 2) {
+    } else if (unreadBytes < (this.#backing ?? this.bytes).length / 2) {
       this.bytes = Buffer.from(this.bytes.subarray(this.start, this.end));
     } else {
       return;
     }
     this.#backing = undefined;
     this.start = 0;
-    this.end = unread;
+    this.end = unreadBytes;
   }
 }
 

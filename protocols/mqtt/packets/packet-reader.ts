@@ -20,12 +20,12 @@ export class PacketReader {
   }
 
   byte(field: string): number {
-    this.#need(1, field);
+    this.#requireBytes(1, field);
     return this.bytes[this.at++]!;
   }
 
   twoByteInteger(field: string): number {
-    this.#need(2, field);
+    this.#requireBytes(2, field);
     const value = (this.bytes[this.at]! << 8) | this.bytes[this.at + 1]!;
     this.at += 2;
     return value;
@@ -46,7 +46,7 @@ export class PacketReader {
 
   string(field: string, controls: ControlCharacters): string {
     const length = this.twoByteInteger(field);
-    this.#need(length, field);
+    this.#requireBytes(length, field);
     const start = this.at;
     this.at += length;
     if (!isMqttUtf8(this.bytes, start, this.at, controls)) {
@@ -58,7 +58,7 @@ export class PacketReader {
   /** Returns a copy, so that the input buffer can be released. */
   binary(field: string): Buffer {
     const length = this.twoByteInteger(field);
-    this.#need(length, field);
+    this.#requireBytes(length, field);
     this.at += length;
     return Buffer.from(this.bytes.subarray(this.at - length, this.at));
   }
@@ -66,7 +66,7 @@ export class PacketReader {
   /** Reads Property Length and returns the end position of the property block. */
   propertiesEnd(): number {
     const length = this.variableByteInteger('Property Length');
-    this.#need(length, 'Properties');
+    this.#requireBytes(length, 'Properties');
     return this.at + length;
   }
 
@@ -74,7 +74,7 @@ export class PacketReader {
     if (this.at !== this.end) throw malformed(`${packet} has ${this.end - this.at} trailing bytes`);
   }
 
-  #need(count: number, field: string): void {
+  #requireBytes(count: number, field: string): void {
     if (this.at + count > this.end) throw malformed(`Packet is truncated in ${field}`);
   }
 }

@@ -14,8 +14,8 @@ export class PerClientProperties {
     this.omitsTopic = false;
   }
 
-  topicAlias(alias: number, isKnown: boolean): void {
-    this.omitsTopic = isKnown;
+  topicAlias(alias: number, clientHasAlias: boolean): void {
+    this.omitsTopic = clientHasAlias;
     this.#reserve(3);
     this.bytes[this.length++] = PROPERTY.TOPIC_ALIAS;
     this.length = this.bytes.writeUInt16BE(alias, this.length);
@@ -24,11 +24,11 @@ export class PerClientProperties {
   userProperty(name: string, value: string): void {
     this.#reserve(5 + Buffer.byteLength(name) + Buffer.byteLength(value));
     this.bytes[this.length++] = PROPERTY.USER_PROPERTY;
-    this.#string(name);
-    this.#string(value);
+    this.#writeString(name);
+    this.#writeString(value);
   }
 
-  #string(text: string): void {
+  #writeString(text: string): void {
     const written = this.bytes.write(text, this.length + 2, 'utf8');
     this.bytes.writeUInt16BE(written, this.length);
     this.length += 2 + written;

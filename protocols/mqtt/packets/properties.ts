@@ -60,7 +60,7 @@ interface PropertyRule {
 }
 
 const { CONNECT, WILL, PUBLISH, ACKNOWLEDGEMENT, SUBSCRIBE, UNSUBSCRIBE, DISCONNECT, AUTH } = PROPERTY_SCOPE;
-const EVERYWHERE = CONNECT | WILL | PUBLISH | ACKNOWLEDGEMENT | SUBSCRIBE | UNSUBSCRIBE | DISCONNECT | AUTH;
+const ALL_SCOPES = CONNECT | WILL | PUBLISH | ACKNOWLEDGEMENT | SUBSCRIBE | UNSUBSCRIBE | DISCONNECT | AUTH;
 
 /** Table 2-4, with the ranges from each property's section. */
 export const PROPERTY_RULES: ReadonlyMap<number, PropertyRule> = new Map<number, PropertyRule>([
@@ -96,7 +96,7 @@ export const PROPERTY_RULES: ReadonlyMap<number, PropertyRule> = new Map<number,
   [0x23, { name: 'Topic Alias', type: 'two-byte', scopes: PUBLISH }],
   [0x24, { name: 'Maximum QoS', type: 'byte', scopes: 0 }],
   [0x25, { name: 'Retain Available', type: 'byte', scopes: 0 }],
-  [0x26, { name: 'User Property', type: 'pair', scopes: EVERYWHERE }],
+  [0x26, { name: 'User Property', type: 'pair', scopes: ALL_SCOPES }],
   [0x27, { name: 'Maximum Packet Size', type: 'four-byte', scopes: CONNECT, lowest: 1 }],
   [0x28, { name: 'Wildcard Subscription Available', type: 'byte', scopes: 0 }],
   [0x29, { name: 'Subscription Identifier Available', type: 'byte', scopes: 0 }],
@@ -142,16 +142,16 @@ export class PropertyCursor {
 
   next(): boolean {
     if (this.#at >= this.#end) return false;
-    this.id = this.#variable('Property Identifier');
+    this.id = this.#readVariableByteInteger('Property Identifier');
     const rule = PROPERTY_RULES.get(this.id);
     if (!rule) throw malformed(`Unknown property 0x${this.id.toString(16)}`);
     this.#readValue(rule);
-    if ((rule.scopes & this.#scope) === 0) throw this.#misplaced(rule);
+    if ((rule.scopes & this.#scope) === 0) throw this.#wrongPacketError(rule);
     if (this.id !== PROPERTY.USER_PROPERTY) this.#markSeen(rule);
     return true;
   }
 
-  #misplaced({ name, serverScopes = 0 }: PropertyRule): MqttError {
+  #wrongPacketError({ name, serverScopes = 0 }: PropertyRule): MqttError {
     if ((serverScopes & this.#scope) !== 0)
       return protocolError(`Only a server may send ${name} in this packet`);
     return malformed(`${name} is not allowed in this packet`);
@@ -160,28 +160,28 @@ export class PropertyCursor {
   #readValue(rule: PropertyRule): void {
     switch (rule.type) {
       case 'byte':
-        this.number = this.#integer(1, rule.name);
+        this.number = this.#readInteger(1, rule.name);
         break;
       case 'two-byte':
-        this.number = this.#integer(2, rule.name);
+        this.number = this.#readInteger(2, rule.name);
         break;
       case 'four-byte':
-        this.number = this.#integer(4, rule.name);
+        this.number = this.#readInteger(4, rule.name);
         break;
       case 'variable':
-        this.number = this.#variable(rule.name);
+        this.number = this.#readVariableByteInteger(rule.name);
         break;
       case 'string':
-        this.#slice(rule.name, true);
+        this.#readSlice(rule.name, true);
         return;
       case 'binary':
-        this.#slice(rule.name, false);
+        this.#readSlice(rule.name, false);
         return;
       case 'pair':
-        this.#slice(rule.name, true);
+        this.#readSlice(rule.name, true);
         this.nameStart = this.valueStart;
         this.nameEnd = this.valueEnd;
-        this.#slice(rule.name, true);
+        this.#readSlice(rule.name, true);
         return;
       default:
         rule.type satisfies never;
@@ -199,7 +199,7 @@ export class PropertyCursor {
     else this.#seenHigh |= bit;
   }
 
-  #integer(count: number, name: string): number {
+  #readInteger(count: number, name: string): number {
     if (this.#at + count > this.#end) throw malformed(`Properties are truncated in ${name}`);
     let value = 0;
     for (const end = this.#at + count; this.#at < end; this.#at++)
@@ -207,10 +207,10 @@ export class PropertyCursor {
     return value;
   }
 
-  #variable(name: string): number {
+  #readVariableByteInteger(name: string): number {
     let value = 0;
     for (let shift = 0; shift <= 21; shift += 7) {
-      const byte = this.#integer(1, name);
+      const byte = this.#readInteger(1, name);
       value |= (byte & 0x7f) << shift;
       if (byte >= 0x80) continue;
       if (byte === 0 && shift > 0) throw malformed(`${name} is not minimally encoded`);
@@ -219,8 +219,8 @@ export class PropertyCursor {
     throw malformed(`${name} is longer than four bytes`);
   }
 
-  #slice(name: string, isString: boolean): void {
-    const length = this.#integer(2, name);
+  #readSlice(name: string, isString: boolean): void {
+    const length = this.#readInteger(2, name);
     if (this.#at + length > this.#end) throw malformed(`Properties are truncated in ${name}`);
     this.valueStart = this.#at;
     this.#at += length;

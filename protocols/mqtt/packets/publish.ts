@@ -100,12 +100,12 @@ export function variableByteIntegerLength(value: number): number {
 /** Returns the position after the integer. */
 export function writeVariableByteInteger(target: Uint8Array, start: number, value: number): number {
   let at = start;
-  let rest = value;
-  while (rest >= 0x80) {
-    target[at++] = (rest & 0x7f) | 0x80;
-    rest >>>= 7;
+  let remainingBits = value;
+  while (remainingBits >= 0x80) {
+    target[at++] = (remainingBits & 0x7f) | 0x80;
+    remainingBits >>>= 7;
   }
-  target[at++] = rest;
+  target[at++] = remainingBits;
   return at;
 }
 

@@ -69,8 +69,8 @@ function readRequest(reader: PacketReader, version: Version): SubscriptionReques
   const qos = options & 3;
   const retainHandling = (options >> 4) & 3;
   // [MQTT-3.8.3-5]. MQTT 3.1.1 reserves six bits [MQTT-3.8.3-4]; 3.1 ignores them.
-  const reserved = version === 5 ? 0xc0 : version === 4 ? 0xfc : 0;
-  if ((options & reserved) !== 0) throw malformed('SUBSCRIBE has reserved option bits set');
+  const reservedBits = version === 5 ? 0xc0 : version === 4 ? 0xfc : 0;
+  if ((options & reservedBits) !== 0) throw malformed('SUBSCRIBE has reserved option bits set');
   if (qos === 3) throw protocolError('SUBSCRIBE has invalid QoS 3 (section 3.8.3.1)');
   if (version < 5) {
     return { filter, qos: qos as QoS, noLocal: false, retainAsPublished: false, retainHandling: 0 };

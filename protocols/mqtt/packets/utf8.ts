@@ -11,13 +11,13 @@ export function isMqttUtf8(
   end: number,
   controls: ControlCharacters = 'allowed',
 ): boolean {
-  const lowest = controls === 'allowed' ? 0x01 : 0x20;
+  const lowestAllowedByte = controls === 'allowed' ? 0x01 : 0x20;
   const asciiEnd = controls === 'allowed' ? 0x80 : 0x7f;
   let at = start;
   while (at < end) {
     const byte = bytes[at]!;
     if (byte < asciiEnd) {
-      if (byte < lowest) return false;
+      if (byte < lowestAllowedByte) return false;
       at++;
       continue;
     }
@@ -33,24 +33,24 @@ export function isMqttUtf8(
 /** Length of the multi-byte sequence at `at`, or 0 if it is invalid (Unicode 15, table 3-7). */
 function sequenceLength(bytes: Uint8Array, at: number, end: number): number {
   const first = bytes[at]!;
-  if (first >= 0xc2 && first <= 0xdf) return continues(bytes, at + 1, 1, end, 0x80, 0xbf) ? 2 : 0;
+  if (first >= 0xc2 && first <= 0xdf) return hasContinuationBytes(bytes, at + 1, 1, end, 0x80, 0xbf) ? 2 : 0;
   if (first >= 0xe0 && first <= 0xef) {
     // E0 A0…: not overlong. ED …9F: no surrogate.
     const low = first === 0xe0 ? 0xa0 : 0x80;
     const high = first === 0xed ? 0x9f : 0xbf;
-    return continues(bytes, at + 1, 2, end, low, high) ? 3 : 0;
+    return hasContinuationBytes(bytes, at + 1, 2, end, low, high) ? 3 : 0;
   }
   if (first >= 0xf0 && first <= 0xf4) {
     // F0 90…: not overlong. F4 …8F: not above U+10FFFF.
     const low = first === 0xf0 ? 0x90 : 0x80;
     const high = first === 0xf4 ? 0x8f : 0xbf;
-    return continues(bytes, at + 1, 3, end, low, high) ? 4 : 0;
+    return hasContinuationBytes(bytes, at + 1, 3, end, low, high) ? 4 : 0;
   }
   return 0;
 }
 
 /** Checks for `count` continuation bytes at `at`, the first of them between `low` and `high`. */
-function continues(
+function hasContinuationBytes(
   bytes: Uint8Array,
   at: number,
   count: number,

@@ -14,7 +14,7 @@ const REFRESHES_MAX = 20;
 export class ConnectedSessions {
   readonly #clock: Clock;
   readonly #sessions = new Set<DurableSession>();
-  readonly #dirty = new Set<DurableSession>();
+  readonly #dirtySessions = new Set<DurableSession>();
   #flushTimer: Timer | undefined;
   #refreshTimer: Timer | undefined;
 
@@ -22,22 +22,22 @@ export class ConnectedSessions {
     this.#clock = clock;
   }
 
-  add(durable: DurableSession): void {
-    this.#sessions.add(durable);
+  add(session: DurableSession): void {
+    this.#sessions.add(session);
     this.#refreshTimer ??= this.#clock.setTimer(REFRESH_INTERVAL_MS, () => this.#refresh());
   }
 
-  delete(durable: DurableSession): void {
-    this.#sessions.delete(durable);
-    this.#dirty.delete(durable);
+  delete(session: DurableSession): void {
+    this.#sessions.delete(session);
+    this.#dirtySessions.delete(session);
   }
 
-  markDirty(durable: DurableSession): void {
-    this.#dirty.add(durable);
+  markDirty(session: DurableSession): void {
+    this.#dirtySessions.add(session);
     this.#flushTimer ??= this.#clock.setTimer(FLUSH_INTERVAL_MS, () => {
       this.#flushTimer = undefined;
-      for (const dirty of this.#dirty) void dirty.flush(); // never rejects
-      this.#dirty.clear();
+      for (const dirtySession of this.#dirtySessions) void dirtySession.flush(); // never rejects
+      this.#dirtySessions.clear();
     });
   }
 
@@ -55,13 +55,13 @@ export class ConnectedSessions {
   #refresh(): void {
     this.#refreshTimer = undefined;
     let count = 0;
-    for (const durable of this.#sessions) {
+    for (const session of this.#sessions) {
       if (count === REFRESHES_MAX) break;
-      if (!durable.refresh(REFRESH_AGE_MS)) continue;
+      if (!session.refresh(REFRESH_AGE_MS)) continue;
       count++;
       // Move it to the back of the round-robin order.
-      this.#sessions.delete(durable);
-      this.#sessions.add(durable);
+      this.#sessions.delete(session);
+      this.#sessions.add(session);
     }
     if (this.#sessions.size === 0) return;
     this.#refreshTimer = this.#clock.setTimer(REFRESH_INTERVAL_MS, () => this.#refresh());

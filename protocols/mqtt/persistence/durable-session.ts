@@ -13,7 +13,7 @@ import type { SessionChanges } from './session-store.ts';
 import type { SubscriptionChunks } from './subscription-chunks.ts';
 
 /** Read access to the current in-memory session. */
-interface LiveState {
+interface LiveSessionState {
   isSubscribed(): boolean;
   /** Skips filters that are no longer subscribed. */
   subscriptions(filters: readonly string[]): StoredSubscription[];
@@ -37,7 +37,7 @@ interface DurableSessionOptions {
   now(): number;
   /** In-flight messages from the previous connection. */
   readonly inFlight: readonly StoredInFlight[];
-  readonly live: LiveState;
+  readonly live: LiveSessionState;
   write(changes: SessionChanges): Promise<undefined | AppendRejected>;
   /** The offset at which the QoS 2 recovery scan of a partition would start. */
   scanStart(position: LogPosition): number;
@@ -59,14 +59,14 @@ export class DurableSession implements SessionPersistence {
   readonly #options: DurableSessionOptions;
   /** Log positions of in-flight messages, by packet ID. */
   readonly #positions = new Map<number, SentPosition>();
-  #held: Buffer[] = [];
+  #heldPackets: Buffer[] = [];
   #heldBytes = 0;
   /** The next write must include all cursors; see cursor-changes.ts. */
   #writeAllCursors = false;
   #deliveryChanged = false;
   #receivedChanged = false;
-  #scheduled = false;
-  #writing = false;
+  #isFlushScheduled = false;
+  #isWriting = false;
   #pendingWrite: Promise<unknown> = Promise.resolve();
   #isWritingBase = false;
   #closed = false;
@@ -93,7 +93,7 @@ export class DurableSession implements SessionPersistence {
 
   /** While true, later packets must also be held, to preserve order. */
   get isHolding(): boolean {
-    return this.#held.length > 0;
+    return this.#heldPackets.length > 0;
   }
 
   get heldBytes(): number {
@@ -102,7 +102,7 @@ export class DurableSession implements SessionPersistence {
 
   /** Sends the packet once all changes so far are on disk. */
   hold(packet: Buffer): void {
-    this.#held.push(packet);
+    this.#heldPackets.push(packet);
     this.#heldBytes += packet.length;
     this.#schedule();
   }
@@ -152,7 +152,7 @@ export class DurableSession implements SessionPersistence {
   /** Writes all cursors if they are older than `ageMs` and have moved. Returns whether it started a write. */
   refresh(ageMs: number): boolean {
     const { live, cursors, now } = this.#options;
-    if (this.#writing || !live.isSubscribed() || !cursors.isOlderThan(now(), ageMs)) return false;
+    if (this.#isWriting || !live.isSubscribed() || !cursors.isOlderThan(now(), ageMs)) return false;
     this.#writeAllCursors = true;
     this.#deliveryChanged = true;
     void this.flush(); // never rejects
@@ -171,13 +171,13 @@ export class DurableSession implements SessionPersistence {
 
   /** Writes pending changes, unless a write is already in flight. */
   async flush(): Promise<void> {
-    if (this.#writing || this.#closed) return;
-    this.#writing = true;
-    const heldCount = this.#held.length;
+    if (this.#isWriting || this.#closed) return;
+    this.#isWriting = true;
+    const heldCount = this.#heldPackets.length;
     const written = this.#options.write(this.#takeChanges());
     this.#pendingWrite = written;
     const failure = await written;
-    this.#writing = false;
+    this.#isWriting = false;
     if (this.#closed) return;
     if (failure !== undefined) {
       this.#options.cursors.invalidateBase();
@@ -185,16 +185,16 @@ export class DurableSession implements SessionPersistence {
       return;
     }
     this.#isWritingBase = false;
-    this.#release(heldCount);
+    this.#sendHeldPackets(heldCount);
     this.#options.onWritten();
     if (this.isHolding) this.#schedule();
   }
 
   /** Writes the inbound QoS 2 state. Returns the positions of appends still pending, or undefined on failure. */
   async writeReceived(): Promise<readonly LogPosition[] | undefined> {
-    const unsettled = this.received.unsettled();
+    const pendingAppends = this.received.unsettled();
     const failure = await this.#options.write({ received: this.snapshotReceived() });
-    return failure === undefined ? unsettled : undefined;
+    return failure === undefined ? pendingAppends : undefined;
   }
 
   snapshotReceived(): StoredReceived {
@@ -207,7 +207,7 @@ export class DurableSession implements SessionPersistence {
    */
   close(disconnectedAtMs: number): SessionChanges {
     this.#closed = true;
-    this.#held = [];
+    this.#heldPackets = [];
     // The base snapshot being written may fail, so the final write must not depend on it.
     if (this.#isWritingBase) this.#options.cursors.invalidateBase();
     const { sessionNumber, expirySeconds, will } = this;
@@ -225,10 +225,10 @@ export class DurableSession implements SessionPersistence {
   }
 
   #schedule(): void {
-    if (this.#scheduled || this.#writing) return;
-    this.#scheduled = true;
+    if (this.#isFlushScheduled || this.#isWriting) return;
+    this.#isFlushScheduled = true;
     queueMicrotask(() => {
-      this.#scheduled = false;
+      this.#isFlushScheduled = false;
       void this.flush(); // never rejects
     });
   }
@@ -247,9 +247,11 @@ export class DurableSession implements SessionPersistence {
   #takeSubscriptions(): Pick<SessionChanges, 'subscriptions'> {
     const { subscriptions, live } = this.#options;
     if (!subscriptions.hasChanged) return {};
-    const changed = [...subscriptions.takeChanged()];
+    const changedChunks = [...subscriptions.takeChanged()];
     return {
-      subscriptions: new Map(changed.map(([number, filters]) => [number, live.subscriptions(filters)])),
+      subscriptions: new Map(
+        changedChunks.map(([chunkNumber, filters]) => [chunkNumber, live.subscriptions(filters)]),
+      ),
     };
   }
 
@@ -273,10 +275,10 @@ export class DurableSession implements SessionPersistence {
     return live.isSubscribed() ? cursors.take(writeAll, now()) : cursors.takeNone();
   }
 
-  #release(count: number): void {
-    const released = this.#held.slice(0, count);
-    this.#held = this.#held.slice(count);
-    for (const packet of released) {
+  #sendHeldPackets(count: number): void {
+    const packets = this.#heldPackets.slice(0, count);
+    this.#heldPackets = this.#heldPackets.slice(count);
+    for (const packet of packets) {
       this.#heldBytes -= packet.length;
       this.#options.send(packet);
     }

@@ -47,9 +47,9 @@ export class Qos2Recovery {
   readonly #log: Logger;
   readonly #store: SessionStore;
   readonly #checkpointSessions: Qos2RecoveryOptions['checkpoint'];
-  readonly #creating = new Map<string, Promise<void>>();
+  readonly #initialCheckpointWrites = new Map<string, Promise<void>>();
   /** Scan results not yet written to their sessions, by client ID. Checkpoints must not advance past them. */
-  readonly #unapplied = new Map<string, ScanResult>();
+  readonly #unappliedScans = new Map<string, ScanResult>();
   readonly #stopListening: () => void;
   #timer: Timer | undefined;
   #needsCheckpoint = false;
@@ -75,26 +75,28 @@ export class Qos2Recovery {
     this.#timer ??= this.#closed
       ? undefined
       : this.#clock.setTimer(CHECKPOINT_INTERVAL_MS, () => void this.#periodicCheckpoint());
-    if (this.#checkpointOf(partition) !== undefined) return undefined;
+    if (this.#checkpointOffset(partition) !== undefined) return undefined;
     const { topicId } = partition;
-    let creating = this.#creating.get(topicId);
-    if (creating === undefined) {
-      creating = this.#createCheckpoints(topicId).finally(() => this.#creating.delete(topicId));
-      this.#creating.set(topicId, creating);
+    let checkpointWrite = this.#initialCheckpointWrites.get(topicId);
+    if (checkpointWrite === undefined) {
+      checkpointWrite = this.#createCheckpoints(topicId).finally(() =>
+        this.#initialCheckpointWrites.delete(topicId),
+      );
+      this.#initialCheckpointWrites.set(topicId, checkpointWrite);
     }
-    return creating;
+    return checkpointWrite;
   }
 
   /** The offset at which a recovery scan would start; Infinity if the topic was deleted. */
   scanStart(position: LogPosition): number {
-    const checkpoint = this.#checkpointOf(position);
+    const checkpoint = this.#checkpointOffset(position);
     if (checkpoint !== undefined) return checkpoint;
     return this.#hub.topics.getById(position.topicId) === undefined ? Number.POSITIVE_INFINITY : 0;
   }
 
   /** Discards scan results, which must not carry over to the client's next session. */
   sessionEnded(clientId: string): void {
-    this.#unapplied.delete(clientId);
+    this.#unappliedScans.delete(clientId);
   }
 
   /**
@@ -102,7 +104,7 @@ export class Qos2Recovery {
    * applyRecovered}.
    */
   async recover(): Promise<void> {
-    const found = new Map<string, RecoveredPublish[]>();
+    const recoveredPublishes = new Map<string, RecoveredPublish[]>();
     const ends: LogPosition[] = [];
     for (const [topicId, positions] of this.#store.checkpoints()) {
       const topic = this.#hub.topics.getById(topicId);
@@ -113,12 +115,12 @@ export class Qos2Recovery {
       for (const position of positions) {
         const partition = topic.partitions[position.partition];
         if (partition === undefined) continue;
-        const offset = await this.#scan(partition, position.offset, found);
+        const offset = await this.#scan(partition, position.offset, recoveredPublishes);
         ends.push({ topicId, partition: position.partition, offset });
       }
     }
-    for (const [clientId, publishes] of found) {
-      this.#unapplied.set(clientId, { found: publishes, ends });
+    for (const [clientId, publishes] of recoveredPublishes) {
+      this.#unappliedScans.set(clientId, { found: publishes, ends });
       const failure = await this.applyRecovered(clientId);
       if (failure === undefined) continue;
       const { message } = failure;
@@ -129,10 +131,10 @@ export class Qos2Recovery {
 
   /** Writes pending scan results to the session. Must succeed before the session resumes. Never rejects. */
   async applyRecovered(clientId: string): Promise<undefined | AppendRejected> {
-    const result = this.#unapplied.get(clientId);
+    const result = this.#unappliedScans.get(clientId);
     if (result === undefined) return undefined;
     const failure = await this.#updateSession(clientId, result);
-    if (failure === undefined) this.#unapplied.delete(clientId);
+    if (failure === undefined) this.#unappliedScans.delete(clientId);
     return failure;
   }
 
@@ -148,7 +150,7 @@ export class Qos2Recovery {
     if (this.#store.checkpointsOf(topicId).length > 0) void this.#store.writeCheckpoints(topicId, []);
   }
 
-  #checkpointOf({ topicId, partition }: Pick<LogPosition, 'topicId' | 'partition'>): number | undefined {
+  #checkpointOffset({ topicId, partition }: Pick<LogPosition, 'topicId' | 'partition'>): number | undefined {
     return this.#store.checkpointsOf(topicId).find((position) => position.partition === partition)?.offset;
   }
 
@@ -157,7 +159,7 @@ export class Qos2Recovery {
     const positions = partitions.map((handle) => ({
       topicId,
       partition: handle.partition,
-      offset: this.#checkpointOf(handle) ?? handle.highWatermark,
+      offset: this.#checkpointOffset(handle) ?? handle.highWatermark,
     }));
     const failure = await this.#store.writeCheckpoints(topicId, positions);
     if (failure !== undefined)
@@ -181,26 +183,30 @@ export class Qos2Recovery {
         if (end !== undefined) ends.push({ topicId, partition, offset: end });
       }
     }
-    const unsettled = await this.#checkpointSessions();
-    if (unsettled === undefined) {
+    const pendingAppends = await this.#checkpointSessions();
+    if (pendingAppends === undefined) {
       this.#needsCheckpoint = true;
       return;
     }
-    await this.#advance(ends, unsettled);
+    await this.#advance(ends, pendingAppends);
   }
 
-  /** Advances the checkpoints to `ends`, but not past `unsettled` publishes, which a scan must still find. */
-  async #advance(ends: readonly LogPosition[], unsettled: readonly LogPosition[]): Promise<void> {
+  /** Advances the checkpoints to `ends`, but not past `pendingAppends`, which a scan must still find. */
+  async #advance(ends: readonly LogPosition[], pendingAppends: readonly LogPosition[]): Promise<void> {
     const byTopic = new Map<string, LogPosition[]>();
-    for (const end of clampEnds([...unsettled, ...this.#unappliedPositions()], ends))
+    for (const end of clampEnds([...pendingAppends, ...this.#unappliedPositions()], ends))
       byTopic.set(end.topicId, [...(byTopic.get(end.topicId) ?? []), end]);
     for (const [topicId, positions] of byTopic) {
-      const stored = this.#store.checkpointsOf(topicId);
-      const isNew = positions.some((position) => !stored.some((other) => samePosition(position, other)));
+      const storedCheckpoints = this.#store.checkpointsOf(topicId);
+      const isNew = positions.some(
+        (position) => !storedCheckpoints.some((other) => samePosition(position, other)),
+      );
       if (!isNew) continue;
-      const moved = new Set(positions.map(({ partition }) => partition));
-      const kept = stored.filter(({ partition }) => !moved.has(partition));
-      const failure = await this.#store.writeCheckpoints(topicId, [...kept, ...positions]);
+      const advancedPartitions = new Set(positions.map(({ partition }) => partition));
+      const unchangedCheckpoints = storedCheckpoints.filter(
+        ({ partition }) => !advancedPartitions.has(partition),
+      );
+      const failure = await this.#store.writeCheckpoints(topicId, [...unchangedCheckpoints, ...positions]);
       // A stale checkpoint only makes the next scan longer.
       if (failure !== undefined)
         this.#log.warn('mqtt-checkpoint-failed', { topicId, message: failure.message });
@@ -208,9 +214,11 @@ export class Qos2Recovery {
   }
 
   #unappliedPositions(): LogPosition[] {
-    for (const clientId of this.#unapplied.keys())
-      if (!this.#mayHaveSession(clientId)) this.#unapplied.delete(clientId);
-    return [...this.#unapplied.values()].flatMap(({ found }) => found.map(({ publish }) => publish));
+    for (const clientId of this.#unappliedScans.keys())
+      if (!this.#mayHaveSession(clientId)) this.#unappliedScans.delete(clientId);
+    return [...this.#unappliedScans.values()].flatMap(({ found: recoveredPublishes }) =>
+      recoveredPublishes.map(({ publish }) => publish),
+    );
   }
 
   #mayHaveSession(clientId: string): boolean {
@@ -221,7 +229,7 @@ export class Qos2Recovery {
   async #scan(
     partition: Partition,
     fromOffset: number,
-    found: Map<string, RecoveredPublish[]>,
+    recoveredPublishes: Map<string, RecoveredPublish[]>,
   ): Promise<number> {
     const cursor = this.#hub.cursor();
     let offset = Math.max(fromOffset, partition.logStartOffset);
@@ -235,7 +243,7 @@ export class Qos2Recovery {
         });
         return fromOffset;
       }
-      this.#collect(cursor, range, partition, offset, found);
+      this.#collect(cursor, range, partition, offset, recoveredPublishes);
       range.release?.();
       offset = range.nextOffset;
     }
@@ -247,7 +255,7 @@ export class Qos2Recovery {
     range: RecordRange,
     { topicId, partition }: Partition,
     fromOffset: number,
-    found: Map<string, RecoveredPublish[]>,
+    recoveredPublishes: Map<string, RecoveredPublish[]>,
   ): void {
     cursor.reset(range);
     while (cursor.nextBatch()) {
@@ -259,32 +267,35 @@ export class Qos2Recovery {
         const { clientId, sessionNumber, packetId } = publish;
         if (!this.#mayHaveSession(clientId)) continue;
         const position = { topicId, partition, offset: cursor.offset };
-        const publishes = found.get(clientId) ?? [];
+        const publishes = recoveredPublishes.get(clientId) ?? [];
         publishes.push({ sessionNumber, publish: { packetId, ...position } });
-        found.set(clientId, publishes);
+        recoveredPublishes.set(clientId, publishes);
       }
     }
   }
 
   /** Adds the publishes that the stored session does not yet include. */
-  async #updateSession(clientId: string, { found, ends }: ScanResult): Promise<undefined | AppendRejected> {
-    if (!this.#store.isServing(clientId)) return unreadable('its state partition is unavailable');
+  async #updateSession(
+    clientId: string,
+    { found: recoveredPublishes, ends }: ScanResult,
+  ): Promise<undefined | AppendRejected> {
+    if (!this.#store.isServing(clientId)) return unreadableSessionError('its state partition is unavailable');
     let stored: StoredRecords | undefined;
     try {
       stored = await this.#store.read(clientId);
     } catch (error) {
-      return unreadable(error instanceof Error ? error.message : String(error));
+      return unreadableSessionError(error instanceof Error ? error.message : String(error));
     }
     if (stored === undefined) return undefined;
     const { session, received } = stored;
     const completeUpTo = new Map(received.completeUpTo.map((position) => [keyOf(position), position.offset]));
-    const unknown = found.filter(
+    const missingPublishes = recoveredPublishes.filter(
       ({ sessionNumber, publish }) =>
         sessionNumber === session.sessionNumber && publish.offset >= (completeUpTo.get(keyOf(publish)) ?? 0),
     );
-    if (unknown.length === 0) return undefined;
+    if (missingPublishes.length === 0) return undefined;
     const byPacketId = new Map(received.publishes.map((publish) => [publish.packetId, publish]));
-    for (const { publish } of unknown) byPacketId.set(publish.packetId, publish);
+    for (const { publish } of missingPublishes) byPacketId.set(publish.packetId, publish);
     return this.#store.write(clientId, {
       received: { completeUpTo: ends, publishes: [...byPacketId.values()] },
     });
@@ -293,15 +304,18 @@ export class Qos2Recovery {
 
 /** Lowers each end to the smallest of `positions` in the same partition. */
 function clampEnds(positions: readonly LogPosition[], ends: readonly LogPosition[]): LogPosition[] {
-  const first = new Map<string, number>();
+  const lowestOffsets = new Map<string, number>();
   for (const position of positions) {
     const key = keyOf(position);
-    first.set(key, Math.min(first.get(key) ?? Number.POSITIVE_INFINITY, position.offset));
+    lowestOffsets.set(key, Math.min(lowestOffsets.get(key) ?? Number.POSITIVE_INFINITY, position.offset));
   }
-  return ends.map((end) => ({ ...end, offset: Math.min(end.offset, first.get(keyOf(end)) ?? end.offset) }));
+  return ends.map((end) => ({
+    ...end,
+    offset: Math.min(end.offset, lowestOffsets.get(keyOf(end)) ?? end.offset),
+  }));
 }
 
-function unreadable(message: string): AppendRejected {
+function unreadableSessionError(message: string): AppendRejected {
   return { refused: 'storage', message: `Cannot read the session: ${message}` };
 }
 

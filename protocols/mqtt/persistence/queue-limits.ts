@@ -19,7 +19,7 @@ interface QueueLimitsOptions {
 }
 
 /** Minimum interval between checks of one session. */
-const INTERVAL_MS = 1000;
+const CHECK_INTERVAL_MS = 1000;
 const READ_BYTES = 256 * 1024;
 
 interface QueuedMessage {
@@ -31,7 +31,7 @@ interface QueuedMessage {
 export class QueueLimits {
   readonly #options: QueueLimitsOptions;
   /** Serialises backlog scans, to bound their memory. */
-  #counting: Promise<void> = Promise.resolve();
+  #lastBacklogScan: Promise<void> = Promise.resolve();
   readonly #checkedAtMs = new WeakMap<Session, number>();
 
   constructor(options: QueueLimitsOptions) {
@@ -42,7 +42,7 @@ export class QueueLimits {
     const { countMax, ageMaxMs, clock } = this.#options;
     if (countMax === 0 && ageMaxMs === 0) return false;
     const checkedAtMs = this.#checkedAtMs.get(session);
-    return checkedAtMs === undefined || clock.monotonic() - checkedAtMs >= INTERVAL_MS;
+    return checkedAtMs === undefined || clock.monotonic() - checkedAtMs >= CHECK_INTERVAL_MS;
   }
 
   /** Skips messages over the limits. Call only while catch-up is paused. Rejects if the log cannot be read. */
@@ -52,44 +52,51 @@ export class QueueLimits {
     if (!hasUnsharedSubscription(session)) return;
     if (ageMaxMs > 0) await this.#skipOld(session);
     if (countMax === 0 || session.closed) return;
-    const counted = this.#counting.then(() => this.#skipExcess(session));
-    this.#counting = counted.catch(() => undefined);
-    await counted;
+    const backlogScan = this.#lastBacklogScan.then(() => this.#skipExcess(session));
+    this.#lastBacklogScan = backlogScan.catch(() => undefined);
+    await backlogScan;
   }
 
   async #skipOld(session: Session): Promise<void> {
     const oldestMs = this.#options.clock.now() - this.#options.ageMaxMs;
     for (const [source, offset] of laggingSources(session)) {
-      const found = await source.partition.offsetForTime(oldestMs, 'highWatermark');
+      const oldestAllowed = await source.partition.offsetForTime(oldestMs, 'highWatermark');
       if (session.closed) return;
-      this.#skipTo(session, source, offset, found?.offset ?? source.position);
+      this.#skipTo(session, source, offset, oldestAllowed?.offset ?? source.position);
     }
   }
 
   async #skipExcess(session: Session): Promise<void> {
     const { countMax } = this.#options;
     const sources = laggingSources(session);
-    const offsets = sources.reduce((sum, [source, offset]) => sum + source.position - offset, 0);
-    if (offsets <= countMax) return;
-    let newest: QueuedMessage[] = [];
+    const backlogSize = sources.reduce((sum, [source, offset]) => sum + source.position - offset, 0);
+    if (backlogSize <= countMax) return;
+    let newestMessages: QueuedMessage[] = [];
     for (const [source, offset] of sources) {
-      const queued = await this.#queuedIn(session, source, offset);
+      const queuedMessages = await this.#readQueuedMessages(session, source, offset);
       if (session.closed) return;
-      newest = [...newest, ...queued].sort((left, right) => left.timestampMs - right.timestampMs);
-      newest = newest.slice(-countMax);
+      newestMessages = [...newestMessages, ...queuedMessages].sort(
+        (left, right) => left.timestampMs - right.timestampMs,
+      );
+      newestMessages = newestMessages.slice(-countMax);
     }
-    const first = new Map<LogSource, number>();
-    for (const { source, offset } of newest) first.set(source, Math.min(offset, first.get(source) ?? offset));
+    const firstKeptOffsets = new Map<LogSource, number>();
+    for (const { source, offset } of newestMessages)
+      firstKeptOffsets.set(source, Math.min(offset, firstKeptOffsets.get(source) ?? offset));
     for (const [source, offset] of sources) {
-      this.#skipTo(session, source, offset, first.get(source) ?? source.position);
+      this.#skipTo(session, source, offset, firstKeptOffsets.get(source) ?? source.position);
     }
   }
 
   /** Returns a partition's queued messages, keeping at least the newest `countMax`. */
-  async #queuedIn(session: Session, source: LogSource, fromOffset: number): Promise<QueuedMessage[]> {
+  async #readQueuedMessages(
+    session: Session,
+    source: LogSource,
+    fromOffset: number,
+  ): Promise<QueuedMessage[]> {
     const { reader, countMax } = this.#options;
     const end = source.position;
-    let queued: QueuedMessage[] = [];
+    let queuedMessages: QueuedMessage[] = [];
     let offset = Math.max(fromOffset, source.partition.logStartOffset);
     while (offset < end && !session.closed) {
       const range = await source.partition.read({ offset, maxBytes: READ_BYTES, upTo: 'lastStable' });
@@ -104,20 +111,20 @@ export class QueueLimits {
           !session.mayRead(match.topic, source.partition.topic)
         )
           continue;
-        queued.push({ source, offset: reader.offset, timestampMs: reader.timestampMs });
+        queuedMessages.push({ source, offset: reader.offset, timestampMs: reader.timestampMs });
       }
       range.release?.();
       offset = range.nextOffset;
-      if (queued.length > countMax * 2) queued = queued.slice(-countMax);
+      if (queuedMessages.length > countMax * 2) queuedMessages = queuedMessages.slice(-countMax);
     }
-    return queued;
+    return queuedMessages;
   }
 
   #skipTo(session: Session, source: LogSource, fromOffset: number, toOffset: number): void {
     if (session.lag?.skipTo(source, toOffset) !== true) return;
-    const skipped = toOffset - fromOffset;
+    const skippedOffsets = toOffset - fromOffset;
     const { topic, partition } = source.partition;
-    this.#options.counters.droppedQueueLimit += skipped;
+    this.#options.counters.droppedQueueLimit += skippedOffsets;
     this.#options.log.warn('mqtt-queue-limit', {
       clientId: session.clientId,
       topic,
@@ -125,8 +132,8 @@ export class QueueLimits {
       fromOffset,
       toOffset,
     });
-    session.perClient.skipped += skipped;
-    session.dropped += skipped;
+    session.perClient.skipped += skippedOffsets;
+    session.dropped += skippedOffsets;
   }
 }
 

@@ -9,12 +9,12 @@ type Publish = LogPosition & { isStored: boolean };
 export class ReceivedPublishes {
   readonly #publishes = new Map<number, Publish>();
   /** One past the last publish of this session, in each partition that it publishes to. */
-  readonly #next = new Map<string, LogPosition>();
+  readonly #nextPositions = new Map<string, LogPosition>();
 
   constructor(stored: StoredReceived) {
     for (const publish of stored.publishes)
       this.#publishes.set(publish.packetId, { ...publish, isStored: true });
-    for (const position of stored.completeUpTo) this.#next.set(keyOf(position), position);
+    for (const position of stored.completeUpTo) this.#nextPositions.set(keyOf(position), position);
   }
 
   packetIds(): IterableIterator<number> {
@@ -24,8 +24,8 @@ export class ReceivedPublishes {
   /** Records an append that is not yet durable. */
   storing(packetId: number, { topicId, partition }: Partition, offset: number): void {
     this.#publishes.set(packetId, { topicId, partition, offset, isStored: false });
-    const next = { topicId, partition, offset: offset + 1 };
-    this.#next.set(keyOf(next), next);
+    const nextPosition = { topicId, partition, offset: offset + 1 };
+    this.#nextPositions.set(keyOf(nextPosition), nextPosition);
   }
 
   stored(packetId: number): void {
@@ -38,9 +38,9 @@ export class ReceivedPublishes {
     const publish = this.#publishes.get(packetId);
     if (publish === undefined) return;
     this.#publishes.delete(packetId);
-    const next = this.#next.get(keyOf(publish));
-    if (next !== undefined && next.offset > publish.offset) {
-      this.#next.set(keyOf(publish), { ...next, offset: publish.offset });
+    const nextPosition = this.#nextPositions.get(keyOf(publish));
+    if (nextPosition !== undefined && nextPosition.offset > publish.offset) {
+      this.#nextPositions.set(keyOf(publish), { ...nextPosition, offset: publish.offset });
     }
   }
 
@@ -55,7 +55,7 @@ export class ReceivedPublishes {
 
   /** @param scanStart the start of the recovery scan. Positions at or below it need not be stored. */
   snapshot(scanStart: (position: LogPosition) => number): StoredReceived {
-    const completeUpTo = new Map(this.#next);
+    const completeUpTo = new Map(this.#nextPositions);
     const publishes: ReceivedPublish[] = [];
     for (const [packetId, publish] of this.#publishes) {
       const { topicId, partition, offset } = publish;
@@ -65,13 +65,14 @@ export class ReceivedPublishes {
       }
       // The outcome is unknown, so leave this publish to the recovery scan.
       const key = keyOf(publish);
-      const next = completeUpTo.get(key);
-      if (next === undefined || next.offset > offset) completeUpTo.set(key, { topicId, partition, offset });
+      const nextPosition = completeUpTo.get(key);
+      if (nextPosition === undefined || nextPosition.offset > offset)
+        completeUpTo.set(key, { topicId, partition, offset });
     }
     for (const [key, position] of completeUpTo) {
-      const from = scanStart(position);
-      if (position.offset <= from) completeUpTo.delete(key);
-      if (from === Number.POSITIVE_INFINITY) this.#next.delete(key);
+      const scanStartOffset = scanStart(position);
+      if (position.offset <= scanStartOffset) completeUpTo.delete(key);
+      if (scanStartOffset === Number.POSITIVE_INFINITY) this.#nextPositions.delete(key);
     }
     return { completeUpTo: [...completeUpTo.values()], publishes };
   }

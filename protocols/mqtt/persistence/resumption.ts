@@ -49,12 +49,12 @@ async function resendPublish(
   const range = await log?.read({ offset, maxBytes: READ_BYTES, upTo: 'highWatermark' });
   if (session.closed || session.inFlight.reactivate(packetId) === undefined) return;
   if (range === undefined || range.refused !== undefined || source === undefined) {
-    dropLost(session, entry, counters, hub);
+    dropUnavailableMessage(session, entry, counters, hub);
     return;
   }
   reader.open(range);
   if (!reader.next(offset) || reader.offset !== offset) {
-    dropLost(session, entry, counters, hub);
+    dropUnavailableMessage(session, entry, counters, hub);
   } else {
     const match = reader.match(source);
     if (session.mayRead(match.topic, source.partition.topic)) {
@@ -67,7 +67,12 @@ async function resendPublish(
 }
 
 /** The record is no longer available, for example after retention or topic deletion. */
-function dropLost(session: Session, entry: StoredInFlight, counters: MqttCounters, hub: Hub): void {
+function dropUnavailableMessage(
+  session: Session,
+  entry: StoredInFlight,
+  counters: MqttCounters,
+  hub: Hub,
+): void {
   counters.droppedRetention++;
   hub.log.warn('mqtt-exchange-lost', { clientId: session.clientId, ...entry });
   session.perClient.skipped++;

@@ -5,7 +5,7 @@ import { countInFlight } from '../state-records/delivery-record.ts';
 import { decodeSession, NEVER_EXPIRES } from '../state-records/session-records.ts';
 import { countSubscriptions, decodeSubscriptionsKey } from '../state-records/subscription-record.ts';
 
-/** The `…At` fields are offsets in the session's state partition; −1 if there is no such record. */
+/** The `…Offset` fields are offsets in the session's state partition; −1 if there is no such record. */
 export interface IndexEntry {
   sessionOffset: number;
   cursorsOffset: number;
@@ -103,12 +103,12 @@ export class SessionIndex {
   }
 
   applyCursors(clientId: string, value: Buffer | null, offset: number): void {
-    if (value !== null) this.#entryOf(clientId).cursorsOffset = offset;
+    if (value !== null) this.#getOrCreateEntry(clientId).cursorsOffset = offset;
     else this.#clearOffset(clientId, 'cursorsOffset');
   }
 
   applyReceived(clientId: string, value: Buffer | null, offset: number): void {
-    if (value !== null) this.#entryOf(clientId).receivedOffset = offset;
+    if (value !== null) this.#getOrCreateEntry(clientId).receivedOffset = offset;
     else this.#clearOffset(clientId, 'receivedOffset');
   }
 
@@ -118,7 +118,7 @@ export class SessionIndex {
       return;
     }
     const { session, subscriptions } = decodeSession(value);
-    const entry = this.#entryOf(clientId);
+    const entry = this.#getOrCreateEntry(clientId);
     entry.sessionOffset = offset;
     entry.expirySeconds = session.expirySeconds;
     entry.disconnectedAtMs = session.disconnectedAtMs;
@@ -132,14 +132,14 @@ export class SessionIndex {
       this.#clearOffset(clientId, 'deliveryOffset');
       return;
     }
-    const entry = this.#entryOf(clientId);
+    const entry = this.#getOrCreateEntry(clientId);
     entry.deliveryOffset = offset;
     entry.inFlightCount = countInFlight(value);
   }
 
   applySubscriptions(key: Buffer, value: Buffer | null, offset: number): void {
     const { number, clientId } = decodeSubscriptionsKey(key);
-    const entry = value === null ? this.#entries.get(clientId) : this.#entryOf(clientId);
+    const entry = value === null ? this.#entries.get(clientId) : this.#getOrCreateEntry(clientId);
     if (entry === undefined) return;
     const { chunks } = entry;
     let at = 0;
@@ -156,7 +156,7 @@ export class SessionIndex {
   }
 
   /** Creates the entry on demand: after compaction, a session's other records may precede its session record. */
-  #entryOf(clientId: string): IndexEntry {
+  #getOrCreateEntry(clientId: string): IndexEntry {
     const existing = this.#entries.get(clientId);
     if (existing !== undefined) return existing;
     const entry: IndexEntry = {
@@ -183,9 +183,9 @@ export interface Chunk {
 }
 
 export function chunksOf(chunks: readonly number[]): Chunk[] {
-  const found: Chunk[] = [];
+  const locations: Chunk[] = [];
   for (let at = 0; at < chunks.length; at += CHUNK_FIELDS) {
-    found.push({ number: chunks[at]!, offset: chunks[at + 1]! });
+    locations.push({ number: chunks[at]!, offset: chunks[at + 1]! });
   }
-  return found;
+  return locations;
 }

@@ -133,7 +133,7 @@ export class SessionStore {
     const [values, chunks] = await Promise.all([
       Promise.all(
         [entry.sessionOffset, entry.cursorsOffset, entry.deliveryOffset, entry.receivedOffset].map((offset) =>
-          this.#value(partition, offset),
+          this.#readValue(partition, offset),
         ),
       ),
       this.#readChunks(partition, entry.chunks),
@@ -166,11 +166,11 @@ export class SessionStore {
     const chunks = new SubscriptionChunks(new Map());
     for (const { filter } of subscriptions) chunks.set(filter);
     const byFilter = new Map(subscriptions.map((subscription) => [subscription.filter, subscription]));
-    const changed = [...chunks.takeChanged()].map(
+    const changedChunks = [...chunks.takeChanged()].map(
       ([chunkNumber, filters]) =>
         [chunkNumber, filters.flatMap((filter) => byFilter.get(filter) ?? [])] as const,
     );
-    const failure = await this.write(clientId, { session, subscriptions: new Map(changed) });
+    const failure = await this.write(clientId, { session, subscriptions: new Map(changedChunks) });
     if (failure !== undefined) throw new Error(`Cannot upgrade session "${clientId}": ${failure.message}`);
     return this.read(clientId);
   }
@@ -181,7 +181,7 @@ export class SessionStore {
   ): Promise<(readonly [number, readonly StoredSubscription[]])[]> {
     return Promise.all(
       chunksOf(chunks).map(async ({ number: chunkNumber, offset }) => {
-        const value = await this.#value(partition, offset);
+        const value = await this.#readValue(partition, offset);
         return [chunkNumber, value === undefined ? [] : decodeSubscriptions(value)] as const;
       }),
     );
@@ -234,7 +234,7 @@ export class SessionStore {
     return this.#table as StateTable;
   }
 
-  async #value(partition: number, offset: number): Promise<Buffer | undefined> {
+  async #readValue(partition: number, offset: number): Promise<Buffer | undefined> {
     if (offset < 0) return undefined;
     const record = await this.#openTable.read(partition, offset);
     return record?.value ?? undefined;

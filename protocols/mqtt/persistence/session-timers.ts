@@ -4,14 +4,14 @@ import type { Clock } from '../../port/index.ts';
 import type { SessionIndex } from './session-index.ts';
 import { TimerHeap } from './timer-heap.ts';
 
-const RETRY_MS = 10_000;
+const RETRY_DELAY_MS = 10_000;
 
 export class SessionTimers {
   readonly #clock: Clock;
   readonly #index: SessionIndex;
   readonly #deadlines: TimerHeap<string>;
   /** Earliest retry time by client ID. */
-  readonly #retryMs = new Map<string, number>();
+  readonly #retryAtMs = new Map<string, number>();
 
   /** @param onDue called once per {@link set}. It must call {@link recordAttempt} when it has finished. */
   constructor(clock: Clock, index: SessionIndex, onDue: (clientId: string) => void) {
@@ -22,7 +22,10 @@ export class SessionTimers {
 
   /** Schedules the session's next deadline from its index entry. */
   set(clientId: string): void {
-    this.#deadlines.set(clientId, Math.max(this.#dueMs(clientId), this.#retryMs.get(clientId) ?? 0));
+    this.#deadlines.set(
+      clientId,
+      Math.max(this.#nextDeadlineMs(clientId), this.#retryAtMs.get(clientId) ?? 0),
+    );
   }
 
   delete(clientId: string): void {
@@ -32,19 +35,19 @@ export class SessionTimers {
   /** Delays the next attempt if the action is still due. */
   recordAttempt(clientId: string): void {
     const nowMs = this.#clock.now();
-    if (this.#dueMs(clientId) <= nowMs) this.#retryMs.set(clientId, nowMs + RETRY_MS);
-    else this.#retryMs.delete(clientId);
+    if (this.#nextDeadlineMs(clientId) <= nowMs) this.#retryAtMs.set(clientId, nowMs + RETRY_DELAY_MS);
+    else this.#retryAtMs.delete(clientId);
   }
 
   clearRetry(clientId: string): void {
-    this.#retryMs.delete(clientId);
+    this.#retryAtMs.delete(clientId);
   }
 
   close(): void {
     this.#deadlines.close();
   }
 
-  #dueMs(clientId: string): number {
+  #nextDeadlineMs(clientId: string): number {
     return Math.min(this.#index.deadlineMs(clientId), this.#index.willDeadlineMs(clientId));
   }
 }

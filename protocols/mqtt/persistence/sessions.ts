@@ -22,7 +22,7 @@ import { EMPTY_RECORDS, SessionStore } from './session-store.ts';
 import { SessionTimers } from './session-timers.ts';
 import { SubscriptionChunks } from './subscription-chunks.ts';
 
-const SESSION_NUMBERS = 2 ** 47;
+const SESSION_NUMBER_LIMIT = 2 ** 47;
 
 interface SessionsOptions {
   readonly hub: Hub;
@@ -60,12 +60,12 @@ export class Sessions {
   readonly #options: SessionsOptions;
   readonly #timers: SessionTimers;
   /** The last queued operation per client ID. */
-  readonly #work = new Map<string, Promise<void>>();
+  readonly #lastOperations = new Map<string, Promise<void>>();
   /** The pending final write of each client's last connection. */
-  readonly #detaching = new Map<string, Promise<void>>();
-  readonly #connected: ConnectedSessions;
+  readonly #finalWrites = new Map<string, Promise<void>>();
+  readonly #connectedSessions: ConnectedSessions;
   /** A final write failed. Only the recovery scan can find its QoS 2 state, so checkpoints must not advance. */
-  #isIncomplete = false;
+  #hasFailedFinalWrite = false;
 
   private constructor(store: SessionStore, options: SessionsOptions) {
     const { hub } = options;
@@ -74,7 +74,7 @@ export class Sessions {
     this.#log = hub.log;
     this.#store = store;
     this.#options = options;
-    this.#connected = new ConnectedSessions(hub.clock);
+    this.#connectedSessions = new ConnectedSessions(hub.clock);
     this.#timers = new SessionTimers(hub.clock, store.index, (clientId) => this.#expire(clientId));
     this.qos2Recovery = new Qos2Recovery({ hub, store, checkpoint: () => this.#checkpointReceived() });
   }
@@ -100,7 +100,11 @@ export class Sessions {
 
   /** True if the client ID has no stored session and no pending operation. */
   isUnknown(clientId: string): boolean {
-    return !this.#store.index.has(clientId) && !this.#work.has(clientId) && !this.#detaching.has(clientId);
+    return (
+      !this.#store.index.has(clientId) &&
+      !this.#lastOperations.has(clientId) &&
+      !this.#finalWrites.has(clientId)
+    );
   }
 
   isServing(clientId: string): boolean {
@@ -133,42 +137,42 @@ export class Sessions {
 
   /** Resolves when the client ID's pending operations have finished. */
   async settled(clientId: string): Promise<void> {
-    await this.#work.get(clientId);
-    await this.#detaching.get(clientId);
+    await this.#lastOperations.get(clientId);
+    await this.#finalWrites.get(clientId);
   }
 
   /** Calls `disconnect`, then deletes the session. Returns false if there is none. */
   async terminate(clientId: string, disconnect: () => void): Promise<boolean | AppendRejected> {
-    let ended: boolean | AppendRejected = false;
+    let outcome: boolean | AppendRejected = false;
     await this.exclusively(clientId, async () => {
       if (!this.#store.index.has(clientId)) return;
       disconnect();
       await this.detached(clientId);
-      ended = (await this.end(clientId)) ?? true;
+      outcome = (await this.end(clientId)) ?? true;
     });
-    return ended;
+    return outcome;
   }
 
-  /** Runs `work` after all earlier operations on the client ID. */
-  exclusively(clientId: string, work: () => Promise<void>): Promise<void> {
-    const before = this.#work.get(clientId) ?? Promise.resolve();
-    const done = before.then(work);
-    // A failure reaches the caller through `done` and must not affect the next operation.
-    const settled = done
+  /** Runs `operation` after all earlier operations on the client ID. */
+  exclusively(clientId: string, operation: () => Promise<void>): Promise<void> {
+    const previousOperation = this.#lastOperations.get(clientId) ?? Promise.resolve();
+    const result = previousOperation.then(operation);
+    // A failure reaches the caller through `result` and must not affect the next operation.
+    const cleanup = result
       .catch(() => undefined)
       .then(() => {
-        if (this.#work.get(clientId) !== settled) return;
-        this.#work.delete(clientId);
+        if (this.#lastOperations.get(clientId) !== cleanup) return;
+        this.#lastOperations.delete(clientId);
         // Restore the timer, in case a CONNECT cancelled it and then failed.
         this.#setDeadline(clientId);
       });
-    this.#work.set(clientId, settled);
-    return done;
+    this.#lastOperations.set(clientId, cleanup);
+    return result;
   }
 
   /** Awaits the previous connection's final write and cancels the timer. Call within {@link exclusively}. */
   async detached(clientId: string): Promise<void> {
-    await this.#detaching.get(clientId);
+    await this.#finalWrites.get(clientId);
     this.#timers.delete(clientId);
   }
 
@@ -223,7 +227,7 @@ export class Sessions {
   }
 
   /** Publishes a will whose delay has elapsed. Call within {@link exclusively}. */
-  async #releaseWill(clientId: string): Promise<void> {
+  async #publishDelayedWill(clientId: string): Promise<void> {
     const session = await this.#publishWill(clientId);
     if (session === undefined) return;
     const failure = await this.#store.write(clientId, { session: { ...session, will: undefined } });
@@ -238,7 +242,7 @@ export class Sessions {
     resumed: StoredRecords | undefined,
   ): Promise<StoredRecords | AppendRejected> {
     const session: StoredSession = {
-      sessionNumber: resumed?.session.sessionNumber ?? this.#hub.random.below(SESSION_NUMBERS),
+      sessionNumber: resumed?.session.sessionNumber ?? this.#hub.random.below(SESSION_NUMBER_LIMIT),
       expirySeconds: settings.expirySeconds,
       disconnectedAtMs: -1,
       will: settings.will,
@@ -288,10 +292,10 @@ export class Sessions {
       send: (packet) => session.release(packet),
       onWritten: () => session.drained(),
       onWriteError,
-      onDirty: (dirty) => this.#connected.markDirty(dirty),
+      onDirty: (dirty) => this.#connectedSessions.markDirty(dirty),
     });
     session.durable = durable;
-    this.#connected.add(durable);
+    this.#connectedSessions.add(durable);
     for (const { packetId } of received.publishes) session.received.set(packetId, 'stored');
     void this.#catchUp(session, delivery.inFlight); // never rejects
   }
@@ -316,7 +320,7 @@ export class Sessions {
   detach(session: Session, publishes: PublishFlow | undefined, will: Promise<void> | undefined): void {
     const { durable, clientId } = session;
     if (!(durable instanceof DurableSession)) return;
-    this.#connected.delete(durable);
+    this.#connectedSessions.delete(durable);
     const atMs = this.#clock.now();
     const changes = durable.close(atMs);
     const write = async (): Promise<void> => {
@@ -329,23 +333,23 @@ export class Sessions {
           ? await this.#remove(clientId)
           : await this.#store.write(clientId, { ...changes, received: durable.snapshotReceived() });
       if (failure === undefined) return;
-      this.#isIncomplete = true;
+      this.#hasFailedFinalWrite = true;
       this.#log.error('mqtt-session-not-stored', { clientId, message: failure.message });
       this.#store.index.noteDisconnected(clientId, atMs);
     };
-    const detaching = write().finally(() => {
-      if (this.#detaching.get(clientId) === detaching) this.#detaching.delete(clientId);
+    const finalWrite = write().finally(() => {
+      if (this.#finalWrites.get(clientId) === finalWrite) this.#finalWrites.delete(clientId);
       this.#setDeadline(clientId);
     });
-    this.#detaching.set(clientId, detaching);
+    this.#finalWrites.set(clientId, finalWrite);
   }
 
   /** Finishes all pending writes. Call after all clients have disconnected. */
   async close(): Promise<void> {
     this.#timers.close();
-    this.#connected.close();
-    while (this.#detaching.size + this.#work.size > 0) {
-      await Promise.all([...this.#detaching.values(), ...this.#work.values()]);
+    this.#connectedSessions.close();
+    while (this.#finalWrites.size + this.#lastOperations.size > 0) {
+      await Promise.all([...this.#finalWrites.values(), ...this.#lastOperations.values()]);
     }
     await this.qos2Recovery.close();
   }
@@ -356,22 +360,22 @@ export class Sessions {
   }
 
   #expire(clientId: string): void {
-    const work = this.exclusively(clientId, async () => {
+    const operation = this.exclusively(clientId, async () => {
       if (!this.#store.index.has(clientId) || this.#options.clients.has(clientId)) return;
       try {
-        await this.#detaching.get(clientId);
+        await this.#finalWrites.get(clientId);
         await this.#handleDeadline(clientId);
       } finally {
         this.#timers.recordAttempt(clientId);
       }
     });
-    work.catch((error: unknown) => this.#log.error('mqtt-session-not-ended', { clientId, error }));
+    operation.catch((error: unknown) => this.#log.error('mqtt-session-not-ended', { clientId, error }));
   }
 
   async #handleDeadline(clientId: string): Promise<void> {
     const { index } = this.#store;
     if (index.deadlineMs(clientId) > this.#clock.now()) {
-      if (index.willDeadlineMs(clientId) <= this.#clock.now()) await this.#releaseWill(clientId);
+      if (index.willDeadlineMs(clientId) <= this.#clock.now()) await this.#publishDelayedWill(clientId);
       return;
     }
     const failure = await this.end(clientId);
@@ -385,10 +389,10 @@ export class Sessions {
 
   /** See {@link Qos2Recovery}. Returns undefined if any write failed. */
   async #checkpointReceived(): Promise<readonly LogPosition[] | undefined> {
-    const written = await this.#connected.writeReceived();
+    const writeResults = await this.#connectedSessions.writeReceived();
     // Also await the final writes of sessions that have disconnected.
-    await Promise.all(this.#detaching.values());
-    if (this.#isIncomplete || written.includes(undefined)) return undefined;
-    return written.flatMap((unsettled) => unsettled ?? []);
+    await Promise.all(this.#finalWrites.values());
+    if (this.#hasFailedFinalWrite || writeResults.includes(undefined)) return undefined;
+    return writeResults.flatMap((pendingAppends) => pendingAppends ?? []);
   }
 }

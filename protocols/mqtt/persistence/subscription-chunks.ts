@@ -12,11 +12,11 @@ interface Chunk {
 
 export class SubscriptionChunks {
   readonly #chunks = new Map<number, Chunk>();
-  readonly #chunkOf = new Map<string, number>();
+  readonly #chunkByFilter = new Map<string, number>();
   /** Chunks with spare capacity. */
-  readonly #open = new Set<number>();
-  readonly #changed = new Set<number>();
-  #next = 0;
+  readonly #chunksWithSpace = new Set<number>();
+  readonly #changedChunks = new Set<number>();
+  #nextChunkNumber = 0;
 
   /** @param stored chunk number by filter */
   constructor(stored: ReadonlyMap<string, number>) {
@@ -25,36 +25,36 @@ export class SubscriptionChunks {
 
   /** Marks a subscription as added or replaced. */
   set(filter: string): void {
-    let chunkNumber = this.#chunkOf.get(filter);
+    let chunkNumber = this.#chunkByFilter.get(filter);
     if (chunkNumber === undefined) {
-      chunkNumber = this.#firstOpen();
+      chunkNumber = this.#firstChunkWithSpace();
       this.#put(filter, chunkNumber);
     }
-    this.#changed.add(chunkNumber);
+    this.#changedChunks.add(chunkNumber);
   }
 
   delete(filter: string): void {
-    const chunkNumber = this.#chunkOf.get(filter);
+    const chunkNumber = this.#chunkByFilter.get(filter);
     if (chunkNumber === undefined) return;
-    this.#chunkOf.delete(filter);
-    this.#changed.add(chunkNumber);
+    this.#chunkByFilter.delete(filter);
+    this.#changedChunks.add(chunkNumber);
     const chunk = this.#chunks.get(chunkNumber) as Chunk;
     chunk.filters.delete(filter);
     chunk.characters -= filter.length;
-    this.#open.add(chunkNumber);
+    this.#chunksWithSpace.add(chunkNumber);
   }
 
   get hasChanged(): boolean {
-    return this.#changed.size > 0;
+    return this.#changedChunks.size > 0;
   }
 
   /** Returns the filters of each chunk changed since the last call. An empty list means the chunk is deleted. */
   takeChanged(): Map<number, readonly string[]> {
-    const changed = new Map<number, readonly string[]>();
-    for (const chunkNumber of this.#changed)
-      changed.set(chunkNumber, [...(this.#chunks.get(chunkNumber)?.filters ?? [])]);
-    this.#changed.clear();
-    return changed;
+    const filtersByChunk = new Map<number, readonly string[]>();
+    for (const chunkNumber of this.#changedChunks)
+      filtersByChunk.set(chunkNumber, [...(this.#chunks.get(chunkNumber)?.filters ?? [])]);
+    this.#changedChunks.clear();
+    return filtersByChunk;
   }
 
   #put(filter: string, chunkNumber: number): void {
@@ -62,19 +62,19 @@ export class SubscriptionChunks {
     if (chunk === undefined) {
       chunk = { filters: new Set(), characters: 0 };
       this.#chunks.set(chunkNumber, chunk);
-      this.#next = Math.max(this.#next, chunkNumber + 1);
+      this.#nextChunkNumber = Math.max(this.#nextChunkNumber, chunkNumber + 1);
     }
     chunk.filters.add(filter);
     chunk.characters += filter.length;
-    this.#chunkOf.set(filter, chunkNumber);
+    this.#chunkByFilter.set(filter, chunkNumber);
     const isFull = chunk.filters.size >= FILTERS_MAX || chunk.characters >= FILTER_CHARACTERS_MAX;
-    if (isFull) this.#open.delete(chunkNumber);
-    else this.#open.add(chunkNumber);
+    if (isFull) this.#chunksWithSpace.delete(chunkNumber);
+    else this.#chunksWithSpace.add(chunkNumber);
   }
 
-  #firstOpen(): number {
-    for (const chunkNumber of this.#open) return chunkNumber;
+  #firstChunkWithSpace(): number {
+    for (const chunkNumber of this.#chunksWithSpace) return chunkNumber;
     // Chunk numbers must fit in two bytes, so the last chunk takes any overflow.
-    return Math.min(this.#next, SUBSCRIPTION_RECORDS_MAX - 1);
+    return Math.min(this.#nextChunkNumber, SUBSCRIPTION_RECORDS_MAX - 1);
   }
 }

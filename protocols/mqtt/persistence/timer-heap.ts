@@ -13,7 +13,7 @@ export class TimerHeap<Key> {
   readonly #entries = new Map<Key, Entry<Key>>();
   readonly #heap: Entry<Key>[] = [];
   #timer: Timer | undefined;
-  #timerMs = Number.POSITIVE_INFINITY;
+  #timerDeadlineMs = Number.POSITIVE_INFINITY;
   #closed = false;
 
   /** @param onDue called once per expired key, after the key has been removed. */
@@ -62,14 +62,16 @@ export class TimerHeap<Key> {
 
   #arm(): void {
     const first = this.#heap[0];
-    if (first === undefined || this.#timerMs <= first.deadlineMs) return;
+    if (first === undefined || this.#timerDeadlineMs <= first.deadlineMs) return;
     this.#timer?.cancel();
-    this.#timerMs = first.deadlineMs;
-    this.#timer = this.#clock.setTimer(Math.max(0, first.deadlineMs - this.#clock.now()), () => this.#wake());
+    this.#timerDeadlineMs = first.deadlineMs;
+    this.#timer = this.#clock.setTimer(Math.max(0, first.deadlineMs - this.#clock.now()), () =>
+      this.#fireDueEntries(),
+    );
   }
 
-  #wake(): void {
-    this.#timerMs = Number.POSITIVE_INFINITY;
+  #fireDueEntries(): void {
+    this.#timerDeadlineMs = Number.POSITIVE_INFINITY;
     const nowMs = this.#clock.now();
     for (let first = this.#heap[0]; first !== undefined && first.deadlineMs <= nowMs; first = this.#heap[0]) {
       this.delete(first.key);

@@ -10,7 +10,7 @@ import type { Session } from '../session/session.ts';
 /** Payload bytes awaiting storage, across all connections. */
 export class UnstoredBytes {
   readonly #bytesMax: number;
-  readonly #waiting = new Set<() => void>();
+  readonly #capacityWaiters = new Set<() => void>();
   #bytes = 0;
 
   constructor(bytesMax: number) {
@@ -29,18 +29,18 @@ export class UnstoredBytes {
     const wasFull = this.isFull;
     this.#bytes -= bytes;
     if (!wasFull || this.isFull) return;
-    const waiting = [...this.#waiting];
-    this.#waiting.clear();
-    for (const proceed of waiting) proceed();
+    const waiters = [...this.#capacityWaiters];
+    this.#capacityWaiters.clear();
+    for (const proceed of waiters) proceed();
   }
 
   /** Calls `proceed` once, when usage falls below the limit. */
   waitForCapacity(proceed: () => void): void {
-    this.#waiting.add(proceed);
+    this.#capacityWaiters.add(proceed);
   }
 
   cancelWait(proceed: () => void): void {
-    this.#waiting.delete(proceed);
+    this.#capacityWaiters.delete(proceed);
   }
 }
 
@@ -48,7 +48,7 @@ export class UnstoredBytes {
 const ENTRIES_MIN = 16;
 
 /** Consecutive publishes that share a flush, and therefore a promise. */
-interface Run {
+interface PublishBatch {
   readonly stored: Promise<Published | AppendRejected> | undefined;
   /** Undefined while the flush is pending. */
   reasonCode: number | undefined;
@@ -76,15 +76,15 @@ export interface PublishCallbacks {
 
 export class PublishFlow {
   readonly #options: PublishFlowOptions;
-  readonly #runs: Run[] = [];
-  /** Ring buffer of pending publishes, packed by {@link entryOf}. Its length is a power of two. */
+  readonly #batches: PublishBatch[] = [];
+  /** Ring buffer of pending publishes, packed by {@link packEntry}. Its length is a power of two. */
   #entries = new Uint32Array(0);
-  #first = 0;
+  #headIndex = 0;
   #count = 0;
   #bytes = 0;
-  #completing = false;
+  #isCompleting = false;
   #closed = false;
-  readonly #waiting: (() => void)[] = [];
+  readonly #emptyWaiters: (() => void)[] = [];
 
   constructor(options: PublishFlowOptions) {
     this.#options = options;
@@ -103,40 +103,40 @@ export class PublishFlow {
   /** Resolves when no publishes are pending. */
   settled(): Promise<void> {
     if (this.isEmpty) return Promise.resolve();
-    return new Promise((resolve) => this.#waiting.push(resolve));
+    return new Promise((resolve) => this.#emptyWaiters.push(resolve));
   }
 
   /** Tracks a publish that has been appended to the log. */
-  add(stored: Promise<Published | AppendRejected>, qos: QoS, packetId: number, bytes: number): void {
-    this.#push(entryOf(qos, packetId));
+  add(logWrite: Promise<Published | AppendRejected>, qos: QoS, packetId: number, bytes: number): void {
+    this.#push(packEntry(qos, packetId));
     this.#bytes += bytes;
     this.#options.unstored.add(bytes);
     if (qos === 2) this.#options.session.received.set(packetId, 'storing');
-    const last = this.#runs.at(-1);
-    if (last !== undefined && last.stored === stored) {
-      last.count++;
-      last.bytes += bytes;
+    const lastBatch = this.#batches.at(-1);
+    if (lastBatch !== undefined && lastBatch.stored === logWrite) {
+      lastBatch.count++;
+      lastBatch.bytes += bytes;
       return;
     }
-    this.#startRun(stored, bytes);
+    this.#startBatch(logWrite, bytes);
   }
 
   /** Separate from {@link add}, which would otherwise allocate a closure context for every publish. */
-  #startRun(stored: Promise<Published | AppendRejected>, bytes: number): void {
-    const run: Run = { stored, reasonCode: undefined, message: '', count: 1, bytes };
-    this.#runs.push(run);
-    void stored.then((result) => {
-      run.reasonCode = result.refused === undefined ? REASON.SUCCESS : REASON_BY_ERROR[result.refused];
-      run.message = result.refused === undefined ? '' : result.message;
-      this.#settle();
+  #startBatch(logWrite: Promise<Published | AppendRejected>, bytes: number): void {
+    const batch: PublishBatch = { stored: logWrite, reasonCode: undefined, message: '', count: 1, bytes };
+    this.#batches.push(batch);
+    void logWrite.then((result) => {
+      batch.reasonCode = result.refused === undefined ? REASON.SUCCESS : REASON_BY_ERROR[result.refused];
+      batch.message = result.refused === undefined ? '' : result.message;
+      this.#acknowledgeCompleted();
     });
   }
 
   /** Rejects a publish without appending it. The acknowledgement still waits for earlier publishes. */
   reject(reasonCode: number, message: string, qos: QoS, packetId: number): void {
-    this.#push(entryOf(qos, packetId));
-    this.#runs.push({ stored: undefined, reasonCode, message, count: 1, bytes: 0 });
-    this.#settle();
+    this.#push(packEntry(qos, packetId));
+    this.#batches.push({ stored: undefined, reasonCode, message, count: 1, bytes: 0 });
+    this.#acknowledgeCompleted();
   }
 
   /** Acknowledges a duplicate QoS 2 publish without storing it again [MQTT-4.3.3-10]. */
@@ -151,53 +151,53 @@ export class PublishFlow {
     this.#closed = true;
   }
 
-  /** Acknowledges completed runs, up to the first pending one. */
-  #settle(): void {
-    // A callback may publish and re-enter here. The outer loop then handles the new run in order.
-    if (this.#completing || !this.#completeRuns()) return;
-    if (this.isEmpty) for (const resolve of this.#waiting.splice(0)) resolve();
+  /** Acknowledges completed batches, up to the first pending one. */
+  #acknowledgeCompleted(): void {
+    // A callback may publish and re-enter here. The outer loop then handles the new batch in order.
+    if (this.#isCompleting || !this.#completeBatches()) return;
+    if (this.isEmpty) for (const resolve of this.#emptyWaiters.splice(0)) resolve();
     this.#options.onProgress();
   }
 
-  /** Returns whether any run was complete. */
-  #completeRuns(): boolean {
-    let hasSettled = false;
-    this.#completing = true;
+  /** Returns whether any batch was complete. */
+  #completeBatches(): boolean {
+    let hasCompletedAny = false;
+    this.#isCompleting = true;
     try {
       for (;;) {
-        const run = this.#runs[0];
-        if (run?.reasonCode === undefined) break;
+        const batch = this.#batches[0];
+        if (batch?.reasonCode === undefined) break;
         // Remove it first, so that a re-entrant `add` cannot extend it.
-        this.#runs.shift();
-        hasSettled = true;
-        this.#bytes -= run.bytes;
-        this.#completeRun(run, run.reasonCode);
-        this.#options.unstored.remove(run.bytes);
+        this.#batches.shift();
+        hasCompletedAny = true;
+        this.#bytes -= batch.bytes;
+        this.#completeBatch(batch, batch.reasonCode);
+        this.#options.unstored.remove(batch.bytes);
       }
     } finally {
-      this.#completing = false;
+      this.#isCompleting = false;
     }
-    return hasSettled;
+    return hasCompletedAny;
   }
 
-  #completeRun(run: Run, reasonCode: number): void {
-    const failed = isFailure(reasonCode);
-    if (failed) {
-      this.#options.counters.publishesRefused += run.count;
-      this.#options.onRejected(reasonCode, run.message);
+  #completeBatch(batch: PublishBatch, reasonCode: number): void {
+    const hasFailed = isFailure(reasonCode);
+    if (hasFailed) {
+      this.#options.counters.publishesRefused += batch.count;
+      this.#options.onRejected(reasonCode, batch.message);
     }
     let isFatal = false;
-    for (let left = run.count; left > 0; left--) {
+    for (let remaining = batch.count; remaining > 0; remaining--) {
       const entry = this.#shift();
       if (entry === 0) continue;
-      if (entry >> 16 === 2) this.#noteReceived(entry & 0xffff, failed);
+      if (entry >> 16 === 2) this.#noteReceived(entry & 0xffff, hasFailed);
       if (this.#closed || isFatal) continue;
-      if (failed && this.#options.session.version < 5) {
+      if (hasFailed && this.#options.session.version < 5) {
         isFatal = true;
-        this.#options.onFatalRejection(reasonCode, run.message);
-      } else if (failed) {
+        this.#options.onFatalRejection(reasonCode, batch.message);
+      } else if (hasFailed) {
         const qos = (entry >> 16) as QoS;
-        this.#options.session.rejectPublish(qos, entry & 0xffff, reasonCode, run.message);
+        this.#options.session.rejectPublish(qos, entry & 0xffff, reasonCode, batch.message);
       } else {
         this.#acknowledge(entry >> 16, entry & 0xffff, reasonCode);
       }
@@ -205,9 +205,9 @@ export class PublishFlow {
   }
 
   /** A rejection ends the QoS 2 flow (section 4.3.3). An early PUBREL may have ended it already. */
-  #noteReceived(packetId: number, failed: boolean): void {
+  #noteReceived(packetId: number, hasFailed: boolean): void {
     const { received, durable } = this.#options.session;
-    if (failed) {
+    if (hasFailed) {
       received.delete(packetId);
       durable?.received.refused(packetId);
     } else if (received.has(packetId)) {
@@ -223,13 +223,13 @@ export class PublishFlow {
 
   #push(entry: number): void {
     if (this.#count === this.#entries.length) this.#growEntries();
-    this.#entries[(this.#first + this.#count) & (this.#entries.length - 1)] = entry;
+    this.#entries[(this.#headIndex + this.#count) & (this.#entries.length - 1)] = entry;
     this.#count++;
   }
 
   #shift(): number {
-    const entry = this.#entries[this.#first]!;
-    this.#first = (this.#first + 1) & (this.#entries.length - 1);
+    const entry = this.#entries[this.#headIndex]!;
+    this.#headIndex = (this.#headIndex + 1) & (this.#entries.length - 1);
     this.#count--;
     return entry;
   }
@@ -237,14 +237,14 @@ export class PublishFlow {
   #growEntries(): void {
     const entries = this.#entries;
     const grown = new Uint32Array(Math.max(ENTRIES_MIN, entries.length * 2));
-    grown.set(entries.subarray(this.#first));
-    grown.set(entries.subarray(0, this.#first), entries.length - this.#first);
+    grown.set(entries.subarray(this.#headIndex));
+    grown.set(entries.subarray(0, this.#headIndex), entries.length - this.#headIndex);
     this.#entries = grown;
-    this.#first = 0;
+    this.#headIndex = 0;
   }
 }
 
 /** Packs QoS and packet ID. Returns 0 for QoS 0, which is not acknowledged. */
-function entryOf(qos: QoS, packetId: number): number {
+function packEntry(qos: QoS, packetId: number): number {
   return qos === 0 ? 0 : (qos << 16) | packetId;
 }

@@ -12,7 +12,7 @@ export class PublishQuota {
   readonly #meter: QuotaMeter;
   readonly #pingIntervalMs: number;
   readonly #onReady: () => void;
-  #wait: Timer | undefined;
+  #waitTimer: Timer | undefined;
   /** Set once the current publish is charged, so that a retry is not charged again. */
   #chargedBytes: number | undefined;
   #waitedSincePingMs = 0;
@@ -35,7 +35,7 @@ export class PublishQuota {
       this.#chargedBytes = bytes;
       if (delayMs > 0) this.#startWait(delayMs);
     }
-    return this.#wait !== undefined;
+    return this.#waitTimer !== undefined;
   }
 
   /** Call when the current packet has been handled. */
@@ -45,20 +45,20 @@ export class PublishQuota {
 
   /** Refunds a publish that is still waiting, since the client may send it again. */
   close(): void {
-    if (this.#wait === undefined) return;
-    this.#wait.cancel();
+    if (this.#waitTimer === undefined) return;
+    this.#waitTimer.cancel();
     chargeProducer(this.#meter, -(this.#chargedBytes ?? 0), -1);
   }
 
   #startWait(delayMs: number): void {
-    this.#wait = waitForQuota({
+    this.#waitTimer = waitForQuota({
       clock: this.#clock,
       meter: this.#meter,
       keys: PRODUCER_QUOTAS,
       delayMs,
       onProgress: (elapsedMs) => this.#keepClientAlive(elapsedMs),
       onEnd: () => {
-        this.#wait = undefined;
+        this.#waitTimer = undefined;
         this.#onReady();
       },
     });

@@ -18,7 +18,7 @@ export class PublishRateLimiter {
   readonly #bucket: TokenBucket;
   #timer: Timer | undefined;
   /** The current publish has taken its token, so a retry does not take another. */
-  #isCounted = false;
+  #hasToken = false;
 
   constructor(options: PublishRateLimiterOptions) {
     this.#options = options;
@@ -27,12 +27,12 @@ export class PublishRateLimiter {
 
   /** Takes a token for the current publish. True if it has to wait for one. */
   get isThrottled(): boolean {
-    if (this.#isCounted) return false;
+    if (this.#hasToken) return false;
     if (this.#timer !== undefined) return true;
     const { clock, counters, onReady } = this.#options;
     const delayMs = this.#bucket.take(clock.monotonic());
-    this.#isCounted = delayMs === 0;
-    if (this.#isCounted) return false;
+    this.#hasToken = delayMs === 0;
+    if (this.#hasToken) return false;
     counters.publishRateWaits++;
     this.#timer = clock.setTimer(delayMs, () => {
       this.#timer = undefined;
@@ -43,7 +43,7 @@ export class PublishRateLimiter {
 
   /** Call when the current packet has been handled. */
   next(): void {
-    this.#isCounted = false;
+    this.#hasToken = false;
   }
 
   close(): void {

@@ -9,8 +9,8 @@ import { REASON } from '../reason-codes.ts';
 import { isReservedTopic } from '../records/record-mapping.ts';
 import { isTopicName, levelCount } from '../topic-filter.ts';
 
-const SLOTS = 16_384;
-const TOPIC_BYTES_MAX = 512;
+const CACHE_SLOTS = 16_384;
+const CACHED_TOPIC_BYTES_MAX = 512;
 
 /** Per-client variants of routes whose record key includes the client ID. */
 export type ClientRoutes = Map<Route, Route>;
@@ -31,20 +31,20 @@ export class Route {
   /** The mapping rule has `retain = "ignore"`. */
   readonly ignoresRetain: boolean;
   readonly #hub: Hub;
-  readonly #mapped: Mapped;
+  readonly #mapping: Mapped;
   #topic: TopicView | undefined;
   #partition: Partition | undefined;
 
-  constructor(hub: Hub, key: Buffer, mapped: Mapped, rejection: number, clientId?: string) {
+  constructor(hub: Hub, key: Buffer, mapping: Mapped, rejection: number, clientId?: string) {
     this.#hub = hub;
-    this.#mapped = mapped;
+    this.#mapping = mapping;
     this.key = key;
     this.mqttTopic = key.toString('utf8');
-    this.kafkaTopic = mapped.kafkaTopic ?? '';
+    this.kafkaTopic = mapping.kafkaTopic ?? '';
     this.rejection = rejection;
-    this.usesClientId = clientId === undefined && mapped.rule?.keyUsesClientId === true;
-    this.ignoresRetain = mapped.rule?.rule.retain === 'ignore';
-    const recordKey = mapped.keyOf(clientId ?? '');
+    this.usesClientId = clientId === undefined && mapping.rule?.keyUsesClientId === true;
+    this.ignoresRetain = mapping.rule?.rule.retain === 'ignore';
+    const recordKey = mapping.keyOf(clientId ?? '');
     this.recordKey = recordKey === this.mqttTopic ? key : Buffer.from(recordKey);
   }
 
@@ -53,7 +53,7 @@ export class Route {
     const cached = cache.get(this);
     if (cached !== undefined) return cached;
     if (cache.size >= CLIENT_ROUTES_MAX) cache.clear();
-    const route = new Route(this.#hub, this.key, this.#mapped, this.rejection, clientId);
+    const route = new Route(this.#hub, this.key, this.#mapping, this.rejection, clientId);
     cache.set(this, route);
     return route;
   }
@@ -87,9 +87,9 @@ export class Routes {
   readonly #hub: Hub;
   readonly #limits: TopicLimits;
   readonly #mappings: Mappings;
-  readonly #cache = new ByteKeyedCache<Route>(SLOTS, TOPIC_BYTES_MAX);
+  readonly #cache = new ByteKeyedCache<Route>(CACHE_SLOTS, CACHED_TOPIC_BYTES_MAX);
   /** The most recent route. Consecutive publishes usually have the same topic. */
-  #last: Route | undefined;
+  #lastRoute: Route | undefined;
 
   constructor(hub: Hub, limits: TopicLimits, mappings: Mappings) {
     this.#hub = hub;
@@ -97,20 +97,21 @@ export class Routes {
     this.#mappings = mappings;
     mappings.onReplaced(() => {
       this.#cache.clear();
-      this.#last = undefined;
+      this.#lastRoute = undefined;
     });
     hub.topics.onChange(({ kind, topic }) => {
       if (kind !== 'deleted') return;
-      this.#last = undefined;
+      this.#lastRoute = undefined;
       for (const route of this.#cache.values()) route.invalidate(topic.topicId);
     });
   }
 
   /** @throws MqttError if the bytes are not a valid topic name. */
   find(bytes: Buffer, start: number, end: number): Route {
-    if (this.#last !== undefined && equal(this.#last.key, bytes, start, end)) return this.#last;
+    if (this.#lastRoute !== undefined && equal(this.#lastRoute.key, bytes, start, end))
+      return this.#lastRoute;
     const route = this.#cache.get(bytes, start, end, 0) ?? this.#add(bytes, start, end);
-    this.#last = route;
+    this.#lastRoute = route;
     return route;
   }
 
@@ -135,14 +136,14 @@ export class Routes {
         'Topic name must not contain wildcards [MQTT-3.3.2-2]',
       );
     }
-    const mapped = this.#mappings.map(topic);
+    const mapping = this.#mappings.map(topic);
     const isAllowed =
       !isReservedTopic(topic) &&
       levelCount(topic) <= this.#limits.topicLevelsMax &&
       key.length <= this.#limits.topicBytesMax &&
-      mapped.kafkaTopic !== undefined &&
-      mapped.rule?.rule.direction !== 'out';
-    return new Route(this.#hub, key, mapped, isAllowed ? 0 : REASON.TOPIC_NAME_INVALID);
+      mapping.kafkaTopic !== undefined &&
+      mapping.rule?.rule.direction !== 'out';
+    return new Route(this.#hub, key, mapping, isAllowed ? 0 : REASON.TOPIC_NAME_INVALID);
   }
 }
 

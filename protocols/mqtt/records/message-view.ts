@@ -47,7 +47,7 @@ export class MessageView implements PublishParts {
   /** Whether there is anything for {@link buildProperties} to do. */
   #hasProperties = false;
   #propertiesBuilt = false;
-  readonly #block = new PropertyBlock();
+  readonly #propertyBlock = new PropertyBlock();
   readonly #contentType = new Slice();
   readonly #responseTopic = new Slice();
   readonly #correlationData = new Slice();
@@ -77,7 +77,7 @@ export class MessageView implements PublishParts {
    */
   readWithSameAttributes(cursor: RecordCursor): boolean {
     if (this.#reusableAttributesAt < 0) return false;
-    const moved = cursor.attributesStart - this.#reusableAttributesAt;
+    const shiftBytes = cursor.attributesStart - this.#reusableAttributesAt;
     this.#reusableAttributesAt = cursor.attributesStart;
     this.payloadStart = cursor.valueEnd < 0 ? 0 : cursor.valueStart;
     this.payloadEnd = Math.max(cursor.valueEnd, 0);
@@ -85,8 +85,8 @@ export class MessageView implements PublishParts {
     this.#sharedPacket3 = undefined;
     this.#sharedPacket5 = undefined;
     if (this.#clientIdStart < 0) return true;
-    this.#clientIdStart += moved;
-    this.#clientIdEnd += moved;
+    this.#clientIdStart += shiftBytes;
+    this.#clientIdEnd += shiftBytes;
     return true;
   }
 
@@ -104,14 +104,14 @@ export class MessageView implements PublishParts {
     this.#hasProperties = false;
     this.#clientIdStart = stored.clientIdStart;
     this.#clientIdEnd = stored.clientIdEnd;
-    this.#block.copy(bytes, propertiesStart, propertiesEnd);
+    this.#propertyBlock.copy(bytes, propertiesStart, propertiesEnd);
     this.expiryAt = stored.expiryAt;
     this.remainingMs = Number.POSITIVE_INFINITY;
     if (stored.expiryAt < 0) return;
-    const expirySeconds = this.#block.bytes.readUInt32BE(stored.expiryAt);
+    const expirySeconds = this.#propertyBlock.bytes.readUInt32BE(stored.expiryAt);
     this.remainingMs = stored.timestampMs + expirySeconds * 1000 - nowMs;
     const remainingSeconds = Math.min(Math.max(Math.ceil(this.remainingMs / 1000), 0), expirySeconds);
-    this.#block.bytes.writeUInt32BE(remainingSeconds, stored.expiryAt);
+    this.#propertyBlock.bytes.writeUInt32BE(remainingSeconds, stored.expiryAt);
   }
 
   /** Starts a new range. `rangeBytes[0, rangeEnd)` must not change while its messages are read. */
@@ -123,7 +123,7 @@ export class MessageView implements PublishParts {
   }
 
   #reset(): void {
-    this.#block.length = 0;
+    this.#propertyBlock.length = 0;
     this.#reusableAttributesAt = -1;
     this.isShared = false;
     this.expiryAt = -1;
@@ -147,12 +147,12 @@ export class MessageView implements PublishParts {
   }
 
   get properties(): Buffer {
-    return this.#block.bytes;
+    return this.#propertyBlock.bytes;
   }
 
   /** Valid after {@link buildProperties}. */
   get propertiesLength(): number {
-    return this.#block.length;
+    return this.#propertyBlock.length;
   }
 
   /** The immutable QoS 0 packet, without subscription identifiers. */
@@ -178,7 +178,7 @@ export class MessageView implements PublishParts {
   buildProperties(cursor: RecordCursor): void {
     if (!this.#hasProperties || this.#propertiesBuilt) return;
     this.#propertiesBuilt = true;
-    const block = this.#block;
+    const block = this.#propertyBlock;
     if (this.#payloadFormat >= 0) block.byte(PROPERTY.PAYLOAD_FORMAT_INDICATOR, this.#payloadFormat);
     // Round the remaining time up, because the message has not expired (section 3.3.2.3.3).
     if (this.#expirySeconds >= 0) {
@@ -209,24 +209,24 @@ export class MessageView implements PublishParts {
     cursor.rewindHeaders();
     while (cursor.nextHeader()) {
       if (this.#isRetain(cursor))
-        this.retain = digitAt(cursor.bytes, cursor.itemStart, cursor.itemEnd, 1, 0) === 1;
+        this.retain = parseDigit(cursor.bytes, cursor.itemStart, cursor.itemEnd, 1, 0) === 1;
       else this.#readProperty(cursor);
     }
   }
 
   #isRetain({ bytes, nameStart, nameEnd }: RecordCursor): boolean {
-    return nameIs(NAME.RETAIN, bytes, nameStart, nameEnd);
+    return nameIs(ATTRIBUTE_NAME.RETAIN, bytes, nameStart, nameEnd);
   }
 
   #readAttribute(cursor: RecordCursor): void {
     const { bytes, nameStart, nameEnd, itemStart, itemEnd } = cursor;
-    if (nameIs(NAME.QOS, bytes, nameStart, nameEnd)) {
-      this.qos = digitAt(bytes, itemStart, itemEnd, 2, this.qos) as QoS; // 0 to 2
-    } else if (nameIs(NAME.CLIENT_ID, bytes, nameStart, nameEnd)) {
+    if (nameIs(ATTRIBUTE_NAME.QOS, bytes, nameStart, nameEnd)) {
+      this.qos = parseDigit(bytes, itemStart, itemEnd, 2, this.qos) as QoS; // 0 to 2
+    } else if (nameIs(ATTRIBUTE_NAME.CLIENT_ID, bytes, nameStart, nameEnd)) {
       this.#clientIdStart = itemStart;
       this.#clientIdEnd = itemEnd;
     } else if (this.#isRetain(cursor)) {
-      this.retain = digitAt(bytes, itemStart, itemEnd, 1, 0) === 1;
+      this.retain = parseDigit(bytes, itemStart, itemEnd, 1, 0) === 1;
     } else {
       this.#readProperty(cursor);
     }
@@ -236,15 +236,15 @@ export class MessageView implements PublishParts {
   #readProperty(cursor: RecordCursor): void {
     const { bytes, nameStart, nameEnd, itemStart, itemEnd } = cursor;
     if (itemEnd < 0 || itemEnd - itemStart > STRING_BYTES_MAX) return;
-    if (nameIs(NAME.EXPIRY, bytes, nameStart, nameEnd)) {
-      this.#expirySeconds = decimalAt(bytes, itemStart, itemEnd);
-    } else if (nameIs(NAME.PAYLOAD_FORMAT, bytes, nameStart, nameEnd)) {
-      this.#payloadFormat = digitAt(bytes, itemStart, itemEnd, 1, -1);
-    } else if (nameIs(NAME.CORRELATION_DATA, bytes, nameStart, nameEnd)) {
+    if (nameIs(ATTRIBUTE_NAME.EXPIRY, bytes, nameStart, nameEnd)) {
+      this.#expirySeconds = parseExpirySeconds(bytes, itemStart, itemEnd);
+    } else if (nameIs(ATTRIBUTE_NAME.PAYLOAD_FORMAT, bytes, nameStart, nameEnd)) {
+      this.#payloadFormat = parseDigit(bytes, itemStart, itemEnd, 1, -1);
+    } else if (nameIs(ATTRIBUTE_NAME.CORRELATION_DATA, bytes, nameStart, nameEnd)) {
       this.#correlationData.set(itemStart, itemEnd);
-    } else if (nameIs(NAME.CONTENT_TYPE, bytes, nameStart, nameEnd)) {
+    } else if (nameIs(ATTRIBUTE_NAME.CONTENT_TYPE, bytes, nameStart, nameEnd)) {
       if (isMqttUtf8(bytes, itemStart, itemEnd)) this.#contentType.set(itemStart, itemEnd);
-    } else if (nameIs(NAME.RESPONSE_TOPIC, bytes, nameStart, nameEnd)) {
+    } else if (nameIs(ATTRIBUTE_NAME.RESPONSE_TOPIC, bytes, nameStart, nameEnd)) {
       const isTopic = isMqttUtf8(bytes, itemStart, itemEnd) && !hasWildcard(bytes, itemStart, itemEnd);
       if (isTopic) this.#responseTopic.set(itemStart, itemEnd);
     } else {
@@ -326,7 +326,7 @@ class PropertyBlock {
     if (slice.start < 0) return;
     this.#reserve(1);
     this.bytes[this.length++] = id;
-    this.#string(source, slice.start, slice.end);
+    this.#writeString(source, slice.start, slice.end);
   }
 
   /** MQTT has no null: a header without a value is an empty string. */
@@ -334,14 +334,14 @@ class PropertyBlock {
     const { bytes, nameStart, nameEnd } = cursor;
     const valueStart = cursor.itemEnd < 0 ? 0 : cursor.itemStart;
     const valueEnd = Math.max(cursor.itemEnd, 0);
-    if (!isString(bytes, nameStart, nameEnd) || !isString(bytes, valueStart, valueEnd)) return;
+    if (!isMqttString(bytes, nameStart, nameEnd) || !isMqttString(bytes, valueStart, valueEnd)) return;
     this.#reserve(1);
     this.bytes[this.length++] = PROPERTY.USER_PROPERTY;
-    this.#string(bytes, nameStart, nameEnd);
-    this.#string(bytes, valueStart, valueEnd);
+    this.#writeString(bytes, nameStart, nameEnd);
+    this.#writeString(bytes, valueStart, valueEnd);
   }
 
-  #string(source: Buffer, start: number, end: number): void {
+  #writeString(source: Buffer, start: number, end: number): void {
     this.#reserve(2 + end - start);
     this.length = this.bytes.writeUInt16BE(end - start, this.length);
     copyBytes(source, start, end, this.bytes, this.length);
@@ -356,11 +356,11 @@ class PropertyBlock {
   }
 }
 
-function isString(bytes: Uint8Array, start: number, end: number): boolean {
+function isMqttString(bytes: Uint8Array, start: number, end: number): boolean {
   return end - start <= STRING_BYTES_MAX && isMqttUtf8(bytes, start, end);
 }
 
-const NAME = {
+const ATTRIBUTE_NAME = {
   CLIENT_ID: Buffer.from(ATTRIBUTE.CLIENT_ID),
   QOS: Buffer.from(ATTRIBUTE.QOS),
   RETAIN: Buffer.from(ATTRIBUTE.RETAIN),
@@ -381,13 +381,19 @@ export function nameIs(name: Buffer, bytes: Uint8Array, start: number, end: numb
 }
 
 /** Parses one decimal digit up to `highest`; returns `fallback` for anything else. */
-function digitAt(bytes: Uint8Array, start: number, end: number, highest: number, fallback: number): number {
+function parseDigit(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  highest: number,
+  fallback: number,
+): number {
   const digit = end - start === 1 ? bytes[start]! - 0x30 : -1;
   return digit >= 0 && digit <= highest ? digit : fallback;
 }
 
 /** Parses an expiry interval; returns −1 if it is invalid. */
-function decimalAt(bytes: Uint8Array, start: number, end: number): number {
+function parseExpirySeconds(bytes: Uint8Array, start: number, end: number): number {
   if (end === start || end - start > 10) return -1;
   let value = 0;
   for (let at = start; at < end; at++) {

@@ -25,13 +25,13 @@ export class RecordFill {
   readonly fill = (writer: RecordWriter): void => {
     this.offset = writer.nextOffset;
     const { properties, key, timestampMs, payload, payloadStart, payloadEnd, attributes } = this;
-    const headers = properties === undefined ? 0 : this.#countHeaders(properties);
+    const headerCount = properties === undefined ? 0 : this.#countHeaders(properties);
     if (this.isPayloadStable) writer.lastingSource = payload;
-    if (headers === 0 && !this.attributesAreMutable) {
+    if (headerCount === 0 && !this.attributesAreMutable) {
       if (writer.repeatRecord(timestampMs, key, payload, payloadStart, payloadEnd, attributes)) return;
     }
-    writer.startRecord(timestampMs, key, 0, key.length, headers);
-    if (properties !== undefined && headers > 0) this.#writeHeaders(writer, properties);
+    writer.startRecord(timestampMs, key, 0, key.length, headerCount);
+    if (properties !== undefined && headerCount > 0) this.#writeHeaders(writer, properties);
     writer.endRecord(payload, payloadStart, payloadEnd, attributes);
   };
 

@@ -16,11 +16,11 @@ export function kafkaTopicOf(mqttTopic: string): string {
   const level = firstLevel(mqttTopic);
   if (level === '') return '_2f';
   if (/^[A-Za-z0-9._-]{1,249}$/.test(level) && level !== '.' && level !== '..') return level;
-  const onlyDots = level === '.' || level === '..';
+  const isOnlyDots = level === '.' || level === '..';
   let name = '';
   for (const byte of Buffer.from(level)) {
     const character = String.fromCharCode(byte);
-    const isSafe = /[A-Za-z0-9.-]/.test(character) && !onlyDots;
+    const isSafe = /[A-Za-z0-9.-]/.test(character) && !isOnlyDots;
     name += isSafe ? character : `_${byte.toString(16).padStart(2, '0')}`;
   }
   return withinNameLimit(name, level);
@@ -127,17 +127,17 @@ export function patchPacketId(attributes: Uint8Array, packetId: number): void {
 }
 
 function pushProperties(pairs: [string, Uint8Array][], bytes: Buffer, values: MessageProperties): void {
-  const slice = (name: string, start: number, end: number) => {
+  const pushSlice = (name: string, start: number, end: number) => {
     if (start >= 0) pairs.push([name, bytes.subarray(start, end)]);
   };
-  slice(ATTRIBUTE.CONTENT_TYPE, values.contentTypeStart, values.contentTypeEnd);
-  slice(ATTRIBUTE.RESPONSE_TOPIC, values.responseTopicStart, values.responseTopicEnd);
-  slice(ATTRIBUTE.CORRELATION_DATA, values.correlationDataStart, values.correlationDataEnd);
-  const number = (name: string, value: number) => {
+  pushSlice(ATTRIBUTE.CONTENT_TYPE, values.contentTypeStart, values.contentTypeEnd);
+  pushSlice(ATTRIBUTE.RESPONSE_TOPIC, values.responseTopicStart, values.responseTopicEnd);
+  pushSlice(ATTRIBUTE.CORRELATION_DATA, values.correlationDataStart, values.correlationDataEnd);
+  const pushNumber = (name: string, value: number) => {
     if (value >= 0) pairs.push([name, Buffer.from(String(value))]);
   };
-  number(ATTRIBUTE.PAYLOAD_FORMAT, values.payloadFormat);
-  number(ATTRIBUTE.EXPIRY, values.expirySeconds);
+  pushNumber(ATTRIBUTE.PAYLOAD_FORMAT, values.payloadFormat);
+  pushNumber(ATTRIBUTE.EXPIRY, values.expirySeconds);
 }
 
 /** MessagePack's shortest forms; names are shorter than 32 bytes, pairs fewer than 16, values fit 16 bits. */

@@ -27,23 +27,24 @@ export interface RetainedWork {
 export class PendingRetained {
   readonly #byClient = new Map<string, Promise<readonly RetainedWork[]>>();
 
-  /** @param work resolves when the closed connection's delivery has stopped */
-  keep(clientId: string, work: Promise<readonly RetainedWork[]>): void {
+  /** @param progress resolves when the closed connection's delivery has stopped */
+  keep(clientId: string, progress: Promise<readonly RetainedWork[]>): void {
     this.#byClient.delete(clientId);
-    this.#byClient.set(clientId, work);
+    this.#byClient.set(clientId, progress);
     for (const oldest of this.#byClient.keys()) {
       if (this.#byClient.size <= CLIENTS_MAX) break;
       this.#byClient.delete(oldest);
     }
-    void work.then((remaining) => {
-      if (remaining.length === 0 && this.#byClient.get(clientId) === work) this.#byClient.delete(clientId);
+    void progress.then((remaining) => {
+      if (remaining.length === 0 && this.#byClient.get(clientId) === progress)
+        this.#byClient.delete(clientId);
     });
   }
 
   take(clientId: string): Promise<readonly RetainedWork[]> | undefined {
-    const work = this.#byClient.get(clientId);
+    const progress = this.#byClient.get(clientId);
     this.#byClient.delete(clientId);
-    return work;
+    return progress;
   }
 
   get size(): number {

@@ -34,9 +34,9 @@ export interface RetainedDeliveryOptions {
 export class RetainedDelivery implements RetainedSender {
   readonly #options: RetainedDeliveryOptions;
   /** Queue of filters. The first is in progress. */
-  #work: RetainedWork[] = [];
+  #filterQueue: RetainedWork[] = [];
   readonly #message = new MessageView();
-  #running: Promise<void> | undefined;
+  #sendLoop: Promise<void> | undefined;
 
   constructor(options: RetainedDeliveryOptions) {
     this.#options = options;
@@ -44,23 +44,24 @@ export class RetainedDelivery implements RetainedSender {
 
   add(requests: readonly RetainedRequest[]): void {
     for (const request of requests) {
-      if (this.#mayMatch(request)) this.#work.push({ request, cursor: undefined, version: 0, unsent: [] });
+      if (this.#mayMatch(request))
+        this.#filterQueue.push({ request, cursor: undefined, version: 0, unsent: [] });
     }
     this.#start();
   }
 
   /** Resumes the previous connection's work, ahead of any new filters. */
-  resume(remaining: Promise<readonly RetainedWork[]>): void {
-    this.#running = remaining.then((work) => {
-      this.#work = [...work, ...this.#work];
-      this.#running = undefined;
+  resume(savedProgress: Promise<readonly RetainedWork[]>): void {
+    this.#sendLoop = savedProgress.then((progress) => {
+      this.#filterQueue = [...progress, ...this.#filterQueue];
+      this.#sendLoop = undefined;
       this.#start();
     });
   }
 
   /** Whether a QoS 1 or 2 subscription still has retained messages to send. */
   isPending(filter: string): boolean {
-    return this.#work.some(({ request }) => request.filter === filter && request.qos > 0);
+    return this.#filterQueue.some(({ request }) => request.filter === filter && request.qos > 0);
   }
 
   suspend(): void {
@@ -70,8 +71,8 @@ export class RetainedDelivery implements RetainedSender {
 
   /** Resolves with the remaining QoS 1 and 2 work. Call after the session has closed. */
   async remainingWork(): Promise<readonly RetainedWork[]> {
-    await this.#running;
-    return this.#work.filter(({ request }) => request.qos > 0);
+    await this.#sendLoop;
+    return this.#filterQueue.filter(({ request }) => request.qos > 0);
   }
 
   /** Returns false only if the filter certainly matches nothing. */
@@ -82,68 +83,72 @@ export class RetainedDelivery implements RetainedSender {
   }
 
   #start(): void {
-    if (this.#running !== undefined || this.#work.length === 0) return;
-    this.#running = this.#run().finally(() => {
-      this.#running = undefined;
+    if (this.#sendLoop !== undefined || this.#filterQueue.length === 0) return;
+    this.#sendLoop = this.#sendQueuedFilters().finally(() => {
+      this.#sendLoop = undefined;
     });
   }
 
   /** Never rejects. */
-  async #run(): Promise<void> {
+  async #sendQueuedFilters(): Promise<void> {
     const { session, log } = this.#options;
-    for (let work = this.#work[0]; work !== undefined && !session.closed; work = this.#work[0]) {
+    for (
+      let progress = this.#filterQueue[0];
+      progress !== undefined && !session.closed;
+      progress = this.#filterQueue[0]
+    ) {
       try {
-        await this.#sendMatches(work);
+        await this.#sendMatches(progress);
       } catch (error) {
         // The table is unreadable. Skip the rest of this filter and continue with the next.
         log.error('mqtt-retained-not-sent', { clientId: session.clientId, error });
       }
       if (session.closed) return;
-      this.#work.shift();
-      const { filter, qos } = work.request;
+      this.#filterQueue.shift();
+      const { filter, qos } = progress.request;
       if (qos > 0 && session.subscriptions.has(filter)) session.durable?.retainedSent(filter);
     }
   }
 
-  async #sendMatches(work: RetainedWork): Promise<void> {
+  async #sendMatches(progress: RetainedWork): Promise<void> {
     const { retained } = this.#options;
     const { slicer } = retained;
-    work.unsent = work.unsent.filter(({ topic, version }) => topic.version === version);
-    const cursor = work.cursor ?? (await this.#begin(work));
-    while ((work.unsent.length > 0 || !cursor.ended) && this.#isSubscribed(work)) {
+    progress.unsent = progress.unsent.filter(({ topic, version }) => topic.version === version);
+    const cursor = progress.cursor ?? (await this.#openCursor(progress));
+    while ((progress.unsent.length > 0 || !cursor.ended) && this.#isSubscribed(progress)) {
       await slicer.begin();
-      let found: readonly FoundMessage[] = [];
+      let batch: readonly FoundMessage[] = [];
       try {
-        found = await this.#readNext(cursor, work);
+        batch = await this.#readNext(cursor, progress);
       } finally {
         slicer.end();
       }
-      if (found.length > 0) await this.#send(work, found);
+      if (batch.length > 0) await this.#send(progress, batch);
     }
   }
 
-  async #begin(work: RetainedWork): Promise<TopicWalk | TableScan> {
+  async #openCursor(progress: RetainedWork): Promise<TopicWalk | TableScan> {
     const { retained } = this.#options;
-    const { filter } = work.request;
+    const { filter } = progress.request;
     // Wait for the index to catch up: normal delivery skips records that predate the subscription.
     await retained.settled();
-    work.version = retained.version;
-    const useScan = await isScanCheaper(filter, retained, () => this.#isSubscribed(work));
-    work.cursor = useScan ? retained.scan() : retained.walk(filter);
-    return work.cursor;
+    progress.version = retained.version;
+    const useScan = await isScanCheaper(filter, retained, () => this.#isSubscribed(progress));
+    progress.cursor = useScan ? retained.scan() : retained.walk(filter);
+    return progress.cursor;
   }
 
-  /** Reads the next batch. Its topics stay in `work.unsent` until sent, in case the connection closes. */
-  async #readNext(cursor: TopicWalk | TableScan, work: RetainedWork): Promise<readonly FoundMessage[]> {
-    if (work.unsent.length === 0) {
+  /** Reads the next batch. Its topics stay in `progress.unsent` until sent, in case the connection closes. */
+  async #readNext(cursor: TopicWalk | TableScan, progress: RetainedWork): Promise<readonly FoundMessage[]> {
+    if (progress.unsent.length === 0) {
       if (cursor instanceof TableScan) {
-        const found = await this.#scanNext(cursor, work);
-        work.unsent = found.map(({ topic, version }) => ({ topic, version }));
-        return found;
+        const batch = await this.#scanNext(cursor, progress);
+        progress.unsent = batch.map(({ topic, version }) => ({ topic, version }));
+        return batch;
       }
-      work.unsent = this.#nextOf(cursor, work.version);
+      progress.unsent = this.#nextTopics(cursor, progress.version);
     }
-    return this.#read(work.unsent.slice(0, READ_BATCH_SIZE));
+    return this.#read(progress.unsent.slice(0, READ_BATCH_SIZE));
   }
 
   #scanNext(scan: TableScan, { request: { filter }, version }: RetainedWork): Promise<FoundMessage[]> {
@@ -156,23 +161,23 @@ export class RetainedDelivery implements RetainedSender {
   }
 
   /** Returns the next unexpired topics that have not changed since `version`. */
-  #nextOf(walk: TopicWalk, version: number): UnsentTopic[] {
+  #nextTopics(walk: TopicWalk, version: number): UnsentTopic[] {
     const { clock, retained } = this.#options;
     const { slicer } = retained;
     const nowMs = clock.now();
     const topics: UnsentTopic[] = [];
     const stepsEnd = walk.steps + STEPS_PER_SLICE;
     for (
-      let checkAt = walk.steps + STEPS_PER_TIME_CHECK;
+      let checkAtStep = walk.steps + STEPS_PER_TIME_CHECK;
       topics.length < READ_BATCH_SIZE && walk.steps < stepsEnd;
     ) {
-      const topic = walk.next(checkAt - walk.steps);
+      const topic = walk.next(checkAtStep - walk.steps);
       if (topic !== undefined && topic.version <= version && topic.entry!.expiresAtMs > nowMs)
         topics.push({ topic, version: topic.version });
       if (walk.ended) break;
-      if (walk.steps < checkAt) continue;
+      if (walk.steps < checkAtStep) continue;
       if (slicer.isOver) break;
-      checkAt = walk.steps + STEPS_PER_TIME_CHECK;
+      checkAtStep = walk.steps + STEPS_PER_TIME_CHECK;
     }
     return topics;
   }
@@ -184,28 +189,28 @@ export class RetainedDelivery implements RetainedSender {
     );
   }
 
-  /** @param found a prefix of `work.unsent` */
-  async #send(work: RetainedWork, found: readonly FoundMessage[]): Promise<void> {
+  /** @param batch a prefix of `progress.unsent` */
+  async #send(progress: RetainedWork, batch: readonly FoundMessage[]): Promise<void> {
     const { session } = this.#options;
     const { slicer } = this.#options.retained;
-    let sent = 0;
+    let sentCount = 0;
     try {
-      while (sent < found.length && this.#isSubscribed(work)) {
-        const message = found[sent]!;
+      while (sentCount < batch.length && this.#isSubscribed(progress)) {
+        const message = batch[sentCount]!;
         const isCurrent = this.#isCurrent(message);
         if (typeof isCurrent !== 'boolean') {
           await isCurrent;
           continue;
         }
         // A superseded message is skipped. Its replacement goes through normal delivery.
-        if (!isCurrent || (session.hasCapacity && this.#deliver(message, work.request))) sent++;
+        if (!isCurrent || (session.hasCapacity && this.#deliver(message, progress.request))) sentCount++;
         else await session.waitForCapacity();
-        if (sent % SENDS_PER_TIME_CHECK !== 0 || !slicer.isOver) continue;
+        if (sentCount % SENDS_PER_TIME_CHECK !== 0 || !slicer.isOver) continue;
         await slicer.begin();
         slicer.end();
       }
     } finally {
-      work.unsent = work.unsent.slice(sent);
+      progress.unsent = progress.unsent.slice(sentCount);
     }
   }
 
@@ -226,24 +231,24 @@ export class RetainedDelivery implements RetainedSender {
   }
 
   /** Sends a current message. Returns false if the client is blocked. */
-  #deliver(found: FoundMessage, request: RetainedRequest): boolean {
+  #deliver(candidate: FoundMessage, request: RetainedRequest): boolean {
     const { session, clock, topics, routes, counters } = this.#options;
-    const stored = found.stored!;
-    const entry = found.topic.entry!;
+    const stored = candidate.stored!;
+    const entry = candidate.topic.entry!;
     // If the source topic was deleted, authorize against the topic that the name maps to now.
     const { topic } = stored;
     const kafkaTopic =
       topics.getById(entry.source.topicId)?.name ?? routes.find(topic, 0, topic.length).kafkaTopic;
     if (!session.mayRead(topic.toString('utf8'), kafkaTopic)) return true;
     const message = this.#message;
-    message.readStored(encodedTopicOf(topic), stored.message, clock.now());
+    message.readStored(encodeTopic(topic), stored.message, clock.now());
     if (message.remainingMs <= 0) {
       counters.droppedExpired++;
       return true;
     }
     // [MQTT-3.8.3-3]
     if (request.noLocal && message.isFrom(session.clientIdBytes)) return true;
-    return session.deliver(message, deliveryOf(session, request), entry);
+    return session.deliver(message, toDelivery(session, request), entry);
   }
 }
 
@@ -262,17 +267,17 @@ export function resumeRetained(
   subscriptions: readonly StoredSubscription[],
   context: Omit<RetainedDeliveryOptions, 'session'>,
 ): void {
-  const remaining = context.retained.pending.take(session.clientId);
-  const pending = subscriptions.filter(({ isRetainedPending }) => isRetainedPending === true);
-  if (remaining === undefined && pending.length === 0) return;
+  const savedProgress = context.retained.pending.take(session.clientId);
+  const pendingSubscriptions = subscriptions.filter(({ isRetainedPending }) => isRetainedPending === true);
+  if (savedProgress === undefined && pendingSubscriptions.length === 0) return;
   const delivery = new RetainedDelivery({ ...context, session });
   session.retained = delivery;
-  if (remaining !== undefined) delivery.resume(remaining);
-  else delivery.add(pending);
+  if (savedProgress !== undefined) delivery.resume(savedProgress);
+  else delivery.add(pendingSubscriptions);
 }
 
 /** RETAIN is always set on messages sent for a new subscription [MQTT-3.3.1-8]. */
-function deliveryOf(session: Session, { qos, identifier }: RetainedRequest): Delivery<Session> {
+function toDelivery(session: Session, { qos, identifier }: RetainedRequest): Delivery<Session> {
   return {
     subscriber: session,
     qos,
@@ -282,7 +287,7 @@ function deliveryOf(session: Session, { qos, identifier }: RetainedRequest): Del
   };
 }
 
-function encodedTopicOf(topic: Buffer): Buffer {
+function encodeTopic(topic: Buffer): Buffer {
   const encoded = Buffer.allocUnsafe(2 + topic.length);
   encoded.writeUInt16BE(topic.length, 0);
   encoded.set(topic, 2);

@@ -60,10 +60,10 @@ export class RetainedMessages {
   readonly pending = new PendingRetained();
   readonly #message = new MessageView();
   /** Pending publishes by topic. They count towards the limits before they are indexed. */
-  readonly #admitted = new Map<string, number>();
+  readonly #pendingByTopic = new Map<string, number>();
   /** The most recent batch, which the next publish may join. */
   #batch: PublishBatch | undefined;
-  #sweep: Timer | undefined;
+  #sweepTimer: Timer | undefined;
   #closed = false;
 
   private constructor(options: RetainedOptions, table: RetainedTable) {
@@ -77,7 +77,7 @@ export class RetainedMessages {
       nameOf: (kafkaTopic) => options.topics.nameOf(kafkaTopic),
       visibilityOf: (kafkaTopic) => options.topics.visibilityOf(kafkaTopic),
       retainedFrom: (topic) => table.index.find(topic)?.entry,
-      changeOf: (cursor, tailer) => this.#changeOf(cursor, tailer),
+      changeOf: (cursor, tailer) => this.#toTableChange(cursor, tailer),
     });
   }
 
@@ -124,7 +124,7 @@ export class RetainedMessages {
     if (isEmpty) return 0;
     const { retainedSizeMax } = this.#limits;
     if (byteLength > retainedSizeMax) return REASON.QUOTA_EXCEEDED;
-    return this.#admits(topic) ? 0 : REASON.QUOTA_EXCEEDED;
+    return this.#hasCapacityFor(topic) ? 0 : REASON.QUOTA_EXCEEDED;
   }
 
   /**
@@ -154,7 +154,7 @@ export class RetainedMessages {
       writer.isMarked = true;
       fill(writer);
     });
-    this.#admitted.set(topic, (this.#admitted.get(topic) ?? 0) + 1);
+    this.#pendingByTopic.set(topic, (this.#pendingByTopic.get(topic) ?? 0) + 1);
     const batch = this.#batch?.stored === stored ? this.#batch : this.#startBatch(partition, stored);
     batch.topics.push(topic);
     batch.lastOffset = offset;
@@ -167,9 +167,9 @@ export class RetainedMessages {
       if (this.#batch === batch) this.#batch = undefined;
       const tailer = this.#tailers.of(partition);
       const isStored = result.refused === undefined;
-      const settled = isStored && tailer !== undefined ? await tailer.reached(batch.lastOffset) : result;
-      for (const topic of topics) this.#release(topic);
-      return settled;
+      const tableResult = isStored && tailer !== undefined ? await tailer.reached(batch.lastOffset) : result;
+      for (const topic of topics) this.#releasePending(topic);
+      return tableResult;
     });
     const batch: PublishBatch = { stored, topics, lastOffset: -1, retained };
     this.#batch = batch;
@@ -228,33 +228,33 @@ export class RetainedMessages {
 
   async close(): Promise<void> {
     this.#closed = true;
-    this.#sweep?.cancel();
+    this.#sweepTimer?.cancel();
     await this.#tailers.close();
     this.#table.close();
   }
 
-  #release(topic: string): void {
-    const others = (this.#admitted.get(topic) ?? 1) - 1;
-    if (others > 0) this.#admitted.set(topic, others);
-    else this.#admitted.delete(topic);
+  #releasePending(topic: string): void {
+    const pendingCount = (this.#pendingByTopic.get(topic) ?? 1) - 1;
+    if (pendingCount > 0) this.#pendingByTopic.set(topic, pendingCount);
+    else this.#pendingByTopic.delete(topic);
   }
 
-  #admits(topic: string): boolean {
-    if (this.#admitted.has(topic) || this.#table.isKnown(topic)) return true;
+  #hasCapacityFor(topic: string): boolean {
+    if (this.#pendingByTopic.has(topic) || this.#table.isKnown(topic)) return true;
     const { retainedCountMax, retainedIndexBytesMax } = this.#limits;
     const { index } = this.#table;
     const bytes = index.heldBytes + TopicIndex.bytesMax(topic, levelCount(topic));
-    return index.size + this.#admitted.size < retainedCountMax && bytes <= retainedIndexBytesMax;
+    return index.size + this.#pendingByTopic.size < retainedCountMax && bytes <= retainedIndexBytesMax;
   }
 
   /** Returns the table change for the cursor's current record, if any. */
-  #changeOf(cursor: RecordCursor, tailer: RetainedTailer): Change | undefined {
+  #toTableChange(cursor: RecordCursor, tailer: RetainedTailer): Change | undefined {
     const message = this.#message;
     const match = this.#topics.match(cursor, tailer.name);
     message.read(cursor, match.encodedTopic, this.#hub.clock.now());
     if (!message.retain || !match.delivers || match.ignoresRetain) return undefined;
     const { topic } = match;
-    if (this.#isOlder(topic, cursor, tailer)) return undefined;
+    if (this.#isAlreadyApplied(topic, cursor, tailer)) return undefined;
     // An empty payload clears the topic [MQTT-3.3.1-6], and so does an expired message.
     if (message.payloadStart === message.payloadEnd || message.remainingMs <= 0)
       return { topic, value: null };
@@ -263,7 +263,7 @@ export class RetainedMessages {
     if (message.expiryAt >= 0) properties.writeUInt32BE(message.expirySeconds, message.expiryAt);
     const payload = message.payload.subarray(message.payloadStart, message.payloadEnd);
     if (this.checkLimits(topic, properties.length + payload.length, false) !== 0) {
-      this.#drop(topic);
+      this.#reportNotRetained(topic);
       return undefined;
     }
     const value = encodeRetained({
@@ -280,7 +280,7 @@ export class RetainedMessages {
   }
 
   /** During recovery, the table may already have this record or a later one from another partition. */
-  #isOlder(topic: string, cursor: RecordCursor, { source, recoveryEnd }: RetainedTailer): boolean {
+  #isAlreadyApplied(topic: string, cursor: RecordCursor, { source, recoveryEnd }: RetainedTailer): boolean {
     if (cursor.offset >= recoveryEnd) return false;
     const entry = this.#table.index.find(topic)?.entry;
     if (entry === undefined) return false;
@@ -290,14 +290,14 @@ export class RetainedMessages {
   }
 
   /** Applies only to records from other protocols. MQTT publishes are checked before they are appended. */
-  #drop(topic: string): void {
+  #reportNotRetained(topic: string): void {
     this.#counters.retainedRefused++;
     this.#hub.log.warn('mqtt-not-retained', { topic, reason: 'retained message limit exceeded' });
   }
 
   #scheduleSweep(): void {
     if (this.#closed) return;
-    this.#sweep = this.#hub.clock.setTimer(SWEEP_INTERVAL_MS, () => {
+    this.#sweepTimer = this.#hub.clock.setTimer(SWEEP_INTERVAL_MS, () => {
       void this.#removeExpired().then(() => this.#scheduleSweep()); // never rejects
     });
   }

@@ -57,7 +57,7 @@ export class RetainedTable {
   readonly #logStats = new Map<number, LogStats>();
   readonly #clock: Clock;
   /** Writes in flight by topic. The index does not reflect them yet. */
-  readonly #writing = new Map<string, number>();
+  readonly #writesInFlight = new Map<string, number>();
   #stopListening: () => void = () => undefined;
   #hasMarker = false;
   #closed = false;
@@ -73,7 +73,7 @@ export class RetainedTable {
     table.#stopListening = hub.topics.onChange(({ kind, topic }) => {
       if (kind !== 'deleted') return;
       for (const { topicId, partition } of topic.partitions)
-        table.#sources.delete(nameOf({ topicId, partition }));
+        table.#sources.delete(sourceKey({ topicId, partition }));
     });
     table.#table = await hub.stateTable({
       topic: RETAINED_TABLE,
@@ -92,9 +92,9 @@ export class RetainedTable {
 
   /** Interns sources, so that they can be compared by identity. */
   sourceOf(topicId: string, partition: number): Source {
-    const name = nameOf({ topicId, partition });
-    const known = this.#sources.get(name);
-    if (known !== undefined) return known;
+    const name = sourceKey({ topicId, partition });
+    const existingSource = this.#sources.get(name);
+    if (existingSource !== undefined) return existingSource;
     const source = { topicId, partition };
     this.#sources.set(name, source);
     return source;
@@ -102,24 +102,25 @@ export class RetainedTable {
 
   /** Whether the topic has a message or a write in flight. */
   isKnown(topic: string): boolean {
-    return this.#writing.has(topic) || this.index.find(topic) !== undefined;
+    return this.#writesInFlight.has(topic) || this.index.find(topic) !== undefined;
   }
 
   isWriting(topic: string): boolean {
-    return this.#writing.has(topic);
+    return this.#writesInFlight.has(topic);
   }
 
   /** Resolves when the changes are on disk and indexed, or with the first failure. Never rejects. */
   async write(changes: readonly Change[]): Promise<undefined | AppendRejected> {
-    for (const { topic } of changes) this.#writing.set(topic, (this.#writing.get(topic) ?? 0) + 1);
+    for (const { topic } of changes)
+      this.#writesInFlight.set(topic, (this.#writesInFlight.get(topic) ?? 0) + 1);
     const writes = [...this.#byPartition(changes)].flatMap(([partition, records]) =>
-      batchesOf(records).map((batch) => this.#opened.write(partition, batch)),
+      splitIntoBatches(records).map((batch) => this.#openTable.write(partition, batch)),
     );
     const failures = await Promise.all(writes);
     for (const { topic } of changes) {
-      const others = (this.#writing.get(topic) ?? 1) - 1;
-      if (others > 0) this.#writing.set(topic, others);
-      else this.#writing.delete(topic);
+      const remainingWrites = (this.#writesInFlight.get(topic) ?? 1) - 1;
+      if (remainingWrites > 0) this.#writesInFlight.set(topic, remainingWrites);
+      else this.#writesInFlight.delete(topic);
     }
     return failures.find((failure) => failure !== undefined);
   }
@@ -130,11 +131,11 @@ export class RetainedTable {
   ): Promise<undefined | AppendRejected> {
     const byPartition = new Map<number, StateRecord[]>();
     for (const { partitionKey, key, value } of records) {
-      const partition = this.#opened.partitionOf(partitionKey);
+      const partition = this.#openTable.partitionOf(partitionKey);
       append(byPartition, partition, { key, value });
     }
     const failures = await Promise.all(
-      [...byPartition].map(([partition, batch]) => this.#opened.write(partition, batch)),
+      [...byPartition].map(([partition, batch]) => this.#openTable.write(partition, batch)),
     );
     return failures.find((failure) => failure !== undefined);
   }
@@ -144,7 +145,7 @@ export class RetainedTable {
     if (entry === undefined) return undefined;
     const cached = this.#cache.get(entry);
     if (cached !== undefined) return cached;
-    const record = await this.#opened.read(entry.statePartition, entry.stateOffset);
+    const record = await this.#openTable.read(entry.statePartition, entry.stateOffset);
     if (record === undefined || record.value === null) return undefined;
     const message = decodeRetained(record.value);
     if (message === undefined) return undefined;
@@ -156,7 +157,7 @@ export class RetainedTable {
   /** Starts a scan up to the table's current end; see {@link scanNext}. */
   scan(): TableScan {
     return new TableScan(
-      Array.from({ length: this.#opened.partitions }, (_, index) => this.#logStats.get(index)?.end ?? 0),
+      Array.from({ length: this.#openTable.partitions }, (_, index) => this.#logStats.get(index)?.end ?? 0),
     );
   }
 
@@ -182,20 +183,25 @@ export class RetainedTable {
     matches: (topic: RetainedTopic, name: string) => boolean,
   ): Promise<FoundMessage[]> {
     const { partition } = scan;
-    const found: FoundMessage[] = [];
-    const next = await this.#opened.scan(partition, scan.offset, SCAN_BYTES, (key, value, offset) => {
-      if (value === null || isInternalKey(key)) return;
-      const name = key.toString('utf8');
-      const topic = this.index.find(name);
-      // Skip superseded records.
-      if (topic?.entry?.stateOffset !== offset || topic.entry.statePartition !== partition) return;
-      if (!matches(topic, name)) return;
-      const message = decodeRetained(Buffer.from(value));
-      if (message === undefined) return;
-      found.push({ topic, version: topic.version, stored: { topic: Buffer.from(key), message } });
-    });
-    scan.moveTo(next);
-    return found;
+    const messages: FoundMessage[] = [];
+    const nextOffset = await this.#openTable.scan(
+      partition,
+      scan.offset,
+      SCAN_BYTES,
+      (key, value, offset) => {
+        if (value === null || isInternalKey(key)) return;
+        const name = key.toString('utf8');
+        const topic = this.index.find(name);
+        // Skip superseded records.
+        if (topic?.entry?.stateOffset !== offset || topic.entry.statePartition !== partition) return;
+        if (!matches(topic, name)) return;
+        const message = decodeRetained(Buffer.from(value));
+        if (message === undefined) return;
+        messages.push({ topic, version: topic.version, stored: { topic: Buffer.from(key), message } });
+      },
+    );
+    scan.moveTo(nextOffset);
+    return messages;
   }
 
   /** After this, the index is left intact when the hub unloads the state table. */
@@ -204,7 +210,7 @@ export class RetainedTable {
     this.#stopListening();
   }
 
-  get #opened(): StateTable {
+  get #openTable(): StateTable {
     if (this.#table === undefined) throw new Error(`${RETAINED_TABLE} is not open yet`);
     return this.#table;
   }
@@ -212,7 +218,7 @@ export class RetainedTable {
   #byPartition(changes: readonly Change[]): Map<number, StateRecord[]> {
     const byPartition = new Map<number, StateRecord[]>();
     for (const { topic, value } of changes) {
-      append(byPartition, this.#opened.partitionOf(topic), { key: Buffer.from(topic), value });
+      append(byPartition, this.#openTable.partitionOf(topic), { key: Buffer.from(topic), value });
     }
     return byPartition;
   }
@@ -273,7 +279,7 @@ export class RetainedTable {
       return;
     }
     this.positions.delete(source);
-    this.#sources.delete(nameOf(source));
+    this.#sources.delete(sourceKey(source));
   }
 
   #unloadPartition(statePartition: number): void {
@@ -342,11 +348,11 @@ function append(byPartition: Map<number, StateRecord[]>, partition: number, reco
   else records.push(record);
 }
 
-function nameOf({ topicId, partition }: Source): string {
+function sourceKey({ topicId, partition }: Source): string {
   return `${topicId}/${partition}`;
 }
 
-function batchesOf(records: readonly StateRecord[]): StateRecord[][] {
+function splitIntoBatches(records: readonly StateRecord[]): StateRecord[][] {
   const batches: StateRecord[][] = [];
   let batch: StateRecord[] = [];
   let bytes = 0;

@@ -1,18 +1,18 @@
 // The position of a sequential scan over the retained table's log. See scan-choice.ts for when a scan is used.
 
 export class TableScan {
-  readonly #ends: readonly number[];
+  readonly #endOffsets: readonly number[];
   #partition = 0;
   #offset = 0;
 
   /** @param ends the end offset of each state partition when the scan starts */
   constructor(ends: readonly number[]) {
-    this.#ends = ends;
-    this.#skipEnded();
+    this.#endOffsets = ends;
+    this.#skipFinishedPartitions();
   }
 
   get ended(): boolean {
-    return this.#partition >= this.#ends.length;
+    return this.#partition >= this.#endOffsets.length;
   }
 
   get partition(): number {
@@ -26,11 +26,11 @@ export class TableScan {
   /** Advances within the current partition. No progress means its log was truncated, so the partition is finished. */
   moveTo(offset: number): void {
     this.#offset = offset > this.#offset ? offset : Number.POSITIVE_INFINITY;
-    this.#skipEnded();
+    this.#skipFinishedPartitions();
   }
 
-  #skipEnded(): void {
-    while (!this.ended && this.#offset >= this.#ends[this.#partition]!) {
+  #skipFinishedPartitions(): void {
+    while (!this.ended && this.#offset >= this.#endOffsets[this.#partition]!) {
       this.#partition++;
       this.#offset = 0;
     }

@@ -20,10 +20,10 @@ const RETRY_DELAY_MIN_MS = 100;
 const RETRY_DELAY_MAX_MS = 10_000;
 
 /** Once look-ahead has cleared this many topics, it stops until the open transaction ends. */
-const CLEARED_AHEAD_MAX = 10_000;
+const LOOK_AHEAD_CLEARS_MAX = 10_000;
 
 /** Every retained record contains these bytes, as an attribute or header name. */
-const NEEDLE = Buffer.from(ATTRIBUTE.RETAIN);
+const RETAIN_NAME_BYTES = Buffer.from(ATTRIBUTE.RETAIN);
 
 export interface RetainedTailerOptions {
   readonly hub: Hub;
@@ -67,18 +67,18 @@ export class RetainedTailer {
   #tailer: TailerHandle | undefined;
   #waiters: Waiter[] = [];
   /** The range being processed. The next range waits for it, in order to see its changes. */
-  #processing: Promise<void> | undefined;
+  #currentTask: Promise<void> | undefined;
   /** The look-ahead tailer, which reads past an open transaction up to the high watermark. */
-  #ahead: TailerHandle | undefined;
+  #lookAheadTailer: TailerHandle | undefined;
   /** All non-transactional records below this offset have been processed. */
-  #aheadPosition = 0;
+  #lookAheadOffset = 0;
   /** Topics cleared by look-ahead, with the offset of the clearing record. */
-  readonly #clearedAhead = new Map<string, number>();
+  readonly #clearedByLookAhead = new Map<string, number>();
   #pendingWrite: PendingWrite | undefined;
   #progressWaiters: (() => void)[] = [];
   /** Set while table writes are failing. */
   #failure: AppendRejected | undefined;
-  #wakeUp: (() => void) | undefined;
+  #cancelRetryDelay: (() => void) | undefined;
   #name: KafkaTopicName | undefined;
   #closed = false;
 
@@ -107,7 +107,7 @@ export class RetainedTailer {
 
   /** Whether subscribers may have received records that the table does not reflect yet. */
   get isBehind(): boolean {
-    return !this.#closed && !this.partition.deleted && this.#reached < this.#end;
+    return !this.#closed && !this.partition.deleted && this.#processedOffset < this.#readableEndOffset;
   }
 
   /** Whether a newer message for the topic may have been delivered; undefined if unknown until {@link nextProgress}. */
@@ -116,7 +116,9 @@ export class RetainedTailer {
     const pendingWrite = this.#pendingWrite;
     if (pendingWrite?.topics.has(topic) === true) return true;
     // Do not make the caller wait while failing writes block progress.
-    return this.#failure !== undefined || this.#reachedWith(pendingWrite) >= this.#end ? false : undefined;
+    return this.#failure !== undefined || this.#processedOffsetAfter(pendingWrite) >= this.#readableEndOffset
+      ? false
+      : undefined;
   }
 
   /** Resolves when the tailer makes progress, fails or closes. */
@@ -127,45 +129,45 @@ export class RetainedTailer {
 
   /** Resolves when the record at `offset` has been processed, or with the failure. Never rejects. */
   reached(offset: number): Promise<Published | AppendRejected> {
-    if (offset < this.#reached) return Promise.resolve(DONE);
+    if (offset < this.#processedOffset) return Promise.resolve(SUCCESS);
     if (this.#failure !== undefined) return Promise.resolve(this.#failure);
-    if (this.#closed) return Promise.resolve(CLOSED);
+    if (this.#closed) return Promise.resolve(PARTITION_CLOSED);
     return new Promise((resolve) => this.#waiters.push({ offset, resolve }));
   }
 
   /** Resolves when all currently readable records have been processed, or on failure. */
   settled(): Promise<unknown> {
-    return this.reached(this.#end - 1);
+    return this.reached(this.#readableEndOffset - 1);
   }
 
-  get #end(): number {
+  get #readableEndOffset(): number {
     const { lastStableOffset, highWatermark } = this.partition;
     return this.#canLookAhead || this.#visibility === 'highWatermark' ? highWatermark : lastStableOffset;
   }
 
   get #canLookAhead(): boolean {
-    return this.#visibility === 'lastStable' && this.#clearedAhead.size < CLEARED_AHEAD_MAX;
+    return this.#visibility === 'lastStable' && this.#clearedByLookAhead.size < LOOK_AHEAD_CLEARS_MAX;
   }
 
   /** All readable records below this offset have been processed. */
-  get #reached(): number {
-    return this.#reachedWith(undefined);
+  get #processedOffset(): number {
+    return this.#processedOffsetAfter(undefined);
   }
 
-  /** The value `#reached` will have once the pending write completes. */
-  #reachedWith(pendingWrite: PendingWrite | undefined): number {
+  /** The value `#processedOffset` will have once the pending write completes. */
+  #processedOffsetAfter(pendingWrite: PendingWrite | undefined): number {
     const position = pendingWrite?.isAhead === false ? pendingWrite.nextOffset : this.#position;
-    const ahead = pendingWrite?.isAhead === true ? pendingWrite.nextOffset : this.#aheadPosition;
-    return position < this.partition.lastStableOffset ? position : Math.max(position, ahead);
+    const lookAheadOffset = pendingWrite?.isAhead === true ? pendingWrite.nextOffset : this.#lookAheadOffset;
+    return position < this.partition.lastStableOffset ? position : Math.max(position, lookAheadOffset);
   }
 
   close(): void {
     this.#closed = true;
     this.#stopListening();
     this.#tailer?.close();
-    this.#ahead?.close();
-    this.#wakeUp?.();
-    this.#failWaiters(CLOSED);
+    this.#lookAheadTailer?.close();
+    this.#cancelRetryDelay?.();
+    this.#failWaiters(PARTITION_CLOSED);
   }
 
   /** Starts reading on demand, so that an idle partition costs only a listener. */
@@ -176,95 +178,95 @@ export class RetainedTailer {
     this.#tailer ??= this.#startTailer(this.#visibility, this.#position);
     const { lastStableOffset, highWatermark } = this.partition;
     if (lastStableOffset < highWatermark && this.#canLookAhead)
-      this.#ahead ??= this.#startTailer(
+      this.#lookAheadTailer ??= this.#startTailer(
         'highWatermark',
-        Math.max(lastStableOffset, this.#position, this.#aheadPosition),
+        Math.max(lastStableOffset, this.#position, this.#lookAheadOffset),
       );
   }
 
   /** Advances without reading if no new record is marked as retained, which is the common case. */
   #skipUnmarked(): boolean {
     const { markedEnd, lastStableOffset, highWatermark, byteSize } = this.partition;
-    if (markedEnd > this.#position || this.#processing !== undefined) return false;
+    if (markedEnd > this.#position || this.#currentTask !== undefined) return false;
     this.#tailer?.close();
     this.#tailer = undefined;
-    this.#stopAhead();
+    this.#stopLookAhead();
     const bytes = Math.max(0, byteSize - this.#byteSize);
     this.#byteSize = byteSize;
     const end = this.#visibility === 'highWatermark' ? highWatermark : lastStableOffset;
-    if (this.#canLookAhead && end < highWatermark) this.#moveAheadTo(highWatermark);
+    if (this.#canLookAhead && end < highWatermark) this.#moveLookAheadTo(highWatermark);
     if (this.#position < end) this.#moveTo(end, bytes);
     return true;
   }
 
   #startTailer(visibility: 'lastStable' | 'highWatermark', fromOffset: number): TailerHandle {
-    const isAhead = visibility !== this.#visibility;
+    const isLookAhead = visibility !== this.#visibility;
     return this.#options.hub.follow(this.partition, {
       fromOffset,
       maxBytes: READ_BYTES,
       visibility,
-      onRange: (range) => this.#serialize(() => this.#processRange(range, isAhead)),
-      onSkip: (_from, to) => (isAhead ? undefined : this.#moveTo(to, 0)),
+      onRange: (range) => this.#serialize(() => this.#processRange(range, isLookAhead)),
+      onSkip: (_from, to) => (isLookAhead ? undefined : this.#moveTo(to, 0)),
       onError: (_code, message) => this.#failWaiters({ refused: 'storage', message }),
     });
   }
 
   #serialize(task: () => undefined | Promise<void>): undefined | Promise<void> {
-    const result = this.#processing === undefined ? task() : this.#processing.then(task, task);
+    const result = this.#currentTask === undefined ? task() : this.#currentTask.then(task, task);
     if (result === undefined) return undefined;
     const processing = result.finally(() => {
-      if (this.#processing === processing) this.#processing = undefined;
+      if (this.#currentTask === processing) this.#currentTask = undefined;
     });
-    this.#processing = processing;
+    this.#currentTask = processing;
     return processing;
   }
 
-  #processRange(range: RecordRange, isAhead: boolean): undefined | Promise<void> {
+  #processRange(range: RecordRange, isLookAhead: boolean): undefined | Promise<void> {
     if (this.#closed) return undefined;
-    const changes = this.#changesIn(range, isAhead);
+    const changes = this.#changesIn(range, isLookAhead);
     if (changes.length === 0) {
-      this.#finish(range, isAhead);
+      this.#finish(range, isLookAhead);
       return undefined;
     }
     const topics = new Set(changes.map(({ topic }) => topic));
-    this.#pendingWrite = { nextOffset: range.nextOffset, isAhead, topics };
+    this.#pendingWrite = { nextOffset: range.nextOffset, isAhead: isLookAhead, topics };
     this.#notifyProgress();
-    return this.#write(changes, range, isAhead);
+    return this.#write(changes, range, isLookAhead);
   }
 
   #notifyProgress(): void {
     if (this.#progressWaiters.length === 0) return;
-    const waiting = this.#progressWaiters;
+    const waiters = this.#progressWaiters;
     this.#progressWaiters = [];
-    for (const resolve of waiting) resolve();
+    for (const resolve of waiters) resolve();
   }
 
-  #finish(range: RecordRange, isAhead: boolean): void {
+  #finish(range: RecordRange, isLookAhead: boolean): void {
     const { start, end, nextOffset } = range;
     range.release?.();
     this.#pendingWrite = undefined;
-    if (isAhead) this.#moveAheadTo(nextOffset);
+    if (isLookAhead) this.#moveLookAheadTo(nextOffset);
     else this.#moveTo(nextOffset, end - start);
   }
 
   /** Returns the last change for each topic in the range. */
-  #changesIn(range: RecordRange, isAhead: boolean): readonly Change[] {
+  #changesIn(range: RecordRange, isLookAhead: boolean): readonly Change[] {
     const { bytes, start, end } = range;
     // A byte search rules out most ranges without decoding them.
-    if (bytes.subarray(start, end).indexOf(NEEDLE) < 0) return NONE;
+    if (bytes.subarray(start, end).indexOf(RETAIN_NAME_BYTES) < 0) return NO_CHANGES;
     const { cursor } = this.#options;
     const changes = new Map<string, Change>();
     cursor.reset(range);
     while (cursor.nextBatch()) {
       if (cursor.batchIsControl || cursor.batchLastOffset < this.#position) continue;
-      const isProcessed = cursor.batchLastOffset < this.#aheadPosition;
-      if (cursor.batchIsTransactional ? isAhead : isProcessed) continue;
+      const isProcessed = cursor.batchLastOffset < this.#lookAheadOffset;
+      if (cursor.batchIsTransactional ? isLookAhead : isProcessed) continue;
       while (cursor.nextRecord()) {
         if (cursor.offset < this.#position) continue;
         const change = this.#options.changeOf(cursor, this);
         if (change === undefined || this.#isSuperseded(change.topic, cursor.offset)) continue;
         changes.set(change.topic, change);
-        if (isAhead && change.value === null) this.#clearedAhead.set(change.topic, cursor.offset);
+        if (isLookAhead && change.value === null) this.#clearedByLookAhead.set(change.topic, cursor.offset);
       }
     }
     return [...changes.values()];
@@ -272,14 +274,14 @@ export class RetainedTailer {
 
   /** Whether look-ahead applied a later record for the topic while this record's transaction was open. */
   #isSuperseded(topic: string, offset: number): boolean {
-    if (offset >= this.#aheadPosition) return false;
+    if (offset >= this.#lookAheadOffset) return false;
     const entry = this.#options.retainedFrom(topic);
     const isLater = entry?.source === this.source && entry.sourceOffset > offset;
-    return isLater || (this.#clearedAhead.get(topic) ?? -1) > offset;
+    return isLater || (this.#clearedByLookAhead.get(topic) ?? -1) > offset;
   }
 
   /** Retries until the write succeeds. No further range is read in the meantime. */
-  async #write(changes: readonly Change[], range: RecordRange, isAhead: boolean): Promise<void> {
+  async #write(changes: readonly Change[], range: RecordRange, isLookAhead: boolean): Promise<void> {
     for (let delayMs = RETRY_DELAY_MIN_MS; ; delayMs = Math.min(delayMs * 2, RETRY_DELAY_MAX_MS)) {
       const failure = await this.#options.write(changes);
       if (failure === undefined) break;
@@ -294,13 +296,13 @@ export class RetainedTailer {
       if (this.#closed) return;
     }
     this.#failure = undefined;
-    this.#finish(range, isAhead);
+    this.#finish(range, isLookAhead);
   }
 
   #delay(delayMs: number): Promise<void> {
     return new Promise((resolve) => {
       const timer = this.#options.hub.clock.setTimer(delayMs, resolve);
-      this.#wakeUp = () => {
+      this.#cancelRetryDelay = () => {
         timer.cancel();
         resolve();
       };
@@ -309,32 +311,33 @@ export class RetainedTailer {
 
   #moveTo(position: number, bytes: number): void {
     this.#position = position;
-    for (const [topic, offset] of this.#clearedAhead) if (offset < position) this.#clearedAhead.delete(topic);
-    if (position >= this.#aheadPosition && position >= this.partition.highWatermark) this.#stopAhead();
+    for (const [topic, offset] of this.#clearedByLookAhead)
+      if (offset < position) this.#clearedByLookAhead.delete(topic);
+    if (position >= this.#lookAheadOffset && position >= this.partition.highWatermark) this.#stopLookAhead();
     this.#options.onMoved(this, bytes);
     this.#resolveWaiters();
   }
 
-  #moveAheadTo(position: number): void {
-    this.#aheadPosition = position;
-    if (!this.#canLookAhead) this.#stopAhead();
+  #moveLookAheadTo(position: number): void {
+    this.#lookAheadOffset = position;
+    if (!this.#canLookAhead) this.#stopLookAhead();
     this.#options.onMoved(this, 0);
     this.#resolveWaiters();
   }
 
   /** `#advance` restarts look-ahead when it next finds an open transaction. */
-  #stopAhead(): void {
-    this.#ahead?.close();
-    this.#ahead = undefined;
+  #stopLookAhead(): void {
+    this.#lookAheadTailer?.close();
+    this.#lookAheadTailer = undefined;
   }
 
   #resolveWaiters(): void {
     this.#notifyProgress();
     if (this.#waiters.length === 0) return;
-    const end = this.#reached;
-    const reached = this.#waiters.filter(({ offset }) => offset < end);
+    const end = this.#processedOffset;
+    const readyWaiters = this.#waiters.filter(({ offset }) => offset < end);
     this.#waiters = this.#waiters.filter(({ offset }) => offset >= end);
-    for (const { resolve } of reached) resolve(DONE);
+    for (const { resolve } of readyWaiters) resolve(SUCCESS);
   }
 
   #failWaiters(failure: AppendRejected): void {
@@ -343,6 +346,9 @@ export class RetainedTailer {
   }
 }
 
-const DONE: Published = {};
-const CLOSED: AppendRejected = { refused: 'unknown-topic', message: 'The partition was deleted or closed' };
-const NONE: readonly Change[] = [];
+const SUCCESS: Published = {};
+const PARTITION_CLOSED: AppendRejected = {
+  refused: 'unknown-topic',
+  message: 'The partition was deleted or closed',
+};
+const NO_CHANGES: readonly Change[] = [];

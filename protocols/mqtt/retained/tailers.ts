@@ -18,12 +18,12 @@ export class RetainedTailers {
   readonly #tailers = new Map<Partition, RetainedTailer>();
   readonly #bySource = new Map<Source, RetainedTailer>();
   /** Tailers that may have unprocessed records. */
-  readonly #behind = new Set<RetainedTailer>();
+  readonly #laggingTailers = new Set<RetainedTailer>();
   /** Tailers that have advanced since the last checkpoint. */
-  readonly #moved = new Set<RetainedTailer>();
-  #movedBytes = 0;
+  readonly #advancedTailers = new Set<RetainedTailer>();
+  #bytesSinceCheckpoint = 0;
   #timer: Timer | undefined;
-  #writing: Promise<undefined | AppendRejected> | undefined;
+  #checkpointWrite: Promise<undefined | AppendRejected> | undefined;
   #stopListening: () => void = () => undefined;
   #closed = false;
 
@@ -39,7 +39,7 @@ export class RetainedTailers {
       cursor: hub.cursor(),
       ...options,
       write: (changes) => table.write(changes),
-      onBehind: (tailer) => this.#behind.add(tailer),
+      onBehind: (tailer) => this.#laggingTailers.add(tailer),
       onMoved: (tailer, bytes) => this.#onMoved(tailer, bytes),
     };
   }
@@ -63,9 +63,9 @@ export class RetainedTailers {
 
   /** Resolves when all tailers have caught up. Returns undefined if they already have. */
   settled(): Promise<unknown> | undefined {
-    const behind: Promise<unknown>[] = [];
-    for (const tailer of this.#behind) if (tailer.isBehind) behind.push(tailer.settled());
-    return behind.length === 0 ? undefined : Promise.all(behind);
+    const catchUps: Promise<unknown>[] = [];
+    for (const tailer of this.#laggingTailers) if (tailer.isBehind) catchUps.push(tailer.settled());
+    return catchUps.length === 0 ? undefined : Promise.all(catchUps);
   }
 
   /** Returns the source's tailer if it lags behind normal delivery. */
@@ -76,7 +76,7 @@ export class RetainedTailers {
 
   /** Stores the current positions, so that recovery does not reapply earlier records. Never rejects. */
   async checkpoint(): Promise<undefined | AppendRejected> {
-    while (this.#writing !== undefined) await this.#writing;
+    while (this.#checkpointWrite !== undefined) await this.#checkpointWrite;
     return this.#checkpoint();
   }
 
@@ -87,7 +87,7 @@ export class RetainedTailers {
     this.#stopListening();
     this.#timer?.cancel();
     for (const tailer of this.#tailers.values()) tailer.close();
-    await this.#writing;
+    await this.#checkpointWrite;
     await this.#checkpoint();
   }
 
@@ -97,8 +97,8 @@ export class RetainedTailers {
       if (this.#tailers.has(partition)) continue;
       const source = this.#table.sourceOf(topic.topicId, partition.partition);
       const position = this.#table.positions.get(source) ?? partition.logStartOffset;
-      const from = Math.min(position, partition.highWatermark);
-      const tailer = new RetainedTailer(partition, source, from, this.#options);
+      const fromOffset = Math.min(position, partition.highWatermark);
+      const tailer = new RetainedTailer(partition, source, fromOffset, this.#options);
       this.#tailers.set(partition, tailer);
       this.#bySource.set(source, tailer);
     }
@@ -112,9 +112,9 @@ export class RetainedTailers {
       tailer.close();
       this.#tailers.delete(partition);
       this.#bySource.delete(tailer.source);
-      this.#moved.delete(tailer);
-      this.#behind.delete(tailer);
-      if (this.#table.positions.has(tailer.source)) records.push(recordOf(tailer.source, null));
+      this.#advancedTailers.delete(tailer);
+      this.#laggingTailers.delete(tailer);
+      if (this.#table.positions.has(tailer.source)) records.push(checkpointRecord(tailer.source, null));
     }
     if (records.length > 0) void this.#table.writeInternal(records); // on failure, the next start cleans up
   }
@@ -126,7 +126,7 @@ export class RetainedTailers {
       if (topic.internal) continue;
       for (const { partition, lastStableOffset } of topic.partitions) {
         if (lastStableOffset === 0) continue;
-        records.push(recordOf(this.#table.sourceOf(topic.topicId, partition), lastStableOffset));
+        records.push(checkpointRecord(this.#table.sourceOf(topic.topicId, partition), lastStableOffset));
       }
     }
     const failure = await this.#table.writeInternal(records);
@@ -138,16 +138,16 @@ export class RetainedTailers {
   #removeStaleCheckpoints(): void {
     const records = [];
     for (const source of this.#table.positions.keys()) {
-      if (!this.#bySource.has(source)) records.push(recordOf(source, null));
+      if (!this.#bySource.has(source)) records.push(checkpointRecord(source, null));
     }
     if (records.length > 0) void this.#table.writeInternal(records); // on failure, the next start cleans up
   }
 
   #onMoved(tailer: RetainedTailer, bytes: number): void {
-    if (!tailer.isBehind) this.#behind.delete(tailer);
-    this.#moved.add(tailer);
-    this.#movedBytes += bytes;
-    if (this.#movedBytes >= CHECKPOINT_BYTES)
+    if (!tailer.isBehind) this.#laggingTailers.delete(tailer);
+    this.#advancedTailers.add(tailer);
+    this.#bytesSinceCheckpoint += bytes;
+    if (this.#bytesSinceCheckpoint >= CHECKPOINT_BYTES)
       void this.#checkpoint(); // never rejects
     else if (!this.#closed) {
       this.#timer ??= this.#hub.clock.setTimer(CHECKPOINT_INTERVAL_MS, () => void this.#checkpoint());
@@ -156,26 +156,26 @@ export class RetainedTailers {
 
   /** Only one write is in flight, so that an older position never overwrites a newer one. */
   async #checkpoint(): Promise<undefined | AppendRejected> {
-    if (this.#writing !== undefined) return undefined;
+    if (this.#checkpointWrite !== undefined) return undefined;
     this.#timer?.cancel();
     this.#timer = undefined;
-    if (this.#moved.size === 0) return undefined;
-    const moved = [...this.#moved];
-    this.#moved.clear();
-    this.#movedBytes = 0;
-    this.#writing = this.#table.writeInternal(
-      moved.map(({ source, position }) => recordOf(source, position)),
+    if (this.#advancedTailers.size === 0) return undefined;
+    const advancedTailers = [...this.#advancedTailers];
+    this.#advancedTailers.clear();
+    this.#bytesSinceCheckpoint = 0;
+    this.#checkpointWrite = this.#table.writeInternal(
+      advancedTailers.map(({ source, position }) => checkpointRecord(source, position)),
     );
-    const failure = await this.#writing;
-    this.#writing = undefined;
+    const failure = await this.#checkpointWrite;
+    this.#checkpointWrite = undefined;
     // A stale checkpoint only makes the next start slower.
-    if (failure !== undefined) for (const tailer of moved) this.#moved.add(tailer);
+    if (failure !== undefined) for (const tailer of advancedTailers) this.#advancedTailers.add(tailer);
     return failure;
   }
 }
 
 /** A topic's checkpoints share one state partition. */
-function recordOf(source: Source, position: number | null) {
+function checkpointRecord(source: Source, position: number | null) {
   return {
     partitionKey: source.topicId,
     key: positionKey(source),

@@ -4,14 +4,14 @@ import type { Clock } from '../../port/index.ts';
 
 const SLICE_MS = 4;
 /** Slices that may wait on disk reads at once. More would delay writes. */
-const ACTIVE_MAX = 2;
+const ACTIVE_SLICES_MAX = 2;
 
 export class TimeSlicer {
   readonly #clock: Clock;
-  readonly #waiting: (() => void)[] = [];
-  #active = 0;
+  readonly #waiters: (() => void)[] = [];
+  #activeSlices = 0;
   #startedMs = 0;
-  #scheduled = false;
+  #isScheduled = false;
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -20,7 +20,7 @@ export class TimeSlicer {
   /** Resolves when the caller's slice starts. The caller must then call {@link end}. */
   begin(): Promise<void> {
     return new Promise((resolve) => {
-      this.#waiting.push(resolve);
+      this.#waiters.push(resolve);
       this.#schedule();
     });
   }
@@ -31,18 +31,18 @@ export class TimeSlicer {
   }
 
   end(): void {
-    this.#active--;
+    this.#activeSlices--;
     this.#schedule();
   }
 
   #schedule(): void {
-    if (this.#scheduled || this.#waiting.length === 0 || this.#active >= ACTIVE_MAX) return;
-    this.#scheduled = true;
+    if (this.#isScheduled || this.#waiters.length === 0 || this.#activeSlices >= ACTIVE_SLICES_MAX) return;
+    this.#isScheduled = true;
     setImmediate(() => {
-      this.#scheduled = false;
-      const next = this.#waiting.shift();
+      this.#isScheduled = false;
+      const next = this.#waiters.shift();
       if (next === undefined) return;
-      this.#active++;
+      this.#activeSlices++;
       this.#startedMs = this.#clock.monotonic();
       next();
       this.#schedule();

@@ -49,7 +49,7 @@ const ENTRY_BYTES = 96;
 
 export class TopicIndex {
   readonly #root = new Node(undefined, '');
-  readonly #expiring = new Set<Node>();
+  readonly #expiringNodes = new Set<Node>();
   #size = 0;
   #version = 0;
   #heldBytes = 0;
@@ -75,7 +75,7 @@ export class TopicIndex {
   }
 
   find(topic: string): RetainedTopic | undefined {
-    const node = this.#nodeOf(topic);
+    const node = this.#findNode(topic);
     return node?.entry === undefined ? undefined : node;
   }
 
@@ -104,13 +104,13 @@ export class TopicIndex {
     node.entry = entry;
     node.version = ++this.#version;
     this.#retainedBytes += entry.byteLength;
-    if (entry.expiresAtMs === Number.POSITIVE_INFINITY) this.#expiring.delete(node);
-    else this.#expiring.add(node);
+    if (entry.expiresAtMs === Number.POSITIVE_INFINITY) this.#expiringNodes.delete(node);
+    else this.#expiringNodes.add(node);
   }
 
   /** Returns the removed entry. */
   delete(topic: string): RetainedEntry | undefined {
-    const node = this.#nodeOf(topic);
+    const node = this.#findNode(topic);
     return node === undefined ? undefined : this.#clear(node);
   }
 
@@ -123,20 +123,20 @@ export class TopicIndex {
   }
 
   *expired(nowMs: number): Generator<string> {
-    for (const node of this.#expiring) {
-      if (node.entry !== undefined && node.entry.expiresAtMs <= nowMs) yield topicOf(node);
+    for (const node of this.#expiringNodes) {
+      if (node.entry !== undefined && node.entry.expiresAtMs <= nowMs) yield buildTopicName(node);
     }
   }
 
   nameOf(topic: RetainedTopic): string {
-    return topicOf(topic as Node);
+    return buildTopicName(topic as Node);
   }
 
   walk(filter: string): TopicWalk {
     return new TopicWalk(this.#root, filter.split('/'));
   }
 
-  #nodeOf(topic: string): Node | undefined {
+  #findNode(topic: string): Node | undefined {
     let node: Node | undefined = this.#root;
     for (let start = 0; node !== undefined; ) {
       const end = topic.indexOf('/', start);
@@ -152,7 +152,7 @@ export class TopicIndex {
     if (entry === undefined) return undefined;
     node.entry = undefined;
     node.version = ++this.#version;
-    this.#expiring.delete(node);
+    this.#expiringNodes.delete(node);
     this.#size--;
     this.#retainedBytes -= entry.byteLength;
     this.#heldBytes -= ENTRY_BYTES + prune(node);
@@ -194,8 +194,8 @@ export class TopicWalk {
   next(stepsMax = Number.POSITIVE_INFINITY): RetainedTopic | undefined {
     for (let steps = 0; this.#stack.length > 0 && steps < stepsMax; steps++) {
       this.#steps++;
-      const found = this.#step();
-      if (found?.entry !== undefined) return found;
+      const matchingNode = this.#step();
+      if (matchingNode?.entry !== undefined) return matchingNode;
     }
     return undefined;
   }
@@ -239,9 +239,10 @@ export class TopicWalk {
   }
 }
 
-function topicOf(node: Node): string {
+function buildTopicName(node: Node): string {
   const levels: string[] = [];
-  for (let at: Node = node; at.parent !== undefined; at = at.parent) levels.push(at.level);
+  for (let ancestor: Node = node; ancestor.parent !== undefined; ancestor = ancestor.parent)
+    levels.push(ancestor.level);
   return levels.reverse().join('/');
 }
 

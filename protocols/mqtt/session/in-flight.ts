@@ -10,7 +10,7 @@ const STORED_NAME = { 1: 'puback', 2: 'pubrec', 3: 'pubcomp' } as const satisfie
   Awaiting,
   ExpectedAck
 >;
-const AWAIT_OF = { puback: AWAIT.PUBACK, pubrec: AWAIT.PUBREC, pubcomp: AWAIT.PUBCOMP } as const;
+const AWAIT_BY_STORED_NAME = { puback: AWAIT.PUBACK, pubrec: AWAIT.PUBREC, pubcomp: AWAIT.PUBCOMP } as const;
 
 /** Must be a power of two. */
 const SLOTS_MIN = 16;
@@ -22,12 +22,12 @@ export class InFlightMessages {
   #ids = new Uint16Array(0);
   #awaiting = new Uint8Array(0);
   #sendOrder = new Float64Array(0);
-  #homeShift = 32;
+  #hashShift = 32;
   #size = 0;
-  #sent = 0;
+  #nextSendOrder = 0;
   #lastPacketId = 0;
   /** Packet IDs restored from the previous connection and not yet resent. */
-  readonly #dormant = new Set<number>();
+  readonly #idsAwaitingResend = new Set<number>();
 
   get size(): number {
     return this.#size;
@@ -35,7 +35,7 @@ export class InFlightMessages {
 
   /** The number of messages that count towards the client's Receive Maximum. */
   get active(): number {
-    return this.#size - this.#dormant.size;
+    return this.#size - this.#idsAwaitingResend.size;
   }
 
   get lastPacketId(): number {
@@ -43,28 +43,28 @@ export class InFlightMessages {
   }
 
   get(packetId: number): Awaiting | undefined {
-    const slot = this.#slotOf(packetId);
+    const slot = this.#findSlot(packetId);
     return slot < 0 ? undefined : (this.#awaiting[slot] as Awaiting);
   }
 
   /** Adds or updates a message. An update keeps its send order. */
   set(packetId: number, awaited: Awaiting): void {
-    const slot = this.#slotOf(packetId);
+    const slot = this.#findSlot(packetId);
     if (slot < 0) this.#add(packetId, awaited);
     else this.#awaiting[slot] = awaited;
   }
 
   delete(packetId: number): void {
-    const slot = this.#slotOf(packetId);
+    const slot = this.#findSlot(packetId);
     if (slot >= 0) this.#remove(slot);
-    if (this.#dormant.size > 0) this.#dormant.delete(packetId);
+    if (this.#idsAwaitingResend.size > 0) this.#idsAwaitingResend.delete(packetId);
   }
 
   /** Allocates the next unused packet ID [MQTT-2.2.1-4]. Fewer than 65,535 must be in use. */
   allocate(awaited: Awaiting): number {
     let packetId = this.#lastPacketId;
     do packetId = packetId === 65_535 ? 1 : packetId + 1;
-    while (this.#slotOf(packetId) >= 0);
+    while (this.#findSlot(packetId) >= 0);
     this.#lastPacketId = packetId;
     this.#add(packetId, awaited);
     return packetId;
@@ -73,15 +73,15 @@ export class InFlightMessages {
   /** Restores the previous connection's in-flight messages. Call before sending anything. */
   restore(messages: readonly StoredInFlight[], lastPacketId: number): void {
     for (const { packetId, awaited } of messages) {
-      this.set(packetId, AWAIT_OF[awaited]);
-      this.#dormant.add(packetId);
+      this.set(packetId, AWAIT_BY_STORED_NAME[awaited]);
+      this.#idsAwaitingResend.add(packetId);
     }
     this.#lastPacketId = lastPacketId;
   }
 
   /** Activates a restored message. Returns its expected acknowledgement, or undefined if it has completed. */
   reactivate(packetId: number): ExpectedAck | undefined {
-    this.#dormant.delete(packetId);
+    this.#idsAwaitingResend.delete(packetId);
     const awaited = this.get(packetId);
     return awaited && STORED_NAME[awaited];
   }
@@ -95,11 +95,11 @@ export class InFlightMessages {
   }
 
   /** Returns −1 if the ID is absent. */
-  #slotOf(packetId: number): number {
+  #findSlot(packetId: number): number {
     const ids = this.#ids;
     const mask = ids.length - 1;
     if (mask < 0) return -1;
-    let slot = this.#homeOf(packetId);
+    let slot = this.#hashSlot(packetId);
     for (let id = ids[slot]; id !== 0; id = ids[slot]) {
       if (id === packetId) return slot;
       slot = (slot + 1) & mask;
@@ -108,20 +108,20 @@ export class InFlightMessages {
   }
 
   /** Knuth's multiplicative hash spreads consecutive IDs, which would otherwise form one long probe sequence. */
-  #homeOf(packetId: number): number {
-    return Math.imul(packetId, 0x9e3779b1) >>> this.#homeShift;
+  #hashSlot(packetId: number): number {
+    return Math.imul(packetId, 0x9e3779b1) >>> this.#hashShift;
   }
 
   #add(packetId: number, awaited: Awaiting): void {
     if ((this.#size + 1) * 2 > this.#ids.length) this.#grow();
     this.#size++;
-    this.#insert(packetId, awaited, this.#sent++);
+    this.#insert(packetId, awaited, this.#nextSendOrder++);
   }
 
   #insert(packetId: number, awaited: number, sendOrder: number): void {
     const ids = this.#ids;
     const mask = ids.length - 1;
-    let slot = this.#homeOf(packetId);
+    let slot = this.#hashSlot(packetId);
     while (ids[slot] !== 0) slot = (slot + 1) & mask;
     ids[slot] = packetId;
     this.#awaiting[slot] = awaited;
@@ -132,16 +132,16 @@ export class InFlightMessages {
   #remove(slot: number): void {
     const ids = this.#ids;
     const mask = ids.length - 1;
-    let free = slot;
+    let freeSlot = slot;
     for (let next = (slot + 1) & mask; ids[next] !== 0; next = (next + 1) & mask) {
-      const home = this.#homeOf(ids[next]!);
-      if (((next - home) & mask) < ((next - free) & mask)) continue;
-      ids[free] = ids[next]!;
-      this.#awaiting[free] = this.#awaiting[next]!;
-      this.#sendOrder[free] = this.#sendOrder[next]!;
-      free = next;
+      const idealSlot = this.#hashSlot(ids[next]!);
+      if (((next - idealSlot) & mask) < ((next - freeSlot) & mask)) continue;
+      ids[freeSlot] = ids[next]!;
+      this.#awaiting[freeSlot] = this.#awaiting[next]!;
+      this.#sendOrder[freeSlot] = this.#sendOrder[next]!;
+      freeSlot = next;
     }
-    ids[free] = 0;
+    ids[freeSlot] = 0;
     this.#size--;
     if (this.#size === 0 && ids.length > SLOTS_KEPT_MAX) this.#resize(0);
   }
@@ -161,6 +161,6 @@ export class InFlightMessages {
     this.#ids = new Uint16Array(slots);
     this.#awaiting = new Uint8Array(slots);
     this.#sendOrder = new Float64Array(slots);
-    this.#homeShift = Math.clz32(slots - 1);
+    this.#hashShift = Math.clz32(slots - 1);
   }
 }

@@ -195,7 +195,7 @@ export class Session {
     this.#closed = true;
     this.#resumeTimer?.cancel();
     this.lag?.close();
-    this.#wakeWaiting();
+    this.#wakeCapacityWaiters();
     this.shared?.onDisconnect();
   }
 
@@ -215,7 +215,7 @@ export class Session {
     if (qos > 0 && this.inFlight.size >= this.#inflightMax) return false;
     if (this.#pendingBytes() > this.#outputBytesMax) {
       if (qos > 0) return false;
-      this.#dropSlow();
+      this.#dropForSlowClient();
       return true;
     }
     const retain = message.retain && delivery.retainAsPublished;
@@ -250,9 +250,9 @@ export class Session {
       );
       return true;
     }
-    const first = firstByteOf(qos, retain);
+    const firstByte = firstByteOf(qos, retain);
     durable.hold(
-      encodePublish(first, message, length, this.version, packetId, delivery.identifiers, perClient),
+      encodePublish(firstByte, message, length, this.version, packetId, delivery.identifiers, perClient),
     );
     return true;
   }
@@ -297,13 +297,15 @@ export class Session {
     const perClient = this.perClient.propertiesOf(message);
     const length = publishRemainingLength(message, this.version, qos, delivery.identifiers, perClient);
     if (this.#isTooLarge(length)) {
-      this.#free(packetId);
+      this.#freePacketId(packetId);
       return;
     }
     this.#counters.messagesDelivered++;
     if (perClient.length > 0) this.perClient.noteSent(message, perClient);
-    const first = firstByteOf(qos, retain) | DUP;
-    this.send(encodePublish(first, message, length, this.version, packetId, delivery.identifiers, perClient));
+    const firstByte = firstByteOf(qos, retain) | DUP;
+    this.send(
+      encodePublish(firstByte, message, length, this.version, packetId, delivery.identifiers, perClient),
+    );
   }
 
   /** [MQTT-4.4.0-1] */
@@ -313,10 +315,10 @@ export class Session {
 
   /** Frees the packet ID of a message that cannot be resent. */
   abandon(packetId: number): void {
-    this.#free(packetId);
+    this.#freePacketId(packetId);
   }
 
-  #dropSlow(): void {
+  #dropForSlowClient(): void {
     this.#counters.droppedSlow++;
     this.dropped++;
     if (this.#isDropping) return;
@@ -330,21 +332,21 @@ export class Session {
 
   /** Completes a QoS 1 delivery. An unknown packet ID is ignored. */
   puback(packetId: number): void {
-    const awaited = this.inFlight.get(packetId);
-    if (awaited === undefined) return;
-    if (awaited !== AWAIT.PUBACK) throw protocolError(`Unexpected PUBACK for QoS 2 packet ${packetId}`);
-    this.#free(packetId);
+    const expectedAck = this.inFlight.get(packetId);
+    if (expectedAck === undefined) return;
+    if (expectedAck !== AWAIT.PUBACK) throw protocolError(`Unexpected PUBACK for QoS 2 packet ${packetId}`);
+    this.#freePacketId(packetId);
   }
 
   /** Responds with PUBREL, unless an error reason code ends the delivery (section 4.3.3). */
   pubrec(packetId: number, reasonCode: number): void {
-    const awaited = this.inFlight.get(packetId);
-    if (awaited === AWAIT.PUBACK) throw protocolError(`Unexpected PUBREC for QoS 1 packet ${packetId}`);
+    const expectedAck = this.inFlight.get(packetId);
+    if (expectedAck === AWAIT.PUBACK) throw protocolError(`Unexpected PUBREC for QoS 1 packet ${packetId}`);
     if (isFailure(reasonCode)) {
-      if (awaited === AWAIT.PUBREC) this.#free(packetId);
+      if (expectedAck === AWAIT.PUBREC) this.#freePacketId(packetId);
       return;
     }
-    if (awaited === AWAIT.PUBREC) {
+    if (expectedAck === AWAIT.PUBREC) {
       this.inFlight.set(packetId, AWAIT.PUBCOMP);
       this.durable?.pubrecReceived();
     }
@@ -352,27 +354,27 @@ export class Session {
     this.#acknowledgeDurably(
       ACKNOWLEDGEMENT.PUBREL,
       packetId,
-      awaited === undefined ? REASON.PACKET_IDENTIFIER_NOT_FOUND : REASON.SUCCESS,
+      expectedAck === undefined ? REASON.PACKET_IDENTIFIER_NOT_FOUND : REASON.SUCCESS,
     );
   }
 
   /** Completes a QoS 2 delivery. */
   pubcomp(packetId: number): void {
-    const awaited = this.inFlight.get(packetId);
-    if (awaited === undefined) return;
-    if (awaited !== AWAIT.PUBCOMP) throw protocolError(`PUBCOMP before PUBREC for packet ${packetId}`);
-    this.#free(packetId);
+    const expectedAck = this.inFlight.get(packetId);
+    if (expectedAck === undefined) return;
+    if (expectedAck !== AWAIT.PUBCOMP) throw protocolError(`PUBCOMP before PUBREC for packet ${packetId}`);
+    this.#freePacketId(packetId);
   }
 
   /** Completes an inbound QoS 2 publish. */
   pubrel(packetId: number): void {
-    const known = this.received.delete(packetId);
+    const wasAwaitingPubrel = this.received.delete(packetId);
     this.durable?.released(packetId);
     // Store first: after PUBCOMP, the client may reuse the packet ID.
     this.#acknowledgeDurably(
       ACKNOWLEDGEMENT.PUBCOMP,
       packetId,
-      known ? REASON.SUCCESS : REASON.PACKET_IDENTIFIER_NOT_FOUND,
+      wasAwaitingPubrel ? REASON.SUCCESS : REASON.PACKET_IDENTIFIER_NOT_FOUND,
     );
   }
 
@@ -421,7 +423,7 @@ export class Session {
     this.#onCapacity();
   }
 
-  #free(packetId: number): void {
+  #freePacketId(packetId: number): void {
     this.inFlight.delete(packetId);
     this.durable?.freed(packetId);
     this.shared?.freed(packetId);
@@ -429,7 +431,7 @@ export class Session {
   }
 
   #onCapacity(): void {
-    if (this.#capacityWaiters.length > 0 && (this.hasCapacity || this.canResend)) this.#wakeWaiting();
+    if (this.#capacityWaiters.length > 0 && (this.hasCapacity || this.canResend)) this.#wakeCapacityWaiters();
     this.#capacityFreed = true;
     // With half of the window free, a log read is worthwhile without waiting for more acknowledgements.
     if (this.inFlight.size <= this.#inflightMax >> 1) this.#resumeDelivery();
@@ -455,7 +457,7 @@ export class Session {
     this.shared?.onCapacity();
   }
 
-  #wakeWaiting(): void {
+  #wakeCapacityWaiters(): void {
     for (const resolve of this.#capacityWaiters.splice(0)) resolve();
   }
 }

@@ -46,11 +46,11 @@ export class SharedGroup extends Session implements LeaseOwner {
   changes: CursorChanges | undefined;
   #members: Member[] = [];
   /** Round-robin index of the next member. */
-  #next = 0;
+  #nextMemberIndex = 0;
   /** Unacknowledged messages of departed members. */
   readonly #redeliveries: LogPosition[];
   /** Messages that only offline members may read. They are set aside so that they do not block the other members. */
-  readonly #parked: LogPosition[] = [];
+  readonly #parkedMessages: LogPosition[] = [];
   #isRedelivering = false;
   /** The topics of the message being delivered, set by {@link mayRead}. */
   #mqttTopic = '';
@@ -76,14 +76,14 @@ export class SharedGroup extends Session implements LeaseOwner {
     const { qos, retainAsPublished, identifier } = subscription;
     const identifiers = identifier > 0 ? [identifier] : [];
     const delivery = { subscriber: session, qos, retainAsPublished, identifiers, own: undefined };
-    const others = this.#members.filter((member) => member.session !== session);
-    this.#members = [...others, { session, membership, delivery }];
+    const otherMembers = this.#members.filter((member) => member.session !== session);
+    this.#members = [...otherMembers, { session, membership, delivery }];
     this.readersChanged();
   }
 
   /** Re-examines the parked messages after a change to the members or their rights. */
   readersChanged(): void {
-    for (const position of this.#parked.splice(0)) this.#redeliveries.push(position);
+    for (const position of this.#parkedMessages.splice(0)) this.#redeliveries.push(position);
     this.onMemberCapacity();
   }
 
@@ -106,7 +106,7 @@ export class SharedGroup extends Session implements LeaseOwner {
 
   /** Positions of messages that are parked, awaiting redelivery or in flight at QoS 1. */
   unacknowledged(): LogPosition[] {
-    const positions = [...this.#parked, ...this.#redeliveries];
+    const positions = [...this.#parkedMessages, ...this.#redeliveries];
     for (const { membership } of this.#members) {
       for (const { group, position } of membership.leases.values())
         if (group === this) positions.push(position);
@@ -150,15 +150,15 @@ export class SharedGroup extends Session implements LeaseOwner {
 
   /** Returns false if no member can accept the message now. */
   override deliver(message: MessageView, _delivery: Delivery<Session>, origin?: Origin): boolean {
-    const waiting = this.#redeliveries.length + this.#parked.length;
-    if (!this.#hasConnectedReader) return waiting < PARKED_MAX && this.#park(origin);
+    const queuedCount = this.#redeliveries.length + this.#parkedMessages.length;
+    if (!this.#hasConnectedReader) return queuedCount < PARKED_MAX && this.#park(origin);
     // Bound the queue, in case members keep reconnecting without acknowledging.
-    if (waiting > REDELIVERIES_MAX && !this.#isRedelivering) return false;
+    if (queuedCount > REDELIVERIES_MAX && !this.#isRedelivering) return false;
     const members = this.#members;
     for (let step = 0; step < members.length; step++) {
-      const index = (this.#next + step) % members.length;
+      const index = (this.#nextMemberIndex + step) % members.length;
       if (!this.#deliverTo(members[index]!, message, origin)) continue;
-      this.#next = index + 1;
+      this.#nextMemberIndex = index + 1;
       if (origin?.logSource !== undefined) this.changes?.moved(origin.logSource);
       this.#options.onDirty(this);
       return true;
@@ -170,7 +170,7 @@ export class SharedGroup extends Session implements LeaseOwner {
   #park(origin: Origin | undefined): boolean {
     if (origin?.logSource === undefined) return false;
     const { topicId, partition } = origin.source;
-    this.#parked.push({ topicId, partition, offset: origin.sourceOffset });
+    this.#parkedMessages.push({ topicId, partition, offset: origin.sourceOffset });
     this.noteSkipped(origin.logSource);
     return true;
   }
@@ -183,11 +183,11 @@ export class SharedGroup extends Session implements LeaseOwner {
     const qos = Math.min(message.qos, delivery.qos) as QoS;
     // Skip blocked members even at QoS 0. If all are blocked, the message waits in the log.
     if (session.closed || !this.#isReader(session) || (qos === 0 && !session.hasCapacity)) return false;
-    const before = session.inFlight.lastPacketId;
+    const previousPacketId = session.inFlight.lastPacketId;
     // A QoS 2 delivery stays with this client for the life of its session [MQTT-4.8.2-5].
     if (!session.deliver(message, delivery, qos === 2 ? origin : undefined)) return false;
     const packetId = session.inFlight.lastPacketId;
-    if (qos === 1 && packetId !== before && origin !== undefined) {
+    if (qos === 1 && packetId !== previousPacketId && origin !== undefined) {
       const { topicId, partition } = origin.source;
       membership.leases.set(packetId, {
         group: this,
@@ -234,7 +234,7 @@ export class SharedGroup extends Session implements LeaseOwner {
     const match = reader.match(source);
     if (!this.mayRead(match.topic, source.partition.topic)) return true;
     if (!this.#hasConnectedReader) {
-      this.#parked.push(position);
+      this.#parkedMessages.push(position);
       return true;
     }
     return !reader.read(match) || reader.deliver(this, { ...MAX_QOS_DELIVERY, subscriber: this });

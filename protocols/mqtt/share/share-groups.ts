@@ -65,7 +65,7 @@ export class SharedGroups {
   readonly #states = new Map<string, GroupState>();
   readonly #groups = new Map<string, SharedGroup>();
   readonly #writes = new Set<Promise<unknown>>();
-  readonly #dirty = new Set<string>();
+  readonly #dirtyFilters = new Set<string>();
   #timer: Timer | undefined;
   readonly #stopListening: () => void;
 
@@ -80,13 +80,13 @@ export class SharedGroups {
       // Compaction can leave a cursor record without its group record.
       if (group === undefined) continue;
       try {
-        const stored = decodeGroup(group, base);
+        const storedGroup = decodeGroup(group, base);
         this.#states.set(filter, {
-          encodedCursors: encodePositions(stored.cursors),
-          baseId: stored.base?.id,
-          overrides: stored.overrides,
-          unacknowledged: stored.unacknowledged,
-          memberIds: new Set(stored.memberIds),
+          encodedCursors: encodePositions(storedGroup.cursors),
+          baseId: storedGroup.base?.id,
+          overrides: storedGroup.overrides,
+          unacknowledged: storedGroup.unacknowledged,
+          memberIds: new Set(storedGroup.memberIds),
           isStored: true,
         });
       } catch (error) {
@@ -112,7 +112,7 @@ export class SharedGroups {
   join(session: Session, subscription: SessionSubscription): void {
     const { filter } = subscription;
     const group = this.#groups.get(filter) ?? this.#open(filter);
-    const membership = this.#membershipOf(session);
+    const membership = this.#ensureMembership(session);
     membership.groups.set(filter, group);
     group.join(session, membership, subscription);
   }
@@ -157,7 +157,7 @@ export class SharedGroups {
     for (const group of this.#groups.values()) group.close();
   }
 
-  #membershipOf(session: Session): SharedMembership {
+  #ensureMembership(session: Session): SharedMembership {
     session.shared ??= new SharedMembership((membership) => {
       for (const filter of membership.groups.keys()) {
         this.#groups.get(filter)?.leave(session);
@@ -172,7 +172,7 @@ export class SharedGroups {
     const cursors: LogPosition[] = [];
     for (const topic of this.#options.hub.topics.list()) {
       if (topic.internal) continue;
-      for (const partition of topic.partitions) cursors.push(endOf(partition));
+      for (const partition of topic.partitions) cursors.push(endPosition(partition));
     }
     const state: GroupState = {
       encodedCursors: encodePositions(cursors),
@@ -190,7 +190,7 @@ export class SharedGroups {
     const { hub, dispatchers, counters, mappings, reader, followBytesMax } = this.#options;
     const state = this.#states.get(filter) ?? this.#create(filter);
     const cursors = decodePositions(state.encodedCursors);
-    const admits = this.names.guardOf(filter);
+    const mayJoin = this.names.guardOf(filter);
     const group = new SharedGroup({
       session: {
         clientId: filter,
@@ -209,8 +209,8 @@ export class SharedGroups {
       dispatchers,
       reader,
       unacknowledged: state.unacknowledged,
-      admits,
-      hasOfflineReader: (...message) => this.#hasOfflineReader(state, admits, ...message),
+      admits: mayJoin,
+      hasOfflineReader: (...message) => this.#hasOfflineReader(state, mayJoin, ...message),
       onDirty: () => this.#markDirty(filter),
     });
     const { queueLimits: limits } = this.#options;
@@ -238,7 +238,7 @@ export class SharedGroups {
 
   #hasOfflineReader(
     { memberIds }: GroupState,
-    admits: (principal: Principal) => boolean,
+    mayJoin: (principal: Principal) => boolean,
     connected: readonly Session[],
     mqttTopic: string,
     kafkaTopic: string | undefined,
@@ -248,7 +248,8 @@ export class SharedGroups {
       const owner = ownerOf(clientId);
       // The rights of an unowned session are unknown until a user adopts it.
       const mayRead =
-        owner === undefined || (admits(owner) && hub.access.allowsMqtt(owner, 'read', mqttTopic, kafkaTopic));
+        owner === undefined ||
+        (mayJoin(owner) && hub.access.allowsMqtt(owner, 'read', mqttTopic, kafkaTopic));
       if (mayRead && !connected.some((session) => session.clientId === clientId)) return true;
     }
     return false;
@@ -260,7 +261,7 @@ export class SharedGroups {
     if (state === undefined) return;
     const group = this.#groups.get(filter);
     if (group !== undefined && group.memberCount > 0) return;
-    this.#dirty.delete(filter);
+    this.#dirtyFilters.delete(filter);
     if (group !== undefined) {
       if (state.memberIds.size > 0) this.#write(filter, true);
       state.encodedCursors = encodePositions(group.cursors());
@@ -271,19 +272,19 @@ export class SharedGroups {
     if (state.memberIds.size > 0) return;
     this.#states.delete(filter);
     if (state.isStored)
-      this.#track(this.#options.records.write(filter, { group: null, cursors: null }), state);
+      this.#trackWrite(this.#options.records.write(filter, { group: null, cursors: null }), state);
   }
 
   #markDirty(filter: string): void {
     if ((this.#states.get(filter)?.memberIds.size ?? 0) === 0) return;
-    this.#dirty.add(filter);
+    this.#dirtyFilters.add(filter);
     this.#timer ??= this.#options.hub.clock.setTimer(FLUSH_INTERVAL_MS, () => this.#flushDirty());
   }
 
   #flushDirty(): void {
     this.#timer = undefined;
-    for (const filter of this.#dirty) this.#write(filter);
-    this.#dirty.clear();
+    for (const filter of this.#dirtyFilters) this.#write(filter);
+    this.#dirtyFilters.clear();
   }
 
   /** @param writeAll whether to write every cursor; see state-records/cursor-changes.ts */
@@ -303,13 +304,19 @@ export class SharedGroups {
     const overrides = change?.cursors ?? state.overrides;
     if (writeAll) state.overrides = overrides;
     const value = encodeGroup({ overrides, unacknowledged, memberIds });
-    return this.#track(this.#options.records.write(filter, { group: value, cursors: base?.encode() }), state);
+    return this.#trackWrite(
+      this.#options.records.write(filter, { group: value, cursors: base?.encode() }),
+      state,
+    );
   }
 
-  #track(write: Promise<undefined | AppendRejected>, state: GroupState): Promise<undefined | AppendRejected> {
+  #trackWrite(
+    write: Promise<undefined | AppendRejected>,
+    state: GroupState,
+  ): Promise<undefined | AppendRejected> {
     const { log } = this.#options.hub;
-    const tracked = write.then((failure) => {
-      this.#writes.delete(tracked);
+    const trackedWrite = write.then((failure) => {
+      this.#writes.delete(trackedWrite);
       if (failure === undefined) return undefined;
       // A stale cursor only causes redelivery.
       log.error('mqtt-shared-not-stored', failure);
@@ -317,8 +324,8 @@ export class SharedGroups {
       for (const group of this.#groups.values()) group.changes?.invalidateBase();
       return failure;
     });
-    this.#writes.add(tracked);
-    return tracked;
+    this.#writes.add(trackedWrite);
+    return trackedWrite;
   }
 }
 
@@ -326,7 +333,7 @@ function takeChange(changes: CursorChanges, writeAll: boolean, nowMs: number): C
   return changes.take(writeAll || changes.isOlderThan(nowMs, FULL_WRITE_INTERVAL_MS), nowMs);
 }
 
-function endOf({ topicId, partition, highWatermark }: Partition): LogPosition {
+function endPosition({ topicId, partition, highWatermark }: Partition): LogPosition {
   return { topicId, partition, offset: highWatermark };
 }
 

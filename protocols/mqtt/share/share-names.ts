@@ -40,12 +40,12 @@ export class ShareNames {
         .list()
         .filter(({ kind, name }) => kind === 'group' && name.startsWith(SHARE_PREFIX));
     }
-    return new Set(this.#rules.filter((rule) => mayName(rule, group)).map(({ effect }) => effect));
+    return new Set(this.#rules.filter((rule) => ruleCoversGroup(rule, group)).map(({ effect }) => effect));
   }
 }
 
 /** A name with `{user}` covers every group that starts with the text before it. */
-function mayName({ name, prefixed }: AccessRule, group: string): boolean {
-  const start = name.split('{user}', 1)[0]!;
-  return prefixed || start !== name ? group.startsWith(start) : group === name;
+function ruleCoversGroup({ name, prefixed }: AccessRule, group: string): boolean {
+  const prefix = name.split('{user}', 1)[0]!;
+  return prefixed || prefix !== name ? group.startsWith(prefix) : group === name;
 }

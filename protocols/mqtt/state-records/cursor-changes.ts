@@ -32,8 +32,8 @@ export interface CursorChange {
 
 export class CursorChanges {
   readonly #sources: CursorSources;
-  /** The stored base. `unknown`: valid on disk but not in memory. `lost`: its write may have failed. */
-  #base: PositionSnapshot | 'unknown' | 'lost' | undefined;
+  /** The stored base. `invalidated` means that its write may have failed. */
+  #base: PositionSnapshot | 'on-disk-only' | 'invalidated' | undefined;
   /** Partitions with an override in the delivery record. */
   #overrides = new Set<LogSource>();
   #overridesAtRebase = 0;
@@ -45,7 +45,7 @@ export class CursorChanges {
     this.#sources = sources;
     if (stored !== undefined) {
       const { latestSnapshot } = sources;
-      this.#base = latestSnapshot?.id === stored.id ? latestSnapshot : 'unknown';
+      this.#base = latestSnapshot?.id === stored.id ? latestSnapshot : 'on-disk-only';
     }
     for (const position of overrides) {
       const source = sources.sourceOf(position);
@@ -60,7 +60,7 @@ export class CursorChanges {
 
   /** Forces a new base on the next write. Call when a write of the base may have failed. */
   invalidateBase(): void {
-    this.#base = 'lost';
+    this.#base = 'invalidated';
     this.#fullWriteSnapshot = undefined;
   }
 
@@ -83,10 +83,10 @@ export class CursorChanges {
     return { base: null, cursors: undefined };
   }
 
-  /** @param writeAll whether to bring every cursor up to date, or only those marked by {@link moved}. */
+  /** @param writeAll whether to bring every cursor up to date, or only those marked by {@link markMoved}. */
   take(writeAll: boolean, nowMs: number): CursorChange {
     const base = this.#base;
-    if (base === 'lost') return this.#rebase(nowMs);
+    if (base === 'invalidated') return this.#rebase(nowMs);
     if (base === undefined) {
       return this.#sources.all.size <= OVERRIDES_MIN
         ? { cursors: this.#diff(undefined, nowMs) }
@@ -95,9 +95,9 @@ export class CursorChanges {
     if (!writeAll && !this.#rulesChanged) {
       return this.#needsRebase(this.#overrides.size)
         ? this.#rebase(nowMs)
-        : { cursors: this.#positionsOf(this.#overrides) };
+        : { cursors: this.#cursorPositions(this.#overrides) };
     }
-    if (base === 'unknown') return this.#rebase(nowMs);
+    if (base === 'on-disk-only') return this.#rebase(nowMs);
     const cursors = this.#diff(base, nowMs);
     return this.#needsRebase(cursors.length) ? this.#rebase(nowMs) : { cursors };
   }
@@ -127,10 +127,10 @@ export class CursorChanges {
       if (this.#sources.cursorOf(source) !== (base?.offsetOf(source) ?? 0)) overrides.add(source);
     }
     this.#overrides = overrides;
-    return this.#positionsOf(overrides);
+    return this.#cursorPositions(overrides);
   }
 
-  #positionsOf(overrides: Set<LogSource>): LogPosition[] {
+  #cursorPositions(overrides: Set<LogSource>): LogPosition[] {
     const positions: LogPosition[] = [];
     for (const source of overrides) {
       if (source.closed) overrides.delete(source);

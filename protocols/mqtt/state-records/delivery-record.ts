@@ -58,7 +58,7 @@ export function decodeCursors(value: Buffer): StoredCursors {
   return { id: parser.topicId(), positions: readPositions(parser) };
 }
 
-const AWAITED: readonly ExpectedAck[] = ['puback', 'pubrec', 'pubcomp'];
+const EXPECTED_ACKS: readonly ExpectedAck[] = ['puback', 'pubrec', 'pubcomp'];
 
 export function encodeDelivery(delivery: StoredDelivery): Buffer {
   const writer = new RecordWriter();
@@ -67,14 +67,14 @@ export function encodeDelivery(delivery: StoredDelivery): Buffer {
   if (delivery.cursors !== undefined) writePositions(writer, delivery.cursors);
   writer.integer(delivery.lastPacketId);
   const topicIds = [...new Set(delivery.inFlight.map(({ topicId }) => topicId))];
-  const indexOf = new Map(topicIds.map((topicId, index) => [topicId, index]));
+  const indexByTopicId = new Map(topicIds.map((topicId, index) => [topicId, index]));
   writer.integer(topicIds.length);
   for (const topicId of topicIds) writer.topicId(topicId);
   writer.integer(delivery.inFlight.length);
   for (const { packetId, awaited, retain, topicId, partition, offset } of delivery.inFlight) {
     writer.integer(packetId);
-    writer.byte(AWAITED.indexOf(awaited) | (retain ? 4 : 0));
-    writer.integer(indexOf.get(topicId) as number);
+    writer.byte(EXPECTED_ACKS.indexOf(awaited) | (retain ? 4 : 0));
+    writer.integer(indexByTopicId.get(topicId) as number);
     writer.integer(partition);
     writer.integer(offset);
   }
@@ -86,7 +86,7 @@ export function countInFlight(value: Buffer): number {
   const { parser } = openRecord(value, DELIVERY_VERSION);
   if (parser.byte() !== 0) skipPositions(parser);
   parser.integer();
-  for (let rest = parser.count(1); rest > 0; rest--) parser.topicId();
+  for (let remaining = parser.count(1); remaining > 0; remaining--) parser.topicId();
   return parser.integer();
 }
 
@@ -98,7 +98,7 @@ export function decodeDelivery(value: Buffer): StoredDelivery {
   const inFlight = readList(parser, 5, () => {
     const packetId = parser.integer();
     const bits = parser.byte();
-    const awaited = AWAITED[bits & 3];
+    const awaited = EXPECTED_ACKS[bits & 3];
     const retain = (bits & 4) !== 0;
     const topicId = topicIds[parser.integer()];
     if (awaited === undefined || topicId === undefined)

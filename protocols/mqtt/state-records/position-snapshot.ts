@@ -64,9 +64,9 @@ export class PositionSnapshots {
     const ageMs = nowMs - latest.takenMs;
     if (ageMs < AGE_MIN_MS) return false;
     // Deleted partitions count as moved, so that references to them are dropped.
-    let moved = Math.max(0, latest.size - sources.size);
-    for (const source of sources.values()) if (source.position !== latest.offsetOf(source)) moved++;
-    return moved > 0 && (ageMs >= AGE_MAX_MS || moved > sources.size * MOVED_FRACTION);
+    let movedCount = Math.max(0, latest.size - sources.size);
+    for (const source of sources.values()) if (source.position !== latest.offsetOf(source)) movedCount++;
+    return movedCount > 0 && (ageMs >= AGE_MAX_MS || movedCount > sources.size * MOVED_FRACTION);
   }
 }
 

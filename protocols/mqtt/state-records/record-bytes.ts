@@ -27,12 +27,12 @@ export class RecordWriter {
   /** From 0 to 2^53 − 1. */
   integer(value: number): void {
     this.#reserve(8);
-    let rest = value;
-    while (rest >= 0x80) {
-      this.#bytes[this.#length++] = (rest % 0x80) | 0x80;
-      rest = Math.floor(rest / 0x80);
+    let remainingBits = value;
+    while (remainingBits >= 0x80) {
+      this.#bytes[this.#length++] = (remainingBits % 0x80) | 0x80;
+      remainingBits = Math.floor(remainingBits / 0x80);
     }
-    this.#bytes[this.#length++] = rest;
+    this.#bytes[this.#length++] = remainingBits;
   }
 
   bytes(value: Uint8Array): void {
@@ -92,7 +92,7 @@ export class RecordParser {
   integer(): number {
     let value = 0;
     let factor = 1;
-    for (let read = 0; read < 8; read++) {
+    for (let bytesRead = 0; bytesRead < 8; bytesRead++) {
       const byte = this.byte();
       value += (byte & 0x7f) * factor;
       if (byte < 0x80) return value;

@@ -64,14 +64,14 @@ function readGroup(value: Buffer): GroupRecord {
   } catch (error) {
     if (!(error instanceof RecordUnreadable)) throw error;
   }
-  const { parser: legacy } = openRecord(value, VERSION);
-  legacy.bytes();
-  return { overrides, unacknowledged: [], memberIds: readMembers(legacy) };
+  const { parser: legacyParser } = openRecord(value, VERSION);
+  legacyParser.bytes();
+  return { overrides, unacknowledged: [], memberIds: readMembers(legacyParser) };
 }
 
 function readMembers(parser: RecordParser): Set<string> {
   const memberIds = new Set<string>();
-  for (let rest = parser.count(1); rest > 0; rest--) memberIds.add(parser.string());
+  for (let remaining = parser.count(1); remaining > 0; remaining--) memberIds.add(parser.string());
   if (parser.remaining > 0) throw new RecordUnreadable('Shared group record has trailing bytes');
   return memberIds;
 }

@@ -27,10 +27,10 @@ export interface StoredSubscription {
 export const SUBSCRIPTION_RECORDS_MAX = 0x1_0000;
 const KEY_HEAD_BYTES = 3;
 
-export function subscriptionsKey(kind: number, number: number, clientId: string): Buffer {
+export function subscriptionsKey(kind: number, chunkNumber: number, clientId: string): Buffer {
   const key = Buffer.allocUnsafe(KEY_HEAD_BYTES + Buffer.byteLength(clientId));
   key[0] = kind;
-  key.writeUInt16BE(number, 1);
+  key.writeUInt16BE(chunkNumber, 1);
   key.write(clientId, KEY_HEAD_BYTES, 'utf8');
   return key;
 }

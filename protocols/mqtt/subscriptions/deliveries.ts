@@ -41,14 +41,14 @@ export interface Match<Subscriber> {
 
 /** QoS of records not published over MQTT, unless a mapping rule sets one. */
 export const DEFAULT_QOS = 1;
-const SLOTS = 16_384;
-const TOPIC_BYTES_MAX = 512;
+const CACHE_SLOTS = 16_384;
+const CACHED_TOPIC_BYTES_MAX = 512;
 /** The cache is cleared after this many deliveries have been added. */
 const CACHED_DELIVERIES_MAX = 1_000_000;
 
 export class Matches<Subscriber> {
   readonly #tree: SubscriptionTree<Subscription<Subscriber>>;
-  readonly #cache = new ByteKeyedCache<Match<Subscriber>>(SLOTS, TOPIC_BYTES_MAX);
+  readonly #cache = new ByteKeyedCache<Match<Subscriber>>(CACHE_SLOTS, CACHED_TOPIC_BYTES_MAX);
   readonly #mappings: Mappings;
   #cachedDeliveries = 0;
 
@@ -121,19 +121,22 @@ export function mergeSubscriptions<Subscriber>(
   if (subscriptions.length === 0) return [];
   const bySubscriber = new Map<Subscriber, Subscription<Subscriber>[]>();
   for (const subscription of subscriptions) {
-    const others = bySubscriber.get(subscription.subscriber);
-    if (others) others.push(subscription);
+    const subscriberMatches = bySubscriber.get(subscription.subscriber);
+    if (subscriberMatches) subscriberMatches.push(subscription);
     else bySubscriber.set(subscription.subscriber, [subscription]);
   }
   return [...bySubscriber].map(([subscriber, matching]) => {
     const allowingLocal = matching.filter((subscription) => !subscription.noLocal);
-    const all = mergeOf(subscriber, matching);
-    if (allowingLocal.length === matching.length) return all;
-    return { ...all, own: allowingLocal.length === 0 ? null : mergeOf(subscriber, allowingLocal) };
+    const delivery = mergeIntoDelivery(subscriber, matching);
+    if (allowingLocal.length === matching.length) return delivery;
+    return {
+      ...delivery,
+      own: allowingLocal.length === 0 ? null : mergeIntoDelivery(subscriber, allowingLocal),
+    };
   });
 }
 
-function mergeOf<Subscriber>(
+function mergeIntoDelivery<Subscriber>(
   subscriber: Subscriber,
   subscriptions: readonly Subscription<Subscriber>[],
 ): Delivery<Subscriber> {
@@ -149,9 +152,9 @@ function mergeOf<Subscriber>(
     subscriber,
     qos,
     retainAsPublished,
-    identifiers: identifiers.length > 0 ? identifiers : NONE,
+    identifiers: identifiers.length > 0 ? identifiers : NO_IDENTIFIERS,
     own: undefined,
   };
 }
 
-const NONE: readonly number[] = [];
+const NO_IDENTIFIERS: readonly number[] = [];

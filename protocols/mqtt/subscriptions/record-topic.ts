@@ -34,13 +34,13 @@ export class RecordTopics<Subscriber> {
 
   match(cursor: RecordCursor, name: KafkaTopicName): Match<Subscriber> {
     if (cursor.attributeCount > 0 && cursor.nextAttribute() && isTopic(cursor)) {
-      return this.#trusted(cursor.bytes, cursor.itemStart, cursor.itemEnd);
+      return this.#matchValidTopic(cursor.bytes, cursor.itemStart, cursor.itemEnd);
     }
     return (
       (cursor.headerCount > 0 ? this.#fromHeader(cursor) : undefined) ??
       (name.reverseMapping === undefined ? undefined : this.#fromRules(cursor, name.reverseMapping)) ??
       this.#fromKey(cursor, name) ??
-      this.#trusted(name.bytes, 0, name.bytes.length)
+      this.#matchValidTopic(name.bytes, 0, name.bytes.length)
     );
   }
 
@@ -57,7 +57,7 @@ export class RecordTopics<Subscriber> {
   #fromHeader(cursor: RecordCursor): Match<Subscriber> | undefined {
     cursor.rewindHeaders();
     while (cursor.nextHeader()) {
-      if (isTopic(cursor)) return this.#untrusted(cursor.bytes, cursor.itemStart, cursor.itemEnd);
+      if (isTopic(cursor)) return this.#validateAndMatch(cursor.bytes, cursor.itemStart, cursor.itemEnd);
     }
     return undefined;
   }
@@ -67,7 +67,7 @@ export class RecordTopics<Subscriber> {
     reverseMapping: ReverseMapping,
   ): Match<Subscriber> | undefined {
     const topic = this.#mappings.mqttTopicOf(reverseMapping, bytes, keyStart, keyEnd);
-    return topic === undefined ? undefined : this.#untrusted(topic, 0, topic.length);
+    return topic === undefined ? undefined : this.#validateAndMatch(topic, 0, topic.length);
   }
 
   #fromKey(cursor: RecordCursor, name: KafkaTopicName): Match<Subscriber> | undefined {
@@ -77,15 +77,15 @@ export class RecordTopics<Subscriber> {
     for (let at = 0; at < prefix.length; at++) {
       if (bytes[keyStart + at] !== prefix[at]) return undefined;
     }
-    return this.#untrusted(bytes, keyStart, keyEnd);
+    return this.#validateAndMatch(bytes, keyStart, keyEnd);
   }
 
-  #trusted(bytes: Buffer, start: number, end: number): Match<Subscriber> {
+  #matchValidTopic(bytes: Buffer, start: number, end: number): Match<Subscriber> {
     return this.#matches.getCached(bytes, start, end) ?? this.#matches.find(bytes, start, end);
   }
 
   /** Returns undefined if the bytes are not a publishable topic name. */
-  #untrusted(bytes: Buffer, start: number, end: number): Match<Subscriber> | undefined {
+  #validateAndMatch(bytes: Buffer, start: number, end: number): Match<Subscriber> | undefined {
     const cached = this.#matches.getCached(bytes, start, end);
     if (cached) return cached;
     return this.#isTopic(bytes, start, end) ? this.#matches.find(bytes, start, end) : undefined;

@@ -103,23 +103,23 @@ export class SubscriptionTree<Item extends Subscription<unknown>> {
 
   /** Returns all matching subscriptions, in no particular order. */
   match(topic: string): Item[] {
-    const found: Item[] = [];
+    const matches: Item[] = [];
     const collect = (node: Node<Item> | undefined) => {
       if (node?.subscriptions)
-        for (const subscription of node.subscriptions.values()) found.push(subscription);
+        for (const subscription of node.subscriptions.values()) matches.push(subscription);
     };
     const levels = topic.split('/');
     // A leading wildcard does not match topics that start with `$` [MQTT-4.7.2-1].
-    const hidden = topic.startsWith('$');
+    const isDollarTopic = topic.startsWith('$');
     let nodes: Node<Item>[] = [this.#root];
     for (let depth = 0; depth < levels.length && nodes.length > 0; depth++) {
       const next: Node<Item>[] = [];
-      const wildcards = depth > 0 || !hidden;
+      const allowsWildcards = depth > 0 || !isDollarTopic;
       this.#steps += nodes.length;
       for (const node of nodes) {
         const literal = childOf(node, levels[depth]!);
         if (literal) next.push(literal);
-        if (!wildcards) continue;
+        if (!allowsWildcards) continue;
         const plus = childOf(node, '+');
         if (plus) next.push(plus);
         collect(childOf(node, '#'));
@@ -131,8 +131,8 @@ export class SubscriptionTree<Item extends Subscription<unknown>> {
       // `a/#` matches `a` too (section 4.7.1.2).
       collect(childOf(node, '#'));
     }
-    this.#steps += nodes.length + found.length;
-    return found;
+    this.#steps += nodes.length + matches.length;
+    return matches;
   }
 }
 
@@ -161,7 +161,7 @@ function addChild<Item>(node: Node<Item>, child: Node<Item>): void {
 
 /** Removes empty nodes from the leaf up and returns their count. */
 function prune<Item>(leaf: Node<Item>): number {
-  let removed = 0;
+  let removedCount = 0;
   let node = leaf;
   while (node.parent && !node.subscriptions && !node.child && !node.children) {
     const { parent } = node;
@@ -169,7 +169,7 @@ function prune<Item>(leaf: Node<Item>): number {
     parent.children?.delete(node.level);
     if (parent.children?.size === 0) parent.children = undefined;
     node = parent;
-    removed++;
+    removedCount++;
   }
-  return removed;
+  return removedCount;
 }

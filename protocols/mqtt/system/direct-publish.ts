@@ -43,12 +43,12 @@ type Outcome = DirectlyPublished | DirectRejection;
  * @throws MqttError if the topic name is invalid.
  */
 export function publishDirectly(
-  target: DirectTarget,
+  context: DirectTarget,
   author: Author,
   message: WillPacket,
 ): Outcome | Promise<Outcome> {
-  const { hub } = target;
-  const route = routeOf(target, author, message.topic);
+  const { hub } = context;
+  const route = resolveRoute(context, author, message.topic);
   if (route.rejection !== 0)
     return rejection(route.rejection, `Publishing to "${message.topic}" is not allowed`);
   if (!authorizePublish(hub, author.principal, route)) {
@@ -58,9 +58,9 @@ export function publishDirectly(
     );
   }
   const partition = route.partition();
-  if (partition !== undefined) return publishTo(target, author, message, route, partition);
-  return partitionOf(hub, route, author).then((result) =>
-    'reasonCode' in result ? result : publishTo(target, author, message, route, result),
+  if (partition !== undefined) return publishTo(context, author, message, route, partition);
+  return autoCreatePartition(hub, route, author).then((result) =>
+    'reasonCode' in result ? result : publishTo(context, author, message, route, result),
   );
 }
 
@@ -76,7 +76,7 @@ function publishTo(
     const reason = `Message exceeds max.message.bytes of topic "${route.kafkaTopic}"`;
     return { ...rejection(REASON_BY_ERROR['too-large'], reason), isTooLarge: true };
   }
-  const record = recordOf(hub, author, message, route);
+  const record = buildRecord(hub, author, message, route);
   if (!message.retain || route.ignoresRetain) {
     const stored = hub.publish(partition, record.fill);
     return { partition, offset: record.offset, stored, settled: stored };
@@ -91,13 +91,17 @@ function rejection(reasonCode: number, message: string): DirectRejection {
   return { reasonCode, message };
 }
 
-function routeOf({ routes }: DirectTarget, { clientId }: Author, name: string): Route {
+function resolveRoute({ routes }: DirectTarget, { clientId }: Author, name: string): Route {
   const topic = Buffer.from(name);
-  const found = routes.find(topic, 0, topic.length);
-  return found.usesClientId ? found.forClient(new Map(), clientId) : found;
+  const route = routes.find(topic, 0, topic.length);
+  return route.usesClientId ? route.forClient(new Map(), clientId) : route;
 }
 
-async function partitionOf(hub: Hub, route: Route, author: Author): Promise<Partition | DirectRejection> {
+async function autoCreatePartition(
+  hub: Hub,
+  route: Route,
+  author: Author,
+): Promise<Partition | DirectRejection> {
   if (!authorizeAutoCreate(hub, author.principal, route)) {
     return rejection(REASON.NOT_AUTHORIZED, `Not authorized to create topic "${route.kafkaTopic}"`);
   }
@@ -109,7 +113,7 @@ async function partitionOf(hub: Hub, route: Route, author: Author): Promise<Part
   );
 }
 
-function recordOf(hub: Hub, author: Author, message: WillPacket, route: Route): RecordFill {
+function buildRecord(hub: Hub, author: Author, message: WillPacket, route: Route): RecordFill {
   const record = new RecordFill();
   record.key = route.recordKey;
   record.timestampMs = hub.clock.now();

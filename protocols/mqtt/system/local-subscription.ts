@@ -40,7 +40,7 @@ export async function subscribeLocally(
   const code = reply?.cmd === 'suback' ? Number(reply.granted[0]) : REASON.UNSPECIFIED_ERROR;
   if (!isFailure(code)) return { messages: client.messages(), close: () => client.close() };
   client.close();
-  return { refused: ERROR_BY_REASON[code] ?? 'invalid', message: reasonOf(reply) };
+  return { refused: ERROR_BY_REASON[code] ?? 'invalid', message: failureReason(reply) };
 }
 
 class LocalClient {
@@ -72,7 +72,7 @@ class LocalClient {
   async *messages(): LocalSubscription['messages'] {
     for (;;) {
       const packet = await this.receive();
-      if (packet?.cmd !== 'publish') return reasonOf(packet);
+      if (packet?.cmd !== 'publish') return failureReason(packet);
       const { topic, payload, retain, messageId, properties = {} } = packet;
       if (messageId !== undefined) this.send({ cmd: 'puback', messageId, reasonCode: REASON.SUCCESS });
       yield {
@@ -103,7 +103,7 @@ async function* parsePackets(chunks: AsyncIterable<Buffer>): AsyncGenerator<Pack
   }
 }
 
-function reasonOf(packet: Packet | undefined): string {
+function failureReason(packet: Packet | undefined): string {
   const hasReason = packet?.cmd === 'connack' || packet?.cmd === 'suback' || packet?.cmd === 'disconnect';
   return (hasReason ? packet.properties?.reasonString : undefined) ?? 'The connection was closed';
 }

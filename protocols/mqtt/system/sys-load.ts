@@ -27,12 +27,12 @@ export class LoadAverages {
     if (minutes <= 0) return;
     this.#updatedMs = nowMs;
     for (const load of this.#loads.values()) {
-      const current = load.read();
-      const perMinute = (current - load.last) / minutes;
-      load.last = current;
+      const currentCount = load.read();
+      const perMinute = (currentCount - load.last) / minutes;
+      load.last = currentCount;
       for (const [index, window] of WINDOWS_MINUTES.entries()) {
-        const before = load.averages[index]!;
-        load.averages[index] = perMinute + Math.exp(-minutes / window) * (before - perMinute);
+        const previousAverage = load.averages[index]!;
+        load.averages[index] = perMinute + Math.exp(-minutes / window) * (previousAverage - perMinute);
       }
     }
   }

@@ -10,7 +10,7 @@ import { matchesFilter } from '../subscriptions/session-subscription.ts';
 import type { SubscriptionTree } from '../subscriptions/subscription-tree.ts';
 import { LoadAverages } from './sys-load.ts';
 
-const ROOT = '$SYS/broker/';
+const TOPIC_PREFIX = '$SYS/broker/';
 
 interface SysSources {
   readonly clock: Clock;
@@ -57,7 +57,7 @@ export class SysTopics {
       const identifiers = identifier > 0 ? [identifier] : [];
       for (const [topic, value] of this.#values) {
         if (!matchesFilter(filter, topic) || !session.mayRead(topic, undefined)) continue;
-        this.#compose(topic, String(value()), true);
+        this.#prepareMessage(topic, String(value()), true);
         const options = { qos: 0, retainAsPublished: true, identifiers, own: undefined } as const;
         session.deliver(this.#message, { subscriber: session, ...options });
       }
@@ -85,7 +85,7 @@ export class SysTopics {
       this.#lastValues.set(topic, value);
       const deliveries = mergeSubscriptions<Session>(this.#sources.tree.match(topic));
       if (deliveries.length === 0) continue;
-      this.#compose(topic, value, true);
+      this.#prepareMessage(topic, value, true);
       // A slow client may miss an update at QoS 0. Later updates supersede it.
       for (const delivery of deliveries) {
         const { subscriber } = delivery;
@@ -94,7 +94,7 @@ export class SysTopics {
     }
   }
 
-  #compose(topic: string, value: string, retain: boolean): void {
+  #prepareMessage(topic: string, value: string, retain: boolean): void {
     const name = Buffer.from(topic);
     const message = this.#message;
     message.topic = Buffer.concat([Buffer.from([name.length >> 8, name.length & 0xff]), name]);
@@ -140,8 +140,8 @@ export class SysTopics {
       'subscriptions/count': () => tree.size,
       'retained messages/count': retained,
     };
-    const all = [...Object.entries(values), ...this.#loads.values()];
-    return new Map(all.map(([name, read]) => [ROOT + name, read]));
+    const readers = [...Object.entries(values), ...this.#loads.values()];
+    return new Map(readers.map(([name, read]) => [TOPIC_PREFIX + name, read]));
   }
 
   #createLoads(): Readonly<Record<string, () => number>> {

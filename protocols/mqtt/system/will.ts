@@ -12,7 +12,7 @@ import type { StoredWill } from '../state-records/session-records.ts';
 import type { Author, DirectTarget } from './direct-publish.ts';
 import { publishDirectly } from './direct-publish.ts';
 
-interface WillTarget extends DirectTarget {
+interface WillContext extends DirectTarget {
   readonly counters: MqttCounters;
   readonly hooks: Hooks;
 }
@@ -33,11 +33,11 @@ export function willPacketOf({ topic, payload, qos, retain, properties: bytes }:
 
 /** Publishes wills and tracks their writes, so that shutdown can wait for them. */
 export class Wills {
-  readonly #target: WillTarget;
-  readonly #pending = new Set<Promise<void>>();
+  readonly #context: WillContext;
+  readonly #pendingWrites = new Set<Promise<void>>();
 
-  constructor(target: WillTarget) {
-    this.#target = target;
+  constructor(context: WillContext) {
+    this.#context = context;
   }
 
   /** Publishes the will now, unless it is delayed. `will` is undefined after a normal DISCONNECT. */
@@ -51,38 +51,38 @@ export class Wills {
 
   /** Resolves when the will has been stored or has failed. Never rejects. */
   publish(author: Author, will: WillPacket): Promise<void> {
-    const { hub, counters } = this.#target;
+    const { hub, counters } = this.#context;
     const reportFailure = (details: object) => {
       counters.publishesRefused++;
       hub.log.warn('mqtt-will-refused', { clientId: author.clientId, ...details });
     };
-    const work = publishWill(this.#target, author, will)
+    const willWrite = publishWill(this.#context, author, will)
       .then(
         (reasonCode) => {
           if (isFailure(reasonCode)) reportFailure({ reasonCode });
         },
         (error: unknown) => reportFailure({ error }),
       )
-      .finally(() => this.#pending.delete(work));
-    this.#pending.add(work);
-    return work;
+      .finally(() => this.#pendingWrites.delete(willWrite));
+    this.#pendingWrites.add(willWrite);
+    return willWrite;
   }
 
   async settled(): Promise<void> {
-    await Promise.all(this.#pending);
+    await Promise.all(this.#pendingWrites);
   }
 }
 
 /** Returns the outcome as a reason code. */
-async function publishWill(target: WillTarget, author: Author, will: WillPacket): Promise<number> {
+async function publishWill(context: WillContext, author: Author, will: WillPacket): Promise<number> {
   const { topic, qos, retain } = will;
-  const reasonCode = target.hooks.authorizePublish?.(
+  const reasonCode = context.hooks.authorizePublish?.(
     { ...author, ...author.principal },
     { topic, qos, retain },
   );
   if (reasonCode !== undefined) return reasonCode;
-  const direct = await publishDirectly(target, author, will);
-  if (direct.reasonCode !== undefined) return direct.reasonCode;
-  const stored = await direct.stored;
-  return stored.refused === undefined ? REASON.SUCCESS : REASON_BY_ERROR[stored.refused];
+  const appendResult = await publishDirectly(context, author, will);
+  if (appendResult.reasonCode !== undefined) return appendResult.reasonCode;
+  const writeResult = await appendResult.stored;
+  return writeResult.refused === undefined ? REASON.SUCCESS : REASON_BY_ERROR[writeResult.refused];
 }

@@ -48,7 +48,7 @@ export class MqttListener {
   #options: ListenerOptions;
   #upgrade: WebSocketUpgrade | undefined;
   /** Sockets whose WebSocket handshake is in progress. */
-  readonly #upgrading = new Map<Duplex, { readonly peer: Peer; readonly deadline: Timer }>();
+  readonly #pendingUpgrades = new Map<Duplex, { readonly peer: Peer; readonly deadline: Timer }>();
 
   constructor(options: ListenerOptions, context: ListenerContext) {
     this.#options = options;
@@ -92,7 +92,7 @@ export class MqttListener {
 
   /** Aborts unfinished handshakes and resolves when the last connection has closed. */
   stopAccepting(): Promise<void> {
-    for (const socket of this.#upgrading.keys()) socket.destroy();
+    for (const socket of this.#pendingUpgrades.keys()) socket.destroy();
     return this.tcp.stop();
   }
 
@@ -103,8 +103,8 @@ export class MqttListener {
     }
     // Node enforces `headersTimeout` only on a listening HTTP server, and the upgrade server never listens.
     const deadline = this.tcp.handshakeDeadline(socket, (reason) => this.#onUpgradeRejected(reason, socket));
-    this.#upgrading.set(socket, { peer, deadline });
-    socket.once('close', () => this.#upgrading.delete(socket));
+    this.#pendingUpgrades.set(socket, { peer, deadline });
+    socket.once('close', () => this.#pendingUpgrades.delete(socket));
     this.#upgrade(socket);
   }
 
@@ -123,7 +123,7 @@ export class MqttListener {
 
   #onUpgradeRejected(reason: string, socket: Duplex): void {
     countConnection(this.#context.counters, 'refused', true);
-    const remoteAddress = this.#upgrading.get(socket)?.peer.remoteAddress;
+    const remoteAddress = this.#pendingUpgrades.get(socket)?.peer.remoteAddress;
     this.#context.log.warn('mqtt-websocket-refused', { listener: this.tcp.name, remoteAddress, reason });
   }
 
@@ -146,9 +146,9 @@ export class MqttListener {
   }
 
   #serveWebSocket(webSocket: WebSocket, socket: Socket): void {
-    const handshake = this.#upgrading.get(socket);
+    const handshake = this.#pendingUpgrades.get(socket);
     if (handshake === undefined) return;
-    this.#upgrading.delete(socket);
+    this.#pendingUpgrades.delete(socket);
     handshake.deadline.cancel();
     const { unreadBytesMax, connectBytesMax } = this.#context.options;
     const stream = new WebSocketStream(webSocket, { unreadBytesMax });

@@ -29,11 +29,11 @@ export function webSocketUpgrade(options: WebSocketUpgradeOptions): WebSocketUpg
     clientTracking: false,
     perMessageDeflate: false,
     maxPayload: options.messageBytesMax,
-    handleProtocols: (offered) => SUBPROTOCOLS.find((name) => offered.has(name)) ?? false,
+    handleProtocols: (offeredProtocols) => SUBPROTOCOLS.find((name) => offeredProtocols.has(name)) ?? false,
   });
   const server = createServer({ maxHeaderSize: HEADER_BYTES_MAX, keepAlive: false });
   server.on('request', (request, response) => {
-    const status = PATHS.includes(pathOf(request)) ? 426 : 404;
+    const status = PATHS.includes(requestPath(request)) ? 426 : 404;
     response.writeHead(status, { Connection: 'close', Upgrade: 'websocket' }).end();
   });
   server.on('upgrade', (request: IncomingMessage, socket: Duplex, head: Buffer) => {
@@ -57,17 +57,19 @@ interface UpgradeRejection {
 }
 
 function checkUpgrade(request: IncomingMessage, policy: OriginPolicy): UpgradeRejection | undefined {
-  if (!PATHS.includes(pathOf(request)))
+  if (!PATHS.includes(requestPath(request)))
     return { status: '404 Not Found', reason: 'unknown path; use /mqtt or /' };
-  const offered = (request.headers['sec-websocket-protocol'] ?? '').split(',').map((name) => name.trim());
+  const offeredProtocols = (request.headers['sec-websocket-protocol'] ?? '')
+    .split(',')
+    .map((name) => name.trim());
   // [MQTT-6.0.0-3]
-  if (!SUBPROTOCOLS.some((name) => offered.includes(name)))
+  if (!SUBPROTOCOLS.some((name) => offeredProtocols.includes(name)))
     return { status: '400 Bad Request', reason: 'the client did not offer the "mqtt" subprotocol' };
   if (isOriginAllowed(request.headers, policy)) return undefined;
   const reason = `origin ${request.headers.origin?.slice(0, 100)} is not allowed; add it to the listener's origins`;
   return { status: '403 Forbidden', reason };
 }
 
-function pathOf({ url }: IncomingMessage): string {
+function requestPath({ url }: IncomingMessage): string {
   return (url ?? '').split('?', 1)[0]!;
 }

@@ -41,24 +41,24 @@ export class WebSocketStream extends Duplex {
     if (this.#webSocket.isPaused) this.#webSocket.resume();
   }
 
-  override _write(chunk: Buffer, _encoding: string, written: (error?: Error | null) => void): void {
-    this.#webSocket.send(chunk, written);
+  override _write(chunk: Buffer, _encoding: string, callback: (error?: Error | null) => void): void {
+    this.#webSocket.send(chunk, callback);
   }
 
   override _writev(
     chunks: readonly { readonly chunk: Buffer }[],
-    written: (error?: Error | null) => void,
+    callback: (error?: Error | null) => void,
   ): void {
-    this.#webSocket.send(Buffer.concat(chunks.map(({ chunk }) => chunk)), written);
+    this.#webSocket.send(Buffer.concat(chunks.map(({ chunk }) => chunk)), callback);
   }
 
-  override _final(finished: (error?: Error | null) => void): void {
+  override _final(callback: (error?: Error | null) => void): void {
     this.#webSocket.close(CLOSE.NORMAL);
-    finished();
+    callback();
   }
 
-  override _destroy(error: Error | null, destroyed: (error?: Error | null) => void): void {
+  override _destroy(error: Error | null, callback: (error?: Error | null) => void): void {
     this.#webSocket.terminate();
-    destroyed(error);
+    callback(error);
   }
 }
