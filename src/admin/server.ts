@@ -112,7 +112,7 @@ export async function buildHttpServer(options: HttpServerOptions): Promise<HttpS
   dashboardRoutes(server);
   server.setNotFoundHandler({ preHandler: [] }, (request) => {
     const hint = 'see /api/v1/openapi.json for the available routes';
-    throw new AdminError('not_found', `no route matches ${pathOf(request)}`, { hint });
+    throw new AdminError('not_found', `no route matches ${displayPath(request)}`, { hint });
   });
   await server.ready();
   return server;
@@ -171,7 +171,7 @@ function guardEveryRequest(
     reply.header('cache-control', 'no-store').header('x-content-type-options', 'nosniff');
     checkBodySize(request, reply);
     checkSingleHost(request, reply);
-    if (!isHostAllowed(request.headers.host, listener)) throw hostNotAllowed(request, listener.name);
+    if (!isHostAllowed(request.headers.host, listener)) throw hostNotAllowedError(request, listener.name);
     const { config } = request.routeOptions;
     const role = config.isOpen?.() ? 'anyone' : (config.role ?? 'user');
     try {
@@ -200,7 +200,7 @@ function checkSingleHost({ raw: { rawHeaders } }: FastifyRequest, reply: Fastify
   throw new AdminError('invalid_request', 'duplicate Host header', { field: 'host' });
 }
 
-function hostNotAllowed({ headers }: FastifyRequest, listener: string): AdminError {
+function hostNotAllowedError({ headers }: FastifyRequest, listener: string): AdminError {
   return new AdminError(
     'misdirected_request',
     `Host "${String(headers.host).slice(0, 200)}" is not allowed`,
@@ -250,22 +250,22 @@ function trackRoutes(server: HttpServer, routeMethods: RouteMethods): void {
 
 /** Responds with 405, before reading the body, if the path exists for other methods. */
 function checkMethod(request: FastifyRequest, reply: FastifyReply, routeMethods: RouteMethods): void {
-  const path = pathOf(request);
+  const path = displayPath(request);
   const methods = routeMethods.of(request.url.split('?', 1)[0]!);
   if (methods.length === 0) return;
-  const allowed = methods.join(', ');
-  reply.header('allow', allowed).header('connection', 'close');
+  const allowedMethods = methods.join(', ');
+  reply.header('allow', allowedMethods).header('connection', 'close');
   throw new AdminError('method_not_allowed', `${request.method} is not allowed for ${path}`, {
-    hint: `allowed methods: ${allowed}`,
+    hint: `allowed methods: ${allowedMethods}`,
   });
 }
 
 function sendError(log: Logger, error: unknown, request: FastifyRequest, reply: FastifyReply): FastifyReply {
-  const known = toAdminError(error);
-  if (!known || known.code === 'storage') {
+  const expectedError = toAdminError(error);
+  if (!expectedError || expectedError.code === 'storage') {
     log.error('admin-request-failed', { method: request.method, route: request.routeOptions?.url, error });
   }
-  const adminError = known ?? new AdminError('internal', "internal error; see the hub's log");
+  const adminError = expectedError ?? new AdminError('internal', "internal error; see the hub's log");
   if (adminError.status === 429) reply.header('retry-after', adminError.retryAfterSeconds);
   return reply
     .code(adminError.status)
@@ -274,7 +274,7 @@ function sendError(log: Logger, error: unknown, request: FastifyRequest, reply: 
     .send(errorBody(adminError));
 }
 
-function pathOf(request: { readonly url: string }): string {
+function displayPath(request: { readonly url: string }): string {
   const path = request.url.split('?', 1)[0]!;
   return path.length > 200 ? `${path.slice(0, 197)}...` : path;
 }

@@ -31,32 +31,33 @@ interface OpenListener {
 }
 
 /** Time that in-flight requests get to finish when a listener closes. */
-const DRAIN_MS = 300;
+const DRAIN_TIMEOUT_MS = 300;
 
 /** @throws BrokerError `listen`, after closing the listeners already opened */
 export async function startAdmin(options: AdminOptions): Promise<AdminServer> {
-  const open: OpenListener[] = [];
+  const openListeners: OpenListener[] = [];
   const { target, version, operations } = options;
   const counters = new HttpCounters(target.hub);
   const metrics = new LazyMetrics({ target, version, operations, counters });
   const history = new History(target, counters);
-  const shared = { ...options, counters, history, metrics, limits: createRequestLimits(target.hub) };
+  const sharedOptions = { ...options, counters, history, metrics, limits: createRequestLimits(target.hub) };
   const admin: AdminServer = {
-    listeners: () => open.map(({ tcp }) => tcp.view),
-    listen: async (listener) => void open.push(await openListener(shared, listener)),
-    changeListener: (listener) => open.find(({ tcp }) => tcp.name === listener.name)?.change(listener),
+    listeners: () => openListeners.map(({ tcp }) => tcp.view),
+    listen: async (listener) => void openListeners.push(await openListener(sharedOptions, listener)),
+    changeListener: (listener) =>
+      openListeners.find(({ tcp }) => tcp.name === listener.name)?.change(listener),
     closeListener: async (name) => {
-      const index = open.findIndex(({ tcp }) => tcp.name === name);
-      if (index >= 0) await open.splice(index, 1)[0]?.close();
+      const index = openListeners.findIndex(({ tcp }) => tcp.name === name);
+      if (index >= 0) await openListeners.splice(index, 1)[0]?.close();
     },
     close: async () => {
       history.close();
-      await Promise.all(open.splice(0).map((listener) => listener.close()));
+      await Promise.all(openListeners.splice(0).map((listener) => listener.close()));
       await metrics.close();
     },
   };
   try {
-    for (const listener of options.listeners) open.push(await openListener(shared, listener));
+    for (const listener of options.listeners) openListeners.push(await openListener(sharedOptions, listener));
     return admin;
   } catch (error) {
     await admin.close();
@@ -69,10 +70,10 @@ async function openListener(
   listener: ListenerConfig,
 ): Promise<OpenListener> {
   const { name, host } = listener;
-  let configured = listener;
+  let currentConfig = listener;
   const { buildHttpServer } = await import('./server.ts');
   const peers: HttpServerOptions['peers'] = new WeakMap();
-  const server = await buildHttpServer({ ...options, peers, listener: () => configured });
+  const server = await buildHttpServer({ ...options, peers, listener: () => currentConfig });
   const { counters, log } = options;
   const tcp = new Listener(listener, {
     protocol: 'http',
@@ -104,10 +105,10 @@ async function openListener(
   return {
     tcp,
     change: (config) => {
-      configured = config;
+      currentConfig = config;
       tcp.change(config);
     },
     // Closing the HTTP server ends idle connections at once and the others after their response.
-    close: () => Promise.all([tcp.drain(DRAIN_MS), server.close()]),
+    close: () => Promise.all([tcp.drain(DRAIN_TIMEOUT_MS), server.close()]),
   };
 }

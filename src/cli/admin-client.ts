@@ -21,7 +21,7 @@ export interface AdminOptions extends CredentialOptions {
 const DEFAULT_ADDRESS = '127.0.0.1:9640';
 const DEFAULT_URL = `http://${DEFAULT_ADDRESS}`;
 const TIMEOUT_MS = 60_000;
-const PAGE_ITEMS = 1_000;
+const PAGE_SIZE = 1_000;
 
 export function addAdminOptions(command: Command): Command {
   command
@@ -48,10 +48,10 @@ export function withoutUserInfo(text: string): string {
 export async function withAdmin(
   options: AdminOptions,
   io: CliIo,
-  run: (admin: AdminClient) => Promise<void>,
+  action: (admin: AdminClient) => Promise<void>,
 ): Promise<number> {
   try {
-    await run(new AdminClient(options, await resolveCredentials(options, io, 'http'), io));
+    await action(new AdminClient(options, await resolveCredentials(options, io, 'http'), io));
     return EXIT.done;
   } catch (error) {
     if (!(error instanceof CommandError)) throw error;
@@ -71,7 +71,7 @@ export interface Request {
 }
 
 export class AdminClient {
-  readonly #base: URL;
+  readonly #baseUrl: URL;
   readonly #credentials: Credentials;
 
   constructor(
@@ -88,7 +88,7 @@ export class AdminClient {
       );
     // The path is a reverse proxy's prefix.
     url.pathname = url.pathname.replace(/(?:\/api\/v1)?\/*$/, '/');
-    this.#base = url;
+    this.#baseUrl = url;
     this.#credentials = credentials;
   }
 
@@ -100,7 +100,7 @@ export class AdminClient {
       return (response.statusCode === 204 ? undefined : JSON.parse(text)) as Body;
     } catch {
       throw new CommandError(
-        `${this.#base.origin} did not answer with JSON. Check that it is the hub's admin API.`,
+        `${this.#baseUrl.origin} did not answer with JSON. Check that it is the hub's admin API.`,
         EXIT.unreachable,
       );
     }
@@ -108,12 +108,12 @@ export class AdminClient {
 
   /** Streams the response as lines without terminators. */
   async *lines(path: string, request: Request = {}): AsyncGenerator<string> {
-    let rest = '';
+    let partialLine = '';
     try {
       const response = await this.#send('GET', path, request);
       for await (const chunk of response.setEncoding('utf8')) {
-        const lines = (rest + chunk).split('\n');
-        rest = lines.pop() ?? '';
+        const lines = (partialLine + chunk).split('\n');
+        partialLine = lines.pop() ?? '';
         yield* lines;
       }
     } catch (error) {
@@ -121,7 +121,7 @@ export class AdminClient {
       if (error instanceof CommandError) throw error;
       this.#throwInterrupted(error);
     }
-    if (rest !== '') yield rest;
+    if (partialLine !== '') yield partialLine;
   }
 
   async #send(
@@ -129,7 +129,7 @@ export class AdminClient {
     path: string,
     { body, contentType = 'application/json', signal }: Request,
   ): Promise<IncomingMessage> {
-    const url = new URL(`.${path}`, this.#base);
+    const url = new URL(`.${path}`, this.#baseUrl);
     const headers = {
       ...authorizationHeader(this.#credentials),
       ...(body === undefined ? {} : { 'content-type': contentType }),
@@ -148,7 +148,10 @@ export class AdminClient {
     }).catch((error) => {
       const mayNeedTls = url.protocol === 'http:' && error.code === 'ECONNRESET';
       const hint = mayNeedTls ? '. If the listener has TLS, use https:// and --ca.' : '';
-      throw new CommandError(`${url.origin} cannot be reached: ${reasonOf(error)}${hint}`, EXIT.unreachable);
+      throw new CommandError(
+        `${url.origin} cannot be reached: ${describeFailure(error)}${hint}`,
+        EXIT.unreachable,
+      );
     });
     const { statusCode = 0 } = response;
     if (statusCode >= 200 && statusCode < 300) return response;
@@ -163,7 +166,7 @@ export class AdminClient {
 
   #throwInterrupted(error: unknown): never {
     throw new CommandError(
-      `The response from ${this.#base.origin} was interrupted: ${reasonOf(error)}`,
+      `The response from ${this.#baseUrl.origin} was interrupted: ${describeFailure(error)}`,
       EXIT.unreachable,
     );
   }
@@ -175,7 +178,7 @@ export class AdminClient {
     do {
       const page = await this.request<{ items: Item[]; next: string | null }>(
         'GET',
-        `${path}${separator}limit=${PAGE_ITEMS}${cursor === '' ? '' : `&cursor=${encodeURIComponent(cursor)}`}`,
+        `${path}${separator}limit=${PAGE_SIZE}${cursor === '' ? '' : `&cursor=${encodeURIComponent(cursor)}`}`,
       );
       yield* page.items;
       cursor = page.next ?? '';
@@ -189,7 +192,7 @@ function authorizationHeader({ token, user, password }: Credentials): { authoriz
   return { authorization: `Basic ${Buffer.from(`${user}:${password}`).toString('base64')}` };
 }
 
-function reasonOf(error: unknown): string {
+function describeFailure(error: unknown): string {
   // An aborted request has its reason in `cause`.
   return connectionProblem(error instanceof Error && error.cause instanceof Error ? error.cause : error);
 }

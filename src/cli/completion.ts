@@ -20,7 +20,7 @@ export function addCompletionCommand({ program, io, finish }: CommandLine): void
     .addArgument(new Argument('<shell>').choices(SHELLS))
     .addHelpText('after', EXAMPLES)
     .action((shell: Shell) => {
-      io.out(SCRIPTS[shell](pathsOf(program)));
+      io.out(SCRIPTS[shell](flattenCommandTree(program)));
       finish(EXIT.done);
     });
 }
@@ -29,18 +29,17 @@ interface CommandPath {
   /** For example `topics list`. Empty for the root command. */
   readonly path: string;
   readonly subcommands: readonly string[];
-  readonly options: readonly CompletedOption[];
+  readonly options: readonly OptionCompletion[];
   readonly takesFile: boolean;
 }
 
-interface CompletedOption {
+interface OptionCompletion {
   readonly long: string;
   readonly takesValue: boolean;
   readonly choices: readonly string[];
 }
 
-/** Flattens the command tree. */
-function pathsOf(command: Command, path = ''): CommandPath[] {
+function flattenCommandTree(command: Command, path = ''): CommandPath[] {
   const options = command.options.flatMap(({ long, required, optional, argChoices = [] }) =>
     typeof long === 'string' ? [{ long, takesValue: required || optional, choices: argChoices }] : [],
   );
@@ -50,10 +49,13 @@ function pathsOf(command: Command, path = ''): CommandPath[] {
     options: [...options, { long: '--help', takesValue: false, choices: [] }],
     takesFile: command.registeredArguments.some((argument) => argument.name() === 'dir'),
   };
-  return [entry, ...command.commands.flatMap((child) => pathsOf(child, `${path} ${child.name()}`.trim()))];
+  return [
+    entry,
+    ...command.commands.flatMap((child) => flattenCommandTree(child, `${path} ${child.name()}`.trim())),
+  ];
 }
 
-const wordsOf = ({ subcommands, options }: CommandPath): string =>
+const completionWords = ({ subcommands, options }: CommandPath): string =>
   [...subcommands, ...options.map(({ long }) => long)].join(' ');
 
 /** Merges each option's choices across commands. An option without choices completes file names. */
@@ -65,10 +67,10 @@ function valuesByOption(paths: readonly CommandPath[]): [option: string, choices
 }
 
 /** Patterns match by prefix, so subcommands must precede their parent. */
-function branches(paths: readonly CommandPath[]): string {
+function commandBranches(paths: readonly CommandPath[]): string {
   const lines = paths.map((command) => {
     const pattern = command.path === '' ? '""' : `"${command.path}"*`;
-    return `    (${pattern}) words="${wordsOf(command)}"; isFile=${command.takesFile ? 1 : ''} ;;`;
+    return `    (${pattern}) words="${completionWords(command)}"; isFile=${command.takesFile ? 1 : ''} ;;`;
   });
   return lines.toReversed().join('\n');
 }
@@ -87,7 +89,7 @@ _polylog() {
     [[ $word == -* ]] || given="\${given:+$given }$word"
   done
   case "$given" in
-${branches(paths)}
+${commandBranches(paths)}
   esac
   case "\${COMP_WORDS[COMP_CWORD-1]}" in
 ${valueBranches(paths)}
@@ -106,7 +108,7 @@ _polylog() {
     [[ $word == -* ]] || given="\${given:+$given }$word"
   done
   case "$given" in
-${branches(paths).replaceAll('words=', 'offered=')}
+${commandBranches(paths).replaceAll('words=', 'offered=')}
   esac
   case "\${words[CURRENT - 1]}" in
 ${valueBranches(paths).replaceAll('words=', 'offered=')}
@@ -118,16 +120,16 @@ _polylog "$@"
 `,
   fish: (paths) => {
     const lines = paths.flatMap(({ path, subcommands, options, takesFile }) => {
-      const seen = path.split(' ').map((word) => `__fish_seen_subcommand_from ${word}`);
-      const none =
+      const pathConditions = path.split(' ').map((word) => `__fish_seen_subcommand_from ${word}`);
+      const noSubcommandConditions =
         subcommands.length === 0 ? [] : [`not __fish_seen_subcommand_from ${subcommands.join(' ')}`];
-      const when = `-n '${[...(path === '' ? [] : seen), ...none].join('; and ')}'`;
+      const condition = `-n '${[...(path === '' ? [] : pathConditions), ...noSubcommandConditions].join('; and ')}'`;
       return [
-        ...(subcommands.length === 0 ? [] : [`${when} -a '${subcommands.join(' ')}'`]),
-        ...(takesFile ? [`${when} -F`] : []),
+        ...(subcommands.length === 0 ? [] : [`${condition} -a '${subcommands.join(' ')}'`]),
+        ...(takesFile ? [`${condition} -F`] : []),
         ...options.map(({ long, takesValue, choices }) => {
           const value = choices.length > 0 ? ` -x -a '${choices.join(' ')}'` : takesValue ? ' -r -F' : '';
-          return `${when} -l ${long.slice(2)}${value}`;
+          return `${condition} -l ${long.slice(2)}${value}`;
         }),
       ];
     });

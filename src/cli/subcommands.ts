@@ -136,11 +136,11 @@ export async function printItems<Item>(
   { output }: AdminOptions,
   items: AsyncIterable<Item> | Iterable<Item>,
   headings: readonly string[],
-  cellsOf: (item: Item) => readonly Cell[],
+  toCells: (item: Item) => readonly Cell[],
 ): Promise<void> {
   const rows: (readonly Cell[])[] = [];
   for await (const item of items) {
-    if (output === 'table') rows.push(cellsOf(item));
+    if (output === 'table') rows.push(toCells(item));
     else if (!(await io.write(`${JSON.stringify(item)}\n`))) return;
   }
   if (output === 'table') io.out(table(headings, rows, io.columns));
@@ -166,9 +166,9 @@ export function query(values: Readonly<Record<string, string | number | undefine
 
 export const time = (ms: number | null): string | null => (ms === null ? null : new Date(ms).toISOString());
 
-const UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'];
+const BYTE_UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'];
 
 export function size(bytes: number): string {
-  const power = bytes < 1024 ? 0 : Math.min(UNITS.length - 1, Math.floor(Math.log2(bytes) / 10));
-  return `${(bytes / 1024 ** power).toFixed(power === 0 ? 0 : 1)} ${UNITS[power]}`;
+  const power = bytes < 1024 ? 0 : Math.min(BYTE_UNITS.length - 1, Math.floor(Math.log2(bytes) / 10));
+  return `${(bytes / 1024 ** power).toFixed(power === 0 ? 0 : 1)} ${BYTE_UNITS[power]}`;
 }

@@ -45,7 +45,7 @@ export class HttpAuthenticator {
     if (this.mechanisms.length === 0) return undefined;
     const { authorization } = request.headers;
     if (authorization !== undefined) {
-      const credentials = this.#requireAccepted(parseAuthorization(authorization));
+      const credentials = this.#requireEnabledMechanism(parseAuthorization(authorization));
       return this.#reuseLogin(request, digest(authorization), () => this.#verify(request, credentials));
     }
     const session = this.#findSession(request);
@@ -62,7 +62,7 @@ export class HttpAuthenticator {
     request: FastifyRequest,
     credentials: Credentials,
   ): Promise<{ session: Session; cookie: string }> {
-    const login = requireLogin(await this.#verify(request, this.#requireAccepted(credentials)));
+    const login = requireLogin(await this.#verify(request, this.#requireEnabledMechanism(credentials)));
     this.#findSession(request)?.end();
     const { secret, session } = this.#sessions.open(login, mechanismOf(credentials));
     return { session, cookie: this.#cookie(request, secret, session.expiresAtMs - this.#hub.clock.now()) };
@@ -74,7 +74,7 @@ export class HttpAuthenticator {
     return this.#cookie(request, '', 0);
   }
 
-  #requireAccepted(credentials: Credentials | undefined): Credentials {
+  #requireEnabledMechanism(credentials: Credentials | undefined): Credentials {
     if (credentials === undefined)
       throw new AdminError('unauthorized', 'the Authorization header must hold Basic or Bearer credentials');
     const mechanism = mechanismOf(credentials);
@@ -87,8 +87,8 @@ export class HttpAuthenticator {
     key: string,
     verify: () => Promise<Login | LoginFailure>,
   ): Promise<Caller> {
-    const last = this.#lastLogins.get(socket);
-    if (last?.key === key && last.login.isValid()) return { login: last.login };
+    const lastLogin = this.#lastLogins.get(socket);
+    if (lastLogin?.key === key && lastLogin.login.isValid()) return { login: lastLogin.login };
     const login = requireLogin(await verify());
     this.#lastLogins.set(socket, { key, login });
     return { login };

@@ -30,10 +30,10 @@ export class Sessions {
 
   /** At a limit, ends the user's oldest session, or else the oldest of all. */
   open(login: Login, mechanism: Session['mechanism']): { secret: string; session: Session } {
-    const all = [...this.#sessions.values()];
-    const own = all.filter(({ principal }) => principal.name === login.principal.name);
-    if (own.length >= SESSIONS_PER_USER_MAX) own[0]?.end();
-    else if (all.length >= SESSIONS_MAX) all[0]?.end();
+    const allSessions = [...this.#sessions.values()];
+    const userSessions = allSessions.filter(({ principal }) => principal.name === login.principal.name);
+    if (userSessions.length >= SESSIONS_PER_USER_MAX) userSessions[0]?.end();
+    else if (allSessions.length >= SESSIONS_MAX) allSessions[0]?.end();
 
     const secret = randomBytes(32).toString('base64url');
     const key = digest(secret);

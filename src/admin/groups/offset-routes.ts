@@ -130,8 +130,8 @@ export function groupOffsetRoutes(server: HttpServer, target: AdminTarget): void
           field: 'group',
         });
       // Like kafka-consumer-groups, this can set offsets for a group that does not exist yet.
-      const isNew = target.groups.get(groupId) === undefined && hasSelection(request.body);
-      if (!isNew && requireGroup(target.groups, groupId).members.length > 0)
+      const isNewGroup = target.groups.get(groupId) === undefined && hasSelection(request.body);
+      if (!isNewGroup && requireGroup(target.groups, groupId).members.length > 0)
         throw groupError({ error: 'not-empty', message: `group "${groupId}" has active members` });
       const committed = committedByPartition(target.groups.offsets(groupId) ?? []);
       const partitions = partitionsToReset(request.body, committed, (topic) => {
@@ -201,22 +201,24 @@ function committedByPartition(offsets: readonly GroupOffset[]): Map<string, numb
 function partitionsToReset(
   body: z.output<typeof resetBody>,
   committed: ReadonlyMap<string, number>,
-  topicOf: (name: string) => TopicView,
+  lookUpTopic: (name: string) => TopicView,
 ): Partition[] {
   const topicPartitions: GroupTopicPartition[] = [...(body.partitions ?? [])];
   for (const name of body.topics ?? [])
-    for (const partition of topicOf(name).partitions) topicPartitions.push(partition);
+    for (const partition of lookUpTopic(name).partitions) topicPartitions.push(partition);
   if (body.partitions === undefined && body.topics === undefined) {
     for (const key of committed.keys()) topicPartitions.push(parsePartitionKey(key));
   }
-  const selected = new Map(
+  const uniquePartitions = new Map(
     topicPartitions.map((topicPartition) => [partitionKey(topicPartition), topicPartition]),
   );
-  if (selected.size > PARTITIONS_MAX) {
-    const message = `too many partitions: ${selected.size}, the limit is ${PARTITIONS_MAX}`;
+  if (uniquePartitions.size > PARTITIONS_MAX) {
+    const message = `too many partitions: ${uniquePartitions.size}, the limit is ${PARTITIONS_MAX}`;
     throw new AdminError('invalid_request', message, { field: 'topics', hint: 'split the request' });
   }
-  return [...selected.values()].map(({ topic, partition }) => requirePartition(topicOf(topic), partition));
+  return [...uniquePartitions.values()].map(({ topic, partition }) =>
+    requirePartition(lookUpTopic(topic), partition),
+  );
 }
 
 async function resetItem(

@@ -18,13 +18,13 @@ export function parseResetTarget(to: string, nowMs: number): ResetTarget | Requi
   const [kind, value] = [to.slice(0, Math.max(0, colon)), to.slice(colon + 1)];
   if (kind === 'offset' && isInteger(value) && !value.startsWith('-')) return { kind, count: Number(value) };
   if (kind === 'shift' && isInteger(value)) return { kind, count: Number(value) };
-  const invalid = { message: `Invalid reset target "${to}"`, hint: RESET_HINT };
+  const invalidTarget = { message: `Invalid reset target "${to}"`, hint: RESET_HINT };
   // A bare integer could be an offset, a shift or a time.
-  if (kind === 'offset' || kind === 'shift' || isInteger(to)) return invalid;
+  if (kind === 'offset' || kind === 'shift' || isInteger(to)) return invalidTarget;
   const time = parseTimeQuery(kind === 'time' ? value : to, nowMs);
   if ('message' in time) return { hint: RESET_HINT, ...time };
   if (time.kind === 'time') return { kind: 'time', timestampMs: time.timestampMs };
-  return time.kind === 'max-timestamp' ? invalid : { kind: time.kind };
+  return time.kind === 'max-timestamp' ? invalidTarget : { kind: time.kind };
 }
 
 function isInteger(text: string): boolean {
@@ -47,8 +47,8 @@ export async function targetOffset(
     case 'shift':
       return committed === undefined ? undefined : clamp(partition, committed + target.count);
     case 'time': {
-      const found = await partition.offsetForTime(target.timestampMs, 'highWatermark');
-      return found?.offset ?? partition.highWatermark;
+      const record = await partition.offsetForTime(target.timestampMs, 'highWatermark');
+      return record?.offset ?? partition.highWatermark;
     }
     default:
       throw new TypeError(`unknown target ${target satisfies never}`);

@@ -67,11 +67,11 @@ export function groupRoutes(server: HttpServer, target: AdminTarget): void {
       response: { 200: groupPage, ...errorResponses },
     },
     handler: (request) => {
-      const visible = target.groups
+      const visibleGroups = target.groups
         .list()
         .filter(({ groupId }) => hub.access.allows(request.principal, 'describe', 'group', groupId))
         .sort((left, right) => (left.groupId < right.groupId ? -1 : 1));
-      const page = paginate(visible, ({ groupId }) => groupId, request.query);
+      const page = paginate(visibleGroups, ({ groupId }) => groupId, request.query);
       const items = page.items.map((group) => ({ ...commonFields(group), members: group.members.length }));
       return { items, next: page.next };
     },

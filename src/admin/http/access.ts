@@ -38,7 +38,7 @@ export function requireAccess(
     throw denial(access, principal, operation, kind, name);
 }
 
-/** Audits a refused request and returns its error. */
+/** Audits a denied request and returns its error. */
 export function denial(
   access: Access,
   principal: Principal,

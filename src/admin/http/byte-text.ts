@@ -12,23 +12,24 @@ export interface ByteText {
 }
 
 /** Falls back to base64 if the bytes are not valid UTF-8. */
-export function bytesToText(bytes: Buffer, preferred: TextEncoding = 'utf8'): ByteText {
-  const encoding = preferred === 'utf8' && isUtf8(bytes) ? 'utf8' : 'base64';
+export function bytesToText(bytes: Buffer, preferredEncoding: TextEncoding = 'utf8'): ByteText {
+  const encoding = preferredEncoding === 'utf8' && isUtf8(bytes) ? 'utf8' : 'base64';
   return { text: bytes.toString(encoding), encoding };
 }
 
 /** @throws AdminError if `text` is not valid in `encoding` */
 export function textToBytes(text: string, encoding: TextEncoding, field: string): Buffer {
   const bytes = Buffer.from(text, encoding);
-  const isExact = bytes.toString(encoding) === text;
-  if (isExact) return bytes;
+  const isLossless = bytes.toString(encoding) === text;
+  if (isLossless) return bytes;
   throw new AdminError('invalid_request', `${field}: is not valid ${encoding}`, { field });
 }
 
 /** Returns the end of a slice cut to at most `bytesMax`, without splitting a UTF-8 sequence. */
 export function truncatedEnd(bytes: Buffer, start: number, end: number, bytesMax: number): number {
   if (end - start <= bytesMax) return end;
-  let cut = start + bytesMax;
-  for (let steps = 0; steps < 3 && cut > start && (bytes[cut]! & 0xc0) === 0x80; steps++) cut--;
-  return cut;
+  let boundary = start + bytesMax;
+  for (let steps = 0; steps < 3 && boundary > start && (bytes[boundary]! & 0xc0) === 0x80; steps++)
+    boundary--;
+  return boundary;
 }

@@ -91,9 +91,9 @@ export function toAdminError(error: unknown): AdminError | undefined {
 }
 
 function fromValidation(error: FastifyError): AdminError {
-  const first = error.validation?.[0];
+  const firstIssue = error.validation?.[0];
   const defaultField = error.validationContext === 'body' ? 'body' : undefined;
-  const unknownKeys: unknown = first?.params['keys'];
+  const unknownKeys: unknown = firstIssue?.params['keys'];
   if (Array.isArray(unknownKeys)) {
     const hint = 'see /api/v1/openapi.json for the valid parameters';
     return new AdminError('invalid_request', `unknown parameter ${unknownKeys.join(', ')}`, {
@@ -101,8 +101,8 @@ function fromValidation(error: FastifyError): AdminError {
       hint,
     });
   }
-  const field = first?.instancePath.replace(/^\//, '').replaceAll('/', '.') || defaultField;
-  const message = first?.message ?? 'the request is not valid';
+  const field = firstIssue?.instancePath.replace(/^\//, '').replaceAll('/', '.') || defaultField;
+  const message = firstIssue?.message ?? 'the request is not valid';
   return new AdminError('invalid_request', field ? `${field}: ${message}` : message, field ? { field } : {});
 }
 

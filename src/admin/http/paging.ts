@@ -4,17 +4,22 @@ import * as z from 'zod';
 import type { NamePage, NameQuery } from '../../../protocols/port/index.ts';
 import { AdminError } from './errors.ts';
 
-const PAGE_DEFAULT = 50;
-const PAGE_MAX = 1000;
+const PAGE_SIZE_DEFAULT = 50;
+const PAGE_SIZE_MAX = 1000;
 
 export const pageQuery = z.strictObject({
   limit: z
     .string()
-    .regex(/^\d{1,9}$/, `must be a number from 1 to ${PAGE_MAX}`)
+    .regex(/^\d{1,9}$/, `must be a number from 1 to ${PAGE_SIZE_MAX}`)
     .transform(Number)
-    .pipe(z.int().min(1, `must be from 1 to ${PAGE_MAX}`).max(PAGE_MAX, `must be from 1 to ${PAGE_MAX}`))
+    .pipe(
+      z
+        .int()
+        .min(1, `must be from 1 to ${PAGE_SIZE_MAX}`)
+        .max(PAGE_SIZE_MAX, `must be from 1 to ${PAGE_SIZE_MAX}`),
+    )
     .optional()
-    .meta({ description: `Page size. Default: ${PAGE_DEFAULT}; maximum: ${PAGE_MAX}.` }),
+    .meta({ description: `Page size. Default: ${PAGE_SIZE_DEFAULT}; maximum: ${PAGE_SIZE_MAX}.` }),
   search: z
     .string()
     .max(256)
@@ -48,17 +53,21 @@ export interface Page<T> {
   next: string | null;
 }
 
-/** Returns one page of `sorted`, which must be ordered by `nameOf` in code unit order. */
-export function paginate<T>(sorted: readonly T[], nameOf: (item: T) => string, query: PageQuery): Page<T> {
-  const limit = query.limit ?? PAGE_DEFAULT;
+/** Returns one page of `sortedItems`, which must be ordered by `getName` in code unit order. */
+export function paginate<T>(
+  sortedItems: readonly T[],
+  getName: (item: T) => string,
+  query: PageQuery,
+): Page<T> {
+  const limit = query.limit ?? PAGE_SIZE_DEFAULT;
   const after = query.cursor === undefined ? undefined : decodeCursor(query.cursor);
   const search = query.search?.toLowerCase();
   const items: T[] = [];
-  for (const item of sorted) {
-    const name = nameOf(item);
+  for (const item of sortedItems) {
+    const name = getName(item);
     if (after !== undefined && name <= after) continue;
     if (search !== undefined && !name.toLowerCase().includes(search)) continue;
-    if (items.length === limit) return { items, next: encodeCursor(nameOf(items[limit - 1]!)) };
+    if (items.length === limit) return { items, next: encodeCursor(getName(items[limit - 1]!)) };
     items.push(item);
   }
   return { items, next: null };
@@ -67,12 +76,12 @@ export function paginate<T>(sorted: readonly T[], nameOf: (item: T) => string, q
 /** Converts the query for a source that paginates by itself. */
 export function nameQuery(query: PageQuery): NameQuery {
   const after = query.cursor === undefined ? undefined : decodeCursor(query.cursor);
-  return { limit: query.limit ?? PAGE_DEFAULT, after, search: query.search };
+  return { limit: query.limit ?? PAGE_SIZE_DEFAULT, after, search: query.search };
 }
 
 export function nextCursor({ names, hasMore }: NamePage): string | null {
-  const last = names.at(-1);
-  return hasMore && last !== undefined ? encodeCursor(last) : null;
+  const lastName = names.at(-1);
+  return hasMore && lastName !== undefined ? encodeCursor(lastName) : null;
 }
 
 export function encodeCursor(name: string): string {

@@ -6,18 +6,14 @@ export class ConcurrencyLimit {
   readonly #hub: Hub;
   readonly #resource: string;
   readonly #max: number;
-  readonly #takenByUser = new Map<string, number>();
-  #taken = 0;
+  readonly #usageByUser = new Map<string, number>();
+  #totalUsage = 0;
 
   /** @param resource a plural noun for the error message */
   constructor(hub: Hub, resource: string, max: number) {
     this.#hub = hub;
     this.#resource = resource;
     this.#max = max;
-  }
-
-  get taken(): number {
-    return this.#taken;
   }
 
   /**
@@ -27,25 +23,25 @@ export class ConcurrencyLimit {
   acquire({ name }: Principal, count = 1): () => void {
     const { access, users } = this.#hub;
     const userMax = access.enforced && users.get(name)?.role === undefined ? this.#max / 2 : this.#max;
-    const isFull = this.#taken + count > this.#max;
-    if (isFull || (this.#takenByUser.get(name) ?? 0) + count > userMax) {
+    const isFull = this.#totalUsage + count > this.#max;
+    if (isFull || (this.#usageByUser.get(name) ?? 0) + count > userMax) {
       throw new AdminError('too_many_requests', `too many concurrent ${this.#resource}`, {
         hint: `the limit is ${isFull ? this.#max : userMax}; retry later`,
       });
     }
     this.#add(name, count);
-    let isTaken = true;
+    let isHeld = true;
     return () => {
-      if (isTaken) this.#add(name, -count);
-      isTaken = false;
+      if (isHeld) this.#add(name, -count);
+      isHeld = false;
     };
   }
 
   #add(user: string, count: number): void {
-    this.#taken += count;
-    const taken = (this.#takenByUser.get(user) ?? 0) + count;
-    if (taken === 0) this.#takenByUser.delete(user);
-    else this.#takenByUser.set(user, taken);
+    this.#totalUsage += count;
+    const userUsage = (this.#usageByUser.get(user) ?? 0) + count;
+    if (userUsage === 0) this.#usageByUser.delete(user);
+    else this.#usageByUser.set(user, userUsage);
   }
 }
 

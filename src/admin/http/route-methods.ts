@@ -9,28 +9,28 @@ interface Pattern {
 }
 
 export class RouteMethods {
-  readonly #byUrl = new Map<string, Set<string>>();
+  readonly #methodsByUrl = new Map<string, Set<string>>();
   #patterns: readonly Pattern[] | undefined;
 
   /** @param url a fastify route, where `:name` or `:name(regex)` is a parameter and `::` is a literal colon */
   add(url: string, methods: readonly string[]): void {
-    const known = this.#byUrl.get(url) ?? new Set<string>();
-    for (const method of methods) known.add(method);
-    this.#byUrl.set(url, known);
+    const routeMethods = this.#methodsByUrl.get(url) ?? new Set<string>();
+    for (const method of methods) routeMethods.add(method);
+    this.#methodsByUrl.set(url, routeMethods);
   }
 
   /** Returns the methods of the route that matches `path`, or an empty list. */
   of(path: string): readonly string[] {
-    this.#patterns ??= [...this.#byUrl].map(([url, methods]) => compilePattern(url, methods));
+    this.#patterns ??= [...this.#methodsByUrl].map(([url, methods]) => compilePattern(url, methods));
     const segments = path.split('/').map(decodeSegment);
-    let best: Pattern | undefined;
+    let bestMatch: Pattern | undefined;
     for (const pattern of this.#patterns) {
       const matches =
         pattern.segments.length === segments.length &&
         pattern.segments.every((segmentPattern, index) => segmentPattern.test(segments[index]!));
-      if (matches && pattern.fixedLength > (best?.fixedLength ?? -1)) best = pattern;
+      if (matches && pattern.fixedLength > (bestMatch?.fixedLength ?? -1)) bestMatch = pattern;
     }
-    return [...(best?.methods ?? [])];
+    return [...(bestMatch?.methods ?? [])];
   }
 }
 

@@ -55,14 +55,14 @@ export function mqttClientRoutes(server: HttpServer, target: AdminTarget): void 
     handler: (request) => {
       const { clients } = requireMqttAdmin(target, request.principal, 'describe');
       const { sort = 'name' } = request.query;
-      const byName = pageOfViews(clients, request.query, itemOf);
-      if (sort === 'name') return byName;
+      const pageByName = pageOfViews(clients, request.query, toClientItem);
+      if (sort === 'name') return pageByName;
       const query = nameQuery(request.query);
-      const ranked = [
-        ...clients.top(sort, query).map(itemOf),
-        ...byName.items.filter((item) => item[sort] === 0),
+      const rankedItems = [
+        ...clients.top(sort, query).map(toClientItem),
+        ...pageByName.items.filter((item) => item[sort] === 0),
       ];
-      return { items: ranked.slice(0, query.limit), next: null };
+      return { items: rankedItems.slice(0, query.limit), next: null };
     },
   });
 
@@ -79,8 +79,8 @@ export function mqttClientRoutes(server: HttpServer, target: AdminTarget): void 
       const { clients } = requireMqttAdmin(target, request.principal, 'describe');
       const { client: clientId } = request.params;
       const view = clients.get(clientId);
-      if (view === undefined) throw notConnected(clientId);
-      return { ...itemOf(view), filters: clients.subscriptions(clientId).map(subscriptionItem) };
+      if (view === undefined) throw notConnectedError(clientId);
+      return { ...toClientItem(view), filters: clients.subscriptions(clientId).map(subscriptionItem) };
     },
   });
 
@@ -96,18 +96,18 @@ export function mqttClientRoutes(server: HttpServer, target: AdminTarget): void 
     handler: async (request, reply) => {
       const { clients } = requireMqttAdmin(target, request.principal, 'alter-configs');
       const { client: clientId } = request.params;
-      if (!(await clients.disconnect(clientId))) throw notConnected(clientId);
+      if (!(await clients.disconnect(clientId))) throw notConnectedError(clientId);
       reply.code(204);
       return null;
     },
   });
 }
 
-function notConnected(clientId: string): AdminError {
+function notConnectedError(clientId: string): AdminError {
   return new AdminError('not_found', `client "${clientId}" is not connected`, { field: 'client' });
 }
 
-function itemOf(view: ClientView): z.output<typeof itemSchema> {
+function toClientItem(view: ClientView): z.output<typeof itemSchema> {
   const { clientId, listener, remoteAddress, protocolVersion, connectedAtMs, keepaliveSeconds } = view;
   const { cleanStart, expirySeconds, subscriptions, inflight, partitionsBehind, pendingBytes } = view;
   return {

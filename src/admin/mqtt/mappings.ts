@@ -9,8 +9,8 @@ import { count, errorResponses, topicParam } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { requireMqttAdmin } from './mqtt-admin.ts';
 
-const TEXT_MAX = 65_535;
-const KEY_MAX = 1_000_000;
+const MQTT_STRING_LENGTH_MAX = 65_535;
+const KEY_LENGTH_MAX = 1_000_000;
 const BODY_BYTES_MAX = 2 * 1024 * 1024;
 
 const ruleIndex = count.nullable().meta({ description: 'Rule index; null for the default mapping.' });
@@ -35,24 +35,29 @@ const mappingPage = pageSchema(mappingSchema, 'MappingRulePage', 'All rules, in 
 
 const querySchema = z
   .strictObject({
-    topic: z.string().min(1).max(TEXT_MAX).optional().meta({ description: 'An MQTT topic.' }),
+    topic: z.string().min(1).max(MQTT_STRING_LENGTH_MAX).optional().meta({ description: 'An MQTT topic.' }),
     clientId: z
       .string()
-      .max(TEXT_MAX)
+      .max(MQTT_STRING_LENGTH_MAX)
       .optional()
       .meta({ description: 'With `topic`: the publishing client.' }),
-    filter: z.string().min(1).max(TEXT_MAX).optional().meta({ description: 'An MQTT topic filter.' }),
+    filter: z
+      .string()
+      .min(1)
+      .max(MQTT_STRING_LENGTH_MAX)
+      .optional()
+      .meta({ description: 'An MQTT topic filter.' }),
     kafkaTopic: topicParam.min(1).optional().meta({ description: 'The Kafka topic of a record.' }),
     key: z
       .string()
-      .max(KEY_MAX)
+      .max(KEY_LENGTH_MAX)
       .nullable()
       .optional()
       .meta({ description: 'With `kafkaTopic`: the record key.' }),
     keyEncoding: textEncoding.optional(),
     mqttTopicHeader: z
       .string()
-      .max(TEXT_MAX)
+      .max(MQTT_STRING_LENGTH_MAX)
       .optional()
       .meta({ description: 'With `kafkaTopic`: the `mqtt.topic` header.' }),
   })

@@ -91,9 +91,9 @@ interface ViewSource<View> {
 export function pageOfViews<View, Item>(
   source: ViewSource<View>,
   query: PageQuery,
-  itemOf: (view: View) => Item,
+  toItem: (view: View) => Item,
 ): Page<Item> {
   const page = source.ids(nameQuery(query));
   const views = page.names.flatMap((clientId) => source.get(clientId) ?? []);
-  return { items: views.map(itemOf), next: nextCursor(page) };
+  return { items: views.map(toItem), next: nextCursor(page) };
 }

@@ -11,12 +11,12 @@ import { requireMessaging } from './mqtt-admin.ts';
 
 /** Fits a base64-encoded message of the default `max.message.bytes`. */
 const BODY_BYTES_MAX = 8 * 1024 * 1024;
-const STRING_MAX = 65_535;
+const STRING_LENGTH_MAX = 65_535;
 const USER_PROPERTIES_MAX = 1000;
 
 const bodySchema = z
   .strictObject({
-    topic: z.string().min(1).max(STRING_MAX),
+    topic: z.string().min(1).max(STRING_LENGTH_MAX),
     payload: z.string().meta({ description: 'An empty retained payload clears the retained message.' }),
     payloadEncoding: textEncoding.optional().meta({ description: 'Default: utf8.' }),
     qos: z
@@ -27,14 +27,16 @@ const bodySchema = z
       }),
     retain: z.boolean().optional(),
     userProperties: z
-      .array(z.strictObject({ name: z.string().max(STRING_MAX), value: z.string().max(STRING_MAX) }))
+      .array(
+        z.strictObject({ name: z.string().max(STRING_LENGTH_MAX), value: z.string().max(STRING_LENGTH_MAX) }),
+      )
       .max(USER_PROPERTIES_MAX)
       .optional(),
-    contentType: z.string().max(STRING_MAX).optional(),
-    responseTopic: z.string().min(1).max(STRING_MAX).optional(),
+    contentType: z.string().max(STRING_LENGTH_MAX).optional(),
+    responseTopic: z.string().min(1).max(STRING_LENGTH_MAX).optional(),
     correlationData: z
       .string()
-      .max(2 * STRING_MAX)
+      .max(2 * STRING_LENGTH_MAX)
       .optional()
       .meta({ description: 'In base64.' }),
     expirySeconds: z.int().min(0).max(0xffff_ffff).optional(),
@@ -58,7 +60,7 @@ const publishedSchema = z
     examples: [{ topic: 'plant', partition: 0, offset: 701 }],
   });
 
-const CODES: Readonly<Record<MessageNotPublished['refused'], ErrorCode>> = {
+const REJECTION_CODES: Readonly<Record<MessageNotPublished['refused'], ErrorCode>> = {
   invalid: 'invalid_request',
   forbidden: 'forbidden',
   limit: 'limit_reached',
@@ -85,29 +87,29 @@ export function mqttPublishRoutes(server: HttpServer, target: AdminTarget): void
         payloadEncoding = 'utf8',
         payloadFormat,
         correlationData,
-        ...rest
+        ...options
       } = request.body;
       const { quotas } = target.hub;
       // A chunked request has no Content-Length, so the parsed body is measured.
       if (quotas.active)
         chargeWrite(quotas, request.principal, Buffer.byteLength(JSON.stringify(request.body)), 1);
-      const published = await publisher.publish(request.principal, {
+      const result = await publisher.publish(request.principal, {
         topic,
         payload: textToBytes(payload, payloadEncoding, 'payload'),
-        qos: rest.qos ?? 0,
-        retain: rest.retain ?? false,
-        userProperties: (rest.userProperties ?? []).map(({ name, value }) => [name, value] as const),
-        contentType: rest.contentType,
-        responseTopic: rest.responseTopic,
+        qos: options.qos ?? 0,
+        retain: options.retain ?? false,
+        userProperties: (options.userProperties ?? []).map(({ name, value }) => [name, value] as const),
+        contentType: options.contentType,
+        responseTopic: options.responseTopic,
         correlationData:
           correlationData === undefined
             ? undefined
             : textToBytes(correlationData, 'base64', 'correlationData'),
-        expirySeconds: rest.expirySeconds,
+        expirySeconds: options.expirySeconds,
         isText: payloadFormat === undefined ? undefined : payloadFormat === 'utf8',
       });
-      if (published.refused !== undefined) throw new AdminError(CODES[published.refused], published.message);
-      const { topic: kafkaTopic, partition, offset } = published;
+      if (result.refused !== undefined) throw new AdminError(REJECTION_CODES[result.refused], result.message);
+      const { topic: kafkaTopic, partition, offset } = result;
       return { topic: kafkaTopic, partition, offset };
     },
   });

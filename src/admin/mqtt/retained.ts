@@ -59,7 +59,7 @@ export function mqttRetainedRoutes(server: HttpServer, target: AdminTarget): voi
       });
       const names = page.items.map(({ topic }) => topic);
       return {
-        items: page.items.map((message) => itemOf(message, valueEncoding)),
+        items: page.items.map((message) => toRetainedItem(message, valueEncoding)),
         next: nextCursor({ names, hasMore: page.hasMore }),
       };
     },
@@ -82,7 +82,7 @@ export function mqttRetainedRoutes(server: HttpServer, target: AdminTarget): voi
       const { filter } = request.query;
       checkFilter(retained, filter);
       if (request.query.dryRun)
-        return { cleared: await countOf(retained.topics(filter, request.principal, 'write')) };
+        return { cleared: await countTopics(retained.topics(filter, request.principal, 'write')) };
       const cleared = await retained.clear(filter, request.principal);
       if (typeof cleared === 'number') return { cleared };
       throw new AdminError('storage', `failed to clear some retained messages: ${cleared.message}`);
@@ -90,7 +90,7 @@ export function mqttRetainedRoutes(server: HttpServer, target: AdminTarget): voi
   });
 }
 
-async function countOf(topics: AsyncIterable<string>): Promise<number> {
+async function countTopics(topics: AsyncIterable<string>): Promise<number> {
   let total = 0;
   for await (const _topic of topics) total++;
   return total;
@@ -102,9 +102,12 @@ function checkFilter(retained: MqttRetainedAdmin, filter: string): void {
     throw new AdminError('invalid_request', `filter: ${problem}`, { field: 'filter' });
 }
 
-function itemOf(message: RetainedMessageView, preferred?: TextEncoding): z.output<typeof itemSchema> {
+function toRetainedItem(
+  message: RetainedMessageView,
+  preferredEncoding?: TextEncoding,
+): z.output<typeof itemSchema> {
   const { topic, qos, payload, timestampMs, expiresAtMs, clientId } = message;
-  const { text, encoding } = bytesToText(payload, preferred);
+  const { text, encoding } = bytesToText(payload, preferredEncoding);
   return {
     topic,
     qos,

@@ -54,7 +54,7 @@ export function mqttSessionRoutes(server: HttpServer, target: AdminTarget): void
     },
     handler: (request) => {
       const { sessions } = requireMqttAdmin(target, request.principal, 'describe');
-      return pageOfViews(sessions, request.query, itemOf);
+      return pageOfViews(sessions, request.query, toSessionItem);
     },
   });
 
@@ -73,13 +73,13 @@ export function mqttSessionRoutes(server: HttpServer, target: AdminTarget): void
       const detail = await sessions.read(clientId).catch((error: unknown) => {
         throw new AdminError('storage', `the session of ${clientId} cannot be read`, { cause: error });
       });
-      if (detail === undefined) throw noSession(clientId);
+      if (detail === undefined) throw sessionNotFoundError(clientId);
       const partitions = partitionItems(
         detail,
         target.hub.topics,
         subscribedPartitions(detail, mappings),
       ).filter(({ topic }) => target.hub.access.allows(request.principal, 'describe', 'topic', topic));
-      return { ...itemOf(detail), filters: detail.filters.map(subscriptionItem), partitions };
+      return { ...toSessionItem(detail), filters: detail.filters.map(subscriptionItem), partitions };
     },
   });
 
@@ -95,22 +95,22 @@ export function mqttSessionRoutes(server: HttpServer, target: AdminTarget): void
     handler: async (request, reply) => {
       const { sessions } = requireMqttAdmin(target, request.principal, 'alter-configs');
       const { client: clientId } = request.params;
-      const ended = await sessions.end(clientId);
-      if (ended === false) throw noSession(clientId);
-      if (ended !== true) throw new AdminError('storage', `failed to delete the session: ${ended.message}`);
+      const result = await sessions.end(clientId);
+      if (result === false) throw sessionNotFoundError(clientId);
+      if (result !== true) throw new AdminError('storage', `failed to delete the session: ${result.message}`);
       reply.code(204);
       return null;
     },
   });
 }
 
-function noSession(clientId: string): AdminError {
+function sessionNotFoundError(clientId: string): AdminError {
   return new AdminError('not_found', `client "${clientId}" has no persistent session`, {
     field: 'client',
   });
 }
 
-function itemOf(view: SessionView): z.output<typeof itemSchema> {
+function toSessionItem(view: SessionView): z.output<typeof itemSchema> {
   const { clientId, connected, expirySeconds, expiresAtMs, subscriptions, inflight } = view;
   return {
     clientId,
@@ -130,23 +130,23 @@ function subscribedPartitions(
   mappings: MqttMappingAdmin,
 ): ReadonlyMap<string, ReadonlySet<number>> | undefined {
   if (filters.length > FILTERS_MAX) return undefined;
-  const subscribed = new Map<string, Set<number>>();
+  const partitionsByTopic = new Map<string, Set<number>>();
   for (const { filter } of filters) {
     const mapping = mappings.ofFilter(filter);
     if (typeof mapping === 'string') return undefined;
     for (const { topic, partitions } of mapping.topics)
-      subscribed.set(topic, new Set([...(subscribed.get(topic) ?? []), ...partitions]));
+      partitionsByTopic.set(topic, new Set([...(partitionsByTopic.get(topic) ?? []), ...partitions]));
   }
-  return subscribed;
+  return partitionsByTopic;
 }
 
 function partitionItems(
   { clientId, cursors }: SessionDetail,
   topics: Topics,
-  subscribed: ReadonlyMap<string, ReadonlySet<number>> | undefined,
+  partitionsByTopic: ReadonlyMap<string, ReadonlySet<number>> | undefined,
 ): ConsumedPartition[] {
   const isSubscribed = ({ topic, partition }: SessionDetail['cursors'][number]): boolean =>
-    subscribed === undefined || subscribed.get(topic)?.has(partition) === true;
+    partitionsByTopic === undefined || partitionsByTopic.get(topic)?.has(partition) === true;
   return cursors.filter(isSubscribed).map(({ topic, partition, offset }) => {
     const logEnd = topics.partition(topic, partition)?.highWatermark ?? null;
     return {

@@ -10,7 +10,7 @@ import { type ProcessControls, requireConfiguration } from '../http/process-cont
 import { count, errorResponses } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 
-const TEXT_BYTES_MAX = 4 * 1024 * 1024;
+const CONFIG_BYTES_MAX = 4 * 1024 * 1024;
 /** Sections that would reveal what the admin-only routes protect. */
 const ADMIN_ONLY_KEY = /^(?:user|access|quota|security)\b/;
 const TOML = 'application/toml';
@@ -76,7 +76,7 @@ declare module 'fastify' {
   }
 }
 
-export function configRoutes(server: HttpServer, { hub }: AdminTarget, operations: ProcessControls): void {
+export function configRoutes(server: HttpServer, { hub }: AdminTarget, controls: ProcessControls): void {
   server.addContentTypeParser(TOML, { parseAs: 'string' }, (request, body, done) => {
     if (request.routeOptions.config.acceptsToml === true) done(null, body);
     else done(new AdminError('unsupported_media_type', 'the body must be JSON'));
@@ -92,16 +92,16 @@ export function configRoutes(server: HttpServer, { hub }: AdminTarget, operation
     },
     handler: ({ principal }) => {
       requireAccess(hub.access, principal, 'describe-configs', 'cluster', hub.cluster.clusterId);
-      const configuration = requireConfiguration(operations);
-      const showsAll = !hub.access.enforced || hub.users.get(principal.name)?.role === 'admin';
-      const values = configuration.values().filter(({ key }) => showsAll || !ADMIN_ONLY_KEY.test(key));
+      const configuration = requireConfiguration(controls);
+      const showsAllKeys = !hub.access.enforced || hub.users.get(principal.name)?.role === 'admin';
+      const values = configuration.values().filter(({ key }) => showsAllKeys || !ADMIN_ONLY_KEY.test(key));
       return { file: configuration.file, values: values.map(valueItem) };
     },
   });
 
   server.post('/api/v1/config::check', {
     config: { role: 'admin', acceptsToml: true, errorCodes: ['not_found'] },
-    bodyLimit: TEXT_BYTES_MAX,
+    bodyLimit: CONFIG_BYTES_MAX,
     schema: {
       operationId: 'checkConfig',
       summary: 'Validate a configuration file and report what a reload would change.',
@@ -112,7 +112,7 @@ export function configRoutes(server: HttpServer, { hub }: AdminTarget, operation
       body: z.string(),
       response: { 200: outcomeSchema, ...errorResponses },
     },
-    handler: (request) => outcomeOf(requireConfiguration(operations).check(request.body)),
+    handler: (request) => toReloadOutcome(requireConfiguration(controls).check(request.body)),
   });
 
   server.post('/api/v1/config::reload', {
@@ -124,15 +124,21 @@ export function configRoutes(server: HttpServer, { hub }: AdminTarget, operation
       response: { 200: outcomeSchema, ...errorResponses },
     },
     handler: async () => {
-      const configuration = requireConfiguration(operations);
-      if (configuration.isFile) return outcomeOf(await configuration.reload());
+      const configuration = requireConfiguration(controls);
+      if (configuration.isFile) return toReloadOutcome(await configuration.reload());
       throw new AdminError('conflict', 'an embedded hub has no configuration file to reload');
     },
   });
 }
 
-function valueItem({ key, value, source, restart, ...rest }: ValueInEffect): z.output<typeof keySchema> {
-  const pending = 'pending' in rest ? { pending: toJsonValue(rest.pending) } : {};
+function valueItem({
+  key,
+  value,
+  source,
+  restart,
+  ...optionalFields
+}: ValueInEffect): z.output<typeof keySchema> {
+  const pending = 'pending' in optionalFields ? { pending: toJsonValue(optionalFields.pending) } : {};
   return { key, value: toJsonValue(value), source: formatSource(source), restart, ...pending };
 }
 
@@ -142,10 +148,16 @@ function toJsonValue(value: unknown): z.output<typeof valueSchema> | null {
   return Array.isArray(value) ? value.map(String) : null;
 }
 
-function outcomeOf(result: ReloadResult): z.output<typeof outcomeSchema> {
+function toReloadOutcome(result: ReloadResult): z.output<typeof outcomeSchema> {
   if (result.issues !== undefined) {
     const applied = [...result.applied];
-    return { ok: false, problems: result.issues.map(problemOf), applied, needsRestart: [], unchanged: [] };
+    return {
+      ok: false,
+      problems: result.issues.map(toProblemItem),
+      applied,
+      needsRestart: [],
+      unchanged: [],
+    };
   }
   const { applied, needsRestart, unchanged } = result;
   return {
@@ -157,7 +169,7 @@ function outcomeOf(result: ReloadResult): z.output<typeof outcomeSchema> {
   };
 }
 
-function problemOf({ source, key, message, hint }: ConfigIssue): z.output<typeof problemSchema> {
+function toProblemItem({ source, key, message, hint }: ConfigIssue): z.output<typeof problemSchema> {
   const line = source.kind === 'file' ? (source.line ?? null) : null;
   return { source: formatSource(source), line, key, message, ...(hint === undefined ? {} : { hint }) };
 }

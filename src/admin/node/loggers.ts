@@ -47,7 +47,7 @@ const changeSchema = z
     examples: [{ level: 'debug', forSeconds: 600 }],
   });
 
-export function loggerRoutes(server: HttpServer, { hub }: AdminTarget, operations: ProcessControls): void {
+export function loggerRoutes(server: HttpServer, { hub }: AdminTarget, controls: ProcessControls): void {
   server.get('/api/v1/loggers', {
     config: { role: 'viewer', errorCodes: ['not_found'] },
     schema: {
@@ -60,8 +60,8 @@ export function loggerRoutes(server: HttpServer, { hub }: AdminTarget, operation
       },
     },
     handler: () => {
-      const levels = requireLogLevels(operations);
-      return { items: LEVEL_NAMES.map((name) => loggerOf(levels.view(name))), next: null };
+      const levels = requireLogLevels(controls);
+      return { items: LEVEL_NAMES.map((name) => toLoggerItem(levels.view(name))), next: null };
     },
   });
 
@@ -74,7 +74,7 @@ export function loggerRoutes(server: HttpServer, { hub }: AdminTarget, operation
       params,
       response: { 200: loggerSchema, ...errorResponses },
     },
-    handler: (request) => loggerOf(requireLogLevels(operations).view(request.params.name)),
+    handler: (request) => toLoggerItem(requireLogLevels(controls).view(request.params.name)),
   });
 
   server.put('/api/v1/loggers/:name', {
@@ -91,11 +91,13 @@ export function loggerRoutes(server: HttpServer, { hub }: AdminTarget, operation
       requireAccess(hub.access, request.principal, 'alter-configs', 'cluster', hub.cluster.clusterId);
       const { level, forSeconds } = request.body;
       const durationMs = forSeconds === undefined ? undefined : forSeconds * 1_000;
-      return loggerOf(requireLogLevels(operations).set(request.params.name, level ?? undefined, durationMs));
+      return toLoggerItem(
+        requireLogLevels(controls).set(request.params.name, level ?? undefined, durationMs),
+      );
     },
   });
 }
 
-function loggerOf({ name, level, source, untilMs }: LevelView): z.output<typeof loggerSchema> {
+function toLoggerItem({ name, level, source, untilMs }: LevelView): z.output<typeof loggerSchema> {
   return { name, level, source, untilMs: untilMs ?? null };
 }

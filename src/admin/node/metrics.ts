@@ -58,16 +58,16 @@ export function metricsRoutes(server: HttpServer, target: AdminTarget, metrics: 
     },
     handler: async (request, reply) => {
       const { query, principal } = request;
-      const requested = query.topic?.map((name) => {
+      const requestedTopics = query.topic?.map((name) => {
         if (!isOpen()) requireAccess(hub.access, principal, 'describe', 'topic', name);
         return requireTopic(hub.topics, name);
       });
-      const topics = requested ?? metrics.detailedTopics.flatMap((name) => hub.topics.get(name) ?? []);
-      const visible = topics.filter(
+      const topics = requestedTopics ?? metrics.detailedTopics.flatMap((name) => hub.topics.get(name) ?? []);
+      const visibleTopics = topics.filter(
         ({ name }: TopicView) => isOpen() || hub.access.allows(principal, 'describe', 'topic', name),
       );
       reply.type(PROMETHEUS_TEXT);
-      return (await metrics.get()).detailedText(visible);
+      return (await metrics.get()).detailedText(visibleTopics);
     },
   });
 }

@@ -91,28 +91,28 @@ export async function openApiDocument(
   return { ...withUsedSchemas(document), servers };
 }
 
-const REFERENCE = /"#\/components\/schemas\/(\w+)"/g;
+const SCHEMA_REFERENCE = /"#\/components\/schemas\/(\w+)"/g;
 
 /** Removes unreferenced schemas, and drops the `Input` suffix of schemas used only in requests. */
 function withUsedSchemas(document: OpenApiDocument): OpenApiDocument {
   const { schemas } = document.components;
-  const used = new Set<string>();
+  const usedNames = new Set<string>();
   const visit = (text: string): void => {
-    for (const [, name = ''] of text.matchAll(REFERENCE)) {
-      if (used.has(name)) continue;
-      used.add(name);
+    for (const [, name = ''] of text.matchAll(SCHEMA_REFERENCE)) {
+      if (usedNames.has(name)) continue;
+      usedNames.add(name);
       visit(JSON.stringify(schemas[name]));
     }
   };
   visit(JSON.stringify(document.paths));
-  const nameOf = (name: string): string => {
+  const publicName = (name: string): string => {
     const baseName = name.replace(/Input$/, '');
-    return used.has(baseName) ? name : baseName;
+    return usedNames.has(baseName) ? name : baseName;
   };
-  const kept = [...used].sort().map((name) => [nameOf(name), schemas[name]]);
-  const renamed = JSON.stringify({
+  const usedSchemas = [...usedNames].sort().map((name) => [publicName(name), schemas[name]]);
+  const documentJson = JSON.stringify({
     ...document,
-    components: { ...document.components, schemas: Object.fromEntries(kept) },
-  }).replace(REFERENCE, (_all, name: string) => `"#/components/schemas/${nameOf(name)}"`);
-  return JSON.parse(renamed) as OpenApiDocument;
+    components: { ...document.components, schemas: Object.fromEntries(usedSchemas) },
+  }).replace(SCHEMA_REFERENCE, (_match, name: string) => `"#/components/schemas/${publicName(name)}"`);
+  return JSON.parse(documentJson) as OpenApiDocument;
 }

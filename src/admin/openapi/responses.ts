@@ -52,25 +52,25 @@ export function describeResponses(
     const isResponseObject = 'content' in schema || schema['type'] === 'null';
     responses[status] = isResponseObject
       ? schema
-      : { description: descriptionOf(route, status), ...json(schema) };
+      : { description: responseDescription(route, status), ...jsonContent(schema) };
   }
   for (const [status, codes] of errorCodesByStatus(route)) {
     const body = schemas[status < 500 ? '4xx' : '5xx'];
     if (body === undefined) throw new TypeError(`${route.url} has no error response schema`);
     const description = codes.map((code) => `\`${code}\`: ${ERROR_DESCRIPTIONS[code]}.`).join('\n\n');
-    responses[status] ??= { description, ...json(body), ...(status === 429 ? RETRY_AFTER : {}) };
+    responses[status] ??= { description, ...jsonContent(body), ...(status === 429 ? RETRY_AFTER : {}) };
   }
   return responses;
 }
 
 const RETRY_AFTER = { headers: { 'Retry-After': { type: 'integer', description: 'Seconds.' } } };
 
-function json(schema: JsonSchema): JsonSchema {
+function jsonContent(schema: JsonSchema): JsonSchema {
   return { content: { 'application/json': { schema } } };
 }
 
 /** @throws TypeError if the response schema has no description */
-function descriptionOf({ url, schema }: DocumentedRoute, status: string): string {
+function responseDescription({ url, schema }: DocumentedRoute, status: string): string {
   const schemas = schema?.['response'] as Readonly<Record<string, z.ZodType>>;
   const description = z.globalRegistry.get(schemas[status]!)?.description;
   if (description === undefined) throw new TypeError(`${url} has no description for status ${status}`);

@@ -40,12 +40,12 @@ export async function appendRecords(
   checkRecords(topic, inputs, nowMs);
   const byPartition = groupByPartition(hub, topic, inputs);
   const outcomes = new Array<RecordOutcome>(inputs.length);
-  const pending: Promise<void>[] = [];
+  const acknowledgements: Promise<void>[] = [];
   for (const [partition, records] of byPartition) {
     const appender = new PartitionAppender(partition, topic, nowMs, outcomes);
-    pending.push(...appender.append(records));
+    acknowledgements.push(...appender.append(records));
   }
-  await Promise.all(pending);
+  await Promise.all(acknowledgements);
   return outcomes;
 }
 
@@ -78,11 +78,14 @@ function groupByPartition(
   const keylessPartition = hub.random.below(length);
   const byPartition = new Map<Partition, SizedRecord[]>();
   for (const [index, input] of inputs.entries()) {
-    const byKey = input.key === null ? keylessPartition : hub.partitionFor(input.key, length);
-    const requested = input.partition ?? byKey;
+    const defaultPartition = input.key === null ? keylessPartition : hub.partitionFor(input.key, length);
+    const requestedPartition = input.partition ?? defaultPartition;
     // Wrapping keeps the records of each source partition together and in order.
-    const partition = requirePartition(topic, input.isCopy ? requested % length : requested);
-    const byteLength = byteLengthOf(input);
+    const partition = requirePartition(
+      topic,
+      input.isCopy ? requestedPartition % length : requestedPartition,
+    );
+    const byteLength = estimateRecordBytes(input);
     if (byteLength + BATCH_OVERHEAD_BYTES > topic.config.maxMessageBytes) {
       const field = inputs.length === 1 ? 'value' : `records.${index}.value`;
       const message = `${field}: a record of ${byteLength} bytes exceeds max.message.bytes`;
@@ -113,7 +116,7 @@ class PartitionAppender {
 
   /** Stops at the first rejected batch, so that later records cannot overtake it. */
   append(records: readonly SizedRecord[]): Promise<void>[] {
-    const pending: Promise<void>[] = [];
+    const acknowledgements: Promise<void>[] = [];
     const bytesMax = this.#topic.config.maxMessageBytes;
     for (let start = 0; start < records.length; ) {
       let byteLength = BATCH_OVERHEAD_BYTES;
@@ -126,10 +129,12 @@ class PartitionAppender {
         this.#reject(records.slice(start), appended);
         break;
       }
-      pending.push(appended.acknowledged.then((outcome) => this.#settle(batch, appended, outcome)));
+      acknowledgements.push(
+        appended.acknowledged.then((outcome) => this.#recordOutcomes(batch, appended, outcome)),
+      );
       start = end;
     }
-    return pending;
+    return acknowledgements;
   }
 
   #appendBatch(batch: readonly SizedRecord[], byteLengthHint: number): Appended | AppendRejected {
@@ -140,7 +145,7 @@ class PartitionAppender {
     });
   }
 
-  #settle(
+  #recordOutcomes(
     batch: readonly SizedRecord[],
     { baseOffset }: Appended,
     outcome: AppendRejected | { refused?: undefined },
@@ -163,19 +168,19 @@ class PartitionAppender {
 
 function writeRecord(writer: RecordWriter, input: RecordInput, timestampMs: number): void {
   const { key, value, headers } = input;
-  writer.startRecord(timestampMs, key ?? EMPTY, ...rangeOf(key), headers.length);
+  writer.startRecord(timestampMs, key ?? EMPTY, ...byteRange(key), headers.length);
   for (const { bytes, nameEnd, isNull } of headers) {
     if (isNull) writer.header(bytes, 0, nameEnd, -1, -1);
     else writer.header(bytes, 0, nameEnd, nameEnd, bytes.length);
   }
-  writer.endRecord(value ?? EMPTY, ...rangeOf(value), null);
+  writer.endRecord(value ?? EMPTY, ...byteRange(value), null);
 }
 
-function rangeOf(bytes: Buffer | null): [start: number, end: number] {
+function byteRange(bytes: Buffer | null): [start: number, end: number] {
   return bytes === null ? [-1, -1] : [0, bytes.length];
 }
 
-function byteLengthOf({ key, value, headers }: RecordInput): number {
+function estimateRecordBytes({ key, value, headers }: RecordInput): number {
   let byteLength = RECORD_OVERHEAD_BYTES + (key?.length ?? 0) + (value?.length ?? 0);
   for (const { bytes } of headers) byteLength += HEADER_OVERHEAD_BYTES + bytes.length;
   return byteLength;

@@ -5,9 +5,9 @@ export type RecordCondition = (cursor: RecordCursor) => boolean;
 
 /** Matches `name` or `name=value` among the headers that a Kafka consumer receives, which include `mqtt.*`. */
 export function headerCondition(text: string): RecordCondition {
-  const equals = text.indexOf('=');
-  const name = Buffer.from(equals < 0 ? text : text.slice(0, equals));
-  const value = equals < 0 ? undefined : Buffer.from(text.slice(equals + 1));
+  const equalsIndex = text.indexOf('=');
+  const name = Buffer.from(equalsIndex < 0 ? text : text.slice(0, equalsIndex));
+  const value = equalsIndex < 0 ? undefined : Buffer.from(text.slice(equalsIndex + 1));
   const isMatch = ({ bytes, nameStart, nameEnd, itemStart, itemEnd }: RecordCursor): boolean =>
     name.compare(bytes, nameStart, nameEnd) === 0 &&
     (value === undefined || (itemStart >= 0 && value.compare(bytes, itemStart, itemEnd) === 0));
@@ -24,25 +24,25 @@ export function headerCondition(text: string): RecordCondition {
 
 export class RecordFilter {
   readonly #key: Buffer | undefined;
-  readonly #contains: Buffer | undefined;
+  readonly #substring: Buffer | undefined;
   readonly #conditions: readonly RecordCondition[];
 
   constructor(
     key: Buffer | undefined,
-    contains: Buffer | undefined,
+    substring: Buffer | undefined,
     conditions: readonly RecordCondition[] = [],
   ) {
     this.#conditions = conditions;
     this.#key = key;
-    this.#contains = contains?.length === 0 ? undefined : contains;
+    this.#substring = substring?.length === 0 ? undefined : substring;
   }
 
   /** A pre-check on the encoded bytes. If it returns false, the range need not be decoded. */
   mayMatch(bytes: Buffer, start: number, end: number): boolean {
-    if (this.#key === undefined && this.#contains === undefined) return true;
-    const stored = bytes.subarray(start, end);
-    if (this.#key !== undefined && !stored.includes(this.#key)) return false;
-    return this.#contains === undefined || stored.includes(this.#contains);
+    if (this.#key === undefined && this.#substring === undefined) return true;
+    const storedBytes = bytes.subarray(start, end);
+    if (this.#key !== undefined && !storedBytes.includes(this.#key)) return false;
+    return this.#substring === undefined || storedBytes.includes(this.#substring);
   }
 
   /** Tests the cursor's current record. */
@@ -54,9 +54,9 @@ export class RecordFilter {
       if (key.compare(bytes, keyStart, keyEnd) !== 0) return false;
     }
     for (const condition of this.#conditions) if (!condition(cursor)) return false;
-    const contains = this.#contains;
-    if (contains === undefined) return true;
-    if (valueStart >= 0 && bytes.subarray(valueStart, valueEnd).includes(contains)) return true;
-    return keyStart >= 0 && bytes.subarray(keyStart, keyEnd).includes(contains);
+    const substring = this.#substring;
+    if (substring === undefined) return true;
+    if (valueStart >= 0 && bytes.subarray(valueStart, valueEnd).includes(substring)) return true;
+    return keyStart >= 0 && bytes.subarray(keyStart, keyEnd).includes(substring);
   }
 }

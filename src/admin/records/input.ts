@@ -14,18 +14,18 @@ const RECORDS_MAX = 20_000;
 const RECORDS_PER_YIELD = 500;
 const HEADERS_MAX = 1000;
 
-const ignored = z.unknown().optional().meta({ description: 'Accepted so that records can be copied.' });
+const ignoredField = z.unknown().optional().meta({ description: 'Accepted so that records can be copied.' });
 
 /** Output-only fields, accepted so that a record that was read can be produced unchanged. */
 const OUTPUT_FIELDS = {
-  topic: ignored,
-  offset: ignored,
-  timestampType: ignored,
-  producerId: ignored,
-  producerEpoch: ignored,
-  sequence: ignored,
-  transactional: ignored,
-  mqtt: ignored,
+  topic: ignoredField,
+  offset: ignoredField,
+  timestampType: ignoredField,
+  producerId: ignoredField,
+  producerEpoch: ignoredField,
+  sequence: ignoredField,
+  transactional: ignoredField,
+  mqtt: ignoredField,
 };
 
 export const recordInputSchema = z
@@ -107,19 +107,19 @@ export async function parseRecordBody(body: Buffer, isNdjson: boolean): Promise<
 function parseRecord(text: string, prefix: string): RecordInput {
   const input = validateInput(text, prefix);
   const hasContent = [input.key, input.value].some((value) => value !== undefined && value !== null);
-  const texts = hasContent ? memberTexts(text) : new Map<string, string>();
+  const sourceTexts = hasContent ? memberTexts(text) : new Map<string, string>();
   const isCopy = input.topic !== undefined && input.offset !== undefined;
-  const bytesOfMember = (name: 'key' | 'value'): Buffer | null => {
+  const encodeMember = (name: 'key' | 'value'): Buffer | null => {
     const encoding = input[`${name}Encoding`];
     // A read shows a tombstone with a null encoding, so this is the JSON text `null`.
     if (isCopy && input[name] === null && encoding === 'json') return Buffer.from('null');
-    return bytesOfInput(input[name], encoding, texts.get(name), fieldPath(prefix, name));
+    return encodeInput(input[name], encoding, sourceTexts.get(name), fieldPath(prefix, name));
   };
   return {
-    key: bytesOfMember('key'),
-    value: bytesOfMember('value'),
+    key: encodeMember('key'),
+    value: encodeMember('value'),
     headers: (input.headers ?? []).map((header, index) =>
-      headerOf(header, fieldPath(prefix, `headers.${index}`)),
+      encodeHeader(header, fieldPath(prefix, `headers.${index}`)),
     ),
     partition: input.partition,
     isCopy,
@@ -151,7 +151,7 @@ function parseJson(text: string, prefix: string): unknown {
   }
 }
 
-function bytesOfInput(
+function encodeInput(
   value: unknown,
   encoding: ByteEncoding | null | undefined,
   text: string | undefined,
@@ -171,7 +171,7 @@ function bytesOfInput(
   return textToBytes(value, encoding ?? 'utf8', field);
 }
 
-function headerOf(
+function encodeHeader(
   { name, value = null, valueEncoding }: NonNullable<z.output<typeof recordInputSchema>['headers']>[number],
   field: string,
 ): HeaderInput {

@@ -94,7 +94,7 @@ const MQTT_ATTRIBUTES: Readonly<Record<string, (bytes: Buffer) => string>> = {
 /** Larger values always use base64: JSON escapes can grow text sixfold, past the maximum string length. */
 const TEXT_BYTES_MAX = 16 * 1024 * 1024;
 
-const PLAIN_BYTES_MAX = 512;
+const FAST_PATH_BYTES_MAX = 512;
 const QUOTE = 0x22;
 const BACKSLASH = 0x5c;
 
@@ -112,14 +112,14 @@ export function recordJson(
   { keyEncoding, valueEncoding, valueBytesMax = Number.POSITIVE_INFINITY }: RecordEncodings,
 ): string {
   const { bytes, valueStart, valueEnd } = cursor;
-  const shownEnd = truncatedEnd(bytes, valueStart, valueEnd, valueBytesMax);
-  const valueBytes = shownEnd === valueEnd ? '' : `"valueBytes":${valueEnd - valueStart},`;
+  const outputEnd = truncatedEnd(bytes, valueStart, valueEnd, valueBytesMax);
+  const valueBytes = outputEnd === valueEnd ? '' : `"valueBytes":${valueEnd - valueStart},`;
   const timestampType = cursor.batchIsLogAppendTime ? 'LogAppendTime' : 'CreateTime';
   return (
     `{"topic":${topicJson},"partition":${partition},"offset":${cursor.offset},` +
     `"timestampMs":${cursor.timestampMs},"timestampType":"${timestampType}",` +
     `${bytesJson('key', bytes, cursor.keyStart, cursor.keyEnd, keyEncoding)},` +
-    `${bytesJson('value', bytes, valueStart, shownEnd, valueEncoding)},${valueBytes}` +
+    `${bytesJson('value', bytes, valueStart, outputEnd, valueEncoding)},${valueBytes}` +
     `"headers":[${headersJson(cursor)}]${producerJson(cursor)}${attributesJson(cursor)}}`
   );
 }
@@ -129,15 +129,15 @@ function bytesJson(
   bytes: Buffer,
   start: number,
   end: number,
-  preferred: ByteEncoding | undefined,
+  preferredEncoding: ByteEncoding | undefined,
 ): string {
   if (start < 0) return `"${name}":null,"${name}Encoding":null`;
-  if ((preferred === undefined || preferred === 'utf8') && isPlainText(bytes, start, end))
+  if ((preferredEncoding === undefined || preferredEncoding === 'utf8') && isPlainText(bytes, start, end))
     return `"${name}":"${bytes.toString('latin1', start, end)}","${name}Encoding":"utf8"`;
   const slice = bytes.subarray(start, end);
-  if (preferred !== 'base64' && slice.length <= TEXT_BYTES_MAX && isUtf8(slice)) {
+  if (preferredEncoding !== 'base64' && slice.length <= TEXT_BYTES_MAX && isUtf8(slice)) {
     const text = slice.toString('utf8');
-    const json = preferred === 'json' ? jsonLine(text) : undefined;
+    const json = preferredEncoding === 'json' ? jsonLine(text) : undefined;
     if (json !== undefined) return `"${name}":${json},"${name}Encoding":"json"`;
     return `"${name}":${JSON.stringify(text)},"${name}Encoding":"utf8"`;
   }
@@ -146,7 +146,7 @@ function bytesJson(
 
 /** A fast path for short ASCII that needs no escaping. It halves the cost for most keys and many values. */
 function isPlainText(bytes: Buffer, start: number, end: number): boolean {
-  if (end - start > PLAIN_BYTES_MAX) return false;
+  if (end - start > FAST_PATH_BYTES_MAX) return false;
   for (let index = start; index < end; index++) {
     const byte = bytes[index]!;
     if (byte < 0x20 || byte > 0x7e || byte === QUOTE || byte === BACKSLASH) return false;

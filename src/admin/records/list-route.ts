@@ -24,32 +24,32 @@ import { type ReadBudget, RecordSource } from './source.ts';
 
 /** Limits on the log bytes that one response scans and buffers. */
 const SCANNED_BYTES_MAX = 256 * 1024 * 1024;
-const HELD_BYTES_MAX = 8 * 1024 * 1024;
+const BUFFERED_BYTES_MAX = 8 * 1024 * 1024;
 /** Bounds on the size of one partition read. It shrinks with the partition count to avoid evicting buffers. */
 const READ_BYTES_MAX = 256 * 1024;
 const READ_BYTES_MIN = 16 * 1024;
 /** The least scan budget per partition. The merge returns nothing until it has read from every partition. */
 const PARTITION_SCAN_BYTES_MIN = 2 * 1024 * 1024;
 const LOOKUP_CONCURRENCY = 32;
-const LIMIT_MAX = 1_000_000_000;
-const TEXT_MAX = 4096;
+const RECORD_LIMIT_MAX = 1_000_000_000;
+const FILTER_LENGTH_MAX = 4096;
 
 export const filterQueries = {
-  key: z.string().max(TEXT_MAX).optional().meta({
+  key: z.string().max(FILTER_LENGTH_MAX).optional().meta({
     description: 'Filters by exact key, given as text, or as base64 if keyEncoding is base64.',
   }),
-  contains: z.string().max(TEXT_MAX).optional().meta({
+  contains: z.string().max(FILTER_LENGTH_MAX).optional().meta({
     description: 'Filters by a case-sensitive substring of the key or value.',
   }),
   header: z
     .string()
-    .max(TEXT_MAX)
+    .max(FILTER_LENGTH_MAX)
     .optional()
     .meta({ description: 'Filters by header: `name` or `name=value`.' }),
   mqttFilter: z
     .string()
     .min(1)
-    .max(TEXT_MAX)
+    .max(FILTER_LENGTH_MAX)
     .optional()
     .meta({ description: "Filters by the record's MQTT topic." }),
   isolation: z
@@ -72,9 +72,9 @@ const recordsQuery = z.strictObject({
   partition: partitionsQuery,
   limit: z
     .string()
-    .regex(/^\d{1,10}$/, `must be a number from 1 to ${LIMIT_MAX}`)
+    .regex(/^\d{1,10}$/, `must be a number from 1 to ${RECORD_LIMIT_MAX}`)
     .transform(Number)
-    .pipe(z.int().min(1).max(LIMIT_MAX))
+    .pipe(z.int().min(1).max(RECORD_LIMIT_MAX))
     .optional()
     .meta({ description: 'Maximum records to return.' }),
   ...filterQueries,
@@ -136,7 +136,7 @@ export function recordRoutes(
         filter,
         budget,
       });
-      const merge = new RecordMerge(sources, budget, HELD_BYTES_MAX);
+      const merge = new RecordMerge(sources, budget, BUFFERED_BYTES_MAX);
       await merge.open();
       const lines = recordLines({
         topic: topic.name,
@@ -185,8 +185,8 @@ function scanBudget(
   topic: TopicView,
   partitions: number,
 ): number {
-  const least = partitions * Math.max(PARTITION_SCAN_BYTES_MIN, topic.config.maxMessageBytes);
-  return Math.min(SCANNED_BYTES_MAX, Math.max(scanBytes, least));
+  const bytesMin = partitions * Math.max(PARTITION_SCAN_BYTES_MIN, topic.config.maxMessageBytes);
+  return Math.min(SCANNED_BYTES_MAX, Math.max(scanBytes, bytesMin));
 }
 
 export function visibilityOf({ isolation }: Pick<RecordsQuery, 'isolation'>): 'lastStable' | 'highWatermark' {
@@ -212,11 +212,11 @@ async function resolveSpans(
 ): Promise<readonly PartitionSpan[]> {
   if (query.cursor !== undefined) return readRecordCursor(query.cursor, topic.topicId);
   const upTo = visibilityOf(query);
-  const ends = selectPartitions(topic, query.partition).map((partition) => ({
+  const endOffsets = selectPartitions(topic, query.partition).map((partition) => ({
     partition,
     end: visibleEndOffset(partition, upTo),
   }));
-  return mapConcurrently(ends, LOOKUP_CONCURRENCY, async ({ partition, end }) => {
+  return mapConcurrently(endOffsets, LOOKUP_CONCURRENCY, async ({ partition, end }) => {
     try {
       return {
         partition: partition.partition,
@@ -251,8 +251,8 @@ function createSources(
     readonly budget: ReadBudget;
   },
 ): RecordSource[] {
-  const share = Math.floor(HELD_BYTES_MAX / Math.max(1, spans.length));
-  const readBytes = Math.max(READ_BYTES_MIN, Math.min(READ_BYTES_MAX, share));
+  const bytesPerPartition = Math.floor(BUFFERED_BYTES_MAX / Math.max(1, spans.length));
+  const readBytes = Math.max(READ_BYTES_MIN, Math.min(READ_BYTES_MAX, bytesPerPartition));
   return spans.map((span) => {
     const partition = requirePartition(topic, span.partition);
     return new RecordSource(partition, span, { ...options, readBytes, cursor: hub.cursor() });

@@ -10,22 +10,22 @@ export class RecordMerge {
   readonly #heap: RecordSource[] = [];
   readonly #sources: readonly RecordSource[];
   readonly #budget: ReadBudget;
-  readonly #heldBytesMax: number;
+  readonly #bufferedBytesMax: number;
   /** A source that stopped before its end. It might hold the next record, so the merge cannot continue. */
-  #stoppedAt: RecordSource | undefined;
+  #stoppedSource: RecordSource | undefined;
   #isClosed = false;
 
-  constructor(sources: readonly RecordSource[], budget: ReadBudget, heldBytesMax: number) {
+  constructor(sources: readonly RecordSource[], budget: ReadBudget, bufferedBytesMax: number) {
     this.#sources = sources;
     this.#budget = budget;
-    this.#heldBytesMax = heldBytesMax;
+    this.#bufferedBytesMax = bufferedBytesMax;
   }
 
   /** Moves to the first record. @throws AdminError if a log cannot be read */
   async open(): Promise<void> {
-    const pending = this.#sources.filter(({ state }) => state === 'searching');
-    await mapConcurrently(pending, LOAD_CONCURRENCY, (source) => this.#load(source));
-    for (const source of pending) {
+    const unloadedSources = this.#sources.filter(({ state }) => state === 'searching');
+    await mapConcurrently(unloadedSources, LOAD_CONCURRENCY, (source) => this.#load(source));
+    for (const source of unloadedSources) {
       if (source.state !== 'record') continue;
       this.#heap.push(source);
       this.#siftUp(this.#heap.length - 1);
@@ -35,11 +35,7 @@ export class RecordMerge {
 
   /** The loaded source of the current record; undefined at the end or when the scan budget is exhausted. */
   get current(): RecordSource | undefined {
-    return this.#stoppedAt === undefined ? this.#heap[0] : undefined;
-  }
-
-  get isDone(): boolean {
-    return this.#sources.every(({ hasEnded }) => hasEnded);
+    return this.#stoppedSource === undefined ? this.#heap[0] : undefined;
   }
 
   /** The unread offsets of each unfinished partition. */
@@ -62,7 +58,7 @@ export class RecordMerge {
   stop(): void {
     const source = this.#heap[0];
     source?.consume();
-    this.#stoppedAt ??= source;
+    this.#stoppedSource ??= source;
   }
 
   /** Releases all buffers, including those of reads still in progress. */
@@ -92,17 +88,17 @@ export class RecordMerge {
   async #load(source: RecordSource): Promise<void> {
     await source.load();
     if (this.#isClosed) return source.release();
-    if (source.state === 'searching') this.#stoppedAt ??= source;
+    if (source.state === 'searching') this.#stoppedSource ??= source;
     this.#evict(source);
   }
 
   /** Evicts buffers from the end of the heap, where later records are. During `open`, the order is arbitrary. */
-  #evict(kept: RecordSource): void {
+  #evict(pinnedSource: RecordSource): void {
     const sources = this.#heap.length > 0 ? this.#heap : this.#sources;
     for (let index = sources.length - 1; index >= 0; index--) {
-      if (this.#budget.heldBytes <= this.#heldBytesMax) return;
+      if (this.#budget.heldBytes <= this.#bufferedBytesMax) return;
       const source = sources[index]!;
-      if (source !== kept) source.release();
+      if (source !== pinnedSource) source.release();
     }
   }
 

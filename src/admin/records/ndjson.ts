@@ -78,15 +78,15 @@ export async function* recordLines(options: RecordLinesOptions): AsyncGenerator<
         merge.stop();
         break;
       }
-      const reading = merge.next();
+      const pendingRead = merge.next();
       if (chunk.length >= CHUNK_CHARACTERS) {
         // The read can fail before it is awaited below, and an unhandled rejection would end the process.
-        reading?.catch(() => undefined);
+        pendingRead?.catch(() => undefined);
         yield chunk;
         chunk = '';
         await nextTurn();
       }
-      if (reading !== undefined) await reading;
+      if (pendingRead !== undefined) await pendingRead;
     }
   } catch (thrown) {
     options.onError(thrown);
@@ -95,19 +95,22 @@ export async function* recordLines(options: RecordLinesOptions): AsyncGenerator<
     // Also runs when the client disconnects.
     merge.close();
   }
-  const remaining = merge.remaining;
+  const remainingSpans = merge.remaining;
   const end = {
     records,
     scannedBytes: options.bytesMax - budget.bytesLeft,
-    ...(options.progressOf && progress(options.progressOf, remaining)),
-    next: remaining.length === 0 ? null : writeRecordCursor(options.topicId, remaining),
+    ...(options.progressOf && scanProgress(options.progressOf, remainingSpans)),
+    next: remainingSpans.length === 0 ? null : writeRecordCursor(options.topicId, remainingSpans),
     ...(error === undefined ? {} : { error: { code: error.code, message: error.message } }),
   };
   yield `${chunk}${JSON.stringify({ end })}\n`;
 }
 
-function progress(requested: readonly PartitionSpan[], remaining: readonly PartitionSpan[]) {
-  const offsets = (spans: readonly PartitionSpan[]) =>
+function scanProgress(requestedSpans: readonly PartitionSpan[], remainingSpans: readonly PartitionSpan[]) {
+  const countOffsets = (spans: readonly PartitionSpan[]) =>
     spans.reduce((sum, { from, to }) => sum + Math.max(0, to - from), 0);
-  return { scannedOffsets: offsets(requested) - offsets(remaining), remainingOffsets: offsets(remaining) };
+  return {
+    scannedOffsets: countOffsets(requestedSpans) - countOffsets(remainingSpans),
+    remainingOffsets: countOffsets(remainingSpans),
+  };
 }

@@ -49,8 +49,8 @@ export async function resolveReadPosition(
     case 'before-end':
       return clamp(end - position.count);
     case 'time': {
-      const found = await partition.offsetForTime(position.timestampMs, upTo);
-      return found === undefined ? end : clamp(found.offset);
+      const record = await partition.offsetForTime(position.timestampMs, upTo);
+      return record === undefined ? end : clamp(record.offset);
     }
     default:
       throw new TypeError(`unknown position ${position satisfies never}`);

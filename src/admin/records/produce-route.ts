@@ -98,8 +98,8 @@ export function produceRoutes(server: HttpServer, { hub }: AdminTarget, { bodies
       const topicHeaders = headers
         .filter(({ bytes, nameEnd, isNull }) => !isNull && TOPIC_HEADER.equals(bytes.subarray(0, nameEnd)))
         .map(({ bytes, nameEnd }) => bytes.subarray(nameEnd));
-      const forbidden = guard.forbiddenTopic(key, topicHeaders);
-      if (forbidden !== undefined) throw denial(hub.access, principal, 'write', 'mqtt', forbidden);
+      const forbiddenTopic = guard.forbiddenTopic(key, topicHeaders);
+      if (forbiddenTopic !== undefined) throw denial(hub.access, principal, 'write', 'mqtt', forbiddenTopic);
     }
   }
 
@@ -120,11 +120,11 @@ export function produceRoutes(server: HttpServer, { hub }: AdminTarget, { bodies
 /** @throws AdminError with per-record results if any append failed */
 function toResponse(outcomes: readonly RecordOutcome[]): { records: z.output<typeof outcomeSchema>[] } {
   const records = [...outcomes];
-  const failed = outcomes.find((outcome) => 'error' in outcome);
-  if (failed === undefined || !('error' in failed)) return { records };
-  const count = outcomes.filter((outcome) => 'error' in outcome).length;
-  const { code, message } = failed.error;
-  throw new AdminError(code, `${count} of ${outcomes.length} records were not appended: ${message}`, {
+  const firstFailure = outcomes.find((outcome) => 'error' in outcome);
+  if (firstFailure === undefined || !('error' in firstFailure)) return { records };
+  const failureCount = outcomes.filter((outcome) => 'error' in outcome).length;
+  const { code, message } = firstFailure.error;
+  throw new AdminError(code, `${failureCount} of ${outcomes.length} records were not appended: ${message}`, {
     ...(ERROR_STATUS[code] === 503 ? { hint: 'retry the failed records' } : {}),
     partial: { records },
   });

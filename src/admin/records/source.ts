@@ -157,7 +157,7 @@ export class RecordSource {
       const { partition, offset } = this;
       const result = await partition.read({ offset, maxBytes: this.#readBytes, upTo: this.#upTo });
       if (result.refused === undefined) return result;
-      if (result.refused !== 'offset-out-of-range') throw this.#failure(result);
+      if (result.refused !== 'offset-out-of-range') throw this.#readError(result);
       // Either the log was truncated, or retention moved its start past this offset.
       if (offset >= partition.logStartOffset) return undefined;
       this.offset = partition.logStartOffset;
@@ -165,7 +165,7 @@ export class RecordSource {
     }
   }
 
-  #failure(result: Parameters<typeof rejectionError>[0]): AdminError {
+  #readError(result: Parameters<typeof rejectionError>[0]): AdminError {
     return rejectionError(result, {
       field: 'partition',
       hint: 'use partition= to select the other partitions',

@@ -2,7 +2,7 @@
 import type { SecurityError } from '../../../protocols/port/index.ts';
 import { AdminError, type ErrorCode } from '../http/errors.ts';
 
-const CODES: Readonly<Record<SecurityError['error'], ErrorCode>> = {
+const SECURITY_CODES: Readonly<Record<SecurityError['error'], ErrorCode>> = {
   disabled: 'conflict',
   invalid: 'invalid_request',
   'not-found': 'not_found',
@@ -18,7 +18,7 @@ export const CHANGE_ERRORS = ['conflict', 'declared', 'limit_reached', 'storage'
 
 /** @throws AdminError if the result is an error */
 export function requireSuccess<Result extends object | undefined>(result: Result | SecurityError): Result {
-  if (isError(result)) throw new AdminError(CODES[result.error], result.message);
+  if (isError(result)) throw new AdminError(SECURITY_CODES[result.error], result.message);
   return result;
 }
 

@@ -81,7 +81,7 @@ export function quotaRoutes(server: HttpServer, { hub }: AdminTarget): void {
       if (changes.size === 0)
         throw new AdminError('invalid_request', 'specify at least one rate', { field: 'body' });
       requireSuccess(await hub.quotas.alter(principal, query, changes));
-      return quotaItem(find(query) ?? { ...query, rates: {}, source: 'runtime' });
+      return quotaItem(findQuota(query) ?? { ...query, rates: {}, source: 'runtime' });
     },
   });
 
@@ -95,14 +95,14 @@ export function quotaRoutes(server: HttpServer, { hub }: AdminTarget): void {
       response: { 204: z.null().meta({ description: 'The quota was deleted.' }), ...errorResponses },
     },
     handler: async ({ principal, query }, reply) => {
-      if (checkEntity(query) === undefined && find(query) === undefined)
+      if (checkEntity(query) === undefined && findQuota(query) === undefined)
         throw new AdminError('not_found', 'no quota has exactly this user and client ID');
       requireSuccess(await hub.quotas.alter(principal, query, new Map(QUOTA_KEYS.map((key) => [key, null]))));
       return reply.code(204).send(null);
     },
   });
 
-  function find({ user, clientId }: QuotaEntity): QuotaView | undefined {
+  function findQuota({ user, clientId }: QuotaEntity): QuotaView | undefined {
     return hub.quotas.list().find((quota) => quota.user === user && quota.clientId === clientId);
   }
 }

@@ -84,11 +84,11 @@ export function ruleRoutes(server: HttpServer, { hub }: AdminTarget): void {
       response: { 200: rulePage, ...errorResponses },
     },
     handler: ({ query }) => {
-      const sorted = hub.rules
+      const sortedRules = hub.rules
         .list()
         .map((rule) => ({ rule, key: `${rule.user} ${rule.kind} ${rule.name} ${rule.id}` }))
         .sort((a, b) => (a.key < b.key ? -1 : 1));
-      const { items, next } = paginate(sorted, ({ key }) => key, query);
+      const { items, next } = paginate(sortedRules, ({ key }) => key, query);
       return { items: items.map(({ rule }) => ruleItem(rule)), next };
     },
   });
@@ -104,8 +104,8 @@ export function ruleRoutes(server: HttpServer, { hub }: AdminTarget): void {
       response: { 201: rulePage, ...errorResponses },
     },
     handler: async ({ principal, body }, reply) => {
-      const added = requireSuccess(await hub.rules.add(principal, body.rules));
-      return reply.code(201).send({ items: added.map(ruleItem), next: null });
+      const addedRules = requireSuccess(await hub.rules.add(principal, body.rules));
+      return reply.code(201).send({ items: addedRules.map(ruleItem), next: null });
     },
   });
 

@@ -76,8 +76,8 @@ export function userRoutes(server: HttpServer, { hub }: AdminTarget): void {
       response: { 200: userPage, ...errorResponses },
     },
     handler: ({ query }) => {
-      const sorted = hub.users.list().toSorted((a, b) => (a.name < b.name ? -1 : 1));
-      const { items, next } = paginate(sorted, (user) => user.name, query);
+      const sortedUsers = hub.users.list().toSorted((a, b) => (a.name < b.name ? -1 : 1));
+      const { items, next } = paginate(sortedUsers, (user) => user.name, query);
       return { items: items.map(userItem), next };
     },
   });
@@ -162,8 +162,8 @@ export function userRoutes(server: HttpServer, { hub }: AdminTarget): void {
     },
     handler: async ({ principal, params, body }, reply) => {
       const options = { label: body.label ?? '', expiresAtMs: body.expiresAtMs ?? undefined };
-      const created = requireSuccess(await hub.users.createToken(principal, params.name, options));
-      return reply.code(201).send({ ...tokenItem(created), token: created.token });
+      const createdToken = requireSuccess(await hub.users.createToken(principal, params.name, options));
+      return reply.code(201).send({ ...tokenItem(createdToken), token: createdToken.token });
     },
   });
 

@@ -9,29 +9,29 @@ export interface TailRates {
 /** Limits the records and bytes per second that one tail stream sends. */
 export class TailRateLimiter {
   readonly #clock: Clock;
-  readonly #rows: TokenBucket;
-  readonly #bytes: TokenBucket;
+  readonly #recordBucket: TokenBucket;
+  readonly #byteBucket: TokenBucket;
 
   constructor(rates: TailRates, clock: Clock) {
     this.#clock = clock;
-    this.#rows = new TokenBucket(rates.rowsPerSecond, clock.monotonic());
-    this.#bytes = new TokenBucket(rates.bytesPerSecond, clock.monotonic());
+    this.#recordBucket = new TokenBucket(rates.rowsPerSecond, clock.monotonic());
+    this.#byteBucket = new TokenBucket(rates.bytesPerSecond, clock.monotonic());
   }
 
   /** Whether a record may be sent now. A record larger than the byte budget is sent and delays later records. */
   get canSend(): boolean {
     const nowMs = this.#clock.monotonic();
-    return this.#rows.waitMs(nowMs) + this.#bytes.waitMs(nowMs) === 0;
+    return this.#recordBucket.waitMs(nowMs) + this.#byteBucket.waitMs(nowMs) === 0;
   }
 
   spend(bytes: number): void {
-    this.#rows.spend(1);
-    this.#bytes.spend(bytes);
+    this.#recordBucket.spend(1);
+    this.#byteBucket.spend(bytes);
   }
 
   /** Milliseconds until the next record may be sent; at least 1. */
   get waitMs(): number {
     const nowMs = this.#clock.monotonic();
-    return Math.max(this.#rows.waitMs(nowMs), this.#bytes.waitMs(nowMs), 1);
+    return Math.max(this.#recordBucket.waitMs(nowMs), this.#byteBucket.waitMs(nowMs), 1);
   }
 }

@@ -27,7 +27,7 @@ import { parseEventId, type TailPosition } from './position.ts';
 import { TailRateLimiter, type TailRates } from './rate-limit.ts';
 import { Tail } from './tail.ts';
 
-const RATES: TailRates = {
+const RATE_LIMITS: TailRates = {
   rowsPerSecond: 5000,
   bytesPerSecond: 8 * 1024 * 1024,
 };
@@ -116,7 +116,7 @@ export function tailRoute(
           includesNewPartitions: query.partition === undefined,
           visibility: visibilityOf(query),
           overflow: query.overflow ?? 'drop',
-          rateLimit: new TailRateLimiter(RATES, hub.clock),
+          rateLimit: new TailRateLimiter(RATE_LIMITS, hub.clock),
         },
         () => tails.delete(tail),
       );
@@ -128,15 +128,15 @@ export function tailRoute(
 
   /** The topic may have been deleted or extended during the offset lookups. */
   function refreshTopic(topic: TopicView, position: TailPosition, includesNewPartitions: boolean): TopicView {
-    const current = hub.topics.getById(topic.topicId);
-    if (current === undefined) {
+    const currentTopic = hub.topics.getById(topic.topicId);
+    if (currentTopic === undefined) {
       throw new AdminError('not_found', `topic ${topic.name} was deleted`, { field: 'topic' });
     }
     if (includesNewPartitions) {
-      for (const { partition } of current.partitions)
+      for (const { partition } of currentTopic.partitions)
         if (!position.has(partition)) position.set(partition, 0);
     }
-    return current;
+    return currentTopic;
   }
 
   async function startPosition(
@@ -159,8 +159,8 @@ export function tailRoute(
     }
     const from = parsePositionParam(query.from ?? 'end', 'from', hub.clock.now());
     const upTo = visibilityOf(query);
-    const ends = partitions.map((partition) => ({ partition, end: visibleEndOffset(partition, upTo) }));
-    const offsets = await mapConcurrently(ends, LOOKUP_CONCURRENCY, async ({ partition, end }) => {
+    const endOffsets = partitions.map((partition) => ({ partition, end: visibleEndOffset(partition, upTo) }));
+    const offsets = await mapConcurrently(endOffsets, LOOKUP_CONCURRENCY, async ({ partition, end }) => {
       try {
         return [partition.partition, await resolveReadPosition(partition, from, end, upTo)] as const;
       } catch (error) {

@@ -51,7 +51,7 @@ export class Tail {
   readonly #tailers = new Map<number, TailerHandle>();
   readonly #onEnded: () => void;
   readonly #stopWatching: () => void;
-  #dropped = 0;
+  #droppedRecords = 0;
   #timer: Timer | undefined;
   #lastWriteAtMs: number;
   #isEnded = false;
@@ -65,14 +65,14 @@ export class Tail {
     this.#onEnded = onEnded;
     this.#lastWriteAtMs = hub.clock.monotonic();
     this.#sendEvent('start', JSON.stringify({ topic: topic.name, partitions: [...position.keys()] }));
-    for (const number of position.keys()) {
-      const partition = topic.partitions[number];
+    for (const partitionIndex of position.keys()) {
+      const partition = topic.partitions[partitionIndex];
       if (partition !== undefined) this.#tailPartition(partition);
     }
-    this.#stopWatching = hub.topics.onChange(({ kind, topic: changed }) => {
-      if (changed.topicId !== topic.topicId) return;
+    this.#stopWatching = hub.topics.onChange(({ kind, topic: changedTopic }) => {
+      if (changedTopic.topicId !== topic.topicId) return;
       if (kind === 'deleted') this.end('the topic was deleted');
-      else if (kind === 'extended' && options.includesNewPartitions) this.#tailNewPartitions(changed);
+      else if (kind === 'extended' && options.includesNewPartitions) this.#tailNewPartitions(changedTopic);
     });
     output.once('close', () => this.end(undefined));
     this.#tick();
@@ -86,7 +86,7 @@ export class Tail {
     this.#timer?.cancel();
     for (const tailer of this.#tailers.values()) tailer.close();
     const { output } = this.#options;
-    if (reason !== undefined) output.end(this.#event('end', JSON.stringify({ reason })));
+    if (reason !== undefined) output.end(this.#formatEvent('end', JSON.stringify({ reason })));
     else output.destroy();
     this.#onEnded();
   }
@@ -102,21 +102,21 @@ export class Tail {
 
   #tailPartition(partition: Partition): void {
     const { hub, position, visibility } = this.#options;
-    const number = partition.partition;
+    const partitionIndex = partition.partition;
     const cursor = hub.cursor();
     const tailer = hub.follow(partition, {
-      fromOffset: position.get(number) ?? 0,
+      fromOffset: position.get(partitionIndex) ?? 0,
       maxBytes: READ_BYTES,
       visibility,
-      onRange: (range) => this.#sendRange(number, cursor, range),
+      onRange: (range) => this.#sendRange(partitionIndex, cursor, range),
       onSkip: (fromOffset, toOffset) => {
-        position.set(number, toOffset);
-        this.#sendEvent('skipped', JSON.stringify({ partition: number, fromOffset, toOffset }));
+        position.set(partitionIndex, toOffset);
+        this.#sendEvent('skipped', JSON.stringify({ partition: partitionIndex, fromOffset, toOffset }));
       },
       onError: (code, message) =>
-        this.#sendEvent('error', JSON.stringify({ partition: number, code, message })),
+        this.#sendEvent('error', JSON.stringify({ partition: partitionIndex, code, message })),
     });
-    this.#tailers.set(number, tailer);
+    this.#tailers.set(partitionIndex, tailer);
   }
 
   /** Returns a promise to apply backpressure in `wait` mode. */
@@ -169,17 +169,17 @@ export class Tail {
 
   #recordEvent(partition: number, cursor: RecordCursor): string {
     const { position, encodings, rateLimit, counters } = this.#options;
-    const dropped = this.#droppedEvent();
+    const droppedEvent = this.#droppedEvent();
     position.set(partition, cursor.offset + 1);
     counters.recordsDelivered++;
     const data = recordJson(cursor, this.#topicJson, partition, encodings);
     rateLimit.spend(data.length);
     const id = position.size <= ID_PER_RECORD_PARTITIONS_MAX ? `id: ${formatEventId(position)}\n` : '';
-    return `${dropped}${id}event: record\ndata: ${data}\n\n`;
+    return `${droppedEvent}${id}event: record\ndata: ${data}\n\n`;
   }
 
   #dropRecord(partition: number, cursor: RecordCursor): void {
-    this.#dropped++;
+    this.#droppedRecords++;
     this.#options.position.set(partition, cursor.offset + 1);
   }
 
@@ -189,10 +189,10 @@ export class Tail {
   }
 
   #droppedEvent(): string {
-    if (this.#dropped === 0) return '';
-    const records = this.#dropped;
-    this.#dropped = 0;
-    return this.#event('dropped', JSON.stringify({ records }));
+    if (this.#droppedRecords === 0) return '';
+    const records = this.#droppedRecords;
+    this.#droppedRecords = 0;
+    return this.#formatEvent('dropped', JSON.stringify({ records }));
   }
 
   /** Resolves when the output drains or closes, or when the rate limit may allow more. */
@@ -231,10 +231,10 @@ export class Tail {
   }
 
   #sendEvent(event: string, data: string): void {
-    if (!this.#isEnded) this.#write(this.#event(event, data));
+    if (!this.#isEnded) this.#write(this.#formatEvent(event, data));
   }
 
-  #event(event: string, data: string): string {
+  #formatEvent(event: string, data: string): string {
     return `id: ${formatEventId(this.#options.position)}\nevent: ${event}\ndata: ${data}\n\n`;
   }
 
@@ -243,7 +243,7 @@ export class Tail {
     const { hub, output, position } = this.#options;
     // Clients can ignore `position` events, which only update the last event ID.
     const needsPositionEvent = position.size > ID_PER_RECORD_PARTITIONS_MAX;
-    output.write(needsPositionEvent ? `${text}${this.#event('position', '{}')}` : text);
+    output.write(needsPositionEvent ? `${text}${this.#formatEvent('position', '{}')}` : text);
     this.#lastWriteAtMs = hub.clock.monotonic();
   }
 }

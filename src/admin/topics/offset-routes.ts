@@ -107,18 +107,18 @@ export function topicOffsetRoutes(server: HttpServer, { hub }: AdminTarget): voi
 }
 
 function parseQueries(at: string, nowMs: number): TimeQuery[] {
-  const parts = at.split(',');
-  if (parts.length > QUERIES_MAX) {
+  const queryTexts = at.split(',');
+  if (queryTexts.length > QUERIES_MAX) {
     throw new AdminError(
       'invalid_request',
-      `at: ${parts.length} queries exceed the limit of ${QUERIES_MAX}`,
+      `at: ${queryTexts.length} queries exceed the limit of ${QUERIES_MAX}`,
       {
         field: 'at',
       },
     );
   }
-  return parts.map((part) => {
-    const query = parseTimeQuery(part, nowMs);
+  return queryTexts.map((text) => {
+    const query = parseTimeQuery(text, nowMs);
     if ('message' in query)
       throw new AdminError('invalid_request', `at: ${query.message}`, {
         field: 'at',
@@ -163,18 +163,18 @@ async function lookUpOffset(partition: Partition, query: TimeQuery): Promise<Off
   switch (query.kind) {
     case 'earliest': {
       const offset = partition.logStartOffset;
-      return withoutTime(query.query, offset, offset < end ? 'found' : 'end');
+      return lookupWithoutTimestamps(query.query, offset, offset < end ? 'found' : 'end');
     }
     case 'latest':
-      return withoutTime(query.query, end, 'end');
+      return lookupWithoutTimestamps(query.query, end, 'end');
     case 'max-timestamp':
     case 'time': {
       const timestampMs = query.kind === 'time' ? query.timestampMs : null;
-      const found = await (timestampMs === null
+      const record = await (timestampMs === null
         ? partition.offsetOfMaxTimestamp('highWatermark')
         : partition.offsetForTime(timestampMs, 'highWatermark'));
-      if (!found) return { ...withoutTime(query.query, end, 'end'), timestampMs };
-      const { offset, timestampMs: recordTimestampMs } = found;
+      if (!record) return { ...lookupWithoutTimestamps(query.query, end, 'end'), timestampMs };
+      const { offset, timestampMs: recordTimestampMs } = record;
       return { query: query.query, timestampMs, offset, recordTimestampMs, reason: 'found' };
     }
     default:
@@ -182,6 +182,10 @@ async function lookUpOffset(partition: Partition, query: TimeQuery): Promise<Off
   }
 }
 
-function withoutTime(query: string, offset: number, reason: OffsetLookup['reason']): OffsetLookup {
+function lookupWithoutTimestamps(
+  query: string,
+  offset: number,
+  reason: OffsetLookup['reason'],
+): OffsetLookup {
   return { query, timestampMs: null, offset, recordTimestampMs: null, reason };
 }

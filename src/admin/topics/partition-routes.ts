@@ -186,16 +186,16 @@ export function topicPartitionRoutes(server: HttpServer, { hub }: AdminTarget): 
     handler: async (request) => {
       const partition = authorizedPartition(request);
       const { offset } = request.query;
-      const found = await partition.positionOf(offset);
-      if (found.refused !== undefined) {
-        throw rejectionError(found, { field: 'offset', hint: offsetRangeHint(partition) });
+      const location = await partition.positionOf(offset);
+      if (location.refused !== undefined) {
+        throw rejectionError(location, { field: 'offset', hint: offsetRangeHint(partition) });
       }
-      const { segmentBaseOffset, file, position, baseOffset, lastOffset, leaderEpoch } = found;
+      const { segmentBaseOffset, file, position, baseOffset, lastOffset, leaderEpoch } = location;
       const batch = {
         baseOffset,
         lastOffset,
-        records: found.recordCount,
-        bytes: found.byteLength,
+        records: location.recordCount,
+        bytes: location.byteLength,
         leaderEpoch,
       };
       return { offset, segmentBaseOffset, file, position, batch };
@@ -260,8 +260,8 @@ function deletionResponse(
     logStart: result.refused === undefined ? result.logStartOffset : null,
     error: result.refused === undefined ? null : result.message,
   }));
-  const failed = results.find((result): result is ReadRejected => result.refused !== undefined);
-  if (failed === undefined) return { partitions };
-  const { code, message } = rejectionError(failed);
+  const firstFailure = results.find((result): result is ReadRejected => result.refused !== undefined);
+  if (firstFailure === undefined) return { partitions };
+  const { code, message } = rejectionError(firstFailure);
   throw new AdminError(code, message, { field: 'partitions', partial: { partitions } });
 }

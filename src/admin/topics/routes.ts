@@ -71,16 +71,19 @@ export function topicRoutes(server: HttpServer, { hub }: AdminTarget): void {
     },
     handler: (request) => {
       const { sort = 'name', internal = true } = request.query;
-      const visible = topics
+      const visibleTopics = topics
         .list()
         .filter((topic) => internal || !topic.internal)
         .filter(({ name }) => access.allows(request.principal, 'describe', 'topic', name));
       if (sort !== 'name') {
-        const matching = paginate(visible, ({ name }) => name, { ...request.query, limit: visible.length });
-        const items = matching.items.map((topic) => topicItem(topic, topics));
+        const searchResults = paginate(visibleTopics, ({ name }) => name, {
+          ...request.query,
+          limit: visibleTopics.length,
+        });
+        const items = searchResults.items.map((topic) => topicItem(topic, topics));
         return { items: largest(items, (item) => item[sort], nameQuery(request.query).limit), next: null };
       }
-      const page = paginate(visible, ({ name }) => name, request.query);
+      const page = paginate(visibleTopics, ({ name }) => name, request.query);
       return { items: page.items.map((topic) => topicItem(topic, topics)), next: page.next };
     },
   });
@@ -145,7 +148,9 @@ export function topicRoutes(server: HttpServer, { hub }: AdminTarget): void {
       const expected = requireTopic(topics, name);
       const tag = request.headers['if-match'];
       if (!matchesEntityTag(tag, entityTag(expected, topics))) throw staleTagError(name);
-      const changes = Object.entries(request.body.config).map(([entry, value]) => changeOf(entry, value));
+      const changes = Object.entries(request.body.config).map(([entry, value]) =>
+        toConfigChange(entry, value),
+      );
       const error = await topics.alterConfig(name, changes, tag === undefined ? {} : { expected });
       if (error?.error === 'conflict' && tag !== undefined) throw staleTagError(name);
       if (error !== undefined) throw topicError(error);
@@ -186,7 +191,7 @@ export function topicRoutes(server: HttpServer, { hub }: AdminTarget): void {
   }
 }
 
-function changeOf(name: string, value: z.output<typeof configValue> | null): TopicConfigChange {
+function toConfigChange(name: string, value: z.output<typeof configValue> | null): TopicConfigChange {
   if (value === null) return { name, operation: 'delete', value: '' };
   return { name, operation: 'set', value: String(value) };
 }

@@ -71,15 +71,15 @@ export function transactionRoutes(server: HttpServer, target: AdminTarget): void
       response: { 200: transactionPage, ...errorResponses },
     },
     handler: (request) => {
-      const visible = target.transactions
+      const visibleTransactions = target.transactions
         .list()
         .filter(({ state }) => state === (request.query.state ?? state))
         .filter(({ transactionalId }) =>
           hub.access.allows(request.principal, 'describe', 'transactional-id', transactionalId),
         )
         .sort((left, right) => (left.transactionalId < right.transactionalId ? -1 : 1));
-      const page = paginate(visible, ({ transactionalId }) => transactionalId, request.query);
-      return { items: page.items.map(itemOf), next: page.next };
+      const page = paginate(visibleTransactions, ({ transactionalId }) => transactionalId, request.query);
+      return { items: page.items.map(toTransactionItem), next: page.next };
     },
   });
 
@@ -95,7 +95,7 @@ export function transactionRoutes(server: HttpServer, target: AdminTarget): void
     handler: (request) => {
       const transactionalId = request.params.transaction;
       requireAccess(hub.access, request.principal, 'describe', 'transactional-id', transactionalId);
-      return transactionOf(requireTransaction(target, transactionalId));
+      return toTransactionDetail(requireTransaction(target, transactionalId));
     },
   });
 
@@ -115,7 +115,7 @@ export function transactionRoutes(server: HttpServer, target: AdminTarget): void
       const failure = await target.transactions.abort(transactionalId);
       if (failure !== undefined)
         throw new AdminError(ABORT_CODES[failure.error], failure.message, { field: 'transaction' });
-      return transactionOf(requireTransaction(target, transactionalId));
+      return toTransactionDetail(requireTransaction(target, transactionalId));
     },
   });
 }
@@ -128,13 +128,13 @@ function requireTransaction(target: AdminTarget, transactionalId: string): Trans
   });
 }
 
-function itemOf(transaction: TransactionView): z.output<typeof itemSchema> {
+function toTransactionItem(transaction: TransactionView): z.output<typeof itemSchema> {
   const { transactionalId, state, producerId, producerEpoch, timeoutMs, updatedAtMs } = transaction;
   const startedAtMs = transaction.startedAtMs < 0 ? null : transaction.startedAtMs;
   return { transactionalId, state, producerId, producerEpoch, timeoutMs, startedAtMs, updatedAtMs };
 }
 
-function transactionOf(transaction: TransactionView): z.output<typeof transactionSchema> {
+function toTransactionDetail(transaction: TransactionView): z.output<typeof transactionSchema> {
   const partitions = transaction.partitions.map(({ topic, partition }) => ({ topic, partition }));
-  return { ...itemOf(transaction), partitions, groups: [...transaction.groups] };
+  return { ...toTransactionItem(transaction), partitions, groups: [...transaction.groups] };
 }

@@ -93,10 +93,10 @@ function addRuleCommand(cli: CommandLine, parent: Command, effect: AccessRule['e
     .argument('<operations>', `comma-separated: all, ${OPERATIONS}`)
     .option('--from <cidr>', 'apply only to these client addresses')
     .action(
-      adminAction(cli, async (admin, options: ResourceOptions, user: string, list: string) => {
-        const { kind, name } = resourceOf(options);
+      adminAction(cli, async (admin, options: ResourceOptions, user: string, operationList: string) => {
+        const { kind, name } = selectedResource(options);
         const prefixed = kind !== 'mqtt' && name !== '*' && name.endsWith('*');
-        const operations = list.split(',').map((operation) => operation.trim().toLowerCase());
+        const operations = operationList.split(',').map((operation) => operation.trim().toLowerCase());
         const resource = { kind, name: prefixed ? name.slice(0, -1) : name, prefixed };
         const body = { rules: [{ user, from: options.from, effect, operations, ...resource }] };
         const { items } = await admin.request<{ items: RuleItem[] }>('POST', RULES_PATH, { body });
@@ -123,7 +123,13 @@ function addTestCommand(cli: CommandLine, parent: Command): void {
     .action(
       adminAction(cli, async (admin, options: ResourceOptions, user: string, operation: string) => {
         const { from, clientId } = options;
-        const body = { user, operation: operation.toLowerCase(), from, clientId, ...resourceOf(options) };
+        const body = {
+          user,
+          operation: operation.toLowerCase(),
+          from,
+          clientId,
+          ...selectedResource(options),
+        };
         const decision = await admin.request<DecisionItem>('POST', '/api/v1/access/test', { body });
         print(cli.io, options, decision, ({ allowed, reason, rule }, columns) => {
           const ruleTable = rule === null ? '' : `\n${table(HEADINGS, [itemCells(rule)], columns)}`;
@@ -152,15 +158,15 @@ function addResourceOptions(command: Command): Command {
   return command;
 }
 
-function resourceOf({ mqtt, topic, group, transactionalId, cluster }: ResourceOptions): {
+function selectedResource({ mqtt, topic, group, transactionalId, cluster }: ResourceOptions): {
   kind: string;
   name: string;
 } {
   const names = { mqtt, topic, group, 'transactional-id': transactionalId, cluster: cluster && '*' };
-  const [resource, ...others] = Object.entries(names).flatMap(([kind, name]) =>
+  const [resource, ...extraResources] = Object.entries(names).flatMap(([kind, name]) =>
     name === undefined ? [] : { kind, name },
   );
-  if (resource !== undefined && others.length === 0) return resource;
+  if (resource !== undefined && extraResources.length === 0) return resource;
   throw new CommandError(
     'Specify exactly one of --mqtt, --topic, --group, --transactional-id and --cluster.',
     EXIT.usage,
@@ -180,10 +186,10 @@ async function importRules(
   for (const { line, message } of warnings) io.err(`${file}:${line}: warning: ${message}\n`);
   if (options.dryRun) return printItems(io, options, rules, RULE_HEADINGS, ruleCells);
   // Deny rules go first, so that an interrupted import never grants more than the file does.
-  const ordered = ['deny', 'allow'].flatMap((effect) => rules.filter((rule) => rule.effect === effect));
-  for (let start = 0; start < ordered.length; start += RULES_PER_REQUEST)
+  const orderedRules = ['deny', 'allow'].flatMap((effect) => rules.filter((rule) => rule.effect === effect));
+  for (let start = 0; start < orderedRules.length; start += RULES_PER_REQUEST)
     await admin.request('POST', RULES_PATH, {
-      body: { rules: ordered.slice(start, start + RULES_PER_REQUEST) },
+      body: { rules: orderedRules.slice(start, start + RULES_PER_REQUEST) },
     });
   print(io, options, { imported: rules.length }, ({ imported }) => `Rules imported: ${imported}.\n`);
 }

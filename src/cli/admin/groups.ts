@@ -37,7 +37,7 @@ interface GroupOffsets {
   readonly partitions: readonly ConsumedPartition[];
 }
 
-interface Reset {
+interface OffsetResetResult {
   readonly groupId: string;
   readonly dryRun: boolean;
   readonly partitions: readonly {
@@ -98,7 +98,7 @@ export function addGroupCommands(cli: CommandLine): void {
     .argument('<group>')
     .action(
       adminAction(cli, async (admin, options: AdminOptions, group: string) => {
-        const response = await admin.request<GroupOffsets>('GET', `${pathOf(group)}/offsets`);
+        const response = await admin.request<GroupOffsets>('GET', `${groupPath(group)}/offsets`);
         print(io, options, response, ({ groupId, state, partitions }, columns) =>
           table(['GROUP', 'STATE'], [[groupId, state]], columns).concat('\n', lagTable(partitions, columns)),
         );
@@ -126,7 +126,9 @@ export function addGroupCommands(cli: CommandLine): void {
           ...(topic === undefined ? {} : { topics: topic }),
           ...(dryRun === true ? { dryRun } : {}),
         };
-        const response = await admin.request<Reset>('POST', `${pathOf(group)}/offsets:reset`, { body });
+        const response = await admin.request<OffsetResetResult>('POST', `${groupPath(group)}/offsets:reset`, {
+          body,
+        });
         print(io, options, response, ({ partitions }, columns) =>
           table(
             ['TOPIC', 'PARTITION', 'BEFORE', response.dryRun ? 'AFTER (DRY RUN)' : 'AFTER'],
@@ -143,7 +145,7 @@ export function addGroupCommands(cli: CommandLine): void {
     argument: '<group>',
     example: 'billing',
     done: 'deleted',
-    pathOf,
+    pathOf: groupPath,
     format: (group) => `Deleted group ${group}.`,
   });
 }
@@ -167,4 +169,4 @@ export function lagTable(partitions: readonly ConsumedPartition[], columns?: num
   );
 }
 
-const pathOf = (group: string): string => `/api/v1/groups/${encodeURIComponent(group)}`;
+const groupPath = (group: string): string => `/api/v1/groups/${encodeURIComponent(group)}`;

@@ -83,14 +83,14 @@ export function addMappingCommands(cli: CommandLine): void {
               : { topic: name };
         const path = '/api/v1/mappings:resolve';
         const response = await admin.request<Readonly<Record<string, unknown>>>('POST', path, { body });
-        print(io, options, response, resolvedTable);
+        print(io, options, response, formatResolvedMapping);
       }),
     );
 }
 
-function resolvedTable(response: Readonly<Record<string, unknown>>, columns?: number): string {
-  const { topics, ...rest } = response;
-  const rows = Object.entries(rest).map(([name, value]): Cell[] => [
+function formatResolvedMapping(response: Readonly<Record<string, unknown>>, columns?: number): string {
+  const { topics, ...scalarFields } = response;
+  const rows = Object.entries(scalarFields).map(([name, value]): Cell[] => [
     name,
     value === null ? null : String(value),
   ]);

@@ -15,7 +15,7 @@ import {
 } from '../subcommands.ts';
 import { type Cell, table } from '../terminal/table.ts';
 
-const PATH = '/api/v1/quotas';
+const QUOTAS_PATH = '/api/v1/quotas';
 const HEADINGS = ['USER', 'CLIENT', 'PRODUCE/S', 'FETCH/S', 'MESSAGES/S', 'SOURCE'];
 const EXAMPLES = `
 Examples:
@@ -42,7 +42,7 @@ export function addQuotaCommands(cli: CommandLine): void {
   addList<QuotaItem>(cli, quotas, {
     description: 'list quotas',
     nameField: 'user',
-    path: PATH,
+    path: QUOTAS_PATH,
     headings: HEADINGS,
     cellsOf: quotaCells,
   });
@@ -60,7 +60,7 @@ export function addQuotaCommands(cli: CommandLine): void {
           consumerByteRate: toJson(options.consumerByteRate),
           producerMessageRate: toJson(options.producerMessageRate),
         };
-        const path = PATH + query({ user, clientId: options.clientId });
+        const path = QUOTAS_PATH + query({ user, clientId: options.clientId });
         const response = await admin.request<QuotaItem>('PATCH', path, { body });
         print(cli.io, options, response, (quota, columns) => table(HEADINGS, [quotaCells(quota)], columns));
       }),
@@ -71,7 +71,7 @@ export function addQuotaCommands(cli: CommandLine): void {
   ]).action(
     adminAction(cli, async (admin, options: EntityOptions, user: string | undefined) => {
       const entity = { user, clientId: options.clientId };
-      await admin.request('DELETE', PATH + query(entity));
+      await admin.request('DELETE', QUOTAS_PATH + query(entity));
       print(cli.io, options, { deleted: entity }, () => 'Deleted the quota.\n');
     }),
   );

@@ -2,16 +2,16 @@ import type { AdminOptions } from '../admin-client.ts';
 import { CommandError } from '../command-error.ts';
 import { addAdminCommand, adminAction, type CommandLine } from '../subcommands.ts';
 
-interface Problem {
+interface ConfigProblem {
   readonly source: string;
   readonly key: string;
   readonly message: string;
   readonly hint?: string;
 }
 
-interface Outcome {
+interface ReloadOutcome {
   readonly ok: boolean;
-  readonly problems: readonly Problem[];
+  readonly problems: readonly ConfigProblem[];
   readonly applied: readonly string[];
   readonly needsRestart: readonly string[];
   readonly unchanged: readonly string[];
@@ -30,7 +30,7 @@ export function addReloadCommand(cli: CommandLine): void {
   const { program, io } = cli;
   addAdminCommand(program, 'reload', 'reload the configuration of a running hub', EXAMPLES).action(
     adminAction(cli, async (admin, options: AdminOptions) => {
-      const outcome = await admin.request<Outcome>('POST', '/api/v1/config:reload');
+      const outcome = await admin.request<ReloadOutcome>('POST', '/api/v1/config:reload');
       if (options.output === 'json') io.out(`${JSON.stringify(outcome)}\n`);
       if (!outcome.ok) {
         const { applied } = outcome;
@@ -45,11 +45,11 @@ export function addReloadCommand(cli: CommandLine): void {
   );
 }
 
-function formatProblem({ source, key, message, hint }: Problem): string {
+function formatProblem({ source, key, message, hint }: ConfigProblem): string {
   return `${source}: ${key === '' ? '' : `${key}: `}${message}${hint === undefined ? '' : ` (${hint})`}`;
 }
 
-function formatOutcome({ applied, needsRestart, unchanged }: Outcome): string {
+function formatOutcome({ applied, needsRestart, unchanged }: ReloadOutcome): string {
   const lines = [
     ...formatKeys('applied', applied),
     ...formatKeys('needs a restart', needsRestart),

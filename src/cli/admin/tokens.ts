@@ -38,8 +38,8 @@ export function addTokenCommands(cli: CommandLine, users: Command): void {
       adminAction(cli, async (admin, options: CreateOptions, user: string) => {
         const { label, expires } = options;
         const body = { label, expiresAtMs: expires === undefined ? null : Date.now() + expires };
-        const created = await admin.request<{ token: string }>('POST', `${userPath(user)}/tokens`, { body });
-        print(io, options, created, ({ token }) => `${token}\n`);
+        const response = await admin.request<{ token: string }>('POST', `${userPath(user)}/tokens`, { body });
+        print(io, options, response, ({ token }) => `${token}\n`);
       }),
     );
   addAdminCommand(tokens, 'list', "list a user's tokens", [

@@ -57,7 +57,7 @@ export function addTopicCommands(cli: CommandLine): void {
     nameField: 'topic',
     path: '/api/v1/topics',
     headings: HEADINGS,
-    cellsOf,
+    cellsOf: topicCells,
   });
 
   addAdminCommand(topics, 'describe', "show a topic's partitions and configuration", [
@@ -67,10 +67,10 @@ export function addTopicCommands(cli: CommandLine): void {
     .argument('<topic>')
     .action(
       adminAction(cli, async (admin, options: AdminOptions, name: string) => {
-        const topic = await admin.request<Topic>('GET', pathOf(name));
+        const topic = await admin.request<Topic>('GET', topicPath(name));
         print(io, options, topic, formatTopic);
         if (options.output === 'json') return;
-        const offsets = await admin.request<Offsets>('GET', `${pathOf(name)}/offsets?at=latest`);
+        const offsets = await admin.request<Offsets>('GET', `${topicPath(name)}/offsets?at=latest`);
         const partitions = offsets.partitions.map((partition) => ({ ...partition, at: [] }));
         io.out(`\n${offsetsTable({ partitions }, io.columns)}`);
       }),
@@ -82,7 +82,7 @@ export function addTopicCommands(cli: CommandLine): void {
   ])
     .argument('<topic>')
     .option('-p, --partitions <number>', "partition count (default: the hub's setting)", parseInteger)
-    .option('-c, --config <name=value>', 'set a topic config (repeatable)', addEntry)
+    .option('-c, --config <name=value>', 'set a topic config (repeatable)', collectConfig)
     .action(
       adminAction(cli, async (admin, options: CreateOptions, topic: string) => {
         const { partitions, config = {} } = options;
@@ -97,14 +97,14 @@ export function addTopicCommands(cli: CommandLine): void {
     'topics alter orders --unset retention.ms --unset max.message.bytes',
   ])
     .argument('<topic>')
-    .option('-c, --config <name=value>', 'set a topic config (repeatable)', addEntry)
-    .option('--unset <name>', 'reset a topic config to its default (repeatable)', addUnset)
+    .option('-c, --config <name=value>', 'set a topic config (repeatable)', collectConfig)
+    .option('--unset <name>', 'reset a topic config to its default (repeatable)', collectUnsetConfig)
     .action(
       adminAction(cli, async (admin, options: AlterOptions, name: string) => {
         const config = { ...options.config, ...options.unset };
         if (Object.keys(config).length === 0)
           throw new CommandError('Nothing to change. Use --config or --unset.', EXIT.usage);
-        const response = await admin.request<Topic>('PATCH', pathOf(name), { body: { config } });
+        const response = await admin.request<Topic>('PATCH', topicPath(name), { body: { config } });
         print(io, options, response, changeFormatter(Object.keys(config)));
       }),
     );
@@ -116,7 +116,7 @@ export function addTopicCommands(cli: CommandLine): void {
     .argument('<count>', 'new total partition count', parseInteger)
     .action(
       adminAction(cli, async (admin, options: AdminOptions, name: string, count: number) => {
-        const response = await admin.request<Topic>('POST', `${pathOf(name)}/partitions`, {
+        const response = await admin.request<Topic>('POST', `${topicPath(name)}/partitions`, {
           body: { count },
         });
         print(io, options, response, changeFormatter([]));
@@ -129,7 +129,7 @@ export function addTopicCommands(cli: CommandLine): void {
     argument: '<topic>',
     example: 'orders',
     done: 'deleted',
-    pathOf,
+    pathOf: topicPath,
     format: (topic) => `Deleted topic ${topic}.`,
   });
 }
@@ -188,7 +188,7 @@ export function addOffsetsCommand(cli: CommandLine): void {
           const { at, partition } = options;
           const response = await admin.request<Offsets>(
             'GET',
-            `${pathOf(name)}/offsets${query({ at, partition })}`,
+            `${topicPath(name)}/offsets${query({ at, partition })}`,
           );
           print(cli.io, options, response, offsetsTable);
         },
@@ -217,11 +217,11 @@ function offsetsTable({ partitions }: Offsets, columns?: number): string {
   );
 }
 
-const pathOf = (topic: string): string => `/api/v1/topics/${encodeURIComponent(topic)}`;
+const topicPath = (topic: string): string => `/api/v1/topics/${encodeURIComponent(topic)}`;
 
 const HEADINGS = ['TOPIC', 'PARTITIONS', 'RECORDS', 'SIZE', 'POLICY', 'MANAGED BY'];
 
-function cellsOf(item: TopicItem) {
+function topicCells(item: TopicItem) {
   const { topic, partitions, records, bytes, cleanupPolicy, internal, declared } = item;
   const managedBy = internal ? 'hub' : declared ? 'config file' : null;
   return [topic, partitions, records, size(bytes), cleanupPolicy, managedBy];
@@ -229,8 +229,10 @@ function cellsOf(item: TopicItem) {
 
 function formatTopic(topic: Topic, columns?: number): string {
   const config = topic.config.map(({ name, value, source }) => [name, value, source]);
-  const head = table(HEADINGS, [cellsOf(topic)], columns);
-  return config.length === 0 ? head : `${head}\n${table(['CONFIG', 'VALUE', 'SOURCE'], config, columns)}`;
+  const summary = table(HEADINGS, [topicCells(topic)], columns);
+  return config.length === 0
+    ? summary
+    : `${summary}\n${table(['CONFIG', 'VALUE', 'SOURCE'], config, columns)}`;
 }
 
 /** Returns a formatter that shows only the named configs. */
@@ -239,7 +241,7 @@ function changeFormatter(names: readonly string[]) {
     formatTopic({ ...topic, config: topic.config.filter(({ name }) => names.includes(name)) }, columns);
 }
 
-function addEntry(text: string, previous: Readonly<Record<string, string>> | undefined) {
+function collectConfig(text: string, previous: Readonly<Record<string, string>> | undefined) {
   const separator = text.indexOf('=');
   if (separator < 1) throw new InvalidArgumentError('It must be name=value.');
   const name = text.slice(0, separator);
@@ -257,6 +259,6 @@ function expandUnits(name: string, value: string): string {
   );
 }
 
-function addUnset(name: string, previous: Readonly<Record<string, null>> | undefined) {
+function collectUnsetConfig(name: string, previous: Readonly<Record<string, null>> | undefined) {
   return { ...previous, [name]: null };
 }

@@ -44,7 +44,13 @@ export function addTransactionCommands(cli: CommandLine): void {
     'transactions list --output json | jq -r \'select(.state == "ongoing").transactionalId\'',
   ]).action(
     adminAction(cli, (admin, options: AdminOptions) =>
-      printItems(io, options, admin.items<TransactionItem>('/api/v1/transactions'), HEADINGS, cellsOf),
+      printItems(
+        io,
+        options,
+        admin.items<TransactionItem>('/api/v1/transactions'),
+        HEADINGS,
+        transactionCells,
+      ),
     ),
   );
 
@@ -55,7 +61,7 @@ export function addTransactionCommands(cli: CommandLine): void {
     .argument('<id>', 'transactional id')
     .action(
       adminAction(cli, async (admin, options: AdminOptions, id: string) =>
-        print(io, options, await admin.request<Transaction>('GET', pathOf(id)), formatTransaction),
+        print(io, options, await admin.request<Transaction>('GET', transactionPath(id)), formatTransaction),
       ),
     );
 
@@ -68,18 +74,18 @@ export function addTransactionCommands(cli: CommandLine): void {
         print(
           io,
           options,
-          await admin.request<Transaction>('POST', `${pathOf(id)}:abort`),
+          await admin.request<Transaction>('POST', `${transactionPath(id)}:abort`),
           formatTransaction,
         ),
       ),
     );
 }
 
-const pathOf = (id: string): string => `/api/v1/transactions/${encodeURIComponent(id)}`;
+const transactionPath = (id: string): string => `/api/v1/transactions/${encodeURIComponent(id)}`;
 
 const HEADINGS = ['TRANSACTIONAL ID', 'STATE', 'PRODUCER', 'EPOCH', 'TIMEOUT', 'OPEN SINCE', 'UPDATED'];
 
-function cellsOf(item: TransactionItem) {
+function transactionCells(item: TransactionItem) {
   const { transactionalId, state, producerId, producerEpoch, timeoutMs, startedAtMs, updatedAtMs } = item;
   return [
     transactionalId,
@@ -97,8 +103,8 @@ function formatTransaction(transaction: Transaction, columns?: number): string {
     ...transaction.partitions.map(({ topic, partition }) => ['topic', `${topic}:${partition}`]),
     ...transaction.groups.map((group) => ['group', group]),
   ];
-  const head = table(HEADINGS, [cellsOf(transaction)], columns);
+  const summary = table(HEADINGS, [transactionCells(transaction)], columns);
   return participants.length === 0
-    ? head
-    : `${head}\n${table(['KIND', 'WRITTEN TO'], participants, columns)}`;
+    ? summary
+    : `${summary}\n${table(['KIND', 'WRITTEN TO'], participants, columns)}`;
 }

@@ -6,9 +6,9 @@ import type { BenchOptions, BenchProtocol } from './run.ts';
 
 const RECORDS_MAX = 10_000_000;
 /** Every payload starts with a run ID and a timestamp. */
-const SIZE_MIN = 16;
-const SIZE_MAX = 512 * 1_024;
-const RATE_MAX = 10_000_000;
+const PAYLOAD_BYTES_MIN = 16;
+const PAYLOAD_BYTES_MAX = 512 * 1_024;
+const RECORDS_PER_SECOND_MAX = 10_000_000;
 
 const EXAMPLES = `
 Examples:
@@ -39,9 +39,13 @@ export function addBenchCommands(cli: CommandLine): void {
     const command = parent
       .command(protocol)
       .description(description)
-      .option('--records <count>', 'number of records', between(1, RECORDS_MAX), 100_000)
-      .option('--size <bytes>', 'payload size', between(SIZE_MIN, SIZE_MAX), 100)
-      .option('--rate <records>', 'records per second (default: unlimited)', between(1, RATE_MAX))
+      .option('--records <count>', 'number of records', integerInRange(1, RECORDS_MAX), 100_000)
+      .option('--size <bytes>', 'payload size', integerInRange(PAYLOAD_BYTES_MIN, PAYLOAD_BYTES_MAX), 100)
+      .option(
+        '--rate <records>',
+        'records per second (default: unlimited)',
+        integerInRange(1, RECORDS_PER_SECOND_MAX),
+      )
       .option('-t, --topic <topic>', 'topic to write to', 'bench')
       .addOption(outputOption('table'));
     if (protocol !== 'mqtt')
@@ -53,7 +57,7 @@ export function addBenchCommands(cli: CommandLine): void {
       command.option('--kafka-topic <topic>', 'topic to fetch (default: first level of the MQTT topic)');
     if (protocol !== 'kafka')
       command
-        .option('--qos <level>', '0, 1 or 2', between(0, 2), 1)
+        .option('--qos <level>', '0, 1 or 2', integerInRange(0, 2), 1)
         .option('--url <url>', 'MQTT listener (default: POLYLOG_MQTT, else mqtt://127.0.0.1:1883)');
     addCredentialOptions(command).addOption(mechanismOption());
     command.action(async (options: BenchOptions) => {
@@ -64,7 +68,7 @@ export function addBenchCommands(cli: CommandLine): void {
   }
 }
 
-function between(min: number, max: number): (text: string) => number {
+function integerInRange(min: number, max: number): (text: string) => number {
   return (text) => {
     const value = parseInteger(text);
     if (value < min || value > max) throw new InvalidArgumentError(`It must be between ${min} and ${max}.`);

@@ -6,24 +6,27 @@ import type { Load, Sender } from './load.ts';
 const BATCH_RECORDS_MAX = 1_000;
 const BATCH_BYTES_MAX = 256 * 1_024;
 /** Kafka's default max.in.flight.requests.per.connection. */
-const REQUESTS_MAX = 5;
+const IN_FLIGHT_REQUESTS_MAX = 5;
 const FETCH_WAIT_MS = 500;
-const TOPIC_ATTEMPTS = 50;
-const TOPIC_PAUSE_MS = 100;
+const METADATA_ATTEMPTS_MAX = 50;
+const METADATA_RETRY_MS = 100;
 
-/** Produces batches to the topic's partitions round-robin. `size` is the payload size in bytes. */
+/** Produces batches to the topic's partitions round-robin. */
 export async function kafkaSender(
   target: KafkaTarget,
   topic: string,
-  size: number,
+  payloadBytes: number,
 ): Promise<Sender & { close(): void }> {
   const connection = await KafkaConnection.open(target);
-  const partitions = await partitionsOf(connection, topic);
-  const batchMax = Math.max(1, Math.min(BATCH_RECORDS_MAX, Math.floor(BATCH_BYTES_MAX / size)));
+  const partitions = await waitForPartitions(connection, topic);
+  const batchRecordsMax = Math.max(
+    1,
+    Math.min(BATCH_RECORDS_MAX, Math.floor(BATCH_BYTES_MAX / payloadBytes)),
+  );
   let batches = 0;
   return {
-    batchMax,
-    windowMax: batchMax * REQUESTS_MAX,
+    batchMax: batchRecordsMax,
+    windowMax: batchRecordsMax * IN_FLIGHT_REQUESTS_MAX,
     send: (payloads) =>
       connection.produce(
         topic,
@@ -42,13 +45,13 @@ export async function kafkaReceiver(
 ): Promise<{ close(): void }> {
   const connection = await KafkaConnection.open(target);
   const positions = new Map<number, number>();
-  for (const partition of await partitionsOf(connection, topic))
+  for (const partition of await waitForPartitions(connection, topic))
     positions.set(partition, await connection.endOffset(topic, partition));
   let isClosed = false;
-  const read = async (): Promise<void> => {
+  const fetchLoop = async (): Promise<void> => {
     while (!isClosed) await connection.fetch(topic, positions, FETCH_WAIT_MS, (value) => load.receive(value));
   };
-  read().catch((error: Error) => {
+  fetchLoop().catch((error: Error) => {
     if (!isClosed) load.fail(error);
   });
   return {
@@ -60,14 +63,14 @@ export async function kafkaReceiver(
 }
 
 /** Retries while the topic is being auto-created. */
-async function partitionsOf(connection: KafkaConnection, topic: string): Promise<readonly number[]> {
-  for (let attempt = 0; attempt < TOPIC_ATTEMPTS; attempt++) {
+async function waitForPartitions(connection: KafkaConnection, topic: string): Promise<readonly number[]> {
+  for (let attempt = 0; attempt < METADATA_ATTEMPTS_MAX; attempt++) {
     const partitions = await connection.partitions(topic).catch((error: unknown) => {
       connection.close();
       throw error;
     });
     if (partitions !== undefined && partitions.length > 0) return partitions;
-    await delay(TOPIC_PAUSE_MS);
+    await delay(METADATA_RETRY_MS);
   }
   connection.close();
   throw new Error(`Topic "${topic}" does not exist. Create it with polylog topics create ${topic}.`);

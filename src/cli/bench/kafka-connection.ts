@@ -52,7 +52,7 @@ const ILLEGAL_SASL_STATE = 34;
 const TIMEOUT_MS = 30_000;
 const RESPONSE_BYTES_MAX = 256 << 20;
 const CORRELATION_ID_BYTES = 4;
-const LATEST = -1;
+const LATEST_TIMESTAMP = -1;
 /** Returned while a topic is being created: UNKNOWN_TOPIC_OR_PARTITION and LEADER_NOT_AVAILABLE. */
 const RETRIABLE_ERRORS = [3, 5];
 
@@ -117,7 +117,7 @@ export class KafkaConnection {
   }
 
   async endOffset(name: string, partitionIndex: number): Promise<number> {
-    const topics = [{ name, partitions: [{ partitionIndex, timestamp: LATEST }] }];
+    const topics = [{ name, partitions: [{ partitionIndex, timestamp: LATEST_TIMESTAMP }] }];
     const response = await this.#request(LIST_OFFSETS, { replicaId: -1, topics });
     const { errorCode, offset } = response.topics[0]!.partitions[0]!;
     throwOnError(errorCode, `${name}:${partitionIndex}`);

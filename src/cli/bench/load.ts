@@ -13,7 +13,7 @@ export interface Sender {
 
 export interface LoadOptions {
   readonly records: number;
-  /** Payload size in bytes, at least {@link SIZE_MIN}. */
+  /** Payload size in bytes, at least {@link PAYLOAD_BYTES_MIN}. */
   readonly size: number;
   /** Records per second, or undefined for no limit. */
   readonly rate: number | undefined;
@@ -35,7 +35,7 @@ export interface LoadResult {
 
 const RUN_ID_BYTES = 8;
 /** The run ID and the send time. */
-const SIZE_MIN = RUN_ID_BYTES + 8;
+const PAYLOAD_BYTES_MIN = RUN_ID_BYTES + 8;
 /** Outstanding records count as lost when nothing has arrived for this long. */
 const IDLE_TIMEOUT_MS = 10_000;
 const TICK_MS = 1;
@@ -44,9 +44,9 @@ export class Load {
   readonly #options: LoadOptions;
   readonly #runId = randomBytes(RUN_ID_BYTES);
   readonly #latenciesMs: Float32Array;
-  #arrived = 0;
+  #receivedCount = 0;
   #lastArrivalMs = 0;
-  #pending = 0;
+  #inFlightCount = 0;
   #failure: Error | undefined;
   #wake: () => void = () => undefined;
 
@@ -57,12 +57,12 @@ export class Load {
 
   /** Records an arrival. Ignores payloads that this run did not send. */
   receive(value: Uint8Array): void {
-    if (value.length < SIZE_MIN || this.#arrived === this.#latenciesMs.length) return;
+    if (value.length < PAYLOAD_BYTES_MIN || this.#receivedCount === this.#latenciesMs.length) return;
     const bytes = Buffer.from(value.buffer, value.byteOffset, value.length);
     if (this.#runId.compare(bytes, 0, RUN_ID_BYTES) !== 0) return;
     this.#lastArrivalMs = performance.now();
-    this.#latenciesMs[this.#arrived++] = this.#lastArrivalMs - bytes.readDoubleBE(RUN_ID_BYTES);
-    if (this.#arrived === this.#latenciesMs.length) this.#wake();
+    this.#latenciesMs[this.#receivedCount++] = this.#lastArrivalMs - bytes.readDoubleBE(RUN_ID_BYTES);
+    if (this.#receivedCount === this.#latenciesMs.length) this.#wake();
   }
 
   fail(error: Error): void {
@@ -73,7 +73,7 @@ export class Load {
   /** Sends all records and waits for them to arrive. Returns a partial result when interrupted. */
   async run(sender: Sender): Promise<LoadResult> {
     const { progress, interrupted } = this.#options;
-    const timer = setInterval(() => progress?.(this.#arrived), 1_000).unref();
+    const timer = setInterval(() => progress?.(this.#receivedCount), 1_000).unref();
     const wake = (): void => this.#wake();
     interrupted?.addEventListener('abort', wake);
     const startMs = performance.now();
@@ -94,10 +94,11 @@ export class Load {
     while (sent < records && interrupted?.aborted !== true) {
       if (this.#failure !== undefined) throw this.#failure;
       const nowMs = performance.now();
-      const due = rate === undefined ? records : Math.floor(((nowMs - startMs) * rate) / 1_000) + 1;
-      const count = Math.min(due - sent, records - sent, sender.batchMax);
+      const scheduledCount =
+        rate === undefined ? records : Math.floor(((nowMs - startMs) * rate) / 1_000) + 1;
+      const count = Math.min(scheduledCount - sent, records - sent, sender.batchMax);
       if (count <= 0) await delay(TICK_MS);
-      else if (this.#pending + count > sender.windowMax) await this.#nextEvent();
+      else if (this.#inFlightCount + count > sender.windowMax) await this.#nextEvent();
       else {
         this.#sendBatch(sender, count, (index) =>
           // Use the scheduled time to avoid coordinated omission.
@@ -109,17 +110,17 @@ export class Load {
     return sent;
   }
 
-  #sendBatch(sender: Sender, count: number, dueMs: (index: number) => number): void {
+  #sendBatch(sender: Sender, count: number, scheduledAtMs: (index: number) => number): void {
     const payloads = Array.from({ length: count }, (_, index) => {
       const payload = Buffer.alloc(this.#options.size, '.');
       this.#runId.copy(payload);
-      payload.writeDoubleBE(dueMs(index), RUN_ID_BYTES);
+      payload.writeDoubleBE(scheduledAtMs(index), RUN_ID_BYTES);
       return payload;
     });
-    this.#pending += count;
+    this.#inFlightCount += count;
     sender.send(payloads).then(
       () => {
-        this.#pending -= count;
+        this.#inFlightCount -= count;
         this.#wake();
       },
       (error: Error) => this.fail(error),
@@ -128,12 +129,12 @@ export class Load {
 
   async #awaitArrivals(sent: number): Promise<void> {
     const { interrupted } = this.#options;
-    const sinceMs = performance.now();
-    while (this.#arrived < sent || this.#pending > 0) {
+    const waitStartMs = performance.now();
+    while (this.#receivedCount < sent || this.#inFlightCount > 0) {
       if (this.#failure !== undefined) throw this.#failure;
-      const quietMs = performance.now() - Math.max(sinceMs, this.#lastArrivalMs);
-      if (interrupted?.aborted === true || quietMs >= IDLE_TIMEOUT_MS) return;
-      await Promise.race([this.#nextEvent(), delay(IDLE_TIMEOUT_MS - quietMs, undefined, { ref: false })]);
+      const idleMs = performance.now() - Math.max(waitStartMs, this.#lastArrivalMs);
+      if (interrupted?.aborted === true || idleMs >= IDLE_TIMEOUT_MS) return;
+      await Promise.race([this.#nextEvent(), delay(IDLE_TIMEOUT_MS - idleMs, undefined, { ref: false })]);
     }
   }
 
@@ -147,18 +148,18 @@ export class Load {
 
   #result(sent: number, startMs: number): LoadResult {
     const seconds = (this.#lastArrivalMs - startMs) / 1_000;
-    const sorted = this.#latenciesMs.subarray(0, this.#arrived).sort();
-    const recordsPerSecond = seconds > 0 ? this.#arrived / seconds : 0;
+    const sortedLatenciesMs = this.#latenciesMs.subarray(0, this.#receivedCount).sort();
+    const recordsPerSecond = seconds > 0 ? this.#receivedCount / seconds : 0;
     const quantile = (fraction: number): number | null => {
-      const latencyMs = sorted[Math.max(0, Math.ceil(sorted.length * fraction) - 1)];
-      return latencyMs === undefined ? null : rounded(latencyMs, 3);
+      const latencyMs = sortedLatenciesMs[Math.max(0, Math.ceil(sortedLatenciesMs.length * fraction) - 1)];
+      return latencyMs === undefined ? null : roundTo(latencyMs, 3);
     };
     return {
       sent,
-      arrived: this.#arrived,
-      seconds: rounded(seconds, 3),
+      arrived: this.#receivedCount,
+      seconds: roundTo(seconds, 3),
       recordsPerSecond: Math.round(recordsPerSecond),
-      megabytesPerSecond: rounded((recordsPerSecond * this.#options.size) / 1e6, 3),
+      megabytesPerSecond: roundTo((recordsPerSecond * this.#options.size) / 1e6, 3),
       p50Ms: quantile(0.5),
       p99Ms: quantile(0.99),
       maxMs: quantile(1),
@@ -166,6 +167,6 @@ export class Load {
   }
 }
 
-function rounded(value: number, digits: number): number {
+function roundTo(value: number, digits: number): number {
   return Number(value.toFixed(digits));
 }

@@ -4,14 +4,14 @@ import type { Load, Sender } from './load.ts';
 
 type Qos = 0 | 1 | 2;
 
-const WINDOW_MAX = 1_000;
+const IN_FLIGHT_MAX = 1_000;
 const FIRST_ERROR_CODE = 0x80;
 
 export function mqttSender(client: MqttClient, topic: string, qos: Qos): Sender {
-  const receiveMaximum = client.serverProperties?.receiveMaximum ?? WINDOW_MAX;
+  const receiveMaximum = client.serverProperties?.receiveMaximum ?? IN_FLIGHT_MAX;
   return {
     batchMax: 1,
-    windowMax: qos === 0 ? WINDOW_MAX : Math.min(WINDOW_MAX, receiveMaximum),
+    windowMax: qos === 0 ? IN_FLIGHT_MAX : Math.min(IN_FLIGHT_MAX, receiveMaximum),
     async send(payloads) {
       for (const payload of payloads) {
         const packet = await client.publishAsync(topic, payload, { qos });
@@ -28,8 +28,8 @@ export async function mqttReceiver(client: MqttClient, topic: string, qos: Qos, 
     load.receive(Buffer.from(packet.payload));
     done();
   };
-  const [granted] = await client.subscribeAsync(topic, { qos });
-  if (granted === undefined || granted.qos >= FIRST_ERROR_CODE)
+  const [subscription] = await client.subscribeAsync(topic, { qos });
+  if (subscription === undefined || subscription.qos >= FIRST_ERROR_CODE)
     throw new Error(`the subscription to ${topic} was rejected`);
 }
 

@@ -30,7 +30,7 @@ export interface BenchOptions extends CredentialOptions {
   readonly kafkaTopic?: string;
 }
 
-const DEFAULT_KAFKA = '127.0.0.1:9092';
+const DEFAULT_KAFKA_ADDRESS = '127.0.0.1:9092';
 
 export async function bench(protocol: BenchProtocol, options: BenchOptions, io: CliIo): Promise<number> {
   let clients: BenchClients | undefined;
@@ -72,37 +72,37 @@ class BenchClients {
   async open(protocol: BenchProtocol, load: Load): Promise<Sender> {
     const { topic, size, qos } = this.#options;
     if (protocol === 'mqtt') {
-      await mqttReceiver(await this.#mqtt(load), topic, qos, load);
+      await mqttReceiver(await this.#connectMqtt(load), topic, qos, load);
     } else {
       const kafkaTopic =
         protocol === 'kafka'
           ? topic
           : (this.#options.kafkaTopic ?? topic.split('/').find((level) => level !== ''));
-      await this.#kafka((address) => kafkaReceiver(address, kafkaTopic ?? topic, load));
-      if (protocol === 'kafka') return this.#kafka((address) => kafkaSender(address, topic, size));
+      await this.#connectKafka((address) => kafkaReceiver(address, kafkaTopic ?? topic, load));
+      if (protocol === 'kafka') return this.#connectKafka((address) => kafkaSender(address, topic, size));
     }
-    return mqttSender(await this.#mqtt(load), topic, qos);
+    return mqttSender(await this.#connectMqtt(load), topic, qos);
   }
 
   close(): void {
     for (const close of this.#closers.splice(0)) close();
   }
 
-  async #mqtt(load: Load): Promise<MqttClient> {
+  async #connectMqtt(load: Load): Promise<MqttClient> {
     const client = await connectMqtt(this.#options, this.#credentials, this.#io);
     failOnDisconnect(client, load);
     this.#closers.push(() => client.end(true));
     return client;
   }
 
-  async #kafka<Client extends { close(): void }>(
+  async #connectKafka<Client extends { close(): void }>(
     open: (target: KafkaTarget) => Promise<Client>,
   ): Promise<Client> {
-    const text = this.#options.kafka ?? this.#io.environment['POLYLOG_KAFKA'] ?? DEFAULT_KAFKA;
-    const address = addressOf(text);
+    const text = this.#options.kafka ?? this.#io.environment['POLYLOG_KAFKA'] ?? DEFAULT_KAFKA_ADDRESS;
+    const address = parseHostPort(text);
     if (address === undefined)
       throw new CommandError(
-        `Invalid Kafka address "${text}". Use host:port, such as ${DEFAULT_KAFKA}.`,
+        `Invalid Kafka address "${text}". Use host:port, such as ${DEFAULT_KAFKA_ADDRESS}.`,
         EXIT.usage,
       );
     try {
@@ -119,9 +119,9 @@ class BenchClients {
 }
 
 /** Parses `host:port` or `[ipv6]:port`. */
-function addressOf(text: string): Pick<KafkaTarget, 'host' | 'port'> | undefined {
-  const [, bracketed, plain, port] = /^(?:\[([^\]]+)\]|([^:]+)):(\d{1,5})$/.exec(text) ?? [];
-  const host = bracketed ?? plain;
+function parseHostPort(text: string): Pick<KafkaTarget, 'host' | 'port'> | undefined {
+  const [, ipv6Host, plainHost, port] = /^(?:\[([^\]]+)\]|([^:]+)):(\d{1,5})$/.exec(text) ?? [];
+  const host = ipv6Host ?? plainHost;
   return host === undefined || Number(port) > 65_535 ? undefined : { host, port: Number(port) };
 }
 

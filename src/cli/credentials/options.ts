@@ -93,7 +93,7 @@ export function rejectPasswordStdin(command: Command): void {
 }
 
 async function readTlsFiles(options: CredentialOptions, io: CliIo): Promise<Credentials['tls']> {
-  const read = async (file: string | undefined, label: string): Promise<string | undefined> => {
+  const readPem = async (file: string | undefined, label: string): Promise<string | undefined> => {
     if (!file) return undefined;
     const text = await readFile(path.resolve(io.workingDirectory, file), 'utf8').catch(
       ({ message }: Error) => {
@@ -104,9 +104,9 @@ async function readTlsFiles(options: CredentialOptions, io: CliIo): Promise<Cred
     throw new CommandError(`${file} contains no ${label.toLowerCase()} in PEM format.`, EXIT.usage);
   };
   const certFile = options.cert ?? io.environment['POLYLOG_CERT'];
-  const ca = await read(options.ca ?? io.environment['POLYLOG_CA'], 'CERTIFICATE');
-  const cert = await read(certFile, 'CERTIFICATE');
-  const key = await read(options.certKey || io.environment['POLYLOG_CERT_KEY'] || certFile, 'PRIVATE KEY');
+  const ca = await readPem(options.ca ?? io.environment['POLYLOG_CA'], 'CERTIFICATE');
+  const cert = await readPem(certFile, 'CERTIFICATE');
+  const key = await readPem(options.certKey || io.environment['POLYLOG_CERT_KEY'] || certFile, 'PRIVATE KEY');
   if (key === undefined) return ca === undefined ? undefined : { ca };
   if (cert === undefined) throw new CommandError('--cert-key requires --cert.', EXIT.usage);
   return { cert, key, ...(ca === undefined ? {} : { ca }) };

@@ -18,8 +18,8 @@ export async function passwordFromStdin({ input }: CliIo): Promise<string> {
 
 /** Returns the password to set: from POLYLOG_NEW_PASSWORD, a confirmed prompt or standard input. */
 export async function newPassword(io: CliIo): Promise<string> {
-  const variable = io.environment['POLYLOG_NEW_PASSWORD'];
-  if (variable) return variable;
+  const environmentPassword = io.environment['POLYLOG_NEW_PASSWORD'];
+  if (environmentPassword) return environmentPassword;
   if (io.promptSecret === undefined) return passwordFromStdin(io);
   const password = await io.promptSecret('New password: ');
   if (password === '') throw new CommandError('The password must not be empty.');

@@ -10,17 +10,17 @@ export class ScramClient {
   readonly #hash: 'sha256' | 'sha512';
   readonly #password: string;
   readonly #nonce = randomUUID();
-  readonly #firstBare: string;
-  #serverFinal: string | undefined;
+  readonly #clientFirstBare: string;
+  #expectedServerFinal: string | undefined;
 
   constructor(mechanism: ScramMechanism, user: string, password: string) {
     this.#hash = mechanism === 'scram-sha-256' ? 'sha256' : 'sha512';
     this.#password = password;
-    this.#firstBare = `n=${user.replaceAll('=', '=3D').replaceAll(',', '=2C')},r=${this.#nonce}`;
+    this.#clientFirstBare = `n=${user.replaceAll('=', '=3D').replaceAll(',', '=2C')},r=${this.#nonce}`;
   }
 
   first(): Buffer {
-    return Buffer.from(`n,,${this.#firstBare}`);
+    return Buffer.from(`n,,${this.#clientFirstBare}`);
   }
 
   final(serverFirst: string): Buffer {
@@ -31,18 +31,25 @@ export class ScramClient {
     const hash = this.#hash;
     const hmac = (key: Buffer, text: string): Buffer => createHmac(hash, key).update(text).digest();
     const keyBytes = hash === 'sha256' ? 32 : 64;
-    const salted = pbkdf2Sync(this.#password, Buffer.from(salt, 'base64'), iterations, keyBytes, hash);
-    const clientKey = hmac(salted, 'Client Key');
-    const withoutProof = `c=biws,r=${nonce}`;
-    const transcript = `${this.#firstBare},${serverFirst},${withoutProof}`;
-    const signature = hmac(createHash(hash).update(clientKey).digest(), transcript);
+    const saltedPassword = pbkdf2Sync(
+      this.#password,
+      Buffer.from(salt, 'base64'),
+      iterations,
+      keyBytes,
+      hash,
+    );
+    const clientKey = hmac(saltedPassword, 'Client Key');
+    const clientFinalWithoutProof = `c=biws,r=${nonce}`;
+    const authMessage = `${this.#clientFirstBare},${serverFirst},${clientFinalWithoutProof}`;
+    const signature = hmac(createHash(hash).update(clientKey).digest(), authMessage);
     const proof = Buffer.from(clientKey.map((byte, index) => byte ^ signature[index]!));
-    this.#serverFinal = `v=${hmac(hmac(salted, 'Server Key'), transcript).toString('base64')}`;
-    return Buffer.from(`${withoutProof},p=${proof.toString('base64')}`);
+    this.#expectedServerFinal = `v=${hmac(hmac(saltedPassword, 'Server Key'), authMessage).toString('base64')}`;
+    return Buffer.from(`${clientFinalWithoutProof},p=${proof.toString('base64')}`);
   }
 
   /** @throws CommandError unless the server proved that it holds the user's credential */
   verify(serverFinal: string): void {
-    if (serverFinal !== this.#serverFinal) throw new CommandError("The server's SCRAM signature is invalid.");
+    if (serverFinal !== this.#expectedServerFinal)
+      throw new CommandError("The server's SCRAM signature is invalid.");
   }
 }

@@ -33,8 +33,8 @@ export async function init(target: string, options: InitOptions, io: CliIo): Pro
 }
 
 async function localSetup(): Promise<Setup> {
-  const packaged = await readFile(packageFile('config', 'polylog.toml'), 'utf8');
-  const content = packaged.replace(/^#:schema .*\n/, '');
+  const packagedConfig = await readFile(packageFile('config', 'polylog.toml'), 'utf8');
+  const content = packagedConfig.replace(/^#:schema .*\n/, '');
   return {
     files: [{ name: 'polylog.toml', content, purpose: 'configuration' }],
     instructions:
@@ -44,16 +44,16 @@ async function localSetup(): Promise<Setup> {
 
 async function writeAll(directory: string, files: readonly NewFile[]): Promise<void> {
   await mkdir(directory, { recursive: true });
-  const created: string[] = [];
+  const createdFiles: string[] = [];
   try {
     for (const { name, content, isSecret } of files) {
       const file = path.join(directory, name);
       const handle = await open(file, 'wx', isSecret ? 0o600 : 0o644);
-      created.push(file);
+      createdFiles.push(file);
       await handle.writeFile(content).finally(() => handle.close());
     }
   } catch (error) {
-    await Promise.all(created.map((file) => rm(file)));
+    await Promise.all(createdFiles.map((file) => rm(file)));
     throw error;
   }
 }

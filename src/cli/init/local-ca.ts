@@ -6,9 +6,9 @@ import * as x509 from '@peculiar/x509';
 
 const ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' };
 const DAY_MS = 86_400_000;
-const CA_DAYS = 3650;
+const CA_VALIDITY_DAYS = 3650;
 /** Apple's platforms reject server certificates that are valid for more than 825 days. */
-const CERTIFICATE_DAYS = 730;
+const CERTIFICATE_VALIDITY_DAYS = 730;
 
 /** PEM text. */
 export interface KeyPair {
@@ -35,13 +35,13 @@ export function serverRequest(hosts: readonly string[]): CertificateRequest {
 export async function createLocalCa(nowMs: number): Promise<LocalCa> {
   const caKeys = await generateKeys();
   // Backdated for clients whose clocks are behind.
-  const common = { signingAlgorithm: ALGORITHM, notBefore: new Date(nowMs - DAY_MS) };
+  const commonFields = { signingAlgorithm: ALGORITHM, notBefore: new Date(nowMs - DAY_MS) };
   const keyId = await x509.SubjectKeyIdentifierExtension.create(caKeys.publicKey);
   const ca = await x509.X509CertificateGenerator.createSelfSigned({
-    ...common,
+    ...commonFields,
     name: `CN=Polylog local CA ${keyId.keyId.slice(0, 8)}`,
     keys: caKeys,
-    notAfter: new Date(nowMs + CA_DAYS * DAY_MS),
+    notAfter: new Date(nowMs + CA_VALIDITY_DAYS * DAY_MS),
     extensions: [
       new x509.BasicConstraintsExtension(true, 0, true),
       new x509.KeyUsagesExtension(x509.KeyUsageFlags.keyCertSign | x509.KeyUsageFlags.cRLSign, true),
@@ -50,10 +50,10 @@ export async function createLocalCa(nowMs: number): Promise<LocalCa> {
   });
   return {
     ...toPem(ca, caKeys),
-    async issue({ usage, subject, altNames, expiresAtMs = nowMs + CERTIFICATE_DAYS * DAY_MS }) {
+    async issue({ usage, subject, altNames, expiresAtMs = nowMs + CERTIFICATE_VALIDITY_DAYS * DAY_MS }) {
       const keys = await generateKeys();
       const certificate = await x509.X509CertificateGenerator.create({
-        ...common,
+        ...commonFields,
         subject,
         issuer: ca.subjectName,
         publicKey: keys.publicKey,

@@ -25,7 +25,7 @@ const PASSWORD_BYTES = 16;
 export async function secureSetup(directory: string, hosts: readonly string[]): Promise<Setup> {
   const names = [...new Set([...hosts, ...LOOPBACK_NAMES])];
   const ca = await createLocalCa(Date.now());
-  const hub = await ca.issue(serverRequest(names));
+  const hubKeyPair = await ca.issue(serverRequest(names));
   const password = randomBytes(PASSWORD_BYTES).toString('hex');
   const remoteHosts = hosts.filter((host) => !isLoopback(host));
   const config = configText(directory, remoteHosts, await hashPassword(password));
@@ -39,8 +39,8 @@ export async function secureSetup(directory: string, hosts: readonly string[]): 
         purpose: 'CA key, needed only to sign certificates; keep it offline',
         isSecret: true,
       },
-      { name: 'hub.pem', content: hub.cert, purpose: `certificate for ${names.join(', ')}` },
-      { name: 'hub.key', content: hub.key, purpose: 'key of hub.pem', isSecret: true },
+      { name: 'hub.pem', content: hubKeyPair.cert, purpose: `certificate for ${names.join(', ')}` },
+      { name: 'hub.key', content: hubKeyPair.key, purpose: 'key of hub.pem', isSecret: true },
       {
         name: 'admin.password',
         content: `${password}\n`,
@@ -53,9 +53,9 @@ export async function secureSetup(directory: string, hosts: readonly string[]): 
 }
 
 function configText(directory: string, remoteHosts: readonly string[], passwordHash: string): string {
-  const [advertised] = remoteHosts;
+  const [advertisedHost] = remoteHosts;
   const wildcard = remoteHosts.some((name) => name.includes(':')) ? '::' : '0.0.0.0';
-  const host = advertised === undefined ? '127.0.0.1' : wildcard;
+  const host = advertisedHost === undefined ? '127.0.0.1' : wildcard;
   const file = (name: string) => JSON.stringify(path.join(directory, name)).replaceAll('${', () => '$${');
   const listener = (name: string, protocol: keyof typeof PORTS) => `[[listener]]
 name = "${name}"
@@ -70,7 +70,7 @@ auth = ${protocol === 'http' ? '["plain"]' : '["scram-sha-256", "scram-sha-512",
 data_dir = "data"
 
 ${listener('kafka', 'kafka')}
-${advertised === undefined ? '' : `advertised = "${formatAddress({ host: advertised, port: PORTS.kafka })}"\n`}
+${advertisedHost === undefined ? '' : `advertised = "${formatAddress({ host: advertisedHost, port: PORTS.kafka })}"\n`}
 ${listener('mqtt', 'mqtt')}
 
 ${listener('mqtt-ws', 'mqtt-ws')}

@@ -32,16 +32,16 @@ const ATTRIBUTES = ['transactional', 'control', 'append-time', 'aborts'] as cons
 export function dump(location: LogLocation, options: DumpOptions, io: CliIo): Promise<number> {
   return withLogTarget(location, io, async (target) => {
     const lines = new LineWriter(io, options.limit ?? Number.POSITIVE_INFINITY);
-    const files = await filesOf(target, options);
+    const files = await selectSegmentFiles(target, options);
     // Show progress only when the output is redirected.
     const showsProgress = io.columns === undefined && io.progress !== undefined;
     const totalBytes = showsProgress ? await bytesOf(files.map(({ file }) => file)) : 0;
     const progress = new LogProgress(showsProgress ? io : {}, totalBytes);
-    let bytesBefore = 0;
+    let completedFileBytes = 0;
     let isCorrupt = false;
     for (const { file, isNewest } of files) {
-      for await (const frame of dumpFrames(nodeFileSystem, file, rangeOf(options))) {
-        progress.update(bytesBefore + frame.position);
+      for await (const frame of dumpFrames(nodeFileSystem, file, offsetRange(options))) {
+        progress.update(completedFileBytes + frame.position);
         if (frame.kind === 'invalid') {
           // A torn or in-progress write at the end of the newest segment is not a failure.
           if (!frame.endsFile || !isNewest) isCorrupt = true;
@@ -50,12 +50,12 @@ export function dump(location: LogLocation, options: DumpOptions, io: CliIo): Pr
           io.err(`polylog: ${prefix}: ${reason}; skipped ${byteLength} bytes\n`);
           continue;
         }
-        const line = lineOf(displayPath(file, io), frame, options);
+        const line = formatFrame(displayPath(file, io), frame, options);
         if (line !== undefined) await lines.add(line);
         if (lines.isDone) break;
       }
       if (lines.isDone) break;
-      if (showsProgress) bytesBefore += await sizeOf(file);
+      if (showsProgress) completedFileBytes += await sizeOf(file);
     }
     progress.clear();
     await lines.flush();
@@ -70,7 +70,10 @@ interface DumpedFile {
 }
 
 /** Skips segments that end before `from`, judging by the next segment's base offset. */
-async function filesOf(target: InspectionTarget, { from = 0 }: DumpOptions): Promise<DumpedFile[]> {
+async function selectSegmentFiles(
+  target: InspectionTarget,
+  { from = 0 }: DumpOptions,
+): Promise<DumpedFile[]> {
   if (target.kind === 'file') return [{ file: target.path, isNewest: true }];
   const files: DumpedFile[] = [];
   for (const { directory } of target.logs) {
@@ -85,29 +88,29 @@ async function filesOf(target: InspectionTarget, { from = 0 }: DumpOptions): Pro
   return files;
 }
 
-function rangeOf({ from, to }: DumpOptions): { fromOffset: number; toOffset: number } {
+function offsetRange({ from, to }: DumpOptions): { fromOffset: number; toOffset: number } {
   return { fromOffset: from ?? 0, toOffset: to ?? Number.POSITIVE_INFINITY };
 }
 
 /** Buffers lines into large writes and enforces `--limit`. */
 class LineWriter {
   readonly #io: CliIo;
-  #remaining: number;
+  #remainingLines: number;
   #text = '';
   #isClosed = false;
 
   constructor(io: CliIo, limit: number) {
     this.#io = io;
-    this.#remaining = limit;
+    this.#remainingLines = limit;
   }
 
   get isDone(): boolean {
-    return this.#isClosed || this.#remaining <= 0;
+    return this.#isClosed || this.#remainingLines <= 0;
   }
 
   async add(line: string): Promise<void> {
     if (this.isDone) return;
-    this.#remaining--;
+    this.#remainingLines--;
     this.#text += `${line}\n`;
     if (this.#text.length >= CHUNK_CHARACTERS) await this.flush();
   }
@@ -120,7 +123,7 @@ class LineWriter {
   }
 }
 
-function lineOf(
+function formatFrame(
   file: string,
   frame: Exclude<DumpedFrame, { kind: 'invalid' }>,
   options: DumpOptions,
@@ -132,8 +135,8 @@ function lineOf(
 /** Builds the JSON text directly, because JSON.stringify cannot write exact 64-bit integers. */
 function batchLine(file: string, batch: DumpedBatch): string {
   const attributes = ATTRIBUTES.filter((_, bit) => (batch.attributes & (1 << bit)) !== 0);
-  const unknown = batch.attributes >>> ATTRIBUTES.length;
-  const names = unknown === 0 ? attributes : [...attributes, `unknown ${batch.attributes}`];
+  const unknownBits = batch.attributes >>> ATTRIBUTES.length;
+  const names = unknownBits === 0 ? attributes : [...attributes, `unknown ${batch.attributes}`];
   return (
     `{"frame":"batch","file":${JSON.stringify(file)},"position":${batch.position},"offset":${batch.offset}` +
     `,"totalLength":${batch.totalLength},"metadataLength":${batch.metadataLength}` +
@@ -147,13 +150,13 @@ function batchLine(file: string, batch: DumpedBatch): string {
 }
 
 function recordLine(file: string, record: DumpedRecord, { key, value }: DumpOptions): string {
-  const pairs = (all: readonly DumpedPair[]): string =>
-    JSON.stringify(all.map(([name, item]) => [encode(name, 'text'), encode(item, value)]));
+  const pairsJson = (entries: readonly DumpedPair[]): string =>
+    JSON.stringify(entries.map(([name, item]) => [encode(name, 'text'), encode(item, value)]));
   const keyField = key === 'none' ? '' : `,"key":${JSON.stringify(encode(record.key, key))}`;
   const valueFields =
     value === 'none'
       ? ''
-      : `,"headers":${pairs(record.headers)},"sourceAttributes":${pairs(record.sourceAttributes)}` +
+      : `,"headers":${pairsJson(record.headers)},"sourceAttributes":${pairsJson(record.sourceAttributes)}` +
         `,"value":${JSON.stringify(encode(record.value, value))}`;
   return (
     `{"frame":"record","file":${JSON.stringify(file)},"position":${record.position},"offset":${record.offset}` +

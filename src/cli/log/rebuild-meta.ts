@@ -36,7 +36,7 @@ export function rebuildMeta(
     let index: IndexDatabase | undefined;
     try {
       index = await openInspectedIndex(nodeFileSystem, directory);
-      const topics = await topicsIn(directory);
+      const topics = await findRecoverableTopics(directory);
       const metaStore = await openForRebuild(path.join(directory, 'meta'), dryRun, io);
       try {
         if (metaStore !== undefined && !dryRun) {
@@ -56,9 +56,9 @@ export function rebuildMeta(
   });
 }
 
-async function topicsIn(directory: string): Promise<readonly FoundTopic[]> {
-  const found = await findTopicsOnDisk(nodeFileSystem, directory);
-  return found
+async function findRecoverableTopics(directory: string): Promise<readonly FoundTopic[]> {
+  const topicsOnDisk = await findTopicsOnDisk(nodeFileSystem, directory);
+  return topicsOnDisk
     .filter(({ partitions }) => partitions > 0)
     .map(({ topicId, ...topic }) => ({ ...topic, topicId: topicId ?? randomUUID() }));
 }

@@ -29,14 +29,14 @@ export function truncate(location: LogLocation, options: TruncateOptions, io: Cl
     try {
       if (dataDirectory !== undefined) index = await openInspectedIndex(nodeFileSystem, dataDirectory);
       const plan = await planTruncation(nodeFileSystem, log.directory, options.at);
-      const rows =
+      const logIndex =
         index === undefined || dataDirectory === undefined
           ? undefined
-          : { database: index, logId: await logIdIn(dataDirectory, log) };
+          : { database: index, logId: await requireLogId(dataDirectory, log) };
       if (plan.cutBytes > 0 && options.dryRun !== true) {
         // Reading `interrupted` installs a SIGINT handler, so Ctrl-C cannot stop the truncation halfway.
         void io.interrupted;
-        await truncateLog(nodeFileSystem, plan, rows);
+        await truncateLog(nodeFileSystem, plan, logIndex);
       }
       printPlan(plan, options, io);
     } finally {
@@ -48,7 +48,7 @@ export function truncate(location: LogLocation, options: TruncateOptions, io: Cl
 }
 
 /** The log ID is required: stale index rows would misdirect reads of records appended later. */
-async function logIdIn(dataDirectory: string, log: InspectedLog): Promise<number> {
+async function requireLogId(dataDirectory: string, log: InspectedLog): Promise<number> {
   const logId = logIdOf(await readKnownTopics(dataDirectory), log);
   if (logId !== undefined) return logId;
   throw new StorageError(
@@ -78,8 +78,8 @@ function printPlan(plan: TruncationPlan, { at, dryRun }: TruncateOptions, io: Cl
     const file = displayPath(segment.path, io);
     io.out(`${file} ${verb} truncated at byte ${position} (${bytes} bytes removed)\n`);
   }
-  const ends = dryRun ? 'would end' : 'ends';
+  const endVerb = dryRun ? 'would end' : 'ends';
   io.out(
-    `${directory} ${ends} at offset ${endOffset}; ${cutBytes} bytes ${dryRun ? 'would be' : 'are'} kept as *.cut\n`,
+    `${directory} ${endVerb} at offset ${endOffset}; ${cutBytes} bytes ${dryRun ? 'would be' : 'are'} kept as *.cut\n`,
   );
 }

@@ -24,7 +24,7 @@ import { LogProgress, segmentBytesOf } from './progress.ts';
 import { displayPath, type LogLocation, withLogTarget } from './target.ts';
 import { type KnownTopics, logIdOf, readKnownTopics } from './topics.ts';
 
-const LOST_METADATA =
+const LOST_METADATA_MESSAGE =
   'there are topics on disk but none in the metadata; restore meta/ or run polylog log rebuild-meta (for a partial copy, use --no-index)';
 
 export interface VerifyOptions {
@@ -54,7 +54,7 @@ export function verify(location: LogLocation, options: VerifyOptions, io: CliIo)
       await index?.close();
       await lock?.close();
     }
-    summarize(findings, totals, index !== undefined, options, io);
+    printSummary(findings, totals, index !== undefined, options, io);
     return findings.errors === 0 ? EXIT.done : EXIT.failed;
   });
 }
@@ -76,8 +76,8 @@ async function openDatabases(
   findings: Findings,
   io: CliIo,
 ): Promise<Databases & { readonly lock?: DirectoryLock | undefined }> {
-  const none = { index: undefined, topics: undefined };
-  if (!options.index || dataDirectory === undefined) return none;
+  const noDatabases = { index: undefined, topics: undefined };
+  if (!options.index || dataDirectory === undefined) return noDatabases;
   const reportAs = (code: Finding['code'], file: string) => (error: unknown) => {
     if (!(error instanceof StorageError) || error.code === 'locked') throw error;
     findings.error(code, { path: file }, error.message);
@@ -87,12 +87,13 @@ async function openDatabases(
   let index: IndexDatabase | undefined;
   try {
     lock = await lockDirectory(dataDirectory, 'tool').catch(reportAs('io', dataDirectory));
-    if (lock === undefined) return none;
+    if (lock === undefined) return noDatabases;
     index = await openInspectedIndex(nodeFileSystem, dataDirectory).catch(reportAs('index', dataDirectory));
     const topics = await readKnownTopics(dataDirectory)
-      .then((known) => {
-        if (known === undefined && logs.length > 0) throw new StorageError('data-directory', LOST_METADATA);
-        return known;
+      .then((storedTopics) => {
+        if (storedTopics === undefined && logs.length > 0)
+          throw new StorageError('data-directory', LOST_METADATA_MESSAGE);
+        return storedTopics;
       })
       .catch(reportAs('meta', path.join(dataDirectory, 'meta')));
     if (index !== undefined && topics === undefined && logs.length > 0) {
@@ -115,15 +116,15 @@ async function verifyTarget(
 ): Promise<void> {
   if (target.kind === 'data') {
     await checkNodeFile(nodeFileSystem, target.path, findings);
-    if (context.topics !== undefined) checkPresence(target, context.topics, findings);
+    if (context.topics !== undefined) checkPartitionsMatchMetadata(target, context.topics, findings);
   }
-  let directory: string | undefined;
+  let lastTopicDirectory: string | undefined;
   for (const log of target.logs) {
     const topicDirectory = path.dirname(log.directory);
-    const known = context.topics?.get(log.topic ?? '');
-    if (topicDirectory !== directory) {
-      directory = topicDirectory;
-      await checkTopicFile(nodeFileSystem, topicDirectory, known?.topicId, findings);
+    const storedTopic = context.topics?.get(log.topic ?? '');
+    if (topicDirectory !== lastTopicDirectory) {
+      lastTopicDirectory = topicDirectory;
+      await checkTopicFile(nodeFileSystem, topicDirectory, storedTopic?.topicId, findings);
     }
     await verifyPartition(log, context, findings, totals);
   }
@@ -147,22 +148,24 @@ async function verifyPartition(
 }
 
 /** Warns about partitions that exist only in the MetaStore or only on disk, as after a crash during creation. */
-function checkPresence(
-  { path: data, logs }: InspectionTarget,
+function checkPartitionsMatchMetadata(
+  { path: dataDirectory, logs }: InspectionTarget,
   topics: KnownTopics,
   findings: Findings,
 ): void {
-  const onDisk = new Map(logs.map(({ topic, partition, directory }) => [`${topic}:${partition}`, directory]));
+  const partitionsOnDisk = new Map(
+    logs.map(({ topic, partition, directory }) => [`${topic}:${partition}`, directory]),
+  );
   const directories = new Map(logs.map(({ topic, directory }) => [topic, path.dirname(directory)]));
   for (const [name, { logIds }] of topics) {
-    const directory = directories.get(name) ?? path.join(data, 'topics', name);
+    const directory = directories.get(name) ?? path.join(dataDirectory, 'topics', name);
     for (const partition of logIds.keys()) {
-      if (onDisk.delete(`${name}:${partition}`)) continue;
+      if (partitionsOnDisk.delete(`${name}:${partition}`)) continue;
       const message = `${name}:${partition} is in meta/ but not on disk; the next start creates it empty`;
       findings.warning('records-missing', { path: path.join(directory, `${partition}`) }, message);
     }
   }
-  for (const [log, directory] of onDisk) {
+  for (const [log, directory] of partitionsOnDisk) {
     const message = `${log} is on disk but not in meta/, so the hub does not serve it`;
     findings.warning('left-over', { path: directory }, message);
   }
@@ -180,7 +183,7 @@ function printFinding(finding: Finding, { output }: VerifyOptions, io: CliIo): v
   io.out(`${severity} ${code}: ${file}${atByte}${atOffset}: ${message}\n`);
 }
 
-function summarize(
+function printSummary(
   { errors, warnings }: Findings,
   totals: InspectionTotals,
   withIndex: boolean,

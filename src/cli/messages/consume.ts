@@ -72,11 +72,15 @@ export function addConsumeCommand(cli: CommandLine): void {
     .argument('<topic[:partition]>')
     .addArgument(
       new Argument('[range]', 'from:to; start, end, 100, -10, @-1h, @2026-01-01, :+50')
-        .argParser(range)
+        .argParser(parseRangeArgument)
         .default({ from: 'start' }, 'start'),
     )
     .option('-p, --partition <number>', 'alternative to topic:partition', parseInteger)
-    .option('-o, --offset <range>', 'alternative to the range argument; also takes "beginning"', offsetOption)
+    .option(
+      '-o, --offset <range>',
+      'alternative to the range argument; also takes "beginning"',
+      parseOffsetOption,
+    )
     .addOption(
       new Option('--from-beginning', 'start at the earliest record (the default)').conflicts('offset'),
     )
@@ -106,8 +110,10 @@ function acceptNegativeRange(command: Command): void {
   const parseOptions = command.parseOptions.bind(command);
   command.parseOptions = (argv) => {
     const { operands, unknown } = parseOptions(argv);
-    const [first = '', ...rest] = unknown;
-    return /^-\d/.test(first) ? { operands: [...operands, first], unknown: rest } : { operands, unknown };
+    const [first = '', ...otherArguments] = unknown;
+    return /^-\d/.test(first)
+      ? { operands: [...operands, first], unknown: otherArguments }
+      : { operands, unknown };
   };
 }
 
@@ -117,17 +123,17 @@ function rethrowRangeError(error: unknown): never {
   throw new CommandError(error.message.replace(/^(?:from|to): /, 'range: '), error.exitCode);
 }
 
-function range(text: string): Range {
+function parseRangeArgument(text: string): Range {
   const parsed = parseRange(text);
   if (parsed === undefined)
     throw new InvalidArgumentError('It must be from:to, such as 100:200, -10, @-1h:end or start:+50.');
   return parsed;
 }
 
-function offsetOption(text: string): Range {
+function parseOffsetOption(text: string): Range {
   if (text === 'json')
     throw new InvalidArgumentError('For consume, -o is the offset. The output is already JSON.');
-  return range(text === 'beginning' ? 'start' : text);
+  return parseRangeArgument(text === 'beginning' ? 'start' : text);
 }
 
 class Consumer {
@@ -136,10 +142,10 @@ class Consumer {
   readonly #io: CliIo;
   readonly #topic: string;
   readonly #partition: string | undefined;
-  readonly #print: (line: string) => string | Buffer;
+  readonly #formatLine: (line: string) => string | Buffer;
   readonly #progress: Progress;
-  #remaining: number;
-  #printed = 0;
+  #remainingRecords: number;
+  #printedRecords = 0;
   #isOutputOpen = true;
 
   constructor(admin: AdminClient, options: ConsumeOptions, target: string, io: CliIo) {
@@ -149,14 +155,14 @@ class Consumer {
     this.#io = io;
     this.#topic = colon < 0 ? target : target.slice(0, colon);
     this.#partition = colon < 0 ? options.partition?.toString() : target.slice(colon + 1);
-    this.#print = recordPrinter(options);
+    this.#formatLine = recordPrinter(options);
     // Show progress only when the output is redirected.
     this.#progress = new Progress(io.columns === undefined ? io : {});
-    this.#remaining = options.limit ?? Number.POSITIVE_INFINITY;
+    this.#remainingRecords = options.limit ?? Number.POSITIVE_INFINITY;
   }
 
   async run(range: Range): Promise<void> {
-    this.#remaining = Math.min(this.#remaining, range.limit ?? Number.POSITIVE_INFINITY);
+    this.#remainingRecords = Math.min(this.#remainingRecords, range.limit ?? Number.POSITIVE_INFINITY);
     try {
       if (this.#options.group !== undefined) await this.#consumeAsGroup(this.#options.group, range);
       else if (this.#options.follow === true) await this.#follow(range.from);
@@ -166,7 +172,7 @@ class Consumer {
     }
     // Ctrl-C is the normal way to end --follow, but it leaves a range incomplete.
     if (this.#isInterrupted && this.#options.follow !== true)
-      throw new CommandError(`interrupted after ${this.#printed} records`);
+      throw new CommandError(`interrupted after ${this.#printedRecords} records`);
   }
 
   get #isInterrupted(): boolean {
@@ -177,12 +183,15 @@ class Consumer {
   async #consumeAsGroup(group: string, { from, to }: Range): Promise<void> {
     if (this.#options.follow === true)
       throw new CommandError('--group cannot be combined with --follow.', EXIT.usage);
-    const committed = await this.#committedBy(group);
+    const committed = await this.#fetchCommittedOffsets(group);
     for (const partition of await this.#partitions()) {
-      if (this.#remaining <= 0 || this.#isInterrupted) return;
+      if (this.#remainingRecords <= 0 || this.#isInterrupted) return;
       const offset = committed.get(partition);
-      const begin = offset === undefined ? from : String(offset);
-      const next = await this.#read(String(partition), { from: begin, ...(to === undefined ? {} : { to }) });
+      const startPosition = offset === undefined ? from : String(offset);
+      const next = await this.#read(String(partition), {
+        from: startPosition,
+        ...(to === undefined ? {} : { to }),
+      });
       // After a failed write it is unknown which buffered records arrived. Committing could skip some.
       if (!this.#isOutputOpen || (await this.#io.flush?.()) === false) {
         throw new CommandError(
@@ -196,11 +205,11 @@ class Consumer {
 
   async #partitions(): Promise<readonly number[]> {
     if (this.#partition !== undefined) return [Number(this.#partition)];
-    const { partitions } = await this.#admin.request<{ partitions: number }>('GET', this.#path);
+    const { partitions } = await this.#admin.request<{ partitions: number }>('GET', this.#topicPath);
     return Array.from({ length: partitions }, (_, partition) => partition);
   }
 
-  async #committedBy(group: string): Promise<ReadonlyMap<number, number>> {
+  async #fetchCommittedOffsets(group: string): Promise<ReadonlyMap<number, number>> {
     interface CommittedOffset {
       readonly topic: string;
       readonly partition: number;
@@ -230,19 +239,21 @@ class Consumer {
     let nextOffset: number | undefined;
     let cursor: string | undefined;
     do {
-      const limit = Number.isFinite(this.#remaining) ? this.#remaining : undefined;
+      const limit = Number.isFinite(this.#remainingRecords) ? this.#remainingRecords : undefined;
       const position = cursor === undefined ? { from, to, partition } : { cursor };
       let end: Trailer | undefined;
-      for await (const text of this.#lines(`records${query({ ...position, limit, ...this.#filter })}`)) {
+      for await (const text of this.#lines(
+        `records${query({ ...position, limit, ...this.#filterParameters })}`,
+      )) {
         end = parseTrailer(text);
         if (end !== undefined) continue;
-        this.#isOutputOpen = await this.#io.write(this.#print(text));
+        this.#isOutputOpen = await this.#io.write(this.#formatLine(text));
         if (!this.#isOutputOpen) return nextOffset;
-        this.#remaining--;
-        this.#printed++;
-        nextOffset = offsetOf(text) + 1;
+        this.#remainingRecords--;
+        this.#printedRecords++;
+        nextOffset = parseRecordOffset(text) + 1;
         if (this.#isInterrupted) return nextOffset;
-        this.#progress.update(() => `${this.#printed} records`);
+        this.#progress.update(() => `${this.#printedRecords} records`);
       }
       if (end === undefined) {
         if (this.#isInterrupted) return nextOffset;
@@ -250,19 +261,19 @@ class Consumer {
       }
       if (end.error !== undefined) throw new CommandError(end.error.message);
       cursor = end.next ?? undefined;
-    } while (cursor !== undefined && this.#remaining > 0);
+    } while (cursor !== undefined && this.#remainingRecords > 0);
     return nextOffset;
   }
 
   async #follow(from: string): Promise<void> {
-    const parameters = { from, partition: this.#partition, overflow: 'wait', ...this.#filter };
+    const parameters = { from, partition: this.#partition, overflow: 'wait', ...this.#filterParameters };
     let event = '';
     for await (const text of this.#lines(`tail${query(parameters)}`)) {
       if (text.startsWith('event: ')) event = text.slice('event: '.length);
       else if (text.startsWith('data: ')) {
         const data = text.slice('data: '.length);
         if (event === 'record') {
-          if (!(await this.#io.write(this.#print(data))) || --this.#remaining <= 0) return;
+          if (!(await this.#io.write(this.#formatLine(data))) || --this.#remainingRecords <= 0) return;
         } else if (event === 'end') throw new CommandError(`${event}: ${data}`);
         else if (event !== 'start' && event !== 'position') this.#io.err(`${event}: ${data}\n`);
       }
@@ -273,14 +284,14 @@ class Consumer {
   #lines(path: string): AsyncGenerator<string> {
     // Passing a signal disables the request timeout.
     const signal = this.#io.interrupted ?? new AbortController().signal;
-    return this.#admin.lines(`${this.#path}/${path}`, { signal });
+    return this.#admin.lines(`${this.#topicPath}/${path}`, { signal });
   }
 
-  get #path(): string {
+  get #topicPath(): string {
     return `/api/v1/topics/${encodeURIComponent(this.#topic)}`;
   }
 
-  get #filter(): Readonly<Record<string, string | undefined>> {
+  get #filterParameters(): Readonly<Record<string, string | undefined>> {
     const { match, contains, uncommitted, key, value } = this.#options;
     const keyEncoding = ENCODINGS[key];
     return {
@@ -300,6 +311,6 @@ function parseTrailer(text: string): Trailer | undefined {
 }
 
 /** The offset field precedes the key and value, so the first match cannot be user data. */
-function offsetOf(text: string): number {
+function parseRecordOffset(text: string): number {
   return Number(/"offset":(\d+)/.exec(text)?.[1]);
 }

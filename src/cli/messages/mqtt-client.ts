@@ -99,19 +99,19 @@ function addOptions(command: Command): Command {
       '--url <url>',
       `the hub's MQTT listener, as a URL or host:port (default: POLYLOG_MQTT, else ${DEFAULT_URL})`,
     )
-    .option('-p, --port <port>', 'replaces the port of the URL', portOf)
-    .option('-q, --qos <level>', '0, 1 or 2', qosOf, 0)
+    .option('-p, --port <port>', 'replaces the port of the URL', parsePort)
+    .option('-q, --qos <level>', '0, 1 or 2', parseQos, 0)
     .option('-i, --id <client>', 'client identifier (default: assigned by the hub)');
   return addCredentialOptions(command).addOption(mechanismOption());
 }
 
-function portOf(text: string): number {
+function parsePort(text: string): number {
   const port = parsePositiveInteger(text);
   if (port > 65_535) throw new InvalidArgumentError('It must be between 1 and 65535.');
   return port;
 }
 
-function qosOf(text: string): 0 | 1 | 2 {
+function parseQos(text: string): 0 | 1 | 2 {
   const qos = Number(text);
   if (qos === 0 || qos === 1 || qos === 2) return qos;
   throw new InvalidArgumentError('It must be 0, 1 or 2.');
@@ -131,15 +131,15 @@ const USAGE_ERROR_CODES: readonly unknown[] = [0x83, 0x8f];
 async function withClient(
   options: MqttOptions,
   io: CliIo,
-  run: (client: MqttClient) => Promise<void>,
+  action: (client: MqttClient) => Promise<void>,
 ): Promise<number> {
   let client: MqttClient | undefined;
   try {
     client = await connectMqtt(options, await resolveCredentials(options, io, 'mqtt'), io);
-    const ended = connectionEnd(client);
-    const failure = await Promise.race([run(client), ended]);
+    const connectionClosed = waitForDisconnect(client);
+    const failure = await Promise.race([action(client), connectionClosed]);
     if (failure !== undefined) throw failure;
-    await Promise.race([client.endAsync(), ended]);
+    await Promise.race([client.endAsync(), connectionClosed]);
     return EXIT.done;
   } catch (error) {
     client?.end(true);
@@ -149,7 +149,7 @@ async function withClient(
 }
 
 /** Resolves with the reason when the connection ends. MQTT.js leaves unacknowledged publishes pending forever then. */
-function connectionEnd(client: MqttClient): Promise<CommandError> {
+function waitForDisconnect(client: MqttClient): Promise<CommandError> {
   return new Promise((resolve) => {
     client.once('disconnect', ({ reasonCode, properties }) => {
       resolve(new CommandError(`the hub disconnected: ${properties?.reasonString ?? reasonCode}`));
@@ -176,14 +176,14 @@ function subscribe(
 ): Promise<number> {
   if (from !== undefined) warnIfZoneIsMissing(from, io);
   return withClient(options, io, async (client) => {
-    let remaining = count;
-    const ended = new Promise<void>((resolve, reject) => {
+    let remainingMessages = count;
+    const outputFinished = new Promise<void>((resolve, reject) => {
       // Handle one message at a time, so that slow output applies backpressure to the hub.
       client.handleMessage = (packet, done) => {
-        if (remaining <= 0) return;
-        remaining--;
-        const isLast = remaining <= 0;
-        io.write(output === 'json' ? jsonOf(packet) : textOf(packet)).then(
+        if (remainingMessages <= 0) return;
+        remainingMessages--;
+        const isLast = remainingMessages <= 0;
+        io.write(output === 'json' ? formatAsJson(packet) : formatAsText(packet)).then(
           (isOpen) => (isLast || !isOpen ? resolve() : done()),
           reject,
         );
@@ -191,11 +191,13 @@ function subscribe(
       io.interrupted?.addEventListener('abort', () => resolve());
     });
     // Avoid an unhandled rejection before the await below.
-    ended.catch(() => undefined);
-    const rh = newOnly === true ? 2 : 0;
+    outputFinished.catch(() => undefined);
+    const retainHandling = newOnly === true ? 2 : 0;
     await client
       .subscribeAsync(
-        Object.fromEntries(filters.map((filter) => [filter, { qos: options.qos, rap: true, rh }])),
+        Object.fromEntries(
+          filters.map((filter) => [filter, { qos: options.qos, rap: true, rh: retainHandling }]),
+        ),
         from === undefined ? {} : { properties: { userProperties: { 'polylog.from': from } } },
       )
       .catch((error: SubscribeError) => {
@@ -214,7 +216,7 @@ function subscribe(
           isUsageError ? EXIT.usage : EXIT.failed,
         );
       });
-    await ended;
+    await outputFinished;
   });
 }
 
@@ -232,7 +234,7 @@ async function publish(
     io.err(
       `warning: -m, -f and --lines are alternatives; only ${message === undefined ? '-f' : '-m'} is used.\n`,
     );
-  let sent = 0;
+  let sentCount = 0;
   const exitCode = await withClient(options, io, async (client) => {
     const userProperties: Record<string, string[]> = Object.create(null);
     for (const pair of property) {
@@ -251,7 +253,7 @@ async function publish(
         );
       }
       await publishMessage(client, topic, payload, { qos: options.qos, retain, ...properties });
-      sent++;
+      sentCount++;
     };
     if (message !== undefined) await send(Buffer.from(message));
     else if (file !== undefined) await send(readFileSync(path.resolve(io.workingDirectory, file)));
@@ -260,8 +262,8 @@ async function publish(
     // QoS 0 has no acknowledgement. Packets are handled in order, so an UNSUBACK proves that all earlier ones arrived.
     if (options.qos === 0) await client.unsubscribeAsync(topic);
   });
-  if (exitCode !== EXIT.done && lines === true && sent > 0)
-    io.err(`Lines ${options.qos === 0 ? 'sent without acknowledgement' : 'acknowledged'}: ${sent}.\n`);
+  if (exitCode !== EXIT.done && lines === true && sentCount > 0)
+    io.err(`Lines ${options.qos === 0 ? 'sent without acknowledgement' : 'acknowledged'}: ${sentCount}.\n`);
   return exitCode;
 }
 
@@ -296,11 +298,11 @@ async function readInput({ input }: CliIo): Promise<Uint8Array[]> {
   return chunks;
 }
 
-function textOf({ topic, payload }: IPublishPacket): Buffer {
+function formatAsText({ topic, payload }: IPublishPacket): Buffer {
   return Buffer.concat([Buffer.from(`${topic} `), Buffer.from(payload), Buffer.from('\n')]);
 }
 
-function jsonOf({ topic, payload, qos, retain, properties }: IPublishPacket): string {
+function formatAsJson({ topic, payload, qos, retain, properties }: IPublishPacket): string {
   const bytes = Buffer.from(payload);
   const isText = isUtf8(bytes);
   const { userProperties, contentType, responseTopic } = properties ?? {};

@@ -44,7 +44,7 @@ export async function connectMqtt(
     ...login,
   });
   try {
-    const { properties } = await connack(client, scram);
+    const { properties } = await waitForConnack(client, scram);
     scram?.verify(String(properties?.authenticationData));
     return client;
   } catch (error) {
@@ -80,7 +80,7 @@ function loginOptions({
   };
 }
 
-function connack(client: MqttClient, scram: ScramClient | undefined): Promise<IConnackPacket> {
+function waitForConnack(client: MqttClient, scram: ScramClient | undefined): Promise<IConnackPacket> {
   return new Promise((resolve, reject) => {
     client.once('connect', resolve).on('error', reject);
     client.once('close', () => reject(new Error('the connection was closed')));

@@ -36,8 +36,8 @@ interface AppendResponse {
 }
 
 /** Limits per request, well below the API's. */
-const LINES_MAX = 5_000;
-const BYTES_MAX = 512 * 1024;
+const BATCH_LINES_MAX = 5_000;
+const BATCH_BYTES_MAX = 512 * 1024;
 const QUOTA_RETRY_MS = 1000;
 /** The API's limit for a request body. */
 const LINE_BYTES_MAX = 16 * 1024 * 1024;
@@ -84,8 +84,8 @@ class Producer {
   readonly #admin: AdminClient;
   readonly #options: ProduceOptions;
   readonly #topic: string;
-  #records = 0;
-  #lines = 0;
+  #recordCount = 0;
+  #lineNumber = 0;
   readonly #lastOffsets = new Map<number, number>();
 
   constructor(admin: AdminClient, options: ProduceOptions, topic: string) {
@@ -96,7 +96,7 @@ class Producer {
 
   get summary() {
     const partitions = [...this.#lastOffsets].map(([partition, lastOffset]) => ({ partition, lastOffset }));
-    return { topic: this.#topic, records: this.#records, partitions };
+    return { topic: this.#topic, records: this.#recordCount, partitions };
   }
 
   async run(io: CliIo): Promise<void> {
@@ -104,30 +104,31 @@ class Producer {
     const progress = new Progress(io.stdinIsTty === true ? {} : io);
     try {
       for await (const lines of inputLines(io, LINE_BYTES_MAX)) {
-        for (const batch of batchesOf(lines)) {
+        for (const batch of splitIntoBatches(lines)) {
           if (interrupted?.aborted === true) break;
           await this.#send(batch);
-          progress.update(() => formatCount(this.#records));
+          progress.update(() => formatCount(this.#recordCount));
         }
       }
     } catch (error) {
       if (!(error instanceof InputError)) throw error;
-      throw new CommandError(`after ${formatCount(this.#records)}: ${error.message}`);
+      throw new CommandError(`after ${formatCount(this.#recordCount)}: ${error.message}`);
     } finally {
       progress.end();
     }
     if (interrupted?.aborted === true)
-      throw new CommandError(`interrupted after ${formatCount(this.#records)}`);
+      throw new CommandError(`interrupted after ${formatCount(this.#recordCount)}`);
   }
 
   async #send(lines: readonly Buffer[]): Promise<void> {
     const lineNumbers: number[] = [];
     const records: string[] = [];
     for (const line of lines) {
-      this.#lines++;
-      const record = this.#options.json === true ? this.#jsonRecordOf(line) : this.#recordOf(line);
+      this.#lineNumber++;
+      const record =
+        this.#options.json === true ? this.#recordFromJsonLine(line) : this.#recordFromValueLine(line);
       if (record.trim() === '') continue;
-      lineNumbers.push(this.#lines);
+      lineNumbers.push(this.#lineNumber);
       records.push(record);
     }
     if (records.length === 0) return;
@@ -135,18 +136,18 @@ class Producer {
     const body = records.map((record) => `${record}\n`).join('');
     const request = { body, contentType: 'application/x-ndjson' };
     const response = await this.#post(path, request).catch((error) => {
-      throw error instanceof CommandError ? this.#withLine(error, lineNumbers) : error;
+      throw error instanceof CommandError ? this.#withLineNumber(error, lineNumbers) : error;
     });
     if (response?.records?.length !== records.length)
       throw new CommandError(
-        `after ${formatCount(this.#records)}: the response does not confirm the records sent`,
+        `after ${formatCount(this.#recordCount)}: the response does not confirm the records sent`,
       );
     for (const { partition, offset, error } of response.records) {
       if (error !== undefined || offset === undefined) {
         const reason = error?.message ?? 'a record was not appended';
-        throw new CommandError(`after ${formatCount(this.#records)}: ${reason}`);
+        throw new CommandError(`after ${formatCount(this.#recordCount)}: ${reason}`);
       }
-      this.#records++;
+      this.#recordCount++;
       this.#lastOffsets.set(partition, offset);
     }
   }
@@ -164,12 +165,12 @@ class Producer {
   }
 
   /** Replaces the record index in an API error with the input line number. */
-  #withLine({ message, exitCode, field }: CommandError, lineNumbers: readonly number[]): CommandError {
-    const reason = message.replace(/^records\.(\d+)(\.[^:]+)?: /, (_all, index: string, member = '') => {
+  #withLineNumber({ message, exitCode, field }: CommandError, lineNumbers: readonly number[]): CommandError {
+    const reason = message.replace(/^records\.(\d+)(\.[^:]+)?: /, (_match, index: string, member = '') => {
       const name = member === '' ? '' : `${member.slice(1)}: `;
       return `line ${lineNumbers[Number(index)]}: ${name}`;
     });
-    const prefix = this.#records === 0 ? '' : `after ${formatCount(this.#records)}: `;
+    const prefix = this.#recordCount === 0 ? '' : `after ${formatCount(this.#recordCount)}: `;
     // Invalid input is a failure, not a usage error.
     const isInputError = field?.startsWith('records.') === true || field === 'body';
     return new CommandError(
@@ -179,16 +180,16 @@ class Producer {
     );
   }
 
-  #recordOf(line: Buffer): string {
+  #recordFromValueLine(line: Buffer): string {
     const { key, header: headers, partition } = this.#options;
     const valueEncoding = isUtf8(line) ? undefined : 'base64';
     return JSON.stringify({ key, value: line.toString(valueEncoding), valueEncoding, headers, partition });
   }
 
-  #jsonRecordOf(line: Buffer): string {
+  #recordFromJsonLine(line: Buffer): string {
     if (!isUtf8(line)) {
       throw new InputError(
-        `line ${this.#lines} is not UTF-8, which JSON requires. Convert the input, for example with iconv -f WINDOWS-1252 -t UTF-8.`,
+        `line ${this.#lineNumber} is not UTF-8, which JSON requires. Convert the input, for example with iconv -f WINDOWS-1252 -t UTF-8.`,
       );
     }
     // Concatenated files can have a byte order mark on any line.
@@ -205,12 +206,12 @@ function withoutPartition(record: string): string {
   return `{${[...members].map(([name, text]) => `${JSON.stringify(name)}:${text}`).join(',')}}`;
 }
 
-function* batchesOf(lines: readonly Buffer[]): Generator<readonly Buffer[]> {
+function* splitIntoBatches(lines: readonly Buffer[]): Generator<readonly Buffer[]> {
   let start = 0;
   let bytes = 0;
   for (const [index, line] of lines.entries()) {
     bytes += line.length;
-    if (index + 1 - start < LINES_MAX && bytes < BYTES_MAX) continue;
+    if (index + 1 - start < BATCH_LINES_MAX && bytes < BATCH_BYTES_MAX) continue;
     yield lines.slice(start, index + 1);
     start = index + 1;
     bytes = 0;

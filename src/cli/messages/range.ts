@@ -8,15 +8,15 @@ export interface Range {
 }
 
 /** A timestamp can contain colons: 2026-09-01T10:00:00+02:00. */
-const TIME = String.raw`@?\d{4}-\d\d-\d\d[Tt ][\d:.]+(?:[Zz]|[ +-]\d\d:?\d\d)?`;
-const RANGE = new RegExp(`^(${TIME}|[^:]*)(?::(${TIME}|[^:]*))?$`);
+const TIMESTAMP_PATTERN = String.raw`@?\d{4}-\d\d-\d\d[Tt ][\d:.]+(?:[Zz]|[ +-]\d\d:?\d\d)?`;
+const RANGE_PATTERN = new RegExp(`^(${TIMESTAMP_PATTERN}|[^:]*)(?::(${TIMESTAMP_PATTERN}|[^:]*))?$`);
 
 /** Returns undefined for invalid syntax. */
 export function parseRange(text: string): Range | undefined {
-  const [, from = '', to] = RANGE.exec(text) ?? [];
-  if (!RANGE.test(text)) return undefined;
-  const begin = { from: from === '' ? 'start' : from };
-  if (to === undefined || to === '') return begin;
-  if (!to.startsWith('+')) return { ...begin, to };
-  return /^\+\d{1,9}$/.test(to) && Number(to) > 0 ? { ...begin, limit: Number(to) } : undefined;
+  const [, from = '', to] = RANGE_PATTERN.exec(text) ?? [];
+  if (!RANGE_PATTERN.test(text)) return undefined;
+  const openRange = { from: from === '' ? 'start' : from };
+  if (to === undefined || to === '') return openRange;
+  if (!to.startsWith('+')) return { ...openRange, to };
+  return /^\+\d{1,9}$/.test(to) && Number(to) > 0 ? { ...openRange, limit: Number(to) } : undefined;
 }

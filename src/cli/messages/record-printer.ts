@@ -30,23 +30,25 @@ export function recordPrinter({ key, value, format }: PrintOptions): (line: stri
   return (line) => {
     const record = JSON.parse(line) as PrintedRecord;
     if (key === 'hex') {
-      record.key = hexOf(record.key, record.keyEncoding);
+      record.key = toHex(record.key, record.keyEncoding);
       record.keyEncoding = record.key === null ? null : 'hex';
     }
     if (value === 'hex') {
-      record.value = hexOf(record.value, record.valueEncoding);
+      record.value = toHex(record.value, record.valueEncoding);
       record.valueEncoding = record.value === null ? null : 'hex';
     }
-    return format === undefined ? `${JSON.stringify(record)}\n` : formatted(record, format, { key, value });
+    return format === undefined
+      ? `${JSON.stringify(record)}\n`
+      : renderTemplate(record, format, { key, value });
   };
 }
 
-function hexOf(value: unknown, encoding: string | null): string | null {
-  return value === null ? null : bytesOf(value, encoding).toString('hex');
+function toHex(value: unknown, encoding: string | null): string | null {
+  return value === null ? null : toBytes(value, encoding).toString('hex');
 }
 
-function bytesOf(value: unknown, encoding: string | null): Buffer {
-  return Buffer.from(textOf(value), encoding === 'base64' ? 'base64' : 'utf8');
+function toBytes(value: unknown, encoding: string | null): Buffer {
+  return Buffer.from(toText(value), encoding === 'base64' ? 'base64' : 'utf8');
 }
 
 const PLACEHOLDERS: Readonly<
@@ -57,14 +59,14 @@ const PLACEHOLDERS: Readonly<
   '%o': ({ offset }) => String(offset),
   '%T': ({ timestampMs }) => String(timestampMs),
   '%k': ({ key, keyEncoding }, options) =>
-    options.key === 'base64' ? textOf(key) : bytesOf(key, keyEncoding),
+    options.key === 'base64' ? toText(key) : toBytes(key, keyEncoding),
   '%v': ({ value, valueEncoding }, options) =>
-    options.value === 'base64' ? textOf(value) : bytesOf(value, valueEncoding),
+    options.value === 'base64' ? toText(value) : toBytes(value, valueEncoding),
   '%h': ({ headers }) =>
     concat(
       headers.flatMap(({ name, value, valueEncoding }, index) => [
         `${index === 0 ? '' : ','}${name}=`,
-        bytesOf(value, valueEncoding),
+        toBytes(value, valueEncoding),
       ]),
     ),
   '%%': () => '%',
@@ -73,7 +75,7 @@ const PLACEHOLDERS: Readonly<
 };
 
 /** A formatted line cannot say that a value is base64, so binary data is written as its original bytes. */
-function formatted(record: PrintedRecord, format: string, options: PrintOptions): Buffer {
+function renderTemplate(record: PrintedRecord, format: string, options: PrintOptions): Buffer {
   // Splitting on a capture group puts the placeholders at the odd indexes.
   const parts = `${format}\n`.split(/(%.|\\[nt])/u);
   return concat(
@@ -85,6 +87,6 @@ function concat(parts: readonly (string | Buffer)[]): Buffer {
   return Buffer.concat(parts.map((part) => (typeof part === 'string' ? Buffer.from(part) : part)));
 }
 
-function textOf(value: unknown): string {
+function toText(value: unknown): string {
   return typeof value === 'string' ? value : value === null ? '' : JSON.stringify(value);
 }

@@ -58,19 +58,19 @@ function formatRecovery({
 }: Recovery): string {
   const prefix = `recovery took ${durationMs} ms (${partitions} ${partitions === 1 ? 'partition' : 'partitions'}`;
   if (previousStopWasClean && recoveredBytes === 0 && cutBytes === 0) return `${prefix}, nothing to replay)`;
-  const truncated = cutBytes === 0 ? '' : `, ${cutBytes} bytes of torn writes truncated`;
-  return `${prefix}, ${recoveredBytes} bytes replayed${truncated})`;
+  const truncationNote = cutBytes === 0 ? '' : `, ${cutBytes} bytes of torn writes truncated`;
+  return `${prefix}, ${recoveredBytes} bytes replayed${truncationNote})`;
 }
 
 function exampleLines(listeners: readonly BannerListener[]): string[] {
   // The examples have no credentials or CA.
   if (listeners.some(({ auth, tls }) => auth !== undefined || tls !== undefined)) return [];
-  const addressOf = (protocol: string) => {
+  const clientAddress = (protocol: string) => {
     const listener = listeners.find((candidate) => candidate.protocol === protocol);
     if (!listener) return undefined;
     return { host: isWildcard(listener.host) ? '127.0.0.1' : listener.host, port: listener.port };
   };
-  const [kafka, mqtt, http] = [addressOf('kafka'), addressOf('mqtt'), addressOf('http')];
+  const [kafka, mqtt, http] = [clientAddress('kafka'), clientAddress('mqtt'), clientAddress('http')];
   const lines: string[] = [];
   if (mqtt) lines.push(`  mosquitto_sub -h ${mqtt.host} -p ${mqtt.port} -t '#' -v`);
   if (kafka) lines.push(`  echo 'hello from Kafka' | kcat -P -b ${formatAddress(kafka)} -t hello`);

@@ -27,7 +27,7 @@ export async function check(options: CheckOptions, io: CliIo): Promise<number> {
   if (options.print === true) printValues(config, errors, options, io);
   else printIssues(errors, warnings, options, io);
   if (errors.length > 0) return EXIT.failed;
-  if (options.print !== true && options.output === 'table') io.out(summaryOf(config!, warnings.length));
+  if (options.print !== true && options.output === 'table') io.out(formatSummary(config!, warnings.length));
   return EXIT.done;
 }
 
@@ -44,13 +44,13 @@ function printIssues(
     return;
   }
   const entries = [
-    ...errors.map((issue) => jsonOf('error', issue)),
-    ...warnings.map((issue) => jsonOf('warning', issue)),
+    ...errors.map((issue) => issueToJson('error', issue)),
+    ...warnings.map((issue) => issueToJson('warning', issue)),
   ];
   for (const entry of entries) io.out(`${JSON.stringify(entry)}\n`);
 }
 
-function jsonOf(severity: 'error' | 'warning', { source, key, message, hint }: ConfigIssue): object {
+function issueToJson(severity: 'error' | 'warning', { source, key, message, hint }: ConfigIssue): object {
   const location = source.kind === 'file' ? { file: source.file, line: source.line ?? null } : {};
   return { severity, source: formatSource(source), ...location, key, message, hint };
 }
@@ -71,7 +71,7 @@ function printValues(
     io.out(`${JSON.stringify({ key, value: value ?? null, source: formatSource(source) })}\n`);
 }
 
-function summaryOf({ file }: LoadedConfig, warnings: number): string {
+function formatSummary({ file }: LoadedConfig, warnings: number): string {
   const suffix = warnings === 0 ? '' : warnings === 1 ? ', 1 warning' : `, ${warnings} warnings`;
   return `${file}: no errors${suffix}\n`;
 }

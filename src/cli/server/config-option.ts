@@ -33,7 +33,7 @@ export async function configFromOptions(options: LoadOptions, io: CliIo): Promis
 
 function defaultFile(workingDirectory: string): string {
   if (existsSync(path.join(workingDirectory, 'polylog.toml'))) return 'polylog.toml';
-  const packaged = packageFile('config', 'polylog.toml');
-  const relative = path.relative(workingDirectory, packaged);
-  return relative.startsWith('..') ? packaged : relative;
+  const packagedPath = packageFile('config', 'polylog.toml');
+  const relativePath = path.relative(workingDirectory, packagedPath);
+  return relativePath.startsWith('..') ? packagedPath : relativePath;
 }

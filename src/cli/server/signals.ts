@@ -19,15 +19,16 @@ const DUPLICATE_WINDOW_MS = 1_000;
 /** Resolves with the first signal's name. */
 export function listenForSignals({ source, exit, log }: SignalOptions): Promise<string> {
   return new Promise((resolve) => {
-    let first: { readonly signal: string; readonly atMs: number } | undefined;
+    let firstSignal: { readonly signal: string; readonly atMs: number } | undefined;
     const onSignal = (signal: string) => {
-      if (first !== undefined) {
-        if (signal === first.signal && performance.now() - first.atMs < DUPLICATE_WINDOW_MS) return;
+      if (firstSignal !== undefined) {
+        if (signal === firstSignal.signal && performance.now() - firstSignal.atMs < DUPLICATE_WINDOW_MS)
+          return;
         log.fatal('stopped-at-once', { signal });
         exit(EXIT.failed);
         return;
       }
-      first = { signal, atMs: performance.now() };
+      firstSignal = { signal, atMs: performance.now() };
       setTimeout(() => {
         log.fatal('stop-took-too-long', { afterMs: STOP_TIMEOUT_MS });
         exit(EXIT.failed);

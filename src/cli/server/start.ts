@@ -21,22 +21,22 @@ export async function start(flags: ConfigOptions, io: CliIo): Promise<number> {
   exitOnUncaughtError(log);
   for (const warning of config.warnings) log.warn('config-warning', { problem: formatIssue(warning) });
   const firstSignal = listenForSignals({ source: process, exit: (code) => process.exit(code), log });
-  const running: { broker?: Broker } = {};
+  const brokerRef: { broker?: Broker } = {};
   const configuration = new Configuration({
     loaded: config,
     options,
     log,
-    apply: async (next, { level }) => {
-      if (running.broker === undefined) throw new Error('the hub is starting');
-      await running.broker.reconfigure(next);
+    apply: async (nextConfig, { level }) => {
+      if (brokerRef.broker === undefined) throw new Error('the hub is starting');
+      await brokerRef.broker.reconfigure(nextConfig);
       log.levels.configure(level);
     },
   });
   process.on('SIGHUP', () => void configuration.reload());
   const broker = await openBroker(config, log, configuration, io);
   if (!broker) return EXIT.failed;
-  running.broker = broker;
-  announce(config, broker, log, io);
+  brokerRef.broker = broker;
+  announceReady(config, broker, log, io);
   const systemd = supervisor(io.environment, log);
   systemd.ready();
   log.info('stopping', { signal: await firstSignal });
@@ -79,7 +79,7 @@ async function openBroker(
 }
 
 /** Prints the banner, or logs a `ready` event if the log format is JSON. */
-function announce(config: LoadedConfig, broker: Broker, log: HubLogger, io: CliIo): void {
+function announceReady(config: LoadedConfig, broker: Broker, log: HubLogger, io: CliIo): void {
   const listeners = broker.listeners();
   const readyAfterMs = performance.now();
   if (config.log.format === 'json') {

@@ -15,7 +15,7 @@ const LISTEN_REASONS: Readonly<Record<string, string>> = {
 };
 
 /** Codes of errors that the operator can fix. */
-const EXPECTED = new Set([
+const EXPECTED_ERROR_CODES = new Set([
   'listen',
   'protocol',
   'topic-config',
@@ -43,7 +43,7 @@ export function startupProblem(error: unknown): StartupProblem {
       : message;
   return {
     line: `cannot start: ${text.replace(/\s*\n\s*/g, ' ')}${code === 'corrupt' ? CORRUPTION_HINT : ''}`,
-    isExpected: code !== undefined && EXPECTED.has(code),
+    isExpected: code !== undefined && EXPECTED_ERROR_CODES.has(code),
   };
 }
 

@@ -7,13 +7,13 @@ import type { Environment } from '../../config/interpolation.ts';
 const PROGRAM = 'systemd-notify';
 const TIMEOUT_MS = 10_000;
 
-interface Supervisor {
+interface SystemdNotifier {
   ready(): void;
   stopping(): void;
 }
 
 /** Returns a no-op unless NOTIFY_SOCKET is set. */
-export function supervisor(environment: Environment, log: Pick<Logger, 'warn'>): Supervisor {
+export function supervisor(environment: Environment, log: Pick<Logger, 'warn'>): SystemdNotifier {
   if (environment['NOTIFY_SOCKET'] === undefined)
     return { ready: () => undefined, stopping: () => undefined };
   const notify = (...states: string[]): void => {

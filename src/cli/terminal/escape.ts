@@ -5,11 +5,11 @@ import type { CliIo } from './cli-io.ts';
 /** Wraps `io` to escape standard error, and standard output when it is a terminal. */
 export function withTerminalEscaping(io: CliIo): CliIo {
   const isTerminal = io.columns !== undefined;
-  const escaped = (data: string | Buffer): string => escapeControlCharacters(data.toString(), '\n\t');
+  const escapeText = (data: string | Buffer): string => escapeControlCharacters(data.toString(), '\n\t');
   const writers: Partial<CliIo> = {
-    out: (text) => io.out(isTerminal ? escaped(text) : text),
-    write: (data) => io.write(isTerminal ? escaped(data) : data),
-    err: (text) => io.err(escaped(text)),
+    out: (text) => io.out(isTerminal ? escapeText(text) : text),
+    write: (data) => io.write(isTerminal ? escapeText(data) : data),
+    err: (text) => io.err(escapeText(text)),
   };
   // Inherit instead of copying: reading `input` opens stdin, and reading `interrupted` installs a SIGINT handler.
   return Object.setPrototypeOf(writers, io);

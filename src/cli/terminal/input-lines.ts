@@ -20,34 +20,38 @@ export async function* inputLines(
   pendingBytesMax: number,
 ): AsyncGenerator<readonly Buffer[]> {
   const { input, interrupted, err } = io;
-  let pending: Buffer[] = [];
+  let pendingChunks: Buffer[] = [];
   let pendingBytes = 0;
-  let count = 0;
+  let lineCount = 0;
   for await (const chunk of applyByteOrderMark(untilInterrupted(input, interrupted), err)) {
     const lines: Buffer[] = [];
     let start = 0;
     for (let end = chunk.indexOf(LF); end >= 0; end = chunk.indexOf(LF, start)) {
-      const tail = chunk.subarray(start, end);
-      lines.push(withoutReturn(pendingBytes === 0 ? tail : Buffer.concat([...pending, tail])));
-      pending = [];
+      const finalChunk = chunk.subarray(start, end);
+      lines.push(
+        stripCarriageReturn(pendingBytes === 0 ? finalChunk : Buffer.concat([...pendingChunks, finalChunk])),
+      );
+      pendingChunks = [];
       pendingBytes = 0;
       start = end + 1;
     }
-    pending.push(chunk.subarray(start));
+    pendingChunks.push(chunk.subarray(start));
     pendingBytes += chunk.length - start;
-    count += lines.length;
+    lineCount += lines.length;
     if (lines.length > 0) yield lines;
     if (pendingBytes > pendingBytesMax)
-      throw new InputError(`line ${count + 1} is longer than the limit of ${formatSize(pendingBytesMax)}`);
+      throw new InputError(
+        `line ${lineCount + 1} is longer than the limit of ${formatSize(pendingBytesMax)}`,
+      );
   }
   if (pendingBytes === 0 || interrupted?.aborted === true) return;
-  const last = withoutReturn(Buffer.concat(pending));
-  if (count === 0 && last.includes(CR))
+  const lastLine = stripCarriageReturn(Buffer.concat(pendingChunks));
+  if (lineCount === 0 && lastLine.includes(CR))
     err("warning: the input has CR but no LF, so it is one line. To split at CR, use tr '\\r' '\\n'.\n");
-  yield [last];
+  yield [lastLine];
 }
 
-function withoutReturn(line: Buffer): Buffer {
+function stripCarriageReturn(line: Buffer): Buffer {
   return line.at(-1) === CR ? line.subarray(0, -1) : line;
 }
 
@@ -60,7 +64,7 @@ async function* applyByteOrderMark(
 ): AsyncGenerator<Buffer> {
   let head = Buffer.alloc(0);
   let convert: Converter | undefined;
-  const next: Converter = (chunk) => {
+  const convertChunk: Converter = (chunk) => {
     if (convert !== undefined) return convert(chunk);
     if (chunk !== undefined) {
       head = Buffer.concat([head, chunk]);
@@ -70,19 +74,20 @@ async function* applyByteOrderMark(
     convert = converterFor(head, warn);
     return convert(head.toString('hex', 0, 3) === 'efbbbf' ? head.subarray(3) : head);
   };
-  for await (const chunk of chunks) yield next(Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length));
+  for await (const chunk of chunks)
+    yield convertChunk(Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length));
   // An input shorter than a mark is still in `head`.
-  if (convert === undefined) yield next();
-  yield next();
+  if (convert === undefined) yield convertChunk();
+  yield convertChunk();
 }
 
 function converterFor(head: Buffer, warn: (text: string) => void): Converter {
-  const mark = head.toString('hex', 0, BOM_BYTES_MAX);
-  if (mark === 'fffe0000' || mark === '0000feff')
+  const bomHex = head.toString('hex', 0, BOM_BYTES_MAX);
+  if (bomHex === 'fffe0000' || bomHex === '0000feff')
     throw new InputError('the input is UTF-32. Convert it with iconv -f UTF-32 -t UTF-8.');
-  if (mark.startsWith('fffe') || mark.startsWith('feff')) {
+  if (bomHex.startsWith('fffe') || bomHex.startsWith('feff')) {
     warn('warning: the input is UTF-16; its lines are converted to UTF-8.\n');
-    return utf16Converter(mark.startsWith('fffe') ? 'utf-16le' : 'utf-16be');
+    return utf16Converter(bomHex.startsWith('fffe') ? 'utf-16le' : 'utf-16be');
   }
   // Without a mark this could be binary data, so it is not converted.
   if (/^(?:(?:[^\0]\0){2}|(?:\0[^\0]){2})/.test(head.toString('latin1', 0, BOM_BYTES_MAX)))

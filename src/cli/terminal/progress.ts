@@ -6,7 +6,7 @@ const INTERVAL_MS = 200;
 
 export class Progress {
   readonly #io: Pick<CliIo, 'progress'>;
-  #nextMs = performance.now() + INITIAL_DELAY_MS;
+  #nextUpdateAtMs = performance.now() + INITIAL_DELAY_MS;
   #isShown = false;
 
   constructor(io: Pick<CliIo, 'progress'>) {
@@ -14,9 +14,9 @@ export class Progress {
   }
 
   update(render: () => string): void {
-    if (this.#io.progress === undefined || performance.now() < this.#nextMs) return;
+    if (this.#io.progress === undefined || performance.now() < this.#nextUpdateAtMs) return;
     this.#io.progress(render());
-    this.#nextMs = performance.now() + INTERVAL_MS;
+    this.#nextUpdateAtMs = performance.now() + INTERVAL_MS;
     this.#isShown = true;
   }
 

@@ -2,8 +2,8 @@ import { escapeControlCharacters } from '../../control-characters.ts';
 
 export type Cell = string | number | null;
 
-const GAP = '  ';
-const COLUMN_MIN = 8;
+const COLUMN_GAP = '  ';
+const COLUMN_WIDTH_MIN = 8;
 
 /** Formats aligned columns, truncating cells to fit a terminal of `columnsMax` characters. Shows null as `-`. */
 export function table(
@@ -26,18 +26,19 @@ export function table(
       (row) =>
         `${row
           .map((cell, column) => fitCell(cell, widths[column] ?? 0))
-          .join(GAP)
+          .join(COLUMN_GAP)
           .trimEnd()}\n`,
     )
     .join('');
 }
 
-/** Shrinks the widest column first, but not below COLUMN_MIN. */
+/** Shrinks the widest column first, but not below COLUMN_WIDTH_MIN. */
 function fitWidths(widths: number[], columnsMax: number): readonly number[] {
-  let excess = widths.reduce((sum, width) => sum + width + GAP.length, -GAP.length) - columnsMax;
+  let excess =
+    widths.reduce((sum, width) => sum + width + COLUMN_GAP.length, -COLUMN_GAP.length) - columnsMax;
   while (excess > 0) {
     const widest = widths.indexOf(Math.max(...widths));
-    if (widths[widest]! <= COLUMN_MIN) break;
+    if (widths[widest]! <= COLUMN_WIDTH_MIN) break;
     widths[widest]!--;
     excess--;
   }
