@@ -8,7 +8,7 @@ export interface QuotaEntry {
 
 export class AddressQuota {
   readonly #entriesMax: () => number;
-  readonly #entries = new Map<string, number>();
+  readonly #entryCounts = new Map<string, number>();
 
   /** @param entriesMax a getter, because the limit can be reloaded */
   constructor(entriesMax: () => number) {
@@ -16,19 +16,19 @@ export class AddressQuota {
   }
 
   hasCapacity(address: string): boolean {
-    return (this.#entries.get(address) ?? 0) < this.#entriesMax();
+    return (this.#entryCounts.get(address) ?? 0) < this.#entriesMax();
   }
 
   add(entry: QuotaEntry, address: string): void {
     entry.createdBy = address;
-    this.#entries.set(address, (this.#entries.get(address) ?? 0) + 1);
+    this.#entryCounts.set(address, (this.#entryCounts.get(address) ?? 0) + 1);
   }
 
   remove(entry: QuotaEntry): void {
     if (entry.createdBy === undefined) return;
-    const remaining = (this.#entries.get(entry.createdBy) ?? 0) - 1;
-    if (remaining > 0) this.#entries.set(entry.createdBy, remaining);
-    else this.#entries.delete(entry.createdBy);
+    const remaining = (this.#entryCounts.get(entry.createdBy) ?? 0) - 1;
+    if (remaining > 0) this.#entryCounts.set(entry.createdBy, remaining);
+    else this.#entryCounts.delete(entry.createdBy);
     entry.createdBy = undefined;
   }
 }

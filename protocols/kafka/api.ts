@@ -48,7 +48,7 @@ export interface Call {
    * Registers a callback that ends a wait early, because the client disconnected or the broker is stopping. It is
    * called at most once. Returns a function that unregisters it.
    */
-  onCancel(listener: (reason: 'gone' | 'stopping') => void): () => void;
+  onCancel(listener: (reason: 'disconnected' | 'stopping') => void): () => void;
 }
 
 /** Send no response. Used only by Produce with acks=0. */
@@ -129,11 +129,11 @@ export interface Api {
   readonly quotas: readonly QuotaKey[] | undefined;
   /**
    * The requests that may start on a connection while a response of this API is deferred:
-   * - 'itself': only requests of the same API. Pipelined Produce requests share a flush, and later requests see their
+   * - 'same-api': only requests of the same API. Pipelined Produce requests share a flush, and later ones see their
    *   records.
-   * - 'others': only requests of other APIs. Used by Fetch, JoinGroup and SyncGroup, which can wait a long time.
+   * - 'other-apis': only requests of other APIs. Used by Fetch, JoinGroup and SyncGroup, which can wait a long time.
    */
-  readonly overlaps: 'itself' | 'others';
+  readonly overlaps: 'same-api' | 'other-apis';
   /** Decodes and handles the request body. A returned promise blocks the connection until it settles. */
   handle(reader: WireReader, call: Call): WritableOutcome | Promise<WritableOutcome>;
   /** Handles an unsupported version instead of closing the connection. Only ApiVersions has this (KIP-35). */
@@ -148,7 +148,7 @@ export interface ApiDefinition<Req extends Fields, Res extends Fields> {
   readonly isAdvertisedOnly?: boolean;
   readonly isPartOfLogin?: boolean;
   readonly quotas?: readonly QuotaKey[];
-  readonly overlaps?: 'itself' | 'others';
+  readonly overlaps?: 'same-api' | 'other-apis';
   readonly request: Message<Req>;
   readonly response: Message<Res>;
   handle(
@@ -183,7 +183,7 @@ export function defineApi<Req extends Fields, Res extends Fields>(definition: Ap
     isAdvertisedOnly: definition.isAdvertisedOnly ?? false,
     isPartOfLogin: definition.isPartOfLogin ?? false,
     quotas: definition.quotas,
-    overlaps: definition.overlaps ?? 'others',
+    overlaps: definition.overlaps ?? 'other-apis',
     handleUnsupportedVersion: definition.handleUnsupportedVersion,
     handle(reader, call) {
       finishRequestHeader(reader, request, call.version);

@@ -11,14 +11,17 @@ export function availabilityOf(table: StateTable, id: string): ErrorCode {
   return state === 'loading' ? ERROR_CODES.COORDINATOR_LOAD_IN_PROGRESS : ERROR_CODES.NOT_COORDINATOR;
 }
 
-/** Maps a failed state write to an error code, as Kafka does. `tooLarge` is the code for an oversized record. */
-export function coordinatorCode(rejection: keyof typeof APPEND_ERROR_CODES, tooLarge: ErrorCode): ErrorCode {
+/** Maps a failed state write to an error code, as Kafka does. `tooLargeCode` is used for an oversized record. */
+export function coordinatorCode(
+  rejection: keyof typeof APPEND_ERROR_CODES,
+  tooLargeCode: ErrorCode,
+): ErrorCode {
   switch (APPEND_ERROR_CODES[rejection]) {
     case ERROR_CODES.NOT_LEADER_OR_FOLLOWER:
     case ERROR_CODES.FENCED_LEADER_EPOCH:
       return ERROR_CODES.NOT_COORDINATOR;
     case ERROR_CODES.MESSAGE_TOO_LARGE:
-      return tooLarge;
+      return tooLargeCode;
     default:
       return ERROR_CODES.COORDINATOR_NOT_AVAILABLE;
   }

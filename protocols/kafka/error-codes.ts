@@ -147,13 +147,13 @@ export const ERROR_CODES = {
 export type ErrorName = keyof typeof ERROR_CODES;
 export type ErrorCode = (typeof ERROR_CODES)[ErrorName];
 
-const NAMES: ReadonlyMap<number, string> = new Map(
+const NAMES_BY_CODE: ReadonlyMap<number, string> = new Map(
   Object.entries(ERROR_CODES).map(([name, code]) => [code, name]),
 );
 
 /** The code's name, or `ERROR_<code>` for one that Kafka 4.4 does not have. */
 export function errorName(code: number): string {
-  return NAMES.get(code) ?? `ERROR_${code}`;
+  return NAMES_BY_CODE.get(code) ?? `ERROR_${code}`;
 }
 
 /**

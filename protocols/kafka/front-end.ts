@@ -41,7 +41,7 @@ import { createTransactionAdmin } from './transactions/transaction-admin.ts';
 import { WireWriter } from './wire/writer.ts';
 
 /** Number of idle checks per idle timeout. */
-const IDLE_CHECKS = 4;
+const IDLE_CHECKS_PER_TIMEOUT = 4;
 
 /** Resolves once group and transaction state is loaded. No listener is open yet. */
 export async function createKafkaFrontEnd(hub: Hub, options: KafkaOptions = {}): Promise<KafkaFrontEnd> {
@@ -187,11 +187,11 @@ export class KafkaFrontEnd implements FrontEnd {
   }
 
   async drain(): Promise<void> {
-    const stopped = this.#stopListeners();
+    const listenersStopped = this.#stopListeners();
     this.#kafka.groups.drain();
     this.#kafka.transactions.drain();
     for (const connection of this.#connections()) connection.drain();
-    await stopped;
+    await listenersStopped;
   }
 
   async close(): Promise<void> {
@@ -234,11 +234,11 @@ export class KafkaFrontEnd implements FrontEnd {
   #scheduleIdleCheck(): void {
     const { hub, settings } = this.#kafka;
     if (settings.idleTimeoutMs <= 0) return;
-    this.#idleTimer = hub.clock.setTimer(settings.idleTimeoutMs / IDLE_CHECKS, () => {
-      const oldestMs = hub.clock.monotonic() - settings.idleTimeoutMs;
+    this.#idleTimer = hub.clock.setTimer(settings.idleTimeoutMs / IDLE_CHECKS_PER_TIMEOUT, () => {
+      const cutoffMs = hub.clock.monotonic() - settings.idleTimeoutMs;
       for (const connection of this.#connections()) {
         const { idleSinceMs } = connection;
-        if (idleSinceMs !== undefined && idleSinceMs <= oldestMs) connection.abort('idle');
+        if (idleSinceMs !== undefined && idleSinceMs <= cutoffMs) connection.abort('idle');
       }
       this.#scheduleIdleCheck();
     });

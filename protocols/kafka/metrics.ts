@@ -62,9 +62,9 @@ export function collectCounters(counters: KafkaCounters, sink: MetricSink): void
 }
 
 /** Reports the memory of the encoded range cache and of connection buffers. */
-export function collectBuffers(encoded: BoundedBytes, connections: BoundedBytes, sink: MetricSink): void {
+export function collectBuffers(rangeCache: BoundedBytes, connections: BoundedBytes, sink: MetricSink): void {
   for (const [use, { byteLength, bytesMax }] of [
-    ['kafka_encoded', encoded],
+    ['kafka_encoded', rangeCache],
     ['kafka_connections', connections],
   ] as const) {
     sink.add('buffer_bytes', byteLength, { use });

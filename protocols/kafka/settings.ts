@@ -80,16 +80,16 @@ export interface KafkaSettings {
 }
 
 /** Updates settings in place, so that components holding a reference see the new values. */
-export function changeSettings(live: KafkaSettings, next: KafkaSettings): void {
-  const { fetchSessions, groups, offsets, pendingOffsets, transactions, ...plain } = next;
+export function changeSettings(settings: KafkaSettings, newSettings: KafkaSettings): void {
+  const { fetchSessions, groups, offsets, pendingOffsets, transactions, ...scalarSettings } = newSettings;
   const { consumer, ...groupLimits } = groups;
-  Object.assign(live, plain);
-  Object.assign(live.fetchSessions, fetchSessions);
-  Object.assign(live.groups, groupLimits);
-  Object.assign(live.groups.consumer, consumer);
-  Object.assign(live.offsets, offsets);
-  Object.assign(live.pendingOffsets, pendingOffsets);
-  Object.assign(live.transactions, transactions);
+  Object.assign(settings, scalarSettings);
+  Object.assign(settings.fetchSessions, fetchSessions);
+  Object.assign(settings.groups, groupLimits);
+  Object.assign(settings.groups.consumer, consumer);
+  Object.assign(settings.offsets, offsets);
+  Object.assign(settings.pendingOffsets, pendingOffsets);
+  Object.assign(settings.transactions, transactions);
 }
 
 const KIBIBYTE = 1024;

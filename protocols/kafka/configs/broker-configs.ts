@@ -102,13 +102,13 @@ function nodeConfigs(call: Call): BrokerConfig[] {
   const { nodeId } = hub.cluster;
   const rack = hub.cluster.nodes().find((node) => node.nodeId === nodeId)?.rack ?? null;
   return [
-    list('advertised.listeners', listenersOf(call, advertisedAddress), null, [
+    list('advertised.listeners', formatListeners(call, advertisedAddress), null, [
       'Addresses advertised to clients. Defaults to the address that the client connected to.',
     ]),
     boolean('auto.create.topics.enable', autoCreate, true, ['Create topics on first use.']),
     int('broker.id', nodeId, null, ['The id of this node.']),
     {
-      ...text,
+      ...STRING_TYPE,
       name: 'broker.rack',
       value: rack,
       documentation: 'The rack of this node.',
@@ -120,7 +120,7 @@ function nodeConfigs(call: Call): BrokerConfig[] {
     int('default.replication.factor', 1, 1, ['The default replication factor of new topics.']),
     boolean('delete.topic.enable', true, true, ['Whether topics can be deleted.']),
     int('fetch.max.bytes', settings.fetchBytesMax, null, ['The maximum bytes returned by a fetch.']),
-    list('listeners', listenersOf(call, boundAddress), null, ['The addresses to listen on.']),
+    list('listeners', formatListeners(call, boundAddress), null, ['The addresses to listen on.']),
     boolean('log.cleaner.enable', true, true, ['Whether log compaction is enabled.']),
     list('log.dirs', dataDirectory, null, ['The data directory.']),
     int('node.id', nodeId, null, ['The id of this node.']),
@@ -152,7 +152,7 @@ function groupCoordinatorConfigs(call: Call): BrokerConfig[] {
       'The timeout used to detect failed members that use the consumer protocol.',
     ]),
     {
-      ...text,
+      ...STRING_TYPE,
       name: 'group.consumer.migration.policy',
       value: 'bidirectional',
       documentation: 'Whether groups can migrate online between the classic and consumer protocols.',
@@ -203,15 +203,15 @@ function transactionConfigs(call: Call): BrokerConfig[] {
   ];
 }
 
-function listenersOf(call: Call, addressOf: (call: Call, listener: ListenerView) => string): string {
+function formatListeners(call: Call, formatAddress: (call: Call, listener: ListenerView) => string): string {
   return call.kafka
     .listeners()
-    .map((listener) => `${listener.name || PLAINTEXT}://${addressOf(call, listener)}`)
+    .map((listener) => `${listener.name || PLAINTEXT}://${formatAddress(call, listener)}`)
     .join(',');
 }
 
 function boundAddress(_call: Call, { host, port }: ListenerView): string {
-  return `${bracketed(host)}:${port}`;
+  return `${bracketIpv6(host)}:${port}`;
 }
 
 function advertisedAddress(call: Call, listener: ListenerView): string {
@@ -220,15 +220,15 @@ function advertisedAddress(call: Call, listener: ListenerView): string {
   const address =
     cluster.endpoint(cluster.nodeId, listener.name) ??
     (isCurrentListener ? call.localEndpoint : { ...listener });
-  return `${bracketed(address.host)}:${address.port}`;
+  return `${bracketIpv6(address.host)}:${address.port}`;
 }
 
 /** Encloses an IPv6 address in brackets. */
-function bracketed(host: string): string {
+function bracketIpv6(host: string): string {
   return host.includes(':') ? `[${host}]` : host;
 }
 
-const text = { type: 'string' } as const;
+const STRING_TYPE = { type: 'string' } as const;
 
 function int(
   name: string,

@@ -30,12 +30,13 @@ export async function alterResources<R extends Resource>(
   },
 ): Promise<AlterResourceResult[]> {
   const counts = new Map<string, number>();
-  for (const resource of resources) counts.set(keyOf(resource), (counts.get(keyOf(resource)) ?? 0) + 1);
+  for (const resource of resources)
+    counts.set(resourceKey(resource), (counts.get(resourceKey(resource)) ?? 0) + 1);
   return Promise.all(
     resources.map(async (resource) => {
       const { resourceType, resourceName } = resource;
       const problem =
-        (counts.get(keyOf(resource)) ?? 0) > 1
+        (counts.get(resourceKey(resource)) ?? 0) > 1
           ? invalid('Each resource must appear at most once.')
           : await alterResource(call, resource, options);
       return {
@@ -48,7 +49,7 @@ export async function alterResources<R extends Resource>(
   );
 }
 
-function keyOf({ resourceType, resourceName }: Resource): string {
+function resourceKey({ resourceType, resourceName }: Resource): string {
   return `${resourceType}/${resourceName}`;
 }
 

@@ -40,8 +40,8 @@ export function checkTopicResource(
     const message = `Not authorized to ${operation} the configs of topic '${name}'.`;
     return { code: ERROR_CODES.TOPIC_AUTHORIZATION_FAILED, message };
   }
-  const illegal = topics.illegalName(name);
-  if (illegal !== undefined) return { code: ERROR_CODES.INVALID_TOPIC_EXCEPTION, message: illegal };
+  const nameError = topics.illegalName(name);
+  if (nameError !== undefined) return { code: ERROR_CODES.INVALID_TOPIC_EXCEPTION, message: nameError };
   if (topics.get(name) !== undefined) return undefined;
   return { code: ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION, message: `Topic '${name}' does not exist.` };
 }

@@ -5,7 +5,7 @@
 // for a lone consumer is evicted on first use.
 //
 // An entry is valid only for the Partition object, leader epoch and compaction count that its records were read under.
-// Retention and DeleteRecords need no invalidation: takeEncoded checks the log start offset before each lookup.
+// Retention and DeleteRecords need no invalidation: the log start offset is checked before each lookup.
 import type { AbortedTransaction, Clock, Partition, Timer, Visibility } from '../../port/index.ts';
 import { type RefCountedBytes, RefCountedPool } from '../wire/ref-counted-bytes.ts';
 
@@ -13,7 +13,7 @@ import { type RefCountedBytes, RefCountedPool } from '../wire/ref-counted-bytes.
  * Total cache size, excluding evicted ranges still held by responses. Consumers of one partition drift apart: ten of
  * them on two cores need more than 16 MiB to avoid re-encoding.
  */
-const BYTES_MAX = 36 * 1024 * 1024;
+const CACHE_BYTES_MAX = 36 * 1024 * 1024;
 /** Below this size, encoding costs less than the rest of the response. */
 const RANGE_BYTES_MIN = 4 * 1024;
 const RANGE_BYTES_MAX = 4 * 1024 * 1024;
@@ -27,7 +27,7 @@ const PREFETCH_BYTES_MAX = 8 * 1024 * 1024;
 /** Limit on free buffers pooled for reuse. */
 const SPARE_BYTES_MAX = 4 * 1024 * 1024;
 /** Consecutive full responses after which a consumer counts as sequential. */
-const RUN_MIN = 2;
+const SEQUENTIAL_RESPONSES_MIN = 2;
 
 /** Changes whenever the records at existing offsets may have changed. Captured before the records are read. */
 type LogVersion = Pick<Partition, 'leaderEpoch' | 'compactionCount'>;
@@ -55,7 +55,10 @@ interface PartitionCache {
   oldest: number;
   /** Insertions still allowed before the next hit. */
   insertionsLeft: number;
-  /** Ring buffer of the end offsets of full responses. `runs` holds the number of consecutive responses before each. */
+  /**
+   * Ring buffer of the end offsets of full responses. `sequentialCounts` holds the number of consecutive responses
+   * before each.
+   */
   readonly ends: number[];
   readonly runs: number[];
   oldestEnd: number;
@@ -87,12 +90,12 @@ export class EncodedRangeCache {
   #bytes = 0;
   #prefetchBytes = 0;
   readonly #pool = new RefCountedPool(SPARE_BYTES_MAX);
-  #sweep: Timer | undefined;
+  #sweepTimer: Timer | undefined;
 
   /** @param onResize receives each change in the cache size, in bytes */
   constructor(
     clock: Pick<Clock, 'monotonic' | 'setTimer'>,
-    bytesMax = BYTES_MAX,
+    bytesMax = CACHE_BYTES_MAX,
     onResize: (bytes: number) => void = () => {},
   ) {
     this.#clock = clock;
@@ -101,7 +104,7 @@ export class EncodedRangeCache {
   }
 
   close(): void {
-    this.#sweep?.cancel();
+    this.#sweepTimer?.cancel();
   }
 
   get byteLength(): number {
@@ -124,7 +127,7 @@ export class EncodedRangeCache {
     else {
       entry.isPrefetched = false;
       this.#prefetchBytes -= range.bytes.length;
-      if (!isShared(cache, offset)) this.#evict(entry);
+      if (!detectSharedReads(cache, offset)) this.#evict(entry);
     }
     return range;
   }
@@ -137,15 +140,15 @@ export class EncodedRangeCache {
     const { firstOffset, bytes } = range;
     const { length } = bytes;
     if (length < RANGE_BYTES_MIN || length > Math.min(RANGE_BYTES_MAX, this.bytesMax)) return undefined;
-    const cache = this.#cacheOf(partition, upTo);
-    if (!isShared(cache, firstOffset) || !isSameVersion(range, partition)) return undefined;
+    const cache = this.#getOrCreateCache(partition, upTo);
+    if (!detectSharedReads(cache, firstOffset) || !isSameVersion(range, partition)) return undefined;
     const previous = cache.entries.get(firstOffset);
     if (previous !== undefined) {
       if (previous.range.bytes.length >= length && this.#isValid(previous, partition)) return undefined;
       this.#evict(previous);
     }
     cache.insertionsLeft--;
-    const cached = this.#copyOf(range);
+    const cached = this.#copyToPool(range);
     cached.ref.retain();
     this.#insert(cache, cached, false);
     return cached;
@@ -158,16 +161,16 @@ export class EncodedRangeCache {
     firstOffset: number,
     nextOffset: number,
   ): boolean {
-    const cache = this.#cacheOf(partition, upTo);
-    const { ends, runs } = cache;
-    const existing = ends.indexOf(nextOffset);
-    if (existing >= 0) return runs[existing]! >= RUN_MIN; // `runs` is parallel to `ends`
-    const previous = ends.indexOf(firstOffset);
-    const slot = previous < 0 ? cache.oldestEnd : previous;
-    if (previous < 0) cache.oldestEnd = (cache.oldestEnd + 1) % RECENT_OFFSETS_MAX;
-    ends[slot] = nextOffset;
-    runs[slot] = previous < 0 ? 0 : runs[previous]! + 1;
-    return runs[slot]! >= RUN_MIN;
+    const cache = this.#getOrCreateCache(partition, upTo);
+    const { ends: responseEndOffsets, runs: sequentialCounts } = cache;
+    const existingSlot = responseEndOffsets.indexOf(nextOffset);
+    if (existingSlot >= 0) return sequentialCounts[existingSlot]! >= SEQUENTIAL_RESPONSES_MIN; // same length
+    const previousSlot = responseEndOffsets.indexOf(firstOffset);
+    const slot = previousSlot < 0 ? cache.oldestEnd : previousSlot;
+    if (previousSlot < 0) cache.oldestEnd = (cache.oldestEnd + 1) % RECENT_OFFSETS_MAX;
+    responseEndOffsets[slot] = nextOffset;
+    sequentialCounts[slot] = previousSlot < 0 ? 0 : sequentialCounts[previousSlot]! + 1;
+    return sequentialCounts[slot]! >= SEQUENTIAL_RESPONSES_MIN;
   }
 
   /**
@@ -176,7 +179,7 @@ export class EncodedRangeCache {
    */
   beginPrefetch(partition: Partition, upTo: Visibility, offset: number, bytesMax: number): boolean {
     this.#evictOldest();
-    const cache = this.#cacheOf(partition, upTo);
+    const cache = this.#getOrCreateCache(partition, upTo);
     const entry = cache.entries.get(offset);
     const exists = cache.prefetching.has(offset) || (entry !== undefined && this.#isValid(entry, partition));
     if (exists || this.#prefetchBytes + bytesMax > Math.min(PREFETCH_BYTES_MAX, this.bytesMax)) return false;
@@ -193,7 +196,7 @@ export class EncodedRangeCache {
     range: EncodedRange | undefined,
   ): void {
     this.#prefetchBytes -= bytesMax;
-    const cache = this.#cacheOf(partition, upTo);
+    const cache = this.#getOrCreateCache(partition, upTo);
     cache.prefetching.delete(offset);
     if (range === undefined || !isSameVersion(range, partition)) return;
     const { firstOffset, bytes } = range;
@@ -201,10 +204,10 @@ export class EncodedRangeCache {
     // With several consumers, the range is cached for all of them.
     const isPrefetched = cache.insertionsLeft === 0;
     if (!isPrefetched) cache.insertionsLeft--;
-    this.#insert(cache, this.#copyOf(range), isPrefetched);
+    this.#insert(cache, this.#copyToPool(range), isPrefetched);
   }
 
-  #copyOf(range: EncodedRange): CachedRange {
+  #copyToPool(range: EncodedRange): CachedRange {
     const ref = this.#pool.copy(range.bytes);
     return { ...range, bytes: ref.bytes, ref };
   }
@@ -234,20 +237,20 @@ export class EncodedRangeCache {
   /** Expires entries even when no fetches arrive, to return their memory to the tail cache. */
   #scheduleSweep(): void {
     if (this.#oldest === undefined) return;
-    this.#sweep ??= this.#clock.setTimer(AGE_MAX_MS, () => {
-      this.#sweep = undefined;
+    this.#sweepTimer ??= this.#clock.setTimer(AGE_MAX_MS, () => {
+      this.#sweepTimer = undefined;
       this.#evictOldest();
       this.#scheduleSweep();
     });
   }
 
-  #cacheOf(partition: Partition, upTo: Visibility): PartitionCache {
-    let known = this.#partitions.get(partition);
-    if (known === undefined) {
-      known = {};
-      this.#partitions.set(partition, known);
+  #getOrCreateCache(partition: Partition, upTo: Visibility): PartitionCache {
+    let byIsolation = this.#partitions.get(partition);
+    if (byIsolation === undefined) {
+      byIsolation = {};
+      this.#partitions.set(partition, byIsolation);
     }
-    known[upTo] ??= {
+    byIsolation[upTo] ??= {
       entries: new Map(),
       recentOffsets: [],
       oldest: 0,
@@ -257,7 +260,7 @@ export class EncodedRangeCache {
       oldestEnd: 0,
       prefetching: new Set(),
     };
-    return known[upTo];
+    return byIsolation[upTo];
   }
 
   #isValid(entry: Entry, partition: Partition): boolean {
@@ -291,7 +294,7 @@ function isSameVersion(a: LogVersion, b: LogVersion): boolean {
 }
 
 /** Records a fetch at `offset`, and returns whether the partition appears to have several consumers. */
-function isShared(cache: PartitionCache, offset: number): boolean {
+function detectSharedReads(cache: PartitionCache, offset: number): boolean {
   const { recentOffsets } = cache;
   if (recentOffsets.includes(offset)) cache.insertionsLeft = UNUSED_ENTRIES_MAX;
   else if (recentOffsets.length < RECENT_OFFSETS_MAX) recentOffsets.push(offset);

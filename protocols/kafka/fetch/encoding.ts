@@ -15,7 +15,7 @@ export interface FetchContext {
   readonly cursor: RecordCursor;
 }
 
-/** Encodes the records from `encodedUpTo` on. The returned bytes are valid until the encoder is reset. */
+/** Encodes the records from `cachedEndOffset` on. The returned bytes are valid until the encoder is reset. */
 export function encodeRanges(
   { encoder, cursor }: Pick<FetchContext, 'encoder' | 'cursor'>,
   { ranges, encodedUpTo, leaderEpoch, compactionCount }: FetchItem,
@@ -27,11 +27,11 @@ export function encodeRanges(
   let nextOffset = encodedUpTo;
   for (const range of ranges) {
     if (range.nextOffset <= encodedUpTo) continue;
-    const ownBytes = encoder.length - start;
+    const partitionBytes = encoder.length - start;
     const options = {
       fromOffset: nextOffset,
-      bytesMax: limits.bytesMax - ownBytes,
-      atLeastOne: limits.atLeastOne && ownBytes === 0,
+      bytesMax: limits.bytesMax - partitionBytes,
+      atLeastOne: limits.atLeastOne && partitionBytes === 0,
     };
     const encoded = encodeBatches(encoder, cursor, range, options);
     ({ nextOffset } = encoded);
@@ -46,16 +46,16 @@ export function encodeRanges(
   return { firstOffset: encodedUpTo, nextOffset, bytes, records, aborted, leaderEpoch, compactionCount };
 }
 
-/** Merges `more` into `aborted`, without duplicates and ordered by first offset. */
+/** Merges `additions` into `aborted`, without duplicates and ordered by first offset. */
 export function addAborted(
   aborted: AbortedTransaction[],
-  more: readonly AbortedTransaction[] | undefined,
+  additions: readonly AbortedTransaction[] | undefined,
   toOffset: number,
 ): void {
-  if (more === undefined || more.length === 0) return;
-  const known = new Set(aborted.map(({ producerId, firstOffset }) => `${producerId}/${firstOffset}`));
-  for (const txn of more) {
-    if (txn.firstOffset >= toOffset || known.has(`${txn.producerId}/${txn.firstOffset}`)) continue;
+  if (additions === undefined || additions.length === 0) return;
+  const existingKeys = new Set(aborted.map(({ producerId, firstOffset }) => `${producerId}/${firstOffset}`));
+  for (const txn of additions) {
+    if (txn.firstOffset >= toOffset || existingKeys.has(`${txn.producerId}/${txn.firstOffset}`)) continue;
     aborted.push(txn);
   }
   aborted.sort((a, b) => a.firstOffset - b.firstOffset);

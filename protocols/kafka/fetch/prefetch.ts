@@ -11,8 +11,8 @@ import { mayHaveMore } from './readable-end.ts';
 import { type FetchItem, type FetchReading, readItem, releaseItem } from './reading.ts';
 
 /** Smaller responses are cheap enough to encode on demand. */
-const BYTES_MIN = 64 * 1024;
-const BYTES_MAX = 1024 * 1024;
+const PREFETCH_BYTES_MIN = 64 * 1024;
+const PREFETCH_BYTES_MAX = 1024 * 1024;
 
 export interface PrefetchTarget {
   readonly partition: Partition;
@@ -39,22 +39,22 @@ export function predictNextFetch(
 ): PrefetchTarget | undefined {
   const { partition, request } = item;
   // A single oversized record may exceed the limit in a response, but not in the cache.
-  if (byteLength < BYTES_MIN || byteLength > bytesMax) return undefined;
+  if (byteLength < PREFETCH_BYTES_MIN || byteLength > bytesMax) return undefined;
   if (partition === undefined || !mayHaveMore(partition, offset, upTo)) return undefined;
   if (!rangeCache.recordFullResponse(partition, upTo, request.fetchOffset, offset)) return undefined;
-  return { partition, upTo, offset, bytesMax: Math.min(bytesMax, BYTES_MAX), item };
+  return { partition, upTo, offset, bytesMax: Math.min(bytesMax, PREFETCH_BYTES_MAX), item };
 }
 
 /** Call this after sending the preceding response, to avoid delaying it. Never rejects. */
-export async function prefetch(kafka: FetchContext, next: PrefetchTarget): Promise<void> {
+export async function prefetch(kafka: FetchContext, target: PrefetchTarget): Promise<void> {
   const { rangeCache, encoder, cursor, hub } = kafka;
-  const { partition, upTo, offset, bytesMax } = next;
-  const isWanted = !partition.deleted && mayHaveMore(partition, offset, upTo);
-  if (!isWanted || !rangeCache.beginPrefetch(partition, upTo, offset, bytesMax)) return;
-  const item = itemOf(next);
+  const { partition, upTo, offset, bytesMax } = target;
+  const hasRecords = !partition.deleted && mayHaveMore(partition, offset, upTo);
+  if (!hasRecords || !rangeCache.beginPrefetch(partition, upTo, offset, bytesMax)) return;
+  const item = createPrefetchItem(target);
   let encoded: EncodedRange | undefined;
   try {
-    const reading: FetchReading = {
+    const readContext: FetchReading = {
       items: [item],
       upTo,
       bytesMax,
@@ -62,7 +62,7 @@ export async function prefetch(kafka: FetchContext, next: PrefetchTarget): Promi
       cursor,
       rangeCache,
     };
-    await readItem(reading, item, bytesMax, false);
+    await readItem(readContext, item, bytesMax, false);
     if (item.ranges.length > 0) {
       encoder.reset();
       encoded = encodeRanges(kafka, item, { bytesMax, atLeastOne: true });
@@ -74,7 +74,7 @@ export async function prefetch(kafka: FetchContext, next: PrefetchTarget): Promi
   rangeCache.endPrefetch(partition, upTo, { offset, bytesMax }, encoded);
 }
 
-function itemOf({ item, offset, bytesMax }: PrefetchTarget): FetchItem {
+function createPrefetchItem({ item, offset, bytesMax }: PrefetchTarget): FetchItem {
   return {
     ...item,
     request: { ...item.request, fetchOffset: offset, partitionMaxBytes: bytesMax },

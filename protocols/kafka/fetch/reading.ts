@@ -21,7 +21,7 @@ export interface FetchItem extends FetchedPartition {
   diverging: { readonly epoch: number; readonly endOffset: number } | undefined;
   /** Consecutive cached ranges starting at the fetch offset. The item holds a reference to each. */
   encoded: CachedRange[];
-  /** End of `encoded`, and the first offset that needs encoding. */
+  /** End of `cachedRanges`, and the first offset that needs encoding. */
   encodedUpTo: number;
   /** Consecutive stored ranges. The first contains at least one record to return. */
   ranges: RecordRange[];
@@ -108,7 +108,7 @@ export async function readItem(
   return bytes;
 }
 
-/** Appends cached ranges to the item, starting at `encodedUpTo`. Returns the bytes added. */
+/** Appends cached ranges to the item, starting at `cachedEndOffset`. Returns the bytes added. */
 export function takeEncoded(
   { rangeCache, upTo }: FetchReading,
   item: FetchItem,

@@ -66,7 +66,7 @@ export class FetchSession {
   readonly #topics = new Map<string, CachedTopic>();
   #size = 0;
   /** In serving order. Partitions that returned records move to the end, to prevent starvation. */
-  readonly #due = new Set<CachedPartition>();
+  readonly #duePartitions = new Set<CachedPartition>();
   /** Isolation level of the last request. Partitions that are not due are caught up at this level. */
   #upTo: Visibility;
   #listener: SessionListener | undefined;
@@ -92,16 +92,16 @@ export class FetchSession {
       this.#upTo = upTo;
       this.markAllDue();
     }
-    return [...this.#due];
+    return [...this.#duePartitions];
   }
 
   markAllDue(): void {
     for (const { partitions } of this.#topics.values())
-      for (const cached of partitions.values()) this.#due.add(cached);
+      for (const cached of partitions.values()) this.#duePartitions.add(cached);
   }
 
   upsert({ topic, request }: FetchedPartition): void {
-    const key = this.#keyOf(topic);
+    const key = this.#topicKey(topic);
     let cachedTopic = this.#topics.get(key);
     if (cachedTopic === undefined) {
       cachedTopic = {
@@ -116,10 +116,10 @@ export class FetchSession {
     const cached = cachedTopic.partitions.get(request.partition);
     if (cached !== undefined) {
       cached.request = request;
-      this.#due.add(cached);
+      this.#duePartitions.add(cached);
       return;
     }
-    const added: CachedPartition = {
+    const newPartition: CachedPartition = {
       topic: cachedTopic,
       request,
       highWatermark: -1,
@@ -127,29 +127,29 @@ export class FetchSession {
       watched: undefined,
       stopWatching: undefined,
     };
-    cachedTopic.partitions.set(request.partition, added);
-    this.#due.add(added);
+    cachedTopic.partitions.set(request.partition, newPartition);
+    this.#duePartitions.add(newPartition);
     this.#size++;
     this.byteLength += PARTITION_BYTES;
   }
 
   forget(topic: FetchedTopic, partition: number): void {
-    const cachedTopic = this.#topics.get(this.#keyOf(topic));
+    const cachedTopic = this.#topics.get(this.#topicKey(topic));
     const cached = cachedTopic?.partitions.get(partition);
     if (cachedTopic === undefined || cached === undefined) return;
     stopWatching(cached);
     cachedTopic.partitions.delete(partition);
-    this.#due.delete(cached);
+    this.#duePartitions.delete(cached);
     this.#size--;
     this.byteLength -= PARTITION_BYTES;
     if (cachedTopic.partitions.size > 0) return;
-    this.#topics.delete(this.#keyOf(topic));
+    this.#topics.delete(this.#topicKey(topic));
     this.byteLength -= topicBytes(topic);
   }
 
   /** Wakes the waiting fetch, if any. */
   endWait(): void {
-    this.#listen(undefined);
+    this.#replaceListener(undefined);
   }
 
   close(): void {
@@ -165,7 +165,7 @@ export class FetchSession {
     partition: Partition | undefined,
     result: PartitionResult,
   ): boolean {
-    const cachedTopic = this.#topics.get(this.#keyOf(topic));
+    const cachedTopic = this.#topics.get(this.#topicKey(topic));
     const cached = cachedTopic?.partitions.get(request.partition);
     if (cachedTopic === undefined || cached === undefined) return true;
     cachedTopic.resolvedName ??= partition?.topic;
@@ -179,15 +179,15 @@ export class FetchSession {
     cached.logStartOffset = logStartOffset;
     const isDivergent = result.divergingEpoch !== undefined;
     if (hasRecords) {
-      this.#due.delete(cached);
-      this.#due.add(cached);
+      this.#duePartitions.delete(cached);
+      this.#duePartitions.add(cached);
     } else if (!isError && !isDivergent && partition !== undefined) this.#markIdle(cached, partition);
     return hasRecords || isError || hasChanged || isDivergent;
   }
 
   /** Listens to idle partitions and to those passed to {@link watch}. Returns a function that stops listening. */
   listen(listener: SessionListener): () => void {
-    this.#listen(listener);
+    this.#replaceListener(listener);
     return () => {
       if (this.#listener === listener) this.#listener = undefined;
     };
@@ -195,20 +195,20 @@ export class FetchSession {
 
   /** Watches a due partition that a fetch is waiting for. */
   watch({ topic, request }: FetchedPartition, partition: Partition): void {
-    const cached = this.#topics.get(this.#keyOf(topic))?.partitions.get(request.partition);
+    const cached = this.#topics.get(this.#topicKey(topic))?.partitions.get(request.partition);
     if (cached !== undefined) this.#watch(cached, partition);
   }
 
-  #listen(listener: SessionListener | undefined): void {
-    const before = this.#listener;
+  #replaceListener(listener: SessionListener | undefined): void {
+    const previousListener = this.#listener;
     this.#listener = listener;
-    before?.onEnd();
+    previousListener?.onEnd();
   }
 
   /** Must run in the tick that built the response, or an advance could be missed. */
   #markIdle(cached: CachedPartition, partition: Partition): void {
     if (partition.deleted || mayHaveMore(partition, cached.request.fetchOffset, this.#upTo)) return;
-    this.#due.delete(cached);
+    this.#duePartitions.delete(cached);
     this.#watch(cached, partition);
   }
 
@@ -220,13 +220,13 @@ export class FetchSession {
   }
 
   #onAdvance(cached: CachedPartition, partition: Partition): void {
-    this.#due.add(cached);
+    this.#duePartitions.add(cached);
     // One notification is enough until the next request, and the client may have abandoned the session.
     if (this.#listener === undefined) stopWatching(cached);
     else this.#listener.onAdvance(cached, partition);
   }
 
-  #keyOf({ topic, topicId }: FetchedTopic): string {
+  #topicKey({ topic, topicId }: FetchedTopic): string {
     return this.usesTopicIds ? topicId : topic;
   }
 }

@@ -27,7 +27,7 @@ const EPOCH_MAX = 0x7fff_ffff;
 
 /** The result of resolving a request against the session cache. */
 export type FetchPlan =
-  | { readonly kind: 'refused'; readonly errorCode: ErrorCode }
+  | { readonly kind: 'rejected'; readonly errorCode: ErrorCode }
   | { readonly kind: 'full'; readonly fetched: readonly FetchedPartition[]; readonly opensSession: boolean }
   | { readonly kind: 'incremental'; readonly session: FetchSession };
 
@@ -80,16 +80,16 @@ export class FetchSessions {
   /** Resolves the request's session. A full request closes the session that it names. */
   begin(request: FetchRequest, usesTopicIds: boolean, user: string): FetchPlan {
     const { sessionId, sessionEpoch } = request;
-    const named = this.#sessions.get(sessionId);
-    const session = named?.user === user ? named : undefined;
+    const requestedSession = this.#sessions.get(sessionId);
+    const session = requestedSession?.user === user ? requestedSession : undefined;
     if (sessionEpoch === FIRST_EPOCH || sessionEpoch === NO_SESSION_EPOCH) {
       this.#close(session);
       const opensSession = sessionEpoch === FIRST_EPOCH;
       return { kind: 'full', fetched: requestedPartitions(request, usesTopicIds), opensSession };
     }
-    if (session === undefined) return rejected(ERROR_CODES.FETCH_SESSION_ID_NOT_FOUND);
-    if (session.epoch !== sessionEpoch) return rejected(ERROR_CODES.INVALID_FETCH_SESSION_EPOCH);
-    if (session.usesTopicIds !== usesTopicIds) return rejected(ERROR_CODES.FETCH_SESSION_TOPIC_ID_ERROR);
+    if (session === undefined) return rejectionPlan(ERROR_CODES.FETCH_SESSION_ID_NOT_FOUND);
+    if (session.epoch !== sessionEpoch) return rejectionPlan(ERROR_CODES.INVALID_FETCH_SESSION_EPOCH);
+    if (session.usesTopicIds !== usesTopicIds) return rejectionPlan(ERROR_CODES.FETCH_SESSION_TOPIC_ID_ERROR);
     return this.#resume(session, request);
   }
 
@@ -118,7 +118,7 @@ export class FetchSessions {
     ) {
       // The session has outgrown the limit. The client falls back to a full request.
       this.#close(session);
-      return rejected(ERROR_CODES.FETCH_SESSION_ID_NOT_FOUND);
+      return rejectionPlan(ERROR_CODES.FETCH_SESSION_ID_NOT_FOUND);
     }
     session.epoch = epochAfter(session.epoch);
     session.usedMs = this.#clock.monotonic();
@@ -129,15 +129,15 @@ export class FetchSessions {
 
   /** Creates a session for a full request. Returns undefined if the cache is full. */
   open(
-    fetched: readonly FetchedPartition[],
+    partitions: readonly FetchedPartition[],
     usesTopicIds: boolean,
     owner: Principal,
     upTo: Visibility,
   ): FetchSession | undefined {
-    if (fetched.length === 0) return undefined;
+    if (partitions.length === 0) return undefined;
     const nowMs = this.#clock.monotonic();
     const session = new FetchSession(this.#newId(), usesTopicIds, owner, upTo, nowMs);
-    for (const partition of fetched) session.upsert(partition);
+    for (const partition of partitions) session.upsert(partition);
     for (;;) {
       const isAddressFull = !hasCapacity(
         this.#usageByAddress.get(session.clientAddress) ?? NO_USAGE,
@@ -145,7 +145,7 @@ export class FetchSessions {
         this.#addressLimits,
       );
       if (!isAddressFull && hasCapacity(this.#usage, session, this.#limits)) break;
-      const evicted = this.#evictable(session, nowMs, isAddressFull);
+      const evicted = this.#findEvictableSession(session, nowMs, isAddressFull);
       if (evicted === undefined) return undefined;
       this.#close(evicted);
       this.#evictedCount++;
@@ -169,13 +169,17 @@ export class FetchSessions {
     return session.epoch === epochAfter(requestEpoch);
   }
 
-  #evictable(incoming: FetchSession, nowMs: number, sameAddressOnly: boolean): FetchSession | undefined {
-    if (incoming.byteLength > this.#addressLimits.bytesMax) return undefined;
+  #findEvictableSession(
+    newSession: FetchSession,
+    nowMs: number,
+    sameAddressOnly: boolean,
+  ): FetchSession | undefined {
+    if (newSession.byteLength > this.#addressLimits.bytesMax) return undefined;
     let smallest: FetchSession | undefined;
     for (const session of this.#sessions.values()) {
-      if (sameAddressOnly && session.clientAddress !== incoming.clientAddress) continue;
+      if (sameAddressOnly && session.clientAddress !== newSession.clientAddress) continue;
       if (nowMs - session.usedMs > this.#limits.protectedMs) return session;
-      if (nowMs - session.createdMs <= this.#limits.protectedMs || session.size >= incoming.size) continue;
+      if (nowMs - session.createdMs <= this.#limits.protectedMs || session.size >= newSession.size) continue;
       if (smallest === undefined || session.size < smallest.size) smallest = session;
     }
     return smallest;
@@ -205,8 +209,8 @@ export class FetchSessions {
   }
 }
 
-function rejected(errorCode: ErrorCode): FetchPlan {
-  return { kind: 'refused', errorCode };
+function rejectionPlan(errorCode: ErrorCode): FetchPlan {
+  return { kind: 'rejected', errorCode };
 }
 
 function epochAfter(epoch: number): number {
@@ -215,17 +219,17 @@ function epochAfter(epoch: number): number {
 
 /** Lists the partitions in request order. The last duplicate wins. */
 function requestedPartitions({ topics }: FetchRequest, usesTopicIds: boolean): FetchedPartition[] {
-  const fetched: FetchedPartition[] = [];
+  const partitions: FetchedPartition[] = [];
   const indexes = new Map<string, Map<number, number>>();
   for (const topic of topics) {
     const key = usesTopicIds ? topic.topicId : topic.topic;
     const topicIndexes = indexes.get(key) ?? new Map<number, number>();
     indexes.set(key, topicIndexes);
     for (const request of topic.partitions) {
-      const index = topicIndexes.get(request.partition) ?? fetched.length;
+      const index = topicIndexes.get(request.partition) ?? partitions.length;
       topicIndexes.set(request.partition, index);
-      fetched[index] = { topic, request };
+      partitions[index] = { topic, request };
     }
   }
-  return fetched;
+  return partitions;
 }

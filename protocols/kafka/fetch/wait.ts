@@ -21,60 +21,60 @@ export interface FetchWait {
   readonly maxWaitMs: number;
   readonly upTo: Visibility;
   readonly histogram: { observe(seconds: number): void };
-  onCancel(listener: (reason: 'gone' | 'stopping') => void): () => void;
+  onCancel(listener: (reason: 'disconnected' | 'stopping') => void): () => void;
 }
 
-/** Resolves to 'read' when the Fetch should read again and respond, or 'gone' if the client disconnected. */
-export function waitForBytes(hub: Hub, wait: FetchWait): Promise<'read' | 'gone'> {
+/** Resolves to 'read' when the Fetch should read again and respond, or to 'disconnected' if the client left. */
+export function waitForBytes(hub: Hub, wait: FetchWait): Promise<'read' | 'disconnected'> {
   const { clock } = hub;
-  const sinceMs = clock.monotonic();
+  const startedAtMs = clock.monotonic();
   return new Promise((resolve) => {
-    const watch = new ByteWatch(hub, wait, () => end('read'));
+    const watcher = new MinBytesWatcher(hub, wait, () => end('read'));
     const timer = clock.setTimer(wait.maxWaitMs, () => end('read'));
-    const unsubscribe = wait.onCancel((reason) => end(reason === 'gone' ? 'gone' : 'read'));
+    const unsubscribe = wait.onCancel((reason) => end(reason === 'disconnected' ? 'disconnected' : 'read'));
     const stopWatchingRules = hub.access.onChange(() => end('read'));
-    function end(outcome: 'read' | 'gone'): void {
-      watch.close();
+    function end(outcome: 'read' | 'disconnected'): void {
+      watcher.close();
       timer.cancel();
       unsubscribe();
       stopWatchingRules();
-      wait.histogram.observe((clock.monotonic() - sinceMs) / 1000);
+      wait.histogram.observe((clock.monotonic() - startedAtMs) / 1000);
       resolve(outcome);
     }
-    watch.start();
+    watcher.start();
   });
 }
 
-/** Calls `onEnough` once, when the missing bytes have arrived or can no longer arrive. */
-class ByteWatch {
+/** Calls `onComplete` once, when the missing bytes have arrived or can no longer arrive. */
+class MinBytesWatcher {
   readonly #hub: Hub;
   readonly #upTo: Visibility;
-  readonly #onEnough: () => void;
+  readonly #onComplete: () => void;
   readonly #session: FetchSession | undefined;
-  readonly #watched: Map<FetchedPartition, Watched>;
+  readonly #watchedPartitions: Map<FetchedPartition, Watched>;
   readonly #unsubscribes: (() => void)[] = [];
-  readonly #advanced = new Set<Watched>();
+  readonly #advancedPartitions = new Set<Watched>();
   #missingBytes: number;
   #isCounting = false;
   #isClosed = false;
 
-  constructor(hub: Hub, wait: FetchWait, onEnough: () => void) {
+  constructor(hub: Hub, wait: FetchWait, onComplete: () => void) {
     this.#hub = hub;
     this.#upTo = wait.upTo;
-    this.#onEnough = onEnough;
+    this.#onComplete = onComplete;
     this.#missingBytes = wait.missingBytes;
     this.#session = wait.session;
-    this.#watched = new Map(wait.watched.map((entry) => [entry.source, entry]));
+    this.#watchedPartitions = new Map(wait.watched.map((entry) => [entry.source, entry]));
   }
 
   start(): void {
     const session = this.#session;
     if (session !== undefined) {
       const onAdvance = (source: FetchedPartition, partition: Partition): void =>
-        this.#onAdvance(this.#watchedOf(source, partition));
-      this.#unsubscribes.push(session.listen({ onAdvance, onEnd: this.#onEnough }));
+        this.#onAdvance(this.#getOrAddWatch(source, partition));
+      this.#unsubscribes.push(session.listen({ onAdvance, onEnd: this.#onComplete }));
     }
-    for (const watched of this.#watched.values()) {
+    for (const watched of this.#watchedPartitions.values()) {
       if (this.#isClosed) return;
       if (session === undefined)
         this.#unsubscribes.push(watched.partition.onAdvance(() => this.#onAdvance(watched)));
@@ -84,18 +84,18 @@ class ByteWatch {
     }
   }
 
-  #watchedOf(source: FetchedPartition, partition: Partition): Watched {
-    const known = this.#watched.get(source);
-    if (known !== undefined) return known;
+  #getOrAddWatch(source: FetchedPartition, partition: Partition): Watched {
+    const existingWatch = this.#watchedPartitions.get(source);
+    if (existingWatch !== undefined) return existingWatch;
     const { fetchOffset } = source.request;
     const watched: Watched = { partition, source, fetchOffset, countedUpTo: fetchOffset };
-    this.#watched.set(source, watched);
+    this.#watchedPartitions.set(source, watched);
     return watched;
   }
 
   close(): void {
     this.#isClosed = true;
-    for (const remove of this.#unsubscribes) remove();
+    for (const unsubscribe of this.#unsubscribes) unsubscribe();
   }
 
   #onAdvance(watched: Watched): void {
@@ -103,39 +103,39 @@ class ByteWatch {
     const { partition, fetchOffset, countedUpTo } = watched;
     // Report a deleted topic or an out-of-range offset immediately.
     if (partition.deleted || partition.logStartOffset > fetchOffset) {
-      this.#onEnough();
+      this.#onComplete();
       return;
     }
     if (readableUpTo(partition, this.#upTo) <= countedUpTo) return;
     if (this.#missingBytes <= 1) {
-      this.#onEnough();
+      this.#onComplete();
       return;
     }
-    this.#advanced.add(watched);
-    if (!this.#isCounting) void this.#count();
+    this.#advancedPartitions.add(watched);
+    if (!this.#isCounting) void this.#countNewBytes();
   }
 
   /** Measures the new data by reading it. The store still has it in memory. */
-  async #count(): Promise<void> {
+  async #countNewBytes(): Promise<void> {
     this.#isCounting = true;
-    for (const watched of this.#advanced) {
-      this.#advanced.delete(watched);
+    for (const watched of this.#advancedPartitions) {
+      this.#advancedPartitions.delete(watched);
       const { partition, countedUpTo: offset } = watched;
       const range = await partition.read({ offset, maxBytes: this.#missingBytes, upTo: this.#upTo });
       if (range.refused === undefined) range.release?.();
       if (this.#isClosed) return;
       if (range.refused !== undefined) {
         this.#hub.log.debug('kafka-fetch-refused', { topic: partition.topic, reason: range.message });
-        this.#onEnough();
+        this.#onComplete();
         return;
       }
       this.#missingBytes -= range.end - range.start;
       watched.countedUpTo = range.nextOffset;
       if (this.#missingBytes <= 0) {
-        this.#onEnough();
+        this.#onComplete();
         return;
       }
-      if (range.nextOffset < readableUpTo(partition, this.#upTo)) this.#advanced.add(watched);
+      if (range.nextOffset < readableUpTo(partition, this.#upTo)) this.#advancedPartitions.add(watched);
     }
     this.#isCounting = false;
   }

@@ -84,7 +84,8 @@ export class GroupAdministration {
     // Subscriptions of other protocol types cannot be decoded.
     if (group.state !== 'empty' && group.protocolType !== CONSUMER_PROTOCOL_TYPE)
       return ERROR_CODES.NON_EMPTY_GROUP;
-    const isSubscribed = consumer === undefined ? subscriptionOf(group) : consumerSubscriptionOf(consumer);
+    const isSubscribed =
+      consumer === undefined ? classicSubscriptionMatcher(group) : consumerSubscriptionMatcher(consumer);
     const codes = partitions.map(({ topic }) =>
       isSubscribed(topic) ? ERROR_CODES.GROUP_SUBSCRIBED_TO_TOPIC : ERROR_CODES.NONE,
     );
@@ -100,14 +101,14 @@ export class GroupAdministration {
         ),
       ]);
     if (records.length === 0) return codes;
-    const written = await this.#write(entry, records);
-    return codes.map((code) => (code === ERROR_CODES.NONE ? written : code));
+    const writeCode = await this.#write(entry, records);
+    return codes.map((code) => (code === ERROR_CODES.NONE ? writeCode : code));
   }
 
   async #write(entry: GroupEntry, records: readonly StateRecord[]): Promise<ErrorCode> {
-    const written = await this.#coordinator.store.write(entry, records);
+    const writeCode = await this.#coordinator.store.write(entry, records);
     this.#coordinator.removeIfUnused(entry);
-    return written;
+    return writeCode;
   }
 }
 
@@ -118,10 +119,10 @@ export function hasMembers({ group, consumer }: GroupEntry): boolean {
 /** Includes the pending offsets of open transactions. */
 function offsetTombstones(entry: GroupEntry): StateRecord[] {
   const { groupId, offsets } = entry;
-  const committed = [...offsets].flatMap(([topic, partitions]) =>
+  const committedTombstones = [...offsets].flatMap(([topic, partitions]) =>
     [...partitions.keys()].map((partition) => encodeOffset({ groupId, topic, partition }, null)),
   );
-  return [...committed, ...pendingTombstones(entry, () => true)];
+  return [...committedTombstones, ...pendingTombstones(entry, () => true)];
 }
 
 function pendingTombstones(
@@ -137,20 +138,21 @@ function pendingTombstones(
   );
 }
 
-function consumerSubscriptionOf(group: ConsumerGroup): (topic: string) => boolean {
+function consumerSubscriptionMatcher(group: ConsumerGroup): (topic: string) => boolean {
   const topics = new Set([...group.members.values()].flatMap((member) => topicNamesOf(group, member)));
   return (topic) => topics.has(topic);
 }
 
 /** A member whose subscription cannot be decoded counts as subscribed to every topic. */
-function subscriptionOf(group: Group): (topic: string) => boolean {
+function classicSubscriptionMatcher(group: Group): (topic: string) => boolean {
   const topics = new Set<string>();
   for (const member of group.members.values()) {
     // During a rebalance no protocol may be selected yet, so use all of the member's protocols.
     const metadata = member.protocols.map(({ name }) => metadataOf(member, group.protocolName ?? name));
-    const decoded = metadata.map(decodeSubscription);
-    if (decoded.length === 0 || decoded.includes(undefined)) return () => true;
-    for (const subscription of decoded) for (const topic of subscription?.topics ?? []) topics.add(topic);
+    const subscriptions = metadata.map(decodeSubscription);
+    if (subscriptions.length === 0 || subscriptions.includes(undefined)) return () => true;
+    for (const subscription of subscriptions)
+      for (const topic of subscription?.topics ?? []) topics.add(topic);
   }
   return (topic) => topics.has(topic);
 }

@@ -87,26 +87,26 @@ export class ConsumerCoordinator {
     request: HeartbeatRequest,
     principal: Principal,
   ): Promise<HeartbeatResult | GroupFailure> {
-    const matchedTopics = await this.#matchedTopics(groupId, request.topicRegex);
+    const matchedTopics = await this.#resolveRegex(groupId, request.topicRegex);
     if ('errorCode' in matchedTopics) return this.#checkMembership(groupId, request) ?? matchedTopics;
     const rejection = this.#checkAdmission(groupId, request);
     if (rejection !== undefined) return rejection;
-    const known = this.#store.get(groupId);
-    if (known === undefined && request.memberEpoch !== 0) return noSuchGroup(groupId);
-    const entry = known ?? this.#classic.create(groupId, request.clientHost);
+    const existingEntry = this.#store.get(groupId);
+    if (existingEntry === undefined && request.memberEpoch !== 0) return noSuchGroup(groupId);
+    const entry = existingEntry ?? this.#classic.create(groupId, request.clientHost);
     if (entry === undefined)
       return groupFailure('POLICY_VIOLATION', 'The maximum number of groups has been reached.');
     const migration: MigrationChanges = { records: [], undo: [] };
     const ctx = this.#newContext();
     const problem = entry.consumer === undefined ? this.#upgrade(entry, request, ctx, migration) : undefined;
     if (problem !== undefined) return problem;
-    const group = this.#groupOf(entry);
-    const visible = this.#regexAccess.visibleTo(principal, matchedTopics);
-    const result = heartbeat(group, { ...request, matchedTopics: visible }, ctx);
+    const group = this.#requireConsumerGroup(entry);
+    const visibleTopics = this.#regexAccess.visibleTo(principal, matchedTopics);
+    const result = heartbeat(group, { ...request, matchedTopics: visibleTopics }, ctx);
     const staleRegex =
       'errorCode' in result ? undefined : this.#regexAccess.onHeartbeat(group, result.memberId, principal);
     if (staleRegex !== undefined) void this.#refreshRegex(entry, group, staleRegex, undefined);
-    return this.#finish(entry, group, ctx, result, migration);
+    return this.#commitAndRespond(entry, group, ctx, result, migration);
   }
 
   /** Membership errors take precedence over an invalid regex. */
@@ -119,20 +119,20 @@ export class ConsumerCoordinator {
     const errorCode = this.#classic.availability(groupId);
     if (errorCode !== ERROR_CODES.NONE) return { errorCode, errorMessage: '' };
     // An unchanged subscription needs no more memory.
-    const memberBytes = bytesOf(request);
+    const memberBytes = estimateSubscriptionBytes(request);
     const rejection = memberBytes === 0 ? ERROR_CODES.NONE : this.#classic.checkMemberSize(memberBytes);
     if (rejection === ERROR_CODES.NONE) return undefined;
     return { errorCode: rejection, errorMessage: 'The subscription exceeds the group memory limit.' };
   }
 
-  async #matchedTopics(groupId: string, regex: string | null): Promise<readonly string[] | GroupFailure> {
+  async #resolveRegex(groupId: string, regex: string | null): Promise<readonly string[] | GroupFailure> {
     if (regex === null || regex === '' || this.#store.get(groupId)?.consumer?.regexes.has(regex)) return [];
     const versionBefore = this.#topics.version;
-    const matched = await this.#resolver.match(regex);
-    if (matched.problem !== undefined)
-      return groupFailure('INVALID_REGULAR_EXPRESSION', `The regular expression ${matched.problem}.`);
+    const matchResult = await this.#resolver.match(regex);
+    if (matchResult.problem !== undefined)
+      return groupFailure('INVALID_REGULAR_EXPRESSION', `The regular expression ${matchResult.problem}.`);
     // Retry if topics changed meanwhile: the group does not have the regex yet, so it missed the notification.
-    return versionBefore === this.#topics.version ? matched.topics : this.#matchedTopics(groupId, regex);
+    return versionBefore === this.#topics.version ? matchResult.topics : this.#resolveRegex(groupId, regex);
   }
 
   async leave(groupId: string, request: LeaveRequest): Promise<LeaveRequest | GroupFailure> {
@@ -142,7 +142,7 @@ export class ConsumerCoordinator {
     if (entry?.consumer === undefined) return noSuchGroup(groupId);
     const group = entry.consumer;
     const ctx = this.#newContext();
-    return this.#finish(entry, group, ctx, leave(group, request, ctx));
+    return this.#commitAndRespond(entry, group, ctx, leave(group, request, ctx));
   }
 
   /** @param rejoin forwards the request if the join downgraded the group to the classic protocol */
@@ -151,7 +151,7 @@ export class ConsumerCoordinator {
     request: JoinRequest,
     rejoin: (memberId: string) => Promise<JoinResult>,
   ): Promise<JoinResult> {
-    const group = this.#groupOf(entry);
+    const group = this.#requireConsumerGroup(entry);
     const ctx = this.#newContext();
     const result = joinClassic(group, request, ctx);
     const errorCode = await this.#commit(entry, group, ctx);
@@ -161,7 +161,7 @@ export class ConsumerCoordinator {
   }
 
   async syncClassic(entry: GroupEntry, request: SyncRequest): Promise<SyncResult> {
-    const group = this.#groupOf(entry);
+    const group = this.#requireConsumerGroup(entry);
     const ctx = this.#newContext();
     const result = syncClassic(group, request, ctx);
     const errorCode = await this.#commit(entry, group, ctx);
@@ -170,24 +170,24 @@ export class ConsumerCoordinator {
 
   /** Does not wait for the write, because the response exposes none of the state that may have changed. */
   heartbeatClassic(entry: GroupEntry, identity: MemberIdentity): ErrorCode {
-    const group = this.#groupOf(entry);
+    const group = this.#requireConsumerGroup(entry);
     const ctx = this.#newContext();
     const code = heartbeatClassic(group, identity, ctx);
     void this.#commit(entry, group, ctx);
     return code;
   }
 
-  leaveClassic(entry: GroupEntry, leavers: readonly LeavingMember[]): readonly ErrorCode[] {
-    const group = this.#groupOf(entry);
+  leaveClassic(entry: GroupEntry, leavingMembers: readonly LeavingMember[]): readonly ErrorCode[] {
+    const group = this.#requireConsumerGroup(entry);
     const ctx = this.#newContext();
-    const codes = leaveClassic(group, leavers, ctx);
+    const codes = leaveClassic(group, leavingMembers, ctx);
     void this.#commit(entry, group, ctx);
     return codes;
   }
 
   /** Deletes an empty group, so that its id can be reused with either protocol. */
   erase(entry: GroupEntry, records: readonly StateRecord[] = []): Promise<ErrorCode> {
-    const group = this.#groupOf(entry);
+    const group = this.#requireConsumerGroup(entry);
     const ctx = this.#newContext();
     for (const record of tombstonesOf(group)) write(group, ctx, record);
     entry.consumer = undefined;
@@ -224,12 +224,12 @@ export class ConsumerCoordinator {
     };
   }
 
-  #groupOf(entry: GroupEntry): ConsumerGroup {
+  #requireConsumerGroup(entry: GroupEntry): ConsumerGroup {
     if (entry.consumer === undefined) throw new Error(`Group ${entry.groupId} is not a consumer group`);
     return entry.consumer;
   }
 
-  async #finish<Result extends object>(
+  async #commitAndRespond<Result extends object>(
     entry: GroupEntry,
     group: ConsumerGroup,
     ctx: ConsumerTransition,
@@ -264,20 +264,20 @@ export class ConsumerCoordinator {
     ctx: ConsumerTransition,
     migration: MigrationChanges,
   ): GroupFailure | undefined {
-    const from = entry.group;
-    const problem = upgradeProblem(from, this.#settings.membersMax - 1);
+    const classicGroup = entry.group;
+    const problem = upgradeProblem(classicGroup, this.#settings.membersMax - 1);
     if (request.memberEpoch !== 0 || problem !== undefined)
       return {
         errorCode: ERROR_CODES.GROUP_ID_NOT_FOUND,
         errorMessage: `Group ${entry.groupId} is not a consumer group${problem === undefined ? '' : `: ${problem}`}.`,
       };
     const group = createConsumerGroup(entry.groupId, ctx.nowMs);
-    if (from.members.size > 0) upgrade(from, group, ctx);
+    if (classicGroup.members.size > 0) upgrade(classicGroup, group, ctx);
     this.#classic.release(entry);
     entry.group = createGroup(entry.groupId, ctx.nowMs);
     entry.consumer = group;
-    if (from.isRecorded) migration.records.push(encodeGroup(entry.groupId, null));
-    migration.undo.push(() => this.#restoreClassic(entry, from));
+    if (classicGroup.isRecorded) migration.records.push(encodeGroup(entry.groupId, null));
+    migration.undo.push(() => this.#restoreClassic(entry, classicGroup));
     return undefined;
   }
 
@@ -362,13 +362,13 @@ export class ConsumerCoordinator {
     regex: string,
     name: string | undefined,
   ): Promise<void> {
-    const matched = await this.#resolver.match(regex, name === undefined ? undefined : [name]);
-    const before = group.regexes.get(regex)?.topics;
-    if (matched.problem !== undefined || before === undefined || entry.consumer !== group) return;
+    const matchResult = await this.#resolver.match(regex, name === undefined ? undefined : [name]);
+    const previousTopics = group.regexes.get(regex)?.topics;
+    if (matchResult.problem !== undefined || previousTopics === undefined || entry.consumer !== group) return;
     const topics =
       name === undefined
-        ? matched.topics
-        : [...new Set([...before.filter((known) => known !== name), ...matched.topics])].sort();
+        ? matchResult.topics
+        : [...new Set([...previousTopics.filter((topic) => topic !== name), ...matchResult.topics])].sort();
     const ctx = this.#newContext();
     regexesResolved(group, new Map([[regex, this.#regexAccess.visibleToGroup(group, regex, topics)]]), ctx);
     void this.#commit(entry, group, ctx);
@@ -376,7 +376,7 @@ export class ConsumerCoordinator {
 }
 
 /** Estimates the memory of a subscription. Each name is stored in the topic list and in a lookup key. */
-function bytesOf({ topicNames, topicRegex }: HeartbeatRequest): number {
+function estimateSubscriptionBytes({ topicNames, topicRegex }: HeartbeatRequest): number {
   let bytes = topicRegex?.length ?? 0;
   for (const name of topicNames ?? []) bytes += TOPIC_NAME_BYTES + 3 * name.length;
   return bytes;

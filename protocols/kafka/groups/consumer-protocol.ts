@@ -44,26 +44,26 @@ export interface Subscription {
 }
 
 export function decodeSubscription(metadata: Buffer): Subscription | undefined {
-  const read = decoded(ConsumerSubscription, metadata);
-  if (read === undefined) return undefined;
-  const { version, value } = read;
+  const subscription = decodeVersioned(ConsumerSubscription, metadata);
+  if (subscription === undefined) return undefined;
+  const { version, value } = subscription;
   return { version, topics: value.topics, ownedPartitions: value.ownedPartitions, rackId: value.rackId };
 }
 
 export function decodeAssignment(assignment: Buffer): readonly TopicPartitions[] | undefined {
-  return decoded(ConsumerAssignment, assignment)?.value.assignedPartitions;
+  return decodeVersioned(ConsumerAssignment, assignment)?.value.assignedPartitions;
 }
 
 export function encodeAssignment(version: number, assignedPartitions: readonly TopicPartitions[]): Buffer {
   return encodeStored(version, ConsumerAssignment, { assignedPartitions });
 }
 
-function decoded<F extends Fields>(
+function decodeVersioned<F extends Fields>(
   schema: Message<F>,
   source: Buffer,
 ): { readonly version: number; readonly value: StructValue<F> } | undefined {
-  return decodeStored(source, (reader, declared) => {
-    const version = Math.min(VERSION_MAX, Math.max(0, declared));
+  return decodeStored(source, (reader, declaredVersion) => {
+    const version = Math.min(VERSION_MAX, Math.max(0, declaredVersion));
     return { version, value: schema.read(reader, version) };
   });
 }

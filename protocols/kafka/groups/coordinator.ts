@@ -58,8 +58,8 @@ export class GroupCoordinator {
   readonly #consumers: ConsumerCoordinator;
   readonly #quota: AddressQuota;
   readonly #timers = new Map<GroupEntry, Map<TimerKey, Timer>>();
-  readonly #joins = new Map<number, (result: JoinResult) => void>();
-  readonly #syncs = new Map<number, (result: SyncResult) => void>();
+  readonly #pendingJoins = new Map<number, (result: JoinResult) => void>();
+  readonly #pendingSyncs = new Map<number, (result: SyncResult) => void>();
   #lastTicket = 0;
   #heldBytes = 0;
   #isDraining = false;
@@ -76,7 +76,7 @@ export class GroupCoordinator {
       availability: (groupId) => this.availability(groupId),
       create: (groupId, client) => this.create(groupId, client),
       checkMemberSize: (memberBytes) => this.#checkMemberSize(memberBytes),
-      release: (entry) => this.#release(entry, ERROR_CODES.REBALANCE_IN_PROGRESS),
+      release: (entry) => this.#failPendingRequests(entry, ERROR_CODES.REBALANCE_IN_PROGRESS),
       adopt: (entry, record) => {
         entry.group = createGroup(entry.groupId, hub.clock.now());
         applyGroupRecord(entry.group, record, hub.clock.now());
@@ -106,17 +106,17 @@ export class GroupCoordinator {
     return new Promise((resolve) => {
       const fail = (code: ErrorCode): void => {
         const ctx = this.#newContext();
-        rejectJoin(ctx, this.#ticket(this.#joins, resolve), code, request.memberId);
+        rejectJoin(ctx, this.#issueTicket(this.#pendingJoins, resolve), code, request.memberId);
         this.#runEffects(undefined, ctx.effects);
       };
       const error = this.#checkJoin(groupId, request);
       if (error !== ERROR_CODES.NONE) return fail(error);
       // Only a new member can create a group. A member with an id belonged to a deleted group.
-      const isFirst = request.memberId === '';
+      const isNewMember = request.memberId === '';
       const entry =
-        this.#store.get(groupId) ?? (isFirst ? this.create(groupId, request.clientHost) : undefined);
+        this.#store.get(groupId) ?? (isNewMember ? this.create(groupId, request.clientHost) : undefined);
       if (entry === undefined)
-        return fail(isFirst ? ERROR_CODES.POLICY_VIOLATION : ERROR_CODES.UNKNOWN_MEMBER_ID);
+        return fail(isNewMember ? ERROR_CODES.POLICY_VIOLATION : ERROR_CODES.UNKNOWN_MEMBER_ID);
       if (entry.consumer !== undefined && entry.consumer.members.size > 0) {
         const rejoin = (memberId: string) => this.join(groupId, { ...request, memberId });
         return resolve(this.#consumers.joinClassic(entry, request, rejoin));
@@ -124,7 +124,7 @@ export class GroupCoordinator {
       // An empty consumer group can be reused with the classic protocol.
       if (entry.consumer !== undefined) void this.#consumers.erase(entry);
       this.#transition(entry, (ctx) =>
-        joinGroup(entry.group, request, this.#ticket(this.#joins, resolve), ctx),
+        joinGroup(entry.group, request, this.#issueTicket(this.#pendingJoins, resolve), ctx),
       );
       this.#updateHeldBytes(entry);
     });
@@ -154,13 +154,13 @@ export class GroupCoordinator {
         return resolve(this.#consumers.syncClassic(entry, request));
       if (error === ERROR_CODES.NONE && entry !== undefined) {
         this.#transition(entry, (ctx) =>
-          syncGroup(entry.group, request, this.#ticket(this.#syncs, resolve), ctx),
+          syncGroup(entry.group, request, this.#issueTicket(this.#pendingSyncs, resolve), ctx),
         );
         return;
       }
       const ctx = this.#newContext();
       const code = error === ERROR_CODES.NONE ? ERROR_CODES.UNKNOWN_MEMBER_ID : error;
-      rejectSync(ctx, this.#ticket(this.#syncs, resolve), code);
+      rejectSync(ctx, this.#issueTicket(this.#pendingSyncs, resolve), code);
       this.#runEffects(undefined, ctx.effects);
     });
   }
@@ -185,13 +185,13 @@ export class GroupCoordinator {
   }
 
   /** Returns a top-level error, or one code per member. */
-  leave(groupId: string, leavers: readonly LeavingMember[]): ErrorCode | readonly ErrorCode[] {
+  leave(groupId: string, leavingMembers: readonly LeavingMember[]): ErrorCode | readonly ErrorCode[] {
     const availability = this.availability(groupId);
     if (availability !== ERROR_CODES.NONE) return availability;
     const entry = this.#store.get(groupId);
-    if (entry === undefined) return leavers.map(() => ERROR_CODES.UNKNOWN_MEMBER_ID);
-    if (entry.consumer !== undefined) return this.#consumers.leaveClassic(entry, leavers);
-    const codes = this.#transition(entry, (ctx) => leaveGroup(entry.group, leavers, ctx));
+    if (entry === undefined) return leavingMembers.map(() => ERROR_CODES.UNKNOWN_MEMBER_ID);
+    if (entry.consumer !== undefined) return this.#consumers.leaveClassic(entry, leavingMembers);
+    const codes = this.#transition(entry, (ctx) => leaveGroup(entry.group, leavingMembers, ctx));
     this.#updateHeldBytes(entry);
     return codes;
   }
@@ -225,8 +225,8 @@ export class GroupCoordinator {
   drain(): void {
     this.#isDraining = true;
     const ctx = this.#newContext();
-    for (const ticket of this.#joins.keys()) rejectJoin(ctx, ticket, ERROR_CODES.NOT_COORDINATOR, '');
-    for (const ticket of this.#syncs.keys()) rejectSync(ctx, ticket, ERROR_CODES.NOT_COORDINATOR);
+    for (const ticket of this.#pendingJoins.keys()) rejectJoin(ctx, ticket, ERROR_CODES.NOT_COORDINATOR, '');
+    for (const ticket of this.#pendingSyncs.keys()) rejectSync(ctx, ticket, ERROR_CODES.NOT_COORDINATOR);
     this.#runEffects(undefined, ctx.effects);
     this.close();
   }
@@ -241,9 +241,12 @@ export class GroupCoordinator {
     return { nowMs: this.#hub.clock.now(), settings: this.#settings, effects: [] };
   }
 
-  #ticket<Result>(waiting: Map<number, (result: Result) => void>, resolve: (result: Result) => void): number {
+  #issueTicket<Result>(
+    resolvers: Map<number, (result: Result) => void>,
+    resolve: (result: Result) => void,
+  ): number {
     const ticket = ++this.#lastTicket;
-    waiting.set(ticket, resolve);
+    resolvers.set(ticket, resolve);
     return ticket;
   }
 
@@ -272,12 +275,12 @@ export class GroupCoordinator {
     for (const effect of effects) {
       switch (effect.kind) {
         case 'join-result':
-          this.#joins.get(effect.ticket)?.(effect.result);
-          this.#joins.delete(effect.ticket);
+          this.#pendingJoins.get(effect.ticket)?.(effect.result);
+          this.#pendingJoins.delete(effect.ticket);
           break;
         case 'sync-result':
-          this.#syncs.get(effect.ticket)?.(effect.result);
-          this.#syncs.delete(effect.ticket);
+          this.#pendingSyncs.get(effect.ticket)?.(effect.result);
+          this.#pendingSyncs.delete(effect.ticket);
           break;
         case 'set-timer':
           if (entry !== undefined) this.#setTimer(entry, effect.key, effect.delayMs);
@@ -286,7 +289,7 @@ export class GroupCoordinator {
           if (entry !== undefined) this.#clearTimer(entry, effect.key);
           break;
         case 'record':
-          if (entry !== undefined) void this.#record(entry, effect.record, effect.purpose);
+          if (entry !== undefined) void this.#writeGroupRecord(entry, effect.record, effect.purpose);
           break;
         default:
           effect satisfies never;
@@ -294,7 +297,7 @@ export class GroupCoordinator {
     }
   }
 
-  async #record(
+  async #writeGroupRecord(
     entry: GroupEntry,
     record: Parameters<typeof onGroupWritten>[1],
     purpose: RecordPurpose,
@@ -344,12 +347,12 @@ export class GroupCoordinator {
     entry.heldBytes = 0;
     this.#quota.remove(entry);
     this.#consumers.cancelTimers(entry);
-    this.#release(entry, ERROR_CODES.NOT_COORDINATOR);
+    this.#failPendingRequests(entry, ERROR_CODES.NOT_COORDINATOR);
     entry.group.state = 'dead';
   }
 
   /** Fails the group's pending requests and cancels its timers. */
-  #release(entry: GroupEntry, code: ErrorCode): void {
+  #failPendingRequests(entry: GroupEntry, code: ErrorCode): void {
     for (const timer of this.#timers.get(entry)?.values() ?? []) timer.cancel();
     this.#timers.delete(entry);
     const ctx = this.#newContext();

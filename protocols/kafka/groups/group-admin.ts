@@ -29,12 +29,12 @@ export interface GroupAdminContext {
 export function createGroupAdmin(context: GroupAdminContext): GroupAdmin {
   const { store, offsets, administration, topics } = context;
   return {
-    list: () => [...store.entries()].map((entry) => viewOf(entry, topics)),
+    list: () => [...store.entries()].map((entry) => toGroupView(entry, topics)),
     get: (groupId) => {
       const entry = store.get(groupId);
-      return entry === undefined ? undefined : viewOf(entry, topics);
+      return entry === undefined ? undefined : toGroupView(entry, topics);
     },
-    offsets: (groupId) => (store.get(groupId) === undefined ? undefined : offsetsOf(offsets, groupId)),
+    offsets: (groupId) => (store.get(groupId) === undefined ? undefined : listGroupOffsets(offsets, groupId)),
     delete: async (groupId) => groupError(await administration.deleteGroup(groupId), groupId),
     deleteOffsets: async (groupId, partitions) => {
       const codes = await administration.deleteOffsets(groupId, partitions);
@@ -86,7 +86,7 @@ function groupError(code: ErrorCode, groupId: string): GroupError | undefined {
   }
 }
 
-function offsetsOf(offsets: GroupOffsets, groupId: string): GroupOffset[] {
+function listGroupOffsets(offsets: GroupOffsets, groupId: string): GroupOffset[] {
   const views: GroupOffset[] = [];
   for (const [topic, partitions] of offsets.all(groupId)) {
     for (const [partition, { offset, leaderEpoch, metadata, committedAtMs }] of partitions)
@@ -95,7 +95,7 @@ function offsetsOf(offsets: GroupOffsets, groupId: string): GroupOffset[] {
   return views.sort((a, b) => (a.topic === b.topic ? a.partition - b.partition : a.topic < b.topic ? -1 : 1));
 }
 
-function viewOf({ group, consumer }: GroupEntry, topics: Topics): GroupView {
+function toGroupView({ group, consumer }: GroupEntry, topics: Topics): GroupView {
   return consumer === undefined ? classicView(group) : consumerView(consumer, topics);
 }
 

@@ -59,8 +59,14 @@ interface ProducerOffsets {
 }
 
 /** Whether removing the entry would lose state. */
-export function isUsed({ group, consumer, offsets, pending, recordsInFlight }: GroupEntry): boolean {
-  if (consumer !== undefined || pending.size > 0) return true;
+export function isUsed({
+  group,
+  consumer,
+  offsets,
+  pending: pendingOffsets,
+  recordsInFlight,
+}: GroupEntry): boolean {
+  if (consumer !== undefined || pendingOffsets.size > 0) return true;
   const isEmpty = group.state === 'empty' && group.pendingMembers.size === 0;
   return !isEmpty || group.isRecorded || offsets.size > 0 || recordsInFlight > 0;
 }
@@ -77,7 +83,7 @@ export class GroupStore {
   readonly #listener: GroupStoreListener;
   readonly #entries = new Map<string, GroupEntry>();
   /** Groups with pending offsets, by producer id. */
-  readonly #pendingOf = new Map<number, ProducerOffsets>();
+  readonly #pendingByProducer = new Map<number, ProducerOffsets>();
   #pendingCount = 0;
   #table: StateTable | undefined;
   #offsetBytes = 0;
@@ -109,12 +115,12 @@ export class GroupStore {
 
   /** The groups in a state partition that have pending offsets from the producer. */
   pendingOf(producerId: number, statePartition: number): GroupEntry[] {
-    const entries = [...(this.#pendingOf.get(producerId)?.entries ?? [])];
+    const entries = [...(this.#pendingByProducer.get(producerId)?.entries ?? [])];
     return entries.filter((entry) => entry.statePartition === statePartition);
   }
 
   pendingCountOf(producerId: number): number {
-    return this.#pendingOf.get(producerId)?.count ?? 0;
+    return this.#pendingByProducer.get(producerId)?.count ?? 0;
   }
 
   get pendingCount(): number {
@@ -122,11 +128,11 @@ export class GroupStore {
   }
 
   partitionOf(groupId: string): number {
-    return this.#opened().partitionOf(groupId);
+    return this.#requireTable().partitionOf(groupId);
   }
 
   stateOf(statePartition: number): StatePartitionState {
-    return this.#opened().stateOf(statePartition);
+    return this.#requireTable().stateOf(statePartition);
   }
 
   entries(): IterableIterator<GroupEntry> {
@@ -138,18 +144,18 @@ export class GroupStore {
   }
 
   availability(groupId: string): ErrorCode {
-    return availabilityOf(this.#opened(), groupId);
+    return availabilityOf(this.#requireTable(), groupId);
   }
 
   create(groupId: string): GroupEntry {
-    return this.#createAt(groupId, this.#opened().partitionOf(groupId));
+    return this.#createAt(groupId, this.#requireTable().partitionOf(groupId));
   }
 
   /** Removes an entry from memory without writing tombstones. */
   remove(entry: GroupEntry): void {
     this.#entries.delete(entry.groupId);
     for (const partitions of entry.offsets.values())
-      for (const committed of partitions.values()) this.#offsetBytes -= bytesOf(committed);
+      for (const committed of partitions.values()) this.#offsetBytes -= estimateOffsetBytes(committed);
     for (const [producerId, topics] of [...entry.pending])
       for (const [topic, partitions] of [...topics])
         for (const partition of [...partitions.keys()])
@@ -168,7 +174,7 @@ export class GroupStore {
     records: readonly StateRecord[],
     logFields: object,
   ): Promise<ErrorCode> {
-    const rejection = await this.#opened().write(statePartition, records);
+    const rejection = await this.#requireTable().write(statePartition, records);
     if (rejection === undefined) return ERROR_CODES.NONE;
     this.#hub.log.warn('group-state-not-written', {
       ...logFields,
@@ -178,7 +184,7 @@ export class GroupStore {
     return coordinatorCode(rejection.refused, ERROR_CODES.INVALID_COMMIT_OFFSET_SIZE);
   }
 
-  #opened(): StateTable {
+  #requireTable(): StateTable {
     if (this.#table === undefined) throw new Error('the group store is not open');
     return this.#table;
   }
@@ -242,16 +248,16 @@ export class GroupStore {
       return;
     }
     const { groupId, record } = decoded;
-    const known = this.#entries.get(groupId);
+    const existingEntry = this.#entries.get(groupId);
     if (record.kind === 'epoch' && record.value === null) {
-      if (known === undefined) return;
-      known.consumer = undefined;
-      if (!isUsed(known)) this.remove(known);
+      if (existingEntry === undefined) return;
+      existingEntry.consumer = undefined;
+      if (!isUsed(existingEntry)) this.remove(existingEntry);
       return;
     }
     // Ignore a tombstone whose group was compacted away.
-    if (record.value === null && known?.consumer === undefined) return;
-    const entry = known ?? this.#createAt(groupId, statePartition);
+    if (record.value === null && existingEntry?.consumer === undefined) return;
+    const entry = existingEntry ?? this.#createAt(groupId, statePartition);
     entry.consumer ??= createConsumerGroup(groupId, nowMs);
     applyRecord(entry.consumer, record, nowMs);
   }
@@ -265,8 +271,8 @@ export class GroupStore {
     const { groupId, topic, partition } = key;
     const committed = value === null ? undefined : decodeOffset(value, position.offset);
     const entry = this.#entries.get(groupId);
-    const before = entry?.offsets.get(topic)?.get(partition);
-    this.#offsetBytes += bytesOf(committed) - bytesOf(before);
+    const previousOffset = entry?.offsets.get(topic)?.get(partition);
+    this.#offsetBytes += estimateOffsetBytes(committed) - estimateOffsetBytes(previousOffset);
     if (committed === undefined) {
       const byPartition = entry?.offsets.get(topic);
       byPartition?.delete(partition);
@@ -285,10 +291,10 @@ export class GroupStore {
     value: Buffer | null,
     position: RecordPosition,
   ): void {
-    const known = this.#entries.get(key.groupId);
+    const existingEntry = this.#entries.get(key.groupId);
     const pending = value === null ? undefined : decodePendingOffset(value, position.offset);
-    if (known === undefined && pending === undefined) return;
-    const entry = known ?? this.#createAt(key.groupId, statePartition);
+    if (existingEntry === undefined && pending === undefined) return;
+    const entry = existingEntry ?? this.#createAt(key.groupId, statePartition);
     this.#setPending(entry, key, pending);
     // During replay, no caller removes the unused entry.
     if (pending === undefined && this.#table === undefined && !isUsed(entry)) this.remove(entry);
@@ -301,9 +307,9 @@ export class GroupStore {
   ): void {
     const topics = entry.pending.get(producerId) ?? new Map<string, Map<number, PendingOffset>>();
     const partitions = topics.get(topic) ?? new Map<number, PendingOffset>();
-    const before = partitions.get(partition);
-    this.#offsetBytes += bytesOf(pending) - bytesOf(before);
-    const delta = Number(pending !== undefined) - Number(before !== undefined);
+    const previousOffset = partitions.get(partition);
+    this.#offsetBytes += estimateOffsetBytes(pending) - estimateOffsetBytes(previousOffset);
+    const delta = Number(pending !== undefined) - Number(previousOffset !== undefined);
     this.#pendingCount += delta;
     entry.pendingCount += delta;
     if (pending === undefined) partitions.delete(partition);
@@ -316,12 +322,15 @@ export class GroupStore {
   }
 
   #countPending(producerId: number, entry: GroupEntry, delta: number): void {
-    const known = this.#pendingOf.get(producerId) ?? { entries: new Set<GroupEntry>(), count: 0 };
-    known.count += delta;
-    if (entry.pending.has(producerId)) known.entries.add(entry);
-    else known.entries.delete(entry);
-    if (known.entries.size > 0) this.#pendingOf.set(producerId, known);
-    else this.#pendingOf.delete(producerId);
+    const producerOffsets = this.#pendingByProducer.get(producerId) ?? {
+      entries: new Set<GroupEntry>(),
+      count: 0,
+    };
+    producerOffsets.count += delta;
+    if (entry.pending.has(producerId)) producerOffsets.entries.add(entry);
+    else producerOffsets.entries.delete(entry);
+    if (producerOffsets.entries.size > 0) this.#pendingByProducer.set(producerId, producerOffsets);
+    else this.#pendingByProducer.delete(producerId);
   }
 
   #onPartitionState(partition: number, state: StatePartitionState): void {
@@ -336,6 +345,6 @@ export class GroupStore {
 /** Estimated memory per offset, including its map entries. */
 const OFFSET_BYTES = 200;
 
-function bytesOf(committed: CommittedOffset | undefined): number {
+function estimateOffsetBytes(committed: CommittedOffset | undefined): number {
   return committed === undefined ? 0 : OFFSET_BYTES + committed.metadata.length;
 }

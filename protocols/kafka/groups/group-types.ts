@@ -26,6 +26,6 @@ export const CONSUMER_PROTOCOL_TYPE = 'consumer';
 /** A case-insensitive ListGroups filter (KIP-518, KIP-848). An empty filter matches everything. */
 export function filterOf(names: readonly string[]): (name: string) => boolean {
   if (names.length === 0) return () => true;
-  const wanted = new Set(names.map((name) => name.toLowerCase()));
-  return (name) => wanted.has(name.toLowerCase());
+  const acceptedNames = new Set(names.map((name) => name.toLowerCase()));
+  return (name) => acceptedNames.has(name.toLowerCase());
 }

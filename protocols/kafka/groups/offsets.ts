@@ -62,11 +62,12 @@ export class GroupOffsets {
 
   /** Returns one code per item; items fail independently. As in Kafka, unknown partitions are rejected first. */
   async commit(groupId: string, identity: Committer, items: readonly CommitItem[]): Promise<ErrorCode[]> {
-    const existing = items.filter((item) => this.exists(item));
-    const codes = existing.length === 0 ? [] : await this.#commitExisting(groupId, identity, existing);
-    if (existing.length === items.length) return codes;
-    const codeOf = new Map(existing.map((item, index) => [item, codes[index]]));
-    return items.map((item) => codeOf.get(item) ?? ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
+    const existingItems = items.filter((item) => this.exists(item));
+    const codes =
+      existingItems.length === 0 ? [] : await this.#commitExisting(groupId, identity, existingItems);
+    if (existingItems.length === items.length) return codes;
+    const codesByItem = new Map(existingItems.map((item, index) => [item, codes[index]]));
+    return items.map((item) => codesByItem.get(item) ?? ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
   }
 
   exists({ topic, partition }: CommitItem): boolean {
@@ -78,19 +79,19 @@ export class GroupOffsets {
     identity: Committer,
     items: readonly CommitItem[],
   ): Promise<ErrorCode[]> {
-    const all = (code: ErrorCode): ErrorCode[] => items.map(() => code);
+    const failAll = (code: ErrorCode): ErrorCode[] => items.map(() => code);
     const availability = this.#coordinator.availability(groupId);
-    if (availability !== ERROR_CODES.NONE) return all(availability);
-    const known = this.#coordinator.store.get(groupId);
+    if (availability !== ERROR_CODES.NONE) return failAll(availability);
+    const existingEntry = this.#coordinator.store.get(groupId);
     // Only a standalone consumer, which has no generation, can create a group by committing.
-    if (known === undefined && identity.generation >= 0)
-      return all(
+    if (existingEntry === undefined && identity.generation >= 0)
+      return failAll(
         identity.version >= EPOCH_VERSION_MIN
           ? ERROR_CODES.GROUP_ID_NOT_FOUND
           : ERROR_CODES.ILLEGAL_GENERATION,
       );
-    const entry = known ?? this.#coordinator.create(groupId, identity.clientHost);
-    if (entry === undefined) return all(ERROR_CODES.POLICY_VIOLATION);
+    const entry = existingEntry ?? this.#coordinator.create(groupId, identity.clientHost);
+    if (entry === undefined) return failAll(ERROR_CODES.POLICY_VIOLATION);
     // Pin the entry, which may be new and otherwise unused.
     entry.recordsInFlight++;
     try {
@@ -107,12 +108,12 @@ export class GroupOffsets {
     identity: Committer,
     items: readonly CommitItem[],
   ): Promise<ErrorCode[]> {
-    const written: Promise<ErrorCode[]>[] = [];
+    const chunkWrites: Promise<ErrorCode[]>[] = [];
     for (let start = 0; start === 0 || start < items.length; start += COMMIT_CHUNK_ITEMS) {
       if (start > 0) await new Promise((resolve) => setImmediate(resolve));
-      written.push(this.#commitChunk(entry, identity, items.slice(start, start + COMMIT_CHUNK_ITEMS)));
+      chunkWrites.push(this.#commitChunk(entry, identity, items.slice(start, start + COMMIT_CHUNK_ITEMS)));
     }
-    return (await Promise.all(written)).flat();
+    return (await Promise.all(chunkWrites)).flat();
   }
 
   async #commitChunk(
@@ -123,15 +124,15 @@ export class GroupOffsets {
     const error = this.#checkMember(entry, identity, items);
     if (error !== ERROR_CODES.NONE) return items.map(() => error);
     const codes = items.map((item) => this.checkItem(entry, item));
-    const accepted = items.filter((_item, index) => codes[index] === ERROR_CODES.NONE);
-    const records = accepted.map((item) =>
+    const acceptedItems = items.filter((_item, index) => codes[index] === ERROR_CODES.NONE);
+    const records = acceptedItems.map((item) =>
       encodeOffset({ ...item, groupId: entry.groupId }, this.offsetOf(item)),
     );
     if (records.length === 0) return codes;
-    entry.committing.add(accepted);
-    const written = await this.#coordinator.store.write(entry, records);
-    entry.committing.delete(accepted);
-    return codes.map((code) => (code === ERROR_CODES.NONE ? written : code));
+    entry.committing.add(acceptedItems);
+    const writeCode = await this.#coordinator.store.write(entry, records);
+    entry.committing.delete(acceptedItems);
+    return codes.map((code) => (code === ERROR_CODES.NONE ? writeCode : code));
   }
 
   #checkMember(entry: GroupEntry, identity: Committer, items: readonly CommitItem[]): ErrorCode {
@@ -178,12 +179,12 @@ export class GroupOffsets {
 
   /** topic → partition → offset, of topics that exist. */
   all(groupId: string): Map<string, Map<number, CommittedOffset>> {
-    const found = new Map<string, Map<number, CommittedOffset>>();
+    const offsetsByTopic = new Map<string, Map<number, CommittedOffset>>();
     for (const [topic, partitions] of this.#coordinator.store.get(groupId)?.offsets ?? []) {
-      const current = [...partitions].filter(([, committed]) => this.matchesTopicId(topic, committed));
-      if (current.length > 0) found.set(topic, new Map(current));
+      const validOffsets = [...partitions].filter(([, committed]) => this.matchesTopicId(topic, committed));
+      if (validOffsets.length > 0) offsetsByTopic.set(topic, new Map(validOffsets));
     }
-    return found;
+    return offsetsByTopic;
   }
 
   matchesTopicId(topic: string, committed: CommittedOffset): boolean {
@@ -196,11 +197,11 @@ export class GroupOffsets {
       const partitions = [...(entry.offsets.get(topic.name) ?? [])]
         .filter(([, { topicId }]) => topicId === topic.topicId || topicId === ZERO_UUID)
         .map(([partition]) => partition);
-      await this.#erase(entry, topic.name, partitions);
+      await this.#deleteOffsets(entry, topic.name, partitions);
     }
   }
 
-  async #erase(entry: GroupEntry, topic: string, partitions: readonly number[]): Promise<void> {
+  async #deleteOffsets(entry: GroupEntry, topic: string, partitions: readonly number[]): Promise<void> {
     if (partitions.length === 0) return;
     const { groupId } = entry;
     const records = partitions.map((partition) => encodeOffset({ groupId, topic, partition }, null));
@@ -217,16 +218,16 @@ export class GroupOffsets {
 
   /** Offsets expire only in an empty group, counted from the later of the commit and the last leave (KIP-211). */
   async #expire(): Promise<void> {
-    const oldestMs = this.#hub.clock.now() - this.#settings.retentionMs;
+    const cutoffMs = this.#hub.clock.now() - this.#settings.retentionMs;
     for (const entry of [...this.#coordinator.store.entries()]) {
       for (const [topic, partitions] of [...entry.offsets]) {
         // Check for each topic, because a member may join during the previous write.
         if (hasMembers(entry)) break;
-        const emptySinceMs = emptySinceOf(entry);
+        const emptySinceMs = becameEmptyAtMs(entry);
         const expired = [...partitions]
-          .filter(([, { committedAtMs }]) => Math.max(committedAtMs, emptySinceMs) < oldestMs)
+          .filter(([, { committedAtMs }]) => Math.max(committedAtMs, emptySinceMs) < cutoffMs)
           .map(([partition]) => partition);
-        await this.#erase(entry, topic, expired);
+        await this.#deleteOffsets(entry, topic, expired);
       }
       await this.#dropGroup(entry);
     }
@@ -248,7 +249,7 @@ function hasMembers({ group, consumer }: GroupEntry): boolean {
   return group.state !== 'empty' || group.pendingMembers.size > 0;
 }
 
-function emptySinceOf({ group, consumer }: GroupEntry): number {
+function becameEmptyAtMs({ group, consumer }: GroupEntry): number {
   if (consumer !== undefined) return consumer.emptySinceMs;
   return group.isRecorded ? group.stateSinceMs : 0;
 }

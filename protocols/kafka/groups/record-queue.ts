@@ -56,9 +56,9 @@ export class RecordQueue {
     for (const record of records) batch.records.push(record);
     for (const step of undo) batch.undo.push(step);
     if (queue === undefined) {
-      const started: Queue = { writing: batch, next: undefined };
-      this.#queues.set(entry, started);
-      void this.#drain(entry, started);
+      const newQueue: Queue = { writing: batch, next: undefined };
+      this.#queues.set(entry, newQueue);
+      void this.#drain(entry, newQueue);
     } else {
       queue.next = batch;
     }

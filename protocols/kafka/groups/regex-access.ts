@@ -24,8 +24,8 @@ export class RegexAccess {
     const regex = group.members.get(memberId)?.topicRegex ?? null;
     if (regex === null || !this.#access.enforced) return undefined;
     const byRegex = this.#subscribers.get(group) ?? new Map<string, Subscriber>();
-    for (const [known, subscriber] of byRegex) {
-      if (group.members.get(subscriber.memberId)?.topicRegex !== known) byRegex.delete(known);
+    for (const [trackedRegex, subscriber] of byRegex) {
+      if (group.members.get(subscriber.memberId)?.topicRegex !== trackedRegex) byRegex.delete(trackedRegex);
     }
     const accessVersion = this.#access.version;
     if (byRegex.get(regex)?.accessVersion === accessVersion) return undefined;
@@ -41,7 +41,7 @@ export class RegexAccess {
     if (!this.#access.enforced) return topics;
     const subscriber = this.#subscribers.get(group)?.get(regex);
     if (subscriber !== undefined) return this.visibleTo(subscriber.principal, topics);
-    const resolved = new Set(group.regexes.get(regex)?.topics);
-    return topics.filter((topic) => resolved.has(topic));
+    const resolvedTopics = new Set(group.regexes.get(regex)?.topics);
+    return topics.filter((topic) => resolvedTopics.has(topic));
   }
 }

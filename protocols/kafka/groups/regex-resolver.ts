@@ -4,9 +4,9 @@
 import type { Hub } from '../../port/index.ts';
 import { compileTopicRegex, type TopicPattern } from './consumer/topic-regex.ts';
 
-const SLICE_MS = 4;
+const TIME_SLICE_MS = 4;
 /** After this long, the remaining topics are treated as not matching. */
-const TOTAL_MS = 2_000;
+const MATCH_TIMEOUT_MS = 2_000;
 
 export interface Matched {
   /** Sorted. */
@@ -21,7 +21,7 @@ export interface Invalid {
 export class RegexResolver {
   readonly #hub: Hub;
   /** Serializes the calls to `match`. */
-  #tail: Promise<unknown> = Promise.resolve();
+  #lastMatch: Promise<unknown> = Promise.resolve();
 
   constructor(hub: Hub) {
     this.#hub = hub;
@@ -29,8 +29,8 @@ export class RegexResolver {
 
   /** Matches `names`, or all topics if omitted. Never rejects. */
   match(regex: string, names?: readonly string[]): Promise<Matched | Invalid> {
-    const result = this.#tail.then(() => this.#match(regex, names));
-    this.#tail = result;
+    const result = this.#lastMatch.then(() => this.#match(regex, names));
+    this.#lastMatch = result;
     return result;
   }
 
@@ -39,26 +39,26 @@ export class RegexResolver {
     if (typeof pattern !== 'function') return pattern;
     const { topics } = this.#hub;
     const candidates = names ?? topics.list().map(({ name }) => name);
-    const matching = await this.#filter(regex, pattern, candidates);
+    const matchingNames = await this.#filter(regex, pattern, candidates);
     // Filter last, because topics may have been deleted during matching.
-    return { topics: matching.filter((name) => topics.get(name)?.internal === false).sort() };
+    return { topics: matchingNames.filter((name) => topics.get(name)?.internal === false).sort() };
   }
 
   async #filter(regex: string, pattern: TopicPattern, names: readonly string[]): Promise<string[]> {
     const { clock, log } = this.#hub;
-    const matching: string[] = [];
+    const matchingNames: string[] = [];
     const startMs = clock.monotonic();
-    let sliceMs = startMs;
+    let sliceStartMs = startMs;
     for (const name of names) {
-      if (pattern(name)) matching.push(name);
-      if (clock.monotonic() - sliceMs < SLICE_MS) continue;
-      if (clock.monotonic() - startMs > TOTAL_MS) {
-        log.warn('topic-regex-too-slow', { regex, matched: matching.length });
+      if (pattern(name)) matchingNames.push(name);
+      if (clock.monotonic() - sliceStartMs < TIME_SLICE_MS) continue;
+      if (clock.monotonic() - startMs > MATCH_TIMEOUT_MS) {
+        log.warn('topic-regex-too-slow', { regex, matched: matchingNames.length });
         break;
       }
       await new Promise((resolve) => setImmediate(resolve));
-      sliceMs = clock.monotonic();
+      sliceStartMs = clock.monotonic();
     }
-    return matching;
+    return matchingNames;
   }
 }

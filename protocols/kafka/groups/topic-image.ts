@@ -22,11 +22,11 @@ export class HubTopics implements TopicImage {
   }
 
   byName(name: string): TopicInfo | undefined {
-    return infoOf(this.#hub.topics.get(name));
+    return toTopicInfo(this.#hub.topics.get(name));
   }
 
   byId(topicId: string): TopicInfo | undefined {
-    return infoOf(this.#hub.topics.getById(topicId));
+    return toTopicInfo(this.#hub.topics.getById(topicId));
   }
 
   close(): void {
@@ -34,6 +34,6 @@ export class HubTopics implements TopicImage {
   }
 }
 
-function infoOf(view: TopicView | undefined): TopicInfo | undefined {
+function toTopicInfo(view: TopicView | undefined): TopicInfo | undefined {
   return view && { name: view.name, topicId: view.topicId, partitions: view.partitions.length };
 }

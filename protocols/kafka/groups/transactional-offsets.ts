@@ -32,7 +32,7 @@ interface VerifiedProducer extends TransactionalProducer {
   readonly coordinatorEpoch: number;
 }
 
-interface Writing {
+interface InFlightWrites {
   readonly promises: Set<Promise<unknown>>;
   recordCount: number;
 }
@@ -48,7 +48,7 @@ export class TransactionalOffsets implements OffsetMarkerTarget {
   readonly #offsets: GroupOffsets;
   readonly #limits: PendingOffsetLimits;
   /** In-flight writes by producer id. Ending a transaction waits for them. */
-  readonly #writing = new Map<number, Writing>();
+  readonly #writesByProducer = new Map<number, InFlightWrites>();
 
   constructor(coordinator: GroupCoordinator, offsets: GroupOffsets, limits: PendingOffsetLimits) {
     this.#coordinator = coordinator;
@@ -64,15 +64,15 @@ export class TransactionalOffsets implements OffsetMarkerTarget {
     items: readonly CommitItem[],
     verification: TransactionVerification,
   ): Promise<ErrorCode[]> {
-    const all = (code: ErrorCode): ErrorCode[] => items.map(() => code);
-    if (groupId === '') return all(ERROR_CODES.INVALID_GROUP_ID);
-    const existing = items.filter((item) => this.#offsets.exists(item));
-    if (existing.length === 0) return all(ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
+    const failAll = (code: ErrorCode): ErrorCode[] => items.map(() => code);
+    if (groupId === '') return failAll(ERROR_CODES.INVALID_GROUP_ID);
+    const existingItems = items.filter((item) => this.#offsets.exists(item));
+    if (existingItems.length === 0) return failAll(ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
     const availability = this.#coordinator.availability(groupId);
-    if (availability !== ERROR_CODES.NONE) return all(availability);
-    const codes = await this.#writeChunks(producer, groupId, identity, existing, verification);
-    const codeOf = new Map(existing.map((item, index) => [item, codes[index]]));
-    return items.map((item) => codeOf.get(item) ?? ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
+    if (availability !== ERROR_CODES.NONE) return failAll(availability);
+    const codes = await this.#writeChunks(producer, groupId, identity, existingItems, verification);
+    const codesByItem = new Map(existingItems.map((item, index) => [item, codes[index]]));
+    return items.map((item) => codesByItem.get(item) ?? ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
   }
 
   get pendingCount(): number {
@@ -131,17 +131,20 @@ export class TransactionalOffsets implements OffsetMarkerTarget {
     identity: Committer,
     items: readonly CommitItem[],
   ): Promise<ErrorCode[]> {
-    const all = (code: ErrorCode): ErrorCode[] => items.map(() => code);
-    const known = this.#coordinator.store.get(groupId);
-    if (known === undefined && identity.generation >= 0) return all(ERROR_CODES.ILLEGAL_GENERATION);
-    const entry = known ?? this.#coordinator.create(groupId, identity.clientHost);
-    if (entry === undefined) return all(ERROR_CODES.POLICY_VIOLATION);
+    const failAll = (code: ErrorCode): ErrorCode[] => items.map(() => code);
+    const existingEntry = this.#coordinator.store.get(groupId);
+    if (existingEntry === undefined && identity.generation >= 0)
+      return failAll(ERROR_CODES.ILLEGAL_GENERATION);
+    const entry = existingEntry ?? this.#coordinator.create(groupId, identity.clientHost);
+    if (entry === undefined) return failAll(ERROR_CODES.POLICY_VIOLATION);
     const { producerId, producerEpoch, coordinatorEpoch } = producer;
     const error = this.#checkMember(entry, identity);
-    const isFull = this.#isFull(entry, producerId, items);
+    const exceedsLimit = this.#createLimitCheck(entry, producerId, items);
     const codes = items.map((item) => {
       if (error !== ERROR_CODES.NONE) return error;
-      return isFull(item) ? ERROR_CODES.INVALID_COMMIT_OFFSET_SIZE : this.#offsets.checkItem(entry, item);
+      return exceedsLimit(item)
+        ? ERROR_CODES.INVALID_COMMIT_OFFSET_SIZE
+        : this.#offsets.checkItem(entry, item);
     });
     const records = items
       .filter((_item, index) => codes[index] === ERROR_CODES.NONE)
@@ -149,26 +152,28 @@ export class TransactionalOffsets implements OffsetMarkerTarget {
         const pending = { ...this.#offsets.offsetOf(item), producerEpoch, coordinatorEpoch };
         return encodePendingOffset({ ...item, groupId, producerId }, pending);
       });
-    const written = await this.#writeAll(producerId, [entry], records);
-    return codes.map((code) => (code === ERROR_CODES.NONE ? written : code));
+    const writeCode = await this.#writeAll(producerId, [entry], records);
+    return codes.map((code) => (code === ERROR_CODES.NONE ? writeCode : code));
   }
 
   /** Returns a test for items that exceed the transaction or group limit. Updating a pending offset is allowed. */
-  #isFull(
+  #createLimitCheck(
     entry: GroupEntry,
     producerId: number,
     items: readonly CommitItem[],
   ): (item: CommitItem) => boolean {
     const { perTransactionMax, perGroupMax } = this.#limits;
     const { store } = this.#coordinator;
-    const own = entry.pending.get(producerId);
-    const isNew = ({ topic, partition }: CommitItem): boolean => own?.get(topic)?.has(partition) !== true;
-    const added = items.filter(isNew).length + (this.#writing.get(producerId)?.recordCount ?? 0);
-    const isWithin =
-      store.pendingCountOf(producerId) + added <= perTransactionMax &&
-      entry.pendingCount + added <= perGroupMax;
-    if (isWithin) return () => false;
-    this.counters.offsetsRejected += added;
+    const producerOffsets = entry.pending.get(producerId);
+    const isNew = ({ topic, partition }: CommitItem): boolean =>
+      producerOffsets?.get(topic)?.has(partition) !== true;
+    const addedCount =
+      items.filter(isNew).length + (this.#writesByProducer.get(producerId)?.recordCount ?? 0);
+    const isWithinLimits =
+      store.pendingCountOf(producerId) + addedCount <= perTransactionMax &&
+      entry.pendingCount + addedCount <= perGroupMax;
+    if (isWithinLimits) return () => false;
+    this.counters.offsetsRejected += addedCount;
     return isNew;
   }
 
@@ -184,14 +189,14 @@ export class TransactionalOffsets implements OffsetMarkerTarget {
   async endTransaction(statePartition: number, end: TransactionEnd): Promise<ErrorCode> {
     const { producerId } = end;
     const { store } = this.#coordinator;
-    for (let isFirst = true; ; isFirst = false) {
-      while (this.#writing.has(producerId))
-        await Promise.all(this.#writing.get(producerId)?.promises ?? NO_WRITES);
+    for (let isFirstChunk = true; ; isFirstChunk = false) {
+      while (this.#writesByProducer.has(producerId))
+        await Promise.all(this.#writesByProducer.get(producerId)?.promises ?? NO_WRITES);
       // If the partition has moved, the marker is retried at its new coordinator.
       if (store.stateOf(statePartition) !== 'serving') return ERROR_CODES.NOT_COORDINATOR;
       const entries = store.pendingOf(producerId, statePartition);
       if (entries.length === 0) return ERROR_CODES.NONE;
-      const error = isFirst ? checkMarker(entries, end) : ERROR_CODES.NONE;
+      const error = isFirstChunk ? checkMarker(entries, end) : ERROR_CODES.NONE;
       if (error !== ERROR_CODES.NONE) return error;
       const code = await this.#writeEnd(entries, end);
       if (code !== ERROR_CODES.NONE) return code;
@@ -204,17 +209,17 @@ export class TransactionalOffsets implements OffsetMarkerTarget {
     { producerId, outcome }: TransactionEnd,
   ): Promise<ErrorCode> {
     const records: StateRecord[] = [];
-    const touched = new Map<
+    const affectedGroups = new Map<
       GroupEntry,
-      { readonly commits: InFlightCommit[]; readonly latestCommit: CommitOrder }
+      { readonly commits: InFlightCommit[]; readonly latestCommit: LatestCommitLookup }
     >();
     let recordBytes = 0;
-    for (const { entry, topic, partition, pending } of pendingOf(entries, producerId)) {
-      const { commits, latestCommit } = touched.get(entry) ?? {
+    for (const { entry, topic, partition, pending } of iteratePendingOffsets(entries, producerId)) {
+      const { commits, latestCommit } = affectedGroups.get(entry) ?? {
         commits: [],
-        latestCommit: commitOrderOf(entry),
+        latestCommit: createLatestCommitLookup(entry),
       };
-      touched.set(entry, { commits, latestCommit });
+      affectedGroups.set(entry, { commits, latestCommit });
       const key = { groupId: entry.groupId, topic, partition };
       const isNewest = latestCommit(topic, partition) < pending.recordOffset;
       if (outcome === 'commit' && isNewest && this.#offsets.matchesTopicId(topic, pending)) {
@@ -226,9 +231,9 @@ export class TransactionalOffsets implements OffsetMarkerTarget {
       recordBytes += lastRecordBytes(records);
       if (records.length >= 2 * COMMIT_CHUNK_ITEMS || recordBytes >= CHUNK_BYTES) break;
     }
-    for (const [entry, { commits }] of touched) entry.committing.add(commits);
-    const code = await this.#writeAll(producerId, [...touched.keys()], records);
-    for (const [entry, { commits }] of touched) entry.committing.delete(commits);
+    for (const [entry, { commits }] of affectedGroups) entry.committing.add(commits);
+    const code = await this.#writeAll(producerId, [...affectedGroups.keys()], records);
+    for (const [entry, { commits }] of affectedGroups) entry.committing.delete(commits);
     return code;
   }
 
@@ -248,16 +253,16 @@ export class TransactionalOffsets implements OffsetMarkerTarget {
     const [first] = entries;
     if (first === undefined) return ERROR_CODES.NONE;
     const { store } = this.#coordinator;
-    const writing = this.#writing.get(producerId) ?? { promises: new Set(), recordCount: 0 };
-    this.#writing.set(producerId, writing);
+    const inFlightWrites = this.#writesByProducer.get(producerId) ?? { promises: new Set(), recordCount: 0 };
+    this.#writesByProducer.set(producerId, inFlightWrites);
     for (const entry of entries) entry.recordsInFlight++;
-    const written = store.writeTo(first.statePartition, records, { group: first.groupId, producerId });
-    writing.promises.add(written);
-    writing.recordCount += records.length;
-    const code = await written;
-    writing.promises.delete(written);
-    writing.recordCount -= records.length;
-    if (writing.promises.size === 0) this.#writing.delete(producerId);
+    const writePromise = store.writeTo(first.statePartition, records, { group: first.groupId, producerId });
+    inFlightWrites.promises.add(writePromise);
+    inFlightWrites.recordCount += records.length;
+    const code = await writePromise;
+    inFlightWrites.promises.delete(writePromise);
+    inFlightWrites.recordCount -= records.length;
+    if (inFlightWrites.promises.size === 0) this.#writesByProducer.delete(producerId);
     for (const entry of entries) {
       entry.recordsInFlight--;
       this.#coordinator.removeIfUnused(entry);
@@ -273,20 +278,20 @@ interface PendingEntry {
   readonly pending: PendingOffset;
 }
 
-function* pendingOf(entries: readonly GroupEntry[], producerId: number): Generator<PendingEntry> {
+function* iteratePendingOffsets(entries: readonly GroupEntry[], producerId: number): Generator<PendingEntry> {
   for (const entry of entries)
     for (const [topic, partitions] of entry.pending.get(producerId) ?? [])
       for (const [partition, pending] of partitions) yield { entry, topic, partition, pending };
 }
 
 /** Returns the log offset of a partition's latest commit, applied or in flight, or -1. */
-type CommitOrder = (topic: string, partition: number) => number;
+type LatestCommitLookup = (topic: string, partition: number) => number;
 
 /**
  * Pending offsets are already applied, so a plain in-flight commit is later in the log; a transactional one carries its
  * own position. If an in-flight commit is lost, so are the records that end the transaction, which follow it.
  */
-function commitOrderOf({ offsets, committing }: GroupEntry): CommitOrder {
+function createLatestCommitLookup({ offsets, committing }: GroupEntry): LatestCommitLookup {
   const inFlight = new Map<string, Map<number, number>>();
   for (const { topic, partition, recordOffset = Number.POSITIVE_INFINITY } of [...committing].flat()) {
     const byPartition = inFlight.get(topic) ?? new Map<number, number>();
@@ -301,7 +306,7 @@ function commitOrderOf({ offsets, committing }: GroupEntry): CommitOrder {
 
 /** Fences a marker with a stale producer or coordinator epoch, as a partition log does. */
 function checkMarker(entries: readonly GroupEntry[], end: TransactionEnd): ErrorCode {
-  for (const { pending } of pendingOf(entries, end.producerId)) {
+  for (const { pending } of iteratePendingOffsets(entries, end.producerId)) {
     if (end.producerEpoch < pending.producerEpoch) return ERROR_CODES.INVALID_PRODUCER_EPOCH;
     if (end.coordinatorEpoch < pending.coordinatorEpoch) return ERROR_CODES.TRANSACTION_COORDINATOR_FENCED;
   }

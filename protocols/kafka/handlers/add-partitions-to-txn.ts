@@ -35,19 +35,19 @@ export const addPartitionsToTxn = defineApi({
     const resultsByTransaction = await Promise.all(
       request.transactions.map(async (transaction) => ({
         transactionalId: transaction.transactionalId,
-        topicResults: await resultsOf(call, transaction),
+        topicResults: await addOrVerify(call, transaction),
       })),
     );
     return { errorCode: ERROR_CODES.NONE, resultsByTransaction };
   },
 });
 
-async function resultsOf(call: Call, transaction: Transaction): Promise<TopicResult[]> {
+async function addOrVerify(call: Call, transaction: Transaction): Promise<TopicResult[]> {
   const { topics, verifyOnly } = transaction;
   if (!verifyOnly) return addPartitions(call, transaction, topics);
   const partitions = flatten(topics);
   const codes = await call.kafka.transactions.verify(transaction, partitions);
-  return resultsFrom(topics, (index) => codes[index] ?? ERROR_CODES.UNKNOWN_SERVER_ERROR);
+  return buildTopicResults(topics, (index) => codes[index] ?? ERROR_CODES.UNKNOWN_SERVER_ERROR);
 }
 
 async function addPartitions(
@@ -56,11 +56,11 @@ async function addPartitions(
   topics: Topics,
 ): Promise<TopicResult[]> {
   if (!mayWrite(call, 'transactional-id', identity.transactionalId))
-    return resultsFrom(topics, () => ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
+    return buildTopicResults(topics, () => ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
   const partitions = flatten(topics);
   const errors = partitions.map((partition) => checkPartition(call, partition));
   if (errors.some((error) => error !== ERROR_CODES.NONE))
-    return resultsFrom(topics, (index) => {
+    return buildTopicResults(topics, (index) => {
       const error = errors[index] ?? ERROR_CODES.NONE;
       return error === ERROR_CODES.NONE ? ERROR_CODES.OPERATION_NOT_ATTEMPTED : error;
     });
@@ -70,7 +70,7 @@ async function addPartitions(
     partitions,
     0,
   );
-  return resultsFrom(topics, () => clientFenceCode(code, call.version, FENCED_VERSION_MIN));
+  return buildTopicResults(topics, () => clientFenceCode(code, call.version, FENCED_VERSION_MIN));
 }
 
 /** The broker versions need only a rule that allows ClusterAction. */
@@ -95,7 +95,7 @@ function flatten(topics: Topics): TopicPartition[] {
 }
 
 /** @param codeOf takes an index into the flattened partition list */
-function resultsFrom(topics: Topics, codeOf: (index: number) => ErrorCode): TopicResult[] {
+function buildTopicResults(topics: Topics, codeOf: (index: number) => ErrorCode): TopicResult[] {
   let next = 0;
   return topics.map(({ name, partitions }) => ({
     name,

@@ -16,13 +16,17 @@ export const alterConfigs = defineApi({
   async handle(request, call): Promise<AlterConfigsResponse> {
     const { resources, validateOnly } = request;
     return {
-      responses: await alterResources(call, resources, { changesOf, others: 'reset', validateOnly }),
+      responses: await alterResources(call, resources, {
+        changesOf: parseChanges,
+        others: 'reset',
+        validateOnly,
+      }),
     };
   },
 });
 
-function changesOf({ configs }: ResourceRequest) {
-  const unset = configs.find(({ value }) => value === null);
-  if (unset !== undefined) return invalid(`Null value not supported for ${unset.name}.`);
+function parseChanges({ configs }: ResourceRequest) {
+  const nullConfig = configs.find(({ value }) => value === null);
+  if (nullConfig !== undefined) return invalid(`Null value not supported for ${nullConfig.name}.`);
   return configs.map(({ name, value }) => ({ name, value: value ?? '', operation: 'set' as const }));
 }

@@ -51,7 +51,7 @@ interface Change {
 
 async function alterUser(call: Call, user: string, changes: readonly Change[]): Promise<Status> {
   const { users } = call.kafka.hub;
-  const existing = users.get(user)?.scram.map(({ mechanism }) => mechanism) ?? [];
+  const existingMechanisms = users.get(user)?.scram.map(({ mechanism }) => mechanism) ?? [];
   const scram: UserChange['scram'] = {};
   for (const { code, credential } of changes) {
     const mechanism = SCRAM_MECHANISMS.get(code);
@@ -65,7 +65,7 @@ async function alterUser(call: Call, user: string, changes: readonly Change[]): 
         errorCode: ERROR_CODES.DUPLICATE_RESOURCE,
         errorMessage: 'A request cannot alter a credential twice.',
       };
-    if (credential === null && !existing.includes(mechanism))
+    if (credential === null && !existingMechanisms.includes(mechanism))
       return statusOf({ error: 'not-found', message: `The user has no ${mechanism} credential.` });
     if (
       credential !== null &&

@@ -8,7 +8,7 @@ import { writeResponseFrame } from '../wire/headers.ts';
 
 const CLIENT_NAME_VERSION_MIN = 3;
 /** KIP-511: letters and digits, with dots and dashes inside. */
-const CLIENT_NAME = /^[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?$/;
+const CLIENT_NAME_PATTERN = /^[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?$/;
 
 export const apiVersions = defineApi({
   key: 18,
@@ -20,8 +20,11 @@ export const apiVersions = defineApi({
   response: ApiVersionsResponse,
   handle(request, call): ApiVersionsResponse {
     const { clientSoftwareName, clientSoftwareVersion } = request;
-    const isNamed = call.version >= CLIENT_NAME_VERSION_MIN;
-    if (isNamed && !(CLIENT_NAME.test(clientSoftwareName) && CLIENT_NAME.test(clientSoftwareVersion)))
+    const hasClientName = call.version >= CLIENT_NAME_VERSION_MIN;
+    if (
+      hasClientName &&
+      !(CLIENT_NAME_PATTERN.test(clientSoftwareName) && CLIENT_NAME_PATTERN.test(clientSoftwareVersion))
+    )
       return { errorCode: ERROR_CODES.INVALID_REQUEST, apiKeys: [] };
     return respond(call.kafka, call.version, ERROR_CODES.NONE);
   },
@@ -52,7 +55,7 @@ function respond({ apis }: KafkaContext, version: number, errorCode: ErrorCode):
   const minVersion = version >= ZERO_LEVEL_VERSION_MIN ? 0 : 1;
   return {
     errorCode,
-    apiKeys: advertised(apis),
+    apiKeys: advertisedVersions(apis),
     supportedFeatures: FEATURES.map(({ name, level }) => ({ name, minVersion, maxVersion: level })),
     finalizedFeaturesEpoch: FEATURES_EPOCH,
     finalizedFeatures: FEATURES.map(({ name, level }) => ({
@@ -64,7 +67,7 @@ function respond({ apis }: KafkaContext, version: number, errorCode: ErrorCode):
 }
 
 /** One version range per key, including the advertised-only Produce 0–2. */
-function advertised(apis: readonly Api[]): ApiVersionsResponse['apiKeys'] {
+function advertisedVersions(apis: readonly Api[]): ApiVersionsResponse['apiKeys'] {
   const ranges = new Map<number, { apiKey: number; minVersion: number; maxVersion: number }>();
   for (const { key, min, max } of apis) {
     const range = ranges.get(key);

@@ -54,8 +54,8 @@ function describe(request: ConsumerGroupDescribeRequest, call: Call, groupId: st
   const authorizedOperations = request.includeAuthorizedOperations
     ? groupOperations(call, groupId)
     : OPERATIONS_UNKNOWN;
-  const described = describeGroup(call, entry.consumer);
-  const topics = described.members.flatMap(({ assignment, targetAssignment }) => [
+  const description = describeGroup(call, entry.consumer);
+  const topics = description.members.flatMap(({ assignment, targetAssignment }) => [
     ...assignment.topicPartitions,
     ...targetAssignment.topicPartitions,
   ]);
@@ -63,7 +63,7 @@ function describe(request: ConsumerGroupDescribeRequest, call: Call, groupId: st
     const message = 'The group uses topics that the client is not authorized to describe.';
     return failure(groupId, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED, message);
   }
-  return { ...described, authorizedOperations };
+  return { ...description, authorizedOperations };
 }
 
 function describeGroup(call: Call, group: ConsumerGroup): GroupResult {
@@ -74,11 +74,11 @@ function describeGroup(call: Call, group: ConsumerGroup): GroupResult {
     groupEpoch: groupEpochOf(group),
     assignmentEpoch: targetEpochOf(group),
     assignorName: assignorOf(group),
-    members: [...group.members.values()].map((member) => memberOf(call, group, member)),
+    members: [...group.members.values()].map((member) => describeMember(call, group, member)),
   };
 }
 
-function memberOf(call: Call, group: ConsumerGroup, member: ConsumerMember): MemberResult {
+function describeMember(call: Call, group: ConsumerGroup, member: ConsumerMember): MemberResult {
   const { memberId, instanceId, rackId, clientId, clientHost } = member;
   const { epoch, assigned, pendingRevocation } = currentAssignmentOf(group, memberId);
   return {

@@ -12,7 +12,7 @@ import {
   ConsumerGroupHeartbeatResponse,
 } from '../messages/consumer-group-heartbeat.ts';
 
-const OWN_MEMBER_ID_VERSION_MIN = 1;
+const CLIENT_MEMBER_ID_VERSION_MIN = 1;
 const LEAVE_EPOCH = -1;
 const STATIC_LEAVE_EPOCH = -2;
 
@@ -27,25 +27,27 @@ export const consumerGroupHeartbeat = defineApi({
     const { groupId, memberId, memberEpoch, instanceId } = request;
     if (!authorize(call, 'read', 'group', groupId))
       return failure(groupFailure('GROUP_AUTHORIZATION_FAILED', 'Group authorization failed.'));
-    const hidden = request.subscribedTopicNames?.some((name) => !authorize(call, 'describe', 'topic', name));
-    if (hidden === true)
+    const hasDeniedTopic = request.subscribedTopicNames?.some(
+      (name) => !authorize(call, 'describe', 'topic', name),
+    );
+    if (hasDeniedTopic === true)
       return failure(groupFailure('TOPIC_AUTHORIZATION_FAILED', 'Topic authorization failed.'));
     const problem = checkRequest(request, call.version);
     if (problem !== undefined) return failure(problem);
     const { consumers } = call.kafka.groups;
     if (memberEpoch < 0) {
-      const left = await consumers.leave(groupId, { memberId, instanceId, memberEpoch });
-      if ('errorCode' in left) return failure(left);
+      const leaveResult = await consumers.leave(groupId, { memberId, instanceId, memberEpoch });
+      if ('errorCode' in leaveResult) return failure(leaveResult);
       return { errorCode: ERROR_CODES.NONE, memberId, memberEpoch, heartbeatIntervalMs: 0 };
     }
-    const result = await consumers.heartbeat(groupId, heartbeatOf(request, call), call.principal);
+    const result = await consumers.heartbeat(groupId, toHeartbeatRequest(request, call), call.principal);
     if ('errorCode' in result) return failure(result);
     return {
       errorCode: ERROR_CODES.NONE,
       memberId: result.memberId,
       memberEpoch: result.memberEpoch,
       heartbeatIntervalMs: call.kafka.settings.groups.consumer.heartbeatIntervalMs,
-      assignment: result.assignment && { topicPartitions: listOf(result.assignment) },
+      assignment: result.assignment && { topicPartitions: toTopicPartitions(result.assignment) },
     };
   },
 });
@@ -55,7 +57,7 @@ function checkRequest(request: ConsumerGroupHeartbeatRequest, version: number): 
   if (groupId === '') return invalid('GroupId cannot be empty.');
   if (instanceId === '') return invalid('InstanceId cannot be empty.');
   if (rackId === '') return invalid('RackId cannot be empty.');
-  if (memberId === '' && (memberEpoch !== 0 || version >= OWN_MEMBER_ID_VERSION_MIN))
+  if (memberId === '' && (memberEpoch !== 0 || version >= CLIENT_MEMBER_ID_VERSION_MIN))
     return invalid('MemberId cannot be empty.');
   if (memberEpoch < STATIC_LEAVE_EPOCH) return invalid('MemberEpoch is invalid.');
   if (memberEpoch === STATIC_LEAVE_EPOCH && instanceId === null) return invalid('InstanceId cannot be null.');
@@ -83,7 +85,7 @@ function invalid(errorMessage: string): GroupFailure {
   return groupFailure('INVALID_REQUEST', errorMessage);
 }
 
-function heartbeatOf(request: ConsumerGroupHeartbeatRequest, call: Call): HeartbeatRequest {
+function toHeartbeatRequest(request: ConsumerGroupHeartbeatRequest, call: Call): HeartbeatRequest {
   const { memberId, memberEpoch, instanceId, rackId, serverAssignor } = request;
   const names = request.subscribedTopicNames;
   return {
@@ -98,15 +100,15 @@ function heartbeatOf(request: ConsumerGroupHeartbeatRequest, call: Call): Heartb
     topicNames: names === null ? null : [...new Set(names)].sort(),
     topicRegex: request.subscribedTopicRegex,
     matchedTopics: [],
-    owned: request.topicPartitions && assignmentOf(request.topicPartitions),
+    owned: request.topicPartitions && toAssignment(request.topicPartitions),
   };
 }
 
-function assignmentOf(list: NonNullable<ConsumerGroupHeartbeatRequest['topicPartitions']>): Assignment {
+function toAssignment(list: NonNullable<ConsumerGroupHeartbeatRequest['topicPartitions']>): Assignment {
   return new Map(list.map(({ topicId, partitions }) => [topicId, partitions]));
 }
 
-function listOf(assignment: Assignment) {
+function toTopicPartitions(assignment: Assignment) {
   return [...assignment].map(([topicId, partitions]) => ({ topicId, partitions }));
 }
 

@@ -35,9 +35,9 @@ export const createAcls = defineApi({
 /** Returns one status per rule. A batch with an invalid rule is bisected, because ACLs fail independently. */
 async function addRules(call: Call, rules: readonly AccessRule[]): Promise<Status[]> {
   if (rules.length === 0) return [];
-  const added = await call.kafka.hub.rules.add(call.principal, rules);
-  if (!('error' in added)) return rules.map(() => SUCCESS);
-  if (added.error !== 'invalid' || rules.length === 1) return rules.map(() => statusOf(added));
+  const result = await call.kafka.hub.rules.add(call.principal, rules);
+  if (!('error' in result)) return rules.map(() => SUCCESS);
+  if (result.error !== 'invalid' || rules.length === 1) return rules.map(() => statusOf(result));
   const half = rules.length >> 1;
   return [...(await addRules(call, rules.slice(0, half))), ...(await addRules(call, rules.slice(half)))];
 }

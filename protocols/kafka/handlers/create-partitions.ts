@@ -20,9 +20,9 @@ export const createPartitions = defineApi({
   async handle(request, call): Promise<CreatePartitionsResponse> {
     const counts = new Map<string, number>();
     for (const { name } of request.topics) counts.set(name, (counts.get(name) ?? 0) + 1);
-    const distinct = new Map(request.topics.map((topic) => [topic.name, topic])).values();
+    const distinctTopics = new Map(request.topics.map((topic) => [topic.name, topic])).values();
     const results = await Promise.all(
-      [...distinct].map((topic) =>
+      [...distinctTopics].map((topic) =>
         (counts.get(topic.name) ?? 0) > 1
           ? failure(topic, ERROR_CODES.INVALID_REQUEST, 'Duplicate topic name.')
           : extendTopic(request, call, topic),
@@ -44,9 +44,9 @@ async function extendTopic(
   const view = hub.topics.get(name);
   if (view === undefined)
     return failure(topic, ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION, `Topic '${name}' does not exist.`);
-  const added = count - view.partitions.length;
-  if (added > 0) {
-    const problem = checkAssignment(call, topic, added);
+  const addedCount = count - view.partitions.length;
+  if (addedCount > 0) {
+    const problem = checkAssignment(call, topic, addedCount);
     if (problem !== undefined) return failure(topic, ERROR_CODES.INVALID_REPLICA_ASSIGNMENT, problem);
   }
   try {
@@ -56,22 +56,22 @@ async function extendTopic(
       timeoutMs,
       hub.topics.addPartitions(name, count, { validateOnly }),
     );
-    return resultOf(topic, error);
+    return toTopicResult(topic, error);
   } catch (error) {
     return failure(topic, reportInternalError(hub, `CreatePartitions of ${name}`, error), null);
   }
 }
 
-function checkAssignment(call: Call, { assignments }: TopicRequest, added: number): string | undefined {
+function checkAssignment(call: Call, { assignments }: TopicRequest, addedCount: number): string | undefined {
   if (assignments === null) return undefined;
-  if (assignments.length !== added)
-    return `Attempted to add ${added} partition(s), but ${assignments.length} assignment(s) were specified.`;
+  if (assignments.length !== addedCount)
+    return `Attempted to add ${addedCount} partition(s), but ${assignments.length} assignment(s) were specified.`;
   const { nodeId } = call.kafka.hub.cluster;
   const isLocal = assignments.every(({ brokerIds }) => brokerIds.length === 1 && brokerIds[0] === nodeId);
   return isLocal ? undefined : `Each partition must be assigned to broker ${nodeId} only.`;
 }
 
-function resultOf(topic: TopicRequest, error: undefined | TopicError | Deadline): TopicResult {
+function toTopicResult(topic: TopicRequest, error: undefined | TopicError | Deadline): TopicResult {
   if (error === undefined) return { name: topic.name, errorCode: ERROR_CODES.NONE };
   if (error === 'deadline')
     return failure(topic, ERROR_CODES.REQUEST_TIMED_OUT, 'The request timed out; it may still take effect.');

@@ -22,9 +22,9 @@ export const createTopics = defineApi({
   async handle(request, call): Promise<CreateTopicsResponse> {
     const counts = new Map<string, number>();
     for (const { name } of request.topics) counts.set(name, (counts.get(name) ?? 0) + 1);
-    const distinct = new Map(request.topics.map((topic) => [topic.name, topic])).values();
+    const distinctTopics = new Map(request.topics.map((topic) => [topic.name, topic])).values();
     const topics = await Promise.all(
-      [...distinct].map((topic) =>
+      [...distinctTopics].map((topic) =>
         (counts.get(topic.name) ?? 0) > 1
           ? failure(topic, ERROR_CODES.INVALID_REQUEST, 'Duplicate topic name.')
           : createTopic(request, call, topic),
@@ -55,24 +55,24 @@ async function createTopic(
     return failure(topic, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED, 'Topic authorization failed.');
   if (hub.topics.get(topic.name) !== undefined)
     return failure(topic, TOPIC_ERROR_CODES.exists, `Topic '${topic.name}' already exists.`);
-  const invalid = checkAssignment(call, topic);
-  if (invalid !== undefined) return failure(topic, invalid.code, invalid.message);
-  const unset = topic.configs.find(({ value }) => value === null);
-  if (unset !== undefined)
-    return failure(topic, ERROR_CODES.INVALID_CONFIG, `Null value not supported for ${unset.name}.`);
+  const assignmentError = checkAssignment(call, topic);
+  if (assignmentError !== undefined) return failure(topic, assignmentError.code, assignmentError.message);
+  const nullConfig = topic.configs.find(({ value }) => value === null);
+  if (nullConfig !== undefined)
+    return failure(topic, ERROR_CODES.INVALID_CONFIG, `Null value not supported for ${nullConfig.name}.`);
   try {
-    const created = await withDeadline(
+    const outcome = await withDeadline(
       hub.clock,
       request.timeoutMs,
       hub.topics.create({
         name: topic.name,
         partitions: topic.assignments.length > 0 ? topic.assignments.length : topic.numPartitions,
         replicationFactor: topic.replicationFactor,
-        config: overridesOf(topic),
+        config: configOverrides(topic),
         validateOnly: request.validateOnly,
       }),
     );
-    return resultOf(call, topic, created);
+    return toTopicResult(call, topic, outcome);
   } catch (error) {
     return failure(topic, reportInternalError(hub, `CreateTopics of ${topic.name}`, error), null);
   }
@@ -89,44 +89,50 @@ function checkAssignment(
     return { code: ERROR_CODES.INVALID_REQUEST, message };
   }
   const indexes = new Set(assignments.map(({ partitionIndex }) => partitionIndex));
-  const isDense =
+  const isConsecutive =
     indexes.size === assignments.length && assignments.every((_item, index) => indexes.has(index));
   const { nodeId } = call.kafka.hub.cluster;
   const isLocal = assignments.every(({ brokerIds }) => brokerIds.length === 1 && brokerIds[0] === nodeId);
-  if (isDense && isLocal) return undefined;
-  const message = isDense
+  if (isConsecutive && isLocal) return undefined;
+  const message = isConsecutive
     ? `Each partition must be assigned to broker ${nodeId} only.`
     : 'Partitions should be a consecutive 0-based integer sequence.';
   return { code: ERROR_CODES.INVALID_REPLICA_ASSIGNMENT, message };
 }
 
-function resultOf(call: Call, topic: TopicRequest, created: TopicView | TopicError | Deadline): TopicResult {
-  if (created === 'deadline')
+function toTopicResult(
+  call: Call,
+  topic: TopicRequest,
+  outcome: TopicView | TopicError | Deadline,
+): TopicResult {
+  if (outcome === 'deadline')
     return failure(topic, ERROR_CODES.REQUEST_TIMED_OUT, 'The request timed out; it may still take effect.');
-  if ('error' in created) return failure(topic, TOPIC_ERROR_CODES[created.error], created.message);
+  if ('error' in outcome) return failure(topic, TOPIC_ERROR_CODES[outcome.error], outcome.message);
   if (!allows(call, 'describe-configs', 'topic', topic.name)) {
     const topicConfigErrorCode = ERROR_CODES.TOPIC_AUTHORIZATION_FAILED;
-    return { ...failure(topic, ERROR_CODES.NONE, null), topicId: created.topicId, topicConfigErrorCode };
+    return { ...failure(topic, ERROR_CODES.NONE, null), topicId: outcome.topicId, topicConfigErrorCode };
   }
   return {
     name: topic.name,
-    topicId: created.topicId,
+    topicId: outcome.topicId,
     errorCode: ERROR_CODES.NONE,
     errorMessage: null,
-    numPartitions: created.partitions.length,
+    numPartitions: outcome.partitions.length,
     replicationFactor: Math.max(1, topic.replicationFactor),
-    configs: call.kafka.hub.topics.describeNewConfig(overridesOf(topic)).map(({ name, value, source }) => ({
-      name,
-      value,
-      readOnly: false,
-      isSensitive: false,
-      configSource: CONFIG_SOURCES[source],
-    })),
+    configs: call.kafka.hub.topics
+      .describeNewConfig(configOverrides(topic))
+      .map(({ name, value, source }) => ({
+        name,
+        value,
+        readOnly: false,
+        isSensitive: false,
+        configSource: CONFIG_SOURCES[source],
+      })),
   };
 }
 
 /** Names are untrusted. `fromEntries` defines own properties, so `__proto__` is safe. */
-function overridesOf({ configs }: TopicRequest): Record<string, string> {
+function configOverrides({ configs }: TopicRequest): Record<string, string> {
   return Object.fromEntries(configs.map(({ name, value }) => [name, value ?? '']));
 }
 

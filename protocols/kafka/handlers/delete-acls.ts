@@ -37,14 +37,14 @@ export const deleteAcls = defineApi({
         ...(isValidFilter(filter) ? SUCCESS : invalidRequest(INVALID_FILTER)),
         matchingAcls: entries.map(({ acl, rules }) => ({
           ...acl,
-          ...(rules.some(({ source }) => source === 'file') ? DECLARED : status),
+          ...(rules.some(({ source }) => source === 'file') ? DECLARED_IN_FILE_ERROR : status),
         })),
       })),
     };
   },
 });
 
-const DECLARED = statusOf({
+const DECLARED_IN_FILE_ERROR = statusOf({
   error: 'declared',
   message: 'This ACL is declared in the configuration file. Remove it there and reload.',
 });
@@ -64,12 +64,12 @@ async function removeAcls(
     }
   }
   if (keptOperations.size === 0) return SUCCESS;
-  const narrowed = [...keptOperations].flatMap(([{ id: _id, source: _source, ...rule }, operations]) =>
+  const narrowedRules = [...keptOperations].flatMap(([{ id: _id, source: _source, ...rule }, operations]) =>
     operations.length === 0 ? [] : [{ ...rule, operations }],
   );
   // Add before removing, so that the rest of a deny rule never lapses.
-  const added = narrowed.length === 0 ? [] : await hub.rules.add(principal, narrowed);
-  if ('error' in added) return statusOf(added);
+  const addResult = narrowedRules.length === 0 ? [] : await hub.rules.add(principal, narrowedRules);
+  if ('error' in addResult) return statusOf(addResult);
   return statusOf(
     await hub.rules.remove(
       principal,

@@ -9,7 +9,7 @@ import { reportInternalError } from '../internal-errors.ts';
 import { DeleteRecordsRequest, DeleteRecordsResponse } from '../messages/delete-records.ts';
 
 const HIGH_WATERMARK = -1;
-const NO_START = -1;
+const NO_LOW_WATERMARK = -1;
 
 /** Bounds concurrent disk operations per request. */
 const CONCURRENCY = 8;
@@ -61,10 +61,10 @@ async function deleteInPartition(
   if (view.internal) return failure(partitionIndex, ERROR_CODES.INVALID_TOPIC_EXCEPTION);
   if (view.config.cleanupPolicy === 'compact') return failure(partitionIndex, ERROR_CODES.POLICY_VIOLATION);
   try {
-    const deleted = await withDeadline(hub.clock, timeoutMs, deleteUpTo(partition, request.offset));
-    if (deleted === 'deadline') return failure(partitionIndex, ERROR_CODES.REQUEST_TIMED_OUT);
-    if (deleted.refused !== undefined) return failure(partitionIndex, READ_ERROR_CODES[deleted.refused]);
-    return { partitionIndex, lowWatermark: deleted.logStartOffset, errorCode: ERROR_CODES.NONE };
+    const result = await withDeadline(hub.clock, timeoutMs, deleteUpTo(partition, request.offset));
+    if (result === 'deadline') return failure(partitionIndex, ERROR_CODES.REQUEST_TIMED_OUT);
+    if (result.refused !== undefined) return failure(partitionIndex, READ_ERROR_CODES[result.refused]);
+    return { partitionIndex, lowWatermark: result.logStartOffset, errorCode: ERROR_CODES.NONE };
   } catch (error) {
     return failure(
       partitionIndex,
@@ -78,5 +78,5 @@ function deleteUpTo(partition: Partition, offset: number): ReturnType<Partition[
 }
 
 function failure(partitionIndex: number, errorCode: ErrorCode): PartitionResult {
-  return { partitionIndex, lowWatermark: NO_START, errorCode };
+  return { partitionIndex, lowWatermark: NO_LOW_WATERMARK, errorCode };
 }

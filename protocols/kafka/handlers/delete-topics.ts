@@ -31,45 +31,45 @@ export const deleteTopics = defineApi({
         : request.topicNames.map((name) => ({ name, topicId: ZERO_UUID }));
     const byTopic = new Map<string, TopicRef[]>();
     for (const ref of refs) {
-      const key = viewOf(call, ref)?.topicId ?? `${ref.topicId}/${ref.name}`;
+      const key = findTopic(call, ref)?.topicId ?? `${ref.topicId}/${ref.name}`;
       const duplicates = byTopic.get(key);
       if (duplicates === undefined) byTopic.set(key, [ref]);
       else duplicates.push(ref);
     }
     const responses = await Promise.all(
-      [...byTopic.values()].map((duplicates) => resultOf(request, call, duplicates)),
+      [...byTopic.values()].map((duplicates) => deleteUnlessDuplicated(request, call, duplicates)),
     );
     return { responses };
   },
 });
 
 /** @param duplicates all references to one topic; at least one */
-async function resultOf(
+async function deleteUnlessDuplicated(
   request: DeleteTopicsRequest,
   call: Call,
   duplicates: readonly TopicRef[],
 ): Promise<TopicResult> {
-  const ref = merged(duplicates);
+  const ref = mergeRefs(duplicates);
   return duplicates.length > 1
     ? failure(ref, ERROR_CODES.INVALID_REQUEST, 'Duplicate topic name or id.')
     : deleteTopic(request, call, ref);
 }
 
-function merged(refs: readonly TopicRef[]): TopicRef {
+function mergeRefs(refs: readonly TopicRef[]): TopicRef {
   return {
     name: refs.find(({ name }) => name !== null)?.name ?? null,
     topicId: refs.find(({ topicId }) => topicId !== ZERO_UUID)?.topicId ?? ZERO_UUID,
   };
 }
 
-function viewOf(call: Call, { name, topicId }: TopicRef): TopicView | undefined {
+function findTopic(call: Call, { name, topicId }: TopicRef): TopicView | undefined {
   const { topics } = call.kafka.hub;
   return name === null ? topics.getById(topicId) : topics.get(name);
 }
 
 async function deleteTopic(request: DeleteTopicsRequest, call: Call, ref: TopicRef): Promise<TopicResult> {
   const { hub } = call.kafka;
-  const view = viewOf(call, ref);
+  const view = findTopic(call, ref);
   const problem = checkRef(ref);
   if (problem !== undefined) return failure(ref, ERROR_CODES.INVALID_REQUEST, problem);
   const name = view?.name ?? ref.name;
@@ -80,10 +80,11 @@ async function deleteTopic(request: DeleteTopicsRequest, call: Call, ref: TopicR
     return failure(ref, code, 'This server does not host this topic.');
   }
   try {
-    const failed = await withDeadline(hub.clock, request.timeoutMs, hub.topics.delete(view.name));
-    if (failed === 'deadline')
+    const deleteError = await withDeadline(hub.clock, request.timeoutMs, hub.topics.delete(view.name));
+    if (deleteError === 'deadline')
       return failure(ref, ERROR_CODES.REQUEST_TIMED_OUT, 'The request timed out; it may still take effect.');
-    if (failed !== undefined) return failure(ref, TOPIC_ERROR_CODES[failed.error], failed.message);
+    if (deleteError !== undefined)
+      return failure(ref, TOPIC_ERROR_CODES[deleteError.error], deleteError.message);
     return { name: view.name, topicId: view.topicId, errorCode: ERROR_CODES.NONE };
   } catch (error) {
     return failure(ref, reportInternalError(hub, `DeleteTopics of ${view.name}`, error), null);

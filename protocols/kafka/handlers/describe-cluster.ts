@@ -6,8 +6,8 @@ import { DescribeClusterRequest, DescribeClusterResponse } from '../messages/des
 import { clusterOperations, OPERATIONS_UNKNOWN } from '../requests/authorized-operations.ts';
 import { brokers } from '../requests/nodes.ts';
 
-const BROKERS = 1;
-const CONTROLLERS = 2;
+const BROKER_ENDPOINT_TYPE = 1;
+const CONTROLLER_ENDPOINT_TYPE = 2;
 
 export const describeCluster = defineApi({
   key: 60,
@@ -19,9 +19,9 @@ export const describeCluster = defineApi({
   handle(request, call): DescribeClusterResponse {
     const { cluster } = call.kafka.hub;
     const { endpointType, includeClusterAuthorizedOperations } = request;
-    if (endpointType !== BROKERS) {
+    if (endpointType !== BROKER_ENDPOINT_TYPE) {
       const errorCode =
-        endpointType === CONTROLLERS
+        endpointType === CONTROLLER_ENDPOINT_TYPE
           ? ERROR_CODES.MISMATCHED_ENDPOINT_TYPE
           : ERROR_CODES.UNSUPPORTED_ENDPOINT_TYPE;
       const errorMessage = `Unsupported endpoint type ${endpointType}. This is a broker endpoint.`;

@@ -37,11 +37,11 @@ export const describeConfigs = defineApi({
   request: DescribeConfigsRequest,
   response: DescribeConfigsResponse,
   handle(request, call): DescribeConfigsResponse {
-    const distinct = new Map(
+    const distinctResources = new Map(
       request.resources.map((resource) => [`${resource.resourceType}/${resource.resourceName}`, resource]),
     );
     const results: ResourceResult[] = [];
-    for (const resource of distinct.values()) {
+    for (const resource of distinctResources.values()) {
       results.push(
         results.length < RESOURCES_MAX
           ? describeResource(request, call, resource)
@@ -61,16 +61,17 @@ function describeResource(
   resource: ResourceRequest,
 ): ResourceResult {
   const { resourceType, resourceName } = resource;
-  const described = configsOf(call, resourceType, resourceName);
-  if ('code' in described) return failure(resource, described);
+  const allConfigs = readResourceConfigs(call, resourceType, resourceName);
+  if ('code' in allConfigs) return failure(resource, allConfigs);
   const keys = resource.configurationKeys ?? [];
-  const requested = keys.length === 0 ? described : described.filter(({ name }) => keys.includes(name));
+  const requestedConfigs =
+    keys.length === 0 ? allConfigs : allConfigs.filter(({ name }) => keys.includes(name));
   return {
     errorCode: ERROR_CODES.NONE,
     errorMessage: '',
     resourceType,
     resourceName,
-    configs: requested.map((config) => ({
+    configs: requestedConfigs.map((config) => ({
       ...config,
       synonyms: request.includeSynonyms ? config.synonyms : [],
       documentation: request.includeDocumentation ? config.documentation : null,
@@ -85,7 +86,11 @@ function failure(
   return { errorCode: code, errorMessage: message, resourceType, resourceName, configs: [] };
 }
 
-function configsOf(call: Call, resourceType: number, name: string): readonly ConfigResult[] | ResourceError {
+function readResourceConfigs(
+  call: Call,
+  resourceType: number,
+  name: string,
+): readonly ConfigResult[] | ResourceError {
   switch (resourceType) {
     case RESOURCE_TYPES.topic:
       return (
@@ -93,21 +98,22 @@ function configsOf(call: Call, resourceType: number, name: string): readonly Con
         (call.kafka.hub.topics.describeConfig(name) ?? []).map(topicConfigResult)
       );
     case RESOURCE_TYPES.broker:
-      if (!mayDescribeCluster(call)) return notAllowed('the cluster');
+      if (!mayDescribeCluster(call)) return authorizationError('the cluster');
       if (name === '') return [];
       return (
         checkBrokerResource(call, name) ??
         brokerConfigs(call).map((config) => brokerConfigResult(config, true))
       );
     case RESOURCE_TYPES.brokerLogger:
-      if (!mayDescribeCluster(call)) return notAllowed('the cluster');
+      if (!mayDescribeCluster(call)) return authorizationError('the cluster');
       return checkBrokerResource(call, name) ?? [];
     case RESOURCE_TYPES.clientMetrics:
-      if (!mayDescribeCluster(call)) return notAllowed('the cluster');
-      return name === '' ? unnamed('Client metrics subscription') : [];
+      if (!mayDescribeCluster(call)) return authorizationError('the cluster');
+      return name === '' ? emptyNameError('Client metrics subscription') : [];
     case RESOURCE_TYPES.group:
-      if (!authorize(call, 'describe-configs', 'group', name)) return notAllowed(`group ${name}`, 'group');
-      if (name === '') return unnamed('Group');
+      if (!authorize(call, 'describe-configs', 'group', name))
+        return authorizationError(`group ${name}`, 'group');
+      if (name === '') return emptyNameError('Group');
       return groupConfigs(call).map((config) => brokerConfigResult(config, false));
     default:
       return { code: ERROR_CODES.INVALID_REQUEST, message: `Unknown resource type ${resourceType}.` };
@@ -118,13 +124,13 @@ function mayDescribeCluster(call: Call): boolean {
   return authorizeCluster(call, 'describe-configs');
 }
 
-function notAllowed(resource: string, kind: 'group' | 'cluster' = 'cluster'): ResourceError {
+function authorizationError(resource: string, kind: 'group' | 'cluster' = 'cluster'): ResourceError {
   const code =
     kind === 'group' ? ERROR_CODES.GROUP_AUTHORIZATION_FAILED : ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED;
   return { code, message: `Not authorized to describe ${resource}.` };
 }
 
-function unnamed(resource: string): ResourceError {
+function emptyNameError(resource: string): ResourceError {
   return { code: ERROR_CODES.INVALID_REQUEST, message: `${resource} name must not be empty.` };
 }
 

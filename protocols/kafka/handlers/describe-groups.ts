@@ -51,11 +51,11 @@ function describeGroup(group: Group): GroupResult {
     groupState: CLASSIC_STATE_NAMES[group.state],
     protocolType: group.protocolType ?? '',
     protocolData: isStable ? (group.protocolName ?? '') : '',
-    members: [...group.members.values()].map((member) => memberOf(group, member, isStable)),
+    members: [...group.members.values()].map((member) => describeMember(group, member, isStable)),
   };
 }
 
-function memberOf(group: Group, member: Member, isStable: boolean): GroupResult['members'][number] {
+function describeMember(group: Group, member: Member, isStable: boolean): GroupResult['members'][number] {
   const { memberId, groupInstanceId, clientId, clientHost } = member;
   return {
     memberId,

@@ -26,27 +26,27 @@ export const describeLogDirs = defineApi({
     const directory: DirectoryResult = {
       errorCode: ERROR_CODES.NONE,
       logDir: hub.settings.dataDirectory,
-      topics: topicsOf(request, call),
+      topics: describeTopics(request, call),
       ...(space ?? {}),
     };
     return { errorCode: ERROR_CODES.NONE, results: [directory] };
   },
 });
 
-function topicsOf({ topics: requested }: DescribeLogDirsRequest, call: Call): TopicResult[] {
+function describeTopics({ topics: requestedTopics }: DescribeLogDirsRequest, call: Call): TopicResult[] {
   const { topics } = call.kafka.hub;
-  if (requested === null)
-    return topics.list().map(({ name, partitions }) => resultOf(call, name, partitions.keys()));
+  if (requestedTopics === null)
+    return topics.list().map(({ name, partitions }) => describeTopic(call, name, partitions.keys()));
   const byTopic = new Map<string, Set<number>>();
-  for (const { topic, partitions } of requested) {
+  for (const { topic, partitions } of requestedTopics) {
     const indexes = byTopic.get(topic) ?? new Set();
     for (const index of partitions) if (topics.partition(topic, index) !== undefined) indexes.add(index);
     if (indexes.size > 0) byTopic.set(topic, indexes);
   }
-  return [...byTopic].map(([topic, indexes]) => resultOf(call, topic, indexes));
+  return [...byTopic].map(([topic, indexes]) => describeTopic(call, topic, indexes));
 }
 
-function resultOf(call: Call, name: string, indexes: Iterable<number>): TopicResult {
+function describeTopic(call: Call, name: string, indexes: Iterable<number>): TopicResult {
   const { topics, cluster } = call.kafka.hub;
   const partitions: PartitionResult[] = [];
   for (const partitionIndex of indexes) {

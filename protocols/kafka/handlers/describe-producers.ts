@@ -14,11 +14,11 @@ export const describeProducers = defineApi({
   request: DescribeProducersRequest,
   response: DescribeProducersResponse,
   handle(request, call): DescribeProducersResponse {
-    const described = new Set<string>();
+    const seenPartitions = new Set<string>();
     const describeOnce = (name: string, index: number): PartitionResult => {
       const key = `${name}/${index}`;
-      if (described.has(key)) return failure(index, ERROR_CODES.INVALID_REQUEST);
-      described.add(key);
+      if (seenPartitions.has(key)) return failure(index, ERROR_CODES.INVALID_REQUEST);
+      seenPartitions.add(key);
       return describePartition(call, name, index);
     };
     return {

@@ -26,21 +26,21 @@ export const describeTopicPartitions = defineApi({
   response: DescribeTopicPartitionsResponse,
   handle(request, call): DescribeTopicPartitionsResponse {
     const { cursor } = request;
-    const names = namesOf(request, call);
+    const names = topicNamesFromCursor(request, call);
     if (cursor !== null && !isValidCursor(request)) {
       return { topics: request.topics.map(({ name }) => failure(name, ERROR_CODES.INVALID_REQUEST)) };
     }
     let remaining = Math.max(1, Math.min(request.responsePartitionLimit, PAGE_PARTITIONS_MAX));
     const topics: TopicResult[] = [];
     for (const name of names) {
-      const from = name === cursor?.topicName ? cursor.partitionIndex : 0;
+      const startIndex = name === cursor?.topicName ? cursor.partitionIndex : 0;
       // A hidden topic must not count towards the page, or the cursor would reveal it.
       const topic = allows(call, 'describe', 'topic', name) ? call.kafka.hub.topics.get(name) : undefined;
-      if (remaining === 0) return { topics, nextCursor: { topicName: name, partitionIndex: from } };
-      topics.push(describeTopic(call, name, topic, from, from + remaining));
-      const partitions = Math.max(0, (topic?.partitions.length ?? 0) - from);
+      if (remaining === 0) return { topics, nextCursor: { topicName: name, partitionIndex: startIndex } };
+      topics.push(describeTopic(call, name, topic, startIndex, startIndex + remaining));
+      const partitions = Math.max(0, (topic?.partitions.length ?? 0) - startIndex);
       if (partitions > remaining)
-        return { topics, nextCursor: { topicName: name, partitionIndex: from + remaining } };
+        return { topics, nextCursor: { topicName: name, partitionIndex: startIndex + remaining } };
       remaining -= partitions;
     }
     return { topics };
@@ -48,8 +48,11 @@ export const describeTopicPartitions = defineApi({
 });
 
 /** Sorted topic names, starting at the cursor. */
-function namesOf({ topics, cursor }: DescribeTopicPartitionsRequest, call: Call): readonly string[] {
-  const first = cursor?.topicName ?? '';
+function topicNamesFromCursor(
+  { topics, cursor }: DescribeTopicPartitionsRequest,
+  call: Call,
+): readonly string[] {
+  const firstName = cursor?.topicName ?? '';
   const names =
     topics.length > 0
       ? [...new Set(topics.map(({ name }) => name))].sort()
@@ -57,7 +60,7 @@ function namesOf({ topics, cursor }: DescribeTopicPartitionsRequest, call: Call)
           .list()
           .map(({ name }) => name)
           .filter((name) => allows(call, 'describe', 'topic', name));
-  return names.filter((name) => name >= first);
+  return names.filter((name) => name >= firstName);
 }
 
 /** The cursor must refer to a requested topic. */
@@ -71,8 +74,8 @@ function describeTopic(
   call: Call,
   name: string,
   topic: TopicView | undefined,
-  from: number,
-  to: number,
+  startIndex: number,
+  endIndex: number,
 ): TopicResult {
   const { topics, cluster } = call.kafka.hub;
   if (!authorize(call, 'describe', 'topic', name))
@@ -88,7 +91,7 @@ function describeTopic(
     name,
     topicId: topic.topicId,
     isInternal: topic.internal,
-    partitions: topic.partitions.slice(from, to).map((partition) => ({
+    partitions: topic.partitions.slice(startIndex, endIndex).map((partition) => ({
       ...partitionMetadata(cluster, partition),
       eligibleLeaderReplicas: [],
       lastKnownElr: [],

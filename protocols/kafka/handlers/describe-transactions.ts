@@ -8,7 +8,7 @@ import {
 } from '../messages/describe-transactions.ts';
 import { STATE_NAMES } from '../transactions/transaction-admin.ts';
 
-type Described = DescribeTransactionsResponse['transactionStates'][number];
+type TransactionResult = DescribeTransactionsResponse['transactionStates'][number];
 
 export const describeTransactions = defineApi({
   key: 65,
@@ -24,7 +24,7 @@ export const describeTransactions = defineApi({
   },
 });
 
-function describe(call: Call, transactionalId: string): Described {
+function describe(call: Call, transactionalId: string): TransactionResult {
   const { transactions } = call.kafka;
   if (!authorize(call, 'describe', 'transactional-id', transactionalId))
     return failure(transactionalId, ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
@@ -47,7 +47,7 @@ function describe(call: Call, transactionalId: string): Described {
   };
 }
 
-function failure(transactionalId: string, errorCode: ErrorCode): Described {
+function failure(transactionalId: string, errorCode: ErrorCode): TransactionResult {
   return {
     errorCode,
     transactionalId,

@@ -21,17 +21,17 @@ export const describeUserScramCredentials = defineApi({
     // Without security there are no users. An error would break `kafka-configs --describe` for user quotas.
     const rejection = access.enforced ? checkRequest(call, 'describe', request.users?.length) : undefined;
     if (rejection !== undefined) {
-      const named = request.users?.slice(0, ITEMS_MAX) ?? [];
+      const requestedUsers = request.users?.slice(0, ITEMS_MAX) ?? [];
       return {
         ...rejection,
-        results: named.map(({ name }) => ({ user: name, ...rejection, credentialInfos: [] })),
+        results: requestedUsers.map(({ name }) => ({ user: name, ...rejection, credentialInfos: [] })),
       };
     }
-    const selected = request.users?.length
+    const selectedUsers = request.users?.length
       ? request.users
       : users.list().filter(({ scram }) => scram.length > 0);
     const results = new Map<string, Result>();
-    for (const { name } of selected) {
+    for (const { name } of selectedUsers) {
       const result = results.has(name)
         ? failure(name, ERROR_CODES.DUPLICATE_RESOURCE, 'The request names this user more than once.')
         : describeUser(name, users.get(name)?.scram ?? []);

@@ -35,16 +35,19 @@ export const electLeaders = defineApi({
       };
     const rejection = checkRequest(call, electionType);
     if (rejection !== undefined) {
-      const replicaElectionResults = resultsOf(topicPartitions ?? [], () => rejection);
+      const replicaElectionResults = buildTopicResults(topicPartitions ?? [], () => rejection);
       // Version 0 has no top-level error code.
       return { ...(call.version >= 1 ? { errorCode: rejection.errorCode } : {}), replicaElectionResults };
     }
     if (topicPartitions !== null) {
-      const elect = (topic: string, partition: number) => outcomeOf(call, topic, partition, electionType);
-      return { replicaElectionResults: resultsOf(topicPartitions, elect) };
+      const elect = (topic: string, partition: number) =>
+        electionOutcome(call, topic, partition, electionType);
+      return { replicaElectionResults: buildTopicResults(topicPartitions, elect) };
     }
-    const all = call.kafka.hub.topics.list().map(({ name }) => ({ topic: name, partitionResult: [] }));
-    return { replicaElectionResults: all };
+    const emptyResults = call.kafka.hub.topics
+      .list()
+      .map(({ name }) => ({ topic: name, partitionResult: [] }));
+    return { replicaElectionResults: emptyResults };
   },
 });
 
@@ -58,7 +61,7 @@ function checkRequest(call: Call, electionType: number): Outcome | undefined {
   return { errorCode: ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED, errorMessage };
 }
 
-function resultsOf(
+function buildTopicResults(
   topics: NonNullable<ElectLeadersRequest['topicPartitions']>,
   outcomeOfPartition: (topic: string, partition: number) => Outcome,
 ): TopicResult[] {
@@ -71,7 +74,7 @@ function resultsOf(
   }));
 }
 
-function outcomeOf(call: Call, topic: string, partition: number, electionType: number): Outcome {
+function electionOutcome(call: Call, topic: string, partition: number, electionType: number): Outcome {
   const { topics, cluster } = call.kafka.hub;
   if (topics.partition(topic, partition) === undefined) {
     const errorMessage = `Partition ${topic}-${partition} does not exist.`;

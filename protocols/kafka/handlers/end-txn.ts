@@ -7,7 +7,7 @@ import { EndTxnRequest, EndTxnResponse } from '../messages/end-txn.ts';
 import { clientFenceCode } from '../transactions/fence-codes.ts';
 
 const FENCED_VERSION_MIN = 2;
-const RAISES_EPOCH_VERSION_MIN = 5;
+const EPOCH_BUMP_VERSION_MIN = 5;
 
 export const endTxn = defineApi({
   key: 26,
@@ -20,14 +20,14 @@ export const endTxn = defineApi({
     const { transactionalId, producerId, producerEpoch, committed } = request;
     if (!authorize(call, 'write', 'transactional-id', transactionalId))
       return { errorCode: ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED };
-    const raisesEpoch = call.version >= RAISES_EPOCH_VERSION_MIN;
+    const bumpsEpoch = call.version >= EPOCH_BUMP_VERSION_MIN;
     const result = await call.kafka.transactions.end(transactionalId, {
       producerId,
       producerEpoch,
       outcome: committed ? 'commit' : 'abort',
-      clientVersion: raisesEpoch ? 2 : 0,
+      clientVersion: bumpsEpoch ? 2 : 0,
     });
     const errorCode = clientFenceCode(result.errorCode, call.version, FENCED_VERSION_MIN);
-    return raisesEpoch ? { ...result, errorCode } : { errorCode };
+    return bumpsEpoch ? { ...result, errorCode } : { errorCode };
   },
 });

@@ -36,9 +36,9 @@ const NO_RECORDS = Buffer.alloc(0);
 /** Earlier versions have no top-level error code. */
 const REQUEST_ERROR_SINCE_VERSION = 7;
 const SESSIONS_SINCE_VERSION = 7;
-const IDS_SINCE_VERSION = 13;
+const TOPIC_IDS_SINCE_VERSION = 13;
 /** First version with leader hints (KIP-951). */
-const LEADERS_SINCE_VERSION = 16;
+const LEADER_HINTS_SINCE_VERSION = 16;
 
 type PartitionResult = FetchResponse['responses'][number]['partitions'][number];
 interface TopicResult {
@@ -50,7 +50,7 @@ interface TopicResult {
 interface Fetch extends FetchReading {
   readonly request: FetchRequest;
   readonly call: Call;
-  readonly context: Exclude<FetchPlan, { readonly kind: 'refused' }>;
+  readonly context: Exclude<FetchPlan, { readonly kind: 'rejected' }>;
   /** The version of the rules when the request arrived. */
   readonly accessVersion: number;
   /** In an incremental fetch, only the partitions that are due. */
@@ -71,17 +71,17 @@ export const fetch = defineApi({
 });
 
 function handleFetch(request: FetchRequest, call: Call): FetchResponse | DeferredResponse<FetchResponse> {
-  const isValid = ISOLATION_LEVELS.has(request.isolationLevel);
-  if (!isValid && call.version >= REQUEST_ERROR_SINCE_VERSION)
+  const isValidIsolation = ISOLATION_LEVELS.has(request.isolationLevel);
+  if (!isValidIsolation && call.version >= REQUEST_ERROR_SINCE_VERSION)
     return { errorCode: ERROR_CODES.INVALID_REQUEST, responses: [] };
   const context = call.kafka.fetchSessions.begin(request, usesTopicIds(call), call.principal.name);
-  if (context.kind === 'refused') return { errorCode: context.errorCode, responses: [] };
+  if (context.kind === 'rejected') return { errorCode: context.errorCode, responses: [] };
   const allowedBytes = call.throttle.limitFetch(call, call.kafka.settings.fetchBytesMax);
   const bytesMax = Math.max(0, Math.min(request.maxBytes, allowedBytes));
   const upTo = request.isolationLevel === READ_COMMITTED ? 'lastStable' : 'highWatermark';
-  const fetched = context.kind === 'full' ? context.fetched : context.session.due(upTo);
-  const items = itemsOf(fetched, request, call);
-  if (!isValid) for (const item of items) item.errorCode = ERROR_CODES.INVALID_REQUEST;
+  const partitions = context.kind === 'full' ? context.fetched : context.session.due(upTo);
+  const items = createFetchItems(partitions, request, call);
+  if (!isValidIsolation) for (const item of items) item.errorCode = ERROR_CODES.INVALID_REQUEST;
   const { cursor, rangeCache } = call.kafka;
   const isById = usesTopicIds(call);
   const fetch: Fetch = {
@@ -98,7 +98,7 @@ function handleFetch(request: FetchRequest, call: Call): FetchResponse | Deferre
     next: [],
   };
   const onSent = (): void => {
-    for (const next of fetch.next) void prefetch(call.kafka, next);
+    for (const target of fetch.next) void prefetch(call.kafka, target);
   };
   return DeferredResponse.of(runFetch(fetch), () => respond(fetch), { onSent });
 }
@@ -108,7 +108,7 @@ async function runFetch(fetch: Fetch): Promise<void> {
   const { request, call, context, upTo } = fetch;
   const bytes = await readItems(fetch);
   const session = context.kind === 'incremental' ? context.session : undefined;
-  if (session !== undefined) addDue(fetch, session);
+  if (session !== undefined) addDuePartitions(fetch, session);
   const { items } = fetch;
   const maxWaitMs = Math.min(request.maxWaitMs, call.kafka.settings.fetchMaxWaitMs);
   const minBytes = Math.min(request.minBytes, fetch.bytesMax);
@@ -118,7 +118,7 @@ async function runFetch(fetch: Fetch): Promise<void> {
     (items.length > 0 || session !== undefined) &&
     items.every((item) => hasNoError(item) && item.diverging === undefined);
   if (mayWait && bytes < minBytes) {
-    const watched = items.map(watchedOf);
+    const watched = items.map(toWatchedPartition);
     // Do not pin buffers during the wait.
     for (const item of items) releaseItem(item);
     const missingBytes = minBytes - bytes;
@@ -129,23 +129,27 @@ async function runFetch(fetch: Fetch): Promise<void> {
       histogram: timings.fetchWait,
       onCancel: call.onCancel,
     });
-    if (outcome === 'gone') return;
-    if (session !== undefined) fetch.items = itemsOf(session.due(upTo), request, call);
+    if (outcome === 'disconnected') return;
+    if (session !== undefined) fetch.items = createFetchItems(session.due(upTo), request, call);
     await readItems(fetch);
   }
 }
 
 /** Adds partitions that advanced during the read. */
-function addDue(fetch: Fetch, session: FetchSession): void {
+function addDuePartitions(fetch: Fetch, session: FetchSession): void {
   const { items, request, call } = fetch;
-  const known = new Set(items.map(({ source }) => source));
-  const more = session.due(fetch.upTo).filter((source) => !known.has(source));
-  if (more.length > 0) fetch.items = [...items, ...itemsOf(more, request, call)];
+  const includedPartitions = new Set(items.map(({ source }) => source));
+  const newPartitions = session.due(fetch.upTo).filter((source) => !includedPartitions.has(source));
+  if (newPartitions.length > 0) fetch.items = [...items, ...createFetchItems(newPartitions, request, call)];
 }
 
 /** Keeps the request order, but moves partitions with errors to the end. */
-function itemsOf(fetched: readonly FetchedPartition[], request: FetchRequest, call: Call): FetchItem[] {
-  const items = fetched.map((source) => itemOf(source, request, call));
+function createFetchItems(
+  partitions: readonly FetchedPartition[],
+  request: FetchRequest,
+  call: Call,
+): FetchItem[] {
+  const items = partitions.map((source) => createFetchItem(source, request, call));
   if (items.every(hasNoError)) return items;
   return [...items.filter(hasNoError), ...items.filter((item) => !hasNoError(item))];
 }
@@ -154,7 +158,11 @@ function hasNoError({ errorCode }: FetchItem): boolean {
   return errorCode === ERROR_CODES.NONE;
 }
 
-function itemOf(source: FetchedPartition, { replicaId, replicaState }: FetchRequest, call: Call): FetchItem {
+function createFetchItem(
+  source: FetchedPartition,
+  { replicaId, replicaState }: FetchRequest,
+  call: Call,
+): FetchItem {
   const { topic, request } = source;
   const name = usesTopicIds(call) ? call.kafka.hub.topics.getById(topic.topicId)?.name : topic.topic;
   const partition = name === undefined ? undefined : call.kafka.hub.topics.partition(name, request.partition);
@@ -201,17 +209,18 @@ function checkDivergence(item: FetchItem, partition: Partition): void {
   const { lastFetchedEpoch, fetchOffset } = item.request;
   if (lastFetchedEpoch < 0) return;
   const end = partition.endOfEpoch(lastFetchedEpoch);
-  const isKnown = end !== undefined && lastFetchedEpoch <= partition.leaderEpoch;
-  if (!isKnown || fetchOffset < partition.logStartOffset) item.errorCode = ERROR_CODES.OFFSET_OUT_OF_RANGE;
+  const isKnownEpoch = end !== undefined && lastFetchedEpoch <= partition.leaderEpoch;
+  if (!isKnownEpoch || fetchOffset < partition.logStartOffset)
+    item.errorCode = ERROR_CODES.OFFSET_OUT_OF_RANGE;
   else if (end.leaderEpoch < lastFetchedEpoch || end.endOffset < fetchOffset)
     item.diverging = { epoch: end.leaderEpoch, endOffset: end.endOffset };
 }
 
 function usesTopicIds(call: Call): boolean {
-  return call.version >= IDS_SINCE_VERSION;
+  return call.version >= TOPIC_IDS_SINCE_VERSION;
 }
 
-function watchedOf(item: FetchItem): Watched {
+function toWatchedPartition(item: FetchItem): Watched {
   // Only items without an error wait, and those have a partition.
   const partition = item.partition as Partition;
   const { source, request } = item;
@@ -234,24 +243,24 @@ function respond(fetch: Fetch): FetchResponse {
     for (const item of fetch.items) releaseItem(item);
     return { errorCode: ERROR_CODES.INVALID_FETCH_SESSION_EPOCH, responses: [] };
   }
-  if (haveRulesChanged(fetch)) dropRevoked(fetch);
-  const session = sessionOf(fetch);
+  if (haveRulesChanged(fetch)) rejectUnauthorizedItems(fetch);
+  const session = getOrOpenSession(fetch);
   let encodedBytes = 0;
   const responses: TopicResult[] = [];
   let topic: FetchItem['topic'] | undefined;
-  let hasLeader = false;
+  let hasLeaderHint = false;
   for (const item of fetch.items) {
-    const result = resultOf(fetch, item, encodedBytes);
+    const result = buildPartitionResult(fetch, item, encodedBytes);
     encodedBytes += result.records?.length ?? 0;
     const mustInclude = session === undefined || session.recordResult(item, item.partition, result);
     if (!mustInclude && context.kind === 'incremental') continue;
     if (item.topic !== topic)
       responses.push({ topic: item.topic.topic, topicId: item.topic.topicId, partitions: [] });
     topic = item.topic;
-    hasLeader ||= result.currentLeader !== undefined;
+    hasLeaderHint ||= result.currentLeader !== undefined;
     responses.at(-1)?.partitions.push(result);
   }
-  const nodeEndpoints = hasLeader ? brokers(call) : [];
+  const nodeEndpoints = hasLeaderHint ? brokers(call) : [];
   const throttleTimeMs = call.throttle.fetched(call, encodedBytes);
   return { throttleTimeMs, sessionId: session?.id ?? 0, responses, nodeEndpoints };
 }
@@ -260,7 +269,7 @@ function haveRulesChanged({ call, accessVersion }: Fetch): boolean {
   return call.kafka.hub.access.version !== accessVersion;
 }
 
-function dropRevoked({ call, items }: Fetch): void {
+function rejectUnauthorizedItems({ call, items }: Fetch): void {
   for (const item of items.filter(hasNoError)) {
     if (item.partition === undefined || authorize(call, 'read', 'topic', item.partition.topic)) continue;
     releaseItem(item);
@@ -269,14 +278,14 @@ function dropRevoked({ call, items }: Fetch): void {
 }
 
 /** Returns the request's session, creating one if a full request calls for it. */
-function sessionOf({ context, call, upTo }: Fetch): FetchSession | undefined {
+function getOrOpenSession({ context, call, upTo }: Fetch): FetchSession | undefined {
   if (context.kind === 'incremental') return context.session;
   if (!context.opensSession || call.version < SESSIONS_SINCE_VERSION) return undefined;
   return call.kafka.fetchSessions.open(context.fetched, usesTopicIds(call), call.principal, upTo);
 }
 
-function resultOf(fetch: Fetch, item: FetchItem, encodedBytes: number): PartitionResult {
-  const { partition, request, diverging } = item;
+function buildPartitionResult(fetch: Fetch, item: FetchItem, encodedBytes: number): PartitionResult {
+  const { partition, request, diverging: divergingEpoch } = item;
   if (item.errorCode !== ERROR_CODES.NONE || partition === undefined) return failure(fetch, item);
   return {
     partitionIndex: request.partition,
@@ -284,7 +293,7 @@ function resultOf(fetch: Fetch, item: FetchItem, encodedBytes: number): Partitio
     highWatermark: partition.highWatermark,
     lastStableOffset: partition.lastStableOffset,
     logStartOffset: partition.logStartOffset,
-    ...(diverging === undefined ? {} : { divergingEpoch: diverging }),
+    ...(divergingEpoch === undefined ? {} : { divergingEpoch }),
     ...encodeItem(fetch, item, partition, encodedBytes),
   };
 }
@@ -304,19 +313,22 @@ function encodeItem(
   if (item.ranges.length === 0 && item.emptyUpTo > item.encodedUpTo)
     encodeEmptyRange(encoder, item.encodedUpTo, item.emptyUpTo);
   const bytesMax = Math.min(item.request.partitionMaxBytes, fetch.bytesMax - encodedBytes);
-  let ownBytes = trimToLimit(item, bytesMax, encodedBytes === 0);
+  let partitionBytes = trimToLimit(item, bytesMax, encodedBytes === 0);
   if (item.ranges.length > 0) {
     // Another fetch may have cached these records since they were read.
-    const bytes = takeEncoded(fetch, item, partition, bytesMax - ownBytes);
-    ownBytes += bytes;
-    if (bytes > 0 && 2 * ownBytes > bytesMax) releaseRanges(item);
+    const bytes = takeEncoded(fetch, item, partition, bytesMax - partitionBytes);
+    partitionBytes += bytes;
+    if (bytes > 0 && 2 * partitionBytes > bytesMax) releaseRanges(item);
   }
-  const atLeastOne = encodedBytes + ownBytes === 0;
-  const encoded = encodeRanges(fetch.call.kafka, item, { bytesMax: bytesMax - ownBytes, atLeastOne });
-  planPrefetch(fetch, item, { offset: encoded.nextOffset, byteLength: ownBytes + encoded.bytes.length });
-  const inserted = fetch.rangeCache.offer(partition, fetch.upTo, encoded);
-  const cached = inserted === undefined ? item.encoded : [...item.encoded, inserted];
-  const uncached = inserted === undefined ? encoder.slice(start) : NO_RECORDS;
+  const atLeastOne = encodedBytes + partitionBytes === 0;
+  const encoded = encodeRanges(fetch.call.kafka, item, { bytesMax: bytesMax - partitionBytes, atLeastOne });
+  planPrefetch(fetch, item, {
+    offset: encoded.nextOffset,
+    byteLength: partitionBytes + encoded.bytes.length,
+  });
+  const newCacheEntry = fetch.rangeCache.offer(partition, fetch.upTo, encoded);
+  const cachedRanges = newCacheEntry === undefined ? item.encoded : [...item.encoded, newCacheEntry];
+  const uncachedBytes = newCacheEntry === undefined ? encoder.slice(start) : NO_RECORDS;
   const aborted: AbortedTransaction[] = [];
   for (const range of [...item.encoded, encoded]) {
     counters.recordsFetched += range.records;
@@ -324,8 +336,8 @@ function encodeItem(
   }
   listContinuedAbortFirst(aborted, (item.encoded[0] ?? encoded).bytes, item.request.fetchOffset);
   const chunks = new RecordChunks(
-    cached.map((range) => range.ref),
-    uncached,
+    cachedRanges.map((range) => range.ref),
+    uncachedBytes,
   );
   // Ownership of the cached ranges passes to the response.
   item.encoded = [];
@@ -337,13 +349,13 @@ function encodeItem(
 }
 
 function planPrefetch(
-  { call, upTo, bytesMax, next }: Fetch,
+  { call, upTo, bytesMax, next: prefetchTargets }: Fetch,
   item: FetchItem,
   end: { readonly offset: number; readonly byteLength: number },
 ): void {
   const limits = { bytesMax: Math.min(item.request.partitionMaxBytes, bytesMax) };
-  const found = predictNextFetch(call.kafka, item, upTo, { ...end, ...limits });
-  if (found !== undefined) next.push(found);
+  const target = predictNextFetch(call.kafka, item, upTo, { ...end, ...limits });
+  if (target !== undefined) prefetchTargets.push(target);
 }
 
 function failure({ call }: Fetch, { request, partition, errorCode }: FetchItem): PartitionResult {
@@ -356,7 +368,7 @@ function failure({ call }: Fetch, { request, partition, errorCode }: FetchItem):
   };
   const isWrongLeader =
     errorCode === ERROR_CODES.NOT_LEADER_OR_FOLLOWER || errorCode === ERROR_CODES.FENCED_LEADER_EPOCH;
-  if (call.version < LEADERS_SINCE_VERSION || !isWrongLeader || partition === undefined) return result;
+  if (call.version < LEADER_HINTS_SINCE_VERSION || !isWrongLeader || partition === undefined) return result;
   const leaderId = call.kafka.hub.cluster.leaderOf(partition.topic, partition.partition);
   return { ...result, currentLeader: { leaderId, leaderEpoch: partition.leaderEpoch } };
 }

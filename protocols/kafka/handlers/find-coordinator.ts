@@ -5,8 +5,8 @@ import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { FindCoordinatorRequest, FindCoordinatorResponse } from '../messages/find-coordinator.ts';
 import { endpointOf } from '../requests/nodes.ts';
 
-const GROUP = 0;
-const TRANSACTION = 1;
+const GROUP_KEY_TYPE = 0;
+const TRANSACTION_KEY_TYPE = 1;
 const BATCHED_VERSION_MIN = 4;
 
 type Coordinator = NonNullable<FindCoordinatorResponse['coordinators']>[number];
@@ -21,21 +21,21 @@ export const findCoordinator = defineApi({
   handle(request, call): FindCoordinatorResponse {
     const { keyType } = request;
     if (call.version >= BATCHED_VERSION_MIN)
-      return { coordinators: request.coordinatorKeys.map((key) => coordinatorOf(call, keyType, key)) };
-    const { key: _key, ...coordinator } = coordinatorOf(call, keyType, request.key);
+      return { coordinators: request.coordinatorKeys.map((key) => authorizeAndLookUp(call, keyType, key)) };
+    const { key: _key, ...coordinator } = authorizeAndLookUp(call, keyType, request.key);
     return coordinator;
   },
 });
 
-function coordinatorOf(call: Call, keyType: number, key: string): Coordinator {
+function authorizeAndLookUp(call: Call, keyType: number, key: string): Coordinator {
   switch (keyType) {
-    case GROUP:
+    case GROUP_KEY_TYPE:
       return authorize(call, 'describe', 'group', key)
-        ? nodeOf(call, 'group', key)
+        ? lookUpCoordinator(call, 'group', key)
         : failure(key, ERROR_CODES.GROUP_AUTHORIZATION_FAILED, 'Group authorization failed.');
-    case TRANSACTION:
+    case TRANSACTION_KEY_TYPE:
       return authorize(call, 'describe', 'transactional-id', key)
-        ? nodeOf(call, 'transaction', key)
+        ? lookUpCoordinator(call, 'transaction', key)
         : failure(
             key,
             ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
@@ -46,7 +46,7 @@ function coordinatorOf(call: Call, keyType: number, key: string): Coordinator {
   }
 }
 
-function nodeOf(call: Call, kind: 'group' | 'transaction', key: string): Coordinator {
+function lookUpCoordinator(call: Call, kind: 'group' | 'transaction', key: string): Coordinator {
   const nodeId = call.kafka.hub.cluster.coordinatorOf(kind, key);
   if (nodeId < 0)
     return failure(key, ERROR_CODES.COORDINATOR_NOT_AVAILABLE, `The ${kind} coordinator is not available.`);

@@ -23,12 +23,16 @@ export const incrementalAlterConfigs = defineApi({
   async handle(request, call): Promise<IncrementalAlterConfigsResponse> {
     const { resources, validateOnly } = request;
     return {
-      responses: await alterResources(call, resources, { changesOf, others: 'kept', validateOnly }),
+      responses: await alterResources(call, resources, {
+        changesOf: parseChanges,
+        others: 'kept',
+        validateOnly,
+      }),
     };
   },
 });
 
-function changesOf({ configs }: ResourceRequest): readonly TopicConfigChange[] | ResourceError {
+function parseChanges({ configs }: ResourceRequest): readonly TopicConfigChange[] | ResourceError {
   const changes: TopicConfigChange[] = [];
   for (const { name, configOperation, value } of configs) {
     const operation = OPERATIONS[configOperation];

@@ -27,7 +27,7 @@ export const initProducerId = defineApi({
       return failure(ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED);
     if (producerId === -1 ? producerEpoch !== -1 : producerEpoch === -1)
       return failure(ERROR_CODES.INVALID_REQUEST);
-    if (transactionalId === null) return idempotentProducer(call);
+    if (transactionalId === null) return initIdempotentProducer(call);
     const expected = producerId === -1 ? undefined : { producerId, producerEpoch };
     const result = await transactions.initProducerId(
       { transactionalId, timeoutMs: transactionTimeoutMs, expected },
@@ -45,7 +45,7 @@ function mayProduceIdempotently(call: Call): boolean {
   );
 }
 
-async function idempotentProducer({ kafka }: Call): Promise<InitProducerIdResponse> {
+async function initIdempotentProducer({ kafka }: Call): Promise<InitProducerIdResponse> {
   try {
     const producerId = await kafka.hub.cluster.allocateProducerId();
     return { errorCode: ERROR_CODES.NONE, producerId, producerEpoch: 0 };

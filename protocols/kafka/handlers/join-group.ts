@@ -23,12 +23,12 @@ export const joinGroup = defineApi({
     if (groupId === '') return failure(call, ERROR_CODES.INVALID_GROUP_ID, memberId);
     if (!authorize(call, 'read', 'group', groupId))
       return failure(call, ERROR_CODES.GROUP_AUTHORIZATION_FAILED, memberId);
-    const result = call.kafka.groups.join(groupId, joinRequestOf(request, call));
-    return DeferredResponse.of(result, (joined) => responseOf(call, joined));
+    const result = call.kafka.groups.join(groupId, toJoinRequest(request, call));
+    return DeferredResponse.of(result, (joinResult) => toResponse(call, joinResult));
   },
 });
 
-function joinRequestOf(request: JoinGroupRequest, call: Call): JoinRequest {
+function toJoinRequest(request: JoinGroupRequest, call: Call): JoinRequest {
   const { sessionTimeoutMs, groupInstanceId } = request;
   const clientId = call.clientId ?? '';
   return {
@@ -48,13 +48,13 @@ function joinRequestOf(request: JoinGroupRequest, call: Call): JoinRequest {
   };
 }
 
-function responseOf(call: Call, result: JoinResult): JoinGroupResponse {
+function toResponse(call: Call, result: JoinResult): JoinGroupResponse {
   const { errorCode, memberId, members, protocolType, skipAssignment } = result;
   return {
     errorCode,
     generationId: result.generation,
     protocolType,
-    protocolName: protocolNameOf(call, result.protocolName),
+    protocolName: protocolNameForVersion(call, result.protocolName),
     leader: result.leaderId,
     skipAssignment,
     memberId,
@@ -63,9 +63,9 @@ function responseOf(call: Call, result: JoinResult): JoinGroupResponse {
 }
 
 function failure(call: Call, errorCode: ErrorCode, memberId: string): JoinGroupResponse {
-  return { errorCode, protocolName: protocolNameOf(call, null), leader: '', memberId, members: [] };
+  return { errorCode, protocolName: protocolNameForVersion(call, null), leader: '', memberId, members: [] };
 }
 
-function protocolNameOf(call: Call, protocolName: string | null): string | null {
+function protocolNameForVersion(call: Call, protocolName: string | null): string | null {
   return protocolName ?? (call.version >= NULL_PROTOCOL_VERSION_MIN ? null : '');
 }

@@ -20,24 +20,24 @@ export const leaveGroup = defineApi({
     if (groupId === '') return { errorCode: ERROR_CODES.INVALID_GROUP_ID };
     if (!authorize(call, 'read', 'group', groupId))
       return { errorCode: ERROR_CODES.GROUP_AUTHORIZATION_FAILED };
-    const isList = call.version >= MEMBERS_VERSION_MIN;
-    const leavers: readonly LeavingMember[] = isList
+    const isBatched = call.version >= MEMBERS_VERSION_MIN;
+    const leavingMembers: readonly LeavingMember[] = isBatched
       ? request.members
       : [{ memberId: request.memberId, groupInstanceId: null }];
-    const codes = call.kafka.groups.leave(groupId, leavers);
+    const codes = call.kafka.groups.leave(groupId, leavingMembers);
     if (typeof codes === 'number') return { errorCode: codes };
     for (const { memberId, reason } of request.members)
       call.kafka.hub.log.debug('group-member-left', { group: groupId, member: memberId, reason });
-    if (!isList) return { errorCode: codes[0] ?? ERROR_CODES.NONE };
-    return { errorCode: ERROR_CODES.NONE, members: membersOf(leavers, codes) };
+    if (!isBatched) return { errorCode: codes[0] ?? ERROR_CODES.NONE };
+    return { errorCode: ERROR_CODES.NONE, members: buildMemberResults(leavingMembers, codes) };
   },
 });
 
-function membersOf(
-  leavers: readonly LeavingMember[],
+function buildMemberResults(
+  leavingMembers: readonly LeavingMember[],
   codes: readonly ErrorCode[],
 ): NonNullable<LeaveGroupResponse['members']> {
-  return leavers.map(({ memberId, groupInstanceId }, index) => ({
+  return leavingMembers.map(({ memberId, groupInstanceId }, index) => ({
     memberId,
     groupInstanceId,
     errorCode: codes[index] ?? ERROR_CODES.UNKNOWN_MEMBER_ID,

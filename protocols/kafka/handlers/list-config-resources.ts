@@ -8,8 +8,8 @@ import {
   ListConfigResourcesResponse,
 } from '../messages/list-config-resources.ts';
 
-const KINDS_VERSION_MIN = 1;
-const ALL_KINDS: readonly number[] = Object.values(RESOURCE_TYPES);
+const RESOURCE_TYPES_VERSION_MIN = 1;
+const ALL_RESOURCE_TYPES: readonly number[] = Object.values(RESOURCE_TYPES);
 
 export const listConfigResources = defineApi({
   key: 74,
@@ -22,17 +22,20 @@ export const listConfigResources = defineApi({
     const { cluster, topics } = call.kafka.hub;
     if (!authorizeCluster(call, 'describe-configs'))
       return { errorCode: ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED, configResources: [] };
-    if (call.version < KINDS_VERSION_MIN) return { errorCode: ERROR_CODES.NONE, configResources: [] };
-    const kinds = new Set(request.resourceTypes.length === 0 ? ALL_KINDS : request.resourceTypes);
-    if ([...kinds].some((kind) => !ALL_KINDS.includes(kind)))
+    if (call.version < RESOURCE_TYPES_VERSION_MIN)
+      return { errorCode: ERROR_CODES.NONE, configResources: [] };
+    const resourceTypes = new Set(
+      request.resourceTypes.length === 0 ? ALL_RESOURCE_TYPES : request.resourceTypes,
+    );
+    if ([...resourceTypes].some((type) => !ALL_RESOURCE_TYPES.includes(type)))
       return { errorCode: ERROR_CODES.UNSUPPORTED_VERSION, configResources: [] };
-    const nodes = kinds.has(RESOURCE_TYPES.broker) ? cluster.nodes() : [];
-    const named = kinds.has(RESOURCE_TYPES.topic) ? topics.list() : [];
+    const nodes = resourceTypes.has(RESOURCE_TYPES.broker) ? cluster.nodes() : [];
+    const listedTopics = resourceTypes.has(RESOURCE_TYPES.topic) ? topics.list() : [];
     return {
       errorCode: ERROR_CODES.NONE,
       configResources: [
         ...nodes.map(({ nodeId }) => ({ resourceName: String(nodeId), resourceType: RESOURCE_TYPES.broker })),
-        ...named.map(({ name }) => ({ resourceName: name, resourceType: RESOURCE_TYPES.topic })),
+        ...listedTopics.map(({ name }) => ({ resourceName: name, resourceType: RESOURCE_TYPES.topic })),
       ],
     };
   },

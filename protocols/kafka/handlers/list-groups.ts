@@ -15,13 +15,13 @@ export const listGroups = defineApi({
   response: ListGroupsResponse,
   handle(request, call): ListGroupsResponse {
     const { store } = call.kafka.groups;
-    const isWantedState = filterOf(request.statesFilter);
-    const isWantedType = filterOf(request.typesFilter);
-    const seesAll = hasClusterRule(call, 'describe');
+    const matchesState = filterOf(request.statesFilter);
+    const matchesType = filterOf(request.typesFilter);
+    const mayDescribeAll = hasClusterRule(call, 'describe');
     const groups = [...store.entries()]
       .map(listedGroup)
-      .filter(({ groupState, groupType }) => isWantedState(groupState) && isWantedType(groupType))
-      .filter(({ groupId }) => seesAll || allows(call, 'describe', 'group', groupId));
+      .filter(({ groupState, groupType }) => matchesState(groupState) && matchesType(groupType))
+      .filter(({ groupId }) => mayDescribeAll || allows(call, 'describe', 'group', groupId));
     return { errorCode: ERROR_CODES.NONE, groups };
   },
 });

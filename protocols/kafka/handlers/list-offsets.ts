@@ -38,11 +38,11 @@ export const listOffsets = defineApi({
     const upTo = request.isolationLevel === READ_COMMITTED ? 'lastStable' : 'highWatermark';
     const topics: ListOffsetsResponse['topics'][number][] = [];
     for (const { name, partitions } of request.topics) {
-      const repeated = repeatedIndexes(partitions);
+      const duplicateIndexes = findDuplicateIndexes(partitions);
       const results: PartitionResult[] = [];
-      for (const partition of distinct(partitions)) {
+      for (const partition of distinctPartitions(partitions)) {
         const isInvalid =
-          repeated.has(partition.partitionIndex) || !ISOLATION_LEVELS.has(request.isolationLevel);
+          duplicateIndexes.has(partition.partitionIndex) || !ISOLATION_LEVELS.has(request.isolationLevel);
         results.push(
           isInvalid
             ? failure(partition, ERROR_CODES.INVALID_REQUEST)
@@ -55,17 +55,17 @@ export const listOffsets = defineApi({
   },
 });
 
-function repeatedIndexes(partitions: readonly PartitionRequest[]): ReadonlySet<number> {
+function findDuplicateIndexes(partitions: readonly PartitionRequest[]): ReadonlySet<number> {
   const seen = new Set<number>();
-  const repeated = new Set<number>();
+  const duplicateIndexes = new Set<number>();
   for (const { partitionIndex } of partitions) {
-    if (seen.has(partitionIndex)) repeated.add(partitionIndex);
+    if (seen.has(partitionIndex)) duplicateIndexes.add(partitionIndex);
     seen.add(partitionIndex);
   }
-  return repeated;
+  return duplicateIndexes;
 }
 
-function distinct(partitions: readonly PartitionRequest[]): Iterable<PartitionRequest> {
+function distinctPartitions(partitions: readonly PartitionRequest[]): Iterable<PartitionRequest> {
   return new Map(partitions.map((partition) => [partition.partitionIndex, partition])).values();
 }
 
@@ -80,10 +80,10 @@ async function listPartition(
     return failure(request, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED);
   const partition = hub.topics.partition(topic, request.partitionIndex);
   if (partition === undefined) return failure(request, ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
-  const problem = checkLeaderEpoch(partition, request.currentLeaderEpoch);
-  if (problem !== ERROR_CODES.NONE) return failure(request, problem);
+  const epochError = checkLeaderEpoch(partition, request.currentLeaderEpoch);
+  if (epochError !== ERROR_CODES.NONE) return failure(request, epochError);
   try {
-    return await lookUp(call, partition, request, upTo);
+    return await lookUpOffset(call, partition, request, upTo);
   } catch (error) {
     return failure(
       request,
@@ -92,7 +92,7 @@ async function listPartition(
   }
 }
 
-async function lookUp(
+async function lookUpOffset(
   call: Call,
   partition: Partition,
   request: PartitionRequest,
@@ -100,22 +100,22 @@ async function lookUp(
 ): Promise<PartitionResult> {
   const { partitionIndex, timestamp } = request;
   const { leaderEpoch } = partition;
-  const found = { partitionIndex, errorCode: ERROR_CODES.NONE };
+  const success = { partitionIndex, errorCode: ERROR_CODES.NONE };
   if (timestamp < 0 && call.version < (SENTINEL_VERSION_MIN.get(timestamp) ?? Number.POSITIVE_INFINITY))
     return failure(request, ERROR_CODES.UNSUPPORTED_VERSION);
-  if (timestamp === LATEST) return { ...found, offset: readableUpTo(partition, upTo), leaderEpoch };
-  if (timestamp === LATEST_TIERED) return { ...found, offset: -1, timestamp: -1, leaderEpoch: -1 };
+  if (timestamp === LATEST) return { ...success, offset: readableUpTo(partition, upTo), leaderEpoch };
+  if (timestamp === LATEST_TIERED) return { ...success, offset: -1, timestamp: -1, leaderEpoch: -1 };
   if (timestamp === EARLIEST || timestamp === EARLIEST_LOCAL) {
     const offset = partition.logStartOffset;
-    return { ...found, offset, leaderEpoch: await epochAt(call, partition, offset) };
+    return { ...success, offset, leaderEpoch: await epochAt(call, partition, offset) };
   }
   const record =
     timestamp === MAX_TIMESTAMP
       ? await partition.offsetOfMaxTimestamp(upTo)
       : await partition.offsetForTime(timestamp, upTo);
-  if (record === undefined) return { ...found, offset: -1, timestamp: -1, leaderEpoch: -1 };
+  if (record === undefined) return { ...success, offset: -1, timestamp: -1, leaderEpoch: -1 };
   const { offset, timestampMs } = record;
-  return { ...found, offset, timestamp: timestampMs, leaderEpoch: record.leaderEpoch };
+  return { ...success, offset, timestamp: timestampMs, leaderEpoch: record.leaderEpoch };
 }
 
 /** The epoch in which the record at `offset` was written; the current one when there is none. */

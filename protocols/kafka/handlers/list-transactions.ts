@@ -8,8 +8,8 @@ import type { Transaction } from '../transactions/transaction.ts';
 import { STATE_NAMES } from '../transactions/transaction-admin.ts';
 
 /** Valid Kafka states that this coordinator never reports. */
-const UNSEEN_STATES = ['Dead', 'PrepareEpochFence'];
-const STATES: ReadonlySet<string> = new Set([...Object.values(STATE_NAMES), ...UNSEEN_STATES]);
+const UNREPORTED_STATES = ['Dead', 'PrepareEpochFence'];
+const VALID_STATES: ReadonlySet<string> = new Set([...Object.values(STATE_NAMES), ...UNREPORTED_STATES]);
 
 export const listTransactions = defineApi({
   key: 66,
@@ -28,7 +28,7 @@ export const listTransactions = defineApi({
         unknownStateFilters: [],
         transactionStates: [],
       };
-    const listed = [...call.kafka.transactions.store.entries()].flatMap(({ transaction }) =>
+    const matchingTransactions = [...call.kafka.transactions.store.entries()].flatMap(({ transaction }) =>
       transaction !== undefined &&
       matchesFilters(request, transaction, call) &&
       matches(transaction.transactionalId)
@@ -37,8 +37,8 @@ export const listTransactions = defineApi({
     );
     return {
       errorCode: ERROR_CODES.NONE,
-      unknownStateFilters: stateFilters.filter((state) => !STATES.has(state)),
-      transactionStates: listed.map(({ transactionalId, producerId, state }) => ({
+      unknownStateFilters: stateFilters.filter((state) => !VALID_STATES.has(state)),
+      transactionStates: matchingTransactions.map(({ transactionalId, producerId, state }) => ({
         transactionalId,
         producerId,
         transactionState: STATE_NAMES[state],

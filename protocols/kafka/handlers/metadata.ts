@@ -25,7 +25,7 @@ export const metadata = defineApi({
   response: MetadataResponse,
   async handle(request, call): Promise<MetadataResponse> {
     const { cluster } = call.kafka.hub;
-    if (!isValid(request, call)) {
+    if (!isValidRequest(request, call)) {
       const topics = (request.topics ?? []).map((topic) => failure(call, topic, ERROR_CODES.INVALID_REQUEST));
       return { brokers: [], topics, errorCode: ERROR_CODES.INVALID_REQUEST };
     }
@@ -42,7 +42,7 @@ export const metadata = defineApi({
 });
 
 /** Each topic needs a name or, from version 12, an id. */
-function isValid({ topics }: MetadataRequest, call: Call): boolean {
+function isValidRequest({ topics }: MetadataRequest, call: Call): boolean {
   if (topics === null) return true;
   if (call.version < BY_ID_VERSION_MIN) return topics.every((topic) => topic.name !== null && !hasId(topic));
   return topics.every((topic) => topic.name !== null || hasId(topic));
@@ -50,17 +50,17 @@ function isValid({ topics }: MetadataRequest, call: Call): boolean {
 
 async function describeTopics(request: MetadataRequest, call: Call): Promise<TopicResult[]> {
   const { topics } = request;
-  const wantsAll = topics === null || (call.version === 0 && topics.length === 0);
-  if (wantsAll) {
+  const isAllTopics = topics === null || (call.version === 0 && topics.length === 0);
+  if (isAllTopics) {
     return call.kafka.hub.topics
       .list()
       .filter(({ name }) => allows(call, 'describe', 'topic', name))
       .map((topic) => withOperations(request, call, topicMetadata(call, topic)));
   }
   // As in Kafka, names are ignored if any topic is requested by id.
-  const requested = topics.some(hasId) ? topics.filter(hasId) : topics;
+  const requestedTopics = topics.some(hasId) ? topics.filter(hasId) : topics;
   const results: TopicResult[] = [];
-  for (const topic of distinct(requested))
+  for (const topic of distinctTopics(requestedTopics))
     results.push(withOperations(request, call, await describeTopic(request, call, topic)));
   return results;
 }
@@ -69,7 +69,7 @@ function hasId({ topicId }: TopicRequest): boolean {
   return topicId !== ZERO_UUID;
 }
 
-function distinct(topics: readonly TopicRequest[]): Iterable<TopicRequest> {
+function distinctTopics(topics: readonly TopicRequest[]): Iterable<TopicRequest> {
   return new Map(topics.map((topic) => [`${topic.topicId}/${topic.name ?? ''}`, topic])).values();
 }
 
@@ -124,6 +124,11 @@ function withOperations(request: MetadataRequest, call: Call, result: TopicResul
 
 function failure(call: Call, topic: TopicRequest, errorCode: ErrorCode): TopicResult {
   // The name is nullable only from version 12.
-  const isUnnamed = hasId(topic) && call.version >= BY_ID_VERSION_MIN;
-  return { errorCode, name: topic.name ?? (isUnnamed ? null : ''), topicId: topic.topicId, partitions: [] };
+  const allowsNullName = hasId(topic) && call.version >= BY_ID_VERSION_MIN;
+  return {
+    errorCode,
+    name: topic.name ?? (allowsNullName ? null : ''),
+    topicId: topic.topicId,
+    partitions: [],
+  };
 }

@@ -16,24 +16,24 @@ export const offsetCommit = defineApi({
   name: 'OffsetCommit',
   min: 2,
   max: 9,
-  overlaps: 'itself',
+  overlaps: 'same-api',
   request: OffsetCommitRequest,
   response: OffsetCommitResponse,
   handle(request, call): Outcome<OffsetCommitResponse> | Promise<OffsetCommitResponse> {
     const { groupId } = request;
     if (!authorize(call, 'read', 'group', groupId))
       return rejectCommit(request, ERROR_CODES.GROUP_AUTHORIZATION_FAILED);
-    const committed = commitOffsets(request, call, (identity, items) =>
+    const pendingResponse = commitOffsets(request, call, (identity, items) =>
       call.kafka.offsets.commit(groupId, identity, items),
     );
     const items = request.topics.flatMap(({ partitions }) => partitions);
     // A chunked commit blocks the connection, so that the next request cannot overtake a chunk.
-    if (items.length > COMMIT_CHUNK_ITEMS) return committed;
+    if (items.length > COMMIT_CHUNK_ITEMS) return pendingResponse;
     const metadataBytes = items.reduce(
       (sum, { committedMetadata }) => sum + (committedMetadata?.length ?? 0),
       0,
     );
     const heldBytes = items.length * ITEM_BYTES + metadataBytes;
-    return DeferredResponse.of(committed, (response) => response, { heldBytes });
+    return DeferredResponse.of(pendingResponse, (response) => response, { heldBytes });
   },
 });

@@ -21,14 +21,14 @@ export const offsetDelete = defineApi({
       partitions.map(({ partitionIndex }) => ({ topic: name, partition: partitionIndex })),
     );
     const errors = targets.map(({ topic, partition }) => checkPartition(call, topic, partition));
-    const valid = targets.filter((_target, index) => errors[index] === ERROR_CODES.NONE);
-    const deleted = await call.kafka.groupAdministration.deleteOffsets(groupId, valid);
-    if (typeof deleted === 'number') return failure(deleted);
+    const validTargets = targets.filter((_target, index) => errors[index] === ERROR_CODES.NONE);
+    const deleteResult = await call.kafka.groupAdministration.deleteOffsets(groupId, validTargets);
+    if (typeof deleteResult === 'number') return failure(deleteResult);
     let next = 0;
     const codes = errors.map((error) =>
-      error === ERROR_CODES.NONE ? (deleted[next++] ?? ERROR_CODES.UNKNOWN_SERVER_ERROR) : error,
+      error === ERROR_CODES.NONE ? (deleteResult[next++] ?? ERROR_CODES.UNKNOWN_SERVER_ERROR) : error,
     );
-    return { errorCode: ERROR_CODES.NONE, topics: topicsOf(request, codes) };
+    return { errorCode: ERROR_CODES.NONE, topics: buildTopicResults(request, codes) };
   },
 });
 
@@ -39,7 +39,7 @@ function checkPartition(call: Call, topic: string, partition: number): ErrorCode
     : ERROR_CODES.NONE;
 }
 
-function topicsOf(request: OffsetDeleteRequest, codes: readonly ErrorCode[]): TopicResult[] {
+function buildTopicResults(request: OffsetDeleteRequest, codes: readonly ErrorCode[]): TopicResult[] {
   let next = 0;
   return request.topics.map(({ name, partitions }) => ({
     name,

@@ -62,15 +62,17 @@ function fetchGroup(
   const errorCode = checkGroup(call, groupId, requester);
   if (errorCode !== ERROR_CODES.NONE) return groupError(call, groupId, topics, errorCode);
   if (topics === null) {
-    const all = [...offsets.all(groupId)].filter(([topic]) => allows(call, 'describe', 'topic', topic));
+    const visibleOffsets = [...offsets.all(groupId)].filter(([topic]) =>
+      allows(call, 'describe', 'topic', topic),
+    );
     return {
       groupId,
-      topics: all.map(([name, partitions]) => ({
+      topics: visibleOffsets.map(([name, partitions]) => ({
         name,
         partitions: [...partitions].map(([partition, committed]) =>
           isUnstable(call, groupId, name, partition, requester)
-            ? notFound(partition, ERROR_CODES.UNSTABLE_OFFSET_COMMIT)
-            : found(partition, committed),
+            ? noOffsetResult(partition, ERROR_CODES.UNSTABLE_OFFSET_COMMIT)
+            : offsetResult(partition, committed),
         ),
       })),
     };
@@ -96,11 +98,13 @@ function fetchTopic(
   return {
     name,
     partitions: partitionIndexes.map((partition) => {
-      if (!isAllowed) return notFound(partition, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED);
+      if (!isAllowed) return noOffsetResult(partition, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED);
       if (isUnstable(call, groupId, name, partition, requester))
-        return notFound(partition, ERROR_CODES.UNSTABLE_OFFSET_COMMIT);
+        return noOffsetResult(partition, ERROR_CODES.UNSTABLE_OFFSET_COMMIT);
       const committed = call.kafka.offsets.committed(groupId, name, partition);
-      return committed === undefined ? notFound(partition, ERROR_CODES.NONE) : found(partition, committed);
+      return committed === undefined
+        ? noOffsetResult(partition, ERROR_CODES.NONE)
+        : offsetResult(partition, committed);
     }),
   };
 }
@@ -124,12 +128,12 @@ function groupError(
   if (call.version >= GROUP_ERROR_VERSION_MIN) return { groupId, topics: [], errorCode };
   const results = (topics ?? []).map(({ name, partitionIndexes }) => ({
     name,
-    partitions: partitionIndexes.map((partition) => notFound(partition, errorCode)),
+    partitions: partitionIndexes.map((partition) => noOffsetResult(partition, errorCode)),
   }));
   return { groupId, topics: results, errorCode };
 }
 
-function found(partitionIndex: number, committed: CommittedOffset): TopicResult['partitions'][number] {
+function offsetResult(partitionIndex: number, committed: CommittedOffset): TopicResult['partitions'][number] {
   return {
     partitionIndex,
     committedOffset: committed.offset,
@@ -139,6 +143,6 @@ function found(partitionIndex: number, committed: CommittedOffset): TopicResult[
   };
 }
 
-function notFound(partitionIndex: number, errorCode: ErrorCode): TopicResult['partitions'][number] {
+function noOffsetResult(partitionIndex: number, errorCode: ErrorCode): TopicResult['partitions'][number] {
   return { partitionIndex, committedOffset: -1, committedLeaderEpoch: -1, metadata: '', errorCode };
 }

@@ -41,11 +41,11 @@ function lookUpEpoch(call: Call, topic: string, request: PartitionRequest): Part
   return {
     errorCode: ERROR_CODES.NONE,
     partition: request.partition,
-    ...endOf(partition, request.leaderEpoch),
+    ...findEpochEnd(partition, request.leaderEpoch),
   };
 }
 
-function endOf(
+function findEpochEnd(
   partition: Partition,
   epoch: number,
 ): { readonly leaderEpoch: number; readonly endOffset: number } {

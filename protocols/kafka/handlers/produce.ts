@@ -61,7 +61,7 @@ const ACKS: ReadonlyMap<number, Acks> = new Map([
 ]);
 /** First version that allows zstd (KIP-110). */
 const ZSTD_VERSION_MIN = 7;
-const IDS_SINCE_VERSION = 13;
+const TOPIC_IDS_SINCE_VERSION = 13;
 
 type PartitionData = ProduceRequest['topicData'][number]['partitionData'][number];
 type PartitionResult = ProduceResponse['responses'][number]['partitionResponses'][number];
@@ -69,7 +69,7 @@ type PartitionResult = ProduceResponse['responses'][number]['partitionResponses'
 type Acknowledgement = Published | AppendRejected;
 
 /** One partition of the request. Processing sets either `result` (an error) or `appended`. */
-interface Item {
+interface ProduceItem {
   /** Undefined for an unknown topic id. */
   readonly topic: string | undefined;
   readonly data: PartitionData;
@@ -87,8 +87,8 @@ interface Producer {
 
 /** An item that may be appended once its records are decompressed. */
 interface CheckedItem {
-  readonly work: ProduceState;
-  readonly item: Item;
+  readonly state: ProduceState;
+  readonly item: ProduceItem;
   readonly config: TopicConfig;
   readonly partition: Partition;
   readonly batch: RecordBatch;
@@ -98,7 +98,7 @@ interface CheckedItem {
 interface ProduceState {
   readonly request: ProduceRequest;
   readonly call: Call;
-  readonly items: readonly Item[];
+  readonly items: readonly ProduceItem[];
   /** Undefined if the request's value is invalid. */
   readonly acks: Acks | undefined;
   /** In append order. Consecutive appends that share a flush share an entry. */
@@ -115,7 +115,7 @@ export const produce = defineApi({
   name: 'Produce',
   min: 3,
   max: 13,
-  overlaps: 'itself',
+  overlaps: 'same-api',
   quotas: PRODUCER_QUOTAS,
   request: ProduceRequest,
   response: ProduceResponse,
@@ -126,13 +126,14 @@ function handleProduce(
   request: ProduceRequest,
   call: Call,
 ): Outcome<ProduceResponse> | Promise<Outcome<ProduceResponse>> {
-  const items: Item[] = [];
+  const items: ProduceItem[] = [];
   for (const { name, topicId, partitionData } of request.topicData) {
-    const topic = call.version >= IDS_SINCE_VERSION ? call.kafka.hub.topics.getById(topicId)?.name : name;
-    for (const data of partitionData) items.push(itemOf(topic, data));
+    const topic =
+      call.version >= TOPIC_IDS_SINCE_VERSION ? call.kafka.hub.topics.getById(topicId)?.name : name;
+    for (const data of partitionData) items.push(createItem(topic, data));
   }
   const acks = ACKS.get(request.acks);
-  const work: ProduceState = {
+  const state: ProduceState = {
     request,
     call,
     items,
@@ -143,28 +144,35 @@ function handleProduce(
     appendedRecords: 0,
     throttleTimeMs: 0,
   };
-  const added = call.version >= PRODUCE_VERSIONS.implicitAddSince ? addToTransaction(work) : undefined;
-  const processed = added === undefined ? processItems(work, 0) : added.then(() => processItems(work, 0));
-  return processed === undefined ? outcomeOf(work) : processed.then(() => outcomeOf(work));
+  const pendingAdd = call.version >= PRODUCE_VERSIONS.implicitAddSince ? addToTransaction(state) : undefined;
+  const pendingItems =
+    pendingAdd === undefined ? processItems(state, 0) : pendingAdd.then(() => processItems(state, 0));
+  return pendingItems === undefined
+    ? respondWhenAcknowledged(state)
+    : pendingItems.then(() => respondWhenAcknowledged(state));
 }
 
 /** Adds all new partitions to the transaction together, with a single coordinator write. */
-function addToTransaction(work: ProduceState): Promise<unknown> | undefined {
-  const { transactionalId } = work.request;
+function addToTransaction(state: ProduceState): Promise<unknown> | undefined {
+  const { transactionalId } = state.request;
   if (transactionalId === null) return undefined;
-  const additions: { readonly item: Item; readonly producer: Producer; readonly partition: Partition }[] = [];
-  for (const item of work.items) {
-    const topic = item.topic === undefined ? undefined : work.call.kafka.hub.topics.get(item.topic);
+  const additions: {
+    readonly item: ProduceItem;
+    readonly producer: Producer;
+    readonly partition: Partition;
+  }[] = [];
+  for (const item of state.items) {
+    const topic = item.topic === undefined ? undefined : state.call.kafka.hub.topics.get(item.topic);
     const partition = topic?.partitions[item.data.index];
-    const producer = transactionalProducerOf(item.data.records);
+    const producer = readTransactionalProducer(item.data.records);
     if (partition === undefined || producer === undefined || hasOpenTransaction(partition, producer))
       continue;
-    if (checkItem(work, item, topic, partition) === ERROR_CODES.NONE)
+    if (checkItem(state, item, topic, partition) === ERROR_CODES.NONE)
       additions.push({ item, producer, partition });
   }
   const [first] = additions;
   if (first === undefined) return undefined;
-  const { transactions } = work.call.kafka;
+  const { transactions } = state.call.kafka;
   // A request normally has one producer. Batches from any other are added separately.
   const isFirstProducer = ({ producer }: { readonly producer: Producer }): boolean =>
     producer.producerId === first.producer.producerId &&
@@ -173,12 +181,12 @@ function addToTransaction(work: ProduceState): Promise<unknown> | undefined {
     const partitions = group.map(({ partition: { topic, partition } }) => ({ topic, partition }));
     const code = await transactions.add({ transactionalId, ...producer }, partitions, 2);
     if (code !== ERROR_CODES.NONE)
-      for (const { item } of group) item.result = notInTransaction(work, item, code);
+      for (const { item } of group) item.result = transactionFailure(state, item, code);
   };
-  const others = additions.filter((addition) => !isFirstProducer(addition));
+  const otherAdditions = additions.filter((addition) => !isFirstProducer(addition));
   return Promise.all([
     add(first.producer, additions.filter(isFirstProducer)),
-    ...others.map((addition) => add(addition.producer, [addition])),
+    ...otherAdditions.map((addition) => add(addition.producer, [addition])),
   ]);
 }
 
@@ -190,24 +198,24 @@ function hasOpenTransaction(partition: Partition, { producerId, producerEpoch }:
   return partition.transactionStart(producerId, producerEpoch) >= 0;
 }
 
-async function appendVerified(checked: CheckedItem, recordBytes: Buffer): Promise<void> {
-  const { work, item, partition, batch } = checked;
+async function appendVerified(checkedItem: CheckedItem, recordBytes: Buffer): Promise<void> {
+  const { state, item, partition, batch } = checkedItem;
   const { producerId, producerEpoch } = batch;
-  const identity = { transactionalId: work.request.transactionalId ?? '', producerId, producerEpoch };
-  const [code] = await work.call.kafka.transactions.verify(identity, [partition]);
+  const identity = { transactionalId: state.request.transactionalId ?? '', producerId, producerEpoch };
+  const [code] = await state.call.kafka.transactions.verify(identity, [partition]);
   // Append synchronously after verification, so that no marker can come in between.
-  if (code === ERROR_CODES.NONE) append(checked, recordBytes);
-  else item.result = notInTransaction(work, item, code ?? ERROR_CODES.UNKNOWN_SERVER_ERROR);
+  if (code === ERROR_CODES.NONE) append(checkedItem, recordBytes);
+  else item.result = transactionFailure(state, item, code ?? ERROR_CODES.UNKNOWN_SERVER_ERROR);
 }
 
-function notInTransaction({ call }: ProduceState, item: Item, code: ErrorCode): PartitionResult {
+function transactionFailure({ call }: ProduceState, item: ProduceItem, code: ErrorCode): PartitionResult {
   const clientCode = producerErrorCode(code, call.version, PRODUCE_VERSIONS, ERROR_CODES.NOT_ENOUGH_REPLICAS);
   const message =
     clientCode === ERROR_CODES.INVALID_TXN_STATE ? 'Partition was not added to the transaction' : null;
   return failure(item, clientCode, message);
 }
 
-function itemOf(topic: string | undefined, data: PartitionData): Item {
+function createItem(topic: string | undefined, data: PartitionData): ProduceItem {
   return {
     topic,
     data,
@@ -219,58 +227,58 @@ function itemOf(topic: string | undefined, data: PartitionData): Item {
 }
 
 /** Processes items in order. Returns a promise only to wait for decompression, verification or backpressure. */
-function processItems(work: ProduceState, from: number): Promise<void> | undefined {
-  for (let index = from; index < work.items.length; index++) {
-    const pending = processItem(work, work.items[index] as Item);
-    if (pending !== undefined) return pending.then(() => processItems(work, index + 1));
+function processItems(state: ProduceState, startIndex: number): Promise<void> | undefined {
+  for (let index = startIndex; index < state.items.length; index++) {
+    const pending = processItem(state, state.items[index] as ProduceItem);
+    if (pending !== undefined) return pending.then(() => processItems(state, index + 1));
   }
   return undefined;
 }
 
-function processItem(work: ProduceState, item: Item): Promise<void> | undefined {
-  const { hub, settings } = work.call.kafka;
+function processItem(state: ProduceState, item: ProduceItem): Promise<void> | undefined {
+  const { hub, settings } = state.call.kafka;
   if (item.result !== undefined) return undefined;
   const topic = item.topic === undefined ? undefined : hub.topics.get(item.topic);
   const partition = topic?.partitions[item.data.index];
-  const problem = checkItem(work, item, topic, partition);
-  if (problem !== ERROR_CODES.NONE || topic === undefined || partition === undefined) {
-    item.result = failure(item, problem, null);
+  const errorCode = checkItem(state, item, topic, partition);
+  if (errorCode !== ERROR_CODES.NONE || topic === undefined || partition === undefined) {
+    item.result = failure(item, errorCode, null);
     return undefined;
   }
   try {
     const { config } = topic;
     const batch = validateBatch(item.data.records, { batchBytesMax: config.maxMessageBytes });
-    if (batch.compression === COMPRESSION.zstd && work.call.version < ZSTD_VERSION_MIN)
+    if (batch.compression === COMPRESSION.zstd && state.call.version < ZSTD_VERSION_MIN)
       throw new RecordsError('unsupported-compression', 'zstd requires Produce version 7 or later');
-    const checked: CheckedItem = { work, item, config, partition, batch };
+    const checkedItem: CheckedItem = { state, item, config, partition, batch };
     const recordBytes = decompressBatch(batch, settings.decompressedBytesMax);
-    if (recordBytes instanceof Promise || !needsNoVerification(checked)) {
+    if (recordBytes instanceof Promise || !needsNoVerification(checkedItem)) {
       return Promise.resolve(recordBytes)
         .then((decompressed) =>
-          needsNoVerification(checked)
-            ? append(checked, decompressed)
-            : appendVerified(checked, decompressed),
+          needsNoVerification(checkedItem)
+            ? append(checkedItem, decompressed)
+            : appendVerified(checkedItem, decompressed),
         )
-        .catch((error: unknown) => failItem(work, item, error));
+        .catch((error: unknown) => failItem(state, item, error));
     }
-    append(checked, recordBytes);
+    append(checkedItem, recordBytes);
   } catch (error) {
-    failItem(work, item, error);
+    failItem(state, item, error);
   }
-  return work.appendedBytes > settings.heldBytesMax ? awaitAcknowledgements(work) : undefined;
+  return state.appendedBytes > settings.heldBytesMax ? awaitAcknowledgements(state) : undefined;
 }
 
 /** Checks that do not require decoding the records. */
 function checkItem(
-  work: ProduceState,
-  item: Item,
+  state: ProduceState,
+  item: ProduceItem,
   topic: TopicView | undefined,
   partition: Partition | undefined,
 ): ErrorCode {
-  if (work.acks === undefined) return ERROR_CODES.INVALID_REQUIRED_ACKS;
-  if (!isTransactionAuthorized(work, item)) return ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
+  if (state.acks === undefined) return ERROR_CODES.INVALID_REQUIRED_ACKS;
+  if (!isTransactionAuthorized(state, item)) return ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
   if (item.topic === undefined) return ERROR_CODES.UNKNOWN_TOPIC_ID;
-  if (!authorize(work.call, 'write', 'topic', item.topic)) return ERROR_CODES.TOPIC_AUTHORIZATION_FAILED;
+  if (!authorize(state.call, 'write', 'topic', item.topic)) return ERROR_CODES.TOPIC_AUTHORIZATION_FAILED;
   if (topic?.internal === true) return ERROR_CODES.INVALID_TOPIC_EXCEPTION;
   if (topic === undefined || partition === undefined) return ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION;
   return ERROR_CODES.NONE;
@@ -278,7 +286,7 @@ function checkItem(
 
 /** Runs in the same tick as the append, because rules can change during decompression or verification. */
 function checkRecordAccess(
-  { work: { call }, item, partition, batch }: CheckedItem,
+  { state: { call }, item, partition, batch }: CheckedItem,
   recordBytes: Buffer,
 ): PartitionResult | undefined {
   const { access } = call.kafka.hub;
@@ -286,9 +294,9 @@ function checkRecordAccess(
   const code = ERROR_CODES.TOPIC_AUTHORIZATION_FAILED;
   if (!authorize(call, 'write', 'topic', partition.topic)) return failure(item, code, null);
   const guard = access.recordGuard(call.principal, partition.topic);
-  const forbidden = guard && findForbiddenTopic(guard, batch, recordBytes);
-  if (forbidden === undefined) return undefined;
-  access.denied(call.principal, 'write', 'mqtt', forbidden);
+  const forbiddenTopic = guard && findForbiddenTopic(guard, batch, recordBytes);
+  if (forbiddenTopic === undefined) return undefined;
+  access.denied(call.principal, 'write', 'mqtt', forbiddenTopic);
   return failure(
     item,
     code,
@@ -297,11 +305,11 @@ function checkRecordAccess(
 }
 
 /** Throws RecordsError, and appends nothing, if a record is invalid. */
-function append(checked: CheckedItem, recordBytes: Buffer): void {
-  const { work, item, config, partition, batch } = checked;
-  item.result = checkRecordAccess(checked, recordBytes);
+function append(checkedItem: CheckedItem, recordBytes: Buffer): void {
+  const { state, item, config, partition, batch } = checkedItem;
+  item.result = checkRecordAccess(checkedItem, recordBytes);
   if (item.result !== undefined) return;
-  const nowMs = work.call.kafka.hub.clock.now();
+  const nowMs = state.call.kafka.hub.clock.now();
   const isLogAppendTime = config.messageTimestampType === 'LogAppendTime';
   const logAppendTimeMs = isLogAppendTime ? nowMs : -1;
   const writeOptions: WriteOptions = {
@@ -310,7 +318,7 @@ function append(checked: CheckedItem, recordBytes: Buffer): void {
     latestTimestampMs: nowMs + config.messageTimestampAfterMaxMs,
     requireKeys: config.cleanupPolicy.startsWith('compact'),
   };
-  const options = batchOptionsOf(batch, recordBytes, work.acks ?? 'flushed', isLogAppendTime);
+  const options = batchOptionsOf(batch, recordBytes, state.acks ?? 'flushed', isLogAppendTime);
   const appended = partition.append(options, (writer) =>
     writeRecords(writer, batch, recordBytes, writeOptions),
   );
@@ -318,17 +326,17 @@ function append(checked: CheckedItem, recordBytes: Buffer): void {
     item.result = failure(item, APPEND_ERROR_CODES[appended.refused], appended.message);
     return;
   }
-  const { counters } = work.call.kafka;
-  work.appendedBytes += recordBytes.length;
+  const { counters } = state.call.kafka;
+  state.appendedBytes += recordBytes.length;
   if (appended.duplicate !== true) {
-    work.appendedRecords += batch.recordCount;
+    state.appendedRecords += batch.recordCount;
     counters.recordsAppended += batch.recordCount;
     counters.bytesAppended += item.data.records?.length ?? 0;
   }
   item.appended = appended;
   item.logAppendTimeMs = appended.duplicate === true ? appended.logAppendTimeMs : logAppendTimeMs;
-  item.acknowledgement = pushUnlessLast(work.acknowledgements, appended.acknowledged);
-  if (appended.settled !== undefined) pushUnlessLast(work.visibilityWaits, appended.settled);
+  item.acknowledgement = pushUnlessLast(state.acknowledgements, appended.acknowledged);
+  if (appended.settled !== undefined) pushUnlessLast(state.visibilityWaits, appended.settled);
 }
 
 /** Returns the index of `value`. */
@@ -338,15 +346,15 @@ function pushUnlessLast<T>(values: T[], value: T): number {
 }
 
 /** A transactional batch requires an authorized transactional id (KIP-98). */
-function isTransactionAuthorized({ request, call }: ProduceState, { data }: Item): boolean {
+function isTransactionAuthorized({ request, call }: ProduceState, { data }: ProduceItem): boolean {
   const { transactionalId } = request;
   return transactionalId === null
-    ? transactionalProducerOf(data.records) === undefined
+    ? readTransactionalProducer(data.records) === undefined
     : authorize(call, 'write', 'transactional-id', transactionalId);
 }
 
 /** Reads the producer from the header of a transactional batch that has not been validated yet. */
-function transactionalProducerOf(records: Buffer | null): Producer | undefined {
+function readTransactionalProducer(records: Buffer | null): Producer | undefined {
   if (records === null || records.length < BATCH_HEADER_BYTES || records[MAGIC_AT] !== MAGIC)
     return undefined;
   if ((records.readInt16BE(ATTRIBUTES_AT) & TRANSACTIONAL_BIT) === 0) return undefined;
@@ -356,9 +364,9 @@ function transactionalProducerOf(records: Buffer | null): Producer | undefined {
   };
 }
 
-async function awaitAcknowledgements(work: ProduceState): Promise<void> {
-  await Promise.all(work.acknowledgements);
-  work.appendedBytes = 0;
+async function awaitAcknowledgements(state: ProduceState): Promise<void> {
+  await Promise.all(state.acknowledgements);
+  state.appendedBytes = 0;
 }
 
 /** Charges the bytes as sent, including rejected batches, and returns the throttle time. */
@@ -368,36 +376,39 @@ function chargeQuota({ call, items, appendedRecords }: ProduceState): number {
 }
 
 /** Reuses a lone acknowledgement promise, so that requests sharing a flush are also responded to together. */
-function outcomeOf(work: ProduceState): Outcome<ProduceResponse> {
-  if (work.call.kafka.hub.quotas.active) work.throttleTimeMs = chargeQuota(work);
-  const { acknowledgements, visibilityWaits, appendedBytes } = work;
+function respondWhenAcknowledged(state: ProduceState): Outcome<ProduceResponse> {
+  if (state.call.kafka.hub.quotas.active) state.throttleTimeMs = chargeQuota(state);
+  const { acknowledgements, visibilityWaits, appendedBytes } = state;
   const [first] = acknowledgements;
-  if (first === undefined) return respond(work, []);
+  if (first === undefined) return respond(state, []);
   const settled = visibilityWaits.length > 1 ? Promise.all(visibilityWaits) : visibilityWaits[0];
   const options = { settled, heldBytes: appendedBytes };
   return acknowledgements.length === 1
-    ? DeferredResponse.of(first, (only) => respond(work, [only]), options)
-    : DeferredResponse.of(Promise.all(acknowledgements), (all) => respond(work, all), options);
+    ? DeferredResponse.of(first, (ack) => respond(state, [ack]), options)
+    : DeferredResponse.of(Promise.all(acknowledgements), (acks) => respond(state, acks), options);
 }
 
 function respond(
-  work: ProduceState,
+  state: ProduceState,
   acknowledgements: readonly Acknowledgement[],
 ): ProduceResponse | NoResponse {
-  const results = work.items.map((item) => resultOf(item, acknowledgements));
-  if (work.request.acks === 0)
+  const results = state.items.map((item) => buildPartitionResult(item, acknowledgements));
+  if (state.request.acks === 0)
     return results.some(({ errorCode }) => errorCode !== ERROR_CODES.NONE) ? CLOSE_CONNECTION : NO_RESPONSE;
   let next = 0;
   const responses: ProduceResponse['responses'][number][] = [];
-  for (const { name, topicId, partitionData } of work.request.topicData) {
+  for (const { name, topicId, partitionData } of state.request.topicData) {
     if (partitionData.length === 0) continue;
     responses.push({ name, topicId, partitionResponses: results.slice(next, next + partitionData.length) });
     next += partitionData.length;
   }
-  return { responses, throttleTimeMs: work.throttleTimeMs };
+  return { responses, throttleTimeMs: state.throttleTimeMs };
 }
 
-function resultOf(item: Item, acknowledgements: readonly Acknowledgement[]): PartitionResult {
+function buildPartitionResult(
+  item: ProduceItem,
+  acknowledgements: readonly Acknowledgement[],
+): PartitionResult {
   const { appended, result, logAppendTimeMs } = item;
   if (result !== undefined) return result;
   const acknowledgement = acknowledgements[item.acknowledgement];
@@ -408,8 +419,8 @@ function resultOf(item: Item, acknowledgements: readonly Acknowledgement[]): Par
   return { index: item.data.index, errorCode: ERROR_CODES.NONE, baseOffset, logAppendTimeMs, logStartOffset };
 }
 
-function failItem(work: ProduceState, item: Item, error: unknown): void {
-  const code = recordsErrorCode(work.call.kafka.hub, `Produce to ${item.topic}-${item.data.index}`, error);
+function failItem(state: ProduceState, item: ProduceItem, error: unknown): void {
+  const code = recordsErrorCode(state.call.kafka.hub, `Produce to ${item.topic}-${item.data.index}`, error);
   item.result =
     error instanceof RecordsError
       ? {
@@ -422,6 +433,6 @@ function failItem(work: ProduceState, item: Item, error: unknown): void {
       : failure(item, code, null);
 }
 
-function failure({ data }: Item, errorCode: ErrorCode, errorMessage: string | null): PartitionResult {
+function failure({ data }: ProduceItem, errorCode: ErrorCode, errorMessage: string | null): PartitionResult {
   return { index: data.index, errorCode, baseOffset: -1, errorMessage };
 }

@@ -12,7 +12,7 @@ export interface MemoryHolder {
 export class ConnectionMemory {
   readonly #bytesMax: () => number;
   /** Bytes per connection, ordered by when it last released memory or was first counted. */
-  readonly #held = new Map<MemoryHolder, number>();
+  readonly #bytesByHolder = new Map<MemoryHolder, number>();
   #totalBytes = 0;
 
   constructor(bytesMax: () => number) {
@@ -29,18 +29,18 @@ export class ConnectionMemory {
 
   /** Records a connection's current usage. Pass 0 when it closes. */
   set(holder: MemoryHolder, bytes: number): void {
-    const counted = bytes > EXEMPT_BYTES ? bytes : 0;
-    const before = this.#held.get(holder) ?? 0;
-    if (counted === before) return;
-    if (counted < before) this.#held.delete(holder);
-    if (counted > 0) this.#held.set(holder, counted);
-    this.#totalBytes += counted - before;
+    const countedBytes = bytes > EXEMPT_BYTES ? bytes : 0;
+    const previousBytes = this.#bytesByHolder.get(holder) ?? 0;
+    if (countedBytes === previousBytes) return;
+    if (countedBytes < previousBytes) this.#bytesByHolder.delete(holder);
+    if (countedBytes > 0) this.#bytesByHolder.set(holder, countedBytes);
+    this.#totalBytes += countedBytes - previousBytes;
     if (this.#totalBytes > this.#bytesMax()) this.#evict();
   }
 
   #evict(): void {
-    for (const [holder, bytes] of this.#held) {
-      this.#held.delete(holder);
+    for (const [holder, bytes] of this.#bytesByHolder) {
+      this.#bytesByHolder.delete(holder);
       this.#totalBytes -= bytes;
       holder.closeForMemoryPressure();
       if (this.#totalBytes <= this.#bytesMax()) return;

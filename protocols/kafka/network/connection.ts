@@ -80,7 +80,7 @@ interface DeferredGroup {
   heldBytes: number;
 }
 
-type CancelListener = (reason: 'gone' | 'stopping') => void;
+type CancelListener = (reason: 'disconnected' | 'stopping') => void;
 
 export class Connection {
   readonly #socket: Socket;
@@ -90,21 +90,21 @@ export class Connection {
   readonly #authentication: Authentication;
   readonly #throttle: Throttle;
   readonly #localEndpoint: { readonly host: string; readonly port: number };
-  readonly #slots: ResponseSlot[] = [];
+  readonly #responseQueue: ResponseSlot[] = [];
   /** Number of unsettled deferred responses per API. */
-  readonly #pending = new Map<Api, number>();
+  readonly #deferredCounts = new Map<Api, number>();
   /** The newest group of deferred responses. Requests that await the same promises join it. */
   #newestGroup: DeferredGroup | undefined;
   readonly #cancelListeners = new Set<CancelListener>();
   readonly #onCancel: Call['onCancel'] = (listener) => this.#addCancelListener(listener);
   /** A request whose header is decoded and that waits for earlier requests. */
-  #next: Request | undefined;
+  #nextRequest: Request | undefined;
   /** Callbacks to run once the socket's write buffer is empty. */
   #sentCallbacks: (() => void)[] = [];
   /** Bytes held by deferred responses. */
   #heldBytes = 0;
-  #isBusy = false;
-  #isPumping = false;
+  #isHandlerRunning = false;
+  #isDispatching = false;
   #isFlushScheduled = false;
   #isDraining = false;
   #isClosed = false;
@@ -125,21 +125,21 @@ export class Connection {
     });
     this.#throttle = new Throttle(kafka.hub, () => {
       this.#lastActivityMs = this.#hub.clock.monotonic();
-      this.#pump();
+      this.#dispatchRequests();
     });
     this.#localEndpoint = { host: plainAddress(socket.localAddress), port: socket.localPort ?? 0 };
     this.#lastActivityMs = kafka.hub.clock.monotonic();
     socket.on('data', (chunk: Buffer) => {
       this.#lastActivityMs = this.#hub.clock.monotonic();
       this.#frames.push(chunk);
-      this.#pump();
+      this.#dispatchRequests();
       this.#reportMemory();
     });
     socket.on('drain', () => {
       this.#runSentCallbacks();
       this.#reportMemory();
       this.#lastActivityMs = this.#hub.clock.monotonic();
-      this.#pump();
+      this.#dispatchRequests();
     });
     socket.on('error', (error) => this.#log('kafka-connection-failed', { reason: error.message }));
     socket.on('close', () => this.#onClose());
@@ -147,7 +147,7 @@ export class Connection {
 
   /** Time of the last activity; undefined while a request is in flight or the connection is muted. */
   get idleSinceMs(): number | undefined {
-    return this.#slots.length > 0 || this.#isBusy || this.#throttle.isMuted
+    return this.#responseQueue.length > 0 || this.#isHandlerRunning || this.#throttle.isMuted
       ? undefined
       : this.#lastActivityMs;
   }
@@ -159,7 +159,7 @@ export class Connection {
     this.#socket.pause();
     this.#throttle.close();
     this.#cancelWaits('stopping');
-    this.#pump();
+    this.#dispatchRequests();
   }
 
   /** Closes immediately, discarding in-flight requests. */
@@ -172,7 +172,7 @@ export class Connection {
   closeIfRevoked(): void {
     if (this.#authentication.revalidate()) return;
     const close = (): void => this.abort('login revoked');
-    if (this.#isBusy) this.#hub.clock.setTimer(REVOCATION_GRACE_MS, close);
+    if (this.#isHandlerRunning) this.#hub.clock.setTimer(REVOCATION_GRACE_MS, close);
     else close();
   }
 
@@ -180,18 +180,22 @@ export class Connection {
     this.#fail('connection memory limit exceeded by incomplete requests or unread responses');
   }
 
-  #pump(): void {
-    if (this.#isPumping || this.#isClosed) return;
-    this.#isPumping = true;
-    while (!this.#isBusy && this.#hasCapacity()) {
-      this.#next ??= this.#decodeNext();
-      if (this.#next === undefined || !this.#mayStart(this.#next.api) || this.#waitsForQuota(this.#next))
+  #dispatchRequests(): void {
+    if (this.#isDispatching || this.#isClosed) return;
+    this.#isDispatching = true;
+    while (!this.#isHandlerRunning && this.#hasCapacity()) {
+      this.#nextRequest ??= this.#decodeNext();
+      if (
+        this.#nextRequest === undefined ||
+        !this.#mayStart(this.#nextRequest.api) ||
+        this.#waitsForQuota(this.#nextRequest)
+      )
         break;
-      const request = this.#next;
-      this.#next = undefined;
+      const request = this.#nextRequest;
+      this.#nextRequest = undefined;
       this.#dispatch(request);
     }
-    this.#isPumping = false;
+    this.#isDispatching = false;
     if (this.#isClosed) return;
     if (this.#isDraining) this.#endIfDrained();
     else this.#applyBackpressure();
@@ -203,15 +207,15 @@ export class Connection {
       !this.#isClosed &&
       this.#authentication.failure === undefined &&
       !this.#throttle.isMuted &&
-      this.#slots.length < unansweredRequestsMax &&
+      this.#responseQueue.length < unansweredRequestsMax &&
       this.#heldBytes < heldBytesMax &&
       this.#socket.writableLength < writeBacklogBytesMax
     );
   }
 
   #mayStart(api: Api): boolean {
-    for (const pending of this.#pending.keys()) {
-      if ((pending === api) !== (pending.overlaps === 'itself')) return false;
+    for (const pendingApi of this.#deferredCounts.keys()) {
+      if ((pendingApi === api) !== (pendingApi.overlaps === 'same-api')) return false;
     }
     return true;
   }
@@ -228,13 +232,13 @@ export class Connection {
 
   #applyBackpressure(): void {
     const bytesMax = this.#authentication.isComplete ? READ_AHEAD_BYTES_MAX : LOGIN_BYTES_MAX;
-    const isAhead = this.#frames.heldBytes >= bytesMax && (this.#isBlocked() || this.#isBusy);
-    if (isAhead && !this.#socket.isPaused()) this.#socket.pause();
-    else if (!isAhead && this.#socket.isPaused()) this.#socket.resume();
+    const shouldPause = this.#frames.heldBytes >= bytesMax && (this.#isBlocked() || this.#isHandlerRunning);
+    if (shouldPause && !this.#socket.isPaused()) this.#socket.pause();
+    else if (!shouldPause && this.#socket.isPaused()) this.#socket.resume();
   }
 
   #isBlocked(): boolean {
-    return this.#next !== undefined || !this.#hasCapacity();
+    return this.#nextRequest !== undefined || !this.#hasCapacity();
   }
 
   /** Returns undefined if the next request is incomplete, or is invalid and closed the connection. */
@@ -263,7 +267,7 @@ export class Connection {
     return undefined;
   }
 
-  #call(header: RequestHeader): Call {
+  #createCall(header: RequestHeader): Call {
     return {
       kafka: this.#options.kafka,
       version: header.apiVersion,
@@ -290,19 +294,19 @@ export class Connection {
       result: undefined,
       onSent: undefined,
     };
-    this.#slots.push(slot);
+    this.#responseQueue.push(slot);
     try {
-      const outcome = api.handle(body, this.#call(header));
+      const outcome = api.handle(body, this.#createCall(header));
       if (!(outcome instanceof Promise)) {
         this.#onHandled(api, slot, outcome);
         return;
       }
-      this.#isBusy = true;
+      this.#isHandlerRunning = true;
       void outcome.then(
         (result) => {
-          this.#isBusy = false;
+          this.#isHandlerRunning = false;
           this.#onHandled(api, slot, result);
-          this.#pump();
+          this.#dispatchRequests();
         },
         (error: unknown) => this.#failWith(error, api.name),
       );
@@ -321,15 +325,15 @@ export class Connection {
     }
     slot.onSent = deferred.onSent;
     this.#heldBytes += deferred.heldBytes;
-    this.#pending.set(api, (this.#pending.get(api) ?? 0) + 1);
+    this.#deferredCounts.set(api, (this.#deferredCounts.get(api) ?? 0) + 1);
     const group = this.#groupFor(api, deferred);
     group.slots.push(slot);
     group.heldBytes += deferred.heldBytes;
   }
 
   #groupFor(api: Api, { ready, settled }: DeferredResponse<unknown>): DeferredGroup {
-    const latest = this.#newestGroup;
-    if (latest?.ready === ready && latest.settled === settled) return latest;
+    const newestGroup = this.#newestGroup;
+    if (newestGroup?.ready === ready && newestGroup.settled === settled) return newestGroup;
     const group: DeferredGroup = { api, ready, settled, slots: [], heldBytes: 0 };
     this.#newestGroup = group;
     const fail = (error: unknown): void => this.#failWith(error, api.name);
@@ -352,9 +356,9 @@ export class Connection {
     if (this.#newestGroup === group) this.#newestGroup = undefined;
     const { api, slots, heldBytes } = group;
     this.#heldBytes -= heldBytes;
-    const remaining = (this.#pending.get(api) ?? 0) - slots.length;
-    if (remaining > 0) this.#pending.set(api, remaining);
-    else this.#pending.delete(api);
+    const remaining = (this.#deferredCounts.get(api) ?? 0) - slots.length;
+    if (remaining > 0) this.#deferredCounts.set(api, remaining);
+    else this.#deferredCounts.delete(api);
     // The flush also dispatches the requests that this group blocked.
     this.#scheduleFlush();
   }
@@ -370,33 +374,33 @@ export class Connection {
     this.#isFlushScheduled = false;
     if (this.#isClosed) return;
     const { writer } = this.#options;
-    let written = 0;
-    let isHangingUp = false;
+    let writtenCount = 0;
+    let shouldClose = false;
     try {
       const nowMs = this.#hub.clock.monotonic();
-      for (const slot of this.#slots) {
+      for (const slot of this.#responseQueue) {
         const { write, isReady, correlationId, result, timings, startedAtMs } = slot;
         if (!isReady || write === undefined) break;
-        isHangingUp = write(writer, correlationId, result) === CLOSE_CONNECTION;
-        if (isHangingUp) break;
+        shouldClose = write(writer, correlationId, result) === CLOSE_CONNECTION;
+        if (shouldClose) break;
         timings.observe((nowMs - startedAtMs) / 1000);
         if (slot.onSent !== undefined) this.#sentCallbacks.push(slot.onSent);
-        written++;
+        writtenCount++;
       }
     } catch (error) {
       writer.rewind(0);
       this.#failWith(error, 'response');
       return;
     }
-    this.#slots.splice(0, written);
+    this.#responseQueue.splice(0, writtenCount);
     if (writer.length > 0) this.#writeResponses();
     if (this.#sentCallbacks.length > 0 && this.#socket.writableLength === 0)
       setImmediate(() => this.#runSentCallbacks());
     this.#reportMemory();
     const { failure } = this.#authentication;
-    if (isHangingUp || (failure !== undefined && this.#slots.length === 0))
-      this.#hangUp(failure ?? 'a produce request with acks=0 failed');
-    this.#pump();
+    if (shouldClose || (failure !== undefined && this.#responseQueue.length === 0))
+      this.#closeAfterWrites(failure ?? 'a produce request with acks=0 failed');
+    this.#dispatchRequests();
   }
 
   #writeResponses(): void {
@@ -418,13 +422,14 @@ export class Connection {
 
   #runSentCallbacks(): void {
     if (this.#sentCallbacks.length === 0 || this.#socket.writableLength > 0) return;
-    const due = this.#sentCallbacks;
+    const callbacks = this.#sentCallbacks;
     this.#sentCallbacks = [];
-    for (const callback of due) callback();
+    for (const callback of callbacks) callback();
   }
 
   #endIfDrained(): void {
-    const isDone = this.#slots.length === 0 && this.#next === undefined && !this.#isBusy;
+    const isDone =
+      this.#responseQueue.length === 0 && this.#nextRequest === undefined && !this.#isHandlerRunning;
     if (!isDone || this.#socket.writableEnded) return;
     this.#socket.end();
     // Discard further input. Closing with unread bytes would reset the connection, and the client would lose the last
@@ -434,7 +439,7 @@ export class Connection {
   }
 
   /** Closes after the buffered responses are sent. */
-  #hangUp(reason: string): void {
+  #closeAfterWrites(reason: string): void {
     this.#log('kafka-connection-closed', { reason });
     this.#isClosed = true;
     this.#socket.removeAllListeners('data');
@@ -468,16 +473,16 @@ export class Connection {
     this.#options.memory.set(this, 0);
     this.#authentication.close();
     this.#throttle.close();
-    this.#cancelWaits('gone');
-    this.#slots.length = 0;
+    this.#cancelWaits('disconnected');
+    this.#responseQueue.length = 0;
     this.#sentCallbacks = [];
-    this.#next = undefined;
+    this.#nextRequest = undefined;
     this.#options.onClosed(this);
   }
 
   #addCancelListener(listener: CancelListener): () => void {
     if (this.#isClosed || this.#isDraining) {
-      const reason = this.#isClosed ? 'gone' : 'stopping';
+      const reason = this.#isClosed ? 'disconnected' : 'stopping';
       queueMicrotask(() => listener(reason));
       return () => {};
     }
@@ -485,7 +490,7 @@ export class Connection {
     return () => this.#cancelListeners.delete(listener);
   }
 
-  #cancelWaits(reason: 'gone' | 'stopping'): void {
+  #cancelWaits(reason: 'disconnected' | 'stopping'): void {
     const listeners = [...this.#cancelListeners];
     this.#cancelListeners.clear();
     for (const listener of listeners) listener(reason);

@@ -29,7 +29,7 @@ import {
 
 const ARENA_BYTES = 256 * 1024;
 /** A larger arena is freed on `reset`, so that one large response does not pin memory. */
-const ARENA_BYTES_KEPT = 8 * 1024 * 1024;
+const RETAINED_ARENA_BYTES_MAX = 8 * 1024 * 1024;
 /** Below this a loop over bytes is cheaper than the call of copyWithin. */
 const LOOP_COPY_BYTES = 32;
 const VARINT_BYTES_MAX = 5;
@@ -72,13 +72,13 @@ export interface RecordSlices {
 
 export class BatchEncoder {
   #arena: Buffer = Buffer.allocUnsafeSlow(ARENA_BYTES);
-  /** Output occupies [0, #at) and the staged source [#stagedStart, end). */
-  #at = 0;
+  /** Output occupies [0, #position) and the staged source [#stagedStart, end). */
+  #position = 0;
   #stagedStart = ARENA_BYTES;
   /** Position in the arena of position 0 of the source. */
-  #shift = 0;
+  #sourceBase = 0;
   /** The source, if it is read in place instead of staged. */
-  #borrowed: Buffer | undefined;
+  #borrowedSource: Buffer | undefined;
 
   #batchStart = 0;
   #baseOffset = 0;
@@ -88,46 +88,46 @@ export class BatchEncoder {
 
   /** Discards the output and invalidates all slices. */
   reset(): void {
-    if (this.#arena.length > ARENA_BYTES_KEPT) this.#arena = Buffer.allocUnsafeSlow(ARENA_BYTES);
-    this.#at = 0;
-    this.#borrowed = undefined;
+    if (this.#arena.length > RETAINED_ARENA_BYTES_MAX) this.#arena = Buffer.allocUnsafeSlow(ARENA_BYTES);
+    this.#position = 0;
+    this.#borrowedSource = undefined;
     this.#stagedStart = this.#arena.length;
   }
 
   /** Bytes of output since `reset`. */
   get length(): number {
-    return this.#at;
+    return this.#position;
   }
 
   /** The output from `start` on, valid until `reset`. */
   slice(start: number): Buffer {
-    return this.#arena.subarray(start, this.#at);
+    return this.#arena.subarray(start, this.#position);
   }
 
   /** Makes `bytes[start, end)` the source; positions given from now on are positions in `bytes`. */
   stage(bytes: Buffer, start: number, end: number): void {
     const byteLength = end - start;
-    this.#borrowed = undefined;
+    this.#borrowedSource = undefined;
     this.#stagedStart = this.#arena.length;
     // An encoded batch is about as long as its source.
-    if (this.#at + 2 * byteLength > this.#arena.length) {
-      this.#replaceArena(Math.max(2 * this.#arena.length, this.#at + 3 * byteLength));
+    if (this.#position + 2 * byteLength > this.#arena.length) {
+      this.#replaceArena(Math.max(2 * this.#arena.length, this.#position + 3 * byteLength));
     }
     this.#stagedStart = this.#arena.length - byteLength;
     this.#arena.set(bytes.subarray(start, end), this.#stagedStart);
-    this.#shift = this.#stagedStart - start;
+    this.#sourceBase = this.#stagedStart - start;
   }
 
   /** Makes `bytes` the source without copying it. Cheaper than {@link stage} when only a small part is encoded. */
   borrow(bytes: Buffer): void {
-    this.#borrowed = bytes;
+    this.#borrowedSource = bytes;
     this.#stagedStart = this.#arena.length;
   }
 
   startBatch(baseOffset: number): void {
-    this.#ensure(BATCH_HEADER_BYTES);
-    this.#batchStart = this.#at;
-    this.#at += BATCH_HEADER_BYTES;
+    this.#ensureCapacity(BATCH_HEADER_BYTES);
+    this.#batchStart = this.#position;
+    this.#position += BATCH_HEADER_BYTES;
     this.#baseOffset = baseOffset;
     this.#recordCount = 0;
     this.#baseTimestampMs = NO_TIMESTAMP;
@@ -163,63 +163,63 @@ export class BatchEncoder {
       valueBytes +
       varintByteLength(headerCount) +
       headersByteLength;
-    if (this.#at + varintByteLength(byteLength) + byteLength > lengthMax) return false;
+    if (this.#position + varintByteLength(byteLength) + byteLength > lengthMax) return false;
     this.#recordCount++;
     if (timestampMs > this.#maxTimestampMs) this.#maxTimestampMs = timestampMs;
-    this.#ensure(byteLength + VARINT_BYTES_MAX);
+    this.#ensureCapacity(byteLength + VARINT_BYTES_MAX);
 
     const arena = this.#arena;
-    let at = writeVarint(arena, this.#at, byteLength);
-    arena[at++] = 0; // record attributes: none are defined
-    at = writeVarlong(arena, at, timestampDelta);
-    at = writeVarint(arena, at, offsetDelta);
-    at = writeVarint(arena, at, keyLength);
-    if (keyBytes > 0) at = this.#copySource(at, keyStart, keyBytes);
-    at = writeVarint(arena, at, valueLength);
-    if (valueBytes > 0) at = this.#copySource(at, valueStart, valueBytes);
-    this.#at = writeVarint(arena, at, headerCount);
+    let position = writeVarint(arena, this.#position, byteLength);
+    arena[position++] = 0; // record attributes: none are defined
+    position = writeVarlong(arena, position, timestampDelta);
+    position = writeVarint(arena, position, offsetDelta);
+    position = writeVarint(arena, position, keyLength);
+    if (keyBytes > 0) position = this.#copySource(position, keyStart, keyBytes);
+    position = writeVarint(arena, position, valueLength);
+    if (valueBytes > 0) position = this.#copySource(position, valueStart, valueBytes);
+    this.#position = writeVarint(arena, position, headerCount);
     return true;
   }
 
   /** Writes a transaction marker (KIP-98). */
-  controlRecord(offset: number, timestampMs: number, aborts: boolean, coordinatorEpoch: number): void {
+  controlRecord(offset: number, timestampMs: number, isAbort: boolean, coordinatorEpoch: number): void {
     this.#recordCount++;
     this.#baseTimestampMs = timestampMs;
     this.#maxTimestampMs = timestampMs;
     const offsetDelta = offset - this.#baseOffset;
     const byteLength = CONTROL_RECORD_BYTES - 1 + varintByteLength(offsetDelta);
-    this.#ensure(byteLength + VARINT_BYTES_MAX);
+    this.#ensureCapacity(byteLength + VARINT_BYTES_MAX);
     const arena = this.#arena;
-    let at = writeVarint(arena, this.#at, byteLength);
-    arena[at++] = 0; // record attributes: none are defined
-    at = writeVarlong(arena, at, 0);
-    at = writeVarint(arena, at, offsetDelta);
-    at = writeVarint(arena, at, CONTROL_KEY_BYTES);
-    putInt16(arena, at, CONTROL_VERSION);
-    putInt16(arena, at + 2, aborts ? CONTROL_TYPE_ABORT : CONTROL_TYPE_COMMIT);
-    at = writeVarint(arena, at + CONTROL_KEY_BYTES, CONTROL_VALUE_BYTES);
-    putInt16(arena, at, CONTROL_VERSION);
-    putInt32(arena, at + 2, coordinatorEpoch);
-    this.#at = writeVarint(arena, at + CONTROL_VALUE_BYTES, 0);
+    let position = writeVarint(arena, this.#position, byteLength);
+    arena[position++] = 0; // record attributes: none are defined
+    position = writeVarlong(arena, position, 0);
+    position = writeVarint(arena, position, offsetDelta);
+    position = writeVarint(arena, position, CONTROL_KEY_BYTES);
+    putInt16(arena, position, CONTROL_VERSION);
+    putInt16(arena, position + 2, isAbort ? CONTROL_TYPE_ABORT : CONTROL_TYPE_COMMIT);
+    position = writeVarint(arena, position + CONTROL_KEY_BYTES, CONTROL_VALUE_BYTES);
+    putInt16(arena, position, CONTROL_VERSION);
+    putInt32(arena, position + 2, coordinatorEpoch);
+    this.#position = writeVarint(arena, position + CONTROL_VALUE_BYTES, 0);
   }
 
   header(nameStart: number, nameEnd: number, valueStart: number, valueEnd: number): void {
     const arena = this.#arena;
     const nameBytes = nameEnd - nameStart;
-    let at = writeVarint(arena, this.#at, nameBytes);
-    at = this.#copySource(at, nameStart, nameBytes);
+    let position = writeVarint(arena, this.#position, nameBytes);
+    position = this.#copySource(position, nameStart, nameBytes);
     if (valueStart < 0) {
-      this.#at = writeVarint(arena, at, -1);
+      this.#position = writeVarint(arena, position, -1);
     } else {
       const valueBytes = valueEnd - valueStart;
-      at = writeVarint(arena, at, valueBytes);
-      this.#at = this.#copySource(at, valueStart, valueBytes);
+      position = writeVarint(arena, position, valueBytes);
+      this.#position = this.#copySource(position, valueStart, valueBytes);
     }
   }
 
   /** Appends a copy of earlier output, to reuse a previous record's headers. */
   repeat(start: number, byteLength: number): void {
-    this.#at = move(this.#arena, this.#at, start, byteLength);
+    this.#position = move(this.#arena, this.#position, start, byteLength);
   }
 
   /** @param lastOffset the last offset that the batch covers, even if that record was compacted away */
@@ -227,7 +227,7 @@ export class BatchEncoder {
     const arena = this.#arena;
     const start = this.#batchStart;
     putInt64(arena, start + BASE_OFFSET_AT, this.#baseOffset);
-    putInt32(arena, start + BATCH_LENGTH_AT, this.#at - start - LEADER_EPOCH_AT);
+    putInt32(arena, start + BATCH_LENGTH_AT, this.#position - start - LEADER_EPOCH_AT);
     putInt32(arena, start + LEADER_EPOCH_AT, attributes.leaderEpoch);
     arena[start + MAGIC_AT] = MAGIC;
     putInt16(arena, start + ATTRIBUTES_AT, attributeBits(attributes));
@@ -238,35 +238,36 @@ export class BatchEncoder {
     putInt16(arena, start + PRODUCER_EPOCH_AT, attributes.producerEpoch);
     putInt32(arena, start + BASE_SEQUENCE_AT, attributes.baseSequence);
     putInt32(arena, start + RECORD_COUNT_AT, this.#recordCount);
-    putInt32(arena, start + CRC_AT, crc32c(arena, undefined, start + ATTRIBUTES_AT, this.#at));
+    putInt32(arena, start + CRC_AT, crc32c(arena, undefined, start + ATTRIBUTES_AT, this.#position));
   }
 
   /** Removes the batch begun by the last {@link startBatch} from the output. */
   discardBatch(): void {
-    this.#at = this.#batchStart;
+    this.#position = this.#batchStart;
   }
 
-  #copySource(at: number, start: number, byteLength: number): number {
-    if (this.#borrowed === undefined) return move(this.#arena, at, start + this.#shift, byteLength);
-    return at + this.#borrowed.copy(this.#arena, at, start, start + byteLength);
+  #copySource(position: number, start: number, byteLength: number): number {
+    if (this.#borrowedSource === undefined)
+      return move(this.#arena, position, start + this.#sourceBase, byteLength);
+    return position + this.#borrowedSource.copy(this.#arena, position, start, start + byteLength);
   }
 
-  #ensure(byteLength: number): void {
-    if (this.#at + byteLength > this.#stagedStart) {
+  #ensureCapacity(byteLength: number): void {
+    if (this.#position + byteLength > this.#stagedStart) {
       this.#replaceArena(2 * this.#arena.length + byteLength);
     }
   }
 
   /** A new arena; output keeps its positions, the staged source moves to the new end. */
   #replaceArena(byteLength: number): void {
-    const old = this.#arena;
-    const grown = Buffer.allocUnsafeSlow(Math.max(ARENA_BYTES, byteLength));
-    const stagedStart = grown.length - (old.length - this.#stagedStart);
-    grown.set(old.subarray(0, this.#at));
-    grown.set(old.subarray(this.#stagedStart), stagedStart);
-    this.#shift += stagedStart - this.#stagedStart;
+    const oldArena = this.#arena;
+    const newArena = Buffer.allocUnsafeSlow(Math.max(ARENA_BYTES, byteLength));
+    const stagedStart = newArena.length - (oldArena.length - this.#stagedStart);
+    newArena.set(oldArena.subarray(0, this.#position));
+    newArena.set(oldArena.subarray(this.#stagedStart), stagedStart);
+    this.#sourceBase += stagedStart - this.#stagedStart;
     this.#stagedStart = stagedStart;
-    this.#arena = grown;
+    this.#arena = newArena;
   }
 }
 
@@ -286,29 +287,29 @@ function attributeBits(attributes: BatchAttributes): number {
 /** Looked up once: a lookup through a Buffer's prototypes is a quarter of what a move of 100 bytes costs. */
 const { copyWithin } = Uint8Array.prototype;
 
-function move(arena: Buffer, at: number, from: number, byteLength: number): number {
+function move(arena: Buffer, position: number, from: number, byteLength: number): number {
   if (byteLength >= LOOP_COPY_BYTES) {
-    copyWithin.call(arena, at, from, from + byteLength);
-    return at + byteLength;
+    copyWithin.call(arena, position, from, from + byteLength);
+    return position + byteLength;
   }
-  for (let index = 0; index < byteLength; index++) arena[at + index] = arena[from + index]!;
-  return at + byteLength;
+  for (let index = 0; index < byteLength; index++) arena[position + index] = arena[from + index]!;
+  return position + byteLength;
 }
 
-function putInt16(arena: Buffer, at: number, value: number): void {
-  arena[at] = value >> 8;
-  arena[at + 1] = value;
+function putInt16(arena: Buffer, position: number, value: number): void {
+  arena[position] = value >> 8;
+  arena[position + 1] = value;
 }
 
-function putInt32(arena: Buffer, at: number, value: number): void {
-  arena[at] = value >>> 24;
-  arena[at + 1] = value >>> 16;
-  arena[at + 2] = value >>> 8;
-  arena[at + 3] = value;
+function putInt32(arena: Buffer, position: number, value: number): void {
+  arena[position] = value >>> 24;
+  arena[position + 1] = value >>> 16;
+  arena[position + 2] = value >>> 8;
+  arena[position + 3] = value;
 }
 
-function putInt64(arena: Buffer, at: number, value: number): void {
+function putInt64(arena: Buffer, position: number, value: number): void {
   const high = Math.floor(value / TWO_TO_32);
-  putInt32(arena, at, high);
-  putInt32(arena, at + 4, value - high * TWO_TO_32);
+  putInt32(arena, position, high);
+  putInt32(arena, position + 4, value - high * TWO_TO_32);
 }

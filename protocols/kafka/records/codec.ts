@@ -12,13 +12,13 @@ export class Codec<Native> {
     this.#load = load;
   }
 
-  run(work: (native: Native) => Buffer | Promise<Buffer>): Buffer | Promise<Buffer> {
+  run(decompress: (native: Native) => Buffer | Promise<Buffer>): Buffer | Promise<Buffer> {
     const native = this.#native;
-    if (native !== undefined) return runCodec(this.#name, () => work(native));
-    return this.#loaded().then((loaded) => runCodec(this.#name, () => work(loaded)));
+    if (native !== undefined) return runCodec(this.#name, () => decompress(native));
+    return this.#loadNative().then((loadedModule) => runCodec(this.#name, () => decompress(loadedModule)));
   }
 
-  async #loaded(): Promise<Native> {
+  async #loadNative(): Promise<Native> {
     try {
       this.#native = await this.#load();
       return this.#native;

@@ -14,9 +14,12 @@ export function checkOutputBytes(outputBytes: number, outputBytesMax: number): v
 }
 
 /** Runs a codec and converts its errors to RecordsError. */
-export function runCodec(codec: string, run: () => Buffer | Promise<Buffer>): Buffer | Promise<Buffer> {
+export function runCodec(
+  codec: string,
+  decompress: () => Buffer | Promise<Buffer>,
+): Buffer | Promise<Buffer> {
   try {
-    const output = run();
+    const output = decompress();
     if (!(output instanceof Promise)) return output;
     return output.catch((cause: unknown) => {
       throw toRecordsError(codec, cause);

@@ -7,7 +7,7 @@ import type { BatchEncoder } from './batch-encoder.ts';
 export const SKIP_BYTES = 256 * 1024;
 const OFFSET_DELTA_MAX = 0x7fff_ffff;
 
-const NO_IDENTITY = {
+const EMPTY_BATCH_ATTRIBUTES = {
   leaderEpoch: -1,
   isLogAppendTime: false,
   isTransactional: false,
@@ -33,5 +33,5 @@ export function hasRecordFrom(cursor: RecordCursor, range: RecordRange, fromOffs
 /** Encodes an empty batch that advances the consumer over [fromOffset, toOffset). */
 export function encodeEmptyRange(encoder: BatchEncoder, fromOffset: number, toOffset: number): void {
   encoder.startBatch(fromOffset);
-  encoder.endBatch(Math.min(toOffset - 1, fromOffset + OFFSET_DELTA_MAX), NO_IDENTITY);
+  encoder.endBatch(Math.min(toOffset - 1, fromOffset + OFFSET_DELTA_MAX), EMPTY_BATCH_ATTRIBUTES);
 }

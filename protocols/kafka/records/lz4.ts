@@ -27,7 +27,7 @@ const CONTENT_SIZE_BIT = 0x08;
 const CONTENT_CHECKSUM_BIT = 0x04;
 /** A reserved bit and the dictionary bit: Kafka has neither. */
 const UNSUPPORTED_BITS = 0x03;
-const STORED_BIT = 0x8000_0000;
+const UNCOMPRESSED_BIT = 0x8000_0000;
 
 interface Frame {
   readonly headerChecksumAt: number;
@@ -38,7 +38,7 @@ interface Frame {
 
 export function decompressLz4(section: Buffer, outputBytesMax: number): Buffer | Promise<Buffer> {
   const frame = readFrameHeader(section);
-  const outputBytes = boundOutput(section, frame, outputBytesMax);
+  const outputBytes = outputUpperBound(section, frame, outputBytesMax);
   checkOutputBytes(outputBytes, outputBytesMax);
   const input = fixHeaderChecksum(section, frame);
   return LZ4.run((native) =>
@@ -68,30 +68,32 @@ function readFrameHeader(section: Buffer): Frame {
 }
 
 /** Returns an upper bound on the output. A block is measured exactly only if its worst case exceeds the limit. */
-function boundOutput(section: Buffer, frame: Frame, outputBytesMax: number): number {
+function outputUpperBound(section: Buffer, frame: Frame, outputBytesMax: number): number {
   const checksumBytes = (frame.flags & BLOCK_CHECKSUM_BIT) === 0 ? 0 : CHECKSUM_BYTES;
   let outputBytes = 0;
-  let at = frame.blocksStart;
+  let position = frame.blocksStart;
   for (;;) {
-    if (section.length - at < 4) throw invalidRecord('Missing lz4 end mark');
-    const word = section.readUInt32LE(at);
-    at += 4;
-    if (word === 0) break;
-    const stored = word >= STORED_BIT;
-    const byteLength = stored ? word - STORED_BIT : word;
-    if (byteLength + checksumBytes > section.length - at)
+    if (section.length - position < 4) throw invalidRecord('Missing lz4 end mark');
+    const blockHeader = section.readUInt32LE(position);
+    position += 4;
+    if (blockHeader === 0) break;
+    const isUncompressed = blockHeader >= UNCOMPRESSED_BIT;
+    const byteLength = isUncompressed ? blockHeader - UNCOMPRESSED_BIT : blockHeader;
+    if (byteLength + checksumBytes > section.length - position)
       throw invalidRecord(`Truncated lz4 block of ${byteLength} bytes`);
-    if (stored) outputBytes += byteLength;
+    if (isUncompressed) outputBytes += byteLength;
     else {
       // LZ4 expands by a factor of at most 255.
-      const bound = Math.min(frame.blockBytesMax, byteLength * 255);
+      const worstCaseBytes = Math.min(frame.blockBytesMax, byteLength * 255);
       outputBytes +=
-        outputBytes + bound <= outputBytesMax ? bound : blockOutputBytes(section, at, at + byteLength);
+        outputBytes + worstCaseBytes <= outputBytesMax
+          ? worstCaseBytes
+          : blockOutputBytes(section, position, position + byteLength);
     }
-    at += byteLength + checksumBytes;
+    position += byteLength + checksumBytes;
   }
-  if ((frame.flags & CONTENT_CHECKSUM_BIT) !== 0) at += CHECKSUM_BYTES;
-  if (at !== section.length) throw invalidRecord('The lz4 frame length does not match the batch');
+  if ((frame.flags & CONTENT_CHECKSUM_BIT) !== 0) position += CHECKSUM_BYTES;
+  if (position !== section.length) throw invalidRecord('The lz4 frame length does not match the batch');
   return outputBytes;
 }
 
@@ -101,20 +103,20 @@ function boundOutput(section: Buffer, frame: Frame, outputBytesMax: number): num
  */
 function blockOutputBytes(section: Buffer, start: number, end: number): number {
   let outputBytes = 0;
-  let at = start;
-  while (at < end) {
-    const token = section[at++]!;
+  let position = start;
+  while (position < end) {
+    const token = section[position++]!;
     let literalBytes = token >> 4;
     if (literalBytes === 15) {
-      for (let byte = 255; byte === 255 && at < end; literalBytes += byte) byte = section[at++]!;
+      for (let byte = 255; byte === 255 && position < end; literalBytes += byte) byte = section[position++]!;
     }
-    at += literalBytes;
+    position += literalBytes;
     outputBytes += literalBytes;
-    if (at >= end) break; // the last sequence has no match
-    at += 2;
+    if (position >= end) break; // the last sequence has no match
+    position += 2;
     let matchBytes = token & 0x0f;
     if (matchBytes === 15) {
-      for (let byte = 255; byte === 255 && at < end; matchBytes += byte) byte = section[at++]!;
+      for (let byte = 255; byte === 255 && position < end; matchBytes += byte) byte = section[position++]!;
     }
     outputBytes += matchBytes + 4;
   }
@@ -122,13 +124,13 @@ function blockOutputBytes(section: Buffer, start: number, end: number): number {
 }
 
 function fixHeaderChecksum(section: Buffer, frame: Frame): Buffer {
-  const at = frame.headerChecksumAt;
-  const actual = section[at]!;
-  const expected = (xxh32(section, FLG_AT, at) >>> 8) & 0xff;
+  const position = frame.headerChecksumAt;
+  const actual = section[position]!;
+  const expected = (xxh32(section, FLG_AT, position) >>> 8) & 0xff;
   if (actual === expected) return section;
-  const legacy = (xxh32(section, 0, at) >>> 8) & 0xff;
-  if (actual !== legacy) throw invalidRecord('Invalid lz4 header checksum');
+  const legacyChecksum = (xxh32(section, 0, position) >>> 8) & 0xff;
+  if (actual !== legacyChecksum) throw invalidRecord('Invalid lz4 header checksum');
   const patched = Buffer.from(section);
-  patched[at] = expected;
+  patched[position] = expected;
   return patched;
 }

@@ -108,14 +108,19 @@ export function checkBatchCrc(batch: RecordBatch): void {
 
 // Unchecked reads: the header's bounds are checked once, instead of per field as Buffer's methods do.
 
-function readInt16(bytes: Buffer, at: number): number {
-  return ((bytes[at]! << 24) >> 16) | bytes[at + 1]!;
+function readInt16(bytes: Buffer, position: number): number {
+  return ((bytes[position]! << 24) >> 16) | bytes[position + 1]!;
 }
 
-function readInt32(bytes: Buffer, at: number): number {
-  return (bytes[at]! << 24) | (bytes[at + 1]! << 16) | (bytes[at + 2]! << 8) | bytes[at + 3]!;
+function readInt32(bytes: Buffer, position: number): number {
+  return (
+    (bytes[position]! << 24) |
+    (bytes[position + 1]! << 16) |
+    (bytes[position + 2]! << 8) |
+    bytes[position + 3]!
+  );
 }
 
-function readInt64(bytes: Buffer, at: number): number {
-  return readInt32(bytes, at) * TWO_TO_32 + (readInt32(bytes, at + 4) >>> 0);
+function readInt64(bytes: Buffer, position: number): number {
+  return readInt32(bytes, position) * TWO_TO_32 + (readInt32(bytes, position + 4) >>> 0);
 }

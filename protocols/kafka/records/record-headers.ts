@@ -22,19 +22,19 @@ export function encodeRecordWithHeaders(
   }
   let headerCount = cursor.headerCount;
   let headersByteLength = 0;
-  while (cursor.nextHeader()) headersByteLength += itemByteLength(cursor);
+  while (cursor.nextHeader()) headersByteLength += currentHeaderByteLength(cursor);
   while (cursor.nextAttribute()) {
     if (isPrivate(cursor)) continue;
     headerCount++;
-    headersByteLength += itemByteLength(cursor);
+    headersByteLength += currentHeaderByteLength(cursor);
   }
   if (!encoder.record(cursor, headerCount, headersByteLength, lengthMax)) return false;
   if (cursor.headerCount === 0) previous.set(cursor, encoder.length, headersByteLength, headerCount);
   cursor.rewindHeaders();
-  while (cursor.nextHeader()) encodeItem(encoder, cursor);
+  while (cursor.nextHeader()) encodeCurrentHeader(encoder, cursor);
   cursor.rewindAttributes();
   while (cursor.nextAttribute()) {
-    if (!isPrivate(cursor)) encodeItem(encoder, cursor);
+    if (!isPrivate(cursor)) encodeCurrentHeader(encoder, cursor);
   }
   return true;
 }
@@ -52,8 +52,8 @@ export class PreviousHeaders {
   #start = 0;
   #end = -1;
 
-  set(cursor: RecordCursor, at: number, byteLength: number, count: number): void {
-    this.at = at;
+  set(cursor: RecordCursor, position: number, byteLength: number, count: number): void {
+    this.at = position;
     this.byteLength = byteLength;
     this.count = count;
     this.#start = cursor.attributesStart;
@@ -65,19 +65,19 @@ export class PreviousHeaders {
     const length = this.#end - start;
     if (headerCount > 0 || attributesEnd - attributesStart !== length) return false;
     // Compare backwards, because differences are usually near the end.
-    for (let at = length - 1; at >= 0; at--) {
-      if (bytes[attributesStart + at] !== bytes[start + at]) return false;
+    for (let index = length - 1; index >= 0; index--) {
+      if (bytes[attributesStart + index] !== bytes[start + index]) return false;
     }
     return true;
   }
 }
 
-function itemByteLength(cursor: RecordCursor): number {
+function currentHeaderByteLength(cursor: RecordCursor): number {
   const valueBytes = cursor.itemStart < 0 ? -1 : cursor.itemEnd - cursor.itemStart;
   return headerByteLength(cursor.nameEnd - cursor.nameStart, valueBytes);
 }
 
-function encodeItem(encoder: BatchEncoder, cursor: RecordCursor): void {
+function encodeCurrentHeader(encoder: BatchEncoder, cursor: RecordCursor): void {
   encoder.header(cursor.nameStart, cursor.nameEnd, cursor.itemStart, cursor.itemEnd);
 }
 

@@ -43,11 +43,11 @@ export function validateBatch(
     );
   }
   if (batch.isControl) throw invalidRecord('Clients are not allowed to write control records');
-  const hasIdentity = batch.producerId >= 0;
-  if (hasIdentity && (batch.producerEpoch < 0 || batch.baseSequence < 0)) {
+  const hasProducerId = batch.producerId >= 0;
+  if (hasProducerId && (batch.producerEpoch < 0 || batch.baseSequence < 0)) {
     throw invalidRecord(`Invalid producer epoch ${batch.producerEpoch} or sequence ${batch.baseSequence}`);
   }
-  if (batch.isTransactional && !hasIdentity)
+  if (batch.isTransactional && !hasProducerId)
     throw invalidRecord('A transactional batch requires a producer id');
   return batch;
 }
@@ -121,9 +121,9 @@ export function writeRecords(
   const latestTimestampMs = options.latestTimestampMs ?? Number.MAX_SAFE_INTEGER;
   const requireKeys = options.requireKeys ?? false;
   // As in Kafka, a producer's LogAppendTime flag is an error on a LogAppendTime topic and is otherwise ignored.
-  const presumesAppendTime = batch.isLogAppendTime && logAppendTimeMs >= 0;
+  const hasIllegalTimestampType = batch.isLogAppendTime && logAppendTimeMs >= 0;
   const reader = readerOf(batch, section);
-  const shift = writer.stage(section);
+  const sourceBase = writer.stage(section);
   const source = writer.staged;
   let keyErrors: readonly InvalidRecord[] = NO_ERRORS;
   let timestampErrors: readonly InvalidRecord[] = NO_ERRORS;
@@ -134,15 +134,15 @@ export function writeRecords(
     if (timestampMs < -1 || timestampMs > Number.MAX_SAFE_INTEGER) {
       throw new RecordsError('invalid-timestamp', `Record ${index} has invalid timestamp ${timestampMs}`);
     }
-    const isWrongTime =
+    const isInvalidTimestamp =
       logAppendTimeMs >= 0
-        ? presumesAppendTime
+        ? hasIllegalTimestampType
         : timestampMs > latestTimestampMs || (timestampMs < earliestTimestampMs && timestampMs >= 0);
-    if (isWrongTime && timestampErrors.length < RECORD_ERRORS_MAX) {
-      const side = timestampMs > latestTimestampMs ? 'in the future' : 'in the past';
-      const message = presumesAppendTime
+    if (isInvalidTimestamp && timestampErrors.length < RECORD_ERRORS_MAX) {
+      const direction = timestampMs > latestTimestampMs ? 'in the future' : 'in the past';
+      const message = hasIllegalTimestampType
         ? 'Producer should not set timestamp type to LogAppendTime'
-        : `Timestamp ${timestampMs} is too far ${side}`;
+        : `Timestamp ${timestampMs} is too far ${direction}`;
       timestampErrors = [...timestampErrors, { recordIndex: index, message }];
     }
     if (requireKeys && reader.keyStart < 0 && keyErrors.length < RECORD_ERRORS_MAX) {
@@ -150,22 +150,23 @@ export function writeRecords(
     }
     const { keyStart, valueStart, headerCount } = reader;
     if (keyStart < 0) writer.startRecord(timestampMs, source, -1, -1, headerCount);
-    else writer.startRecord(timestampMs, source, keyStart + shift, reader.keyEnd + shift, headerCount);
+    else
+      writer.startRecord(timestampMs, source, keyStart + sourceBase, reader.keyEnd + sourceBase, headerCount);
     while (reader.nextHeader()) {
       const { nameStart, nameEnd, headerValueStart } = reader;
-      if (headerValueStart < 0) writer.header(source, nameStart + shift, nameEnd + shift, -1, -1);
+      if (headerValueStart < 0) writer.header(source, nameStart + sourceBase, nameEnd + sourceBase, -1, -1);
       else {
         writer.header(
           source,
-          nameStart + shift,
-          nameEnd + shift,
-          headerValueStart + shift,
-          reader.headerValueEnd + shift,
+          nameStart + sourceBase,
+          nameEnd + sourceBase,
+          headerValueStart + sourceBase,
+          reader.headerValueEnd + sourceBase,
         );
       }
     }
     if (valueStart < 0) writer.endRecord(source, -1, -1, null);
-    else writer.endRecord(source, valueStart + shift, reader.valueEnd + shift, null);
+    else writer.endRecord(source, valueStart + sourceBase, reader.valueEnd + sourceBase, null);
   }
   if (timestampErrors.length > 0)
     throw new RecordsError('invalid-timestamp', 'One or more records have an invalid timestamp', {
@@ -223,10 +224,10 @@ export function encodeBatches(
   const { fromOffset, bytesMax, atLeastOne } = options;
   const outputStart = encoder.length;
   let nextOffset = fromOffset;
-  let emptyFrom = -1;
+  let emptyStartOffset = -1;
   let records = 0;
-  const open = new OpenBatch(encoder);
-  const previous = new PreviousHeaders();
+  const openBatch = new OpenBatch(encoder);
+  const previousHeaders = new PreviousHeaders();
   cursor.reset(range);
   const splitBytes = Math.max(bytesMax, SPLIT_BYTES_MIN);
   const maySplit = atLeastOne || bytesMax >= SPLIT_BYTES_MIN;
@@ -236,15 +237,15 @@ export function encodeBatches(
     if (cursor.batchLastOffset < fromOffset) continue;
     if (!seekRecord(cursor, fromOffset)) {
       // Compaction emptied this batch. Consumers see an offset gap.
-      if (emptyFrom < 0) emptyFrom = Math.max(fromOffset, cursor.batchBaseOffset);
-      open.extend(cursor.batchLastOffset);
+      if (emptyStartOffset < 0) emptyStartOffset = Math.max(fromOffset, cursor.batchBaseOffset);
+      openBatch.extend(cursor.batchLastOffset);
       nextOffset = cursor.batchLastOffset + 1;
       continue;
     }
     const byteLength = encoder.length - outputStart;
     const fits = byteLength + cursor.batchByteLength <= bytesMax;
     if (!fits && (byteLength > 0 || !maySplit)) break;
-    open.take(cursor, fromOffset);
+    openBatch.take(cursor, fromOffset);
     if (cursor.batchIsControl) {
       encoder.controlRecord(
         cursor.offset,
@@ -254,8 +255,8 @@ export function encodeBatches(
       );
     } else {
       const lengthMax = fits ? UNLIMITED : outputStart + splitBytes;
-      if (!encodeRecord(encoder, cursor, previous, atLeastOne ? UNLIMITED : lengthMax)) {
-        open.discard();
+      if (!encodeRecord(encoder, cursor, previousHeaders, atLeastOne ? UNLIMITED : lengthMax)) {
+        openBatch.discard();
         break;
       }
       let hasMore: boolean;
@@ -263,16 +264,17 @@ export function encodeBatches(
         records++;
         nextOffset = cursor.offset + 1;
         hasMore = cursor.nextRecord();
-      } while (hasMore && encodeRecord(encoder, cursor, previous, lengthMax));
+      } while (hasMore && encodeRecord(encoder, cursor, previousHeaders, lengthMax));
       if (hasMore) {
-        open.close(nextOffset - 1);
+        openBatch.close(nextOffset - 1);
         break;
       }
     }
     nextOffset = cursor.batchLastOffset + 1;
   }
-  open.close();
-  if (emptyFrom >= 0 && encoder.length === outputStart) encodeEmptyRange(encoder, emptyFrom, nextOffset);
+  openBatch.close();
+  if (emptyStartOffset >= 0 && encoder.length === outputStart)
+    encodeEmptyRange(encoder, emptyStartOffset, nextOffset);
   return { bytes: encoder.slice(outputStart), nextOffset, records };
 }
 
@@ -314,9 +316,9 @@ class OpenBatch {
       this.isControl = cursor.batchIsControl;
       this.producerId = cursor.batchProducerId;
       this.producerEpoch = cursor.batchProducerEpoch;
-      const skipped = this.#baseOffset - cursor.batchBaseOffset;
+      const skippedOffsets = this.#baseOffset - cursor.batchBaseOffset;
       this.baseSequence =
-        cursor.batchBaseSequence < 0 ? -1 : (cursor.batchBaseSequence + skipped) % SEQUENCE_MODULUS;
+        cursor.batchBaseSequence < 0 ? -1 : (cursor.batchBaseSequence + skippedOffsets) % SEQUENCE_MODULUS;
       this.#encoder.startBatch(this.#baseOffset);
     }
     this.#lastOffset = cursor.batchLastOffset;
@@ -364,10 +366,10 @@ function seekRecord(cursor: RecordCursor, offset: number): boolean {
 function encodeRecord(
   encoder: BatchEncoder,
   cursor: RecordCursor,
-  previous: PreviousHeaders,
+  previousHeaders: PreviousHeaders,
   lengthMax: number,
 ): boolean {
   return cursor.headerCount === 0 && cursor.attributeCount === 0
     ? encoder.record(cursor, 0, 0, lengthMax)
-    : encodeRecordWithHeaders(encoder, cursor, previous, lengthMax);
+    : encodeRecordWithHeaders(encoder, cursor, previousHeaders, lengthMax);
 }

@@ -15,7 +15,7 @@ const NO_BYTES: Buffer = Buffer.alloc(0);
 
 export class RecordReader {
   #bytes: Buffer = NO_BYTES;
-  #at = 0;
+  #position = 0;
   #end = 0;
   #recordEnd = 0;
   #recordsLeft = 0;
@@ -42,7 +42,7 @@ export class RecordReader {
       throw invalidRecord(`Invalid record count ${recordCount} for ${end - start} bytes`);
     }
     this.#bytes = bytes;
-    this.#at = start;
+    this.#position = start;
     this.#end = end;
     this.#recordEnd = start;
     this.#recordsLeft = recordCount;
@@ -52,44 +52,45 @@ export class RecordReader {
   /** Advances to the next record. Returns false at the end, and throws if bytes remain. */
   next(): boolean {
     while (this.#headersLeft > 0) this.nextHeader();
-    if (this.#at !== this.#recordEnd) {
-      throw invalidRecord(`Record has ${this.#recordEnd - this.#at} trailing bytes`);
+    if (this.#position !== this.#recordEnd) {
+      throw invalidRecord(`Record has ${this.#recordEnd - this.#position} trailing bytes`);
     }
     if (this.#recordsLeft === 0) {
-      if (this.#at !== this.#end) throw invalidRecord(`Batch has ${this.#end - this.#at} trailing bytes`);
+      if (this.#position !== this.#end)
+        throw invalidRecord(`Batch has ${this.#end - this.#position} trailing bytes`);
       return false;
     }
     this.#recordsLeft--;
     // While the record's own length is read, the section is the bound.
     this.#recordEnd = this.#end;
     const length = this.#varint();
-    const recordEnd = this.#at + length;
+    const recordEnd = this.#position + length;
     if (length < RECORD_BYTES_MIN - 1 || recordEnd > this.#end)
       throw invalidRecord(`Invalid record size ${length}`);
     this.#recordEnd = recordEnd;
-    this.#at++; // attributes: none are defined
+    this.#position++; // attributes: none are defined
     this.timestampDelta = this.#varlong();
     this.offsetDelta = this.#varint();
 
     const keyLength = this.#varint();
     if (keyLength < 0) {
-      this.keyStart = this.#null(keyLength);
+      this.keyStart = this.#checkNullLength(keyLength);
       this.keyEnd = -1;
     } else {
-      this.keyStart = this.#at;
+      this.keyStart = this.#position;
       this.keyEnd = this.#skip(keyLength);
     }
     const valueLength = this.#varint();
     if (valueLength < 0) {
-      this.valueStart = this.#null(valueLength);
+      this.valueStart = this.#checkNullLength(valueLength);
       this.valueEnd = -1;
     } else {
-      this.valueStart = this.#at;
+      this.valueStart = this.#position;
       this.valueEnd = this.#skip(valueLength);
     }
     const headerCount = this.#varint();
-    if (headerCount < 0 || headerCount * HEADER_BYTES_MIN > recordEnd - this.#at) {
-      throw invalidRecord(`Invalid header count ${headerCount} for ${recordEnd - this.#at} bytes`);
+    if (headerCount < 0 || headerCount * HEADER_BYTES_MIN > recordEnd - this.#position) {
+      throw invalidRecord(`Invalid header count ${headerCount} for ${recordEnd - this.#position} bytes`);
     }
     this.headerCount = headerCount;
     this.#headersLeft = headerCount;
@@ -102,45 +103,47 @@ export class RecordReader {
     this.#headersLeft--;
     const nameLength = this.#varint();
     if (nameLength < 0) throw invalidRecord('Header key cannot be null');
-    this.nameStart = this.#at;
+    this.nameStart = this.#position;
     this.nameEnd = this.#skip(nameLength);
     const valueLength = this.#varint();
     if (valueLength < 0) {
-      this.headerValueStart = this.#null(valueLength);
+      this.headerValueStart = this.#checkNullLength(valueLength);
       this.headerValueEnd = -1;
     } else {
-      this.headerValueStart = this.#at;
+      this.headerValueStart = this.#position;
       this.headerValueEnd = this.#skip(valueLength);
     }
     return true;
   }
 
-  #null(length: number): -1 {
+  #checkNullLength(length: number): -1 {
     if (length !== -1) throw invalidRecord(`Invalid length ${length}`);
     return -1;
   }
 
   #skip(length: number): number {
-    const end = this.#at + length;
+    const end = this.#position + length;
     if (end > this.#recordEnd)
-      throw invalidRecord(`Truncated record: expected ${length} bytes, ${this.#recordEnd - this.#at} remain`);
-    this.#at = end;
+      throw invalidRecord(
+        `Truncated record: expected ${length} bytes, ${this.#recordEnd - this.#position} remain`,
+      );
+    this.#position = end;
     return end;
   }
 
   #varint(): number {
-    const at = this.#at;
+    const position = this.#position;
     const bytes = this.#bytes;
-    if (at >= this.#recordEnd) throw invalidRecord('Truncated varint in record');
-    const first = bytes[at]!;
+    if (position >= this.#recordEnd) throw invalidRecord('Truncated varint in record');
+    const first = bytes[position]!;
     if (first < 0x80) {
-      this.#at = at + 1;
+      this.#position = position + 1;
       return (first >>> 1) ^ -(first & 1);
     }
-    if (at + 1 < this.#recordEnd) {
-      const second = bytes[at + 1]!;
+    if (position + 1 < this.#recordEnd) {
+      const second = bytes[position + 1]!;
       if (second < 0x80) {
-        this.#at = at + 2;
+        this.#position = position + 2;
         const zigzag = (first & 0x7f) | (second << 7);
         return (zigzag >>> 1) ^ -(zigzag & 1);
       }
@@ -152,8 +155,8 @@ export class RecordReader {
     const bytes = this.#bytes;
     let zigzag = 0;
     for (let shift = 0; shift < 35; shift += 7) {
-      if (this.#at >= this.#recordEnd) throw invalidRecord('Truncated varint in record');
-      const byte = bytes[this.#at++]!;
+      if (this.#position >= this.#recordEnd) throw invalidRecord('Truncated varint in record');
+      const byte = bytes[this.#position++]!;
       if (shift === 28 && byte > 0x0f) throw invalidRecord('Varint exceeds 32 bits');
       zigzag |= (byte & 0x7f) << shift;
       if (byte < 0x80) return (zigzag >>> 1) ^ -(zigzag & 1);
@@ -162,17 +165,17 @@ export class RecordReader {
   }
 
   #varlong(): number {
-    const at = this.#at;
-    if (at >= this.#recordEnd) throw invalidRecord('Truncated varint in record');
-    const first = this.#bytes[at]!;
+    const position = this.#position;
+    if (position >= this.#recordEnd) throw invalidRecord('Truncated varint in record');
+    const first = this.#bytes[position]!;
     if (first < 0x80) {
-      this.#at = at + 1;
+      this.#position = position + 1;
       return (first >>> 1) ^ -(first & 1);
     }
-    if (at + 1 < this.#recordEnd) {
-      const second = this.#bytes[at + 1]!;
+    if (position + 1 < this.#recordEnd) {
+      const second = this.#bytes[position + 1]!;
       if (second < 0x80) {
-        this.#at = at + 2;
+        this.#position = position + 2;
         const zigzag = (first & 0x7f) | (second << 7);
         return (zigzag >>> 1) ^ -(zigzag & 1);
       }
@@ -183,8 +186,8 @@ export class RecordReader {
   #longVarlong(): number {
     let zigzag = 0n;
     for (let shift = 0n; shift < 70n; shift += 7n) {
-      if (this.#at >= this.#recordEnd) throw invalidRecord('Truncated varint in record');
-      const byte = this.#bytes[this.#at++]!;
+      if (this.#position >= this.#recordEnd) throw invalidRecord('Truncated varint in record');
+      const byte = this.#bytes[this.#position++]!;
       zigzag |= BigInt(byte & 0x7f) << shift;
       if (byte < 0x80) {
         if (zigzag >> 64n !== 0n) throw invalidRecord('Varlong exceeds 64 bits');

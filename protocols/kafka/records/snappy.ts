@@ -13,10 +13,10 @@ const XERIAL_MAGIC = Buffer.from([0x82, 0x53, 0x4e, 0x41, 0x50, 0x50, 0x59, 0x00
 const XERIAL_HEADER_BYTES = XERIAL_MAGIC.length + 4 + 4;
 
 /** A 3-byte copy yields at most 64 bytes, so a higher declared ratio is invalid. */
-const EXPANSION_MAX = 64 / 3;
+const EXPANSION_RATIO_MAX = 64 / 3;
 /** Chunks are 32 KiB by default. Many tiny chunks are rejected, because they waste CPU. */
 const CHUNK_OUTPUT_BYTES_MIN = 512;
-const CHUNKS_FREE = 256;
+const CHUNKS_ALWAYS_ALLOWED = 256;
 /** Without this option, the output stays in external memory until the next event-loop iteration. */
 const OPTIONS = { copyOutputData: true } as const;
 
@@ -27,19 +27,21 @@ interface Block {
 }
 
 export function decompressSnappy(section: Buffer, outputBytesMax: number): Buffer | Promise<Buffer> {
-  const blocks = hasXerialHeader(section) ? xerialBlocks(section) : [block(section, 0, section.length)];
+  const blocks = hasXerialHeader(section)
+    ? xerialBlocks(section)
+    : [readBlockHeader(section, 0, section.length)];
   const outputBytes = blocks.reduce((sum, chunk) => sum + chunk.outputBytes, 0);
   checkOutputBytes(outputBytes, outputBytesMax);
-  if (blocks.length > CHUNKS_FREE + outputBytes / CHUNK_OUTPUT_BYTES_MIN) {
+  if (blocks.length > CHUNKS_ALWAYS_ALLOWED + outputBytes / CHUNK_OUTPUT_BYTES_MIN) {
     throw invalidRecord(`Too many snappy chunks: ${blocks.length} for ${outputBytes} bytes`);
   }
   return SNAPPY.run(({ uncompress, uncompressSync }) => {
     if (outputBytes > SYNC_OUTPUT_BYTES_MAX) {
       return Promise.all(
         blocks.map((chunk) => uncompress(section.subarray(chunk.start, chunk.end), OPTIONS)),
-      ).then((outputs) => joined(outputs, outputBytes));
+      ).then((outputs) => concatOutputs(outputs, outputBytes));
     }
-    return joined(
+    return concatOutputs(
       blocks.map((chunk) => uncompressSync(section.subarray(chunk.start, chunk.end), OPTIONS)),
       outputBytes,
     );
@@ -52,33 +54,33 @@ function hasXerialHeader(section: Buffer): boolean {
 
 function xerialBlocks(section: Buffer): Block[] {
   const blocks: Block[] = [];
-  for (let at = XERIAL_HEADER_BYTES; at < section.length; ) {
-    if (section.length - at < 4) throw invalidRecord('Truncated snappy chunk length');
-    const start = at + 4;
-    const byteLength = section.readUInt32BE(at);
+  for (let position = XERIAL_HEADER_BYTES; position < section.length; ) {
+    if (section.length - position < 4) throw invalidRecord('Truncated snappy chunk length');
+    const start = position + 4;
+    const byteLength = section.readUInt32BE(position);
     if (byteLength > section.length - start)
       throw invalidRecord(`Truncated snappy chunk of ${byteLength} bytes`);
-    at = start + byteLength;
-    blocks.push(block(section, start, at));
+    position = start + byteLength;
+    blocks.push(readBlockHeader(section, start, position));
   }
   return blocks;
 }
 
-function block(section: Buffer, start: number, end: number): Block {
+function readBlockHeader(section: Buffer, start: number, end: number): Block {
   let outputBytes = 0;
-  for (let at = start, scale = 1; ; at++, scale *= 128) {
-    if (at >= end || at - start >= 5) throw invalidRecord('Invalid snappy block length');
-    const byte = section[at]!;
+  for (let position = start, scale = 1; ; position++, scale *= 128) {
+    if (position >= end || position - start >= 5) throw invalidRecord('Invalid snappy block length');
+    const byte = section[position]!;
     outputBytes += (byte & 0x7f) * scale;
     if (byte < 0x80) break;
   }
-  if (outputBytes > (end - start) * EXPANSION_MAX) {
+  if (outputBytes > (end - start) * EXPANSION_RATIO_MAX) {
     throw invalidRecord(`A snappy block of ${end - start} bytes cannot decompress to ${outputBytes} bytes`);
   }
   return { start, end, outputBytes };
 }
 
-function joined(outputs: readonly (string | Buffer)[], outputBytes: number): Buffer {
+function concatOutputs(outputs: readonly (string | Buffer)[], outputBytes: number): Buffer {
   // Strings only come when `asBuffer` is false.
   const buffers = outputs as readonly Buffer[];
   const output = buffers.length === 1 ? buffers[0]! : Buffer.concat(buffers);

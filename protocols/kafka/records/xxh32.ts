@@ -9,12 +9,12 @@ const PRIME_5 = 0x165667b1;
 /** Unsigned 32 bits. `end - start` must be below 16. */
 export function xxh32(bytes: Buffer, start: number, end: number): number {
   let hash = (PRIME_5 + (end - start)) | 0;
-  let at = start;
-  for (; at + 4 <= end; at += 4) {
-    hash = Math.imul(rotate(hash + Math.imul(bytes.readUInt32LE(at), PRIME_3), 17), PRIME_4);
+  let position = start;
+  for (; position + 4 <= end; position += 4) {
+    hash = Math.imul(rotate(hash + Math.imul(bytes.readUInt32LE(position), PRIME_3), 17), PRIME_4);
   }
-  for (; at < end; at++) {
-    hash = Math.imul(rotate(hash + Math.imul(bytes[at]!, PRIME_5), 11), PRIME_1);
+  for (; position < end; position++) {
+    hash = Math.imul(rotate(hash + Math.imul(bytes[position]!, PRIME_5), 11), PRIME_1);
   }
   hash = Math.imul(hash ^ (hash >>> 15), PRIME_2);
   hash = Math.imul(hash ^ (hash >>> 13), PRIME_3);

@@ -19,26 +19,26 @@ const CONTENT_CHECKSUM_BIT = 0x04;
 const RESERVED_BIT = 0x08;
 const SINGLE_SEGMENT_BIT = 0x20;
 const BLOCK_RAW = 0;
-const BLOCK_REPEAT = 1;
+const BLOCK_RLE = 1;
 const BLOCK_COMPRESSED = 2;
 
 const ZSTD = new Codec('zstd', async () => new (await import('@toondepauw/node-zstd')).Decoder());
 
 export function decompressZstd(section: Buffer, outputBytesMax: number): Buffer | Promise<Buffer> {
   let outputBytes = 0;
-  let at = 0;
-  while (at < section.length) {
-    if (section.length - at < 8) throw invalidRecord('Truncated zstd frame');
-    const magic = section.readUInt32LE(at);
+  let position = 0;
+  while (position < section.length) {
+    if (section.length - position < 8) throw invalidRecord('Truncated zstd frame');
+    const magic = section.readUInt32LE(position);
     if ((magic & 0xffff_fff0) >>> 0 === SKIPPABLE_MAGIC) {
-      at += 8 + section.readUInt32LE(at + 4);
-      if (at > section.length) throw invalidRecord('Truncated zstd skippable frame');
+      position += 8 + section.readUInt32LE(position + 4);
+      if (position > section.length) throw invalidRecord('Truncated zstd skippable frame');
       continue;
     }
     if (magic !== FRAME_MAGIC) throw invalidRecord('Invalid zstd magic number');
-    const frame = boundFrame(section, at);
+    const frame = scanFrame(section, position);
     outputBytes += frame.outputBytes;
-    at = frame.end;
+    position = frame.end;
   }
   checkOutputBytes(outputBytes, outputBytesMax);
   return ZSTD.run((decoder) =>
@@ -46,17 +46,17 @@ export function decompressZstd(section: Buffer, outputBytesMax: number): Buffer 
   );
 }
 
-function boundFrame(section: Buffer, start: number): { readonly outputBytes: number; readonly end: number } {
+function scanFrame(section: Buffer, start: number): { readonly outputBytes: number; readonly end: number } {
   const descriptor = section[start + 4]!;
   const dictionaryIdBytes = [0, 1, 2, 4][descriptor & 0x03]!;
-  const singleSegment = (descriptor & SINGLE_SEGMENT_BIT) !== 0;
-  const contentSizeBytes = [singleSegment ? 1 : 0, 2, 4, 8][descriptor >> 6]!;
+  const isSingleSegment = (descriptor & SINGLE_SEGMENT_BIT) !== 0;
+  const contentSizeBytes = [isSingleSegment ? 1 : 0, 2, 4, 8][descriptor >> 6]!;
   if ((descriptor & RESERVED_BIT) !== 0) throw invalidRecord('Reserved bit set in zstd frame');
-  const contentSizeAt = start + 5 + (singleSegment ? 0 : 1) + dictionaryIdBytes;
-  let at = contentSizeAt + contentSizeBytes;
-  if (at > section.length) throw invalidRecord('Truncated zstd frame header');
+  const contentSizeAt = start + 5 + (isSingleSegment ? 0 : 1) + dictionaryIdBytes;
+  let position = contentSizeAt + contentSizeBytes;
+  if (position > section.length) throw invalidRecord('Truncated zstd frame header');
 
-  const windowBytes = singleSegment
+  const windowBytes = isSingleSegment
     ? contentSize(section, contentSizeAt, contentSizeBytes)
     : windowSize(section[start + 5]!);
   if (windowBytes > WINDOW_BYTES_MAX)
@@ -64,34 +64,34 @@ function boundFrame(section: Buffer, start: number): { readonly outputBytes: num
   const blockBytesMax = Math.min(windowBytes, BLOCK_BYTES_MAX);
 
   let outputBytes = 0;
-  for (let last = false; !last; ) {
-    if (section.length - at < 3) throw invalidRecord('Missing last block in zstd frame');
-    const header = section.readUIntLE(at, 3);
+  for (let isLastBlock = false; !isLastBlock; ) {
+    if (section.length - position < 3) throw invalidRecord('Missing last block in zstd frame');
+    const header = section.readUIntLE(position, 3);
     const size = header >>> 3;
     const type = (header >>> 1) & 0x03;
-    last = (header & 1) === 1;
-    at += 3;
+    isLastBlock = (header & 1) === 1;
+    position += 3;
     if (type === BLOCK_RAW) {
       outputBytes += size;
-      at += size;
-    } else if (type === BLOCK_REPEAT) {
+      position += size;
+    } else if (type === BLOCK_RLE) {
       outputBytes += size;
-      at += 1;
+      position += 1;
     } else if (type === BLOCK_COMPRESSED) {
       outputBytes += blockBytesMax;
-      at += size;
+      position += size;
     } else throw invalidRecord('Unknown zstd block type');
-    if (at > section.length) throw invalidRecord('Truncated zstd block');
+    if (position > section.length) throw invalidRecord('Truncated zstd block');
   }
-  if ((descriptor & CONTENT_CHECKSUM_BIT) !== 0) at += 4;
-  if (at > section.length) throw invalidRecord('Missing zstd frame checksum');
-  return { outputBytes, end: at };
+  if ((descriptor & CONTENT_CHECKSUM_BIT) !== 0) position += 4;
+  if (position > section.length) throw invalidRecord('Missing zstd frame checksum');
+  return { outputBytes, end: position };
 }
 
-function contentSize(section: Buffer, at: number, byteLength: number): number {
-  if (byteLength === 8) return section.readUInt32LE(at) + section.readUInt32LE(at + 4) * 2 ** 32;
+function contentSize(section: Buffer, position: number, byteLength: number): number {
+  if (byteLength === 8) return section.readUInt32LE(position) + section.readUInt32LE(position + 4) * 2 ** 32;
   // The two-byte form is offset by 256 (RFC 8878 §3.1.1.1.4).
-  return section.readUIntLE(at, byteLength) + (byteLength === 2 ? 256 : 0);
+  return section.readUIntLE(position, byteLength) + (byteLength === 2 ? 256 : 0);
 }
 
 /** RFC 8878 §3.1.1.1.2: five bits of exponent, three of mantissa, from 1 KiB. */

@@ -7,11 +7,18 @@ import { CLUSTER_NAME, OPERATION_CODES } from '../security/acls.ts';
 /** Returned when the client did not request the field. */
 export const OPERATIONS_UNKNOWN = -0x8000_0000;
 
-const COMMON: readonly Operation[] = ['describe', 'describe-configs', 'alter-configs'];
-const TOPIC_OPERATIONS: readonly Operation[] = [...COMMON, 'read', 'write', 'create', 'delete', 'alter'];
-const GROUP_OPERATIONS: readonly Operation[] = [...COMMON, 'read', 'delete'];
+const COMMON_OPERATIONS: readonly Operation[] = ['describe', 'describe-configs', 'alter-configs'];
+const TOPIC_OPERATIONS: readonly Operation[] = [
+  ...COMMON_OPERATIONS,
+  'read',
+  'write',
+  'create',
+  'delete',
+  'alter',
+];
+const GROUP_OPERATIONS: readonly Operation[] = [...COMMON_OPERATIONS, 'read', 'delete'];
 const CLUSTER_OPERATIONS: readonly Operation[] = [
-  ...COMMON,
+  ...COMMON_OPERATIONS,
   'create',
   'alter',
   'cluster-action',
@@ -19,18 +26,25 @@ const CLUSTER_OPERATIONS: readonly Operation[] = [
 ];
 
 export function topicOperations(call: Call, topic: string): number {
-  return bitsOf(call, TOPIC_OPERATIONS, 'topic', topic);
+  return allowedOperationBits(call, TOPIC_OPERATIONS, 'topic', topic);
 }
 
 export function groupOperations(call: Call, groupId: string): number {
-  return bitsOf(call, GROUP_OPERATIONS, 'group', groupId);
+  return allowedOperationBits(call, GROUP_OPERATIONS, 'group', groupId);
 }
 
 export function clusterOperations(call: Call): number {
-  return allowsCluster(call, 'describe') ? bitsOf(call, CLUSTER_OPERATIONS, 'cluster', CLUSTER_NAME) : 0;
+  return allowsCluster(call, 'describe')
+    ? allowedOperationBits(call, CLUSTER_OPERATIONS, 'cluster', CLUSTER_NAME)
+    : 0;
 }
 
-function bitsOf(call: Call, operations: readonly Operation[], kind: ResourceKind, name: string): number {
+function allowedOperationBits(
+  call: Call,
+  operations: readonly Operation[],
+  kind: ResourceKind,
+  name: string,
+): number {
   let bits = 0;
   for (const operation of operations) {
     if (allows(call, operation, kind, name)) bits |= 1 << OPERATION_CODES[operation];

@@ -40,7 +40,7 @@ export async function commitOffsets(
   };
   const items = request.topics
     .filter(({ name }) => !deniedTopics.has(name))
-    .flatMap(({ name, partitions }) => partitions.map((partition) => itemOf(name, partition)));
+    .flatMap(({ name, partitions }) => partitions.map((partition) => toCommitItem(name, partition)));
   const codes = await commit(identity, items);
   let next = 0;
   return respond(request, (topic) =>
@@ -54,7 +54,7 @@ export function rejectCommit(request: CommitRequest, code: ErrorCode): CommitRes
   return respond(request, () => code);
 }
 
-function itemOf(topic: string, partition: CommittedPartition): CommitItem {
+function toCommitItem(topic: string, partition: CommittedPartition): CommitItem {
   return {
     topic,
     partition: partition.partitionIndex,

@@ -4,9 +4,9 @@ const PARTITIONS_MAX = 200_000;
 
 /** @param counts the partition count of each requested topic */
 export function exceedsPartitionLimit(counts: Iterable<number>): boolean {
-  let requested = 0;
-  for (const count of counts) requested += count;
-  return requested > PARTITIONS_MAX;
+  let total = 0;
+  for (const count of counts) total += count;
+  return total > PARTITIONS_MAX;
 }
 
 export const TOO_MANY_PARTITIONS = `A request can name at most ${PARTITIONS_MAX} partitions.`;

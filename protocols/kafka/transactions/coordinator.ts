@@ -67,9 +67,9 @@ export class TransactionCoordinator implements TransactionVerification {
   readonly #quota: AddressQuota;
   readonly #timers = new Set<Timer>();
   /** Identifies the current timers. A check started under an older schedule does not reschedule itself. */
-  #schedule: object | undefined;
+  #scheduleToken: object | undefined;
   /** Transactions whose markers are being written. */
-  readonly #completing = new Set<TransactionEntry>();
+  readonly #completingEntries = new Set<TransactionEntry>();
   #isDraining = false;
 
   private constructor(hub: Hub, settings: TransactionSettings, offsets: OffsetMarkerTarget) {
@@ -78,7 +78,7 @@ export class TransactionCoordinator implements TransactionVerification {
     this.#markers = new MarkerWriter(hub, offsets);
     this.#quota = new AddressQuota(() => settings.idsPerClientMax);
     this.#store = new TransactionStore(hub, {
-      serving: (entry) => this.#resume(entry),
+      serving: (entry) => this.#startCompletion(entry),
       dropped: (entry) => {
         this.#quota.remove(entry);
         notifyIfIdle(entry);
@@ -133,11 +133,11 @@ export class TransactionCoordinator implements TransactionVerification {
         case 'reject':
           return errorResult(decision.errorCode);
         case 'allocate':
-          return this.#withNewProducerId((allocated) => this.initProducerId(request, client, allocated));
+          return this.#withNewProducerId((allocatedId) => this.initProducerId(request, client, allocatedId));
         case 'abort':
-          return this.#abortFirst(entry, decision.next);
+          return this.#abortOpenTransaction(entry, decision.next);
         case 'next':
-          return this.#begin(entry ?? this.#create(transactionalId, client), decision.next);
+          return this.#writeProducerState(entry ?? this.#create(transactionalId, client), decision.next);
         default:
           decision satisfies never;
           throw new Error('unreachable');
@@ -146,13 +146,16 @@ export class TransactionCoordinator implements TransactionVerification {
     return typeof result === 'number' ? errorResult(result) : result;
   }
 
-  async #abortFirst(entry: TransactionEntry | undefined, next: Transaction): Promise<ProducerResult> {
+  async #abortOpenTransaction(
+    entry: TransactionEntry | undefined,
+    next: Transaction,
+  ): Promise<ProducerResult> {
     if (entry === undefined) throw new Error(`open transaction ${next.transactionalId} has no entry`);
     const code = await this.#prepare(entry, next);
     return errorResult(code === ERROR_CODES.NONE ? ERROR_CODES.CONCURRENT_TRANSACTIONS : code);
   }
 
-  async #begin(entry: TransactionEntry | undefined, next: Transaction): Promise<ProducerResult> {
+  async #writeProducerState(entry: TransactionEntry | undefined, next: Transaction): Promise<ProducerResult> {
     if (entry === undefined) return errorResult(ERROR_CODES.POLICY_VIOLATION);
     const errorCode = await this.#store.write(entry, next);
     if (errorCode === ERROR_CODES.NONE)
@@ -183,10 +186,10 @@ export class TransactionCoordinator implements TransactionVerification {
     groups: readonly string[] = [],
   ): Promise<ErrorCode> {
     return this.#withValidProducer(producer, (entry, transaction) => {
-      const isAdded =
+      const isAlreadyAdded =
         partitions.every((partition) => hasPartition(transaction, partition)) &&
         groups.every((group) => transaction.groups.has(group));
-      if (transaction.state === 'ongoing' && isAdded) return ERROR_CODES.NONE;
+      if (transaction.state === 'ongoing' && isAlreadyAdded) return ERROR_CODES.NONE;
       const next = withPartitions(transaction, partitions, groups, clientVersion, this.#hub.clock.now());
       const isTooLarge = partitionCount(next) + next.groups.size > this.#settings.partitionsMax;
       if (isTooLarge || this.#store.heldBytes > this.#settings.heldBytesMax) {
@@ -230,7 +233,7 @@ export class TransactionCoordinator implements TransactionVerification {
         case 'done':
           return { errorCode: ERROR_CODES.NONE, ...nextIdentity(entry.transaction) };
         case 'allocate':
-          return this.#withNewProducerId((allocated) => this.end(transactionalId, request, allocated));
+          return this.#withNewProducerId((allocatedId) => this.end(transactionalId, request, allocatedId));
         case 'next': {
           const errorCode = await this.#prepare(entry, decision.next);
           if (errorCode !== ERROR_CODES.NONE) return errorResult(errorCode);
@@ -273,10 +276,10 @@ export class TransactionCoordinator implements TransactionVerification {
     this.#markers.close();
   }
 
-  /** Validates the producer, in the same order as Kafka, and then calls `act`. */
+  /** Validates the producer, in the same order as Kafka, and then calls `action`. */
   async #withValidProducer<Result>(
     producer: TransactionalProducer,
-    act: (entry: TransactionEntry, transaction: Transaction) => Result | Promise<Result>,
+    action: (entry: TransactionEntry, transaction: Transaction) => Result | Promise<Result>,
   ): Promise<Result | ErrorCode> {
     const { transactionalId } = producer;
     if (transactionalId === '') return ERROR_CODES.INVALID_REQUEST;
@@ -284,28 +287,28 @@ export class TransactionCoordinator implements TransactionVerification {
       const transaction = entry?.transaction;
       if (entry === undefined || transaction === undefined) return ERROR_CODES.INVALID_PRODUCER_ID_MAPPING;
       const error = checkProducer(transaction, producer);
-      return error === ERROR_CODES.NONE ? act(entry, transaction) : error;
+      return error === ERROR_CODES.NONE ? action(entry, transaction) : error;
     });
   }
 
   /**
-   * Calls `act` synchronously once the id has no transition in progress. Waiting briefly for the previous transaction's
+   * Calls `action` synchronously once the id has no transition in progress. Waiting briefly for the previous transaction's
    * markers is faster than a client retry.
-   * @param act receives undefined for an unknown id
+   * @param actionreceives undefined for an unknown id
    */
   async #whenIdle<Result>(
     transactionalId: string,
-    act: (entry: TransactionEntry | undefined) => Result | Promise<Result>,
+    action: (entry: TransactionEntry | undefined) => Result | Promise<Result>,
   ): Promise<Result | ErrorCode> {
     const deadlineMs = this.#hub.clock.monotonic() + this.#settings.concurrentWaitMs;
     for (;;) {
       const availability = this.availability(transactionalId);
       if (availability !== ERROR_CODES.NONE) return availability;
       const entry = this.#store.get(transactionalId);
-      if (entry === undefined || isIdle(entry)) return act(entry);
-      const leftMs = deadlineMs - this.#hub.clock.monotonic();
-      if (leftMs <= 0) return ERROR_CODES.CONCURRENT_TRANSACTIONS;
-      await this.#waitForIdle(entry, leftMs);
+      if (entry === undefined || isIdle(entry)) return action(entry);
+      const remainingMs = deadlineMs - this.#hub.clock.monotonic();
+      if (remainingMs <= 0) return ERROR_CODES.CONCURRENT_TRANSACTIONS;
+      await this.#waitForIdle(entry, remainingMs);
     }
   }
 
@@ -323,7 +326,7 @@ export class TransactionCoordinator implements TransactionVerification {
 
   async #prepare(entry: TransactionEntry, next: Transaction): Promise<ErrorCode> {
     const code = await this.#store.write(entry, next);
-    if (code === ERROR_CODES.NONE) this.#resume(entry);
+    if (code === ERROR_CODES.NONE) this.#startCompletion(entry);
     return code;
   }
 
@@ -331,15 +334,15 @@ export class TransactionCoordinator implements TransactionVerification {
    * Starts writing the markers of a prepared transaction. This must precede the EndTxn response, so that the producer's
    * next records are appended after the markers and cannot join the ended transaction.
    */
-  #resume(entry: TransactionEntry): void {
+  #startCompletion(entry: TransactionEntry): void {
     const { transaction } = entry;
-    if (transaction === undefined || !isPrepared(transaction) || this.#completing.has(entry)) return;
-    this.#completing.add(entry);
+    if (transaction === undefined || !isPrepared(transaction) || this.#completingEntries.has(entry)) return;
+    this.#completingEntries.add(entry);
     this.#complete(entry, transaction)
       .catch((error: unknown) =>
         reportInternalError(this.#hub, `end of transaction ${entry.transactionalId}`, error),
       )
-      .finally(() => this.#completing.delete(entry));
+      .finally(() => this.#completingEntries.delete(entry));
   }
 
   /** Writes the markers and then the completion record, retrying both. */
@@ -358,10 +361,10 @@ export class TransactionCoordinator implements TransactionVerification {
 
   /** Allocates a producer id and retries the request, since the state may change during allocation. */
   async #withNewProducerId(
-    decideAgain: (newProducerId: number) => Promise<ProducerResult>,
+    retry: (newProducerId: number) => Promise<ProducerResult>,
   ): Promise<ProducerResult> {
     try {
-      return await decideAgain(await this.#hub.cluster.allocateProducerId());
+      return await retry(await this.#hub.cluster.allocateProducerId());
     } catch (error) {
       reportInternalError(this.#hub, 'InitProducerId', error);
       return errorResult(ERROR_CODES.COORDINATOR_NOT_AVAILABLE);
@@ -369,19 +372,20 @@ export class TransactionCoordinator implements TransactionVerification {
   }
 
   #scheduleChecks(): void {
-    const schedule = {};
-    this.#schedule = schedule;
-    this.#repeat(schedule, this.#settings.abortCheckMs, () => this.#abortTimedOut());
-    this.#repeat(schedule, this.#settings.expirationCheckMs, () => this.#removeExpired());
+    const scheduleToken = {};
+    this.#scheduleToken = scheduleToken;
+    this.#repeat(scheduleToken, this.#settings.abortCheckMs, () => this.#abortTimedOut());
+    this.#repeat(scheduleToken, this.#settings.expirationCheckMs, () => this.#removeExpired());
   }
 
-  #repeat(schedule: object, intervalMs: number, run: () => Promise<void>): void {
+  #repeat(scheduleToken: object, intervalMs: number, check: () => Promise<void>): void {
     const timer = this.#hub.clock.setTimer(intervalMs, () => {
       this.#timers.delete(timer);
-      run()
+      check()
         .catch((error: unknown) => reportInternalError(this.#hub, 'periodic transaction check', error))
         .finally(() => {
-          if (!this.#isDraining && this.#schedule === schedule) this.#repeat(schedule, intervalMs, run);
+          if (!this.#isDraining && this.#scheduleToken === scheduleToken)
+            this.#repeat(scheduleToken, intervalMs, check);
         });
     });
     this.#timers.add(timer);
@@ -389,25 +393,25 @@ export class TransactionCoordinator implements TransactionVerification {
 
   async #abortTimedOut(): Promise<void> {
     const nowMs = this.#hub.clock.now();
-    const aborted: Promise<unknown>[] = [];
+    const abortWrites: Promise<unknown>[] = [];
     for (const entry of [...this.#store.ongoing()]) {
       const { transaction, isChanging, transactionalId } = entry;
       if (transaction === undefined || isChanging || transaction.startedAtMs + transaction.timeoutMs >= nowMs)
         continue;
       this.#hub.log.warn('transaction-timed-out', { transactionalId, timeoutMs: transaction.timeoutMs });
       this.counters.timedOut++;
-      aborted.push(this.#prepare(entry, fenced(transaction, nowMs)));
+      abortWrites.push(this.#prepare(entry, fenced(transaction, nowMs)));
     }
-    await Promise.all(aborted);
+    await Promise.all(abortWrites);
   }
 
   async #removeExpired(): Promise<void> {
-    const oldestMs = this.#hub.clock.now() - this.#settings.idExpirationMs;
+    const cutoffMs = this.#hub.clock.now() - this.#settings.idExpirationMs;
     const removals: Promise<unknown>[] = [];
     for (const entry of [...this.#store.entries()]) {
       const { transaction } = entry;
       if (transaction === undefined || !isIdle(entry) || transaction.state === 'ongoing') continue;
-      if (transaction.updatedAtMs > oldestMs) continue;
+      if (transaction.updatedAtMs > cutoffMs) continue;
       this.counters.idsExpired++;
       removals.push(this.#store.write(entry, null));
     }

@@ -44,24 +44,26 @@ export function end(
   const isRetry = request.clientVersion >= TRANSACTIONS_V2 && hasPreviousEpoch(current, request);
   const error = checkProducer(current, request);
   if (error !== ERROR_CODES.NONE && !isRetry) return reject(error);
-  const isSame = outcomeOf(current) === request.outcome;
+  const isSameOutcome = outcomeOf(current) === request.outcome;
   switch (current.state) {
     case 'ongoing':
-      return isRetry ? reject(ERROR_CODES.PRODUCER_FENCED) : prepared(current, request, newProducerId, nowMs);
+      return isRetry
+        ? reject(ERROR_CODES.PRODUCER_FENCED)
+        : prepareEnd(current, request, newProducerId, nowMs);
     case 'empty':
       if (isRetry) return reject(ERROR_CODES.PRODUCER_FENCED);
       return endEmpty(current, request, newProducerId, nowMs);
     case 'prepare-commit':
     case 'prepare-abort':
       if (isCommitAfterAbort(current, request, isRetry)) return reject(ERROR_CODES.PRODUCER_FENCED);
-      return reject(isSame ? ERROR_CODES.CONCURRENT_TRANSACTIONS : ERROR_CODES.INVALID_TXN_STATE);
+      return reject(isSameOutcome ? ERROR_CODES.CONCURRENT_TRANSACTIONS : ERROR_CODES.INVALID_TXN_STATE);
     case 'complete-commit':
     case 'complete-abort':
       // Fencing exhausted the epoch. The producer must get a new id from InitProducerId.
       if (isRetry && current.producerEpoch > LAST_CLIENT_EPOCH) return reject(ERROR_CODES.PRODUCER_FENCED);
       if (isCommitAfterAbort(current, request, isRetry)) return reject(ERROR_CODES.PRODUCER_FENCED);
       if (isRetry || request.clientVersion < TRANSACTIONS_V2)
-        return isSame ? { kind: 'done' } : reject(ERROR_CODES.INVALID_TXN_STATE);
+        return isSameOutcome ? { kind: 'done' } : reject(ERROR_CODES.INVALID_TXN_STATE);
       return endEmpty(current, request, newProducerId, nowMs);
     default:
       current.state satisfies never;
@@ -97,11 +99,11 @@ function endEmpty(
 ): EndDecision {
   if (request.clientVersion < TRANSACTIONS_V2) return reject(ERROR_CODES.INVALID_TXN_STATE);
   if (request.outcome === 'commit') return { kind: 'empty-commit' };
-  const empty = { ...current, partitions: NO_PARTITIONS, groups: NO_GROUPS, startedAtMs: nowMs };
-  return prepared(empty, request, newProducerId, nowMs);
+  const emptyTransaction = { ...current, partitions: NO_PARTITIONS, groups: NO_GROUPS, startedAtMs: nowMs };
+  return prepareEnd(emptyTransaction, request, newProducerId, nowMs);
 }
 
-function prepared(
+function prepareEnd(
   current: Transaction,
   { outcome, clientVersion }: EndRequest,
   newProducerId: number | undefined,
@@ -111,27 +113,27 @@ function prepared(
   const next: Transaction = { ...current, state, clientVersion, updatedAtMs: nowMs };
   if (clientVersion < TRANSACTIONS_V2) return { kind: 'next', next };
   const { producerEpoch } = current;
-  const isLast = producerEpoch >= LAST_CLIENT_EPOCH;
-  if (isLast && newProducerId === undefined) return { kind: 'allocate' };
+  const isEpochExhausted = producerEpoch >= LAST_CLIENT_EPOCH;
+  if (isEpochExhausted && newProducerId === undefined) return { kind: 'allocate' };
   return {
     kind: 'next',
     next: {
       ...next,
       producerEpoch: producerEpoch + 1,
       lastProducerEpoch: producerEpoch,
-      nextProducerId: isLast && newProducerId !== undefined ? newProducerId : NO_PRODUCER_ID,
+      nextProducerId: isEpochExhausted && newProducerId !== undefined ? newProducerId : NO_PRODUCER_ID,
     },
   };
 }
 
 /** The state once all markers are written. */
-export function completed(prepared: Transaction, nowMs: number): Transaction {
-  const state = prepared.state === 'prepare-commit' ? 'complete-commit' : 'complete-abort';
-  const { producerId, producerEpoch } = nextIdentity(prepared);
+export function completed(transaction: Transaction, nowMs: number): Transaction {
+  const state = transaction.state === 'prepare-commit' ? 'complete-commit' : 'complete-abort';
+  const { producerId, producerEpoch } = nextIdentity(transaction);
   const previousProducerId =
-    producerId === prepared.producerId ? prepared.previousProducerId : prepared.producerId;
+    producerId === transaction.producerId ? transaction.previousProducerId : transaction.producerId;
   return {
-    ...prepared,
+    ...transaction,
     state,
     producerId,
     producerEpoch,

@@ -71,8 +71,8 @@ function bumpEpoch(
 ): InitDecision {
   const { expected, timeoutMs } = request;
   const { producerEpoch, lastProducerEpoch } = current;
-  const isCurrent = expected === undefined || expected.producerEpoch === producerEpoch;
-  if (!isCurrent && expected.producerEpoch !== lastProducerEpoch)
+  const isCurrentEpoch = expected === undefined || expected.producerEpoch === producerEpoch;
+  if (!isCurrentEpoch && expected.producerEpoch !== lastProducerEpoch)
     return { kind: 'reject', errorCode: ERROR_CODES.PRODUCER_FENCED };
   const next: Transaction = {
     ...current,
@@ -84,8 +84,8 @@ function bumpEpoch(
     startedAtMs: -1,
     updatedAtMs: nowMs,
   };
-  const previous = expected === undefined ? NO_EPOCH : expected.producerEpoch;
-  if (producerEpoch > LAST_CLIENT_EPOCH || (producerEpoch === LAST_CLIENT_EPOCH && isCurrent)) {
+  const previousEpoch = expected === undefined ? NO_EPOCH : expected.producerEpoch;
+  if (producerEpoch > LAST_CLIENT_EPOCH || (producerEpoch === LAST_CLIENT_EPOCH && isCurrentEpoch)) {
     if (newProducerId === undefined) return { kind: 'allocate' };
     const previousProducerId = current.producerId;
     return {
@@ -94,14 +94,17 @@ function bumpEpoch(
         ...next,
         producerId: newProducerId,
         producerEpoch: 0,
-        lastProducerEpoch: previous,
+        lastProducerEpoch: previousEpoch,
         previousProducerId,
       },
     };
   }
   // A retry after a lost response.
-  if (!isCurrent) return { kind: 'next', next };
-  return { kind: 'next', next: { ...next, producerEpoch: producerEpoch + 1, lastProducerEpoch: previous } };
+  if (!isCurrentEpoch) return { kind: 'next', next };
+  return {
+    kind: 'next',
+    next: { ...next, producerEpoch: producerEpoch + 1, lastProducerEpoch: previousEpoch },
+  };
 }
 
 /** Prepares an abort that fences the current epoch. Used for a takeover, a timeout or an administrator's abort. */

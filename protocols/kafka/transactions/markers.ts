@@ -22,9 +22,9 @@ export interface MarkerCounters {
   markersAbandoned: number;
 }
 
-type Action = 'retry' | 'skip' | 'abandon';
+type FailureAction = 'retry' | 'skip' | 'abandon';
 
-const ACTION_BY_REJECTION: Readonly<Record<AppendRejected['refused'], Action>> = {
+const ACTION_BY_REJECTION: Readonly<Record<AppendRejected['refused'], FailureAction>> = {
   // Transient: a leader change, a timeout, a full disk, or a failed log that may be reopened.
   'not-leader': 'retry',
   'fenced-epoch': 'retry',
@@ -46,7 +46,7 @@ const ACTION_BY_REJECTION: Readonly<Record<AppendRejected['refused'], Action>> =
 };
 
 /** Permanent errors from the offsets topic. All others are retried. */
-const ACTION_BY_CODE = new Map<ErrorCode, Action>([
+const ACTION_BY_CODE = new Map<ErrorCode, FailureAction>([
   [ERROR_CODES.INVALID_PRODUCER_EPOCH, 'abandon'],
   [ERROR_CODES.TRANSACTION_COORDINATOR_FENCED, 'abandon'],
 ]);
@@ -66,7 +66,7 @@ export class MarkerWriter {
   readonly #hub: Hub;
   readonly #offsets: OffsetMarkerTarget;
   readonly #backoffs = new Set<() => void>();
-  #pending = 0;
+  #pendingCount = 0;
   #isClosed = false;
 
   constructor(hub: Hub, offsets: OffsetMarkerTarget) {
@@ -76,35 +76,35 @@ export class MarkerWriter {
 
   /** Markers not yet written. */
   get pending(): number {
-    return this.#pending;
+    return this.#pendingCount;
   }
 
   close(): void {
     this.#isClosed = true;
-    for (const end of [...this.#backoffs]) end();
+    for (const wake of [...this.#backoffs]) wake();
   }
 
   /** Resolves to true once every marker is written or dropped, or to false if the writer closes first. */
   async write(transaction: Transaction, coordinatorEpoch: number): Promise<boolean> {
     const { transactionalId, producerId, producerEpoch, partitions } = transaction;
     const end = { producerId, producerEpoch, outcome: outcomeOf(transaction), coordinatorEpoch };
-    const written: Promise<boolean>[] = [];
+    const markerWrites: Promise<boolean>[] = [];
     for (const [topic, indexes] of partitions)
       for (const partition of indexes)
-        written.push(
+        markerWrites.push(
           this.#writeWithRetry({ transactionalId, topic, partition }, () =>
             this.#writeOnce(topic, partition, end),
           ),
         );
-    return (await Promise.all(written)).every(Boolean);
+    return (await Promise.all(markerWrites)).every(Boolean);
   }
 
   async #writeWithRetry(logFields: object, attempt: Attempt): Promise<boolean> {
-    this.#pending++;
+    this.#pendingCount++;
     try {
       return await this.retry(logFields, attempt);
     } finally {
-      this.#pending--;
+      this.#pendingCount--;
     }
   }
 
@@ -120,9 +120,9 @@ export class MarkerWriter {
       const code = await this.#offsets.endTransaction(partition, end);
       return code === ERROR_CODES.NONE ? undefined : code;
     }
-    const found = this.#hub.topics.partition(topic, partition);
-    if (found === undefined) return 'unknown-topic';
-    return (await found.endTransaction(end)).refused;
+    const partitionLog = this.#hub.topics.partition(topic, partition);
+    if (partitionLog === undefined) return 'unknown-topic';
+    return (await partitionLog.endTransaction(end)).refused;
   }
 
   /** Retries with backoff until success or a permanent error. Returns false if the writer closes first. */
@@ -165,13 +165,13 @@ export class MarkerWriter {
 
   #backoff(delayMs: number): Promise<void> {
     return new Promise((resolve) => {
-      const end = (): void => {
+      const wake = (): void => {
         timer.cancel();
-        this.#backoffs.delete(end);
+        this.#backoffs.delete(wake);
         resolve();
       };
-      const timer: Timer = this.#hub.clock.setTimer(delayMs, end);
-      this.#backoffs.add(end);
+      const timer: Timer = this.#hub.clock.setTimer(delayMs, wake);
+      this.#backoffs.add(wake);
     });
   }
 }

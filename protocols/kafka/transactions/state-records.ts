@@ -34,7 +34,7 @@ const TransactionValue = message(
   },
 );
 
-const STATUS: Readonly<Record<TransactionState, number>> = {
+const STATUS_BY_STATE: Readonly<Record<TransactionState, number>> = {
   empty: 0,
   ongoing: 1,
   'prepare-commit': 2,
@@ -43,7 +43,9 @@ const STATUS: Readonly<Record<TransactionState, number>> = {
   'complete-abort': 5,
 };
 
-const STATES = new Map(Object.entries(STATUS).map(([state, status]) => [status, state as TransactionState]));
+const STATE_BY_STATUS = new Map(
+  Object.entries(STATUS_BY_STATE).map(([state, status]) => [status, state as TransactionState]),
+);
 
 /** Returns undefined if a client-supplied name is too long to encode. */
 export function encodeTransaction(
@@ -63,7 +65,7 @@ function encodeValue(transaction: Transaction): Buffer {
   const { state, partitions, groups, updatedAtMs, startedAtMs, clientVersion, ...fields } = transaction;
   return encodeStored(VALUE_VERSION, TransactionValue, {
     ...fields,
-    status: STATUS[state],
+    status: STATUS_BY_STATE[state],
     partitions: [...partitions].map(([topic, ids]) => ({ topic, partitionIds: [...ids] })),
     lastUpdateTimestampMs: updatedAtMs,
     startTimestampMs: startedAtMs,
@@ -83,8 +85,8 @@ export function decodeKey(key: Buffer): string | undefined {
 export function decodeValue(transactionalId: string, bytes: Buffer): Transaction | undefined {
   return decodeStored(bytes, (reader, version) => {
     const value = TransactionValue.read(reader, version);
-    const state = STATES.get(value.status);
-    const clientVersion = clientVersionOf(value.clientTransactionVersion);
+    const state = STATE_BY_STATUS.get(value.status);
+    const clientVersion = parseClientVersion(value.clientTransactionVersion);
     if (state === undefined || clientVersion === undefined) return undefined;
     const { producerId, producerEpoch, previousProducerId, nextProducerId, lastProducerEpoch, timeoutMs } =
       value;
@@ -108,6 +110,6 @@ export function decodeValue(transactionalId: string, bytes: Buffer): Transaction
   });
 }
 
-function clientVersionOf(version: number): ClientVersion | undefined {
+function parseClientVersion(version: number): ClientVersion | undefined {
   return version === 0 || version === 1 || version === 2 ? version : undefined;
 }

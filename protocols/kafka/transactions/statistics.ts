@@ -34,17 +34,17 @@ export function transactionStatistics(
   offsets: { readonly pendingCount: number; readonly counters: { readonly offsetsRejected: number } },
   nowMs: number,
 ): TransactionStatistics {
-  let [open, oldestMs, ending] = [0, nowMs, 0];
+  let [open, oldestStartMs, ending] = [0, nowMs, 0];
   for (const { transaction } of store.ongoing()) {
     open++;
-    oldestMs = Math.min(oldestMs, transaction?.startedAtMs ?? nowMs);
+    oldestStartMs = Math.min(oldestStartMs, transaction?.startedAtMs ?? nowMs);
   }
   for (const { transaction } of store.entries())
     if (transaction !== undefined && isPrepared(transaction)) ending++;
   return {
     ids: store.size,
     open,
-    oldestOpenMs: nowMs - oldestMs,
+    oldestOpenMs: nowMs - oldestStartMs,
     ending,
     markersPending: markers.pending,
     offsetsPending: offsets.pendingCount,

@@ -21,11 +21,11 @@ export function createTransactionAdmin(coordinator: TransactionCoordinator): Tra
   return {
     list: () =>
       [...store.entries()].flatMap(({ transaction }) =>
-        transaction === undefined ? [] : [viewOf(transaction)],
+        transaction === undefined ? [] : [toTransactionView(transaction)],
       ),
     get: (transactionalId) => {
       const transaction = store.get(transactionalId)?.transaction;
-      return transaction === undefined ? undefined : viewOf(transaction);
+      return transaction === undefined ? undefined : toTransactionView(transaction);
     },
     abort: async (transactionalId) => {
       if (store.get(transactionalId)?.transaction === undefined)
@@ -42,7 +42,7 @@ export function createTransactionAdmin(coordinator: TransactionCoordinator): Tra
   };
 }
 
-function viewOf(transaction: Transaction): TransactionView {
+function toTransactionView(transaction: Transaction): TransactionView {
   const { transactionalId, producerId, producerEpoch, state, timeoutMs, updatedAtMs, groups } = transaction;
   const isOpen = state === 'ongoing' || isPrepared(transaction);
   return {

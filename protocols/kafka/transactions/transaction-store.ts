@@ -75,11 +75,11 @@ export class TransactionStore {
   }
 
   availability(transactionalId: string): ErrorCode {
-    return availabilityOf(this.#opened(), transactionalId);
+    return availabilityOf(this.#requireTable(), transactionalId);
   }
 
   create(transactionalId: string): TransactionEntry {
-    return this.#createAt(transactionalId, this.#opened().partitionOf(transactionalId));
+    return this.#createAt(transactionalId, this.#requireTable().partitionOf(transactionalId));
   }
 
   remove(entry: TransactionEntry): void {
@@ -102,7 +102,7 @@ export class TransactionStore {
     const record = encodeTransaction(transactionalId, next);
     if (record === undefined) return ERROR_CODES.INVALID_REQUEST;
     entry.isChanging = true;
-    const rejection = await this.#opened().write(statePartition, [record]);
+    const rejection = await this.#requireTable().write(statePartition, [record]);
     entry.isChanging = false;
     notifyIfIdle(entry);
     if (rejection === undefined) return ERROR_CODES.NONE;
@@ -114,7 +114,7 @@ export class TransactionStore {
     return coordinatorCode(rejection.refused, ERROR_CODES.UNKNOWN_SERVER_ERROR);
   }
 
-  #opened(): StateTable {
+  #requireTable(): StateTable {
     if (this.#table === undefined) throw new Error('the transaction store is not open');
     return this.#table;
   }
@@ -139,9 +139,9 @@ export class TransactionStore {
       this.#hub.log.warn('transaction-state-unknown-record', { topic: TRANSACTIONS_TOPIC, partition });
       return;
     }
-    const known = this.#entries.get(transactionalId);
+    const existingEntry = this.#entries.get(transactionalId);
     if (value === null) {
-      if (known !== undefined) this.remove(known);
+      if (existingEntry !== undefined) this.remove(existingEntry);
       return;
     }
     const transaction = decodeValue(transactionalId, value);
@@ -149,7 +149,7 @@ export class TransactionStore {
       this.#hub.log.error('transaction-state-unreadable', { transactionalId, topic: TRANSACTIONS_TOPIC });
       return;
     }
-    const entry = known ?? this.#createAt(transactionalId, partition);
+    const entry = existingEntry ?? this.#createAt(transactionalId, partition);
     if (entry.transaction !== undefined) this.#heldBytes -= bytesOf(entry.transaction);
     this.#heldBytes += bytesOf(transaction);
     entry.transaction = transaction;

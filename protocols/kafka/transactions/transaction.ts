@@ -67,9 +67,9 @@ export type Outcome = 'commit' | 'abort';
 export const NO_PARTITIONS: ReadonlyMap<string, ReadonlySet<number>> = new Map();
 export const NO_GROUPS: ReadonlySet<string> = new Set();
 
-export function assertValidTransition(before: Transaction | undefined, after: Transaction): void {
-  const isValid = PREDECESSORS[after.state].includes(before?.state);
-  assert(isValid, `transaction ${after.transactionalId}: ${before?.state ?? 'unknown'} → ${after.state}`);
+export function assertValidTransition(current: Transaction | undefined, next: Transaction): void {
+  const isValid = PREDECESSORS[next.state].includes(current?.state);
+  assert(isValid, `transaction ${next.transactionalId}: ${current?.state ?? 'unknown'} → ${next.state}`);
 }
 
 /** Checks the producer id and then the epoch, as Kafka does. */
@@ -104,14 +104,14 @@ export function partitionCount({ partitions }: Transaction): number {
 
 /** Adds partitions and groups, starting a transaction if none is open. */
 export function withPartitions(
-  before: Transaction,
+  current: Transaction,
   additions: readonly TopicPartition[],
   groups: readonly string[],
   clientVersion: ClientVersion,
   nowMs: number,
 ): Transaction {
-  const isOpen = before.state === 'ongoing';
-  const partitions = new Map<string, ReadonlySet<number>>(isOpen ? before.partitions : NO_PARTITIONS);
+  const isOpen = current.state === 'ongoing';
+  const partitions = new Map<string, ReadonlySet<number>>(isOpen ? current.partitions : NO_PARTITIONS);
   // Each set is copied once: a request may name all partitions of a topic.
   const copies = new Map<string, Set<number>>();
   for (const { topic, partition } of additions) {
@@ -121,12 +121,12 @@ export function withPartitions(
   }
   for (const [topic, indexes] of copies) partitions.set(topic, indexes);
   return {
-    ...before,
+    ...current,
     state: 'ongoing',
     partitions,
     clientVersion,
-    groups: new Set([...(isOpen ? before.groups : NO_GROUPS), ...groups]),
-    startedAtMs: isOpen ? before.startedAtMs : nowMs,
+    groups: new Set([...(isOpen ? current.groups : NO_GROUPS), ...groups]),
+    startedAtMs: isOpen ? current.startedAtMs : nowMs,
     updatedAtMs: nowMs,
   };
 }

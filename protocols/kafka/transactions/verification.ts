@@ -34,14 +34,14 @@ export const PRODUCE_VERSIONS: WriterVersions = { implicitAddSince: 12, abortabl
 export const OFFSET_COMMIT_VERSIONS: WriterVersions = { implicitAddSince: 5, abortableSince: 4 };
 
 /**
- * Translates a coordinator error for a Produce or TxnOffsetCommit response. Transient errors become `retriable`, a code
- * that the client retries without looking up its transaction coordinator.
+ * Translates a coordinator error for a Produce or TxnOffsetCommit response. Transient errors become `retriableCode`,
+ * which the client retries without looking up its transaction coordinator.
  */
 export function producerErrorCode(
   code: ErrorCode,
   version: number,
   { implicitAddSince, abortableSince }: WriterVersions,
-  retriable: ErrorCode,
+  retriableCode: ErrorCode,
 ): ErrorCode {
   switch (code) {
     case ERROR_CODES.PRODUCER_FENCED:
@@ -49,11 +49,11 @@ export function producerErrorCode(
     case ERROR_CODES.TRANSACTION_ABORTABLE:
       return version >= abortableSince ? code : ERROR_CODES.INVALID_TXN_STATE;
     case ERROR_CODES.CONCURRENT_TRANSACTIONS:
-      return version >= implicitAddSince ? code : retriable;
+      return version >= implicitAddSince ? code : retriableCode;
     case ERROR_CODES.NOT_COORDINATOR:
     case ERROR_CODES.COORDINATOR_NOT_AVAILABLE:
     case ERROR_CODES.COORDINATOR_LOAD_IN_PROGRESS:
-      return retriable;
+      return retriableCode;
     default:
       return code;
   }

@@ -35,55 +35,55 @@ interface ScalarCodec<Value> {
   read(reader: WireReader): Value;
   write(writer: WireWriter, value: Value): void;
   readonly byteLengthMin: number;
-  readonly memory: number;
+  readonly memoryBytes: number;
 }
 
 const BOOLEAN: ScalarCodec<boolean> = {
   read: (reader) => reader.boolean(),
   write: (writer, value) => writer.boolean(value),
   byteLengthMin: 1,
-  memory: 0,
+  memoryBytes: 0,
 };
 
 const INT8: ScalarCodec<number> = {
   read: (reader) => reader.int8(),
   write: (writer, value) => writer.int8(value),
   byteLengthMin: 1,
-  memory: 0,
+  memoryBytes: 0,
 };
 
 const INT16: ScalarCodec<number> = {
   read: (reader) => reader.int16(),
   write: (writer, value) => writer.int16(value),
   byteLengthMin: 2,
-  memory: 0,
+  memoryBytes: 0,
 };
 
 const INT32: ScalarCodec<number> = {
   read: (reader) => reader.int32(),
   write: (writer, value) => writer.int32(value),
   byteLengthMin: 4,
-  memory: 0,
+  memoryBytes: 0,
 };
 
 const INT64: ScalarCodec<number> = {
   read: (reader) => reader.int64(),
   write: (writer, value) => writer.int64(value),
   byteLengthMin: 8,
-  memory: 16,
+  memoryBytes: 16,
 };
 
 const FLOAT64: ScalarCodec<number> = {
   read: (reader) => reader.float64(),
   write: (writer, value) => writer.float64(value),
   byteLengthMin: 8,
-  memory: 16,
+  memoryBytes: 16,
 };
 const UUID: ScalarCodec<string> = {
   read: (reader) => reader.uuid(),
   write: (writer, value) => writer.uuid(value),
   byteLengthMin: 16,
-  memory: 64,
+  memoryBytes: 64,
 };
 
 export function boolean<const O extends FieldOptions<boolean>>(options?: O): Scalar<O, boolean> {
@@ -136,7 +136,7 @@ export function string<const O extends FieldOptions<string>>(options?: O): Scala
         else writer.string(value);
       },
       byteLengthMin: flexible ? 1 : 2,
-      memory: 24,
+      memoryBytes: 24,
     };
   });
 }
@@ -179,7 +179,7 @@ function bytesField<V, I, O extends boolean>(
         else writer.raw(value);
       },
       byteLengthMin: flexible ? 1 : 4,
-      memory: 128,
+      memoryBytes: 128,
     };
   });
 }
@@ -199,14 +199,16 @@ const NO_ELEMENTS: readonly never[] = Object.freeze([]);
 
 /** An array of structs (given by their fields) or of one scalar type. */
 export function array<const E extends Element, const O extends FieldOptions<readonly never[]>>(
-  of: E,
+  elementType: E,
   options?: O,
 ): Field<Nullable<O, readonly ElementValue<E>[]>, Nullable<O, readonly ElementInput<E>[]>, IsOptional<O>> {
   return field(options, NO_ELEMENTS, (version, flexible) => {
     const nullable = isNullable(options, version);
-    const element = isField(of) ? of.codec(version, flexible) : structCodec(of, version, flexible);
+    const element = isField(elementType)
+      ? elementType.codec(version, flexible)
+      : structCodec(elementType, version, flexible);
     const byteLengthMin = Math.max(1, element.byteLengthMin);
-    const memory = 8 + element.memory;
+    const memoryBytes = 8 + element.memoryBytes;
     return {
       read(reader) {
         const count = flexible ? reader.unsignedVarint() - 1 : reader.int32();
@@ -214,8 +216,8 @@ export function array<const E extends Element, const O extends FieldOptions<read
         if (count * byteLengthMin > reader.remaining) {
           throw malformed(`array of ${count} elements exceeds the remaining ${reader.remaining} bytes`);
         }
-        reader.charge(count * memory);
-        return reader.elements(count, memory, element.read) ?? lazyArray(reader, count, element.read);
+        reader.charge(count * memoryBytes);
+        return reader.elements(count, memoryBytes, element.read) ?? lazyArray(reader, count, element.read);
       },
       write(writer, value) {
         if (value === null) return writeNull(writer, nullable, flexible, 4);
@@ -225,7 +227,7 @@ export function array<const E extends Element, const O extends FieldOptions<read
         for (let index = 0; index < value.length; index++) element.write(writer, value[index]);
       },
       byteLengthMin: flexible ? 1 : 4,
-      memory: 48,
+      memoryBytes: 48,
     };
   });
 }
@@ -244,21 +246,21 @@ export function struct<const F extends Fields, const O extends FieldOptions<neve
     options,
     defaultValue,
     (version, flexible) => {
-      const inner = structCodec(fields, version, flexible);
-      if (options?.nullable === undefined) return inner;
+      const innerCodec = structCodec(fields, version, flexible);
+      if (options?.nullable === undefined) return innerCodec;
       const nullable = isNullable(options, version);
       return {
         read(reader) {
-          const present = reader.int8();
-          return present >= 0 ? inner.read(reader) : readNull(nullable, present);
+          const presenceByte = reader.int8();
+          return presenceByte >= 0 ? innerCodec.read(reader) : readNull(nullable, presenceByte);
         },
         write(writer, value) {
           if (value === null && !nullable) throw unrepresentable('field is not nullable in this version');
           writer.int8(value === null ? -1 : 1);
-          if (value !== null) inner.write(writer, value);
+          if (value !== null) innerCodec.write(writer, value);
         },
         byteLengthMin: 1,
-        memory: inner.memory,
+        memoryBytes: innerCodec.memoryBytes,
       };
     },
   );

@@ -9,7 +9,7 @@ export type FramingError = 'negative-length' | 'too-large';
 const LENGTH_BYTES = 4;
 
 /** Initial capacity of the reassembly buffer. */
-const GATHER_BYTES_INITIAL = 64 * 1024;
+const REASSEMBLY_BYTES_INITIAL = 64 * 1024;
 
 const EMPTY = Buffer.alloc(0);
 
@@ -19,11 +19,11 @@ export class FrameReader {
   #chunk: Buffer = EMPTY;
   #position = 0;
   /** Holds a length prefix that spans chunks. */
-  readonly #lengthBytes = Buffer.alloc(LENGTH_BYTES);
-  #lengthFilled = 0;
+  readonly #prefixBuffer = Buffer.alloc(LENGTH_BYTES);
+  #prefixBytesRead = 0;
   /** The frame being reassembled. */
-  #gathered: Buffer = EMPTY;
-  #gatheredBytes = 0;
+  #reassemblyBuffer: Buffer = EMPTY;
+  #reassembledBytes = 0;
   #frameLength = -1;
   #error: FramingError | undefined;
 
@@ -44,12 +44,12 @@ export class FrameReader {
 
   /** Bytes received but not yet returned in a frame. */
   get heldBytes(): number {
-    return this.#chunk.length - this.#position + this.#gatheredBytes + this.#lengthFilled;
+    return this.#chunk.length - this.#position + this.#reassembledBytes + this.#prefixBytesRead;
   }
 
   /** Memory allocated for `heldBytes`. */
   get capacityBytes(): number {
-    return this.#chunk.length - this.#position + this.#gathered.length;
+    return this.#chunk.length - this.#position + this.#reassemblyBuffer.length;
   }
 
   push(chunk: Buffer): void {
@@ -68,29 +68,29 @@ export class FrameReader {
   next(bytesMax = this.#frameBytesMax): Buffer | undefined {
     if (this.#error !== undefined) return undefined;
     if (this.#frameLength < 0 && !this.#readLength(Math.min(bytesMax, this.#frameBytesMax))) return undefined;
-    const available = this.#chunk.length - this.#position;
-    if (this.#gatheredBytes === 0 && available >= this.#frameLength) {
+    const availableBytes = this.#chunk.length - this.#position;
+    if (this.#reassembledBytes === 0 && availableBytes >= this.#frameLength) {
       const frame = this.#chunk.subarray(this.#position, this.#position + this.#frameLength);
       this.#position += this.#frameLength;
       this.#frameLength = -1;
       return frame;
     }
-    return this.#gather(Math.min(available, this.#frameLength - this.#gatheredBytes));
+    return this.#reassemble(Math.min(availableBytes, this.#frameLength - this.#reassembledBytes));
   }
 
   /** @returns true once the length of the next frame is known and accepted. */
   #readLength(bytesMax: number): boolean {
     let length: number;
-    if (this.#lengthFilled === 0 && this.#chunk.length - this.#position >= LENGTH_BYTES) {
+    if (this.#prefixBytesRead === 0 && this.#chunk.length - this.#position >= LENGTH_BYTES) {
       length = this.#chunk.readInt32BE(this.#position);
       this.#position += LENGTH_BYTES;
     } else {
-      while (this.#lengthFilled < LENGTH_BYTES && this.#position < this.#chunk.length) {
-        this.#lengthBytes[this.#lengthFilled++] = this.#chunk[this.#position++] as number;
+      while (this.#prefixBytesRead < LENGTH_BYTES && this.#position < this.#chunk.length) {
+        this.#prefixBuffer[this.#prefixBytesRead++] = this.#chunk[this.#position++] as number;
       }
-      if (this.#lengthFilled < LENGTH_BYTES) return false;
-      this.#lengthFilled = 0;
-      length = this.#lengthBytes.readInt32BE(0);
+      if (this.#prefixBytesRead < LENGTH_BYTES) return false;
+      this.#prefixBytesRead = 0;
+      length = this.#prefixBuffer.readInt32BE(0);
     }
     this.#frameLength = length;
     if (length < 0) this.#error = 'negative-length';
@@ -98,25 +98,25 @@ export class FrameReader {
     return this.#error === undefined;
   }
 
-  #gather(bytes: number): Buffer | undefined {
-    const needed = this.#gatheredBytes + bytes;
-    if (needed > this.#gathered.length) {
-      const capacity = Math.min(this.#frameLength, Math.max(GATHER_BYTES_INITIAL, 2 * needed));
-      const grown = Buffer.allocUnsafeSlow(capacity);
-      this.#gathered.copy(grown, 0, 0, this.#gatheredBytes);
-      this.#gathered = grown;
+  #reassemble(bytes: number): Buffer | undefined {
+    const requiredBytes = this.#reassembledBytes + bytes;
+    if (requiredBytes > this.#reassemblyBuffer.length) {
+      const capacity = Math.min(this.#frameLength, Math.max(REASSEMBLY_BYTES_INITIAL, 2 * requiredBytes));
+      const newBuffer = Buffer.allocUnsafeSlow(capacity);
+      this.#reassemblyBuffer.copy(newBuffer, 0, 0, this.#reassembledBytes);
+      this.#reassemblyBuffer = newBuffer;
     }
-    this.#chunk.copy(this.#gathered, this.#gatheredBytes, this.#position, this.#position + bytes);
+    this.#chunk.copy(this.#reassemblyBuffer, this.#reassembledBytes, this.#position, this.#position + bytes);
     this.#position += bytes;
-    this.#gatheredBytes = needed;
-    if (needed < this.#frameLength) {
+    this.#reassembledBytes = requiredBytes;
+    if (requiredBytes < this.#frameLength) {
       this.#chunk = EMPTY;
       this.#position = 0;
       return undefined;
     }
-    const frame = this.#gathered.subarray(0, needed);
-    this.#gathered = EMPTY;
-    this.#gatheredBytes = 0;
+    const frame = this.#reassemblyBuffer.subarray(0, requiredBytes);
+    this.#reassemblyBuffer = EMPTY;
+    this.#reassembledBytes = 0;
     this.#frameLength = -1;
     return frame;
   }

@@ -21,15 +21,15 @@ export function lazyArray(
   return new Proxy([], {
     get(target, key) {
       if (key === 'length') return count;
-      const index = indexOf(key, count);
+      const index = parseIndex(key, count);
       return index < 0 ? Reflect.get(target, key) : elements.at(index);
     },
-    has: (target, key) => indexOf(key, count) >= 0 || Reflect.has(target, key),
+    has: (target, key) => parseIndex(key, count) >= 0 || Reflect.has(target, key),
   });
 }
 
 /** Returns -1 if `key` is not a valid index. */
-function indexOf(key: string | symbol, count: number): number {
+function parseIndex(key: string | symbol, count: number): number {
   if (typeof key === 'symbol') return -1;
   const index = Number(key);
   return Number.isInteger(index) && index >= 0 && index < count && key !== '' ? index : -1;
@@ -54,17 +54,17 @@ class LazyElements {
   }
 
   at(index: number): unknown {
-    let from = Math.floor(index / STRIDE) * STRIDE;
-    let position = this.#positions[from / STRIDE] ?? this.#end;
-    if (this.#nextIndex <= index && this.#nextIndex >= from) {
-      from = this.#nextIndex;
+    let currentIndex = Math.floor(index / STRIDE) * STRIDE;
+    let position = this.#positions[currentIndex / STRIDE] ?? this.#end;
+    if (this.#nextIndex <= index && this.#nextIndex >= currentIndex) {
+      currentIndex = this.#nextIndex;
       position = this.#nextPosition;
     }
-    for (; ; from++) {
+    for (; ; currentIndex++) {
       const reader = this.#reader.fork(position, this.#end);
       const element = this.#read(reader);
       position = reader.position;
-      if (from < index) continue;
+      if (currentIndex < index) continue;
       this.#nextIndex = index + 1;
       this.#nextPosition = position;
       return element;

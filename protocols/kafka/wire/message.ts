@@ -39,17 +39,17 @@ export function message<const F extends Fields>(
 ): Message<F> {
   const [versionMin, versionMax] = options.versions;
   const flexibleFrom = options.flexible ?? Number.POSITIVE_INFINITY;
-  const compiled: (Codec | undefined)[] = [];
+  const codecsByVersion: (Codec | undefined)[] = [];
 
   function codec(version: number): Codec {
-    const known = compiled[version];
-    if (known !== undefined) return known;
+    const cachedCodec = codecsByVersion[version];
+    if (cachedCodec !== undefined) return cachedCodec;
     if (!Number.isInteger(version) || version < versionMin || version > versionMax) {
       throw new WireError('unsupported-version', `${name} does not support version ${version}`);
     }
-    const created = structCodec(fields, version, version >= flexibleFrom);
-    compiled[version] = created;
-    return created;
+    const newCodec = structCodec(fields, version, version >= flexibleFrom);
+    codecsByVersion[version] = newCodec;
+    return newCodec;
   }
 
   return {

@@ -9,14 +9,14 @@ import { malformed, WireError } from './errors.ts';
 
 const MEBIBYTE = 1024 * 1024;
 /** Eager budget per frame byte. Strings can take another two bytes per byte. */
-const EAGER_PER_BYTE = 2;
-const EAGER_MIN = 64 * 1024;
+const EAGER_BUDGET_PER_BYTE = 2;
+const EAGER_BUDGET_BYTES_MIN = 64 * 1024;
 /** Total budget per frame byte. */
 const BUDGET_PER_BYTE = 8;
 /** A valid 10 KB request can decode to 200 KB. */
-const BUDGET_MIN = MEBIBYTE;
+const BUDGET_BYTES_MIN = MEBIBYTE;
 /** Record data is sliced instead of decoded, and is not counted. */
-const BUDGET_MAX = 64 * MEBIBYTE;
+const BUDGET_BYTES_MAX = 64 * MEBIBYTE;
 
 const TWO_TO_32 = 4_294_967_296;
 
@@ -25,7 +25,7 @@ const TWO_TO_32 = 4_294_967_296;
  * costs a third of decoding it.
  */
 const STRING_CACHE: string[] = new Array<string>(256).fill('');
-const CACHED_BYTES_MAX = 40;
+const CACHED_STRING_BYTES_MAX = 40;
 
 export const ZERO_UUID = '00000000-0000-0000-0000-000000000000';
 
@@ -41,8 +41,8 @@ export class WireReader {
   #bytes: Buffer;
   #position: number;
   #end: number;
-  #budget = 0;
-  #eager = 0;
+  #totalBudgetBytes = 0;
+  #eagerBudgetBytes = 0;
   #inEagerArray = false;
 
   constructor(bytes: Buffer, start = 0, end = bytes.length) {
@@ -56,15 +56,18 @@ export class WireReader {
     this.#bytes = bytes;
     this.#position = start;
     this.#end = end;
-    this.#budget = Math.min(BUDGET_MAX, Math.max(BUDGET_MIN, (end - start) * BUDGET_PER_BYTE));
+    this.#totalBudgetBytes = Math.min(
+      BUDGET_BYTES_MAX,
+      Math.max(BUDGET_BYTES_MIN, (end - start) * BUDGET_PER_BYTE),
+    );
     this.#inEagerArray = false;
-    this.#eager = Math.max(EAGER_MIN, (end - start) * EAGER_PER_BYTE);
+    this.#eagerBudgetBytes = Math.max(EAGER_BUDGET_BYTES_MIN, (end - start) * EAGER_BUDGET_PER_BYTE);
   }
 
   /** Creates a reader over an already validated part of the frame, without a total budget. */
   fork(start: number, end: number): WireReader {
     const reader = new WireReader(this.#bytes, start, end);
-    reader.#budget = Number.POSITIVE_INFINITY;
+    reader.#totalBudgetBytes = Number.POSITIVE_INFINITY;
     return reader;
   }
 
@@ -78,8 +81,9 @@ export class WireReader {
 
   /** Charges `bytes` to the total budget. */
   charge(bytes: number): void {
-    this.#budget -= bytes;
-    if (this.#budget < 0) throw new WireError('too-large', 'the decoded request exceeds the memory limit');
+    this.#totalBudgetBytes -= bytes;
+    if (this.#totalBudgetBytes < 0)
+      throw new WireError('too-large', 'the decoded request exceeds the memory limit');
   }
 
   /**
@@ -93,21 +97,26 @@ export class WireReader {
   ): Value[] | undefined {
     const bytes = count * elementBytes;
     if (this.#inEagerArray) {
-      if (bytes > this.#eager) throw EAGER_BUDGET_EXCEEDED;
-      this.#eager -= bytes;
+      if (bytes > this.#eagerBudgetBytes) throw EAGER_BUDGET_EXCEEDED;
+      this.#eagerBudgetBytes -= bytes;
       return this.#elements(count, read);
     }
-    if (bytes > this.#eager) return undefined;
-    const [position, budget, eager, end] = [this.#position, this.#budget, this.#eager, this.#end];
-    this.#eager -= bytes;
+    if (bytes > this.#eagerBudgetBytes) return undefined;
+    const [position, budget, eagerBudget, end] = [
+      this.#position,
+      this.#totalBudgetBytes,
+      this.#eagerBudgetBytes,
+      this.#end,
+    ];
+    this.#eagerBudgetBytes -= bytes;
     this.#inEagerArray = true;
     try {
       return this.#elements(count, read);
     } catch (error) {
       if (error !== EAGER_BUDGET_EXCEEDED) throw error;
       this.#position = position;
-      this.#budget = budget;
-      this.#eager = eager;
+      this.#totalBudgetBytes = budget;
+      this.#eagerBudgetBytes = eagerBudget;
       this.#end = end;
       return undefined;
     } finally {
@@ -124,9 +133,9 @@ export class WireReader {
 
   /** Runs `read`, discards the result and refunds the eager budget. */
   validate(read: (reader: WireReader) => unknown): void {
-    const eager = this.#eager;
+    const eagerBudget = this.#eagerBudgetBytes;
     read(this);
-    this.#eager = eager;
+    this.#eagerBudgetBytes = eagerBudget;
   }
 
   boolean(): boolean {
@@ -134,23 +143,28 @@ export class WireReader {
   }
 
   int8(): number {
-    return (this.#bytes[this.#take(1)]! << 24) >> 24;
+    return (this.#bytes[this.#advance(1)]! << 24) >> 24;
   }
 
   int16(): number {
-    const at = this.#take(2);
+    const position = this.#advance(2);
     const bytes = this.#bytes;
-    return ((bytes[at]! << 24) >> 16) | bytes[at + 1]!;
+    return ((bytes[position]! << 24) >> 16) | bytes[position + 1]!;
   }
 
   float64(): number {
-    return this.#bytes.readDoubleBE(this.#take(8));
+    return this.#bytes.readDoubleBE(this.#advance(8));
   }
 
   int32(): number {
-    const at = this.#take(4);
+    const position = this.#advance(4);
     const bytes = this.#bytes;
-    return (bytes[at]! << 24) | (bytes[at + 1]! << 16) | (bytes[at + 2]! << 8) | bytes[at + 3]!;
+    return (
+      (bytes[position]! << 24) |
+      (bytes[position + 1]! << 16) |
+      (bytes[position + 2]! << 8) |
+      bytes[position + 3]!
+    );
   }
 
   int64(): number {
@@ -162,15 +176,15 @@ export class WireReader {
   /** UNSIGNED_VARINT: at most five bytes, 32 bits. */
   unsignedVarint(): number {
     const bytes = this.#bytes;
-    let at = this.#position;
+    let position = this.#position;
     let value = 0;
     for (let shift = 0; shift < 35; shift += 7) {
-      if (at >= this.#end) throw malformed('truncated varint');
-      const byte = bytes[at++]!;
+      if (position >= this.#end) throw malformed('truncated varint');
+      const byte = bytes[position++]!;
       if (shift === 28 && byte > 0x0f) throw malformed('a varint has more than 32 bits');
       value |= (byte & 0x7f) << shift;
       if (byte < 0x80) {
-        this.#position = at;
+        this.#position = position;
         return value >>> 0;
       }
     }
@@ -179,43 +193,43 @@ export class WireReader {
 
   /** The canonical form, in lower case. */
   uuid(): string {
-    const at = this.#take(16);
+    const position = this.#advance(16);
     const bytes = this.#bytes;
-    let any = 0;
+    let combinedBits = 0;
     // Build a flat string. Concatenation would use several times the memory.
     for (let index = 0; index < 16; index++) {
-      const byte = bytes[at + index]!;
+      const byte = bytes[position + index]!;
       const slot = UUID_POSITIONS[index]!;
-      any |= byte;
+      combinedBits |= byte;
       uuidText[slot] = HEX_DIGITS[byte >> 4]!;
       uuidText[slot + 1] = HEX_DIGITS[byte & 15]!;
     }
-    return any === 0 ? ZERO_UUID : uuidText.toString('latin1');
+    return combinedBits === 0 ? ZERO_UUID : uuidText.toString('latin1');
   }
 
   /** Decodes UTF-8. Invalid sequences become U+FFFD, as in Kafka. */
   text(length: number): string {
-    const at = this.#take(length);
+    const position = this.#advance(length);
     const bytes = this.#bytes;
     if (length === 0) return '';
-    if (length > CACHED_BYTES_MAX) return bytes.toString('utf8', at, at + length);
-    const end = at + length;
-    const slot = (length * 7 + bytes[at]! * 3 + bytes[end - 1]! * 31) & 255;
+    if (length > CACHED_STRING_BYTES_MAX) return bytes.toString('utf8', position, position + length);
+    const end = position + length;
+    const slot = (length * 7 + bytes[position]! * 3 + bytes[end - 1]! * 31) & 255;
     const cached = STRING_CACHE[slot]!;
-    if (cached.length === length && equalsAscii(bytes, at, cached)) return cached;
-    const text = bytes.toString('utf8', at, end);
-    if (equalsAscii(bytes, at, text)) STRING_CACHE[slot] = text;
+    if (cached.length === length && equalsAscii(bytes, position, cached)) return cached;
+    const text = bytes.toString('utf8', position, end);
+    if (equalsAscii(bytes, position, text)) STRING_CACHE[slot] = text;
     return text;
   }
 
   /** `length` bytes of the frame itself: a view, not a copy. */
   slice(length: number): Buffer {
-    const at = this.#take(length);
-    return this.#bytes.subarray(at, at + length);
+    const position = this.#advance(length);
+    return this.#bytes.subarray(position, position + length);
   }
 
   skip(length: number): void {
-    this.#take(length);
+    this.#advance(length);
   }
 
   /** Limits reading to the next `length` bytes. Pass the result to `leave` to lift the limit. */
@@ -238,13 +252,13 @@ export class WireReader {
     }
   }
 
-  #take(length: number): number {
-    const at = this.#position;
-    if (length < 0 || length > this.#end - at) {
-      throw malformed(`${length} bytes expected, ${this.#end - at} remain`);
+  #advance(length: number): number {
+    const position = this.#position;
+    if (length < 0 || length > this.#end - position) {
+      throw malformed(`${length} bytes expected, ${this.#end - position} remain`);
     }
-    this.#position = at + length;
-    return at;
+    this.#position = position + length;
+    return position;
   }
 }
 

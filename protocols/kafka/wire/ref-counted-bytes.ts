@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 /** Smaller buffers are cheap to allocate. */
 const POOLED_BYTES_MIN = 16 * 1024;
 /** Maximum ratio of a reused buffer's size to its contents. */
-const SLACK = 2;
+const OVERSIZE_RATIO_MAX = 2;
 const ROUNDING_BYTES = 64 * 1024;
 
 export class RefCountedBytes {
@@ -37,8 +37,8 @@ export class RefCountedBytes {
 
 export class RefCountedPool {
   readonly #bytesMax: number;
-  readonly #spares: Buffer[] = [];
-  #bytes = 0;
+  readonly #freeBuffers: Buffer[] = [];
+  #freeBytes = 0;
 
   /** @param bytesMax limit on the total size of free buffers */
   constructor(bytesMax: number) {
@@ -47,25 +47,25 @@ export class RefCountedPool {
 
   /** Returns a copy with one reference, owned by the caller. */
   copy(bytes: Uint8Array): RefCountedBytes {
-    const memory = this.#take(bytes.length);
+    const memory = this.#acquire(bytes.length);
     memory.set(bytes);
     return new RefCountedBytes(this, memory, bytes.length);
   }
 
   recycle(memory: Buffer): void {
-    if (memory.length < POOLED_BYTES_MIN || this.#bytes + memory.length > this.#bytesMax) return;
-    this.#spares.push(memory);
-    this.#bytes += memory.length;
+    if (memory.length < POOLED_BYTES_MIN || this.#freeBytes + memory.length > this.#bytesMax) return;
+    this.#freeBuffers.push(memory);
+    this.#freeBytes += memory.length;
   }
 
-  #take(byteLength: number): Buffer {
-    const index = this.#spares.findIndex(
-      ({ length }) => length >= byteLength && length <= SLACK * byteLength,
+  #acquire(byteLength: number): Buffer {
+    const index = this.#freeBuffers.findIndex(
+      ({ length }) => length >= byteLength && length <= OVERSIZE_RATIO_MAX * byteLength,
     );
     if (index >= 0) {
-      const [spare] = this.#spares.splice(index, 1) as [Buffer];
-      this.#bytes -= spare.length;
-      return spare;
+      const [buffer] = this.#freeBuffers.splice(index, 1) as [Buffer];
+      this.#freeBytes -= buffer.length;
+      return buffer;
     }
     const isPooled = byteLength >= POOLED_BYTES_MIN;
     return Buffer.allocUnsafeSlow(

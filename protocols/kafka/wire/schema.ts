@@ -10,7 +10,7 @@ export interface Codec {
   /** Minimum encoded size, used to validate array lengths. */
   readonly byteLengthMin: number;
   /** Estimated bytes of a decoded value, excluding slices. Charged to the reader's budget. */
-  readonly memory: number;
+  readonly memoryBytes: number;
 }
 
 /** `'3+'`, `'2-7'` or `'5'`. */

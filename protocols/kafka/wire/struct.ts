@@ -6,7 +6,7 @@ import type { WireReader } from './reader.ts';
 import { type Codec, type Field, type Fields, inVersions } from './schema.ts';
 import type { WireWriter } from './writer.ts';
 
-interface Member {
+interface CompiledField {
   readonly name: string;
   readonly field: Field<unknown, unknown>;
   readonly codec: Codec;
@@ -15,13 +15,13 @@ interface Member {
 type Values = Record<string, unknown>;
 
 export function structCodec(fields: Fields, version: number, flexible: boolean): Codec {
-  const untagged: Member[] = [];
-  const tagged: Member[] = [];
+  const untagged: CompiledField[] = [];
+  const tagged: CompiledField[] = [];
   /** Fields that the version lacks and that may not be dropped silently. */
-  const unsupported: { readonly name: string; readonly field: Field<unknown, unknown> }[] = [];
+  const unsupportedFields: { readonly name: string; readonly field: Field<unknown, unknown> }[] = [];
   for (const [name, field] of Object.entries(fields)) {
     if (!inVersions(field.versions, version)) {
-      if (!field.ignorable) unsupported.push({ name, field });
+      if (!field.ignorable) unsupportedFields.push({ name, field });
       continue;
     }
     (field.tag === undefined ? untagged : tagged).push({
@@ -43,13 +43,16 @@ export function structCodec(fields: Fields, version: number, flexible: boolean):
     write(writer, value) {
       if (typeof value !== 'object' || value === null) throw unrepresentable(`${value} is not a struct`);
       const values = value as Readonly<Values>;
-      for (let index = 0; index < unsupported.length; index++)
-        requireDefault(unsupported[index]!, values, version);
+      for (let index = 0; index < unsupportedFields.length; index++)
+        requireDefault(unsupportedFields[index]!, values, version);
       writeUntagged(writer, values);
       if (flexible) writeTagged(writer, tagged, values);
     },
     byteLengthMin: untagged.reduce((sum, member) => sum + member.codec.byteLengthMin, flexible ? 1 : 0),
-    memory: untagged.reduce((sum, member) => sum + member.codec.memory, 24 + 8 * Object.keys(fields).length),
+    memoryBytes: untagged.reduce(
+      (sum, member) => sum + member.codec.memoryBytes,
+      24 + 8 * Object.keys(fields).length,
+    ),
   };
 }
 
@@ -58,7 +61,7 @@ export function structCodec(fields: Fields, version: number, flexible: boolean):
  * monomorphic; a generic builder is ten times slower (300 ns per struct). The source contains only schema field names,
  * never client input.
  */
-function compileRead(fields: Fields, untagged: readonly Member[]): (reader: WireReader) => Values {
+function compileRead(fields: Fields, untagged: readonly CompiledField[]): (reader: WireReader) => Values {
   const reads = new Map(untagged.map(({ name, codec }) => [name, codec.read]));
   const entries = Object.entries(fields);
   const values = entries.map(([name, { defaultValue }]) => reads.get(name) ?? defaultValue);
@@ -71,7 +74,9 @@ function compileRead(fields: Fields, untagged: readonly Member[]): (reader: Wire
 }
 
 /** Generates a function that writes the untagged fields, using defaults for missing ones. */
-function compileWrite(untagged: readonly Member[]): (writer: WireWriter, values: Readonly<Values>) => void {
+function compileWrite(
+  untagged: readonly CompiledField[],
+): (writer: WireWriter, values: Readonly<Values>) => void {
   const statements = untagged.map(({ name }, index) => {
     const value = `values[${JSON.stringify(name)}]`;
     return `const v${index} = ${value}; w${index}(writer, v${index} === undefined ? d${index} : v${index});`;
@@ -84,7 +89,7 @@ function compileWrite(untagged: readonly Member[]): (writer: WireWriter, values:
   ) => void;
 }
 
-function readTagged(reader: WireReader, tagged: readonly Member[], values: Values): void {
+function readTagged(reader: WireReader, tagged: readonly CompiledField[], values: Values): void {
   for (let count = reader.unsignedVarint(); count > 0; count--) {
     const tag = reader.unsignedVarint();
     const byteLength = reader.unsignedVarint();
@@ -94,22 +99,22 @@ function readTagged(reader: WireReader, tagged: readonly Member[], values: Value
       continue;
     }
     const outerEnd = reader.enter(byteLength);
-    reader.charge(member.codec.memory);
+    reader.charge(member.codec.memoryBytes);
     values[member.name] = member.codec.read(reader);
     reader.leave(outerEnd);
   }
 }
 
-function writeTagged(writer: WireWriter, tagged: readonly Member[], values: Readonly<Values>): void {
+function writeTagged(writer: WireWriter, tagged: readonly CompiledField[], values: Readonly<Values>): void {
   if (tagged.length === 0) {
     writer.unsignedVarint(0);
     return;
   }
-  const present = tagged.filter(
+  const presentFields = tagged.filter(
     ({ name, field }) => values[name] !== undefined && !field.isDefault(values[name]),
   );
-  writer.unsignedVarint(present.length);
-  for (const { name, field, codec } of present) {
+  writer.unsignedVarint(presentFields.length);
+  for (const { name, field, codec } of presentFields) {
     writer.unsignedVarint(field.tag!);
     const bodyStart = writer.length;
     codec.write(writer, values[name]);

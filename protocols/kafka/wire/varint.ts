@@ -11,14 +11,14 @@ export function varintByteLength(value: number): number {
 }
 
 /** Writes an int32 and returns the next position. The caller must reserve 5 bytes. */
-export function writeVarint(bytes: Uint8Array, at: number, value: number): number {
-  let rest = ((value << 1) ^ (value >> 31)) >>> 0;
-  while (rest > 0x7f) {
-    bytes[at++] = (rest & 0x7f) | 0x80;
-    rest >>>= 7;
+export function writeVarint(bytes: Uint8Array, position: number, value: number): number {
+  let remainingBits = ((value << 1) ^ (value >> 31)) >>> 0;
+  while (remainingBits > 0x7f) {
+    bytes[position++] = (remainingBits & 0x7f) | 0x80;
+    remainingBits >>>= 7;
   }
-  bytes[at++] = rest;
-  return at;
+  bytes[position++] = remainingBits;
+  return position;
 }
 
 /** Whether `value` is small enough for the int32 functions to treat it as a varlong too. */
@@ -29,29 +29,29 @@ function isInt32(value: number): boolean {
 /** Bytes that a safe integer takes as a zigzag varlong. */
 export function varlongByteLength(value: number): number {
   if (isInt32(value)) return varintByteLength(value);
-  let rest = zigzagBigInt(value);
+  let remainingBits = zigzagBigInt(value);
   let byteLength = 1;
-  while (rest > 0x7fn) {
+  while (remainingBits > 0x7fn) {
     byteLength++;
-    rest >>= 7n;
+    remainingBits >>= 7n;
   }
   return byteLength;
 }
 
 /** Writes a safe integer and returns the next position. The caller must reserve 10 bytes. */
-export function writeVarlong(bytes: Uint8Array, at: number, value: number): number {
-  if (isInt32(value)) return writeVarint(bytes, at, value);
-  let rest = zigzagBigInt(value);
-  while (rest > 0x7fn) {
-    bytes[at++] = Number(rest & 0x7fn) | 0x80;
-    rest >>= 7n;
+export function writeVarlong(bytes: Uint8Array, position: number, value: number): number {
+  if (isInt32(value)) return writeVarint(bytes, position, value);
+  let remainingBits = zigzagBigInt(value);
+  while (remainingBits > 0x7fn) {
+    bytes[position++] = Number(remainingBits & 0x7fn) | 0x80;
+    remainingBits >>= 7n;
   }
-  bytes[at++] = Number(rest);
-  return at;
+  bytes[position++] = Number(remainingBits);
+  return position;
 }
 
 // Timestamp deltas beyond 24 days are rare, so BigInt is good enough for them.
 function zigzagBigInt(value: number): bigint {
-  const wide = BigInt(value);
-  return BigInt.asUintN(64, (wide << 1n) ^ (wide >> 63n));
+  const bigValue = BigInt(value);
+  return BigInt.asUintN(64, (bigValue << 1n) ^ (bigValue >> 63n));
 }

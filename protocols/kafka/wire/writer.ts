@@ -11,8 +11,8 @@ const SLAB_BYTES = 64 * 1024;
 /** Start a new slab when less than this remains. */
 const SLAB_BYTES_MIN = 1024;
 /** Large buffers pooled for reuse. */
-const SPARES_MAX = 4;
-const SPARE_BYTES_MAX = 4 * 1024 * 1024;
+const FREE_BUFFERS_MAX = 4;
+const FREE_BUFFER_BYTES_MAX = 4 * 1024 * 1024;
 /** Below this size, copying is cheaper than an extra chunk in the socket write. */
 const ZERO_COPY_BYTES_MIN = 16 * 1024;
 const TWO_TO_32 = 4_294_967_296;
@@ -36,8 +36,8 @@ export class WireWriter {
   #bytes: Buffer = Buffer.allocUnsafeSlow(SLAB_BYTES);
   #start = 0;
   #position = 0;
-  readonly #spares: Buffer[] = [];
-  #shared: SharedChunk[] = [];
+  readonly #freeBuffers: Buffer[] = [];
+  #sharedChunks: SharedChunk[] = [];
 
   /** Bytes written since the last `take`, excluding shared chunks. */
   get length(): number {
@@ -46,96 +46,97 @@ export class WireWriter {
 
   /** Returns the output and transfers its ownership to the caller. */
   take(): Buffer {
-    const shared = this.#shared;
-    if (shared.length === 0) return this.#takeOwn();
-    this.#shared = [];
-    const own = this.#takeOwn();
-    const taken = Buffer.concat(partsOf(own, shared).map(({ bytes }) => bytes));
+    const shared = this.#sharedChunks;
+    if (shared.length === 0) return this.#takeBuffered();
+    this.#sharedChunks = [];
+    const bufferedBytes = this.#takeBuffered();
+    const output = Buffer.concat(interleaveChunks(bufferedBytes, shared).map(({ bytes }) => bytes));
     for (const chunk of shared) chunk.shared.release();
-    return taken;
+    return output;
   }
 
   /** Sends the output in one write, without copying shared chunks. */
   writeTo(stream: WireStream): void {
-    const shared = this.#shared;
-    const own = this.#takeOwn();
+    const shared = this.#sharedChunks;
+    const bufferedBytes = this.#takeBuffered();
     if (shared.length === 0) {
-      stream.write(own, this.recycleCallback(own));
+      stream.write(bufferedBytes, this.recycleCallback(bufferedBytes));
       return;
     }
-    this.#shared = [];
+    this.#sharedChunks = [];
     stream.cork();
-    for (const { bytes, shared: ref } of partsOf(own, shared))
+    for (const { bytes, shared: ref } of interleaveChunks(bufferedBytes, shared))
       stream.write(bytes, ref && releaseOnSuccess(ref));
     stream.uncork();
   }
 
-  #takeOwn(): Buffer {
-    const taken = this.#bytes.subarray(this.#start, this.#position);
+  #takeBuffered(): Buffer {
+    const output = this.#bytes.subarray(this.#start, this.#position);
     // Do not use the remainder of a large buffer, which small frames would pin.
     if (this.#bytes.length > SLAB_BYTES || SLAB_BYTES - this.#position < SLAB_BYTES_MIN) {
       this.#bytes = Buffer.allocUnsafeSlow(SLAB_BYTES);
       this.#position = 0;
     }
     this.#start = this.#position;
-    return taken;
+    return output;
   }
 
   /** Returns a callback that recycles a large output buffer once it is no longer in use. */
   recycleCallback({ buffer }: Buffer): ((error?: Error | null) => void) | undefined {
     const { byteLength } = buffer;
-    if (byteLength <= SLAB_BYTES || byteLength > SPARE_BYTES_MAX) return undefined;
+    if (byteLength <= SLAB_BYTES || byteLength > FREE_BUFFER_BYTES_MAX) return undefined;
     return (error) => {
-      if (!error && this.#spares.length < SPARES_MAX) this.#spares.push(Buffer.from(buffer));
+      if (!error && this.#freeBuffers.length < FREE_BUFFERS_MAX) this.#freeBuffers.push(Buffer.from(buffer));
     };
   }
 
   /** Truncates the output to `length`. */
   rewind(length: number): void {
     this.#position = this.#start + length;
-    while (this.#shared.length > 0 && this.#shared.at(-1)!.at > length) this.#shared.pop();
+    while (this.#sharedChunks.length > 0 && this.#sharedChunks.at(-1)!.at > length) this.#sharedChunks.pop();
   }
 
   /** Starts a size-prefixed frame. Pass the result to `endFrame`. Frames do not nest. */
   startFrame(): number {
-    const frame = this.length;
+    const frameStart = this.length;
     this.int32(0);
-    return frame;
+    return frameStart;
   }
 
-  endFrame(frame: number): void {
-    let size = this.length - frame - 4;
-    for (const { at, shared } of this.#shared) if (at > frame) size += shared.bytes.length;
-    this.#bytes.writeInt32BE(size, this.#start + frame);
+  endFrame(frameStart: number): void {
+    let size = this.length - frameStart - 4;
+    for (const { at: position, shared } of this.#sharedChunks)
+      if (position > frameStart) size += shared.bytes.length;
+    this.#bytes.writeInt32BE(size, this.#start + frameStart);
   }
 
   boolean(value: boolean): void {
-    this.#ensure(1);
+    this.#ensureCapacity(1);
     this.#bytes[this.#position++] = value ? 1 : 0;
   }
 
   int8(value: number): void {
     if ((value << 24) >> 24 !== value) throw unrepresentable(`${value} is not an int8`);
-    this.#ensure(1);
+    this.#ensureCapacity(1);
     this.#bytes[this.#position++] = value;
   }
 
   int16(value: number): void {
     if ((value << 16) >> 16 !== value) throw unrepresentable(`${value} is not an int16`);
-    this.#ensure(2);
+    this.#ensureCapacity(2);
     const bytes = this.#bytes;
     bytes[this.#position++] = value >> 8;
     bytes[this.#position++] = value;
   }
 
   float64(value: number): void {
-    this.#ensure(8);
+    this.#ensureCapacity(8);
     this.#position = this.#bytes.writeDoubleBE(value, this.#position);
   }
 
   int32(value: number): void {
     if ((value | 0) !== value) throw unrepresentable(`${value} is not an int32`);
-    this.#ensure(4);
+    this.#ensureCapacity(4);
     this.#putInt32(value);
   }
 
@@ -144,7 +145,7 @@ export class WireWriter {
     if (!Number.isInteger(value) || value < -TWO_TO_63 || value > TWO_TO_63) {
       throw unrepresentable(`${value} is not an int64`);
     }
-    this.#ensure(8);
+    this.#ensureCapacity(8);
     if (value === TWO_TO_63) {
       this.#putInt32(0x7fffffff);
       this.#putInt32(-1);
@@ -156,18 +157,18 @@ export class WireWriter {
   }
 
   unsignedVarint(value: number): void {
-    this.#ensure(5);
+    this.#ensureCapacity(5);
     const bytes = this.#bytes;
-    let rest = value;
-    while (rest > 0x7f) {
-      bytes[this.#position++] = (rest & 0x7f) | 0x80;
-      rest >>>= 7;
+    let remainingBits = value;
+    while (remainingBits > 0x7f) {
+      bytes[this.#position++] = (remainingBits & 0x7f) | 0x80;
+      remainingBits >>>= 7;
     }
-    bytes[this.#position++] = rest;
+    bytes[this.#position++] = remainingBits;
   }
 
   uuid(value: string): void {
-    this.#ensure(16);
+    this.#ensureCapacity(16);
     const hex = value.length === 36 ? value.replaceAll('-', '') : '';
     if (hex.length !== 32 || this.#bytes.write(hex, this.#position, 'hex') !== 16) {
       throw unrepresentable(`${JSON.stringify(value)} is not a uuid`);
@@ -186,7 +187,7 @@ export class WireWriter {
   }
 
   raw(value: Uint8Array): void {
-    this.#ensure(value.length);
+    this.#ensureCapacity(value.length);
     this.#bytes.set(value, this.#position);
     this.#position += value.length;
   }
@@ -194,7 +195,7 @@ export class WireWriter {
   /** Appends a chunk, without copying it if it is large. Takes over the caller's reference. */
   writeShared(shared: RefCountedBytes): void {
     if (shared.bytes.length >= ZERO_COPY_BYTES_MIN) {
-      this.#shared.push({ at: this.length, shared });
+      this.#sharedChunks.push({ at: this.length, shared });
       return;
     }
     this.raw(shared.bytes);
@@ -205,34 +206,34 @@ export class WireWriter {
   prefixSize(from: number): void {
     const size = this.length - from;
     let prefixBytes = 1;
-    for (let rest = size >>> 7; rest > 0; rest >>>= 7) prefixBytes++;
-    this.#ensure(prefixBytes + 5);
-    const at = this.#start + from;
-    this.#bytes.copyWithin(at + prefixBytes, at, this.#position);
-    this.#position = at;
+    for (let remainingBits = size >>> 7; remainingBits > 0; remainingBits >>>= 7) prefixBytes++;
+    this.#ensureCapacity(prefixBytes + 5);
+    const position = this.#start + from;
+    this.#bytes.copyWithin(position + prefixBytes, position, this.#position);
+    this.#position = position;
     this.unsignedVarint(size);
     this.#position += size;
   }
 
   #text(value: string, compact: boolean): void {
     const characters = value.length;
-    this.#ensure(characters * 3 + 5);
+    this.#ensureCapacity(characters * 3 + 5);
     if (characters <= ASCII_LOOP_CHARACTERS) {
-      const before = this.#position;
+      const startPosition = this.#position;
       this.#textLength(characters, compact);
       const bytes = this.#bytes;
-      let at = this.#position;
+      let position = this.#position;
       let index = 0;
       for (; index < characters; index++) {
         const code = value.charCodeAt(index);
         if (code > 0x7f) break;
-        bytes[at++] = code;
+        bytes[position++] = code;
       }
       if (index === characters) {
-        this.#position = at;
+        this.#position = position;
         return;
       }
-      this.#position = before;
+      this.#position = startPosition;
     }
     this.#textLength(Buffer.byteLength(value), compact);
     this.#position += this.#bytes.write(value, this.#position);
@@ -246,35 +247,36 @@ export class WireWriter {
 
   #putInt32(value: number): void {
     const bytes = this.#bytes;
-    const at = this.#position;
-    bytes[at] = value >>> 24;
-    bytes[at + 1] = value >>> 16;
-    bytes[at + 2] = value >>> 8;
-    bytes[at + 3] = value;
-    this.#position = at + 4;
+    const position = this.#position;
+    bytes[position] = value >>> 24;
+    bytes[position + 1] = value >>> 16;
+    bytes[position + 2] = value >>> 8;
+    bytes[position + 3] = value;
+    this.#position = position + 4;
   }
 
-  #ensure(byteLength: number): void {
+  #ensureCapacity(byteLength: number): void {
     if (this.#position + byteLength > this.#bytes.length) this.#grow(byteLength);
   }
 
   #grow(byteLength: number): void {
-    const used = this.length;
-    const needed = used + byteLength;
+    const usedBytes = this.length;
+    const requiredBytes = usedBytes + byteLength;
     // A large frame gets extra capacity for the fields that follow.
-    const grown =
-      needed <= SLAB_BYTES / 2
+    const newBuffer =
+      requiredBytes <= SLAB_BYTES / 2
         ? Buffer.allocUnsafeSlow(SLAB_BYTES)
-        : (this.#spareOf(needed) ?? Buffer.allocUnsafeSlow(Math.max(used * 2, needed + SLAB_BYTES)));
-    grown.set(this.#bytes.subarray(this.#start, this.#position));
-    this.#bytes = grown;
+        : (this.#takeFreeBuffer(requiredBytes) ??
+          Buffer.allocUnsafeSlow(Math.max(usedBytes * 2, requiredBytes + SLAB_BYTES)));
+    newBuffer.set(this.#bytes.subarray(this.#start, this.#position));
+    this.#bytes = newBuffer;
     this.#start = 0;
-    this.#position = used;
+    this.#position = usedBytes;
   }
 
-  #spareOf(needed: number): Buffer | undefined {
-    const index = this.#spares.findIndex(({ length }) => length >= needed);
-    return index < 0 ? undefined : this.#spares.splice(index, 1)[0];
+  #takeFreeBuffer(requiredBytes: number): Buffer | undefined {
+    const index = this.#freeBuffers.findIndex(({ length }) => length >= requiredBytes);
+    return index < 0 ? undefined : this.#freeBuffers.splice(index, 1)[0];
   }
 }
 
@@ -285,20 +287,20 @@ function releaseOnSuccess(shared: RefCountedBytes): (error?: Error | null) => vo
   };
 }
 
-interface Part {
+interface OutputChunk {
   readonly bytes: Buffer;
   readonly shared: RefCountedBytes | undefined;
 }
 
 /** Interleaves the writer's own bytes with the shared chunks. */
-function partsOf(own: Buffer, shared: readonly SharedChunk[]): Part[] {
-  const parts: Part[] = [];
+function interleaveChunks(bufferedBytes: Buffer, shared: readonly SharedChunk[]): OutputChunk[] {
+  const parts: OutputChunk[] = [];
   let from = 0;
   for (const chunk of shared) {
-    if (chunk.at > from) parts.push({ bytes: own.subarray(from, chunk.at), shared: undefined });
+    if (chunk.at > from) parts.push({ bytes: bufferedBytes.subarray(from, chunk.at), shared: undefined });
     parts.push({ bytes: chunk.shared.bytes, shared: chunk.shared });
     from = chunk.at;
   }
-  if (from < own.length) parts.push({ bytes: own.subarray(from), shared: undefined });
+  if (from < bufferedBytes.length) parts.push({ bytes: bufferedBytes.subarray(from), shared: undefined });
   return parts;
 }

@@ -8,7 +8,7 @@ import { ERROR_CODES, type ErrorCode } from '../../error-codes.ts';
 export type GroupState = 'empty' | 'preparing-rebalance' | 'completing-rebalance' | 'stable' | 'dead';
 
 /** The states that each state may be entered from. Replay enters 'empty' and 'stable' from either of the two. */
-const PREDECESSORS: Readonly<Record<GroupState, readonly GroupState[]>> = {
+const VALID_PREVIOUS_STATES: Readonly<Record<GroupState, readonly GroupState[]>> = {
   empty: ['preparing-rebalance', 'empty', 'stable'],
   'preparing-rebalance': ['empty', 'completing-rebalance', 'stable'],
   'completing-rebalance': ['preparing-rebalance'],
@@ -114,7 +114,10 @@ export function createGroup(groupId: string, nowMs: number): Group {
 }
 
 export function transition(group: Group, state: GroupState, nowMs: number): void {
-  assert(PREDECESSORS[state].includes(group.state), `group ${group.groupId}: ${group.state} → ${state}`);
+  assert(
+    VALID_PREVIOUS_STATES[state].includes(group.state),
+    `group ${group.groupId}: ${group.state} → ${state}`,
+  );
   group.state = state;
   group.stateSinceMs = nowMs;
 }
@@ -164,9 +167,9 @@ export function dropMember(group: Group, memberId: string): void {
 export function replaceStaticMember(group: Group, oldMemberId: string, member: Member): void {
   const members = [...group.members.values()];
   group.members.clear();
-  for (const other of members) {
-    const kept = other.memberId === oldMemberId ? member : other;
-    group.members.set(kept.memberId, kept);
+  for (const previousMember of members) {
+    const nextMember = previousMember.memberId === oldMemberId ? member : previousMember;
+    group.members.set(nextMember.memberId, nextMember);
   }
   if (member.groupInstanceId !== null) group.staticMembers.set(member.groupInstanceId, member.memberId);
   if (group.leaderId === oldMemberId) group.leaderId = member.memberId;
@@ -176,9 +179,9 @@ export function replaceStaticMember(group: Group, oldMemberId: string, member: M
 /** Checks that the member exists and owns its instance id (KIP-345). */
 export function validateMember(group: Group, memberId: string, groupInstanceId: string | null): ErrorCode {
   if (groupInstanceId !== null) {
-    const holder = group.staticMembers.get(groupInstanceId);
-    if (holder === undefined) return ERROR_CODES.UNKNOWN_MEMBER_ID;
-    if (holder !== memberId) return ERROR_CODES.FENCED_INSTANCE_ID;
+    const holderId = group.staticMembers.get(groupInstanceId);
+    if (holderId === undefined) return ERROR_CODES.UNKNOWN_MEMBER_ID;
+    if (holderId !== memberId) return ERROR_CODES.FENCED_INSTANCE_ID;
   }
   return group.members.has(memberId) ? ERROR_CODES.NONE : ERROR_CODES.UNKNOWN_MEMBER_ID;
 }
@@ -188,15 +191,15 @@ export function supportsProtocols(group: Group, request: JoinRequest): boolean {
   if (group.state === 'empty') return request.protocolType !== '' && request.protocols.length > 0;
   if (group.protocolType !== request.protocolType) return false;
   // Count each protocol's supporters in one pass, without allocating a set per member.
-  const supporters = new Map(request.protocols.map(({ name }) => [name, 0]));
-  let others = 0;
+  const supporterCounts = new Map(request.protocols.map(({ name }) => [name, 0]));
+  let otherMemberCount = 0;
   for (const member of group.members.values()) {
     if (member.memberId === request.memberId) continue;
     for (const { name } of member.protocols)
-      if (supporters.get(name) === others) supporters.set(name, others + 1);
-    others++;
+      if (supporterCounts.get(name) === otherMemberCount) supporterCounts.set(name, otherMemberCount + 1);
+    otherMemberCount++;
   }
-  for (const count of supporters.values()) if (count === others) return true;
+  for (const count of supporterCounts.values()) if (count === otherMemberCount) return true;
   return false;
 }
 

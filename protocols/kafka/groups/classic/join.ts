@@ -46,7 +46,7 @@ export function joinGroup(group: Group, request: JoinRequest, ticket: number, ct
   } else if (memberId === '') {
     joinWithoutId(group, request, ticket, ctx);
   } else if (group.pendingMembers.has(memberId) && request.groupInstanceId === null) {
-    admit(group, createMember(memberId, request), request, ticket, ctx);
+    addJoiningMember(group, createMember(memberId, request), request, ticket, ctx);
   } else {
     rejoin(group, request, ticket, ctx);
   }
@@ -63,8 +63,9 @@ function joinWithoutId(group: Group, request: JoinRequest, ticket: number, ctx: 
   const { newMemberId, groupInstanceId } = request;
   if (groupInstanceId !== null) {
     const holder = group.members.get(group.staticMembers.get(groupInstanceId) ?? '');
-    if (holder === undefined) admit(group, createMember(newMemberId, request), request, ticket, ctx);
-    else takeOver(group, holder, request, ticket, ctx);
+    if (holder === undefined)
+      addJoiningMember(group, createMember(newMemberId, request), request, ticket, ctx);
+    else takeOverInstanceId(group, holder, request, ticket, ctx);
   } else if (request.requiresKnownMemberId) {
     group.pendingMembers.add(newMemberId);
     ctx.effects.push({
@@ -74,11 +75,17 @@ function joinWithoutId(group: Group, request: JoinRequest, ticket: number, ctx: 
     });
     rejectJoin(ctx, ticket, ERROR_CODES.MEMBER_ID_REQUIRED, newMemberId);
   } else {
-    admit(group, createMember(newMemberId, request), request, ticket, ctx);
+    addJoiningMember(group, createMember(newMemberId, request), request, ticket, ctx);
   }
 }
 
-function admit(group: Group, member: Member, request: JoinRequest, ticket: number, ctx: Transition): void {
+function addJoiningMember(
+  group: Group,
+  member: Member,
+  request: JoinRequest,
+  ticket: number,
+  ctx: Transition,
+): void {
   member.isNew = true;
   member.joinTicket = ticket;
   addMember(group, member, request.protocolType);
@@ -132,7 +139,13 @@ function updateMember(member: Member, request: JoinRequest, ticket: number, ctx:
  * Replaces a static member that returns without its member id. If the group is stable and keeps its protocol, the new
  * id is persisted first and there is no rebalance.
  */
-function takeOver(group: Group, holder: Member, request: JoinRequest, ticket: number, ctx: Transition): void {
+function takeOverInstanceId(
+  group: Group,
+  holder: Member,
+  request: JoinRequest,
+  ticket: number,
+  ctx: Transition,
+): void {
   const member = createMember(request.newMemberId, request);
   const groupInstanceId = holder.groupInstanceId ?? '';
   dropReplacement(group, groupInstanceId, ctx);
@@ -161,15 +174,15 @@ function keepsProtocol(group: Group, holder: Member, member: Member): boolean {
 /** Applies every pending replacement, so that one member's record does not undo another's. */
 function withReplacements(group: Group, record: GroupRecord): GroupRecord {
   let leaderId = record.leaderId;
-  const members = record.members.map((recorded) => {
-    const replacement = group.replacements.get(recorded.groupInstanceId ?? '');
-    if (replacement === undefined) return recorded;
+  const members = record.members.map((storedMember) => {
+    const replacement = group.replacements.get(storedMember.groupInstanceId ?? '');
+    if (replacement === undefined) return storedMember;
     const { member } = replacement;
-    if (leaderId === recorded.memberId) leaderId = member.memberId;
+    if (leaderId === storedMember.memberId) leaderId = member.memberId;
     const { memberId, clientId, clientHost, sessionTimeoutMs, rebalanceTimeoutMs } = member;
     const subscription = metadataOf(member, group.protocolName);
     return {
-      ...recorded,
+      ...storedMember,
       memberId,
       clientId,
       clientHost,
@@ -192,10 +205,15 @@ function fence(holder: Member, ctx: Transition): void {
 }
 
 function dropReplacement(group: Group, groupInstanceId: string, ctx: Transition): void {
-  const earlier = group.replacements.get(groupInstanceId);
-  if (earlier === undefined) return;
+  const pendingReplacement = group.replacements.get(groupInstanceId);
+  if (pendingReplacement === undefined) return;
   group.replacements.delete(groupInstanceId);
-  rejectJoin(ctx, earlier.ticket, ERROR_CODES.FENCED_INSTANCE_ID, earlier.member.memberId);
+  rejectJoin(
+    ctx,
+    pendingReplacement.ticket,
+    ERROR_CODES.FENCED_INSTANCE_ID,
+    pendingReplacement.member.memberId,
+  );
 }
 
 /**
@@ -209,9 +227,9 @@ export function completeReplacement(
 ): void {
   const isLeader = group.leaderId === member.memberId;
   const skipAssignment = isLeader && request.supportsSkippingAssignment;
-  const current = currentJoinResult(group, member.memberId, skipAssignment);
-  const leaderId = request.supportsSkippingAssignment ? current.leaderId : oldLeaderId;
-  const result: JoinResult = { ...current, leaderId, skipAssignment };
+  const currentResult = currentJoinResult(group, member.memberId, skipAssignment);
+  const leaderId = request.supportsSkippingAssignment ? currentResult.leaderId : oldLeaderId;
+  const result: JoinResult = { ...currentResult, leaderId, skipAssignment };
   ctx.effects.push({ kind: 'join-result', ticket, result });
   startSession(member, ctx);
 }

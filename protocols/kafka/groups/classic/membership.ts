@@ -81,20 +81,25 @@ export interface LeavingMember {
 }
 
 /** Removes the members with a single rebalance. Returns one code per member. */
-export function leaveGroup(group: Group, leavers: readonly LeavingMember[], ctx: Transition): ErrorCode[] {
-  if (group.state === 'dead') return leavers.map(() => ERROR_CODES.COORDINATOR_NOT_AVAILABLE);
-  const membersBefore = group.members.size;
-  const codes = leavers.map((leaver) => leave(group, leaver, ctx));
+export function leaveGroup(
+  group: Group,
+  leavingMembers: readonly LeavingMember[],
+  ctx: Transition,
+): ErrorCode[] {
+  if (group.state === 'dead') return leavingMembers.map(() => ERROR_CODES.COORDINATOR_NOT_AVAILABLE);
+  const previousMemberCount = group.members.size;
+  const codes = leavingMembers.map((member) => leave(group, member, ctx));
   // Removing a pending member starts no rebalance, but may complete one that was waiting for it.
-  if (group.members.size < membersBefore || group.state === 'preparing-rebalance') rebalance(group, ctx);
+  if (group.members.size < previousMemberCount || group.state === 'preparing-rebalance')
+    rebalance(group, ctx);
   return codes;
 }
 
 function leave(group: Group, { memberId, groupInstanceId }: LeavingMember, ctx: Transition): ErrorCode {
   if (memberId === '') {
-    const holder = groupInstanceId === null ? undefined : group.staticMembers.get(groupInstanceId);
-    if (holder === undefined) return ERROR_CODES.UNKNOWN_MEMBER_ID;
-    removeMember(group, holder, ctx);
+    const holderId = groupInstanceId === null ? undefined : group.staticMembers.get(groupInstanceId);
+    if (holderId === undefined) return ERROR_CODES.UNKNOWN_MEMBER_ID;
+    removeMember(group, holderId, ctx);
     return ERROR_CODES.NONE;
   }
   if (group.pendingMembers.has(memberId)) {

@@ -86,15 +86,15 @@ export function applyGroupRecord(group: Group, record: GroupRecord, nowMs: numbe
   group.isRecorded = true;
   if (group.state === 'preparing-rebalance' || group.generation > record.generation) return;
   if (group.state === 'completing-rebalance' && !group.isRecordingAssignment) return;
-  const known = new Map(group.members);
+  const previousMembers = new Map(group.members);
   group.members.clear();
   group.staticMembers.clear();
-  for (const recorded of record.members) {
-    const { memberId, groupInstanceId } = recorded;
+  for (const storedMember of record.members) {
+    const { memberId, groupInstanceId } = storedMember;
     const replacement = group.replacements.get(groupInstanceId ?? '')?.member;
-    const returned = replacement?.memberId === memberId ? replacement : undefined;
-    const member = known.get(memberId) ?? returned ?? memberOfRecord(record, recorded);
-    member.assignment = recorded.assignment;
+    const returningMember = replacement?.memberId === memberId ? replacement : undefined;
+    const member = previousMembers.get(memberId) ?? returningMember ?? restoreMember(record, storedMember);
+    member.assignment = storedMember.assignment;
     group.members.set(memberId, member);
     if (groupInstanceId !== null) group.staticMembers.set(groupInstanceId, memberId);
   }
@@ -121,9 +121,10 @@ export function applyGroupTombstone(group: Group, nowMs: number): void {
   transition(group, 'empty', nowMs);
 }
 
-function memberOfRecord(record: GroupRecord, recorded: RecordedMember): Member {
-  const { memberId, groupInstanceId, clientId, clientHost, sessionTimeoutMs, rebalanceTimeoutMs } = recorded;
-  const protocols = [{ name: record.protocolName ?? '', metadata: recorded.subscription }];
+function restoreMember(record: GroupRecord, storedMember: RecordedMember): Member {
+  const { memberId, groupInstanceId, clientId, clientHost, sessionTimeoutMs, rebalanceTimeoutMs } =
+    storedMember;
+  const protocols = [{ name: record.protocolName ?? '', metadata: storedMember.subscription }];
   return {
     memberId,
     groupInstanceId,
@@ -132,7 +133,7 @@ function memberOfRecord(record: GroupRecord, recorded: RecordedMember): Member {
     sessionTimeoutMs,
     rebalanceTimeoutMs,
     protocols,
-    assignment: recorded.assignment,
+    assignment: storedMember.assignment,
     joinTicket: undefined,
     syncTicket: undefined,
     isNew: false,

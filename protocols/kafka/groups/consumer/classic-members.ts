@@ -38,16 +38,20 @@ export function joinClassic(group: ConsumerGroup, request: JoinRequest, ctx: Con
   const holderId =
     request.groupInstanceId === null ? undefined : group.staticMembers.get(request.groupInstanceId);
   if (holderId !== undefined && holderId !== memberId) replaceStaticMember(group, holderId, memberId, ctx);
-  const before = group.members.get(memberId);
-  const after = classicMember(memberId, request, request.protocols, subscription);
-  write(group, ctx, { kind: 'member', memberId, value: after });
-  dropUnusedRegex(group, before?.topicRegex ?? null, ctx);
-  refreshTarget(group, before === undefined || subscriptionKey(before) !== subscriptionKey(after), ctx);
-  const { epoch } = reconcile(group, memberId, assignmentOf(subscription, ctx.topics), ctx);
+  const oldMember = group.members.get(memberId);
+  const newMember = classicMember(memberId, request, request.protocols, subscription);
+  write(group, ctx, { kind: 'member', memberId, value: newMember });
+  dropUnusedRegex(group, oldMember?.topicRegex ?? null, ctx);
+  refreshTarget(
+    group,
+    oldMember === undefined || subscriptionKey(oldMember) !== subscriptionKey(newMember),
+    ctx,
+  );
+  const { epoch } = reconcile(group, memberId, ownedAssignment(subscription, ctx.topics), ctx);
   clearTimer(ctx, 'join', memberId);
   setTimer(ctx, 'session', memberId, request.sessionTimeoutMs);
   setTimer(ctx, 'sync', memberId, request.rebalanceTimeoutMs);
-  return joined(after, epoch);
+  return successfulJoin(newMember, epoch);
 }
 
 function checkJoin(
@@ -57,7 +61,7 @@ function checkJoin(
   ctx: ConsumerTransition,
 ): ErrorCode {
   const { memberId, groupInstanceId, protocolType, protocols } = request;
-  const isCommon = commonProtocols(group, memberId);
+  const isCommon = commonProtocolMatcher(group, memberId);
   if (protocolType !== CONSUMER_PROTOCOL_TYPE || subscription === undefined)
     return ERROR_CODES.INCONSISTENT_GROUP_PROTOCOL;
   if (!protocols.some(({ name }) => isCommon(name))) return ERROR_CODES.INCONSISTENT_GROUP_PROTOCOL;
@@ -72,13 +76,13 @@ function checkJoin(
 }
 
 /** Matches the protocols that all other classic members support. A downgrade needs one. */
-function commonProtocols(group: ConsumerGroup, memberId: string): (name: string) => boolean {
-  const lists: ReadonlySet<string>[] = [];
+function commonProtocolMatcher(group: ConsumerGroup, memberId: string): (name: string) => boolean {
+  const protocolSets: ReadonlySet<string>[] = [];
   for (const member of group.members.values()) {
     if (member.classic !== null && member.memberId !== memberId)
-      lists.push(new Set(member.classic.protocols.map(({ name }) => name)));
+      protocolSets.push(new Set(member.classic.protocols.map(({ name }) => name)));
   }
-  return (name) => lists.every((list) => list.has(name));
+  return (name) => protocolSets.every((names) => names.has(name));
 }
 
 type MemberFields = Pick<
@@ -106,7 +110,7 @@ export function classicMember(
   };
 }
 
-function joined({ memberId, classic }: ConsumerMember, epoch: number): JoinResult {
+function successfulJoin({ memberId, classic }: ConsumerMember, epoch: number): JoinResult {
   return {
     errorCode: ERROR_CODES.NONE,
     memberId,
@@ -140,9 +144,9 @@ function checkSync(group: ConsumerGroup, request: SyncRequest, ctx: ConsumerTran
   const code = checkClassicMember(group, { memberId, groupInstanceId, generation });
   const member = group.members.get(memberId);
   if (code !== ERROR_CODES.NONE || member === undefined) return code;
-  const chosen = member.classic?.protocols[0]?.name ?? null;
+  const selectedProtocol = member.classic?.protocols[0]?.name ?? null;
   const isOtherType = protocolType !== null && protocolType !== CONSUMER_PROTOCOL_TYPE;
-  if (isOtherType || (protocolName !== null && protocolName !== chosen))
+  if (isOtherType || (protocolName !== null && protocolName !== selectedProtocol))
     return ERROR_CODES.INCONSISTENT_GROUP_PROTOCOL;
   const { epoch, state } = currentAssignmentOf(group, memberId);
   // A member that is revoking partitions rejoins afterwards, and gets the new epoch then.
@@ -165,9 +169,9 @@ export function heartbeatClassic(
   // Topic changes are picked up lazily, by the next heartbeat.
   refreshTarget(group, false, ctx);
   const { epoch, state } = currentAssignmentOf(group, memberId);
-  const isComplete = epoch === groupEpochOf(group) && state === 'stable';
+  const isReconciled = epoch === groupEpochOf(group) && state === 'stable';
   if (
-    isComplete ||
+    isReconciled ||
     (state === 'unreleased' && epoch === groupEpochOf(group) && waitsForOthers(group, memberId))
   )
     return ERROR_CODES.NONE;
@@ -178,20 +182,20 @@ export function heartbeatClassic(
 /** Returns one code per member. Administrators use LeaveGroup to remove members of either protocol. */
 export function leaveClassic(
   group: ConsumerGroup,
-  leavers: readonly LeavingMember[],
+  leavingMembers: readonly LeavingMember[],
   ctx: ConsumerTransition,
 ): ErrorCode[] {
-  const leaving: string[] = [];
-  const codes = leavers.map(({ memberId, groupInstanceId }) => {
+  const leavingIds: string[] = [];
+  const codes = leavingMembers.map(({ memberId, groupInstanceId }) => {
     const holderId = groupInstanceId === null ? memberId : group.staticMembers.get(groupInstanceId);
     if (holderId === undefined || !group.members.has(holderId)) return ERROR_CODES.UNKNOWN_MEMBER_ID;
     // An empty member id removes the current holder of the instance id (KIP-345).
     if (memberId !== '' && holderId !== memberId) return ERROR_CODES.FENCED_INSTANCE_ID;
-    if (leaving.includes(holderId)) return ERROR_CODES.UNKNOWN_MEMBER_ID;
-    leaving.push(holderId);
+    if (leavingIds.includes(holderId)) return ERROR_CODES.UNKNOWN_MEMBER_ID;
+    leavingIds.push(holderId);
     return ERROR_CODES.NONE;
   });
-  if (leaving.length > 0) removeMembers(group, leaving, ctx);
+  if (leavingIds.length > 0) removeMembers(group, leavingIds, ctx);
   return codes;
 }
 
@@ -221,7 +225,7 @@ export function classicAssignment(group: ConsumerGroup, memberId: string, topics
   return encodeAssignment(version, assigned);
 }
 
-function assignmentOf({ ownedPartitions }: Subscription, topics: TopicImage): Assignment {
+function ownedAssignment({ ownedPartitions }: Subscription, topics: TopicImage): Assignment {
   return new Map(
     ownedPartitions.flatMap(({ topic, partitions }) => {
       const info = topics.byName(topic);

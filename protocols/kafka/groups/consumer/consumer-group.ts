@@ -48,7 +48,7 @@ export type AssignmentEpochs = ReadonlyMap<string, ReadonlyMap<number, number>>;
 
 export const STATIC_LEAVE_EPOCH = -2;
 
-const JOINING: CurrentAssignment = {
+const INITIAL_ASSIGNMENT: CurrentAssignment = {
   epoch: 0,
   previousEpoch: 0,
   state: 'stable',
@@ -118,43 +118,43 @@ export function createConsumerGroup(groupId: string, nowMs: number): ConsumerGro
 
 /** Applies a record and returns its inverse, which is used to roll back a failed write. */
 export function applyRecord(group: ConsumerGroup, record: ConsumerRecord, nowMs: number): ConsumerRecord {
-  const before = applyChange(group, record, nowMs);
-  group.heldBytes += bytesOf(record) - bytesOf(before);
-  return before;
+  const inverseRecord = applyChange(group, record, nowMs);
+  group.heldBytes += estimateRecordBytes(record) - estimateRecordBytes(inverseRecord);
+  return inverseRecord;
 }
 
 function applyChange(group: ConsumerGroup, record: ConsumerRecord, nowMs: number): ConsumerRecord {
   switch (record.kind) {
     case 'epoch': {
-      const before = group.epoch;
+      const previousEpoch = group.epoch;
       group.epoch = record.value;
       if (group.members.size === 0) group.emptySinceMs = nowMs;
-      return { kind: 'epoch', value: before };
+      return { kind: 'epoch', value: previousEpoch };
     }
     case 'target-epoch': {
-      const before = group.targetEpoch;
+      const previousEpoch = group.targetEpoch;
       group.targetEpoch = record.value;
-      return { kind: 'target-epoch', value: before };
+      return { kind: 'target-epoch', value: previousEpoch };
     }
     case 'member':
       return { ...record, value: applyMember(group, record.memberId, record.value, nowMs) };
     case 'target':
-      return { ...record, value: put(group.targets, record.memberId, record.value) };
+      return { ...record, value: replaceEntry(group.targets, record.memberId, record.value) };
     case 'current':
-      return { ...record, value: applyCurrent(group, record.memberId, record.value) };
+      return { ...record, value: applyCurrentAssignment(group, record.memberId, record.value) };
     case 'regex':
       group.subscriptionsVersion++;
-      return { ...record, value: put(group.regexes, record.regex, record.value) };
+      return { ...record, value: replaceEntry(group.regexes, record.regex, record.value) };
     default:
       return record satisfies never;
   }
 }
 
-function put<Value>(map: Map<string, Value>, key: string, value: Value | null): Value | null {
-  const before = map.get(key) ?? null;
+function replaceEntry<Value>(map: Map<string, Value>, key: string, value: Value | null): Value | null {
+  const previousValue = map.get(key) ?? null;
   if (value === null) map.delete(key);
   else map.set(key, value);
-  return before;
+  return previousValue;
 }
 
 function applyMember(
@@ -163,60 +163,61 @@ function applyMember(
   member: ConsumerMember | null,
   nowMs: number,
 ): ConsumerMember | null {
-  const before = put(group.members, memberId, member);
+  const previousMember = replaceEntry(group.members, memberId, member);
   // Another member may have taken the instance id over meanwhile.
-  const heldId = before?.instanceId ?? null;
-  if (heldId !== null && group.staticMembers.get(heldId) === memberId) group.staticMembers.delete(heldId);
+  const previousInstanceId = previousMember?.instanceId ?? null;
+  if (previousInstanceId !== null && group.staticMembers.get(previousInstanceId) === memberId)
+    group.staticMembers.delete(previousInstanceId);
   const instanceId = member?.instanceId ?? null;
   if (instanceId !== null) group.staticMembers.set(instanceId, memberId);
-  countSubscription(group, before, -1);
+  countSubscription(group, previousMember, -1);
   countSubscription(group, member, 1);
   if (group.members.size === 0) group.emptySinceMs = nowMs;
-  return before;
+  return previousMember;
 }
 
 function countSubscription(group: ConsumerGroup, member: ConsumerMember | null, delta: 1 | -1): void {
   if (member === null) return;
   const key = subscriptionKey(member);
-  const before = group.subscriptions.get(key) ?? 0;
-  if (before + delta > 0) group.subscriptions.set(key, before + delta);
+  const previousCount = group.subscriptions.get(key) ?? 0;
+  if (previousCount + delta > 0) group.subscriptions.set(key, previousCount + delta);
   else group.subscriptions.delete(key);
-  if (before === 0 || before + delta === 0) group.subscriptionsVersion++;
+  if (previousCount === 0 || previousCount + delta === 0) group.subscriptionsVersion++;
 }
 
-const KEYS = new WeakMap<ConsumerMember, string>();
+const SUBSCRIPTION_KEY_CACHE = new WeakMap<ConsumerMember, string>();
 
 /** A key that is equal for equal subscriptions. Topic names cannot contain the separators. */
 export function subscriptionKey(member: ConsumerMember): string {
-  const known = KEYS.get(member);
-  if (known !== undefined) return known;
+  const cachedKey = SUBSCRIPTION_KEY_CACHE.get(member);
+  if (cachedKey !== undefined) return cachedKey;
   const key = `${member.topicNames.join(' ')}\n${member.topicRegex ?? ''}`;
-  KEYS.set(member, key);
+  SUBSCRIPTION_KEY_CACHE.set(member, key);
   return key;
 }
 
-function applyCurrent(
+function applyCurrentAssignment(
   group: ConsumerGroup,
   memberId: string,
   current: CurrentAssignment | null,
 ): CurrentAssignment | null {
-  const before = put(group.currentAssignments, memberId, current);
+  const previous = replaceEntry(group.currentAssignments, memberId, current);
   if (
-    before !== null &&
-    before.assigned === current?.assigned &&
-    before.pendingRevocation === current.pendingRevocation
+    previous !== null &&
+    previous.assigned === current?.assigned &&
+    previous.pendingRevocation === current.pendingRevocation
   )
-    return before;
-  for (const assignment of heldBy(before)) disown(group, memberId, assignment);
-  for (const assignment of heldBy(current)) own(group, memberId, assignment);
-  return before;
+    return previous;
+  for (const assignment of ownedAssignments(previous)) removeOwnership(group, memberId, assignment);
+  for (const assignment of ownedAssignments(current)) addOwnership(group, memberId, assignment);
+  return previous;
 }
 
-function heldBy(current: CurrentAssignment | null): readonly Assignment[] {
+function ownedAssignments(current: CurrentAssignment | null): readonly Assignment[] {
   return current === null ? [] : [current.assigned, current.pendingRevocation];
 }
 
-function own({ owners }: ConsumerGroup, memberId: string, assignment: Assignment): void {
+function addOwnership({ owners }: ConsumerGroup, memberId: string, assignment: Assignment): void {
   for (const [topicId, partitions] of assignment) {
     const byPartition = owners.get(topicId) ?? new Map<number, string>();
     owners.set(topicId, byPartition);
@@ -224,7 +225,7 @@ function own({ owners }: ConsumerGroup, memberId: string, assignment: Assignment
   }
 }
 
-function disown({ owners }: ConsumerGroup, memberId: string, assignment: Assignment): void {
+function removeOwnership({ owners }: ConsumerGroup, memberId: string, assignment: Assignment): void {
   for (const [topicId, partitions] of assignment) {
     const byPartition = owners.get(topicId);
     if (byPartition === undefined) continue;
@@ -254,7 +255,7 @@ export function tombstonesOf(group: ConsumerGroup): ConsumerRecord[] {
 const PARTITION_BYTES = 64;
 const TOPIC_NAME_BYTES = 16;
 
-function bytesOf(record: ConsumerRecord): number {
+function estimateRecordBytes(record: ConsumerRecord): number {
   switch (record.kind) {
     case 'member':
       return record.value === null ? 0 : memberBytes(record.value);
@@ -270,10 +271,10 @@ function bytesOf(record: ConsumerRecord): number {
 }
 
 function memberBytes(member: ConsumerMember): number {
-  const protocols = member.classic === null ? 0 : protocolBytesOf(member.classic.protocols);
-  const names = 2 * member.memberId.length + member.clientId.length;
+  const protocolBytes = member.classic === null ? 0 : protocolBytesOf(member.classic.protocols);
+  const idBytes = 2 * member.memberId.length + member.clientId.length;
   // Counts both the subscription and its key.
-  return MEMBER_BYTES + names + 3 * subscriptionKey(member).length + protocols;
+  return MEMBER_BYTES + idBytes + 3 * subscriptionKey(member).length + protocolBytes;
 }
 
 export type ConsumerGroupState = 'empty' | 'assigning' | 'reconciling' | 'stable';
@@ -294,7 +295,7 @@ export function targetEpochOf(group: ConsumerGroup): number {
 }
 
 export function currentAssignmentOf(group: ConsumerGroup, memberId: string): CurrentAssignment {
-  return group.currentAssignments.get(memberId) ?? JOINING;
+  return group.currentAssignments.get(memberId) ?? INITIAL_ASSIGNMENT;
 }
 
 /** The epoch in which a partition was assigned, if the member owns it or has yet to revoke it. */
@@ -303,8 +304,10 @@ export function assignmentEpochOf(
   topicId: string,
   partition: number,
 ): number | undefined {
-  const has = heldBy(current).some((assignment) => assignment.get(topicId)?.includes(partition) === true);
-  return has ? (current.assignmentEpochs?.get(topicId)?.get(partition) ?? current.epoch) : undefined;
+  const isOwned = ownedAssignments(current).some(
+    (assignment) => assignment.get(topicId)?.includes(partition) === true,
+  );
+  return isOwned ? (current.assignmentEpochs?.get(topicId)?.get(partition) ?? current.epoch) : undefined;
 }
 
 function isReconciled(group: ConsumerGroup, memberId: string): boolean {
@@ -323,21 +326,21 @@ export function sameAssignment(left: Assignment, right: Assignment): boolean {
   if (left === right) return true;
   if (left.size !== right.size) return false;
   for (const [topicId, partitions] of left) {
-    const others = right.get(topicId);
-    if (others === undefined || others.length !== partitions.length) return false;
-    if (!partitions.every((partition, index) => partition === others[index])) return false;
+    const rightPartitions = right.get(topicId);
+    if (rightPartitions === undefined || rightPartitions.length !== partitions.length) return false;
+    if (!partitions.every((partition, index) => partition === rightPartitions[index])) return false;
   }
   return true;
 }
 
 export function union(left: Assignment, right: Assignment): Assignment {
-  const both = new Map(left);
+  const merged = new Map(left);
   for (const [topicId, partitions] of right)
-    both.set(
+    merged.set(
       topicId,
       [...(left.get(topicId) ?? []), ...partitions].sort((a, b) => a - b),
     );
-  return both;
+  return merged;
 }
 
 export function partitionCountOf(assignment: Assignment): number {

@@ -52,12 +52,16 @@ export function heartbeat(
   if (rejection !== undefined) return rejection;
   const { memberId } = request;
   const isNew = prepareMember(group, request, ctx);
-  const before = currentAssignmentOf(group, memberId);
+  const oldAssignment = currentAssignmentOf(group, memberId);
   const isChanged = updateMember(group, request, ctx) || isNew;
   refreshTarget(group, isChanged, ctx);
-  const after = reconcile(group, memberId, request.owned, ctx);
+  const newAssignment = reconcile(group, memberId, request.owned, ctx);
   setTimer(ctx, 'session', memberId, ctx.settings.sessionTimeoutMs);
-  return { memberId, memberEpoch: after.epoch, assignment: assignmentToSend(request, before, after) };
+  return {
+    memberId,
+    memberEpoch: newAssignment.epoch,
+    assignment: assignmentToSend(request, oldAssignment, newAssignment),
+  };
 }
 
 /** Validates a heartbeat without changing the group. */
@@ -77,8 +81,8 @@ export function checkHeartbeat(
     );
   if (memberEpoch === 0) {
     // A classic member cannot announce a temporary leave, so it can be replaced at any time.
-    const isHeld = isReplacement && group.members.get(holderId)?.classic === null;
-    if (isHeld && currentAssignmentOf(group, holderId).epoch !== STATIC_LEAVE_EPOCH)
+    const isInstanceIdInUse = isReplacement && group.members.get(holderId)?.classic === null;
+    if (isInstanceIdInUse && currentAssignmentOf(group, holderId).epoch !== STATIC_LEAVE_EPOCH)
       return groupFailure(
         'UNRELEASED_INSTANCE_ID',
         `Instance id ${instanceId} is held by member ${holderId}.`,
@@ -129,41 +133,44 @@ function prepareMember(
 
 /** Returns whether the subscription changed. */
 function updateMember(group: ConsumerGroup, request: HeartbeatRequest, ctx: ConsumerTransition): boolean {
-  const before = group.members.get(request.memberId);
-  const after = updated(before, request);
-  if (before !== undefined && isSame(before, after)) return false;
-  write(group, ctx, { kind: 'member', memberId: after.memberId, value: after });
-  const { topicRegex } = after;
+  const oldMember = group.members.get(request.memberId);
+  const newMember = mergeHeartbeatFields(oldMember, request);
+  if (oldMember !== undefined && isSameMember(oldMember, newMember)) return false;
+  write(group, ctx, { kind: 'member', memberId: newMember.memberId, value: newMember });
+  const { topicRegex } = newMember;
   if (topicRegex !== null && !group.regexes.has(topicRegex))
     write(group, ctx, {
       kind: 'regex',
       regex: topicRegex,
       value: { topics: request.matchedTopics, resolvedAtMs: ctx.nowMs },
     });
-  if (before !== undefined) dropUnusedRegex(group, before.topicRegex, ctx);
-  return before === undefined || subscriptionKey(before) !== subscriptionKey(after);
+  if (oldMember !== undefined) dropUnusedRegex(group, oldMember.topicRegex, ctx);
+  return oldMember === undefined || subscriptionKey(oldMember) !== subscriptionKey(newMember);
 }
 
-function updated(before: ConsumerMember | undefined, request: HeartbeatRequest): ConsumerMember {
+function mergeHeartbeatFields(
+  oldMember: ConsumerMember | undefined,
+  request: HeartbeatRequest,
+): ConsumerMember {
   const { memberId, clientId, clientHost, topicRegex } = request;
   return {
     memberId,
     clientId,
     clientHost,
-    instanceId: request.instanceId ?? before?.instanceId ?? null,
-    rackId: request.rackId ?? before?.rackId ?? null,
-    topicNames: request.topicNames ?? before?.topicNames ?? [],
-    topicRegex: topicRegex === '' ? null : (topicRegex ?? before?.topicRegex ?? null),
+    instanceId: request.instanceId ?? oldMember?.instanceId ?? null,
+    rackId: request.rackId ?? oldMember?.rackId ?? null,
+    topicNames: request.topicNames ?? oldMember?.topicNames ?? [],
+    topicRegex: topicRegex === '' ? null : (topicRegex ?? oldMember?.topicRegex ?? null),
     rebalanceTimeoutMs:
-      request.rebalanceTimeoutMs ?? before?.rebalanceTimeoutMs ?? DEFAULT_REBALANCE_TIMEOUT_MS,
-    serverAssignor: request.serverAssignor ?? before?.serverAssignor ?? null,
+      request.rebalanceTimeoutMs ?? oldMember?.rebalanceTimeoutMs ?? DEFAULT_REBALANCE_TIMEOUT_MS,
+    serverAssignor: request.serverAssignor ?? oldMember?.serverAssignor ?? null,
     classic: null,
   };
 }
 
 const DEFAULT_REBALANCE_TIMEOUT_MS = 300_000;
 
-function isSame(a: ConsumerMember, b: ConsumerMember): boolean {
+function isSameMember(a: ConsumerMember, b: ConsumerMember): boolean {
   return (
     a.instanceId === b.instanceId &&
     a.rackId === b.rackId &&
@@ -179,11 +186,12 @@ function isSame(a: ConsumerMember, b: ConsumerMember): boolean {
 /** The assignment is sent on a change, on a join, and for a full request, which may follow a lost response. */
 function assignmentToSend(
   request: HeartbeatRequest,
-  before: CurrentAssignment,
-  after: CurrentAssignment,
+  oldAssignment: CurrentAssignment,
+  newAssignment: CurrentAssignment,
 ): Assignment | null {
   const { memberEpoch, rebalanceTimeoutMs, topicNames, topicRegex, owned } = request;
   const isFullRequest = rebalanceTimeoutMs !== null && (topicNames ?? topicRegex) !== null && owned !== null;
-  const shouldSend = memberEpoch === 0 || isFullRequest || !sameAssignment(before.assigned, after.assigned);
-  return shouldSend ? after.assigned : null;
+  const shouldSend =
+    memberEpoch === 0 || isFullRequest || !sameAssignment(oldAssignment.assigned, newAssignment.assigned);
+  return shouldSend ? newAssignment.assigned : null;
 }

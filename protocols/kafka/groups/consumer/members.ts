@@ -122,11 +122,11 @@ export function regexesResolved(
   topicsByRegex: ReadonlyMap<string, readonly string[]>,
   ctx: ConsumerTransition,
 ): void {
-  const used = new Set([...group.members.values()].map(({ topicRegex }) => topicRegex));
+  const regexesInUse = new Set([...group.members.values()].map(({ topicRegex }) => topicRegex));
   let isChanged = false;
   for (const [regex, topics] of topicsByRegex) {
     const previousTopics = group.regexes.get(regex)?.topics;
-    if (!used.has(regex) || (previousTopics !== undefined && previousTopics.join() === topics.join()))
+    if (!regexesInUse.has(regex) || (previousTopics !== undefined && previousTopics.join() === topics.join()))
       continue;
     write(group, ctx, { kind: 'regex', regex, value: { topics, resolvedAtMs: ctx.nowMs } });
     if (topics.length > 0 || previousTopics !== undefined) isChanged = true;

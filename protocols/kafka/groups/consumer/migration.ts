@@ -16,31 +16,32 @@ export function upgradeProblem(group: Group, membersMax: number): string | undef
   if (group.protocolType !== CONSUMER_PROTOCOL_TYPE) return 'its members are not consumers';
   if (group.members.size > membersMax) return 'it has too many members';
   for (const member of group.members.values())
-    if (subscriptionOf(group, member) === undefined) return 'the subscription of a member cannot be read';
+    if (decodeMemberSubscription(group, member) === undefined)
+      return 'the subscription of a member cannot be read';
   return undefined;
 }
 
 /** Imports the members and assignments of a classic group. */
-export function upgrade(from: Group, group: ConsumerGroup, ctx: ConsumerTransition): void {
-  const epoch = Math.max(1, from.generation);
+export function upgrade(classicGroup: Group, group: ConsumerGroup, ctx: ConsumerTransition): void {
+  const epoch = Math.max(1, classicGroup.generation);
   // Hash 0 means no topics, so the first refresh bumps the epoch.
   write(group, ctx, { kind: 'epoch', value: { epoch, metadataHash: 0 } });
-  for (const member of from.members.values()) importMember(from, member, group, epoch, ctx);
+  for (const member of classicGroup.members.values()) importMember(classicGroup, member, group, epoch, ctx);
   write(group, ctx, { kind: 'target-epoch', value: epoch });
 }
 
 function importMember(
-  from: Group,
+  classicGroup: Group,
   member: Member,
   group: ConsumerGroup,
   epoch: number,
   ctx: ConsumerTransition,
 ): void {
   const { memberId, rebalanceTimeoutMs, sessionTimeoutMs } = member;
-  const subscription = subscriptionOf(from, member);
+  const subscription = decodeMemberSubscription(classicGroup, member);
   if (subscription === undefined) return;
-  const assigned = assignedTo(group, memberId, member.assignment, ctx.topics);
-  const value = classicMember(memberId, member, protocolsOf(from, member), subscription);
+  const assigned = importAssignment(group, memberId, member.assignment, ctx.topics);
+  const value = classicMember(memberId, member, orderedProtocols(classicGroup, member), subscription);
   write(group, ctx, { kind: 'member', memberId, value });
   write(group, ctx, { kind: 'target', memberId, value: assigned });
   const current = { epoch, previousEpoch: epoch, state: 'stable' as const, assigned };
@@ -50,29 +51,37 @@ function importMember(
   ensureTimer(ctx, 'join', memberId, rebalanceTimeoutMs);
 }
 
-function subscriptionOf(group: Group, member: Member) {
-  const metadata = protocolsOf(group, member)[0]?.metadata;
+function decodeMemberSubscription(group: Group, member: Member) {
+  const metadata = orderedProtocols(group, member)[0]?.metadata;
   return metadata === undefined ? undefined : decodeSubscription(metadata);
 }
 
 /** The chosen protocol first. */
-function protocolsOf(group: Group, member: Member) {
-  const chosen = member.protocols.filter(({ name }) => name === group.protocolName);
-  return [...chosen, ...member.protocols.filter((protocol) => !chosen.includes(protocol))];
+function orderedProtocols(group: Group, member: Member) {
+  const selectedProtocols = member.protocols.filter(({ name }) => name === group.protocolName);
+  return [
+    ...selectedProtocols,
+    ...member.protocols.filter((protocol) => !selectedProtocols.includes(protocol)),
+  ];
 }
 
 /** Decodes the leader's assignment. A partition assigned twice stays with the first member. */
-function assignedTo(group: ConsumerGroup, memberId: string, bytes: Buffer, topics: TopicImage): Assignment {
+function importAssignment(
+  group: ConsumerGroup,
+  memberId: string,
+  bytes: Buffer,
+  topics: TopicImage,
+): Assignment {
   const assigned = new Map<string, number[]>();
   for (const { topic, partitions } of decodeAssignment(bytes) ?? []) {
     const info = topics.byName(topic);
     if (info === undefined) continue;
     const owners = group.owners.get(info.topicId);
-    const own = [...new Set(partitions)]
+    const ownedPartitions = [...new Set(partitions)]
       .filter((partition) => partition >= 0 && partition < info.partitions)
       .filter((partition) => (owners?.get(partition) ?? memberId) === memberId)
       .sort((a, b) => a - b);
-    if (own.length > 0) assigned.set(info.topicId, own);
+    if (ownedPartitions.length > 0) assigned.set(info.topicId, ownedPartitions);
   }
   return assigned;
 }
@@ -110,8 +119,8 @@ export function downgraded(group: ConsumerGroup, topics: TopicImage, nowMs: numb
 }
 
 function commonProtocol(group: ConsumerGroup): string | null {
-  const lists = [...group.members.values()].map(
+  const protocolLists = [...group.members.values()].map(
     ({ classic }) => classic?.protocols.map(({ name }) => name) ?? [],
   );
-  return lists[0]?.find((name) => lists.every((list) => list.includes(name))) ?? null;
+  return protocolLists[0]?.find((name) => protocolLists.every((list) => list.includes(name))) ?? null;
 }

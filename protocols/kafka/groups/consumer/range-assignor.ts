@@ -5,23 +5,25 @@ import type { AssignedMember, SubscribedTopic } from './assignor.ts';
 import type { Assignment } from './consumer-group.ts';
 
 export function assignRanges(members: readonly AssignedMember[]): ReadonlyMap<string, Assignment> {
-  const assigned = new Map(members.map(({ memberId }) => [memberId, new Map<string, readonly number[]>()]));
+  const assignments = new Map(
+    members.map(({ memberId }) => [memberId, new Map<string, readonly number[]>()]),
+  );
   for (const [topic, subscribers] of subscribersByTopic(members)) {
     const quota = Math.floor(topic.partitions / subscribers.length);
     const remainder = topic.partitions % subscribers.length;
-    let next = 0;
+    let nextPartition = 0;
     for (const [index, { memberId }] of subscribers.entries()) {
       const count = quota + (index < remainder ? 1 : 0);
-      const first = next;
+      const firstPartition = nextPartition;
       if (count > 0)
-        assigned.get(memberId)?.set(
+        assignments.get(memberId)?.set(
           topic.topicId,
-          Array.from({ length: count }, (_, i) => first + i),
+          Array.from({ length: count }, (_, i) => firstPartition + i),
         );
-      next += count;
+      nextPartition += count;
     }
   }
-  return assigned;
+  return assignments;
 }
 
 /** Static members sort by instance id, so they keep their position across restarts. */
@@ -30,12 +32,12 @@ function subscribersByTopic(members: readonly AssignedMember[]): Map<SubscribedT
   const topics = new Map<string, SubscribedTopic>();
   const subscribers = new Map<SubscribedTopic, AssignedMember[]>();
   for (const member of sorted) {
-    for (const subscribed of member.topics) {
-      const topic = topics.get(subscribed.topicId) ?? subscribed;
+    for (const subscribedTopic of member.topics) {
+      const topic = topics.get(subscribedTopic.topicId) ?? subscribedTopic;
       topics.set(topic.topicId, topic);
-      const list = subscribers.get(topic);
-      if (list === undefined) subscribers.set(topic, [member]);
-      else list.push(member);
+      const topicSubscribers = subscribers.get(topic);
+      if (topicSubscribers === undefined) subscribers.set(topic, [member]);
+      else topicSubscribers.push(member);
     }
   }
   return subscribers;

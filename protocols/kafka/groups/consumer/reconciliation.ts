@@ -25,16 +25,16 @@ export function reconcile(
   owned: Assignment | null,
   ctx: ConsumerTransition,
 ): CurrentAssignment {
-  const before = currentAssignmentOf(group, memberId);
-  const after = nextAssignment(group, memberId, before, owned);
-  if (after === before) return before;
-  write(group, ctx, { kind: 'current', memberId, value: after });
+  const oldAssignment = currentAssignmentOf(group, memberId);
+  const newAssignment = nextAssignment(group, memberId, oldAssignment, owned);
+  if (newAssignment === oldAssignment) return oldAssignment;
+  write(group, ctx, { kind: 'current', memberId, value: newAssignment });
   const member = group.members.get(memberId);
   // Classic members revoke by rejoining, which has its own timers.
-  if (member === undefined || member.classic !== null) return after;
-  if (after.state === 'unrevoked') setTimer(ctx, 'rebalance', memberId, member.rebalanceTimeoutMs);
+  if (member === undefined || member.classic !== null) return newAssignment;
+  if (newAssignment.state === 'unrevoked') setTimer(ctx, 'rebalance', memberId, member.rebalanceTimeoutMs);
   else clearTimer(ctx, 'rebalance', memberId);
-  return after;
+  return newAssignment;
 }
 
 function nextAssignment(
@@ -50,7 +50,7 @@ function nextAssignment(
         : stepTowardsTarget(group, memberId, current, owned, current.epoch);
     case 'unrevoked':
       // A completed revocation bumps the member epoch, which makes earlier requests stale.
-      return owns(owned, current.pendingRevocation)
+      return ownsAny(owned, current.pendingRevocation)
         ? current
         : stepTowardsTarget(group, memberId, current, owned, current.epoch + 1);
     case 'unreleased':
@@ -61,11 +61,11 @@ function nextAssignment(
 }
 
 /** Whether the member owns any of `partitions`. Assumed true if it did not report. */
-function owns(owned: Assignment | null, partitions: Assignment): boolean {
+function ownsAny(owned: Assignment | null, partitions: Assignment): boolean {
   if (owned === null) return true;
   for (const [topicId, list] of partitions) {
-    const byPartition = owned.get(topicId);
-    if (byPartition !== undefined && list.some((partition) => byPartition.includes(partition))) return true;
+    const ownedIndexes = owned.get(topicId);
+    if (ownedIndexes !== undefined && list.some((partition) => ownedIndexes.includes(partition))) return true;
   }
   return false;
 }
@@ -78,19 +78,24 @@ function stepTowardsTarget(
   epoch: number,
 ): CurrentAssignment {
   const target = group.targets.get(memberId) ?? NO_PARTITIONS;
-  const { kept, revoked, missing } = compare(current.assigned, target);
-  if (revoked.size > 0 && owns(owned, revoked))
-    return changed(current, { epoch, state: 'unrevoked', assigned: kept, pendingRevocation: revoked });
-  const { free, taken } = split(group, memberId, missing);
-  return changed(current, {
+  const { retained, revoked, missing } = diffAssignments(current.assigned, target);
+  if (revoked.size > 0 && ownsAny(owned, revoked))
+    return updateAssignment(current, {
+      epoch,
+      state: 'unrevoked',
+      assigned: retained,
+      pendingRevocation: revoked,
+    });
+  const { free, hasUnreleased } = findFreePartitions(group, memberId, missing);
+  return updateAssignment(current, {
     epoch: targetEpochOf(group),
-    state: taken ? 'unreleased' : 'stable',
-    assigned: free.size > 0 ? union(kept, free) : kept,
+    state: hasUnreleased ? 'unreleased' : 'stable',
+    assigned: free.size > 0 ? union(retained, free) : retained,
     pendingRevocation: NO_PARTITIONS,
   });
 }
 
-function changed(
+function updateAssignment(
   current: CurrentAssignment,
   next: Omit<CurrentAssignment, 'previousEpoch' | 'assignmentEpochs'>,
 ): CurrentAssignment {
@@ -112,67 +117,76 @@ function retainedEpochs(
   current: CurrentAssignment,
   next: Pick<CurrentAssignment, 'epoch' | 'assigned' | 'pendingRevocation'>,
 ): AssignmentEpochs {
-  const kept = new Map<string, ReadonlyMap<number, number>>();
+  const epochsByTopic = new Map<string, ReadonlyMap<number, number>>();
   for (const topicId of new Set([...next.assigned.keys(), ...next.pendingRevocation.keys()])) {
-    const previous = epochsOf(current, topicId);
+    const previousEpochs = partitionEpochs(current, topicId);
     const byPartition = new Map<number, number>();
     for (const assignment of [next.assigned, next.pendingRevocation])
       for (const partition of assignment.get(topicId) ?? []) {
-        const epoch = previous.get(partition);
+        const epoch = previousEpochs.get(partition);
         if (epoch !== undefined && epoch !== next.epoch) byPartition.set(partition, epoch);
       }
-    if (byPartition.size > 0) kept.set(topicId, byPartition);
+    if (byPartition.size > 0) epochsByTopic.set(topicId, byPartition);
   }
-  return kept;
+  return epochsByTopic;
 }
 
-function epochsOf(current: CurrentAssignment, topicId: string): ReadonlyMap<number, number> {
-  const known = current.assignmentEpochs?.get(topicId);
-  const held = [...(current.assigned.get(topicId) ?? []), ...(current.pendingRevocation.get(topicId) ?? [])];
-  return new Map(held.map((partition) => [partition, known?.get(partition) ?? current.epoch]));
+function partitionEpochs(current: CurrentAssignment, topicId: string): ReadonlyMap<number, number> {
+  const storedEpochs = current.assignmentEpochs?.get(topicId);
+  const ownedPartitions = [
+    ...(current.assigned.get(topicId) ?? []),
+    ...(current.pendingRevocation.get(topicId) ?? []),
+  ];
+  return new Map(
+    ownedPartitions.map((partition) => [partition, storedEpochs?.get(partition) ?? current.epoch]),
+  );
 }
 
-function compare(assigned: Assignment, target: Assignment) {
-  const kept = new Map<string, number[]>();
+function diffAssignments(assigned: Assignment, target: Assignment) {
+  const retained = new Map<string, number[]>();
   const revoked = new Map<string, number[]>();
   const missing = new Map<string, number[]>();
   for (const topicId of new Set([...target.keys(), ...assigned.keys()])) {
-    const has = new Set(assigned.get(topicId));
-    const wants = new Set(target.get(topicId));
-    const into = (map: Map<string, number[]>, partitions: number[]): void => {
+    const assignedPartitions = new Set(assigned.get(topicId));
+    const targetPartitions = new Set(target.get(topicId));
+    const setIfNotEmpty = (map: Map<string, number[]>, partitions: number[]): void => {
       if (partitions.length > 0) map.set(topicId, partitions);
     };
-    into(
-      kept,
-      [...has].filter((partition) => wants.has(partition)),
+    setIfNotEmpty(
+      retained,
+      [...assignedPartitions].filter((partition) => targetPartitions.has(partition)),
     );
-    into(
+    setIfNotEmpty(
       revoked,
-      [...has].filter((partition) => !wants.has(partition)),
+      [...assignedPartitions].filter((partition) => !targetPartitions.has(partition)),
     );
-    into(
+    setIfNotEmpty(
       missing,
-      [...wants].filter((partition) => !has.has(partition)),
+      [...targetPartitions].filter((partition) => !assignedPartitions.has(partition)),
     );
   }
-  return { kept, revoked, missing };
+  return { retained, revoked, missing };
 }
 
 /** Returns the missing partitions that are free, and whether other members own any of the rest. */
-function split(group: ConsumerGroup, memberId: string, missing: Assignment) {
+function findFreePartitions(group: ConsumerGroup, memberId: string, missing: Assignment) {
   const free = new Map<string, number[]>();
-  let taken = false;
+  let hasUnreleased = false;
   for (const [topicId, partitions] of missing) {
     const owners = group.owners.get(topicId);
     const released = partitions.filter((partition) => (owners?.get(partition) ?? memberId) === memberId);
-    if (released.length < partitions.length) taken = true;
+    if (released.length < partitions.length) hasUnreleased = true;
     if (released.length > 0) free.set(topicId, released);
   }
-  return { free, taken };
+  return { free, hasUnreleased };
 }
 
 /** Whether another member still owns part of this member's target. */
 export function waitsForOthers(group: ConsumerGroup, memberId: string): boolean {
   const target = group.targets.get(memberId) ?? NO_PARTITIONS;
-  return split(group, memberId, compare(currentAssignmentOf(group, memberId).assigned, target).missing).taken;
+  return findFreePartitions(
+    group,
+    memberId,
+    diffAssignments(currentAssignmentOf(group, memberId).assigned, target).missing,
+  ).hasUnreleased;
 }

@@ -25,14 +25,14 @@ import {
   type MemberState,
 } from './consumer-group.ts';
 
-const KEYS = { epoch: 3, member: 5, 'target-epoch': 6, target: 7, current: 8, regex: 16 } as const;
+const KEY_TYPES = { epoch: 3, member: 5, 'target-epoch': 6, target: 7, current: 8, regex: 16 } as const;
 const VALUE_VERSION = 0;
 const FLEXIBLE = { versions: [0, 0], flexible: 0 } as const;
-const PLAIN = { versions: [0, 0] } as const;
+const NON_FLEXIBLE = { versions: [0, 0] } as const;
 
-const GroupKey = message('ConsumerGroupKey', PLAIN, { group: string() });
+const GroupKey = message('ConsumerGroupKey', NON_FLEXIBLE, { group: string() });
 /** `part` is a member id or a regex. */
-const PartKey = message('ConsumerGroupPartKey', PLAIN, { group: string(), part: string() });
+const MemberOrRegexKey = message('ConsumerGroupPartKey', NON_FLEXIBLE, { group: string(), part: string() });
 
 const EpochValue = message('ConsumerGroupMetadataValue', FLEXIBLE, {
   epoch: int32(),
@@ -61,7 +61,7 @@ const TargetEpochValue = message('ConsumerGroupTargetAssignmentMetadataValue', F
 
 const topicPartitions = { topicId: uuid(), partitions: array(int32()) };
 
-const TargetValue = message('ConsumerGroupTargetAssignmentMemberValue', FLEXIBLE, {
+const TargetAssignmentValue = message('ConsumerGroupTargetAssignmentMemberValue', FLEXIBLE, {
   topicPartitions: array(topicPartitions),
 });
 
@@ -71,7 +71,7 @@ const currentPartitions = {
   assignmentEpochs: array(int32(), { tag: 0, default: [] }),
 };
 
-const CurrentValue = message('ConsumerGroupCurrentMemberAssignmentValue', FLEXIBLE, {
+const CurrentAssignmentValue = message('ConsumerGroupCurrentMemberAssignmentValue', FLEXIBLE, {
   memberEpoch: int32(),
   previousMemberEpoch: int32(),
   state: int8(),
@@ -92,7 +92,7 @@ export function encodeConsumerRecord(group: string, record: ConsumerRecord): Sta
 }
 
 function encodeKey(group: string, record: ConsumerRecord): Buffer {
-  const kind = KEYS[record.kind];
+  const kind = KEY_TYPES[record.kind];
   switch (record.kind) {
     case 'epoch':
     case 'target-epoch':
@@ -100,9 +100,9 @@ function encodeKey(group: string, record: ConsumerRecord): Buffer {
     case 'member':
     case 'target':
     case 'current':
-      return encode(kind, PartKey, { group, part: record.memberId });
+      return encode(kind, MemberOrRegexKey, { group, part: record.memberId });
     case 'regex':
-      return encode(kind, PartKey, { group, part: record.regex });
+      return encode(kind, MemberOrRegexKey, { group, part: record.regex });
     default:
       return record satisfies never;
   }
@@ -125,15 +125,17 @@ function encodeValue(record: ConsumerRecord): Buffer | null {
       return encode(VALUE_VERSION, MemberValue, { ...fields, ...subscription, classicMemberMetadata });
     }
     case 'target':
-      return encode(VALUE_VERSION, TargetValue, { topicPartitions: listOf(record.value) });
+      return encode(VALUE_VERSION, TargetAssignmentValue, {
+        topicPartitions: toTopicPartitions(record.value),
+      });
     case 'current': {
       const { epoch, previousEpoch, state, assigned, pendingRevocation } = record.value;
-      return encode(VALUE_VERSION, CurrentValue, {
+      return encode(VALUE_VERSION, CurrentAssignmentValue, {
         memberEpoch: epoch,
         previousMemberEpoch: previousEpoch,
         state: STATES.indexOf(state),
-        assignedPartitions: listWithEpochs(record.value, assigned),
-        partitionsPendingRevocation: listWithEpochs(record.value, pendingRevocation),
+        assignedPartitions: toTopicPartitionsWithEpochs(record.value, assigned),
+        partitionsPendingRevocation: toTopicPartitionsWithEpochs(record.value, pendingRevocation),
       });
     }
     case 'regex': {
@@ -151,20 +153,20 @@ export interface DecodedConsumerRecord {
 }
 
 export function isConsumerKey(key: Buffer): boolean {
-  return key.length >= 2 && (Object.values(KEYS) as number[]).includes(key.readInt16BE(0));
+  return key.length >= 2 && (Object.values(KEY_TYPES) as number[]).includes(key.readInt16BE(0));
 }
 
 export function decodeConsumerRecord(key: Buffer, value: Buffer | null): DecodedConsumerRecord | undefined {
   try {
     const reader = new WireReader(key);
     const kind = reader.int16();
-    if (kind === KEYS.epoch || kind === KEYS['target-epoch']) {
+    if (kind === KEY_TYPES.epoch || kind === KEY_TYPES['target-epoch']) {
       const { group } = GroupKey.read(reader, 0);
-      const record = kind === KEYS.epoch ? epochRecord(value) : targetEpochRecord(value);
+      const record = kind === KEY_TYPES.epoch ? epochRecord(value) : targetEpochRecord(value);
       return { groupId: group, record };
     }
-    const { group, part } = PartKey.read(reader, 0);
-    const record = partRecord(kind, part, value);
+    const { group, part } = MemberOrRegexKey.read(reader, 0);
+    const record = decodeMemberOrRegexRecord(kind, part, value);
     return record === undefined ? undefined : { groupId: group, record };
   } catch (error) {
     if (error instanceof WireError) return undefined;
@@ -181,21 +183,33 @@ function targetEpochRecord(value: Buffer | null): ConsumerRecord {
   return { kind: 'target-epoch', value: decode(TargetEpochValue, value)?.assignmentEpoch ?? null };
 }
 
-function partRecord(kind: number, part: string, value: Buffer | null): ConsumerRecord | undefined {
+function decodeMemberOrRegexRecord(
+  kind: number,
+  memberIdOrRegex: string,
+  value: Buffer | null,
+): ConsumerRecord | undefined {
   switch (kind) {
-    case KEYS.member:
-      return memberRecord(part, value);
-    case KEYS.target: {
-      const decoded = decode(TargetValue, value);
-      return { kind: 'target', memberId: part, value: decoded && assignmentOf(decoded.topicPartitions) };
+    case KEY_TYPES.member:
+      return memberRecord(memberIdOrRegex, value);
+    case KEY_TYPES.target: {
+      const decoded = decode(TargetAssignmentValue, value);
+      return {
+        kind: 'target',
+        memberId: memberIdOrRegex,
+        value: decoded && toAssignment(decoded.topicPartitions),
+      };
     }
-    case KEYS.current:
-      return { kind: 'current', memberId: part, value: currentValue(decode(CurrentValue, value)) };
-    case KEYS.regex: {
+    case KEY_TYPES.current:
+      return {
+        kind: 'current',
+        memberId: memberIdOrRegex,
+        value: toCurrentAssignment(decode(CurrentAssignmentValue, value)),
+      };
+    case KEY_TYPES.regex: {
       const decoded = decode(RegexValue, value);
       return {
         kind: 'regex',
-        regex: part,
+        regex: memberIdOrRegex,
         value: decoded && { topics: decoded.topics, resolvedAtMs: decoded.timestamp },
       };
     }
@@ -220,15 +234,17 @@ function memberRecord(memberId: string, value: Buffer | null): ConsumerRecord {
   return { kind: 'member', memberId, value: { memberId, ...fields, ...subscription, classic } };
 }
 
-function currentValue(decoded: StructValue<FieldsOf<typeof CurrentValue>> | null): CurrentAssignment | null {
+function toCurrentAssignment(
+  decoded: StructValue<FieldsOf<typeof CurrentAssignmentValue>> | null,
+): CurrentAssignment | null {
   return (
     decoded && {
       epoch: decoded.memberEpoch,
       previousEpoch: decoded.previousMemberEpoch,
       state: STATES[decoded.state] ?? 'stable',
-      assigned: assignmentOf(decoded.assignedPartitions),
-      pendingRevocation: assignmentOf(decoded.partitionsPendingRevocation),
-      assignmentEpochs: assignmentEpochsOf(decoded.memberEpoch, [
+      assigned: toAssignment(decoded.assignedPartitions),
+      pendingRevocation: toAssignment(decoded.partitionsPendingRevocation),
+      assignmentEpochs: toAssignmentEpochs(decoded.memberEpoch, [
         ...decoded.assignedPartitions,
         ...decoded.partitionsPendingRevocation,
       ]),
@@ -237,7 +253,7 @@ function currentValue(decoded: StructValue<FieldsOf<typeof CurrentValue>> | null
 }
 
 /** Omits partitions assigned in the member's current epoch. */
-function assignmentEpochsOf(
+function toAssignmentEpochs(
   memberEpoch: number,
   list: readonly (TopicPartitionsValue & { readonly assignmentEpochs: readonly number[] })[],
 ): AssignmentEpochs {
@@ -260,11 +276,11 @@ interface TopicPartitionsValue {
   readonly partitions: readonly number[];
 }
 
-function listOf(assignment: Assignment): TopicPartitionsValue[] {
+function toTopicPartitions(assignment: Assignment): TopicPartitionsValue[] {
   return [...assignment].map(([topicId, partitions]) => ({ topicId, partitions }));
 }
 
-function listWithEpochs(current: CurrentAssignment, assignment: Assignment) {
+function toTopicPartitionsWithEpochs(current: CurrentAssignment, assignment: Assignment) {
   return [...assignment].map(([topicId, partitions]) => ({
     topicId,
     partitions,
@@ -274,7 +290,7 @@ function listWithEpochs(current: CurrentAssignment, assignment: Assignment) {
   }));
 }
 
-function assignmentOf(list: readonly TopicPartitionsValue[]): Assignment {
+function toAssignment(list: readonly TopicPartitionsValue[]): Assignment {
   return new Map(list.map(({ topicId, partitions }) => [topicId, [...partitions].sort((a, b) => a - b)]));
 }
 

@@ -23,7 +23,7 @@ interface ResolvedSubscriptions {
   readonly metadataHash: number;
 }
 
-const RESOLVED = new WeakMap<ConsumerGroup, ResolvedSubscriptions>();
+const SUBSCRIPTION_CACHE = new WeakMap<ConsumerGroup, ResolvedSubscriptions>();
 
 /** As in Kafka, a group starts at epoch 1 and its first member bumps it. */
 const FIRST_EPOCH = 2;
@@ -33,36 +33,38 @@ const FIRST_EPOCH = 2;
  * applying a request's changes and before reconciling the member.
  */
 export function refreshTarget(group: ConsumerGroup, isChanged: boolean, ctx: ConsumerTransition): void {
-  const { metadataHash } = resolve(group, ctx.topics);
-  const before = group.epoch;
-  if (isChanged || before === null || before.metadataHash !== metadataHash) {
-    const epoch = (before?.epoch ?? FIRST_EPOCH - 1) + 1;
+  const { metadataHash } = resolveSubscriptions(group, ctx.topics);
+  const previousEpoch = group.epoch;
+  if (isChanged || previousEpoch === null || previousEpoch.metadataHash !== metadataHash) {
+    const epoch = (previousEpoch?.epoch ?? FIRST_EPOCH - 1) + 1;
     write(group, ctx, { kind: 'epoch', value: { epoch, metadataHash } });
   }
-  if (groupEpochOf(group) > targetEpochOf(group)) assign(group, ctx);
+  if (groupEpochOf(group) > targetEpochOf(group)) computeTargetAssignment(group, ctx);
 }
 
 /** The assignor requested by the most members, or the default. */
 export function assignorOf(group: ConsumerGroup): string {
   const votes = new Map<string, number>();
-  let chosen = DEFAULT_ASSIGNOR;
+  let selectedAssignor = DEFAULT_ASSIGNOR;
   for (const { serverAssignor } of group.members.values()) {
     if (serverAssignor === null) continue;
     const count = (votes.get(serverAssignor) ?? 0) + 1;
     votes.set(serverAssignor, count);
-    if (count > (votes.get(chosen) ?? 0) || votes.size === 1) chosen = serverAssignor;
+    if (count > (votes.get(selectedAssignor) ?? 0) || votes.size === 1) selectedAssignor = serverAssignor;
   }
-  return chosen;
+  return selectedAssignor;
 }
 
 /** Topics that a member is subscribed to by name or by expression. */
 export function topicNamesOf(group: ConsumerGroup, member: ConsumerMember): readonly string[] {
-  const matched = member.topicRegex === null ? undefined : group.regexes.get(member.topicRegex)?.topics;
-  return matched === undefined ? member.topicNames : [...new Set([...member.topicNames, ...matched])].sort();
+  const regexTopics = member.topicRegex === null ? undefined : group.regexes.get(member.topicRegex)?.topics;
+  return regexTopics === undefined
+    ? member.topicNames
+    : [...new Set([...member.topicNames, ...regexTopics])].sort();
 }
 
-function assign(group: ConsumerGroup, ctx: ConsumerTransition): void {
-  const { byKey } = resolve(group, ctx.topics);
+function computeTargetAssignment(group: ConsumerGroup, ctx: ConsumerTransition): void {
+  const { byKey } = resolveSubscriptions(group, ctx.topics);
   const members: AssignedMember[] = [];
   for (const member of group.members.values()) {
     const { memberId, instanceId } = member;
@@ -77,47 +79,49 @@ function assign(group: ConsumerGroup, ctx: ConsumerTransition): void {
   write(group, ctx, { kind: 'target-epoch', value: groupEpochOf(group) });
 }
 
-function resolve(group: ConsumerGroup, topics: TopicImage): ResolvedSubscriptions {
-  const known = RESOLVED.get(group);
+function resolveSubscriptions(group: ConsumerGroup, topics: TopicImage): ResolvedSubscriptions {
+  const cached = SUBSCRIPTION_CACHE.get(group);
   const { subscriptionsVersion } = group;
-  if (known?.topicsVersion === topics.version && known.subscriptionsVersion === subscriptionsVersion)
-    return known;
+  if (cached?.topicsVersion === topics.version && cached.subscriptionsVersion === subscriptionsVersion)
+    return cached;
   const byKey = new Map<string, readonly SubscribedTopic[]>();
   const byTopics = new Map<string, readonly SubscribedTopic[]>();
-  const all = new Map<string, SubscribedTopic>();
+  const topicsById = new Map<string, SubscribedTopic>();
   for (const member of firstOfEachSubscription(group)) {
-    const found = topicNamesOf(group, member).flatMap((name) => topics.byName(name) ?? []);
-    for (const topic of found) if (!all.has(topic.topicId)) all.set(topic.topicId, topic);
+    const existingTopics = topicNamesOf(group, member).flatMap((name) => topics.byName(name) ?? []);
+    for (const topic of existingTopics)
+      if (!topicsById.has(topic.topicId)) topicsById.set(topic.topicId, topic);
     // Share one array between equal topic sets, because assignors compare by identity.
-    const key = found.map(({ topicId }) => topicId).join();
-    const list = byTopics.get(key) ?? found.flatMap(({ topicId }) => all.get(topicId) ?? []);
-    byTopics.set(key, list);
-    byKey.set(subscriptionKey(member), list);
+    const key = existingTopics.map(({ topicId }) => topicId).join();
+    const sharedTopics =
+      byTopics.get(key) ?? existingTopics.flatMap(({ topicId }) => topicsById.get(topicId) ?? []);
+    byTopics.set(key, sharedTopics);
+    byKey.set(subscriptionKey(member), sharedTopics);
   }
   const resolved = {
     topicsVersion: topics.version,
     subscriptionsVersion,
     byKey,
-    metadataHash: hashOf([...all.values()]),
+    metadataHash: hashTopicMetadata([...topicsById.values()]),
   };
-  RESOLVED.set(group, resolved);
+  SUBSCRIPTION_CACHE.set(group, resolved);
   return resolved;
 }
 
 function firstOfEachSubscription(group: ConsumerGroup): Iterable<ConsumerMember> {
-  const first = new Map<string, ConsumerMember>();
+  const membersByKey = new Map<string, ConsumerMember>();
   for (const member of group.members.values()) {
     const key = subscriptionKey(member);
-    if (!first.has(key)) first.set(key, member);
-    if (first.size === group.subscriptions.size) break;
+    if (!membersByKey.has(key)) membersByKey.set(key, member);
+    if (membersByKey.size === group.subscriptions.size) break;
   }
-  return first.values();
+  return membersByKey.values();
 }
 
 const HASH_BYTES = 6;
 
 /** Used only to detect changes. Six bytes fit in a safe integer. */
-function hashOf(topics: readonly SubscribedTopic[]): number {
+function hashTopicMetadata(topics: readonly SubscribedTopic[]): number {
   if (topics.length === 0) return 0;
   const hash = createHash('sha256');
   const sorted = topics.map(({ topicId, partitions }) => `${topicId} ${partitions}\n`).sort();

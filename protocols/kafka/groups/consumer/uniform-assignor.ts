@@ -7,10 +7,10 @@ import { type Assignment, NO_PARTITIONS } from './consumer-group.ts';
 
 export function assignUniformly(members: readonly AssignedMember[]): ReadonlyMap<string, Assignment> {
   const builders = members.map((member) => new AssignmentBuilder(member));
-  const states = topicStatesOf(members);
+  const states = createTopicStates(members);
   keepPrevious(builders, states);
-  const first = members[0]?.topics;
-  if (members.every(({ topics }) => topics === first)) assignHomogeneous(builders, states);
+  const firstSubscription = members[0]?.topics;
+  if (members.every(({ topics }) => topics === firstSubscription)) assignHomogeneous(builders, states);
   else assignHeterogeneous(builders, states);
   return new Map(builders.map((builder) => [builder.member.memberId, builder.assignment()]));
 }
@@ -18,23 +18,23 @@ export function assignUniformly(members: readonly AssignedMember[]): ReadonlyMap
 /** One member's assignment under construction. Copy-on-write, because most members keep their partitions. */
 class AssignmentBuilder {
   readonly member: AssignedMember;
-  #kept: Assignment;
-  #changed: Map<string, number[]> | undefined;
+  #previousAssignment: Assignment;
+  #modifiedAssignment: Map<string, number[]> | undefined;
   count = 0;
 
   constructor(member: AssignedMember) {
     this.member = member;
-    this.#kept = NO_PARTITIONS;
+    this.#previousAssignment = NO_PARTITIONS;
   }
 
   /** Keeps the entire previous assignment without copying it. */
   keep(previous: Assignment, count: number): void {
-    this.#kept = previous;
+    this.#previousAssignment = previous;
     this.count = count;
   }
 
   add(topicId: string, partition: number): void {
-    const partitions = this.#partitions();
+    const partitions = this.#mutableAssignment();
     const list = partitions.get(topicId);
     if (list === undefined) partitions.set(topicId, [partition]);
     else list.push(partition);
@@ -43,30 +43,32 @@ class AssignmentBuilder {
 
   /** Removes the last partition of the given topic, or of any topic. */
   take(topicId?: string): { readonly topicId: string; readonly partition: number } | undefined {
-    const partitions = this.#partitions();
-    for (const from of topicId === undefined ? [...partitions.keys()].reverse() : [topicId]) {
-      const list = partitions.get(from);
+    const partitions = this.#mutableAssignment();
+    for (const candidateId of topicId === undefined ? [...partitions.keys()].reverse() : [topicId]) {
+      const list = partitions.get(candidateId);
       const partition = list?.pop();
       if (partition === undefined) continue;
-      if (list?.length === 0) partitions.delete(from);
+      if (list?.length === 0) partitions.delete(candidateId);
       this.count--;
-      return { topicId: from, partition };
+      return { topicId: candidateId, partition };
     }
     return undefined;
   }
 
   has(topicId: string): boolean {
-    return (this.#changed ?? this.#kept).has(topicId);
+    return (this.#modifiedAssignment ?? this.#previousAssignment).has(topicId);
   }
 
   assignment(): Assignment {
-    for (const list of this.#changed?.values() ?? []) list.sort((a, b) => a - b);
-    return this.#changed ?? this.#kept;
+    for (const list of this.#modifiedAssignment?.values() ?? []) list.sort((a, b) => a - b);
+    return this.#modifiedAssignment ?? this.#previousAssignment;
   }
 
-  #partitions(): Map<string, number[]> {
-    this.#changed ??= new Map([...this.#kept].map(([topicId, partitions]) => [topicId, [...partitions]]));
-    return this.#changed;
+  #mutableAssignment(): Map<string, number[]> {
+    this.#modifiedAssignment ??= new Map(
+      [...this.#previousAssignment].map(([topicId, partitions]) => [topicId, [...partitions]]),
+    );
+    return this.#modifiedAssignment;
   }
 }
 
@@ -75,7 +77,7 @@ interface TopicState {
   readonly isTaken: Uint8Array;
 }
 
-function topicStatesOf(members: readonly AssignedMember[]): ReadonlyMap<string, TopicState> {
+function createTopicStates(members: readonly AssignedMember[]): ReadonlyMap<string, TopicState> {
   const states = new Map<string, TopicState>();
   for (const topics of new Set(members.map((member) => member.topics))) {
     for (const topic of topics) {
@@ -88,16 +90,16 @@ function topicStatesOf(members: readonly AssignedMember[]): ReadonlyMap<string, 
 
 /** Members keep their partitions of topics they still subscribe to. The first owner wins a conflict. */
 function keepPrevious(builders: readonly AssignmentBuilder[], states: ReadonlyMap<string, TopicState>): void {
-  const subscribed = new Map<readonly SubscribedTopic[], ReadonlySet<string>>();
+  const topicIdsBySubscription = new Map<readonly SubscribedTopic[], ReadonlySet<string>>();
   for (const builder of builders) {
     const { topics, previous } = builder.member;
-    const topicIds = subscribed.get(topics) ?? new Set(topics.map(({ topicId }) => topicId));
-    subscribed.set(topics, topicIds);
-    const stateOf = (topicId: string) => (topicIds.has(topicId) ? states.get(topicId) : undefined);
-    const count = countIfAllFree(previous, stateOf);
+    const topicIds = topicIdsBySubscription.get(topics) ?? new Set(topics.map(({ topicId }) => topicId));
+    topicIdsBySubscription.set(topics, topicIds);
+    const findTopicState = (topicId: string) => (topicIds.has(topicId) ? states.get(topicId) : undefined);
+    const count = countIfAllFree(previous, findTopicState);
     if (count !== undefined) builder.keep(previous, count);
     for (const [topicId, partitions] of previous) {
-      const state = stateOf(topicId);
+      const state = findTopicState(topicId);
       if (state === undefined) continue;
       for (const partition of partitions) {
         if (state.isTaken[partition] !== 0) continue;
@@ -111,23 +113,23 @@ function keepPrevious(builders: readonly AssignmentBuilder[], states: ReadonlyMa
 /** Returns the partition count if all partitions exist and are sorted, unique and unassigned. */
 function countIfAllFree(
   assignment: Assignment,
-  stateOf: (topicId: string) => TopicState | undefined,
+  findTopicState: (topicId: string) => TopicState | undefined,
 ): number | undefined {
   let count = 0;
   for (const [topicId, partitions] of assignment) {
-    const isTaken = stateOf(topicId)?.isTaken;
+    const isTaken = findTopicState(topicId)?.isTaken;
     if (isTaken === undefined) return undefined;
-    let before = -1;
+    let previousPartition = -1;
     for (const partition of partitions) {
-      if (partition <= before || isTaken[partition] !== 0) return undefined;
-      before = partition;
+      if (partition <= previousPartition || isTaken[partition] !== 0) return undefined;
+      previousPartition = partition;
     }
     count += partitions.length;
   }
   return count;
 }
 
-function* unassigned(
+function* unassignedPartitions(
   states: Iterable<TopicState>,
 ): Generator<{ readonly topicId: string; readonly partition: number }> {
   for (const { topic, isTaken } of states) {
@@ -140,19 +142,19 @@ function assignHomogeneous(
   builders: readonly AssignmentBuilder[],
   states: ReadonlyMap<string, TopicState>,
 ): void {
-  let total = 0;
-  for (const { topic } of states.values()) total += topic.partitions;
-  const minQuota = Math.floor(total / Math.max(1, builders.length));
-  let remainder = total % Math.max(1, builders.length);
-  const free = [...unassigned(states.values())].reverse();
+  let totalPartitions = 0;
+  for (const { topic } of states.values()) totalPartitions += topic.partitions;
+  const minQuota = Math.floor(totalPartitions / Math.max(1, builders.length));
+  let remainder = totalPartitions % Math.max(1, builders.length);
+  const freePartitions = [...unassignedPartitions(states.values())].reverse();
   for (const builder of builders) {
     // Members that already have an extra partition keep it.
     const quota = builder.count > minQuota && remainder > 0 ? minQuota + 1 : minQuota;
     if (quota > minQuota) remainder--;
     while (builder.count > quota) {
-      const taken = builder.take();
-      if (taken === undefined) break;
-      free.push(taken);
+      const revokedPartition = builder.take();
+      if (revokedPartition === undefined) break;
+      freePartitions.push(revokedPartition);
     }
   }
   for (const builder of builders) {
@@ -162,7 +164,7 @@ function assignHomogeneous(
       remainder--;
     }
     while (builder.count < quota) {
-      const next = free.pop();
+      const next = freePartitions.pop();
       if (next === undefined) break;
       builder.add(next.topicId, next.partition);
     }
@@ -190,39 +192,39 @@ function assignHeterogeneous(
   }
   if (subscriptions > BALANCED_SUBSCRIPTIONS_MAX) {
     let next = 0;
-    for (const { topicId, partition } of unassigned(states.values())) {
+    for (const { topicId, partition } of unassignedPartitions(states.values())) {
       const list = subscribers.get(topicId) ?? [];
       list[next++ % list.length]?.add(topicId, partition);
     }
     return;
   }
   // Assign the topics with the fewest subscribers first.
-  const ordered = [...states.values()].sort(
+  const sortedTopics = [...states.values()].sort(
     (a, b) =>
       (subscribers.get(a.topic.topicId)?.length ?? 0) - (subscribers.get(b.topic.topicId)?.length ?? 0),
   );
-  for (const state of ordered) assignUnassigned(state, subscribers.get(state.topic.topicId) ?? []);
+  for (const state of sortedTopics) assignUnassigned(state, subscribers.get(state.topic.topicId) ?? []);
   for (let pass = 0; pass < BALANCING_PASSES_MAX; pass++) {
-    let moved = false;
-    for (const { topic } of ordered) {
-      if (balance(topic.topicId, subscribers.get(topic.topicId) ?? [])) moved = true;
+    let hasMoved = false;
+    for (const { topic } of sortedTopics) {
+      if (balance(topic.topicId, subscribers.get(topic.topicId) ?? [])) hasMoved = true;
     }
-    if (!moved) return;
+    if (!hasMoved) return;
   }
 }
 
 /** Gives a topic's unassigned partitions to its least loaded subscribers. */
 function assignUnassigned(state: TopicState, subscribers: readonly AssignmentBuilder[]): void {
-  const free = [...unassigned([state])];
-  if (free.length === 0 || subscribers.length === 0) return;
+  const freePartitions = [...unassignedPartitions([state])];
+  if (freePartitions.length === 0 || subscribers.length === 0) return;
   const byCount = [...subscribers].sort((a, b) => a.count - b.count);
   let next = 0;
-  for (const { topicId, partition } of free) {
+  for (const { topicId, partition } of freePartitions) {
     byCount[next]?.add(topicId, partition);
     // Advance while the following member has fewer partitions; otherwise start over.
-    const following = byCount[next + 1];
-    const level = byCount[next]?.count ?? 0;
-    next = following !== undefined && following.count < level ? next + 1 : 0;
+    const nextMember = byCount[next + 1];
+    const currentCount = byCount[next]?.count ?? 0;
+    next = nextMember !== undefined && nextMember.count < currentCount ? next + 1 : 0;
   }
 }
 
@@ -230,19 +232,19 @@ function assignUnassigned(state: TopicState, subscribers: readonly AssignmentBui
 function balance(topicId: string, subscribers: readonly AssignmentBuilder[]): boolean {
   if (subscribers.length < 2) return false;
   const byCount = [...subscribers].sort((a, b) => b.count - a.count);
-  let moved = false;
+  let hasMoved = false;
   let leastLoaded = byCount.length - 1;
   for (const [index, donor] of byCount.entries()) {
     while (donor.has(topicId)) {
       while (leastLoaded > index && (byCount[leastLoaded]?.count ?? 0) + 1 >= donor.count) leastLoaded--;
       const recipient = byCount[leastLoaded];
       if (recipient === undefined || leastLoaded <= index || recipient.count + 1 >= donor.count) break;
-      const taken = donor.take(topicId);
-      if (taken === undefined) break;
-      recipient.add(topicId, taken.partition);
-      moved = true;
+      const revokedPartition = donor.take(topicId);
+      if (revokedPartition === undefined) break;
+      recipient.add(topicId, revokedPartition.partition);
+      hasMoved = true;
     }
     leastLoaded = byCount.length - 1;
   }
-  return moved;
+  return hasMoved;
 }

@@ -297,7 +297,7 @@ describe('the session cache', () => {
     expect(begin(first, 1, 0).kind).toBe('incremental');
     nowMs += 1;
     expect(open(1)).toBeGreaterThan(0);
-    expect(begin(second, 1, 0)).toEqual({ kind: 'refused', errorCode: 70 });
+    expect(begin(second, 1, 0)).toEqual({ kind: 'rejected', errorCode: 70 });
     expect(begin(first, 2, 0).kind).toBe('incremental');
     expect(sessions.counts).toMatchObject({ sessions: 2, evicted: 1 });
   });
@@ -311,7 +311,7 @@ describe('the session cache', () => {
     for (const id of [small, large]) expect(begin(id, 1, 0).kind).toBe('incremental');
     expect(open(1)).toBe(0);
     expect(open(2)).toBeGreaterThan(0);
-    expect(begin(small, 2, 0).kind).toBe('refused');
+    expect(begin(small, 2, 0).kind).toBe('rejected');
     expect(begin(large, 2, 0).kind).toBe('incremental');
   });
 
@@ -322,7 +322,7 @@ describe('the session cache', () => {
     const filling = open(20);
     expect(open(20)).toBe(0);
     expect(sessions.counts.byteLength).toBeLessThanOrEqual(20 * 1024);
-    expect(begin(id, 1, 50)).toEqual({ kind: 'refused', errorCode: 70 });
+    expect(begin(id, 1, 50)).toEqual({ kind: 'rejected', errorCode: 70 });
     begin(filling, -1, 0);
     expect(sessions.counts).toMatchObject({ sessions: 0, byteLength: 0 });
   });
@@ -335,7 +335,7 @@ describe('the session cache', () => {
     nowMs += 3 * MINUTE_MS;
     expect(begin(own[1]!, 1, 0).kind).toBe('incremental');
     for (const partitions of [2, 3]) expect(open(partitions)).toBeGreaterThan(0);
-    expect(own.map((id, index) => begin(id, 1 + index, 0).kind)).toEqual(['refused', 'refused']);
+    expect(own.map((id, index) => begin(id, 1 + index, 0).kind)).toEqual(['rejected', 'rejected']);
     expect(begin(other, 1, 0).kind).toBe('incremental');
     expect(open(1, '10.0.0.2')).toBeGreaterThan(0);
     expect(sessions.counts).toMatchObject({ sessions: 4, evicted: 2 });
@@ -345,7 +345,7 @@ describe('the session cache', () => {
     const { sessions, begin, open } = sessionsOf(100, 40 * 1024, 0.5);
     const id = open(10);
     expect([id > 0, open(30)]).toEqual([true, 0]);
-    expect(begin(id, 1, 50)).toEqual({ kind: 'refused', errorCode: 70 });
+    expect(begin(id, 1, 50)).toEqual({ kind: 'rejected', errorCode: 70 });
     expect(open(30, '10.0.0.2')).toBeGreaterThan(0);
     expect(sessions.counts).toMatchObject({ sessions: 1, evicted: 0 });
   });
