@@ -39,7 +39,7 @@ export interface InvalidTime {
 
 /** Parses `250ms`, `1h30m` or `7 days` to milliseconds. Returns undefined for anything else. */
 export function parseDuration(text: string): number | undefined {
-  const durationMs = sumOfParts(text);
+  const durationMs = sumDurationPartsMs(text);
   return Number.isSafeInteger(durationMs) ? durationMs : undefined;
 }
 
@@ -62,7 +62,7 @@ export function parseTimeSpec(text: string, nowMs: number): TimeSpec | InvalidTi
   return time.startsWith('-') ? parseRelativeTime(time, nowMs) : parseDateTime(time);
 }
 
-function sumOfParts(text: string): number | undefined {
+function sumDurationPartsMs(text: string): number | undefined {
   if (!/^\d+(?:\.\d+)?\s*[a-z]+(?:\s*\d+(?:\.\d+)?\s*[a-z]+)*$/i.test(text)) return undefined;
   let totalMs = 0;
   for (const [, amount, name = ''] of text.matchAll(/([\d.]+)\s*([a-z]+)/gi)) {
@@ -88,7 +88,7 @@ function parseEpochMs(text: string): Instant | InvalidTime {
 }
 
 function parseRelativeTime(text: string, nowMs: number): Instant | InvalidTime {
-  const agoMs = sumOfParts(text.slice(1));
+  const agoMs = sumDurationPartsMs(text.slice(1));
   if (agoMs !== undefined) return instant(nowMs - agoMs);
   return { message: `${text} is not a relative time`, hint: 'write a unit, such as -90s, -15m, -1h or -7d' };
 }
@@ -96,8 +96,8 @@ function parseRelativeTime(text: string, nowMs: number): Instant | InvalidTime {
 function parseDateTime(text: string): Instant | InvalidTime {
   const match = DATE_TIME.exec(text);
   if (match === null) return { message: `"${text}" is not a time` };
-  const [, date = '', clock, seconds = '00', fraction = '', zone] = match;
-  const isLocal = clock !== undefined && zone === undefined;
+  const [, date = '', timeOfDay, seconds = '00', fraction = '', zone] = match;
+  const isLocal = timeOfDay !== undefined && zone === undefined;
   const offset = isLocal
     ? ''
     : (zone ?? 'Z')
@@ -105,7 +105,7 @@ function parseDateTime(text: string): Instant | InvalidTime {
         .replace(' ', '+')
         .replace(/:?(\d\d)$/, ':$1');
   const milliseconds = fraction.slice(0, 3).padEnd(3, '0');
-  const timestampMs = Date.parse(`${date}T${clock ?? '00:00'}:${seconds}.${milliseconds}${offset}`);
+  const timestampMs = Date.parse(`${date}T${timeOfDay ?? '00:00'}:${seconds}.${milliseconds}${offset}`);
   // Date.parse rolls 30 February over into March.
   if (Number.isNaN(timestampMs) || !new Date(date).toISOString().startsWith(date)) {
     return { message: `"${text}" is not a valid calendar date or time of day` };

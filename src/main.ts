@@ -8,15 +8,15 @@ import { StreamOutput } from './cli/terminal/stream-output.ts';
 
 const argv = process.argv.slice(2);
 /** A broken stdout must not stop the broker or change its exit code. */
-const isHub = argv[0] === 'start';
+const isStartCommand = argv[0] === 'start';
 let isOutputLost = false;
 let isStdinUsed = false;
 let isProgressShown = false;
-let interrupt: AbortController | undefined;
+let interruptController: AbortController | undefined;
 
 const output = new StreamOutput(process.stdout, (error) => {
   writeError(`polylog: cannot write to stdout: ${error.message}\n`);
-  if (isHub) return;
+  if (isStartCommand) return;
   isOutputLost = true;
   process.exitCode = EXIT.failed;
 });
@@ -34,13 +34,13 @@ function showProgress(text: string): void {
   isProgressShown = text !== '';
 }
 
-function interrupted(): AbortSignal {
-  if (interrupt === undefined) {
+function interruptSignal(): AbortSignal {
+  if (interruptController === undefined) {
     const controller = new AbortController();
-    interrupt = controller;
+    interruptController = controller;
     process.once('SIGINT', () => controller.abort());
   }
-  return interrupt.signal;
+  return interruptController.signal;
 }
 
 /** Node exits with 0 when its event loop empties, even if the command still awaits a reply. */
@@ -65,7 +65,7 @@ void runCommandLine(argv, {
     return process.stdin;
   },
   get interrupted() {
-    return interrupted();
+    return interruptSignal();
   },
   environment: process.env,
   workingDirectory: process.cwd(),

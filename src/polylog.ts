@@ -80,29 +80,29 @@ export class PolylogConfigError extends Error {
  * @throws PolylogConfigError, or a startup error such as a locked data directory or an address already in use
  */
 export async function startPolylog(options: PolylogOptions = {}): Promise<Polylog> {
-  const { config = {}, workingDirectory = process.cwd(), log = SILENT, mqttHooks = {} } = options;
+  const { config = {}, workingDirectory = process.cwd(), log = SILENT_LOGGER, mqttHooks = {} } = options;
   warnAboutUnknownOptions(options);
   const [{ readConfig }, { Configuration }] = await Promise.all([
     import('./config/load.ts'),
     import('./config/configuration.ts'),
   ]);
   // Going through TOML gives the same validation and messages as a configuration file.
-  const loading = { file: 'options', environment: {}, settings: [], workingDirectory, isEmbedded: true };
-  const read = readConfig(stringify(withoutUndefined(config)), loading);
-  if (read.config === undefined) throw new PolylogConfigError(read.issues);
-  for (const warning of read.config.warnings) {
+  const loadOptions = { file: 'options', environment: {}, settings: [], workingDirectory, isEmbedded: true };
+  const result = readConfig(stringify(withoutUndefined(config)), loadOptions);
+  if (result.config === undefined) throw new PolylogConfigError(result.issues);
+  for (const warning of result.config.warnings) {
     process.emitWarning(formatIssue(warning), { code: 'POLYLOG_CONFIG' });
   }
   const configuration = new Configuration({
-    loaded: read.config,
-    options: loading,
+    loaded: result.config,
+    options: loadOptions,
     log,
     apply: async () => {
       throw new Error('an embedded hub cannot reload its configuration');
     },
   });
   const { startBroker } = await import('./broker.ts');
-  const broker = await startBroker(read.config.broker, log, {
+  const broker = await startBroker(result.config.broker, log, {
     alwaysOpen: ['mqtt'],
     mqttHooks,
     startAdmin: async (target, listeners) => {
@@ -117,7 +117,7 @@ export async function startPolylog(options: PolylogOptions = {}): Promise<Polylo
       });
     },
   });
-  return polylogOf(broker);
+  return createPolylog(broker);
 }
 
 const OPTION_NAMES: readonly string[] = [
@@ -151,7 +151,7 @@ function warnAboutUnknownOptions(options: PolylogOptions): void {
   }
 }
 
-async function polylogOf(broker: Broker): Promise<Polylog> {
+async function createPolylog(broker: Broker): Promise<Polylog> {
   const { messaging } = broker;
   if (messaging === undefined) throw new Error('the MQTT front end is not open');
   const { createClient } = await import('./embedded/client.ts');
@@ -179,4 +179,4 @@ function withoutUndefined(config: PolylogConfig): PolylogConfig {
   return JSON.parse(JSON.stringify(config)) as PolylogConfig;
 }
 
-const SILENT: Logger = { debug() {}, info() {}, warn() {}, error() {} };
+const SILENT_LOGGER: Logger = { debug() {}, info() {}, warn() {}, error() {} };

@@ -9,18 +9,18 @@ export interface AddressList {
 export function addressList(texts: readonly string[]): AddressList {
   const list = new BlockList();
   for (const text of texts) {
-    const [address = '', prefix, ...more] = text.split('/');
-    const family = familyOf(address);
-    if (family === undefined || more.length > 0)
+    const [address = '', prefix, ...extraParts] = text.split('/');
+    const family = ipFamily(address);
+    if (family === undefined || extraParts.length > 0)
       throw new RangeError(`"${text}" is not an IP address or CIDR range`);
     if (prefix === undefined) list.addAddress(address, family);
-    else list.addSubnet(address, prefixOf(text, prefix, family), family);
+    else list.addSubnet(address, parsePrefixLength(text, prefix, family), family);
   }
   return {
     has: (address) => {
-      const plain = plainAddress(address);
-      const family = familyOf(plain);
-      return family !== undefined && list.check(plain, family);
+      const normalizedAddress = plainAddress(address);
+      const family = ipFamily(normalizedAddress);
+      return family !== undefined && list.check(normalizedAddress, family);
     },
   };
 }
@@ -30,14 +30,14 @@ export function plainAddress(address = ''): string {
   return address.replace(/^::ffff:(?=[0-9.]+$)/i, '');
 }
 
-function prefixOf(text: string, prefix: string, family: 'ipv4' | 'ipv6'): number {
+function parsePrefixLength(text: string, prefix: string, family: 'ipv4' | 'ipv6'): number {
   const bits = /^[0-9]{1,3}$/.test(prefix) ? Number(prefix) : Number.NaN;
   if (!(bits <= (family === 'ipv4' ? 32 : 128)))
     throw new RangeError(`"${text}" has an invalid CIDR prefix length`);
   return bits;
 }
 
-function familyOf(address: string): 'ipv4' | 'ipv6' | undefined {
+function ipFamily(address: string): 'ipv4' | 'ipv6' | undefined {
   const version = isIP(address);
   return version === 4 ? 'ipv4' : version === 6 ? 'ipv6' : undefined;
 }

@@ -53,13 +53,13 @@ export class Listener {
   readonly #host: string;
   #port: number;
   readonly #handler: ListenerHandler;
-  readonly #admission: Admission;
+  readonly #rateLimiter: Admission;
   readonly #servers: Server[] = [];
   readonly #tls: TlsReloader;
   /** Maps each TCP socket to the TLS socket that wraps it, or else to itself. */
   readonly #sockets = new Map<Socket, Socket>();
   /** The subset of `#sockets` not yet handed to the protocol. */
-  readonly #pending = new Set<Socket>();
+  readonly #pendingSockets = new Set<Socket>();
   #security: ListenerSecurity;
   #connectionsMax = 0;
   #trustedProxies: AddressList | undefined;
@@ -71,7 +71,7 @@ export class Listener {
     this.#host = options.host;
     this.#port = options.port;
     this.#handler = handler;
-    this.#admission = new Admission(handler.clock);
+    this.#rateLimiter = new Admission(handler.clock);
     this.#tls = new TlsReloader(options.name, handler.clock, handler.log);
     this.#security = options;
     this.#setLimits(options);
@@ -115,17 +115,17 @@ export class Listener {
 
   /** Rereads the certificates and applies the options to new connections. Stricter security closes the existing ones. */
   change(options: ListenerOptions): void {
-    if (invalidatesConnections(this.#security, options)) this.#closeExisting();
+    if (invalidatesConnections(this.#security, options)) this.#closeExistingConnections();
     this.#security = options;
     this.#tls.configure(options.tls);
     this.#setLimits(options);
   }
 
-  #closeExisting(): void {
+  #closeExistingConnections(): void {
     const { clock, log } = this.#handler;
     const sockets = [...this.#sockets.values()];
     log.info('listener-security-changed', { listener: this.name, connections: sockets.length });
-    for (const socket of this.#pending) socket.destroy();
+    for (const socket of this.#pendingSockets) socket.destroy();
     clock.setTimer(INVALIDATED_CLOSE_MS, () => {
       for (const socket of sockets) socket.destroy();
     });
@@ -134,7 +134,7 @@ export class Listener {
   #setLimits({ connectionsMax, connectRateMax = 0, proxyTrusted }: ListenerOptions): void {
     this.#connectionsMax = connectionsMax;
     this.#trustedProxies = proxyTrusted?.length ? addressList(proxyTrusted) : undefined;
-    this.#admission.setRate(connectRateMax);
+    this.#rateLimiter.setRate(connectRateMax);
   }
 
   /** Stops accepting and closes the sockets not yet handed over. Resolves when all sockets are closed. Idempotent. */
@@ -143,9 +143,9 @@ export class Listener {
       ...this.#servers.map((server) => new Promise((resolve) => server.close(resolve))),
       ...[...this.#sockets.keys()].map((socket) => new Promise((resolve) => socket.once('close', resolve))),
     ]);
-    this.#admission.close();
+    this.#rateLimiter.close();
     this.#tls.stop();
-    for (const socket of this.#pending) socket.destroy();
+    for (const socket of this.#pendingSockets) socket.destroy();
     await this.#stopped;
   }
 
@@ -179,10 +179,10 @@ export class Listener {
       return;
     }
     this.#sockets.set(socket, socket);
-    this.#pending.add(socket);
+    this.#pendingSockets.add(socket);
     socket.on('close', () => {
       this.#sockets.delete(socket);
-      this.#pending.delete(socket);
+      this.#pendingSockets.delete(socket);
       this.#closedSocketBytes += socket.bytesWritten;
     });
     if (this.#trustedProxies === undefined) this.#admit(socket, address);
@@ -222,7 +222,7 @@ export class Listener {
       else this.#startTls(socket, peer);
     };
     if (decision === 'reject') proceed('address-limit');
-    else if (!this.#admission.enter(socket, proceed)) proceed('connect-rate');
+    else if (!this.#rateLimiter.enter(socket, proceed)) proceed('connect-rate');
   }
 
   #startTls(tcp: Socket, peer: Peer): void {
@@ -255,7 +255,7 @@ export class Listener {
 
   /** The only path to the protocol. None of the protocol's bytes have been consumed yet. */
   #handOver(tcp: Socket, socket: Socket, peer: Peer): void {
-    this.#pending.delete(tcp);
+    this.#pendingSockets.delete(tcp);
     this.#handler.onConnection(socket, peer);
     if (socket.isPaused()) socket.resume();
   }

@@ -9,22 +9,23 @@ export type ProxyHeader =
   | { readonly kind: 'complete'; readonly length: number; readonly address: string | undefined };
 
 /** Maximum length of a version 1 header, from the specification. */
-const LINE_BYTES_MAX = 107;
-const SIGNATURE = Buffer.from('\r\n\r\n\0\r\nQUIT\n', 'latin1');
+const V1_HEADER_BYTES_MAX = 107;
+const V2_SIGNATURE = Buffer.from('\r\n\r\n\0\r\nQUIT\n', 'latin1');
 /** Version 2: signature, version and command, address family, length. */
-const FIXED_BYTES = SIGNATURE.length + 4;
+const V2_FIXED_BYTES = V2_SIGNATURE.length + 4;
 /** Limit for version 2 addresses and TLVs. The protocol allows 65,535. */
 const PAYLOAD_BYTES_MAX = 4096;
 
 const NEED_MORE: ProxyHeader = { kind: 'need-more' };
 
 export function readProxyHeader(bytes: Buffer): ProxyHeader {
-  if (matchesPrefix(bytes, SIGNATURE)) return bytes.length < FIXED_BYTES ? NEED_MORE : readBinary(bytes);
-  if (matchesPrefix(bytes, LINE_START)) return readLine(bytes);
+  if (matchesPrefix(bytes, V2_SIGNATURE))
+    return bytes.length < V2_FIXED_BYTES ? NEED_MORE : readV2Header(bytes);
+  if (matchesPrefix(bytes, V1_PREFIX)) return readV1Header(bytes);
   return malformed('missing PROXY header');
 }
 
-const LINE_START = Buffer.from('PROXY ');
+const V1_PREFIX = Buffer.from('PROXY ');
 
 /** Compares up to the length of the shorter buffer. */
 function matchesPrefix(bytes: Buffer, start: Buffer): boolean {
@@ -36,10 +37,10 @@ function malformed(reason: string): ProxyHeader {
   return { kind: 'malformed', reason };
 }
 
-function readLine(bytes: Buffer): ProxyHeader {
-  const end = bytes.subarray(0, LINE_BYTES_MAX).indexOf('\r\n');
+function readV1Header(bytes: Buffer): ProxyHeader {
+  const end = bytes.subarray(0, V1_HEADER_BYTES_MAX).indexOf('\r\n');
   if (end < 0) {
-    return bytes.length < LINE_BYTES_MAX ? NEED_MORE : malformed('PROXY v1 header is too long');
+    return bytes.length < V1_HEADER_BYTES_MAX ? NEED_MORE : malformed('PROXY v1 header is too long');
   }
   const words = bytes.toString('latin1', 0, end).split(' ');
   const length = end + 2;
@@ -64,22 +65,22 @@ const ADDRESS_BYTES: ReadonlyMap<number, number> = new Map([
   [FAMILY.UNIX, 216],
 ]);
 
-function readBinary(bytes: Buffer): ProxyHeader {
-  const command = bytes[SIGNATURE.length]!;
-  const family = bytes[SIGNATURE.length + 1]!;
-  const payloadBytes = bytes.readUInt16BE(SIGNATURE.length + 2);
+function readV2Header(bytes: Buffer): ProxyHeader {
+  const command = bytes[V2_SIGNATURE.length]!;
+  const family = bytes[V2_SIGNATURE.length + 1]!;
+  const payloadBytes = bytes.readUInt16BE(V2_SIGNATURE.length + 2);
   if (command !== COMMAND.LOCAL && command !== COMMAND.PROXY) return malformed('invalid PROXY v2 command');
   if (payloadBytes > PAYLOAD_BYTES_MAX)
     return malformed(`PROXY v2 header is too long (${payloadBytes} bytes)`);
-  const length = FIXED_BYTES + payloadBytes;
+  const length = V2_FIXED_BYTES + payloadBytes;
   if (bytes.length < length) return NEED_MORE;
   if (command === COMMAND.LOCAL) return { kind: 'complete', length, address: undefined };
   const addressBytes = ADDRESS_BYTES.get(family);
   if (addressBytes === undefined || payloadBytes < addressBytes) return malformed('invalid PROXY v2 address');
-  return { kind: 'complete', length, address: sourceOf(family, bytes.subarray(FIXED_BYTES)) };
+  return { kind: 'complete', length, address: readSourceAddress(family, bytes.subarray(V2_FIXED_BYTES)) };
 }
 
-function sourceOf(family: number, addresses: Buffer): string | undefined {
+function readSourceAddress(family: number, addresses: Buffer): string | undefined {
   if (family === FAMILY.TCP4) return addresses.subarray(0, 4).join('.');
   if (family !== FAMILY.TCP6) return undefined;
   const groups = Array.from({ length: 8 }, (_, index) => addresses.readUInt16BE(index * 2).toString(16));

@@ -28,8 +28,8 @@ export interface TlsFiles {
 
 /** @throws TlsFileError, whose message never quotes a file's content */
 export function readTlsFiles({ cert, key, ca }: TlsOptions): TlsFiles {
-  const certificates = read('cert', cert, parseCertificates);
-  const privateKey = read('key', key, parsePrivateKey);
+  const certificates = readPemFile('cert', cert, parseCertificates);
+  const privateKey = readPemFile('key', key, parsePrivateKey);
   const certificate = certificates.find((candidate) => candidate.checkPrivateKey(privateKey));
   if (certificate === undefined)
     throw new TlsFileError('key', key, `is not the private key of the certificate in ${cert}`);
@@ -39,7 +39,7 @@ export function readTlsFiles({ cert, key, ca }: TlsOptions): TlsFiles {
     cert: chain.join(''),
     key: privateKey.export({ type: 'pkcs8', format: 'pem' }).toString(),
     // Without a list, Node would trust its public root certificates.
-    ca: ca === undefined ? [] : read('ca', ca, parseCertificates).map(String),
+    ca: ca === undefined ? [] : readPemFile('ca', ca, parseCertificates).map(String),
   };
   try {
     createSecureContext(pem);
@@ -54,7 +54,7 @@ const READ_PROBLEMS: Readonly<Record<string, string>> = {
   EACCES: 'is not readable by this user',
 };
 
-function read<T>(setting: Setting, file: string, parse: (text: string) => T): T {
+function readPemFile<T>(setting: Setting, file: string, parse: (text: string) => T): T {
   try {
     const status = statSync(file);
     if (!status.isFile()) throw new Error('is not a regular file');

@@ -3,23 +3,23 @@ const EPSILON = 1e-6;
 
 /** A token bucket that holds one second's worth of tokens and starts full. Times come from a monotonic clock. */
 export class TokenBucket {
-  readonly #perMs: number;
-  readonly #burst: number;
+  readonly #tokensPerMs: number;
+  readonly #capacity: number;
   #tokens: number;
   #refilledAtMs: number;
 
   constructor(perSecond: number, nowMs: number) {
-    this.#perMs = perSecond / 1000;
-    this.#burst = Math.max(perSecond, 1);
-    this.#tokens = this.#burst;
+    this.#tokensPerMs = perSecond / 1000;
+    this.#capacity = Math.max(perSecond, 1);
+    this.#tokens = this.#capacity;
     this.#refilledAtMs = nowMs;
   }
 
   /** Milliseconds until a token is available; 0 if one is available now. */
   waitMs(nowMs: number): number {
-    this.#tokens = Math.min(this.#burst, this.#tokens + (nowMs - this.#refilledAtMs) * this.#perMs);
+    this.#tokens = Math.min(this.#capacity, this.#tokens + (nowMs - this.#refilledAtMs) * this.#tokensPerMs);
     this.#refilledAtMs = nowMs;
-    return this.#tokens < 1 - EPSILON ? Math.ceil((1 - this.#tokens) / this.#perMs - EPSILON) : 0;
+    return this.#tokens < 1 - EPSILON ? Math.ceil((1 - this.#tokens) / this.#tokensPerMs - EPSILON) : 0;
   }
 
   /** Removes tokens unconditionally; the balance may become negative. */

@@ -44,13 +44,13 @@ export class LogPersistence {
   readonly #deliveries: Deliveries;
   readonly #pipeline: PublishPipeline;
   /** QoS 2 publishes that are being stored, by client and packet identifier. */
-  readonly #receiving = new Map<string, Map<number, Promise<void>>>();
+  readonly #pendingReceipts = new Map<string, Map<number, Promise<void>>>();
   /** Queue entries whose deletion has begun. */
-  readonly #acknowledged = new WeakSet<QueueEntry>();
+  readonly #acknowledgedEntries = new WeakSet<QueueEntry>();
   #broker: AedesBroker | undefined;
   /** Subscription changes being written, by client and filter. Null is a removal. */
   readonly #pendingChanges = new Map<string, Map<string, SubscriptionChange>>();
-  #destroyed = false;
+  #isDestroyed = false;
 
   private constructor(state: AedesState, { deliveries, pipeline, onSetup }: PersistenceOptions) {
     this.#state = state;
@@ -75,8 +75,8 @@ export class LogPersistence {
 
   /** Leaves the stored state intact. */
   async destroy(): Promise<void> {
-    if (this.#destroyed) throw new Error('destroyed called twice!');
-    this.#destroyed = true;
+    if (this.#isDestroyed) throw new Error('destroyed called twice!');
+    this.#isDestroyed = true;
   }
 
   async storeRetained(packet: AedesPacket): Promise<void> {
@@ -98,9 +98,9 @@ export class LogPersistence {
   }
 
   /** Skips subscriptions that are already stored with the same options. */
-  async addSubscriptions({ id }: AedesClient, added: readonly AedesSubscription[]): Promise<void> {
+  async addSubscriptions({ id }: AedesClient, subscriptions: readonly AedesSubscription[]): Promise<void> {
     const changes = new Map<string, SubscriptionChange>();
-    for (const { topic, qos, rh, rap, nl, subscriptionIdentifier } of added) {
+    for (const { topic, qos, rh, rap, nl, subscriptionIdentifier } of subscriptions) {
       const subscription = { topic, qos, rh, rap, nl, subscriptionIdentifier };
       if (this.#isStored(id, subscription)) changes.delete(topic);
       else changes.set(topic, subscription);
@@ -109,13 +109,16 @@ export class LogPersistence {
   }
 
   async removeSubscriptions({ id }: AedesClient, topics: readonly string[]): Promise<void> {
-    const known = this.#filtersOf(id);
-    const removed = topics.filter((topic) => known.has(topic));
+    const subscribedFilters = this.#subscribedFilters(id);
+    const removed = topics.filter((topic) => subscribedFilters.has(topic));
     await this.#writeSubscriptions(id, new Map(removed.map((topic) => [topic, null])));
   }
 
   async cleanSubscriptions({ id }: AedesClient): Promise<void> {
-    await this.#writeSubscriptions(id, new Map([...this.#filtersOf(id)].map((topic) => [topic, null])));
+    await this.#writeSubscriptions(
+      id,
+      new Map([...this.#subscribedFilters(id)].map((topic) => [topic, null])),
+    );
   }
 
   async subscriptionsByClient({ id }: AedesClient): Promise<AedesSubscription[]> {
@@ -139,7 +142,7 @@ export class LogPersistence {
   }
 
   /** Includes pending changes, because aedes can process two packets of one client concurrently. */
-  #filtersOf(id: string): ReadonlySet<string> {
+  #subscribedFilters(id: string): ReadonlySet<string> {
     return new Set([
       ...(this.#state.subscriptions.get(id)?.keys() ?? []),
       ...(this.#pendingChanges.get(id)?.keys() ?? []),
@@ -209,20 +212,21 @@ export class LogPersistence {
     const connection = connectionOf(client);
     const queue = this.#state.outgoing.get(client.id);
     const origin = this.#deliveries.originOf(packet);
-    const queued = queue?.findByOrigin(origin);
-    if (queued !== undefined && connection?.client.connecting) connection.claimed.add(queued.number);
+    const queuedEntry = queue?.findByOrigin(origin);
+    if (queuedEntry !== undefined && connection?.client.connecting)
+      connection.claimed.add(queuedEntry.number);
     if (connection !== undefined && this.#deliveries.isLive(packet)) {
-      return this.#updateLive(connection, packet, origin, queued);
+      return this.#updateLive(connection, packet, origin, queuedEntry);
     }
-    const entry = queued ?? (messageId === undefined ? undefined : queue?.findById(messageId));
-    const stored = queued === undefined ? packet : await this.#state.read(queued);
-    if (entry === undefined || stored === undefined) {
+    const entry = queuedEntry ?? (messageId === undefined ? undefined : queue?.findById(messageId));
+    const storedPacket = queuedEntry === undefined ? packet : await this.#state.read(queuedEntry);
+    if (entry === undefined || storedPacket === undefined) {
       // An acknowledgement can overtake the replay. An error would make aedes drop the client.
       if (connection !== undefined) return;
       throw new AedesStoreError('no-such-packet', 'no such packet');
     }
     if (connection?.client.closed) return;
-    await this.#rewrite(client.id, entry, { ...stored, messageId });
+    await this.#rewrite(client.id, entry, { ...storedPacket, messageId });
   }
 
   /** aedes sends the message when this resolves: in publish order, after CONNACK and the session's backlog. */
@@ -236,20 +240,20 @@ export class LogPersistence {
     const written = writeOrder.run(reading, (stored = { ...queuedPacket(packet), ...origin }) => {
       // The entry may belong to the session's next connection by now.
       if (client.closed) return undefined;
-      const current = this.#state.outgoing.get(client.id)?.findByOrigin(origin);
+      const currentEntry = this.#state.outgoing.get(client.id)?.findByOrigin(origin);
       // During a takeover, the previous connection may have sent it already [MQTT-4.4.0-1].
-      packet.messageId = current?.messageId ?? packet.messageId;
-      const sent = { ...stored, messageId: packet.messageId };
+      packet.messageId = currentEntry?.messageId ?? packet.messageId;
+      const outgoingPacket = { ...stored, messageId: packet.messageId };
       // There is no entry if the client subscribed while the message was being stored.
-      return current === undefined
-        ? this.#enqueue([client.id], sent)
-        : this.#rewrite(client.id, current, sent);
+      return currentEntry === undefined
+        ? this.#enqueue([client.id], outgoingPacket)
+        : this.#rewrite(client.id, currentEntry, outgoingPacket);
     });
     return sendOrder.run(written, () => undefined);
   }
 
   async #rewrite(id: string, entry: QueueEntry, packet: AedesPacket): Promise<void> {
-    if (this.#acknowledged.has(entry)) return;
+    if (this.#acknowledgedEntries.has(entry)) return;
     const key = messageKey(KIND.OUTGOING, id, entry.number);
     await this.#state.write(id, [{ key, value: encodePacket(packet) }]);
   }
@@ -265,13 +269,13 @@ export class LogPersistence {
     const { messageId } = packet;
     const entry = messageId === undefined ? undefined : this.#state.outgoing.get(id)?.findById(messageId);
     if (entry === undefined) return undefined;
-    this.#acknowledged.add(entry);
+    this.#acknowledgedEntries.add(entry);
     try {
       const stored = await this.#state.read(entry);
       await this.#state.write(id, [{ key: messageKey(KIND.OUTGOING, id, entry.number), value: null }]);
       return stored && withMessageId(stored, entry.messageId);
     } catch (error) {
-      this.#acknowledged.delete(entry);
+      this.#acknowledgedEntries.delete(entry);
       throw error;
     }
   }
@@ -291,7 +295,7 @@ export class LogPersistence {
     await setImmediate();
     for (const queued of backlog) {
       const entry = this.#state.outgoing.get(client.id)?.get(queued.number);
-      if (entry === undefined || claimed.has(entry.number) || this.#acknowledged.has(entry)) continue;
+      if (entry === undefined || claimed.has(entry.number) || this.#acknowledgedEntries.has(entry)) continue;
       // Numbers restart when a queue empties, so this may be a newer message.
       if (entry.messageId === undefined && entry !== queued) continue;
       yield* this.#readPackets([entry]);
@@ -308,20 +312,20 @@ export class LogPersistence {
   }
 
   #beginReceipt(id: string, messageId: number, write: () => Promise<void>): Receipt {
-    const receiving = this.#receiving.get(id) ?? new Map<number, Promise<void>>();
+    const pendingReceipts = this.#pendingReceipts.get(id) ?? new Map<number, Promise<void>>();
     let onSettled: () => void;
     const settled = new Promise<void>((resolve) => {
       onSettled = resolve;
     });
-    this.#receiving.set(id, receiving.set(messageId, settled));
-    const isSameSession = (): boolean => this.#receiving.get(id) === receiving;
+    this.#pendingReceipts.set(id, pendingReceipts.set(messageId, settled));
+    const isSameSession = (): boolean => this.#pendingReceipts.get(id) === pendingReceipts;
     return {
       write: async () => {
         if (isSameSession()) await write();
       },
       settle: () => {
-        if (receiving.get(messageId) === settled) receiving.delete(messageId);
-        if (receiving.size === 0 && isSameSession()) this.#receiving.delete(id);
+        if (pendingReceipts.get(messageId) === settled) pendingReceipts.delete(messageId);
+        if (pendingReceipts.size === 0 && isSameSession()) this.#pendingReceipts.delete(id);
         onSettled();
       },
     };
@@ -332,9 +336,9 @@ export class LogPersistence {
     { messageId = -1 }: Pick<AedesPacket, 'messageId'>,
   ): Promise<AedesPacket> {
     // A resend is a duplicate only if the first attempt succeeds.
-    await this.#receiving.get(id)?.get(messageId);
-    const stored = this.#state.incoming.get(id)?.get(messageId);
-    const packet = stored && (await this.#state.read(stored));
+    await this.#pendingReceipts.get(id)?.get(messageId);
+    const position = this.#state.incoming.get(id)?.get(messageId);
+    const packet = position && (await this.#state.read(position));
     if (packet === undefined) throw new AedesStoreError('no-such-packet', 'no such packet');
     return packet;
   }
@@ -352,10 +356,10 @@ export class LogPersistence {
 
   async cleanIncoming({ id }: AedesClient): Promise<void> {
     const records: StateRecord[] = [];
-    const stored = this.#state.incoming.get(id)?.keys() ?? [];
-    const receiving = this.#receiving.get(id)?.keys() ?? [];
-    this.#receiving.delete(id);
-    for (const messageId of new Set([...stored, ...receiving])) {
+    const storedIds = this.#state.incoming.get(id)?.keys() ?? [];
+    const pendingReceipts = this.#pendingReceipts.get(id)?.keys() ?? [];
+    this.#pendingReceipts.delete(id);
+    for (const messageId of new Set([...storedIds, ...pendingReceipts])) {
       records.push({ key: messageKey(KIND.INCOMING, id, messageId), value: null });
     }
     if (records.length > 0) await this.#state.write(id, records);

@@ -46,7 +46,7 @@ export class AedesState {
   /** By client, then by message identifier. */
   readonly incoming = new Map<string, Map<number, PacketPosition>>();
   readonly wills = new Map<string, AedesPacket>();
-  readonly #legacy = new LegacySubscriptions();
+  readonly #legacySubscriptions = new LegacySubscriptions();
   #table: StateTable | undefined;
 
   /** Loads the state from an internal topic. */
@@ -56,7 +56,8 @@ export class AedesState {
       topic,
       apply: (partition, key, value, offset) => state.#apply(partition, key, value, offset),
     });
-    for (const { clientId, records } of state.#legacy.rewritten()) await state.write(clientId, records);
+    for (const { clientId, records } of state.#legacySubscriptions.rewritten())
+      await state.write(clientId, records);
     return state;
   }
 
@@ -100,8 +101,8 @@ export class AedesState {
       case KIND.SUBSCRIPTION:
         this.#applySubscription(readClientKey(key), value);
         return;
-      case KIND.EARLIER_SUBSCRIPTIONS:
-        this.#legacy.apply(key, value);
+      case KIND.LEGACY_SUBSCRIPTIONS:
+        this.#legacySubscriptions.apply(key, value);
         return;
       case KIND.WILL: {
         const { clientId } = readClientKey(key);
@@ -140,17 +141,17 @@ export class AedesState {
     this.queuedCount++;
   }
 
-  #applyIncoming(key: ClientKey, stored: PacketPosition | undefined): void {
+  #applyIncoming(key: ClientKey, position: PacketPosition | undefined): void {
     const { clientId } = key;
     const number = numberOf(key);
     const entries = this.incoming.get(clientId) ?? new Map<number, PacketPosition>();
-    if (stored === undefined) entries.delete(number);
-    else entries.set(number, stored);
+    if (position === undefined) entries.delete(number);
+    else entries.set(number, position);
     if (entries.size === 0) this.incoming.delete(clientId);
     else this.incoming.set(clientId, entries);
   }
 
-  #applyOutgoing(key: ClientKey, value: Buffer | null, stored: PacketPosition): void {
+  #applyOutgoing(key: ClientKey, value: Buffer | null, position: PacketPosition): void {
     const { clientId } = key;
     const number = numberOf(key);
     const queue = this.queueOf(clientId);
@@ -160,6 +161,6 @@ export class AedesState {
       return;
     }
     const { brokerId, brokerCounter, messageId } = decodePacket(value);
-    queue.set({ number, ...stored, brokerId, brokerCounter, messageId });
+    queue.set({ number, ...position, brokerId, brokerCounter, messageId });
   }
 }

@@ -30,8 +30,8 @@ const connections = new WeakMap<object, Connection>();
 /** Undefined for a plain `{ id }`, as passed by an application that calls the persistence itself. */
 export function connectionOf(client: { readonly id: string }): Connection | undefined {
   if (!isConnectedClient(client)) return undefined;
-  const known = connections.get(client);
-  if (known !== undefined) return known;
+  const existing = connections.get(client);
+  if (existing !== undefined) return existing;
   const claimed = new Set<number>();
   const replayed = new Promise<void>((resolve) => {
     if (!client.connecting || client.closed) return resolve();

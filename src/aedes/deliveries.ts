@@ -11,37 +11,40 @@ export interface Origin {
 }
 
 export class Deliveries {
-  readonly #id = `polylog-${randomUUID()}`;
-  #last = 0;
+  readonly #brokerId = `polylog-${randomUUID()}`;
+  #lastCounter = 0;
   readonly #origins = new Map<number, Origin>();
 
   /** Returns the renumbered message. A message without a `brokerCounter` is unchanged. */
   begin<Message extends { readonly [field: string]: unknown }>(message: Message): Message {
     const { brokerId, brokerCounter } = message;
     if (typeof brokerCounter !== 'number') return message;
-    const number = ++this.#last;
+    const number = ++this.#lastCounter;
     this.#origins.set(number, {
       brokerId: typeof brokerId === 'string' ? brokerId : undefined,
       brokerCounter,
     });
-    return { ...message, brokerId: this.#id, brokerCounter: number };
+    return { ...message, brokerId: this.#brokerId, brokerCounter: number };
   }
 
   /** Called when all listeners have finished. */
   end({ brokerId, brokerCounter }: { readonly [field: string]: unknown }): void {
-    if (brokerId === this.#id && typeof brokerCounter === 'number') this.#origins.delete(brokerCounter);
+    if (brokerId === this.#brokerId && typeof brokerCounter === 'number') this.#origins.delete(brokerCounter);
   }
 
   /** Whether the packet comes from the emitter, as opposed to a session's queue. */
   isLive(packet: AedesPacket): boolean {
-    return packet.brokerId === this.#id;
+    return packet.brokerId === this.#brokerId;
   }
 
   /** Returns the packet's identity before renumbering. */
   originOf(packet: AedesPacket): Origin {
     const { brokerId, brokerCounter = -1 } = packet;
     return (
-      (brokerId === this.#id ? this.#origins.get(brokerCounter) : undefined) ?? { brokerId, brokerCounter }
+      (brokerId === this.#brokerId ? this.#origins.get(brokerCounter) : undefined) ?? {
+        brokerId,
+        brokerCounter,
+      }
     );
   }
 }

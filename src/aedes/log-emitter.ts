@@ -45,7 +45,7 @@ export class LogEmitter {
   readonly #target: EmitterTarget;
   readonly #listeners: FilterTree<Listener>;
   readonly #queue: (() => void)[] = [];
-  readonly #appending = new Set<Promise<unknown>>();
+  readonly #pendingAppends = new Set<Promise<unknown>>();
 
   constructor(target: EmitterTarget, options: EmitterOptions = {}) {
     const { concurrency = 0, ...syntax } = options;
@@ -82,16 +82,16 @@ export class LogEmitter {
    * throws, the others still run and `done` receives the first error.
    */
   emit(message: EmittedMessage, done: Done = () => undefined): this {
-    if (this.#target.pipeline?.emit(message, this.#emission(message, done))) return this;
+    if (this.#target.pipeline?.emit(message, this.#createEmission(message, done))) return this;
     if (this.closed) {
       done(new AedesStoreError('closed', 'mqemitter is closed'));
     } else if (this.#target.skipsLog(message)) {
       this.#schedule(message, done);
     } else {
       const appending = this.#append(message);
-      this.#appending.add(appending);
+      this.#pendingAppends.add(appending);
       void appending.then((error) => {
-        this.#appending.delete(appending);
+        this.#pendingAppends.delete(appending);
         if (error === undefined) this.#schedule(message, done);
         else done(error);
       });
@@ -103,11 +103,13 @@ export class LogEmitter {
   close(done: () => void = () => undefined): this {
     this.closed = true;
     this.#target.close();
-    void Promise.all([...this.#appending, this.#target.pipeline?.close()]).then(() => setImmediate(done));
+    void Promise.all([...this.#pendingAppends, this.#target.pipeline?.close()]).then(() =>
+      setImmediate(done),
+    );
     return this;
   }
 
-  #emission(message: EmittedMessage, done: Done): Emission {
+  #createEmission(message: EmittedMessage, done: Done): Emission {
     return {
       append: async () => {
         const error = this.#target.skipsLog(message) ? undefined : await this.#append(message);
@@ -146,8 +148,8 @@ export class LogEmitter {
     const { deliveries } = this.#target;
     const listeners = this.#listeners.match(emitted.topic);
     const message = deliveries.begin(emitted);
-    let remaining = listeners.length;
-    let thrown: Error | undefined;
+    let pendingListeners = listeners.length;
+    let firstError: Error | undefined;
     let isFinished = false;
     this.current++;
     const finish = (): void => {
@@ -155,26 +157,26 @@ export class LogEmitter {
       this.current--;
       deliveries.end(message);
       try {
-        done(thrown);
+        done(firstError);
       } finally {
         this.#queue.shift()?.();
       }
     };
-    if (remaining === 0) finish();
+    if (pendingListeners === 0) finish();
     for (const listener of listeners) {
       let isDone = false;
-      const end = (): void => {
+      const onListenerDone = (): void => {
         if (isDone) return;
         isDone = true;
-        if (--remaining === 0) finish();
+        if (--pendingListeners === 0) finish();
       };
       try {
-        listener.call(this, message, end);
+        listener.call(this, message, onListenerDone);
       } catch (error) {
         // `done` has already run, so an error from it or from the last listener can only be rethrown.
         if (isFinished) throw error;
-        thrown ??= asError(error);
-        end();
+        firstError ??= asError(error);
+        onListenerDone();
       }
     }
   }

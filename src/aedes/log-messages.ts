@@ -29,7 +29,7 @@ export class LogMessages {
   readonly #tailers = new Map<Partition, TailerHandle>();
   readonly #stopListening: () => void;
   #counter = 0;
-  #closed = false;
+  #isClosed = false;
 
   constructor(options: LogMessagesOptions) {
     const { hub } = options;
@@ -43,7 +43,7 @@ export class LogMessages {
   }
 
   close(): void {
-    this.#closed = true;
+    this.#isClosed = true;
     this.#stopListening();
     for (const tailer of this.#tailers.values()) tailer.close();
     this.#tailers.clear();
@@ -84,12 +84,12 @@ export class LogMessages {
     while (this.#cursor.nextBatch()) {
       while (this.#cursor.nextRecord()) {
         if (this.ownOffsets.take(partition.topic, partition.partition, this.#cursor.offset)) continue;
-        const packet = this.#packet(partition.topic);
+        const packet = this.#recordToPacket(partition.topic);
         if (packet !== undefined) packets.push(packet);
       }
     }
     for (const packet of packets) {
-      if (this.#closed) return;
+      if (this.#isClosed) return;
       try {
         await this.#options.onMessage(packet);
       } catch (error) {
@@ -99,21 +99,21 @@ export class LogMessages {
   }
 
   /** Converts the current record. Returns undefined if it has expired or its mapping rule disables delivery. */
-  #packet(kafkaTopic: string): AedesPacket | undefined {
+  #recordToPacket(kafkaTopic: string): AedesPacket | undefined {
     const { hub, messaging, brokerId } = this.#options;
     const cursor = this.#cursor;
     const { bytes, keyStart, keyEnd, valueStart, valueEnd } = cursor;
-    const fields = fieldsOf(cursor);
+    const fields = readRecordFields(cursor);
     const key = keyEnd < 0 ? null : bytes.subarray(keyStart, keyEnd);
     const mapping = messaging.mappings.ofRecord(kafkaTopic, key, fields.mqttFields.get(TOPIC_FIELD));
     if (!mapping.delivers) return undefined;
-    const text = (name: string): string | undefined =>
+    const mqttField = (name: string): string | undefined =>
       fields.mqttFields.get(`mqtt.${name}`)?.toString('utf8');
-    const expirySeconds = Number(text('expiry') ?? Number.NaN);
+    const expirySeconds = Number(mqttField('expiry') ?? Number.NaN);
     const expiresAtMs = cursor.timestampMs + expirySeconds * 1000;
     if (expiresAtMs <= hub.clock.now()) return undefined;
-    const qos = fields.isFromMqtt ? Number(text('qos') ?? 0) : mapping.qos;
-    const properties = propertiesOf(fields, text, expirySeconds);
+    const qos = fields.isFromMqtt ? Number(mqttField('qos') ?? 0) : mapping.qos;
+    const properties = toPacketProperties(fields, mqttField, expirySeconds);
     return {
       cmd: 'publish',
       brokerId,
@@ -122,7 +122,7 @@ export class LogMessages {
       // MQTT has no null payload.
       payload: valueEnd < 0 ? Buffer.alloc(0) : Buffer.from(bytes.subarray(valueStart, valueEnd)),
       qos: qos === 1 || qos === 2 ? qos : 0,
-      retain: text('retain') === '1',
+      retain: mqttField('retain') === '1',
       dup: false,
       ...(properties === undefined ? {} : { properties }),
       ...(Number.isNaN(expirySeconds) ? {} : { messageExpiry: expiresAtMs }),
@@ -130,54 +130,54 @@ export class LogMessages {
   }
 }
 
-interface Fields {
+interface RecordFields {
   readonly isFromMqtt: boolean;
   /** The attributes, or for a Kafka record the headers, whose names start with `mqtt.`. */
   readonly mqttFields: ReadonlyMap<string, Buffer>;
   readonly headers: readonly (readonly [name: string, value: string])[];
 }
 
-function fieldsOf(cursor: RecordCursor): Fields {
+function readRecordFields(cursor: RecordCursor): RecordFields {
   const mqttFields = new Map<string, Buffer>();
   const headers: (readonly [string, string])[] = [];
   const { bytes } = cursor;
-  const item = (): Buffer =>
+  const copyValue = (): Buffer =>
     Buffer.from(bytes.subarray(cursor.itemStart, Math.max(cursor.itemStart, cursor.itemEnd)));
   const name = (): string => bytes.toString('utf8', cursor.nameStart, cursor.nameEnd);
   cursor.rewindAttributes();
-  while (cursor.nextAttribute()) if (cursor.itemEnd >= 0) mqttFields.set(name(), item());
+  while (cursor.nextAttribute()) if (cursor.itemEnd >= 0) mqttFields.set(name(), copyValue());
   const isFromMqtt = mqttFields.has(TOPIC_FIELD);
   cursor.rewindHeaders();
   while (cursor.nextHeader()) {
     const headerName = name();
     if (!headerName.startsWith('mqtt.'))
-      headers.push([headerName, cursor.itemEnd < 0 ? '' : item().toString('utf8')]);
-    else if (!isFromMqtt && cursor.itemEnd >= 0) mqttFields.set(headerName, item());
+      headers.push([headerName, cursor.itemEnd < 0 ? '' : copyValue().toString('utf8')]);
+    else if (!isFromMqtt && cursor.itemEnd >= 0) mqttFields.set(headerName, copyValue());
   }
   return { isFromMqtt, mqttFields, headers };
 }
 
-function propertiesOf(
-  { mqttFields, headers }: Fields,
-  text: (name: string) => string | undefined,
+function toPacketProperties(
+  { mqttFields, headers }: RecordFields,
+  mqttField: (name: string) => string | undefined,
   expirySeconds: number,
 ): PacketProperties | undefined {
   const properties: PacketProperties = {};
-  const contentType = text('content-type');
-  const responseTopic = text('response-topic');
+  const contentType = mqttField('content-type');
+  const responseTopic = mqttField('response-topic');
   const correlationData = mqttFields.get('mqtt.correlation-data');
-  const format = text('payload-format');
+  const format = mqttField('payload-format');
   if (contentType !== undefined) properties.contentType = contentType;
   if (responseTopic !== undefined) properties.responseTopic = responseTopic;
   if (correlationData !== undefined) properties.correlationData = correlationData;
   if (format !== undefined) properties.payloadFormatIndicator = format === '1';
   if (!Number.isNaN(expirySeconds)) properties.messageExpiryInterval = expirySeconds;
-  if (headers.length > 0) properties.userProperties = userPropertiesOf(headers);
+  if (headers.length > 0) properties.userProperties = toUserProperties(headers);
   return Object.keys(properties).length > 0 ? properties : undefined;
 }
 
 /** Uses mqtt-packet's representation, in which a repeated name maps to an array. */
-function userPropertiesOf(headers: Fields['headers']): Record<string, string | string[]> {
+function toUserProperties(headers: RecordFields['headers']): Record<string, string | string[]> {
   const byName = new Map<string, string | string[]>();
   for (const [name, value] of headers) {
     const existing = byName.get(name);

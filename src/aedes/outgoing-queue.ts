@@ -16,21 +16,21 @@ export class OutgoingQueue {
   #entries: QueueEntry[] = [];
   #lastNumber = 0;
   /** Reserved numbers whose writes have not finished. */
-  #pending = 0;
+  #reservationCount = 0;
 
   get isIdle(): boolean {
-    return this.#entries.length === 0 && this.#pending === 0;
+    return this.#entries.length === 0 && this.#reservationCount === 0;
   }
 
-  /** Reserves the next sequence number. The caller must then call {@link settled}. */
+  /** Reserves the next sequence number. The caller must then call {@link endReservation}. */
   reserveNumber(): number {
-    this.#pending++;
+    this.#reservationCount++;
     return ++this.#lastNumber;
   }
 
   /** Ends a reservation, whether its write succeeded or failed. */
   settled(): void {
-    this.#pending--;
+    this.#reservationCount--;
   }
 
   set(entry: QueueEntry): void {

@@ -54,8 +54,8 @@ export function queuedPacket(original: AedesPacket): AedesPacket {
 }
 
 export function encodePacket(packet: AedesPacket): Buffer {
-  const { payload, ...rest } = packet;
-  const json = Buffer.from(JSON.stringify(rest));
+  const { payload, ...fields } = packet;
+  const json = Buffer.from(JSON.stringify(fields));
   const bytes = payload === undefined ? Buffer.alloc(0) : Buffer.from(payload);
   const header = Buffer.alloc(HEADER_BYTES);
   header[0] = VERSION;

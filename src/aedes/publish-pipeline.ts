@@ -41,15 +41,15 @@ export interface Receipt {
   settle(): void;
 }
 
-interface Identified {
+interface PacketIdentity {
   readonly topic?: string | undefined;
   readonly brokerCounter?: unknown;
 }
 
 /** A publish that has not reached the emitter yet. */
-interface Collecting {
+interface PendingPublish {
   /** aedes' copy of the packet, once it has been seen. */
-  packet?: Identified;
+  packet?: PacketIdentity;
   readonly writes: Write[];
   /** Ends the collection; without an emission if aedes rejected the publish. */
   finish(emission?: Emission): void;
@@ -59,12 +59,12 @@ const createStages = () => ({ append: new Sequencer(), write: new Sequencer(), d
 
 export class PublishPipeline {
   /** Replaces aedes' broker ID in queue entries: its ID and counter can repeat after a restart. */
-  readonly #id = `polylog-${randomUUID()}`;
+  readonly #brokerId = `polylog-${randomUUID()}`;
   #counter = 0;
-  #closed = false;
+  #isClosed = false;
   #broker: PublishingBroker | undefined;
   /** By counter and topic. Several share a key only if the application republishes a packet that it received. */
-  readonly #collecting = new Map<string, Collecting[]>();
+  readonly #pendingPublishes = new Map<string, PendingPublish[]>();
   /** By the pipeline's own counter. */
   readonly #undelivered = new Map<number, Promise<unknown>>();
   readonly #receipts = new WeakMap<AedesPacket, () => Receipt>();
@@ -74,24 +74,27 @@ export class PublishPipeline {
     if (this.#broker === broker) return;
     this.#broker = broker;
     const publish = broker.publish.bind(broker);
-    const logged = createStages();
-    const unlogged = createStages();
+    const loggedStages = createStages();
+    const unloggedStages = createStages();
     broker.publish = (packet, client, done) => {
       if (typeof packet.topic !== 'string') return publish(packet, client, done);
       const [sender, callback] = typeof client === 'function' ? [null, client as Done] : [client, done];
-      if (this.#closed) return callback?.(new AedesStoreError('closed', 'mqemitter is closed'));
+      if (this.#isClosed) return callback?.(new AedesStoreError('closed', 'mqemitter is closed'));
       // The counter that aedes-packet is about to give its copy.
-      const key = keyOf({ topic: packet.topic, brokerCounter: packet.brokerCounter || broker.counter + 1 });
+      const key = publishKey({
+        topic: packet.topic,
+        brokerCounter: packet.brokerCounter || broker.counter + 1,
+      });
       const receipt = this.#receipts.get(packet)?.();
       this.#receipts.delete(packet);
-      const collecting = this.#begin(key, skipsLog(packet) ? unlogged : logged, receipt);
+      const pendingPublish = this.#begin(key, skipsLog(packet) ? unloggedStages : loggedStages, receipt);
       try {
         publish(packet, sender, function (this: unknown, error) {
-          collecting.finish();
+          pendingPublish.finish();
           callback?.call(this, error);
         });
       } catch (error) {
-        collecting.finish();
+        pendingPublish.finish();
         throw error;
       }
     };
@@ -108,65 +111,65 @@ export class PublishPipeline {
 
   /** Postpones a write until the packet is in the log. Returns false if the packet is not being published. */
   deferWrite(packet: AedesPacket, write: Write): boolean {
-    const collecting = this.#find(packet);
-    collecting?.writes.push(write);
-    return collecting !== undefined;
+    const pendingPublish = this.#find(packet);
+    pendingPublish?.writes.push(write);
+    return pendingPublish !== undefined;
   }
 
   /** Starts the stages. Returns false if the packet did not come through `aedes.publish`. */
-  emit(packet: Identified, emission: Emission): boolean {
-    const collecting = this.#find(packet);
-    collecting?.finish(emission);
-    return collecting !== undefined;
+  emit(packet: PacketIdentity, emission: Emission): boolean {
+    const pendingPublish = this.#find(packet);
+    pendingPublish?.finish(emission);
+    return pendingPublish !== undefined;
   }
 
   /** Whether a queued message has yet to be passed to the emitter's listeners. */
   isUndelivered({ brokerId, brokerCounter = -1 }: Origin): boolean {
-    return brokerId === this.#id && this.#undelivered.has(brokerCounter);
+    return brokerId === this.#brokerId && this.#undelivered.has(brokerCounter);
   }
 
   /** Rejects new publishes. Resolves when those already begun, such as wills, have been stored or have failed. */
   async close(): Promise<void> {
-    this.#closed = true;
+    this.#isClosed = true;
     await Promise.all(this.#undelivered.values());
   }
 
-  #find(packet: Identified): Collecting | undefined {
-    const candidates = this.#collecting.get(keyOf(packet)) ?? [];
-    const found =
+  #find(packet: PacketIdentity): PendingPublish | undefined {
+    const candidates = this.#pendingPublishes.get(publishKey(packet)) ?? [];
+    const match =
       candidates.find((candidate) => candidate.packet === packet) ??
       candidates.find((candidate) => candidate.packet === undefined) ??
       candidates[0];
-    if (found !== undefined) found.packet = packet;
-    return found;
+    if (match !== undefined) match.packet = packet;
+    return match;
   }
 
-  #begin(key: string, stages: ReturnType<typeof createStages>, receipt: Receipt | undefined): Collecting {
-    const origin = { brokerId: this.#id, brokerCounter: ++this.#counter };
-    const siblings = this.#collecting.get(key) ?? [];
+  #begin(key: string, stages: ReturnType<typeof createStages>, receipt: Receipt | undefined): PendingPublish {
+    const origin = { brokerId: this.#brokerId, brokerCounter: ++this.#counter };
+    const sameKeyPublishes = this.#pendingPublishes.get(key) ?? [];
     let emission: Emission | undefined;
     let onCollected: () => void;
     const collected = new Promise<void>((resolve) => {
       onCollected = resolve;
     });
-    const collecting: Collecting = {
+    const pendingPublish: PendingPublish = {
       writes: [],
       finish: (result) => {
-        const index = siblings.indexOf(collecting);
+        const index = sameKeyPublishes.indexOf(pendingPublish);
         if (index < 0) return;
-        siblings.splice(index, 1);
-        if (siblings.length === 0) this.#collecting.delete(key);
+        sameKeyPublishes.splice(index, 1);
+        if (sameKeyPublishes.length === 0) this.#pendingPublishes.delete(key);
         emission = result;
         onCollected();
       },
     };
-    siblings.push(collecting);
-    this.#collecting.set(key, siblings);
+    sameKeyPublishes.push(pendingPublish);
+    this.#pendingPublishes.set(key, sameKeyPublishes);
 
     const appended = stages.append.run(collected, () => emission?.append());
     const written = stages.write.run(appended, async () => {
       if (emission === undefined) return;
-      await Promise.all(collecting.writes.map((write) => write(origin)));
+      await Promise.all(pendingPublish.writes.map((write) => write(origin)));
       // Last, so that a crash can duplicate an unacknowledged message but never lose it.
       await receipt?.write();
     });
@@ -183,10 +186,10 @@ export class PublishPipeline {
       untrack();
       emission?.fail(failure?.error);
     });
-    return collecting;
+    return pendingPublish;
   }
 }
 
-function keyOf({ brokerCounter, topic }: Identified): string {
+function publishKey({ brokerCounter, topic }: PacketIdentity): string {
   return `${brokerCounter} ${topic}`;
 }

@@ -9,7 +9,7 @@
 //   r  retained message; the topic directly follows the kind byte
 export const KIND = {
   SUBSCRIPTION: 0x66,
-  EARLIER_SUBSCRIPTIONS: 0x73,
+  LEGACY_SUBSCRIPTIONS: 0x73,
   WILL: 0x77,
   INCOMING: 0x69,
   OUTGOING: 0x6f,
@@ -17,7 +17,7 @@ export const KIND = {
 } as const;
 export type Kind = (typeof KIND)[keyof typeof KIND];
 
-const CLIENT_BYTES_MAX = 65_535;
+const CLIENT_ID_BYTES_MAX = 65_535;
 const EMPTY = Buffer.alloc(0);
 const NUMBER_BYTES = { [KIND.INCOMING]: 2, [KIND.OUTGOING]: 6 } as const;
 
@@ -46,7 +46,7 @@ export function messageKey(
 
 function clientKey(kind: Kind, clientId: string, suffix: Buffer): Buffer {
   const id = Buffer.from(clientId);
-  if (id.length > CLIENT_BYTES_MAX) throw new RangeError(`client ID exceeds ${CLIENT_BYTES_MAX} bytes`);
+  if (id.length > CLIENT_ID_BYTES_MAX) throw new RangeError(`client ID exceeds ${CLIENT_ID_BYTES_MAX} bytes`);
   const header = Buffer.alloc(3);
   header[0] = kind;
   header.writeUInt16BE(id.length, 1);

@@ -32,14 +32,14 @@ type ValidatedAccess = z.output<typeof accessSchema>;
 
 const RESOURCE_KEYS = ['mqtt', 'topic', 'group', 'transactional_id', 'cluster'] as const;
 
-function resourceKeysOf(entry: ValidatedAccess) {
+function presentResourceKeys(entry: ValidatedAccess) {
   return RESOURCE_KEYS.filter((key) => entry[key] !== undefined && entry[key] !== false);
 }
 
 /** @param entry must name a resource; see {@link accessRules} */
 export function resolveAccess(entry: ValidatedAccess): AccessRule {
   const { user, from, allow, deny } = entry;
-  const key = resourceKeysOf(entry)[0]!;
+  const key = presentResourceKeys(entry)[0]!;
   const name = key === 'cluster' ? CLUSTER_NAME : (entry[key] ?? '');
   const prefixed = key !== 'mqtt' && /[^*]\*+$/.test(name);
   return {
@@ -67,16 +67,16 @@ export function* accessRules(
     };
   }
   for (const { index, value } of entries) {
-    const violation = violationOf(value);
+    const violation = findViolation(value);
     if (violation) yield { ...violation, path: ['access', index, ...violation.path] };
   }
 }
 
-function violationOf(entry: ValidatedAccess): RuleViolation | undefined {
+function findViolation(entry: ValidatedAccess): RuleViolation | undefined {
   if ((entry.allow === undefined) === (entry.deny === undefined)) {
     return { path: [], message: 'must have exactly one of allow and deny' };
   }
-  const [key, secondKey] = resourceKeysOf(entry);
+  const [key, secondKey] = presentResourceKeys(entry);
   if (key === undefined || secondKey !== undefined) {
     return { path: [], message: `must have exactly one of ${RESOURCE_KEYS.join(', ')}` };
   }

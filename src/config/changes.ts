@@ -63,31 +63,31 @@ type Rule = ValidatedConfig['mapping'][number];
 
 /** Identifies mapping rules by their `match`. A change of order is reported as the key `mapping`. */
 function compareRules(before: readonly Rule[], after: readonly Rule[], lists: KeyLists): readonly Rule[] {
-  const nameOf = ({ match, preset }: Rule): string => `mapping.${JSON.stringify(match ?? preset ?? '')}`;
-  const removed = [...before];
-  const kept: Rule[] = [];
-  const changed: string[] = [];
+  const ruleKey = ({ match, preset }: Rule): string => `mapping.${JSON.stringify(match ?? preset ?? '')}`;
+  const removedRules = [...before];
+  const retainedRules: Rule[] = [];
+  const changedKeys: string[] = [];
   for (const rule of after) {
-    const name = nameOf(rule);
-    const index = removed.findIndex((candidate) => nameOf(candidate) === name);
-    const [previous] = index < 0 ? [] : removed.splice(index, 1);
-    if (previous === undefined) changed.push(name);
+    const name = ruleKey(rule);
+    const index = removedRules.findIndex((candidate) => ruleKey(candidate) === name);
+    const [previous] = index < 0 ? [] : removedRules.splice(index, 1);
+    if (previous === undefined) changedKeys.push(name);
     else {
-      kept.push(previous);
+      retainedRules.push(previous);
       const [oldFields, newFields] = [previous as Section, rule as Section];
       const members = new Set([...Object.keys(oldFields), ...Object.keys(newFields)]);
-      const differing = [...members].filter((key) => !isDeepStrictEqual(oldFields[key], newFields[key]));
-      if (differing.length === 0) lists.unchanged.push(name);
-      for (const key of differing) changed.push(`${name}.${key}`);
+      const changedFields = [...members].filter((key) => !isDeepStrictEqual(oldFields[key], newFields[key]));
+      if (changedFields.length === 0) lists.unchanged.push(name);
+      for (const key of changedFields) changedKeys.push(`${name}.${key}`);
     }
   }
-  for (const key of removed.map(nameOf)) changed.push(key);
-  const wasInOrder = kept.every(
-    (rule, index) => index === 0 || before.indexOf(kept[index - 1]!) < before.indexOf(rule),
+  for (const key of removedRules.map(ruleKey)) changedKeys.push(key);
+  const wasInOrder = retainedRules.every(
+    (rule, index) => index === 0 || before.indexOf(retainedRules[index - 1]!) < before.indexOf(rule),
   );
-  if (!wasInOrder) changed.push('mapping');
+  if (!wasInOrder) changedKeys.push('mapping');
   if (before.length + after.length === 0) lists.unchanged.push('mapping');
-  for (const key of changed) lists.applied.push(key);
+  for (const key of changedKeys) lists.applied.push(key);
   return after;
 }
 
@@ -126,22 +126,22 @@ function mergeListeners(
   lists: KeyLists,
 ): readonly ValidatedListener[] {
   const merged: ValidatedListener[] = [];
-  const deferred = new Set<string>();
+  const deferredNames = new Set<string>();
   for (const listener of after) {
     const running = before.find(({ name }) => name === listener.name);
     if (running !== undefined) merged.push(mergeListener(running, listener, lists));
-    else if (before.some(({ bind }) => portsCollide(bind, listener.bind))) deferred.add(listener.name);
+    else if (before.some(({ bind }) => portsCollide(bind, listener.bind))) deferredNames.add(listener.name);
     else merged.push(listener);
   }
   const isPortReused = (bind: Address) =>
-    after.some((candidate) => deferred.has(candidate.name) && portsCollide(bind, candidate.bind));
+    after.some((candidate) => deferredNames.has(candidate.name) && portsCollide(bind, candidate.bind));
   for (const listener of before) {
     if (after.some(({ name }) => name === listener.name)) continue;
     if (isPortReused(listener.bind)) merged.push(listener);
     lists[isPortReused(listener.bind) ? 'needsRestart' : 'applied'].push(`listener.${listener.name}`);
   }
   for (const { name } of after) {
-    if (deferred.has(name)) lists.needsRestart.push(`listener.${name}`);
+    if (deferredNames.has(name)) lists.needsRestart.push(`listener.${name}`);
     else if (!before.some((candidate) => candidate.name === name)) lists.applied.push(`listener.${name}`);
   }
   return merged;

@@ -48,7 +48,7 @@ export class Configuration {
   readonly #log: Logger;
   readonly #apply: ConfigurationOptions['apply'];
   #loaded: LoadedConfig;
-  #inEffect: ReadonlyMap<string, ValueInEffect>;
+  #effectiveValues: ReadonlyMap<string, ValueInEffect>;
   /** Serializes reloads. */
   #reloading: Promise<unknown> = Promise.resolve();
 
@@ -59,12 +59,12 @@ export class Configuration {
     this.#apply = apply;
     this.#log = log;
     this.#loaded = loaded;
-    this.#inEffect = new Map(effectiveValues(loaded.raw).map((value) => [value.key, value]));
+    this.#effectiveValues = new Map(effectiveValues(loaded.raw).map((value) => [value.key, value]));
   }
 
   /** Returns the values in schema order, with secrets redacted. */
   values(): readonly ValueInEffect[] {
-    return [...this.#inEffect.values()];
+    return [...this.#effectiveValues.values()];
   }
 
   /** Validation and apply failures are returned as issues, not thrown. */
@@ -91,7 +91,7 @@ export class Configuration {
       readConfig(text, { ...this.#reloadOptions(), environment, publicEnvironment }),
     );
     if (result.issues !== undefined) return { issues: result.issues, applied: [] };
-    return listsOf(diffConfigs(this.#loaded.validated, result.config.validated));
+    return toReloadLists(diffConfigs(this.#loaded.validated, result.config.validated));
   }
 
   /** A file that lost all its listeners was probably truncated. Applying it would disconnect clients and reset retention. */
@@ -122,10 +122,10 @@ export class Configuration {
       const applied = error instanceof PartlyAppliedError ? error.applied : [];
       return { issues: [{ source, key: '', message }], applied };
     }
-    this.#inEffect = this.#valuesAfter(next, new Set(changes.needsRestart));
+    this.#effectiveValues = this.#valuesAfterReload(next, new Set(changes.needsRestart));
     this.#loaded = { ...next, validated: changes.merged, broker };
     for (const warning of next.warnings) this.#log.warn('config-warning', { problem: formatIssue(warning) });
-    return listsOf(changes);
+    return toReloadLists(changes);
   }
 
   #report(result: ReloadResult): void {
@@ -150,28 +150,32 @@ export class Configuration {
   }
 
   /** Returns the new file's values, keeping the old value of each key that needs a restart. */
-  #valuesAfter(next: LoadedConfig, deferred: ReadonlySet<string>): ReadonlyMap<string, ValueInEffect> {
-    const isDeferred = (key: string) => deferred.has(key) || deferred.has(key.split('.', 2).join('.')); // a listener is deferred as a whole
+  #valuesAfterReload(
+    next: LoadedConfig,
+    deferredKeys: ReadonlySet<string>,
+  ): ReadonlyMap<string, ValueInEffect> {
+    const isDeferred = (key: string) =>
+      deferredKeys.has(key) || deferredKeys.has(key.split('.', 2).join('.')); // a listener is deferred as a whole
     const after = effectiveValues(next.raw).flatMap((value): ValueInEffect[] => {
       if (!isDeferred(value.key)) return [value];
-      const { pending: _, ...before } = this.#inEffect.get(value.key) ?? {};
+      const { pending: _, ...before } = this.#effectiveValues.get(value.key) ?? {};
       return 'key' in before ? [{ ...(before as EffectiveValue), pending: value.value }] : [];
     });
-    const removed = [...this.#inEffect.values()].filter(
+    const removed = [...this.#effectiveValues.values()].filter(
       ({ key }) => isDeferred(key) && !after.some((value) => value.key === key),
     );
     return new Map([...after, ...removed].map((value) => [value.key, value]));
   }
 
   #environmentInUse(): Environment {
-    const referenced = new Set([...this.#loaded.raw.variables, ...this.#loaded.raw.secretVariables]);
+    const referencedNames = new Set([...this.#loaded.raw.variables, ...this.#loaded.raw.secretVariables]);
     const variables = Object.entries(this.#options.environment);
     return Object.fromEntries(
-      variables.filter(([name]) => name.startsWith('POLYLOG__') || referenced.has(name)),
+      variables.filter(([name]) => name.startsWith('POLYLOG__') || referencedNames.has(name)),
     );
   }
 }
 
-function listsOf({ applied, needsRestart, unchanged }: ReloadLists): ReloadLists {
+function toReloadLists({ applied, needsRestart, unchanged }: ReloadLists): ReloadLists {
   return { applied, needsRestart, unchanged };
 }

@@ -40,18 +40,23 @@ async function checkDataDirectory(config: LoadedConfig, hubPid: number | undefin
       ),
     );
   }
-  const owner = await nodeIdOf(dataDirectory);
-  if (owner !== undefined && owner !== nodeId) {
-    const message = `the data in ${dataDirectory} belongs to node ${owner}`;
+  const storedNodeId = await readStoredNodeId(dataDirectory);
+  if (storedNodeId !== undefined && storedNodeId !== nodeId) {
+    const message = `the data in ${dataDirectory} belongs to node ${storedNodeId}`;
     issues.push(
-      issueAt(config, ['server', 'node_id'], message, `set node_id to ${owner}, or choose another data_dir`),
+      issueAt(
+        config,
+        ['server', 'node_id'],
+        message,
+        `set node_id to ${storedNodeId}, or choose another data_dir`,
+      ),
     );
   }
   return issues;
 }
 
 /** Returns undefined if node.json is missing or unreadable. Startup reports an unreadable file. */
-async function nodeIdOf(dataDirectory: string): Promise<number | undefined> {
+async function readStoredNodeId(dataDirectory: string): Promise<number | undefined> {
   try {
     const node: unknown = JSON.parse(await readFile(path.join(dataDirectory, 'node.json'), 'utf8'));
     const isNode = typeof node === 'object' && node !== null && 'nodeId' in node;
@@ -63,9 +68,9 @@ async function nodeIdOf(dataDirectory: string): Promise<number | undefined> {
 
 async function checkDisk(config: LoadedConfig): Promise<ConfigIssue[]> {
   const { dataDirectory, storage } = config.broker;
-  const free = await freeBytes(dataDirectory);
-  if (free === undefined || free >= storage.diskReserveBytes) return [];
-  const mebibytes = `${Math.floor(free / 1024 ** 2)}MiB`;
+  const availableBytes = await freeBytes(dataDirectory);
+  if (availableBytes === undefined || availableBytes >= storage.diskReserveBytes) return [];
+  const mebibytes = `${Math.floor(availableBytes / 1024 ** 2)}MiB`;
   const message = `free disk space (${mebibytes}) is below the reserve (${formatSize(storage.diskReserveBytes)}); appends would be rejected`;
   return [issueAt(config, ['storage', 'disk_reserve_size'], message)];
 }

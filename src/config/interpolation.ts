@@ -35,13 +35,13 @@ export function interpolate(
 }
 
 /**
- * Replaces the variables in one string and adds their names to `referenced`. As in a shell, the default after `:-` also applies
+ * Replaces the variables in one string and adds their names to `referencedNames`. As in a shell, the default after `:-` also applies
  * to an empty variable. With `keepDash`, the dash is the first character of the default instead.
  */
 export function substitute(
   text: string,
   environment: Environment,
-  referenced: Set<string>,
+  referencedNames: Set<string>,
   { keepDash }: { readonly keepDash: boolean },
 ) {
   const problems: { message: string; hint: string }[] = [];
@@ -57,7 +57,7 @@ export function substitute(
         });
         return match;
       }
-      referenced.add(name);
+      referencedNames.add(name);
       if (!keepDash && fallback?.startsWith(':-')) return environment[name] || fallback.slice(2);
       const value = environment[name] ?? fallback?.slice(1);
       if (value === undefined) {

@@ -33,12 +33,15 @@ function adaptForEditors({ form, restart: _, ...schema }: JsonSchema): JsonSchem
     return { ...schema, properties: Object.fromEntries(properties) };
   }
   if (schema.items !== undefined) return { ...schema, items: adaptForEditors(schema.items as JsonSchema) };
-  const { description, default: defaultValue, ...rest } = schema;
-  if (rest.maximum !== undefined && rest.maximum >= Number.MAX_SAFE_INTEGER) delete rest.maximum;
+  const { description, default: defaultValue, ...constraints } = schema;
+  if (constraints.maximum !== undefined && constraints.maximum >= Number.MAX_SAFE_INTEGER)
+    delete constraints.maximum;
   const pattern = typeof form === 'string' ? PATTERNS[form] : undefined;
   const isPlainText =
-    rest.type === 'string' && rest.enum === undefined && (pattern ?? rest.pattern) === undefined;
-  const valueSchema: JsonSchema = pattern === undefined ? rest : { ...rest, pattern };
+    constraints.type === 'string' &&
+    constraints.enum === undefined &&
+    (pattern ?? constraints.pattern) === undefined;
+  const valueSchema: JsonSchema = pattern === undefined ? constraints : { ...constraints, pattern };
   return {
     ...(description === undefined ? {} : { description }),
     ...(defaultValue === undefined ? {} : { default: defaultValue }),

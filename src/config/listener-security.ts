@@ -60,14 +60,14 @@ export function resolveListenerSecurity(settings: Settings, workingDirectory: st
         cert: absolute(tls.cert),
         key: absolute(tls.key),
         ...(tls.ca && { ca: absolute(tls.ca) }),
-        clientAuth: clientAuthOf(settings),
+        clientAuth: effectiveClientAuth(settings),
         ...(tls.client_name && { clientName: tls.client_name }),
       },
     }),
   };
 }
 
-function clientAuthOf({ auth, tls }: Settings) {
+function effectiveClientAuth({ auth, tls }: Settings) {
   return tls?.client_auth ?? (auth?.includes('mtls') ? 'request' : 'none');
 }
 
@@ -123,7 +123,7 @@ function* tlsRules(listener: Listener): Generator<RuleViolation> {
     if (tls[key] === undefined) yield violation(key, 'is missing', 'TLS needs both cert and key');
   }
   const hasMtls = auth?.includes('mtls') === true;
-  if (clientAuthOf(listener) !== 'none') {
+  if (effectiveClientAuth(listener) !== 'none') {
     if (tls.ca === undefined)
       yield violation('ca', 'is missing', 'name the CA that signs client certificates');
   } else if (hasMtls) {

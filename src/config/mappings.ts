@@ -47,17 +47,19 @@ export type MappingConfig = MappingRule;
 export type ValidatedMapping = z.output<typeof mappingSchema>;
 
 /** A preset without `match` applies to all topics. */
-export function resolveMapping({ match, preset, topic, ...rest }: ValidatedMapping): MappingRule {
+export function resolveMapping({ match, preset, topic, ...settings }: ValidatedMapping): MappingRule {
   return {
     match: match ?? '#',
     ...(preset === undefined ? {} : { preset }),
     ...(topic === undefined ? {} : { topic }),
-    ...rest,
+    ...settings,
   };
 }
 
 export function* mappingRules(mappings: readonly Indexed<ValidatedMapping>[]): Generator<RuleViolation> {
-  const usable = mappings.filter(({ value }) => value.match !== undefined || value.preset !== undefined);
+  const completeMappings = mappings.filter(
+    ({ value }) => value.match !== undefined || value.preset !== undefined,
+  );
   for (const { index, value } of mappings) {
     if (value.match !== undefined || value.preset !== undefined) continue;
     yield {
@@ -66,10 +68,11 @@ export function* mappingRules(mappings: readonly Indexed<ValidatedMapping>[]): G
       hint: 'set a topic filter such as "plant/{site}/#", or use a preset',
     };
   }
-  const indexOf = (position: number) => usable[position]!.index;
-  const rules = usable.map(({ value }) => resolveMapping(value));
-  const label = (position: number) => `[[mapping]] ${indexOf(position) + 1} ("${rules[position]!.match}")`;
+  const originalIndex = (position: number) => completeMappings[position]!.index;
+  const rules = completeMappings.map(({ value }) => resolveMapping(value));
+  const label = (position: number) =>
+    `[[mapping]] ${originalIndex(position) + 1} ("${rules[position]!.match}")`;
   for (const { index, key, message, hint } of mappingConflicts(rules, label)) {
-    yield { path: ['mapping', indexOf(index), key], message, ...(hint === undefined ? {} : { hint }) };
+    yield { path: ['mapping', originalIndex(index), key], message, ...(hint === undefined ? {} : { hint }) };
   }
 }

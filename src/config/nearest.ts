@@ -1,10 +1,10 @@
 // Finds "did you mean" suggestions for mistyped words.
 
 /** Returns the most similar known word, or undefined if none is close. */
-export function nearest(word: string, known: readonly string[]): string | undefined {
+export function nearest(word: string, candidates: readonly string[]): string | undefined {
   let best: string | undefined;
   let bestDistance = Math.max(2, Math.floor(word.length / 3)) + 1;
-  for (const candidate of known) {
+  for (const candidate of candidates) {
     const distance = editDistance(word.toLowerCase(), candidate.toLowerCase());
     if (distance < bestDistance) {
       best = candidate;
@@ -13,8 +13,8 @@ export function nearest(word: string, known: readonly string[]): string | undefi
   }
   return (
     best ??
-    known.find((candidate) => sameWords(candidate, word)) ??
-    known.find((candidate) => isEitherPrefix(candidate, word))
+    candidates.find((candidate) => hasSameWords(candidate, word)) ??
+    candidates.find((candidate) => isEitherPrefix(candidate, word))
   );
 }
 
@@ -22,25 +22,29 @@ export function nearest(word: string, known: readonly string[]): string | undefi
 function editDistance(left: string, right: string): number {
   // Bounds the work for arbitrarily long input.
   if (left.length > 64) return Number.POSITIVE_INFINITY;
-  let beforeLast: number[] = [];
-  let last = Array.from({ length: right.length + 1 }, (_, column) => column);
+  let secondPreviousRow: number[] = [];
+  let previousRow = Array.from({ length: right.length + 1 }, (_, column) => column);
   for (let row = 1; row <= left.length; row++) {
-    const current = [row];
+    const currentRow = [row];
     for (let column = 1; column <= right.length; column++) {
-      const same = left[row - 1] === right[column - 1];
-      let cost = Math.min(last[column]! + 1, current[column - 1]! + 1, last[column - 1]! + (same ? 0 : 1));
-      const swapped = left[row - 1] === right[column - 2] && left[row - 2] === right[column - 1];
-      if (row > 1 && column > 1 && swapped) cost = Math.min(cost, beforeLast[column - 2]! + 1);
-      current.push(cost);
+      const isSame = left[row - 1] === right[column - 1];
+      let cost = Math.min(
+        previousRow[column]! + 1,
+        currentRow[column - 1]! + 1,
+        previousRow[column - 1]! + (isSame ? 0 : 1),
+      );
+      const isTransposed = left[row - 1] === right[column - 2] && left[row - 2] === right[column - 1];
+      if (row > 1 && column > 1 && isTransposed) cost = Math.min(cost, secondPreviousRow[column - 2]! + 1);
+      currentRow.push(cost);
     }
-    beforeLast = last;
-    last = current;
+    secondPreviousRow = previousRow;
+    previousRow = currentRow;
   }
-  return last[right.length]!;
+  return previousRow[right.length]!;
 }
 
 /** Matches reordered words, such as `packet_max_size` and `max_packet_size`. */
-function sameWords(left: string, right: string): boolean {
+function hasSameWords(left: string, right: string): boolean {
   const words = (key: string) => key.toLowerCase().split(/[._-]/).sort().join(' ');
   return words(left) === words(right);
 }

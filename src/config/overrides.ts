@@ -48,9 +48,9 @@ function overrideByVariable(
 ): ConfigIssue | undefined {
   const source = { kind: 'environment', name } as const;
   const key = name.slice(ENVIRONMENT_PREFIX.length);
-  const found = findKey(tree.values, schema, key, ENVIRONMENT_SYNTAX);
+  const lookup = findKey(tree.values, schema, key, ENVIRONMENT_SYNTAX);
   const valueKey = key.endsWith(FILE_SUFFIX) ? key.slice(0, -FILE_SUFFIX.length) : undefined;
-  if (!('message' in found) || valueKey === undefined)
+  if (!('message' in lookup) || valueKey === undefined)
     return override(tree, schema, source, key, text, ENVIRONMENT_SYNTAX);
   const fileTarget = findKey(tree.values, schema, valueKey, ENVIRONMENT_SYNTAX);
   if ('message' in fileTarget) return { source, key: '', ...fileTarget };
@@ -116,12 +116,12 @@ function override(
   text: string,
   syntax: KeySyntax,
 ): ConfigIssue | undefined {
-  const found = findKey(tree.values, schema, key, syntax);
-  if ('message' in found) return { source, key: '', ...found };
+  const lookup = findKey(tree.values, schema, key, syntax);
+  if ('message' in lookup) return { source, key: '', ...lookup };
   // Quotes and spaces can be part of free text, but not of a number, duration, size, address or choice.
-  const isFreeText = found.node.type === 'list' || ['string', 'path'].includes(found.node.form);
-  setValue(tree.values, found.path, coerceString(found.node, isFreeText ? text : unquote(text.trim())));
-  tree.overridden.set(pathKey(found.path), source);
+  const isFreeText = lookup.node.type === 'list' || ['string', 'path'].includes(lookup.node.form);
+  setValue(tree.values, lookup.path, coerceString(lookup.node, isFreeText ? text : unquote(text.trim())));
+  tree.overridden.set(pathKey(lookup.path), source);
   return undefined;
 }
 
@@ -132,13 +132,13 @@ type KeyLookup =
 function findKey(values: RawTable, schema: SchemaNode, key: string, syntax: KeySyntax): KeyLookup {
   let node = schema;
   let path: Path = [];
-  let rest = key;
-  const consumed = () => key.slice(0, key.length - rest.length);
+  let remainingKey = key;
+  const matchedPrefix = () => key.slice(0, key.length - remainingKey.length);
   for (;;) {
-    const steps = stepsFrom(values, node, path);
-    const step = longestMatch(steps, rest, syntax);
+    const steps = childSteps(values, node, path);
+    const step = longestMatch(steps, remainingKey, syntax);
     if (!step) {
-      const word = rest.split(syntax.separator, 1)[0]!;
+      const word = remainingKey.split(syntax.separator, 1)[0]!;
       if (node.kind === 'tables') return unknownElement(path, word, steps);
       const closest = nearest(
         syntax.normalize(word),
@@ -146,33 +146,33 @@ function findKey(values: RawTable, schema: SchemaNode, key: string, syntax: KeyS
       );
       const closestKey = steps.find(([name]) => syntax.normalize(name) === closest)?.[0];
       if (closestKey === undefined) {
-        const known = steps.map(([name]) => syntax.normalize(name)).join(', ');
-        return { message: 'unknown key', hint: `valid keys: ${known}` };
+        const validKeys = steps.map(([name]) => syntax.normalize(name)).join(', ');
+        return { message: 'unknown key', hint: `valid keys: ${validKeys}` };
       }
       const prefix = syntax === ENVIRONMENT_SYNTAX ? ENVIRONMENT_PREFIX : '';
-      const suggestion = `${prefix}${consumed()}${syntax.normalize(closestKey)}${rest.slice(word.length)}`;
+      const suggestion = `${prefix}${matchedPrefix()}${syntax.normalize(closestKey)}${remainingKey.slice(word.length)}`;
       return { message: 'unknown key', hint: `did you mean ${suggestion}?` };
     }
     const [name, segment, child] = step;
     node = child;
     path = [...path, segment];
-    if (rest.length === name.length) {
+    if (remainingKey.length === name.length) {
       if (node.kind === 'value') return { path, node };
-      const childKeys = stepsFrom(values, node, path).map(([childKey]) => childKey);
+      const childKeys = childSteps(values, node, path).map(([childKey]) => childKey);
       return { message: 'is a table, not a value', hint: `set one of its keys: ${childKeys.join(', ')}` };
     }
-    rest = rest.slice(name.length + syntax.separator.length);
+    remainingKey = remainingKey.slice(name.length + syntax.separator.length);
   }
 }
 
-type Step = readonly [name: string, at: string | number, child: SchemaNode];
+type PathStep = readonly [name: string, at: string | number, child: SchemaNode];
 
 /** Lists the children of `path`: a table's keys or the names of an array's elements. */
-function stepsFrom(values: RawTable, node: SchemaNode, path: Path): Step[] {
+function childSteps(values: RawTable, node: SchemaNode, path: Path): PathStep[] {
   if (node.kind === 'table') return [...node.keys].map(([key, child]) => [key, key, child] as const);
   if (node.kind === 'value') return [];
   const elements = valueAt(values, path);
-  const steps: Step[] = [];
+  const steps: PathStep[] = [];
   if (!Array.isArray(elements)) return steps;
   elements.forEach((element: unknown, index) => {
     const name = isTable(element) ? element['name'] : undefined;
@@ -182,9 +182,13 @@ function stepsFrom(values: RawTable, node: SchemaNode, path: Path): Step[] {
 }
 
 /** Picks the longest match, because keys may contain the separator (`segment.bytes`, a topic `a__b`). */
-function longestMatch(steps: readonly Step[], rest: string, syntax: KeySyntax): Step | undefined {
-  const normalized = syntax.normalize(rest);
-  let best: Step | undefined;
+function longestMatch(
+  steps: readonly PathStep[],
+  remainingKey: string,
+  syntax: KeySyntax,
+): PathStep | undefined {
+  const normalized = syntax.normalize(remainingKey);
+  let best: PathStep | undefined;
   for (const step of steps) {
     const name = syntax.normalize(step[0]);
     const matches = normalized === name || normalized.startsWith(name + syntax.separator);
@@ -193,7 +197,7 @@ function longestMatch(steps: readonly Step[], rest: string, syntax: KeySyntax): 
   return best;
 }
 
-function unknownElement(path: Path, word: string, steps: readonly Step[]): KeyLookup {
+function unknownElement(path: Path, word: string, steps: readonly PathStep[]): KeyLookup {
   const names = steps.map(([name]) => name);
   return {
     message: `no [[${path.join('.')}]] is named "${word}"`,

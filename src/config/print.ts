@@ -6,7 +6,7 @@ import { formatSource, type RawConfig } from './sources.ts';
 export function printConfig(tree: RawConfig): string {
   const blocks = new Map<string, EffectiveValue[]>();
   for (const value of effectiveValues(tree)) {
-    const section = sectionOf(value).join('.');
+    const section = sectionPath(value).join('.');
     const block = blocks.get(section);
     if (block === undefined) blocks.set(section, [value]);
     else block.push(value);
@@ -15,12 +15,12 @@ export function printConfig(tree: RawConfig): string {
 }
 
 /** Returns the section name, followed by the element index for an array of tables. */
-function sectionOf({ path }: EffectiveValue) {
+function sectionPath({ path }: EffectiveValue) {
   return path.slice(0, typeof path[1] === 'number' ? 2 : 1);
 }
 
 function printBlock(values: readonly EffectiveValue[]): string {
-  const section = sectionOf(values[0]!); // blocks are never empty
+  const section = sectionPath(values[0]!); // blocks are never empty
   const title = section.length === 2 ? `[[${section[0]}]]` : `[${section[0]}]`;
   const lines = values.map(({ path, value, source }) => {
     const key = path.slice(section.length).map(formatKey).join('.');

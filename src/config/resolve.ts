@@ -48,13 +48,13 @@ export function resolveBroker(
       config: {
         'flush.messages': String(storage.flush_messages),
         'flush.ms': String(storage.flush_interval),
-        ...kafkaConfig(topics.config),
+        ...toKafkaTopicConfig(topics.config),
       },
       statePartitions: topics.state_partitions,
     },
     declaredTopics: config.topic.map((topic, index) => ({
       ...resolveTopic(topic),
-      ...(locate === undefined ? {} : { origin: originOf(topic, index, locate) }),
+      ...(locate === undefined ? {} : { origin: locateTopicSettings(topic, index, locate) }),
     })),
     quotas: config.quota.map(resolveQuota),
     publicMetrics: config.metrics.public,
@@ -137,11 +137,15 @@ function resolveListener(listener: ValidatedListener, workingDirectory: string):
 }
 
 function resolveTopic(topic: ValidatedTopic): DeclaredTopic {
-  return { name: topic.name, partitions: topic.partitions ?? -1, config: kafkaConfig(topic.config) };
+  return { name: topic.name, partitions: topic.partitions ?? -1, config: toKafkaTopicConfig(topic.config) };
 }
 
-function originOf(topic: ValidatedTopic, index: number, locate: (path: Path) => string): DeclaredOrigin {
-  const locateKey = (...rest: Path) => locate(['topic', index, ...rest]);
+function locateTopicSettings(
+  topic: ValidatedTopic,
+  index: number,
+  locate: (path: Path) => string,
+): DeclaredOrigin {
+  const locateKey = (...keyPath: Path) => locate(['topic', index, ...keyPath]);
   return {
     topic: locateKey('name'),
     partitions: locateKey('partitions'),
@@ -150,7 +154,7 @@ function originOf(topic: ValidatedTopic, index: number, locate: (path: Path) => 
 }
 
 /** Kafka topic configs are strings without units. */
-function kafkaConfig(config: ValidatedTopic['config']): Record<string, string> {
+function toKafkaTopicConfig(config: ValidatedTopic['config']): Record<string, string> {
   return Object.fromEntries(
     Object.entries(config).flatMap(([name, value]) => (value === undefined ? [] : [[name, String(value)]])),
   );

@@ -61,13 +61,13 @@ function toIssue(tree: RawConfig, schema: SchemaNode, path: Path, issue: z.core.
       const unit = { string: ' characters', array: ' elements' }[issue.origin as string] ?? '';
       return {
         ...location,
-        message: `must be ${bound}${unit}, not ${issue.origin === 'number' ? formatValue(value) : sizeOf(value)}`,
+        message: `must be ${bound}${unit}, not ${issue.origin === 'number' ? formatValue(value) : formatLength(value)}`,
       };
     }
     case 'invalid_format':
       return { ...location, message: `${issue.message}, not ${formatValue(value)}` };
     case 'custom':
-      return { ...location, message: issue.message, hint: hintOf(issue) };
+      return { ...location, message: issue.message, hint: customHint(issue) };
     default:
       return {
         ...location,
@@ -77,7 +77,7 @@ function toIssue(tree: RawConfig, schema: SchemaNode, path: Path, issue: z.core.
   }
 }
 
-function hintOf(issue: z.core.$ZodIssueCustom): string | undefined {
+function customHint(issue: z.core.$ZodIssueCustom): string | undefined {
   const hint: unknown = issue.params?.['hint'];
   return typeof hint === 'string' ? hint : undefined;
 }
@@ -101,7 +101,7 @@ function formHint(node: SchemaNode | undefined): string | undefined {
   return forms[node.form] ?? (node.choices.length > 0 ? `one of ${node.choices.join(', ')}` : undefined);
 }
 
-function sizeOf(value: unknown): string {
+function formatLength(value: unknown): string {
   return String(typeof value === 'string' || Array.isArray(value) ? value.length : value);
 }
 

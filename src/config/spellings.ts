@@ -15,20 +15,20 @@ export function normalizeKeys(
 ): { readonly tree: RawConfig; readonly issues: ConfigIssue[] } {
   const lines = new Map(tree.lines);
   const issues: ConfigIssue[] = [];
-  const visit = (value: unknown, node: SchemaNode | undefined, writtenPath: Path, path: Path): unknown => {
-    const line = tree.lines.get(pathKey(writtenPath));
+  const visit = (value: unknown, node: SchemaNode | undefined, originalPath: Path, path: Path): unknown => {
+    const line = tree.lines.get(pathKey(originalPath));
     if (line !== undefined) lines.set(pathKey(path), line);
     if (node?.kind === 'tables' && Array.isArray(value)) {
       return value.map((element, index) =>
-        visit(element, node.element, [...writtenPath, index], [...path, index]),
+        visit(element, node.element, [...originalPath, index], [...path, index]),
       );
     }
     if (node?.kind !== 'table' || !isTable(value)) return value;
     const entries = new Map<string, unknown>();
     for (const [parts, child] of dottedEntries(value, node)) {
-      const written = parts.join('.');
-      const key = node.keys.has(written.toLowerCase()) ? written.toLowerCase() : written;
-      const childPath = [...writtenPath, ...parts];
+      const originalKey = parts.join('.');
+      const key = node.keys.has(originalKey.toLowerCase()) ? originalKey.toLowerCase() : originalKey;
+      const childPath = [...originalPath, ...parts];
       if (entries.has(key)) {
         issues.push({
           source: sourceOf(tree, childPath),
@@ -54,7 +54,7 @@ function* dottedEntries(
   for (const [key, value] of Object.entries(table)) {
     const parts = [...prefix, key];
     const start = `${parts.join('.').toLowerCase()}.`;
-    if (isTable(value) && [...node.keys.keys()].some((known) => known.startsWith(start))) {
+    if (isTable(value) && [...node.keys.keys()].some((schemaKey) => schemaKey.startsWith(start))) {
       yield* dottedEntries(value, node, parts);
     } else yield [parts, value];
   }
@@ -78,11 +78,11 @@ function normalizeValue(value: unknown, node: ValueNode): unknown {
   if (typeof value === 'bigint') return node.type === 'number-or-string' ? String(value) : Number(value);
   if (typeof value !== 'string') return value;
   if (node.type === 'number' || node.type === 'boolean') return coerceString(node, value);
-  return node.choices.find((choice) => comparable(choice) === comparable(value)) ?? value;
+  return node.choices.find((choice) => normalizeChoice(choice) === normalizeChoice(value)) ?? value;
 }
 
 /** Ignores letter case, and the order and spacing of a list such as `delete, compact`. */
-function comparable(choice: string): string {
+function normalizeChoice(choice: string): string {
   return choice
     .toLowerCase()
     .split(',')

@@ -27,18 +27,18 @@ class Scanner {
   document(): KeyLines {
     let table: Path = [];
     for (this.#skipBlank(); this.#position < this.#text.length; this.#skipBlank()) {
-      if (this.#peek() === '[') table = this.#header();
-      else this.#pair(table);
+      if (this.#peek() === '[') table = this.#scanHeader();
+      else this.#scanPair(table);
     }
     return this.#lines;
   }
 
   /** Scans `[a.b]` or `[[a.b]]` and returns the table's path. */
-  #header(): Path {
+  #scanHeader(): Path {
     this.#advance();
     const isElement = this.#peek() === '[';
     if (isElement) this.#advance();
-    const keys = this.#key();
+    const keys = this.#scanKey();
     this.#advance(isElement ? 2 : 1);
     let path: Path = [];
     keys.forEach((key, index) => {
@@ -57,26 +57,26 @@ class Scanner {
   }
 
   /** Scans `key = value`. Dotted keys define nested tables. */
-  #pair(table: Path): void {
+  #scanPair(table: Path): void {
     let path = table;
-    for (const key of this.#key()) {
+    for (const key of this.#scanKey()) {
       path = [...path, key];
       this.#recordLine(path);
     }
     this.#advance();
-    this.#value(path);
+    this.#scanValue(path);
   }
 
-  #value(path: Path): void {
+  #scanValue(path: Path): void {
     this.#skipBlank();
     const first = this.#peek();
-    if (first === '"' || first === "'") this.#string();
-    else if (first === '[') this.#array(path);
-    else if (first === '{') this.#inlineTable(path);
+    if (first === '"' || first === "'") this.#scanString();
+    else if (first === '[') this.#scanArray(path);
+    else if (first === '{') this.#scanInlineTable(path);
     else while (this.#position < this.#text.length && !/[,\]}#\n]/.test(this.#peek())) this.#advance();
   }
 
-  #array(path: Path): void {
+  #scanArray(path: Path): void {
     this.#advance();
     for (let index = 0; ; ) {
       this.#skipBlank();
@@ -88,37 +88,37 @@ class Scanner {
       }
       const element = [...path, index++];
       this.#recordLine(element);
-      this.#value(element);
+      this.#scanValue(element);
     }
     this.#advance();
   }
 
-  #inlineTable(path: Path): void {
+  #scanInlineTable(path: Path): void {
     this.#advance();
     for (;;) {
       this.#skipBlank();
       const next = this.#peek();
       if (next === '}' || next === '') break;
       if (next === ',') this.#advance();
-      else this.#pair(path);
+      else this.#scanPair(path);
     }
     this.#advance();
   }
 
   /** Scans a possibly dotted key, up to `=` or `]`. */
-  #key(): string[] {
+  #scanKey(): string[] {
     const keys: string[] = [];
     for (;;) {
       this.#skipBlank();
       const next = this.#peek();
-      if (next === '"' || next === "'") keys.push(this.#string());
+      if (next === '"' || next === "'") keys.push(this.#scanString());
       else if (next === '.') this.#advance();
       else if (next === '=' || next === ']' || next === '') return keys;
-      else keys.push(this.#bareKey());
+      else keys.push(this.#scanBareKey());
     }
   }
 
-  #bareKey(): string {
+  #scanBareKey(): string {
     const start = this.#position;
     while (/[A-Za-z0-9_-]/.test(this.#peek())) this.#advance();
     // Guarantees progress on unexpected input.
@@ -127,7 +127,7 @@ class Scanner {
   }
 
   /** Scans any of TOML's four string types. Only JSON-compatible escapes are decoded. */
-  #string(): string {
+  #scanString(): string {
     const quote = this.#peek();
     const isMultiline = this.#text.startsWith(quote.repeat(3), this.#position);
     const end = isMultiline ? quote.repeat(3) : quote;
@@ -140,7 +140,7 @@ class Scanner {
     this.#advance(end.length);
     // Up to two quotes may precede the closing three: """a""""" is a"".
     while (isMultiline && this.#peek() === quote) this.#advance();
-    return quote === '"' && content.includes('\\') ? unescaped(content) : content;
+    return quote === '"' && content.includes('\\') ? decodeEscapes(content) : content;
   }
 
   #skipBlank(): void {
@@ -169,7 +169,7 @@ class Scanner {
   }
 }
 
-function unescaped(content: string): string {
+function decodeEscapes(content: string): string {
   try {
     return JSON.parse(`"${content}"`) as string;
   } catch {

@@ -50,17 +50,17 @@ const kafkaNumber = (unit: KafkaUnit, min: number, max: number | bigint = INT64_
     .meta({ form: unit.form });
 
 /** Optional keys for configs that the hub only stores. Their values must also pass the hub's own check. */
-function withoutEffect<Schema extends z.ZodType, Name extends string>(
+function ignoredConfigs<Schema extends z.ZodType, Name extends string>(
   schema: Schema,
   names: readonly Name[],
 ) {
   const entries = names.map((name) => {
     const { check, documentation } = DEFINITION_BY_NAME.get(name)!; // a test compares the names with the definitions
-    const checked = schema.superRefine((value, context) => {
+    const refinedSchema = schema.superRefine((value, context) => {
       const expected = check(String(value));
       if (expected !== undefined) context.addIssue(`must be ${expected}, not ${JSON.stringify(value)}`);
     });
-    return [name, checked.optional().meta({ description: documentation })];
+    return [name, refinedSchema.optional().meta({ description: documentation })];
   });
   return Object.fromEntries(entries) as Record<Name, z.ZodOptional<Schema>>;
 }
@@ -122,22 +122,22 @@ export const topicConfigSchema = z.strictObject({
     description:
       'Replicas that must have a record before acks=all succeeds. Capped at the replica count, which is 1.',
   }),
-  ...withoutEffect(z.enum(COMPRESSIONS), ['compression.type']),
-  ...withoutEffect(z.int(), ['compression.gzip.level', 'compression.lz4.level', 'compression.zstd.level']),
-  ...withoutEffect(kafkaNumber(MILLISECONDS, 0), ['file.delete.delay.ms', 'segment.jitter.ms']),
-  ...withoutEffect(kafkaNumber(MILLISECONDS, -1), ['remote.copy.lag.ms']),
-  ...withoutEffect(kafkaNumber(MILLISECONDS, -2), ['local.retention.ms']),
-  ...withoutEffect(kafkaNumber(BYTES, 0, INT32_MAX), [
+  ...ignoredConfigs(z.enum(COMPRESSIONS), ['compression.type']),
+  ...ignoredConfigs(z.int(), ['compression.gzip.level', 'compression.lz4.level', 'compression.zstd.level']),
+  ...ignoredConfigs(kafkaNumber(MILLISECONDS, 0), ['file.delete.delay.ms', 'segment.jitter.ms']),
+  ...ignoredConfigs(kafkaNumber(MILLISECONDS, -1), ['remote.copy.lag.ms']),
+  ...ignoredConfigs(kafkaNumber(MILLISECONDS, -2), ['local.retention.ms']),
+  ...ignoredConfigs(kafkaNumber(BYTES, 0, INT32_MAX), [
     'index.interval.bytes',
     'max.decompressed.message.bytes',
   ]),
-  ...withoutEffect(kafkaNumber(BYTES, -1), ['remote.copy.lag.bytes']),
-  ...withoutEffect(kafkaNumber(BYTES, -2), ['local.retention.bytes']),
-  ...withoutEffect(z.string(), [
+  ...ignoredConfigs(kafkaNumber(BYTES, -1), ['remote.copy.lag.bytes']),
+  ...ignoredConfigs(kafkaNumber(BYTES, -2), ['local.retention.bytes']),
+  ...ignoredConfigs(z.string(), [
     'follower.replication.throttled.replicas',
     'leader.replication.throttled.replicas',
   ]),
-  ...withoutEffect(z.boolean(), [
+  ...ignoredConfigs(z.boolean(), [
     'errors.deadletterqueue.group.enable',
     'preallocate',
     'remote.log.copy.disable',

@@ -21,7 +21,7 @@ export const SIZE_EXAMPLES = '"512B", "64KiB", "64MiB", "1GiB" (powers of 1024) 
 export function parseSize(text: string): number | undefined {
   const [, amount, suffix = ''] = /^(\d+(?:\.\d+)?)\s*([a-z]+)$/.exec(text.toLowerCase()) ?? [];
   const name = suffix.replace(/^bytes?$/, 'b').replace(/i$/, 'ib');
-  const unit = Object.entries(BYTES_PER_UNIT).find(([known]) => known.toLowerCase() === name);
+  const unit = Object.entries(BYTES_PER_UNIT).find(([unitName]) => unitName.toLowerCase() === name);
   return unit && toSafeInteger(Number(amount) * unit[1]);
 }
 

@@ -136,7 +136,7 @@ export function authenticationRules(values: RawTable): RuleViolation[] {
 }
 
 function* unenforcedSections(values: RawTable): Generator<RuleViolation> {
-  if (tablesOf(values['listener']).some((listener) => listener['auth'] !== undefined)) return;
+  if (asTables(values['listener']).some((listener) => listener['auth'] !== undefined)) return;
   for (const keyPath of [
     ['user', 0],
     ['security', 'jwt'],
@@ -152,7 +152,7 @@ function* unenforcedSections(values: RawTable): Generator<RuleViolation> {
 
 function* userRules(values: RawTable): Generator<RuleViolation> {
   const names = new Set<unknown>();
-  for (const [index, { name, password, password_hash }] of tablesOf(values['user']).entries()) {
+  for (const [index, { name, password, password_hash }] of asTables(values['user']).entries()) {
     if (name !== undefined && names.has(name))
       yield { path: ['user', index, 'name'], message: 'is already used by another [[user]]' };
     names.add(name);
@@ -167,7 +167,7 @@ function* jwtRules(values: RawTable): Generator<RuleViolation> {
   if (isTable(jwt) && (jwt['jwks_url'] === undefined) === (jwt['jwks_file'] === undefined)) {
     yield { path: ['security', 'jwt'], message: 'must have exactly one of jwks_url and jwks_file' };
   }
-  for (const [index, { auth }] of tablesOf(values['listener']).entries()) {
+  for (const [index, { auth }] of asTables(values['listener']).entries()) {
     if (jwt !== undefined || !Array.isArray(auth) || !auth.includes('jwt')) continue;
     yield {
       path: ['listener', index, 'auth'],
@@ -177,7 +177,7 @@ function* jwtRules(values: RawTable): Generator<RuleViolation> {
   }
 }
 
-function tablesOf(value: unknown): RawTable[] {
+function asTables(value: unknown): RawTable[] {
   return Array.isArray(value) ? value.map((element) => (isTable(element) ? element : {})) : [];
 }
 

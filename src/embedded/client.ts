@@ -124,7 +124,7 @@ export function createClient(hub: Hub, messaging: MessagingDirectory): PolylogCl
         );
       }
       const source = {
-        [Symbol.asyncIterator]: () => messagesOf(result, filter),
+        [Symbol.asyncIterator]: () => receiveMessages(result, filter),
         close: () => result.close(),
       };
       return readers.open(source, signal);
@@ -149,7 +149,10 @@ export function createClient(hub: Hub, messaging: MessagingDirectory): PolylogCl
 }
 
 /** Fails if the hub ends the subscription, as when an operator disconnects it. Readers ignores this after a close. */
-async function* messagesOf(subscription: LocalSubscription, filter: string): AsyncGenerator<ReceivedMessage> {
+async function* receiveMessages(
+  subscription: LocalSubscription,
+  filter: string,
+): AsyncGenerator<ReceivedMessage> {
   const reason = yield* subscription.messages;
   throw new PolylogError('closed', `The subscription to "${filter}" was disconnected: ${reason}`);
 }

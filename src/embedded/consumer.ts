@@ -44,12 +44,12 @@ export class Consumer {
     while (!this.#isClosed) {
       // Every record of a new partition is later than the call.
       if (follow) this.#addPartitions(from === 'latest' ? 'earliest' : from);
-      const readable = [...this.#positions.values()].filter(isReadable);
-      if (readable.length === 0) {
+      const readablePositions = [...this.#positions.values()].filter(isReadable);
+      if (readablePositions.length === 0) {
         if (!follow) return;
         await this.#waitForChange();
       }
-      for (const position of readable) {
+      for (const position of readablePositions) {
         // Cached reads resolve without I/O and would starve the hub's sockets.
         await setImmediate();
         if (this.#isClosed) return;
@@ -61,12 +61,12 @@ export class Consumer {
   #addPartitions(from: ConsumeOptions['from']): void {
     const partitions = this.#hub.topics.get(this.#topic)?.partitions;
     if (partitions === undefined) return;
-    const { partition: only, follow = true } = this.#options;
-    if (only !== undefined && only >= partitions.length) {
-      const message = `Topic "${this.#topic}" has no partition ${only}; the highest is ${partitions.length - 1}.`;
+    const { partition: selectedPartition, follow = true } = this.#options;
+    if (selectedPartition !== undefined && selectedPartition >= partitions.length) {
+      const message = `Topic "${this.#topic}" has no partition ${selectedPartition}; the highest is ${partitions.length - 1}.`;
       throw new PolylogError('not_found', message);
     }
-    for (const partition of only === undefined ? partitions : [partitions[only]!]) {
+    for (const partition of selectedPartition === undefined ? partitions : [partitions[selectedPartition]!]) {
       if (this.#positions.has(partition.partition)) continue;
       requireOpen(partition);
       this.#positions.set(partition.partition, {
@@ -149,11 +149,11 @@ function startOffset(partition: Partition, from: ConsumeOptions['from'] = 'earli
 
 async function seek(position: Position, timeMs: number): Promise<void> {
   const searchedEnd = position.partition.lastStableOffset;
-  const found = await position.partition.offsetForTime(timeMs, 'lastStable').catch((error: unknown) => {
+  const match = await position.partition.offsetForTime(timeMs, 'lastStable').catch((error: unknown) => {
     throw new PolylogError('storage', `Cannot search topic "${position.partition.topic}" by time: ${error}`);
   });
-  position.offset = found?.offset ?? searchedEnd;
-  if (found !== undefined) position.seekTimeMs = undefined;
+  position.offset = match?.offset ?? searchedEnd;
+  if (match !== undefined) position.seekTimeMs = undefined;
 }
 
 function copyRecord(cursor: RecordCursor, { topic, partition }: Partition): ConsumedRecord {

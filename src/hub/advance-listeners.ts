@@ -11,7 +11,7 @@ export class AdvanceListeners {
   readonly #listeners: (Listener | undefined)[] = [];
   readonly #onFailure: (error: unknown) => void;
   #isNotifying = false;
-  #gaps = 0;
+  #gapCount = 0;
 
   /** @param onFailure receives a listener's exception, which must not reach the store in the middle of a flush */
   constructor(onFailure: (error: unknown) => void) {
@@ -46,19 +46,19 @@ export class AdvanceListeners {
     if (entry.index < 0) return;
     this.#listeners[entry.index] = undefined;
     entry.index = -1;
-    this.#gaps++;
+    this.#gapCount++;
     if (!this.#isNotifying) this.#compact();
   }
 
   #compact(): void {
-    if (this.#gaps * 2 < this.#listeners.length) return;
-    let kept = 0;
+    if (this.#gapCount * 2 < this.#listeners.length) return;
+    let liveCount = 0;
     for (const listener of this.#listeners) {
       if (listener === undefined) continue;
-      listener.index = kept;
-      this.#listeners[kept++] = listener;
+      listener.index = liveCount;
+      this.#listeners[liveCount++] = listener;
     }
-    this.#listeners.length = kept;
-    this.#gaps = 0;
+    this.#listeners.length = liveCount;
+    this.#gapCount = 0;
   }
 }

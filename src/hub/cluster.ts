@@ -41,8 +41,8 @@ export class SingleNodeCluster implements Cluster {
 
   /** A partition whose log did not open has no leader. */
   leaderOf(topic: string, partition: number): number {
-    const found = this.#options.topics.partition(topic, partition);
-    return found?.log === undefined ? NO_NODE : this.nodeId;
+    const handle = this.#options.topics.partition(topic, partition);
+    return handle?.log === undefined ? NO_NODE : this.nodeId;
   }
 
   replicasOf(topic: string, partition: number): readonly number[] {

@@ -86,7 +86,7 @@ export async function openHub(options: HubOptions): Promise<LocalHub> {
       return live.defaults.config;
     },
   });
-  const loaded = await topicStore.load();
+  const loadedTopics = await topicStore.load();
   const topics = new HubTopics(
     {
       topicStore,
@@ -102,7 +102,7 @@ export async function openHub(options: HubOptions): Promise<LocalHub> {
         return live.defaults.config;
       },
     },
-    loaded,
+    loadedTopics,
   );
   const reopener = new PartitionReopener({ topics, store, clock, log });
   for (const topic of options.declaredTopics) await declareTopic(topics, topic, log);
@@ -136,8 +136,8 @@ export class LocalHub implements Hub {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Logger;
-  readonly #declared: DeclaredTopics;
-  readonly #live: LiveSettings;
+  readonly #declaredTopics: DeclaredTopics;
+  readonly #liveSettings: LiveSettings;
   readonly #store: LogStore;
   readonly #reopener: PartitionReopener;
   readonly #tailers = new Set<Tailer>();
@@ -157,14 +157,14 @@ export class LocalHub implements Hub {
   }) {
     this.topics = options.topics;
     this.cluster = options.cluster;
-    this.settings = settingsOf(options.live, options.store);
+    this.settings = createSettingsView(options.live, options.store);
     this.access = options.security.access;
     this.authenticator = options.security.authenticator;
     this.users = options.security.users;
     this.rules = options.security.rules;
     this.quotas = options.security.quotas;
-    this.#declared = options.declared;
-    this.#live = options.live;
+    this.#declaredTopics = options.declared;
+    this.#liveSettings = options.live;
     this.#store = options.store;
     this.#reopener = options.reopener;
     this.clock = options.clock;
@@ -227,9 +227,9 @@ export class LocalHub implements Hub {
    */
   async reconfigure({ topics, declaredTopics, advertised }: HubChanges): Promise<void> {
     checkDefaults(topics);
-    const { defaults } = this.#live;
-    this.#live.defaults = topics;
-    const changed: string[] = [];
+    const { defaults } = this.#liveSettings;
+    this.#liveSettings.defaults = topics;
+    const changedTopics: string[] = [];
     try {
       for (const declared of declaredTopics) await declareTopic(this.topics, declared, this.log, true);
       for (const declared of declaredTopics) {
@@ -237,15 +237,15 @@ export class LocalHub implements Hub {
         try {
           await declareTopic(this.topics, declared, this.log);
         } finally {
-          if (this.topics.get(declared.name) !== before) changed.push(declared.name);
+          if (this.topics.get(declared.name) !== before) changedTopics.push(declared.name);
         }
       }
     } catch (error) {
-      this.#live.defaults = defaults;
-      throw changed.length === 0 ? error : partlyApplied(changed, error);
+      this.#liveSettings.defaults = defaults;
+      throw changedTopics.length === 0 ? error : partlyAppliedError(changedTopics, error);
     }
-    this.#declared.replace(declaredTopics);
-    this.#live.advertised = advertised;
+    this.#declaredTopics.replace(declaredTopics);
+    this.#liveSettings.advertised = advertised;
     this.topics.applyDefaults();
   }
 
@@ -261,8 +261,8 @@ export class LocalHub implements Hub {
         }
       }
     }
-    const notServing = this.#tables.flatMap((table) => table.notServing());
-    return [...problems, ...notServing.map((name) => `state partition ${name} is not loaded`)];
+    const unloadedPartitions = this.#tables.flatMap((table) => table.notServing());
+    return [...problems, ...unloadedPartitions.map((name) => `state partition ${name} is not loaded`)];
   }
 
   /** Closes the tailers and state tables, but not the stores. Idempotent. */
@@ -274,7 +274,7 @@ export class LocalHub implements Hub {
   }
 }
 
-function settingsOf(live: LiveSettings, store: LogStore): HubSettings {
+function createSettingsView(live: LiveSettings, store: LogStore): HubSettings {
   const { statePartitions } = live.defaults;
   return {
     dataDirectory: store.directory,
@@ -293,12 +293,12 @@ function checkDefaults({ config }: TopicDefaults): void {
   if (problem !== undefined) throw new HubError('topic-config', `[topics] config: ${problem}`);
 }
 
-function partlyApplied(changed: readonly string[], cause: unknown): PartlyAppliedError {
+function partlyAppliedError(changedTopics: readonly string[], cause: unknown): PartlyAppliedError {
   const reason = cause instanceof Error ? cause.message : String(cause);
-  const message = `${reason}; changes to these topics were already applied: ${changed.join(', ')}`;
+  const message = `${reason}; changes to these topics were already applied: ${changedTopics.join(', ')}`;
   return new PartlyAppliedError(
     message,
-    changed.map((name) => `topic.${name}`),
+    changedTopics.map((name) => `topic.${name}`),
     cause,
   );
 }
@@ -312,10 +312,14 @@ async function declareTopic(
   const { name, partitions } = declared;
   const error = await topics.declare(declared, validateOnly);
   if (error !== undefined) throw new HubError('declared-topic', `[[topic]] "${name}": ${error.message}`);
-  const actual = topics.get(name)?.partitions.length ?? 0;
+  const partitionCount = topics.get(name)?.partitions.length ?? 0;
   // Partitions are never removed, because that would delete records.
-  if (partitions !== -1 && actual > partitions && !validateOnly)
-    log.warn('declared-topic-differs', { topic: name, declaredPartitions: partitions, partitions: actual });
+  if (partitions !== -1 && partitionCount > partitions && !validateOnly)
+    log.warn('declared-topic-differs', {
+      topic: name,
+      declaredPartitions: partitions,
+      partitions: partitionCount,
+    });
 }
 
 function asHubPartition(partition: Partition): HubPartition {

@@ -21,10 +21,10 @@ export function murmur2(bytes: Uint8Array): number {
     word = Math.imul(word, MULTIPLIER);
     hash = Math.imul(hash, MULTIPLIER) ^ word;
   }
-  const rest = length - position;
-  if (rest > 0) {
-    if (rest === 3) hash ^= bytes[position + 2]! << 16;
-    if (rest >= 2) hash ^= bytes[position + 1]! << 8;
+  const remainingBytes = length - position;
+  if (remainingBytes > 0) {
+    if (remainingBytes === 3) hash ^= bytes[position + 2]! << 16;
+    if (remainingBytes >= 2) hash ^= bytes[position + 1]! << 8;
     hash = Math.imul(hash ^ bytes[position]!, MULTIPLIER);
   }
   hash ^= hash >>> 13;

@@ -30,10 +30,10 @@ import { AdvanceListeners } from './advance-listeners.ts';
 import { BATCH_BYTES_MAX } from './limits.ts';
 import { toAppendRejection, toReadRejection } from './storage-errors.ts';
 
-type Outcome = Promise<StorageError | undefined>;
+type WriteOutcome = Promise<StorageError | undefined>;
 
 /** The result of appends and reads while the partition has no usable log. */
-interface NoLog {
+interface UnavailableRejection {
   readonly refused: ReadRejection & AppendRejection;
   readonly message: string;
 }
@@ -47,17 +47,17 @@ export class HubPartition implements Partition {
   readonly topicId: string;
   readonly partition: number;
   readonly #clock: Clock;
-  readonly #internal: boolean;
+  readonly #isInternal: boolean;
   #log: PartitionLog | undefined;
   /** Same as `#log`, but undefined for internal topics, which only their state table writes to. */
-  #writable: PartitionLog | undefined;
-  #noLog: NoLog;
-  #deleted = false;
+  #writableLog: PartitionLog | undefined;
+  #unavailableRejection: UnavailableRejection;
+  #isDeleted = false;
   #leaderEpoch: number;
 
   readonly #advanceListeners: AdvanceListeners;
-  readonly #writes = new SharedOutcome();
-  readonly #flushes = new SharedOutcome();
+  readonly #writeResults = new SharedAppendResult();
+  readonly #flushResults = new SharedAppendResult();
   readonly #reopenListeners = new Set<(log: PartitionLog) => void>();
 
   constructor(options: {
@@ -73,12 +73,12 @@ export class HubPartition implements Partition {
     this.topicId = options.topicId;
     this.partition = options.partition;
     this.#leaderEpoch = options.leaderEpoch;
-    this.#internal = options.internal;
+    this.#isInternal = options.internal;
     this.#clock = options.clock;
     this.#advanceListeners = new AdvanceListeners((error) =>
       options.log.error('listener-failed', { partition: this.name, error }),
     );
-    this.#noLog = { refused: 'not-leader', message: `${this.name} is not open` };
+    this.#unavailableRejection = { refused: 'not-leader', message: `${this.name} is not open` };
   }
 
   get name(): string {
@@ -103,9 +103,12 @@ export class HubPartition implements Partition {
     if (this.#log !== undefined) detach(this.#log);
     this.#log = log;
     this.#leaderEpoch = log.leaderEpoch;
-    if (this.#internal)
-      this.#noLog = { refused: 'unknown-topic', message: `${this.topic} is an internal topic` };
-    else this.#writable = log;
+    if (this.#isInternal)
+      this.#unavailableRejection = {
+        refused: 'unknown-topic',
+        message: `${this.topic} is an internal topic`,
+      };
+    else this.#writableLog = log;
     log.onCommitted = (offset) => this.#advanceTo(log, offset);
     log.onFailed = onFailed;
     // Wake readers whose position is now below the log start offset.
@@ -116,24 +119,29 @@ export class HubPartition implements Partition {
 
   /** Makes appends and reads report that the log could not be opened. */
   failToOpen(error: StorageError): void {
-    this.#noLog = { refused: 'storage', message: `${this.name} could not be opened: ${error.message}` };
+    this.#unavailableRejection = {
+      refused: 'storage',
+      message: `${this.name} could not be opened: ${error.message}`,
+    };
   }
 
   markDeleted(): void {
     if (this.#log !== undefined) detach(this.#log);
     this.#log = undefined;
-    this.#writable = undefined;
-    this.#deleted = true;
-    this.#noLog = { refused: 'unknown-topic', message: `topic "${this.topic}" was deleted` };
+    this.#writableLog = undefined;
+    this.#isDeleted = true;
+    this.#unavailableRejection = { refused: 'unknown-topic', message: `topic "${this.topic}" was deleted` };
     this.#advanceListeners.notify();
   }
 
   get openError(): string | undefined {
-    return this.#log === undefined && this.#noLog.refused === 'storage' ? this.#noLog.message : undefined;
+    return this.#log === undefined && this.#unavailableRejection.refused === 'storage'
+      ? this.#unavailableRejection.message
+      : undefined;
   }
 
   get deleted(): boolean {
-    return this.#deleted;
+    return this.#isDeleted;
   }
 
   get logStartOffset(): number {
@@ -169,8 +177,8 @@ export class HubPartition implements Partition {
   }
 
   append(options: BatchOptions, fill: (writer: RecordWriter) => void): Appended | AppendRejected {
-    const log = this.#writable;
-    if (log === undefined) return this.#noLog;
+    const log = this.#writableLog;
+    if (log === undefined) return this.#unavailableRejection;
     if (options.byteLengthHint !== undefined && options.byteLengthHint > BATCH_BYTES_MAX) {
       const message = `batch of ${options.byteLengthHint} bytes exceeds the limit of ${BATCH_BYTES_MAX} bytes`;
       return { refused: 'too-large', message };
@@ -178,41 +186,42 @@ export class HubPartition implements Partition {
     const logAppendTimeMs = options.logAppendTime === true ? this.#clock.now() : -1;
     try {
       const append = log.append(options, fill);
-      if (append.repeats === undefined) return this.#appended(log, append, options.acks, logAppendTimeMs);
+      if (append.repeats === undefined)
+        return this.#describeAppend(log, append, options.acks, logAppendTimeMs);
       const originalTimeMs = options.logAppendTime === true ? append.repeats.maxTimestampMs : -1;
-      return { ...this.#appended(log, append, options.acks, originalTimeMs), duplicate: true };
+      return { ...this.#describeAppend(log, append, options.acks, originalTimeMs), duplicate: true };
     } catch (error) {
       return toRejectionOrThrow(error);
     }
   }
 
-  #appended(log: PartitionLog, append: Append, acks: Acks, logAppendTimeMs: number): Appended {
+  #describeAppend(log: PartitionLog, append: Append, acks: Acks, logAppendTimeMs: number): Appended {
     const { baseOffset } = append;
     const { logStartOffset } = log;
     if (acks === 'none')
       return { baseOffset, logStartOffset, logAppendTimeMs, acknowledged: ALREADY_PUBLISHED };
     if (acks === 'flushed') {
-      const acknowledged = this.#flushes.of(append.committed);
+      const acknowledged = this.#flushResults.of(append.committed);
       return { baseOffset, logStartOffset, logAppendTimeMs, acknowledged };
     }
-    const acknowledged = this.#writes.of(append.written);
+    const acknowledged = this.#writeResults.of(append.written);
     return { baseOffset, logStartOffset, logAppendTimeMs, acknowledged, settled: append.committed };
   }
 
   /** See {@link Hub.publish}. */
   publish(fill: (writer: RecordWriter) => void): Promise<Published | AppendRejected> {
-    const log = this.#writable;
-    if (log === undefined) return Promise.resolve(this.#noLog);
+    const log = this.#writableLog;
+    if (log === undefined) return Promise.resolve(this.#unavailableRejection);
     try {
-      return this.#flushes.of(log.join(fill).committed);
+      return this.#flushResults.of(log.join(fill).committed);
     } catch (error) {
       return Promise.resolve(toRejectionOrThrow(error));
     }
   }
 
   async endTransaction(end: TransactionEnd): Promise<Published | AppendRejected> {
-    const log = this.#writable;
-    if (log === undefined) return this.#noLog;
+    const log = this.#writableLog;
+    if (log === undefined) return this.#unavailableRejection;
     const { producerId, producerEpoch, outcome, coordinatorEpoch } = end;
     try {
       const aborts = outcome === 'abort';
@@ -231,14 +240,14 @@ export class HubPartition implements Partition {
 
   async read(options: ReadOptions): Promise<ReadResult> {
     const log = this.#log;
-    if (log === undefined) return this.#noLog;
+    if (log === undefined) return this.#unavailableRejection;
     const { offset, maxBytes } = options;
-    const end = endOf(log, options.upTo);
+    const end = visibleEndOffset(log, options.upTo);
     const isolation = options.upTo === 'lastStable' ? 'committed' : 'all';
     // An offset between the last stable offset and the high watermark is valid, but returns no records.
-    const bound = options.upTo === 'lastStable' ? log.highWatermark : end;
-    if (offset < log.logStartOffset || offset > bound) {
-      const message = `offset ${offset} is out of range for ${this.name} (${log.logStartOffset} to ${bound})`;
+    const maxValidOffset = options.upTo === 'lastStable' ? log.highWatermark : end;
+    if (offset < log.logStartOffset || offset > maxValidOffset) {
+      const message = `offset ${offset} is out of range for ${this.name} (${log.logStartOffset} to ${maxValidOffset})`;
       return { refused: 'offset-out-of-range', message };
     }
     if (offset >= end) return { bytes: NO_BYTES, start: 0, end: 0, nextOffset: offset };
@@ -253,8 +262,8 @@ export class HubPartition implements Partition {
   }
 
   async deleteRecords(beforeOffset: number): Promise<RecordsDeleted | ReadRejected> {
-    const log = this.#writable;
-    if (log === undefined) return this.#noLog;
+    const log = this.#writableLog;
+    if (log === undefined) return this.#unavailableRejection;
     try {
       return { logStartOffset: await log.deleteRecords(beforeOffset) };
     } catch (error) {
@@ -265,14 +274,14 @@ export class HubPartition implements Partition {
 
   offsetForTime(timestampMs: number, upTo: Visibility): Promise<TimestampedOffset | undefined> {
     const log = this.#log;
-    if (log === undefined) return Promise.reject(new Error(this.#noLog.message));
-    return log.offsetForTime(timestampMs, endOf(log, upTo));
+    if (log === undefined) return Promise.reject(new Error(this.#unavailableRejection.message));
+    return log.offsetForTime(timestampMs, visibleEndOffset(log, upTo));
   }
 
   offsetOfMaxTimestamp(upTo: Visibility): Promise<TimestampedOffset | undefined> {
     const log = this.#log;
-    if (log === undefined) return Promise.reject(new Error(this.#noLog.message));
-    return log.offsetOfMaxTimestamp(endOf(log, upTo));
+    if (log === undefined) return Promise.reject(new Error(this.#unavailableRejection.message));
+    return log.offsetOfMaxTimestamp(visibleEndOffset(log, upTo));
   }
 
   async segments(): Promise<readonly SegmentView[]> {
@@ -281,10 +290,10 @@ export class HubPartition implements Partition {
 
   async positionOf(offset: number): Promise<BatchPosition | ReadRejected> {
     const log = this.#log;
-    if (log === undefined) return this.#noLog;
+    if (log === undefined) return this.#unavailableRejection;
     try {
-      const found = await log.reads.positionOf(offset, log.highWatermark);
-      if (found !== undefined) return found;
+      const position = await log.reads.positionOf(offset, log.highWatermark);
+      if (position !== undefined) return position;
       const message = `${this.name} has no records between offsets ${offset} and ${log.highWatermark}`;
       return { refused: 'offset-out-of-range', message };
     } catch (error) {
@@ -341,7 +350,7 @@ function lastStableOffsetOf(log: PartitionLog): number {
   return Math.max(log.logStartOffset, Math.min(log.highWatermark, log.firstUnstableOffset));
 }
 
-function endOf(log: PartitionLog, upTo: Visibility): number {
+function visibleEndOffset(log: PartitionLog, upTo: Visibility): number {
   switch (upTo) {
     case 'logEnd':
       return log.logEndOffset;
@@ -355,16 +364,16 @@ function endOf(log: PartitionLog, upTo: Visibility): number {
 }
 
 /** Maps a storage promise to a port promise once, so that appends that share a flush share the result. */
-class SharedOutcome {
-  #source: Outcome | undefined;
-  #shared: Promise<Published | AppendRejected> = ALREADY_PUBLISHED;
+class SharedAppendResult {
+  #source: WriteOutcome | undefined;
+  #result: Promise<Published | AppendRejected> = ALREADY_PUBLISHED;
 
-  of(source: Outcome): Promise<Published | AppendRejected> {
+  of(source: WriteOutcome): Promise<Published | AppendRejected> {
     if (source !== this.#source) {
       this.#source = source;
-      this.#shared = source.then(toAppendResult);
+      this.#result = source.then(toAppendResult);
     }
-    return this.#shared;
+    return this.#result;
   }
 }
 

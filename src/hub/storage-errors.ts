@@ -37,11 +37,11 @@ const REJECTIONS: Readonly<Record<StorageErrorCode, Rejections>> = {
 };
 
 export function toAppendRejection(error: StorageError): AppendRejected {
-  return { refused: REJECTIONS[reasonOf(error)].append, message: error.message };
+  return { refused: REJECTIONS[effectiveErrorCode(error)].append, message: error.message };
 }
 
 /** A log that failed on a full disk recovers once space is free, so it keeps reporting `disk-full`. */
-function reasonOf({ code, cause }: StorageError): StorageErrorCode {
+function effectiveErrorCode({ code, cause }: StorageError): StorageErrorCode {
   const isFull = code === 'sticky' && cause instanceof StorageError && cause.code === 'disk-full';
   return isFull ? 'disk-full' : code;
 }

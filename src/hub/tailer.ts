@@ -31,8 +31,8 @@ export class Tailer implements TailerHandle {
   readonly #onClosed: (tailer: Tailer) => void;
   readonly #stopListening: () => void;
   #offset: number;
-  #running = false;
-  #closed = false;
+  #isRunning = false;
+  #isClosed = false;
   #retryDelayMs = TAILER_RETRY_MIN_MS;
   #retryTimer: Timer | undefined;
 
@@ -51,14 +51,14 @@ export class Tailer implements TailerHandle {
     this.#log = context.log;
     this.#onClosed = context.onClosed;
     this.#visibility = options.visibility ?? 'lastStable';
-    this.#offset = options.fromOffset ?? this.#end;
+    this.#offset = options.fromOffset ?? this.#endOffset;
     this.#stopListening = partition.onAdvance(() => this.#wake());
     this.#wake();
   }
 
   close(): void {
-    if (this.#closed) return;
-    this.#closed = true;
+    if (this.#isClosed) return;
+    this.#isClosed = true;
     this.#stopListening();
     this.#retryTimer?.cancel();
     this.#onClosed(this);
@@ -66,32 +66,32 @@ export class Tailer implements TailerHandle {
 
   #wake(): void {
     this.#clampToLogEnd();
-    if (this.#running || this.#closed || this.#retryTimer !== undefined || !this.#hasMore()) return;
-    this.#running = true;
-    void this.#run(); // never rejects
+    if (this.#isRunning || this.#isClosed || this.#retryTimer !== undefined || !this.#hasMore()) return;
+    this.#isRunning = true;
+    void this.#catchUp(); // never rejects
   }
 
   /** A reopened log may have lost its unflushed tail. New records reuse those offsets and must be delivered. */
   #clampToLogEnd(): void {
     const { logEndOffset, name } = this.#partition;
-    if (this.#running || this.#partition.deleted || this.#offset <= logEndOffset) return;
+    if (this.#isRunning || this.#partition.deleted || this.#offset <= logEndOffset) return;
     this.#log.warn('follower-beyond-end', { partition: name, offset: this.#offset, logEndOffset });
     this.#offset = logEndOffset;
   }
 
   #hasMore(): boolean {
-    return this.#partition.deleted || this.#offset < this.#end;
+    return this.#partition.deleted || this.#offset < this.#endOffset;
   }
 
-  get #end(): number {
+  get #endOffset(): number {
     return this.#partition[this.#visibility === 'lastStable' ? 'lastStableOffset' : 'highWatermark'];
   }
 
-  async #run(): Promise<void> {
+  async #catchUp(): Promise<void> {
     const maxBytes = this.#options.maxBytes ?? TAILER_READ_BYTES;
-    for (let ranges = 1; !this.#closed && this.#hasMore(); ranges++) {
+    for (let rangeCount = 1; !this.#isClosed && this.#hasMore(); rangeCount++) {
       const result = await this.#read(maxBytes);
-      if (this.#closed) {
+      if (this.#isClosed) {
         if (result.refused === undefined) result.release?.();
         break;
       }
@@ -100,9 +100,9 @@ export class Tailer implements TailerHandle {
         this.#retryLater(result.refused, result.message);
         break;
       }
-      if (ranges % TAILER_RANGES_PER_YIELD === 0) await nextTurn();
+      if (rangeCount % TAILER_RANGES_PER_YIELD === 0) await nextTurn();
     }
-    this.#running = false;
+    this.#isRunning = false;
   }
 
   /** Converts unexpected errors to results, so that they cannot end the process. */
@@ -126,8 +126,8 @@ export class Tailer implements TailerHandle {
     // The range is not shared, so it is safe to modify.
     (range as { committedOnly?: boolean }).committedOnly = true;
     try {
-      const handled = this.#options.onRange(range);
-      if (handled !== undefined) await handled;
+      const handlerResult = this.#options.onRange(range);
+      if (handlerResult !== undefined) await handlerResult;
     } catch (error) {
       // A retry would fail again, and stopping would block all later records, so log the range and skip it.
       const { name } = this.#partition;
@@ -149,7 +149,7 @@ export class Tailer implements TailerHandle {
   #retryLater(rejection: ReadRejection, message: string): void {
     if (rejection === 'unknown-topic') this.close();
     this.#options.onError?.(rejection, message);
-    if (this.#closed) return;
+    if (this.#isClosed) return;
     this.#retryTimer = this.#clock.setTimer(this.#retryDelayMs, () => {
       this.#retryTimer = undefined;
       this.#wake();

@@ -54,7 +54,7 @@ const CLOSE_LISTENER_MS = 3_000;
 
 export class FrontEnds {
   readonly #options: FrontEndsOptions;
-  readonly #open: OpenFrontEnd[] = [];
+  readonly #openFrontEnds: OpenFrontEnd[] = [];
   #admin: AdminServer | undefined;
   #isStopping = false;
 
@@ -63,7 +63,7 @@ export class FrontEnds {
   }
 
   get all(): readonly FrontEnd[] {
-    return this.#open.map(({ frontEnd }) => frontEnd);
+    return this.#openFrontEnds.map(({ frontEnd }) => frontEnd);
   }
 
   get admin(): AdminServer | undefined {
@@ -98,32 +98,32 @@ export class FrontEnds {
   /** Validates every listener's certificates and opens the listeners added in `next`, all or none. Throws BrokerError. */
   async openNew(hub: Hub, running: BrokerConfig, next: BrokerConfig): Promise<readonly string[]> {
     for (const listener of next.listeners) checkCertificates(listener);
-    const added = next.listeners.filter(({ name }) =>
+    const newListeners = next.listeners.filter(({ name }) =>
       running.listeners.every((existing) => existing.name !== name),
     );
     // Probe the addresses first, because creating a front end cannot be rolled back.
-    for (const listener of added) {
+    for (const listener of newListeners) {
       const problem = await probeListen(listener);
       if (problem !== undefined) throw listenError(listener, problem);
     }
-    const opened: string[] = [];
+    const openedNames: string[] = [];
     try {
-      for (const listener of added) {
+      for (const listener of newListeners) {
         this.#throwIfStopping();
         if (listener.protocol !== ADMIN_PROTOCOL) await this.#listen(listener, hub, next);
         else await this.#listenAdmin(listener);
-        opened.push(listener.name);
+        openedNames.push(listener.name);
       }
-      return opened;
+      return openedNames;
     } catch (error) {
-      await this.close(opened);
+      await this.close(openedNames);
       throw error;
     }
   }
 
   /** Applies new settings to the front ends and their remaining listeners. */
   change(next: BrokerConfig): void {
-    for (const { reconfigure } of this.#open) reconfigure?.(next);
+    for (const { reconfigure } of this.#openFrontEnds) reconfigure?.(next);
     for (const listener of next.listeners) {
       if (listener.protocol === ADMIN_PROTOCOL) this.#admin?.changeListener(listener);
       else this.#frontEndFor(listener.protocol)?.frontEnd.changeListener?.(listenerOptions(listener));
@@ -153,19 +153,19 @@ export class FrontEnds {
     } catch (error) {
       throw listenError(listener, error);
     }
-    await this.#closeWhenStopping(frontEnd);
+    await this.#closeIfStopping(frontEnd);
   }
 
   async #listenAdmin(listener: ListenerConfig): Promise<void> {
     if (this.#admin !== undefined) await this.#admin.listen(listener);
     else this.#admin = await this.#options.startAdmin?.([listener]);
-    await this.#closeWhenStopping(this.#admin);
+    await this.#closeIfStopping(this.#admin);
   }
 
   /** Closes a server that finished opening after shutdown began, which shutdown would miss. */
-  async #closeWhenStopping(opened: Pick<FrontEnd, 'close'> | undefined): Promise<void> {
+  async #closeIfStopping(server: Pick<FrontEnd, 'close'> | undefined): Promise<void> {
     if (!this.#isStopping) return;
-    await opened?.close();
+    await server?.close();
     this.#throwIfStopping();
   }
 
@@ -178,17 +178,17 @@ export class FrontEnds {
     hub: Hub,
     config: BrokerConfig,
   ): Promise<OpenFrontEnd> {
-    const factory = this.#options.factories.find((candidate) => serves(candidate, protocol));
+    const factory = this.#options.factories.find((candidate) => servesProtocol(candidate, protocol));
     if (factory === undefined)
       throw new BrokerError('protocol', `listener "${name}": unknown protocol "${protocol}"`);
-    const open = await factory.create(hub, config);
-    await this.#closeWhenStopping(open.frontEnd);
-    this.#open.push(open);
-    return open;
+    const openFrontEnd = await factory.create(hub, config);
+    await this.#closeIfStopping(openFrontEnd.frontEnd);
+    this.#openFrontEnds.push(openFrontEnd);
+    return openFrontEnd;
   }
 
   #frontEndFor(protocol: string): OpenFrontEnd | undefined {
-    return this.#open.find(({ frontEnd }) => serves(frontEnd, protocol));
+    return this.#openFrontEnds.find(({ frontEnd }) => servesProtocol(frontEnd, protocol));
   }
 }
 
@@ -209,6 +209,6 @@ function listenerOptions({ advertised: _, hosts: __, ...options }: ListenerConfi
   return options;
 }
 
-function serves({ protocol, transports }: FrontEndFactory | FrontEnd, name: string): boolean {
+function servesProtocol({ protocol, transports }: FrontEndFactory | FrontEnd, name: string): boolean {
   return protocol === name || transports?.includes(name) === true;
 }

@@ -84,16 +84,16 @@ const NO_TRANSACTIONS: TransactionAdmin = {
   get: () => undefined,
   abort: async (id) => ({ error: 'unknown-transaction', message: `transactional ID "${id}" does not exist` }),
 };
-const noGroup = async (id: string): Promise<GroupError> => {
+const rejectUnknownGroup = async (id: string): Promise<GroupError> => {
   return { error: 'unknown-group', message: `group "${id}" does not exist` };
 };
 const NO_GROUPS: GroupAdmin = {
   list: () => [],
   get: () => undefined,
   offsets: () => undefined,
-  delete: noGroup,
-  deleteOffsets: noGroup,
-  commitOffsets: noGroup,
+  delete: rejectUnknownGroup,
+  deleteOffsets: rejectUnknownGroup,
+  commitOffsets: rejectUnknownGroup,
 };
 
 /** @throws StorageError, HubError or BrokerError, after closing everything it opened */
@@ -132,7 +132,7 @@ class RunningBroker implements Broker {
   #security: RunningSecurity | undefined;
   #recovery: Recovery | undefined;
   #stopping: Promise<void> | undefined;
-  #releaseSmallWrites: () => void = () => undefined;
+  #resumeMetadataWrites: () => void = () => undefined;
 
   constructor(
     config: BrokerConfig,
@@ -157,12 +157,12 @@ class RunningBroker implements Broker {
   async start(): Promise<void> {
     try {
       await this.#openHub();
-      await this.#frontEnds.start(this.#started.hub, this.#config, this.#options.alwaysOpen);
+      await this.#frontEnds.start(this.#components.hub, this.#config, this.#options.alwaysOpen);
     } finally {
-      this.#releaseSmallWrites();
+      this.#resumeMetadataWrites();
     }
     this.#state = 'started';
-    this.#log.info('started', { ...this.recovery, faults: this.#started.hub.faults().length });
+    this.#log.info('started', { ...this.recovery, faults: this.#components.hub.faults().length });
   }
 
   get config(): BrokerConfig {
@@ -181,19 +181,19 @@ class RunningBroker implements Broker {
   }
 
   get hub(): LocalHub {
-    return this.#started.hub;
+    return this.#components.hub;
   }
 
   get clusterId(): string {
-    return this.#started.store.identity.clusterId;
+    return this.#components.store.identity.clusterId;
   }
 
   get storeCounters(): StoreCounters {
-    return this.#started.store.counters;
+    return this.#components.store.counters;
   }
 
   get recovery(): Recovery {
-    return this.#started.recovery;
+    return this.#components.recovery;
   }
 
   get groups(): GroupAdmin {
@@ -212,7 +212,7 @@ class RunningBroker implements Broker {
   collect(sink: MetricSink): void {
     for (const frontEnd of this.#frontEnds.all) frontEnd.collect?.(sink);
     this.#security?.collect(sink);
-    for (const { use, bytes, bytesMax } of this.#started.store.buffers) {
+    for (const { use, bytes, bytesMax } of this.#components.store.buffers) {
       sink.add('buffer_bytes', bytes, { use });
       sink.add('buffer_bytes_max', bytesMax, { use });
     }
@@ -224,10 +224,10 @@ class RunningBroker implements Broker {
   }
 
   ready(): readonly string[] {
-    return this.#state === 'started' ? this.#started.hub.faults() : [`the hub is ${this.#state}`];
+    return this.#state === 'started' ? this.#components.hub.faults() : [`the hub is ${this.#state}`];
   }
 
-  get #started(): { readonly store: LogStore; readonly hub: LocalHub; readonly recovery: Recovery } {
+  get #components(): { readonly store: LogStore; readonly hub: LocalHub; readonly recovery: Recovery } {
     if (this.#store === undefined || this.#hub === undefined || this.#recovery === undefined) {
       throw new Error('the broker has not opened its hub yet');
     }
@@ -254,8 +254,8 @@ class RunningBroker implements Broker {
     this.#closeSteps.push({ name: 'log store', work: () => store.close() });
     const metaStore = this.#metaStore!; // set by onOwned
     this.#closeSteps.push({ name: 'meta store', work: () => metaStore.close() });
-    this.#releaseSmallWrites = store.pauseMetadataWrites();
-    const advertised = advertisedBy(this.#config.listeners);
+    this.#resumeMetadataWrites = store.pauseMetadataWrites();
+    const advertised = advertisedEndpoints(this.#config.listeners);
     const security = await openSecurity({ metaStore, ...environment }, this.#config);
     this.#closeSteps.push({ name: 'security', work: async () => security.close() });
     this.#security = security;
@@ -295,27 +295,27 @@ class RunningBroker implements Broker {
   /** Steps that can fail run first, so that they can be rolled back. */
   async #reconfigure(next: BrokerConfig): Promise<void> {
     this.#requireStarted();
-    const { hub } = this.#started;
-    const running = this.#config;
+    const { hub } = this.#components;
+    const currentConfig = this.#config;
     const applySecurity = await this.#security?.prepare(next);
-    const opened = await this.#frontEnds.openNew(hub, running, next);
+    const openedListeners = await this.#frontEnds.openNew(hub, currentConfig, next);
     try {
       const { topics, declaredTopics, listeners } = next;
-      await hub.reconfigure({ topics, declaredTopics, advertised: advertisedBy(listeners) });
+      await hub.reconfigure({ topics, declaredTopics, advertised: advertisedEndpoints(listeners) });
       this.#requireStarted();
     } catch (error) {
-      await this.#frontEnds.close(opened);
+      await this.#frontEnds.close(openedListeners);
       throw error;
     }
     applySecurity?.();
     this.#frontEnds.change(next);
     this.#config = next;
-    const kept = new Set(next.listeners.map(({ name }) => name));
-    const removed = running.listeners.filter(({ name }) => !kept.has(name));
+    const nextListenerNames = new Set(next.listeners.map(({ name }) => name));
+    const removedListeners = currentConfig.listeners.filter(({ name }) => !nextListenerNames.has(name));
     const adminNames = new Set(this.#frontEnds.admin?.listeners().map(({ name }) => name));
     // Not awaited: the reload request itself may be in flight on a removed admin listener.
-    void this.#frontEnds.close(removed.flatMap(({ name }) => (adminNames.has(name) ? [name] : [])));
-    await this.#frontEnds.close(removed.flatMap(({ name }) => (adminNames.has(name) ? [] : [name])));
+    void this.#frontEnds.close(removedListeners.flatMap(({ name }) => (adminNames.has(name) ? [name] : [])));
+    await this.#frontEnds.close(removedListeners.flatMap(({ name }) => (adminNames.has(name) ? [] : [name])));
   }
 
   #requireStarted(): void {
@@ -353,7 +353,7 @@ class RunningBroker implements Broker {
   }
 }
 
-function advertisedBy(listeners: readonly ListenerConfig[]): ReadonlyMap<string, Endpoint> {
+function advertisedEndpoints(listeners: readonly ListenerConfig[]): ReadonlyMap<string, Endpoint> {
   return new Map(
     listeners.flatMap(({ name, advertised }) => (advertised === undefined ? [] : [[name, advertised]])),
   );

@@ -182,10 +182,10 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
   },
 };
 
-const LOGGER_OF: ReadonlyMap<string, LoggerName> = new Map(
+const LOGGER_BY_EVENT: ReadonlyMap<string, LoggerName> = new Map(
   LOGGERS.flatMap((logger) => Object.keys(EVENTS[logger]).map((event) => [event, logger] as const)),
 );
 
 export function loggerOf(event: string): LoggerName {
-  return LOGGER_OF.get(event) ?? 'hub';
+  return LOGGER_BY_EVENT.get(event) ?? 'hub';
 }

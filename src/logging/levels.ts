@@ -31,11 +31,11 @@ interface TemporaryLevel {
 }
 
 export class LogLevels {
-  #configured: Level;
+  #configuredLevel: Level;
   readonly #clock: LevelClock;
   /** Run-time overrides. A temporary override takes precedence over a permanent one. */
-  readonly #permanent = new Map<LevelName, Level>();
-  readonly #temporary = new Map<LevelName, TemporaryLevel>();
+  readonly #permanentOverrides = new Map<LevelName, Level>();
+  readonly #temporaryOverrides = new Map<LevelName, TemporaryLevel>();
   /** Effective levels, cached because every event checks them. */
   readonly #ranks = new Map<LoggerName, number>();
   #lowestRank = 0;
@@ -43,7 +43,7 @@ export class LogLevels {
 
   /** @param onChange called when an override is set, is removed or expires */
   constructor(configured: Level, clock: LevelClock, onChange: (view: LevelView) => void = () => undefined) {
-    this.#configured = configured;
+    this.#configuredLevel = configured;
     this.#clock = clock;
     this.#onChange = onChange;
     this.#updateRanks();
@@ -51,24 +51,24 @@ export class LogLevels {
 
   /** A fast check of whether any logger has this level enabled. */
   isEnabledAnywhere(level: Level): boolean {
-    return rankOf(level) >= this.#lowestRank;
+    return severityRank(level) >= this.#lowestRank;
   }
 
   isEnabled(logger: LoggerName, level: Level): boolean {
-    return rankOf(level) >= (this.#ranks.get(logger) ?? 0);
+    return severityRank(level) >= (this.#ranks.get(logger) ?? 0);
   }
 
   /** Changes the configured level and keeps run-time overrides. */
   configure(level: Level): void {
-    this.#configured = level;
+    this.#configuredLevel = level;
     this.#updateRanks();
   }
 
   view(name: LevelName): LevelView {
-    const temporary = this.#temporary.get(name);
-    const level = temporary?.level ?? this.#permanent.get(name);
+    const temporary = this.#temporaryOverrides.get(name);
+    const level = temporary?.level ?? this.#permanentOverrides.get(name);
     if (level !== undefined) return { name, level, source: 'runtime', untilMs: temporary?.untilMs };
-    if (name === ROOT) return { name, level: this.#configured, source: 'config', untilMs: undefined };
+    if (name === ROOT) return { name, level: this.#configuredLevel, source: 'config', untilMs: undefined };
     const root = this.view(ROOT);
     return { name, level: root.level, source: 'root', untilMs: root.untilMs };
   }
@@ -79,24 +79,24 @@ export class LogLevels {
     if (level !== undefined && durationMs !== undefined) {
       const timer = this.#clock.setTimer(durationMs, () => {
         this.#clearTemporary(name);
-        this.#changed(name);
+        this.#notifyChange(name);
       });
-      this.#temporary.set(name, { level, untilMs: this.#clock.now() + durationMs, timer });
-    } else if (level !== undefined) this.#permanent.set(name, level);
-    else this.#permanent.delete(name);
-    return this.#changed(name);
+      this.#temporaryOverrides.set(name, { level, untilMs: this.#clock.now() + durationMs, timer });
+    } else if (level !== undefined) this.#permanentOverrides.set(name, level);
+    else this.#permanentOverrides.delete(name);
+    return this.#notifyChange(name);
   }
 
   close(): void {
-    for (const { timer } of this.#temporary.values()) timer.cancel();
+    for (const { timer } of this.#temporaryOverrides.values()) timer.cancel();
   }
 
   #clearTemporary(name: LevelName): void {
-    this.#temporary.get(name)?.timer.cancel();
-    this.#temporary.delete(name);
+    this.#temporaryOverrides.get(name)?.timer.cancel();
+    this.#temporaryOverrides.delete(name);
   }
 
-  #changed(name: LevelName): LevelView {
+  #notifyChange(name: LevelName): LevelView {
     this.#updateRanks();
     const view = this.view(name);
     this.#onChange(view);
@@ -104,11 +104,11 @@ export class LogLevels {
   }
 
   #updateRanks(): void {
-    for (const logger of LOGGERS) this.#ranks.set(logger, rankOf(this.view(logger).level));
+    for (const logger of LOGGERS) this.#ranks.set(logger, severityRank(this.view(logger).level));
     this.#lowestRank = Math.min(...this.#ranks.values());
   }
 }
 
-function rankOf(level: Level): number {
+function severityRank(level: Level): number {
   return LEVELS.indexOf(level);
 }

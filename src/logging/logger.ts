@@ -100,11 +100,12 @@ class RateLimitedLogger implements HubLogger {
   }
 
   warn(event: string, fields?: object): void {
-    if (this.#isEnabled('warn', event) && this.#admits(event, fields)) this.#logger.warn(fields ?? {}, event);
+    if (this.#isEnabled('warn', event) && this.#passesRateLimit(event, fields))
+      this.#logger.warn(fields ?? {}, event);
   }
 
   error(event: string, fields?: object): void {
-    if (this.#isEnabled('error', event) && this.#admits(event, fields))
+    if (this.#isEnabled('error', event) && this.#passesRateLimit(event, fields))
       this.#logger.error(fields ?? {}, event);
   }
 
@@ -126,11 +127,11 @@ class RateLimitedLogger implements HubLogger {
     return this.levels.isEnabledAnywhere(level) && this.levels.isEnabled(loggerOf(event), level);
   }
 
-  #admits(event: string, fields: object | undefined): boolean {
+  #passesRateLimit(event: string, fields: object | undefined): boolean {
     this.#reportSuppressed(false);
-    const admitted = this.#limit.admits(event, fields);
-    if (!admitted && this.#timer === undefined) this.#scheduleReport();
-    return admitted;
+    const isAllowed = this.#limit.admits(event, fields);
+    if (!isAllowed && this.#timer === undefined) this.#scheduleReport();
+    return isAllowed;
   }
 
   /** Reports suppressed events when their window ends, even if nothing else is logged. */
@@ -145,8 +146,8 @@ class RateLimitedLogger implements HubLogger {
     this.#timer.unref();
   }
 
-  #reportSuppressed(all: boolean): void {
-    for (const { event, count, fields } of this.#limit.takeSuppressed(all)) {
+  #reportSuppressed(includeOpenWindows: boolean): void {
+    for (const { event, count, fields } of this.#limit.takeSuppressed(includeOpenWindows)) {
       this.#logger.warn({ repeated: event, count, last: fields }, 'repeats-left-out');
     }
   }

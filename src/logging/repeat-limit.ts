@@ -19,12 +19,12 @@ export interface RepeatLimitOptions {
 interface Window {
   readonly event: string;
   readonly endsAtMs: number;
-  seen: number;
+  occurrences: number;
   suppressed: number;
   lastFields: object | undefined;
 }
 
-const OVERFLOW = 'other events';
+const OVERFLOW_EVENT_NAME = 'other events';
 
 export class RepeatLimit {
   readonly #options: RepeatLimitOptions;
@@ -36,9 +36,9 @@ export class RepeatLimit {
 
   /** Counts an occurrence and returns whether to log it. */
   admits(event: string, fields: object | undefined): boolean {
-    const window = this.#window(event);
-    window.seen++;
-    if (window.seen <= this.#options.burst) return true;
+    const window = this.#currentWindow(event);
+    window.occurrences++;
+    if (window.occurrences <= this.#options.burst) return true;
     window.suppressed++;
     window.lastFields = fields;
     return false;
@@ -53,30 +53,31 @@ export class RepeatLimit {
     return next === undefined ? undefined : Math.max(0, next - this.#options.now());
   }
 
-  /** Closes expired windows, or all windows if `all` is set, and returns their suppressed counts. */
-  takeSuppressed(all = false): Suppressed[] {
+  /** Closes expired windows, or all windows if `includeOpenWindows` is set, and returns their suppressed counts. */
+  takeSuppressed(includeOpenWindows = false): Suppressed[] {
     const now = this.#options.now();
-    const taken: Suppressed[] = [];
+    const summaries: Suppressed[] = [];
     for (const [event, window] of this.#windows) {
-      if (!all && window.endsAtMs > now) continue;
+      if (!includeOpenWindows && window.endsAtMs > now) continue;
       this.#windows.delete(event);
       if (window.suppressed > 0) {
-        taken.push({ event: window.event, count: window.suppressed, fields: window.lastFields });
+        summaries.push({ event: window.event, count: window.suppressed, fields: window.lastFields });
       }
     }
-    return taken;
+    return summaries;
   }
 
-  #window(event: string): Window {
-    const name = this.#windows.has(event) || this.#windows.size < this.#options.eventsMax ? event : OVERFLOW;
-    const open = this.#windows.get(name);
+  #currentWindow(event: string): Window {
+    const name =
+      this.#windows.has(event) || this.#windows.size < this.#options.eventsMax ? event : OVERFLOW_EVENT_NAME;
+    const existing = this.#windows.get(name);
     const now = this.#options.now();
     // An expired window keeps counting until its suppressed events have been reported.
-    if (open && (open.endsAtMs > now || open.suppressed > 0)) return open;
+    if (existing && (existing.endsAtMs > now || existing.suppressed > 0)) return existing;
     const window: Window = {
       event: name,
       endsAtMs: now + this.#options.windowMs,
-      seen: 0,
+      occurrences: 0,
       suppressed: 0,
       lastFields: undefined,
     };

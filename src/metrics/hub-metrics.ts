@@ -30,9 +30,9 @@ export async function collectHub(target: MetricsTarget, version: string, sink: M
   const { hub, startedAtMs } = target;
   sink.add('build_info', 1, { version, node_version: process.version });
   sink.add('up_seconds', Math.max(0, hub.clock.now() - startedAtMs) / 1000);
-  const faults = target.ready().length;
-  sink.add('ready', faults === 0 ? 1 : 0);
-  sink.add('faults', faults);
+  const faultCount = target.ready().length;
+  sink.add('ready', faultCount === 0 ? 1 : 0);
+  sink.add('faults', faultCount);
   for (const { protocol, name, connections, certificateExpiresAtMs } of target.listeners()) {
     sink.add('connections', connections, { protocol, listener: name });
     if (certificateExpiresAtMs !== undefined)
@@ -79,13 +79,13 @@ function collectLogs(topics: Topics, sink: MetricSink): void {
 
 function collectGroups(groups: GroupAdmin, topics: Topics, sink: MetricSink): void {
   const lags: { readonly group: string; readonly lag: number }[] = [];
-  let scanned = 0;
+  let scannedOffsets = 0;
   for (const { groupId, state } of groups.list()) {
     sink.add('groups', 1, { state });
-    if (scanned >= SCANNED_OFFSETS_MAX) continue;
+    if (scannedOffsets >= SCANNED_OFFSETS_MAX) continue;
     let lag = -1;
     for (const { topic, partition, committed } of groups.offsets(groupId) ?? []) {
-      scanned++;
+      scannedOffsets++;
       const end = topics.partition(topic, partition)?.highWatermark;
       if (end !== undefined && committed >= 0) lag = Math.max(lag, end - committed);
     }

@@ -13,7 +13,7 @@ const EVENT_LOOP_PREFIX = 'nodejs_eventloop_lag';
 export class Metrics {
   readonly #target: MetricsTarget;
   readonly #version: string;
-  readonly #process = processRegistry();
+  readonly #processRegistry = processRegistry();
 
   constructor(target: MetricsTarget, version: string) {
     this.#target = target;
@@ -23,7 +23,7 @@ export class Metrics {
   async text(): Promise<string> {
     const samples = new Samples(METRICS, PREFIX);
     await collectHub(this.#target, this.#version, samples);
-    return `${await render(METRICS, samples)}\n${await this.#process.metrics()}`;
+    return `${await render(METRICS, samples)}\n${await this.#processRegistry.metrics()}`;
   }
 
   /** Renders per-partition metrics. */
@@ -34,7 +34,7 @@ export class Metrics {
   }
 
   close(): void {
-    this.#process.clear();
+    this.#processRegistry.clear();
   }
 }
 

@@ -15,7 +15,7 @@ export class Samples implements MetricSink {
   readonly #definitions: Readonly<Record<string, MetricDefinition>>;
   readonly #prefix: string;
   /** Keyed by metric name, then by label values. */
-  readonly #numbers = new Map<string, Map<string, Sample>>();
+  readonly #scalars = new Map<string, Map<string, Sample>>();
   readonly #histograms = new Map<string, Sample[]>();
 
   constructor(definitions: Readonly<Record<string, MetricDefinition>>, prefix: string) {
@@ -26,8 +26,8 @@ export class Samples implements MetricSink {
   add(name: string, value: number, rawLabels: MetricLabels = {}): void {
     const labels = escapeLabels(rawLabels);
     this.#check(name, labels, false);
-    const samples = this.#numbers.get(name) ?? new Map<string, Sample>();
-    this.#numbers.set(name, samples);
+    const samples = this.#scalars.get(name) ?? new Map<string, Sample>();
+    this.#scalars.set(name, samples);
     const key = Object.values(labels).join('\n');
     const existing = samples.get(key);
     if (existing === undefined) samples.set(key, { labels, value });
@@ -54,7 +54,7 @@ export class Samples implements MetricSink {
   }
 
   of(name: string): readonly Sample[] {
-    return this.#histograms.get(name) ?? [...(this.#numbers.get(name)?.values() ?? [])];
+    return this.#histograms.get(name) ?? [...(this.#scalars.get(name)?.values() ?? [])];
   }
 
   #check(name: string, labels: MetricLabels, isHistogram: boolean): void {

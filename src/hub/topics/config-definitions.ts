@@ -141,16 +141,21 @@ export const DEFINITION_BY_NAME: ReadonlyMap<string, ConfigDefinition> = new Map
   [...DEFINITIONS, ...HIDDEN_DEFINITIONS].map((definition) => [definition.name, definition]),
 );
 
-type Type = Pick<ConfigDefinition, 'type' | 'check'>;
+type ConfigType = Pick<ConfigDefinition, 'type' | 'check'>;
 
-function honoured(name: string, type: Type, defaultValue: string, documentation: string[]): ConfigDefinition {
+function honoured(
+  name: string,
+  type: ConfigType,
+  defaultValue: string,
+  documentation: string[],
+): ConfigDefinition {
   const text = documentation.join(' ');
   return { name, ...type, default: defaultValue, honoured: true, equivalentValues: [], documentation: text };
 }
 
 function ignored(
   name: string,
-  type: Type,
+  type: ConfigType,
   defaultValue: string,
   documentation: string[],
   ...equivalentValues: string[]
@@ -159,11 +164,11 @@ function ignored(
   return { name, ...type, default: defaultValue, honoured: false, equivalentValues, documentation: text };
 }
 
-function int(min: bigint, max: bigint): Type {
+function int(min: bigint, max: bigint): ConfigType {
   return { type: 'int', check: integer(min, max) };
 }
 
-function long(min: bigint, max: bigint): Type {
+function long(min: bigint, max: bigint): ConfigType {
   return { type: 'long', check: integer(min, max) };
 }
 
@@ -178,7 +183,7 @@ function integer(min: bigint, max: bigint): ConfigDefinition['check'] {
   };
 }
 
-function oneOf(...values: string[]): Type {
+function oneOf(...values: string[]): ConfigType {
   return {
     type: 'string',
     check: (value) => (values.includes(value.trim()) ? undefined : `one of ${values.join(', ')}`),
@@ -186,7 +191,7 @@ function oneOf(...values: string[]): Type {
 }
 
 /** Accepts any subset of the values, in any order. */
-function list(...values: string[]): Type {
+function list(...values: string[]): ConfigType {
   return {
     type: 'list',
     check: (value) =>
@@ -194,7 +199,7 @@ function list(...values: string[]): Type {
   };
 }
 
-function replicaList(): Type {
+function replicaList(): ConfigType {
   return {
     type: 'list',
     check: (value) =>
@@ -204,7 +209,7 @@ function replicaList(): Type {
   };
 }
 
-function gzipLevel(): Type {
+function gzipLevel(): ConfigType {
   const check = integer(-1n, 9n);
   return {
     type: 'int',
@@ -214,7 +219,7 @@ function gzipLevel(): Type {
 }
 
 /** A switch for a feature that Kafka also refuses to enable unless the broker provides it. */
-function alwaysFalse(reason: string): Type {
+function alwaysFalse(reason: string): ConfigType {
   return {
     type: 'boolean',
     check: (value) => (/^false$/i.test(value.trim()) ? undefined : `false (${reason})`),
@@ -226,14 +231,14 @@ export function itemsOf(value: string): string[] {
   return value.trim() === '' ? [] : value.split(',').map((item) => item.trim());
 }
 
-function boolean(): Type {
+function boolean(): ConfigType {
   return {
     type: 'boolean',
     check: (value) => (/^(true|false)$/i.test(value.trim()) ? undefined : 'true or false'),
   };
 }
 
-function ratio(): Type {
+function ratio(): ConfigType {
   return {
     type: 'double',
     check: (value) => {

@@ -53,9 +53,9 @@ function matchesDefault(
 /** Returns an error message if effective values conflict. All entries must have passed {@link checkTopicConfig}. */
 export function checkConfigConflicts(topic: ConfigValues, defaults: ConfigValues): string | undefined {
   // BigInt, because doubles cannot distinguish values near Long.MAX_VALUE.
-  const lagOf = (name: string) => BigInt(valueInEffect(name, topic, defaults));
-  const min = lagOf('min.compaction.lag.ms');
-  const max = lagOf('max.compaction.lag.ms');
+  const lagMs = (name: string) => BigInt(valueInEffect(name, topic, defaults));
+  const min = lagMs('min.compaction.lag.ms');
+  const max = lagMs('max.compaction.lag.ms');
   if (min <= max) return undefined;
   return `topic config "min.compaction.lag.ms" (${min}) must not be above "max.compaction.lag.ms" (${max})`;
 }
@@ -70,98 +70,100 @@ export function changedConfig(
   changes: readonly TopicConfigChange[],
 ): { readonly config: ConfigValues } | { readonly problem: string } {
   // A Map, because unvalidated names such as `__proto__` are unsafe as object keys.
-  const changed = new Map(Object.entries(topic));
+  const overrides = new Map(Object.entries(topic));
   for (const { name, operation, value } of changes) {
     if (operation === 'delete') {
-      changed.delete(name);
+      overrides.delete(name);
     } else if (operation === 'set') {
-      changed.set(name, value);
+      overrides.set(name, value);
     } else {
       const definition = DEFINITION_BY_NAME.get(name);
       if (definition === undefined) return { problem: `unknown topic config "${name}"` };
       if (definition.type !== 'list')
         return { problem: `cannot append to or subtract from topic config "${name}": it is not a list` };
-      const items = itemsOf(changed.get(name) ?? valueInEffect(name, {}, defaults));
-      const combined = (operation === 'append' ? appended : subtracted)(items, itemsOf(value));
-      changed.set(name, combined.join(','));
+      const items = itemsOf(overrides.get(name) ?? valueInEffect(name, {}, defaults));
+      const combined = (operation === 'append' ? appendItems : subtractItems)(items, itemsOf(value));
+      overrides.set(name, combined.join(','));
     }
   }
-  const config = Object.fromEntries(changed);
+  const config = Object.fromEntries(overrides);
   const problem = checkTopicConfig(config) ?? checkConfigConflicts(config, defaults);
   return problem === undefined ? { config } : { problem };
 }
 
-function appended(items: readonly string[], added: readonly string[]): readonly string[] {
+function appendItems(items: readonly string[], added: readonly string[]): readonly string[] {
   return [...new Set([...items, ...added])];
 }
 
-function subtracted(items: readonly string[], removed: readonly string[]): readonly string[] {
+function subtractItems(items: readonly string[], removed: readonly string[]): readonly string[] {
   return items.filter((item) => !removed.includes(item));
 }
 
 /** Describes every config with its effective value. */
 export function describeTopicConfig(topic: ConfigValues, defaults: ConfigValues): TopicConfigEntry[] {
-  const hidden = HIDDEN_DEFINITIONS.filter(({ name }) => Object.hasOwn(topic, name));
-  return [...DEFINITIONS, ...hidden].map(({ name, type, default: defaultValue, documentation, honoured }) => {
-    // A configured value that equals the built-in default is reported as the default.
-    const configured = Object.hasOwn(defaults, name) ? defaults[name]?.trim() : undefined;
-    const hubValue = configured === defaultValue ? undefined : configured;
-    const isOverridden = Object.hasOwn(topic, name);
-    return {
-      name,
-      type,
-      documentation,
-      defaultValue,
-      hubValue,
-      hasEffect: honoured,
-      value: valueInEffect(name, topic, defaults),
-      source: isOverridden ? 'topic' : hubValue === undefined ? 'default' : 'hub',
-    };
-  });
+  const hiddenDefinitions = HIDDEN_DEFINITIONS.filter(({ name }) => Object.hasOwn(topic, name));
+  return [...DEFINITIONS, ...hiddenDefinitions].map(
+    ({ name, type, default: defaultValue, documentation, honoured }) => {
+      // A configured value that equals the built-in default is reported as the default.
+      const configured = Object.hasOwn(defaults, name) ? defaults[name]?.trim() : undefined;
+      const hubValue = configured === defaultValue ? undefined : configured;
+      const isOverridden = Object.hasOwn(topic, name);
+      return {
+        name,
+        type,
+        documentation,
+        defaultValue,
+        hubValue,
+        hasEffect: honoured,
+        value: valueInEffect(name, topic, defaults),
+        source: isOverridden ? 'topic' : hubValue === undefined ? 'default' : 'hub',
+      };
+    },
+  );
 }
 
 /** Resolves validated configs. Precedence: topic override, hub default, built-in default. */
 export function effectiveTopicConfig(topic: ConfigValues, defaults: ConfigValues): TopicConfig {
-  const inEffect = (name: string) => valueInEffect(name, topic, defaults);
+  const effectiveValue = (name: string) => valueInEffect(name, topic, defaults);
   return {
-    cleanupPolicy: cleanupPolicyOf(inEffect('cleanup.policy')),
-    maxMessageBytes: Number(inEffect('max.message.bytes')),
+    cleanupPolicy: parseCleanupPolicy(effectiveValue('cleanup.policy')),
+    maxMessageBytes: Number(effectiveValue('max.message.bytes')),
     messageTimestampType:
-      inEffect('message.timestamp.type') === 'LogAppendTime' ? 'LogAppendTime' : 'CreateTime',
-    messageTimestampBeforeMaxMs: limitOf(inEffect('message.timestamp.before.max.ms')),
-    messageTimestampAfterMaxMs: limitOf(inEffect('message.timestamp.after.max.ms')),
-    minInsyncReplicas: Math.min(Number(inEffect('min.insync.replicas')), REPLICA_COUNT),
+      effectiveValue('message.timestamp.type') === 'LogAppendTime' ? 'LogAppendTime' : 'CreateTime',
+    messageTimestampBeforeMaxMs: parseLimit(effectiveValue('message.timestamp.before.max.ms')),
+    messageTimestampAfterMaxMs: parseLimit(effectiveValue('message.timestamp.after.max.ms')),
+    minInsyncReplicas: Math.min(Number(effectiveValue('min.insync.replicas')), REPLICA_COUNT),
   };
 }
 
 /** Like {@link effectiveTopicConfig}, for the storage layer's settings. */
 export function logConfigOf(topic: ConfigValues, defaults: ConfigValues): LogConfig {
-  const inEffect = (name: string) => valueInEffect(name, topic, defaults);
-  const policy = cleanupPolicyOf(inEffect('cleanup.policy'));
+  const effectiveValue = (name: string) => valueInEffect(name, topic, defaults);
+  const policy = parseCleanupPolicy(effectiveValue('cleanup.policy'));
   return {
-    segmentBytes: Number(inEffect('segment.bytes')),
-    segmentMs: limitOf(inEffect('segment.ms')),
-    indexBytesMax: Number(inEffect('segment.index.bytes')),
-    flushMessages: limitOf(inEffect('flush.messages')),
-    flushMs: limitOf(inEffect('flush.ms')),
+    segmentBytes: Number(effectiveValue('segment.bytes')),
+    segmentMs: parseLimit(effectiveValue('segment.ms')),
+    indexBytesMax: Number(effectiveValue('segment.index.bytes')),
+    flushMessages: parseLimit(effectiveValue('flush.messages')),
+    flushMs: parseLimit(effectiveValue('flush.ms')),
     deletes: policy === 'delete' || policy === 'compact,delete',
-    retentionMs: limitOf(inEffect('retention.ms')),
-    retentionBytes: limitOf(inEffect('retention.bytes')),
+    retentionMs: parseLimit(effectiveValue('retention.ms')),
+    retentionBytes: parseLimit(effectiveValue('retention.bytes')),
     compacts: policy === 'compact' || policy === 'compact,delete',
-    minCleanableDirtyRatio: Number(inEffect('min.cleanable.dirty.ratio')),
-    minCompactionLagMs: limitOf(inEffect('min.compaction.lag.ms')),
-    maxCompactionLagMs: limitOf(inEffect('max.compaction.lag.ms')),
-    deleteRetentionMs: limitOf(inEffect('delete.retention.ms')),
+    minCleanableDirtyRatio: Number(effectiveValue('min.cleanable.dirty.ratio')),
+    minCompactionLagMs: parseLimit(effectiveValue('min.compaction.lag.ms')),
+    maxCompactionLagMs: parseLimit(effectiveValue('max.compaction.lag.ms')),
+    deleteRetentionMs: parseLimit(effectiveValue('delete.retention.ms')),
   };
 }
 
 /** Long.MAX_VALUE and negative values mean "unlimited". */
-function limitOf(value: string): number {
+function parseLimit(value: string): number {
   const number = Number(value);
   return number < 0 || number >= LONG_MAX_NUMBER ? Number.POSITIVE_INFINITY : number;
 }
 
-function cleanupPolicyOf(value: string): TopicConfig['cleanupPolicy'] {
+function parseCleanupPolicy(value: string): TopicConfig['cleanupPolicy'] {
   const policies = new Set(itemsOf(value));
   if (!policies.has('compact')) return policies.has('delete') ? 'delete' : 'none';
   return policies.has('delete') ? 'compact,delete' : 'compact';

@@ -7,28 +7,28 @@ export class DeclaredTopics {
   #byName: ReadonlyMap<string, DeclaredTopic>;
 
   constructor(declared: readonly DeclaredTopic[]) {
-    this.#byName = byName(declared);
+    this.#byName = indexByName(declared);
   }
 
   replace(declared: readonly DeclaredTopic[]): void {
-    this.#byName = byName(declared);
+    this.#byName = indexByName(declared);
   }
 
   /** The `file:line` of the topic's declaration. */
   at(name: string): string | undefined {
     const declared = this.#byName.get(name);
-    return declared && locationOf(declared);
+    return declared && declarationLocation(declared);
   }
 
   checkDeletion(name: string): TopicError | undefined {
     const declared = this.#byName.get(name);
-    return declared && declaredError(name, 'is declared', locationOf(declared), 'remove it');
+    return declared && declaredError(name, 'is declared', declarationLocation(declared), 'remove it');
   }
 
   checkAddPartitions(name: string): TopicError | undefined {
     const declared = this.#byName.get(name);
     if (declared === undefined || declared.partitions === -1) return undefined;
-    const location = declared.origin?.partitions ?? locationOf(declared);
+    const location = declared.origin?.partitions ?? declarationLocation(declared);
     return declaredError(name, `has ${declared.partitions} partitions declared`, location, 'change it');
   }
 
@@ -38,7 +38,7 @@ export class DeclaredTopics {
     if (declared === undefined) return undefined;
     for (const [key, value] of Object.entries(declared.config)) {
       if (Object.hasOwn(config, key) && config[key] === value) continue;
-      const location = declared.origin?.config[key] ?? locationOf(declared);
+      const location = declared.origin?.config[key] ?? declarationLocation(declared);
       return declaredError(name, `has ${key}=${value} declared`, location, 'change it');
     }
     return undefined;
@@ -57,11 +57,11 @@ export function missingConfig(
   );
 }
 
-function byName(declared: readonly DeclaredTopic[]): ReadonlyMap<string, DeclaredTopic> {
+function indexByName(declared: readonly DeclaredTopic[]): ReadonlyMap<string, DeclaredTopic> {
   return new Map(declared.map((topic) => [topic.name, topic]));
 }
 
-function locationOf({ origin }: DeclaredTopic): string {
+function declarationLocation({ origin }: DeclaredTopic): string {
   return origin?.topic ?? 'the configuration';
 }
 

@@ -18,7 +18,7 @@ export interface FoundTopic {
 }
 
 /** The default retention would delete live records of a formerly compacted topic. */
-const KEEP_ALL: TopicRecord['config'] = { 'retention.ms': '-1', 'retention.bytes': '-1' };
+const UNLIMITED_RETENTION: TopicRecord['config'] = { 'retention.ms': '-1', 'retention.bytes': '-1' };
 
 /** Prefix of the aedes store's internal topics. */
 const AEDES_PREFIX = '__aedes_';
@@ -42,7 +42,7 @@ export async function rebuildTopics(
       topicId,
       state: 'live' as const,
       internal,
-      config: internal ? STATE_TOPIC_CONFIG : KEEP_ALL,
+      config: internal ? STATE_TOPIC_CONFIG : UNLIMITED_RETENTION,
       logIds: Array.from({ length: partitions }, () => nextLogId++),
     };
     return { key: topicKeyOf(name), value: record };

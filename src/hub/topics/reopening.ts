@@ -17,11 +17,11 @@ interface ReopeningOptions {
 export class PartitionReopener {
   readonly #options: ReopeningOptions;
   /** Partitions waiting for free space. */
-  readonly #waiting = new Set<HubPartition>();
+  readonly #waitingPartitions = new Set<HubPartition>();
   #timer: Timer | undefined;
   #delayMs = REOPENING_DELAY_MIN_MS;
-  #running = false;
-  #closed = false;
+  #isRunning = false;
+  #isClosed = false;
 
   constructor(options: ReopeningOptions) {
     this.#options = options;
@@ -31,35 +31,36 @@ export class PartitionReopener {
   onLogFailed(partition: HubPartition): void {
     const cause = partition.log?.failed?.cause;
     if (!(cause instanceof StorageError) || cause.code !== 'disk-full') return;
-    this.#waiting.add(partition);
+    this.#waitingPartitions.add(partition);
     this.#schedule();
   }
 
   /** Reopens a failed partition regardless of the cause. Returns whether it accepts appends. */
   async reopen(partition: HubPartition): Promise<boolean> {
     await this.#reopenAll([partition]);
-    this.#waiting.delete(partition);
+    this.#waitingPartitions.delete(partition);
     return partition.log !== undefined && partition.log.failed === undefined;
   }
 
   close(): void {
-    this.#closed = true;
+    this.#isClosed = true;
     this.#timer?.cancel();
-    this.#waiting.clear();
+    this.#waitingPartitions.clear();
   }
 
   #schedule(): void {
-    if (this.#closed || this.#running || this.#timer !== undefined || this.#waiting.size === 0) return;
+    if (this.#isClosed || this.#isRunning || this.#timer !== undefined || this.#waitingPartitions.size === 0)
+      return;
     this.#timer = this.#options.clock.setTimer(this.#delayMs, () => {
       this.#timer = undefined;
-      void this.#run(); // never rejects
+      void this.#attemptReopen(); // never rejects
     });
   }
 
-  async #run(): Promise<void> {
-    this.#running = true;
+  async #attemptReopen(): Promise<void> {
+    this.#isRunning = true;
     if (await this.#hasFreeSpace()) await this.#reopenWaiting();
-    this.#running = false;
+    this.#isRunning = false;
     this.#schedule();
   }
 
@@ -71,12 +72,12 @@ export class PartitionReopener {
   }
 
   async #reopenWaiting(): Promise<void> {
-    await this.#reopenAll([...this.#waiting]);
-    for (const partition of this.#waiting) {
-      if (partition.deleted || partition.log?.failed === undefined) this.#waiting.delete(partition);
+    await this.#reopenAll([...this.#waitingPartitions]);
+    for (const partition of this.#waitingPartitions) {
+      if (partition.deleted || partition.log?.failed === undefined) this.#waitingPartitions.delete(partition);
     }
     // Back off, because every attempt increments the leader epoch and the failure may be permanent.
-    const isDone = this.#waiting.size === 0;
+    const isDone = this.#waitingPartitions.size === 0;
     this.#delayMs = isDone ? REOPENING_DELAY_MIN_MS : Math.min(2 * this.#delayMs, REOPENING_DELAY_MAX_MS);
   }
 
@@ -89,12 +90,12 @@ export class PartitionReopener {
       if (group === undefined) byTopic.set(partition.topicId, [partition]);
       else group.push(partition);
     }
-    for (const [topicId, onLogFailed] of byTopic) {
-      if (this.#closed) return;
+    for (const [topicId, failedPartitions] of byTopic) {
+      if (this.#isClosed) return;
       try {
-        await topics.reopen(topicId, onLogFailed);
+        await topics.reopen(topicId, failedPartitions);
       } catch (error) {
-        log.error('partitions-not-reopened', { partitions: onLogFailed.map(({ name }) => name), error });
+        log.error('partitions-not-reopened', { partitions: failedPartitions.map(({ name }) => name), error });
       }
     }
   }

@@ -47,19 +47,19 @@ export class TopicStore {
    * read or the epochs cannot be stored, since appending would then be unsafe.
    */
   async load(): Promise<readonly HubTopic[]> {
-    const stored = (await this.#options.metaStore.list(TOPIC_PREFIX)).map(readTopicEntry);
-    if (stored.length === 0) {
+    const storedTopics = (await this.#options.metaStore.list(TOPIC_PREFIX)).map(readTopicEntry);
+    if (storedTopics.length === 0) {
       const { store } = this.#options;
       checkForLostMeta(store.directory, await store.topicsOnDisk());
     }
-    const deleting = stored.filter(({ record }) => record.state === 'deleting');
-    await mapConcurrently(deleting, PARTITION_OPEN_CONCURRENCY, async ({ name, record }) => {
+    const deletingTopics = storedTopics.filter(({ record }) => record.state === 'deleting');
+    await mapConcurrently(deletingTopics, PARTITION_OPEN_CONCURRENCY, async ({ name, record }) => {
       await this.finishDeletion(name, record);
     });
-    const live = stored.filter(({ record }) => record.state === 'live');
-    const topics = await this.#raiseEpochs(live);
+    const liveTopics = storedTopics.filter(({ record }) => record.state === 'live');
+    const topics = await this.#incrementAllEpochs(liveTopics);
     await this.#openAll(topics);
-    await this.#reportUnknownTopics(new Set(stored.map(({ name }) => name)));
+    await this.#reportUnknownTopics(new Set(storedTopics.map(({ name }) => name)));
     return topics;
   }
 
@@ -73,7 +73,7 @@ export class TopicStore {
         { key: leadersKeyOf(record.topicId), value: leaders },
       ],
     });
-    if (result.outcome !== 'applied') return topicErrorOf(result, `create topic ${name}`);
+    if (result.outcome !== 'applied') return toTopicError(result, `create topic ${name}`);
     const topic = buildHubTopic(name, result.revision, record, leaders.map(epochOf), this.#options);
     await this.#openAll([topic]);
     const unopened = topic.partitions.find((partition) => partition.log === undefined);
@@ -94,7 +94,7 @@ export class TopicStore {
       if: [{ key: topicKeyOf(name), revision }],
       put: [{ key: topicKeyOf(name), value: { ...record, state: 'deleting' } satisfies TopicRecord }],
     });
-    if (result.outcome !== 'applied') return topicErrorOf(result, `delete topic ${name}`);
+    if (result.outcome !== 'applied') return toTopicError(result, `delete topic ${name}`);
     for (const partition of partitions) partition.markDeleted();
     return undefined;
   }
@@ -109,7 +109,7 @@ export class TopicStore {
       return { error: 'storage', message: `the files of topic ${name} could not be deleted` };
     }
     const result = await metaStore.transact({ delete: [topicKeyOf(name), leadersKeyOf(record.topicId)] });
-    return result.outcome === 'applied' ? undefined : topicErrorOf(result, `delete topic ${name}`);
+    return result.outcome === 'applied' ? undefined : toTopicError(result, `delete topic ${name}`);
   }
 
   /** Stores new config overrides and applies them to the open logs. */
@@ -119,10 +119,10 @@ export class TopicStore {
       if: [{ key: topicKeyOf(topic.name), revision: topic.revision }],
       put: [{ key: topicKeyOf(topic.name), value: record }],
     });
-    if (result.outcome !== 'applied') return topicErrorOf(result, `configure topic ${topic.name}`);
-    const configured = reconfiguredTopic(topic, result.revision, record, this.#options);
-    for (const { log } of configured.partitions) log?.setConfig(configured.logConfig);
-    return configured;
+    if (result.outcome !== 'applied') return toTopicError(result, `configure topic ${topic.name}`);
+    const updatedTopic = reconfiguredTopic(topic, result.revision, record, this.#options);
+    for (const { log } of updatedTopic.partitions) log?.setConfig(updatedTopic.logConfig);
+    return updatedTopic;
   }
 
   /**
@@ -152,15 +152,15 @@ export class TopicStore {
         { key, value: leaders },
       ],
     });
-    if (result.outcome !== 'applied') return topicErrorOf(result, `add partitions to topic ${name}`);
+    if (result.outcome !== 'applied') return toTopicError(result, `add partitions to topic ${name}`);
     const { revision } = result;
     const epochs = leaders.map(epochOf);
-    const extended = buildHubTopic(name, revision, record, epochs, this.#options, topic.partitions);
-    const added = extended.partitions.slice(topic.partitions.length);
-    await mapConcurrently(added, PARTITION_OPEN_CONCURRENCY, (partition) =>
-      this.#open(extended, partition, 0),
+    const extendedTopic = buildHubTopic(name, revision, record, epochs, this.#options, topic.partitions);
+    const newPartitions = extendedTopic.partitions.slice(topic.partitions.length);
+    await mapConcurrently(newPartitions, PARTITION_OPEN_CONCURRENCY, (partition) =>
+      this.#open(extendedTopic, partition, 0),
     );
-    return extended;
+    return extendedTopic;
   }
 
   /** Returns the topic's record if its deletion is unfinished. */
@@ -180,12 +180,12 @@ export class TopicStore {
    */
   async reopen(topic: HubTopic, partitions: readonly HubPartition[]): Promise<void> {
     const { store, log } = this.#options;
-    const failed = partitions.filter(
+    const failedPartitions = partitions.filter(
       ({ deleted, log }) => !deleted && (log === undefined || log.failed !== undefined),
     );
-    if (failed.length === 0) return;
-    const leaderEpochs = await this.#raiseEpochsOf(topic, failed);
-    await mapConcurrently(failed, PARTITION_OPEN_CONCURRENCY, async (partition) => {
+    if (failedPartitions.length === 0) return;
+    const leaderEpochs = await this.#incrementPartitionEpochs(topic, failedPartitions);
+    await mapConcurrently(failedPartitions, PARTITION_OPEN_CONCURRENCY, async (partition) => {
       try {
         if (partition.log !== undefined) await store.closePartition(partition.log);
       } catch (error) {
@@ -202,28 +202,31 @@ export class TopicStore {
   }
 
   /** Increments the epochs of `partitions` and returns the epochs of all the topic's partitions. */
-  async #raiseEpochsOf(topic: HubTopic, partitions: readonly HubPartition[]): Promise<readonly number[]> {
+  async #incrementPartitionEpochs(
+    topic: HubTopic,
+    partitions: readonly HubPartition[],
+  ): Promise<readonly number[]> {
     const { metaStore, nodeId } = this.#options;
     const key = leadersKeyOf(topic.topicId);
     const entry = await metaStore.get(key);
-    const raised = topic.partitions.map((handle): Leadership => {
+    const newLeaders = topic.partitions.map((handle): Leadership => {
       const before = entry === undefined ? undefined : readLeadersEntry(entry)[handle.partition];
       const leaderEpoch = Math.max(before?.leaderEpoch ?? 0, handle.leaderEpoch);
       return { nodeId, leaderEpoch: partitions.includes(handle) ? leaderEpoch + 1 : leaderEpoch };
     });
     const condition =
       entry === undefined ? { key, absent: true as const } : { key, revision: entry.revision };
-    const result = await metaStore.transact({ if: [condition], put: [{ key, value: raised }] });
+    const result = await metaStore.transact({ if: [condition], put: [{ key, value: newLeaders }] });
     if (result.outcome === 'unknown') throw result.cause;
     if (result.outcome === 'refused')
       throw new Error(`leader epochs of topic "${topic.name}" were modified concurrently`);
-    return raised.map(epochOf);
+    return newLeaders.map(epochOf);
   }
 
-  async #reportUnknownTopics(known: ReadonlySet<string>): Promise<void> {
+  async #reportUnknownTopics(knownNames: ReadonlySet<string>): Promise<void> {
     const { store, log } = this.#options;
     for (const topic of await store.topicsOnDisk()) {
-      if (!known.has(topic))
+      if (!knownNames.has(topic))
         log.error('topic-unknown', {
           topic,
           reason: 'the topic has files on disk but no metadata',
@@ -231,34 +234,37 @@ export class TopicStore {
     }
   }
 
-  async #raiseEpochs(stored: readonly StoredTopic[]): Promise<readonly HubTopic[]> {
+  async #incrementAllEpochs(storedTopics: readonly StoredTopic[]): Promise<readonly HubTopic[]> {
     const { metaStore, nodeId } = this.#options;
-    if (stored.length === 0) return [];
-    const storedLeaders = await this.#storedLeaders();
-    const diskEpochs = await this.#diskEpochs(stored);
-    const raised = stored.map(({ record }, index): readonly Leadership[] => {
+    if (storedTopics.length === 0) return [];
+    const storedLeaders = await this.#readLeaders();
+    const diskEpochs = await this.#readDiskEpochs(storedTopics);
+    const newLeaders = storedTopics.map(({ record }, index): readonly Leadership[] => {
       const before = storedLeaders.get(leadersKeyOf(record.topicId))?.leaders;
-      const epochOfPartition = (partition: number) =>
+      const nextEpoch = (partition: number) =>
         Math.max(before?.[partition]?.leaderEpoch ?? 0, diskEpochs[index]![partition]!) + 1;
-      return record.logIds.map((_, partition) => ({ nodeId, leaderEpoch: epochOfPartition(partition) }));
+      return record.logIds.map((_, partition) => ({ nodeId, leaderEpoch: nextEpoch(partition) }));
     });
     const result = await metaStore.transact({
-      if: stored.map(({ record }) => {
+      if: storedTopics.map(({ record }) => {
         const key = leadersKeyOf(record.topicId);
         const revision = storedLeaders.get(key)?.revision;
         return revision === undefined ? { key, absent: true } : { key, revision };
       }),
-      put: stored.map(({ record }, index) => ({ key: leadersKeyOf(record.topicId), value: raised[index] })),
+      put: storedTopics.map(({ record }, index) => ({
+        key: leadersKeyOf(record.topicId),
+        value: newLeaders[index],
+      })),
     });
     if (result.outcome === 'unknown') throw result.cause;
     if (result.outcome === 'refused')
       throw new Error(`leader epochs were modified concurrently: ${result.key}`);
-    return stored.map(({ name, revision, record }, index) =>
-      buildHubTopic(name, revision, record, raised[index]!.map(epochOf), this.#options),
+    return storedTopics.map(({ name, revision, record }, index) =>
+      buildHubTopic(name, revision, record, newLeaders[index]!.map(epochOf), this.#options),
     );
   }
 
-  async #storedLeaders(): Promise<ReadonlyMap<string, StoredLeaders>> {
+  async #readLeaders(): Promise<ReadonlyMap<string, StoredLeaders>> {
     const entries = await this.#options.metaStore.list(LEADERS_PREFIX);
     return new Map(
       entries.map((entry) => [entry.key, { revision: entry.revision, leaders: readLeadersEntry(entry) }]),
@@ -266,26 +272,36 @@ export class TopicStore {
   }
 
   /** The highest leader epoch on disk, by topic and partition. */
-  async #diskEpochs(stored: readonly StoredTopic[]): Promise<readonly (readonly number[])[]> {
+  async #readDiskEpochs(storedTopics: readonly StoredTopic[]): Promise<readonly (readonly number[])[]> {
     const { store, log } = this.#options;
-    const epochs = stored.map(({ record }) => record.logIds.map(() => 0));
-    const all = stored.flatMap((topic, index) =>
+    const epochs = storedTopics.map(({ record }) => record.logIds.map(() => 0));
+    const topicPartitions = storedTopics.flatMap((topic, index) =>
       topic.record.logIds.map((_, partition) => ({ topic, index, partition })),
     );
-    await mapConcurrently(all, PARTITION_OPEN_CONCURRENCY, async ({ topic, index, partition }) => {
-      try {
-        epochs[index]![partition] = await store.diskLeaderEpoch(topic.name, topic.record.topicId, partition);
-      } catch (error) {
-        // If the resulting epoch is too low, opening the log fails and reports it.
-        log.warn('disk-epoch-unknown', { partition: `${topic.name}-${partition}`, error });
-      }
-    });
+    await mapConcurrently(
+      topicPartitions,
+      PARTITION_OPEN_CONCURRENCY,
+      async ({ topic, index, partition }) => {
+        try {
+          epochs[index]![partition] = await store.diskLeaderEpoch(
+            topic.name,
+            topic.record.topicId,
+            partition,
+          );
+        } catch (error) {
+          // If the resulting epoch is too low, opening the log fails and reports it.
+          log.warn('disk-epoch-unknown', { partition: `${topic.name}-${partition}`, error });
+        }
+      },
+    );
     return epochs;
   }
 
   async #openAll(topics: readonly HubTopic[]): Promise<void> {
-    const all = topics.flatMap((topic) => topic.partitions.map((partition) => ({ topic, partition })));
-    await mapConcurrently(all, PARTITION_OPEN_CONCURRENCY, ({ topic, partition }) =>
+    const topicPartitions = topics.flatMap((topic) =>
+      topic.partitions.map((partition) => ({ topic, partition })),
+    );
+    await mapConcurrently(topicPartitions, PARTITION_OPEN_CONCURRENCY, ({ topic, partition }) =>
       this.#open(topic, partition, partition.leaderEpoch),
     );
   }
@@ -319,7 +335,7 @@ function asStorageError(error: unknown): StorageError {
   return error instanceof StorageError ? error : new StorageError('io', 'unexpected error', error);
 }
 
-function topicErrorOf(result: Exclude<TransactResult, { outcome: 'applied' }>, action: string): TopicError {
+function toTopicError(result: Exclude<TransactResult, { outcome: 'applied' }>, action: string): TopicError {
   if (result.outcome === 'refused') {
     return { error: 'conflict', message: `could not ${action}: it was modified concurrently` };
   }

@@ -38,7 +38,7 @@ export function buildHubTopic(
       existing[partition] ??
       new HubPartition({ topic: name, topicId, partition, leaderEpoch, internal, clock, log }),
   );
-  return { name, topicId, internal, partitions, record, revision, ...configsOf(record, defaultConfig) };
+  return { name, topicId, internal, partitions, record, revision, ...resolveConfigs(record, defaultConfig) };
 }
 
 export function reconfiguredTopic(
@@ -47,10 +47,10 @@ export function reconfiguredTopic(
   record: TopicRecord,
   { defaultConfig }: HubTopicContext,
 ): HubTopic {
-  return { ...topic, revision, record, ...configsOf(record, defaultConfig) };
+  return { ...topic, revision, record, ...resolveConfigs(record, defaultConfig) };
 }
 
-function configsOf(
+function resolveConfigs(
   { config, internal }: TopicRecord,
   defaultConfig: Readonly<Record<string, string>>,
 ): Pick<HubTopic, 'config' | 'logConfig'> {

@@ -43,7 +43,7 @@ interface TopicsOptions extends HubTopicContext {
 type AlterOptions = NonNullable<Parameters<Topics['alterConfig']>[2]>;
 
 /** A create request that has passed the checks that need no lock. */
-interface Plan {
+interface CreationPlan {
   readonly name: string;
   readonly partitions: number;
   readonly config: Readonly<Record<string, string>>;
@@ -59,7 +59,7 @@ export class HubTopics implements Topics {
   /** Keyed by collision key. */
   readonly #locks = new KeyedMutex();
   /** Auto-creations in progress, by topic name. */
-  readonly #autoCreating = new Map<string, Promise<TopicView | TopicError>>();
+  readonly #pendingAutoCreations = new Map<string, Promise<TopicView | TopicError>>();
 
   constructor(options: TopicsOptions, loaded: readonly HubTopic[]) {
     this.#options = options;
@@ -114,8 +114,8 @@ export class HubTopics implements Topics {
     return this.#locks.run(collisionKeyOf(name), async () => {
       const topic = this.#userTopic(name);
       if ('error' in topic) return topic;
-      const declared = this.#options.declared.checkDeletion(name);
-      if (declared !== undefined) return declared;
+      const rejection = this.#options.declared.checkDeletion(name);
+      if (rejection !== undefined) return rejection;
       const error = await this.#options.topicStore.markDeleting(topic);
       if (error !== undefined) return error;
       this.#registry.remove(topic);
@@ -126,12 +126,12 @@ export class HubTopics implements Topics {
   ensure(name: string): Promise<TopicView | TopicError> {
     const existing = this.#registry.get(name);
     if (existing?.internal === false) return Promise.resolve(existing);
-    const shared = this.#autoCreating.get(name);
-    if (shared !== undefined) return shared;
+    const pendingCreation = this.#pendingAutoCreations.get(name);
+    if (pendingCreation !== undefined) return pendingCreation;
     const rejection = this.#checkAutoCreate(name);
     if (rejection !== undefined) return Promise.resolve(rejection);
-    const creation = this.#autoCreate(name).finally(() => this.#autoCreating.delete(name));
-    this.#autoCreating.set(name, creation);
+    const creation = this.#autoCreate(name).finally(() => this.#pendingAutoCreations.delete(name));
+    this.#pendingAutoCreations.set(name, creation);
     return creation;
   }
 
@@ -168,7 +168,7 @@ export class HubTopics implements Topics {
 
   /** Applies changed defaults to all topics except the internal ones. */
   applyDefaults(): void {
-    for (const topic of this.list()) if (!topic.internal) this.#refresh(topic);
+    for (const topic of this.list()) if (!topic.internal) this.#reapplyDefaults(topic);
   }
 
   async #alterConfig(
@@ -187,9 +187,9 @@ export class HubTopics implements Topics {
       if ('problem' in changed) return { error: 'invalid-config', message: changed.problem };
       const rejection = checkDeclared(changed.config);
       if (rejection !== undefined || validateOnly) return rejection;
-      const configured = await this.#options.topicStore.setConfig(topic, changed.config);
-      if ('error' in configured) return configured;
-      this.#registry.replace(topic, configured, 'configured');
+      const updatedTopic = await this.#options.topicStore.setConfig(topic, changed.config);
+      if ('error' in updatedTopic) return updatedTopic;
+      this.#registry.replace(topic, updatedTopic, 'configured');
       return undefined;
     });
   }
@@ -198,19 +198,19 @@ export class HubTopics implements Topics {
     name: string,
     total: number,
     { validateOnly = false }: NonNullable<Parameters<Topics['addPartitions']>[2]> = {},
-    declared: () => TopicError | undefined = () => undefined,
+    checkDeclared: () => TopicError | undefined = () => undefined,
   ): Promise<undefined | TopicError> {
     return this.#locks.run(collisionKeyOf(name), async () => {
       const topic = this.#userTopic(name);
       if ('error' in topic) return topic;
       const count = total - topic.partitions.length;
-      const rejection = declared() ?? this.#checkPartitionCount(topic, total);
+      const rejection = checkDeclared() ?? this.#checkPartitionCount(topic, total);
       if (rejection !== undefined || validateOnly) return rejection;
       this.#plannedPartitions += count;
-      const extended = await this.#extend(topic, count);
+      const extendedTopic = await this.#extend(topic, count);
       this.#plannedPartitions -= count;
-      if ('error' in extended) return extended;
-      this.#registry.replace(topic, extended, 'extended');
+      if ('error' in extendedTopic) return extendedTopic;
+      this.#registry.replace(topic, extendedTopic, 'extended');
       return undefined;
     });
   }
@@ -243,7 +243,7 @@ export class HubTopics implements Topics {
   }
 
   async #create(request: CreateTopicRequest, internal: boolean): Promise<HubTopic | TopicError> {
-    const plan = this.#planOf(request, internal);
+    const plan = this.#planCreation(request, internal);
     if ('error' in plan) return plan;
     return this.#locks.run(collisionKeyOf(plan.name), async () => {
       const rejection = this.#checkPlan(plan);
@@ -255,16 +255,16 @@ export class HubTopics implements Topics {
       if ('error' in created) return created;
       this.#registry.add(created);
       // The defaults may have been reloaded while the logs were opening.
-      this.#refresh(created);
+      this.#reapplyDefaults(created);
       return this.#registry.get(plan.name) ?? created;
     });
   }
 
-  #planOf(request: CreateTopicRequest, internal: boolean): Plan | TopicError {
+  #planCreation(request: CreateTopicRequest, internal: boolean): CreationPlan | TopicError {
     const { name, config, validateOnly = false } = request;
     const { defaults } = this.#options;
-    const illegal = illegalTopicName(name);
-    if (illegal !== undefined) return { error: 'invalid-name', message: illegal };
+    const nameProblem = illegalTopicName(name);
+    if (nameProblem !== undefined) return { error: 'invalid-name', message: nameProblem };
     const partitions = request.partitions === -1 ? defaults.partitions : request.partitions;
     if (!Number.isInteger(partitions) || partitions < 1 || partitions > defaults.partitionsMax) {
       const message = `number of partitions must be between 1 and ${defaults.partitionsMax}; got ${partitions}`;
@@ -282,12 +282,15 @@ export class HubTopics implements Topics {
   }
 
   /** The checks that require the topic's lock. */
-  #checkPlan({ name, partitions }: Plan): TopicError | undefined {
+  #checkPlan({ name, partitions }: CreationPlan): TopicError | undefined {
     if (this.#registry.get(name) !== undefined)
       return { error: 'exists', message: `topic "${name}" already exists` };
-    const other = this.#registry.collidingName(name);
-    if (other !== undefined) {
-      return { error: 'invalid-name', message: `topic "${name}" collides with existing topic "${other}"` };
+    const collidingName = this.#registry.collidingName(name);
+    if (collidingName !== undefined) {
+      return {
+        error: 'invalid-name',
+        message: `topic "${name}" collides with existing topic "${collidingName}"`,
+      };
     }
     if (this.#partitionCount() + partitions > PARTITIONS_MAX) {
       return { error: 'limit', message: `the broker is limited to ${PARTITIONS_MAX} partitions` };
@@ -295,14 +298,14 @@ export class HubTopics implements Topics {
     return undefined;
   }
 
-  async #executePlan(plan: Plan): Promise<HubTopic | TopicError> {
+  async #executePlan(plan: CreationPlan): Promise<HubTopic | TopicError> {
     const { topicStore, random } = this.#options;
     try {
-      const interrupted = await topicStore.interruptedDeletion(plan.name);
-      const error = interrupted && (await topicStore.finishDeletion(plan.name, interrupted));
+      const deletingRecord = await topicStore.interruptedDeletion(plan.name);
+      const error = deletingRecord && (await topicStore.finishDeletion(plan.name, deletingRecord));
       if (error !== undefined) return error;
       const logIds = await topicStore.allocateLogIds(plan.partitions);
-      return await topicStore.create(plan.name, recordOf(plan, random.uuid(), logIds));
+      return await topicStore.create(plan.name, newTopicRecord(plan, random.uuid(), logIds));
     } catch (error) {
       if (!(error instanceof StorageError)) throw error;
       return { error: 'storage', message: error.message };
@@ -310,12 +313,12 @@ export class HubTopics implements Topics {
   }
 
   /** The result of `validateOnly`: an unregistered topic whose partitions have no logs. */
-  #plannedTopic(plan: Plan): HubTopic {
+  #plannedTopic(plan: CreationPlan): HubTopic {
     const epochs = Array.from({ length: plan.partitions }, () => 0);
     return buildHubTopic(
       plan.name,
       0,
-      recordOf(plan, this.#options.random.uuid(), epochs),
+      newTopicRecord(plan, this.#options.random.uuid(), epochs),
       epochs,
       this.#options,
     );
@@ -358,8 +361,8 @@ export class HubTopics implements Topics {
 
   #checkAutoCreate(name: string): TopicError | undefined {
     const { autoCreate, autoCreateLimit } = this.#options.defaults;
-    const illegal = illegalTopicName(name);
-    if (illegal !== undefined) return { error: 'invalid-name', message: illegal };
+    const nameProblem = illegalTopicName(name);
+    if (nameProblem !== undefined) return { error: 'invalid-name', message: nameProblem };
     if (this.#registry.get(name) !== undefined || isReservedTopicName(name)) return internalTopicError(name);
     if (!autoCreate) return { error: 'unknown-topic', message: `topic "${name}" does not exist` };
     if (this.#options.isDiskShort()) {
@@ -369,7 +372,7 @@ export class HubTopics implements Topics {
       };
     }
     // Auto-creations in progress count toward the limit.
-    if (this.#registry.userTopicCount + this.#autoCreating.size < autoCreateLimit) return undefined;
+    if (this.#registry.userTopicCount + this.#pendingAutoCreations.size < autoCreateLimit) return undefined;
     const message = `cannot auto-create topic "${name}": the limit of ${autoCreateLimit} topics is reached (topics.auto_create_limit)`;
     return { error: 'limit', message };
   }
@@ -380,7 +383,7 @@ export class HubTopics implements Topics {
   }
 
   /** Reapplies the defaults. Needs no lock: it is synchronous, and a change in progress uses the same defaults. */
-  #refresh(topic: HubTopic): void {
+  #reapplyDefaults(topic: HubTopic): void {
     const refreshed = reconfiguredTopic(topic, topic.revision, topic.record, this.#options);
     const { config, logConfig } = refreshed;
     if (isDeepStrictEqual({ config, logConfig }, { config: topic.config, logConfig: topic.logConfig }))
@@ -394,6 +397,10 @@ function internalTopicError(name: string): TopicError {
   return { error: 'internal-topic', message: `topic "${name}" is reserved for internal use` };
 }
 
-function recordOf({ internal, config }: Plan, topicId: string, logIds: readonly number[]): TopicRecord {
+function newTopicRecord(
+  { internal, config }: CreationPlan,
+  topicId: string,
+  logIds: readonly number[],
+): TopicRecord {
   return { topicId, state: 'live', internal, config: { ...config }, logIds };
 }
