@@ -1,5 +1,6 @@
 // The broker's lifecycle. Opens the stores, the hub, the front ends and the admin API, in that order. A failed start
 // cleans up through the normal shutdown path.
+import fs from 'node:fs/promises';
 import path from 'node:path';
 import type {
   Clock,
@@ -30,6 +31,7 @@ import type { BrokerConfig, ListenerConfig } from '../config/broker-config.ts';
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '../hub/clock.ts';
 import { type LocalHub, openHub } from '../hub/hub.ts';
 import { checkForLostMeta } from '../hub/topics/topic-store.ts';
+import { isSecured } from '../security/mode.ts';
 import { openSecurity, type RunningSecurity } from '../security/security.ts';
 import { type AdminServer, BrokerError, type FrontEndFactory, FrontEnds } from './front-ends.ts';
 import type { Recovery } from './recovery.ts';
@@ -290,6 +292,11 @@ class RunningBroker implements Broker {
       checkForLostMeta(dataDirectory, names);
     }
     this.#metaStore = await openMetaStore(directory);
+    if (!isSecured(this.#config)) return;
+    // The metadata holds password hashes, and an existing data directory may be world-readable.
+    await fs
+      .chmod(directory, 0o700)
+      .catch((error: Error) => this.#log.warn('meta-not-restricted', { directory, reason: error.message }));
   }
 
   /** Steps that can fail run first, so that they can be rolled back. */

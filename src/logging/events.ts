@@ -105,6 +105,8 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'listener-not-closed': 'A listener removed by a reload did not close in time.',
     'listener-security-changed':
       "A reload made a listener's security stricter, so its connections are closed.",
+    'meta-not-restricted':
+      '`meta/` could not be restricted to its owner, so other users may be able to read password hashes.',
     'partition-not-opened': 'A partition could not be opened. Other partitions remain available.',
     'partition-reopened': 'A failed partition was reopened and accepts appends again.',
     'partitions-not-reopened': 'Failed partitions could not be reopened and will be retried.',
