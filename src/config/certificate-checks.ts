@@ -1,4 +1,5 @@
 // Checks the certificate files that listeners name.
+import { createHash } from 'node:crypto';
 import { statSync } from 'node:fs';
 import { isIP } from 'node:net';
 import { readTlsFiles, TlsFileError } from '../../protocols/net/tls-files.ts';
@@ -47,6 +48,25 @@ export function* certificateWarnings(config: LoadedConfig, nowMs: number): Gener
         'restrict it with chmod 600',
       );
   }
+}
+
+/** Digests of the listeners' valid PEM files, by dotted key such as `listener.mqtt.tls.cert`. */
+export function tlsFileDigests(config: LoadedConfig): ReadonlyMap<string, string> {
+  const digests = new Map<string, string>();
+  for (const { name, tls } of config.broker.listeners) {
+    if (tls === undefined) continue;
+    try {
+      for (const [setting, pem] of Object.entries(readTlsFiles(tls).pem))
+        digests.set(
+          `listener.${name}.tls.${setting}`,
+          createHash('sha256').update(String(pem)).digest('hex'),
+        );
+    } catch (error) {
+      // Startup and reload report invalid files.
+      if (!(error instanceof TlsFileError)) throw error;
+    }
+  }
+  return digests;
 }
 
 function issueAt(

@@ -2,6 +2,7 @@
 import type { Logger } from '../../protocols/port/index.ts';
 import { modeChangeProblem } from '../security/mode.ts';
 import type { BrokerConfig } from './broker-config.ts';
+import { tlsFileDigests } from './certificate-checks.ts';
 import { diffConfigs } from './changes.ts';
 import { type EffectiveValue, effectiveValues } from './effective.ts';
 import type { Environment } from './interpolation.ts';
@@ -48,6 +49,8 @@ export class Configuration {
   readonly #log: Logger;
   readonly #apply: ConfigurationOptions['apply'];
   #loaded: LoadedConfig;
+  /** Taken at startup and at each successful reload. */
+  #tlsDigests: ReadonlyMap<string, string>;
   #effectiveValues: ReadonlyMap<string, ValueInEffect>;
   /** Serializes reloads. */
   #reloading: Promise<unknown> = Promise.resolve();
@@ -59,6 +62,7 @@ export class Configuration {
     this.#apply = apply;
     this.#log = log;
     this.#loaded = loaded;
+    this.#tlsDigests = tlsFileDigests(loaded);
     this.#effectiveValues = new Map(effectiveValues(loaded.raw).map((value) => [value.key, value]));
   }
 
@@ -125,7 +129,19 @@ export class Configuration {
     this.#effectiveValues = this.#valuesAfterReload(next, new Set(changes.needsRestart));
     this.#loaded = { ...next, validated: changes.merged, broker };
     for (const warning of next.warnings) this.#log.warn('config-warning', { problem: formatIssue(warning) });
-    return toReloadLists(changes);
+    return this.#includeChangedTlsFiles(changes);
+  }
+
+  /** Reports a TLS setting as applied if its path is the same but the file's content has changed. */
+  #includeChangedTlsFiles({ applied, needsRestart, unchanged }: ReloadLists): ReloadLists {
+    const previousDigests = this.#tlsDigests;
+    this.#tlsDigests = tlsFileDigests(this.#loaded);
+    const hasChanged = (key: string) => this.#tlsDigests.get(key) !== previousDigests.get(key);
+    return {
+      applied: [...applied, ...unchanged.filter(hasChanged)],
+      needsRestart,
+      unchanged: unchanged.filter((key) => !hasChanged(key)),
+    };
   }
 
   #report(result: ReloadResult): void {

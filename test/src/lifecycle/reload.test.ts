@@ -1,8 +1,10 @@
 // Configuration reload on a running hub. Protocol limits are covered by each protocol's reconfiguring.test.ts.
+
 import { rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
+import { createCertificates } from '../../helpers/certificates.ts';
 import { mqttJsOn } from '../../helpers/mqtt-clients.ts';
 import { KafkaSocket } from '../../protocols/kafka/kafka-fixture.ts';
 import { api, metadataOf } from '../../protocols/kafka/kafka-requests.ts';
@@ -215,4 +217,15 @@ test('loses no in-flight publishes during a reload', async () => {
   await Promise.all(publishes);
   expect(hub.broker.hub.topics.partition('t', 0)?.highWatermark).toBe(200);
   await client.endAsync();
+});
+
+test('reports renewed certificate files as applied, once', async () => {
+  const hub = await startReloadable('');
+  const certificates = await createCertificates(hub.directory);
+  const toml = `[[listener]]\nname = "https"\nprotocol = "http"\nbind = "127.0.0.1:0"\n${certificates.toml}`;
+  expect(await hub.reload(toml)).toEqual(['listener.https']);
+  await certificates.renew({ expiresAtMs: 4e12 });
+  expect(await hub.reload(toml)).toEqual(['listener.https.tls.cert', 'listener.https.tls.key']);
+  expect(hub.broker.listeners().at(-1)?.certificateExpiresAtMs).toBe(4e12);
+  expect(await hub.reload(toml)).toEqual([]);
 });
