@@ -72,6 +72,18 @@ export function* accessRules(
   }
 }
 
+/** Reports valid rules that probably match less than intended. */
+export function* accessWarnings(entries: readonly ValidatedAccess[]): Generator<RuleViolation> {
+  for (const [index, { mqtt }] of entries.entries()) {
+    if (!mqtt?.split('/').includes('*')) continue;
+    yield {
+      path: ['access', index, 'mqtt'],
+      message: `the "*" in "${mqtt}" is a literal character in MQTT`,
+      hint: 'use "+" for one level or "#" for all remaining levels',
+    };
+  }
+}
+
 function findViolation(entry: ValidatedAccess): RuleViolation | undefined {
   if ((entry.allow === undefined) === (entry.deny === undefined)) {
     return { path: [], message: 'must have exactly one of allow and deny' };

@@ -1,8 +1,10 @@
 // Loads the configuration: file → `${NAME}` → environment → flags → schema → cross-field rules → resolved values. All
 // issues are collected and reported together.
+
 import { readFile, stat } from 'node:fs/promises';
 import path from 'node:path';
 import { parse, TomlError } from 'smol-toml';
+import { accessWarnings } from './access.ts';
 import type { BrokerConfig } from './broker-config.ts';
 import { DATA_DIR_PATH, expandDataDirectory, expandHome } from './data-directory.ts';
 import { type Environment, interpolate } from './interpolation.ts';
@@ -98,6 +100,9 @@ export function readConfig(text: string, options: LoadOptions): ConfigResult {
   }
   if (!parsed.success || issues.length > 0)
     return { issues: sortIssues(firstIssuePerKey(issues)).map(redactSecret) };
+  for (const { path: keyPath, ...warning } of accessWarnings(parsed.data.access)) {
+    warnings.push({ source: sourceOf(tree, keyPath), key: dottedKey(tree.values, keyPath), ...warning });
+  }
   return { config: resolve(parsed.data, tree, warnings, options) };
 }
 
