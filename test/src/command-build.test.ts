@@ -1,4 +1,4 @@
-// Runs esbuild.config.mjs on a one-line program.
+// Runs esbuild.config.mjs on a one-line program and an empty dashboard.
 import { copyFileSync, mkdirSync, readdirSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
@@ -20,6 +20,9 @@ beforeAll(async () => {
   copyFileSync(path.join(repository, 'esbuild.config.mjs'), path.join(root, 'esbuild.config.mjs'));
   symlinkSync(path.join(repository, 'node_modules'), path.join(root, 'node_modules'));
   mkdirSync(path.join(root, 'dist', 'src'), { recursive: true });
+  mkdirSync(path.join(root, 'src', 'dashboard', 'styles'), { recursive: true });
+  for (const file of ['main.tsx', 'styles/app.css', 'index.html', 'icon.svg'])
+    writeFileSync(path.join(root, 'src', 'dashboard', file), '');
   await build('first');
 });
 afterAll(() => directory.remove());
