@@ -54,8 +54,8 @@ export function storageErrorOf(error: unknown, operation: string): StorageError 
   if (error instanceof StorageError) return error;
   const code = errorCodeOf(error);
   const reason = error instanceof Error ? error.message : String(error);
-  const full = code === 'ENOSPC' || code === 'EDQUOT';
-  return new StorageError(full ? 'disk-full' : 'io', `${operation}: ${reason}`, error);
+  const isDiskFull = code === 'ENOSPC' || code === 'EDQUOT';
+  return new StorageError(isDiskFull ? 'disk-full' : 'io', `${operation}: ${reason}`, error);
 }
 
 export function errorCodeOf(error: unknown): string | undefined {

@@ -94,11 +94,11 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
       reserveBytes: options.diskReserveBytes ?? STORE_DEFAULTS.diskReserveBytes,
       unwrittenBytes: () => counters.unflushedBytes,
     });
-    const overwriting = fileSystem.overwritesInPlace(directory).catch(() => false);
+    const overwriteCheck = fileSystem.overwritesInPlace(directory).catch(() => false);
     const opening = [topics.open(), disk.open()];
     await Promise.allSettled(opening); // leave nothing in flight if one fails
     await Promise.all(opening);
-    const overwritesInPlace = await overwriting;
+    const overwritesInPlace = await overwriteCheck;
     const maintenance = {
       checkIntervalMs: options.checkIntervalMs ?? STORE_DEFAULTS.checkIntervalMs,
       random: options.random,
@@ -363,8 +363,8 @@ export class LogStore {
         `cannot reopen ${directory}: a write issued before the failure is still in flight`,
       );
     }
-    const found = scan ?? { names: [], manifest: undefined };
-    const recovered = await recoverLog(this.#store, directory, logId, found, leaderEpoch, failure);
+    const directoryScan = scan ?? { names: [], manifest: undefined };
+    const recovered = await recoverLog(this.#store, directory, logId, directoryScan, leaderEpoch, failure);
     this.#failures.delete(directory);
     const log = new PartitionLog(this.#store, { ...options, directory }, recovered);
     return log;
@@ -384,21 +384,27 @@ export class LogStore {
   async #close(): Promise<void> {
     const { fileSystem, index, files } = this.#store;
     await this.#maintenance.stop();
-    const opened = await Promise.allSettled(this.#partitions.all().map(({ log }) => log));
-    const logs = opened.flatMap((result) => (result.status === 'fulfilled' ? result.value : []));
-    const closed = await Promise.allSettled(logs.map((log) => log.close()));
+    const openResults = await Promise.allSettled(this.#partitions.all().map(({ log }) => log));
+    const logs = openResults.flatMap((result) => (result.status === 'fulfilled' ? result.value : []));
+    const closeResults = await Promise.allSettled(logs.map((log) => log.close()));
     await this.#topics.settled();
     await files.close();
     this.#store.disk.close();
-    const failed = closed.find((result) => result.status === 'rejected');
+    const failedClose = closeResults.find((result) => result.status === 'rejected');
     try {
-      const clean = failed === undefined && logs.every((log) => log.failed === undefined);
-      await writeIdentity(fileSystem, this.#directory, this.identity, clean, this.#topics.layoutVersion);
+      const isCleanStop = failedClose === undefined && logs.every((log) => log.failed === undefined);
+      await writeIdentity(
+        fileSystem,
+        this.#directory,
+        this.identity,
+        isCleanStop,
+        this.#topics.layoutVersion,
+      );
     } catch (error) {
       throw storageErrorOf(error, `closing ${this.#directory}`);
     } finally {
       await index.close().finally(() => this.#lock?.close());
     }
-    if (failed !== undefined) throw storageErrorOf(failed.reason, `closing ${this.#directory}`);
+    if (failedClose !== undefined) throw storageErrorOf(failedClose.reason, `closing ${this.#directory}`);
   }
 }

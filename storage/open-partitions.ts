@@ -30,27 +30,27 @@ export class OpenPartitions {
     return this.all().flatMap(({ opened }) => opened ?? []);
   }
 
-  add(open: OpenPartition): void {
-    this.#byDirectory.set(open.directory, open);
-    const partitions = this.#byTopic.get(open.topicId);
-    if (partitions === undefined) this.#byTopic.set(open.topicId, new Set([open]));
-    else partitions.add(open);
+  add(partition: OpenPartition): void {
+    this.#byDirectory.set(partition.directory, partition);
+    const partitions = this.#byTopic.get(partition.topicId);
+    if (partitions === undefined) this.#byTopic.set(partition.topicId, new Set([partition]));
+    else partitions.add(partition);
   }
 
   /** Returns false if the partition was already removed or replaced. */
-  remove(open: OpenPartition): boolean {
-    if (this.#byDirectory.get(open.directory) !== open) return false;
-    this.#byDirectory.delete(open.directory);
-    const partitions = this.#byTopic.get(open.topicId);
-    partitions?.delete(open);
-    if (partitions?.size === 0) this.#byTopic.delete(open.topicId);
+  remove(partition: OpenPartition): boolean {
+    if (this.#byDirectory.get(partition.directory) !== partition) return false;
+    this.#byDirectory.delete(partition.directory);
+    const partitions = this.#byTopic.get(partition.topicId);
+    partitions?.delete(partition);
+    if (partitions?.size === 0) this.#byTopic.delete(partition.topicId);
     return true;
   }
 
   /** Removes and returns a topic's partitions. */
   takeTopic(topicId: string): OpenPartition[] {
-    const taken = [...(this.#byTopic.get(topicId) ?? [])];
-    for (const open of taken) this.remove(open);
-    return taken;
+    const partitions = [...(this.#byTopic.get(topicId) ?? [])];
+    for (const partition of partitions) this.remove(partition);
+    return partitions;
   }
 }

@@ -1,7 +1,7 @@
 // Store statistics since it was opened.
 import { Histogram } from './base/histogram.ts';
 
-const BATCHES = [1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024];
+const BATCH_COUNT_BUCKETS = [1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024];
 
 export interface StoreCounters {
   flushes: number;
@@ -32,7 +32,7 @@ export function newCounters(): StoreCounters {
   return {
     flushes: 0,
     flushSeconds: new Histogram(),
-    flushBatches: new Histogram(BATCHES),
+    flushBatches: new Histogram(BATCH_COUNT_BUCKETS),
     flushedBatches: 0,
     appendedRecords: 0,
     appendedBytes: 0,

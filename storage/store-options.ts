@@ -18,7 +18,7 @@ export interface LogStoreOptions {
   readonly index?: IndexDatabase;
   /** Log bytes per index entry. */
   readonly indexIntervalBytes?: number;
-  /** Store-wide cache limit, including memory charged through {@link LogStore.keepElsewhere}. */
+  /** Store-wide cache limit, including memory charged through {@link LogStore.chargeExternalBytes}. */
   readonly tailCacheBytes?: number;
   /** Log bytes between a partition's recovery checkpoints. */
   readonly checkpointBytes?: number;

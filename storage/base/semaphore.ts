@@ -3,14 +3,14 @@ import { assert } from './assert.ts';
 
 export class Semaphore {
   readonly #permits: number;
-  #free: number;
+  #availablePermits: number;
   /** Entries before `#head` have already been resumed. */
-  readonly #waiting: (() => void)[] = [];
+  readonly #waiters: (() => void)[] = [];
   #head = 0;
 
   constructor(permits: number) {
     this.#permits = permits;
-    this.#free = permits;
+    this.#availablePermits = permits;
   }
 
   async run<Result>(work: () => Promise<Result>): Promise<Result> {
@@ -25,10 +25,10 @@ export class Semaphore {
   /** Takes every permit of an idle semaphore. The returned function releases them. */
   acquireAll(): () => void {
     assert(
-      this.#free === this.#permits,
-      `the semaphore is idle (${this.#permits - this.#free} of ${this.#permits} permits are in use)`,
+      this.#availablePermits === this.#permits,
+      `the semaphore is idle (${this.#permits - this.#availablePermits} of ${this.#permits} permits are in use)`,
     );
-    this.#free = 0;
+    this.#availablePermits = 0;
     let isHeld = true;
     return () => {
       assert(isHeld, 'the permits are released only once');
@@ -38,18 +38,18 @@ export class Semaphore {
   }
 
   async acquire(): Promise<void> {
-    if (this.#free > 0) this.#free--;
-    else await new Promise<void>((resolve) => this.#waiting.push(resolve));
+    if (this.#availablePermits > 0) this.#availablePermits--;
+    else await new Promise<void>((resolve) => this.#waiters.push(resolve));
   }
 
   release(): void {
-    const next = this.#waiting[this.#head++];
+    const next = this.#waiters[this.#head++];
     // Compact in bulk, because shift() is linear with thousands of waiters.
-    if (2 * this.#head >= this.#waiting.length) {
-      this.#waiting.splice(0, this.#head);
+    if (2 * this.#head >= this.#waiters.length) {
+      this.#waiters.splice(0, this.#head);
       this.#head = 0;
     }
-    if (next === undefined) this.#free++;
+    if (next === undefined) this.#availablePermits++;
     else next();
   }
 }

@@ -14,7 +14,7 @@ export class BufferPool {
   readonly #bytesMax: number;
   /** Keyed by size, a power of two. */
   readonly #classes = new Map<number, SizeClass>();
-  #calls = 0;
+  #takeCount = 0;
   #bytes = 0;
 
   /** @param bytesMax limit on the total size of free buffers */
@@ -31,7 +31,7 @@ export class BufferPool {
   take(bytes: number): Buffer {
     if (bytes > POOLED_BUFFER_BYTES_MAX) return Buffer.allocUnsafeSlow(bytes);
     const sizeClass = this.#classFor(bytes);
-    sizeClass.lastUsed = ++this.#calls;
+    sizeClass.lastUsed = ++this.#takeCount;
     const free = sizeClass.free.pop();
     if (free === undefined) return Buffer.allocUnsafeSlow(sizeClass.size);
     this.#bytes -= sizeClass.size;

@@ -27,7 +27,7 @@ export class FileBlock {
   readonly #view: DataView;
   readonly #pool: BufferPool;
   /** Batches below this position have been verified. */
-  #checked = 0;
+  #verifiedBytes = 0;
   #completeBytes = -1;
   #references = 1;
 
@@ -59,16 +59,16 @@ export class FileBlock {
     byteLength: number,
     bytesMax: number,
   ): Promise<FileBlock> {
-    const available = segment.flushedBytes - position;
-    let length = Math.min(byteLength, available);
+    const availableBytes = segment.flushedBytes - position;
+    let length = Math.min(byteLength, availableBytes);
     let bytes = pool.take(length);
     await readExactly(file, bytes, length, position);
     let view = viewOf(bytes);
     if (length >= BATCH_FRAME_BYTES && looksLikeBatch(view, 0)) {
-      const required = Math.min(batchByteLengthAt(view, 0), available);
-      if (required > length && required <= bytesMax) {
+      const requiredBytes = Math.min(batchByteLengthAt(view, 0), availableBytes);
+      if (requiredBytes > length && requiredBytes <= bytesMax) {
         pool.release(bytes);
-        length = required;
+        length = requiredBytes;
         bytes = pool.take(length);
         await readExactly(file, bytes, length, position);
         view = viewOf(bytes);
@@ -79,9 +79,9 @@ export class FileBlock {
 
   /** Verifies the batch at `at`. */
   check(at: number): BatchStatus {
-    if (at < this.#checked) return 'good';
+    if (at < this.#verifiedBytes) return 'good';
     const status = verifyBatch(this.bytes, this.#view, at, this.length);
-    if (status === 'good' && at === this.#checked) this.#checked = this.endOf(at);
+    if (status === 'good' && at === this.#verifiedBytes) this.#verifiedBytes = this.endOf(at);
     return status;
   }
 
@@ -112,10 +112,10 @@ export class FileBlock {
   }
 
   /**
-   * Returns the valid batches from `start` that lie below offset `bound` and fit in `maxBytes`. The first must be valid
+   * Returns the valid batches from `start` that lie below `upToOffset` and fit in `maxBytes`. The first must be valid
    * and is always included. Stops before a corrupt batch, which the next read reports.
    */
-  rangeFrom(start: number, maxBytes: number, bound: number): FileRange {
+  rangeFrom(start: number, maxBytes: number, upToOffset: number): FileRange {
     const view = this.#view;
     let end = this.endOf(start);
     let nextOffset = batchLastOffsetAt(view, start) + 1;
@@ -123,7 +123,7 @@ export class FileBlock {
       // These fields are unverified, but corruption in them can only end the range early.
       const batchEnd = this.endOf(end);
       const lastOffset = batchLastOffsetAt(view, end);
-      if (lastOffset >= bound || batchEnd - start > maxBytes || this.check(end) !== 'good') break;
+      if (lastOffset >= upToOffset || batchEnd - start > maxBytes || this.check(end) !== 'good') break;
       end = batchEnd;
       nextOffset = lastOffset + 1;
     }

@@ -31,7 +31,7 @@ export class ReadAheadBudget {
   readonly options: ReadAheadOptions;
   readonly #entries = new Set<CachedBlock>();
   #bytes = 0;
-  #inFlight = 0;
+  #readsInFlight = 0;
 
   constructor(options: ReadAheadOptions) {
     this.options = options;
@@ -42,7 +42,7 @@ export class ReadAheadBudget {
   }
 
   get mayRead(): boolean {
-    return this.#inFlight < READ_AHEADS_MAX;
+    return this.#readsInFlight < READ_AHEADS_MAX;
   }
 
   /** Evicts consumed and idle blocks until `bytes` more fit. Returns whether they do. */
@@ -74,11 +74,11 @@ export class ReadAheadBudget {
   }
 
   async trackRead<Result>(work: Promise<Result>): Promise<Result> {
-    this.#inFlight++;
+    this.#readsInFlight++;
     try {
       return await work;
     } finally {
-      this.#inFlight--;
+      this.#readsInFlight--;
     }
   }
 
@@ -118,7 +118,7 @@ export class ReadAhead {
     if (entry.loading !== undefined) await entry.loading;
     const { block } = entry;
     // The load may have failed, or the block may have been evicted meanwhile.
-    if (block === undefined || !this.#entries.includes(entry) || !holdsBatch(block, position))
+    if (block === undefined || !this.#entries.includes(entry) || !containsBatch(block, position))
       return undefined;
     block.retain();
     this.#budget.touch(entry);
@@ -211,7 +211,7 @@ export class ReadAhead {
     return this.#entries.find(
       (entry) =>
         entry.segment === segment &&
-        (entry.block === undefined ? entry.position === position : holdsBatch(entry.block, position)),
+        (entry.block === undefined ? entry.position === position : containsBatch(entry.block, position)),
     );
   }
 
@@ -228,6 +228,6 @@ export class ReadAhead {
   }
 }
 
-function holdsBatch(block: FileBlock, position: number): boolean {
+function containsBatch(block: FileBlock, position: number): boolean {
   return position >= block.position && position < block.position + block.completeBytes;
 }

@@ -5,7 +5,7 @@
 //   0 ······ flushed ······ written ······ filled ······ (open batch) ······ capacity
 //    on disk      write issued       dirty       invisible
 //
-// Bytes below `filled` are immutable. An evicted chunk's buffer is reused only after all its ranges are released.
+// Bytes below `filledBytes` are immutable. An evicted chunk's buffer is reused only after all its ranges are released.
 
 import type { AbortedTransaction, RecordRange } from '../base/log-types.ts';
 import { LruList, type LruNode } from '../base/lru-list.ts';
@@ -94,7 +94,7 @@ export interface ChunkOwner {
 }
 
 /** Fraction of the limit reserved for chunks. */
-const CHUNKS_SHARE_MIN = 1 / 4;
+const CHUNK_FRACTION_MIN = 1 / 4;
 
 /** The chunks of all partitions, oldest first. */
 export class TailCache {
@@ -151,13 +151,13 @@ export class TailCache {
   /** Evicts down to the limit, skipping pinned chunks. */
   trim(): void {
     const { bytesMax } = this;
-    const bound = Math.max(bytesMax * CHUNKS_SHARE_MIN, bytesMax - this.#externalBytes);
-    if (this.#bytes <= bound) return;
+    const limitBytes = Math.max(bytesMax * CHUNK_FRACTION_MIN, bytesMax - this.#externalBytes);
+    if (this.#bytes <= limitBytes) return;
     for (const chunk of this.#chunks) {
       if (!chunk.evictable) continue;
       chunk.evict();
       this.remove(chunk);
-      if (this.#bytes <= bound) return;
+      if (this.#bytes <= limitBytes) return;
     }
   }
 }
@@ -184,8 +184,8 @@ export class PartitionTail implements ChunkOwner {
   /** Adds a chunk of at least `minBytes`. Sizes double, and restart from the minimum once all chunks are evicted. */
   next(minBytes: number): Chunk {
     const newest = this.#chunks.at(-1);
-    const doubled = newest === undefined ? CHUNK_BYTES_MIN : 2 * newest.bytes.length;
-    const chunk = this.#cache.newChunk(Math.max(Math.min(doubled, CHUNK_BYTES_MAX), minBytes), this);
+    const targetBytes = newest === undefined ? CHUNK_BYTES_MIN : 2 * newest.bytes.length;
+    const chunk = this.#cache.newChunk(Math.max(Math.min(targetBytes, CHUNK_BYTES_MAX), minBytes), this);
     if (newest !== undefined && newest.filled === 0) {
       this.#chunks.pop();
       this.#cache.remove(newest);

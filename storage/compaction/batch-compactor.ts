@@ -33,8 +33,8 @@ export class BatchCompactor {
   #batchAt = 0;
   #at = 0;
   /** The source range of adjacent surviving records, which are copied in one call. */
-  #runStart = 0;
-  #runEnd = 0;
+  #pendingCopyStart = 0;
+  #pendingCopyEnd = 0;
 
   constructor(bytes: Buffer) {
     this.bytes = bytes;
@@ -58,8 +58,8 @@ export class BatchCompactor {
   begin(cursor: BatchCursor): void {
     this.#batchAt = this.length;
     this.#at = this.length + BATCH_FRAME_BYTES;
-    this.#runStart = 0;
-    this.#runEnd = 0;
+    this.#pendingCopyStart = 0;
+    this.#pendingCopyEnd = 0;
     this.recordCount = 0;
     this.#isChanged = false;
     this.firstTimestampMs = NO_TIMESTAMP_MS;
@@ -77,28 +77,28 @@ export class BatchCompactor {
       this.maxTimestampMs = timestampMs;
     }
     this.recordCount++;
-    if (cursor.recordStart === this.#runEnd) {
-      this.#runEnd = cursor.recordEnd;
+    if (cursor.recordStart === this.#pendingCopyEnd) {
+      this.#pendingCopyEnd = cursor.recordEnd;
       return;
     }
-    this.#copyRun(cursor);
-    this.#runStart = cursor.recordStart;
-    this.#runEnd = cursor.recordEnd;
+    this.#copyPendingRecords(cursor);
+    this.#pendingCopyStart = cursor.recordStart;
+    this.#pendingCopyEnd = cursor.recordEnd;
   }
 
   /** Clears the batch's transactional flag. Call between `begin` and `end`. */
   clearTransactionalFlag(): void {
-    this.#clear(ATTRIBUTE_TRANSACTIONAL);
+    this.#clearAttributes(ATTRIBUTE_TRANSACTIONAL);
     this.#isChanged = true;
   }
 
   /** Finishes the batch and returns its length. An empty batch is dropped (length 0) unless `keepIfEmpty` is set. */
   end(cursor: BatchCursor, keepIfEmpty: boolean): number {
-    this.#copyRun(cursor);
+    this.#copyPendingRecords(cursor);
     if (this.recordCount === 0 && !keepIfEmpty) return 0;
     const byteLength = this.#at - this.#batchAt;
     // An unchanged batch keeps its checksum.
-    if (this.#isChanged || this.recordCount < cursor.batchRecordCount) this.#seal(byteLength);
+    if (this.#isChanged || this.recordCount < cursor.batchRecordCount) this.#rewriteHeader(byteLength);
     if (this.recordCount === cursor.batchRecordCount) {
       this.firstTimestampMs = cursor.batchFirstTimestampMs;
       this.maxTimestampMs = cursor.batchMaxTimestampMs;
@@ -114,17 +114,17 @@ export class BatchCompactor {
     this.firstTimestampMs = NO_TIMESTAMP_MS;
     this.maxTimestampMs = NO_TIMESTAMP_MS;
     frame.copy(this.bytes, this.#batchAt, 0, BATCH_FRAME_BYTES);
-    this.#clear(ATTRIBUTE_TRANSACTIONAL | ATTRIBUTE_CONTROL | ATTRIBUTE_ABORTS);
-    this.#seal(BATCH_FRAME_BYTES);
+    this.#clearAttributes(ATTRIBUTE_TRANSACTIONAL | ATTRIBUTE_CONTROL | ATTRIBUTE_ABORTS);
+    this.#rewriteHeader(BATCH_FRAME_BYTES);
     this.length += BATCH_FRAME_BYTES;
   }
 
-  #clear(attributes: number): void {
+  #clearAttributes(attributes: number): void {
     const at = this.#batchAt + BATCH_ATTRIBUTES_AT;
     this.#view.setUint16(at, this.#view.getUint16(at) & ~attributes);
   }
 
-  #seal(byteLength: number): void {
+  #rewriteHeader(byteLength: number): void {
     const at = this.#batchAt;
     const view = this.#view;
     view.setUint32(at + BATCH_RECORD_COUNT_AT, this.recordCount);
@@ -134,10 +134,10 @@ export class BatchCompactor {
     view.setUint32(at + BATCH_CHECKSUM_AT, batchChecksum(this.bytes, view, at, byteLength));
   }
 
-  #copyRun(cursor: BatchCursor): void {
-    if (this.#runEnd === this.#runStart) return;
-    cursor.bytes.copy(this.bytes, this.#at, this.#runStart, this.#runEnd);
-    this.#at += this.#runEnd - this.#runStart;
-    this.#runStart = this.#runEnd;
+  #copyPendingRecords(cursor: BatchCursor): void {
+    if (this.#pendingCopyEnd === this.#pendingCopyStart) return;
+    cursor.bytes.copy(this.bytes, this.#at, this.#pendingCopyStart, this.#pendingCopyEnd);
+    this.#at += this.#pendingCopyEnd - this.#pendingCopyStart;
+    this.#pendingCopyStart = this.#pendingCopyEnd;
   }
 }

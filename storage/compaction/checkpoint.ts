@@ -26,12 +26,12 @@ export function tombstonesExpireBelow(
   nowMs: number,
   deleteRetentionMs: number,
 ): number {
-  let below = 0;
+  let expiryOffset = 0;
   for (const { endOffset, cleanedAtMs } of rounds) {
     if (nowMs - cleanedAtMs < deleteRetentionMs) break;
-    below = endOffset;
+    expiryOffset = endOffset;
   }
-  return below;
+  return expiryOffset;
 }
 
 /**
@@ -40,13 +40,13 @@ export function tombstonesExpireBelow(
  * @param keptTombstones whether tombstones remain between the previous run's end and `endOffset`
  */
 export function afterRound(
-  before: CompactionCheckpoint,
+  previous: CompactionCheckpoint,
   endOffset: number,
   nowMs: number,
   expiredBelow: number,
   keptTombstones: boolean,
 ): CompactionCheckpoint {
-  const rounds = before.rounds.filter((round) => round.endOffset > expiredBelow);
+  const rounds = previous.rounds.filter((round) => round.endOffset > expiredBelow);
   if (keptTombstones) {
     // If the clock moves backwards, tombstones are kept longer, never shorter.
     const cleanedAtMs = Math.max(nowMs, rounds.at(-1)?.cleanedAtMs ?? nowMs);
@@ -65,19 +65,19 @@ export async function readCompactionCheckpoint(
   if (fields === undefined) return NOTHING_COMPACTED;
   const { cleanedOffset, rounds } = fields;
   if (!isOffset(cleanedOffset) || !Array.isArray(rounds)) return NOTHING_COMPACTED;
-  const parsed: CompactionRound[] = [];
+  const parsedRounds: CompactionRound[] = [];
   for (const round of rounds.slice(-COMPACTION_ROUNDS_MAX)) {
     const [endOffset, cleanedAtMs]: unknown[] = Array.isArray(round) ? round : [];
-    const last = parsed.at(-1);
+    const last = parsedRounds.at(-1);
     const isValid =
       isOffset(endOffset) &&
       isOffset(cleanedAtMs) &&
       endOffset <= cleanedOffset &&
       (last === undefined || (endOffset > last.endOffset && cleanedAtMs >= last.cleanedAtMs));
     if (!isValid) return NOTHING_COMPACTED;
-    parsed.push({ endOffset, cleanedAtMs });
+    parsedRounds.push({ endOffset, cleanedAtMs });
   }
-  return { cleanedOffset, rounds: parsed };
+  return { cleanedOffset, rounds: parsedRounds };
 }
 
 export function writeCompactionCheckpoint(

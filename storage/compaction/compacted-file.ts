@@ -19,9 +19,9 @@ export class CompactedFile {
   readonly #context: StoreContext;
   readonly #throttle: Throttle;
   readonly #directory: string;
-  readonly #first: Segment;
+  readonly #firstSegment: Segment;
   readonly #index: SegmentIndex;
-  readonly #batches: BatchCompactor;
+  readonly #compactor: BatchCompactor;
   /** The file position at which the compactor's buffer starts. */
   #position = 0;
   #flushedBytes = 0;
@@ -34,14 +34,14 @@ export class CompactedFile {
     this.#context = context;
     this.#throttle = throttle;
     this.#directory = directory;
-    this.#first = first;
+    this.#firstSegment = first;
     this.path = join(directory, cleanedFileName(segmentFileName(first.leaderEpoch, first.baseOffset)));
     this.#index = new SegmentIndex(context.indexIntervalBytes, 0);
-    this.#batches = new BatchCompactor(context.pool.take(COMPACTION_BUFFER_BYTES));
+    this.#compactor = new BatchCompactor(context.pool.take(COMPACTION_BUFFER_BYTES));
   }
 
   get byteSize(): number {
-    return this.#position + this.#batches.length;
+    return this.#position + this.#compactor.length;
   }
 
   /** Creates the file, replacing one left by an earlier attempt. */
@@ -52,42 +52,42 @@ export class CompactedFile {
 
   /** If the cursor's batch does not fit, call `ensureCapacity` before `begin`. */
   fits(cursor: BatchCursor): boolean {
-    return this.#batches.fits(cursor.batchByteLength);
+    return this.#compactor.fits(cursor.batchByteLength);
   }
 
   async ensureCapacity(cursor: BatchCursor): Promise<void> {
     await this.#write();
     const { pool } = this.#context;
-    const { bytes } = this.#batches;
+    const { bytes } = this.#compactor;
     if (cursor.batchByteLength <= bytes.length) return;
     pool.release(bytes);
-    this.#batches.reset(pool.take(cursor.batchByteLength));
+    this.#compactor.reset(pool.take(cursor.batchByteLength));
   }
 
   begin(cursor: BatchCursor): void {
-    this.#batches.begin(cursor);
+    this.#compactor.begin(cursor);
   }
 
   keep(cursor: BatchCursor): void {
-    this.#batches.keep(cursor);
+    this.#compactor.keep(cursor);
   }
 
   clearTransactionalFlag(): void {
-    this.#batches.clearTransactionalFlag();
+    this.#compactor.clearTransactionalFlag();
   }
 
   /** Finishes the batch and returns whether it was kept. */
   end(cursor: BatchCursor, keepIfEmpty: boolean): boolean {
-    const batches = this.#batches;
+    const compactor = this.#compactor;
     const position = this.byteSize;
-    const byteLength = batches.end(cursor, keepIfEmpty);
+    const byteLength = compactor.end(cursor, keepIfEmpty);
     this.#lastWasDropped = byteLength === 0;
     if (byteLength > 0) {
       this.#index.addBatch(
         cursor.batchBaseOffset,
         position,
-        batches.firstTimestampMs,
-        batches.maxTimestampMs,
+        compactor.firstTimestampMs,
+        compactor.maxTimestampMs,
       );
       const { batchBaseOffset, batchProducerId, batchAborts, controlRecord } = cursor;
       if (controlRecord !== undefined) {
@@ -108,8 +108,8 @@ export class CompactedFile {
     if (this.#lastWasDropped) await this.#addLastFrame();
     await this.#write();
     await this.#flush();
-    const { leaderEpoch, baseOffset, firstAppendMonotonicMs } = this.#first;
-    const { endOffset, appendedAtMonotonicMs } = replaced.at(-1) ?? this.#first;
+    const { leaderEpoch, baseOffset, firstAppendMonotonicMs } = this.#firstSegment;
+    const { endOffset, appendedAtMonotonicMs } = replaced.at(-1) ?? this.#firstSegment;
     const byteSize = this.#position;
     const segment = new Segment(this.#directory, leaderEpoch, baseOffset, { byteSize, endOffset });
     segment.path = this.path;
@@ -131,14 +131,14 @@ export class CompactedFile {
   }
 
   release(): void {
-    this.#context.pool.release(this.#batches.bytes);
+    this.#context.pool.release(this.#compactor.bytes);
   }
 
   /** The empty final batch preserves the segment's end offset and leader epoch. */
   async #addLastFrame(): Promise<void> {
-    if (!this.#batches.fits(BATCH_FRAME_BYTES)) await this.#write();
+    if (!this.#compactor.fits(BATCH_FRAME_BYTES)) await this.#write();
     const position = this.byteSize;
-    this.#batches.addEmpty(this.#lastFrame);
+    this.#compactor.addEmpty(this.#lastFrame);
     this.#index.addBatch(
       batchBaseOffsetAt(viewOf(this.#lastFrame), 0),
       position,
@@ -148,11 +148,11 @@ export class CompactedFile {
   }
 
   async #write(): Promise<void> {
-    const { bytes, length } = this.#batches;
+    const { bytes, length } = this.#compactor;
     if (length === 0) return;
     this.#context.disk.appended(length);
     await this.#context.files.with(this.path, (file) => file.write(bytes, 0, length, this.#position));
-    this.#batches.reset(bytes);
+    this.#compactor.reset(bytes);
     this.#position += length;
     this.#context.counters.compactedBytes += length;
     this.#throttle.spend(length);

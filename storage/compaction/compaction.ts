@@ -57,31 +57,31 @@ export class Compaction {
 
   /** Compacts eligible logs, overdue ones first and then the dirtiest. Never rejects. */
   async run(logs: readonly Compactable[], stopped: () => boolean): Promise<void> {
-    const due: { readonly log: CompactedLog; readonly plan: CompactionPlan }[] = [];
+    const dueLogs: { readonly log: CompactedLog; readonly plan: CompactionPlan }[] = [];
     for (const candidate of logs) {
       if (stopped()) return;
       if (!candidate.config.compacts) continue;
       const log = candidate.compacted;
       if (!log.isWritable()) continue;
-      const plan = await this.#attempt(log, () => this.#plan(log));
-      if (plan !== undefined) due.push({ log, plan });
+      const plan = await this.#runWithBackoff(log, () => this.#plan(log));
+      if (plan !== undefined) dueLogs.push({ log, plan });
       if (this.#throttle.shouldPause()) await this.#throttle.pause();
     }
-    due.sort(
+    dueLogs.sort(
       (a, b) => Number(b.plan.isOverdue) - Number(a.plan.isOverdue) || b.plan.dirtyRatio - a.plan.dirtyRatio,
     );
-    for (const { log } of due) {
+    for (const { log } of dueLogs) {
       if (stopped()) return;
       // Closing the log cancels this work and waits for it.
-      const compacting = this.#attempt(log, () => this.#compact(log, stopped)).then(() => {});
+      const compacting = this.#runWithBackoff(log, () => this.#compact(log, stopped)).then(() => {});
       log.background.add('compacting', compacting);
       await compacting;
     }
   }
 
   /** Returns undefined if `work` fails or the log is in backoff. */
-  async #attempt<Result>(log: CompactedLog, work: () => Promise<Result>): Promise<Result | undefined> {
-    const state = this.#stateOf(log);
+  async #runWithBackoff<Result>(log: CompactedLog, work: () => Promise<Result>): Promise<Result | undefined> {
+    const state = this.#getOrCreateState(log);
     if (this.#context.clock.monotonic() < state.retryAtMonotonicMs) return undefined;
     try {
       return await work();
@@ -107,14 +107,14 @@ export class Compaction {
   }
 
   async #plan(log: CompactedLog): Promise<CompactionPlan | undefined> {
-    const checkpoint = await this.#checkpointOf(log);
+    const checkpoint = await this.#loadCheckpoint(log);
     const now = readClocks(this.#context.clock);
     return planCompaction(log, checkpoint, now, (segment) => log.indexBuilder.timesOf(segment));
   }
 
   async #compact(log: CompactedLog, stopped: () => boolean): Promise<void> {
     const { fileSystem, clock } = this.#context;
-    const { obsoleteFiles } = this.#stateOf(log);
+    const { obsoleteFiles } = this.#getOrCreateState(log);
     await deleteObsoleteFiles(this.#context, log.directory, obsoleteFiles);
     const startedAtMs = clock.monotonic();
     let passes = 0;
@@ -123,28 +123,38 @@ export class Compaction {
       // Plan again: the log may have changed, and the previous pass may have filled the map.
       const plan = await this.#plan(log);
       if (plan === undefined || stopped() || !log.isWritable()) break;
-      const before = await this.#checkpointOf(log);
+      const previousCheckpoint = await this.#loadCheckpoint(log);
       const bytesBefore = plan.segments.reduce((bytes, { byteSize }) => bytes + byteSize, 0);
-      map ??= new KeyOffsetMap(this.#options.mapBytes, plan.dirtyOffsets, this.#secret());
+      map ??= new KeyOffsetMap(this.#options.mapBytes, plan.dirtyOffsets, this.#newHashKey());
       map.clear();
       const { wallMs } = readClocks(clock);
-      const expired = tombstonesExpireBelow(before.rounds, wallMs, log.config().deleteRetentionMs);
+      const tombstoneExpiryOffset = tombstonesExpireBelow(
+        previousCheckpoint.rounds,
+        wallMs,
+        log.config().deleteRetentionMs,
+      );
       const pass = new CompactionPass(this.#context, {
         log,
         segments: plan.segments,
-        cleanedOffset: before.cleanedOffset,
+        cleanedOffset: previousCheckpoint.cleanedOffset,
         map,
         throttle: this.#throttle,
-        tombstonesExpireBelow: expired,
-        tombstonesKnownBelow: before.rounds.at(-1)?.endOffset ?? 0,
+        tombstonesExpireBelow: tombstoneExpiryOffset,
+        tombstonesKnownBelow: previousCheckpoint.rounds.at(-1)?.endOffset ?? 0,
         obsoleteFiles,
         stopped,
       });
       const { endOffset, keptTombstones } = await pass.run();
-      const after = afterRound(before, endOffset, clock.now(), expired, keptTombstones);
-      await writeCompactionCheckpoint(fileSystem, log.directory, after);
-      const state = this.#stateOf(log);
-      state.checkpoint = after;
+      const nextCheckpoint = afterRound(
+        previousCheckpoint,
+        endOffset,
+        clock.now(),
+        tombstoneExpiryOffset,
+        keptTombstones,
+      );
+      await writeCompactionCheckpoint(fileSystem, log.directory, nextCheckpoint);
+      const state = this.#getOrCreateState(log);
+      state.checkpoint = nextCheckpoint;
       state.failures = 0;
       passes++;
       this.#context.log.debug('compaction.pass', {
@@ -160,20 +170,21 @@ export class Compaction {
     this.#context.log.info('compaction.done', { log: log.name, passes, tookMs });
   }
 
-  async #checkpointOf(log: CompactedLog): Promise<CompactionCheckpoint> {
-    const state = this.#stateOf(log);
+  async #loadCheckpoint(log: CompactedLog): Promise<CompactionCheckpoint> {
+    const state = this.#getOrCreateState(log);
     if (state.checkpoint === undefined) {
       const stored = await readCompactionCheckpoint(this.#context.fileSystem, log.directory);
       // A checkpoint past the offset at which the log was opened is stale: the log has been truncated.
-      const openedAt = log.segments.all.find(
+      const offsetAtOpen = log.segments.all.find(
         ({ leaderEpoch }) => leaderEpoch === log.leaderEpoch,
       )?.baseOffset;
-      state.checkpoint = stored.cleanedOffset > (openedAt ?? log.stableOffset()) ? NOTHING_COMPACTED : stored;
+      state.checkpoint =
+        stored.cleanedOffset > (offsetAtOpen ?? log.stableOffset()) ? NOTHING_COMPACTED : stored;
     }
     return state.checkpoint;
   }
 
-  #stateOf(log: CompactedLog): LogState {
+  #getOrCreateState(log: CompactedLog): LogState {
     let state = this.#states.get(log);
     if (state === undefined) {
       state = {
@@ -188,7 +199,7 @@ export class Compaction {
   }
 
   /** A fresh hash key for each run prevents producers from crafting collisions. */
-  #secret(): Buffer {
+  #newHashKey(): Buffer {
     const hex = this.#options.random.uuid().replaceAll('-', '');
     const secret = Buffer.alloc(16);
     secret.write(hex, 'hex');

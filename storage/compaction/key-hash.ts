@@ -17,8 +17,8 @@ export class KeyHash {
   d = 0;
   readonly #key: Int32Array;
   /** Subkeys for a complete and for a padded last block. */
-  readonly #wholeKey: Int32Array;
-  readonly #paddedKey: Int32Array;
+  readonly #fullBlockKey: Int32Array;
+  readonly #paddedBlockKey: Int32Array;
   readonly #rounds: number;
   readonly #block = new DataView(new ArrayBuffer(BLOCK_BYTES));
 
@@ -26,8 +26,8 @@ export class KeyHash {
   constructor(secret: Uint8Array, rounds = ROUNDS) {
     const view = new DataView(secret.buffer, secret.byteOffset, BLOCK_BYTES);
     this.#key = Int32Array.from([0, 4, 8, 12], (at) => view.getInt32(at, true));
-    this.#wholeKey = timesTwo(this.#key);
-    this.#paddedKey = timesTwo(this.#wholeKey);
+    this.#fullBlockKey = timesTwo(this.#key);
+    this.#paddedBlockKey = timesTwo(this.#fullBlockKey);
     this.#rounds = rounds;
   }
 
@@ -40,7 +40,7 @@ export class KeyHash {
     let d = key[3]!;
     let at = start;
     let source = view;
-    let last = this.#wholeKey;
+    let lastBlockKey = this.#fullBlockKey;
     for (let isLast = false; !isLast; at += BLOCK_BYTES) {
       const remaining = end - at;
       isLast = remaining <= BLOCK_BYTES;
@@ -48,17 +48,17 @@ export class KeyHash {
         this.#pad(view, at, end);
         source = this.#block;
         at = 0;
-        last = this.#paddedKey;
+        lastBlockKey = this.#paddedBlockKey;
       }
       a ^= source.getInt32(at, true);
       b ^= source.getInt32(at + 4, true);
       c ^= source.getInt32(at + 8, true);
       d ^= source.getInt32(at + 12, true);
       if (isLast) {
-        a ^= last[0]!;
-        b ^= last[1]!;
-        c ^= last[2]!;
-        d ^= last[3]!;
+        a ^= lastBlockKey[0]!;
+        b ^= lastBlockKey[1]!;
+        c ^= lastBlockKey[2]!;
+        d ^= lastBlockKey[3]!;
       }
       for (let round = 0; round < this.#rounds; round++) {
         a = (a + b) | 0;
@@ -73,10 +73,10 @@ export class KeyHash {
         c = (c << 16) | (c >>> 16);
       }
     }
-    this.a = a ^ last[0]!;
-    this.b = b ^ last[1]!;
-    this.c = c ^ last[2]!;
-    this.d = d ^ last[3]!;
+    this.a = a ^ lastBlockKey[0]!;
+    this.b = b ^ lastBlockKey[1]!;
+    this.c = c ^ lastBlockKey[2]!;
+    this.d = d ^ lastBlockKey[3]!;
   }
 
   #pad(view: DataView, start: number, end: number): void {

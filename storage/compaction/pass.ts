@@ -44,7 +44,7 @@ interface PassResult {
   readonly keptTombstones: boolean;
 }
 
-interface Changes {
+interface ChangeCounts {
   readonly records: number;
   readonly batches: number;
 }
@@ -74,9 +74,9 @@ export class CompactionPass {
     let endOffset = cleanedOffset;
     for (const segment of segments) {
       if (segment.endOffset <= cleanedOffset) continue;
-      const fullAt = await this.#mapSegment(segment);
+      const firstUnmappedOffset = await this.#mapSegment(segment);
       // Leave a partly mapped segment to the next pass, unless it is the first dirty one.
-      if (fullAt >= 0) return endOffset > cleanedOffset ? endOffset : fullAt;
+      if (firstUnmappedOffset >= 0) return endOffset > cleanedOffset ? endOffset : firstUnmappedOffset;
       endOffset = segment.endOffset;
     }
     return endOffset;
@@ -85,7 +85,7 @@ export class CompactionPass {
   /** Returns the offset of the first record that did not fit in the map, or -1 if all did. */
   async #mapSegment(segment: Segment): Promise<number> {
     const { cleanedOffset, map } = this.#options;
-    let fullAt = -1;
+    let firstUnmappedOffset = -1;
     let records = 0;
     await this.#forEachBatch(segment, async (batches, isAborted) => {
       const { cursor } = batches;
@@ -94,14 +94,14 @@ export class CompactionPass {
         const { keyStart, offset } = cursor;
         if (keyStart < 0 || offset < cleanedOffset) continue;
         if (!map.put(batches.view, keyStart, cursor.keyEnd, offset)) {
-          fullAt = offset;
+          firstUnmappedOffset = offset;
           return false;
         }
         if (++records % RECORDS_PER_YIELD_CHECK === 0 && this.#shouldYield) await this.#yield(batches);
       }
       return true;
     });
-    return fullAt;
+    return firstUnmappedOffset;
   }
 
   /** Visits the batches of a segment until `visit` returns false. */
@@ -109,7 +109,7 @@ export class CompactionPass {
     segment: Segment,
     visit: (batches: ClosedSegmentScan, isAborted: boolean) => Promise<boolean>,
   ): Promise<void> {
-    return this.#read(segment, async (file) => {
+    return this.#withSegmentFile(segment, async (file) => {
       const batches = new ClosedSegmentScan(segment);
       const { cursor } = batches;
       let aborted: AbortedBatches | undefined;
@@ -121,7 +121,7 @@ export class CompactionPass {
         if (this.#shouldYield) await this.#yield(batches);
         let isAborted = false;
         if (cursor.batchIsTransactional && !cursor.batchIsControl) {
-          aborted ??= await this.#abortedFrom(segment, cursor.batchBaseOffset);
+          aborted ??= await this.#loadAbortedBatches(segment, cursor.batchBaseOffset);
           isAborted = aborted.has(cursor.batchProducerId, cursor.batchBaseOffset);
         }
         if (!(await visit(batches, isAborted))) break;
@@ -131,14 +131,17 @@ export class CompactionPass {
   }
 
   /** The segment is below the last stable offset, so all its transactions have ended. */
-  async #abortedFrom(segment: Segment, first: number): Promise<AbortedBatches> {
-    const found = await this.#options.log.aborted.find(segment, { first, last: segment.endOffset - 1 });
-    if (found === 'gone') throw this.#cancelledError();
-    return new AbortedBatches(found ?? []);
+  async #loadAbortedBatches(segment: Segment, first: number): Promise<AbortedBatches> {
+    const transactions = await this.#options.log.aborted.find(segment, {
+      first,
+      last: segment.endOffset - 1,
+    });
+    if (transactions === 'segment-removed') throw this.#cancelledError();
+    return new AbortedBatches(transactions ?? []);
   }
 
   /** Treats a read error on a removed segment as cancellation. */
-  async #read(segment: Segment, use: (file: OpenFile) => Promise<void>): Promise<void> {
+  async #withSegmentFile(segment: Segment, use: (file: OpenFile) => Promise<void>): Promise<void> {
     try {
       await this.#context.files.with(segment.path, use);
     } catch (error) {
@@ -165,10 +168,10 @@ export class CompactionPass {
         changes.batches += batches;
         group.push(segment);
       }
-      const isSame = group.length === 1 && changes.records + changes.batches === 0;
-      if (!isSame) {
-        const next = await file.finish(group, await this.#appendedAtMs(group));
-        if (!(await replaceSegments(this.#context, log, group, next, obsoleteFiles)))
+      const isUnchanged = group.length === 1 && changes.records + changes.batches === 0;
+      if (!isUnchanged) {
+        const replacement = await file.finish(group, await this.#appendedAtMs(group));
+        if (!(await replaceSegments(this.#context, log, group, replacement, obsoleteFiles)))
           throw this.#cancelledError();
         counters.compactedRecords += changes.records;
         return group.length;
@@ -186,9 +189,9 @@ export class CompactionPass {
   /** The old and new files coexist until the swap. */
   async #requireFreeSpace(segments: readonly Segment[]): Promise<void> {
     const { log } = this.#options;
-    const allBytes = segments.reduce((bytes, { byteSize }) => bytes + byteSize, 0);
+    const totalBytes = segments.reduce((bytes, { byteSize }) => bytes + byteSize, 0);
     const fileBytes = Math.max(log.config().segmentBytes, segments[0]?.byteSize ?? 0);
-    const neededBytes = Math.min(allBytes, fileBytes);
+    const neededBytes = Math.min(totalBytes, fileBytes);
     if (await this.#context.disk.hasSpaceFor(neededBytes)) return;
     throw new StorageError(
       'disk-full',
@@ -197,7 +200,7 @@ export class CompactionPass {
   }
 
   /** Counts dropped records, and batches that were dropped while empty or lost their transactional flag. */
-  async #compactSegment(segment: Segment, output: CompactedFile): Promise<Changes> {
+  async #compactSegment(segment: Segment, output: CompactedFile): Promise<ChangeCounts> {
     const changes = { records: 0, batches: 0 };
     let records = 0;
     await this.#forEachBatch(segment, async (batches, isAborted) => {
@@ -214,9 +217,9 @@ export class CompactionPass {
         changes.batches++;
       }
       const { batchProducerId, batchBaseOffset } = cursor;
-      const isNewest =
+      const isLatestProducerBatch =
         batchProducerId >= 0 && this.#options.log.isLatestProducerBatch(batchProducerId, batchBaseOffset);
-      const isKept = output.end(cursor, isNewest);
+      const isKept = output.end(cursor, isLatestProducerBatch);
       // `CompactedFile.finish` restores the final batch.
       const isLast = cursor.batchLastOffset + 1 >= segment.endOffset;
       if (!isKept && cursor.batchRecordCount === 0 && !isLast) changes.batches++;
@@ -234,7 +237,7 @@ export class CompactionPass {
   }
 
   #keepsRecord({ cursor, view }: ClosedSegmentScan, isAborted: boolean): boolean {
-    const { map, tombstonesExpireBelow, tombstonesKnownBelow } = this.#options;
+    const { map, tombstonesExpireBelow, tombstonesKnownBelow: tombstonesTrackedBelow } = this.#options;
     const { offset, keyStart } = cursor;
     if (isAborted) return false;
     if (offset >= this.#endOffset) return true;
@@ -244,7 +247,7 @@ export class CompactionPass {
     if (map.latest(view, keyStart, cursor.keyEnd) > offset) return false;
     if (cursor.valueStart >= 0) return true;
     if (offset < tombstonesExpireBelow) return false;
-    if (offset >= tombstonesKnownBelow) this.#keptTombstones = true;
+    if (offset >= tombstonesTrackedBelow) this.#keptTombstones = true;
     return true;
   }
 
@@ -253,10 +256,10 @@ export class CompactionPass {
    * It is also kept while it is its producer's latest batch.
    */
   #keepsMarker({ batchBaseOffset, batchProducerId }: BatchCursor): boolean {
-    const { log, tombstonesExpireBelow, tombstonesKnownBelow } = this.#options;
+    const { log, tombstonesExpireBelow, tombstonesKnownBelow: tombstonesTrackedBelow } = this.#options;
     if (log.isLatestProducerBatch(batchProducerId, batchBaseOffset)) return true;
     if (batchBaseOffset < tombstonesExpireBelow) return false;
-    if (batchBaseOffset >= tombstonesKnownBelow) this.#keptTombstones = true;
+    if (batchBaseOffset >= tombstonesTrackedBelow) this.#keptTombstones = true;
     return true;
   }
 

@@ -17,14 +17,14 @@ export interface CompactionPlan {
 
 /** Returns the leading segments that are closed, flushed and below the last stable offset. */
 function compactableSegments(log: CompactedLog): readonly Segment[] {
-  const all = log.segments.all;
+  const segments = log.segments.all;
   const isCompactable = (segment: Segment): boolean =>
     log.isClosed(segment) &&
     segment.flushedBytes > 0 &&
     segment.flushedBytes === segment.byteSize &&
     segment.endOffset <= log.stableOffset();
-  const first = all.findIndex((segment) => !isCompactable(segment));
-  return first < 0 ? all : all.slice(0, first);
+  const endIndex = segments.findIndex((segment) => !isCompactable(segment));
+  return endIndex < 0 ? segments : segments.slice(0, endIndex);
 }
 
 /** Returns undefined if no compaction is due. */
@@ -32,7 +32,7 @@ export async function planCompaction(
   log: CompactedLog,
   checkpoint: CompactionCheckpoint,
   now: ClockReading,
-  times: (segment: Segment) => Promise<SegmentTimes | undefined>,
+  loadTimes: (segment: Segment) => Promise<SegmentTimes | undefined>,
 ): Promise<CompactionPlan | undefined> {
   const config = log.config();
   let segments = compactableSegments(log);
@@ -41,7 +41,7 @@ export async function planCompaction(
   for (const [index, segment] of segments.entries()) {
     if (!needsTimes) break;
     if (segment.endOffset <= checkpoint.cleanedOffset) continue;
-    const { firstAgeMs, newestAgeMs } = agesOf(segment, await times(segment), now);
+    const { firstAgeMs, newestAgeMs } = recordAges(segment, await loadTimes(segment), now);
     if (newestAgeMs < config.minCompactionLagMs) {
       segments = segments.slice(0, index);
       break;
@@ -72,7 +72,7 @@ export async function planCompaction(
 }
 
 /** Returns the ages of a segment's first and newest records. */
-function agesOf(
+function recordAges(
   segment: Segment,
   times: SegmentTimes | undefined,
   now: ClockReading,

@@ -16,27 +16,27 @@ import type { StoreContext } from '../store-context.ts';
 
 /**
  * Returns false, without changes, if the log was closed or one of the segments was removed in the meantime.
- * @param next has the name of `replaced[0]` and the path of the `.cleaned` file
+ * @param replacement has the name of `replaced[0]` and the path of the `.cleaned` file
  * @param obsoleteFiles collects files that could not be deleted; they must be deleted before the next compaction
  */
 export async function replaceSegments(
   context: StoreContext,
   log: CompactedLog,
   replaced: readonly Segment[],
-  next: Segment,
+  replacement: Segment,
   obsoleteFiles: string[],
 ): Promise<boolean> {
-  const isDone = await log.exclusively(async () => {
+  const isReplaced = await log.exclusively(async () => {
     if (!log.isWritable() || replaced.some((segment) => segment.gone)) return false;
     await invalidatePositions(log, replaced);
-    await renameOverFirst(context, log, replaced, next);
+    await renameOverFirst(context, log, replaced, replacement);
     return true;
   });
-  if (!isDone) return false;
-  const others = replaced.slice(1).map(({ path }) => path);
-  for (const other of others) obsoleteFiles.push(other);
-  for (const path of others) context.files.drop(path);
-  log.background.add('indexing', moveIndex(log, replaced, next));
+  if (!isReplaced) return false;
+  const obsoletePaths = replaced.slice(1).map(({ path }) => path);
+  for (const path of obsoletePaths) obsoleteFiles.push(path);
+  for (const path of obsoletePaths) context.files.drop(path);
+  log.background.add('indexing', moveIndex(log, replaced, replacement));
   await context.fileSystem.syncDirectory(log.directory);
   await deleteObsoleteFiles(context, log.directory, obsoleteFiles);
   return true;
@@ -63,29 +63,29 @@ export async function deleteObsoleteFiles(
 
 /** Recovery uses checkpointed byte positions to scan the newest segment and to restore producers from older ones. */
 async function invalidatePositions(log: CompactedLog, replaced: readonly Segment[]): Promise<void> {
-  const bases = replaced.map(({ baseOffset }) => baseOffset);
+  const baseOffsets = replaced.map(({ baseOffset }) => baseOffset);
   const newest = log.segments.all.findLast(({ flushedBytes }) => flushedBytes > 0);
-  await log.invalidatePositions(bases, newest?.baseOffset ?? bases[0] ?? 0);
+  await log.invalidatePositions(baseOffsets, newest?.baseOffset ?? baseOffsets[0] ?? 0);
 }
 
 async function renameOverFirst(
   { files, fileSystem }: StoreContext,
   log: CompactedLog,
   replaced: readonly Segment[],
-  next: Segment,
+  replacement: Segment,
 ): Promise<void> {
-  const cleanedPath = next.path;
-  const path = join(log.directory, segmentFileName(next.leaderEpoch, next.baseOffset));
+  const cleanedPath = replacement.path;
+  const path = join(log.directory, segmentFileName(replacement.leaderEpoch, replacement.baseOffset));
   // Pin the descriptor, so that readers using the old path still reach the file during the rename.
   await files.with(cleanedPath, async () => {
-    log.segments.replace(replaced, [next]);
+    log.segments.replace(replaced, [replacement]);
     try {
       await fileSystem.rename(cleanedPath, path);
     } catch (error) {
-      log.segments.replace([next], replaced);
+      log.segments.replace([replacement], replaced);
       throw error;
     }
-    next.path = path;
+    replacement.path = path;
     files.drop(cleanedPath);
     // A descriptor cached for this path refers to the replaced file.
     files.drop(path);
@@ -94,7 +94,11 @@ async function renameOverFirst(
 }
 
 /** Replaces the old segments' index entries with those built during the rewrite. */
-async function moveIndex(log: CompactedLog, replaced: readonly Segment[], next: Segment): Promise<void> {
+async function moveIndex(
+  log: CompactedLog,
+  replaced: readonly Segment[],
+  replacement: Segment,
+): Promise<void> {
   for (const segment of replaced) await log.indexBuilder.drop(segment);
-  if (!next.gone) await log.indexBuilder.closeSegment(next);
+  if (!replacement.gone) await log.indexBuilder.closeSegment(replacement);
 }

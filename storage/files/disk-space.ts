@@ -31,9 +31,9 @@ export class DiskSpace {
   #checkBelowBytes = Number.NEGATIVE_INFINITY;
   #appendedBytes = 0;
   #isLow = false;
-  #isInUse = false;
-  #measuring = false;
-  #isUnknown = false;
+  #hasRecentAppends = false;
+  #isMeasuring = false;
+  #hasMeasurementFailed = false;
   #timer: Timer | undefined;
   #closed = false;
 
@@ -44,7 +44,7 @@ export class DiskSpace {
 
   /** Must complete before the first append. */
   async open(): Promise<void> {
-    if (this.#reserveBytes > 0) await this.#measure();
+    if (this.#reserveBytes > 0) await this.#refreshEstimate();
   }
 
   /** Whether free space is below the reserve. */
@@ -54,7 +54,7 @@ export class DiskSpace {
 
   /** Whether there is enough free space to preallocate. False if it is not measured. */
   get canPreallocate(): boolean {
-    if (this.#reserveBytes === 0 || this.#isUnknown) return false;
+    if (this.#reserveBytes === 0 || this.#hasMeasurementFailed) return false;
     return this.#freeBytes - this.#reserveBytes >= PREALLOCATION_FREE_BYTES_MIN;
   }
 
@@ -71,7 +71,7 @@ export class DiskSpace {
   /** @throws StorageError disk-full */
   checkAppend(isInternal: boolean): void {
     if (!this.#isLow) return;
-    this.#markInUse();
+    this.#markRecentAppend();
     if (isInternal && this.#freeBytes >= Math.min(this.#reserveBytes / 4, INTERNAL_RESERVE_BYTES_MAX)) return;
     throw new StorageError(
       'disk-full',
@@ -90,10 +90,10 @@ export class DiskSpace {
     if (this.#reserveBytes === 0) return;
     this.#appendedBytes += bytes;
     this.#freeBytes -= bytes;
-    this.#markInUse();
+    this.#markRecentAppend();
     if (this.#freeBytes >= this.#checkBelowBytes) return;
     if (this.#freeBytes < this.#reserveBytes) this.#markLow();
-    if (!this.#measuring) void this.#measure(); // never rejects
+    if (!this.#isMeasuring) void this.#refreshEstimate(); // never rejects
   }
 
   close(): void {
@@ -101,43 +101,44 @@ export class DiskSpace {
     this.#timer?.cancel();
   }
 
-  #markInUse(): void {
-    this.#isInUse = true;
-    if (this.#timer === undefined && !this.#measuring) this.#startTimer();
+  #markRecentAppend(): void {
+    this.#hasRecentAppends = true;
+    if (this.#timer === undefined && !this.#isMeasuring) this.#startTimer();
   }
 
   #startTimer(): void {
-    this.#timer = this.#options.clock.setTimer(DISK_CHECK_INTERVAL_MS, () => void this.#measure());
+    this.#timer = this.#options.clock.setTimer(DISK_CHECK_INTERVAL_MS, () => void this.#refreshEstimate());
   }
 
   /** Never rejects. */
-  async #measure(): Promise<void> {
-    this.#measuring = true;
-    this.#isInUse = false;
+  async #refreshEstimate(): Promise<void> {
+    this.#isMeasuring = true;
+    this.#hasRecentAppends = false;
     this.#timer?.cancel();
     this.#timer = undefined;
     const unwrittenBytes = this.#options.unwrittenBytes();
     const appendedBytes = this.#appendedBytes;
-    const measured = await this.measure();
-    this.#measuring = false;
+    const measuredBytes = await this.measure();
+    this.#isMeasuring = false;
     if (this.#closed) return;
-    const isKnown = measured !== undefined;
-    if (!isKnown && !this.#isUnknown) {
+    const isMeasured = measuredBytes !== undefined;
+    if (!isMeasured && !this.#hasMeasurementFailed) {
       const { log, directory } = this.#options;
       log.warn('disk-space-unknown', { directory });
     }
-    this.#isUnknown = !isKnown;
+    this.#hasMeasurementFailed = !isMeasured;
     this.#updateEstimate(
-      isKnown ? measured - unwrittenBytes - (this.#appendedBytes - appendedBytes) : Infinity,
+      isMeasured ? measuredBytes - unwrittenBytes - (this.#appendedBytes - appendedBytes) : Infinity,
     );
-    if (this.#isLow || this.#isInUse) this.#startTimer();
+    if (this.#isLow || this.#hasRecentAppends) this.#startTimer();
   }
 
   #updateEstimate(freeBytes: number): void {
     const reserveBytes = this.#reserveBytes;
     this.#freeBytes = freeBytes;
-    const halfWay = (freeBytes - reserveBytes) / 2;
-    this.#checkBelowBytes = halfWay > reserveBytes / 64 ? reserveBytes + halfWay : reserveBytes;
+    const halfHeadroomBytes = (freeBytes - reserveBytes) / 2;
+    this.#checkBelowBytes =
+      halfHeadroomBytes > reserveBytes / 64 ? reserveBytes + halfHeadroomBytes : reserveBytes;
     if (freeBytes < reserveBytes) this.#markLow();
     else if (this.#isLow && freeBytes >= reserveBytes + reserveBytes / 16) {
       this.#isLow = false;

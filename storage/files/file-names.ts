@@ -15,8 +15,8 @@ export const COMPACTION_CHECKPOINT_FILE = 'compaction-checkpoint.json';
 export const PRODUCER_SNAPSHOT_FILE = 'producer-state.snapshot';
 
 const CLEANED_SUFFIX = '.cleaned';
-const SEGMENT_NAME = /^([0-9a-f]{8})-([0-9]{20})\.log$/;
-const CUT_NAME = /^([0-9a-f]{8}-[0-9]{20}\.log)\.([0-9]{1,16})\.cut$/;
+const SEGMENT_FILE_PATTERN = /^([0-9a-f]{8})-([0-9]{20})\.log$/;
+const CUT_FILE_PATTERN = /^([0-9a-f]{8}-[0-9]{20}\.log)\.([0-9]{1,16})\.cut$/;
 
 interface SegmentName {
   readonly leaderEpoch: number;
@@ -30,7 +30,7 @@ export function segmentFileName(leaderEpoch: number, baseOffset: number): string
 
 /** Returns undefined for other names and for offsets above 2^53. */
 export function parseSegmentFileName(name: string): SegmentName | undefined {
-  const match = SEGMENT_NAME.exec(name);
+  const match = SEGMENT_FILE_PATTERN.exec(name);
   if (match === null) return undefined;
   const leaderEpoch = Number.parseInt(match[1]!, 16);
   const baseOffset = Number(match[2]);
@@ -52,7 +52,7 @@ export function cutFileName(segmentName: string, position: number): string {
 }
 
 export function parseCutFileName(name: string): (SegmentName & { readonly position: number }) | undefined {
-  const match = CUT_NAME.exec(name);
+  const match = CUT_FILE_PATTERN.exec(name);
   const segment = match === null ? undefined : parseSegmentFileName(match[1]!);
   return segment === undefined ? undefined : { ...segment, position: Number(match![2]) };
 }

@@ -68,7 +68,7 @@ async function removeTree(path: string): Promise<void> {
 }
 
 const { O_CREAT, O_DSYNC, O_EXCL, O_RDONLY, O_RDWR } = fs.constants;
-const FLAGS: Readonly<Record<OpenMode, number>> = {
+const OPEN_FLAGS: Readonly<Record<OpenMode, number>> = {
   read: O_RDONLY,
   write: O_RDWR,
   create: O_RDWR | O_CREAT | O_EXCL,
@@ -94,7 +94,7 @@ export const nodeFileSystem: FileSystem = {
       // O_DSYNC saves one thread pool round trip per flush, but is only trusted on Linux. On macOS it leaves the data
       // in the drive cache, whereas Node's fdatasync and fsync issue F_FULLFSYNC.
       const isSynchronous = synchronous && process.platform === 'linux';
-      const flags = FLAGS[mode] | (isSynchronous ? O_DSYNC : 0);
+      const flags = OPEN_FLAGS[mode] | (isSynchronous ? O_DSYNC : 0);
       fs.open(path, flags, (error, descriptor) => {
         if (error) reject(error);
         else resolve(new NodeFile(descriptor, isSynchronous));
@@ -142,32 +142,46 @@ class NodeFile implements OpenFile {
 
   read(into: Buffer, at: number, length: number, position: number): Promise<number> {
     return new Promise((resolve, reject) => {
-      let done = 0;
-      const more = (): void => {
-        fs.read(this.#descriptor, into, at + done, length - done, position + done, (error, count) => {
-          if (error) return reject(error);
-          done += count;
-          if (count === 0 || done === length) return resolve(done);
-          more();
-        });
+      let bytesRead = 0;
+      const readRemaining = (): void => {
+        fs.read(
+          this.#descriptor,
+          into,
+          at + bytesRead,
+          length - bytesRead,
+          position + bytesRead,
+          (error, count) => {
+            if (error) return reject(error);
+            bytesRead += count;
+            if (count === 0 || bytesRead === length) return resolve(bytesRead);
+            readRemaining();
+          },
+        );
       };
-      more();
+      readRemaining();
     });
   }
 
   write(bytes: Buffer, at: number, length: number, position: number): Promise<void> {
     return new Promise((resolve, reject) => {
-      let done = 0;
-      const more = (): void => {
-        fs.write(this.#descriptor, bytes, at + done, length - done, position + done, (error, count) => {
-          if (error) return reject(error);
-          done += count;
-          if (done === length) return resolve();
-          if (count === 0) return reject(new Error('write returned 0 bytes'));
-          more();
-        });
+      let bytesWritten = 0;
+      const writeRemaining = (): void => {
+        fs.write(
+          this.#descriptor,
+          bytes,
+          at + bytesWritten,
+          length - bytesWritten,
+          position + bytesWritten,
+          (error, count) => {
+            if (error) return reject(error);
+            bytesWritten += count;
+            if (bytesWritten === length) return resolve();
+            if (count === 0) return reject(new Error('write returned 0 bytes'));
+            writeRemaining();
+          },
+        );
       };
-      more();
+      writeRemaining();
     });
   }
 

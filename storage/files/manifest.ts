@@ -79,10 +79,14 @@ export function writeCheckpoint(
 }
 
 /** @throws StorageError format */
-export function checkFormatVersion(formatVersion: unknown, path: string, supported = FORMAT_VERSION): void {
-  if (typeof formatVersion !== 'number' || formatVersion <= supported) return;
+export function checkFormatVersion(
+  formatVersion: unknown,
+  path: string,
+  supportedVersion = FORMAT_VERSION,
+): void {
+  if (typeof formatVersion !== 'number' || formatVersion <= supportedVersion) return;
   throw new StorageError(
     'format',
-    `${path} has format version ${formatVersion}, but this release supports up to ${supported}; upgrade to a newer release`,
+    `${path} has format version ${formatVersion}, but this release supports up to ${supportedVersion}; upgrade to a newer release`,
   );
 }

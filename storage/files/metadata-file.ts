@@ -10,10 +10,10 @@ const INITIAL_READ_BYTES = 4 * 1024;
 const JSON_FILE_BYTES_MAX = 16 * 1024 * 1024;
 
 /**
- * The state after a power failure: the new file (`durable`), the old or new file (`whole`), or anything (`helpful`, for
+ * The state after a power failure: the new file (`durable`), the old or new file (`atomic`), or anything (`unsynced`, for
  * files that only save work). Each sync costs about as much as the rest of the write.
  */
-export type Durability = 'durable' | 'whole' | 'helpful';
+export type Durability = 'durable' | 'atomic' | 'unsynced';
 
 export function writeJsonFile(
   fileSystem: FileSystem,
@@ -38,17 +38,17 @@ function withChecksum(head: string): string {
 
 const CHECKSUM_FIELD = ',"checksum":"00000000"}\n';
 /** With more mismatched characters the field counts as absent, as in files from the first version. */
-const CHECKSUM_FIELD_ERRORS_MAX = 8;
+const CHECKSUM_FIELD_MISMATCHES_MAX = 8;
 
 /** Whether the text ends in a recognisable checksum field that does not match. */
 function isCorrupt(text: string): boolean {
   const head = text.slice(0, -CHECKSUM_FIELD.length);
   const field = text.slice(-CHECKSUM_FIELD.length);
-  let errors = 0;
+  let mismatches = 0;
   for (const [at, character] of [...CHECKSUM_FIELD].entries()) {
-    if (character !== '0' && field[at] !== character) errors++;
+    if (character !== '0' && field[at] !== character) mismatches++;
   }
-  return errors <= CHECKSUM_FIELD_ERRORS_MAX && withChecksum(head) !== text;
+  return mismatches <= CHECKSUM_FIELD_MISMATCHES_MAX && withChecksum(head) !== text;
 }
 
 /** Writes a temporary file and renames it to `path`. */
@@ -63,7 +63,7 @@ export async function writeWholeFile(
   const file = await fileSystem.open(temporaryPath, 'create');
   try {
     await file.write(bytes, 0, bytes.length, 0);
-    if (durability !== 'helpful') await file.datasync();
+    if (durability !== 'unsynced') await file.datasync();
   } finally {
     await file.close();
   }
@@ -76,7 +76,7 @@ export async function readJsonFile(fileSystem: FileSystem, path: string): Promis
   const file = await openIfExists(fileSystem, path);
   if (file === undefined) return undefined;
   try {
-    const bytes = await readWhole(file);
+    const bytes = await readToEnd(file);
     const text = bytes?.toString('utf8');
     return text === undefined || isCorrupt(text) ? UNREADABLE : JSON.parse(text);
   } catch (error) {
@@ -115,7 +115,7 @@ async function openIfExists(fileSystem: FileSystem, path: string): Promise<OpenF
 }
 
 /** Returns undefined if the file is too large. */
-async function readWhole(file: OpenFile): Promise<Buffer | undefined> {
+async function readToEnd(file: OpenFile): Promise<Buffer | undefined> {
   for (let size = INITIAL_READ_BYTES; size <= JSON_FILE_BYTES_MAX; size *= 16) {
     const bytes = Buffer.allocUnsafe(size);
     const count = await file.read(bytes, 0, size, 0);

@@ -14,17 +14,17 @@ const KEY_SUFFIXES = { shared: '', concurrent: '\0c', preallocation: '\0p' } as 
 
 export class OpenFiles {
   readonly #fileSystem: FileSystem;
-  readonly #max: number;
+  readonly #descriptorsMax: number;
   /** Least recently used first. */
   readonly #entries = new Map<string, Entry>();
-  readonly #closings = new Set<Promise<void>>();
+  readonly #pendingCloses = new Set<Promise<void>>();
   /** Includes files being opened or closed. */
-  #descriptors = 0;
-  readonly #waiting: (() => void)[] = [];
+  #descriptorCount = 0;
+  readonly #waiters: (() => void)[] = [];
 
   constructor(fileSystem: FileSystem, max: number) {
     this.#fileSystem = fileSystem;
-    this.#max = max;
+    this.#descriptorsMax = max;
   }
 
   /**
@@ -38,7 +38,7 @@ export class OpenFiles {
     role: DescriptorRole = 'shared',
   ): Promise<Result> {
     const key = path + KEY_SUFFIXES[role];
-    const entry = this.#entryOf(key, path, synchronous);
+    const entry = this.#getOrOpen(key, path, synchronous);
     entry.users++;
     try {
       return await use(await entry.file);
@@ -46,7 +46,7 @@ export class OpenFiles {
       entry.users--;
       if (entry.users === 0) {
         if (entry.closing) this.#closeFile(entry);
-        else if (this.#waiting.length > 0) this.#drop(key, entry);
+        else if (this.#waiters.length > 0) this.#drop(key, entry);
       }
     }
   }
@@ -56,7 +56,7 @@ export class OpenFiles {
     const file = await this.#open(path, 'create', synchronous);
     this.#add(path, Promise.resolve(file), synchronous);
     // The new descriptor is idle, and existing waiters will not search for an idle one again.
-    if (this.#waiting.length > 0) this.#dropIdle();
+    if (this.#waiters.length > 0) this.#dropIdle();
   }
 
   /** Closes the file's descriptors once they are idle. A later use reopens it. */
@@ -71,10 +71,10 @@ export class OpenFiles {
   /** Resolves when idle files are closed. The others close when their last lease ends. */
   async close(): Promise<void> {
     for (const [key, entry] of [...this.#entries]) this.#drop(key, entry);
-    await Promise.all(this.#closings);
+    await Promise.all(this.#pendingCloses);
   }
 
-  #entryOf(key: string, path: string, synchronous?: boolean): Entry {
+  #getOrOpen(key: string, path: string, synchronous?: boolean): Entry {
     const cached = this.#entries.get(key);
     if (
       cached !== undefined &&
@@ -82,7 +82,7 @@ export class OpenFiles {
       cached.users === 0
     ) {
       this.#drop(key, cached);
-      return this.#entryOf(key, path, synchronous);
+      return this.#getOrOpen(key, path, synchronous);
     }
     if (cached === undefined) {
       const isSynchronous = synchronous === true;
@@ -104,15 +104,15 @@ export class OpenFiles {
   }
 
   async #open(path: string, mode: OpenMode, synchronous: boolean): Promise<OpenFile> {
-    while (this.#descriptors >= this.#max) {
+    while (this.#descriptorCount >= this.#descriptorsMax) {
       this.#dropIdle();
-      await new Promise<void>((resolve) => this.#waiting.push(resolve));
+      await new Promise<void>((resolve) => this.#waiters.push(resolve));
     }
-    this.#descriptors++;
+    this.#descriptorCount++;
     try {
       return await this.#fileSystem.open(path, mode, synchronous);
     } catch (error) {
-      this.#released();
+      this.#onDescriptorReleased();
       throw error;
     }
   }
@@ -138,17 +138,17 @@ export class OpenFiles {
         file
           .close()
           .catch(() => {})
-          .finally(() => this.#released()),
+          .finally(() => this.#onDescriptorReleased()),
       )
       // The open failed, and its users have received the error.
       .catch(() => {})
-      .finally(() => this.#closings.delete(closing));
-    this.#closings.add(closing);
+      .finally(() => this.#pendingCloses.delete(closing));
+    this.#pendingCloses.add(closing);
   }
 
-  #released(): void {
-    this.#descriptors--;
-    this.#waiting.shift()?.();
+  #onDescriptorReleased(): void {
+    this.#descriptorCount--;
+    this.#waiters.shift()?.();
   }
 }
 

@@ -22,7 +22,7 @@ import { TopicLayout } from './topic-layout.ts';
 
 export class TopicDirectories {
   readonly #fileSystem: FileSystem;
-  readonly #data: string;
+  readonly #dataDirectory: string;
   readonly #log: Logger;
   readonly #layout: TopicLayout;
   readonly #versionWrite: CoalescedWork;
@@ -35,7 +35,7 @@ export class TopicDirectories {
   readonly #renames = new Semaphore(RENAMES_MAX);
   /** Lookups in flight by topic id, shared by the topic's partitions. */
   readonly #lookups = new Map<string, Promise<boolean>>();
-  #removing: Promise<void> = Promise.resolve();
+  #removalQueue: Promise<void> = Promise.resolve();
   #nameSuffix = 0;
 
   /** @param writeLayoutVersion records the layout version in `node.json`, durably */
@@ -46,7 +46,7 @@ export class TopicDirectories {
     writeLayoutVersion: (version: number) => Promise<void>,
   ) {
     this.#fileSystem = fileSystem;
-    this.#data = dataDirectory;
+    this.#dataDirectory = dataDirectory;
     this.#log = log;
     this.#layout = new TopicLayout(join(dataDirectory, TOPICS_DIRECTORY));
     this.#versionWrite = new CoalescedWork(() => writeLayoutVersion(this.layoutVersion));
@@ -61,15 +61,16 @@ export class TopicDirectories {
   /** Creates the top-level directories, writes `node.json` and resumes interrupted deletions. */
   async open(): Promise<void> {
     for (const name of [TOPICS_DIRECTORY, DELETED_DIRECTORY]) {
-      await makeDirectory(this.#fileSystem, join(this.#data, name));
+      await makeDirectory(this.#fileSystem, join(this.#dataDirectory, name));
     }
-    const deleted = join(this.#data, DELETED_DIRECTORY);
+    const deletedDirectory = join(this.#dataDirectory, DELETED_DIRECTORY);
     // A killed process may have left directory entries unsynced. Make them durable before relying on them.
-    const directories = [this.#data, join(this.#data, TOPICS_DIRECTORY), deleted];
+    const directories = [this.#dataDirectory, join(this.#dataDirectory, TOPICS_DIRECTORY), deletedDirectory];
     await Promise.all(directories.map((directory) => this.#fileSystem.syncDirectory(directory)));
-    this.#layout.load(await this.#fileSystem.readdir(join(this.#data, TOPICS_DIRECTORY)));
+    this.#layout.load(await this.#fileSystem.readdir(join(this.#dataDirectory, TOPICS_DIRECTORY)));
     await this.#versionWrite.run();
-    for (const name of await this.#fileSystem.readdir(deleted)) this.#remove(join(deleted, name));
+    for (const name of await this.#fileSystem.readdir(deletedDirectory))
+      this.#removeInBackground(join(deletedDirectory, name));
   }
 
   get layoutVersion(): number {
@@ -77,7 +78,9 @@ export class TopicDirectories {
   }
 
   async names(): Promise<readonly string[]> {
-    return (await this.#fileSystem.readdir(join(this.#data, TOPICS_DIRECTORY))).map(topicOfDirectoryName);
+    return (await this.#fileSystem.readdir(join(this.#dataDirectory, TOPICS_DIRECTORY))).map(
+      topicOfDirectoryName,
+    );
   }
 
   /** The partition's directory. For a new topic the path is only reserved once {@link ensure} is called. */
@@ -111,7 +114,7 @@ export class TopicDirectories {
   async #lookUp(topic: string, topicId: string): Promise<boolean> {
     if (!this.#layout.has(topic)) return false;
     const directory = this.#layout.pathOf(topic);
-    const id = await this.#idOf(directory);
+    const id = await this.#readTopicId(directory);
     return id === undefined ? await this.#exists(directory) : id === topicId;
   }
 
@@ -124,14 +127,14 @@ export class TopicDirectories {
     // Sync even if nothing was moved: an earlier attempt may have failed at this point.
     await this.#topicsSync.run();
     await this.#deletedSync.run();
-    if (deletedPath !== undefined) this.#remove(deletedPath);
+    if (deletedPath !== undefined) this.#removeInBackground(deletedPath);
     if (!(await this.#exists(this.#layout.pathOf(topic)))) this.#layout.release(topic, topicId);
   }
 
   /** Returns the new path. The default name may be taken if a crash persisted only half of a rename. */
   async #moveToDeleted(topic: string, topicId: string): Promise<string> {
     for (let name = topicId; ; name = `${topicId}-${++this.#nameSuffix}`) {
-      const deletedPath = join(this.#data, DELETED_DIRECTORY, name);
+      const deletedPath = join(this.#dataDirectory, DELETED_DIRECTORY, name);
       try {
         await this.#fileSystem.rename(this.#layout.pathOf(topic), deletedPath);
         return deletedPath;
@@ -144,7 +147,7 @@ export class TopicDirectories {
 
   /** Waits for background removals. */
   settled(): Promise<void> {
-    return this.#removing;
+    return this.#removalQueue;
   }
 
   async #create(topic: string, topicId: string): Promise<void> {
@@ -153,7 +156,7 @@ export class TopicDirectories {
     // Before the directory exists: a release that only knows layout 1 must never open it.
     if (this.#layout.isNumbered(topic)) await this.#versionWrite.run();
     if (!(await makeDirectory(this.#fileSystem, directory))) {
-      const id = await this.#idOf(directory);
+      const id = await this.#readTopicId(directory);
       if (id === topicId) return;
       if (id !== undefined) {
         await this.#quarantine(topic, id, directory);
@@ -175,11 +178,11 @@ export class TopicDirectories {
    * corruption, since it is durable before the first partition and deletion renames the whole directory.
    */
   async #adopt(topic: string, topicId: string, directory: string): Promise<void> {
-    const partitions = await this.#partitionsIn(directory);
+    const partitions = await this.#countPartitions(directory);
     if (partitions > 0) this.#log.warn('topic.id-made-anew', { topic, topicId, partitions, path: directory });
   }
 
-  async #idOf(directory: string): Promise<string | undefined> {
+  async #readTopicId(directory: string): Promise<string | undefined> {
     const path = join(directory, TOPIC_FILE);
     const fields = asFields(await readJsonFile(this.#fileSystem, path));
     checkFormatVersion(fields?.['formatVersion'], path);
@@ -196,26 +199,26 @@ export class TopicDirectories {
     }
   }
 
-  async #partitionsIn(directory: string): Promise<number> {
+  async #countPartitions(directory: string): Promise<number> {
     return (await this.#fileSystem.readdir(directory)).filter((name) => /^[0-9]+$/.test(name)).length;
   }
 
   async #quarantine(topic: string, topicId: string, directory: string): Promise<void> {
-    const quarantine = join(this.#data, SET_ASIDE_DIRECTORY);
+    const quarantine = join(this.#dataDirectory, SET_ASIDE_DIRECTORY);
     await makeDirectory(this.#fileSystem, quarantine);
-    const taken = new Set(await this.#fileSystem.readdir(quarantine));
+    const existingNames = new Set(await this.#fileSystem.readdir(quarantine));
     let name = topicId;
-    while (taken.has(name)) name = `${topicId}-${++this.#nameSuffix}`;
+    while (existingNames.has(name)) name = `${topicId}-${++this.#nameSuffix}`;
     await this.#fileSystem.rename(directory, join(quarantine, name));
-    await this.#fileSystem.syncDirectory(join(this.#data, TOPICS_DIRECTORY));
+    await this.#fileSystem.syncDirectory(join(this.#dataDirectory, TOPICS_DIRECTORY));
     await this.#fileSystem.syncDirectory(quarantine);
-    await this.#fileSystem.syncDirectory(this.#data);
+    await this.#fileSystem.syncDirectory(this.#dataDirectory);
     this.#log.warn('topic.set-aside', { topic, topicId, path: join(quarantine, name) });
   }
 
   /** Removals are sequential, so that mass deletion does not starve other I/O. */
-  #remove(path: string): void {
-    this.#removing = this.#removing
+  #removeInBackground(path: string): void {
+    this.#removalQueue = this.#removalQueue
       .then(() => this.#fileSystem.removeTree(path))
       .catch((error: unknown) => {
         // Retried at the next start.

@@ -20,7 +20,7 @@ export class TopicLayout {
   readonly #root: string;
   readonly #byTopic = new Map<string, Entry>();
   /** Directories per lower-case name. Layout 1 may have several on a case-sensitive file system. */
-  readonly #counts = new Map<string, number>();
+  readonly #countsByLowerCaseName = new Map<string, number>();
 
   /** @param root the path of `topics/` */
   constructor(root: string) {
@@ -37,11 +37,11 @@ export class TopicLayout {
   load(names: readonly string[]): void {
     for (const name of names) {
       const topic = topicOfDirectoryName(name);
-      const other = this.#byTopic.get(topic);
-      if (other !== undefined) {
+      const existing = this.#byTopic.get(topic);
+      if (existing !== undefined) {
         throw new StorageError(
           'data-directory',
-          `Topic "${topic}" has two directories, "${other.name}" and "${name}". Move one of them out of ${this.#root}.`,
+          `Topic "${topic}" has two directories, "${existing.name}" and "${name}". Move one of them out of ${this.#root}.`,
         );
       }
       this.#add(topic, name);
@@ -53,16 +53,16 @@ export class TopicLayout {
   }
 
   isNumbered(topic: string): boolean {
-    return this.#nameOf(topic) !== topic;
+    return this.#directoryName(topic) !== topic;
   }
 
   /** The topic's directory, or the one that {@link reserve} would choose now. */
   pathOf(topic: string): string {
-    return join(this.#root, this.#nameOf(topic));
+    return join(this.#root, this.#directoryName(topic));
   }
 
   reserve(topic: string, topicId: string): void {
-    const entry = this.#byTopic.get(topic) ?? this.#add(topic, this.#nameOf(topic));
+    const entry = this.#byTopic.get(topic) ?? this.#add(topic, this.#directoryName(topic));
     entry.topicId = topicId;
   }
 
@@ -74,11 +74,11 @@ export class TopicLayout {
     this.#changeCount(entry.name, -1);
   }
 
-  #nameOf(topic: string): string {
+  #directoryName(topic: string): string {
     const entry = this.#byTopic.get(topic);
     if (entry !== undefined) return entry.name;
     let name = topic;
-    for (let number = 1; this.#counts.has(name.toLowerCase()); number++) {
+    for (let number = 1; this.#countsByLowerCaseName.has(name.toLowerCase()); number++) {
       name = numberedDirectoryName(topic, number);
     }
     return name;
@@ -93,8 +93,8 @@ export class TopicLayout {
 
   #changeCount(name: string, delta: number): void {
     const key = name.toLowerCase();
-    const count = (this.#counts.get(key) ?? 0) + delta;
-    if (count === 0) this.#counts.delete(key);
-    else this.#counts.set(key, count);
+    const count = (this.#countsByLowerCaseName.get(key) ?? 0) + delta;
+    if (count === 0) this.#countsByLowerCaseName.delete(key);
+    else this.#countsByLowerCaseName.set(key, count);
   }
 }

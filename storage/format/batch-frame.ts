@@ -50,7 +50,7 @@ export function writeBatchFrame(bytes: Buffer, view: DataView, at: number, frame
   view.setUint32(at + FRAME_METADATA_LEN_AT, BATCH_METADATA_BYTES);
   view.setUint8(at + BATCH_MARK_AT, BATCH_MARK);
   view.setUint8(at + BATCH_VERSION_AT, FORMAT_VERSION);
-  view.setUint16(at + BATCH_ATTRIBUTES_AT, attributesOf(options) | frame.controlAttributes);
+  view.setUint16(at + BATCH_ATTRIBUTES_AT, encodeAttributes(options) | frame.controlAttributes);
   view.setUint32(at + BATCH_RECORD_COUNT_AT, recordCount);
   view.setUint32(at + BATCH_BYTE_LENGTH_AT, byteLength);
   view.setUint32(at + BATCH_LAST_OFFSET_DELTA_AT, recordCount - 1);
@@ -65,7 +65,7 @@ export function writeBatchFrame(bytes: Buffer, view: DataView, at: number, frame
   view.setUint32(at + BATCH_CHECKSUM_AT, batchChecksum(bytes, view, at, byteLength));
 }
 
-function attributesOf(options: BatchOptions): number {
+function encodeAttributes(options: BatchOptions): number {
   return (
     (options.transactional ? ATTRIBUTE_TRANSACTIONAL : 0) |
     (options.logAppendTime ? ATTRIBUTE_LOG_APPEND_TIME : 0)

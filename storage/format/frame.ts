@@ -93,8 +93,8 @@ export function looksLikeBatch(view: DataView, at: number): boolean {
 
 /** CRC-32C of the batch, excluding the checksum field. */
 export function batchChecksum(bytes: Buffer, view: DataView, at: number, byteLength: number): number {
-  const before = crc32c(bytes, view, at, at + BATCH_CHECKSUM_AT, 0);
-  return crc32c(bytes, view, at + BATCH_ATTRIBUTES_AT, at + byteLength, before);
+  const prefixCrc = crc32c(bytes, view, at, at + BATCH_CHECKSUM_AT, 0);
+  return crc32c(bytes, view, at + BATCH_ATTRIBUTES_AT, at + byteLength, prefixCrc);
 }
 
 /** `short`: truncated. `bad`: invalid header or checksum. `newer`: valid checksum but an unsupported format version. */

@@ -33,19 +33,25 @@ export function writeArrayPrefix(bytes: Buffer, view: DataView, at: number, coun
   return at + 5;
 }
 
-/** @param first type byte of the 8-bit form; the 16-bit and 32-bit types are the next two */
-function writeSizedPrefix(bytes: Buffer, view: DataView, at: number, length: number, first: number): number {
+/** @param baseType type byte of the 8-bit form; the 16-bit and 32-bit types are the next two */
+function writeSizedPrefix(
+  bytes: Buffer,
+  view: DataView,
+  at: number,
+  length: number,
+  baseType: number,
+): number {
   if (length < 256) {
-    bytes[at] = first;
+    bytes[at] = baseType;
     bytes[at + 1] = length;
     return at + 2;
   }
   if (length < 65536) {
-    bytes[at] = first + 1;
+    bytes[at] = baseType + 1;
     view.setUint16(at + 1, length);
     return at + 3;
   }
-  bytes[at] = first + 2;
+  bytes[at] = baseType + 2;
   view.setUint32(at + 1, length);
   return at + 5;
 }
@@ -89,26 +95,26 @@ export class Prefix {
       this.length = view.getUint32(at + 1);
       this.at = at + 5;
     } else {
-      throw unexpected(at, type, 'array');
+      throw unexpectedTypeError(at, type, 'array');
     }
   }
 
-  #readSized(view: DataView, at: number, type: number, first: number, expected: string): void {
-    if (type === first) {
+  #readSized(view: DataView, at: number, type: number, baseType: number, expected: string): void {
+    if (type === baseType) {
       this.length = view.getUint8(at + 1);
       this.at = at + 2;
-    } else if (type === first + 1) {
+    } else if (type === baseType + 1) {
       this.length = view.getUint16(at + 1);
       this.at = at + 3;
-    } else if (type === first + 2) {
+    } else if (type === baseType + 2) {
       this.length = view.getUint32(at + 1);
       this.at = at + 5;
     } else {
-      throw unexpected(at, type, expected);
+      throw unexpectedTypeError(at, type, expected);
     }
   }
 }
 
-function unexpected(at: number, type: number, expected: string): StorageError {
+function unexpectedTypeError(at: number, type: number, expected: string): StorageError {
   return new StorageError('corrupt', `expected ${expected} at byte ${at}, found type 0x${type.toString(16)}`);
 }

@@ -33,21 +33,21 @@ export class AbortedRunCache {
   put(segment: Segment, runIndex: number, run: AbortedRun): void {
     const runs = this.#bySegment.get(segment) ?? new Map<number, CachedRun>();
     if (runs.has(runIndex)) return;
-    const added: CachedRun = { segment, runIndex, run, older: undefined, newer: undefined };
-    runs.set(runIndex, added);
+    const entry: CachedRun = { segment, runIndex, run, older: undefined, newer: undefined };
+    runs.set(runIndex, entry);
     this.#bySegment.set(segment, runs);
-    this.#lru.add(added);
-    this.#bytes += bytesOf(added);
+    this.#lru.add(entry);
+    this.#bytes += entryBytes(entry);
     while (this.#bytes > this.#bytesMax) {
       const { oldest } = this.#lru;
       if (oldest === undefined) return;
       this.#lru.remove(oldest);
-      this.#bytes -= bytesOf(oldest);
+      this.#bytes -= entryBytes(oldest);
       this.#bySegment.get(oldest.segment)?.delete(oldest.runIndex);
     }
   }
 }
 
-function bytesOf({ run }: CachedRun): number {
+function entryBytes({ run }: CachedRun): number {
   return run.bytes.length + ENTRY_OVERHEAD_BYTES;
 }

@@ -42,17 +42,17 @@ export function transactionalSpan({ bytes, start, end }: RecordRange): Span | un
   return first < 0 ? undefined : { first, last };
 }
 
-class Search {
+class AbortedTransactionSearch {
   readonly #span: Span;
-  readonly #found: AbortedTransaction[] = [];
+  readonly #matches: AbortedTransaction[] = [];
 
   constructor(span: Span) {
     this.#span = span;
   }
 
   get result(): readonly AbortedTransaction[] | undefined {
-    if (this.#found.length === 0) return undefined;
-    return this.#found.sort((a, b) => a.firstOffset - b.firstOffset);
+    if (this.#matches.length === 0) return undefined;
+    return this.#matches.sort((a, b) => a.firstOffset - b.firstOffset);
   }
 
   /** Whether all transactions that began in the span had ended. */
@@ -85,7 +85,7 @@ class Search {
   /** Collects matching transactions. Returns false if later runs cannot match. */
   collect(run: AbortedRun): boolean {
     for (let index = run.countBelow(this.#span.first); index < run.length; index++) {
-      if (run.firstOffsetAt(index) <= this.#span.last) this.#found.push(run.transactionAt(index));
+      if (run.firstOffsetAt(index) <= this.#span.last) this.#matches.push(run.transactionAt(index));
       if (this.hasEndedBy(run.stableOffsetAt(index))) return false;
     }
     return true;
@@ -108,8 +108,8 @@ export class AbortedTransactions {
    * are none. Returns 'not-in-memory' if the index database is needed.
    */
   inMemory(segment: Segment, span: Span): readonly AbortedTransaction[] | undefined | 'not-in-memory' {
-    const search = new Search(span);
-    for (const current of this.#from(segment)) {
+    const search = new AbortedTransactionSearch(span);
+    for (const current of this.#segmentsFrom(segment)) {
       const transactions = current.index?.transactions;
       if (transactions !== undefined) search.collectAll(transactions.runs);
       if (current.index === undefined && current.times === undefined) return 'not-in-memory';
@@ -122,37 +122,44 @@ export class AbortedTransactions {
   }
 
   /**
-   * Like `inMemory`, but reads the index database. Returns `gone` if a segment was removed meanwhile, since the range
+   * Like `inMemory`, but reads the index database. Returns `segment-removed` if a segment was removed meanwhile, since the range
    * and the result may then disagree. @throws StorageError corrupt, io
    */
-  async find(segment: Segment, span: Span): Promise<readonly AbortedTransaction[] | undefined | 'gone'> {
-    const search = new Search(span);
-    for (const current of this.#from(segment)) {
+  async find(
+    segment: Segment,
+    span: Span,
+  ): Promise<readonly AbortedTransaction[] | undefined | 'segment-removed'> {
+    const search = new AbortedTransactionSearch(span);
+    for (const current of this.#segmentsFrom(segment)) {
       const inMemory = current.index?.transactions;
       const summary = inMemory?.summary ?? (await this.#indexBuilder.timesOf(current))?.transactions;
-      if (segment.gone || current.gone) return 'gone';
+      if (segment.gone || current.gone) return 'segment-removed';
       if (summary === undefined) continue;
       if (inMemory !== undefined) search.collectAll(inMemory.runs);
       else if (search.mayBeIn(summary)) {
         await this.#collectStored(current, summary.abortedCount, search);
-        if (segment.gone || current.gone) return 'gone';
+        if (segment.gone || current.gone) return 'segment-removed';
       }
       if (search.hasEndedBy(summary.stableOffset)) break;
     }
-    return segment.gone ? 'gone' : search.result;
+    return segment.gone ? 'segment-removed' : search.result;
   }
 
-  *#from(segment: Segment): Generator<Segment, void, undefined> {
+  *#segmentsFrom(segment: Segment): Generator<Segment, void, undefined> {
     const { all } = this.#segments;
     for (let index = this.#segments.floorIndex(segment.baseOffset); index < all.length; index++) {
       yield all[index]!;
     }
   }
 
-  async #collectStored(segment: Segment, abortedCount: number, search: Search): Promise<void> {
-    const runs = Math.ceil(abortedCount / ABORTED_RUN_LENGTH);
+  async #collectStored(
+    segment: Segment,
+    abortedCount: number,
+    search: AbortedTransactionSearch,
+  ): Promise<void> {
+    const runCount = Math.ceil(abortedCount / ABORTED_RUN_LENGTH);
     let low = 0;
-    let high = runs;
+    let high = runCount;
     while (low < high) {
       const middle = (low + high) >>> 1;
       const run = await this.#loadRun(segment, middle, abortedCount);
@@ -160,7 +167,7 @@ export class AbortedTransactions {
       if (search.isBefore(run)) low = middle + 1;
       else high = middle;
     }
-    for (let runIndex = low; runIndex < runs; runIndex++) {
+    for (let runIndex = low; runIndex < runCount; runIndex++) {
       const run = await this.#loadRun(segment, runIndex, abortedCount);
       if (run === undefined || !search.collect(run)) return;
     }

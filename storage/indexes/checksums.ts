@@ -19,16 +19,16 @@ export async function openCheckedIndex(directory: string, log: Logger): Promise<
   const database = await openLevelIndex(directory, onCorrupt);
   return withChecksums(database, (key) => {
     onCorrupt(new StorageError('corrupt', `index row ${key.toString('hex')} does not match its checksum`));
-    dropSegmentOf(database, key).catch(onCorrupt);
+    dropSegmentRows(database, key).catch(onCorrupt);
   });
 }
 
 /** @param onCorrupt called on every read of a corrupt row */
 export function withChecksums(database: IndexDatabase, onCorrupt: (key: Buffer) => void): IndexDatabase {
-  const checked = (key: Buffer, stored: Buffer): Buffer => {
+  const verifyRow = (key: Buffer, stored: Buffer): Buffer => {
     const value = stored.subarray(0, Math.max(0, stored.length - CHECKSUM_BYTES));
     const isValid =
-      stored.length >= CHECKSUM_BYTES && stored.readUInt32BE(value.length) === checksumOf(key, value);
+      stored.length >= CHECKSUM_BYTES && stored.readUInt32BE(value.length) === rowChecksum(key, value);
     if (isValid) return value;
     onCorrupt(key);
     return EMPTY;
@@ -37,15 +37,15 @@ export function withChecksums(database: IndexDatabase, onCorrupt: (key: Buffer) 
     put: (rows) => database.put(rows.map(withChecksum)),
     get: async (key) => {
       const stored = await database.get(key);
-      return stored === undefined ? undefined : checked(key, stored);
+      return stored === undefined ? undefined : verifyRow(key, stored);
     },
     getMany: async (keys) => {
       const stored = await database.getMany(keys);
-      return stored.map((value, index) => (value === undefined ? undefined : checked(keys[index]!, value)));
+      return stored.map((value, index) => (value === undefined ? undefined : verifyRow(keys[index]!, value)));
     },
     floor: async (low, high) => {
       const row = await database.floor(low, high);
-      return row === undefined ? undefined : { key: row.key, value: checked(row.key, row.value) };
+      return row === undefined ? undefined : { key: row.key, value: verifyRow(row.key, row.value) };
     },
     clear: (low, high) => database.clear(low, high),
     close: () => database.close(),
@@ -55,16 +55,16 @@ export function withChecksums(database: IndexDatabase, onCorrupt: (key: Buffer) 
 function withChecksum({ key, value }: IndexRow): IndexRow {
   const stored = Buffer.allocUnsafe(value.length + CHECKSUM_BYTES);
   value.copy(stored);
-  stored.writeUInt32BE(checksumOf(key, value), value.length);
+  stored.writeUInt32BE(rowChecksum(key, value), value.length);
   return { key, value: stored };
 }
 
-function checksumOf(key: Buffer, value: Buffer): number {
+function rowChecksum(key: Buffer, value: Buffer): number {
   return crc32c(value, viewOf(value), 0, value.length, crc32c(key, viewOf(key), 0, key.length, 0));
 }
 
 /** Removes all rows of the segment that `key` belongs to. */
-async function dropSegmentOf(database: IndexDatabase, key: Buffer): Promise<void> {
+async function dropSegmentRows(database: IndexDatabase, key: Buffer): Promise<void> {
   for (const space of SPACES) {
     const low = indexKey(space, 0, 0, 0, 0);
     const high = indexKey(space, 0, 0, 0xffffffff, 0xffffffff);

@@ -36,7 +36,7 @@ const SUMMARY_BYTES = 8 + 8 + 8 + 8 + 8;
 const TRANSACTIONS_AT = SUMMARY_BYTES;
 const SUMMARY_BYTES_WITH_TRANSACTIONS = TRANSACTIONS_AT + 4 + 8 + 8;
 /** Run number of the row that counts the aborted transactions of a partly indexed segment. */
-const ABORTED_COUNT_NUMBER = 0xffffffff;
+const ABORTED_COUNT_RUN_INDEX = 0xffffffff;
 
 /** Amortises the cost per call without blocking other work. */
 const SUMMARIES_PER_READ = 1000;
@@ -98,10 +98,10 @@ export class OffsetIndex {
     if (newest !== undefined) {
       const count = Buffer.alloc(4);
       viewOf(count).setUint32(0, newest.runIndex * ABORTED_RUN_LENGTH + newest.length);
-      rows.push({ key: this.#key(SPACE_ABORTED, segment, ABORTED_COUNT_NUMBER), value: count });
+      rows.push({ key: this.#key(SPACE_ABORTED, segment, ABORTED_COUNT_RUN_INDEX), value: count });
     }
     // Mark before awaiting, as for the offset runs below.
-    const before = aborted.map(({ run, length }) => {
+    const previousStoredCounts = aborted.map(({ run, length }) => {
       const { stored } = run;
       run.stored = length;
       return stored;
@@ -123,7 +123,7 @@ export class OffsetIndex {
       this.#cache.rowsAdded(segment);
     } catch (error) {
       for (const run of runs) run.stored = false;
-      for (const [at, { run }] of aborted.entries()) run.stored = before[at]!;
+      for (const [at, { run }] of aborted.entries()) run.stored = previousStoredCounts[at]!;
       throw error;
     }
     index.shrink();
@@ -176,21 +176,21 @@ export class OffsetIndex {
     return run;
   }
 
-  /** Loads a partly indexed segment's aborted transactions below `offset`. Returns `lost` if rows are missing. */
+  /** Loads a partly indexed segment's aborted transactions below `offset`. Returns `rows-missing` if rows are missing. */
   async transactionsBelow(
     segment: Segment,
     offset: number,
-  ): Promise<SegmentTransactions | undefined | 'lost'> {
-    const countRow = await this.#database.get(this.#key(SPACE_ABORTED, segment, ABORTED_COUNT_NUMBER));
+  ): Promise<SegmentTransactions | undefined | 'rows-missing'> {
+    const countRow = await this.#database.get(this.#key(SPACE_ABORTED, segment, ABORTED_COUNT_RUN_INDEX));
     if (countRow === undefined) return undefined;
-    if (countRow.length !== 4) return 'lost';
+    if (countRow.length !== 4) return 'rows-missing';
     const count = viewOf(countRow).getUint32(0);
     const runs: AbortedRun[] = [];
     for (let runIndex = 0; runIndex * ABORTED_RUN_LENGTH < count; runIndex++) {
       const row = await this.#database.get(this.#key(SPACE_ABORTED, segment, runIndex));
       // Copy the row, because the run will be modified.
       const run = abortedRunOf(row && Buffer.from(row), runLength(runIndex, count));
-      if (run === undefined) return 'lost';
+      if (run === undefined) return 'rows-missing';
       run.stored = run.length;
       run.truncate(run.countBelow(offset));
       if (run.length === 0) break;

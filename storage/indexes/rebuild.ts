@@ -21,7 +21,7 @@ import type { StoreContext } from '../store-context.ts';
 import type { OffsetIndex } from './offset-index.ts';
 
 /** Entries are persisted after this many scanned bytes, to bound memory. */
-const STORE_BYTES = 64 * 1024 * 1024;
+const PERSIST_INTERVAL_BYTES = 64 * 1024 * 1024;
 
 const NO_TIMES = { firstTimestampMs: -1, maxTimestampMs: -1 };
 
@@ -29,8 +29,8 @@ export class IndexBuilder {
   readonly #store: StoreContext;
   readonly #index: OffsetIndex;
   /** Allocated only while work is in flight. */
-  #running: Map<Segment, Promise<SegmentTimes | undefined>> | undefined;
-  #released: 'closed' | 'deleted' | undefined;
+  #inFlight: Map<Segment, Promise<SegmentTimes | undefined>> | undefined;
+  #releaseReason: 'closed' | 'deleted' | undefined;
 
   constructor(store: StoreContext, index: OffsetIndex) {
     this.#store = store;
@@ -42,7 +42,7 @@ export class IndexBuilder {
     return (await this.knownTimes(segment)) ?? this.complete(segment);
   }
 
-  /** Like `timesOf`, but returns undefined instead of scanning the segment. */
+  /** Like `loadOrScanTimes`, but returns undefined instead of scanning the segment. */
   async knownTimes(segment: Segment): Promise<SegmentTimes | undefined> {
     if (segment.index !== undefined) return segment.index.times;
     segment.times ??= await this.#index.times(segment);
@@ -51,16 +51,18 @@ export class IndexBuilder {
 
   /** Fills in `segment.times` with one bulk read. */
   async loadTimes(segments: readonly Segment[]): Promise<void> {
-    const unknown = segments.filter((segment) => segment.index === undefined && segment.times === undefined);
-    if (unknown.length === 0) return;
-    const times = await this.#index.timesOfMany(unknown);
-    for (const [index, segment] of unknown.entries()) segment.times ??= times[index];
+    const segmentsWithoutTimes = segments.filter(
+      (segment) => segment.index === undefined && segment.times === undefined,
+    );
+    if (segmentsWithoutTimes.length === 0) return;
+    const times = await this.#index.timesOfMany(segmentsWithoutTimes);
+    for (const [index, segment] of segmentsWithoutTimes.entries()) segment.times ??= times[index];
   }
 
   /** The segment must be closed. */
   async changeTimes(segment: Segment, times: SegmentTimes): Promise<void> {
     segment.times = times;
-    await this.#running?.get(segment)?.catch(() => {});
+    await this.#inFlight?.get(segment)?.catch(() => {});
     if (!segment.gone) await this.#index.storeTimes(segment, times);
   }
 
@@ -76,39 +78,42 @@ export class IndexBuilder {
 
   /** Drops the entries of removed segments and all others below `baseOffset`. */
   async dropBelow(segments: readonly Segment[], baseOffset: number): Promise<void> {
-    for (const segment of segments) await this.#running?.get(segment)?.catch(() => {});
+    for (const segment of segments) await this.#inFlight?.get(segment)?.catch(() => {});
     await this.#index.dropBelow(segments, baseOffset);
   }
 
   async drop(segment: Segment): Promise<void> {
-    await this.#running?.get(segment)?.catch(() => {});
+    await this.#inFlight?.get(segment)?.catch(() => {});
     await this.#index.dropSegment(segment);
   }
 
   /** Returns undefined if the segment is removed meanwhile. @throws StorageError corrupt, io */
   complete(segment: Segment): Promise<SegmentTimes | undefined> {
-    let running = this.#running?.get(segment);
-    if (running === undefined) {
-      if (this.#released)
+    let indexing = this.#inFlight?.get(segment);
+    if (indexing === undefined) {
+      if (this.#releaseReason)
         return Promise.reject(
-          new StorageError(this.#released, `cannot index ${segment.path}: the log is ${this.#released}`),
+          new StorageError(
+            this.#releaseReason,
+            `cannot index ${segment.path}: the log is ${this.#releaseReason}`,
+          ),
         );
-      running = this.#store.scans
+      indexing = this.#store.scans
         .run(() => this.#completeFile(segment))
         .catch((error: unknown) => {
           throw storageErrorOf(error, `indexing ${segment.path}`);
         })
         .finally(() => this.#untrack(segment));
-      this.#track(segment, running);
+      this.#track(segment, indexing);
     }
-    return running;
+    return indexing;
   }
 
   /** Called when a reader finds a wrong or missing entry. */
-  async repair(segment: Segment, wrong: boolean): Promise<void> {
+  async repair(segment: Segment, isEntryWrong: boolean): Promise<void> {
     if (segment.index !== undefined || segment.gone) return;
-    if (wrong) this.#store.log.warn('log.index-wrong', { segment: segment.path });
-    await (wrong ? this.rebuild(segment) : this.complete(segment));
+    if (isEntryWrong) this.#store.log.warn('log.index-wrong', { segment: segment.path });
+    await (isEntryWrong ? this.rebuild(segment) : this.complete(segment));
   }
 
   async rebuild(segment: Segment): Promise<SegmentTimes | undefined> {
@@ -118,22 +123,22 @@ export class IndexBuilder {
   }
 
   async settled(): Promise<void> {
-    await Promise.allSettled(this.#running?.values() ?? []);
+    await Promise.allSettled(this.#inFlight?.values() ?? []);
   }
 
   /** Rejects further scans, which would reopen files that the log has released. */
   release(reason: 'closed' | 'deleted'): void {
-    this.#released = reason;
+    this.#releaseReason = reason;
   }
 
   #track(segment: Segment, work: Promise<SegmentTimes | undefined>): void {
-    this.#running ??= new Map();
-    this.#running.set(segment, work);
+    this.#inFlight ??= new Map();
+    this.#inFlight.set(segment, work);
   }
 
   #untrack(segment: Segment): void {
-    this.#running?.delete(segment);
-    if (this.#running?.size === 0) this.#running = undefined;
+    this.#inFlight?.delete(segment);
+    if (this.#inFlight?.size === 0) this.#inFlight = undefined;
   }
 
   async #persist(segment: Segment, index: SegmentIndex, times: SegmentTimes): Promise<SegmentTimes> {
@@ -160,17 +165,26 @@ export class IndexBuilder {
   async #complete(segment: Segment, file: OpenFile): Promise<SegmentTimes | undefined> {
     const stored = await this.#index.times(segment);
     if (stored !== undefined) return stored;
-    const last = await this.#index.last(segment);
-    const transactions = last && (await this.#index.transactionsBelow(segment, last.offset));
+    const lastEntry = await this.#index.last(segment);
+    const transactions = lastEntry && (await this.#index.transactionsBelow(segment, lastEntry.offset));
     const canResume =
-      last !== undefined && transactions !== 'lost' && (await pointsToBatch(segment, file, last));
-    const from = canResume ? last : undefined;
-    if (last !== undefined && from === undefined) await this.#index.dropSegment(segment);
+      lastEntry !== undefined &&
+      transactions !== 'rows-missing' &&
+      (await pointsToBatch(segment, file, lastEntry));
+    const resumeEntry = canResume ? lastEntry : undefined;
+    if (lastEntry !== undefined && resumeEntry === undefined) await this.#index.dropSegment(segment);
     const { mtimeMs } = await this.#store.fileSystem.stat(segment.path);
-    const index = new SegmentIndex(this.#store.indexIntervalBytes, mtimeMs, from);
+    const index = new SegmentIndex(this.#store.indexIntervalBytes, mtimeMs, resumeEntry);
     if (canResume) index.transactions = transactions;
-    if (from !== undefined) await this.#scan(segment, file, new BatchScan(0, from.position), index, true);
-    await this.#scan(segment, file, new BatchScan(from?.position ?? 0, segment.flushedBytes), index, false);
+    if (resumeEntry !== undefined)
+      await this.#scan(segment, file, new BatchScan(0, resumeEntry.position), index, true);
+    await this.#scan(
+      segment,
+      file,
+      new BatchScan(resumeEntry?.position ?? 0, segment.flushedBytes),
+      index,
+      false,
+    );
     if (segment.gone) return undefined;
     await this.#index.store(segment, index, segment.endOffset, true);
     // After an interrupted compaction, the next file may supersede every batch of this one.
@@ -180,22 +194,22 @@ export class IndexBuilder {
     return times;
   }
 
-  /** @param firstOnly stop after reading the segment's first timestamp */
+  /** @param firstTimestampOnly stop after reading the segment's first timestamp */
   async #scan(
     segment: Segment,
     file: OpenFile,
     scan: BatchScan,
     index: SegmentIndex,
-    firstOnly: boolean,
+    firstTimestampOnly: boolean,
   ): Promise<void> {
-    let storedAt = scan.position;
+    let persistedPosition = scan.position;
     for (;;) {
       const step = scan.step();
       if (step === 'more') {
         await scan.load(file);
         if (segment.gone) return;
-        if (scan.position - storedAt < STORE_BYTES) continue;
-        storedAt = scan.position;
+        if (scan.position - persistedPosition < PERSIST_INTERVAL_BYTES) continue;
+        persistedPosition = scan.position;
         await this.#index.store(segment, index, segment.endOffset, false);
         continue;
       }
@@ -207,11 +221,11 @@ export class IndexBuilder {
       const baseOffset = batchBaseOffsetAt(view, at);
       if (baseOffset >= segment.endOffset) return;
       if (batchRecordCountAt(view, at) === 0) {
-        if (!firstOnly) index.addEmptyBatch(baseOffset, scan.position);
+        if (!firstTimestampOnly) index.addEmptyBatch(baseOffset, scan.position);
         continue;
       }
       const firstTimestampMs = readInt64(view, at + BATCH_FIRST_TIMESTAMP_AT);
-      if (firstOnly) return index.setFirstTimestamp(firstTimestampMs);
+      if (firstTimestampOnly) return index.setFirstTimestamp(firstTimestampMs);
       index.addBatch(baseOffset, scan.position, firstTimestampMs, batchMaxTimestampAt(view, at));
       const attributes = view.getUint16(at + BATCH_ATTRIBUTES_AT);
       if ((attributes & ATTRIBUTE_CONTROL) === 0) continue;

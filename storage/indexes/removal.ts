@@ -6,26 +6,26 @@ import type { IndexDatabase } from './database.ts';
 import { clearLogs } from './offset-index.ts';
 
 export class IndexRemoval {
-  readonly #removing: CoalescedWork;
-  #waiting: number[] = [];
+  readonly #removal: CoalescedWork;
+  #pendingLogIds: number[] = [];
 
   constructor(database: IndexDatabase) {
-    this.#removing = new CoalescedWork(async () => {
-      const logIds = this.#waiting.sort((a, b) => a - b);
-      this.#waiting = [];
-      for (const [first, last] of rangesOf(logIds)) await clearLogs(database, first, last);
+    this.#removal = new CoalescedWork(async () => {
+      const logIds = this.#pendingLogIds.sort((a, b) => a - b);
+      this.#pendingLogIds = [];
+      for (const [first, last] of mergeIntoRanges(logIds)) await clearLogs(database, first, last);
     });
   }
 
   /** The entries must no longer be in use. */
   remove(logIds: Iterable<number>): Promise<void> {
-    for (const logId of logIds) this.#waiting.push(logId);
-    return this.#removing.run();
+    for (const logId of logIds) this.#pendingLogIds.push(logId);
+    return this.#removal.run();
   }
 }
 
 /** @param logIds sorted ascending */
-function rangesOf(logIds: readonly number[]): [first: number, last: number][] {
+function mergeIntoRanges(logIds: readonly number[]): [first: number, last: number][] {
   const ranges: [number, number][] = [];
   for (const logId of logIds) {
     const range = ranges.at(-1);

@@ -11,8 +11,8 @@ const ENTRY_OVERHEAD_BYTES = 256;
 interface CachedRun extends LruNode<CachedRun> {
   readonly segment: Segment;
   readonly run: IndexRun;
-  /** No other row of the segment starts in (run.firstOffset, knownTo]. */
-  knownTo: number;
+  /** No other row of the segment starts in (run.firstOffset, validToOffset]. */
+  validToOffset: number;
 }
 
 export class IndexCache {
@@ -33,8 +33,8 @@ export class IndexCache {
   /** Returns the cached run known to contain the last entry at or below `offset`. */
   floor(segment: Segment, offset: number): IndexRun | undefined {
     const runs = this.#bySegment.get(segment);
-    const cached = runs?.[countBelow(runs, offset) - 1];
-    if (cached === undefined || offset > cached.knownTo) return undefined;
+    const cached = runs?.[countAtOrBelow(runs, offset) - 1];
+    if (cached === undefined || offset > cached.validToOffset) return undefined;
     this.#lru.touch(cached);
     return cached.run;
   }
@@ -43,27 +43,27 @@ export class IndexCache {
   put(segment: Segment, run: IndexRun, offset: number, version: number): void {
     if (version !== this.version || this.#bytesMax === 0) return;
     const runs = this.#bySegment.get(segment) ?? [];
-    const index = countBelow(runs, run.firstOffset);
-    const before = runs[index - 1];
-    if (before?.run.firstOffset === run.firstOffset && before.run.length === run.length) {
-      before.knownTo = Math.max(before.knownTo, offset);
+    const index = countAtOrBelow(runs, run.firstOffset);
+    const previous = runs[index - 1];
+    if (previous?.run.firstOffset === run.firstOffset && previous.run.length === run.length) {
+      previous.validToOffset = Math.max(previous.validToOffset, offset);
       return;
     }
-    if (before?.run.firstOffset === run.firstOffset) this.#remove(before);
+    if (previous?.run.firstOffset === run.firstOffset) this.#remove(previous);
     const lastOffset = run.offsetAt(run.length - 1);
-    const knownTo = Math.max(lastOffset, offset);
-    const cached: CachedRun = { segment, run, knownTo, older: undefined, newer: undefined };
-    runs.splice(countBelow(runs, run.firstOffset), 0, cached);
+    const validToOffset = Math.max(lastOffset, offset);
+    const cached: CachedRun = { segment, run, validToOffset, older: undefined, newer: undefined };
+    runs.splice(countAtOrBelow(runs, run.firstOffset), 0, cached);
     this.#bySegment.set(segment, runs);
     this.#lru.add(cached);
-    this.#bytes += bytesOf(cached);
+    this.#bytes += entryBytes(cached);
     while (this.#bytes > this.#bytesMax && this.#lru.oldest !== undefined) this.#remove(this.#lru.oldest);
   }
 
   rowsAdded(segment: Segment): void {
     this.version++;
     for (const cached of this.#bySegment.get(segment) ?? []) {
-      cached.knownTo = cached.run.offsetAt(cached.run.length - 1);
+      cached.validToOffset = cached.run.offsetAt(cached.run.length - 1);
     }
   }
 
@@ -74,19 +74,19 @@ export class IndexCache {
 
   #remove(cached: CachedRun): void {
     this.#lru.remove(cached);
-    this.#bytes -= bytesOf(cached);
+    this.#bytes -= entryBytes(cached);
     const runs = this.#bySegment.get(cached.segment) ?? [];
     runs.splice(runs.indexOf(cached), 1);
     if (runs.length === 0) this.#bySegment.delete(cached.segment);
   }
 }
 
-function bytesOf({ run }: CachedRun): number {
+function entryBytes({ run }: CachedRun): number {
   return run.bytes.length + ENTRY_OVERHEAD_BYTES;
 }
 
 /** Counts the runs that start at or below `offset`. */
-function countBelow(runs: readonly CachedRun[], offset: number): number {
+function countAtOrBelow(runs: readonly CachedRun[], offset: number): number {
   let low = 0;
   let high = runs.length;
   while (low < high) {

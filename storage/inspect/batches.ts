@@ -61,7 +61,7 @@ export async function* inspectBatches(
       }
       if (status === 'end') return;
       if (status === 'shrunk') {
-        end = await shrunkSize(fileSystem, path, end);
+        end = await sizeAfterTruncation(fileSystem, path, end);
         position = scan.position + scan.byteLength;
         continue;
       }
@@ -71,13 +71,13 @@ export async function* inspectBatches(
         yield { kind: 'invalid', position: invalidAt, byteLength, status: 'preallocated', endsFile: true };
         return;
       }
-      const retry = await nextStatus(new BatchScan(invalidAt, end), file);
-      if (retry === 'good' || retry === 'shrunk') {
+      const retryStatus = await nextStatus(new BatchScan(invalidAt, end), file);
+      if (retryStatus === 'good' || retryStatus === 'shrunk') {
         position = invalidAt;
         continue;
       }
       // The batch is being appended and extends past the original end of the file.
-      if (retry === 'short' && (await fileSystem.stat(path)).size > end) return;
+      if (retryStatus === 'short' && (await fileSystem.stat(path)).size > end) return;
       position = await nextBatchPosition(file, invalidAt + 1, end);
       const byteLength = position - invalidAt;
       yield { kind: 'invalid', position: invalidAt, byteLength, status, endsFile: position === end };
@@ -122,7 +122,7 @@ async function nextStatus(
   }
 }
 
-async function shrunkSize(fileSystem: FileSystem, path: string, end: number): Promise<number> {
+async function sizeAfterTruncation(fileSystem: FileSystem, path: string, end: number): Promise<number> {
   const { size } = await fileSystem.stat(path);
   if (size < end) return size;
   throw new Error(`the file ended before byte ${end} and was replaced during the scan`);
@@ -133,14 +133,14 @@ async function nextBatchPosition(file: OpenFile, from: number, end: number): Pro
   const window = Buffer.allocUnsafeSlow(Math.min(SCAN_BYTES, end - from));
   const view = viewOf(window);
   for (let position = from; position + BATCH_FRAME_BYTES <= end; ) {
-    const loaded = await file.read(window, 0, Math.min(window.length, end - position), position);
-    const last = loaded - BATCH_FRAME_BYTES;
-    if (last < 0) return end;
-    for (let at = 0; at <= last; at++) {
+    const bytesRead = await file.read(window, 0, Math.min(window.length, end - position), position);
+    const lastCandidateAt = bytesRead - BATCH_FRAME_BYTES;
+    if (lastCandidateAt < 0) return end;
+    for (let at = 0; at <= lastCandidateAt; at++) {
       if (window[at + BATCH_MARK_AT] !== BATCH_MARK || !isBatchFrame(view, at, end - position - at)) continue;
       if (await hasValidChecksum(file, position + at, end)) return position + at;
     }
-    position += last + 1;
+    position += lastCandidateAt + 1;
   }
   return end;
 }

@@ -120,8 +120,8 @@ export async function* dumpFrames(
       if (batchBaseOffsetAt(view, at) >= toOffset) return;
       const problem = batchFrameProblem(view, at);
       if (problem !== undefined) yield invalidRange(part, at, BATCH_FRAME_BYTES, problem);
-      yield batchOf(part);
-      yield* recordsOf(part, record, fromOffset, toOffset);
+      yield decodeBatch(part);
+      yield* decodeRecords(part, record, fromOffset, toOffset);
     }
   } catch (error) {
     throw storageErrorOf(error, `reading ${path}`);
@@ -135,7 +135,7 @@ export const INVALID_REASONS = {
   newer: 'the batch has an unsupported newer format version',
 } as const;
 
-function* recordsOf(
+function* decodeRecords(
   batch: InspectedBatch,
   record: RecordFrame,
   fromOffset: number,
@@ -151,11 +151,11 @@ function* recordsOf(
       continue;
     }
     const offset = readInt64(view, at);
-    if (offset >= fromOffset && offset < toOffset) yield dumpedRecord(batch, at, record);
+    if (offset >= fromOffset && offset < toOffset) yield decodeRecord(batch, at, record);
   }
 }
 
-function batchOf({ view, at, position, byteLength }: InspectedBatch): DumpedBatch {
+function decodeBatch({ view, at, position, byteLength }: InspectedBatch): DumpedBatch {
   return {
     kind: 'batch',
     position,
@@ -177,7 +177,7 @@ function batchOf({ view, at, position, byteLength }: InspectedBatch): DumpedBatc
   };
 }
 
-function dumpedRecord(batch: InspectedBatch, at: number, record: RecordFrame): DumpedRecord {
+function decodeRecord(batch: InspectedBatch, at: number, record: RecordFrame): DumpedRecord {
   const { bytes, view } = batch;
   const slice = (start: number, end: number): Buffer => bytes.subarray(start, end);
   const sliceOrNull = (start: number, end: number): Buffer | null => (start < 0 ? null : slice(start, end));

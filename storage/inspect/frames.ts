@@ -52,10 +52,10 @@ export class RecordFrame {
   read(view: DataView, at: number, end: number): void {
     this.#view = view;
     this.byteLength = 0;
-    if (end - at < FRAME_FIXED_BYTES) throw corrupt('the batch ends in the middle of a frame');
+    if (end - at < FRAME_FIXED_BYTES) throw corruptError('the batch ends in the middle of a frame');
     this.totalLength = view.getUint32(at + FRAME_TOTAL_LEN_AT);
     const frameEnd = at + FRAME_FIXED_BYTES + this.totalLength;
-    if (frameEnd > end) throw corrupt(`total_len ${this.totalLength} extends past the batch`);
+    if (frameEnd > end) throw corruptError(`total_len ${this.totalLength} extends past the batch`);
     this.byteLength = FRAME_FIXED_BYTES + this.totalLength;
     this.#readLengths(view, at);
     const metadataAt = at + FRAME_METADATA_AT;
@@ -63,7 +63,7 @@ export class RecordFrame {
     const attributesAt = metadataAt + this.metadataLength + 4;
     this.#readAttributes(attributesAt, attributesAt + this.protocolDataLength);
     const isNull = (this.flags & RECORD_FLAG_NULL_VALUE) !== 0;
-    if (isNull && this.dataLength > 0) throw corrupt('the value is flagged null but is not empty');
+    if (isNull && this.dataLength > 0) throw corruptError('the value is flagged null but is not empty');
     this.valueStart = isNull ? -1 : frameEnd - this.dataLength;
     this.valueEnd = isNull ? -1 : frameEnd;
   }
@@ -80,25 +80,31 @@ export class RecordFrame {
   }
 
   headers(listener: PairListener): void {
-    this.#pairs(this.#headersAt, this.headerCount, this.#headersEnd, 'header', listener);
+    this.#readPairs(this.#headersAt, this.headerCount, this.#headersEnd, 'header', listener);
   }
 
   attributes(listener: PairListener): void {
-    this.#pairs(this.#attributesAt, this.attributeCount, this.#attributesEnd, 'source attribute', listener);
+    this.#readPairs(
+      this.#attributesAt,
+      this.attributeCount,
+      this.#attributesEnd,
+      'source attribute',
+      listener,
+    );
   }
 
   #readLengths(view: DataView, at: number): void {
     const total = this.totalLength;
     this.metadataLength = view.getUint32(at + FRAME_METADATA_LEN_AT);
     if (this.metadataLength > total)
-      throw corrupt(`metadata_len ${this.metadataLength} exceeds total_len ${total}`);
+      throw corruptError(`metadata_len ${this.metadataLength} exceeds total_len ${total}`);
     const protocolAt = at + FRAME_METADATA_AT + this.metadataLength;
     this.protocolDataLength = view.getUint32(protocolAt);
     if (this.metadataLength + this.protocolDataLength > total)
-      throw corrupt(`protocol_data_len ${this.protocolDataLength} extends past the frame`);
+      throw corruptError(`protocol_data_len ${this.protocolDataLength} extends past the frame`);
     this.dataLength = view.getUint32(protocolAt + 4 + this.protocolDataLength);
     if (this.metadataLength + this.protocolDataLength + this.dataLength !== total)
-      throw corrupt(`total_len ${total} is not the sum of the three lengths`);
+      throw corruptError(`total_len ${total} is not the sum of the three lengths`);
   }
 
   #readMetadata(at: number, end: number): void {
@@ -108,21 +114,21 @@ export class RecordFrame {
       view.getUint8(at) !== RECORD_METADATA_ARRAY ||
       view.getUint8(at + 2) !== MSGPACK_INT64
     ) {
-      throw corrupt('the metadata is not an array of flags, timestamp, key and headers');
+      throw corruptError('the metadata is not an array of flags, timestamp, key and headers');
     }
     this.flags = view.getUint8(at + 1);
     if (this.flags > FIXINT_MAX || (this.flags & ~RECORD_FLAG_NULL_VALUE) !== 0)
-      throw corrupt(`invalid record flags ${this.flags}`);
+      throw corruptError(`invalid record flags ${this.flags}`);
     this.timestampAt = at + 3;
-    const { start, length } = this.#binOrNil(at + 11, end, 'key');
+    const { start, length } = this.#readBinOrNil(at + 11, end, 'key');
     this.keyStart = length < 0 ? -1 : start;
     this.keyEnd = length < 0 ? -1 : start + length;
     const headersAt = length < 0 ? start : start + length;
-    this.headerCount = this.#pairCount(headersAt, end, 'headers');
+    this.headerCount = this.#readPairCount(headersAt, end, 'headers');
     this.#headersAt = this.#prefix.at;
     this.#headersEnd = end;
-    const pairsEnd = this.#pairs(this.#headersAt, this.headerCount, end, 'header', undefined);
-    if (pairsEnd !== end) throw corrupt('trailing bytes after the headers');
+    const pairsEnd = this.#readPairs(this.#headersAt, this.headerCount, end, 'header', undefined);
+    if (pairsEnd !== end) throw corruptError('trailing bytes after the headers');
   }
 
   #readAttributes(at: number, end: number): void {
@@ -130,52 +136,64 @@ export class RecordFrame {
     this.#attributesAt = at;
     this.#attributesEnd = end;
     if (at === end) return;
-    this.attributeCount = this.#pairCount(at, end, 'source attributes');
+    this.attributeCount = this.#readPairCount(at, end, 'source attributes');
     this.#attributesAt = this.#prefix.at;
-    const pairsEnd = this.#pairs(this.#attributesAt, this.attributeCount, end, 'source attribute', undefined);
-    if (pairsEnd !== end) throw corrupt('trailing bytes after the source attributes');
+    const pairsEnd = this.#readPairs(
+      this.#attributesAt,
+      this.attributeCount,
+      end,
+      'source attribute',
+      undefined,
+    );
+    if (pairsEnd !== end) throw corruptError('trailing bytes after the source attributes');
   }
 
-  #pairCount(at: number, end: number, field: string): number {
-    if (at >= end) throw corrupt(`the ${field} are missing`);
+  #readPairCount(at: number, end: number, field: string): number {
+    if (at >= end) throw corruptError(`the ${field} are missing`);
     this.#prefix.readArray(this.#view, at);
     const { length } = this.#prefix;
     const bytes = length < 16 ? 1 : length < 65536 ? 3 : 5;
     this.#checkPrefix(at, end, bytes, field);
-    if (length % 2 !== 0) throw corrupt(`the ${field} array has odd length ${length}`);
+    if (length % 2 !== 0) throw corruptError(`the ${field} array has odd length ${length}`);
     return length / 2;
   }
 
   /** Returns where the last pair ends. */
-  #pairs(at: number, count: number, end: number, field: string, listener: PairListener | undefined): number {
+  #readPairs(
+    at: number,
+    count: number,
+    end: number,
+    field: string,
+    listener: PairListener | undefined,
+  ): number {
     let next = at;
     for (let index = 0; index < count; index++) {
-      if (next >= end) throw corrupt(`fewer ${field}s than declared`);
+      if (next >= end) throw corruptError(`fewer ${field}s than declared`);
       this.#prefix.readStr(this.#view, next);
       const nameLength = this.#prefix.length;
       const nameStart = this.#prefix.at;
       this.#checkPrefix(next, end, nameLength < 32 ? 1 : sizedPrefixBytes(nameLength), `name of a ${field}`);
       const nameEnd = nameStart + nameLength;
-      const { start, length } = this.#binOrNil(nameEnd, end, `value of a ${field}`);
+      const { start, length } = this.#readBinOrNil(nameEnd, end, `value of a ${field}`);
       listener?.(nameStart, nameEnd, length < 0 ? -1 : start, length < 0 ? -1 : start + length);
       next = length < 0 ? start : start + length;
     }
     return next;
   }
 
-  #binOrNil(at: number, end: number, field: string): { readonly start: number; readonly length: number } {
-    if (at >= end) throw corrupt(`the ${field} is missing`);
+  #readBinOrNil(at: number, end: number, field: string): { readonly start: number; readonly length: number } {
+    if (at >= end) throw corruptError(`the ${field} is missing`);
     this.#prefix.readBinOrNil(this.#view, at);
     const { length, at: start } = this.#prefix;
     this.#checkPrefix(at, end, length < 0 ? 1 : sizedPrefixBytes(length), field);
-    if (length > 0 && start + length > end) throw corrupt(`the ${field} extends past the frame`);
+    if (length > 0 && start + length > end) throw corruptError(`the ${field} extends past the frame`);
     return { start, length };
   }
 
   #checkPrefix(at: number, end: number, bytes: number, field: string): void {
-    if (this.#prefix.at > end) throw corrupt(`the ${field} extends past the frame`);
+    if (this.#prefix.at > end) throw corruptError(`the ${field} extends past the frame`);
     if (this.#prefix.at - at !== bytes)
-      throw corrupt(`the length of the ${field} does not use the shortest encoding`);
+      throw corruptError(`the length of the ${field} does not use the shortest encoding`);
   }
 }
 
@@ -198,6 +216,6 @@ function sizedPrefixBytes(length: number): number {
   return length < 65536 ? 3 : 5;
 }
 
-function corrupt(message: string): StorageError {
+function corruptError(message: string): StorageError {
   return new StorageError('corrupt', message);
 }

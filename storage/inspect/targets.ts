@@ -51,15 +51,15 @@ export async function findInspectionTarget(
   path: string,
   selection?: LogSelection,
 ): Promise<InspectionTarget> {
-  const absolute = resolve(path);
+  const absolutePath = resolve(path);
   try {
-    const status = await fileSystem.stat(absolute);
+    const status = await fileSystem.stat(absolutePath);
     const target = status.isDirectory
-      ? await directoryTarget(fileSystem, absolute)
+      ? await directoryTarget(fileSystem, absolutePath)
       : ({
           kind: 'file',
-          path: absolute,
-          dataDirectory: await dataDirectoryOf(fileSystem, dirname(absolute)),
+          path: absolutePath,
+          dataDirectory: await findDataDirectory(fileSystem, dirname(absolutePath)),
           logs: [],
         } as const);
     await rejectWrongCase(fileSystem, target);
@@ -77,13 +77,13 @@ async function rejectWrongCase(
 ): Promise<void> {
   if (kind === 'data' || dataDirectory === undefined) return;
   const topics = join(dataDirectory, TOPICS_DIRECTORY);
-  const [typed = ''] = relative(topics, path).split('/');
+  const [requestedName = ''] = relative(topics, path).split('/');
   const names = await fileSystem.readdir(topics);
-  const actual = names.find((name) => name.toLowerCase() === typed.toLowerCase());
-  if (actual === undefined || names.includes(typed)) return;
+  const nameOnDisk = names.find((name) => name.toLowerCase() === requestedName.toLowerCase());
+  if (nameOnDisk === undefined || names.includes(requestedName)) return;
   throw new StorageError(
     'data-directory',
-    `${path} belongs to topic "${topicOfDirectoryName(actual)}". Topic names are case-sensitive; use the directory name as listed in ${topics}.`,
+    `${path} belongs to topic "${topicOfDirectoryName(nameOnDisk)}". Topic names are case-sensitive; use the directory name as listed in ${topics}.`,
   );
 }
 
@@ -94,35 +94,35 @@ async function directoryTarget(fileSystem: FileSystem, path: string): Promise<In
     const logs: InspectedLog[] = [];
     for (const topic of [...(await fileSystem.readdir(topics))].sort()) {
       if ((await fileSystem.stat(join(topics, topic))).isDirectory) {
-        for (const log of await logsOfTopic(fileSystem, join(topics, topic))) logs.push(log);
+        for (const log of await listTopicLogs(fileSystem, join(topics, topic))) logs.push(log);
       }
     }
     return { kind: 'data', path, dataDirectory: path, logs };
   }
   if (names.includes(MANIFEST_FILE) || names.some((name) => parseSegmentFileName(name) !== undefined)) {
-    const dataDirectory = await dataDirectoryOf(fileSystem, path);
+    const dataDirectory = await findDataDirectory(fileSystem, path);
     const log = logAt(path);
     return { kind: 'partition', path, dataDirectory, logs: [log] };
   }
   if (names.includes(TOPIC_FILE) || names.some((name) => PARTITION_NAME.test(name))) {
-    const dataDirectory = await dataDirectoryOf(fileSystem, path);
-    return { kind: 'topic', path, dataDirectory, logs: await logsOfTopic(fileSystem, path) };
+    const dataDirectory = await findDataDirectory(fileSystem, path);
+    return { kind: 'topic', path, dataDirectory, logs: await listTopicLogs(fileSystem, path) };
   }
   // A hub that never had a topic, or a partition that was never written to.
   if (names.includes(NODE_FILE)) return { kind: 'data', path, dataDirectory: path, logs: [] };
-  if (names.length === 0 && partitionOf(basename(path)) !== undefined) {
+  if (names.length === 0 && parsePartition(basename(path)) !== undefined) {
     const log = logAt(path);
     return {
       kind: 'partition',
       path,
-      dataDirectory: await dataDirectoryOf(fileSystem, path),
+      dataDirectory: await findDataDirectory(fileSystem, path),
       logs: [log],
     };
   }
   throw new StorageError('data-directory', `${path} is not a data, topic or partition directory`);
 }
 
-async function logsOfTopic(fileSystem: FileSystem, directory: string): Promise<InspectedLog[]> {
+async function listTopicLogs(fileSystem: FileSystem, directory: string): Promise<InspectedLog[]> {
   const partitions = (await fileSystem.readdir(directory)).filter((name) => PARTITION_NAME.test(name));
   return partitions
     .map(Number)
@@ -132,7 +132,7 @@ async function logsOfTopic(fileSystem: FileSystem, directory: string): Promise<I
 
 function logAt(directory: string): InspectedLog {
   const topic = topicOfDirectoryName(basename(dirname(directory)));
-  return { directory, topic, partition: partitionOf(basename(directory)) };
+  return { directory, topic, partition: parsePartition(basename(directory)) };
 }
 
 async function select(
@@ -163,7 +163,7 @@ async function select(
 }
 
 /** Finds the ancestor that contains `path` under `topics/` and has a node file or an index. */
-async function dataDirectoryOf(fileSystem: FileSystem, path: string): Promise<string | undefined> {
+async function findDataDirectory(fileSystem: FileSystem, path: string): Promise<string | undefined> {
   for (let ancestor = dirname(path); ancestor !== dirname(ancestor); ancestor = dirname(ancestor)) {
     const [first] = relative(ancestor, path).split('/');
     if (first !== TOPICS_DIRECTORY) continue;
@@ -173,6 +173,6 @@ async function dataDirectoryOf(fileSystem: FileSystem, path: string): Promise<st
   return undefined;
 }
 
-function partitionOf(name: string): number | undefined {
+function parsePartition(name: string): number | undefined {
   return PARTITION_NAME.test(name) ? Number(name) : undefined;
 }

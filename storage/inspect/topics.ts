@@ -22,16 +22,16 @@ export async function findTopicsOnDisk(
     const names = (await fileSystem.readdir(directory)).toSorted();
     const topics: TopicOnDisk[] = [];
     for (const name of names) {
-      const topic = join(directory, name);
-      if (!(await fileSystem.stat(topic)).isDirectory) continue;
-      const numbers = (await fileSystem.readdir(topic))
+      const topicDirectory = join(directory, name);
+      if (!(await fileSystem.stat(topicDirectory)).isDirectory) continue;
+      const partitionNumbers = (await fileSystem.readdir(topicDirectory))
         .filter((entry) => /^[0-9]{1,9}$/.test(entry))
         .map(Number);
-      const topicId = asFields(await readJsonFile(fileSystem, join(topic, TOPIC_FILE)))?.['topicId'];
+      const topicId = asFields(await readJsonFile(fileSystem, join(topicDirectory, TOPIC_FILE)))?.['topicId'];
       topics.push({
         name: topicOfDirectoryName(name),
         topicId: typeof topicId === 'string' ? topicId : undefined,
-        partitions: numbers.reduce((highest, number) => Math.max(highest, number), -1) + 1,
+        partitions: partitionNumbers.reduce((highest, number) => Math.max(highest, number), -1) + 1,
       });
     }
     return topics;

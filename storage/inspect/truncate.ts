@@ -45,7 +45,7 @@ export async function planTruncation(
   offset: number,
 ): Promise<TruncationPlan> {
   try {
-    const segments = await segmentsIn(fileSystem, directory);
+    const segments = await listSegments(fileSystem, directory);
     const manifest = await readManifest(fileSystem, directory);
     const first = segments[0];
     if (first === undefined) throw new StorageError('offset-out-of-range', `${directory} has no records`);
@@ -95,14 +95,14 @@ export async function truncateLog(
 ): Promise<void> {
   const { directory, shortened, removed } = plan;
   try {
-    if (index !== undefined) await dropRows(plan, new OffsetIndex(index.database, index.logId));
+    if (index !== undefined) await dropIndexRows(plan, new OffsetIndex(index.database, index.logId));
     await rewindCheckpoints(fileSystem, plan);
     for (const { path } of [...removed].reverse()) {
       await fileSystem.rename(path, join(directory, cutFileName(basename(path), 0)));
       await fileSystem.syncDirectory(directory);
     }
-    if (shortened !== undefined) await shorten(fileSystem, directory, shortened);
-    await writeLeaderEpochs(fileSystem, directory, epochStarts(segmentListOf(plan)));
+    if (shortened !== undefined) await truncateSegment(fileSystem, directory, shortened);
+    await writeLeaderEpochs(fileSystem, directory, epochStarts(remainingSegments(plan)));
   } catch (error) {
     throw storageErrorOf(error, `truncating ${directory}`);
   }
@@ -117,7 +117,7 @@ function planRemoveAll(
   return { directory, endOffset, shortened: undefined, removed, cutBytes, kept: [] };
 }
 
-async function segmentsIn(fileSystem: FileSystem, directory: string): Promise<CheckedSegment[]> {
+async function listSegments(fileSystem: FileSystem, directory: string): Promise<CheckedSegment[]> {
   const segments: CheckedSegment[] = [];
   for (const name of await fileSystem.readdir(directory)) {
     const parsed = parseSegmentFileName(name);
@@ -173,19 +173,19 @@ async function rewindCheckpoints(fileSystem: FileSystem, plan: TruncationPlan): 
   const manifest = await readManifest(fileSystem, directory);
   const newest = removed.at(-1) ?? files.at(-1);
   const logStartOffset = manifest?.logStartOffset ?? files[0]?.baseOffset ?? endOffset;
-  const after = {
+  const rewoundManifest = {
     leaderEpoch: Math.max(manifest?.leaderEpoch ?? 0, newest?.leaderEpoch ?? 0),
     highWatermark: Math.min(manifest?.highWatermark ?? endOffset, endOffset),
     logStartOffset: files.length === 0 ? endOffset : logStartOffset,
   };
-  await writeManifest(fileSystem, directory, after, 'durable');
+  await writeManifest(fileSystem, directory, rewoundManifest, 'durable');
   const checkpoint = await readCheckpoint(fileSystem, directory);
   if (checkpoint === undefined || checkpoint.logEndOffset > endOffset) {
     await removeIfExists(fileSystem, join(directory, CHECKPOINT_FILE));
   } else {
     // Transaction markers may be removed, so recovery must search for open transactions again.
-    const { stableOffset: _stale, ...rest } = checkpoint;
-    await writeCheckpoint(fileSystem, directory, rest, 'durable');
+    const { stableOffset: _stale, ...withoutStableOffset } = checkpoint;
+    await writeCheckpoint(fileSystem, directory, withoutStableOffset, 'durable');
   }
   const snapshot = await readProducerSnapshot(fileSystem, directory);
   if (snapshot === undefined || snapshot.logEndOffset > endOffset) {
@@ -198,7 +198,7 @@ async function rewindCheckpoints(fileSystem: FileSystem, plan: TruncationPlan): 
   await fileSystem.syncDirectory(directory);
 }
 
-async function shorten(
+async function truncateSegment(
   fileSystem: FileSystem,
   directory: string,
   { segment, position }: NonNullable<TruncationPlan['shortened']>,
@@ -216,14 +216,14 @@ async function shorten(
 }
 
 /** Includes the shortened segment, whose last entries would point past its new end. */
-async function dropRows(plan: TruncationPlan, index: OffsetIndex): Promise<void> {
+async function dropIndexRows(plan: TruncationPlan, index: OffsetIndex): Promise<void> {
   const segments = [...plan.removed, ...(plan.shortened === undefined ? [] : [plan.shortened.segment])];
   for (const { leaderEpoch, baseOffset } of segments) {
     await index.dropSegment(new Segment(plan.directory, leaderEpoch, baseOffset));
   }
 }
 
-function segmentListOf({ directory, kept, shortened }: TruncationPlan): SegmentList {
+function remainingSegments({ directory, kept, shortened }: TruncationPlan): SegmentList {
   const segments = shortened === undefined ? kept : [...kept, shortened.segment];
   return new SegmentList(
     segments.map(({ leaderEpoch, baseOffset }) => new Segment(directory, leaderEpoch, baseOffset)),

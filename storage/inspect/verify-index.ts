@@ -35,8 +35,8 @@ export class SegmentIndexCheck {
   readonly #runs: IndexRun[] = [];
   /** Rebuilt from the control batches. */
   readonly #transactions = new SegmentTransactions();
-  #run = 0;
-  #entry = 0;
+  #runIndex = 0;
+  #entryIndex = 0;
 
   constructor(index: InspectedIndex, segment: CheckedSegment, findings: Findings, totals: InspectionTotals) {
     this.#index = index;
@@ -47,7 +47,7 @@ export class SegmentIndexCheck {
 
   /** Loads the segment's rows, a few megabytes at most. */
   async load(): Promise<void> {
-    for await (const row of this.#rowsOf(SPACE_OFFSETS)) {
+    for await (const row of this.#readRows(SPACE_OFFSETS)) {
       const run = runOf(row);
       if (run === undefined) this.#report(readInt64(viewOf(row.key), 13), 'malformed row');
       else this.#runs.push(run);
@@ -60,39 +60,39 @@ export class SegmentIndexCheck {
   onBatch({ baseOffset, position, maxTimestampBeforeMs, producerId, aborts, control }: CheckedBatch): void {
     if (control !== undefined) this.#transactions.addMarker(baseOffset, producerId, aborts, control);
     for (;;) {
-      const run = this.#runs[this.#run];
+      const run = this.#runs[this.#runIndex];
       if (run === undefined) return;
-      const entry = run.entryAt(this.#entry);
+      const entry = run.entryAt(this.#entryIndex);
       if (entry.position > position) return;
       if (entry.position < position) {
         this.#report(entry.offset, `the entry points to byte ${entry.position}, where no batch begins`);
       } else if (entry.offset !== baseOffset) {
-        const found = `batch ${baseOffset} begins`;
-        this.#report(entry.offset, `the entry points to byte ${position}, where ${found}`);
+        const detail = `batch ${baseOffset} begins`;
+        this.#report(entry.offset, `the entry points to byte ${position}, where ${detail}`);
       } else if (entry.maxTimestampBeforeMs !== maxTimestampBeforeMs) {
         const actual = `preceding max timestamp ${entry.maxTimestampBeforeMs}`;
         this.#report(entry.offset, `the entry has ${actual}, expected ${maxTimestampBeforeMs ?? 'none'}`);
       }
-      this.#next(run);
+      this.#advance(run);
     }
   }
 
-  async finish(found: SegmentFindings): Promise<void> {
-    for (let run = this.#runs[this.#run]; run !== undefined; run = this.#runs[this.#run]) {
-      const { offset, position } = run.entryAt(this.#entry);
+  async finish(segmentFindings: SegmentFindings): Promise<void> {
+    for (let run = this.#runs[this.#runIndex]; run !== undefined; run = this.#runs[this.#runIndex]) {
+      const { offset, position } = run.entryAt(this.#entryIndex);
       this.#report(offset, `the entry points to byte ${position}, past the last batch`);
-      this.#next(run);
+      this.#advance(run);
     }
     await this.#checkTimes();
-    await this.#checkSummary(found);
+    await this.#checkSummary(segmentFindings);
   }
 
-  #next(run: IndexRun): void {
+  #advance(run: IndexRun): void {
     this.#totals.indexEntries++;
-    this.#entry++;
-    if (this.#entry < run.length) return;
-    this.#run++;
-    this.#entry = 0;
+    this.#entryIndex++;
+    if (this.#entryIndex < run.length) return;
+    this.#runIndex++;
+    this.#entryIndex = 0;
   }
 
   #checkOrder(): void {
@@ -115,14 +115,18 @@ export class SegmentIndexCheck {
   /** Each time row must point to the run whose first entry has that timestamp as its preceding maximum. */
   async #checkTimes(): Promise<void> {
     const firstTimes = new Map(this.#runs.map((run) => [run.firstOffset, run.maxTimestampBeforeAt(0)]));
-    for await (const { key, value } of this.#rowsOf(SPACE_TIMES)) {
+    for await (const { key, value } of this.#readRows(SPACE_TIMES)) {
       const view = viewOf(key);
       const timestampMs = ((view.getUint32(13) ^ 0x80000000) | 0) * 4294967296 + view.getUint32(17);
       const offset = value.length === 8 ? readInt64(viewOf(value), 0) : -1;
-      const first = firstTimes.get(offset);
-      if (first === undefined) this.#report(offset, `time row ${timestampMs} points to a missing offset row`);
-      else if (first !== timestampMs) {
-        this.#report(offset, `time row ${timestampMs} points to an offset row with timestamp ${first}`);
+      const runTimestampMs = firstTimes.get(offset);
+      if (runTimestampMs === undefined)
+        this.#report(offset, `time row ${timestampMs} points to a missing offset row`);
+      else if (runTimestampMs !== timestampMs) {
+        this.#report(
+          offset,
+          `time row ${timestampMs} points to an offset row with timestamp ${runTimestampMs}`,
+        );
       }
     }
   }
@@ -148,20 +152,20 @@ export class SegmentIndexCheck {
     const { baseOffset } = this.#segment;
     const { summary, runs } = this.#transactions;
     const { abortedCount, firstOffsetMin, stableOffset } = summary;
-    const isSame =
+    const summaryMatches =
       stored.abortedCount === abortedCount &&
       stored.firstOffsetMin === firstOffsetMin &&
       stored.stableOffset === stableOffset;
-    if (!isSame) {
+    if (!summaryMatches) {
       const aborted = `${stored.abortedCount} aborted transactions and stable offset ${stored.stableOffset}`;
       this.#report(baseOffset, `the summary has ${aborted}, expected ${abortedCount} and ${stableOffset}`);
       return;
     }
     const { database, logId } = this.#index;
     const index = new OffsetIndex(database, logId);
-    for (const [number, run] of runs.entries()) {
+    for (const [runIndex, run] of runs.entries()) {
       const length = run.length * ABORTED_BYTES;
-      const row = await index.abortedRun(segment, number, run.length);
+      const row = await index.abortedRun(segment, runIndex, run.length);
       const offset = run.lastOffsetAt(0);
       if (row === undefined) this.#report(offset, 'a row of aborted transactions is missing');
       else if (row.bytes.compare(run.bytes, 0, length, 0, length) !== 0) {
@@ -170,7 +174,7 @@ export class SegmentIndexCheck {
     }
   }
 
-  #rowsOf(space: number): AsyncGenerator<IndexRow, void, undefined> {
+  #readRows(space: number): AsyncGenerator<IndexRow, void, undefined> {
     const { database, logId } = this.#index;
     const { baseOffset } = this.#segment;
     return rowsBetween(
@@ -217,25 +221,25 @@ async function* rowsBetween(
   low: Buffer,
   high: Buffer,
 ): AsyncGenerator<IndexRow, void, undefined> {
-  let below = high;
+  let upperKey = high;
   for (;;) {
-    const row = await database.floor(low, below);
+    const row = await database.floor(low, upperKey);
     if (row === undefined) return;
     yield row;
     if (row.key.equals(low)) return;
-    below = keyBefore(row.key);
+    upperKey = keyBefore(row.key);
   }
 }
 
 /** Decrements a fixed-length key. */
 function keyBefore(key: Buffer): Buffer {
-  const before = Buffer.from(key);
-  for (let at = before.length - 1; at >= 0; at--) {
-    if (before[at] !== 0) {
-      before[at]!--;
-      return before;
+  const previousKey = Buffer.from(key);
+  for (let at = previousKey.length - 1; at >= 0; at--) {
+    if (previousKey[at] !== 0) {
+      previousKey[at]!--;
+      return previousKey;
     }
-    before[at] = 0xff;
+    previousKey[at] = 0xff;
   }
   assert(false, 'cannot decrement the all-zero key');
 }

@@ -143,17 +143,17 @@ export async function checkLeaderEpochs(
 ): Promise<void> {
   if (!names.includes(LEADER_EPOCHS_FILE)) return;
   const path = join(directory, LEADER_EPOCHS_FILE);
-  const stored = await readJsonFile(fileSystem, path);
-  if (!isEpochStarts(stored)) {
+  const storedEpochs = await readJsonFile(fileSystem, path);
+  if (!isEpochStarts(storedEpochs)) {
     findings.error('small-file', { path }, 'expected an ascending list of epochs and start offsets');
     return;
   }
   const first = segments[0];
   if (first === undefined) return;
   const list = segments.map(({ leaderEpoch, baseOffset }) => new Segment(directory, leaderEpoch, baseOffset));
-  const message = new Map(epochStarts(new SegmentList(list)));
-  for (const [epoch, offset] of stored) {
-    const start = message.get(epoch);
+  const startOffsetByEpoch = new Map(epochStarts(new SegmentList(list)));
+  for (const [epoch, offset] of storedEpochs) {
+    const start = startOffsetByEpoch.get(epoch);
     const isValid =
       start === offset ||
       // The file may still list epochs whose segments were deleted by retention or were empty.
@@ -172,7 +172,7 @@ export async function checkNodeFile(
   findings: Findings,
 ): Promise<void> {
   const path = join(dataDirectory, NODE_FILE);
-  await checkVersioned(fileSystem, path, LAYOUT_VERSION_MAX, findings, (fields) =>
+  await checkVersionedFile(fileSystem, path, LAYOUT_VERSION_MAX, findings, (fields) =>
     typeof fields['clusterId'] === 'string' &&
     typeof fields['diskId'] === 'string' &&
     typeof fields['nodeId'] === 'number' &&
@@ -190,19 +190,19 @@ export async function checkTopicFile(
   findings: Findings,
 ): Promise<void> {
   const path = join(topicDirectory, TOPIC_FILE);
-  await checkVersioned(fileSystem, path, FORMAT_VERSION, findings, ({ topicId }) => {
+  await checkVersionedFile(fileSystem, path, FORMAT_VERSION, findings, ({ topicId }) => {
     if (typeof topicId !== 'string') return 'missing or invalid topicId';
     if (expectedId === undefined || topicId === expectedId) return undefined;
     return `topic ID ${topicId} does not match ${expectedId} in meta/`;
   });
 }
 
-async function checkVersioned(
+async function checkVersionedFile(
   fileSystem: FileSystem,
   path: string,
   supportedVersion: number,
   findings: Findings,
-  problemOf: (fields: Readonly<Record<string, unknown>>) => string | undefined,
+  validate: (fields: Readonly<Record<string, unknown>>) => string | undefined,
 ): Promise<void> {
   const content = await readJsonFile(fileSystem, path);
   if (content === undefined) return;
@@ -210,7 +210,7 @@ async function checkVersioned(
     const fields = asFields(content);
     checkFormatVersion(fields?.['formatVersion'], path, supportedVersion);
     if (fields === undefined) return undefined;
-    const problem = problemOf(fields);
+    const problem = validate(fields);
     if (problem !== undefined) findings.error('small-file', { path }, problem);
     return fields;
   });

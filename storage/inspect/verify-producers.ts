@@ -18,7 +18,7 @@ export class ProducerSnapshotCheck {
   readonly #snapshot: ProducerSnapshot;
   readonly #findings: Findings;
   /** Snapshot batches not yet seen in the log, by base offset. */
-  readonly #unmatched = new Map<number, SnapshotBatch>();
+  readonly #unmatchedBatches = new Map<number, SnapshotBatch>();
 
   constructor(path: string, snapshot: ProducerSnapshot, findings: Findings) {
     this.#path = path;
@@ -27,15 +27,15 @@ export class ProducerSnapshotCheck {
     for (const { producerId, epoch, batches } of snapshot.producers) {
       for (const { baseOffset, baseSequence, recordCount } of batches) {
         const batch = { producerId, epoch, baseSequence, endOffset: baseOffset + recordCount };
-        this.#unmatched.set(baseOffset, batch);
+        this.#unmatchedBatches.set(baseOffset, batch);
       }
     }
   }
 
   onBatch({ baseOffset, endOffset, producerId, producerEpoch, baseSequence }: CheckedBatch): void {
-    const expected = this.#unmatched.get(baseOffset);
+    const expected = this.#unmatchedBatches.get(baseOffset);
     if (expected === undefined) return;
-    this.#unmatched.delete(baseOffset);
+    this.#unmatchedBatches.delete(baseOffset);
     const matches =
       expected.producerId === producerId &&
       expected.epoch === producerEpoch &&
@@ -54,7 +54,7 @@ export class ProducerSnapshotCheck {
       return;
     }
     if (!hasAllBatches) return;
-    for (const [baseOffset, { producerId }] of this.#unmatched) {
+    for (const [baseOffset, { producerId }] of this.#unmatchedBatches) {
       if (baseOffset < startOffset) continue;
       this.#report(baseOffset, `the snapshot lists a batch of producer ${producerId} that is not in the log`);
     }

@@ -61,7 +61,7 @@ export interface CheckedBatch {
 }
 
 /** An offset gap `[fromOffset, toOffset)` that no batch covers. */
-interface Hole {
+interface OffsetGap {
   readonly position: number;
   readonly fromOffset: number;
   readonly toOffset: number;
@@ -75,7 +75,7 @@ export interface SegmentFindings {
   readonly firstTimestampMs: number | undefined;
   readonly maxTimestampMs: number | undefined;
   readonly isCorrupt: boolean;
-  readonly holes: readonly Hole[];
+  readonly holes: readonly OffsetGap[];
   /** Whether a batch spans more offsets than it has records. */
   readonly hasCompactedBatches: boolean;
 }
@@ -99,7 +99,7 @@ class SegmentCheck {
   readonly #findings: Findings;
   readonly #totals: InspectionTotals;
   readonly #record = new RecordFrame();
-  readonly #holes: Hole[] = [];
+  readonly #gaps: OffsetGap[] = [];
   #endOffset: number;
   #endPosition = 0;
   #firstTimestampMs: number | undefined;
@@ -138,7 +138,7 @@ class SegmentCheck {
       firstTimestampMs: this.#firstTimestampMs,
       maxTimestampMs: this.#maxTimestampMs,
       isCorrupt: this.#isCorrupt,
-      holes: this.#holes,
+      holes: this.#gaps,
       hasCompactedBatches: this.#hasCompactedBatches,
     };
   }
@@ -152,8 +152,8 @@ class SegmentCheck {
       // The disk may have persisted later writes first. None was acknowledged as durable, so recovery drops them all.
       this.#isTorn = true;
       if (status === 'preallocated') return;
-      const torn = 'torn write: the next start truncates the segment here';
-      this.#findings.warning('torn-end', location, `${torn}, ${this.#segment.byteSize - position} bytes`);
+      const message = 'torn write: the next start truncates the segment here';
+      this.#findings.warning('torn-end', location, `${message}, ${this.#segment.byteSize - position} bytes`);
       return;
     } else {
       const suffix = endsFile ? 'no valid batch follows' : 'followed by a valid batch';
@@ -169,19 +169,19 @@ class SegmentCheck {
 
   #onBatch(batch: InspectedBatch): void {
     const { view, at, position, byteLength } = batch;
-    const base = batchBaseOffsetAt(view, at);
-    const location: FindingLocation = { path: this.#segment.path, position, offset: base };
-    const last = batchLastOffsetAt(view, at);
-    this.#checkBaseOffset(base, location);
+    const baseOffset = batchBaseOffsetAt(view, at);
+    const location: FindingLocation = { path: this.#segment.path, position, offset: baseOffset };
+    const lastOffset = batchLastOffsetAt(view, at);
+    this.#checkBaseOffset(baseOffset, location);
     const attributes = view.getUint16(at + BATCH_ATTRIBUTES_AT);
     const isControl = (attributes & ATTRIBUTE_CONTROL) !== 0;
     const control = isControl ? controlRecordOf(view, at, byteLength) : undefined;
     this.#checkFrame(view, at, control, location);
     this.#checkRecords(batch, location);
     this.#context.onBatch({
-      baseOffset: base,
+      baseOffset,
       position,
-      endOffset: last + 1,
+      endOffset: lastOffset + 1,
       endPosition: position + byteLength,
       producerId: readInt64(view, at + BATCH_PRODUCER_ID_AT),
       producerEpoch: view.getInt16(at + BATCH_PRODUCER_EPOCH_AT),
@@ -195,24 +195,24 @@ class SegmentCheck {
     this.#firstTimestampMs ??= readInt64(view, at + BATCH_FIRST_TIMESTAMP_AT);
     const maxTimestampMs = batchMaxTimestampAt(view, at);
     this.#maxTimestampMs = Math.max(this.#maxTimestampMs ?? maxTimestampMs, maxTimestampMs);
-    this.#endOffset = Math.max(this.#endOffset, last + 1);
+    this.#endOffset = Math.max(this.#endOffset, lastOffset + 1);
     this.#endPosition = position + byteLength;
     this.#followsCorruption = false;
     this.#totals.batches++;
   }
 
-  #checkBaseOffset(base: number, location: FindingLocation): void {
-    const expected = this.#endOffset;
-    if (!Number.isSafeInteger(base) || base < 0) {
+  #checkBaseOffset(baseOffset: number, location: FindingLocation): void {
+    const expectedOffset = this.#endOffset;
+    if (!Number.isSafeInteger(baseOffset) || baseOffset < 0) {
       this.#findings.error('batch', location, 'the base offset is outside the range 0 to 2^53 - 1');
-    } else if (base < expected) {
+    } else if (baseOffset < expectedOffset) {
       this.#findings.error(
         'order',
         location,
-        `the batch overlaps the previous one, which ends at ${expected}`,
+        `the batch overlaps the previous one, which ends at ${expectedOffset}`,
       );
-    } else if (base > expected && !this.#followsCorruption) {
-      this.#holes.push({ position: location.position ?? 0, fromOffset: expected, toOffset: base });
+    } else if (baseOffset > expectedOffset && !this.#followsCorruption) {
+      this.#gaps.push({ position: location.position ?? 0, fromOffset: expectedOffset, toOffset: baseOffset });
     }
   }
 
@@ -262,22 +262,22 @@ class SegmentCheck {
   #checkRecords(batch: InspectedBatch, location: FindingLocation): void {
     const { view, at } = batch;
     const count = view.getUint32(at + BATCH_RECORD_COUNT_AT);
-    const span = view.getUint32(at + BATCH_LAST_OFFSET_DELTA_AT) + 1;
+    const offsetCount = view.getUint32(at + BATCH_LAST_OFFSET_DELTA_AT) + 1;
     const report = (message: string): void => this.#findings.error('batch', location, message);
-    if (count > span) report(`${count} records in a batch that covers ${span} offsets`);
-    const isCompacted = count < span;
+    if (count > offsetCount) report(`${count} records in a batch that covers ${offsetCount} offsets`);
+    const isCompacted = count < offsetCount;
     if (isCompacted) this.#hasCompactedBatches = true;
-    const found = this.#readRecords(batch, isCompacted);
-    if (found === undefined) return;
-    this.#totals.records += found.count;
-    if (found.count !== count) report(`the batch declares ${count} records but contains ${found.count}`);
+    const summary = this.#readRecords(batch, isCompacted);
+    if (summary === undefined) return;
+    this.#totals.records += summary.count;
+    if (summary.count !== count) report(`the batch declares ${count} records but contains ${summary.count}`);
     const maxTimestampMs = batchMaxTimestampAt(view, at);
-    if (maxTimestampMs !== found.maxTimestampMs) {
-      report(`the max timestamp is ${maxTimestampMs}, expected ${found.maxTimestampMs}`);
+    if (maxTimestampMs !== summary.maxTimestampMs) {
+      report(`the max timestamp is ${maxTimestampMs}, expected ${summary.maxTimestampMs}`);
     }
     const firstTimestampMs = readInt64(view, at + BATCH_FIRST_TIMESTAMP_AT);
-    if (firstTimestampMs !== found.firstTimestampMs) {
-      report(`the first timestamp is ${firstTimestampMs}, expected ${found.firstTimestampMs}`);
+    if (firstTimestampMs !== summary.firstTimestampMs) {
+      report(`the first timestamp is ${firstTimestampMs}, expected ${summary.firstTimestampMs}`);
     }
   }
 
@@ -286,21 +286,25 @@ class SegmentCheck {
     const { view, position } = batch;
     const record = this.#record;
     const end = batch.at + batch.byteLength;
-    const last = batchLastOffsetAt(view, batch.at);
-    let expected = batchBaseOffsetAt(view, batch.at);
+    const lastOffset = batchLastOffsetAt(view, batch.at);
+    let expectedOffset = batchBaseOffsetAt(view, batch.at);
     let count = 0;
     let firstTimestampMs = -1;
     let maxTimestampMs = -1;
     for (let at = batch.at + BATCH_FRAME_BYTES; at < end; at += record.byteLength) {
       const problem = record.problem(view, at, end);
-      const offset = end - at >= 8 ? readInt64(view, at) : expected;
+      const offset = end - at >= 8 ? readInt64(view, at) : expectedOffset;
       const location = { path: this.#segment.path, position: position + at - batch.at, offset };
       if (problem !== undefined) this.#findings.error('frame', location, problem);
       if (record.byteLength === 0) return undefined;
-      if (isCompacted ? offset < expected || offset > last : offset !== expected) {
-        this.#findings.error('order', location, `the record has offset ${offset}, expected ${expected}`);
+      if (isCompacted ? offset < expectedOffset || offset > lastOffset : offset !== expectedOffset) {
+        this.#findings.error(
+          'order',
+          location,
+          `the record has offset ${offset}, expected ${expectedOffset}`,
+        );
       }
-      expected = offset + 1;
+      expectedOffset = offset + 1;
       count++;
       if (problem !== undefined) continue;
       const timestampMs = readInt64(view, record.timestampAt);

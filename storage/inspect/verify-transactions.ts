@@ -15,7 +15,7 @@ interface Mismatch {
 export class TransactionCheck {
   readonly #findings: Findings;
   /** First offsets of open transactions by producer, in offset order. */
-  readonly #open = new Map<number, number>();
+  readonly #openTransactions = new Map<number, number>();
   readonly #mismatches: Mismatch[] = [];
   /** A transaction may have begun before the log start offset, where it cannot be checked. */
   #startOffset = 0;
@@ -33,23 +33,24 @@ export class TransactionCheck {
     const { producerId, baseOffset, isControl, isTransactional } = batch;
     if (isControl) {
       this.#checkMarker(path, batch);
-      this.#open.delete(producerId);
-    } else if (isTransactional && !this.#open.has(producerId)) this.#open.set(producerId, baseOffset);
+      this.#openTransactions.delete(producerId);
+    } else if (isTransactional && !this.#openTransactions.has(producerId))
+      this.#openTransactions.set(producerId, baseOffset);
   }
 
   #checkMarker(path: string, { producerId, baseOffset, position, control }: CheckedBatch): void {
     if (control === undefined) return;
-    const began = this.#open.get(producerId) ?? -1;
+    const expectedFirstOffset = this.#openTransactions.get(producerId) ?? -1;
     const { firstOffset, stableOffset } = control;
-    if (firstOffset !== began && !this.#isBelowStart(firstOffset)) {
+    if (firstOffset !== expectedFirstOffset && !this.#isBelowStart(firstOffset)) {
       const actual = firstOffset < 0 ? 'none' : `${firstOffset}`;
-      const expected = began < 0 ? 'none' : `${began}`;
+      const expected = expectedFirstOffset < 0 ? 'none' : `${expectedFirstOffset}`;
       const message = `the marker of producer ${producerId} has first offset ${actual}, expected ${expected}`;
       this.#addMismatch({ path, position, offset: baseOffset, message });
     }
-    const stable = this.#firstOpenOffsetExcept(producerId) ?? baseOffset + 1;
-    if (stableOffset !== stable && !this.#isBelowStart(stableOffset)) {
-      const message = `the marker has last stable offset ${stableOffset}, expected ${stable}`;
+    const expectedStableOffset = this.#firstOpenOffsetExcept(producerId) ?? baseOffset + 1;
+    if (stableOffset !== expectedStableOffset && !this.#isBelowStart(stableOffset)) {
+      const message = `the marker has last stable offset ${stableOffset}, expected ${expectedStableOffset}`;
       this.#addMismatch({ path, position, offset: baseOffset, message });
     }
   }
@@ -59,7 +60,8 @@ export class TransactionCheck {
   }
 
   #firstOpenOffsetExcept(producerId: number): number | undefined {
-    for (const [otherId, firstOffset] of this.#open) if (otherId !== producerId) return firstOffset;
+    for (const [otherId, firstOffset] of this.#openTransactions)
+      if (otherId !== producerId) return firstOffset;
     return undefined;
   }
 

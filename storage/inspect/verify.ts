@@ -73,8 +73,8 @@ class LogCheck {
     const names = await fileSystem.readdir(directory);
     const recoveryFiles = await readRecoveryFiles(fileSystem, directory, names, findings);
     const { manifest, checkpoint } = recoveryFiles;
-    const files = await this.#segments(names);
-    const segments = this.#withoutRemoved(files, manifest?.logStartOffset ?? 0);
+    const files = await this.#listSegments(names);
+    const segments = this.#skipBelowLogStart(files, manifest?.logStartOffset ?? 0);
     this.#cleanedOffset = await readCleanedOffset(fileSystem, directory, names, findings);
     this.#wasCompacted = this.#options.compacts || this.#cleanedOffset > 0;
     this.#snapshot = await checkProducerSnapshot(fileSystem, directory, names, findings);
@@ -90,13 +90,13 @@ class LogCheck {
     this.#snapshot?.finish(startOffset, endOffset, hasAllBatches);
     this.#transactions.finish(hasAllBatches);
     if (index !== undefined) {
-      const bases = new Set(files.map(({ baseOffset }) => baseOffset));
-      await checkOrphanedRows(index, directory, bases, findings);
+      const baseOffsets = new Set(files.map(({ baseOffset }) => baseOffset));
+      await checkOrphanedRows(index, directory, baseOffsets, findings);
     }
   }
 
   /** Returns the non-empty segments in offset order. */
-  async #segments(names: readonly string[]): Promise<CheckedSegment[]> {
+  async #listSegments(names: readonly string[]): Promise<CheckedSegment[]> {
     const { fileSystem, directory } = this.#options;
     const segments: CheckedSegment[] = [];
     for (const name of names) {
@@ -115,7 +115,7 @@ class LogCheck {
   }
 
   /** Skips segments before the log start offset. A crash can undo any subset of their deletions. */
-  #withoutRemoved(segments: readonly CheckedSegment[], logStartOffset: number): readonly CheckedSegment[] {
+  #skipBelowLogStart(segments: readonly CheckedSegment[], logStartOffset: number): readonly CheckedSegment[] {
     const first = segments.findLastIndex(({ baseOffset }) => baseOffset <= logStartOffset);
     for (const { path } of segments.slice(0, Math.max(first, 0))) {
       const message = `the segment is before the log start offset ${logStartOffset}; the next start removes it`;
@@ -130,22 +130,27 @@ class LogCheck {
   ): Promise<LogBounds> {
     const { manifest, checkpoint } = recoveryFiles;
     const flushedOffset = Math.max(manifest?.highWatermark ?? 0, checkpoint?.logEndOffset ?? 0);
-    let found: SegmentFindings | undefined;
+    let segmentFindings: SegmentFindings | undefined;
     let checkpointOffset: number | undefined;
     let isCorrupt = false;
     for (const [index, segment] of segments.entries()) {
       const isNewest = index === segments.length - 1;
       this.#checkOrder(segments[index - 1], segment);
       if (isNewest && checkpoint?.bytePosition === 0) checkpointOffset = segment.baseOffset;
-      found = await this.#checkSegment(segment, isNewest, flushedOffset, ({ endPosition, endOffset }) => {
-        if (isNewest && endPosition === checkpoint?.bytePosition) checkpointOffset = endOffset;
-      });
-      isCorrupt ||= found.isCorrupt;
-      this.#wasCompacted ||= found.hasCompactedBatches;
-      this.#checkHoles(segment, found, segments[index + 1]);
+      segmentFindings = await this.#checkSegment(
+        segment,
+        isNewest,
+        flushedOffset,
+        ({ endPosition, endOffset }) => {
+          if (isNewest && endPosition === checkpoint?.bytePosition) checkpointOffset = endOffset;
+        },
+      );
+      isCorrupt ||= segmentFindings.isCorrupt;
+      this.#wasCompacted ||= segmentFindings.hasCompactedBatches;
+      this.#checkGaps(segment, segmentFindings, segments[index + 1]);
     }
-    const newestIsCorrupt = found?.isCorrupt ?? false;
-    return { segments, endOffset: found?.endOffset, checkpointOffset, newestIsCorrupt, isCorrupt };
+    const newestIsCorrupt = segmentFindings?.isCorrupt ?? false;
+    return { segments, endOffset: segmentFindings?.endOffset, checkpointOffset, newestIsCorrupt, isCorrupt };
   }
 
   async #checkSegment(
@@ -157,22 +162,22 @@ class LogCheck {
     const { fileSystem, index, onRead } = this.#options;
     const findings = this.#findings;
     const totals = this.#totals;
-    const check = index && new SegmentIndexCheck(index, segment, findings, totals);
-    await check?.load();
+    const indexCheck = index && new SegmentIndexCheck(index, segment, findings, totals);
+    await indexCheck?.load();
     const context = {
       isNewest,
       flushedOffset,
       onBatch: (batch: CheckedBatch) => {
-        check?.onBatch(batch);
+        indexCheck?.onBatch(batch);
         this.#snapshot?.onBatch(batch);
         this.#transactions.onBatch(segment.path, batch);
         onBatch(batch);
         onRead?.(totals.bytes + batch.endPosition);
       },
     };
-    const found = await checkSegment(fileSystem, segment, context, findings, totals);
-    await check?.finish(found);
-    return found;
+    const segmentFindings = await checkSegment(fileSystem, segment, context, findings, totals);
+    await indexCheck?.finish(segmentFindings);
+    return segmentFindings;
   }
 
   #checkOrder(previous: CheckedSegment | undefined, { path, leaderEpoch, baseOffset }: CheckedSegment): void {
@@ -191,12 +196,12 @@ class LogCheck {
    * A gap within a segment is legal given evidence of compaction: the topic config, the checkpoint or a compacted
    * batch. A gap between segments never is, because compaction keeps each segment's final batch.
    */
-  #checkHoles(
+  #checkGaps(
     { path }: CheckedSegment,
-    { holes, hasCompactedBatches, endOffset, endPosition, isCorrupt }: SegmentFindings,
+    { holes: gaps, hasCompactedBatches, endOffset, endPosition, isCorrupt }: SegmentFindings,
     next: CheckedSegment | undefined,
   ): void {
-    for (const { position, fromOffset, toOffset } of holes) {
+    for (const { position, fromOffset, toOffset } of gaps) {
       if (this.#options.compacts || hasCompactedBatches || toOffset <= this.#cleanedOffset) continue;
       const gap = `offsets ${fromOffset} to ${toOffset - 1} are missing from an uncompacted segment`;
       this.#findings.error('hole', { path, position, offset: fromOffset }, gap);

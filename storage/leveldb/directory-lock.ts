@@ -36,9 +36,9 @@ export interface DirectoryLock {
  * @throws StorageError locked, disk-full, io
  */
 export async function lockDirectory(directory: string, holder: 'hub' | 'tool'): Promise<DirectoryLock> {
-  const held: ({ close(): unknown } | undefined)[] = [];
+  const resources: ({ close(): unknown } | undefined)[] = [];
   const close = async (): Promise<void> => {
-    while (held.length > 0) await held.pop()?.close();
+    while (resources.length > 0) await resources.pop()?.close();
   };
   try {
     const { dev, ino } = await stat(directory, { bigint: true });
@@ -47,13 +47,13 @@ export async function lockDirectory(directory: string, holder: 'hub' | 'tool'): 
       throw new StorageError('locked', `this process has the data directory open already (${directory})`);
     }
     lockedInodes.add(inode);
-    held.push({ close: () => lockedInodes.delete(inode) });
+    resources.push({ close: () => lockedInodes.delete(inode) });
     // An open descriptor prevents reuse of the inode number if the directory is deleted.
-    held.push(await nodeFileSystem.open(directory, 'read'));
-    held.push(await lockInode(directory, inode));
+    resources.push(await nodeFileSystem.open(directory, 'read'));
+    resources.push(await lockInode(directory, inode));
     const lockPath = join(directory, LOCK_DIRECTORY);
     if (holder === 'hub' || existsSync(lockPath)) {
-      held.push(await lockFile(lockPath));
+      resources.push(await lockFile(lockPath));
       await removeDatabaseFiles(lockPath);
     }
     return { close };

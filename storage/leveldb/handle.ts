@@ -105,7 +105,7 @@ export class LevelHandle<K, V> {
     }
     // Free space does not reveal an exhausted quota or a read-only mount.
     const probe = join(directory, 'write-probe');
-    await writeWholeFile(fileSystem, probe, Buffer.alloc(REOPEN_MARGIN_BYTES), 'whole');
+    await writeWholeFile(fileSystem, probe, Buffer.alloc(REOPEN_MARGIN_BYTES), 'atomic');
     await removeIfExists(fileSystem, probe);
   }
 

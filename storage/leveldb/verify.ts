@@ -16,12 +16,18 @@ const SECTOR_BYTES = 512;
 const LOG_BLOCK_BYTES = 32 * 1024;
 /** CRC (4 bytes), payload length (2), fragment type (1). */
 const LOG_HEADER_BYTES = 7;
-const FRAGMENT = { full: 1, first: 2, last: 4 } as const;
+const FRAGMENT_TYPE = { full: 1, first: 2, last: 4 } as const;
 const TABLE_FOOTER_BYTES = 48;
 const TABLE_MAGIC = 0xdb4775248b80fb57n;
 /** Compression type (1 byte), CRC (4). */
 const BLOCK_TRAILER_BYTES = 5;
-const EDIT = { comparator: 1, logNumber: 2, compactPointer: 5, deletedFile: 6, newFile: 7 } as const;
+const VERSION_EDIT_TAG = {
+  comparator: 1,
+  logNumber: 2,
+  compactPointer: 5,
+  deletedFile: 6,
+  newFile: 7,
+} as const;
 
 const MISSING_LOG_HINT =
   '; if a release after 0.1.0 last stopped cleanly, it was empty and can be recreated empty';
@@ -82,21 +88,21 @@ function parseManifest(bytes: Buffer): { logNumber: number; tableSizes: Map<numb
   const edits = new Reader(parseLog(bytes));
   while (!edits.done) {
     switch (edits.varint()) {
-      case EDIT.comparator:
+      case VERSION_EDIT_TAG.comparator:
         edits.skipString();
         break;
-      case EDIT.logNumber:
+      case VERSION_EDIT_TAG.logNumber:
         logNumber = edits.varint();
         break;
-      case EDIT.compactPointer:
+      case VERSION_EDIT_TAG.compactPointer:
         edits.varint(); // level
         edits.skipString();
         break;
-      case EDIT.deletedFile:
+      case VERSION_EDIT_TAG.deletedFile:
         edits.varint(); // level
         tableSizes.delete(edits.varint());
         break;
-      case EDIT.newFile:
+      case VERSION_EDIT_TAG.newFile:
         edits.varint(); // level
         tableSizes.set(edits.varint(), edits.varint());
         edits.skipString(); // smallest key
@@ -122,7 +128,7 @@ function parseLog(bytes: Buffer): Buffer {
     const type = bytes[at + 6];
     const end = fragmentEnd(bytes, at);
     payloads.push(bytes.subarray(at + LOG_HEADER_BYTES, end));
-    if (type === FRAGMENT.full || type === FRAGMENT.last) completeCount = payloads.length;
+    if (type === FRAGMENT_TYPE.full || type === FRAGMENT_TYPE.last) completeCount = payloads.length;
     const restOfBlock = LOG_BLOCK_BYTES - (end % LOG_BLOCK_BYTES);
     at = restOfBlock < LOG_HEADER_BYTES ? end + restOfBlock : end;
   }
@@ -141,7 +147,8 @@ function isValidFragment(bytes: Buffer, at: number, end = fragmentEnd(bytes, at)
 function isTornWrite(bytes: Buffer, at: number): boolean {
   for (let next = at + 1; next + LOG_HEADER_BYTES <= bytes.length; next++) {
     const type = bytes[next + 6];
-    if ((type === FRAGMENT.full || type === FRAGMENT.first) && isValidFragment(bytes, next)) return false;
+    if ((type === FRAGMENT_TYPE.full || type === FRAGMENT_TYPE.first) && isValidFragment(bytes, next))
+      return false;
   }
   // The record is complete and only its length field is corrupt.
   if (isValidFragment(bytes, at, bytes.length)) return false;

@@ -46,14 +46,14 @@ export class LogAppender {
   /** Created on first use. */
   #producers: ProducerStates | undefined;
   #logEndOffset: number;
-  #markedEnd: number;
+  #markedEndOffset: number;
   #unflushedBytes = 0;
-  #active: Segment | undefined;
+  #activeSegment: Segment | undefined;
   /** Dropped when its chunk is evicted. */
   #writer: BatchWriter | undefined;
   /** The writer has an open shared batch. */
-  #sharing = false;
-  #filling = false;
+  #hasSharedBatch = false;
+  #isInFillCallback = false;
   /** Start time of the current write group. */
   #nowMs = 0;
   #monotonicMs = 0;
@@ -69,7 +69,7 @@ export class LogAppender {
     this.#log = log;
     this.#flusher = flusher;
     this.#logEndOffset = recovered.logEndOffset;
-    this.#markedEnd = recovered.logEndOffset;
+    this.#markedEndOffset = recovered.logEndOffset;
     this.config = config;
     this.#producers = recovered.producers;
   }
@@ -80,7 +80,7 @@ export class LogAppender {
 
   /** End offset of the last marked batch (BatchWriter.isMarked). All recovered batches count as marked. */
   get markedEnd(): number {
-    return this.#markedEnd;
+    return this.#markedEndOffset;
   }
 
   get producers(): ProducerStates | undefined {
@@ -95,16 +95,16 @@ export class LogAppender {
   }
 
   get active(): Segment | undefined {
-    return this.#active;
+    return this.#activeSegment;
   }
 
   /** Whether the segment can receive no further appends or writes. */
   isClosed(segment: Segment): boolean {
-    return segment !== this.#active && !this.#flusher.holds(segment);
+    return segment !== this.#activeSegment && !this.#flusher.holds(segment);
   }
 
   hasIdlePreallocation(monotonicMs: number): boolean {
-    const atMs = this.#active?.appendedAtMonotonicMs;
+    const atMs = this.#activeSegment?.appendedAtMonotonicMs;
     return atMs !== undefined && monotonicMs - atMs >= PREALLOCATION_IDLE_MS && this.#flusher.isPreallocated;
   }
 
@@ -114,7 +114,7 @@ export class LogAppender {
 
   /** Whether the active segment is due to roll by age. */
   isAged(monotonicMs: number): boolean {
-    const startMs = this.#active?.firstAppendMonotonicMs;
+    const startMs = this.#activeSegment?.firstAppendMonotonicMs;
     return startMs !== undefined && monotonicMs - startMs >= rollAfterMs(this.config);
   }
 
@@ -122,13 +122,13 @@ export class LogAppender {
    * Closes the active segment. Returns false if an append is in flight; the next append then checks whether to roll.
    */
   async sealActive(): Promise<boolean> {
-    const segment = this.#active;
+    const segment = this.#activeSegment;
     if (segment === undefined) return true;
     const flusher = this.#flusher;
     await flusher.trimPreallocation();
-    if (this.#active !== segment || this.#sharing || this.#filling) return false;
+    if (this.#activeSegment !== segment || this.#hasSharedBatch || this.#isInFillCallback) return false;
     if (segment.flushedBytes < segment.byteSize || !flusher.closeSegment(segment)) return false;
-    this.#active = undefined;
+    this.#activeSegment = undefined;
     return true;
   }
 
@@ -137,7 +137,7 @@ export class LogAppender {
    * @throws StorageError fenced-producer, sequence-gap, old-duplicate, invalid-transaction, busy
    */
   append(options: BatchOptions, fill: (writer: BatchWriter) => void): Append {
-    assert(!this.#filling, 'fill does not append recursively');
+    assert(!this.#isInFillCallback, 'fill does not append recursively');
     const { producerId = -1 } = options;
     if (producerId < 0) return this.#append(options, fill, 0);
     const duplicate = this.#ensuredProducers.validate(options);
@@ -153,7 +153,7 @@ export class LogAppender {
 
   /** Appends a transaction marker. @throws StorageError fenced-producer, fenced-coordinator, busy */
   endTransaction(end: TransactionEnd): Append {
-    assert(!this.#filling, 'fill does not append recursively');
+    assert(!this.#isInFillCallback, 'fill does not append recursively');
     const { producerId, producerEpoch, aborts, coordinatorEpoch } = end;
     const producers = this.#ensuredProducers;
     const firstOffset = producers.validateMarker(end);
@@ -169,7 +169,7 @@ export class LogAppender {
     };
     const append = this.#append(options, fill, attributes);
     this.#updateProducer(options, { isControl: true, coordinatorEpoch });
-    this.#active!.index!.addMarker(append.baseOffset, producerId, aborts, record);
+    this.#activeSegment!.index!.addMarker(append.baseOffset, producerId, aborts, record);
     return append;
   }
 
@@ -186,7 +186,7 @@ export class LogAppender {
     this.sealShared();
     const minBytes = Math.min(options.byteLengthHint ?? 0, BATCH_BYTES_MAX);
     const writer = this.#beginBatch(minBytes, options, controlAttributes);
-    this.#filling = true;
+    this.#isInFillCallback = true;
     try {
       fill(writer);
       writer.finish();
@@ -199,10 +199,10 @@ export class LogAppender {
       throw error;
     } finally {
       writer.unstage();
-      this.#filling = false;
+      this.#isInFillCallback = false;
     }
     const baseOffset = this.#logEndOffset;
-    return new GroupedAppend(baseOffset, this.#accept(writer));
+    return new GroupedAppend(baseOffset, this.#addFinishedBatch(writer));
   }
 
   /** Updates producer state with the batch just accepted. */
@@ -220,17 +220,17 @@ export class LogAppender {
       isControl: control.isControl,
       coordinatorEpoch: control.coordinatorEpoch,
     };
-    const segment = this.#active!;
+    const segment = this.#activeSegment!;
     if (batch.isTransactional) segment.hasTransactions = true;
     this.#producers!.appended(batch, segment.index!.appendedAtMs);
   }
 
   /** Adds exactly one record to the open shared batch, at the log end offset. */
   join(fill: (writer: BatchWriter) => void): WriteGroup {
-    assert(!this.#filling, 'fill does not append recursively');
-    const writer = this.#sharing && this.#writer ? this.#writer : this.#beginBatch(0, NO_OPTIONS, 0);
+    assert(!this.#isInFillCallback, 'fill does not append recursively');
+    const writer = this.#hasSharedBatch && this.#writer ? this.#writer : this.#beginBatch(0, NO_OPTIONS, 0);
     const { recordCount, byteLength, maxTimestampMs } = writer;
-    this.#filling = true;
+    this.#isInFillCallback = true;
     try {
       fill(writer);
       assert(writer.recordCount === recordCount + 1 && !writer.inRecord, 'join is given exactly one record');
@@ -240,9 +240,9 @@ export class LogAppender {
       throw error;
     } finally {
       writer.unstage();
-      this.#filling = false;
+      this.#isInFillCallback = false;
     }
-    this.#sharing = true;
+    this.#hasSharedBatch = true;
     const group = this.#flusher.join();
     this.#logEndOffset++;
     if (writer.byteLength >= SHARED_BATCH_BYTES_MAX || writer.recordCount >= SHARED_BATCH_RECORDS_MAX) {
@@ -253,12 +253,12 @@ export class LogAppender {
 
   /** Finishes the open shared batch, if there is one. */
   sealShared(): void {
-    if (!this.#sharing) return;
-    this.#sharing = false;
+    if (!this.#hasSharedBatch) return;
+    this.#hasSharedBatch = false;
     const writer = this.#writer;
     assert(writer !== undefined, 'an open batch has a writer');
     writer.finish();
-    this.#accept(writer);
+    this.#addFinishedBatch(writer);
   }
 
   flushed(ranges: readonly DirtyRange[]): void {
@@ -304,7 +304,7 @@ export class LogAppender {
   }
 
   /** Adds a finished batch to the log. */
-  #accept(writer: BatchWriter): WriteGroup {
+  #addFinishedBatch(writer: BatchWriter): WriteGroup {
     const { byteLength, baseOffset, recordCount } = writer;
     const { clock } = this.#store;
     const group = this.#flusher.join();
@@ -314,8 +314,8 @@ export class LogAppender {
       this.#monotonicMs = clock.monotonic();
     }
     const monotonicMs = this.#monotonicMs;
-    let segment = this.#active;
-    if (segment === undefined || this.#isFull(segment, byteLength, monotonicMs)) {
+    let segment = this.#activeSegment;
+    if (segment === undefined || this.#shouldRoll(segment, byteLength, monotonicMs)) {
       segment = this.#roll(baseOffset);
     }
     segment.firstAppendMonotonicMs ??= monotonicMs;
@@ -337,7 +337,7 @@ export class LogAppender {
     chunk.endOffset = segment.endOffset;
     chunk.open = false;
     this.#logEndOffset = segment.endOffset;
-    if (writer.isMarked) this.#markedEnd = segment.endOffset;
+    if (writer.isMarked) this.#markedEndOffset = segment.endOffset;
     this.#unflushedBytes += byteLength;
     const { counters } = this.#store;
     counters.unflushedBytes += byteLength;
@@ -351,7 +351,7 @@ export class LogAppender {
     return group;
   }
 
-  #isFull(segment: Segment, byteLength: number, monotonicMs: number): boolean {
+  #shouldRoll(segment: Segment, byteLength: number, monotonicMs: number): boolean {
     const { segmentBytes, indexBytesMax } = this.config;
     return (
       segment.byteSize + byteLength > segmentBytes ||
@@ -365,7 +365,7 @@ export class LogAppender {
     const segment = new Segment(directory, leaderEpoch, baseOffset);
     segment.index = new SegmentIndex(this.#store.indexIntervalBytes, 0);
     segments.push(segment);
-    this.#active = segment;
+    this.#activeSegment = segment;
     return segment;
   }
 }

@@ -6,7 +6,7 @@ export class BackgroundWork {
   readonly #name: string;
   readonly #log: Logger;
   /** Allocated only while work is in flight. */
-  #running: Set<Promise<void>> | undefined;
+  #tasks: Set<Promise<void>> | undefined;
 
   constructor(name: string, log: Logger) {
     this.#name = name;
@@ -14,19 +14,19 @@ export class BackgroundWork {
   }
 
   add(operation: string, work: Promise<void>): void {
-    const tracked = work
+    const task = work
       .catch((error: unknown) =>
         this.#log.warn('log.background-failed', { log: this.#name, doing: operation, error }),
       )
       .finally(() => {
-        this.#running?.delete(tracked);
-        if (this.#running?.size === 0) this.#running = undefined;
+        this.#tasks?.delete(task);
+        if (this.#tasks?.size === 0) this.#tasks = undefined;
       });
-    this.#running ??= new Set();
-    this.#running.add(tracked);
+    this.#tasks ??= new Set();
+    this.#tasks.add(task);
   }
 
   async settled(): Promise<void> {
-    while (this.#running !== undefined) await Promise.all(this.#running);
+    while (this.#tasks !== undefined) await Promise.all(this.#tasks);
   }
 }

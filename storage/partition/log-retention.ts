@@ -25,7 +25,7 @@ export class LogRetention {
   readonly #metadata: LogMetadataFiles;
   #startOffset: number;
   /** Tail of the queue of exclusive operations. Never rejects. */
-  #changing: Promise<unknown> = Promise.resolve();
+  #exclusiveQueue: Promise<unknown> = Promise.resolve();
 
   constructor(
     store: StoreContext,
@@ -60,7 +60,7 @@ export class LogRetention {
         `${name}: cannot delete records before offset ${beforeOffset}; it must be between 0 and the high watermark ${highWatermark}`,
       );
     }
-    this.#moveTo(beforeOffset);
+    this.#advanceStartOffset(beforeOffset);
     await this.exclusively(() => this.#persistStart());
     if (this.#metadata.startOffset < beforeOffset) {
       throw new StorageError('closed', `${name} was closed before the new log start offset was persisted`);
@@ -85,7 +85,7 @@ export class LogRetention {
     if (!this.#log.state.isTrimmable) return;
     if (this.#isRollDue(now)) await this.#appender.sealActive();
     else await this.#appender.trimIdlePreallocation(now.monotonicMs);
-    if (this.#appender.config.deletes) this.#moveTo(await this.#startAfterRetention(now));
+    if (this.#appender.config.deletes) this.#advanceStartOffset(await this.#startAfterRetention(now));
     await this.exclusively(() => this.#persistStart());
   }
 
@@ -93,16 +93,16 @@ export class LogRetention {
    * Runs `change` with exclusive access to the segment list and its files. Keep it short: DeleteRecords waits for it.
    */
   exclusively<Result>(change: () => Promise<Result>): Promise<Result> {
-    const changing = this.#changing.then(change);
-    this.#changing = changing.catch(() => {});
-    return changing;
+    const result = this.#exclusiveQueue.then(change);
+    this.#exclusiveQueue = result.catch(() => {});
+    return result;
   }
 
   async settled(): Promise<void> {
-    await this.#changing;
+    await this.#exclusiveQueue;
   }
 
-  #moveTo(offset: number): void {
+  #advanceStartOffset(offset: number): void {
     if (offset <= this.#startOffset) return;
     this.#startOffset = offset;
     this.#log.partition.onStartMoved?.();
@@ -132,17 +132,17 @@ export class LogRetention {
     }
   }
 
-  async #removeBelow(startOffset: number, oneByOne: boolean): Promise<void> {
+  async #removeBelow(startOffset: number, syncEachDeletion: boolean): Promise<void> {
     const { segments, directory } = this.#log;
     const { newest } = segments;
-    if (!oneByOne && newest !== undefined && newest.endOffset <= startOffset) {
+    if (!syncEachDeletion && newest !== undefined && newest.endOffset <= startOffset) {
       await this.#appender.sealActive();
     }
     const obsolete: Segment[] = [];
     for (const segment of segments) {
       if (segment.endOffset > startOffset || !this.#isClosed(segment)) break;
       // Until the manifest is written, only the newest file records the log end offset.
-      if (oneByOne && segment === newest) break;
+      if (syncEachDeletion && segment === newest) break;
       obsolete.push(segment);
     }
     if (obsolete.length === 0) return;
@@ -153,7 +153,7 @@ export class LogRetention {
     background.add('dropping index entries', indexBuilder.dropBelow(obsolete, baseOffset));
     for (const segment of obsolete) {
       await this.#remove(segment);
-      if (oneByOne) await this.#store.fileSystem.syncDirectory(directory);
+      if (syncEachDeletion) await this.#store.fileSystem.syncDirectory(directory);
     }
   }
 
@@ -191,27 +191,27 @@ export class LogRetention {
     }
     if (!Number.isFinite(config.retentionMs)) return false;
     const times = oldest.index?.times ?? oldest.times;
-    return times === undefined || isExpired(agedOf(oldest, times), now, config);
+    return times === undefined || isExpired(toAgedSegment(oldest, times), now, config);
   }
 
   /** Returns the log start offset that satisfies both size and time retention. */
   async #startAfterRetention(now: ClockReading): Promise<number> {
     const { segments } = this.#log;
     const { config } = this.#appender;
-    const bound = Math.min(this.#log.partition.highWatermark, this.#log.partition.flushedOffset);
-    const closed: Segment[] = [];
+    const upToOffset = Math.min(this.#log.partition.highWatermark, this.#log.partition.flushedOffset);
+    const closedSegments: Segment[] = [];
     for (const segment of segments) {
-      if (!this.#isClosed(segment) || segment.endOffset > bound) break;
-      closed.push(segment);
+      if (!this.#isClosed(segment) || segment.endOffset > upToOffset) break;
+      closedSegments.push(segment);
     }
     let start = this.#startOffset;
     if (Number.isFinite(config.retentionBytes)) {
-      const sizes = closed.map(({ byteSize }) => byteSize);
-      const last = closed[surplusCount(sizes, segments.byteSize, config) - 1];
+      const sizes = closedSegments.map(({ byteSize }) => byteSize);
+      const last = closedSegments[surplusCount(sizes, segments.byteSize, config) - 1];
       if (last !== undefined) start = Math.max(start, last.endOffset);
     }
     if (!Number.isFinite(config.retentionMs)) return start;
-    for (const segment of closed) {
+    for (const segment of closedSegments) {
       if (segment.endOffset <= start) continue;
       if (segment.gone || !(await this.#isExpired(segment, now, config))) break;
       start = segment.endOffset;
@@ -221,26 +221,31 @@ export class LogRetention {
 
   async #isExpired(segment: Segment, now: ClockReading, config: LogConfig): Promise<boolean> {
     const { indexBuilder, background } = this.#log;
-    const times = (await indexBuilder.knownTimes(segment)) ?? (await this.#timesByFile(segment, now, config));
-    const aged = agedOf(segment, times);
-    if (isExpired(aged, now, config)) return true;
-    if (isAppendedInFuture(aged, now)) {
-      const changing = indexBuilder.changeTimes(segment, { ...times, appendedAtMs: now.wallMs });
-      background.add('storing times', changing);
+    const times =
+      (await indexBuilder.knownTimes(segment)) ?? (await this.#unindexedTimes(segment, now, config));
+    const agedSegment = toAgedSegment(segment, times);
+    if (isExpired(agedSegment, now, config)) return true;
+    if (isAppendedInFuture(agedSegment, now)) {
+      const update = indexBuilder.changeTimes(segment, { ...times, appendedAtMs: now.wallMs });
+      background.add('storing times', update);
     }
     return false;
   }
 
   /** Times of an unindexed segment. Skips the scan if the file's mtime already shows that it has expired. */
-  async #timesByFile(segment: Segment, now: ClockReading, config: LogConfig): Promise<SegmentTimes> {
+  async #unindexedTimes(segment: Segment, now: ClockReading, config: LogConfig): Promise<SegmentTimes> {
     const { mtimeMs } = await this.#store.fileSystem.stat(segment.path);
-    const byFile = { firstTimestampMs: -1, maxTimestampMs: -1, appendedAtMs: Math.min(mtimeMs, now.wallMs) };
-    if (isExpired(agedOf(segment, byFile), now, config)) return byFile;
+    const mtimeEstimate = {
+      firstTimestampMs: -1,
+      maxTimestampMs: -1,
+      appendedAtMs: Math.min(mtimeMs, now.wallMs),
+    };
+    if (isExpired(toAgedSegment(segment, mtimeEstimate), now, config)) return mtimeEstimate;
     try {
-      return (await this.#log.indexBuilder.timesOf(segment)) ?? byFile;
+      return (await this.#log.indexBuilder.timesOf(segment)) ?? mtimeEstimate;
     } catch (error) {
       // A corrupt segment must still expire.
-      if (error instanceof StorageError && error.code === 'corrupt') return byFile;
+      if (error instanceof StorageError && error.code === 'corrupt') return mtimeEstimate;
       throw error;
     }
   }
@@ -250,7 +255,7 @@ export class LogRetention {
   }
 }
 
-function agedOf(segment: Segment, times: SegmentTimes): AgedSegment {
+function toAgedSegment(segment: Segment, times: SegmentTimes): AgedSegment {
   const { appendedAtMonotonicMs } = segment;
   return { maxTimestampMs: times.maxTimestampMs, appendedAtMs: times.appendedAtMs, appendedAtMonotonicMs };
 }

@@ -10,7 +10,7 @@ export class LogState {
   readonly #leaderEpoch: number;
   readonly #isInternal: boolean;
   #status: 'open' | 'closed' | 'deleted' = 'open';
-  #failed: StorageError | undefined;
+  #failure: StorageError | undefined;
   /** Segments in which readers found corruption. */
   #corruptSegments: Map<Segment, StorageError> | undefined;
 
@@ -25,12 +25,12 @@ export class LogState {
     this.#name = name;
     this.#leaderEpoch = options.leaderEpoch;
     this.#isInternal = options.internal ?? false;
-    this.#failed = corrupt;
+    this.#failure = corrupt;
   }
 
   /** A failed log rejects appends but still serves reads. */
   get failed(): StorageError | undefined {
-    return this.#failed ?? this.#corruption();
+    return this.#failure ?? this.#corruption();
   }
 
   /** Appends resume once all corrupt segments have been deleted. */
@@ -54,7 +54,7 @@ export class LogState {
 
   /** Whether the log start offset may advance. Corruption found by readers does not prevent this. */
   get isTrimmable(): boolean {
-    return this.#status === 'open' && this.#failed === undefined;
+    return this.#status === 'open' && this.#failure === undefined;
   }
 
   closed(): void {
@@ -68,7 +68,7 @@ export class LogState {
   /** Called when a write or flush fails or times out. */
   flushFailed(error: StorageError, flushedOffset: number): void {
     const message = `${this.#name} is read-only until it is reopened: ${error.message}`;
-    this.#failed = new StorageError('sticky', message, error);
+    this.#failure = new StorageError('sticky', message, error);
     this.#store.log.error('log.failed', { log: this.#name, flushedOffset, error });
   }
 
@@ -97,17 +97,17 @@ export class LogState {
   /** @throws StorageError closed, deleted, sticky, corrupt (if found by recovery) */
   ensureTrimmable(): void {
     this.ensureOpen();
-    if (this.#failed !== undefined) throw this.#failed;
+    if (this.#failure !== undefined) throw this.#failure;
   }
 
   /** @throws StorageError closed, deleted, sticky, corrupt, fenced-epoch, unknown-epoch, disk-full, busy */
-  checkAppend(callersEpoch: number | undefined): void {
+  checkAppend(requestEpoch: number | undefined): void {
     this.ensureWritable();
-    if (callersEpoch !== undefined && callersEpoch !== this.#leaderEpoch) {
-      const code = callersEpoch < this.#leaderEpoch ? 'fenced-epoch' : 'unknown-epoch';
+    if (requestEpoch !== undefined && requestEpoch !== this.#leaderEpoch) {
+      const code = requestEpoch < this.#leaderEpoch ? 'fenced-epoch' : 'unknown-epoch';
       throw new StorageError(
         code,
-        `${this.#name} has leader epoch ${this.#leaderEpoch}, not ${callersEpoch}`,
+        `${this.#name} has leader epoch ${this.#leaderEpoch}, not ${requestEpoch}`,
       );
     }
     this.#store.disk.checkAppend(this.#isInternal);

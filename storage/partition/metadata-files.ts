@@ -39,9 +39,9 @@ export class LogMetadataFiles {
   readonly #source: MetadataSource;
   /** The last manifest read or written. */
   #manifest: Manifest | undefined;
-  #manifestDurable = false;
-  #manifestWriting: Promise<unknown> | undefined;
-  #checkpointAtEnd: boolean;
+  #isManifestDurable = false;
+  #manifestWrite: Promise<unknown> | undefined;
+  #isCheckpointAtEnd: boolean;
   /** Flushed since the last checkpoint. */
   #bytesSinceCheckpoint = 0;
   #flushedOffset: number;
@@ -49,14 +49,14 @@ export class LogMetadataFiles {
   #startOffsetLimit: number;
   #hasSegment = false;
   /** Forces a checkpoint at the next flush, for example after a roll or a producer state rebuild. */
-  #checkpointDue: boolean;
-  #pending: DueCheckpoint | undefined;
-  #checkpointing = false;
-  #checkpointWriting: Promise<unknown> | undefined;
+  #isCheckpointDue: boolean;
+  #pendingCheckpoint: DueCheckpoint | undefined;
+  #isCheckpointing = false;
+  #checkpointWrite: Promise<unknown> | undefined;
   /** End offset of the last snapshot written. */
   #snapshotEndOffset = 0;
-  #snapshotWriting: Promise<unknown> = Promise.resolve();
-  #closing = false;
+  #snapshotWrite: Promise<unknown> = Promise.resolve();
+  #isClosing = false;
 
   constructor(
     store: StoreContext,
@@ -70,8 +70,8 @@ export class LogMetadataFiles {
     this.#background = background;
     this.#source = source;
     this.#manifest = recovered.manifest;
-    this.#checkpointAtEnd = recovered.checkpointAtEnd && !recovered.producersRebuilt;
-    this.#checkpointDue = recovered.producersRebuilt;
+    this.#isCheckpointAtEnd = recovered.checkpointAtEnd && !recovered.producersRebuilt;
+    this.#isCheckpointDue = recovered.producersRebuilt;
     this.#flushedOffset = recovered.logEndOffset;
     this.#startOffsetLimit = recovered.logStartOffset;
   }
@@ -79,7 +79,7 @@ export class LogMetadataFiles {
   opened(): void {
     // Track the write only once it starts, so that close and delete do not wait for the queue.
     void this.#store.metadataWrites.run(async () => {
-      if (this.#closing) return;
+      if (this.#isClosing) return;
       const writing = this.#writeManifest('durable');
       this.#background.add('writing the manifest', writing);
       await writing.catch(() => undefined); // logged by BackgroundWork
@@ -102,14 +102,14 @@ export class LogMetadataFiles {
     // Snapshot first: once the manifest is written, recovery ignores everything below its start offset.
     await this.#snapshotProducers(logStartOffset);
     this.#startOffsetLimit = Math.max(this.#startOffsetLimit, logStartOffset);
-    const isDurable = this.#manifestDurable && this.startOffset >= logStartOffset;
+    const isDurable = this.#isManifestDurable && this.startOffset >= logStartOffset;
     if (!isDurable) await this.#writeManifest('durable');
   }
 
   /** May be called after the log was released, if file creation was slow. */
   segmentCreated(segments: SegmentList): void {
-    if (this.#closing) return;
-    if (this.#hasSegment) this.#checkpointDue = true;
+    if (this.#isClosing) return;
+    if (this.#hasSegment) this.#isCheckpointDue = true;
     this.#hasSegment = true;
     const starts = epochStarts(segments);
     if (starts.at(-1)?.[1] !== segments.newest?.baseOffset) return;
@@ -118,50 +118,53 @@ export class LogMetadataFiles {
   }
 
   flushed(bytes: number, checkpoint: RecoveryCheckpoint): void {
-    this.#checkpointAtEnd = false;
+    this.#isCheckpointAtEnd = false;
     this.#bytesSinceCheckpoint += bytes;
     this.#flushedOffset = checkpoint.logEndOffset;
-    if (this.#bytesSinceCheckpoint >= this.#store.checkpointBytes) this.#checkpointDue = true;
+    if (this.#bytesSinceCheckpoint >= this.#store.checkpointBytes) this.#isCheckpointDue = true;
     this.#writeIfDue(checkpoint);
   }
 
   /** Checkpoints a segment that closed without a successor, so that an idle log needs no recovery scan. */
   sealed(checkpoint: RecoveryCheckpoint): void {
-    if (this.#closing) return;
-    this.#checkpointDue = true;
+    if (this.#isClosing) return;
+    this.#isCheckpointDue = true;
     this.#writeIfDue(checkpoint);
   }
 
   #writeIfDue(checkpoint: RecoveryCheckpoint): void {
-    if (this.#checkpointing) return;
-    if (this.#pending === undefined && this.#checkpointDue) {
-      this.#pending = { checkpoint, producers: this.#source.producers() };
-      this.#checkpointDue = false;
+    if (this.#isCheckpointing) return;
+    if (this.#pendingCheckpoint === undefined && this.#isCheckpointDue) {
+      this.#pendingCheckpoint = { checkpoint, producers: this.#source.producers() };
+      this.#isCheckpointDue = false;
       this.#bytesSinceCheckpoint = 0;
     }
-    if (this.#pending === undefined) return;
+    if (this.#pendingCheckpoint === undefined) return;
     // A snapshot must not reach the disk before the batches it covers, so wait for the next flush.
-    if ((this.#pending.producers?.logEndOffset ?? 0) > this.#flushedOffset) return;
-    const writing = this.#whileCheckpointing(this.#writeCheckpoint(this.#pending, 'durable'));
-    this.#pending = undefined;
+    if ((this.#pendingCheckpoint.producers?.logEndOffset ?? 0) > this.#flushedOffset) return;
+    const writing = this.#trackCheckpointWrite(this.#writeCheckpoint(this.#pendingCheckpoint, 'durable'));
+    this.#pendingCheckpoint = undefined;
     this.#background.add('writing a checkpoint', writing);
   }
 
   /** Before these segments are rewritten, durably moves any checkpoint in them to the start of the newest segment. */
   async invalidatePositions(segmentBases: readonly number[], newestBase: number): Promise<void> {
-    while (this.#checkpointing) await this.#checkpointWriting;
-    if (this.#pending !== undefined && segmentBases.includes(this.#pending.checkpoint.segmentBase)) {
-      this.#pending = undefined;
-      this.#checkpointDue = true;
+    while (this.#isCheckpointing) await this.#checkpointWrite;
+    if (
+      this.#pendingCheckpoint !== undefined &&
+      segmentBases.includes(this.#pendingCheckpoint.checkpoint.segmentBase)
+    ) {
+      this.#pendingCheckpoint = undefined;
+      this.#isCheckpointDue = true;
     }
-    await this.#whileCheckpointing(this.#resetCheckpoint(segmentBases, newestBase));
+    await this.#trackCheckpointWrite(this.#resetCheckpoint(segmentBases, newestBase));
   }
 
   async #resetCheckpoint(segmentBases: readonly number[], newestBase: number): Promise<void> {
     const { fileSystem } = this.#store;
     const stored = await readCheckpoint(fileSystem, this.#directory);
     if (stored === undefined || !segmentBases.includes(stored.segmentBase)) return;
-    this.#checkpointAtEnd = false;
+    this.#isCheckpointAtEnd = false;
     const checkpoint = { segmentBase: newestBase, bytePosition: 0, logEndOffset: newestBase };
     // Keep the stored stable offset: the current one may depend on unflushed markers.
     const { stableOffset } = stored;
@@ -175,7 +178,7 @@ export class LogMetadataFiles {
 
   /** Cancels queued writes. The directory may be deleted or reopened from now on. */
   abandon(): void {
-    this.#closing = true;
+    this.#isClosing = true;
   }
 
   /**
@@ -183,25 +186,25 @@ export class LogMetadataFiles {
    * failure at this point costs only a recovery scan.
    */
   async close(checkpoint: RecoveryCheckpoint | undefined): Promise<void> {
-    this.#closing = true;
+    this.#isClosing = true;
     await this.#background.settled();
     const { logStartOffset } = this.#source.manifest();
     if (logStartOffset > this.#startOffsetLimit) await this.#snapshotProducers(logStartOffset);
-    if (!this.#checkpointAtEnd) {
+    if (!this.#isCheckpointAtEnd) {
       const producers = this.#source.producers();
-      if (checkpoint !== undefined) await this.#writeCheckpoint({ checkpoint, producers }, 'helpful');
-      else if (producers !== undefined) await this.#writeSnapshot(producers, 'helpful');
+      if (checkpoint !== undefined) await this.#writeCheckpoint({ checkpoint, producers }, 'unsynced');
+      else if (producers !== undefined) await this.#writeSnapshot(producers, 'unsynced');
     }
     this.#startOffsetLimit = logStartOffset;
-    await this.#writeManifest('whole');
+    await this.#writeManifest('atomic');
   }
 
-  #whileCheckpointing(writing: Promise<void>): Promise<void> {
-    this.#checkpointing = true;
+  #trackCheckpointWrite(writing: Promise<void>): Promise<void> {
+    this.#isCheckpointing = true;
     const written = writing.finally(() => {
-      this.#checkpointing = false;
+      this.#isCheckpointing = false;
     });
-    this.#checkpointWriting = written.catch(() => {});
+    this.#checkpointWrite = written.catch(() => {});
     return written;
   }
 
@@ -228,39 +231,39 @@ export class LogMetadataFiles {
   }
 
   async #writeSnapshot(producers: EncodedSnapshot, durability: Durability): Promise<void> {
-    const writing = this.#snapshotWriting.then(async () => {
+    const writing = this.#snapshotWrite.then(async () => {
       if (this.#snapshotEndOffset > producers.logEndOffset) return;
       // Producer state below the log start cannot be rebuilt, so an unflushed file must not replace the snapshot.
-      const required =
-        durability === 'helpful' && this.#source.manifest().logStartOffset > 0 ? 'whole' : durability;
-      await writeProducerSnapshot(this.#store.fileSystem, this.#directory, producers, required);
+      const requiredDurability =
+        durability === 'unsynced' && this.#source.manifest().logStartOffset > 0 ? 'atomic' : durability;
+      await writeProducerSnapshot(this.#store.fileSystem, this.#directory, producers, requiredDurability);
       this.#snapshotEndOffset = producers.logEndOffset;
     });
-    this.#snapshotWriting = writing.catch(() => {});
+    this.#snapshotWrite = writing.catch(() => {});
     await writing;
   }
 
   /** Waits for any earlier write, then writes the state at that time. */
   async #writeManifest(durability: Durability): Promise<void> {
-    while (this.#manifestWriting !== undefined) await this.#manifestWriting;
+    while (this.#manifestWrite !== undefined) await this.#manifestWrite;
     const current = this.#source.manifest();
     const manifest = { ...current, logStartOffset: Math.min(current.logStartOffset, this.#startOffsetLimit) };
     const isDurable = durability === 'durable';
-    if (isSame(manifest, this.#manifest) && (this.#manifestDurable || !isDurable)) return;
+    if (manifestsEqual(manifest, this.#manifest) && (this.#isManifestDurable || !isDurable)) return;
     const writing = writeManifest(this.#store.fileSystem, this.#directory, manifest, durability).then(() => {
       this.#manifest = manifest;
-      this.#manifestDurable = isDurable;
+      this.#isManifestDurable = isDurable;
     });
-    this.#manifestWriting = writing
+    this.#manifestWrite = writing
       .catch(() => {})
       .finally(() => {
-        this.#manifestWriting = undefined;
+        this.#manifestWrite = undefined;
       });
     await writing;
   }
 }
 
-function isSame(manifest: Manifest, stored: Manifest | undefined): boolean {
+function manifestsEqual(manifest: Manifest, stored: Manifest | undefined): boolean {
   return (
     stored?.leaderEpoch === manifest.leaderEpoch &&
     stored.highWatermark === manifest.highWatermark &&

@@ -53,7 +53,7 @@ export class PartitionLog implements FlusherHost {
   readonly #appender: LogAppender;
   readonly #metadata: LogMetadataFiles;
   readonly #retention: LogRetention;
-  #compacted: CompactedLog | undefined;
+  #compactedLog: CompactedLog | undefined;
   #highWatermark: number;
   #flushedOffset: number;
   #recoveredSegment: Segment | undefined;
@@ -219,16 +219,16 @@ export class PartitionLog implements FlusherHost {
     isolation: Isolation = 'all',
   ): Promise<RecordRange> {
     this.#state.ensureOpen();
-    const bound = Math.min(upTo, this.logEndOffset);
-    if (offset < this.logStartOffset || offset > bound) {
-      const range = `${this.logStartOffset} to ${bound}`;
+    const upToOffset = Math.min(upTo, this.logEndOffset);
+    if (offset < this.logStartOffset || offset > upToOffset) {
+      const range = `${this.logStartOffset} to ${upToOffset}`;
       throw new StorageError(
         'offset-out-of-range',
         `${this.name}: offset ${offset} is out of range (${range})`,
       );
     }
-    const cached = this.readCached(offset, maxBytes, bound, isolation);
-    return cached ?? this.reads.byOffset.read(offset, maxBytes, bound, isolation);
+    const cached = this.readCached(offset, maxBytes, upToOffset, isolation);
+    return cached ?? this.reads.byOffset.read(offset, maxBytes, upToOffset, isolation);
   }
 
   /** A synchronous `read` from the tail cache. Returns undefined on a miss, or if `read` would throw. */
@@ -238,10 +238,10 @@ export class PartitionLog implements FlusherHost {
     upTo: number,
     isolation: Isolation = 'all',
   ): RecordRange | undefined {
-    const bound = Math.min(upTo, this.logEndOffset);
-    if (!this.#state.isOpen || offset < this.logStartOffset || offset > bound) return undefined;
-    if (offset === bound) return emptyRange(offset);
-    return this.reads.byOffset.readCached(offset, maxBytes, bound, isolation);
+    const upToOffset = Math.min(upTo, this.logEndOffset);
+    if (!this.#state.isOpen || offset < this.logStartOffset || offset > upToOffset) return undefined;
+    if (offset === upToOffset) return emptyRange(offset);
+    return this.reads.byOffset.readCached(offset, maxBytes, upToOffset, isolation);
   }
 
   /** First record with timestamp ≥ `timestampMs` below `upTo`. @throws StorageError corrupt, io, closed, deleted */
@@ -316,7 +316,7 @@ export class PartitionLog implements FlusherHost {
 
   get compacted(): CompactedLog {
     // Keep the spread last: properties after it give each object its own hidden class (about 0.5 KiB).
-    this.#compacted ??= {
+    this.#compactedLog ??= {
       config: () => this.config,
       isWritable: () => this.#state.isWritable,
       stableOffset: () => Math.min(this.#highWatermark, this.flushedOffset, this.firstUnstableOffset),
@@ -328,7 +328,7 @@ export class PartitionLog implements FlusherHost {
       exclusively: (change) => this.#retention.exclusively(change),
       ...this.#context,
     };
-    return this.#compacted;
+    return this.#compactedLog;
   }
 
   get reads(): LogReads {
@@ -375,7 +375,8 @@ export class PartitionLog implements FlusherHost {
   segmentClosed(segment: Segment): void {
     this.#context.background.add('indexing', this.#context.indexBuilder.closeSegment(segment));
     // Without a successor the log is idle, and may not flush again for a long time.
-    if (segment === this.#context.segments.newest) this.#metadata.sealed(this.#checkpointOf(segment));
+    if (segment === this.#context.segments.newest)
+      this.#metadata.sealed(this.#checkpointAtFlushedEnd(segment));
   }
 
   bytesFlushed(ranges: readonly DirtyRange[]): void {
@@ -395,7 +396,7 @@ export class PartitionLog implements FlusherHost {
     if (active?.index?.hasFullRuns) {
       background.add('indexing', index.store(active, active.index, endOffset, false));
     }
-    if (active !== undefined) this.#metadata.flushed(bytes, this.#checkpointOf(active));
+    if (active !== undefined) this.#metadata.flushed(bytes, this.#checkpointAtFlushedEnd(active));
   }
 
   acknowledged(offset: number): void {
@@ -435,7 +436,7 @@ export class PartitionLog implements FlusherHost {
   }
 
   /** The flushed end of a segment is always a batch boundary, because write groups are flushed whole. */
-  #checkpointOf({ baseOffset, flushedBytes }: Segment): RecoveryCheckpoint {
+  #checkpointAtFlushedEnd({ baseOffset, flushedBytes }: Segment): RecoveryCheckpoint {
     return { segmentBase: baseOffset, bytePosition: flushedBytes, logEndOffset: this.#flushedOffset };
   }
 
@@ -453,7 +454,7 @@ export class PartitionLog implements FlusherHost {
       const { active } = this.#appender;
       if (active !== undefined) background.add('indexing', indexBuilder.closeSegment(active));
       await indexBuilder.settled();
-      await this.#metadata.close(segments.newest && this.#checkpointOf(segments.newest));
+      await this.#metadata.close(segments.newest && this.#checkpointAtFlushedEnd(segments.newest));
     } catch (error) {
       throw storageErrorOf(error, `closing ${this.name}`);
     } finally {

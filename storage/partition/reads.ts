@@ -25,8 +25,8 @@ export class LogReads {
       index,
       aborted,
       logStartOffset: () => partition.logStartOffset,
-      onBadIndex: (segment, wrong) => {
-        if (state.isOpen) background.add('indexing', indexBuilder.repair(segment, wrong));
+      onBadIndex: (segment, isEntryWrong) => {
+        if (state.isOpen) background.add('indexing', indexBuilder.repair(segment, isEntryWrong));
       },
       ensureOpen: () => state.ensureOpen(),
       onCorrupt: (error, segment) => state.foundCorrupt(error, segment, partition.onFailed),
@@ -38,7 +38,9 @@ export class LogReads {
     const { segments, indexBuilder } = this.#log;
     const { all } = segments;
     await indexBuilder.loadTimes(all);
-    return all.map((segment) => viewOf(segment, segment === segments.newest && segment.index !== undefined));
+    return all.map((segment) =>
+      describeSegment(segment, segment === segments.newest && segment.index !== undefined),
+    );
   }
 
   /** Locates the batch below `upTo` that contains or follows `offset`. @throws as PartitionLog.read */
@@ -51,7 +53,7 @@ export class LogReads {
     cursor.reset(range);
     cursor.nextBatch();
     const { segment, position } = location;
-    const found = {
+    const batchPosition = {
       segmentBaseOffset: segment.baseOffset,
       file: basename(segment.path),
       position,
@@ -62,7 +64,7 @@ export class LogReads {
       recordCount: cursor.batchRecordCount,
     };
     range.release?.();
-    return found;
+    return batchPosition;
   }
 
   get byTime(): TimeLookup {
@@ -71,7 +73,7 @@ export class LogReads {
   }
 }
 
-function viewOf(segment: Segment, active: boolean): SegmentView {
+function describeSegment(segment: Segment, active: boolean): SegmentView {
   const { path, leaderEpoch, baseOffset, endOffset, byteSize, flushedBytes } = segment;
   const times = segment.times ?? segment.index?.times;
   return {

@@ -11,8 +11,8 @@ const SEQUENCE_COUNT_MAX = 2 ** 30;
 const NO_SEQUENCE = -1;
 
 /** Per cached batch: baseSequence, recordCount (as appended), baseOffset, maxTimestampMs. */
-const FIELDS = 4;
-const EMPTY_WINDOW: readonly number[] = new Array<number>(CACHED_BATCHES_MAX * FIELDS).fill(-0.5);
+const FIELDS_PER_BATCH = 4;
+const EMPTY_WINDOW: readonly number[] = new Array<number>(CACHED_BATCHES_MAX * FIELDS_PER_BATCH).fill(-0.5);
 
 /**
  * - `next`: the expected batch.
@@ -68,7 +68,7 @@ export class ProducerState {
   #sequenceCount = 0;
   #cachedRecords = 0;
   #window: number[] = EMPTY_WINDOW.slice();
-  #count = 0;
+  #cachedBatchCount = 0;
   #nextSlot = 0;
 
   constructor(producerId: number, usedAtMs: number, owner: ProducerOwner) {
@@ -85,31 +85,32 @@ export class ProducerState {
     if (this.#lastSequence === NO_SEQUENCE || baseSequence === sequenceAfter(this.#lastSequence, 1)) {
       return 'next';
     }
-    if (this.#slotOf(baseSequence, recordCount) >= 0) return 'duplicate';
-    const last = sequenceAfter(baseSequence, recordCount - 1);
-    const behind = sequenceDistance(last, this.#lastSequence);
-    const isOld = behind >= this.#cachedRecords && behind + recordCount <= this.#sequenceCount;
+    if (this.#findCachedBatch(baseSequence, recordCount) >= 0) return 'duplicate';
+    const batchLastSequence = sequenceAfter(baseSequence, recordCount - 1);
+    const sequencesBehind = sequenceDistance(batchLastSequence, this.#lastSequence);
+    const isOld =
+      sequencesBehind >= this.#cachedRecords && sequencesBehind + recordCount <= this.#sequenceCount;
     return isOld ? 'old-duplicate' : 'gap';
   }
 
   findDuplicate(baseSequence: number, recordCount: number): StoredBatch | undefined {
-    const at = this.#slotOf(baseSequence, recordCount);
+    const at = this.#findCachedBatch(baseSequence, recordCount);
     return at < 0 ? undefined : this.#batchAt(at);
   }
 
   /** Cached batches, oldest first. */
   get batches(): readonly SequencedBatch[] {
-    const first = this.#nextSlot - this.#count + CACHED_BATCHES_MAX;
-    return Array.from({ length: this.#count }, (_, index) =>
-      this.#batchAt(((first + index) % CACHED_BATCHES_MAX) * FIELDS),
+    const first = this.#nextSlot - this.#cachedBatchCount + CACHED_BATCHES_MAX;
+    return Array.from({ length: this.#cachedBatchCount }, (_, index) =>
+      this.#batchAt(((first + index) % CACHED_BATCHES_MAX) * FIELDS_PER_BATCH),
     );
   }
 
   /** −1 if no batch is cached. */
   get newestBaseOffset(): number {
-    if (this.#count === 0) return -1;
+    if (this.#cachedBatchCount === 0) return -1;
     const slot = (this.#nextSlot + CACHED_BATCHES_MAX - 1) % CACHED_BATCHES_MAX;
-    return this.#window[slot * FIELDS + 2]!;
+    return this.#window[slot * FIELDS_PER_BATCH + 2]!;
   }
 
   get lastSequence(): number {
@@ -123,11 +124,11 @@ export class ProducerState {
   /** Applies a batch. The log is authoritative, so a non-contiguous batch resets the state. */
   appended(epoch: number, batch: SequencedBatch): void {
     const { baseSequence, recordCount } = batch;
-    const follows = epoch === this.epoch && baseSequence === sequenceAfter(this.#lastSequence, 1);
-    if (!follows) this.#reset(epoch);
+    const isContiguous = epoch === this.epoch && baseSequence === sequenceAfter(this.#lastSequence, 1);
+    if (!isContiguous) this.#reset(epoch);
     const window = this.#window;
-    const at = this.#nextSlot * FIELDS;
-    if (this.#count < CACHED_BATCHES_MAX) this.#count++;
+    const at = this.#nextSlot * FIELDS_PER_BATCH;
+    if (this.#cachedBatchCount < CACHED_BATCHES_MAX) this.#cachedBatchCount++;
     else this.#cachedRecords -= window[at + 1]!;
     window[at] = baseSequence;
     window[at + 1] = recordCount;
@@ -144,9 +145,9 @@ export class ProducerState {
     this.coordinatorEpoch = coordinatorEpoch;
     this.controlOffset = controlOffset;
     if (epoch === this.epoch) return;
-    const isKnown = this.epoch >= 0;
+    const hadEpoch = this.epoch >= 0;
     this.#reset(epoch);
-    if (isKnown) this.#lastSequence = SEQUENCE_MAX;
+    if (hadEpoch) this.#lastSequence = SEQUENCE_MAX;
   }
 
   restore(saved: SavedProducerState): void {
@@ -164,14 +165,14 @@ export class ProducerState {
     this.#lastSequence = NO_SEQUENCE;
     this.#sequenceCount = 0;
     this.#cachedRecords = 0;
-    this.#count = 0;
+    this.#cachedBatchCount = 0;
     this.#nextSlot = 0;
   }
 
   /** Position of the matching batch in the window, or −1. */
-  #slotOf(baseSequence: number, recordCount: number): number {
-    for (let slot = 0; slot < this.#count; slot++) {
-      const at = slot * FIELDS;
+  #findCachedBatch(baseSequence: number, recordCount: number): number {
+    for (let slot = 0; slot < this.#cachedBatchCount; slot++) {
+      const at = slot * FIELDS_PER_BATCH;
       if (this.#window[at] === baseSequence && this.#window[at + 1] === recordCount) return at;
     }
     return -1;

@@ -1,4 +1,4 @@
-// The producers and open transactions of one log. Call `validate` before an append and `appended` after it.
+// The producers and open transactions of one log. Call `validate` before an append and `onAppended` after it.
 
 import { assert } from '../base/assert.ts';
 import type { BatchOptions } from '../base/log-types.ts';
@@ -51,8 +51,8 @@ export class ProducerStates implements ProducerOwner {
   readonly #openTransactions = new Map<number, number>();
   /** These hold back the last stable offset until their markers are visible. */
   #endedTransactions: EndedTransaction[] = [];
-  /** Carries the lookup from `validate` to `appended`. There is no await between them. */
-  #validated: ProducerState | undefined;
+  /** Carries the lookup from `validate` to `onAppended`. There is no await between them. */
+  #validatedState: ProducerState | undefined;
 
   /** @param name the log's name, for messages */
   constructor(name: string, budget: ProducerBudget) {
@@ -102,7 +102,7 @@ export class ProducerStates implements ProducerOwner {
     const { producerId = -1, producerEpoch = -1, baseSequence = -1, recordCount = 0 } = options;
     assert(producerEpoch >= 0, 'a producer has an epoch');
     const state = this.#states.get(producerId);
-    this.#validated = state;
+    this.#validatedState = state;
     if (state === undefined) this.#budget.ensureCapacity();
     assert(
       baseSequence >= 0 && baseSequence <= SEQUENCE_MAX && recordCount > 0,
@@ -125,7 +125,7 @@ export class ProducerStates implements ProducerOwner {
   validateMarker({ producerId, producerEpoch, coordinatorEpoch }: MarkerEpochs): number {
     assert(producerId >= 0 && producerEpoch >= 0, 'a producer has an id and an epoch');
     const state = this.#states.get(producerId);
-    this.#validated = state;
+    this.#validatedState = state;
     if (state === undefined) this.#budget.ensureCapacity();
     else if (producerEpoch < state.epoch)
       throw this.#rejection(state, 'fenced', { producerId, producerEpoch });
@@ -147,8 +147,8 @@ export class ProducerStates implements ProducerOwner {
 
   /** Applies the batch that was validated last. */
   appended(batch: ProducerBatch, nowMs: number): void {
-    let state = this.#validated;
-    this.#validated = undefined;
+    let state = this.#validatedState;
+    this.#validatedState = undefined;
     if (state === undefined) {
       state = new ProducerState(batch.producerId, nowMs, this);
       this.#states.set(batch.producerId, state);
@@ -162,21 +162,21 @@ export class ProducerStates implements ProducerOwner {
 
   /** Applies a batch during recovery. @param usedAtMs its estimated append time */
   replay(batch: ProducerBatch, usedAtMs: number): void {
-    const known = this.#states.get(batch.producerId);
-    const state = known ?? this.#add(batch.producerId, usedAtMs);
+    const existingState = this.#states.get(batch.producerId);
+    const state = existingState ?? this.#add(batch.producerId, usedAtMs);
     state.usedAtMs = Math.max(state.usedAtMs, usedAtMs);
-    if (known !== undefined) this.#budget.touch(state);
+    if (existingState !== undefined) this.#budget.touch(state);
     this.#apply(state, batch);
   }
 
   /** Loads a snapshot, skipping expired producers. */
   restore(producers: readonly SnapshotProducer[], nowMs: number): void {
-    const inOrder = [...producers].sort((a, b) => a.transactionStart - b.transactionStart);
-    for (const producer of inOrder) {
+    const byTransactionStart = [...producers].sort((a, b) => a.transactionStart - b.transactionStart);
+    for (const producer of byTransactionStart) {
       if (producer.transactionStart < 0 && this.#budget.isExpired(producer, nowMs)) continue;
       const state = this.#add(producer.producerId, producer.usedAtMs);
       state.restore(producer);
-      if (producer.transactionStart >= 0) this.#begin(state, producer.transactionStart);
+      if (producer.transactionStart >= 0) this.#beginTransaction(state, producer.transactionStart);
     }
   }
 
@@ -214,21 +214,21 @@ export class ProducerStates implements ProducerOwner {
   #apply(state: ProducerState, batch: ProducerBatch): void {
     if (batch.isControl) {
       state.markerAppended(batch.epoch, batch.coordinatorEpoch, batch.baseOffset);
-      this.#end(state, batch.baseOffset);
+      this.#endTransaction(state, batch.baseOffset);
       return;
     }
     state.appended(batch.epoch, batch);
     if (batch.isTransactional && !this.#openTransactions.has(state.producerId)) {
-      this.#begin(state, batch.baseOffset);
+      this.#beginTransaction(state, batch.baseOffset);
     }
   }
 
-  #begin(state: ProducerState, firstOffset: number): void {
+  #beginTransaction(state: ProducerState, firstOffset: number): void {
     this.#openTransactions.set(state.producerId, firstOffset);
     this.#budget.pin(state);
   }
 
-  #end(state: ProducerState, controlOffset: number): void {
+  #endTransaction(state: ProducerState, controlOffset: number): void {
     const firstOffset = this.#openTransactions.get(state.producerId);
     if (firstOffset === undefined) return;
     this.#openTransactions.delete(state.producerId);

@@ -97,15 +97,17 @@ export async function readProducerSnapshot(
   if (bytes === undefined || bytes.length < CHECKSUM_BYTES) return undefined;
   if (bytes.readUInt32BE() !== crc32c(bytes, undefined, CHECKSUM_BYTES, bytes.length)) return undefined;
   try {
-    const [version, leaderEpoch, logEndOffset, producers] = array(
+    const [version, leaderEpoch, logEndOffset, producers] = expectArray(
       unpackr.unpack(bytes.subarray(CHECKSUM_BYTES)),
       4,
     );
-    const hasMarkers = integer(version, SNAPSHOT_VERSION_MIN, SNAPSHOT_VERSION) === SNAPSHOT_VERSION;
+    const hasMarkers = expectInteger(version, SNAPSHOT_VERSION_MIN, SNAPSHOT_VERSION) === SNAPSHOT_VERSION;
     return {
-      leaderEpoch: integer(leaderEpoch, 0, 2 ** 32 - 1),
-      logEndOffset: integer(logEndOffset, 0),
-      producers: array(producers, 0, bytes.length).map((producer) => parseProducer(producer, hasMarkers)),
+      leaderEpoch: expectInteger(leaderEpoch, 0, 2 ** 32 - 1),
+      logEndOffset: expectInteger(logEndOffset, 0),
+      producers: expectArray(producers, 0, bytes.length).map((producer) =>
+        parseProducer(producer, hasMarkers),
+      ),
     };
   } catch {
     // Invalid contents under a valid checksum are treated like any other corruption.
@@ -114,36 +116,36 @@ export async function readProducerSnapshot(
 }
 
 function parseProducer(value: unknown, hasMarkers: boolean): SnapshotProducer {
-  const fields = array(value, hasMarkers ? 9 : 7);
+  const fields = expectArray(value, hasMarkers ? 9 : 7);
   return {
-    producerId: integer(fields[0], 0),
-    epoch: integer(fields[1], 0, 2 ** 15 - 1),
-    usedAtMs: integer(fields[2], Number.MIN_SAFE_INTEGER),
-    lastSequence: integer(fields[3], -1, SEQUENCE_MAX),
-    sequenceCount: integer(fields[4], 0),
-    transactionStart: integer(fields[5], -1),
-    coordinatorEpoch: hasMarkers ? integer(fields[6], -(2 ** 31), 2 ** 31 - 1) : -1,
-    controlOffset: hasMarkers ? integer(fields[7], -1) : -1,
-    batches: array(fields.at(-1), 0, CACHED_BATCHES_MAX).map(parseBatch),
+    producerId: expectInteger(fields[0], 0),
+    epoch: expectInteger(fields[1], 0, 2 ** 15 - 1),
+    usedAtMs: expectInteger(fields[2], Number.MIN_SAFE_INTEGER),
+    lastSequence: expectInteger(fields[3], -1, SEQUENCE_MAX),
+    sequenceCount: expectInteger(fields[4], 0),
+    transactionStart: expectInteger(fields[5], -1),
+    coordinatorEpoch: hasMarkers ? expectInteger(fields[6], -(2 ** 31), 2 ** 31 - 1) : -1,
+    controlOffset: hasMarkers ? expectInteger(fields[7], -1) : -1,
+    batches: expectArray(fields.at(-1), 0, CACHED_BATCHES_MAX).map(parseBatch),
   };
 }
 
 function parseBatch(value: unknown): SequencedBatch {
-  const fields = array(value, 4);
+  const fields = expectArray(value, 4);
   return {
-    baseSequence: integer(fields[0], 0, SEQUENCE_MAX),
-    recordCount: integer(fields[1], 1, 2 ** 32),
-    baseOffset: integer(fields[2], 0),
-    maxTimestampMs: integer(fields[3], Number.MIN_SAFE_INTEGER),
+    baseSequence: expectInteger(fields[0], 0, SEQUENCE_MAX),
+    recordCount: expectInteger(fields[1], 1, 2 ** 32),
+    baseOffset: expectInteger(fields[2], 0),
+    maxTimestampMs: expectInteger(fields[3], Number.MIN_SAFE_INTEGER),
   };
 }
 
-function array(value: unknown, lengthMin: number, lengthMax = lengthMin): unknown[] {
+function expectArray(value: unknown, lengthMin: number, lengthMax = lengthMin): unknown[] {
   if (Array.isArray(value) && value.length >= lengthMin && value.length <= lengthMax) return value;
   throw new RangeError(`expected an array of ${lengthMin} to ${lengthMax} elements`);
 }
 
-function integer(value: unknown, min: number, max = Number.MAX_SAFE_INTEGER): number {
+function expectInteger(value: unknown, min: number, max = Number.MAX_SAFE_INTEGER): number {
   if (typeof value === 'number' && Number.isInteger(value) && value >= min && value <= max) return value;
   throw new RangeError(`expected an integer from ${min} to ${max}`);
 }

@@ -33,7 +33,7 @@ interface LogReaderOptions {
   /** @throws StorageError closed, deleted */
   ensureOpen(): void;
   /** Called when an index entry is wrong or missing. */
-  onBadIndex(segment: Segment, wrong: boolean): void;
+  onBadIndex(segment: Segment, isEntryWrong: boolean): void;
   onCorrupt(error: StorageError, segment: Segment): void;
 }
 
@@ -43,7 +43,7 @@ export type Isolation = 'all' | 'committed';
 interface ReadRequest {
   readonly offset: number;
   readonly maxBytes: number;
-  readonly bound: number;
+  readonly upToOffset: number;
 }
 
 interface ReadStart {
@@ -56,7 +56,7 @@ interface ReadStart {
   readonly sequentialReads: number;
 }
 
-const START: ReadStart = { position: 0, expectedOffset: -1, byteLength: 0, sequentialReads: 0 };
+const SEGMENT_START: ReadStart = { position: 0, expectedOffset: -1, byteLength: 0, sequentialReads: 0 };
 
 export class LogReader {
   readonly #store: StoreContext;
@@ -67,15 +67,20 @@ export class LogReader {
    * The last batch that was too large for both its reader and the buffer pool. Fetch delivers such a batch in parts, and each
    * part would otherwise read and verify all of it again. The reference is weak, so that it pins no memory.
    */
-  #oversized: WeakRef<FileBlock> | undefined;
+  #oversizedBlock: WeakRef<FileBlock> | undefined;
 
   constructor(store: StoreContext, options: LogReaderOptions) {
     this.#store = store;
     this.#options = options;
   }
 
-  /** Returns undefined on a cache miss. Requires `offset < bound`. */
-  readCached(offset: number, maxBytes: number, bound: number, isolation: Isolation): RecordRange | undefined {
+  /** Returns undefined on a cache miss. Requires `offset < upToOffset`. */
+  readCached(
+    offset: number,
+    maxBytes: number,
+    upToOffset: number,
+    isolation: Isolation,
+  ): RecordRange | undefined {
     const chunk = this.#options.tail.find(offset);
     if (chunk === undefined) return undefined;
     const segment = chunk.segment!; // set with the chunk's first finished batch
@@ -84,10 +89,10 @@ export class LogReader {
     const { view } = chunk;
     let at = 0;
     this.#positions ??= new ReadPositionCache();
-    const end = this.#positions.find(offset, segment);
-    const known = end < 0 ? -1 : this.#positions.positionAt(end);
-    if (known >= chunk.filePosition) {
-      at = known - chunk.filePosition;
+    const slot = this.#positions.find(offset, segment);
+    const cachedPosition = slot < 0 ? -1 : this.#positions.positionAt(slot);
+    if (cachedPosition >= chunk.filePosition) {
+      at = cachedPosition - chunk.filePosition;
     } else {
       const entry = segment.index?.floor(offset);
       if (typeof entry === 'object') at = Math.max(0, entry.position - chunk.filePosition);
@@ -97,14 +102,14 @@ export class LogReader {
 
     const start = at;
     let nextOffset = offset;
-    if (bound >= chunk.endOffset && chunk.filled - start <= maxBytes) {
+    if (upToOffset >= chunk.endOffset && chunk.filled - start <= maxBytes) {
       at = chunk.filled;
       nextOffset = chunk.endOffset;
     }
     while (at < chunk.filled) {
       const lastOffset = batchLastOffsetAt(view, at);
       const end = at + batchByteLengthAt(view, at);
-      if (lastOffset >= bound || (at > start && end - start > maxBytes)) break;
+      if (lastOffset >= upToOffset || (at > start && end - start > maxBytes)) break;
       at = end;
       nextOffset = lastOffset + 1;
     }
@@ -128,11 +133,17 @@ export class LogReader {
   }
 
   /** Reads from the segment files. @throws StorageError offset-out-of-range, corrupt, io */
-  async read(offset: number, maxBytes: number, bound: number, isolation: Isolation): Promise<RecordRange> {
-    const request = { offset, maxBytes: Math.min(maxBytes, FILE_READ_BYTES_MAX), bound };
+  async read(
+    offset: number,
+    maxBytes: number,
+    upToOffset: number,
+    isolation: Isolation,
+  ): Promise<RecordRange> {
+    const request = { offset, maxBytes: Math.min(maxBytes, FILE_READ_BYTES_MAX), upToOffset };
     for (;;) {
       const range = await this.#readSegments(request);
-      const isComplete = range !== 'gone' && (isolation === 'all' || (await this.#findAborted(range)));
+      const isComplete =
+        range !== 'segment-removed' && (isolation === 'all' || (await this.#findAborted(range)));
       if (isComplete) return range;
       const logStartOffset = this.#options.logStartOffset();
       if (offset < logStartOffset) {
@@ -151,7 +162,7 @@ export class LogReader {
     if (span === undefined) return true;
     try {
       const aborted = await this.#options.aborted.find(range.segment, span);
-      if (aborted !== 'gone') {
+      if (aborted !== 'segment-removed') {
         range.aborted = aborted;
         return true;
       }
@@ -169,25 +180,25 @@ export class LogReader {
   }
 
   /** Continues into later segments if compaction left a gap at the offset. */
-  async #readSegments(request: ReadRequest): Promise<RecordRange | 'gone'> {
+  async #readSegments(request: ReadRequest): Promise<RecordRange | 'segment-removed'> {
     const { segments } = this.#options;
     const { all } = segments;
     let sequentialReads = 0;
     for (let index = segments.floorIndex(request.offset); index < all.length; index++) {
       const segment = all[index]!;
-      if (segment.gone) return 'gone';
-      if (segment.baseOffset >= request.bound) break;
-      const known = this.#knownStart(segment, request.offset, sequentialReads);
-      sequentialReads = known?.sequentialReads ?? 0;
+      if (segment.gone) return 'segment-removed';
+      if (segment.baseOffset >= request.upToOffset) break;
+      const cachedStart = this.#startWithoutIndex(segment, request.offset, sequentialReads);
+      sequentialReads = cachedStart?.sequentialReads ?? 0;
       const { path, flushedBytes } = segment;
       try {
-        const range = await this.#readSegment(segment, known, request);
+        const range = await this.#readSegment(segment, cachedStart, request);
         if (range !== undefined) return range;
       } catch (error) {
         // Retry if the segment was removed or renamed.
-        if (segment.gone || segment.path !== path) return 'gone';
+        if (segment.gone || segment.path !== path) return 'segment-removed';
         // Retry if a failed write was rolled back during the read.
-        if (segment.flushedBytes < flushedBytes) return 'gone';
+        if (segment.flushedBytes < flushedBytes) return 'segment-removed';
         throw storageErrorOf(error, `reading ${path}`);
       }
     }
@@ -195,12 +206,12 @@ export class LogReader {
   }
 
   /** Finds the start without the index, if possible. @param sequentialReads carried over from the previous segment */
-  #knownStart(segment: Segment, offset: number, sequentialReads: number): ReadStart | undefined {
-    if (offset <= segment.baseOffset) return { ...START, sequentialReads };
+  #startWithoutIndex(segment: Segment, offset: number, sequentialReads: number): ReadStart | undefined {
+    if (offset <= segment.baseOffset) return { ...SEGMENT_START, sequentialReads };
     const slot = this.#positions?.find(offset, segment) ?? -1;
     if (this.#positions === undefined || slot < 0) return undefined;
     return {
-      ...START,
+      ...SEGMENT_START,
       position: this.#positions.positionAt(slot),
       sequentialReads: this.#positions.sequentialReadsAt(slot),
     };
@@ -209,37 +220,42 @@ export class LogReader {
   /** Returns undefined if the segment ends before the offset. */
   async #readSegment(
     segment: Segment,
-    known: ReadStart | undefined,
+    cachedStart: ReadStart | undefined,
     request: ReadRequest,
-  ): Promise<RecordRange | 'gone' | undefined> {
-    if (known !== undefined) {
-      if (known.position >= segment.flushedBytes) return undefined;
-      const block = await this.#readAhead?.take(segment, known.position);
+  ): Promise<RecordRange | 'segment-removed' | undefined> {
+    if (cachedStart !== undefined) {
+      if (cachedStart.position >= segment.flushedBytes) return undefined;
+      const block = await this.#readAhead?.take(segment, cachedStart.position);
       if (block !== undefined) {
-        if (segment.gone) return releaseAndReturn(block, 'gone');
+        if (segment.gone) return releaseAndReturn(block, 'segment-removed');
         // Prefetch first, so that the I/O overlaps checksum verification.
         this.#readAhead?.prefetch(segment, block.position + block.completeBytes);
-        return this.#rangeOf(block, known.position - block.position, request, known.sequentialReads);
+        return this.#takeRange(
+          block,
+          cachedStart.position - block.position,
+          request,
+          cachedStart.sequentialReads,
+        );
       }
     }
-    const start = known ?? (await this.#entryBelow(segment, request.offset));
-    if (segment.gone) return 'gone';
-    let found = await this.#search(segment, start, request);
-    if (found === 'mismatch') {
+    const start = cachedStart ?? (await this.#startFromIndex(segment, request.offset));
+    if (segment.gone) return 'segment-removed';
+    let result = await this.#search(segment, start, request);
+    if (result === 'mismatch') {
       this.#options.onBadIndex(segment, true);
-      found = await this.#search(segment, START, request);
+      result = await this.#search(segment, SEGMENT_START, request);
     }
-    assert(found !== 'mismatch', 'a search from the segment start cannot mismatch');
-    return found;
+    assert(result !== 'mismatch', 'a search from the segment start cannot mismatch');
+    return result;
   }
 
-  async #entryBelow(segment: Segment, offset: number): Promise<ReadStart> {
+  async #startFromIndex(segment: Segment, offset: number): Promise<ReadStart> {
     const inMemory = segment.index?.floor(offset) ?? 'not-in-memory';
-    if (inMemory === 'start') return START;
+    if (inMemory === 'start') return SEGMENT_START;
     const entry = inMemory === 'not-in-memory' ? await this.#options.index.floor(segment, offset) : inMemory;
     if (entry === undefined) {
       if (segment.byteSize > UNINDEXED_BYTES_MAX && !segment.gone) this.#options.onBadIndex(segment, false);
-      return START;
+      return SEGMENT_START;
     }
     const byteLength = entry.nextPosition - entry.position;
     return { position: entry.position, expectedOffset: entry.offset, byteLength, sequentialReads: 0 };
@@ -250,7 +266,7 @@ export class LogReader {
     segment: Segment,
     start: ReadStart,
     request: ReadRequest,
-  ): Promise<RecordRange | 'gone' | 'mismatch' | undefined> {
+  ): Promise<RecordRange | 'segment-removed' | 'mismatch' | undefined> {
     const isSequential = start.sequentialReads > 0 && this.#canReadAhead();
     const byteLengthMin = isSequential ? READ_AHEAD_BLOCK_BYTES : READ_BYTES_MIN;
     let byteLength = Math.max(request.maxBytes, Math.min(start.byteLength, SCAN_BYTES), byteLengthMin);
@@ -258,7 +274,7 @@ export class LogReader {
     if (position >= segment.flushedBytes) return expectedOffset >= 0 ? 'mismatch' : undefined;
     for (;;) {
       const block = await this.#load(segment, position, byteLength);
-      if (segment.gone) return releaseAndReturn(block, 'gone');
+      if (segment.gone) return releaseAndReturn(block, 'segment-removed');
       let at = 0;
       let status = block.check(at);
       if (expectedOffset >= 0 && (status !== 'good' || block.baseOffsetAt(at) !== expectedOffset)) {
@@ -272,14 +288,14 @@ export class LogReader {
         if (isSequential) this.#readAhead?.keep(block);
         if (block.endOf(at) - at > Math.max(request.maxBytes, POOLED_BUFFER_BYTES_MAX)) {
           // The pool never reuses a buffer of this size, so its contents stay valid after release.
-          this.#oversized = new WeakRef(block);
+          this.#oversizedBlock = new WeakRef(block);
         }
-        return this.#rangeOf(block, at, request, start.sequentialReads);
+        return this.#takeRange(block, at, request, start.sequentialReads);
       }
       const isAtEnd = position + block.length === segment.flushedBytes;
       if (isAtEnd && at === block.length) return releaseAndReturn(block, undefined);
       if (isAtEnd || status !== 'short')
-        throw this.#corrupt(releaseAndReturn(block, segment), position + at, status);
+        throw this.#reportCorruption(releaseAndReturn(block, segment), position + at, status);
       block.release();
       position += at;
       expectedOffset = -1;
@@ -288,7 +304,7 @@ export class LogReader {
   }
 
   #load(segment: Segment, position: number, byteLength: number): Promise<FileBlock> {
-    const block = this.#oversized?.deref();
+    const block = this.#oversizedBlock?.deref();
     if (
       block?.segment === segment &&
       block.position === position &&
@@ -306,7 +322,7 @@ export class LogReader {
   }
 
   /** Returns the batches from `at` and releases the block. Undefined if they are past the segment's end offset. */
-  #rangeOf(
+  #takeRange(
     block: FileBlock,
     at: number,
     request: ReadRequest,
@@ -316,14 +332,17 @@ export class LogReader {
     const status = block.check(at);
     if (status !== 'good') {
       this.#readAhead?.evict(block);
-      throw this.#corrupt(releaseAndReturn(block, segment), block.position + at, status);
+      throw this.#reportCorruption(releaseAndReturn(block, segment), block.position + at, status);
     }
     // Ignore batches that overlap the next segment. They remain when a crash undoes a truncation.
-    const bound = Math.min(request.bound, segment.endOffset);
-    if (block.lastOffsetAt(at) >= bound) {
-      return releaseAndReturn(block, bound < request.bound ? undefined : emptyRange(request.offset));
+    const upToOffset = Math.min(request.upToOffset, segment.endOffset);
+    if (block.lastOffsetAt(at) >= upToOffset) {
+      return releaseAndReturn(
+        block,
+        upToOffset < request.upToOffset ? undefined : emptyRange(request.offset),
+      );
     }
-    const range = block.rangeFrom(at, request.maxBytes, bound);
+    const range = block.rangeFrom(at, request.maxBytes, upToOffset);
     const end = block.position + range.end;
     this.#positions ??= new ReadPositionCache();
     this.#positions.put(range.nextOffset, segment, end, sequentialReads + 1);
@@ -336,7 +355,7 @@ export class LogReader {
     return this.#readAhead.ensureCapacity();
   }
 
-  #corrupt(segment: Segment, position: number, status: 'short' | 'bad' | 'newer'): StorageError {
+  #reportCorruption(segment: Segment, position: number, status: 'short' | 'bad' | 'newer'): StorageError {
     const problem = status === 'newer' ? 'is in a newer format' : 'has an invalid checksum or length';
     const error = new StorageError('corrupt', `${segment.path}: the batch at byte ${position} ${problem}`);
     this.#options.onCorrupt(error, segment);

@@ -8,7 +8,7 @@ export class ReadPositionCache {
   readonly #segments: Segment[] = [];
   readonly #positions: number[] = [];
   readonly #sequentialReads: number[] = [];
-  #next = 0;
+  #nextSlot = 0;
 
   /** Returns the slot for the batch that starts, or will start, at `offset`; otherwise −1. */
   find(offset: number, segment: Segment): number {
@@ -33,10 +33,10 @@ export class ReadPositionCache {
       if (sequentialReads > this.#sequentialReads[slot]!) this.#sequentialReads[slot] = sequentialReads;
       return;
     }
-    this.#offsets[this.#next] = offset;
-    this.#segments[this.#next] = segment;
-    this.#positions[this.#next] = position;
-    this.#sequentialReads[this.#next] = sequentialReads;
-    this.#next = (this.#next + 1) % READ_POSITIONS_MAX;
+    this.#offsets[this.#nextSlot] = offset;
+    this.#segments[this.#nextSlot] = segment;
+    this.#positions[this.#nextSlot] = position;
+    this.#sequentialReads[this.#nextSlot] = sequentialReads;
+    this.#nextSlot = (this.#nextSlot + 1) % READ_POSITIONS_MAX;
   }
 }

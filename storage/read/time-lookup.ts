@@ -29,75 +29,84 @@ export class TimeLookup {
 
   /** First record with timestamp ≥ `timestampMs` between the log start offset and `upTo`. */
   async offsetForTime(timestampMs: number, upTo: number): Promise<TimestampedOffset | undefined> {
-    return this.#withRetry((all) => this.#offsetForTime(all, timestampMs, upTo));
+    return this.#withRetry((snapshot) => this.#offsetForTime(snapshot, timestampMs, upTo));
   }
 
   /** First record among those with the largest timestamp (KIP-734). */
   async offsetOfMaxTimestamp(upTo: number): Promise<TimestampedOffset | undefined> {
-    const maxTimestampMs = await this.#withRetry((all) => this.#maxTimestamp(all, upTo));
+    const maxTimestampMs = await this.#withRetry((snapshot) => this.#maxTimestamp(snapshot, upTo));
     return maxTimestampMs === undefined ? undefined : this.offsetForTime(maxTimestampMs, upTo);
   }
 
   /** Retries if segments or records are removed during the lookup. */
-  async #withRetry<Result>(lookup: (all: readonly Segment[]) => Promise<Result | 'gone'>): Promise<Result> {
+  async #withRetry<Result>(
+    lookup: (snapshot: readonly Segment[]) => Promise<Result | 'segment-removed'>,
+  ): Promise<Result> {
     const { segments, indexBuilder } = this.#options;
     for (;;) {
       const logStart = this.#options.partition.logStartOffset;
-      const { all } = segments;
+      const { all: snapshot } = segments;
       try {
-        await indexBuilder.loadTimes(all);
-        if (segments.all !== all) continue;
-        const result = await lookup(all);
-        if (result !== 'gone') return result;
+        await indexBuilder.loadTimes(snapshot);
+        if (segments.all !== snapshot) continue;
+        const result = await lookup(snapshot);
+        if (result !== 'segment-removed') return result;
       } catch (error) {
-        if (logStart === this.#options.partition.logStartOffset && segments.all === all) throw error;
+        if (logStart === this.#options.partition.logStartOffset && segments.all === snapshot) throw error;
       }
     }
   }
 
   async #offsetForTime(
-    all: readonly Segment[],
+    snapshot: readonly Segment[],
     timestampMs: number,
     upTo: number,
-  ): Promise<TimestampedOffset | undefined | 'gone'> {
+  ): Promise<TimestampedOffset | undefined | 'segment-removed'> {
     const { segments, indexBuilder } = this.#options;
     const logStart = this.#options.partition.logStartOffset;
-    const first = Math.max(segments.floorIndex(logStart), this.#maximaOf(all).countBelow(timestampMs));
-    for (let index = first; index < all.length; index++) {
-      const segment = all[index]!;
+    const first = Math.max(
+      segments.floorIndex(logStart),
+      this.#runningMaxima(snapshot).countBelow(timestampMs),
+    );
+    for (let index = first; index < snapshot.length; index++) {
+      const segment = snapshot[index]!;
       if (segment.baseOffset >= upTo) return undefined;
       const times = segment.times ?? (await indexBuilder.timesOf(segment));
-      if (segment.gone) return 'gone';
+      if (segment.gone) return 'segment-removed';
       if (times === undefined || times.maxTimestampMs < timestampMs) continue;
       const entry = await this.#entryBefore(segment, timestampMs);
-      if (segment.gone) return 'gone';
-      const from = Math.max(logStart, entry?.offset ?? segment.baseOffset);
-      const found = await this.#firstFrom(from, Math.min(upTo, segment.endOffset), timestampMs);
-      if (found !== undefined) return found;
+      if (segment.gone) return 'segment-removed';
+      const fromOffset = Math.max(logStart, entry?.offset ?? segment.baseOffset);
+      const match = await this.#scanForTimestamp(fromOffset, Math.min(upTo, segment.endOffset), timestampMs);
+      if (match !== undefined) return match;
     }
     return undefined;
   }
 
-  async #maxTimestamp(all: readonly Segment[], upTo: number): Promise<number | undefined | 'gone'> {
+  async #maxTimestamp(
+    snapshot: readonly Segment[],
+    upTo: number,
+  ): Promise<number | undefined | 'segment-removed'> {
     const { segments, indexBuilder } = this.#options;
     const logStart = this.#options.partition.logStartOffset;
     let maxTimestampMs: number | undefined;
-    for (let index = segments.floorIndex(logStart); index < all.length; index++) {
-      const segment = all[index]!;
+    for (let index = segments.floorIndex(logStart); index < snapshot.length; index++) {
+      const segment = snapshot[index]!;
       if (segment.baseOffset >= upTo) break;
       const isContained = segment.baseOffset >= logStart && segment.endOffset <= upTo;
       const times = isContained ? (segment.times ?? (await indexBuilder.timesOf(segment))) : undefined;
       const max = isContained
         ? times?.maxTimestampMs
         : await this.#maxTimestampWithin(segment, Math.max(logStart, segment.baseOffset), upTo);
-      if (segment.gone) return 'gone';
+      if (segment.gone) return 'segment-removed';
       if (max !== undefined && (maxTimestampMs === undefined || max > maxTimestampMs)) maxTimestampMs = max;
     }
     return maxTimestampMs;
   }
 
-  #maximaOf(all: readonly Segment[]): RunningMaxima {
-    if (this.#maxima?.segments !== all || this.#maxima.isStale) this.#maxima = new RunningMaxima(all);
+  #runningMaxima(snapshot: readonly Segment[]): RunningMaxima {
+    if (this.#maxima?.segments !== snapshot || this.#maxima.isStale)
+      this.#maxima = new RunningMaxima(snapshot);
     return this.#maxima;
   }
 
@@ -111,16 +120,20 @@ export class TimeLookup {
     return entry !== undefined && entry.offset < segment.endOffset ? entry : undefined;
   }
 
-  async #firstFrom(from: number, upTo: number, timestampMs: number): Promise<TimestampedOffset | undefined> {
+  async #scanForTimestamp(
+    fromOffset: number,
+    upTo: number,
+    timestampMs: number,
+  ): Promise<TimestampedOffset | undefined> {
     const cursor = new BatchCursor();
-    for (let offset = from; offset < upTo; ) {
+    for (let offset = fromOffset; offset < upTo; ) {
       const range = await this.#options.partition.read(offset, LOOKUP_READ_BYTES, upTo);
       if (range.end === range.start) return undefined;
       cursor.reset(range);
       while (cursor.nextBatch()) {
         if (cursor.batchMaxTimestampMs < timestampMs) continue;
         while (cursor.nextRecord()) {
-          if (cursor.timestampMs < timestampMs || cursor.offset < from) continue;
+          if (cursor.timestampMs < timestampMs || cursor.offset < fromOffset) continue;
           range.release?.();
           return {
             offset: cursor.offset,
@@ -135,12 +148,12 @@ export class TimeLookup {
     return undefined;
   }
 
-  /** Largest timestamp in the part of a segment within [from, upTo). */
-  async #maxTimestampWithin(segment: Segment, from: number, upTo: number): Promise<number | undefined> {
+  /** Largest timestamp in the part of a segment within [fromOffset, upTo). */
+  async #maxTimestampWithin(segment: Segment, fromOffset: number, upTo: number): Promise<number | undefined> {
     const end = Math.min(upTo, segment.endOffset);
     let maxTimestampMs: number | undefined;
-    let start = from;
-    if (from === segment.baseOffset) {
+    let start = fromOffset;
+    if (fromOffset === segment.baseOffset) {
       // An index entry records the largest timestamp before it.
       const inMemory = segment.index?.floor(end - 1);
       const entry =
@@ -179,8 +192,8 @@ class RunningMaxima {
 
   constructor(segments: readonly Segment[]) {
     this.segments = segments;
-    const unknown = segments.findIndex((segment) => !hasFinalTimes(segment));
-    this.#maxima = new Float64Array(unknown < 0 ? segments.length : unknown);
+    const firstUnindexed = segments.findIndex((segment) => !hasFinalTimes(segment));
+    this.#maxima = new Float64Array(firstUnindexed < 0 ? segments.length : firstUnindexed);
     let max = Number.NEGATIVE_INFINITY;
     for (let index = 0; index < this.#maxima.length; index++) {
       max = Math.max(max, segments[index]?.times?.maxTimestampMs ?? max);

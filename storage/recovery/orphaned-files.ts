@@ -16,12 +16,12 @@ export async function removeBelowStart(
   manifest: Manifest | undefined,
 ): Promise<void> {
   const startOffset = manifest?.logStartOffset ?? 0;
-  const kept = segments.findIndex(({ endOffset }) => endOffset > startOffset);
-  const below = segments.splice(0, kept < 0 ? segments.length : kept);
-  if (below.length === 0) return;
+  const firstRetainedIndex = segments.findIndex(({ endOffset }) => endOffset > startOffset);
+  const obsoleteSegments = segments.splice(0, firstRetainedIndex < 0 ? segments.length : firstRetainedIndex);
+  if (obsoleteSegments.length === 0) return;
   // After a kill the manifest may not be durable, and without it an emptied log would lose its end offset.
   await fileSystem.syncDirectory(directory);
-  for (const { path } of below) {
+  for (const { path } of obsoleteSegments) {
     try {
       await fileSystem.unlink(path);
     } catch (error) {
@@ -55,17 +55,17 @@ export async function removeOldCutFiles(
   names: readonly string[],
   baseOffset: number,
 ): Promise<void> {
-  const cuts = names.flatMap((name) => {
-    const cut = parseCutFileName(name);
-    return cut === undefined ? [] : { name, ...cut };
+  const cutFiles = names.flatMap((name) => {
+    const cutFile = parseCutFileName(name);
+    return cutFile === undefined ? [] : { name, ...cutFile };
   });
   // Newest first.
-  cuts.sort(
+  cutFiles.sort(
     (a, b) => b.leaderEpoch - a.leaderEpoch || b.baseOffset - a.baseOffset || b.position - a.position,
   );
-  for (const [index, cut] of cuts.entries()) {
-    if (index < CUT_FILES_MAX && cut.baseOffset >= baseOffset) continue;
-    const { name } = cut;
+  for (const [index, cutFile] of cutFiles.entries()) {
+    if (index < CUT_FILES_MAX && cutFile.baseOffset >= baseOffset) continue;
+    const { name } = cutFile;
     try {
       await fileSystem.unlink(join(directory, name));
     } catch (error) {

@@ -160,11 +160,11 @@ export class ProducerRecovery {
     for (const [index, file] of files.entries()) {
       const fileEndOffset = files[index + 1]?.baseOffset ?? endOffset;
       const isNeeded = fileEndOffset > this.#nextOffset && file.baseOffset < endOffset;
-      const isOld = file.mtimeMs < cutoffMs;
-      if (!isNeeded || (isOld && fileEndOffset <= this.#stableOffset)) continue;
+      const isPastExpiry = file.mtimeMs < cutoffMs;
+      if (!isNeeded || (isPastExpiry && fileEndOffset <= this.#stableOffset)) continue;
       this.#isRebuilt = true;
       await this.#store.scans.run(() => this.#replayFile(file, endOffset));
-      if (isOld) this.#states.evictExpired(this.#newestUsedAtMs);
+      if (isPastExpiry) this.#states.evictExpired(this.#newestUsedAtMs);
     }
     this.#nextOffset = Math.max(this.#nextOffset, endOffset);
   }
@@ -175,15 +175,15 @@ export class ProducerRecovery {
       const bytes = Buffer.allocUnsafeSlow(Math.min(HEADER_SCAN_BYTES, file.byteSize));
       const view = viewOf(bytes);
       const usedAtMs = this.#usedAtMs(file);
-      let position = this.#startIn(file);
+      let position = this.#replayStartPosition(file);
       while (position < file.byteSize) {
-        const loaded = await handle.read(bytes, 0, bytes.length, position);
+        const bytesRead = await handle.read(bytes, 0, bytes.length, position);
         let at = 0;
-        for (; at + BATCH_FRAME_BYTES <= loaded; at += batchByteLengthAt(view, at)) {
+        for (; at + BATCH_FRAME_BYTES <= bytesRead; at += batchByteLengthAt(view, at)) {
           // Stop at the end offset or at corruption, which readers will report.
           if (!looksLikeBatch(view, at) || batchBaseOffsetAt(view, at) >= endOffset) return;
           // A control batch's record is needed too, so reload from its start.
-          if (at > 0 && isControlAt(view, at) && at + batchByteLengthAt(view, at) > loaded) break;
+          if (at > 0 && isControlAt(view, at) && at + batchByteLengthAt(view, at) > bytesRead) break;
           this.#replay(view, at, usedAtMs);
         }
         if (at === 0) return;
@@ -194,14 +194,14 @@ export class ProducerRecovery {
     }
   }
 
-  #startIn({ baseOffset, byteSize }: SegmentFile): number {
+  #replayStartPosition({ baseOffset, byteSize }: SegmentFile): number {
     const { checkpoint } = this.#options;
-    const isKnown =
+    const canUseCheckpoint =
       checkpoint !== undefined &&
       checkpoint.segmentBase === baseOffset &&
       checkpoint.logEndOffset <= this.#nextOffset &&
       checkpoint.bytePosition <= byteSize;
-    return isKnown ? checkpoint.bytePosition : 0;
+    return canUseCheckpoint ? checkpoint.bytePosition : 0;
   }
 
   #replay(view: DataView, at: number, usedAtMs: number): void {

@@ -80,28 +80,31 @@ export async function recoverLog(
     ? await readCheckpoint(fileSystem, directory)
     : undefined;
   await removeCleanedFiles(store, directory, names);
-  const { files, empty, conflicting } = await segmentFiles(store, directory, names);
+  const { files, empty, conflicting } = await classifySegmentFiles(store, directory, names);
   const newest = files.at(-1);
-  const onDisk = [...files, ...empty, ...conflicting].reduce(
+  const diskLeaderEpoch = [...files, ...empty, ...conflicting].reduce(
     (highest, file) => Math.max(highest, file.leaderEpoch),
     manifest?.leaderEpoch ?? 0,
   );
-  if (leaderEpoch < onDisk) {
-    throw new StorageError('fenced-epoch', `${directory} has leader epoch ${onDisk}, above ${leaderEpoch}`);
+  if (leaderEpoch < diskLeaderEpoch) {
+    throw new StorageError(
+      'fenced-epoch',
+      `${directory} has leader epoch ${diskLeaderEpoch}, above ${leaderEpoch}`,
+    );
   }
   const [conflict] = conflicting;
   if (conflict !== undefined) {
     const contents = { directory, files, checkpoint, names, manifest };
-    return recoverUpTo(store, conflict, contents);
+    return recoverUpToConflict(store, conflict, contents);
   }
   for (const { name } of empty) await fileSystem.unlink(join(directory, name));
   if (empty.length > 0) await fileSystem.syncDirectory(directory);
   const startOffset = manifest?.logStartOffset ?? 0;
   // A crash can restore some deleted segments but not later ones, so their producer state would be stale.
-  const retained = files.filter(
+  const retainedFiles = files.filter(
     (_, index) => (files[index + 1]?.baseOffset ?? Number.POSITIVE_INFINITY) > startOffset,
   );
-  const producers = new ProducerRecovery(store, { directory, files: retained, checkpoint, names });
+  const producers = new ProducerRecovery(store, { directory, files: retainedFiles, checkpoint, names });
   let tailResult: TailResult | undefined;
   if (newest === undefined) {
     await producers.begin(startOffset);
@@ -131,8 +134,8 @@ export async function recoverLog(
     });
   });
   if (tailResult !== undefined && tailResult.byteSize === 0 && tailResult.corrupt === undefined) {
-    const torn = segments.pop()!; // tailResult implies at least one segment
-    await fileSystem.unlink(torn.path);
+    const tornSegment = segments.pop()!; // tailResult implies at least one segment
+    await fileSystem.unlink(tornSegment.path);
     await fileSystem.syncDirectory(directory);
   }
   if (tailResult?.corrupt === undefined) await removeBelowStart(store, directory, segments, manifest);
@@ -188,7 +191,7 @@ interface LogContents {
 }
 
 /** Opens the log read-only up to the first conflicting segment, without modifying any file. */
-async function recoverUpTo(
+async function recoverUpToConflict(
   store: StoreContext,
   { name, baseOffset }: SegmentFile,
   { directory, files, checkpoint, names, manifest }: LogContents,
@@ -219,7 +222,7 @@ async function recoverUpTo(
   };
 }
 
-async function segmentFiles(
+async function classifySegmentFiles(
   store: StoreContext,
   directory: string,
   names: readonly string[],
@@ -235,9 +238,10 @@ async function segmentFiles(
   const nonEmpty = files.filter(({ byteSize }) => byteSize > 0);
   const empty = files.filter(({ byteSize }) => byteSize === 0);
   const conflictIndex = nonEmpty.findIndex((file, index) => {
-    const before = nonEmpty[index - 1];
+    const previous = nonEmpty[index - 1];
     return (
-      before !== undefined && (file.leaderEpoch < before.leaderEpoch || file.baseOffset === before.baseOffset)
+      previous !== undefined &&
+      (file.leaderEpoch < previous.leaderEpoch || file.baseOffset === previous.baseOffset)
     );
   });
   if (conflictIndex < 0) return { files: nonEmpty, empty, conflicting: [] };

@@ -55,22 +55,26 @@ export async function recoverNewest(
 ): Promise<TailResult> {
   const { directory, file, checkpoint, flushedBytes, durableOffset } = newest;
   const path = join(directory, file.name);
-  const claimed = startOfScan(file, checkpoint);
+  const checkpointBoundary = startOfScan(file, checkpoint);
   const end = Math.min(flushedBytes ?? file.byteSize, file.byteSize);
-  if (claimed.position === file.byteSize) {
-    return { byteSize: file.byteSize, endOffset: claimed.offset, corrupt: undefined };
+  if (checkpointBoundary.position === file.byteSize) {
+    return { byteSize: file.byteSize, endOffset: checkpointBoundary.offset, corrupt: undefined };
   }
   const handle = await store.fileSystem.open(path, 'write');
   try {
-    let start = claimed;
+    let start = checkpointBoundary;
     let scan = new BatchScan(Math.min(start.position, end), end);
     let offset = await scanBatches(handle, scan, file, start.offset, producers);
-    const isConfirmed = offset > claimed.offset || (await confirmCheckpoint(store, newest, handle, end));
+    const isConfirmed =
+      offset > checkpointBoundary.offset || (await confirmCheckpoint(store, newest, handle, end));
     if (!isConfirmed) {
       scan = new BatchScan(0, end);
       offset = await scanBatches(handle, scan, file, file.baseOffset, producers);
-      if (offset !== claimed.offset || scan.position + scan.byteLength !== claimed.position) {
-        start = startOf(file);
+      if (
+        offset !== checkpointBoundary.offset ||
+        scan.position + scan.byteLength !== checkpointBoundary.position
+      ) {
+        start = segmentStart(file);
         producers.invalidate();
       }
     }
@@ -106,10 +110,10 @@ export function startOfScan(file: SegmentFile, checkpoint: RecoveryCheckpoint | 
   ) {
     return { position: checkpoint.bytePosition, offset: checkpoint.logEndOffset };
   }
-  return startOf(file);
+  return segmentStart(file);
 }
 
-function startOf({ baseOffset }: SegmentFile): BatchBoundary {
+function segmentStart({ baseOffset }: SegmentFile): BatchBoundary {
   return { position: 0, offset: baseOffset };
 }
 
@@ -136,8 +140,8 @@ async function confirmCheckpoint(
     });
   if (entry === undefined || entry.position >= position) return false;
   const scan = new BatchScan(entry.position, position);
-  const reached = await scanBatches(handle, scan, file, entry.offset, undefined);
-  return reached === offset && scan.position + scan.byteLength === position;
+  const scannedOffset = await scanBatches(handle, scan, file, entry.offset, undefined);
+  return scannedOffset === offset && scan.position + scan.byteLength === position;
 }
 
 /** Scans valid, ascending batches of the file's epoch. Returns their end offset and leaves `scan` at their end. */
@@ -163,10 +167,10 @@ async function scanBatches(
     }
     if (step !== 'good') return offset;
     const { view, at } = scan;
-    const fits =
+    const continuesLog =
       batchBaseOffsetAt(view, at) >= offset &&
       view.getUint32(at + BATCH_LEADER_EPOCH_AT) === file.leaderEpoch;
-    if (!fits) {
+    if (!continuesLog) {
       scan.byteLength = 0;
       return offset;
     }
@@ -184,10 +188,10 @@ async function validBatchFollows(
   durableOffset: number,
 ): Promise<boolean> {
   const bytes = Buffer.allocUnsafeSlow(Math.min(file.byteSize - position, CORRUPTION_SEARCH_BYTES_MAX));
-  const loaded = await handle.read(bytes, 0, bytes.length, position);
+  const bytesRead = await handle.read(bytes, 0, bytes.length, position);
   const view = viewOf(bytes);
-  for (let at = 1; at < loaded; at++) {
-    if (verifyBatch(bytes, view, at, loaded) !== 'good') continue;
+  for (let at = 1; at < bytesRead; at++) {
+    if (verifyBatch(bytes, view, at, bytesRead) !== 'good') continue;
     const base = batchBaseOffsetAt(view, at);
     return base > offset && base < durableOffset;
   }
@@ -201,15 +205,15 @@ async function truncateTail(
   handle: OpenFile,
   { position, offset }: BatchBoundary,
 ): Promise<void> {
-  const bytesEnd = await endOfNonZeroBytes(handle, position, file.byteSize);
-  const isPreallocated = bytesEnd === position && offset >= durableOffset;
-  const cutBytes = isPreallocated ? 0 : Math.min(bytesEnd + CUT_ZEROS_MAX, file.byteSize) - position;
+  const nonZeroEnd = await endOfNonZeroBytes(handle, position, file.byteSize);
+  const isPreallocated = nonZeroEnd === position && offset >= durableOffset;
+  const cutBytes = isPreallocated ? 0 : Math.min(nonZeroEnd + CUT_ZEROS_MAX, file.byteSize) - position;
   const name = cutFileName(segmentFileName(file.leaderEpoch, file.baseOffset), position);
-  let keptAs: string | undefined = name;
+  let backupName: string | undefined = name;
   try {
     if (!isPreallocated) await backUpRange(store, join(directory, name), handle, position, cutBytes);
   } catch (error) {
-    keptAs = undefined;
+    backupName = undefined;
     store.log.error('log.cut-not-kept', { path: join(directory, name), error });
   }
   await handle.truncate(position);
@@ -223,7 +227,7 @@ async function truncateTail(
     position,
     cutBytes,
     logEndOffset: offset,
-    keptAs,
+    keptAs: backupName,
   });
 }
 
@@ -266,11 +270,16 @@ export async function backUpRange(
   const copy = await store.fileSystem.open(path, 'create');
   try {
     const bytes = Buffer.allocUnsafeSlow(Math.min(length, SCAN_BYTES));
-    for (let done = 0; done < length; ) {
-      const count = await handle.read(bytes, 0, Math.min(bytes.length, length - done), position + done);
+    for (let copiedBytes = 0; copiedBytes < length; ) {
+      const count = await handle.read(
+        bytes,
+        0,
+        Math.min(bytes.length, length - copiedBytes),
+        position + copiedBytes,
+      );
       if (count === 0) break;
-      await copy.write(bytes, 0, count, done);
-      done += count;
+      await copy.write(bytes, 0, count, copiedBytes);
+      copiedBytes += count;
     }
     await copy.datasync();
   } finally {

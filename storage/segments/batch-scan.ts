@@ -27,8 +27,8 @@ export class BatchScan {
   readonly #readBytes: number;
   /** File position of `bytes[0]`. */
   #bytesPosition: number;
-  #loaded = 0;
-  #required = 0;
+  #loadedBytes = 0;
+  #requiredBytes = 0;
 
   constructor(start: number, end: number, readBytes = SCAN_BYTES) {
     this.position = start;
@@ -40,17 +40,17 @@ export class BatchScan {
   /** Verifies the next batch. Any result other than `good` or `more` ends the scan. */
   step(): ScanStep {
     const position = this.position + this.byteLength;
-    const remaining = this.#end - position;
-    if (remaining === 0) return 'end';
+    const remainingBytes = this.#end - position;
+    if (remainingBytes === 0) return 'end';
     const at = position - this.#bytesPosition;
-    const loaded = this.#loaded - at;
-    if (loaded < Math.min(BATCH_FRAME_BYTES, remaining))
-      return this.#require(Math.min(BATCH_FRAME_BYTES, remaining));
-    if (remaining >= BATCH_FRAME_BYTES && looksLikeBatch(this.view, at)) {
-      const required = Math.min(batchByteLengthAt(this.view, at), remaining);
-      if (loaded < required) return this.#require(required);
+    const bufferedBytes = this.#loadedBytes - at;
+    if (bufferedBytes < Math.min(BATCH_FRAME_BYTES, remainingBytes))
+      return this.#require(Math.min(BATCH_FRAME_BYTES, remainingBytes));
+    if (remainingBytes >= BATCH_FRAME_BYTES && looksLikeBatch(this.view, at)) {
+      const requiredBytes = Math.min(batchByteLengthAt(this.view, at), remainingBytes);
+      if (bufferedBytes < requiredBytes) return this.#require(requiredBytes);
     }
-    const status = verifyBatch(this.bytes, this.view, at, this.#loaded);
+    const status = verifyBatch(this.bytes, this.view, at, this.#loadedBytes);
     this.position = position;
     this.at = at;
     this.byteLength = status === 'good' ? batchByteLengthAt(this.view, at) : 0;
@@ -60,22 +60,22 @@ export class BatchScan {
   /** Refills the buffer, starting at the next batch. */
   async load(file: OpenFile): Promise<void> {
     const position = this.position + this.byteLength;
-    const length = Math.min(Math.max(this.#required, this.#readBytes), this.#end - position);
+    const length = Math.min(Math.max(this.#requiredBytes, this.#readBytes), this.#end - position);
     if (length > this.bytes.length) {
       this.bytes = Buffer.allocUnsafeSlow(length);
       this.view = viewOf(this.bytes);
     }
-    this.#loaded = await file.read(this.bytes, 0, length, position);
+    this.#loadedBytes = await file.read(this.bytes, 0, length, position);
     this.#bytesPosition = position;
-    if (this.#loaded < this.#required) {
+    if (this.#loadedBytes < this.#requiredBytes) {
       throw new UnexpectedEofError(
-        `unexpected end of file at byte ${position + this.#loaded}; expected ${this.#end} bytes`,
+        `unexpected end of file at byte ${position + this.#loadedBytes}; expected ${this.#end} bytes`,
       );
     }
   }
 
   #require(bytes: number): 'more' {
-    this.#required = bytes;
+    this.#requiredBytes = bytes;
     return 'more';
   }
 }

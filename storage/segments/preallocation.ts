@@ -39,11 +39,11 @@ export class Preallocator {
   readonly #segmentBytes: number;
   /** End of the preallocated space, including a write in flight. 0 if there is none. */
   #end = 0;
-  /** This segment's contribution to `counters.roomBytes`. */
+  /** This segment's contribution to `counters.preallocatedBytes`. */
   #allocatedBytes = 0;
   /** Start of the write of zeros in flight. */
   #sliceStart = Number.POSITIVE_INFINITY;
-  #filling: Promise<void> | undefined;
+  #zeroFill: Promise<void> | undefined;
   #stopped = false;
 
   constructor(store: PreallocationContext, segment: Segment, segmentBytes: number) {
@@ -58,47 +58,47 @@ export class Preallocator {
   }
 
   get isFilling(): boolean {
-    return this.#filling !== undefined;
+    return this.#zeroFill !== undefined;
   }
 
   /** A write that ends at `end` must await the result, or zeros could overwrite it. Never rejects. */
   pendingZeros(end: number): Promise<void> | undefined {
-    return end > this.#sliceStart ? this.#filling : undefined;
+    return end > this.#sliceStart ? this.#zeroFill : undefined;
   }
 
   /** Records that batches now extend to `end`. */
   advance(end: number): void {
     if (this.#allocatedBytes > 0) this.#setAllocated(Math.max(0, this.#end - end));
     // The batches have used up the preallocated space.
-    if (end >= this.#end && this.#filling === undefined) this.#end = 0;
+    if (end >= this.#end && this.#zeroFill === undefined) this.#end = 0;
   }
 
   /** Called after a durable write of `length` bytes that ends at `end`. Preallocates another slice if needed. */
   wrote(end: number, length: number): void {
     this.advance(end);
-    if (this.#stopped || this.#filling !== undefined) return;
+    if (this.#stopped || this.#zeroFill !== undefined) return;
     if (length > PREALLOCATION_WRITE_BYTES_MAX) return;
-    const target = Math.min(Math.ceil(end * PREALLOCATION_RATIO), PREALLOCATED_LOG_BYTES_MAX);
-    const slice = Math.min(target, PREALLOCATION_SLICE_BYTES_MAX);
-    if (this.#end - end > target - slice) return;
+    const targetBytes = Math.min(Math.ceil(end * PREALLOCATION_RATIO), PREALLOCATED_LOG_BYTES_MAX);
+    const sliceBytes = Math.min(targetBytes, PREALLOCATION_SLICE_BYTES_MAX);
+    if (this.#end - end > targetBytes - sliceBytes) return;
     const { byteSize } = this.#segment;
     // Bytes below `byteSize` may be in flight. Start one slice further, so that writes rarely wait for zeros.
-    const start = this.#end > byteSize ? this.#end : byteSize + slice;
+    const start = this.#end > byteSize ? this.#end : byteSize + sliceBytes;
     const { counters, disk, zeroFills } = this.#store;
     // Retried after the next write.
     if (zeroFills.inFlight >= PREALLOCATIONS_MAX) return;
-    if (start + slice > this.#segmentBytes) return;
-    if (counters.roomBytes + slice > PREALLOCATED_BYTES_MAX || !disk.canPreallocate) return;
-    this.#end = start + slice;
+    if (start + sliceBytes > this.#segmentBytes) return;
+    if (counters.roomBytes + sliceBytes > PREALLOCATED_BYTES_MAX || !disk.canPreallocate) return;
+    this.#end = start + sliceBytes;
     this.#setAllocated(this.#end - end);
     this.#sliceStart = start;
-    this.#filling = this.#fill(start, slice);
+    this.#zeroFill = this.#fill(start, sliceBytes);
   }
 
   /** Waits for the write in flight, indefinitely if the disk hangs. Never rejects. */
   async stop(): Promise<void> {
     this.#stopped = true;
-    await this.#filling;
+    await this.#zeroFill;
   }
 
   /** Called once the file is truncated or closed. */
@@ -129,6 +129,6 @@ export class Preallocator {
     }
     zeroFills.inFlight--;
     this.#sliceStart = Number.POSITIVE_INFINITY;
-    this.#filling = undefined;
+    this.#zeroFill = undefined;
   }
 }

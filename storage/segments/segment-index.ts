@@ -100,23 +100,23 @@ export class SegmentIndex {
   readonly #intervalBytes: number;
   readonly #runs: IndexRun[] = [];
   /** Whether entries before the first run in memory may exist. */
-  #hasEarlier: boolean;
+  #hasEarlierEntries: boolean;
   #lastPosition: number;
   #firstTimestampMs: number | undefined;
   #maxTimestampMs: number | undefined;
-  #entries = 0;
+  #entryCount = 0;
   /** Wall-clock time of the last append. Set by the caller of `addBatch`. */
   appendedAtMs: number;
   /** Undefined before the first control batch. */
   transactions: SegmentTransactions | undefined;
 
-  /** @param from the last persisted entry, when resuming */
-  constructor(intervalBytes: number, appendedAtMs: number, from?: IndexEntry) {
+  /** @param resumeEntry the last persisted entry, when resuming */
+  constructor(intervalBytes: number, appendedAtMs: number, resumeEntry?: IndexEntry) {
     this.#intervalBytes = intervalBytes;
     this.appendedAtMs = appendedAtMs;
-    this.#hasEarlier = from !== undefined;
-    this.#lastPosition = from?.position ?? 0;
-    this.#maxTimestampMs = from?.maxTimestampBeforeMs;
+    this.#hasEarlierEntries = resumeEntry !== undefined;
+    this.#lastPosition = resumeEntry?.position ?? 0;
+    this.#maxTimestampMs = resumeEntry?.maxTimestampBeforeMs;
   }
 
   /** Undefined before the first batch. */
@@ -132,7 +132,7 @@ export class SegmentIndex {
 
   /** Encoded size of all entries added, including persisted ones. */
   get byteLength(): number {
-    return this.#entries * ENTRY_BYTES + (this.transactions?.byteLength ?? 0);
+    return this.#entryCount * ENTRY_BYTES + (this.transactions?.byteLength ?? 0);
   }
 
   setFirstTimestamp(firstTimestampMs: number): void {
@@ -158,7 +158,7 @@ export class SegmentIndex {
   #add(offset: number, position: number, firstTimestampMs: number | undefined, maxTimestampMs: number): void {
     if (position - this.#lastPosition >= this.#intervalBytes && this.#maxTimestampMs !== undefined) {
       this.#lastPosition = position;
-      this.#entries++;
+      this.#entryCount++;
       const run = this.#runs.at(-1);
       if (run === undefined || !run.add(offset, position, this.#maxTimestampMs)) {
         const next = new IndexRun(offset, Buffer.alloc(RUN_ENTRIES_MIN * ENTRY_BYTES), 0);
@@ -194,15 +194,15 @@ export class SegmentIndex {
 
   /** Whether a full run is waiting to be persisted. */
   get hasFullRuns(): boolean {
-    const full = this.#runs.at(-2);
-    return full !== undefined && !full.stored;
+    const lastFullRun = this.#runs.at(-2);
+    return lastFullRun !== undefined && !lastFullRun.stored;
   }
 
   /** Evicts old persisted runs. */
   shrink(): void {
     while (this.#runs.length > RUNS_IN_MEMORY_MAX && this.#runs[0]!.stored) {
       this.#runs.shift();
-      this.#hasEarlier = true;
+      this.#hasEarlierEntries = true;
     }
   }
 
@@ -211,6 +211,6 @@ export class SegmentIndex {
       const run = this.#runs[index]!;
       if (matches(run, 0)) return run.last((entry) => matches(run, entry));
     }
-    return this.#hasEarlier ? 'not-in-memory' : 'start';
+    return this.#hasEarlierEntries ? 'not-in-memory' : 'start';
   }
 }

@@ -90,17 +90,19 @@ export class SegmentList {
     this.#segments = [...this.#segments, segment];
   }
 
-  /** Replaces adjacent segments and marks them as gone. */
-  replace(replaced: readonly Segment[], next: readonly Segment[]): void {
-    const from = replaced[0] === undefined ? -1 : this.#segments.indexOf(replaced[0]);
+  /** Replaces adjacent segments and marks them as removed. */
+  replace(replaced: readonly Segment[], replacements: readonly Segment[]): void {
+    const startIndex = replaced[0] === undefined ? -1 : this.#segments.indexOf(replaced[0]);
     assert(
-      from >= 0 && replaced.every((segment, index) => this.#segments[from + index] === segment),
+      startIndex >= 0 && replaced.every((segment, index) => this.#segments[startIndex + index] === segment),
       'the replaced segments are adjacent',
     );
-    this.#segments = this.#segments.slice(0, from).concat(next, this.#segments.slice(from + replaced.length));
+    this.#segments = this.#segments
+      .slice(0, startIndex)
+      .concat(replacements, this.#segments.slice(startIndex + replaced.length));
     for (const segment of replaced) segment.gone = true;
-    for (const segment of next) segment.gone = false;
-    if (next.length > 0) this.#rewriteCount++;
+    for (const segment of replacements) segment.gone = false;
+    if (replacements.length > 0) this.#rewriteCount++;
   }
 
   /** Index of the last segment whose base is at or below `offset`; 0 when `offset` is below all. */

@@ -104,7 +104,7 @@ class LevelMetaStore implements MetaStore {
   readonly #database: MetaDatabase;
   #revision: number;
   /** The oldest revision from which a watch can start. */
-  #historyFrom: number;
+  #historyStartRevision: number;
   readonly #history: (readonly MetaChange[])[] = [];
   readonly #watches = new Set<Watch>();
   /** Settles when all queued transactions have finished. */
@@ -114,7 +114,7 @@ class LevelMetaStore implements MetaStore {
   constructor(database: MetaDatabase, revision: number) {
     this.#database = database;
     this.#revision = revision;
-    this.#historyFrom = revision;
+    this.#historyStartRevision = revision;
   }
 
   revision(): Promise<number> {
@@ -123,15 +123,15 @@ class LevelMetaStore implements MetaStore {
 
   async get(key: string): Promise<MetaEntry | undefined> {
     assertKey(key);
-    const stored = this.#openDatabase.get(ENTRY_PREFIX + key);
-    return stored === undefined ? undefined : entryOf(key, stored);
+    const row = this.#openDatabase.get(ENTRY_PREFIX + key);
+    return row === undefined ? undefined : parseEntry(key, row);
   }
 
   async list(prefix: string): Promise<readonly MetaEntry[]> {
     // DEL (0x7F) sorts after every legal key character.
     const from = ENTRY_PREFIX + prefix;
-    const found = this.#openDatabase.entries(from, `${from}\x7f`);
-    return found.map(([key, stored]) => entryOf(key.slice(ENTRY_PREFIX.length), stored));
+    const rows = this.#openDatabase.entries(from, `${from}\x7f`);
+    return rows.map(([key, row]) => parseEntry(key.slice(ENTRY_PREFIX.length), row));
   }
 
   async transact(transaction: MetaTransaction): Promise<TransactResult> {
@@ -146,7 +146,7 @@ class LevelMetaStore implements MetaStore {
     fromRevision: number,
     listener: (changes: readonly MetaChange[]) => void,
   ): MetaWatch | 'compacted' {
-    if (fromRevision < this.#historyFrom) return 'compacted';
+    if (fromRevision < this.#historyStartRevision) return 'compacted';
     const watch = new Watch(prefix, listener);
     for (const changes of this.#history) {
       if (changes[0]!.revision > fromRevision) watch.offer(changes);
@@ -178,30 +178,30 @@ class LevelMetaStore implements MetaStore {
   }
 
   #enqueue<T>(step: () => Promise<T>): Promise<T> {
-    const done = this.#queue.then(step);
-    this.#queue = done.catch(() => undefined);
-    return done;
+    const result = this.#queue.then(step);
+    this.#queue = result.catch(() => undefined);
+    return result;
   }
 
   async #apply(transaction: MetaTransaction): Promise<TransactResult> {
     const revision = this.#revision + 1;
     try {
-      const failedKey = this.#failedCondition(transaction.if ?? []);
+      const failedKey = this.#findFailedConditionKey(transaction.if ?? []);
       if (failedKey !== undefined) return { outcome: 'refused', key: failedKey };
       await this.#write(transaction, revision);
       this.#revision = revision;
     } catch (error) {
       return { outcome: 'unknown', cause: storageErrorOf(error, 'meta transaction') };
     }
-    this.#notify(changesOf(transaction, revision));
+    this.#notify(toChanges(transaction, revision));
     return { outcome: 'applied', revision };
   }
 
-  #failedCondition(conditions: readonly MetaCondition[]): string | undefined {
+  #findFailedConditionKey(conditions: readonly MetaCondition[]): string | undefined {
     const failed = conditions.find((condition) => {
-      const found = this.#openDatabase.get(ENTRY_PREFIX + condition.key);
-      if ('absent' in condition) return found !== undefined;
-      return found === undefined || entryOf(condition.key, found).revision !== condition.revision;
+      const row = this.#openDatabase.get(ENTRY_PREFIX + condition.key);
+      if ('absent' in condition) return row !== undefined;
+      return row === undefined || parseEntry(condition.key, row).revision !== condition.revision;
     });
     return failed?.key;
   }
@@ -224,7 +224,7 @@ class LevelMetaStore implements MetaStore {
     if (changes.length === 0) return;
     this.#history.push(changes);
     if (this.#history.length > HISTORY_TRANSACTIONS_MAX) {
-      this.#historyFrom = this.#history.shift()![0]!.revision;
+      this.#historyStartRevision = this.#history.shift()![0]!.revision;
     }
     for (const watch of this.#watches) watch.offer(changes);
   }
@@ -245,7 +245,7 @@ class Watch {
   }
 }
 
-function changesOf(transaction: MetaTransaction, revision: number): readonly MetaChange[] {
+function toChanges(transaction: MetaTransaction, revision: number): readonly MetaChange[] {
   const put = (transaction.put ?? []).map(({ key, value }) => ({ key, value, revision }));
   const deleted = (transaction.delete ?? []).map((key) => ({ key, value: undefined, revision }));
   return [...put, ...deleted];
@@ -258,16 +258,16 @@ function assertKey(key: string): void {
   );
 }
 
-function entryOf(key: string, stored: unknown): MetaEntry {
-  if (typeof stored === 'object' && stored !== null && 'revision' in stored && 'value' in stored) {
-    if (typeof stored.revision === 'number') return { key, value: stored.value, revision: stored.revision };
+function parseEntry(key: string, row: unknown): MetaEntry {
+  if (typeof row === 'object' && row !== null && 'revision' in row && 'value' in row) {
+    if (typeof row.revision === 'number') return { key, value: row.value, revision: row.revision };
   }
   throw new StorageError('format', `meta entry ${key} is malformed`);
 }
 
 function readRevision(database: MetaDatabase): number {
-  const stored = database.get(REVISION_KEY);
-  if (stored === undefined) return 0;
-  if (typeof stored !== 'number') throw new StorageError('format', 'the meta revision is not a number');
-  return stored;
+  const row = database.get(REVISION_KEY);
+  if (row === undefined) return 0;
+  if (typeof row !== 'number') throw new StorageError('format', 'the meta revision is not a number');
+  return row;
 }

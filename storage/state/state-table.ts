@@ -45,7 +45,7 @@ export interface StateTableOptions {
 
 const READ_BYTES = 1024 * 1024;
 /** A read always returns at least one complete batch, so this limit reads exactly one. */
-const READ_ONE_BYTES = 1;
+const SINGLE_BATCH_READ_BYTES = 1;
 const EMPTY = new Uint8Array(0);
 
 export class StateTable {
@@ -64,16 +64,16 @@ export class StateTable {
    * @throws StorageError, after which the partition is `gone`
    */
   load(partition: number, log: StateLog): Promise<void> {
-    return this.#at(partition).load(log);
+    return this.#getPartition(partition).load(log);
   }
 
   /** Fails pending writes. The owner must discard the state built by `apply`. */
   unload(partition: number): void {
-    this.#at(partition).unload();
+    this.#getPartition(partition).unload();
   }
 
   stateOf(partition: number): StatePartitionState {
-    return this.#at(partition).state;
+    return this.#getPartition(partition).state;
   }
 
   /**
@@ -81,12 +81,12 @@ export class StateTable {
    * with the error, which is `closed` if the partition is not serving.
    */
   write(partition: number, records: readonly StateRecord[]): Promise<StorageError | undefined> {
-    return this.#at(partition).write(records);
+    return this.#getPartition(partition).write(records);
   }
 
   /** Returns the record at `offset`, or undefined if it was removed. @throws StorageError (closed unless serving) */
   read(partition: number, offset: number): Promise<StoredStateRecord | undefined> {
-    return this.#at(partition).read(offset);
+    return this.#getPartition(partition).read(offset);
   }
 
   /**
@@ -95,18 +95,21 @@ export class StateTable {
    * @returns the next offset to scan, which is the high watermark at the end of the log
    */
   scan(partition: number, fromOffset: number, maxBytes: number, onRecord: OnStateRecord): Promise<number> {
-    return this.#at(partition).scan(fromOffset, maxBytes, onRecord);
+    return this.#getPartition(partition).scan(fromOffset, maxBytes, onRecord);
   }
 
   /** Call when the partition's high watermark advances. */
   advance(partition: number): void {
-    this.#at(partition).advance();
+    this.#getPartition(partition).advance();
   }
 
-  #at(partition: number): StatePartition {
-    const found = this.#partitions[partition];
-    assert(found !== undefined, `partition ${partition} is out of range (count ${this.#partitions.length})`);
-    return found;
+  #getPartition(partition: number): StatePartition {
+    const statePartition = this.#partitions[partition];
+    assert(
+      statePartition !== undefined,
+      `partition ${partition} is out of range (count ${this.#partitions.length})`,
+    );
+    return statePartition;
   }
 }
 
@@ -124,7 +127,7 @@ class StatePartition {
   #log: StateLog | undefined;
   /** The next offset to apply. */
   #nextOffset = 0;
-  #applying = false;
+  #isApplying = false;
   /** In offset order. */
   #waiters: Waiter[] = [];
 
@@ -177,10 +180,10 @@ class StatePartition {
   async read(offset: number): Promise<StoredStateRecord | undefined> {
     const log = this.#servingLog;
     if (offset < log.logStartOffset || offset >= log.highWatermark) return undefined;
-    const range = await log.read(offset, READ_ONE_BYTES, log.highWatermark);
-    const found = recordAt(range, offset);
+    const range = await log.read(offset, SINGLE_BATCH_READ_BYTES, log.highWatermark);
+    const record = recordAt(range, offset);
     range.release?.();
-    return found;
+    return record;
   }
 
   async scan(fromOffset: number, maxBytes: number, onRecord: OnStateRecord): Promise<number> {
@@ -207,7 +210,7 @@ class StatePartition {
 
   advance(): void {
     const log = this.#log;
-    if (log === undefined || this.#applying || this.state !== 'serving') return;
+    if (log === undefined || this.#isApplying || this.state !== 'serving') return;
     this.#catchUp(log).then((error) => {
       if (this.#log !== log) this.advance();
       if (error === undefined) return;
@@ -232,7 +235,7 @@ class StatePartition {
 
   /** Applies records until it catches up with the high watermark. Calls must not overlap. */
   async #catchUp(log: StateLog): Promise<StorageError | undefined> {
-    this.#applying = true;
+    this.#isApplying = true;
     try {
       while (this.#log === log && this.#nextOffset < log.highWatermark) {
         const range = await log.read(this.#nextOffset, READ_BYTES, log.highWatermark);
@@ -247,7 +250,7 @@ class StatePartition {
     } catch (error) {
       return storageErrorOf(error, `read ${this.#name}`);
     } finally {
-      this.#applying = false;
+      this.#isApplying = false;
     }
   }
 

@@ -40,8 +40,8 @@ export class ActiveFile {
   }
 
   /** Enforces the bound on unflushed data that recovery relies on when rewriting the tail. */
-  needsFlushBefore({ start, end }: DirtyRange): boolean {
-    return this.#unsyncedBytes > 0 && this.#unsyncedBytes + end - start > UNFLUSHED_LOG_BYTES_MAX;
+  needsFlushBefore({ start, end: trimAndFlush }: DirtyRange): boolean {
+    return this.#unsyncedBytes > 0 && this.#unsyncedBytes + trimAndFlush - start > UNFLUSHED_LOG_BYTES_MAX;
   }
 
   /** Switches to a newly created segment. */
@@ -62,21 +62,21 @@ export class ActiveFile {
   }
 
   /** A write of the range must await the result, or zeros could overwrite it. Never rejects. */
-  pendingZeros({ chunk, end }: DirtyRange): Promise<void> | undefined {
-    return this.#preallocator?.pendingZeros(chunk.filePosition + end);
+  pendingZeros({ chunk, end: trimAndFlush }: DirtyRange): Promise<void> | undefined {
+    return this.#preallocator?.pendingZeros(chunk.filePosition + trimAndFlush);
   }
 
-  /** Writes a range and returns whether it is already durable. Call `wrote` afterwards, in range order. */
+  /** Writes a range and returns whether it is already durable. Call `onWritten` afterwards, in range order. */
   write(
     range: DirtyRange,
     synchronous: boolean | undefined,
     usesSecondDescriptor: boolean,
   ): Promise<boolean> {
-    const { chunk, start, end } = range;
+    const { chunk, start, end: trimAndFlush } = range;
     const write = async (file: OpenFile): Promise<boolean> => {
       const isSynchronous = file.isSynchronous === true;
       try {
-        await file.write(chunk.bytes, start, end - start, chunk.filePosition + start);
+        await file.write(chunk.bytes, start, trimAndFlush - start, chunk.filePosition + start);
       } catch (error) {
         // With O_DSYNC, a failed write is indistinguishable from a failed flush.
         if (isSynchronous) this.#datasyncFailed = true;
@@ -93,13 +93,13 @@ export class ActiveFile {
     );
   }
 
-  wrote({ chunk, start, end }: DirtyRange, isOnDisk: boolean): void {
+  wrote({ chunk, start, end: trimAndFlush }: DirtyRange, isOnDisk: boolean): void {
     this.#isSynchronous = isOnDisk;
-    this.#writtenBytes = chunk.filePosition + end;
-    if (isOnDisk) this.#preallocate(end - start);
+    this.#writtenBytes = chunk.filePosition + trimAndFlush;
+    if (isOnDisk) this.#preallocate(trimAndFlush - start);
     else {
       this.#preallocator?.advance(this.#writtenBytes);
-      this.#unsyncedBytes += end - start;
+      this.#unsyncedBytes += trimAndFlush - start;
     }
   }
 

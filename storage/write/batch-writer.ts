@@ -25,9 +25,9 @@ import { BATCH_BYTES_MAX } from '../limits.ts';
 import { SourceWindow, WINDOW_BYTES_MIN } from './source-window.ts';
 
 /** Below this size, a loop is faster than allocating a subarray for `set`. */
-const LOOP_BYTES_MAX = 48;
+const LOOP_COPY_BYTES_MAX = 48;
 /** Assumed ratio of encoded size to source size when there is no hint. */
-const UNHINTED_GROWTH = 3;
+const DEFAULT_EXPANSION_RATIO = 3;
 
 /** Returns a new chunk with at least `minBytes` free. The previous chunk receives no more batches. */
 type ChunkSource = (minBytes: number) => Chunk;
@@ -51,10 +51,10 @@ export class BatchWriter {
   isMarked = false;
   #recordAt = -1;
   #headersLeft = 0;
-  /** The previous record, for {@link repeatRecord}. `#lastDelta` is its position relative to the batch. */
+  /** The previous record, for {@link repeatRecord}. `#lastRecordDelta` is its position relative to the batch. */
   #lastKey: Uint8Array | undefined;
   #lastAttributes: Uint8Array | null = null;
-  #lastDelta = 0;
+  #lastRecordDelta = 0;
   #lastHeadBytes = 0;
 
   #baseOffset = 0;
@@ -88,9 +88,9 @@ export class BatchWriter {
    */
   stage(bytes: Uint8Array): number {
     assert(this.#recordAt < 0, 'stage is called between records');
-    const open = this.#at - this.#batchAt;
-    const hint = this.#options.byteLengthHint ?? open + UNHINTED_GROWTH * bytes.length;
-    const capacity = Math.max(hint, open) + RECORD_FIXED_BYTES_MAX;
+    const openBatchBytes = this.#at - this.#batchAt;
+    const hint = this.#options.byteLengthHint ?? openBatchBytes + DEFAULT_EXPANSION_RATIO * bytes.length;
+    const capacity = Math.max(hint, openBatchBytes) + RECORD_FIXED_BYTES_MAX;
     if (this.#batchAt + capacity + bytes.length > this.#bytes.length) this.#relocate(capacity + bytes.length);
     const stagedAt = this.#bytes.length - bytes.length;
     this.#bytes.set(bytes, stagedAt);
@@ -155,17 +155,17 @@ export class BatchWriter {
     );
     const headBytes = this.#lastHeadBytes; // everything before the value
     const valueLength = valueEnd - valueStart;
-    const need = headBytes + valueLength;
-    if (this.#at + need > this.#limit) this.#grow(need);
+    const requiredBytes = headBytes + valueLength;
+    if (this.#at + requiredBytes > this.#limit) this.#grow(requiredBytes);
     const recordAt = this.#at;
-    const lastAt = this.#batchAt + this.#lastDelta;
+    const lastAt = this.#batchAt + this.#lastRecordDelta;
     copyWithin.call(this.#bytes, recordAt, lastAt, lastAt + headBytes);
     const offset = this.#baseOffset + this.#recordCount;
     patchRecordHead(this.#view, recordAt, offset, timestampMs, headBytes, valueLength);
     this.#copyValue(source, valueStart, valueEnd, recordAt + headBytes);
     if (timestampMs > this.#maxTimestampMs) this.#maxTimestampMs = timestampMs;
-    this.#at = recordAt + need;
-    this.#lastDelta = recordAt - this.#batchAt;
+    this.#at = recordAt + requiredBytes;
+    this.#lastRecordDelta = recordAt - this.#batchAt;
     this.#recordCount++;
     return true;
   }
@@ -174,8 +174,8 @@ export class BatchWriter {
     assert(this.#recordAt >= 0 && this.#headersLeft > 0, 'the header count matches startRecord');
     const nameLength = nameEnd - nameStart;
     const valueLength = valueEnd < 0 ? 0 : valueEnd - valueStart;
-    const need = 2 * PREFIX_BYTES_MAX + nameLength + valueLength;
-    if (this.#at + need > this.#limit) this.#grow(need);
+    const requiredBytes = 2 * PREFIX_BYTES_MAX + nameLength + valueLength;
+    if (this.#at + requiredBytes > this.#limit) this.#grow(requiredBytes);
     const view = this.#view;
     const bytes = this.#bytes;
     let at = writeStrPrefix(bytes, view, this.#at, nameLength);
@@ -199,8 +199,8 @@ export class BatchWriter {
     );
     const valueLength = valueEnd < 0 ? 0 : valueEnd - valueStart;
     const attributesLength = attributes === null ? 0 : attributes.length;
-    const need = 8 + attributesLength + valueLength;
-    if (this.#at + need > this.#limit) this.#grow(need);
+    const requiredBytes = 8 + attributesLength + valueLength;
+    if (this.#at + requiredBytes > this.#limit) this.#grow(requiredBytes);
     const recordAt = this.#recordAt;
     const valueAt = this.#at + 8 + attributesLength;
     writeRecordLengths(this.#view, recordAt, this.#at, attributesLength, valueLength);
@@ -208,7 +208,7 @@ export class BatchWriter {
     if (valueEnd < 0) markNullValue(this.#view, recordAt);
     else this.#copyValue(source, valueStart, valueEnd, valueAt);
     this.#lastAttributes = attributes;
-    this.#lastDelta = recordAt - this.#batchAt;
+    this.#lastRecordDelta = recordAt - this.#batchAt;
     this.#lastHeadBytes = valueAt - recordAt;
     this.#at = valueAt + valueLength;
     this.#recordAt = -1;
@@ -256,7 +256,7 @@ export class BatchWriter {
     options: BatchOptions,
     controlAttributes = 0,
   ): void {
-    this.#use(chunk);
+    this.#switchToChunk(chunk);
     this.#batchAt = chunk.filled;
     this.#at = chunk.filled + BATCH_FRAME_BYTES;
     this.#baseOffset = baseOffset;
@@ -307,7 +307,7 @@ export class BatchWriter {
     });
   }
 
-  #use(chunk: Chunk): void {
+  #switchToChunk(chunk: Chunk): void {
     this.#chunk = chunk;
     this.#bytes = chunk.bytes;
     this.#view = chunk.view;
@@ -325,15 +325,15 @@ export class BatchWriter {
     if (!this.#isStaging) this.#limit = this.#bytes.length;
   }
 
-  /** Makes `needBytes` more available. Growth at least doubles the capacity, so that moves are rare. */
-  #grow(needBytes: number): void {
+  /** Makes `requiredBytes` more available. Growth at least doubles the capacity, so that moves are rare. */
+  #grow(requiredBytes: number): void {
     if (!this.#isStaging) {
       this.#window.reset();
       this.#limit = this.#bytes.length;
-      if (this.#at + needBytes <= this.#limit) return;
+      if (this.#at + requiredBytes <= this.#limit) return;
     }
     const staged = this.#staged;
-    this.#relocate(2 * this.byteLength + needBytes);
+    this.#relocate(2 * this.byteLength + requiredBytes);
     // Staged positions stay valid in the old buffer, although copying from it is slower.
     this.#staged = staged;
   }
@@ -346,21 +346,21 @@ export class BatchWriter {
         `the batch would exceed the maximum size of ${BATCH_BYTES_MAX} bytes`,
       );
     }
-    const from = this.#bytes;
-    const fromAt = this.#batchAt;
-    const recordDelta = this.#recordAt - fromAt;
-    this.#use(this.#nextChunk(minBytes));
+    const oldBytes = this.#bytes;
+    const oldBatchAt = this.#batchAt;
+    const recordDelta = this.#recordAt - oldBatchAt;
+    this.#switchToChunk(this.#nextChunk(minBytes));
     this.#batchAt = this.#chunk.filled;
     this.#at = this.#batchAt + length;
     if (this.#recordAt >= 0) this.#recordAt = this.#batchAt + recordDelta;
-    this.#bytes.set(from.subarray(fromAt, fromAt + length), this.#batchAt);
+    this.#bytes.set(oldBytes.subarray(oldBatchAt, oldBatchAt + length), this.#batchAt);
   }
 
   /** The value is a record's last field, so the space after it can hold a SourceWindow. */
   #copyValue(source: Uint8Array, start: number, end: number, to: number): void {
     const length = end - start;
     const fitsWindow =
-      length >= LOOP_BYTES_MAX && length <= WINDOW_BYTES_MIN && start >= 0 && end <= source.length;
+      length >= LOOP_COPY_BYTES_MAX && length <= WINDOW_BYTES_MIN && start >= 0 && end <= source.length;
     const isWindowed = fitsWindow && source === this.lastingSource && !this.#isStaging;
     const at = isWindowed ? this.#window.find(source, start, end, this.#bytes, to + length) : -1;
     if (isWindowed) this.#limit = this.#window.begin(this.#bytes);
@@ -372,7 +372,7 @@ export class BatchWriter {
     assert(start >= 0 && start <= end && end <= source.length, 'a slice lies within its source');
     const bytes = this.#bytes;
     const length = end - start;
-    if (length < LOOP_BYTES_MAX) {
+    if (length < LOOP_COPY_BYTES_MAX) {
       // The slice was checked above, so every index is inside.
       for (let index = 0; index < length; index++) bytes[to + index] = source[start + index]!;
     } else if (source === bytes) {

@@ -41,8 +41,8 @@ export class FlushTrigger {
   #records = 0;
   #bytes = 0;
   /** Time of the oldest unflushed write. */
-  #sinceMs = 0;
-  #requested = false;
+  #oldestWriteAtMs = 0;
+  #isRequested = false;
   #timer: Timer | undefined;
 
   constructor(options: FlushTriggerOptions) {
@@ -59,7 +59,7 @@ export class FlushTrigger {
     const { flushMessages, flushMs } = this.#policy;
     this.#policy = policy;
     if (policy.flushMessages >= flushMessages && policy.flushMs >= flushMs) return;
-    this.#requested = true;
+    this.#isRequested = true;
     this.#options.onDue();
   }
 
@@ -69,17 +69,17 @@ export class FlushTrigger {
 
   /** Whether a caller or the timer has forced a flush. */
   get isRequested(): boolean {
-    return this.#requested;
+    return this.#isRequested;
   }
 
   request(): Promise<StorageError | undefined> {
-    this.#requested = true;
+    this.#isRequested = true;
     return this.#outcome.promise;
   }
 
   /** Whether this write must be followed by a flush. */
   isDue(group: WriteGroup | undefined, ranges: readonly DirtyRange[]): boolean {
-    if (group?.durable || this.#requested) return true;
+    if (group?.durable || this.#isRequested) return true;
     const { flushMessages, flushMs } = this.#policy;
     if (this.#records + (group?.records ?? 0) >= flushMessages || flushMs === 0) return true;
     let bytes = this.#bytes;
@@ -95,7 +95,7 @@ export class FlushTrigger {
   begin(): Outcome {
     const outcome = this.#outcome;
     this.#outcome = new Outcome();
-    this.#requested = false;
+    this.#isRequested = false;
     this.#timer?.cancel();
     this.#timer = undefined;
     return outcome;
@@ -107,8 +107,8 @@ export class FlushTrigger {
     this.#ranges.push(range);
   }
 
-  wroteGroup(group: WriteGroup, sinceMs: number): void {
-    if (this.isEmpty) this.#sinceMs = sinceMs;
+  wroteGroup(group: WriteGroup, startedAtMs: number): void {
+    if (this.isEmpty) this.#oldestWriteAtMs = startedAtMs;
     this.#endOffset = group.endOffset;
     this.#batches += group.batches;
     this.#records += group.records;
@@ -123,11 +123,11 @@ export class FlushTrigger {
 
   /** Returns and resets the totals after a flush. */
   take(): FlushTotals {
-    const flushed = { endOffset: this.#endOffset, batches: this.#batches, bytes: this.#bytes };
+    const totals = { endOffset: this.#endOffset, batches: this.#batches, bytes: this.#bytes };
     this.#batches = 0;
     this.#records = 0;
     this.#bytes = 0;
-    return flushed;
+    return totals;
   }
 
   /** Arms the `flushMs` timer, unless it is already running. */
@@ -135,10 +135,10 @@ export class FlushTrigger {
     const { clock } = this.#options;
     const { flushMs } = this.#policy;
     if (this.#timer !== undefined || flushMs === Number.POSITIVE_INFINITY) return;
-    this.#timer = clock.setTimer(Math.max(0, this.#sinceMs + flushMs - clock.monotonic()), () => {
+    this.#timer = clock.setTimer(Math.max(0, this.#oldestWriteAtMs + flushMs - clock.monotonic()), () => {
       this.#timer = undefined;
       if (this.isEmpty) return;
-      this.#requested = true;
+      this.#isRequested = true;
       this.#options.onDue();
     });
   }

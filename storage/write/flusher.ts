@@ -61,16 +61,16 @@ export class Flusher {
   readonly #trigger: FlushTrigger;
   readonly #file: ActiveFile;
   /** The group that new batches join. */
-  #open: WriteGroup | undefined;
+  #openGroup: WriteGroup | undefined;
   /** The writes in flight, in order. */
-  #first: InFlightWrite | undefined;
-  #second: InFlightWrite | undefined;
+  #firstWrite: InFlightWrite | undefined;
+  #secondWrite: InFlightWrite | undefined;
   /** Resolves when the latest write has ended. */
-  #ended: Promise<void> | undefined;
+  #lastWriteDone: Promise<void> | undefined;
   /** Writes with outstanding I/O, including timed-out ones. */
-  #unsettled = 0;
+  #unsettledWriteCount = 0;
   #acknowledgedOffset = 0;
-  #scheduled = false;
+  #isScheduled = false;
   #failure: StorageError | undefined;
   /** Created on first use. */
   #watchdog: FlushWatchdog | undefined;
@@ -78,7 +78,7 @@ export class Flusher {
   #trimStartedAtMs: number | undefined;
   #onTrimmed: (() => void) | undefined;
   readonly #idleWaiters: (() => void)[] = [];
-  #abandoned = false;
+  #isAbandoned = false;
 
   constructor(host: FlusherHost, store: FlusherContext, name: string, policy: FlushPolicy) {
     this.#host = host;
@@ -96,20 +96,22 @@ export class Flusher {
 
   /** Returns the open group and schedules its write. */
   join(): WriteGroup {
-    if (this.#open === undefined) {
-      this.#open = this.#trigger.newGroup();
+    if (this.#openGroup === undefined) {
+      this.#openGroup = this.#trigger.newGroup();
       this.#schedule();
-    } else if (this.#first !== undefined) {
+    } else if (this.#firstWrite !== undefined) {
       this.#schedule();
     }
-    return this.#open;
+    return this.#openGroup;
   }
 
   /** Returns the group that covers `endOffset`, or undefined if that offset is already acknowledged. */
   covering(endOffset: number): WriteGroup | undefined {
     if (endOffset <= this.#acknowledgedOffset) return undefined;
-    const running = [this.#first?.group, this.#second?.group];
-    return running.find((group) => group !== undefined && endOffset <= group.endOffset) ?? this.#open;
+    const inFlightGroups = [this.#firstWrite?.group, this.#secondWrite?.group];
+    return (
+      inFlightGroups.find((group) => group !== undefined && endOffset <= group.endOffset) ?? this.#openGroup
+    );
   }
 
   setPolicy(policy: FlushPolicy): void {
@@ -119,8 +121,8 @@ export class Flusher {
   /** Flushes all appended records. Resolves with the error on failure. */
   flush(): Promise<StorageError | undefined> {
     if (this.#failure !== undefined) return Promise.resolve(this.#failure);
-    if (this.#open === undefined) {
-      const last = this.#second ?? this.#first;
+    if (this.#openGroup === undefined) {
+      const last = this.#secondWrite ?? this.#firstWrite;
       if (last?.flush !== undefined) return last.flush.promise;
       if (last === undefined && this.#trigger.isEmpty) return Promise.resolve(undefined);
     }
@@ -143,7 +145,7 @@ export class Flusher {
   trimPreallocation(): Promise<void> {
     if (!this.#file.isPreallocated || this.#failure !== undefined || !this.#isIdle) return Promise.resolve();
     this.#trimStartedAtMs = this.#store.clock.monotonic();
-    this.#watch();
+    this.#armWatchdog();
     void this.#trim();
     return new Promise((resolve) => {
       this.#onTrimmed = resolve;
@@ -166,11 +168,11 @@ export class Flusher {
 
   /** Starts the next write, if one is pending and allowed. */
   start(): void {
-    this.#scheduled = false;
-    if (this.#failure !== undefined || this.#second !== undefined || this.#trimStartedAtMs !== undefined)
+    this.#isScheduled = false;
+    if (this.#failure !== undefined || this.#secondWrite !== undefined || this.#trimStartedAtMs !== undefined)
       return;
-    if (this.#open === undefined && (!this.#trigger.isRequested || this.#trigger.isEmpty)) return;
-    if (this.#first !== undefined && !this.#mayOverlap(this.#first)) return;
+    if (this.#openGroup === undefined && (!this.#trigger.isRequested || this.#trigger.isEmpty)) return;
+    if (this.#firstWrite !== undefined && !this.#mayOverlap(this.#firstWrite)) return;
     try {
       this.#host.sealShared();
     } catch (error) {
@@ -178,11 +180,11 @@ export class Flusher {
       return;
     }
     const write = this.#begin();
-    if (this.#first === undefined) this.#first = write;
-    else this.#second = write;
-    this.#unsettled++;
-    this.#watch();
-    this.#ended = this.#write(write).then(
+    if (this.#firstWrite === undefined) this.#firstWrite = write;
+    else this.#secondWrite = write;
+    this.#unsettledWriteCount++;
+    this.#armWatchdog();
+    this.#lastWriteDone = this.#write(write).then(
       () => {
         try {
           this.#finish(write);
@@ -201,7 +203,7 @@ export class Flusher {
 
   /** Whether all I/O has completed. After a timeout this may take a long time. */
   get isSettled(): boolean {
-    return this.#unsettled === 0 && this.#trimStartedAtMs === undefined && !this.#file.isFilling;
+    return this.#unsettledWriteCount === 0 && this.#trimStartedAtMs === undefined && !this.#file.isFilling;
   }
 
   /** Whether the segment may still be written to or flushed. */
@@ -221,7 +223,7 @@ export class Flusher {
 
   /** Called on deletion, so that late completions do not touch new files with the same names. */
   abandon(): void {
-    this.#abandoned = true;
+    this.#isAbandoned = true;
     void this.#file.stopPreallocation();
   }
 
@@ -234,14 +236,16 @@ export class Flusher {
 
   get #isIdle(): boolean {
     if (this.#failure !== undefined) return true;
-    return this.#open === undefined && this.#first === undefined && this.#trimStartedAtMs === undefined;
+    return (
+      this.#openGroup === undefined && this.#firstWrite === undefined && this.#trimStartedAtMs === undefined
+    );
   }
 
   #schedule(): void {
-    if (this.#scheduled || this.#second !== undefined) return;
+    if (this.#isScheduled || this.#secondWrite !== undefined) return;
     // #finish starts the next write.
-    if (this.#first !== undefined && !this.#file.isSynchronous) return;
-    this.#scheduled = true;
+    if (this.#firstWrite !== undefined && !this.#file.isSynchronous) return;
+    this.#isScheduled = true;
     this.#store.scheduler.schedule(this);
   }
 
@@ -250,21 +254,21 @@ export class Flusher {
    * worthwhile, and the total must not exceed what recovery rewrites.
    */
   #mayOverlap({ group, byteLength }: InFlightWrite): boolean {
-    const open = this.#open;
-    if (open?.durable !== true || group?.durable !== true || !this.#file.isSynchronous) return false;
-    if (open.byteLength < this.#store.concurrentFlushBytes) return false;
+    const openGroup = this.#openGroup;
+    if (openGroup?.durable !== true || group?.durable !== true || !this.#file.isSynchronous) return false;
+    if (openGroup.byteLength < this.#store.concurrentFlushBytes) return false;
     // The open shared batch is not yet counted in `byteLength`.
-    return byteLength + open.byteLength + SHARED_BATCH_BYTES_MAX <= UNFLUSHED_LOG_BYTES_MAX;
+    return byteLength + openGroup.byteLength + SHARED_BATCH_BYTES_MAX <= UNFLUSHED_LOG_BYTES_MAX;
   }
 
   #begin(): InFlightWrite {
-    const group = this.#open;
+    const group = this.#openGroup;
     const ranges = this.#host.takeDirty();
-    this.#open = undefined;
+    this.#openGroup = undefined;
     const flush = this.#trigger.isDue(group, ranges) ? this.#trigger.begin() : undefined;
     const byteLength = ranges.reduce((sum, { start, end }) => sum + end - start, 0);
-    const first = this.#first;
-    const previous = first === undefined ? undefined : this.#ended;
+    const first = this.#firstWrite;
+    const previous = first === undefined ? undefined : this.#lastWriteDone;
     const usesSecondDescriptor = first !== undefined && !first.usesSecondDescriptor;
     const startedAtMs = this.#store.clock.monotonic();
     return {
@@ -290,8 +294,8 @@ export class Flusher {
       if (segment !== file.segment) await this.#rollTo(segment, group?.durable === true);
       if (this.#failure !== undefined) return;
       if (file.needsFlushBefore(range)) await file.datasync();
-      const zeros = file.pendingZeros(range);
-      if (zeros !== undefined) await zeros;
+      const zeroFill = file.pendingZeros(range);
+      if (zeroFill !== undefined) await zeroFill;
       // Recheck immediately before writing: after a failure, the path may name a new file.
       if (this.#failure !== undefined) return;
       const isOnDisk = await file.write(range, group?.durable, write.usesSecondDescriptor);
@@ -302,11 +306,11 @@ export class Flusher {
       this.#trigger.wroteRange(range);
     }
     if (this.#failure !== undefined) return;
-    if (group !== undefined) this.#wrote(group, write.startedAtMs);
+    if (group !== undefined) this.#onGroupWritten(group, write.startedAtMs);
     if (write.flush !== undefined && file.hasUnsynced) await file.datasync();
   }
 
-  #wrote(group: WriteGroup, startedAtMs: number): void {
+  #onGroupWritten(group: WriteGroup, startedAtMs: number): void {
     this.#trigger.wroteGroup(group, startedAtMs);
     if (!group.durable) {
       this.#file.acknowledge();
@@ -344,10 +348,10 @@ export class Flusher {
     if (write.flush === undefined) this.#trigger.startTimer();
     else this.#finishFlush(write, write.flush);
     // Dequeue last, so that an exception above still fails this write's waiters.
-    this.#first = this.#second;
-    this.#second = undefined;
+    this.#firstWrite = this.#secondWrite;
+    this.#secondWrite = undefined;
     // Start immediately: the open group has already waited for a whole write, and the disk is idle.
-    if (this.#open !== undefined || this.#trigger.isRequested) this.start();
+    if (this.#openGroup !== undefined || this.#trigger.isRequested) this.start();
     this.#notifyIdle();
   }
 
@@ -359,7 +363,7 @@ export class Flusher {
     flush.settle(undefined);
   }
 
-  #watch(): void {
+  #armWatchdog(): void {
     this.#watchdog ??= this.#newWatchdog();
     this.#watchdog.watch();
   }
@@ -370,7 +374,7 @@ export class Flusher {
     return new FlushWatchdog({
       clock,
       timeoutMs: flushTimeoutMs,
-      startedAtMs: () => this.#first?.startedAtMs ?? this.#trimStartedAtMs,
+      startedAtMs: () => this.#firstWrite?.startedAtMs ?? this.#trimStartedAtMs,
       onTimeout: () => this.#fail(new StorageError('io', message)),
     });
   }
@@ -379,13 +383,14 @@ export class Flusher {
     if (this.#failure !== undefined) return;
     this.#failure = error;
     this.#watchdog?.cancel();
-    const running = [this.#first, this.#second];
-    for (const group of [...running.map((write) => write?.group), this.#open]) group?.settleWritten(error);
-    for (const flush of [...running.map((write) => write?.flush), this.#trigger.close()])
+    const inFlightWrites = [this.#firstWrite, this.#secondWrite];
+    for (const group of [...inFlightWrites.map((write) => write?.group), this.#openGroup])
+      group?.settleWritten(error);
+    for (const flush of [...inFlightWrites.map((write) => write?.flush), this.#trigger.close()])
       flush?.settle(error);
-    this.#first = undefined;
-    this.#second = undefined;
-    this.#open = undefined;
+    this.#firstWrite = undefined;
+    this.#secondWrite = undefined;
+    this.#openGroup = undefined;
     void this.#file.stopPreallocation();
     this.#onTrimmed?.();
     this.#host.flushFailed(error);
@@ -395,19 +400,19 @@ export class Flusher {
   /** Returns a promise only after a failure, to avoid allocating on the hot path. */
   #settle(): Promise<void> | undefined {
     // The last outstanding write rolls back, or another could land after the truncation.
-    if (this.#failure === undefined || this.#unsettled > 1) {
-      this.#unsettled--;
+    if (this.#failure === undefined || this.#unsettledWriteCount > 1) {
+      this.#unsettledWriteCount--;
       return undefined;
     }
     return this.#rollBack().finally(() => {
-      this.#unsettled--;
+      this.#unsettledWriteCount--;
     });
   }
 
   async #rollBack(): Promise<void> {
     // Zeros in flight would extend the file again after the truncation.
     await this.#file.stopPreallocation();
-    if (!this.#abandoned) await this.#file.rollBack();
+    if (!this.#isAbandoned) await this.#file.rollBack();
   }
 
   #acknowledge({ endOffset }: WriteGroup): void {

@@ -5,10 +5,10 @@
 export const WINDOW_BYTES_MIN = 1024;
 const WINDOW_BYTES_MAX = 64 * 1024;
 
-const NONE = new Uint8Array(0);
+const NO_SOURCE = new Uint8Array(0);
 
 export class SourceWindow {
-  #source: Uint8Array = NONE;
+  #source: Uint8Array = NO_SOURCE;
   /** The window's range in the source, and its position in the chunk. */
   #start = 0;
   #end = 0;
@@ -21,25 +21,25 @@ export class SourceWindow {
 
   /**
    * Returns the slice's position in the chunk, or −1. From a source's second slice on, a miss moves the window,
-   * provided that as much space again stays free after `from`.
+   * provided that as much space again stays free after `freeStart`.
    */
-  find(source: Uint8Array, start: number, end: number, chunk: Uint8Array, from: number): number {
+  find(source: Uint8Array, start: number, end: number, chunk: Uint8Array, freeStart: number): number {
     if (source === this.#source && start >= this.#start && end <= this.#end) {
       return this.#at + start - this.#start;
     }
-    return this.#move(source, start, chunk, from);
+    return this.#move(source, start, chunk, freeStart);
   }
 
-  #move(source: Uint8Array, start: number, chunk: Uint8Array, from: number): number {
+  #move(source: Uint8Array, start: number, chunk: Uint8Array, freeStart: number): number {
     if (source !== this.#source) {
       this.reset();
       this.#source = source;
       return -1;
     }
-    const target = Math.max(WINDOW_BYTES_MIN, 2 * (this.#end - this.#start));
-    const length = Math.min(target, WINDOW_BYTES_MAX, source.length - start);
+    const targetBytes = Math.max(WINDOW_BYTES_MIN, 2 * (this.#end - this.#start));
+    const length = Math.min(targetBytes, WINDOW_BYTES_MAX, source.length - start);
     const at = chunk.length - length;
-    const fits = at - from >= length;
+    const fits = at - freeStart >= length;
     this.#start = fits ? start : 0;
     this.#end = fits ? start + length : 0;
     this.#at = at;
@@ -49,7 +49,7 @@ export class SourceWindow {
   }
 
   reset(): void {
-    this.#source = NONE;
+    this.#source = NO_SOURCE;
     this.#start = 0;
     this.#end = 0;
   }

@@ -87,7 +87,7 @@ export class GroupedAppend implements Append {
   }
 }
 
-const DONE: Promise<undefined> = Promise.resolve(undefined);
+const RESOLVED: Promise<undefined> = Promise.resolve(undefined);
 
 /** The result for a duplicate batch, which follows the durability of the original. */
 export class DuplicateAppend implements Append {
@@ -111,7 +111,7 @@ export class DuplicateAppend implements Append {
   }
 
   get written(): Promise<StorageError | undefined> {
-    return this.#group?.written ?? DONE;
+    return this.#group?.written ?? RESOLVED;
   }
 
   get flushed(): Promise<StorageError | undefined> {
@@ -119,7 +119,7 @@ export class DuplicateAppend implements Append {
   }
 
   get committed(): Promise<StorageError | undefined> {
-    return this.#group?.committed ?? DONE;
+    return this.#group?.committed ?? RESOLVED;
   }
 }
 
