@@ -1,4 +1,5 @@
-// Writes the data of a large hub in process, which is several times faster than connecting its clients.
+// Writes the data of a large hub directly, which is several times faster than connecting its clients.
+// Run: npx tsx test/bench/dashboard-data.ts DIRECTORY TOPICS SESSIONS
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { SessionStore } from '../../protocols/mqtt/persistence/session-store.ts';
@@ -9,7 +10,7 @@ import { inParallel } from './scale/mqtt-work.ts';
 const VALUE = Buffer.from('21.5');
 
 /** Each topic gets one record. Each session is offline, subscribes to one topic, and predates all records. */
-export async function fillHub(directory: string, topics: number, sessions: number): Promise<void> {
+async function fillHub(directory: string, topics: number, sessions: number): Promise<void> {
   mkdirSync(directory);
   const { hub, stop } = await startSecureHub(hubConfigText(join(directory, 'data'), '', ['http']), {
     directory,
@@ -54,3 +55,6 @@ async function writeSession(store: SessionStore, number: number, filter: string)
   });
   if (rejection !== undefined) throw new Error(rejection.message);
 }
+
+// A slow stop keeps the directory locked after it resolves, so callers wait for this process to exit.
+await fillHub(process.argv[2]!, Number(process.argv[3]), Number(process.argv[4]));

@@ -1,11 +1,12 @@
 // The dashboard suite: bundle size, lists of a large hub, a fast tail, and the cost while no browser is open.
+
+import { execFileSync } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { gzipSync } from 'node:zlib';
 import { launchChromium } from '../browser/chromium.ts';
 import { type HubProcess, startHubProcess } from '../helpers/hub-process.ts';
-import { fillHub } from './dashboard-data.ts';
 import { openTail } from './dashboard-tail.ts';
 import type { Bench, Probe, ProbeRun, Runner } from './probe.ts';
 import { cpuMicroseconds } from './scale/measured-hub.ts';
@@ -13,8 +14,8 @@ import { cpuMicroseconds } from './scale/measured-hub.ts';
 const BUNDLE = join(import.meta.dirname, '..', '..', 'dist', 'dashboard');
 const TOPICS = 10_000;
 const SESSIONS = 100_000;
-/** Covers the manifest writes and garbage collection that follow a start. */
-const SETTLE_MS = 20_000;
+/** A start is followed by a manifest write per partition, so the measurement waits for a quiet window. */
+const SETTLE = { windowMs: 5000, windowsMax: 24, quietPercent: 1 };
 /** One full cycle of the history's sampling. */
 const IDLE_MS = 60_000;
 
@@ -72,15 +73,25 @@ export const dashboardScenarios: readonly Probe[] = [
 /** Fills the suite's hub on first use. */
 async function startLargeHub({ suiteDirectory, scale }: Bench): Promise<HubProcess> {
   const directory = join(suiteDirectory, 'large');
-  if (!existsSync(directory))
-    await fillHub(directory, Math.ceil(TOPICS * scale), Math.ceil(SESSIONS * scale));
+  if (!existsSync(directory)) {
+    const counts = [TOPICS, SESSIONS].map((count) => String(Math.ceil(count * scale)));
+    execFileSync(process.execPath, [
+      ...process.execArgv,
+      join(import.meta.dirname, 'dashboard-data.ts'),
+      directory,
+      ...counts,
+    ]);
+  }
   return startHubProcess(directory);
 }
 
 /** Times a full page load of each list. The row's result is the slowest. */
 async function openLists(bench: Bench): Promise<ProbeRun> {
   const browser = await launchChromium();
-  const hub = await startLargeHub(bench);
+  const hub = await startLargeHub(bench).catch(async (error: unknown) => {
+    await browser.close();
+    throw error;
+  });
   const page = await browser.newPage();
   const runners: Record<string, Runner> = {};
   for (const [name, [route, selector]] of Object.entries(LISTS)) {
@@ -105,11 +116,15 @@ async function openLists(bench: Bench): Promise<ProbeRun> {
 /** Measures the whole process, which is an upper bound on the cost of sampling. */
 async function openIdle(bench: Bench): Promise<ProbeRun> {
   const hub = await startLargeHub(bench);
-  async function measure() {
-    await delay(SETTLE_MS * bench.scale);
+  async function cpuPercentOver(ms: number): Promise<number> {
     const before = cpuMicroseconds(hub.pid);
-    await delay(IDLE_MS * bench.scale);
-    return { cpuPercent: (100 * (cpuMicroseconds(hub.pid) - before)) / (IDLE_MS * bench.scale * 1000) };
+    await delay(ms);
+    return (100 * (cpuMicroseconds(hub.pid) - before)) / (ms * 1000);
+  }
+  async function measure() {
+    for (let window = 0; window < SETTLE.windowsMax; window++)
+      if ((await cpuPercentOver(SETTLE.windowMs)) < SETTLE.quietPercent) break;
+    return { cpuPercent: await cpuPercentOver(IDLE_MS * bench.scale) };
   }
   return { runners: { hub: measure }, close: () => hub.kill() };
 }
