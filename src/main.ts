@@ -52,7 +52,7 @@ process.once('beforeExit', failUnfinished);
 
 // No top-level await, because the bundle is a script (esbuild.config.mjs). A rejection still ends the process.
 void runCommandLine(argv, {
-  out: (text) => output.put(text),
+  out: (text) => output.writeWithoutWaiting(text),
   write: (text) => output.write(text),
   flush: () => output.flush(),
   err: writeError,

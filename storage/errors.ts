@@ -50,7 +50,7 @@ export class StorageError extends Error {
 }
 
 /** Wraps a file system error as `disk-full` or `io`. Returns a StorageError unchanged. */
-export function storageErrorOf(error: unknown, operation: string): StorageError {
+export function toStorageError(error: unknown, operation: string): StorageError {
   if (error instanceof StorageError) return error;
   const code = errorCodeOf(error);
   const reason = error instanceof Error ? error.message : String(error);

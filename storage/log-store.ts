@@ -7,7 +7,7 @@ import { BufferPool } from './cache/buffer-pool.ts';
 import { ReadAheadBudget } from './cache/read-ahead.ts';
 import { TailCache } from './cache/tail-cache.ts';
 import { Compaction, type CompactionOptions } from './compaction/compaction.ts';
-import { StorageError, storageErrorOf } from './errors.ts';
+import { StorageError, toStorageError } from './errors.ts';
 import {
   loadNodeIdentity,
   type NodeIdentity,
@@ -40,7 +40,7 @@ import { type OpenPartition, OpenPartitions } from './open-partitions.ts';
 import { PartitionLog } from './partition/partition-log.ts';
 import { ProducerBudget } from './producers/budget.ts';
 import { DirectoryScans } from './recovery/directory-scans.ts';
-import { highestEpochOf, type LogFailure, recoverLog } from './recovery/recovery.ts';
+import { highestLeaderEpoch, type LogFailure, recoverLog } from './recovery/recovery.ts';
 import type { StoreContext } from './store-context.ts';
 import { newCounters, type StoreCounters } from './store-counters.ts';
 import { type LogStoreOptions, STORE_DEFAULTS } from './store-options.ts';
@@ -118,7 +118,7 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
         pool,
         clock: options.clock,
         counters,
-        onSizeChange: (bytes) => cache.keepElsewhere(bytes),
+        onSizeChange: (bytes) => cache.chargeExternalBytes(bytes),
       }),
       scheduler: new FlushScheduler(),
       producers: new ProducerBudget({
@@ -144,7 +144,7 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
   } catch (error) {
     await index?.close();
     await lock?.close();
-    throw storageErrorOf(error, `opening ${directory}`);
+    throw toStorageError(error, `opening ${directory}`);
   }
 }
 
@@ -217,12 +217,12 @@ export class LogStore {
   }
 
   /** Charges another cache's change in size against `tailCacheBytes`. The tail cache keeps at least a quarter. */
-  keepElsewhere(bytes: number): void {
-    this.#store.cache.keepElsewhere(bytes);
+  chargeExternalBytes(bytes: number): void {
+    this.#store.cache.chargeExternalBytes(bytes);
   }
 
   /** Whether appends are rejected because free space is below the reserve. */
-  get isDiskShort(): boolean {
+  get isDiskSpaceLow(): boolean {
     return this.#store.disk.isLow;
   }
 
@@ -259,7 +259,7 @@ export class LogStore {
       },
       (error: unknown) => {
         this.#partitions.remove(opening);
-        throw storageErrorOf(error, `opening ${directory}`);
+        throw toStorageError(error, `opening ${directory}`);
       },
     );
     const { topicId, logId } = options;
@@ -297,9 +297,9 @@ export class LogStore {
       const scan = await (isCacheable
         ? this.#scans.scanAndCache(directory, topicId)
         : this.#scans.scan(directory));
-      return scan === undefined ? 0 : highestEpochOf(scan);
+      return scan === undefined ? 0 : highestLeaderEpoch(scan);
     } catch (error) {
-      throw storageErrorOf(error, `reading ${directory}`);
+      throw toStorageError(error, `reading ${directory}`);
     }
   }
 
@@ -308,7 +308,7 @@ export class LogStore {
     try {
       return await this.#topics.names();
     } catch (error) {
-      throw storageErrorOf(error, `reading ${this.#directory}`);
+      throw toStorageError(error, `reading ${this.#directory}`);
     }
   }
 
@@ -331,7 +331,7 @@ export class LogStore {
       await this.#topics.delete(topic, topicId);
       await this.#indexRemoval.remove([...logIds, ...partitions.map(({ logId }) => logId)]);
     } catch (error) {
-      throw storageErrorOf(error, `deleting ${topic}`);
+      throw toStorageError(error, `deleting ${topic}`);
     }
   }
 
@@ -401,10 +401,10 @@ export class LogStore {
         this.#topics.layoutVersion,
       );
     } catch (error) {
-      throw storageErrorOf(error, `closing ${this.#directory}`);
+      throw toStorageError(error, `closing ${this.#directory}`);
     } finally {
       await index.close().finally(() => this.#lock?.close());
     }
-    if (failedClose !== undefined) throw storageErrorOf(failedClose.reason, `closing ${this.#directory}`);
+    if (failedClose !== undefined) throw toStorageError(failedClose.reason, `closing ${this.#directory}`);
   }
 }

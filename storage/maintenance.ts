@@ -4,7 +4,7 @@ import type { Clock, Logger, Timer } from './base/environment.ts';
 import { nextTurn } from './base/event-loop.ts';
 import { MAINTENANCE_SLICE_MS } from './limits.ts';
 
-export interface Maintained {
+export interface MaintainableLog {
   readonly name: string;
   /** Must be cheap: it is called for every log in every cycle. */
   maintenanceDue(): boolean;
@@ -12,7 +12,7 @@ export interface Maintained {
   maintain(): Promise<void>;
 }
 
-interface MaintenanceOptions<T extends Maintained> {
+interface MaintenanceOptions<T extends MaintainableLog> {
   readonly clock: Clock;
   readonly log: Logger;
   /** 0 disables the timer. */
@@ -24,7 +24,7 @@ interface MaintenanceOptions<T extends Maintained> {
   compact(logs: readonly T[], stopped: () => boolean): Promise<void>;
 }
 
-export class Maintenance<T extends Maintained> {
+export class Maintenance<T extends MaintainableLog> {
   readonly #options: MaintenanceOptions<T>;
   #timer: Timer | undefined;
   #cycle: Promise<void> | undefined;

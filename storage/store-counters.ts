@@ -20,8 +20,8 @@ export interface StoreCounters {
   compactedBytes: number;
   cutBytes: number;
   /** Bytes currently preallocated, and the total ever preallocated. */
-  roomBytes: number;
-  roomMadeBytes: number;
+  preallocatedBytes: number;
+  totalPreallocatedBytes: number;
   /** Producers evicted because of `producersMax`. */
   evictedProducers: number;
   /** Blocks prefetched. */
@@ -42,8 +42,8 @@ export function newCounters(): StoreCounters {
     compactedRecords: 0,
     compactedBytes: 0,
     cutBytes: 0,
-    roomBytes: 0,
-    roomMadeBytes: 0,
+    preallocatedBytes: 0,
+    totalPreallocatedBytes: 0,
     evictedProducers: 0,
     readAheads: 0,
   };

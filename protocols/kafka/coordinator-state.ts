@@ -5,14 +5,14 @@ import { APPEND_ERROR_CODES, ERROR_CODES, type ErrorCode } from './error-codes.t
 export const OFFSETS_TOPIC = '__consumer_offsets';
 
 /** Returns NONE if this node coordinates `id` and has loaded its state. */
-export function availabilityOf(table: StateTable, id: string): ErrorCode {
+export function checkCoordinatorAvailability(table: StateTable, id: string): ErrorCode {
   const state = table.stateOf(table.partitionOf(id));
   if (state === 'serving') return ERROR_CODES.NONE;
   return state === 'loading' ? ERROR_CODES.COORDINATOR_LOAD_IN_PROGRESS : ERROR_CODES.NOT_COORDINATOR;
 }
 
 /** Maps a failed state write to an error code, as Kafka does. `tooLargeCode` is used for an oversized record. */
-export function coordinatorCode(
+export function stateWriteErrorCode(
   rejection: keyof typeof APPEND_ERROR_CODES,
   tooLargeCode: ErrorCode,
 ): ErrorCode {

@@ -24,9 +24,10 @@ export class ByteKeyedCache<Entry extends ByteKeyed> {
   get(bytes: Uint8Array, start: number, end: number, seed: number): Entry | undefined {
     const slot = hash(bytes, start, end, seed) & this.#mask;
     const first = this.#slots[slot];
-    if (first !== undefined && first.seed === seed && equal(first.key, bytes, start, end)) return first;
+    if (first !== undefined && first.seed === seed && keyEquals(first.key, bytes, start, end)) return first;
     const second = this.#slots[slot ^ 1];
-    if (second !== undefined && second.seed === seed && equal(second.key, bytes, start, end)) return second;
+    if (second !== undefined && second.seed === seed && keyEquals(second.key, bytes, start, end))
+      return second;
     return undefined;
   }
 
@@ -35,7 +36,7 @@ export class ByteKeyedCache<Entry extends ByteKeyed> {
     if (key.length > this.#keyBytesMax) return;
     const slot = hash(key, 0, key.length, seed) & this.#mask;
     const first = this.#slots[slot];
-    if (first !== undefined && !(first.seed === seed && equal(first.key, key, 0, key.length))) {
+    if (first !== undefined && !(first.seed === seed && keyEquals(first.key, key, 0, key.length))) {
       this.#slots[slot ^ 1] = first;
     }
     this.#slots[slot] = entry;
@@ -57,7 +58,7 @@ function hash(bytes: Uint8Array, start: number, end: number, seed: number): numb
   return value ^ (value >>> 15);
 }
 
-export function equal(key: Uint8Array, bytes: Uint8Array, start: number, end: number): boolean {
+export function keyEquals(key: Uint8Array, bytes: Uint8Array, start: number, end: number): boolean {
   const length = key.length;
   if (length !== end - start) return false;
   // Compare backwards, because topic names tend to share prefixes.

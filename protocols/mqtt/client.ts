@@ -61,7 +61,7 @@ export interface Client {
   /** True until CONNECT is accepted or the connection ends. */
   readonly isAwaitingConnect: boolean;
   /** Marks the client as connected. CONNACK has already been queued. */
-  accept(accepted: Accepted): void;
+  accept(accepted: AcceptedConnection): void;
   /** Rejects CONNECT: sends `connack`, if given, and closes. */
   reject(connack: Buffer | undefined, reason: string): void;
   /** Handles the client's DISCONNECT. The will is discarded unless `withWill` is set. */
@@ -72,7 +72,7 @@ export interface Client {
   fail(error: unknown): void;
 }
 
-export interface Accepted {
+export interface AcceptedConnection {
   readonly session: Session;
   readonly publishes: PublishFlow;
   readonly will: WillPacket | undefined;
@@ -93,7 +93,7 @@ export interface ConnectedClient extends Client {
   readonly aliases: Map<number, Route>;
 }
 
-export type Handled = undefined | Promise<unknown>;
+export type HandlerResult = undefined | Promise<unknown>;
 
 /**
  * Handles one packet type. Returning a promise defers the packet: reading pauses until the promise resolves, and the
@@ -103,14 +103,20 @@ export type Handled = undefined | Promise<unknown>;
 export interface PacketHandler {
   readonly type: number;
   readonly name: string;
-  handle(client: ConnectedClient, firstByte: number, bytes: Buffer, start: number, end: number): Handled;
+  handle(
+    client: ConnectedClient,
+    firstByte: number,
+    bytes: Buffer,
+    start: number,
+    end: number,
+  ): HandlerResult;
 }
 
-export function hookClientOf({ session, listener, remoteAddress }: ConnectedClient): HookClient {
+export function toHookClient({ session, listener, remoteAddress }: ConnectedClient): HookClient {
   return { clientId: session.clientId, listener, remoteAddress };
 }
 
-export function retainedContextOf({ retained, routes, hub, counters }: Context) {
+export function toRetainedContext({ retained, routes, hub, counters }: Context) {
   const { topics, clock, log } = hub;
   return { retained, routes, topics, clock, log, counters };
 }

@@ -2,7 +2,14 @@
 // connection.
 import type { Duplex } from 'node:stream';
 import type { Timer, TopicError } from '../port/index.ts';
-import type { Accepted, Client, ConnectedClient, Context, Handled, PacketHandler } from './client.ts';
+import type {
+  AcceptedConnection,
+  Client,
+  ConnectedClient,
+  Context,
+  HandlerResult,
+  PacketHandler,
+} from './client.ts';
 import { countConnection } from './counters.ts';
 import { MqttError, malformed, protocolError } from './errors.ts';
 import { handleConnect } from './handlers/connect.ts';
@@ -73,7 +80,7 @@ export class Connection implements Client, AuthChannel {
   readonly #input = new InputBuffer();
   readonly #bounds = { bodyStart: 0, bodyEnd: 0 };
   #state: State = 'awaiting-connect';
-  #accepted: Accepted | undefined;
+  #accepted: AcceptedConnection | undefined;
   #will: WillPacket | undefined;
   /** A handler has deferred the current packet. */
   #isPacketDeferred = false;
@@ -112,7 +119,7 @@ export class Connection implements Client, AuthChannel {
     socket.allowHalfOpen = true;
     socket.on('end', () => this.#read());
     socket.on('drain', () => {
-      this.session?.drained();
+      this.session?.onDrain();
       this.#read();
     });
     socket.on('error', (error) =>
@@ -165,7 +172,7 @@ export class Connection implements Client, AuthChannel {
     this.#will = undefined;
   }
 
-  accept(accepted: Accepted): void {
+  accept(accepted: AcceptedConnection): void {
     this.#state = 'connected';
     this.#accepted = accepted;
     this.#verification = undefined;
@@ -329,8 +336,8 @@ export class Connection implements Client, AuthChannel {
       return false;
     }
     input.start = bodyEnd;
-    this.#rateLimiter?.next();
-    this.#quota?.next();
+    this.#rateLimiter?.finishPacket();
+    this.#quota?.finishPacket();
     return true;
   }
 
@@ -367,7 +374,7 @@ export class Connection implements Client, AuthChannel {
     return this.#quota.mustWait(this.#bounds.bodyEnd - this.#input.start);
   }
 
-  #handle(firstByte: number, bytes: Buffer, start: number, end: number): Handled {
+  #handle(firstByte: number, bytes: Buffer, start: number, end: number): HandlerResult {
     if (!hasValidFlags(firstByte, this.session?.version ?? 5))
       throw malformed('Invalid fixed header flags [MQTT-2.1.3-1]');
     const type = firstByte >> 4;

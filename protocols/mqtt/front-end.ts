@@ -30,13 +30,13 @@ import { Routes, reroute } from './publish/routes.ts';
 import { RetainedMessages } from './retained/retained-messages.ts';
 import type { Session, SessionSubscription } from './session/session.ts';
 import { SharedGroups } from './share/share-groups.ts';
-import { Matches } from './subscriptions/deliveries.ts';
+import { MatchCache } from './subscriptions/deliveries.ts';
 import { RecordTopics } from './subscriptions/record-topic.ts';
 import { SubscriptionTree } from './subscriptions/subscription-tree.ts';
 import { subscribeLocally } from './system/local-subscription.ts';
 import { SysTopics } from './system/sys-topics.ts';
-import { storedWillAuthor, Wills, willPacketOf } from './system/will.ts';
-import type { Incoming } from './transports/listener.ts';
+import { storedWillAuthor, toWillPacket, Wills } from './system/will.ts';
+import type { IncomingStream } from './transports/listener.ts';
 import { MqttListener } from './transports/listener.ts';
 
 export interface MqttFrontEnd extends FrontEnd {
@@ -161,7 +161,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
         hooks: ALLOW_ALL,
         options: { ...context.options, keepaliveMaxSeconds: 0 },
       };
-      const origin: Omit<Incoming, 'stream'> = {
+      const origin: Omit<IncomingStream, 'stream'> = {
         listener,
         remoteAddress,
         isWebSocket: false,
@@ -172,7 +172,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     };
   }
 
-  #serve(context: Context, incoming: Incoming): Connection {
+  #serve(context: Context, incoming: IncomingStream): Connection {
     const connection = new Connection({
       ...incoming,
       context,
@@ -236,7 +236,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     const { counters } = this;
     const tree = new SubscriptionTree<SessionSubscription>();
     const mappings = new Mappings(options.mappings);
-    const matches = new Matches<Session>(tree, mappings);
+    const matches = new MatchCache<Session>(tree, mappings);
     const topics = new RecordTopics(matches, options.topicLevelsMax, mappings);
     const createReader = () => new RecordReader({ cursor: hub.cursor(), clock: hub.clock, topics, counters });
     const routes = new Routes(hub, options, mappings);
@@ -276,7 +276,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
         shared?.removeClient(clientId);
         retained.pending.take(clientId);
       },
-      publishWill: (clientId, will) => wills.publish(storedWillAuthor(clientId, will), willPacketOf(will)),
+      publishWill: (clientId, will) => wills.publish(storedWillAuthor(clientId, will), toWillPacket(will)),
       hub,
       clients,
       dispatchers,

@@ -42,7 +42,7 @@ export function isShared(filter: string): boolean {
 }
 
 /** Strips the `$share/<name>/` prefix. */
-export function sharedFilterOf(filter: string): string {
+export function stripSharePrefix(filter: string): string {
   return filter.slice(filter.indexOf('/', SHARE_PREFIX.length) + 1);
 }
 

@@ -12,7 +12,7 @@ interface QueuedSocket {
   readonly admit: () => void;
 }
 
-export class Admission {
+export class ConnectRateLimiter {
   readonly #clock: Clock;
   #bucket: TokenBucket | undefined;
   #queueMax = 0;

@@ -4,7 +4,7 @@ import { type AddressInfo, createServer, type Server, type ServerOpts, type Sock
 import type { Clock, ListenerOptions, ListenerSecurity, ListenerView, Logger, Timer } from '../port/index.ts';
 import type { AddressCounts } from './address-counts.ts';
 import { type AddressList, addressList, plainAddress } from './address-list.ts';
-import { Admission } from './admission.ts';
+import { ConnectRateLimiter } from './admission.ts';
 import { readProxyHeader } from './proxy-protocol.ts';
 import { invalidatesConnections } from './security-change.ts';
 import { TlsReloader } from './tls-reloader.ts';
@@ -53,7 +53,7 @@ export class Listener {
   readonly #host: string;
   #port: number;
   readonly #handler: ListenerHandler;
-  readonly #rateLimiter: Admission;
+  readonly #rateLimiter: ConnectRateLimiter;
   readonly #servers: Server[] = [];
   readonly #tls: TlsReloader;
   /** Maps each TCP socket to the TLS socket that wraps it, or else to itself. */
@@ -71,7 +71,7 @@ export class Listener {
     this.#host = options.host;
     this.#port = options.port;
     this.#handler = handler;
-    this.#rateLimiter = new Admission(handler.clock);
+    this.#rateLimiter = new ConnectRateLimiter(handler.clock);
     this.#tls = new TlsReloader(options.name, handler.clock, handler.log);
     this.#security = options;
     this.#setLimits(options);

@@ -251,7 +251,7 @@ function trackRoutes(server: HttpServer, routeMethods: RouteMethods): void {
 /** Responds with 405, before reading the body, if the path exists for other methods. */
 function checkMethod(request: FastifyRequest, reply: FastifyReply, routeMethods: RouteMethods): void {
   const path = displayPath(request);
-  const methods = routeMethods.of(request.url.split('?', 1)[0]!);
+  const methods = routeMethods.allowedMethods(request.url.split('?', 1)[0]!);
   if (methods.length === 0) return;
   const allowedMethods = methods.join(', ');
   reply.header('allow', allowedMethods).header('connection', 'close');

@@ -3,11 +3,11 @@ import { Readable } from 'node:stream';
 import { setImmediate } from 'node:timers/promises';
 import type { Hub, StateRecord } from '../../protocols/port/index.ts';
 import { AedesState, AedesStoreError, type PacketPosition, type QueuedSubscription } from './aedes-state.ts';
-import { type Connection, connectionOf } from './connections.ts';
+import { type Connection, getConnectionState } from './connections.ts';
 import { Deliveries, type Origin } from './deliveries.ts';
 import { FilterTree } from './filter-tree.ts';
 import type { QueueEntry } from './outgoing-queue.ts';
-import { type AedesPacket, encodePacket, queuedPacket, withMessageId } from './packets.ts';
+import { type AedesPacket, copyForQueue, encodePacket, withMessageId } from './packets.ts';
 import { PublishPipeline, type Receipt } from './publish-pipeline.ts';
 import {
   type AedesSubscription,
@@ -133,7 +133,7 @@ export class LogPersistence {
   }
 
   async countOffline(): Promise<{ readonly subsCount: number; readonly clientsCount: number }> {
-    return { subsCount: this.#state.queuedCount, clientsCount: this.#state.subscriptions.size };
+    return { subsCount: this.#state.queuedSubscriptionCount, clientsCount: this.#state.subscriptions.size };
   }
 
   getClientList(topic: string): Readable {
@@ -175,7 +175,7 @@ export class LogPersistence {
   }
 
   async outgoingEnqueue(subscription: { readonly clientId: string }, packet: AedesPacket): Promise<void> {
-    await this.#enqueue([subscription.clientId], queuedPacket(packet));
+    await this.#enqueue([subscription.clientId], copyForQueue(packet));
   }
 
   /** Queues the message once per client, even if several of its subscriptions match. */
@@ -185,7 +185,7 @@ export class LogPersistence {
   ): Promise<void> {
     if (subscriptions.length === 0) return;
     const clientIds = [...new Set(subscriptions.map(({ clientId }) => clientId))];
-    const queued = queuedPacket(packet);
+    const queued = copyForQueue(packet);
     const write = (origin?: Origin) => this.#enqueue(clientIds, { ...queued, ...origin });
     if (!this.#pipeline.deferWrite(packet, write)) await write();
   }
@@ -194,12 +194,12 @@ export class LogPersistence {
     const value = encodePacket(packet);
     await Promise.all(
       clientIds.map(async (clientId) => {
-        const queue = this.#state.queueOf(clientId);
+        const queue = this.#state.getOrCreateQueue(clientId);
         const key = messageKey(KIND.OUTGOING, clientId, queue.reserveNumber());
         try {
           await this.#state.write(clientId, [{ key, value }]);
         } finally {
-          queue.settled();
+          queue.endReservation();
           this.#state.releaseQueue(clientId);
         }
       }),
@@ -209,7 +209,7 @@ export class LogPersistence {
   /** Stores a queued message's packet identifier, or replaces the message with its PUBREL. */
   async outgoingUpdate(client: AedesClient, packet: AedesPacket): Promise<void> {
     const { messageId } = packet;
-    const connection = connectionOf(client);
+    const connection = getConnectionState(client);
     const queue = this.#state.outgoing.get(client.id);
     const origin = this.#deliveries.originOf(packet);
     const queuedEntry = queue?.findByOrigin(origin);
@@ -237,7 +237,7 @@ export class LogPersistence {
     entry: QueueEntry | undefined,
   ): Promise<void> {
     const reading = replayed.then(() => entry && this.#state.read(entry));
-    const written = writeOrder.run(reading, (stored = { ...queuedPacket(packet), ...origin }) => {
+    const written = writeOrder.run(reading, (stored = { ...copyForQueue(packet), ...origin }) => {
       // The entry may belong to the session's next connection by now.
       if (client.closed) return undefined;
       const currentEntry = this.#state.outgoing.get(client.id)?.findByOrigin(origin);
@@ -283,7 +283,7 @@ export class LogPersistence {
   /** Streams the client's queue. When a session resumes, messages that will be delivered live are omitted. */
   outgoingStream(client: AedesClient): Readable {
     const entries = this.#state.outgoing.get(client.id)?.entries() ?? [];
-    const connection = connectionOf(client);
+    const connection = getConnectionState(client);
     if (!connection?.client.connecting || connection.client.clean)
       return Readable.from(this.#readPackets(entries));
     const backlog = entries.filter((entry) => !this.#pipeline.isUndelivered(entry));
@@ -305,9 +305,9 @@ export class LogPersistence {
   async incomingStorePacket(client: AedesClient, packet: AedesPacket): Promise<void> {
     const { id } = client;
     const { messageId = 0 } = packet;
-    const value = encodePacket({ ...queuedPacket(packet), messageId });
+    const value = encodePacket({ ...copyForQueue(packet), messageId });
     const write = () => this.#state.write(id, [{ key: messageKey(KIND.INCOMING, id, messageId), value }]);
-    if (!this.#pipeline.isAttached || connectionOf(client) === undefined) return write();
+    if (!this.#pipeline.isAttached || getConnectionState(client) === undefined) return write();
     this.#pipeline.deferReceipt(packet, () => this.#beginReceipt(id, messageId, write));
   }
 

@@ -9,8 +9,8 @@ import {
   type AedesSubscription,
   type ClientKey,
   KIND,
-  numberOf,
   readClientKey,
+  readKeyNumber,
   readRetainedKey,
 } from './state-records.ts';
 
@@ -41,7 +41,7 @@ export class AedesState {
   /** By client, then by filter. */
   readonly subscriptions = new Map<string, Map<string, AedesSubscription>>();
   readonly queued = new FilterTree<QueuedSubscription>();
-  queuedCount = 0;
+  queuedSubscriptionCount = 0;
   readonly outgoing = new Map<string, OutgoingQueue>();
   /** By client, then by message identifier. */
   readonly incoming = new Map<string, Map<number, PacketPosition>>();
@@ -56,7 +56,7 @@ export class AedesState {
       topic,
       apply: (partition, key, value, offset) => state.#apply(partition, key, value, offset),
     });
-    for (const { clientId, records } of state.#legacySubscriptions.rewritten())
+    for (const { clientId, records } of state.#legacySubscriptions.migrations())
       await state.write(clientId, records);
     return state;
   }
@@ -78,7 +78,7 @@ export class AedesState {
     if (this.outgoing.get(clientId)?.isIdle === true) this.outgoing.delete(clientId);
   }
 
-  queueOf(clientId: string): OutgoingQueue {
+  getOrCreateQueue(clientId: string): OutgoingQueue {
     const existing = this.outgoing.get(clientId);
     if (existing !== undefined) return existing;
     const queue = new OutgoingQueue();
@@ -125,7 +125,7 @@ export class AedesState {
     const entries = this.subscriptions.get(clientId) ?? new Map<string, AedesSubscription>();
     if ((entries.get(filter)?.qos ?? 0) > 0) {
       this.queued.remove(filter, (entry) => entry.clientId === clientId);
-      this.queuedCount--;
+      this.queuedSubscriptionCount--;
     }
     if (value === null) {
       entries.delete(filter);
@@ -138,12 +138,12 @@ export class AedesState {
     if (subscription.qos === 0) return;
     const { subscriptionIdentifier: _, ...queued } = subscription;
     this.queued.add(filter, { clientId, ...queued });
-    this.queuedCount++;
+    this.queuedSubscriptionCount++;
   }
 
   #applyIncoming(key: ClientKey, position: PacketPosition | undefined): void {
     const { clientId } = key;
-    const number = numberOf(key);
+    const number = readKeyNumber(key);
     const entries = this.incoming.get(clientId) ?? new Map<number, PacketPosition>();
     if (position === undefined) entries.delete(number);
     else entries.set(number, position);
@@ -153,8 +153,8 @@ export class AedesState {
 
   #applyOutgoing(key: ClientKey, value: Buffer | null, position: PacketPosition): void {
     const { clientId } = key;
-    const number = numberOf(key);
-    const queue = this.queueOf(clientId);
+    const number = readKeyNumber(key);
+    const queue = this.getOrCreateQueue(clientId);
     if (value === null) {
       queue.delete(number);
       this.releaseQueue(clientId);

@@ -28,7 +28,7 @@ export interface Connection {
 const connections = new WeakMap<object, Connection>();
 
 /** Undefined for a plain `{ id }`, as passed by an application that calls the persistence itself. */
-export function connectionOf(client: { readonly id: string }): Connection | undefined {
+export function getConnectionState(client: { readonly id: string }): Connection | undefined {
   if (!isConnectedClient(client)) return undefined;
   const existing = connections.get(client);
   if (existing !== undefined) return existing;

@@ -8,7 +8,7 @@ import {
   subscriptionKey,
 } from './state-records.ts';
 
-export interface RewrittenRecord {
+export interface SubscriptionMigration {
   readonly clientId: string;
   /** The new records and the legacy record's tombstone, which must be written in one batch. */
   readonly records: readonly StateRecord[];
@@ -25,7 +25,7 @@ export class LegacySubscriptions {
   }
 
   /** Returns the migrations in write order, so that the latest record for a filter wins. */
-  rewritten(): readonly RewrittenRecord[] {
+  migrations(): readonly SubscriptionMigration[] {
     return [...this.#values].map(([name, value]) => {
       const key = Buffer.from(name, 'latin1');
       const { clientId } = readClientKey(key);

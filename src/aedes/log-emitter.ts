@@ -6,7 +6,7 @@ import { inProcessPrincipal } from '../../protocols/principals.ts';
 import { AedesStoreError } from './aedes-state.ts';
 import type { Deliveries } from './deliveries.ts';
 import { type FilterSyntax, FilterTree, MQTT_SYNTAX } from './filter-tree.ts';
-import { messageOf } from './message.ts';
+import { toHubMessage } from './message.ts';
 import type { Emission, PublishPipeline } from './publish-pipeline.ts';
 
 export interface EmittedMessage {
@@ -124,7 +124,7 @@ export class LogEmitter {
   async #append(message: EmittedMessage): Promise<Error | undefined> {
     const { messaging } = this.#target;
     try {
-      const published = await messaging.publisher.publish(PRINCIPAL, messageOf(message), (position) =>
+      const published = await messaging.publisher.publish(PRINCIPAL, toHubMessage(message), (position) =>
         this.#target.markOwnOffset(position.topic, position.partition, position.offset),
       );
       if (published.refused === undefined) return undefined;

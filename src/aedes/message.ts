@@ -3,7 +3,7 @@ import type { MessageToPublish } from '../../protocols/port/index.ts';
 import type { PacketProperties } from './packets.ts';
 
 /** Only `topic` is required, because mqemitter accepts any object that has one. */
-export function messageOf(message: {
+export function toHubMessage(message: {
   readonly topic: string;
   readonly payload?: unknown;
   readonly [field: string]: unknown;

@@ -29,7 +29,7 @@ export class OutgoingQueue {
   }
 
   /** Ends a reservation, whether its write succeeded or failed. */
-  settled(): void {
+  endReservation(): void {
     this.#reservationCount--;
   }
 

@@ -35,7 +35,7 @@ const PAYLOAD = { NONE: 0, BYTES: 1, TEXT: 2 } as const;
 const HEADER_BYTES = 6;
 
 /** Copies a packet for queueing, with exactly the fields that aedes-packet sets. */
-export function queuedPacket(original: AedesPacket): AedesPacket {
+export function copyForQueue(original: AedesPacket): AedesPacket {
   const packet: AedesPacket = {};
   if (Object.hasOwn(original, 'clientId')) packet.clientId = original.clientId;
   if (Object.hasOwn(original, 'nl')) packet.nl = original.nl;

@@ -64,7 +64,7 @@ export function readClientKey(key: Buffer): ClientKey {
   return { clientId: key.toString('utf8', 3, idEnd), suffix: key.subarray(idEnd) };
 }
 
-export function numberOf({ suffix }: ClientKey): number {
+export function readKeyNumber({ suffix }: ClientKey): number {
   return suffix.readUIntBE(0, suffix.length);
 }
 

@@ -8,7 +8,7 @@ import {
   addCredentialOptions,
   type CredentialOptions,
   type Credentials,
-  connectionProblem,
+  describeConnectionError,
   resolveCredentials,
 } from './credentials/options.ts';
 import { type CliIo, EXIT } from './terminal/cli-io.ts';
@@ -194,7 +194,9 @@ function authorizationHeader({ token, user, password }: Credentials): { authoriz
 
 function describeFailure(error: unknown): string {
   // An aborted request has its reason in `cause`.
-  return connectionProblem(error instanceof Error && error.cause instanceof Error ? error.cause : error);
+  return describeConnectionError(
+    error instanceof Error && error.cause instanceof Error ? error.cause : error,
+  );
 }
 
 interface ApiError {

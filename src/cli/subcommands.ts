@@ -69,7 +69,7 @@ export function adminAction<Arguments extends readonly unknown[], Options extend
 }
 
 /** Adds a `list` subcommand with `--search`. */
-export function addList<Item>(
+export function addListCommand<Item>(
   cli: CommandLine,
   parent: Command,
   list: {
@@ -78,7 +78,7 @@ export function addList<Item>(
     readonly nameField: string;
     readonly path: string;
     readonly headings: readonly string[];
-    cellsOf(item: Item): readonly Cell[];
+    toCells(item: Item): readonly Cell[];
   },
 ): void {
   const name = parent.name();
@@ -93,16 +93,16 @@ export function addList<Item>(
         printItems(
           cli.io,
           options,
-          admin.items<Item>(`${list.path}${query({ search: options.search })}`),
+          admin.items<Item>(`${list.path}${queryString({ search: options.search })}`),
           list.headings,
-          list.cellsOf,
+          list.toCells,
         ),
       ),
     );
 }
 
 /** Adds a subcommand that sends DELETE for one named resource. */
-export function addRemoval(
+export function addDeleteCommand(
   cli: CommandLine,
   parent: Command,
   removal: {
@@ -111,8 +111,8 @@ export function addRemoval(
     readonly argument: string;
     readonly example: string;
     /** The key of the JSON output. */
-    readonly done: 'deleted' | 'disconnected';
-    pathOf(name: string): string;
+    readonly resultKey: 'deleted' | 'disconnected';
+    resourcePath(name: string): string;
     format(name: string): string;
   },
 ): void {
@@ -123,8 +123,8 @@ export function addRemoval(
     .argument(removal.argument)
     .action(
       adminAction(cli, async (admin, options: AdminOptions, name: string) => {
-        await admin.request('DELETE', removal.pathOf(name));
-        const response = { [removal.done]: name };
+        await admin.request('DELETE', removal.resourcePath(name));
+        const response = { [removal.resultKey]: name };
         print(cli.io, options, response, () => `${removal.format(name)}\n`);
       }),
     );
@@ -157,18 +157,19 @@ export function print<Body>(
   io.out(text);
 }
 
-export function query(values: Readonly<Record<string, string | number | undefined>>): string {
+export function queryString(values: Readonly<Record<string, string | number | undefined>>): string {
   const pairs = Object.entries(values).flatMap(([name, value]) =>
     value === undefined ? [] : [`${name}=${encodeURIComponent(value)}`],
   );
   return pairs.length === 0 ? '' : `?${pairs.join('&')}`;
 }
 
-export const time = (ms: number | null): string | null => (ms === null ? null : new Date(ms).toISOString());
+export const formatTimestamp = (ms: number | null): string | null =>
+  ms === null ? null : new Date(ms).toISOString();
 
 const BYTE_UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'];
 
-export function size(bytes: number): string {
+export function formatByteCount(bytes: number): string {
   const power = bytes < 1024 ? 0 : Math.min(BYTE_UNITS.length - 1, Math.floor(Math.log2(bytes) / 10));
   return `${(bytes / 1024 ** power).toFixed(power === 0 ? 0 : 1)} ${BYTE_UNITS[power]}`;
 }

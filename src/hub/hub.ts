@@ -94,7 +94,7 @@ export async function openHub(options: HubOptions): Promise<LocalHub> {
       random,
       clock,
       log,
-      isDiskShort: () => store.isDiskShort,
+      isDiskShort: () => store.isDiskSpaceLow,
       get defaults() {
         return live.defaults;
       },
@@ -181,7 +181,7 @@ export class LocalHub implements Hub {
   }
 
   keepElsewhere(bytes: number): void {
-    this.#store.keepElsewhere(bytes);
+    this.#store.chargeExternalBytes(bytes);
   }
 
   diskSpace(): Promise<DiskSpace | undefined> {
@@ -252,7 +252,8 @@ export class LocalHub implements Hub {
   /** Reasons why the hub is not ready; empty if it is. */
   faults(): readonly string[] {
     const problems: string[] = [];
-    if (this.#store.isDiskShort) problems.push('appends are rejected: free disk space is below the reserve');
+    if (this.#store.isDiskSpaceLow)
+      problems.push('appends are rejected: free disk space is below the reserve');
     for (const { partitions } of this.topics.list()) {
       for (const { name, log } of partitions) {
         if (log === undefined) problems.push(`partition ${name} could not be opened`);
@@ -261,7 +262,7 @@ export class LocalHub implements Hub {
         }
       }
     }
-    const unloadedPartitions = this.#tables.flatMap((table) => table.notServing());
+    const unloadedPartitions = this.#tables.flatMap((table) => table.unloadedPartitions());
     return [...problems, ...unloadedPartitions.map((name) => `state partition ${name} is not loaded`)];
   }
 

@@ -98,7 +98,7 @@ export class HubStateTable implements StateTable {
   }
 
   /** Names of the partitions that are not loaded. */
-  notServing(): readonly string[] {
+  unloadedPartitions(): readonly string[] {
     const partitions = Array.from({ length: this.partitions }, (_, partition) => partition);
     return partitions
       .filter((partition) => this.stateOf(partition) !== 'serving')

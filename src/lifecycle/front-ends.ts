@@ -96,7 +96,7 @@ export class FrontEnds {
   }
 
   /** Validates every listener's certificates and opens the listeners added in `next`, all or none. Throws BrokerError. */
-  async openNew(hub: Hub, running: BrokerConfig, next: BrokerConfig): Promise<readonly string[]> {
+  async openNewListeners(hub: Hub, running: BrokerConfig, next: BrokerConfig): Promise<readonly string[]> {
     for (const listener of next.listeners) checkCertificates(listener);
     const newListeners = next.listeners.filter(({ name }) =>
       running.listeners.every((existing) => existing.name !== name),

@@ -305,7 +305,7 @@ class RunningBroker implements Broker {
     const { hub } = this.#components;
     const currentConfig = this.#config;
     const applySecurity = await this.#security?.prepare(next);
-    const openedListeners = await this.#frontEnds.openNew(hub, currentConfig, next);
+    const openedListeners = await this.#frontEnds.openNewListeners(hub, currentConfig, next);
     try {
       const { topics, declaredTopics, listeners } = next;
       await hub.reconfigure({ topics, declaredTopics, advertised: advertisedEndpoints(listeners) });

@@ -188,6 +188,6 @@ const LOGGER_BY_EVENT: ReadonlyMap<string, LoggerName> = new Map(
   LOGGERS.flatMap((logger) => Object.keys(EVENTS[logger]).map((event) => [event, logger] as const)),
 );
 
-export function loggerOf(event: string): LoggerName {
+export function loggerForEvent(event: string): LoggerName {
   return LOGGER_BY_EVENT.get(event) ?? 'hub';
 }

@@ -3,7 +3,7 @@
 import { type Logger as PinoLogger, pino } from 'pino';
 import type { Logger } from '../../protocols/port/index.ts';
 import type { LogConfig } from '../config/resolve.ts';
-import { loggerOf } from './events.ts';
+import { loggerForEvent } from './events.ts';
 import { type Level, type LevelClock, LogLevels } from './levels.ts';
 import { RepeatLimit } from './repeat-limit.ts';
 
@@ -124,7 +124,7 @@ class RateLimitedLogger implements HubLogger {
   #isEnabled(level: Level, event: string): boolean {
     // Operators can change levels, and must not be able to hide the audit trail.
     if (event.startsWith('audit-')) return true;
-    return this.levels.isEnabledAnywhere(level) && this.levels.isEnabled(loggerOf(event), level);
+    return this.levels.isEnabledAnywhere(level) && this.levels.isEnabled(loggerForEvent(event), level);
   }
 
   #passesRateLimit(event: string, fields: object | undefined): boolean {

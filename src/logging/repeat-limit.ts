@@ -1,7 +1,7 @@
 // Rate-limits repeated log events. After a burst, further occurrences in the same time window are only counted.
 
 /** The number of occurrences suppressed in a window, and the fields of the last one. */
-export interface Suppressed {
+export interface SuppressedEvents {
   readonly event: string;
   readonly count: number;
   readonly fields: object | undefined;
@@ -54,9 +54,9 @@ export class RepeatLimit {
   }
 
   /** Closes expired windows, or all windows if `includeOpenWindows` is set, and returns their suppressed counts. */
-  takeSuppressed(includeOpenWindows = false): Suppressed[] {
+  takeSuppressed(includeOpenWindows = false): SuppressedEvents[] {
     const now = this.#options.now();
-    const summaries: Suppressed[] = [];
+    const summaries: SuppressedEvents[] = [];
     for (const [event, window] of this.#windows) {
       if (!includeOpenWindows && window.endsAtMs > now) continue;
       this.#windows.delete(event);

@@ -53,7 +53,7 @@ async function render(
 ): Promise<string> {
   const registry = new Registry();
   for (const [name, { type, help }] of Object.entries(definitions)) {
-    const values = samples.of(name);
+    const values = samples.forMetric(name);
     if (values.length === 0) continue;
     const metric = { name: PREFIX + name, help, type, get: async () => ({ ...metric, values }) };
     // The registry accepts any object of this shape, but its type lists only prom-client's classes.

@@ -53,7 +53,7 @@ export class Samples implements MetricSink {
     samples.push({ metricName: `${metricName}_count`, labels, value: count });
   }
 
-  of(name: string): readonly Sample[] {
+  forMetric(name: string): readonly Sample[] {
     return this.#histograms.get(name) ?? [...(this.#scalars.get(name)?.values() ?? [])];
   }
 

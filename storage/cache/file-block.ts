@@ -78,15 +78,15 @@ export class FileBlock {
   }
 
   /** Verifies the batch at `at`. */
-  check(at: number): BatchStatus {
+  verifyBatchAt(at: number): BatchStatus {
     if (at < this.#verifiedBytes) return 'good';
     const status = verifyBatch(this.bytes, this.#view, at, this.length);
-    if (status === 'good' && at === this.#verifiedBytes) this.#verifiedBytes = this.endOf(at);
+    if (status === 'good' && at === this.#verifiedBytes) this.#verifiedBytes = this.batchEndAt(at);
     return status;
   }
 
   /** End position of the valid batch at `at`. */
-  endOf(at: number): number {
+  batchEndAt(at: number): number {
     return at + batchByteLengthAt(this.#view, at);
   }
 
@@ -103,7 +103,7 @@ export class FileBlock {
     if (this.#completeBytes >= 0) return this.#completeBytes;
     let end = 0;
     while (this.length - end >= BATCH_FRAME_BYTES && looksLikeBatch(this.#view, end)) {
-      const next = this.endOf(end);
+      const next = this.batchEndAt(end);
       if (next > this.length) break;
       end = next;
     }
@@ -117,13 +117,14 @@ export class FileBlock {
    */
   rangeFrom(start: number, maxBytes: number, upToOffset: number): FileRange {
     const view = this.#view;
-    let end = this.endOf(start);
+    let end = this.batchEndAt(start);
     let nextOffset = batchLastOffsetAt(view, start) + 1;
     while (this.length - end >= BATCH_FRAME_BYTES) {
       // These fields are unverified, but corruption in them can only end the range early.
-      const batchEnd = this.endOf(end);
+      const batchEnd = this.batchEndAt(end);
       const lastOffset = batchLastOffsetAt(view, end);
-      if (lastOffset >= upToOffset || batchEnd - start > maxBytes || this.check(end) !== 'good') break;
+      if (lastOffset >= upToOffset || batchEnd - start > maxBytes || this.verifyBatchAt(end) !== 'good')
+        break;
       end = batchEnd;
       nextOffset = lastOffset + 1;
     }

@@ -41,7 +41,7 @@ export class ReadAheadBudget {
     return this.#bytes;
   }
 
-  get mayRead(): boolean {
+  get canStartRead(): boolean {
     return this.#readsInFlight < READ_AHEADS_MAX;
   }
 
@@ -139,7 +139,7 @@ export class ReadAhead {
   }
 
   /** Caches a block that a sequential reader loaded, and prefetches the next one. */
-  keep(block: FileBlock): void {
+  cacheAndPrefetch(block: FileBlock): void {
     if (this.#closed || block.bytes.length > READ_AHEAD_BLOCK_BYTES_MAX) return;
     const { segment, position } = block;
     block.retain();
@@ -148,9 +148,9 @@ export class ReadAhead {
   }
 
   prefetch(segment: Segment, position: number): void {
-    if (position >= segment.flushedBytes || segment.gone || this.#find(segment, position) !== undefined)
+    if (position >= segment.flushedBytes || segment.isRemoved || this.#find(segment, position) !== undefined)
       return;
-    if (!this.#budget.mayRead || !this.ensureCapacity()) return;
+    if (!this.#budget.canStartRead || !this.ensureCapacity()) return;
     const { files, pool, counters } = this.#budget.options;
     counters.readAheads++;
     const entry = this.#add({

@@ -24,11 +24,11 @@ export class Chunk implements LruNode<Chunk> {
   firstOffset = 0;
   /** One past the last offset of the finished batches. */
   endOffset = 0;
-  filled = 0;
-  written = 0;
-  flushed = 0;
+  filledBytes = 0;
+  writtenBytes = 0;
+  flushedBytes = 0;
   /** Whether a batch is being encoded in this chunk. */
-  open = false;
+  hasOpenBatch = false;
   /** Number of unreleased ranges. */
   leases = 0;
   older: Chunk | undefined = undefined;
@@ -45,8 +45,8 @@ export class Chunk implements LruNode<Chunk> {
   }
 
   /** Unflushed batches can only be read from memory. */
-  get evictable(): boolean {
-    return !this.open && this.flushed === this.filled;
+  get isEvictable(): boolean {
+    return !this.hasOpenBatch && this.flushedBytes === this.filledBytes;
   }
 
   evict(): void {
@@ -114,7 +114,7 @@ export class TailCache {
   }
 
   /** Charges another cache's change in size against the limit. */
-  keepElsewhere(bytes: number): void {
+  chargeExternalBytes(bytes: number): void {
     this.#externalBytes += bytes;
     if (bytes > 0) this.trim();
   }
@@ -138,7 +138,7 @@ export class TailCache {
     this.#chunks.remove(chunk);
     this.#bytes -= chunk.bytes.length;
     // A write may still be using the buffer.
-    if (!chunk.evictable) return;
+    if (!chunk.isEvictable) return;
     if (chunk.leases === 0) this.#pool.release(chunk.bytes);
     else chunk.releasePool = this.#pool;
   }
@@ -154,7 +154,7 @@ export class TailCache {
     const limitBytes = Math.max(bytesMax * CHUNK_FRACTION_MIN, bytesMax - this.#externalBytes);
     if (this.#bytes <= limitBytes) return;
     for (const chunk of this.#chunks) {
-      if (!chunk.evictable) continue;
+      if (!chunk.isEvictable) continue;
       chunk.evict();
       this.remove(chunk);
       if (this.#bytes <= limitBytes) return;
@@ -177,21 +177,21 @@ export class PartitionTail implements ChunkOwner {
   /** Returns the newest chunk if it has `minBytes` free, otherwise a new one. */
   withCapacity(minBytes: number): Chunk {
     const newest = this.#chunks.at(-1);
-    if (newest !== undefined && newest.filled + minBytes <= newest.bytes.length) return newest;
-    return this.next(minBytes);
+    if (newest !== undefined && newest.filledBytes + minBytes <= newest.bytes.length) return newest;
+    return this.addChunk(minBytes);
   }
 
   /** Adds a chunk of at least `minBytes`. Sizes double, and restart from the minimum once all chunks are evicted. */
-  next(minBytes: number): Chunk {
+  addChunk(minBytes: number): Chunk {
     const newest = this.#chunks.at(-1);
     const targetBytes = newest === undefined ? CHUNK_BYTES_MIN : 2 * newest.bytes.length;
     const chunk = this.#cache.newChunk(Math.max(Math.min(targetBytes, CHUNK_BYTES_MAX), minBytes), this);
-    if (newest !== undefined && newest.filled === 0) {
+    if (newest !== undefined && newest.filledBytes === 0) {
       this.#chunks.pop();
       this.#cache.remove(newest);
     }
     // Pinned until its first batch is finished, or add() might evict it at once.
-    chunk.open = true;
+    chunk.hasOpenBatch = true;
     this.#chunks.push(chunk);
     this.#cache.add(chunk);
     return chunk;
@@ -200,7 +200,7 @@ export class PartitionTail implements ChunkOwner {
   find(offset: number): Chunk | undefined {
     for (let index = this.#chunks.length - 1; index >= 0; index--) {
       const chunk = this.#chunks[index]!;
-      if (chunk.filled > 0 && offset >= chunk.firstOffset) {
+      if (chunk.filledBytes > 0 && offset >= chunk.firstOffset) {
         return offset < chunk.endOffset ? chunk : undefined;
       }
     }
@@ -211,9 +211,9 @@ export class PartitionTail implements ChunkOwner {
   takeDirty(): DirtyRange[] {
     const ranges: DirtyRange[] = [];
     for (const chunk of this.#chunks) {
-      if (chunk.written === chunk.filled) continue;
-      ranges.push({ chunk, start: chunk.written, end: chunk.filled });
-      chunk.written = chunk.filled;
+      if (chunk.writtenBytes === chunk.filledBytes) continue;
+      ranges.push({ chunk, start: chunk.writtenBytes, end: chunk.filledBytes });
+      chunk.writtenBytes = chunk.filledBytes;
     }
     return ranges;
   }
@@ -226,7 +226,9 @@ export class PartitionTail implements ChunkOwner {
 
   /** Evicts the unpinned chunks of removed segments. */
   evictRemoved(): void {
-    for (const chunk of this.#chunks.filter((candidate) => candidate.segment?.gone && candidate.evictable)) {
+    for (const chunk of this.#chunks.filter(
+      (candidate) => candidate.segment?.isRemoved && candidate.isEvictable,
+    )) {
       this.evict(chunk);
       this.#cache.remove(chunk);
     }

@@ -39,7 +39,7 @@ export function tombstonesExpireBelow(
  * @param expiredBelow the result of `tombstonesExpireBelow` when the run began
  * @param keptTombstones whether tombstones remain between the previous run's end and `endOffset`
  */
-export function afterRound(
+export function checkpointAfterRound(
   previous: CompactionCheckpoint,
   endOffset: number,
   nowMs: number,

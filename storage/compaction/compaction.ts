@@ -2,7 +2,7 @@
 // skipped until it is reopened.
 
 import type { Random } from '../base/environment.ts';
-import { storageErrorOf } from '../errors.ts';
+import { toStorageError } from '../errors.ts';
 import { COMPACTION_RETRY_MAX_MS, COMPACTION_RETRY_MIN_MS } from '../limits.ts';
 import type { LogConfig } from '../log-config.ts';
 import type { CompactedLog } from '../partition/compacted-log.ts';
@@ -10,8 +10,8 @@ import { readClocks } from '../segments/retention.ts';
 import type { StoreContext } from '../store-context.ts';
 import { Throttle } from '../throttle.ts';
 import {
-  afterRound,
   type CompactionCheckpoint,
+  checkpointAfterRound,
   NOTHING_COMPACTED,
   readCompactionCheckpoint,
   tombstonesExpireBelow,
@@ -93,7 +93,7 @@ export class Compaction {
   }
 
   #onFailure(log: CompactedLog, state: LogState, error: unknown): void {
-    const failure = storageErrorOf(error, `compacting ${log.name}`);
+    const failure = toStorageError(error, `compacting ${log.name}`);
     if (failure.code === 'closed') return;
     if (failure.code === 'corrupt') {
       state.retryAtMonotonicMs = Number.POSITIVE_INFINITY;
@@ -109,7 +109,7 @@ export class Compaction {
   async #plan(log: CompactedLog): Promise<CompactionPlan | undefined> {
     const checkpoint = await this.#loadCheckpoint(log);
     const now = readClocks(this.#context.clock);
-    return planCompaction(log, checkpoint, now, (segment) => log.indexBuilder.timesOf(segment));
+    return planCompaction(log, checkpoint, now, (segment) => log.indexBuilder.loadOrScanTimes(segment));
   }
 
   async #compact(log: CompactedLog, stopped: () => boolean): Promise<void> {
@@ -140,12 +140,12 @@ export class Compaction {
         map,
         throttle: this.#throttle,
         tombstonesExpireBelow: tombstoneExpiryOffset,
-        tombstonesKnownBelow: previousCheckpoint.rounds.at(-1)?.endOffset ?? 0,
+        tombstonesTrackedBelow: previousCheckpoint.rounds.at(-1)?.endOffset ?? 0,
         obsoleteFiles,
         stopped,
       });
       const { endOffset, keptTombstones } = await pass.run();
-      const nextCheckpoint = afterRound(
+      const nextCheckpoint = checkpointAfterRound(
         previousCheckpoint,
         endOffset,
         clock.now(),

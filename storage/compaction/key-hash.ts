@@ -32,7 +32,7 @@ export class KeyHash {
   }
 
   /** Hashes `view[start, end)` into `a`, `b`, `c` and `d`. */
-  of(view: DataView, start: number, end: number): void {
+  compute(view: DataView, start: number, end: number): void {
     const key = this.#key;
     let a = key[0]!;
     let b = key[1]!;

@@ -56,7 +56,7 @@ export class KeyOffsetMap {
   }
 
   /** Returns -1 for an unknown key. */
-  latest(view: DataView, keyStart: number, keyEnd: number): number {
+  latestOffset(view: DataView, keyStart: number, keyEnd: number): number {
     return this.#offsetAt(this.#find(view, keyStart, keyEnd));
   }
 
@@ -68,7 +68,7 @@ export class KeyOffsetMap {
   /** Returns the key's slot or the next free one. LOAD_FACTOR_MAX guarantees a free slot. */
   #find(view: DataView, keyStart: number, keyEnd: number): number {
     const hash = this.#hash;
-    hash.of(view, keyStart, keyEnd);
+    hash.compute(view, keyStart, keyEnd);
     const { a, b, c, d } = hash;
     const words = this.#words;
     const end = words.length;

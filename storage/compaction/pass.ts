@@ -30,7 +30,7 @@ interface PassOptions {
   /** Tombstones and transaction markers below this offset are removed. */
   readonly tombstonesExpireBelow: number;
   /** Tombstones below this offset are already tracked by the checkpoint. */
-  readonly tombstonesKnownBelow: number;
+  readonly tombstonesTrackedBelow: number;
   /** Collects replaced files that could not be deleted. */
   readonly obsoleteFiles: string[];
   /** Polled to cancel the pass. */
@@ -145,7 +145,7 @@ export class CompactionPass {
     try {
       await this.#context.files.with(segment.path, use);
     } catch (error) {
-      throw segment.gone ? this.#cancelledError() : error;
+      throw segment.isRemoved ? this.#cancelledError() : error;
     }
   }
 
@@ -237,14 +237,14 @@ export class CompactionPass {
   }
 
   #keepsRecord({ cursor, view }: ClosedSegmentScan, isAborted: boolean): boolean {
-    const { map, tombstonesExpireBelow, tombstonesKnownBelow: tombstonesTrackedBelow } = this.#options;
+    const { map, tombstonesExpireBelow, tombstonesTrackedBelow } = this.#options;
     const { offset, keyStart } = cursor;
     if (isAborted) return false;
     if (offset >= this.#endOffset) return true;
     if (cursor.batchIsControl) return this.#keepsMarker(cursor);
     // The front ends reject records without a key on a compacted topic.
     if (keyStart < 0) return false;
-    if (map.latest(view, keyStart, cursor.keyEnd) > offset) return false;
+    if (map.latestOffset(view, keyStart, cursor.keyEnd) > offset) return false;
     if (cursor.valueStart >= 0) return true;
     if (offset < tombstonesExpireBelow) return false;
     if (offset >= tombstonesTrackedBelow) this.#keptTombstones = true;
@@ -256,7 +256,7 @@ export class CompactionPass {
    * It is also kept while it is its producer's latest batch.
    */
   #keepsMarker({ batchBaseOffset, batchProducerId }: BatchCursor): boolean {
-    const { log, tombstonesExpireBelow, tombstonesKnownBelow: tombstonesTrackedBelow } = this.#options;
+    const { log, tombstonesExpireBelow, tombstonesTrackedBelow } = this.#options;
     if (log.isLatestProducerBatch(batchProducerId, batchBaseOffset)) return true;
     if (batchBaseOffset < tombstonesExpireBelow) return false;
     if (batchBaseOffset >= tombstonesTrackedBelow) this.#keptTombstones = true;
@@ -268,7 +268,7 @@ export class CompactionPass {
     const { indexBuilder } = this.#options.log;
     let latestMs = 0;
     for (const segment of segments) {
-      const times = await indexBuilder.knownTimes(segment);
+      const times = await indexBuilder.indexedTimes(segment);
       const atMs = times?.appendedAtMs ?? (await this.#context.fileSystem.stat(segment.path)).mtimeMs;
       latestMs = Math.max(latestMs, atMs);
     }

@@ -1,6 +1,6 @@
 // Decides whether a log is due for compaction, and which segments are eligible.
 import type { CompactedLog } from '../partition/compacted-log.ts';
-import { ageMsOf, type ClockReading } from '../segments/retention.ts';
+import { type ClockReading, segmentAgeMs } from '../segments/retention.ts';
 import type { Segment } from '../segments/segment.ts';
 import type { SegmentTimes } from '../segments/segment-index.ts';
 import { type CompactionCheckpoint, tombstonesExpireBelow } from './checkpoint.ts';
@@ -81,7 +81,7 @@ function recordAges(
   const { firstTimestampMs, maxTimestampMs, appendedAtMs } = times;
   const { appendedAtMonotonicMs } = segment;
   return {
-    firstAgeMs: ageMsOf({ maxTimestampMs: firstTimestampMs, appendedAtMs, appendedAtMonotonicMs }, now),
-    newestAgeMs: ageMsOf({ maxTimestampMs, appendedAtMs, appendedAtMonotonicMs }, now),
+    firstAgeMs: segmentAgeMs({ maxTimestampMs: firstTimestampMs, appendedAtMs, appendedAtMonotonicMs }, now),
+    newestAgeMs: segmentAgeMs({ maxTimestampMs, appendedAtMs, appendedAtMonotonicMs }, now),
   };
 }

@@ -27,7 +27,7 @@ export async function replaceSegments(
   obsoleteFiles: string[],
 ): Promise<boolean> {
   const isReplaced = await log.exclusively(async () => {
-    if (!log.isWritable() || replaced.some((segment) => segment.gone)) return false;
+    if (!log.isWritable() || replaced.some((segment) => segment.isRemoved)) return false;
     await invalidatePositions(log, replaced);
     await renameOverFirst(context, log, replaced, replacement);
     return true;
@@ -100,5 +100,5 @@ async function moveIndex(
   replacement: Segment,
 ): Promise<void> {
   for (const segment of replaced) await log.indexBuilder.drop(segment);
-  if (!replacement.gone) await log.indexBuilder.closeSegment(replacement);
+  if (!replacement.isRemoved) await log.indexBuilder.closeSegment(replacement);
 }

@@ -1,7 +1,7 @@
 // Creates and validates the data directory and its identity file, `node.json`.
 import { dirname, join } from 'node:path';
 import type { Random } from '../base/environment.ts';
-import { errorCodeOf, StorageError, storageErrorOf } from '../errors.ts';
+import { errorCodeOf, StorageError, toStorageError } from '../errors.ts';
 import { NODE_FILE } from './file-names.ts';
 import type { FileSystem } from './file-system.ts';
 import { checkFormatVersion } from './manifest.ts';
@@ -75,7 +75,7 @@ async function readIdentity(fileSystem: FileSystem, path: string): Promise<NodeI
   try {
     content = await readJsonFile(fileSystem, path);
   } catch (error) {
-    throw storageErrorOf(error, `reading ${path}`);
+    throw toStorageError(error, `reading ${path}`);
   }
   if (content === undefined) return undefined;
   const fields = asFields(content) ?? {};

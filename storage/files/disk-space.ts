@@ -86,7 +86,7 @@ export class DiskSpace {
     return freeBytes === undefined || freeBytes - bytes >= this.#reserveBytes;
   }
 
-  appended(bytes: number): void {
+  recordAppend(bytes: number): void {
     if (this.#reserveBytes === 0) return;
     this.#appendedBytes += bytes;
     this.#freeBytes -= bytes;

@@ -6,7 +6,7 @@ export const TOPICS_DIRECTORY = 'topics';
 /** Deleted topics are atomically moved here, by topic id, and removed in the background. */
 export const DELETED_DIRECTORY = 'deleted';
 /** Quarantine for topic directories with an unexpected topic id. Never read or deleted. */
-export const SET_ASIDE_DIRECTORY = 'set-aside';
+export const QUARANTINE_DIRECTORY = 'set-aside';
 export const TOPIC_FILE = 'topic.json';
 export const MANIFEST_FILE = 'manifest.json';
 export const CHECKPOINT_FILE = 'recovery-checkpoint.json';

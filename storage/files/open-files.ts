@@ -39,12 +39,12 @@ export class OpenFiles {
   ): Promise<Result> {
     const key = path + KEY_SUFFIXES[role];
     const entry = this.#getOrOpen(key, path, synchronous);
-    entry.users++;
+    entry.leaseCount++;
     try {
       return await use(await entry.file);
     } finally {
-      entry.users--;
-      if (entry.users === 0) {
+      entry.leaseCount--;
+      if (entry.leaseCount === 0) {
         if (entry.closing) this.#closeFile(entry);
         else if (this.#waiters.length > 0) this.#drop(key, entry);
       }
@@ -79,7 +79,7 @@ export class OpenFiles {
     if (
       cached !== undefined &&
       cached.synchronous !== (synchronous ?? cached.synchronous) &&
-      cached.users === 0
+      cached.leaseCount === 0
     ) {
       this.#drop(key, cached);
       return this.#getOrOpen(key, path, synchronous);
@@ -94,7 +94,7 @@ export class OpenFiles {
   }
 
   #add(key: string, file: Promise<OpenFile>, synchronous: boolean): Entry {
-    const entry: Entry = { file, synchronous, users: 0, closing: false };
+    const entry: Entry = { file, synchronous, leaseCount: 0, closing: false };
     this.#entries.set(key, entry);
     file.catch(() => {
       // Current users receive the error, and the next lease retries.
@@ -120,12 +120,12 @@ export class OpenFiles {
   #drop(key: string, entry: Entry): void {
     if (this.#entries.get(key) === entry) this.#entries.delete(key);
     entry.closing = true;
-    if (entry.users === 0) this.#closeFile(entry);
+    if (entry.leaseCount === 0) this.#closeFile(entry);
   }
 
   #dropIdle(): void {
     for (const [key, entry] of this.#entries) {
-      if (entry.users > 0) continue;
+      if (entry.leaseCount > 0) continue;
       this.#drop(key, entry);
       return;
     }
@@ -155,6 +155,6 @@ export class OpenFiles {
 interface Entry {
   readonly file: Promise<OpenFile>;
   readonly synchronous: boolean;
-  users: number;
+  leaseCount: number;
   closing: boolean;
 }

@@ -10,7 +10,7 @@ import { FORMAT_VERSION } from '../format/frame.ts';
 import { RENAMES_MAX } from '../limits.ts';
 import {
   DELETED_DIRECTORY,
-  SET_ASIDE_DIRECTORY,
+  QUARANTINE_DIRECTORY,
   TOPIC_FILE,
   TOPICS_DIRECTORY,
   topicOfDirectoryName,
@@ -204,7 +204,7 @@ export class TopicDirectories {
   }
 
   async #quarantine(topic: string, topicId: string, directory: string): Promise<void> {
-    const quarantine = join(this.#dataDirectory, SET_ASIDE_DIRECTORY);
+    const quarantine = join(this.#dataDirectory, QUARANTINE_DIRECTORY);
     await makeDirectory(this.#fileSystem, quarantine);
     const existingNames = new Set(await this.#fileSystem.readdir(quarantine));
     let name = topicId;

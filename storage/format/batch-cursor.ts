@@ -4,7 +4,7 @@
 import type { RecordRange } from '../base/log-types.ts';
 import { StorageError } from '../errors.ts';
 import { AbortedBatches } from './aborted-batches.ts';
-import { type ControlRecord, controlRecordOf } from './control-record.ts';
+import { type ControlRecord, decodeControlRecord } from './control-record.ts';
 import {
   ATTRIBUTE_ABORTS,
   ATTRIBUTE_CONTROL,
@@ -32,7 +32,7 @@ import {
   readInt64,
   viewOf,
 } from './frame.ts';
-import { Prefix } from './message-pack.ts';
+import { LengthPrefix } from './message-pack.ts';
 
 /** array(4), flags, int64, nil, array(0). */
 const METADATA_BYTES_MIN = 1 + 1 + 9 + 1 + 1;
@@ -84,7 +84,7 @@ export class BatchCursor {
   itemStart = -1;
   itemEnd = -1;
 
-  readonly #prefix = new Prefix();
+  readonly #prefix = new LengthPrefix();
   #view: DataView = NO_VIEW;
   #end = 0;
   #batchEnd = 0;
@@ -148,7 +148,7 @@ export class BatchCursor {
     this.batchIsControl = (attributes & ATTRIBUTE_CONTROL) !== 0;
     this.batchIsLogAppendTime = (attributes & ATTRIBUTE_LOG_APPEND_TIME) !== 0;
     this.batchAborts = (attributes & ATTRIBUTE_ABORTS) !== 0;
-    this.controlRecord = this.batchIsControl ? controlRecordOf(view, at, byteLength) : undefined;
+    this.controlRecord = this.batchIsControl ? decodeControlRecord(view, at, byteLength) : undefined;
     this.controlCoordinatorEpoch = this.controlRecord?.coordinatorEpoch ?? -1;
     this.#batchEnd = at + byteLength;
     this.#nextRecordAt = at + BATCH_FRAME_BYTES;

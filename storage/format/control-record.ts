@@ -17,7 +17,7 @@ export interface ControlRecord {
   readonly stableOffset: number;
 }
 
-export function controlValue(record: ControlRecord): Buffer {
+export function encodeControlRecord(record: ControlRecord): Buffer {
   const value = Buffer.alloc(CONTROL_VALUE_BYTES);
   const view = viewOf(value);
   view.setInt32(0, record.coordinatorEpoch);
@@ -27,7 +27,11 @@ export function controlValue(record: ControlRecord): Buffer {
 }
 
 /** Decodes the complete control batch at `at`. Returns undefined if it is not a transaction marker. */
-export function controlRecordOf(view: DataView, at: number, byteLength: number): ControlRecord | undefined {
+export function decodeControlRecord(
+  view: DataView,
+  at: number,
+  byteLength: number,
+): ControlRecord | undefined {
   // The length-prefixed value is the last field of the batch.
   const valueAt = at + byteLength - CONTROL_VALUE_BYTES;
   const isMarker =

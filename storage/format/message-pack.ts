@@ -57,7 +57,7 @@ function writeSizedPrefix(
 }
 
 /** A decoded prefix, reused to return two numbers without allocating. */
-export class Prefix {
+export class LengthPrefix {
   /** Bytes of a str or bin, elements of an array; −1 for nil. */
   length = 0;
   /** Position after the prefix. */

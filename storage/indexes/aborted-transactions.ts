@@ -23,13 +23,13 @@ import type { OffsetIndex } from './offset-index.ts';
 import type { IndexBuilder } from './rebuild.ts';
 
 /** Base offsets of the first and last transactional data batches in a range. */
-export interface Span {
+export interface OffsetSpan {
   readonly first: number;
   readonly last: number;
 }
 
 /** Returns undefined if the range has no transactional data, in which case no lookup is needed. */
-export function transactionalSpan({ bytes, start, end }: RecordRange): Span | undefined {
+export function transactionalSpan({ bytes, start, end }: RecordRange): OffsetSpan | undefined {
   const view = viewOf(bytes);
   let first = -1;
   let last = -1;
@@ -43,10 +43,10 @@ export function transactionalSpan({ bytes, start, end }: RecordRange): Span | un
 }
 
 class AbortedTransactionSearch {
-  readonly #span: Span;
+  readonly #span: OffsetSpan;
   readonly #matches: AbortedTransaction[] = [];
 
-  constructor(span: Span) {
+  constructor(span: OffsetSpan) {
     this.#span = span;
   }
 
@@ -60,7 +60,7 @@ class AbortedTransactionSearch {
     return stableOffset > this.#span.last;
   }
 
-  mayBeIn({ abortedCount, firstOffsetMin }: TransactionSummary): boolean {
+  mayMatch({ abortedCount, firstOffsetMin }: TransactionSummary): boolean {
     return abortedCount > 0 && firstOffsetMin <= this.#span.last;
   }
 
@@ -107,7 +107,7 @@ export class AbortedTransactions {
    * Returns the aborted transactions that overlap a span in `segment`, sorted by first offset, or undefined if there
    * are none. Returns 'not-in-memory' if the index database is needed.
    */
-  inMemory(segment: Segment, span: Span): readonly AbortedTransaction[] | undefined | 'not-in-memory' {
+  inMemory(segment: Segment, span: OffsetSpan): readonly AbortedTransaction[] | undefined | 'not-in-memory' {
     const search = new AbortedTransactionSearch(span);
     for (const current of this.#segmentsFrom(segment)) {
       const transactions = current.index?.transactions;
@@ -115,7 +115,7 @@ export class AbortedTransactions {
       if (current.index === undefined && current.times === undefined) return 'not-in-memory';
       const summary = transactions?.summary ?? current.times?.transactions;
       if (summary === undefined) continue;
-      if (transactions === undefined && search.mayBeIn(summary)) return 'not-in-memory';
+      if (transactions === undefined && search.mayMatch(summary)) return 'not-in-memory';
       if (search.hasEndedBy(summary.stableOffset)) break;
     }
     return search.result;
@@ -127,22 +127,22 @@ export class AbortedTransactions {
    */
   async find(
     segment: Segment,
-    span: Span,
+    span: OffsetSpan,
   ): Promise<readonly AbortedTransaction[] | undefined | 'segment-removed'> {
     const search = new AbortedTransactionSearch(span);
     for (const current of this.#segmentsFrom(segment)) {
       const inMemory = current.index?.transactions;
-      const summary = inMemory?.summary ?? (await this.#indexBuilder.timesOf(current))?.transactions;
-      if (segment.gone || current.gone) return 'segment-removed';
+      const summary = inMemory?.summary ?? (await this.#indexBuilder.loadOrScanTimes(current))?.transactions;
+      if (segment.isRemoved || current.isRemoved) return 'segment-removed';
       if (summary === undefined) continue;
       if (inMemory !== undefined) search.collectAll(inMemory.runs);
-      else if (search.mayBeIn(summary)) {
+      else if (search.mayMatch(summary)) {
         await this.#collectStored(current, summary.abortedCount, search);
-        if (segment.gone || current.gone) return 'segment-removed';
+        if (segment.isRemoved || current.isRemoved) return 'segment-removed';
       }
       if (search.hasEndedBy(summary.stableOffset)) break;
     }
-    return segment.gone ? 'segment-removed' : search.result;
+    return segment.isRemoved ? 'segment-removed' : search.result;
   }
 
   *#segmentsFrom(segment: Segment): Generator<Segment, void, undefined> {
@@ -178,9 +178,9 @@ export class AbortedTransactions {
     const length = runLength(runIndex, abortedCount);
     const run = await this.#index.abortedRun(segment, runIndex, length);
     if (run !== undefined) return run;
-    if (!segment.gone) await this.#indexBuilder.repair(segment, true);
+    if (!segment.isRemoved) await this.#indexBuilder.repair(segment, true);
     const rebuilt = await this.#index.abortedRun(segment, runIndex, length);
-    if (rebuilt !== undefined || segment.gone) return rebuilt;
+    if (rebuilt !== undefined || segment.isRemoved) return rebuilt;
     throw new StorageError('io', `${segment.path}: could not rebuild the aborted transaction index`);
   }
 }

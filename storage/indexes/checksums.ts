@@ -5,7 +5,7 @@ import type { Logger } from '../base/environment.ts';
 import { StorageError } from '../errors.ts';
 import { viewOf } from '../format/frame.ts';
 import { type IndexDatabase, type IndexRow, openLevelIndex } from './database.ts';
-import { indexKey, SPACES } from './offset-index.ts';
+import { indexKey, KEY_SPACES } from './offset-index.ts';
 
 const CHECKSUM_BYTES = 4;
 const EMPTY = Buffer.alloc(0);
@@ -65,7 +65,7 @@ function rowChecksum(key: Buffer, value: Buffer): number {
 
 /** Removes all rows of the segment that `key` belongs to. */
 async function dropSegmentRows(database: IndexDatabase, key: Buffer): Promise<void> {
-  for (const space of SPACES) {
+  for (const space of KEY_SPACES) {
     const low = indexKey(space, 0, 0, 0, 0);
     const high = indexKey(space, 0, 0, 0xffffffff, 0xffffffff);
     if (key.length !== low.length) return;

@@ -12,10 +12,10 @@ import {
   type SegmentTimes,
 } from '../segments/segment-index.ts';
 import {
-  ABORTED_BYTES,
+  ABORTED_ENTRY_BYTES,
   ABORTED_RUN_LENGTH,
   type AbortedRun,
-  abortedRunOf,
+  decodeAbortedRun,
   runLength,
   SegmentTransactions,
   type TransactionSummary,
@@ -28,7 +28,7 @@ export const SPACE_OFFSETS = 4;
 export const SPACE_TIMES = 5;
 export const SPACE_SUMMARIES = 6;
 export const SPACE_ABORTED = 7;
-export const SPACES = [SPACE_OFFSETS, SPACE_TIMES, SPACE_SUMMARIES, SPACE_ABORTED] as const;
+export const KEY_SPACES = [SPACE_OFFSETS, SPACE_TIMES, SPACE_SUMMARIES, SPACE_ABORTED] as const;
 const KEY_BYTES = 1 + 4 + 8 + 8;
 /** Older 32-byte summaries lack the last append time and are rebuilt. */
 const SUMMARY_BYTES = 8 + 8 + 8 + 8 + 8;
@@ -55,15 +55,15 @@ export class OffsetIndex {
 
   async floor(segment: Segment, offset: number): Promise<IndexEntry | undefined> {
     const cached = this.#cache.floor(segment, offset);
-    if (cached !== undefined) return cached.last((index) => cached.offsetAt(index) <= offset);
+    if (cached !== undefined) return cached.findLast((index) => cached.offsetAt(index) <= offset);
     const { version } = this.#cache;
     const row = await this.#database.floor(
       this.#key(SPACE_OFFSETS, segment, 0),
       this.#key(SPACE_OFFSETS, segment, offset),
     );
-    const run = row === undefined ? undefined : runOf(row);
-    if (run !== undefined && !segment.gone) this.#cache.put(segment, run, offset, version);
-    return run?.last((index) => run.offsetAt(index) <= offset);
+    const run = row === undefined ? undefined : decodeIndexRun(row);
+    if (run !== undefined && !segment.isRemoved) this.#cache.put(segment, run, offset, version);
+    return run?.findLast((index) => run.offsetAt(index) <= offset);
   }
 
   /** Returns the last entry whose preceding records are all older than `timestampMs`. */
@@ -75,10 +75,10 @@ export class OffsetIndex {
     if (row === undefined || row.value.length !== 8) return undefined;
     const key = this.#key(SPACE_OFFSETS, segment, readInt64(viewOf(row.value), 0));
     const value = await this.#database.get(key);
-    const run = value === undefined ? undefined : runOf({ key, value });
+    const run = value === undefined ? undefined : decodeIndexRun({ key, value });
     // The time row may be staler than the run it points to.
     if (run === undefined || run.maxTimestampBeforeAt(0) >= timestampMs) return undefined;
-    return run.last((index) => run.maxTimestampBeforeAt(index) < timestampMs);
+    return run.findLast((index) => run.maxTimestampBeforeAt(index) < timestampMs);
   }
 
   async last(segment: Segment): Promise<IndexEntry | undefined> {
@@ -87,12 +87,12 @@ export class OffsetIndex {
 
   /** Persists the in-memory entries below `offset`. */
   async store(segment: Segment, index: SegmentIndex, offset: number, withOpenRun: boolean): Promise<void> {
-    const runs = index.unstored(offset, withOpenRun);
-    const aborted = index.transactions?.unstored(offset) ?? [];
+    const runs = index.unpersistedRuns(offset, withOpenRun);
+    const aborted = index.transactions?.unpersistedRuns(offset) ?? [];
     if (runs.length + aborted.length === 0) return;
     const rows: IndexRow[] = aborted.map(({ runIndex, run, length }) => ({
       key: this.#key(SPACE_ABORTED, segment, runIndex),
-      value: Buffer.from(run.bytes.subarray(0, length * ABORTED_BYTES)),
+      value: Buffer.from(run.bytes.subarray(0, length * ABORTED_ENTRY_BYTES)),
     }));
     const newest = aborted.at(-1);
     if (newest !== undefined) {
@@ -102,13 +102,13 @@ export class OffsetIndex {
     }
     // Mark before awaiting, as for the offset runs below.
     const previousStoredCounts = aborted.map(({ run, length }) => {
-      const { stored } = run;
-      run.stored = length;
-      return stored;
+      const { persistedCount } = run;
+      run.persistedCount = length;
+      return persistedCount;
     });
     for (const run of runs) {
       // Mark before awaiting, so that an entry added meanwhile clears the flag again.
-      run.stored = true;
+      run.isPersisted = true;
       rows.push({
         key: this.#key(SPACE_OFFSETS, segment, run.firstOffset),
         value: Buffer.from(run.bytes.subarray(0, run.length * ENTRY_BYTES)),
@@ -122,11 +122,11 @@ export class OffsetIndex {
       await this.#database.put(rows);
       this.#cache.rowsAdded(segment);
     } catch (error) {
-      for (const run of runs) run.stored = false;
-      for (const [at, { run }] of aborted.entries()) run.stored = previousStoredCounts[at]!;
+      for (const run of runs) run.isPersisted = false;
+      for (const [at, { run }] of aborted.entries()) run.persistedCount = previousStoredCounts[at]!;
       throw error;
     }
-    index.shrink();
+    index.evictPersistedRuns();
   }
 
   /** Returns undefined if the closed segment is not fully indexed. */
@@ -134,7 +134,7 @@ export class OffsetIndex {
     return decodeTimes(await this.#database.get(this.#key(SPACE_SUMMARIES, segment, 0)), segment);
   }
 
-  async timesOfMany(segments: readonly Segment[]): Promise<readonly (SegmentTimes | undefined)[]> {
+  async readTimesInBulk(segments: readonly Segment[]): Promise<readonly (SegmentTimes | undefined)[]> {
     const times: (SegmentTimes | undefined)[] = [];
     for (let start = 0; start < segments.length; start += SUMMARIES_PER_READ) {
       const page = segments.slice(start, start + SUMMARIES_PER_READ);
@@ -171,7 +171,7 @@ export class OffsetIndex {
     const cached = abortedRuns.get(segment, runIndex);
     if (cached !== undefined) return cached;
     const row = await this.#database.get(this.#key(SPACE_ABORTED, segment, runIndex));
-    const run = abortedRunOf(row, length);
+    const run = decodeAbortedRun(row, length);
     if (run !== undefined) abortedRuns.put(segment, runIndex, run);
     return run;
   }
@@ -189,9 +189,9 @@ export class OffsetIndex {
     for (let runIndex = 0; runIndex * ABORTED_RUN_LENGTH < count; runIndex++) {
       const row = await this.#database.get(this.#key(SPACE_ABORTED, segment, runIndex));
       // Copy the row, because the run will be modified.
-      const run = abortedRunOf(row && Buffer.from(row), runLength(runIndex, count));
+      const run = decodeAbortedRun(row && Buffer.from(row), runLength(runIndex, count));
       if (run === undefined) return 'rows-missing';
-      run.stored = run.length;
+      run.persistedCount = run.length;
       run.truncate(run.countBelow(offset));
       if (run.length === 0) break;
       runs.push(run);
@@ -202,7 +202,7 @@ export class OffsetIndex {
 
   async dropSegment(segment: Segment): Promise<void> {
     this.#cache.drop(segment);
-    for (const space of SPACES) {
+    for (const space of KEY_SPACES) {
       await this.#database.clear(
         indexKey(space, this.#logId, segment.baseOffset, 0, 0),
         indexKey(space, this.#logId, segment.baseOffset, 0xffffffff, 0xffffffff),
@@ -215,7 +215,7 @@ export class OffsetIndex {
   async dropBelow(segments: readonly Segment[], baseOffset: number): Promise<void> {
     if (baseOffset === 0) return;
     for (const segment of segments) this.#cache.drop(segment);
-    for (const space of SPACES) {
+    for (const space of KEY_SPACES) {
       await this.#database.clear(
         indexKey(space, this.#logId, 0, 0, 0),
         indexKey(space, this.#logId, baseOffset - 1, 0xffffffff, 0xffffffff),
@@ -237,7 +237,7 @@ export class OffsetIndex {
 
 /** Removes the rows of an inclusive range of log ids. */
 export async function clearLogs(database: IndexDatabase, firstId: number, lastId: number): Promise<void> {
-  for (const space of SPACES) {
+  for (const space of KEY_SPACES) {
     await database.clear(
       indexKey(space, firstId, 0, 0, 0),
       indexKey(space, lastId, Number.MAX_SAFE_INTEGER, 0xffffffff, 0xffffffff),
@@ -289,7 +289,7 @@ function decodeTransactions(view: DataView): TransactionSummary {
 }
 
 /** Returns undefined for a malformed row. */
-export function runOf(row: IndexRow): IndexRun | undefined {
+export function decodeIndexRun(row: IndexRow): IndexRun | undefined {
   const entries = row.value.length / ENTRY_BYTES;
   if (!Number.isInteger(entries) || entries === 0) return undefined;
   return new IndexRun(readInt64(viewOf(row.key), 13), row.value, entries);

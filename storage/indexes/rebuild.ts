@@ -1,8 +1,8 @@
 // Completes or rebuilds the index of closed segments, resuming from the last valid entry if there is one.
 
-import { StorageError, storageErrorOf } from '../errors.ts';
+import { StorageError, toStorageError } from '../errors.ts';
 import type { OpenFile } from '../files/file-system.ts';
-import { controlRecordOf } from '../format/control-record.ts';
+import { decodeControlRecord } from '../format/control-record.ts';
 import {
   ATTRIBUTE_ABORTS,
   ATTRIBUTE_CONTROL,
@@ -38,12 +38,12 @@ export class IndexBuilder {
   }
 
   /** Returns a segment's times, indexing it if necessary. @throws StorageError corrupt, io */
-  async timesOf(segment: Segment): Promise<SegmentTimes | undefined> {
-    return (await this.knownTimes(segment)) ?? this.complete(segment);
+  async loadOrScanTimes(segment: Segment): Promise<SegmentTimes | undefined> {
+    return (await this.indexedTimes(segment)) ?? this.complete(segment);
   }
 
   /** Like `loadOrScanTimes`, but returns undefined instead of scanning the segment. */
-  async knownTimes(segment: Segment): Promise<SegmentTimes | undefined> {
+  async indexedTimes(segment: Segment): Promise<SegmentTimes | undefined> {
     if (segment.index !== undefined) return segment.index.times;
     segment.times ??= await this.#index.times(segment);
     return segment.times;
@@ -55,7 +55,7 @@ export class IndexBuilder {
       (segment) => segment.index === undefined && segment.times === undefined,
     );
     if (segmentsWithoutTimes.length === 0) return;
-    const times = await this.#index.timesOfMany(segmentsWithoutTimes);
+    const times = await this.#index.readTimesInBulk(segmentsWithoutTimes);
     for (const [index, segment] of segmentsWithoutTimes.entries()) segment.times ??= times[index];
   }
 
@@ -63,7 +63,7 @@ export class IndexBuilder {
   async changeTimes(segment: Segment, times: SegmentTimes): Promise<void> {
     segment.times = times;
     await this.#inFlight?.get(segment)?.catch(() => {});
-    if (!segment.gone) await this.#index.storeTimes(segment, times);
+    if (!segment.isRemoved) await this.#index.storeTimes(segment, times);
   }
 
   /** Persists and releases the in-memory index of a segment that has just closed. */
@@ -101,7 +101,7 @@ export class IndexBuilder {
       indexing = this.#store.scans
         .run(() => this.#completeFile(segment))
         .catch((error: unknown) => {
-          throw storageErrorOf(error, `indexing ${segment.path}`);
+          throw toStorageError(error, `indexing ${segment.path}`);
         })
         .finally(() => this.#untrack(segment));
       this.#track(segment, indexing);
@@ -111,7 +111,7 @@ export class IndexBuilder {
 
   /** Called when a reader finds a wrong or missing entry. */
   async repair(segment: Segment, isEntryWrong: boolean): Promise<void> {
-    if (segment.index !== undefined || segment.gone) return;
+    if (segment.index !== undefined || segment.isRemoved) return;
     if (isEntryWrong) this.#store.log.warn('log.index-wrong', { segment: segment.path });
     await (isEntryWrong ? this.rebuild(segment) : this.complete(segment));
   }
@@ -155,7 +155,7 @@ export class IndexBuilder {
       try {
         return await this.#store.files.with(path, (file) => this.#complete(segment, file));
       } catch (error) {
-        if (segment.gone) return undefined;
+        if (segment.isRemoved) return undefined;
         // Retry if compaction renamed the file.
         if (segment.path === path) throw error;
       }
@@ -185,7 +185,7 @@ export class IndexBuilder {
       index,
       false,
     );
-    if (segment.gone) return undefined;
+    if (segment.isRemoved) return undefined;
     await this.#index.store(segment, index, segment.endOffset, true);
     // After an interrupted compaction, the next file may supersede every batch of this one.
     const times = index.times ?? { ...NO_TIMES, appendedAtMs: mtimeMs };
@@ -207,7 +207,7 @@ export class IndexBuilder {
       const step = scan.step();
       if (step === 'more') {
         await scan.load(file);
-        if (segment.gone) return;
+        if (segment.isRemoved) return;
         if (scan.position - persistedPosition < PERSIST_INTERVAL_BYTES) continue;
         persistedPosition = scan.position;
         await this.#index.store(segment, index, segment.endOffset, false);
@@ -229,7 +229,7 @@ export class IndexBuilder {
       index.addBatch(baseOffset, scan.position, firstTimestampMs, batchMaxTimestampAt(view, at));
       const attributes = view.getUint16(at + BATCH_ATTRIBUTES_AT);
       if ((attributes & ATTRIBUTE_CONTROL) === 0) continue;
-      const control = controlRecordOf(view, at, byteLength);
+      const control = decodeControlRecord(view, at, byteLength);
       if (control === undefined) continue;
       const producerId = readInt64(view, at + BATCH_PRODUCER_ID_AT);
       index.addMarker(baseOffset, producerId, (attributes & ATTRIBUTE_ABORTS) !== 0, control);

@@ -1,6 +1,6 @@
 // Decodes the frames of a segment file for `polylog log dump`. 64-bit integers are bigints, so they stay exact.
 import { join } from 'node:path';
-import { storageErrorOf } from '../errors.ts';
+import { toStorageError } from '../errors.ts';
 import { parseSegmentFileName } from '../files/file-names.ts';
 import type { FileSystem } from '../files/file-system.ts';
 import {
@@ -85,7 +85,7 @@ interface DumpRange {
 }
 
 /** Lists a partition's segment files by base offset. @throws StorageError io */
-export async function segmentFilesIn(
+export async function listSegmentFiles(
   fileSystem: FileSystem,
   directory: string,
 ): Promise<readonly { readonly path: string; readonly baseOffset: number }[]> {
@@ -96,7 +96,7 @@ export async function segmentFilesIn(
     });
     return files.sort((a, b) => a.baseOffset - b.baseOffset || a.leaderEpoch - b.leaderEpoch);
   } catch (error) {
-    throw storageErrorOf(error, `reading ${directory}`);
+    throw toStorageError(error, `reading ${directory}`);
   }
 }
 
@@ -124,7 +124,7 @@ export async function* dumpFrames(
       yield* decodeRecords(part, record, fromOffset, toOffset);
     }
   } catch (error) {
-    throw storageErrorOf(error, `reading ${path}`);
+    throw toStorageError(error, `reading ${path}`);
   }
 }
 
@@ -144,7 +144,7 @@ function* decodeRecords(
   const { view } = batch;
   const end = batch.at + batch.byteLength;
   for (let at = batch.at + BATCH_FRAME_BYTES; at < end; at += record.byteLength) {
-    const problem = record.problem(view, at, end);
+    const problem = record.tryRead(view, at, end);
     if (problem !== undefined) {
       yield invalidRange(batch, at, record.byteLength === 0 ? end - at : record.byteLength, problem);
       if (record.byteLength === 0) return;

@@ -11,7 +11,7 @@ import {
   RECORD_FLAG_NULL_VALUE,
   RECORD_METADATA_ARRAY,
 } from '../format/frame.ts';
-import { Prefix } from '../format/message-pack.ts';
+import { LengthPrefix } from '../format/message-pack.ts';
 
 /** array(4), flags, int64, nil, array(0). */
 const RECORD_METADATA_BYTES_MIN = 1 + 1 + 9 + 1 + 1;
@@ -38,7 +38,7 @@ export class RecordFrame {
   valueEnd = -1;
   headerCount = 0;
   attributeCount = 0;
-  readonly #prefix = new Prefix();
+  readonly #prefix = new LengthPrefix();
   #view: DataView = new DataView(new ArrayBuffer(0));
   #headersAt = 0;
   #headersEnd = 0;
@@ -69,7 +69,7 @@ export class RecordFrame {
   }
 
   /** Like `read`, but returns the error message instead of throwing. */
-  problem(view: DataView, at: number, end: number): string | undefined {
+  tryRead(view: DataView, at: number, end: number): string | undefined {
     try {
       this.read(view, at, end);
       return undefined;

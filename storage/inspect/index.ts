@@ -5,7 +5,7 @@ export {
   type DumpedPair,
   type DumpedRecord,
   dumpFrames,
-  segmentFilesIn,
+  listSegmentFiles,
 } from './dump.ts';
 export { emptyInspectionTotals, type Finding, Findings, type InspectionTotals } from './findings.ts';
 export {

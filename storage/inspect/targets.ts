@@ -1,6 +1,6 @@
 // Classifies a path as a data, topic or partition directory or a file. Read-only.
 import { basename, dirname, join, relative, resolve } from 'node:path';
-import { errorCodeOf, StorageError, storageErrorOf } from '../errors.ts';
+import { errorCodeOf, StorageError, toStorageError } from '../errors.ts';
 import {
   INDEX_DIRECTORY,
   MANIFEST_FILE,
@@ -66,7 +66,7 @@ export async function findInspectionTarget(
     return selection === undefined ? target : await select(fileSystem, target, selection);
   } catch (error) {
     if (errorCodeOf(error) === 'ENOENT') throw new StorageError('data-directory', `${path} does not exist`);
-    throw storageErrorOf(error, `inspecting ${path}`);
+    throw toStorageError(error, `inspecting ${path}`);
   }
 }
 

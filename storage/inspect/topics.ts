@@ -1,5 +1,5 @@
 import { join } from 'node:path';
-import { errorCodeOf, storageErrorOf } from '../errors.ts';
+import { errorCodeOf, toStorageError } from '../errors.ts';
 import { TOPIC_FILE, TOPICS_DIRECTORY, topicOfDirectoryName } from '../files/file-names.ts';
 import type { FileSystem } from '../files/file-system.ts';
 import { asFields, readJsonFile } from '../files/metadata-file.ts';
@@ -37,6 +37,6 @@ export async function findTopicsOnDisk(
     return topics;
   } catch (error) {
     if (errorCodeOf(error) === 'ENOENT') return [];
-    throw storageErrorOf(error, `reading ${directory}`);
+    throw toStorageError(error, `reading ${directory}`);
   }
 }

@@ -4,7 +4,7 @@
 // point therefore leaves a log that opens.
 import { basename, join } from 'node:path';
 import { readCompactionCheckpoint } from '../compaction/checkpoint.ts';
-import { StorageError, storageErrorOf } from '../errors.ts';
+import { StorageError, toStorageError } from '../errors.ts';
 import {
   CHECKPOINT_FILE,
   COMPACTION_CHECKPOINT_FILE,
@@ -81,7 +81,7 @@ export async function planTruncation(
       kept: segments.slice(0, point.position < segment.byteSize ? segmentIndex : segmentIndex + 1),
     };
   } catch (error) {
-    throw storageErrorOf(error, `reading ${directory}`);
+    throw toStorageError(error, `reading ${directory}`);
   }
 }
 
@@ -104,7 +104,7 @@ export async function truncateLog(
     if (shortened !== undefined) await truncateSegment(fileSystem, directory, shortened);
     await writeLeaderEpochs(fileSystem, directory, epochStarts(remainingSegments(plan)));
   } catch (error) {
-    throw storageErrorOf(error, `truncating ${directory}`);
+    throw toStorageError(error, `truncating ${directory}`);
   }
 }
 

@@ -1,17 +1,24 @@
 // Compares a log's index with its segments. Missing entries are rebuilt on demand, so only incorrect ones are errors.
 import { join } from 'node:path';
 import { assert } from '../base/assert.ts';
-import { errorCodeOf, storageErrorOf } from '../errors.ts';
+import { errorCodeOf, toStorageError } from '../errors.ts';
 import { INDEX_DIRECTORY } from '../files/file-names.ts';
 import type { FileSystem } from '../files/file-system.ts';
 import { readInt64, viewOf } from '../format/frame.ts';
 import { withChecksums } from '../indexes/checksums.ts';
 import { type IndexDatabase, type IndexRow, openExistingLevelIndex } from '../indexes/database.ts';
-import { indexKey, OffsetIndex, runOf, SPACE_OFFSETS, SPACE_TIMES, SPACES } from '../indexes/offset-index.ts';
+import {
+  decodeIndexRun,
+  indexKey,
+  KEY_SPACES,
+  OffsetIndex,
+  SPACE_OFFSETS,
+  SPACE_TIMES,
+} from '../indexes/offset-index.ts';
 import { Segment } from '../segments/segment.ts';
 import type { IndexRun } from '../segments/segment-index.ts';
 import {
-  ABORTED_BYTES,
+  ABORTED_ENTRY_BYTES,
   SegmentTransactions,
   type TransactionSummary,
 } from '../segments/segment-transactions.ts';
@@ -48,7 +55,7 @@ export class SegmentIndexCheck {
   /** Loads the segment's rows, a few megabytes at most. */
   async load(): Promise<void> {
     for await (const row of this.#readRows(SPACE_OFFSETS)) {
-      const run = runOf(row);
+      const run = decodeIndexRun(row);
       if (run === undefined) this.#report(readInt64(viewOf(row.key), 13), 'malformed row');
       else this.#runs.push(run);
     }
@@ -164,7 +171,7 @@ export class SegmentIndexCheck {
     const { database, logId } = this.#index;
     const index = new OffsetIndex(database, logId);
     for (const [runIndex, run] of runs.entries()) {
-      const length = run.length * ABORTED_BYTES;
+      const length = run.length * ABORTED_ENTRY_BYTES;
       const row = await index.abortedRun(segment, runIndex, run.length);
       const offset = run.lastOffsetAt(0);
       if (row === undefined) this.#report(offset, 'a row of aborted transactions is missing');
@@ -196,7 +203,7 @@ export async function checkOrphanedRows(
   segmentBases: ReadonlySet<number>,
   findings: Findings,
 ): Promise<void> {
-  for (const space of SPACES) {
+  for (const space of KEY_SPACES) {
     const low = indexKey(space, logId, 0, 0, 0);
     let high = indexKey(space, logId, Number.MAX_SAFE_INTEGER, UINT32_MAX, UINT32_MAX);
     for (
@@ -257,7 +264,7 @@ export async function openInspectedIndex(
     if ((await fileSystem.readdir(directory)).length === 0) return undefined;
   } catch (error) {
     if (errorCodeOf(error) === 'ENOENT') return undefined;
-    throw storageErrorOf(error, `reading ${directory}`);
+    throw toStorageError(error, `reading ${directory}`);
   }
   // A row with a bad checksum reads as empty, and the checks report it as malformed.
   return withChecksums(await openExistingLevelIndex(directory), () => {});

@@ -1,7 +1,7 @@
 // Checks the checksums, frames, batch headers and offset order of one segment. The caller evaluates offset gaps.
 
 import type { FileSystem } from '../files/file-system.ts';
-import { type ControlRecord, controlRecordOf } from '../format/control-record.ts';
+import { type ControlRecord, decodeControlRecord } from '../format/control-record.ts';
 import {
   ATTRIBUTE_ABORTS,
   ATTRIBUTE_CONTROL,
@@ -75,7 +75,7 @@ export interface SegmentFindings {
   readonly firstTimestampMs: number | undefined;
   readonly maxTimestampMs: number | undefined;
   readonly isCorrupt: boolean;
-  readonly holes: readonly OffsetGap[];
+  readonly gaps: readonly OffsetGap[];
   /** Whether a batch spans more offsets than it has records. */
   readonly hasCompactedBatches: boolean;
 }
@@ -138,7 +138,7 @@ class SegmentCheck {
       firstTimestampMs: this.#firstTimestampMs,
       maxTimestampMs: this.#maxTimestampMs,
       isCorrupt: this.#isCorrupt,
-      holes: this.#gaps,
+      gaps: this.#gaps,
       hasCompactedBatches: this.#hasCompactedBatches,
     };
   }
@@ -175,7 +175,7 @@ class SegmentCheck {
     this.#checkBaseOffset(baseOffset, location);
     const attributes = view.getUint16(at + BATCH_ATTRIBUTES_AT);
     const isControl = (attributes & ATTRIBUTE_CONTROL) !== 0;
-    const control = isControl ? controlRecordOf(view, at, byteLength) : undefined;
+    const control = isControl ? decodeControlRecord(view, at, byteLength) : undefined;
     this.#checkFrame(view, at, control, location);
     this.#checkRecords(batch, location);
     this.#context.onBatch({
@@ -292,7 +292,7 @@ class SegmentCheck {
     let firstTimestampMs = -1;
     let maxTimestampMs = -1;
     for (let at = batch.at + BATCH_FRAME_BYTES; at < end; at += record.byteLength) {
-      const problem = record.problem(view, at, end);
+      const problem = record.tryRead(view, at, end);
       const offset = end - at >= 8 ? readInt64(view, at) : expectedOffset;
       const location = { path: this.#segment.path, position: position + at - batch.at, offset };
       if (problem !== undefined) this.#findings.error('frame', location, problem);

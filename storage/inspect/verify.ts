@@ -1,6 +1,6 @@
 // Verifies one partition's segments, metadata files and index. Read-only.
 import { basename, join } from 'node:path';
-import { storageErrorOf } from '../errors.ts';
+import { toStorageError } from '../errors.ts';
 import { isCleanedFileName, parseSegmentFileName } from '../files/file-names.ts';
 import type { FileSystem } from '../files/file-system.ts';
 import type { Findings, InspectionTotals } from './findings.ts';
@@ -46,7 +46,7 @@ export async function verifyLog(
   try {
     await new LogCheck(options, findings, totals).run();
   } catch (error) {
-    const { message } = storageErrorOf(error, 'reading');
+    const { message } = toStorageError(error, 'reading');
     findings.error('io', { path: options.directory }, message);
   }
 }
@@ -198,7 +198,7 @@ class LogCheck {
    */
   #checkGaps(
     { path }: CheckedSegment,
-    { holes: gaps, hasCompactedBatches, endOffset, endPosition, isCorrupt }: SegmentFindings,
+    { gaps, hasCompactedBatches, endOffset, endPosition, isCorrupt }: SegmentFindings,
     next: CheckedSegment | undefined,
   ): void {
     for (const { position, fromOffset, toOffset } of gaps) {

@@ -12,7 +12,7 @@ import { constants, existsSync } from 'node:fs';
 import { open, readdir, rm, stat } from 'node:fs/promises';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
-import { errorCodeOf, StorageError, storageErrorOf } from '../errors.ts';
+import { errorCodeOf, StorageError, toStorageError } from '../errors.ts';
 import { nodeFileSystem } from '../files/file-system.ts';
 import { lockedError } from './errors.ts';
 import { LevelHandle } from './handle.ts';
@@ -59,7 +59,7 @@ export async function lockDirectory(directory: string, holder: 'hub' | 'tool'): 
     return { close };
   } catch (error) {
     await close();
-    throw storageErrorOf(error, `locking ${directory}`);
+    throw toStorageError(error, `locking ${directory}`);
   }
 }
 

@@ -5,7 +5,7 @@ const CORRUPT_FILE =
   /: (?:no such file or directory|invalid argument|(?:is|not) a directory|file exists|directory not empty)$/i;
 
 /** Maps a LevelDB error to a StorageError with the code `locked`, `disk-full`, `corrupt` or `io`. */
-export function levelErrorOf(error: unknown, directory: string): StorageError {
+export function fromLevelError(error: unknown, directory: string): StorageError {
   if (error instanceof StorageError) return error;
   // A failed open wraps the actual error.
   const cause = error instanceof Error && error.cause !== undefined ? error.cause : error;

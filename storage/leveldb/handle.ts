@@ -7,7 +7,7 @@ import { ClassicLevel, type DatabaseOptions } from 'classic-level';
 import { StorageError } from '../errors.ts';
 import { type FileSystem, nodeFileSystem } from '../files/file-system.ts';
 import { removeIfExists, writeWholeFile } from '../files/metadata-file.ts';
-import { levelErrorOf } from './errors.ts';
+import { fromLevelError } from './errors.ts';
 
 /** Free space a reopen needs besides the rewritten logs and manifest. */
 const REOPEN_MARGIN_BYTES = 64 * 1024;
@@ -85,7 +85,7 @@ export class LevelHandle<K, V> {
     try {
       return await operation(this.#level);
     } catch (error) {
-      throw levelErrorOf(error, this.#level.location);
+      throw fromLevelError(error, this.#level.location);
     }
   }
 

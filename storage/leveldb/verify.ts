@@ -9,7 +9,7 @@ import { errorCodeOf } from '../errors.ts';
 import type { FileSystem } from '../files/file-system.ts';
 import { readWholeFile } from '../files/metadata-file.ts';
 import { viewOf } from '../format/frame.ts';
-import { corruptError, levelErrorOf } from './errors.ts';
+import { corruptError, fromLevelError } from './errors.ts';
 
 const FILE_BYTES_MAX = 1024 ** 3;
 const SECTOR_BYTES = 512;
@@ -40,7 +40,7 @@ export async function levelDatabaseExists(fileSystem: FileSystem, directory: str
     return (await fileSystem.readdir(directory)).some((name) => /^(?:CURRENT|\d+\.(?:ldb|log))$/.test(name));
   } catch (error) {
     if (errorCodeOf(error) === 'ENOENT') return false;
-    throw levelErrorOf(error, directory);
+    throw fromLevelError(error, directory);
   }
 }
 
@@ -57,7 +57,7 @@ export async function verifyLevelFiles(fileSystem: FileSystem, directory: string
       return await parse(bytes);
     } catch (error) {
       if (error instanceof FormatError) throw corruptError(directory, `${name}: ${error.message}`);
-      throw levelErrorOf(error, directory);
+      throw fromLevelError(error, directory);
     }
   }
 

@@ -5,7 +5,7 @@ import { assert } from '../base/assert.ts';
 import type { BatchOptions } from '../base/log-types.ts';
 import type { Chunk, DirtyRange } from '../cache/tail-cache.ts';
 import { NO_OPTIONS } from '../format/batch-frame.ts';
-import { controlValue } from '../format/control-record.ts';
+import { encodeControlRecord } from '../format/control-record.ts';
 import { ATTRIBUTE_ABORTS, ATTRIBUTE_CONTROL } from '../format/frame.ts';
 import {
   BATCH_BYTES_MAX,
@@ -100,7 +100,7 @@ export class LogAppender {
 
   /** Whether the segment can receive no further appends or writes. */
   isClosed(segment: Segment): boolean {
-    return segment !== this.#activeSegment && !this.#flusher.holds(segment);
+    return segment !== this.#activeSegment && !this.#flusher.isWritingTo(segment);
   }
 
   hasIdlePreallocation(monotonicMs: number): boolean {
@@ -113,7 +113,7 @@ export class LogAppender {
   }
 
   /** Whether the active segment is due to roll by age. */
-  isAged(monotonicMs: number): boolean {
+  isRollDueByAge(monotonicMs: number): boolean {
     const startMs = this.#activeSegment?.firstAppendMonotonicMs;
     return startMs !== undefined && monotonicMs - startMs >= rollAfterMs(this.config);
   }
@@ -147,7 +147,7 @@ export class LogAppender {
       return append;
     }
     const flusher = this.#flusher;
-    const group = flusher.covering(duplicate.baseOffset + duplicate.recordCount);
+    const group = flusher.findGroup(duplicate.baseOffset + duplicate.recordCount);
     return new DuplicateAppend(duplicate, group, () => flusher.flush());
   }
 
@@ -157,9 +157,9 @@ export class LogAppender {
     const { producerId, producerEpoch, aborts, coordinatorEpoch } = end;
     const producers = this.#ensuredProducers;
     const firstOffset = producers.validateMarker(end);
-    const stableOffset = producers.firstOpenExcept(producerId) ?? this.#logEndOffset + 1;
+    const stableOffset = producers.firstOpenOffsetExcept(producerId) ?? this.#logEndOffset + 1;
     const record = { coordinatorEpoch, firstOffset, stableOffset };
-    const value = controlValue(record);
+    const value = encodeControlRecord(record);
     const options = { producerId, producerEpoch, transactional: true };
     const attributes = ATTRIBUTE_CONTROL | (aborts ? ATTRIBUTE_ABORTS : 0);
     const nowMs = this.#store.clock.now();
@@ -195,7 +195,7 @@ export class LogAppender {
         'fill writes options.recordCount records',
       );
     } catch (error) {
-      writer.chunk.open = false;
+      writer.chunk.hasOpenBatch = false;
       throw error;
     } finally {
       writer.unstage();
@@ -222,7 +222,7 @@ export class LogAppender {
     };
     const segment = this.#activeSegment!;
     if (batch.isTransactional) segment.hasTransactions = true;
-    this.#producers!.appended(batch, segment.index!.appendedAtMs);
+    this.#producers!.onAppended(batch, segment.index!.appendedAtMs);
   }
 
   /** Adds exactly one record to the open shared batch, at the log end offset. */
@@ -236,7 +236,7 @@ export class LogAppender {
       assert(writer.recordCount === recordCount + 1 && !writer.inRecord, 'join is given exactly one record');
     } catch (error) {
       writer.rewind(recordCount, byteLength, maxTimestampMs);
-      if (recordCount === 0) writer.chunk.open = false;
+      if (recordCount === 0) writer.chunk.hasOpenBatch = false;
       throw error;
     } finally {
       writer.unstage();
@@ -261,11 +261,11 @@ export class LogAppender {
     this.#addFinishedBatch(writer);
   }
 
-  flushed(ranges: readonly DirtyRange[]): void {
+  onFlushed(ranges: readonly DirtyRange[]): void {
     let bytes = 0;
     for (const { chunk, end } of ranges) {
-      bytes += end - chunk.flushed;
-      chunk.flushed = end;
+      bytes += end - chunk.flushedBytes;
+      chunk.flushedBytes = end;
       chunk.segment!.flushedBytes = chunk.filePosition + end; // set with the chunk's first finished batch
     }
     this.#unflushedBytes -= bytes;
@@ -273,20 +273,20 @@ export class LogAppender {
   }
 
   /** Stops counting this log's unflushed bytes, which will never be flushed. */
-  failed(): void {
+  discardUnflushed(): void {
     this.#store.counters.unflushedBytes -= this.#unflushedBytes;
     this.#unflushedBytes = 0;
   }
 
   /** Drops the writer's reference to an evicted chunk. */
-  chunkEvicted(chunk: Chunk): void {
+  onChunkEvicted(chunk: Chunk): void {
     if (this.#writer?.chunk === chunk) this.#writer = undefined;
   }
 
   #beginBatch(minBytes: number, options: BatchOptions, controlAttributes: number): BatchWriter {
     const { tail, leaderEpoch } = this.#log;
     const chunk = tail.withCapacity(Math.max(minBytes, BATCH_INITIAL_BYTES));
-    chunk.open = true;
+    chunk.hasOpenBatch = true;
     this.#writer ??= this.#newWriter(chunk);
     this.#writer.begin(chunk, this.#logEndOffset, leaderEpoch, options, controlAttributes);
     return this.#writer;
@@ -295,9 +295,9 @@ export class LogAppender {
   #newWriter(chunk: Chunk): BatchWriter {
     const writer: BatchWriter = new BatchWriter(chunk, (minBytes) => {
       const previous = writer.chunk;
-      const next = this.#log.tail.next(minBytes);
+      const next = this.#log.tail.addChunk(minBytes);
       // Unpin only after allocating, which may evict: the open batch has yet to be copied out.
-      previous.open = false;
+      previous.hasOpenBatch = false;
       return next;
     });
     return writer;
@@ -308,7 +308,7 @@ export class LogAppender {
     const { byteLength, baseOffset, recordCount } = writer;
     const { clock } = this.#store;
     const group = this.#flusher.join();
-    if (group.batches === 0) {
+    if (group.batchCount === 0) {
       // Read the clocks once per group. Its batches arrive within one tick or one flush.
       this.#nowMs = clock.now();
       this.#monotonicMs = clock.monotonic();
@@ -321,9 +321,9 @@ export class LogAppender {
     segment.firstAppendMonotonicMs ??= monotonicMs;
     segment.appendedAtMonotonicMs = monotonicMs;
     // A chunk mirrors one file.
-    if (writer.chunk.filled > 0 && writer.chunk.segment !== segment) writer.moveToNextChunk();
+    if (writer.chunk.filledBytes > 0 && writer.chunk.segment !== segment) writer.moveToNextChunk();
     const { chunk } = writer;
-    if (chunk.filled === 0) {
+    if (chunk.filledBytes === 0) {
       chunk.segment = segment;
       chunk.filePosition = segment.byteSize;
       chunk.firstOffset = baseOffset;
@@ -333,19 +333,19 @@ export class LogAppender {
     index.appendedAtMs = this.#nowMs;
     segment.byteSize += byteLength;
     segment.endOffset = baseOffset + recordCount;
-    chunk.filled += byteLength;
+    chunk.filledBytes += byteLength;
     chunk.endOffset = segment.endOffset;
-    chunk.open = false;
+    chunk.hasOpenBatch = false;
     this.#logEndOffset = segment.endOffset;
     if (writer.isMarked) this.#markedEndOffset = segment.endOffset;
     this.#unflushedBytes += byteLength;
     const { counters } = this.#store;
     counters.unflushedBytes += byteLength;
     counters.appendedBytes += byteLength;
-    this.#store.disk.appended(byteLength);
+    this.#store.disk.recordAppend(byteLength);
     counters.appendedRecords += recordCount;
-    group.batches++;
-    group.records += recordCount;
+    group.batchCount++;
+    group.recordCount += recordCount;
     group.byteLength += byteLength;
     group.endOffset = segment.endOffset;
     return group;
@@ -356,7 +356,7 @@ export class LogAppender {
     return (
       segment.byteSize + byteLength > segmentBytes ||
       segment.index!.byteLength >= indexBytesMax ||
-      this.isAged(monotonicMs)
+      this.isRollDueByAge(monotonicMs)
     );
   }
 

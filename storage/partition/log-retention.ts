@@ -1,15 +1,15 @@
 // Advances the log start offset for retention and DeleteRecords, and deletes the closed segments below it. The order
 // is: memory, then the manifest (durably), then the files, oldest first. After a crash, recovery uses the manifest to
 // delete the remaining files, and to find the end offset of a log without segments.
-import { errorCodeOf, StorageError, storageErrorOf } from '../errors.ts';
+import { errorCodeOf, StorageError, toStorageError } from '../errors.ts';
 import type { LogConfig } from '../log-config.ts';
 import {
   type AgedSegment,
   type ClockReading,
+  excessSegmentCount,
   isAppendedInFuture,
   isExpired,
   readClocks,
-  surplusCount,
 } from '../segments/retention.ts';
 import type { Segment } from '../segments/segment.ts';
 import type { SegmentTimes } from '../segments/segment-index.ts';
@@ -82,7 +82,7 @@ export class LogRetention {
   /** Rolls by age and applies retention. */
   async maintain(): Promise<void> {
     const now = readClocks(this.#store.clock);
-    if (!this.#log.state.isTrimmable) return;
+    if (!this.#log.state.canAdvanceStart) return;
     if (this.#isRollDue(now)) await this.#appender.sealActive();
     else await this.#appender.trimIdlePreallocation(now.monotonicMs);
     if (this.#appender.config.deletes) this.#advanceStartOffset(await this.#startAfterRetention(now));
@@ -110,14 +110,14 @@ export class LogRetention {
 
   /** Persists the log start offset, then deletes the segments below it. */
   async #persistStart(): Promise<void> {
-    if (!this.#log.state.isTrimmable) return;
+    if (!this.#log.state.canAdvanceStart) return;
     // Capture the offset, since a later advance would not be durable yet.
     const startOffset = this.#startOffset;
     try {
       await this.#writeStart(startOffset);
       await this.#removeBelow(startOffset, false);
     } catch (error) {
-      throw storageErrorOf(error, `advancing the log start offset of ${this.#log.name}`);
+      throw toStorageError(error, `advancing the log start offset of ${this.#log.name}`);
     }
   }
 
@@ -125,7 +125,7 @@ export class LogRetention {
     try {
       await this.#metadata.persistStart();
     } catch (error) {
-      if (storageErrorOf(error, 'writing the manifest').code !== 'disk-full') throw error;
+      if (toStorageError(error, 'writing the manifest').code !== 'disk-full') throw error;
       // No space for the manifest. Deleting segments durably, oldest first, also records the new start.
       await this.#removeBelow(startOffset, true);
       await this.#metadata.persistStart();
@@ -175,7 +175,7 @@ export class LogRetention {
 
   /** An idle segment also rolls once it is past retention, because only closed segments can be deleted. */
   #isRollDue({ monotonicMs }: ClockReading): boolean {
-    if (this.#appender.isAged(monotonicMs)) return true;
+    if (this.#appender.isRollDueByAge(monotonicMs)) return true;
     const { active, config } = this.#appender;
     const appendedAtMs = active?.appendedAtMonotonicMs;
     return config.deletes && appendedAtMs !== undefined && monotonicMs - appendedAtMs > config.retentionMs;
@@ -187,7 +187,7 @@ export class LogRetention {
     const { config } = this.#appender;
     if (!config.deletes) return false;
     if (Number.isFinite(config.retentionBytes)) {
-      if (surplusCount([oldest.byteSize], segments.byteSize, config) > 0) return true;
+      if (excessSegmentCount([oldest.byteSize], segments.byteSize, config) > 0) return true;
     }
     if (!Number.isFinite(config.retentionMs)) return false;
     const times = oldest.index?.times ?? oldest.times;
@@ -207,13 +207,13 @@ export class LogRetention {
     let start = this.#startOffset;
     if (Number.isFinite(config.retentionBytes)) {
       const sizes = closedSegments.map(({ byteSize }) => byteSize);
-      const last = closedSegments[surplusCount(sizes, segments.byteSize, config) - 1];
+      const last = closedSegments[excessSegmentCount(sizes, segments.byteSize, config) - 1];
       if (last !== undefined) start = Math.max(start, last.endOffset);
     }
     if (!Number.isFinite(config.retentionMs)) return start;
     for (const segment of closedSegments) {
       if (segment.endOffset <= start) continue;
-      if (segment.gone || !(await this.#isExpired(segment, now, config))) break;
+      if (segment.isRemoved || !(await this.#isExpired(segment, now, config))) break;
       start = segment.endOffset;
     }
     return start;
@@ -222,7 +222,7 @@ export class LogRetention {
   async #isExpired(segment: Segment, now: ClockReading, config: LogConfig): Promise<boolean> {
     const { indexBuilder, background } = this.#log;
     const times =
-      (await indexBuilder.knownTimes(segment)) ?? (await this.#unindexedTimes(segment, now, config));
+      (await indexBuilder.indexedTimes(segment)) ?? (await this.#unindexedTimes(segment, now, config));
     const agedSegment = toAgedSegment(segment, times);
     if (isExpired(agedSegment, now, config)) return true;
     if (isAppendedInFuture(agedSegment, now)) {
@@ -242,7 +242,7 @@ export class LogRetention {
     };
     if (isExpired(toAgedSegment(segment, mtimeEstimate), now, config)) return mtimeEstimate;
     try {
-      return (await this.#log.indexBuilder.timesOf(segment)) ?? mtimeEstimate;
+      return (await this.#log.indexBuilder.loadOrScanTimes(segment)) ?? mtimeEstimate;
     } catch (error) {
       // A corrupt segment must still expire.
       if (error instanceof StorageError && error.code === 'corrupt') return mtimeEstimate;

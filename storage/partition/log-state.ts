@@ -38,7 +38,7 @@ export class LogState {
     // Called on every append. A private getter would cost 10 ns more.
     if (this.#corruptSegments === undefined) return undefined;
     for (const [segment, error] of this.#corruptSegments) {
-      if (!segment.gone) return error;
+      if (!segment.isRemoved) return error;
       this.#corruptSegments.delete(segment);
     }
     return undefined;
@@ -53,15 +53,15 @@ export class LogState {
   }
 
   /** Whether the log start offset may advance. Corruption found by readers does not prevent this. */
-  get isTrimmable(): boolean {
+  get canAdvanceStart(): boolean {
     return this.#status === 'open' && this.#failure === undefined;
   }
 
-  closed(): void {
+  markClosed(): void {
     this.#status = 'closed';
   }
 
-  deleted(): void {
+  markDeleted(): void {
     this.#status = 'deleted';
   }
 
@@ -73,7 +73,7 @@ export class LogState {
   }
 
   /** @param onFailed called unless the log had already failed */
-  foundCorrupt(error: StorageError, segment: Segment, onFailed: (() => void) | undefined): void {
+  markCorrupt(error: StorageError, segment: Segment, onFailed: (() => void) | undefined): void {
     this.#store.log.error('log.damaged', { log: this.#name, error });
     const hadFailed = this.failed !== undefined;
     this.#corruptSegments ??= new Map();
@@ -95,7 +95,7 @@ export class LogState {
   }
 
   /** @throws StorageError closed, deleted, sticky, corrupt (if found by recovery) */
-  ensureTrimmable(): void {
+  ensureCanAdvanceStart(): void {
     this.ensureOpen();
     if (this.#failure !== undefined) throw this.#failure;
   }

@@ -76,7 +76,7 @@ export class LogMetadataFiles {
     this.#startOffsetLimit = recovered.logStartOffset;
   }
 
-  opened(): void {
+  onOpened(): void {
     // Track the write only once it starts, so that close and delete do not wait for the queue.
     void this.#store.metadataWrites.run(async () => {
       if (this.#isClosing) return;
@@ -107,7 +107,7 @@ export class LogMetadataFiles {
   }
 
   /** May be called after the log was released, if file creation was slow. */
-  segmentCreated(segments: SegmentList): void {
+  onSegmentCreated(segments: SegmentList): void {
     if (this.#isClosing) return;
     if (this.#hasSegment) this.#isCheckpointDue = true;
     this.#hasSegment = true;
@@ -117,7 +117,7 @@ export class LogMetadataFiles {
     this.#background.add('writing leader epochs', writing);
   }
 
-  flushed(bytes: number, checkpoint: RecoveryCheckpoint): void {
+  onFlushed(bytes: number, checkpoint: RecoveryCheckpoint): void {
     this.#isCheckpointAtEnd = false;
     this.#bytesSinceCheckpoint += bytes;
     this.#flushedOffset = checkpoint.logEndOffset;
@@ -126,7 +126,7 @@ export class LogMetadataFiles {
   }
 
   /** Checkpoints a segment that closed without a successor, so that an idle log needs no recovery scan. */
-  sealed(checkpoint: RecoveryCheckpoint): void {
+  onSegmentSealed(checkpoint: RecoveryCheckpoint): void {
     if (this.#isClosing) return;
     this.#isCheckpointDue = true;
     this.#writeIfDue(checkpoint);

@@ -4,7 +4,7 @@
 import { assert } from '../base/assert.ts';
 import type { BatchOptions, EpochEnd, RecordRange, TimestampedOffset } from '../base/log-types.ts';
 import { type DirtyRange, PartitionTail } from '../cache/tail-cache.ts';
-import { errorCodeOf, StorageError, storageErrorOf } from '../errors.ts';
+import { errorCodeOf, StorageError, toStorageError } from '../errors.ts';
 import type { Manifest, RecoveryCheckpoint } from '../files/manifest.ts';
 import { AbortedTransactions } from '../indexes/aborted-transactions.ts';
 import { OffsetIndex } from '../indexes/offset-index.ts';
@@ -70,7 +70,7 @@ export class PartitionLog implements FlusherHost {
     this.#highWatermark = recovered.logEndOffset;
     this.#flushedOffset = recovered.logEndOffset;
     this.#recoveredSegment = segments.newest;
-    const tail = new PartitionTail(store.cache, (chunk) => this.#appender.chunkEvicted(chunk));
+    const tail = new PartitionTail(store.cache, (chunk) => this.#appender.onChunkEvicted(chunk));
     const index = new OffsetIndex(store.index, options.logId, store.indexCache);
     const indexBuilder = new IndexBuilder(store, index);
     this.#context = {
@@ -107,7 +107,7 @@ export class PartitionLog implements FlusherHost {
       recovered.logStartOffset,
     );
     // Preserve a corrupt log's manifest, which records how far the log once reached.
-    if (recovered.corrupt === undefined) this.#metadata.opened();
+    if (recovered.corrupt === undefined) this.#metadata.onOpened();
   }
 
   get logStartOffset(): number {
@@ -268,18 +268,18 @@ export class PartitionLog implements FlusherHost {
    * deleted
    */
   async deleteRecords(beforeOffset: number): Promise<number> {
-    this.#state.ensureTrimmable();
+    this.#state.ensureCanAdvanceStart();
     return this.#retention.deleteRecords(beforeOffset);
   }
 
   /** A cheap check for whether {@link maintain} has work to do. */
   maintenanceDue(): boolean {
-    return this.#state.isTrimmable && this.#retention.isDue();
+    return this.#state.canAdvanceStart && this.#retention.isDue();
   }
 
   /** Rolls by age and applies retention. @throws StorageError io, disk-full */
   async maintain(): Promise<void> {
-    if (this.#state.isTrimmable) await this.#retention.maintain();
+    if (this.#state.canAdvanceStart) await this.#retention.maintain();
   }
 
   /** Flushes and checkpoints, so that reopening needs no scan. Idempotent. @throws StorageError io */
@@ -290,7 +290,7 @@ export class PartitionLog implements FlusherHost {
 
   /** Rejects further operations and cancels queued metadata writes. */
   markDeleted(): void {
-    this.#state.deleted();
+    this.#state.markDeleted();
     this.#flusher.abandon();
     this.#metadata.abandon();
   }
@@ -299,7 +299,7 @@ export class PartitionLog implements FlusherHost {
   async abandon(): Promise<void> {
     await this.#flusher.idle();
     await this.#retention.settled();
-    this.#appender.failed();
+    this.#appender.discardUnflushed();
     await this.#release('deleted');
   }
 
@@ -353,7 +353,7 @@ export class PartitionLog implements FlusherHost {
   async flushRecoveredSegment(): Promise<void> {
     const segment = this.#recoveredSegment;
     this.#recoveredSegment = undefined;
-    if (segment === undefined || segment.gone) return;
+    if (segment === undefined || segment.isRemoved) return;
     const { files } = this.#store;
     try {
       await files.with(segment.path, (file) => file.datasync());
@@ -369,18 +369,18 @@ export class PartitionLog implements FlusherHost {
     const { files, fileSystem } = this.#store;
     await files.create(segment.path, synchronous);
     await fileSystem.syncDirectory(this.#context.directory);
-    this.#metadata.segmentCreated(this.#context.segments);
+    this.#metadata.onSegmentCreated(this.#context.segments);
   }
 
   segmentClosed(segment: Segment): void {
     this.#context.background.add('indexing', this.#context.indexBuilder.closeSegment(segment));
     // Without a successor the log is idle, and may not flush again for a long time.
     if (segment === this.#context.segments.newest)
-      this.#metadata.sealed(this.#checkpointAtFlushedEnd(segment));
+      this.#metadata.onSegmentSealed(this.#checkpointAtFlushedEnd(segment));
   }
 
   bytesFlushed(ranges: readonly DirtyRange[]): void {
-    this.#appender.flushed(ranges);
+    this.#appender.onFlushed(ranges);
   }
 
   flushed({ endOffset, batches, bytes }: FlushTotals, durationMs: number): void {
@@ -396,7 +396,7 @@ export class PartitionLog implements FlusherHost {
     if (active?.index?.hasFullRuns) {
       background.add('indexing', index.store(active, active.index, endOffset, false));
     }
-    if (active !== undefined) this.#metadata.flushed(bytes, this.#checkpointAtFlushedEnd(active));
+    if (active !== undefined) this.#metadata.onFlushed(bytes, this.#checkpointAtFlushedEnd(active));
   }
 
   acknowledged(offset: number): void {
@@ -410,7 +410,7 @@ export class PartitionLog implements FlusherHost {
 
   flushFailed(error: StorageError): void {
     try {
-      this.#appender.failed();
+      this.#appender.discardUnflushed();
       this.#state.flushFailed(error, this.#flushedOffset);
       this.onFailed?.();
     } catch (listenerError) {
@@ -442,7 +442,7 @@ export class PartitionLog implements FlusherHost {
 
   async #close(): Promise<void> {
     if (!this.#state.isOpen) return;
-    this.#state.closed();
+    this.#state.markClosed();
     await this.#flusher.flush();
     await this.#flusher.idle();
     await this.#flusher.trimPreallocation();
@@ -456,7 +456,7 @@ export class PartitionLog implements FlusherHost {
       await indexBuilder.settled();
       await this.#metadata.close(segments.newest && this.#checkpointAtFlushedEnd(segments.newest));
     } catch (error) {
-      throw storageErrorOf(error, `closing ${this.name}`);
+      throw toStorageError(error, `closing ${this.name}`);
     } finally {
       await this.#release('closed');
     }

@@ -29,7 +29,7 @@ export class LogReads {
         if (state.isOpen) background.add('indexing', indexBuilder.repair(segment, isEntryWrong));
       },
       ensureOpen: () => state.ensureOpen(),
-      onCorrupt: (error, segment) => state.foundCorrupt(error, segment, partition.onFailed),
+      onCorrupt: (error, segment) => state.markCorrupt(error, segment, partition.onFailed),
     });
   }
 

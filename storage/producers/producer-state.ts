@@ -122,7 +122,7 @@ export class ProducerState {
   }
 
   /** Applies a batch. The log is authoritative, so a non-contiguous batch resets the state. */
-  appended(epoch: number, batch: SequencedBatch): void {
+  applyBatch(epoch: number, batch: SequencedBatch): void {
     const { baseSequence, recordCount } = batch;
     const isContiguous = epoch === this.epoch && baseSequence === sequenceAfter(this.#lastSequence, 1);
     if (!isContiguous) this.#reset(epoch);
@@ -141,7 +141,7 @@ export class ProducerState {
   }
 
   /** Applies a transaction marker. If it bumps the epoch, the next sequence number is 0. */
-  markerAppended(epoch: number, coordinatorEpoch: number, controlOffset: number): void {
+  applyMarker(epoch: number, coordinatorEpoch: number, controlOffset: number): void {
     this.coordinatorEpoch = coordinatorEpoch;
     this.controlOffset = controlOffset;
     if (epoch === this.epoch) return;
@@ -153,7 +153,7 @@ export class ProducerState {
   restore(saved: SavedProducerState): void {
     const { epoch } = saved;
     this.#reset(epoch);
-    for (const batch of saved.batches) this.appended(epoch, batch);
+    for (const batch of saved.batches) this.applyBatch(epoch, batch);
     this.#lastSequence = saved.lastSequence;
     this.#sequenceCount = saved.sequenceCount;
     this.coordinatorEpoch = saved.coordinatorEpoch;

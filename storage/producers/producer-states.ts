@@ -138,7 +138,7 @@ export class ProducerStates implements ProducerOwner {
   }
 
   /** First offset of the oldest open transaction of any other producer. */
-  firstOpenExcept(producerId: number): number | undefined {
+  firstOpenOffsetExcept(producerId: number): number | undefined {
     for (const [otherId, firstOffset] of this.#openTransactions) {
       if (otherId !== producerId) return firstOffset;
     }
@@ -146,7 +146,7 @@ export class ProducerStates implements ProducerOwner {
   }
 
   /** Applies the batch that was validated last. */
-  appended(batch: ProducerBatch, nowMs: number): void {
+  onAppended(batch: ProducerBatch, nowMs: number): void {
     let state = this.#validatedState;
     this.#validatedState = undefined;
     if (state === undefined) {
@@ -213,11 +213,11 @@ export class ProducerStates implements ProducerOwner {
 
   #apply(state: ProducerState, batch: ProducerBatch): void {
     if (batch.isControl) {
-      state.markerAppended(batch.epoch, batch.coordinatorEpoch, batch.baseOffset);
+      state.applyMarker(batch.epoch, batch.coordinatorEpoch, batch.baseOffset);
       this.#endTransaction(state, batch.baseOffset);
       return;
     }
-    state.appended(batch.epoch, batch);
+    state.applyBatch(batch.epoch, batch);
     if (batch.isTransactional && !this.#openTransactions.has(state.producerId)) {
       this.#beginTransaction(state, batch.baseOffset);
     }

@@ -7,7 +7,7 @@ import type { RecordRange } from '../base/log-types.ts';
 import { FileBlock, FileRange } from '../cache/file-block.ts';
 import { ReadAhead } from '../cache/read-ahead.ts';
 import { ChunkRange, type PartitionTail } from '../cache/tail-cache.ts';
-import { StorageError, storageErrorOf } from '../errors.ts';
+import { StorageError, toStorageError } from '../errors.ts';
 import { batchByteLengthAt, batchLastOffsetAt } from '../format/frame.ts';
 import { type AbortedTransactions, transactionalSpan } from '../indexes/aborted-transactions.ts';
 import type { OffsetIndex } from '../indexes/offset-index.ts';
@@ -85,7 +85,7 @@ export class LogReader {
     if (chunk === undefined) return undefined;
     const segment = chunk.segment!; // set with the chunk's first finished batch
     // Chunks of a compacted segment stay cached until its replacement has been renamed.
-    if (segment.gone) return undefined;
+    if (segment.isRemoved) return undefined;
     const { view } = chunk;
     let at = 0;
     this.#positions ??= new ReadPositionCache();
@@ -102,11 +102,11 @@ export class LogReader {
 
     const start = at;
     let nextOffset = offset;
-    if (upToOffset >= chunk.endOffset && chunk.filled - start <= maxBytes) {
-      at = chunk.filled;
+    if (upToOffset >= chunk.endOffset && chunk.filledBytes - start <= maxBytes) {
+      at = chunk.filledBytes;
       nextOffset = chunk.endOffset;
     }
-    while (at < chunk.filled) {
+    while (at < chunk.filledBytes) {
       const lastOffset = batchLastOffsetAt(view, at);
       const end = at + batchByteLengthAt(view, at);
       if (lastOffset >= upToOffset || (at > start && end - start > maxBytes)) break;
@@ -168,7 +168,7 @@ export class LogReader {
       }
     } catch (error) {
       range.release();
-      throw storageErrorOf(error, `looking up aborted transactions in ${range.segment.path}`);
+      throw toStorageError(error, `looking up aborted transactions in ${range.segment.path}`);
     }
     range.release();
     return false;
@@ -186,7 +186,7 @@ export class LogReader {
     let sequentialReads = 0;
     for (let index = segments.floorIndex(request.offset); index < all.length; index++) {
       const segment = all[index]!;
-      if (segment.gone) return 'segment-removed';
+      if (segment.isRemoved) return 'segment-removed';
       if (segment.baseOffset >= request.upToOffset) break;
       const cachedStart = this.#startWithoutIndex(segment, request.offset, sequentialReads);
       sequentialReads = cachedStart?.sequentialReads ?? 0;
@@ -196,10 +196,10 @@ export class LogReader {
         if (range !== undefined) return range;
       } catch (error) {
         // Retry if the segment was removed or renamed.
-        if (segment.gone || segment.path !== path) return 'segment-removed';
+        if (segment.isRemoved || segment.path !== path) return 'segment-removed';
         // Retry if a failed write was rolled back during the read.
         if (segment.flushedBytes < flushedBytes) return 'segment-removed';
-        throw storageErrorOf(error, `reading ${path}`);
+        throw toStorageError(error, `reading ${path}`);
       }
     }
     return emptyRange(request.offset);
@@ -227,7 +227,7 @@ export class LogReader {
       if (cachedStart.position >= segment.flushedBytes) return undefined;
       const block = await this.#readAhead?.take(segment, cachedStart.position);
       if (block !== undefined) {
-        if (segment.gone) return releaseAndReturn(block, 'segment-removed');
+        if (segment.isRemoved) return releaseAndReturn(block, 'segment-removed');
         // Prefetch first, so that the I/O overlaps checksum verification.
         this.#readAhead?.prefetch(segment, block.position + block.completeBytes);
         return this.#takeRange(
@@ -239,7 +239,7 @@ export class LogReader {
       }
     }
     const start = cachedStart ?? (await this.#startFromIndex(segment, request.offset));
-    if (segment.gone) return 'segment-removed';
+    if (segment.isRemoved) return 'segment-removed';
     let result = await this.#search(segment, start, request);
     if (result === 'mismatch') {
       this.#options.onBadIndex(segment, true);
@@ -254,7 +254,8 @@ export class LogReader {
     if (inMemory === 'start') return SEGMENT_START;
     const entry = inMemory === 'not-in-memory' ? await this.#options.index.floor(segment, offset) : inMemory;
     if (entry === undefined) {
-      if (segment.byteSize > UNINDEXED_BYTES_MAX && !segment.gone) this.#options.onBadIndex(segment, false);
+      if (segment.byteSize > UNINDEXED_BYTES_MAX && !segment.isRemoved)
+        this.#options.onBadIndex(segment, false);
       return SEGMENT_START;
     }
     const byteLength = entry.nextPosition - entry.position;
@@ -274,19 +275,19 @@ export class LogReader {
     if (position >= segment.flushedBytes) return expectedOffset >= 0 ? 'mismatch' : undefined;
     for (;;) {
       const block = await this.#load(segment, position, byteLength);
-      if (segment.gone) return releaseAndReturn(block, 'segment-removed');
+      if (segment.isRemoved) return releaseAndReturn(block, 'segment-removed');
       let at = 0;
-      let status = block.check(at);
+      let status = block.verifyBatchAt(at);
       if (expectedOffset >= 0 && (status !== 'good' || block.baseOffsetAt(at) !== expectedOffset)) {
         return releaseAndReturn(block, 'mismatch');
       }
       while (status === 'good' && block.lastOffsetAt(at) < request.offset) {
-        at = block.endOf(at);
-        status = block.check(at);
+        at = block.batchEndAt(at);
+        status = block.verifyBatchAt(at);
       }
       if (status === 'good') {
-        if (isSequential) this.#readAhead?.keep(block);
-        if (block.endOf(at) - at > Math.max(request.maxBytes, POOLED_BUFFER_BYTES_MAX)) {
+        if (isSequential) this.#readAhead?.cacheAndPrefetch(block);
+        if (block.batchEndAt(at) - at > Math.max(request.maxBytes, POOLED_BUFFER_BYTES_MAX)) {
           // The pool never reuses a buffer of this size, so its contents stay valid after release.
           this.#oversizedBlock = new WeakRef(block);
         }
@@ -329,7 +330,7 @@ export class LogReader {
     sequentialReads: number,
   ): RecordRange | undefined {
     const { segment } = block;
-    const status = block.check(at);
+    const status = block.verifyBatchAt(at);
     if (status !== 'good') {
       this.#readAhead?.evict(block);
       throw this.#reportCorruption(releaseAndReturn(block, segment), block.position + at, status);

@@ -71,11 +71,11 @@ export class TimeLookup {
     for (let index = first; index < snapshot.length; index++) {
       const segment = snapshot[index]!;
       if (segment.baseOffset >= upTo) return undefined;
-      const times = segment.times ?? (await indexBuilder.timesOf(segment));
-      if (segment.gone) return 'segment-removed';
+      const times = segment.times ?? (await indexBuilder.loadOrScanTimes(segment));
+      if (segment.isRemoved) return 'segment-removed';
       if (times === undefined || times.maxTimestampMs < timestampMs) continue;
       const entry = await this.#entryBefore(segment, timestampMs);
-      if (segment.gone) return 'segment-removed';
+      if (segment.isRemoved) return 'segment-removed';
       const fromOffset = Math.max(logStart, entry?.offset ?? segment.baseOffset);
       const match = await this.#scanForTimestamp(fromOffset, Math.min(upTo, segment.endOffset), timestampMs);
       if (match !== undefined) return match;
@@ -94,11 +94,13 @@ export class TimeLookup {
       const segment = snapshot[index]!;
       if (segment.baseOffset >= upTo) break;
       const isContained = segment.baseOffset >= logStart && segment.endOffset <= upTo;
-      const times = isContained ? (segment.times ?? (await indexBuilder.timesOf(segment))) : undefined;
+      const times = isContained
+        ? (segment.times ?? (await indexBuilder.loadOrScanTimes(segment)))
+        : undefined;
       const max = isContained
         ? times?.maxTimestampMs
         : await this.#maxTimestampWithin(segment, Math.max(logStart, segment.baseOffset), upTo);
-      if (segment.gone) return 'segment-removed';
+      if (segment.isRemoved) return 'segment-removed';
       if (max !== undefined && (maxTimestampMs === undefined || max > maxTimestampMs)) maxTimestampMs = max;
     }
     return maxTimestampMs;

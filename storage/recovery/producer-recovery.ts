@@ -9,7 +9,7 @@
 import { basename, dirname, join } from 'node:path';
 import { PRODUCER_SNAPSHOT_FILE } from '../files/file-names.ts';
 import type { RecoveryCheckpoint } from '../files/manifest.ts';
-import { controlRecordOf } from '../format/control-record.ts';
+import { decodeControlRecord } from '../format/control-record.ts';
 import {
   ATTRIBUTE_CONTROL,
   ATTRIBUTE_TRANSACTIONAL,
@@ -242,5 +242,5 @@ function isControlAt(view: DataView, at: number): boolean {
 function coordinatorEpochAt(view: DataView, at: number): number {
   const byteLength = batchByteLengthAt(view, at);
   if (at + byteLength > view.byteLength) return -1;
-  return controlRecordOf(view, at, byteLength)?.coordinatorEpoch ?? -1;
+  return decodeControlRecord(view, at, byteLength)?.coordinatorEpoch ?? -1;
 }

@@ -9,7 +9,7 @@ import { Segment } from '../segments/segment.ts';
 import type { StoreContext } from '../store-context.ts';
 import { removeBelowStart, removeCleanedFiles, removeOldCutFiles } from './orphaned-files.ts';
 import { ProducerRecovery, type SegmentFile } from './producer-recovery.ts';
-import { recoverNewest, startOfScan, type TailResult } from './tail-recovery.ts';
+import { recoverNewestSegment, startOfScan, type TailResult } from './tail-recovery.ts';
 
 export interface RecoveredLog {
   readonly segments: readonly Segment[];
@@ -55,7 +55,7 @@ export async function scanLogDirectory(
 }
 
 /** Highest leader epoch in the file names and the manifest; 0 when there is none. */
-export function highestEpochOf({ names, manifest }: DirectoryScan): number {
+export function highestLeaderEpoch({ names, manifest }: DirectoryScan): number {
   const epochs = names.map((name) => parseSegmentFileName(name)?.leaderEpoch ?? 0);
   return epochs.reduce((highest, epoch) => Math.max(highest, epoch), manifest?.leaderEpoch ?? 0);
 }
@@ -119,7 +119,7 @@ export async function recoverLog(
       durableOffset: Math.max(manifest?.highWatermark ?? 0, checkpoint?.logEndOffset ?? 0),
     };
     tailResult = await store.scans
-      .run(() => recoverNewest(store, tail, producers))
+      .run(() => recoverNewestSegment(store, tail, producers))
       .catch((error: unknown) => {
         producers.release();
         throw error;

@@ -48,7 +48,7 @@ interface NewestFile {
   readonly durableOffset: number;
 }
 
-export async function recoverNewest(
+export async function recoverNewestSegment(
   store: StoreContext,
   newest: NewestFile,
   producers: ProducerRecovery,

@@ -74,7 +74,7 @@ export class Preallocator {
   }
 
   /** Called after a durable write of `length` bytes that ends at `end`. Preallocates another slice if needed. */
-  wrote(end: number, length: number): void {
+  onDurableWrite(end: number, length: number): void {
     this.advance(end);
     if (this.#stopped || this.#zeroFill !== undefined) return;
     if (length > PREALLOCATION_WRITE_BYTES_MAX) return;
@@ -88,7 +88,7 @@ export class Preallocator {
     // Retried after the next write.
     if (zeroFills.inFlight >= PREALLOCATIONS_MAX) return;
     if (start + sliceBytes > this.#segmentBytes) return;
-    if (counters.roomBytes + sliceBytes > PREALLOCATED_BYTES_MAX || !disk.canPreallocate) return;
+    if (counters.preallocatedBytes + sliceBytes > PREALLOCATED_BYTES_MAX || !disk.canPreallocate) return;
     this.#end = start + sliceBytes;
     this.#setAllocated(this.#end - end);
     this.#sliceStart = start;
@@ -108,7 +108,7 @@ export class Preallocator {
   }
 
   #setAllocated(bytes: number): void {
-    this.#store.counters.roomBytes += bytes - this.#allocatedBytes;
+    this.#store.counters.preallocatedBytes += bytes - this.#allocatedBytes;
     this.#allocatedBytes = bytes;
   }
 
@@ -122,7 +122,7 @@ export class Preallocator {
       this.#stopped ? undefined : file.write(ZEROS, 0, length, start);
     try {
       await files.with(path, write, true, 'preallocation');
-      if (!this.#stopped) counters.roomMadeBytes += length;
+      if (!this.#stopped) counters.totalPreallocatedBytes += length;
     } catch (error) {
       if (!this.#stopped) log.warn('log.no-room-ahead', { path, position: start, error });
       this.#stopped = true;

@@ -25,7 +25,7 @@ export function readClocks(clock: Clock): ClockReading {
 }
 
 /** Negative if both times are in the future. */
-export function ageMsOf(segment: AgedSegment, now: ClockReading): number {
+export function segmentAgeMs(segment: AgedSegment, now: ClockReading): number {
   const sinceAppendMs =
     segment.appendedAtMonotonicMs === undefined
       ? now.wallMs - segment.appendedAtMs
@@ -40,7 +40,7 @@ export function isAppendedInFuture(segment: AgedSegment, now: ClockReading): boo
 }
 
 export function isExpired(segment: AgedSegment, now: ClockReading, config: LogConfig): boolean {
-  return ageMsOf(segment, now) > config.retentionMs;
+  return segmentAgeMs(segment, now) > config.retentionMs;
 }
 
 /**
@@ -48,7 +48,7 @@ export function isExpired(segment: AgedSegment, now: ClockReading, config: LogCo
  * @param sizes sizes of the closed segments, oldest first
  * @param logBytes total size, including the active segment
  */
-export function surplusCount(sizes: Iterable<number>, logBytes: number, config: LogConfig): number {
+export function excessSegmentCount(sizes: Iterable<number>, logBytes: number, config: LogConfig): number {
   let surplusBytes = logBytes - config.retentionBytes;
   let count = 0;
   for (const bytes of sizes) {

@@ -35,7 +35,7 @@ export class IndexRun {
   readonly firstOffset: number;
   bytes: Buffer;
   length: number;
-  stored = false;
+  isPersisted = false;
   #view: DataView;
 
   constructor(firstOffset: number, bytes: Buffer, length: number) {
@@ -57,7 +57,7 @@ export class IndexRun {
     this.#view.setUint32(at + 4, position);
     writeInt64(this.#view, at + 8, maxTimestampBeforeMs);
     this.length++;
-    this.stored = false;
+    this.isPersisted = false;
     return true;
   }
 
@@ -83,7 +83,7 @@ export class IndexRun {
   }
 
   /** Returns the last entry that satisfies `matches`, which must hold for a non-empty prefix of the run. */
-  last(matches: (index: number) => boolean): IndexEntry {
+  findLast(matches: (index: number) => boolean): IndexEntry {
     let low = 0;
     let high = this.length - 1;
     while (low < high) {
@@ -183,10 +183,10 @@ export class SegmentIndex {
   }
 
   /** Unpersisted runs below the flushed `offset`. An entry must not be persisted before its batch. */
-  unstored(offset: number, withOpenRun: boolean): IndexRun[] {
+  unpersistedRuns(offset: number, withOpenRun: boolean): IndexRun[] {
     return this.#runs.filter(
       (run, index) =>
-        !run.stored &&
+        !run.isPersisted &&
         (withOpenRun || index < this.#runs.length - 1) &&
         run.offsetAt(run.length - 1) < offset,
     );
@@ -195,12 +195,12 @@ export class SegmentIndex {
   /** Whether a full run is waiting to be persisted. */
   get hasFullRuns(): boolean {
     const lastFullRun = this.#runs.at(-2);
-    return lastFullRun !== undefined && !lastFullRun.stored;
+    return lastFullRun !== undefined && !lastFullRun.isPersisted;
   }
 
   /** Evicts old persisted runs. */
-  shrink(): void {
-    while (this.#runs.length > RUNS_IN_MEMORY_MAX && this.#runs[0]!.stored) {
+  evictPersistedRuns(): void {
+    while (this.#runs.length > RUNS_IN_MEMORY_MAX && this.#runs[0]!.isPersisted) {
       this.#runs.shift();
       this.#hasEarlierEntries = true;
     }
@@ -209,7 +209,7 @@ export class SegmentIndex {
   #find(matches: (run: IndexRun, index: number) => boolean): IndexEntry | 'start' | 'not-in-memory' {
     for (let index = this.#runs.length - 1; index >= 0; index--) {
       const run = this.#runs[index]!;
-      if (matches(run, 0)) return run.last((entry) => matches(run, entry));
+      if (matches(run, 0)) return run.findLast((entry) => matches(run, entry));
     }
     return this.#hasEarlierEntries ? 'not-in-memory' : 'start';
   }

@@ -14,7 +14,7 @@ export interface TransactionSummary {
 }
 
 /** Four i64 values: producer id, first offset, marker offset, last stable offset after the marker. */
-export const ABORTED_BYTES = 4 * 8;
+export const ABORTED_ENTRY_BYTES = 4 * 8;
 const FIRST_OFFSET_AT = 8;
 const LAST_OFFSET_AT = FIRST_OFFSET_AT + 8;
 const STABLE_OFFSET_AT = LAST_OFFSET_AT + 8;
@@ -25,17 +25,17 @@ export class AbortedRun {
   bytes: Buffer;
   length: number;
   /** Number of persisted entries. */
-  stored = 0;
+  persistedCount = 0;
   #view: DataView;
 
-  constructor(bytes: Buffer = Buffer.alloc(RUN_LENGTH_MIN * ABORTED_BYTES), length = 0) {
+  constructor(bytes: Buffer = Buffer.alloc(RUN_LENGTH_MIN * ABORTED_ENTRY_BYTES), length = 0) {
     this.bytes = bytes;
     this.length = length;
     this.#view = viewOf(bytes);
   }
 
   add(producerId: number, firstOffset: number, lastOffset: number, stableOffset: number): void {
-    const at = this.length * ABORTED_BYTES;
+    const at = this.length * ABORTED_ENTRY_BYTES;
     if (at === this.bytes.length) {
       this.bytes = Buffer.concat([this.bytes, Buffer.alloc(this.bytes.length)]);
       this.#view = viewOf(this.bytes);
@@ -49,27 +49,27 @@ export class AbortedRun {
 
   truncate(length: number): void {
     this.length = length;
-    this.stored = Math.min(this.stored, length);
+    this.persistedCount = Math.min(this.persistedCount, length);
   }
 
   transactionAt(index: number): AbortedTransaction {
     return {
-      producerId: readInt64(this.#view, index * ABORTED_BYTES),
+      producerId: readInt64(this.#view, index * ABORTED_ENTRY_BYTES),
       firstOffset: this.firstOffsetAt(index),
       lastOffset: this.lastOffsetAt(index),
     };
   }
 
   firstOffsetAt(index: number): number {
-    return readInt64(this.#view, index * ABORTED_BYTES + FIRST_OFFSET_AT);
+    return readInt64(this.#view, index * ABORTED_ENTRY_BYTES + FIRST_OFFSET_AT);
   }
 
   lastOffsetAt(index: number): number {
-    return readInt64(this.#view, index * ABORTED_BYTES + LAST_OFFSET_AT);
+    return readInt64(this.#view, index * ABORTED_ENTRY_BYTES + LAST_OFFSET_AT);
   }
 
   stableOffsetAt(index: number): number {
-    return readInt64(this.#view, index * ABORTED_BYTES + STABLE_OFFSET_AT);
+    return readInt64(this.#view, index * ABORTED_ENTRY_BYTES + STABLE_OFFSET_AT);
   }
 
   /** Counts the entries whose marker is below `offset`. */
@@ -86,8 +86,12 @@ export class AbortedRun {
 }
 
 /** Returns undefined if the row is missing, malformed or too short. */
-export function abortedRunOf(row: Buffer | undefined, length: number): AbortedRun | undefined {
-  if (row === undefined || row.length < length * ABORTED_BYTES || row.length % ABORTED_BYTES !== 0)
+export function decodeAbortedRun(row: Buffer | undefined, length: number): AbortedRun | undefined {
+  if (
+    row === undefined ||
+    row.length < length * ABORTED_ENTRY_BYTES ||
+    row.length % ABORTED_ENTRY_BYTES !== 0
+  )
     return undefined;
   return new AbortedRun(row, length);
 }
@@ -125,7 +129,7 @@ export class SegmentTransactions {
   }
 
   get byteLength(): number {
-    return this.#abortedCount * ABORTED_BYTES;
+    return this.#abortedCount * ABORTED_ENTRY_BYTES;
   }
 
   addMarker(offset: number, producerId: number, aborts: boolean, control: ControlRecord): void {
@@ -142,13 +146,13 @@ export class SegmentTransactions {
   }
 
   /** Runs with unpersisted entries below the flushed `offset`. An entry must not be persisted before its marker. */
-  unstored(
+  unpersistedRuns(
     offset: number,
   ): { readonly runIndex: number; readonly run: AbortedRun; readonly length: number }[] {
     return this.#runs.flatMap((run, runIndex) => {
-      if (run.stored === run.length) return [];
+      if (run.persistedCount === run.length) return [];
       const length = run.countBelow(offset);
-      return length > run.stored ? [{ runIndex, run, length }] : [];
+      return length > run.persistedCount ? [{ runIndex, run, length }] : [];
     });
   }
 

@@ -16,7 +16,7 @@ export class Segment {
   /** One past the last offset that its batches cover. */
   endOffset: number;
   /** Set once deleted or replaced by compaction. Readers must check it after each await, and restart if it is set. */
-  gone = false;
+  isRemoved = false;
   /** Whether this log instance appended a transactional batch or marker. */
   hasTransactions = false;
   /** Present only while the segment is active. */
@@ -100,8 +100,8 @@ export class SegmentList {
     this.#segments = this.#segments
       .slice(0, startIndex)
       .concat(replacements, this.#segments.slice(startIndex + replaced.length));
-    for (const segment of replaced) segment.gone = true;
-    for (const segment of replacements) segment.gone = false;
+    for (const segment of replaced) segment.isRemoved = true;
+    for (const segment of replacements) segment.isRemoved = false;
     if (replacements.length > 0) this.#rewriteCount++;
   }
 

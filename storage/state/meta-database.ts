@@ -7,7 +7,7 @@ import { createHash } from 'node:crypto';
 import { dirname } from 'node:path';
 import { nodeFileSystem, type OpenFile } from '../files/file-system.ts';
 import { asFields } from '../files/metadata-file.ts';
-import { corruptError, levelErrorOf } from '../leveldb/errors.ts';
+import { corruptError, fromLevelError } from '../leveldb/errors.ts';
 import { LevelHandle } from '../leveldb/handle.ts';
 import { levelDatabaseExists, verifyLevelFiles } from '../leveldb/verify.ts';
 
@@ -47,7 +47,7 @@ export async function openMetaDatabase(
     return new ChecksummedDatabase(handle, await fileSystem.open(directory, 'read'), rows, digest);
   } catch (error) {
     await handle.close();
-    throw levelErrorOf(error, directory);
+    throw fromLevelError(error, directory);
   }
 }
 

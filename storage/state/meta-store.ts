@@ -7,7 +7,7 @@
 //   s/revision  number                                      the current revision
 
 import { assert } from '../base/assert.ts';
-import { StorageError, storageErrorOf } from '../errors.ts';
+import { StorageError, toStorageError } from '../errors.ts';
 import { type MetaDatabase, type MetaOperation, openMetaDatabase, REVISION_KEY } from './meta-database.ts';
 
 export interface MetaEntry {
@@ -88,7 +88,7 @@ const COUNTER_PREFIX = 'counter/';
 export async function openMetaStore(directory: string): Promise<MetaStore> {
   const database = await openMetaDatabase(directory);
   try {
-    return await metaStoreOver(database);
+    return await createMetaStore(database);
   } catch (error) {
     await database.close();
     throw error;
@@ -96,7 +96,7 @@ export async function openMetaStore(directory: string): Promise<MetaStore> {
 }
 
 /** Creates a MetaStore that takes ownership of `database`. */
-export async function metaStoreOver(database: MetaDatabase): Promise<MetaStore> {
+export async function createMetaStore(database: MetaDatabase): Promise<MetaStore> {
   return new LevelMetaStore(database, readRevision(database));
 }
 
@@ -149,7 +149,7 @@ class LevelMetaStore implements MetaStore {
     if (fromRevision < this.#historyStartRevision) return 'compacted';
     const watch = new Watch(prefix, listener);
     for (const changes of this.#history) {
-      if (changes[0]!.revision > fromRevision) watch.offer(changes);
+      if (changes[0]!.revision > fromRevision) watch.notify(changes);
     }
     this.#watches.add(watch);
     return { close: () => this.#watches.delete(watch) };
@@ -191,7 +191,7 @@ class LevelMetaStore implements MetaStore {
       await this.#write(transaction, revision);
       this.#revision = revision;
     } catch (error) {
-      return { outcome: 'unknown', cause: storageErrorOf(error, 'meta transaction') };
+      return { outcome: 'unknown', cause: toStorageError(error, 'meta transaction') };
     }
     this.#notify(toChanges(transaction, revision));
     return { outcome: 'applied', revision };
@@ -226,7 +226,7 @@ class LevelMetaStore implements MetaStore {
     if (this.#history.length > HISTORY_TRANSACTIONS_MAX) {
       this.#historyStartRevision = this.#history.shift()![0]!.revision;
     }
-    for (const watch of this.#watches) watch.offer(changes);
+    for (const watch of this.#watches) watch.notify(changes);
   }
 }
 
@@ -239,7 +239,7 @@ class Watch {
     this.#listener = listener;
   }
 
-  offer(changes: readonly MetaChange[]): void {
+  notify(changes: readonly MetaChange[]): void {
     const matching = changes.filter((change) => change.key.startsWith(this.#prefix));
     if (matching.length > 0) this.#listener(matching);
   }

@@ -6,7 +6,7 @@
 import { assert } from '../base/assert.ts';
 import type { Clock, Logger } from '../base/environment.ts';
 import type { BatchOptions, RecordRange, StatePartitionState } from '../base/log-types.ts';
-import { StorageError, storageErrorOf } from '../errors.ts';
+import { StorageError, toStorageError } from '../errors.ts';
 import { BatchCursor } from '../format/batch-cursor.ts';
 import type { BatchWriter } from '../write/batch-writer.ts';
 import type { Append } from '../write/write-group.ts';
@@ -172,7 +172,7 @@ class StatePartition {
     try {
       append = log.append({}, (writer) => writeRecords(writer, records, timestampMs));
     } catch (error) {
-      return Promise.resolve(storageErrorOf(error, `append to ${this.#name}`));
+      return Promise.resolve(toStorageError(error, `append to ${this.#name}`));
     }
     return this.#waitUntilApplied(append, records.length);
   }
@@ -248,7 +248,7 @@ class StatePartition {
       }
       return undefined;
     } catch (error) {
-      return storageErrorOf(error, `read ${this.#name}`);
+      return toStorageError(error, `read ${this.#name}`);
     } finally {
       this.#isApplying = false;
     }

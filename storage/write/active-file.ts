@@ -35,7 +35,7 @@ export class ActiveFile {
     return this.#isSynchronous;
   }
 
-  get hasUnsynced(): boolean {
+  get hasUnsyncedBytes(): boolean {
     return this.#unsyncedBytes > 0;
   }
 
@@ -93,7 +93,7 @@ export class ActiveFile {
     );
   }
 
-  wrote({ chunk, start, end: trimAndFlush }: DirtyRange, isOnDisk: boolean): void {
+  onWritten({ chunk, start, end: trimAndFlush }: DirtyRange, isOnDisk: boolean): void {
     this.#isSynchronous = isOnDisk;
     this.#writtenBytes = chunk.filePosition + trimAndFlush;
     if (isOnDisk) this.#preallocate(trimAndFlush - start);
@@ -107,7 +107,7 @@ export class ActiveFile {
     const segment = this.#segment;
     if (segment === undefined || this.#writtenBytes < this.#store.preallocateAfterBytes) return;
     this.#preallocator ??= new Preallocator(this.#store, segment, this.#segmentBytes);
-    this.#preallocator.wrote(this.#writtenBytes, length);
+    this.#preallocator.onDurableWrite(this.#writtenBytes, length);
   }
 
   /** Records that everything written so far has been acknowledged. */
@@ -136,7 +136,7 @@ export class ActiveFile {
   }
 
   /** Truncates preallocated space and flushes. Requires `stopPreallocation` first, and no write in flight. */
-  async end(): Promise<void> {
+  async trimAndFlush(): Promise<void> {
     const preallocator = this.#preallocator;
     const segment = this.#segment;
     if (segment === undefined) return;

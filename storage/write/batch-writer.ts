@@ -257,8 +257,8 @@ export class BatchWriter {
     controlAttributes = 0,
   ): void {
     this.#switchToChunk(chunk);
-    this.#batchAt = chunk.filled;
-    this.#at = chunk.filled + BATCH_FRAME_BYTES;
+    this.#batchAt = chunk.filledBytes;
+    this.#at = chunk.filledBytes + BATCH_FRAME_BYTES;
     this.#baseOffset = baseOffset;
     this.#leaderEpoch = leaderEpoch;
     this.#options = options;
@@ -350,7 +350,7 @@ export class BatchWriter {
     const oldBatchAt = this.#batchAt;
     const recordDelta = this.#recordAt - oldBatchAt;
     this.#switchToChunk(this.#nextChunk(minBytes));
-    this.#batchAt = this.#chunk.filled;
+    this.#batchAt = this.#chunk.filledBytes;
     this.#at = this.#batchAt + length;
     if (this.#recordAt >= 0) this.#recordAt = this.#batchAt + recordDelta;
     this.#bytes.set(oldBytes.subarray(oldBatchAt, oldBatchAt + length), this.#batchAt);
@@ -363,7 +363,7 @@ export class BatchWriter {
       length >= LOOP_COPY_BYTES_MAX && length <= WINDOW_BYTES_MIN && start >= 0 && end <= source.length;
     const isWindowed = fitsWindow && source === this.lastingSource && !this.#isStaging;
     const at = isWindowed ? this.#window.find(source, start, end, this.#bytes, to + length) : -1;
-    if (isWindowed) this.#limit = this.#window.begin(this.#bytes);
+    if (isWindowed) this.#limit = this.#window.freeSpaceEnd(this.#bytes);
     if (at < 0) this.#copy(source, start, end, to);
     else copyWithin.call(this.#bytes, to, at, at + length);
   }

@@ -5,7 +5,7 @@ import type { Clock, Timer } from '../base/environment.ts';
 import type { DirtyRange } from '../cache/tail-cache.ts';
 import type { StorageError } from '../errors.ts';
 import { UNFLUSHED_BYTES_HIGH, UNFLUSHED_LOG_BYTES_MAX } from '../limits.ts';
-import { Outcome, WriteGroup } from './write-group.ts';
+import { LazyOutcome, WriteGroup } from './write-group.ts';
 
 export interface FlushPolicy {
   readonly flushMessages: number;
@@ -33,7 +33,7 @@ export class FlushTrigger {
   readonly #options: FlushTriggerOptions;
   #policy: FlushPolicy;
   /** Result of the next flush. */
-  #outcome = new Outcome();
+  #outcome = new LazyOutcome();
   /** Written but not yet flushed. */
   #ranges: DirtyRange[] = [];
   #endOffset = 0;
@@ -81,7 +81,7 @@ export class FlushTrigger {
   isDue(group: WriteGroup | undefined, ranges: readonly DirtyRange[]): boolean {
     if (group?.durable || this.#isRequested) return true;
     const { flushMessages, flushMs } = this.#policy;
-    if (this.#records + (group?.records ?? 0) >= flushMessages || flushMs === 0) return true;
+    if (this.#records + (group?.recordCount ?? 0) >= flushMessages || flushMs === 0) return true;
     let bytes = this.#bytes;
     for (const { start, end } of ranges) bytes += end - start;
     return (
@@ -92,26 +92,26 @@ export class FlushTrigger {
   }
 
   /** Starts a flush and returns its outcome. Later groups wait for the next one. */
-  begin(): Outcome {
+  begin(): LazyOutcome {
     const outcome = this.#outcome;
-    this.#outcome = new Outcome();
+    this.#outcome = new LazyOutcome();
     this.#isRequested = false;
     this.#timer?.cancel();
     this.#timer = undefined;
     return outcome;
   }
 
-  wroteRange(range: DirtyRange): void {
+  onRangeWritten(range: DirtyRange): void {
     this.#bytes += range.end - range.start;
     if (this.#ranges.at(-1)?.chunk === range.chunk) this.#ranges.pop();
     this.#ranges.push(range);
   }
 
-  wroteGroup(group: WriteGroup, startedAtMs: number): void {
+  onGroupWritten(group: WriteGroup, startedAtMs: number): void {
     if (this.isEmpty) this.#oldestWriteAtMs = startedAtMs;
     this.#endOffset = group.endOffset;
-    this.#batches += group.batches;
-    this.#records += group.records;
+    this.#batches += group.batchCount;
+    this.#records += group.recordCount;
   }
 
   /** Called once the ranges are on disk, after a flush or a segment roll. */
@@ -122,7 +122,7 @@ export class FlushTrigger {
   }
 
   /** Returns and resets the totals after a flush. */
-  take(): FlushTotals {
+  takeTotals(): FlushTotals {
     const totals = { endOffset: this.#endOffset, batches: this.#batches, bytes: this.#bytes };
     this.#batches = 0;
     this.#records = 0;
@@ -144,7 +144,7 @@ export class FlushTrigger {
   }
 
   /** Stops the timer and returns the outcome of the flush that will now never run. */
-  close(): Outcome {
+  close(): LazyOutcome {
     this.#timer?.cancel();
     this.#timer = undefined;
     return this.#outcome;

@@ -7,7 +7,7 @@
 
 import type { Clock } from '../base/environment.ts';
 import type { DirtyRange } from '../cache/tail-cache.ts';
-import { StorageError, storageErrorOf } from '../errors.ts';
+import { StorageError, toStorageError } from '../errors.ts';
 import { SHARED_BATCH_BYTES_MAX, UNFLUSHED_LOG_BYTES_MAX } from '../limits.ts';
 import type { PreallocationContext } from '../segments/preallocation.ts';
 import type { Segment } from '../segments/segment.ts';
@@ -15,7 +15,7 @@ import { ActiveFile } from './active-file.ts';
 import { type FlushPolicy, type FlushTotals, FlushTrigger } from './flush-policy.ts';
 import type { FlushScheduler } from './flush-scheduler.ts';
 import { FlushWatchdog } from './flush-watchdog.ts';
-import type { InFlightWrite, Outcome, WriteGroup } from './write-group.ts';
+import type { InFlightWrite, LazyOutcome, WriteGroup } from './write-group.ts';
 
 /** The operations that a flusher needs from its log. */
 export interface FlusherHost {
@@ -106,7 +106,7 @@ export class Flusher {
   }
 
   /** Returns the group that covers `endOffset`, or undefined if that offset is already acknowledged. */
-  covering(endOffset: number): WriteGroup | undefined {
+  findGroup(endOffset: number): WriteGroup | undefined {
     if (endOffset <= this.#acknowledgedOffset) return undefined;
     const inFlightGroups = [this.#firstWrite?.group, this.#secondWrite?.group];
     return (
@@ -155,9 +155,9 @@ export class Flusher {
   async #trim(): Promise<void> {
     try {
       await this.#file.stopPreallocation();
-      if (this.#failure === undefined) await this.#file.end();
+      if (this.#failure === undefined) await this.#file.trimAndFlush();
     } catch (error) {
-      this.#fail(storageErrorOf(error, `truncating ${this.#name}`));
+      this.#fail(toStorageError(error, `truncating ${this.#name}`));
     }
     if (this.#failure !== undefined) await this.#rollBack();
     this.#trimStartedAtMs = undefined;
@@ -176,7 +176,7 @@ export class Flusher {
     try {
       this.#host.sealShared();
     } catch (error) {
-      this.#fail(storageErrorOf(error, `finishing a batch of ${this.#name}`));
+      this.#fail(toStorageError(error, `finishing a batch of ${this.#name}`));
       return;
     }
     const write = this.#begin();
@@ -190,12 +190,12 @@ export class Flusher {
           this.#finish(write);
         } catch (error) {
           // Confine an internal error to this log.
-          this.#fail(storageErrorOf(error, `completing a flush of ${this.#name}`));
+          this.#fail(toStorageError(error, `completing a flush of ${this.#name}`));
         }
         return this.#settle();
       },
       (error: unknown) => {
-        this.#fail(storageErrorOf(error, `writing ${this.#name}`));
+        this.#fail(toStorageError(error, `writing ${this.#name}`));
         return this.#settle();
       },
     );
@@ -207,7 +207,7 @@ export class Flusher {
   }
 
   /** Whether the segment may still be written to or flushed. */
-  holds(segment: Segment): boolean {
+  isWritingTo(segment: Segment): boolean {
     return this.#file.segment === segment;
   }
 
@@ -302,16 +302,16 @@ export class Flusher {
       if (write.previous !== undefined) await write.previous;
       write.previous = undefined;
       if (this.#failure !== undefined) return;
-      file.wrote(range, isOnDisk);
-      this.#trigger.wroteRange(range);
+      file.onWritten(range, isOnDisk);
+      this.#trigger.onRangeWritten(range);
     }
     if (this.#failure !== undefined) return;
     if (group !== undefined) this.#onGroupWritten(group, write.startedAtMs);
-    if (write.flush !== undefined && file.hasUnsynced) await file.datasync();
+    if (write.flush !== undefined && file.hasUnsyncedBytes) await file.datasync();
   }
 
   #onGroupWritten(group: WriteGroup, startedAtMs: number): void {
-    this.#trigger.wroteGroup(group, startedAtMs);
+    this.#trigger.onGroupWritten(group, startedAtMs);
     if (!group.durable) {
       this.#file.acknowledge();
       this.#acknowledge(group);
@@ -327,7 +327,7 @@ export class Flusher {
       await file.stopPreallocation();
       // After a failure, the path may name a new file.
       if (this.#failure !== undefined) return;
-      await file.end();
+      await file.trimAndFlush();
       if (this.#failure !== undefined) return;
       this.#host.bytesFlushed(this.#trigger.takeRanges());
     } else {
@@ -355,10 +355,10 @@ export class Flusher {
     this.#notifyIdle();
   }
 
-  #finishFlush({ group, startedAtMs }: InFlightWrite, flush: Outcome): void {
+  #finishFlush({ group, startedAtMs }: InFlightWrite, flush: LazyOutcome): void {
     this.#host.bytesFlushed(this.#trigger.takeRanges());
     this.#file.acknowledge();
-    this.#host.flushed(this.#trigger.take(), this.#store.clock.monotonic() - startedAtMs);
+    this.#host.flushed(this.#trigger.takeTotals(), this.#store.clock.monotonic() - startedAtMs);
     if (group?.durable) this.#acknowledge(group);
     flush.settle(undefined);
   }

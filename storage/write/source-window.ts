@@ -15,7 +15,7 @@ export class SourceWindow {
   #at = 0;
 
   /** Returns the end of the chunk's free space. */
-  begin(chunk: Uint8Array): number {
+  freeSpaceEnd(chunk: Uint8Array): number {
     return this.#end > 0 ? this.#at : chunk.length;
   }
 

@@ -20,17 +20,17 @@ export interface Append extends WriteProgress {
 
 /** The batches of one write. Unless the group is `durable`, it may share its flush with others. */
 export class WriteGroup implements WriteProgress {
-  batches = 0;
-  records = 0;
+  batchCount = 0;
+  recordCount = 0;
   /** Excludes the open shared batch. */
   byteLength = 0;
   endOffset = 0;
   /** Whether acknowledgement waits for the flush. */
   readonly durable: boolean;
-  readonly #written = new Outcome();
-  readonly #flushed: Outcome;
+  readonly #written = new LazyOutcome();
+  readonly #flushed: LazyOutcome;
 
-  constructor(durable: boolean, flushed: Outcome) {
+  constructor(durable: boolean, flushed: LazyOutcome) {
     this.durable = durable;
     this.#flushed = flushed;
   }
@@ -57,7 +57,7 @@ export interface InFlightWrite {
   readonly ranges: readonly DirtyRange[];
   readonly byteLength: number;
   /** Undefined if no flush follows the write. */
-  readonly flush: Outcome | undefined;
+  readonly flush: LazyOutcome | undefined;
   readonly startedAtMs: number;
   /** Overlapping writes use different descriptors. */
   readonly usesSecondDescriptor: boolean;
@@ -124,7 +124,7 @@ export class DuplicateAppend implements Append {
 }
 
 /** A lazily created promise. Most groups have waiters for only one of their two outcomes. */
-export class Outcome {
+export class LazyOutcome {
   #promise: Promise<StorageError | undefined> | undefined;
   #resolve: ((error: StorageError | undefined) => void) | undefined;
   #settled = false;

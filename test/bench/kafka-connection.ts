@@ -34,13 +34,13 @@ class MemoryPartition {
   #acknowledged = this.#next();
 
   append(options: BatchOptions, fill: (writer: RecordWriter) => void): Appended {
-    if (this.#chunk.filled > CHUNK_BYTES / 2) this.#chunk.filled = 0;
+    if (this.#chunk.filledBytes > CHUNK_BYTES / 2) this.#chunk.filledBytes = 0;
     const baseOffset = this.#nextOffset;
     this.#writer.begin(this.#chunk, baseOffset, 1, options);
     fill(this.#writer);
     this.#writer.finish();
     this.#writer.unstage();
-    this.#chunk.filled += this.#writer.byteLength;
+    this.#chunk.filledBytes += this.#writer.byteLength;
     this.#nextOffset = this.#writer.nextOffset;
     return { baseOffset, logStartOffset: 0, logAppendTimeMs: -1, acknowledged: this.#acknowledged };
   }

@@ -39,12 +39,12 @@ for (const [recordCount, keyBytes, valueBytes] of [
 function produce(bytes: Buffer): void {
   const batch = validateBatch(bytes, LIMITS);
   const section = bytes.subarray(BATCH_HEADER_BYTES, batch.end);
-  if (chunk.filled > CHUNK_BYTES / 2) chunk.filled = 0;
+  if (chunk.filledBytes > CHUNK_BYTES / 2) chunk.filledBytes = 0;
   writer.begin(chunk, 1000, 1, { byteLengthHint: section.length + batch.recordCount * 48 + 256 });
   writeRecords(writer, batch, section);
   writer.finish();
   writer.unstage();
-  chunk.filled += writer.byteLength;
+  chunk.filledBytes += writer.byteLength;
 }
 
 function fetch(range: RecordRange): void {
@@ -58,15 +58,15 @@ function storedRange(produced: Buffer, recordCount: number): { range: RecordRang
   const filler = new BatchWriter(target, newChunk);
   const section = produced.subarray(BATCH_HEADER_BYTES);
   let offset = 0;
-  while (target.filled < 64 * 1024) {
+  while (target.filledBytes < 64 * 1024) {
     filler.begin(target, offset, 1, {});
     writeRecords(filler, validateBatch(produced, LIMITS), section);
     filler.finish();
-    target.filled += filler.byteLength;
+    target.filledBytes += filler.byteLength;
     offset += recordCount;
   }
   return {
-    range: { bytes: target.bytes, start: 0, end: target.filled, nextOffset: offset },
+    range: { bytes: target.bytes, start: 0, end: target.filledBytes, nextOffset: offset },
     recordCount: offset,
   };
 }

@@ -45,7 +45,7 @@ function encode({ records, headers, staged }: Shape, batches: number): { ns: num
     }
     writer.finish();
     writer.unstage();
-    chunk.filled = writer.batchAt + writer.byteLength;
+    chunk.filledBytes = writer.batchAt + writer.byteLength;
     offset += records;
   }
   return { ns: Number(process.hrtime.bigint() - started) / (batches * records), last: chunk };
@@ -53,7 +53,7 @@ function encode({ records, headers, staged }: Shape, batches: number): { ns: num
 
 function scan(chunk: Chunk, rounds: number): number {
   const cursor = new BatchCursor();
-  const range = { bytes: chunk.bytes, start: 0, end: chunk.filled, nextOffset: 0 };
+  const range = { bytes: chunk.bytes, start: 0, end: chunk.filledBytes, nextOffset: 0 };
   let records = 0;
   let sum = 0;
   const started = process.hrtime.bigint();

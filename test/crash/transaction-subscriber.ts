@@ -7,7 +7,7 @@ import { RecordReader } from '../../protocols/mqtt/delivery/record-reader.ts';
 import { NO_MAPPINGS } from '../../protocols/mqtt/mapping/mappings.ts';
 import { FlushQueue, Output, OutputBuffers } from '../../protocols/mqtt/output/output.ts';
 import { Session, type SessionSubscription } from '../../protocols/mqtt/session/session.ts';
-import { Matches } from '../../protocols/mqtt/subscriptions/deliveries.ts';
+import { MatchCache } from '../../protocols/mqtt/subscriptions/deliveries.ts';
 import { RecordTopics } from '../../protocols/mqtt/subscriptions/record-topic.ts';
 import { SubscriptionTree } from '../../protocols/mqtt/subscriptions/subscription-tree.ts';
 import type { Hub, Partition } from '../../protocols/port/index.ts';
@@ -20,7 +20,7 @@ const BYTES_MAX = 64 * 1024;
 export function subscribeToAll(hub: Hub, from: ReadonlyMap<Partition, number>): FakeClient {
   const tree = new SubscriptionTree<SessionSubscription>();
   const counters = newCounters();
-  const topics = new RecordTopics(new Matches<Session>(tree), LEVELS_MAX);
+  const topics = new RecordTopics(new MatchCache<Session>(tree), LEVELS_MAX);
   const newReader = (): RecordReader =>
     new RecordReader({ cursor: hub.cursor(), clock: hub.clock, topics, counters });
   const shared = { hub, counters, mappings: NO_MAPPINGS, followBytesMax: BYTES_MAX };

@@ -1,7 +1,7 @@
 // Segment rolling, retention and maintenance cycles.
 import { describe, expect, it } from 'vitest';
 import { DEFAULT_LOG_CONFIG, type LogConfig } from '../../storage/log-config.ts';
-import { type Maintained, Maintenance } from '../../storage/maintenance.ts';
+import { type MaintainableLog, Maintenance } from '../../storage/maintenance.ts';
 import type { PartitionLog } from '../../storage/partition/partition-log.ts';
 import { FaultyFileSystem, seededRandom } from '../helpers/faulty-file-system.ts';
 import {
@@ -276,7 +276,7 @@ describe('.cut files', () => {
   });
 });
 
-class FakeLog implements Maintained {
+class FakeLog implements MaintainableLog {
   cycles = 0;
   readonly name: string;
   work: () => Promise<void> = async () => {};

@@ -14,7 +14,7 @@ export interface BrokerConfig {
 }
 
 /** Maps a topic config to the broker config that supplies its default. */
-export const BROKER_NAMES: ReadonlyMap<string, string> = new Map([
+export const BROKER_CONFIG_BY_TOPIC_CONFIG: ReadonlyMap<string, string> = new Map([
   ['cleanup.policy', 'log.cleanup.policy'],
   ['compression.gzip.level', 'compression.gzip.level'],
   ['compression.lz4.level', 'compression.lz4.level'],
@@ -52,7 +52,7 @@ export const BROKER_NAMES: ReadonlyMap<string, string> = new Map([
  * Topic configs whose default has no synonym, because Kafka defines it under another name and unit, such as
  * `log.retention.hours`.
  */
-export const WITHOUT_BROKER_DEFAULT: ReadonlySet<string> = new Set([
+export const CONFIGS_WITHOUT_DEFAULT_SYNONYM: ReadonlySet<string> = new Set([
   'flush.ms',
   'retention.ms',
   'segment.jitter.ms',
@@ -89,7 +89,7 @@ export function groupConfigs(call: Call): readonly BrokerConfig[] {
 
 function* topicDefaults(call: Call): Iterable<BrokerConfig> {
   for (const entry of call.kafka.hub.topics.describeNewConfig({})) {
-    const name = BROKER_NAMES.get(entry.name);
+    const name = BROKER_CONFIG_BY_TOPIC_CONFIG.get(entry.name);
     if (name === undefined) continue;
     const { value, type, documentation, defaultValue } = entry;
     yield { name, value, type, documentation, defaultValue };

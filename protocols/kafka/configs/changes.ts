@@ -37,7 +37,7 @@ export async function alterResources<R extends Resource>(
       const { resourceType, resourceName } = resource;
       const problem =
         (counts.get(resourceKey(resource)) ?? 0) > 1
-          ? invalid('Each resource must appear at most once.')
+          ? invalidRequestError('Each resource must appear at most once.')
           : await alterResource(call, resource, options);
       return {
         errorCode: problem?.code ?? ERROR_CODES.NONE,
@@ -62,7 +62,7 @@ async function alterResource<R extends Resource>(
   const rejection = checkResource(call, resource);
   if (rejection !== undefined) return rejection;
   const names = new Set(resource.configs.map(({ name }) => name));
-  if (names.size < resource.configs.length) return invalid('Error due to duplicate config keys.');
+  if (names.size < resource.configs.length) return invalidRequestError('Error due to duplicate config keys.');
   const changes = options.changesOf(resource);
   if ('code' in changes) return changes;
   if (resourceType !== RESOURCE_TYPES.topic) return checkReadOnly(changes);
@@ -86,7 +86,7 @@ function checkResource(call: Call, { resourceType, resourceName }: Resource): Re
   switch (resourceType) {
     case RESOURCE_TYPES.topic:
       return resourceName === ''
-        ? invalid('Default configs are not supported for topic resources.')
+        ? invalidRequestError('Default configs are not supported for topic resources.')
         : checkTopicResource(call, resourceName, 'alter');
     case RESOURCE_TYPES.broker:
     case RESOURCE_TYPES.brokerLogger:
@@ -105,7 +105,7 @@ function checkResource(call: Call, { resourceType, resourceName }: Resource): Re
         message: `Not authorized to alter group '${resourceName}'.`,
       };
     default:
-      return invalid(`Unknown resource type ${resourceType}.`);
+      return invalidRequestError(`Unknown resource type ${resourceType}.`);
   }
 }
 
@@ -113,11 +113,11 @@ function checkResource(call: Call, { resourceType, resourceName }: Resource): Re
 function checkReadOnly(changes: readonly TopicConfigChange[]): ResourceError | undefined {
   const names = changes.filter(({ operation }) => operation !== 'delete').map(({ name }) => name);
   if (names.length === 0) return undefined;
-  return invalid(
+  return invalidRequestError(
     `Cannot update these configs dynamically: ${names.join(', ')}. Edit the broker's configuration file instead.`,
   );
 }
 
-export function invalid(message: string): ResourceError {
+export function invalidRequestError(message: string): ResourceError {
   return { code: ERROR_CODES.INVALID_REQUEST, message };
 }

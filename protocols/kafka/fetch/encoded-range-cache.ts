@@ -52,18 +52,18 @@ interface PartitionCache {
   readonly entries: Map<number, Entry>;
   /** Ring buffer of recent fetch offsets. */
   readonly recentOffsets: number[];
-  oldest: number;
+  oldestOffsetIndex: number;
   /** Insertions still allowed before the next hit. */
   insertionsLeft: number;
   /**
    * Ring buffer of the end offsets of full responses. `sequentialCounts` holds the number of consecutive responses
    * before each.
    */
-  readonly ends: number[];
-  readonly runs: number[];
-  oldestEnd: number;
+  readonly responseEndOffsets: number[];
+  readonly sequentialCounts: number[];
+  oldestEndIndex: number;
   /** Start offsets of prefetches in progress. */
-  readonly prefetching: Set<number>;
+  readonly prefetchOffsets: Set<number>;
 }
 
 interface Entry {
@@ -162,12 +162,12 @@ export class EncodedRangeCache {
     nextOffset: number,
   ): boolean {
     const cache = this.#getOrCreateCache(partition, upTo);
-    const { ends: responseEndOffsets, runs: sequentialCounts } = cache;
+    const { responseEndOffsets, sequentialCounts } = cache;
     const existingSlot = responseEndOffsets.indexOf(nextOffset);
     if (existingSlot >= 0) return sequentialCounts[existingSlot]! >= SEQUENTIAL_RESPONSES_MIN; // same length
     const previousSlot = responseEndOffsets.indexOf(firstOffset);
-    const slot = previousSlot < 0 ? cache.oldestEnd : previousSlot;
-    if (previousSlot < 0) cache.oldestEnd = (cache.oldestEnd + 1) % RECENT_OFFSETS_MAX;
+    const slot = previousSlot < 0 ? cache.oldestEndIndex : previousSlot;
+    if (previousSlot < 0) cache.oldestEndIndex = (cache.oldestEndIndex + 1) % RECENT_OFFSETS_MAX;
     responseEndOffsets[slot] = nextOffset;
     sequentialCounts[slot] = previousSlot < 0 ? 0 : sequentialCounts[previousSlot]! + 1;
     return sequentialCounts[slot]! >= SEQUENTIAL_RESPONSES_MIN;
@@ -181,10 +181,11 @@ export class EncodedRangeCache {
     this.#evictOldest();
     const cache = this.#getOrCreateCache(partition, upTo);
     const entry = cache.entries.get(offset);
-    const exists = cache.prefetching.has(offset) || (entry !== undefined && this.#isValid(entry, partition));
+    const exists =
+      cache.prefetchOffsets.has(offset) || (entry !== undefined && this.#isValid(entry, partition));
     if (exists || this.#prefetchBytes + bytesMax > Math.min(PREFETCH_BYTES_MAX, this.bytesMax)) return false;
     if (entry !== undefined) this.#evict(entry);
-    cache.prefetching.add(offset);
+    cache.prefetchOffsets.add(offset);
     this.#prefetchBytes += bytesMax;
     return true;
   }
@@ -197,7 +198,7 @@ export class EncodedRangeCache {
   ): void {
     this.#prefetchBytes -= bytesMax;
     const cache = this.#getOrCreateCache(partition, upTo);
-    cache.prefetching.delete(offset);
+    cache.prefetchOffsets.delete(offset);
     if (range === undefined || !isSameVersion(range, partition)) return;
     const { firstOffset, bytes } = range;
     if (bytes.length < RANGE_BYTES_MIN || bytes.length > bytesMax || cache.entries.has(firstOffset)) return;
@@ -253,12 +254,12 @@ export class EncodedRangeCache {
     byIsolation[upTo] ??= {
       entries: new Map(),
       recentOffsets: [],
-      oldest: 0,
+      oldestOffsetIndex: 0,
       insertionsLeft: 0,
-      ends: [],
-      runs: [],
-      oldestEnd: 0,
-      prefetching: new Set(),
+      responseEndOffsets: [],
+      sequentialCounts: [],
+      oldestEndIndex: 0,
+      prefetchOffsets: new Set(),
     };
     return byIsolation[upTo];
   }
@@ -299,8 +300,8 @@ function detectSharedReads(cache: PartitionCache, offset: number): boolean {
   if (recentOffsets.includes(offset)) cache.insertionsLeft = UNUSED_ENTRIES_MAX;
   else if (recentOffsets.length < RECENT_OFFSETS_MAX) recentOffsets.push(offset);
   else {
-    recentOffsets[cache.oldest] = offset;
-    cache.oldest = (cache.oldest + 1) % RECENT_OFFSETS_MAX;
+    recentOffsets[cache.oldestOffsetIndex] = offset;
+    cache.oldestOffsetIndex = (cache.oldestOffsetIndex + 1) % RECENT_OFFSETS_MAX;
   }
   return cache.insertionsLeft > 0;
 }

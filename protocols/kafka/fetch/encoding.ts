@@ -18,15 +18,15 @@ export interface FetchContext {
 /** Encodes the records from `cachedEndOffset` on. The returned bytes are valid until the encoder is reset. */
 export function encodeRanges(
   { encoder, cursor }: Pick<FetchContext, 'encoder' | 'cursor'>,
-  { ranges, encodedUpTo, leaderEpoch, compactionCount }: FetchItem,
+  { ranges, cachedEndOffset, leaderEpoch, compactionCount }: FetchItem,
   limits: Pick<EncodeOptions, 'bytesMax' | 'atLeastOne'>,
 ): EncodedRange {
   const start = encoder.length;
   const aborted: AbortedTransaction[] = [];
   let records = 0;
-  let nextOffset = encodedUpTo;
+  let nextOffset = cachedEndOffset;
   for (const range of ranges) {
-    if (range.nextOffset <= encodedUpTo) continue;
+    if (range.nextOffset <= cachedEndOffset) continue;
     const partitionBytes = encoder.length - start;
     const options = {
       fromOffset: nextOffset,
@@ -38,12 +38,12 @@ export function encodeRanges(
     records += encoded.records;
     // The range may begin before the output. A client told of an abort whose marker it never receives would discard
     // that producer's committed records.
-    const overlapping = range.aborted?.filter(({ lastOffset }) => lastOffset >= encodedUpTo);
+    const overlapping = range.aborted?.filter(({ lastOffset }) => lastOffset >= cachedEndOffset);
     addAborted(aborted, overlapping, nextOffset);
     if (nextOffset < range.nextOffset) break;
   }
   const bytes = encoder.slice(start);
-  return { firstOffset: encodedUpTo, nextOffset, bytes, records, aborted, leaderEpoch, compactionCount };
+  return { firstOffset: cachedEndOffset, nextOffset, bytes, records, aborted, leaderEpoch, compactionCount };
 }
 
 /** Merges `additions` into `aborted`, without duplicates and ordered by first offset. */

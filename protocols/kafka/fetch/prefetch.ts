@@ -7,8 +7,8 @@ import { ERROR_CODES } from '../error-codes.ts';
 import { reportInternalError } from '../internal-errors.ts';
 import type { EncodedRange } from './encoded-range-cache.ts';
 import { encodeRanges, type FetchContext } from './encoding.ts';
-import { mayHaveMore } from './readable-end.ts';
-import { type FetchItem, type FetchReading, readItem, releaseItem } from './reading.ts';
+import { needsRead } from './readable-end.ts';
+import { type FetchItem, type FetchReadContext, readItem, releaseItem } from './reading.ts';
 
 /** Smaller responses are cheap enough to encode on demand. */
 const PREFETCH_BYTES_MIN = 64 * 1024;
@@ -40,7 +40,7 @@ export function predictNextFetch(
   const { partition, request } = item;
   // A single oversized record may exceed the limit in a response, but not in the cache.
   if (byteLength < PREFETCH_BYTES_MIN || byteLength > bytesMax) return undefined;
-  if (partition === undefined || !mayHaveMore(partition, offset, upTo)) return undefined;
+  if (partition === undefined || !needsRead(partition, offset, upTo)) return undefined;
   if (!rangeCache.recordFullResponse(partition, upTo, request.fetchOffset, offset)) return undefined;
   return { partition, upTo, offset, bytesMax: Math.min(bytesMax, PREFETCH_BYTES_MAX), item };
 }
@@ -49,12 +49,12 @@ export function predictNextFetch(
 export async function prefetch(kafka: FetchContext, target: PrefetchTarget): Promise<void> {
   const { rangeCache, encoder, cursor, hub } = kafka;
   const { partition, upTo, offset, bytesMax } = target;
-  const hasRecords = !partition.deleted && mayHaveMore(partition, offset, upTo);
+  const hasRecords = !partition.deleted && needsRead(partition, offset, upTo);
   if (!hasRecords || !rangeCache.beginPrefetch(partition, upTo, offset, bytesMax)) return;
   const item = createPrefetchItem(target);
   let encoded: EncodedRange | undefined;
   try {
-    const readContext: FetchReading = {
+    const readContext: FetchReadContext = {
       items: [item],
       upTo,
       bytesMax,
@@ -79,12 +79,12 @@ function createPrefetchItem({ item, offset, bytesMax }: PrefetchTarget): FetchIt
     ...item,
     request: { ...item.request, fetchOffset: offset, partitionMaxBytes: bytesMax },
     errorCode: ERROR_CODES.NONE,
-    diverging: undefined,
-    encoded: [],
-    encodedUpTo: offset,
+    divergingEpoch: undefined,
+    cachedRanges: [],
+    cachedEndOffset: offset,
     ranges: [],
     leaderEpoch: -1,
     compactionCount: -1,
-    emptyUpTo: -1,
+    emptyEndOffset: -1,
   };
 }

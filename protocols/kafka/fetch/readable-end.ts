@@ -2,12 +2,12 @@
 
 import type { Partition, Visibility } from '../../port/index.ts';
 
-export function readableUpTo(partition: Partition, upTo: Visibility): number {
+export function readableEndOffset(partition: Partition, upTo: Visibility): number {
   return upTo === 'lastStable' ? partition.lastStableOffset : partition.highWatermark;
 }
 
 /** Whether a read is needed. True for an out-of-range offset too, so that the store reports the error. */
-export function mayHaveMore(partition: Partition, offset: number, upTo: Visibility): boolean {
+export function needsRead(partition: Partition, offset: number, upTo: Visibility): boolean {
   const isInLog = offset >= partition.logStartOffset && offset <= partition.logEndOffset;
-  return !isInLog || offset < readableUpTo(partition, upTo);
+  return !isInLog || offset < readableEndOffset(partition, upTo);
 }

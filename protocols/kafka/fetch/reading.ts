@@ -4,10 +4,10 @@
 
 import type { Partition, RecordCursor, RecordRange, Visibility } from '../../port/index.ts';
 import { ERROR_CODES, type ErrorCode, READ_ERROR_CODES } from '../error-codes.ts';
-import { hasRecordFrom, SKIP_BYTES } from '../records/empty-range.ts';
+import { EMPTY_RANGE_SCAN_BYTES, hasRecordFrom } from '../records/empty-range.ts';
 import { SPLIT_BYTES_MIN } from '../records/record-mapping.ts';
 import type { CachedRange, EncodedRangeCache } from './encoded-range-cache.ts';
-import { mayHaveMore, readableUpTo } from './readable-end.ts';
+import { needsRead, readableEndOffset } from './readable-end.ts';
 import type { FetchedPartition } from './session.ts';
 
 /** A partition of a Fetch request and the data read from it. */
@@ -18,21 +18,21 @@ export interface FetchItem extends FetchedPartition {
   readonly partition: Partition | undefined;
   errorCode: ErrorCode;
   /** Set if the consumer has read past the end of its last leader epoch. No records are returned then. */
-  diverging: { readonly epoch: number; readonly endOffset: number } | undefined;
+  divergingEpoch: { readonly epoch: number; readonly endOffset: number } | undefined;
   /** Consecutive cached ranges starting at the fetch offset. The item holds a reference to each. */
-  encoded: CachedRange[];
+  cachedRanges: CachedRange[];
   /** End of `cachedRanges`, and the first offset that needs encoding. */
-  encodedUpTo: number;
+  cachedEndOffset: number;
   /** Consecutive stored ranges. The first contains at least one record to return. */
   ranges: RecordRange[];
   /** Captured, with `compactionCount`, before `ranges` was read. */
   leaderEpoch: number;
   compactionCount: number;
   /** There are no records from the fetch offset up to this offset; -1 if nothing was skipped. */
-  emptyUpTo: number;
+  emptyEndOffset: number;
 }
 
-export interface FetchReading {
+export interface FetchReadContext {
   readonly items: readonly FetchItem[];
   readonly upTo: Visibility;
   readonly bytesMax: number;
@@ -46,11 +46,15 @@ export interface FetchReading {
 const CACHED_RANGES_MAX = 32;
 
 /** Reads the items in order, up to the request's limit. Returns the stored plus cached bytes read. */
-export async function readItems(fetch: FetchReading): Promise<number> {
+export async function readItems(fetch: FetchReadContext): Promise<number> {
   let bytes = 0;
   for (const item of fetch.items) {
     releaseItem(item);
-    if (item.errorCode === ERROR_CODES.NONE && item.diverging === undefined && !isAtEnd(item, fetch.upTo))
+    if (
+      item.errorCode === ERROR_CODES.NONE &&
+      item.divergingEpoch === undefined &&
+      !isAtEnd(item, fetch.upTo)
+    )
       bytes += await readItem(fetch, item, fetch.bytesMax - bytes, bytes > 0);
   }
   return bytes;
@@ -58,7 +62,7 @@ export async function readItems(fetch: FetchReading): Promise<number> {
 
 /** @param hasBytes the response already has records, so the limits are strict (KIP-74) */
 export async function readItem(
-  fetch: FetchReading,
+  fetch: FetchReadContext,
   item: FetchItem,
   bytesLeft: number,
   hasBytes: boolean,
@@ -72,15 +76,15 @@ export async function readItem(
   const maxBytes = Math.min(request.partitionMaxBytes, bytesLeft);
   item.leaderEpoch = partition.leaderEpoch;
   item.compactionCount = partition.compactionCount;
-  let bytes = takeEncoded(fetch, item, partition, maxBytes);
-  let offset = item.encodedUpTo;
+  let bytes = appendCachedRanges(fetch, item, partition, maxBytes);
+  let offset = item.cachedEndOffset;
   // Stop at a cached range boundary to stay aligned with other consumers.
   if (2 * bytes > maxBytes) return bytes;
-  while (mayHaveMore(partition, offset, fetch.upTo)) {
+  while (needsRead(partition, offset, fetch.upTo)) {
     const isFirst = !hasBytes && bytes === 0;
     if (!isFirst && bytes >= maxBytes) break;
-    const isSkipping = item.ranges.length === 0 && item.emptyUpTo >= 0;
-    const readBytes = Math.max(isSkipping ? SKIP_BYTES : 1, maxBytes - bytes);
+    const isSkipping = item.ranges.length === 0 && item.emptyEndOffset >= 0;
+    const readBytes = Math.max(isSkipping ? EMPTY_RANGE_SCAN_BYTES : 1, maxBytes - bytes);
     const range = await partition.read({ offset, maxBytes: readBytes, upTo: fetch.upTo });
     if (range.refused !== undefined) {
       item.errorCode = READ_ERROR_CODES[range.refused];
@@ -89,10 +93,10 @@ export async function readItem(
     }
     const rangeBytes = range.end - range.start;
     if (rangeBytes === 0) break;
-    if (item.ranges.length === 0 && !hasRecordFrom(fetch.cursor, range, item.encodedUpTo)) {
+    if (item.ranges.length === 0 && !hasRecordFrom(fetch.cursor, range, item.cachedEndOffset)) {
       range.release?.();
       offset = range.nextOffset;
-      item.emptyUpTo = offset;
+      item.emptyEndOffset = offset;
       continue;
     }
     // An oversized batch counts in full towards the request's limit, which bounds the memory that one fetch holds.
@@ -109,20 +113,20 @@ export async function readItem(
 }
 
 /** Appends cached ranges to the item, starting at `cachedEndOffset`. Returns the bytes added. */
-export function takeEncoded(
-  { rangeCache, upTo }: FetchReading,
+export function appendCachedRanges(
+  { rangeCache, upTo }: FetchReadContext,
   item: FetchItem,
   partition: Partition,
   bytesMax: number,
 ): number {
-  const end = readableUpTo(partition, upTo);
+  const end = readableEndOffset(partition, upTo);
   let bytes = 0;
-  while (item.encodedUpTo >= partition.logStartOffset && item.encoded.length < CACHED_RANGES_MAX) {
-    const query = { offset: item.encodedUpTo, end, bytesMax: bytesMax - bytes };
+  while (item.cachedEndOffset >= partition.logStartOffset && item.cachedRanges.length < CACHED_RANGES_MAX) {
+    const query = { offset: item.cachedEndOffset, end, bytesMax: bytesMax - bytes };
     const range = rangeCache.find(partition, upTo, query);
     if (range === undefined) break;
-    item.encoded.push(range);
-    item.encodedUpTo = range.nextOffset;
+    item.cachedRanges.push(range);
+    item.cachedEndOffset = range.nextOffset;
     bytes += range.bytes.length;
   }
   return bytes;
@@ -135,10 +139,10 @@ export function takeEncoded(
  */
 export function trimToLimit(item: FetchItem, bytesMax: number, atLeastOne: boolean): number {
   let bytes = 0;
-  for (const [index, range] of item.encoded.entries()) {
+  for (const [index, range] of item.cachedRanges.entries()) {
     if (bytes + range.bytes.length > bytesMax && !(atLeastOne && index === 0)) {
-      for (const excess of item.encoded.splice(index)) excess.ref.release();
-      item.encodedUpTo = range.firstOffset;
+      for (const excess of item.cachedRanges.splice(index)) excess.ref.release();
+      item.cachedEndOffset = range.firstOffset;
       releaseRanges(item);
       break;
     }
@@ -149,19 +153,19 @@ export function trimToLimit(item: FetchItem, bytesMax: number, atLeastOne: boole
 
 /** Avoids an await for caught-up partitions, which are the majority in a large session. */
 function isAtEnd({ partition, request }: FetchItem, upTo: Visibility): boolean {
-  return partition !== undefined && !partition.deleted && !mayHaveMore(partition, request.fetchOffset, upTo);
+  return partition !== undefined && !partition.deleted && !needsRead(partition, request.fetchOffset, upTo);
 }
 
 /** Releases the item's buffers. Call it once the encoder has copied what it needs. */
 export function releaseItem(item: FetchItem): void {
-  for (const { ref } of item.encoded) ref.release();
-  item.encoded = [];
-  item.encodedUpTo = item.request.fetchOffset;
+  for (const { ref } of item.cachedRanges) ref.release();
+  item.cachedRanges = [];
+  item.cachedEndOffset = item.request.fetchOffset;
   releaseRanges(item);
 }
 
 export function releaseRanges(item: FetchItem): void {
   for (const range of item.ranges) range.release?.();
   item.ranges = [];
-  item.emptyUpTo = -1;
+  item.emptyEndOffset = -1;
 }

@@ -6,7 +6,7 @@
 import type { Partition, Principal, Visibility } from '../../port/index.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import type { FetchRequest, FetchResponse } from '../messages/fetch.ts';
-import { mayHaveMore } from './readable-end.ts';
+import { needsRead } from './readable-end.ts';
 
 type PartitionRequest = FetchRequest['topics'][number]['partitions'][number];
 type PartitionResult = FetchResponse['responses'][number]['partitions'][number];
@@ -34,7 +34,7 @@ interface CachedPartition extends FetchedPartition {
   highWatermark: number;
   logStartOffset: number;
   /** The partition on which an advance listener is registered. */
-  watched: Partition | undefined;
+  watchedPartition: Partition | undefined;
   stopWatching: (() => void) | undefined;
 }
 
@@ -61,7 +61,7 @@ export class FetchSession {
   readonly createdMs: number;
   /** The epoch expected in the next request. */
   epoch = 1;
-  usedMs: number;
+  lastUsedMs: number;
   byteLength = 0;
   readonly #topics = new Map<string, CachedTopic>();
   #size = 0;
@@ -79,7 +79,7 @@ export class FetchSession {
     this.user = owner.name;
     this.#upTo = upTo;
     this.createdMs = nowMs;
-    this.usedMs = nowMs;
+    this.lastUsedMs = nowMs;
   }
 
   get size(): number {
@@ -87,7 +87,7 @@ export class FetchSession {
   }
 
   /** The partitions that may have something to report, in serving order. */
-  due(upTo: Visibility): FetchedPartition[] {
+  duePartitions(upTo: Visibility): FetchedPartition[] {
     if (upTo !== this.#upTo) {
       this.#upTo = upTo;
       this.markAllDue();
@@ -124,7 +124,7 @@ export class FetchSession {
       request,
       highWatermark: -1,
       logStartOffset: -1,
-      watched: undefined,
+      watchedPartition: undefined,
       stopWatching: undefined,
     };
     cachedTopic.partitions.set(request.partition, newPartition);
@@ -207,15 +207,15 @@ export class FetchSession {
 
   /** Must run in the tick that built the response, or an advance could be missed. */
   #markIdle(cached: CachedPartition, partition: Partition): void {
-    if (partition.deleted || mayHaveMore(partition, cached.request.fetchOffset, this.#upTo)) return;
+    if (partition.deleted || needsRead(partition, cached.request.fetchOffset, this.#upTo)) return;
     this.#duePartitions.delete(cached);
     this.#watch(cached, partition);
   }
 
   #watch(cached: CachedPartition, partition: Partition): void {
-    if (this.#isClosed || cached.watched === partition) return;
+    if (this.#isClosed || cached.watchedPartition === partition) return;
     stopWatching(cached);
-    cached.watched = partition;
+    cached.watchedPartition = partition;
     cached.stopWatching = partition.onAdvance(() => this.#onAdvance(cached, partition));
   }
 
@@ -234,7 +234,7 @@ export class FetchSession {
 function stopWatching(cached: CachedPartition): void {
   cached.stopWatching?.();
   cached.stopWatching = undefined;
-  cached.watched = undefined;
+  cached.watchedPartition = undefined;
 }
 
 function topicBytes({ topic }: FetchedTopic): number {

@@ -121,7 +121,7 @@ export class FetchSessions {
       return rejectionPlan(ERROR_CODES.FETCH_SESSION_ID_NOT_FOUND);
     }
     session.epoch = epochAfter(session.epoch);
-    session.usedMs = this.#clock.monotonic();
+    session.lastUsedMs = this.#clock.monotonic();
     this.#sessions.delete(session.id);
     this.#sessions.set(session.id, session);
     return { kind: 'incremental', session };
@@ -178,7 +178,7 @@ export class FetchSessions {
     let smallest: FetchSession | undefined;
     for (const session of this.#sessions.values()) {
       if (sameAddressOnly && session.clientAddress !== newSession.clientAddress) continue;
-      if (nowMs - session.usedMs > this.#limits.protectedMs) return session;
+      if (nowMs - session.lastUsedMs > this.#limits.protectedMs) return session;
       if (nowMs - session.createdMs <= this.#limits.protectedMs || session.size >= newSession.size) continue;
       if (smallest === undefined || session.size < smallest.size) smallest = session;
     }

@@ -2,10 +2,10 @@
 // The wait is driven by partition notifications and counts only new bytes.
 
 import type { Hub, Partition, Visibility } from '../../port/index.ts';
-import { readableUpTo } from './readable-end.ts';
+import { readableEndOffset } from './readable-end.ts';
 import type { FetchedPartition, FetchSession } from './session.ts';
 
-export interface Watched {
+export interface WatchedPartition {
   readonly partition: Partition;
   readonly source: FetchedPartition;
   readonly fetchOffset: number;
@@ -13,7 +13,7 @@ export interface Watched {
 }
 
 export interface FetchWait {
-  readonly watched: readonly Watched[];
+  readonly watched: readonly WatchedPartition[];
   /** Also reports advances of its idle partitions, which are not in `watched`. */
   readonly session: FetchSession | undefined;
   /** Stored bytes still needed; at least 1. */
@@ -51,9 +51,9 @@ class MinBytesWatcher {
   readonly #upTo: Visibility;
   readonly #onComplete: () => void;
   readonly #session: FetchSession | undefined;
-  readonly #watchedPartitions: Map<FetchedPartition, Watched>;
+  readonly #watchedPartitions: Map<FetchedPartition, WatchedPartition>;
   readonly #unsubscribes: (() => void)[] = [];
-  readonly #advancedPartitions = new Set<Watched>();
+  readonly #advancedPartitions = new Set<WatchedPartition>();
   #missingBytes: number;
   #isCounting = false;
   #isClosed = false;
@@ -84,11 +84,11 @@ class MinBytesWatcher {
     }
   }
 
-  #getOrAddWatch(source: FetchedPartition, partition: Partition): Watched {
+  #getOrAddWatch(source: FetchedPartition, partition: Partition): WatchedPartition {
     const existingWatch = this.#watchedPartitions.get(source);
     if (existingWatch !== undefined) return existingWatch;
     const { fetchOffset } = source.request;
-    const watched: Watched = { partition, source, fetchOffset, countedUpTo: fetchOffset };
+    const watched: WatchedPartition = { partition, source, fetchOffset, countedUpTo: fetchOffset };
     this.#watchedPartitions.set(source, watched);
     return watched;
   }
@@ -98,7 +98,7 @@ class MinBytesWatcher {
     for (const unsubscribe of this.#unsubscribes) unsubscribe();
   }
 
-  #onAdvance(watched: Watched): void {
+  #onAdvance(watched: WatchedPartition): void {
     if (this.#isClosed) return;
     const { partition, fetchOffset, countedUpTo } = watched;
     // Report a deleted topic or an out-of-range offset immediately.
@@ -106,7 +106,7 @@ class MinBytesWatcher {
       this.#onComplete();
       return;
     }
-    if (readableUpTo(partition, this.#upTo) <= countedUpTo) return;
+    if (readableEndOffset(partition, this.#upTo) <= countedUpTo) return;
     if (this.#missingBytes <= 1) {
       this.#onComplete();
       return;
@@ -135,7 +135,7 @@ class MinBytesWatcher {
         this.#onComplete();
         return;
       }
-      if (range.nextOffset < readableUpTo(partition, this.#upTo)) this.#advancedPartitions.add(watched);
+      if (range.nextOffset < readableEndOffset(partition, this.#upTo)) this.#advancedPartitions.add(watched);
     }
     this.#isCounting = false;
   }

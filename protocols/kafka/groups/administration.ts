@@ -3,9 +3,9 @@
 
 import type { StateRecord } from '../../port/index.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
-import { type Group, metadataOf } from './classic/group.ts';
-import { type ConsumerGroup, stateOf } from './consumer/consumer-group.ts';
-import { topicNamesOf } from './consumer/target-assignment.ts';
+import { type Group, protocolMetadata } from './classic/group.ts';
+import { type ConsumerGroup, consumerGroupState } from './consumer/consumer-group.ts';
+import { subscribedTopicsOf } from './consumer/target-assignment.ts';
 import { decodeSubscription } from './consumer-protocol.ts';
 import type { GroupCoordinator } from './coordinator.ts';
 import type { GroupEntry } from './group-store.ts';
@@ -24,12 +24,12 @@ export interface ListedGroup {
   readonly groupType: GroupType;
 }
 
-export function listedGroup({ groupId, group, consumer }: GroupEntry): ListedGroup {
+export function toListedGroup({ groupId, group, consumer }: GroupEntry): ListedGroup {
   if (consumer !== undefined)
     return {
       groupId,
       protocolType: CONSUMER_PROTOCOL_TYPE,
-      groupState: CONSUMER_STATE_NAMES[stateOf(consumer)],
+      groupState: CONSUMER_STATE_NAMES[consumerGroupState(consumer)],
       groupType: 'consumer',
     };
   return {
@@ -126,10 +126,10 @@ function offsetTombstones(entry: GroupEntry): StateRecord[] {
 }
 
 function pendingTombstones(
-  { groupId, pending }: GroupEntry,
+  { groupId, pendingOffsets }: GroupEntry,
   matches: (topic: string, partition: number) => boolean,
 ): StateRecord[] {
-  return [...pending].flatMap(([producerId, topics]) =>
+  return [...pendingOffsets].flatMap(([producerId, topics]) =>
     [...topics].flatMap(([topic, partitions]) =>
       [...partitions.keys()]
         .filter((partition) => matches(topic, partition))
@@ -139,7 +139,7 @@ function pendingTombstones(
 }
 
 function consumerSubscriptionMatcher(group: ConsumerGroup): (topic: string) => boolean {
-  const topics = new Set([...group.members.values()].flatMap((member) => topicNamesOf(group, member)));
+  const topics = new Set([...group.members.values()].flatMap((member) => subscribedTopicsOf(group, member)));
   return (topic) => topics.has(topic);
 }
 
@@ -148,7 +148,7 @@ function classicSubscriptionMatcher(group: Group): (topic: string) => boolean {
   const topics = new Set<string>();
   for (const member of group.members.values()) {
     // During a rebalance no protocol may be selected yet, so use all of the member's protocols.
-    const metadata = member.protocols.map(({ name }) => metadataOf(member, group.protocolName ?? name));
+    const metadata = member.protocols.map(({ name }) => protocolMetadata(member, group.protocolName ?? name));
     const subscriptions = metadata.map(decodeSubscription);
     if (subscriptions.length === 0 || subscriptions.includes(undefined)) return () => true;
     for (const subscription of subscriptions)

@@ -11,8 +11,8 @@ import {
   applyRecord,
   type ConsumerGroup,
   createConsumerGroup,
+  groupTombstones,
   shouldDowngrade,
-  tombstonesOf,
 } from './consumer/consumer-group.ts';
 import {
   checkHeartbeat,
@@ -20,17 +20,23 @@ import {
   type HeartbeatResult,
   heartbeat,
 } from './consumer/heartbeat.ts';
-import { type LeaveRequest, leave, regexesResolved, startSessions, timerFired } from './consumer/members.ts';
-import { downgraded, upgrade, upgradeProblem } from './consumer/migration.ts';
+import {
+  type LeaveRequest,
+  leave,
+  startSessions,
+  timerFired,
+  updateResolvedRegexes,
+} from './consumer/members.ts';
+import { toClassicGroupRecord, upgrade, upgradeProblem } from './consumer/migration.ts';
 import { encodeConsumerRecord } from './consumer/records.ts';
 import {
+  appendGroupRecord,
   type ConsumerSettings,
   type ConsumerTimer,
   type ConsumerTimerKind,
   type ConsumerTransition,
   type GroupFailure,
   groupFailure,
-  write,
 } from './consumer/transition.ts';
 import type { GroupRecord, JoinResult, SyncResult } from './effects.ts';
 import type { GroupEntry, GroupStore } from './group-store.ts';
@@ -189,7 +195,7 @@ export class ConsumerCoordinator {
   erase(entry: GroupEntry, records: readonly StateRecord[] = []): Promise<ErrorCode> {
     const group = this.#requireConsumerGroup(entry);
     const ctx = this.#newContext();
-    for (const record of tombstonesOf(group)) write(group, ctx, record);
+    for (const record of groupTombstones(group)) appendGroupRecord(group, ctx, record);
     entry.consumer = undefined;
     const undo = [() => this.#restore(entry, group)];
     return this.#commit(entry, group, ctx, { records: [...records], undo });
@@ -288,8 +294,8 @@ export class ConsumerCoordinator {
     ctx: ConsumerTransition,
     migration: MigrationChanges,
   ): void {
-    const record = downgraded(group, this.#topics, ctx.nowMs);
-    for (const tombstone of tombstonesOf(group)) write(group, ctx, tombstone);
+    const record = toClassicGroupRecord(group, this.#topics, ctx.nowMs);
+    for (const tombstone of groupTombstones(group)) appendGroupRecord(group, ctx, tombstone);
     this.cancelTimers(entry);
     entry.consumer = undefined;
     migration.records.push(encodeGroup(entry.groupId, record));
@@ -370,7 +376,11 @@ export class ConsumerCoordinator {
         ? matchResult.topics
         : [...new Set([...previousTopics.filter((topic) => topic !== name), ...matchResult.topics])].sort();
     const ctx = this.#newContext();
-    regexesResolved(group, new Map([[regex, this.#regexAccess.visibleToGroup(group, regex, topics)]]), ctx);
+    updateResolvedRegexes(
+      group,
+      new Map([[regex, this.#regexAccess.visibleToGroup(group, regex, topics)]]),
+      ctx,
+    );
     void this.#commit(entry, group, ctx);
   }
 }

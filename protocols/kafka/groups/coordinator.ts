@@ -4,7 +4,13 @@
 import type { Hub, Timer } from '../../port/index.ts';
 import { AddressQuota } from '../address-quota.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
-import { createGroup, type Group, heldBytesOf, type JoinRequest, protocolBytesOf } from './classic/group.ts';
+import {
+  createGroup,
+  estimateGroupBytes,
+  estimateProtocolBytes,
+  type Group,
+  type JoinRequest,
+} from './classic/group.ts';
 import { joinGroup } from './classic/join.ts';
 import { heartbeat, type LeavingMember, leaveGroup, type MemberIdentity } from './classic/membership.ts';
 import {
@@ -34,7 +40,7 @@ import {
   type TimerKey,
   type Transition,
 } from './effects.ts';
-import { type GroupEntry, GroupStore, isUsed } from './group-store.ts';
+import { type GroupEntry, GroupStore, isGroupInUse } from './group-store.ts';
 import { encodeGroup } from './state-records.ts';
 
 export interface CoordinatorSettings extends GroupSettings {
@@ -69,8 +75,8 @@ export class GroupCoordinator {
     this.#settings = settings;
     this.#quota = new AddressQuota(() => settings.groupsPerClientMax);
     this.#store = new GroupStore(hub, {
-      serving: (entry) => this.#activate(entry),
-      dropped: (entry) => this.#drop(entry),
+      onLoaded: (entry) => this.#activate(entry),
+      onRemoved: (entry) => this.#drop(entry),
     });
     this.#consumers = new ConsumerCoordinator(hub, settings.consumer, this.#store, {
       availability: (groupId) => this.availability(groupId),
@@ -136,7 +142,7 @@ export class GroupCoordinator {
     const { minSessionTimeoutMs, maxSessionTimeoutMs } = this.#settings;
     if (request.sessionTimeoutMs < minSessionTimeoutMs || request.sessionTimeoutMs > maxSessionTimeoutMs)
       return ERROR_CODES.INVALID_SESSION_TIMEOUT;
-    return this.#checkMemberSize(protocolBytesOf(request.protocols));
+    return this.#checkMemberSize(estimateProtocolBytes(request.protocols));
   }
 
   #checkMemberSize(memberBytes: number): ErrorCode {
@@ -260,7 +266,7 @@ export class GroupCoordinator {
 
   #updateHeldBytes(entry: GroupEntry): void {
     let heldBytes = 0;
-    if (this.#store.get(entry.groupId) === entry) heldBytes += heldBytesOf(entry.group);
+    if (this.#store.get(entry.groupId) === entry) heldBytes += estimateGroupBytes(entry.group);
     if (entry.consumer !== undefined) heldBytes += entry.consumer.heldBytes;
     this.#heldBytes += heldBytes - entry.heldBytes;
     entry.heldBytes = heldBytes;
@@ -268,7 +274,7 @@ export class GroupCoordinator {
 
   /** Removes a group that has no members and no persisted state. */
   removeIfUnused(entry: GroupEntry): void {
-    if (!isUsed(entry) && this.#store.get(entry.groupId) === entry) this.#store.remove(entry);
+    if (!isGroupInUse(entry) && this.#store.get(entry.groupId) === entry) this.#store.remove(entry);
   }
 
   #runEffects(entry: GroupEntry | undefined, effects: readonly Effect[]): void {

@@ -2,7 +2,7 @@
 
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import type { Group } from './classic/group.ts';
-import { metadataOf } from './classic/group.ts';
+import { protocolMetadata } from './classic/group.ts';
 
 export interface GroupSettings {
   readonly minSessionTimeoutMs: number;
@@ -85,7 +85,7 @@ export interface Transition {
   readonly effects: Effect[];
 }
 
-export function memberTimer(memberId: string): TimerKey {
+export function memberTimerKey(memberId: string): TimerKey {
   return `member ${memberId}`;
 }
 
@@ -124,7 +124,7 @@ function membersForLeader(group: Group): JoinedMember[] {
   return [...group.members.values()].map((member) => ({
     memberId: member.memberId,
     groupInstanceId: member.groupInstanceId,
-    metadata: metadataOf(member, group.protocolName),
+    metadata: protocolMetadata(member, group.protocolName),
   }));
 }
 
@@ -139,7 +139,7 @@ export function rejectSync(ctx: Transition, ticket: number, errorCode: ErrorCode
 }
 
 /** Builds the group's record. Members missing from `assignments` keep their current assignment. */
-export function recordOf(
+export function toGroupRecord(
   group: Group,
   nowMs: number,
   assignments?: ReadonlyMap<string, Buffer>,
@@ -157,7 +157,7 @@ export function recordOf(
       clientHost: member.clientHost,
       rebalanceTimeoutMs: member.rebalanceTimeoutMs,
       sessionTimeoutMs: member.sessionTimeoutMs,
-      subscription: metadataOf(member, group.protocolName),
+      subscription: protocolMetadata(member, group.protocolName),
       assignment: assignments?.get(member.memberId) ?? member.assignment,
     })),
   };

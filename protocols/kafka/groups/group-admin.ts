@@ -12,8 +12,13 @@ import type {
 import { ERROR_CODES, type ErrorCode, errorName } from '../error-codes.ts';
 import { type GroupAdministration, hasMembers } from './administration.ts';
 import type { Group } from './classic/group.ts';
-import { type ConsumerGroup, currentAssignmentOf, groupEpochOf, stateOf } from './consumer/consumer-group.ts';
-import { assignorOf } from './consumer/target-assignment.ts';
+import {
+  type ConsumerGroup,
+  consumerGroupState,
+  currentAssignmentOf,
+  groupEpochOf,
+} from './consumer/consumer-group.ts';
+import { selectAssignor } from './consumer/target-assignment.ts';
 import { decodeAssignment } from './consumer-protocol.ts';
 import type { GroupEntry, GroupStore } from './group-store.ts';
 import { CONSUMER_PROTOCOL_TYPE } from './group-types.ts';
@@ -88,7 +93,7 @@ function groupError(code: ErrorCode, groupId: string): GroupError | undefined {
 
 function listGroupOffsets(offsets: GroupOffsets, groupId: string): GroupOffset[] {
   const views: GroupOffset[] = [];
-  for (const [topic, partitions] of offsets.all(groupId)) {
+  for (const [topic, partitions] of offsets.allCommitted(groupId)) {
     for (const [partition, { offset, leaderEpoch, metadata, committedAtMs }] of partitions)
       views.push({ topic, partition, committed: offset, leaderEpoch, metadata, committedAtMs });
   }
@@ -103,9 +108,9 @@ function toGroupView({ group, consumer }: GroupEntry, topics: Topics): GroupView
 function consumerView(group: ConsumerGroup, topics: Topics): GroupView {
   return {
     groupId: group.groupId,
-    state: stateOf(group),
+    state: consumerGroupState(group),
     protocolType: CONSUMER_PROTOCOL_TYPE,
-    protocol: assignorOf(group),
+    protocol: selectAssignor(group),
     generation: groupEpochOf(group),
     members: [...group.members.values()].map(({ memberId, instanceId, clientId, clientHost }) => ({
       memberId,

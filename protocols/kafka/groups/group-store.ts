@@ -2,7 +2,7 @@
 // and on replay.
 
 import type { Hub, StatePartitionState, StateRecord, StateTable } from '../../port/index.ts';
-import { availabilityOf, coordinatorCode, OFFSETS_TOPIC } from '../coordinator-state.ts';
+import { checkCoordinatorAvailability, OFFSETS_TOPIC, stateWriteErrorCode } from '../coordinator-state.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { createGroup, type Group } from './classic/group.ts';
 import { applyGroupRecord, applyGroupTombstone } from './classic/sync.ts';
@@ -40,10 +40,10 @@ export interface GroupEntry {
   readonly statePartition: number;
   readonly offsets: Map<string, Map<number, CommittedOffset>>;
   /** Offsets of open transactions: producer id → topic → partition → offset. */
-  readonly pending: Map<number, Map<string, Map<number, PendingOffset>>>;
+  readonly pendingOffsets: Map<number, Map<string, Map<number, PendingOffset>>>;
   pendingCount: number;
   /** Commits appended but not yet applied. They precede any record appended now. */
-  readonly committing: Set<readonly InFlightCommit[]>;
+  readonly inFlightCommits: Set<readonly InFlightCommit[]>;
 }
 
 export interface InFlightCommit {
@@ -59,11 +59,11 @@ interface ProducerOffsets {
 }
 
 /** Whether removing the entry would lose state. */
-export function isUsed({
+export function isGroupInUse({
   group,
   consumer,
   offsets,
-  pending: pendingOffsets,
+  pendingOffsets,
   recordsInFlight,
 }: GroupEntry): boolean {
   if (consumer !== undefined || pendingOffsets.size > 0) return true;
@@ -73,9 +73,9 @@ export function isUsed({
 
 export interface GroupStoreListener {
   /** The group has been loaded, and its members' sessions can start. */
-  serving(entry: GroupEntry): void;
+  onLoaded(entry: GroupEntry): void;
   /** The group was deleted or moved to another node. */
-  dropped(entry: GroupEntry): void;
+  onRemoved(entry: GroupEntry): void;
 }
 
 export class GroupStore {
@@ -101,7 +101,7 @@ export class GroupStore {
         this.#apply(partition, key, value, { offset, timestampMs }),
       onState: (partition, state) => this.#onPartitionState(partition, state),
     });
-    for (const entry of this.#entries.values()) this.#listener.serving(entry);
+    for (const entry of this.#entries.values()) this.#listener.onLoaded(entry);
   }
 
   /** Estimated memory of committed and pending offsets. */
@@ -114,7 +114,7 @@ export class GroupStore {
   }
 
   /** The groups in a state partition that have pending offsets from the producer. */
-  pendingOf(producerId: number, statePartition: number): GroupEntry[] {
+  groupsWithPendingOffsets(producerId: number, statePartition: number): GroupEntry[] {
     const entries = [...(this.#pendingByProducer.get(producerId)?.entries ?? [])];
     return entries.filter((entry) => entry.statePartition === statePartition);
   }
@@ -144,7 +144,7 @@ export class GroupStore {
   }
 
   availability(groupId: string): ErrorCode {
-    return availabilityOf(this.#requireTable(), groupId);
+    return checkCoordinatorAvailability(this.#requireTable(), groupId);
   }
 
   create(groupId: string): GroupEntry {
@@ -156,11 +156,11 @@ export class GroupStore {
     this.#entries.delete(entry.groupId);
     for (const partitions of entry.offsets.values())
       for (const committed of partitions.values()) this.#offsetBytes -= estimateOffsetBytes(committed);
-    for (const [producerId, topics] of [...entry.pending])
+    for (const [producerId, topics] of [...entry.pendingOffsets])
       for (const [topic, partitions] of [...topics])
         for (const partition of [...partitions.keys()])
           this.#setPending(entry, { producerId, topic, partition }, undefined);
-    this.#listener.dropped(entry);
+    this.#listener.onRemoved(entry);
   }
 
   /** Writes records atomically. Resolves to NONE once they are durable and applied. Never rejects. */
@@ -181,7 +181,7 @@ export class GroupStore {
       refused: rejection.refused,
       reason: rejection.message,
     });
-    return coordinatorCode(rejection.refused, ERROR_CODES.INVALID_COMMIT_OFFSET_SIZE);
+    return stateWriteErrorCode(rejection.refused, ERROR_CODES.INVALID_COMMIT_OFFSET_SIZE);
   }
 
   #requireTable(): StateTable {
@@ -199,9 +199,9 @@ export class GroupStore {
       heldBytes: 0,
       statePartition,
       offsets: new Map(),
-      pending: new Map(),
+      pendingOffsets: new Map(),
       pendingCount: 0,
-      committing: new Set(),
+      inFlightCommits: new Set(),
     };
     this.#entries.set(groupId, entry);
     return entry;
@@ -227,7 +227,7 @@ export class GroupStore {
     if (value === null) {
       if (entry === undefined) return;
       applyGroupTombstone(entry.group, this.#hub.clock.now());
-      if (!isUsed(entry)) this.remove(entry);
+      if (!isGroupInUse(entry)) this.remove(entry);
       return;
     }
     const record = decodeGroup(value);
@@ -252,7 +252,7 @@ export class GroupStore {
     if (record.kind === 'epoch' && record.value === null) {
       if (existingEntry === undefined) return;
       existingEntry.consumer = undefined;
-      if (!isUsed(existingEntry)) this.remove(existingEntry);
+      if (!isGroupInUse(existingEntry)) this.remove(existingEntry);
       return;
     }
     // Ignore a tombstone whose group was compacted away.
@@ -297,7 +297,7 @@ export class GroupStore {
     const entry = existingEntry ?? this.#createAt(key.groupId, statePartition);
     this.#setPending(entry, key, pending);
     // During replay, no caller removes the unused entry.
-    if (pending === undefined && this.#table === undefined && !isUsed(entry)) this.remove(entry);
+    if (pending === undefined && this.#table === undefined && !isGroupInUse(entry)) this.remove(entry);
   }
 
   #setPending(
@@ -305,7 +305,7 @@ export class GroupStore {
     { producerId, topic, partition }: Omit<PendingOffsetKeyFields, 'groupId'>,
     pending: PendingOffset | undefined,
   ): void {
-    const topics = entry.pending.get(producerId) ?? new Map<string, Map<number, PendingOffset>>();
+    const topics = entry.pendingOffsets.get(producerId) ?? new Map<string, Map<number, PendingOffset>>();
     const partitions = topics.get(topic) ?? new Map<number, PendingOffset>();
     const previousOffset = partitions.get(partition);
     this.#offsetBytes += estimateOffsetBytes(pending) - estimateOffsetBytes(previousOffset);
@@ -316,8 +316,8 @@ export class GroupStore {
     else partitions.set(partition, pending);
     if (partitions.size > 0) topics.set(topic, partitions);
     else topics.delete(topic);
-    if (topics.size > 0) entry.pending.set(producerId, topics);
-    else entry.pending.delete(producerId);
+    if (topics.size > 0) entry.pendingOffsets.set(producerId, topics);
+    else entry.pendingOffsets.delete(producerId);
     this.#countPending(producerId, entry, delta);
   }
 
@@ -327,7 +327,7 @@ export class GroupStore {
       count: 0,
     };
     producerOffsets.count += delta;
-    if (entry.pending.has(producerId)) producerOffsets.entries.add(entry);
+    if (entry.pendingOffsets.has(producerId)) producerOffsets.entries.add(entry);
     else producerOffsets.entries.delete(entry);
     if (producerOffsets.entries.size > 0) this.#pendingByProducer.set(producerId, producerOffsets);
     else this.#pendingByProducer.delete(producerId);
@@ -337,7 +337,7 @@ export class GroupStore {
     for (const entry of [...this.#entries.values()]) {
       if (entry.statePartition !== partition) continue;
       if (state === 'gone') this.remove(entry);
-      else if (state === 'serving' && this.#table !== undefined) this.#listener.serving(entry);
+      else if (state === 'serving' && this.#table !== undefined) this.#listener.onLoaded(entry);
     }
   }
 }

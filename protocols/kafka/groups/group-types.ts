@@ -24,7 +24,7 @@ export const CONSUMER_STATE_NAMES: Readonly<Record<ConsumerGroupState, string>> 
 export const CONSUMER_PROTOCOL_TYPE = 'consumer';
 
 /** A case-insensitive ListGroups filter (KIP-518, KIP-848). An empty filter matches everything. */
-export function filterOf(names: readonly string[]): (name: string) => boolean {
+export function createNameFilter(names: readonly string[]): (name: string) => boolean {
   if (names.length === 0) return () => true;
   const acceptedNames = new Set(names.map((name) => name.toLowerCase()));
   return (name) => acceptedNames.has(name.toLowerCase());

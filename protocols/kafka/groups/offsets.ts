@@ -62,7 +62,7 @@ export class GroupOffsets {
 
   /** Returns one code per item; items fail independently. As in Kafka, unknown partitions are rejected first. */
   async commit(groupId: string, identity: Committer, items: readonly CommitItem[]): Promise<ErrorCode[]> {
-    const existingItems = items.filter((item) => this.exists(item));
+    const existingItems = items.filter((item) => this.partitionExists(item));
     const codes =
       existingItems.length === 0 ? [] : await this.#commitExisting(groupId, identity, existingItems);
     if (existingItems.length === items.length) return codes;
@@ -70,7 +70,7 @@ export class GroupOffsets {
     return items.map((item) => codesByItem.get(item) ?? ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
   }
 
-  exists({ topic, partition }: CommitItem): boolean {
+  partitionExists({ topic, partition }: CommitItem): boolean {
     return this.#hub.topics.partition(topic, partition) !== undefined;
   }
 
@@ -126,12 +126,12 @@ export class GroupOffsets {
     const codes = items.map((item) => this.checkItem(entry, item));
     const acceptedItems = items.filter((_item, index) => codes[index] === ERROR_CODES.NONE);
     const records = acceptedItems.map((item) =>
-      encodeOffset({ ...item, groupId: entry.groupId }, this.offsetOf(item)),
+      encodeOffset({ ...item, groupId: entry.groupId }, this.toStoredOffset(item)),
     );
     if (records.length === 0) return codes;
-    entry.committing.add(acceptedItems);
+    entry.inFlightCommits.add(acceptedItems);
     const writeCode = await this.#coordinator.store.write(entry, records);
-    entry.committing.delete(acceptedItems);
+    entry.inFlightCommits.delete(acceptedItems);
     return codes.map((code) => (code === ERROR_CODES.NONE ? writeCode : code));
   }
 
@@ -149,7 +149,7 @@ export class GroupOffsets {
   checkItem({ offsets }: GroupEntry, item: CommitItem): ErrorCode {
     const { topic, partition, metadata } = item;
     // The topic may have been deleted during an earlier chunk.
-    if (!this.exists(item)) return ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION;
+    if (!this.partitionExists(item)) return ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION;
     if (Buffer.byteLength(metadata) > this.#settings.metadataBytesMax)
       return ERROR_CODES.OFFSET_METADATA_TOO_LARGE;
     // At the memory limit, existing offsets can still be updated.
@@ -166,7 +166,7 @@ export class GroupOffsets {
     return checkOffsetFetch(group, { memberId: memberId ?? '', epoch });
   }
 
-  offsetOf({ topic, offset, leaderEpoch, metadata }: CommitItem): OffsetToRecord {
+  toStoredOffset({ topic, offset, leaderEpoch, metadata }: CommitItem): OffsetToRecord {
     const topicId = this.#hub.topics.get(topic)?.topicId ?? ZERO_UUID;
     return { offset, leaderEpoch, metadata, committedAtMs: this.#hub.clock.now(), topicId };
   }
@@ -178,7 +178,7 @@ export class GroupOffsets {
   }
 
   /** topic → partition → offset, of topics that exist. */
-  all(groupId: string): Map<string, Map<number, CommittedOffset>> {
+  allCommitted(groupId: string): Map<string, Map<number, CommittedOffset>> {
     const offsetsByTopic = new Map<string, Map<number, CommittedOffset>>();
     for (const [topic, partitions] of this.#coordinator.store.get(groupId)?.offsets ?? []) {
       const validOffsets = [...partitions].filter(([, committed]) => this.matchesTopicId(topic, committed));

@@ -8,13 +8,13 @@ const TIME_SLICE_MS = 4;
 /** After this long, the remaining topics are treated as not matching. */
 const MATCH_TIMEOUT_MS = 2_000;
 
-export interface Matched {
+export interface RegexMatches {
   /** Sorted. */
   readonly topics: readonly string[];
   readonly problem?: undefined;
 }
 
-export interface Invalid {
+export interface InvalidRegex {
   readonly problem: string;
 }
 
@@ -28,13 +28,13 @@ export class RegexResolver {
   }
 
   /** Matches `names`, or all topics if omitted. Never rejects. */
-  match(regex: string, names?: readonly string[]): Promise<Matched | Invalid> {
+  match(regex: string, names?: readonly string[]): Promise<RegexMatches | InvalidRegex> {
     const result = this.#lastMatch.then(() => this.#match(regex, names));
     this.#lastMatch = result;
     return result;
   }
 
-  async #match(regex: string, names: readonly string[] | undefined): Promise<Matched | Invalid> {
+  async #match(regex: string, names: readonly string[] | undefined): Promise<RegexMatches | InvalidRegex> {
     const pattern = compileTopicRegex(regex);
     if (typeof pattern !== 'function') return pattern;
     const { topics } = this.#hub;

@@ -66,7 +66,7 @@ export class TransactionalOffsets implements OffsetMarkerTarget {
   ): Promise<ErrorCode[]> {
     const failAll = (code: ErrorCode): ErrorCode[] => items.map(() => code);
     if (groupId === '') return failAll(ERROR_CODES.INVALID_GROUP_ID);
-    const existingItems = items.filter((item) => this.#offsets.exists(item));
+    const existingItems = items.filter((item) => this.#offsets.partitionExists(item));
     if (existingItems.length === 0) return failAll(ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
     const availability = this.#coordinator.availability(groupId);
     if (availability !== ERROR_CODES.NONE) return failAll(availability);
@@ -149,7 +149,7 @@ export class TransactionalOffsets implements OffsetMarkerTarget {
     const records = items
       .filter((_item, index) => codes[index] === ERROR_CODES.NONE)
       .map((item) => {
-        const pending = { ...this.#offsets.offsetOf(item), producerEpoch, coordinatorEpoch };
+        const pending = { ...this.#offsets.toStoredOffset(item), producerEpoch, coordinatorEpoch };
         return encodePendingOffset({ ...item, groupId, producerId }, pending);
       });
     const writeCode = await this.#writeAll(producerId, [entry], records);
@@ -164,7 +164,7 @@ export class TransactionalOffsets implements OffsetMarkerTarget {
   ): (item: CommitItem) => boolean {
     const { perTransactionMax, perGroupMax } = this.#limits;
     const { store } = this.#coordinator;
-    const producerOffsets = entry.pending.get(producerId);
+    const producerOffsets = entry.pendingOffsets.get(producerId);
     const isNew = ({ topic, partition }: CommitItem): boolean =>
       producerOffsets?.get(topic)?.has(partition) !== true;
     const addedCount =
@@ -194,7 +194,7 @@ export class TransactionalOffsets implements OffsetMarkerTarget {
         await Promise.all(this.#writesByProducer.get(producerId)?.promises ?? NO_WRITES);
       // If the partition has moved, the marker is retried at its new coordinator.
       if (store.stateOf(statePartition) !== 'serving') return ERROR_CODES.NOT_COORDINATOR;
-      const entries = store.pendingOf(producerId, statePartition);
+      const entries = store.groupsWithPendingOffsets(producerId, statePartition);
       if (entries.length === 0) return ERROR_CODES.NONE;
       const error = isFirstChunk ? checkMarker(entries, end) : ERROR_CODES.NONE;
       if (error !== ERROR_CODES.NONE) return error;
@@ -231,15 +231,15 @@ export class TransactionalOffsets implements OffsetMarkerTarget {
       recordBytes += lastRecordBytes(records);
       if (records.length >= 2 * COMMIT_CHUNK_ITEMS || recordBytes >= CHUNK_BYTES) break;
     }
-    for (const [entry, { commits }] of affectedGroups) entry.committing.add(commits);
+    for (const [entry, { commits }] of affectedGroups) entry.inFlightCommits.add(commits);
     const code = await this.#writeAll(producerId, [...affectedGroups.keys()], records);
-    for (const [entry, { commits }] of affectedGroups) entry.committing.delete(commits);
+    for (const [entry, { commits }] of affectedGroups) entry.inFlightCommits.delete(commits);
     return code;
   }
 
   /** Whether an open transaction has a pending offset for the partition. */
   isPending(groupId: string, topic: string, partition: number): boolean {
-    for (const topics of this.#coordinator.store.get(groupId)?.pending.values() ?? [])
+    for (const topics of this.#coordinator.store.get(groupId)?.pendingOffsets.values() ?? [])
       if (topics.get(topic)?.has(partition) === true) return true;
     return false;
   }
@@ -280,7 +280,7 @@ interface PendingEntry {
 
 function* iteratePendingOffsets(entries: readonly GroupEntry[], producerId: number): Generator<PendingEntry> {
   for (const entry of entries)
-    for (const [topic, partitions] of entry.pending.get(producerId) ?? [])
+    for (const [topic, partitions] of entry.pendingOffsets.get(producerId) ?? [])
       for (const [partition, pending] of partitions) yield { entry, topic, partition, pending };
 }
 
@@ -291,9 +291,9 @@ type LatestCommitLookup = (topic: string, partition: number) => number;
  * Pending offsets are already applied, so a plain in-flight commit is later in the log; a transactional one carries its
  * own position. If an in-flight commit is lost, so are the records that end the transaction, which follow it.
  */
-function createLatestCommitLookup({ offsets, committing }: GroupEntry): LatestCommitLookup {
+function createLatestCommitLookup({ offsets, inFlightCommits }: GroupEntry): LatestCommitLookup {
   const inFlight = new Map<string, Map<number, number>>();
-  for (const { topic, partition, recordOffset = Number.POSITIVE_INFINITY } of [...committing].flat()) {
+  for (const { topic, partition, recordOffset = Number.POSITIVE_INFINITY } of [...inFlightCommits].flat()) {
     const byPartition = inFlight.get(topic) ?? new Map<number, number>();
     inFlight.set(topic, byPartition.set(partition, Math.max(recordOffset, byPartition.get(partition) ?? -1)));
   }

@@ -4,7 +4,7 @@
 import { authorize, defineApi } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import { AddOffsetsToTxnRequest, AddOffsetsToTxnResponse } from '../messages/add-offsets-to-txn.ts';
-import { clientFenceCode } from '../transactions/fence-codes.ts';
+import { downgradeProducerFenced } from '../transactions/fence-codes.ts';
 
 const FENCED_VERSION_MIN = 2;
 
@@ -25,6 +25,6 @@ export const addOffsetsToTxn = defineApi({
     const code = await transactions.add(request, [transactionalOffsets.offsetsPartitionOf(groupId)], 0, [
       groupId,
     ]);
-    return { errorCode: clientFenceCode(code, call.version, FENCED_VERSION_MIN) };
+    return { errorCode: downgradeProducerFenced(code, call.version, FENCED_VERSION_MIN) };
   },
 });

@@ -4,7 +4,7 @@
 import { authorize, authorizeCluster, type Call, defineApi, hasClusterRule } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { AddPartitionsToTxnRequest, AddPartitionsToTxnResponse } from '../messages/add-partitions-to-txn.ts';
-import { clientFenceCode } from '../transactions/fence-codes.ts';
+import { downgradeProducerFenced } from '../transactions/fence-codes.ts';
 import type { TopicPartition, TransactionalProducer } from '../transactions/transaction.ts';
 
 const FENCED_VERSION_MIN = 2;
@@ -70,7 +70,7 @@ async function addPartitions(
     partitions,
     0,
   );
-  return buildTopicResults(topics, () => clientFenceCode(code, call.version, FENCED_VERSION_MIN));
+  return buildTopicResults(topics, () => downgradeProducerFenced(code, call.version, FENCED_VERSION_MIN));
 }
 
 /** The broker versions need only a rule that allows ClusterAction. */

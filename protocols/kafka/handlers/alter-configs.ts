@@ -1,7 +1,7 @@
 // AlterConfigs (KIP-133) replaces a topic's configs; omitted ones revert to their defaults. Atomic per resource.
 
 import { defineApi } from '../api.ts';
-import { alterResources, invalid } from '../configs/changes.ts';
+import { alterResources, invalidRequestError } from '../configs/changes.ts';
 import { AlterConfigsRequest, AlterConfigsResponse } from '../messages/alter-configs.ts';
 
 type ResourceRequest = AlterConfigsRequest['resources'][number];
@@ -27,6 +27,7 @@ export const alterConfigs = defineApi({
 
 function parseChanges({ configs }: ResourceRequest) {
   const nullConfig = configs.find(({ value }) => value === null);
-  if (nullConfig !== undefined) return invalid(`Null value not supported for ${nullConfig.name}.`);
+  if (nullConfig !== undefined)
+    return invalidRequestError(`Null value not supported for ${nullConfig.name}.`);
   return configs.map(({ name, value }) => ({ name, value: value ?? '', operation: 'set' as const }));
 }

@@ -6,14 +6,14 @@ import {
   type Assignment,
   type ConsumerGroup,
   type ConsumerMember,
+  consumerGroupState,
   currentAssignmentOf,
   groupEpochOf,
+  mergeAssignments,
   NO_PARTITIONS,
-  stateOf,
   targetEpochOf,
-  union,
 } from '../groups/consumer/consumer-group.ts';
-import { assignorOf } from '../groups/consumer/target-assignment.ts';
+import { selectAssignor } from '../groups/consumer/target-assignment.ts';
 import { CONSUMER_STATE_NAMES } from '../groups/group-types.ts';
 import {
   ConsumerGroupDescribeRequest,
@@ -70,10 +70,10 @@ function describeGroup(call: Call, group: ConsumerGroup): GroupResult {
   return {
     errorCode: ERROR_CODES.NONE,
     groupId: group.groupId,
-    groupState: CONSUMER_STATE_NAMES[stateOf(group)],
+    groupState: CONSUMER_STATE_NAMES[consumerGroupState(group)],
     groupEpoch: groupEpochOf(group),
     assignmentEpoch: targetEpochOf(group),
-    assignorName: assignorOf(group),
+    assignorName: selectAssignor(group),
     members: [...group.members.values()].map((member) => describeMember(call, group, member)),
   };
 }
@@ -92,7 +92,7 @@ function describeMember(call: Call, group: ConsumerGroup, member: ConsumerMember
     // Kafka never returns null here, although the schema allows it.
     subscribedTopicRegex: member.topicRegex ?? '',
     // A member owns a partition until it confirms the revocation.
-    assignment: { topicPartitions: withTopicNames(call, union(assigned, pendingRevocation)) },
+    assignment: { topicPartitions: withTopicNames(call, mergeAssignments(assigned, pendingRevocation)) },
     targetAssignment: { topicPartitions: withTopicNames(call, group.targets.get(memberId) ?? NO_PARTITIONS) },
     memberType: member.classic === null ? CONSUMER_MEMBER : CLASSIC_MEMBER,
   };

@@ -4,11 +4,11 @@
 import type { TopicConfigEntry } from '../../port/index.ts';
 import { authorize, authorizeCluster, type Call, defineApi } from '../api.ts';
 import {
-  BROKER_NAMES,
+  BROKER_CONFIG_BY_TOPIC_CONFIG,
   type BrokerConfig,
   brokerConfigs,
+  CONFIGS_WITHOUT_DEFAULT_SYNONYM,
   groupConfigs,
-  WITHOUT_BROKER_DEFAULT,
 } from '../configs/broker-configs.ts';
 import {
   CONFIG_SOURCES,
@@ -139,11 +139,11 @@ function topicConfigResult(entry: TopicConfigEntry): ConfigResult {
   const { name, value, source, hubValue, defaultValue } = entry;
   const synonyms: Synonym[] = [];
   if (source === 'topic') synonyms.push({ name, value, source: CONFIG_SOURCES.topic });
-  const brokerName = BROKER_NAMES.get(name);
+  const brokerName = BROKER_CONFIG_BY_TOPIC_CONFIG.get(name);
   if (brokerName !== undefined) {
     if (hubValue !== undefined)
       synonyms.push({ name: brokerName, value: hubValue, source: CONFIG_SOURCES.hub });
-    if (!WITHOUT_BROKER_DEFAULT.has(name))
+    if (!CONFIGS_WITHOUT_DEFAULT_SYNONYM.has(name))
       synonyms.push({ name: brokerName, value: defaultValue, source: CONFIG_SOURCES.default });
   }
   return {

@@ -3,7 +3,7 @@
 
 import { authorize, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
-import { type Group, type Member, metadataOf, NO_ASSIGNMENT } from '../groups/classic/group.ts';
+import { type Group, type Member, NO_ASSIGNMENT, protocolMetadata } from '../groups/classic/group.ts';
 import { CLASSIC_STATE_NAMES } from '../groups/group-types.ts';
 import { DescribeGroupsRequest, DescribeGroupsResponse } from '../messages/describe-groups.ts';
 import { groupOperations, OPERATIONS_UNKNOWN } from '../requests/authorized-operations.ts';
@@ -62,7 +62,7 @@ function describeMember(group: Group, member: Member, isStable: boolean): GroupR
     groupInstanceId,
     clientId,
     clientHost,
-    memberMetadata: isStable ? metadataOf(member, group.protocolName) : NO_ASSIGNMENT,
+    memberMetadata: isStable ? protocolMetadata(member, group.protocolName) : NO_ASSIGNMENT,
     // During a rebalance, this is the previous generation's assignment.
     memberAssignment: member.assignment,
   };

@@ -4,7 +4,7 @@
 import { authorize, defineApi } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import { EndTxnRequest, EndTxnResponse } from '../messages/end-txn.ts';
-import { clientFenceCode } from '../transactions/fence-codes.ts';
+import { downgradeProducerFenced } from '../transactions/fence-codes.ts';
 
 const FENCED_VERSION_MIN = 2;
 const EPOCH_BUMP_VERSION_MIN = 5;
@@ -27,7 +27,7 @@ export const endTxn = defineApi({
       outcome: committed ? 'commit' : 'abort',
       clientVersion: bumpsEpoch ? 2 : 0,
     });
-    const errorCode = clientFenceCode(result.errorCode, call.version, FENCED_VERSION_MIN);
+    const errorCode = downgradeProducerFenced(result.errorCode, call.version, FENCED_VERSION_MIN);
     return bumpsEpoch ? { ...result, errorCode } : { errorCode };
   },
 });

@@ -12,17 +12,17 @@ import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { addAborted, encodeRanges, listContinuedAbortFirst } from '../fetch/encoding.ts';
 import { type PrefetchTarget, predictNextFetch, prefetch } from '../fetch/prefetch.ts';
 import {
+  appendCachedRanges,
   type FetchItem,
-  type FetchReading,
+  type FetchReadContext,
   readItems,
   releaseItem,
   releaseRanges,
-  takeEncoded,
   trimToLimit,
 } from '../fetch/reading.ts';
 import type { FetchedPartition, FetchSession } from '../fetch/session.ts';
 import type { FetchPlan } from '../fetch/sessions.ts';
-import { type Watched, waitForBytes } from '../fetch/wait.ts';
+import { type WatchedPartition, waitForBytes } from '../fetch/wait.ts';
 import { FetchRequest, FetchResponse } from '../messages/fetch.ts';
 import { encodeEmptyRange } from '../records/empty-range.ts';
 import { checkLeaderEpoch } from '../requests/leader-epoch.ts';
@@ -47,7 +47,7 @@ interface TopicResult {
   readonly partitions: PartitionResult[];
 }
 
-interface Fetch extends FetchReading {
+interface Fetch extends FetchReadContext {
   readonly request: FetchRequest;
   readonly call: Call;
   readonly context: Exclude<FetchPlan, { readonly kind: 'rejected' }>;
@@ -56,7 +56,7 @@ interface Fetch extends FetchReading {
   /** In an incremental fetch, only the partitions that are due. */
   items: readonly FetchItem[];
   /** Ranges to prefetch after the response is sent. */
-  readonly next: PrefetchTarget[];
+  readonly prefetchTargets: PrefetchTarget[];
 }
 
 export const fetch = defineApi({
@@ -79,7 +79,7 @@ function handleFetch(request: FetchRequest, call: Call): FetchResponse | Deferre
   const allowedBytes = call.throttle.limitFetch(call, call.kafka.settings.fetchBytesMax);
   const bytesMax = Math.max(0, Math.min(request.maxBytes, allowedBytes));
   const upTo = request.isolationLevel === READ_COMMITTED ? 'lastStable' : 'highWatermark';
-  const partitions = context.kind === 'full' ? context.fetched : context.session.due(upTo);
+  const partitions = context.kind === 'full' ? context.fetched : context.session.duePartitions(upTo);
   const items = createFetchItems(partitions, request, call);
   if (!isValidIsolation) for (const item of items) item.errorCode = ERROR_CODES.INVALID_REQUEST;
   const { cursor, rangeCache } = call.kafka;
@@ -95,10 +95,10 @@ function handleFetch(request: FetchRequest, call: Call): FetchResponse | Deferre
     rangeCache,
     isById,
     accessVersion: call.kafka.hub.access.version,
-    next: [],
+    prefetchTargets: [],
   };
   const onSent = (): void => {
-    for (const target of fetch.next) void prefetch(call.kafka, target);
+    for (const target of fetch.prefetchTargets) void prefetch(call.kafka, target);
   };
   return DeferredResponse.of(runFetch(fetch), () => respond(fetch), { onSent });
 }
@@ -116,7 +116,7 @@ async function runFetch(fetch: Fetch): Promise<void> {
     maxWaitMs > 0 &&
     !haveRulesChanged(fetch) &&
     (items.length > 0 || session !== undefined) &&
-    items.every((item) => hasNoError(item) && item.diverging === undefined);
+    items.every((item) => hasNoError(item) && item.divergingEpoch === undefined);
   if (mayWait && bytes < minBytes) {
     const watched = items.map(toWatchedPartition);
     // Do not pin buffers during the wait.
@@ -130,7 +130,7 @@ async function runFetch(fetch: Fetch): Promise<void> {
       onCancel: call.onCancel,
     });
     if (outcome === 'disconnected') return;
-    if (session !== undefined) fetch.items = createFetchItems(session.due(upTo), request, call);
+    if (session !== undefined) fetch.items = createFetchItems(session.duePartitions(upTo), request, call);
     await readItems(fetch);
   }
 }
@@ -139,7 +139,7 @@ async function runFetch(fetch: Fetch): Promise<void> {
 function addDuePartitions(fetch: Fetch, session: FetchSession): void {
   const { items, request, call } = fetch;
   const includedPartitions = new Set(items.map(({ source }) => source));
-  const newPartitions = session.due(fetch.upTo).filter((source) => !includedPartitions.has(source));
+  const newPartitions = session.duePartitions(fetch.upTo).filter((source) => !includedPartitions.has(source));
   if (newPartitions.length > 0) fetch.items = [...items, ...createFetchItems(newPartitions, request, call)];
 }
 
@@ -172,13 +172,13 @@ function createFetchItem(
     request,
     partition,
     errorCode: ERROR_CODES.NONE,
-    diverging: undefined,
-    encoded: [],
-    encodedUpTo: request.fetchOffset,
+    divergingEpoch: undefined,
+    cachedRanges: [],
+    cachedEndOffset: request.fetchOffset,
     ranges: [],
     leaderEpoch: -1,
     compactionCount: -1,
-    emptyUpTo: -1,
+    emptyEndOffset: -1,
   };
   if (name === undefined) item.errorCode = unknownIdError(topic, call);
   else if (!authorize(call, 'read', 'topic', name)) item.errorCode = ERROR_CODES.TOPIC_AUTHORIZATION_FAILED;
@@ -213,14 +213,14 @@ function checkDivergence(item: FetchItem, partition: Partition): void {
   if (!isKnownEpoch || fetchOffset < partition.logStartOffset)
     item.errorCode = ERROR_CODES.OFFSET_OUT_OF_RANGE;
   else if (end.leaderEpoch < lastFetchedEpoch || end.endOffset < fetchOffset)
-    item.diverging = { epoch: end.leaderEpoch, endOffset: end.endOffset };
+    item.divergingEpoch = { epoch: end.leaderEpoch, endOffset: end.endOffset };
 }
 
 function usesTopicIds(call: Call): boolean {
   return call.version >= TOPIC_IDS_SINCE_VERSION;
 }
 
-function toWatchedPartition(item: FetchItem): Watched {
+function toWatchedPartition(item: FetchItem): WatchedPartition {
   // Only items without an error wait, and those have a partition.
   const partition = item.partition as Partition;
   const { source, request } = item;
@@ -228,7 +228,7 @@ function toWatchedPartition(item: FetchItem): Watched {
     partition,
     source,
     fetchOffset: request.fetchOffset,
-    countedUpTo: item.ranges.at(-1)?.nextOffset ?? Math.max(item.emptyUpTo, item.encodedUpTo),
+    countedUpTo: item.ranges.at(-1)?.nextOffset ?? Math.max(item.emptyEndOffset, item.cachedEndOffset),
   };
 }
 
@@ -285,7 +285,7 @@ function getOrOpenSession({ context, call, upTo }: Fetch): FetchSession | undefi
 }
 
 function buildPartitionResult(fetch: Fetch, item: FetchItem, encodedBytes: number): PartitionResult {
-  const { partition, request, diverging: divergingEpoch } = item;
+  const { partition, request, divergingEpoch } = item;
   if (item.errorCode !== ERROR_CODES.NONE || partition === undefined) return failure(fetch, item);
   return {
     partitionIndex: request.partition,
@@ -306,17 +306,17 @@ function encodeItem(
   encodedBytes: number,
 ): Pick<PartitionResult, 'records' | 'abortedTransactions'> {
   // Fast path for idle partitions.
-  if (item.encoded.length === 0 && item.ranges.length === 0 && item.emptyUpTo < 0)
+  if (item.cachedRanges.length === 0 && item.ranges.length === 0 && item.emptyEndOffset < 0)
     return { records: NO_RECORDS, abortedTransactions: fetch.upTo === 'lastStable' ? [] : null };
   const { encoder, counters } = fetch.call.kafka;
   const start = encoder.length;
-  if (item.ranges.length === 0 && item.emptyUpTo > item.encodedUpTo)
-    encodeEmptyRange(encoder, item.encodedUpTo, item.emptyUpTo);
+  if (item.ranges.length === 0 && item.emptyEndOffset > item.cachedEndOffset)
+    encodeEmptyRange(encoder, item.cachedEndOffset, item.emptyEndOffset);
   const bytesMax = Math.min(item.request.partitionMaxBytes, fetch.bytesMax - encodedBytes);
   let partitionBytes = trimToLimit(item, bytesMax, encodedBytes === 0);
   if (item.ranges.length > 0) {
     // Another fetch may have cached these records since they were read.
-    const bytes = takeEncoded(fetch, item, partition, bytesMax - partitionBytes);
+    const bytes = appendCachedRanges(fetch, item, partition, bytesMax - partitionBytes);
     partitionBytes += bytes;
     if (bytes > 0 && 2 * partitionBytes > bytesMax) releaseRanges(item);
   }
@@ -327,20 +327,21 @@ function encodeItem(
     byteLength: partitionBytes + encoded.bytes.length,
   });
   const newCacheEntry = fetch.rangeCache.offer(partition, fetch.upTo, encoded);
-  const cachedRanges = newCacheEntry === undefined ? item.encoded : [...item.encoded, newCacheEntry];
+  const cachedRanges =
+    newCacheEntry === undefined ? item.cachedRanges : [...item.cachedRanges, newCacheEntry];
   const uncachedBytes = newCacheEntry === undefined ? encoder.slice(start) : NO_RECORDS;
   const aborted: AbortedTransaction[] = [];
-  for (const range of [...item.encoded, encoded]) {
+  for (const range of [...item.cachedRanges, encoded]) {
     counters.recordsFetched += range.records;
     addAborted(aborted, range.aborted, range.nextOffset);
   }
-  listContinuedAbortFirst(aborted, (item.encoded[0] ?? encoded).bytes, item.request.fetchOffset);
+  listContinuedAbortFirst(aborted, (item.cachedRanges[0] ?? encoded).bytes, item.request.fetchOffset);
   const chunks = new RecordChunks(
     cachedRanges.map((range) => range.ref),
     uncachedBytes,
   );
   // Ownership of the cached ranges passes to the response.
-  item.encoded = [];
+  item.cachedRanges = [];
   releaseItem(item);
   return {
     records: chunks,
@@ -349,7 +350,7 @@ function encodeItem(
 }
 
 function planPrefetch(
-  { call, upTo, bytesMax, next: prefetchTargets }: Fetch,
+  { call, upTo, bytesMax, prefetchTargets }: Fetch,
   item: FetchItem,
   end: { readonly offset: number; readonly byteLength: number },
 ): void {

@@ -2,7 +2,7 @@
 
 import type { TopicConfigChange } from '../../port/index.ts';
 import { defineApi } from '../api.ts';
-import { alterResources, invalid } from '../configs/changes.ts';
+import { alterResources, invalidRequestError } from '../configs/changes.ts';
 import type { ResourceError } from '../configs/resources.ts';
 import {
   IncrementalAlterConfigsRequest,
@@ -36,8 +36,9 @@ function parseChanges({ configs }: ResourceRequest): readonly TopicConfigChange[
   const changes: TopicConfigChange[] = [];
   for (const { name, configOperation, value } of configs) {
     const operation = OPERATIONS[configOperation];
-    if (operation === undefined) return invalid(`Unknown config operation ${configOperation}.`);
-    if (value === null && operation !== 'delete') return invalid(`Null value not supported for ${name}.`);
+    if (operation === undefined) return invalidRequestError(`Unknown config operation ${configOperation}.`);
+    if (value === null && operation !== 'delete')
+      return invalidRequestError(`Null value not supported for ${name}.`);
     changes.push({ name, operation, value: value ?? '' });
   }
   return changes;

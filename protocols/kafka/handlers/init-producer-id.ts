@@ -6,7 +6,7 @@ import { authorize, authorizeCluster, type Call, clientHostOf, defineApi } from 
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { reportInternalError } from '../internal-errors.ts';
 import { InitProducerIdRequest, InitProducerIdResponse } from '../messages/init-producer-id.ts';
-import { clientFenceCode } from '../transactions/fence-codes.ts';
+import { downgradeProducerFenced } from '../transactions/fence-codes.ts';
 
 /** First version that supports PRODUCER_FENCED. */
 const FENCED_VERSION_MIN = 4;
@@ -33,7 +33,10 @@ export const initProducerId = defineApi({
       { transactionalId, timeoutMs: transactionTimeoutMs, expected },
       clientHostOf(call),
     );
-    return { ...result, errorCode: clientFenceCode(result.errorCode, call.version, FENCED_VERSION_MIN) };
+    return {
+      ...result,
+      errorCode: downgradeProducerFenced(result.errorCode, call.version, FENCED_VERSION_MIN),
+    };
   },
 });
 

@@ -2,8 +2,8 @@
 
 import { allows, defineApi, hasClusterRule } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';
-import { listedGroup } from '../groups/administration.ts';
-import { filterOf } from '../groups/group-types.ts';
+import { toListedGroup } from '../groups/administration.ts';
+import { createNameFilter } from '../groups/group-types.ts';
 import { ListGroupsRequest, ListGroupsResponse } from '../messages/list-groups.ts';
 
 export const listGroups = defineApi({
@@ -15,11 +15,11 @@ export const listGroups = defineApi({
   response: ListGroupsResponse,
   handle(request, call): ListGroupsResponse {
     const { store } = call.kafka.groups;
-    const matchesState = filterOf(request.statesFilter);
-    const matchesType = filterOf(request.typesFilter);
+    const matchesState = createNameFilter(request.statesFilter);
+    const matchesType = createNameFilter(request.typesFilter);
     const mayDescribeAll = hasClusterRule(call, 'describe');
     const groups = [...store.entries()]
-      .map(listedGroup)
+      .map(toListedGroup)
       .filter(({ groupState, groupType }) => matchesState(groupState) && matchesType(groupType))
       .filter(({ groupId }) => mayDescribeAll || allows(call, 'describe', 'group', groupId));
     return { errorCode: ERROR_CODES.NONE, groups };

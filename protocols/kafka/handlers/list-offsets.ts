@@ -4,7 +4,7 @@
 import type { Partition, Visibility } from '../../port/index.ts';
 import { authorize, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
-import { readableUpTo } from '../fetch/readable-end.ts';
+import { readableEndOffset } from '../fetch/readable-end.ts';
 import { reportInternalError } from '../internal-errors.ts';
 import { ListOffsetsRequest, ListOffsetsResponse } from '../messages/list-offsets.ts';
 import { checkLeaderEpoch } from '../requests/leader-epoch.ts';
@@ -103,7 +103,7 @@ async function lookUpOffset(
   const success = { partitionIndex, errorCode: ERROR_CODES.NONE };
   if (timestamp < 0 && call.version < (SENTINEL_VERSION_MIN.get(timestamp) ?? Number.POSITIVE_INFINITY))
     return failure(request, ERROR_CODES.UNSUPPORTED_VERSION);
-  if (timestamp === LATEST) return { ...success, offset: readableUpTo(partition, upTo), leaderEpoch };
+  if (timestamp === LATEST) return { ...success, offset: readableEndOffset(partition, upTo), leaderEpoch };
   if (timestamp === LATEST_TIERED) return { ...success, offset: -1, timestamp: -1, leaderEpoch: -1 };
   if (timestamp === EARLIEST || timestamp === EARLIEST_LOCAL) {
     const offset = partition.logStartOffset;

@@ -62,7 +62,7 @@ function fetchGroup(
   const errorCode = checkGroup(call, groupId, requester);
   if (errorCode !== ERROR_CODES.NONE) return groupError(call, groupId, topics, errorCode);
   if (topics === null) {
-    const visibleOffsets = [...offsets.all(groupId)].filter(([topic]) =>
+    const visibleOffsets = [...offsets.allCommitted(groupId)].filter(([topic]) =>
       allows(call, 'describe', 'topic', topic),
     );
     return {

@@ -45,8 +45,8 @@ import {
   TRANSACTIONAL_BIT,
 } from '../records/record-batch.ts';
 import {
-  batchOptionsOf,
   decompressBatch,
+  toBatchOptions,
   validateBatch,
   type WriteOptions,
   writeRecords,
@@ -77,7 +77,7 @@ interface ProduceItem {
   appended: Appended | undefined;
   logAppendTimeMs: number;
   /** Index into `ProduceState.acknowledgements`. */
-  acknowledgement: number;
+  acknowledgementIndex: number;
 }
 
 interface Producer {
@@ -222,7 +222,7 @@ function createItem(topic: string | undefined, data: PartitionData): ProduceItem
     result: undefined,
     appended: undefined,
     logAppendTimeMs: -1,
-    acknowledgement: -1,
+    acknowledgementIndex: -1,
   };
 }
 
@@ -318,7 +318,7 @@ function append(checkedItem: CheckedItem, recordBytes: Buffer): void {
     latestTimestampMs: nowMs + config.messageTimestampAfterMaxMs,
     requireKeys: config.cleanupPolicy.startsWith('compact'),
   };
-  const options = batchOptionsOf(batch, recordBytes, state.acks ?? 'flushed', isLogAppendTime);
+  const options = toBatchOptions(batch, recordBytes, state.acks ?? 'flushed', isLogAppendTime);
   const appended = partition.append(options, (writer) =>
     writeRecords(writer, batch, recordBytes, writeOptions),
   );
@@ -335,7 +335,7 @@ function append(checkedItem: CheckedItem, recordBytes: Buffer): void {
   }
   item.appended = appended;
   item.logAppendTimeMs = appended.duplicate === true ? appended.logAppendTimeMs : logAppendTimeMs;
-  item.acknowledgement = pushUnlessLast(state.acknowledgements, appended.acknowledged);
+  item.acknowledgementIndex = pushUnlessLast(state.acknowledgements, appended.acknowledged);
   if (appended.settled !== undefined) pushUnlessLast(state.visibilityWaits, appended.settled);
 }
 
@@ -411,7 +411,7 @@ function buildPartitionResult(
 ): PartitionResult {
   const { appended, result, logAppendTimeMs } = item;
   if (result !== undefined) return result;
-  const acknowledgement = acknowledgements[item.acknowledgement];
+  const acknowledgement = acknowledgements[item.acknowledgementIndex];
   assert(appended !== undefined && acknowledgement !== undefined, `produce to ${item.topic} has no result`);
   if (acknowledgement.refused !== undefined)
     return failure(item, APPEND_ERROR_CODES[acknowledgement.refused], acknowledgement.message);

@@ -4,7 +4,7 @@ import type { RecordCursor, RecordRange } from '../../port/index.ts';
 import type { BatchEncoder } from './batch-encoder.ts';
 
 /** Stored bytes to read at a time while looking for the next record. */
-export const SKIP_BYTES = 256 * 1024;
+export const EMPTY_RANGE_SCAN_BYTES = 256 * 1024;
 const OFFSET_DELTA_MAX = 0x7fff_ffff;
 
 const EMPTY_BATCH_ATTRIBUTES = {

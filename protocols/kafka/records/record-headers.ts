@@ -17,7 +17,7 @@ export function encodeRecordWithHeaders(
 ): boolean {
   if (previous.matches(cursor)) {
     if (!encoder.record(cursor, previous.count, previous.byteLength, lengthMax)) return false;
-    encoder.repeat(previous.at, previous.byteLength);
+    encoder.repeat(previous.position, previous.byteLength);
     return true;
   }
   let headerCount = cursor.headerCount;
@@ -47,13 +47,13 @@ export class PreviousHeaders {
   count = 0;
   byteLength = 0;
   /** Position in the encoder's output. */
-  at = 0;
+  position = 0;
   /** Position in the stored range. */
   #start = 0;
   #end = -1;
 
   set(cursor: RecordCursor, position: number, byteLength: number, count: number): void {
-    this.at = position;
+    this.position = position;
     this.byteLength = byteLength;
     this.count = count;
     this.#start = cursor.attributesStart;

@@ -62,7 +62,7 @@ export function decompressBatch(batch: RecordBatch, outputBytesMax: number): Buf
   return decompress(batch.compression, section, outputBytesMax);
 }
 
-export function batchOptionsOf(
+export function toBatchOptions(
   batch: RecordBatch,
   section: Buffer,
   acks: Acks,
@@ -89,7 +89,7 @@ const recordReader = new RecordReader();
 const NO_ERRORS: readonly InvalidRecord[] = [];
 
 /** Positions the shared reader before the first record of `section`, the result of {@link decompressBatch}. */
-export function readerOf(batch: RecordBatch, section: Buffer): RecordReader {
+export function resetRecordReader(batch: RecordBatch, section: Buffer): RecordReader {
   const isWholeBatch = section === batch.bytes;
   const reader = recordReader;
   if (isWholeBatch) reader.reset(section, batch.start + BATCH_HEADER_BYTES, batch.end, batch.recordCount);
@@ -122,7 +122,7 @@ export function writeRecords(
   const requireKeys = options.requireKeys ?? false;
   // As in Kafka, a producer's LogAppendTime flag is an error on a LogAppendTime topic and is otherwise ignored.
   const hasIllegalTimestampType = batch.isLogAppendTime && logAppendTimeMs >= 0;
-  const reader = readerOf(batch, section);
+  const reader = resetRecordReader(batch, section);
   const sourceBase = writer.stage(section);
   const source = writer.staged;
   let keyErrors: readonly InvalidRecord[] = NO_ERRORS;
@@ -245,7 +245,7 @@ export function encodeBatches(
     const byteLength = encoder.length - outputStart;
     const fits = byteLength + cursor.batchByteLength <= bytesMax;
     if (!fits && (byteLength > 0 || !maySplit)) break;
-    openBatch.take(cursor, fromOffset);
+    openBatch.mergeOrStart(cursor, fromOffset);
     if (cursor.batchIsControl) {
       encoder.controlRecord(
         cursor.offset,
@@ -301,7 +301,7 @@ class OpenBatch {
   }
 
   /** Merges the cursor's stored batch into the open batch if possible; otherwise starts a new one. */
-  take(cursor: RecordCursor, fromOffset: number): void {
+  mergeOrStart(cursor: RecordCursor, fromOffset: number): void {
     const isUnmergeable = cursor.batchProducerId >= 0 || cursor.batchIsTransactional || cursor.batchIsControl;
     if (!this.#isOpen || isUnmergeable || !this.#canMerge(cursor)) {
       this.close();

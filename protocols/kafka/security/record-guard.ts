@@ -2,7 +2,7 @@
 
 import type { RecordGuard } from '../../port/index.ts';
 import type { RecordBatch } from '../records/record-batch.ts';
-import { readerOf } from '../records/record-mapping.ts';
+import { resetRecordReader } from '../records/record-mapping.ts';
 
 const TOPIC_HEADER = Buffer.from('mqtt.topic');
 
@@ -16,7 +16,7 @@ export function findForbiddenTopic(
   section: Buffer,
 ): string | undefined {
   const { checksKeys } = guard;
-  const reader = readerOf(batch, section);
+  const reader = resetRecordReader(batch, section);
   while (reader.next()) {
     let topicHeaders: Buffer[] | undefined;
     while (reader.nextHeader()) {

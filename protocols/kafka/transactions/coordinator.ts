@@ -5,8 +5,8 @@ import type { Hub, Timer } from '../../port/index.ts';
 import { AddressQuota } from '../address-quota.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { reportInternalError } from '../internal-errors.ts';
-import { completed, type EndRequest, end, nextIdentity } from './end.ts';
-import { fenced, type InitRequest, initialize } from './initialize.ts';
+import { decideEndTxn, type EndRequest, nextIdentity, toCompletedState } from './end.ts';
+import { decideInitProducerId, type InitRequest, prepareFencingAbort } from './initialize.ts';
 import { MarkerWriter, type OffsetMarkerTarget } from './markers.ts';
 import {
   type ClientVersion,
@@ -78,8 +78,8 @@ export class TransactionCoordinator implements TransactionVerification {
     this.#markers = new MarkerWriter(hub, offsets);
     this.#quota = new AddressQuota(() => settings.idsPerClientMax);
     this.#store = new TransactionStore(hub, {
-      serving: (entry) => this.#startCompletion(entry),
-      dropped: (entry) => {
+      onLoaded: (entry) => this.#startCompletion(entry),
+      onRemoved: (entry) => {
         this.#quota.remove(entry);
         notifyIfIdle(entry);
       },
@@ -128,7 +128,12 @@ export class TransactionCoordinator implements TransactionVerification {
     if (timeoutMs <= 0 || timeoutMs > this.#settings.timeoutMaxMs)
       return errorResult(ERROR_CODES.INVALID_TRANSACTION_TIMEOUT);
     const result = await this.#whenIdle(transactionalId, async (entry) => {
-      const decision = initialize(entry?.transaction, request, newProducerId, this.#hub.clock.now());
+      const decision = decideInitProducerId(
+        entry?.transaction,
+        request,
+        newProducerId,
+        this.#hub.clock.now(),
+      );
       switch (decision.kind) {
         case 'reject':
           return errorResult(decision.errorCode);
@@ -224,7 +229,7 @@ export class TransactionCoordinator implements TransactionVerification {
     if (transactionalId === '') return errorResult(ERROR_CODES.INVALID_REQUEST);
     const result = await this.#whenIdle(transactionalId, async (entry) => {
       if (entry?.transaction === undefined) return errorResult(ERROR_CODES.INVALID_PRODUCER_ID_MAPPING);
-      const decision = end(entry.transaction, request, newProducerId, this.#hub.clock.now());
+      const decision = decideEndTxn(entry.transaction, request, newProducerId, this.#hub.clock.now());
       switch (decision.kind) {
         case 'reject':
           return errorResult(decision.errorCode);
@@ -251,7 +256,7 @@ export class TransactionCoordinator implements TransactionVerification {
   async abort(transactionalId: string): Promise<ErrorCode | undefined> {
     const code = await this.#whenIdle(transactionalId, (entry) =>
       entry?.transaction?.state === 'ongoing'
-        ? this.#prepare(entry, fenced(entry.transaction, this.#hub.clock.now()))
+        ? this.#prepare(entry, prepareFencingAbort(entry.transaction, this.#hub.clock.now()))
         : undefined,
     );
     return code === ERROR_CODES.NONE
@@ -352,7 +357,7 @@ export class TransactionCoordinator implements TransactionVerification {
     await this.#markers.retry({ transactionalId }, async () => {
       // If the id has moved to another node, that node writes the markers again.
       if (this.#store.get(transactionalId) !== entry || entry.transaction !== prepared) return undefined;
-      const code = await this.#store.write(entry, completed(prepared, this.#hub.clock.now()));
+      const code = await this.#store.write(entry, toCompletedState(prepared, this.#hub.clock.now()));
       if (code !== ERROR_CODES.NONE) return code;
       this.counters[prepared.state === 'prepare-commit' ? 'committed' : 'aborted']++;
       return undefined;
@@ -400,7 +405,7 @@ export class TransactionCoordinator implements TransactionVerification {
         continue;
       this.#hub.log.warn('transaction-timed-out', { transactionalId, timeoutMs: transaction.timeoutMs });
       this.counters.timedOut++;
-      abortWrites.push(this.#prepare(entry, fenced(transaction, nowMs)));
+      abortWrites.push(this.#prepare(entry, prepareFencingAbort(transaction, nowMs)));
     }
     await Promise.all(abortWrites);
   }

@@ -35,7 +35,7 @@ const TRANSACTIONS_V2 = 2;
 const reject = (errorCode: ErrorCode): EndDecision => ({ kind: 'reject', errorCode });
 
 /** @param newProducerId an unused producer id, supplied after an 'allocate' decision */
-export function end(
+export function decideEndTxn(
   current: Transaction,
   request: EndRequest,
   newProducerId: number | undefined,
@@ -127,7 +127,7 @@ function prepareEnd(
 }
 
 /** The state once all markers are written. */
-export function completed(transaction: Transaction, nowMs: number): Transaction {
+export function toCompletedState(transaction: Transaction, nowMs: number): Transaction {
   const state = transaction.state === 'prepare-commit' ? 'complete-commit' : 'complete-abort';
   const { producerId, producerEpoch } = nextIdentity(transaction);
   const previousProducerId =

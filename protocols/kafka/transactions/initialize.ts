@@ -28,7 +28,7 @@ export type InitDecision =
   | { readonly kind: 'abort'; readonly next: Transaction };
 
 /** @param newProducerId an unused producer id, supplied after an 'allocate' decision */
-export function initialize(
+export function decideInitProducerId(
   current: Transaction | undefined,
   request: InitRequest,
   newProducerId: number | undefined,
@@ -45,7 +45,7 @@ export function initialize(
       return { kind: 'reject', errorCode: ERROR_CODES.CONCURRENT_TRANSACTIONS };
     case 'ongoing':
       // The fencing epoch is never given to a client. The retry gets the one after it.
-      return { kind: 'abort', next: fenced(current, nowMs) };
+      return { kind: 'abort', next: prepareFencingAbort(current, nowMs) };
     case 'empty':
     case 'complete-commit':
     case 'complete-abort':
@@ -108,7 +108,7 @@ function bumpEpoch(
 }
 
 /** Prepares an abort that fences the current epoch. Used for a takeover, a timeout or an administrator's abort. */
-export function fenced(current: Transaction, nowMs: number): Transaction {
+export function prepareFencingAbort(current: Transaction, nowMs: number): Transaction {
   const { producerEpoch } = current;
   return {
     ...current,

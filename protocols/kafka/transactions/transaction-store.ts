@@ -1,10 +1,15 @@
 // The in-memory state of this node's transactional ids. It changes only through `#apply`, both live and on replay.
 
 import type { Hub, StatePartitionState, StateTable } from '../../port/index.ts';
-import { availabilityOf, coordinatorCode } from '../coordinator-state.ts';
+import { checkCoordinatorAvailability, stateWriteErrorCode } from '../coordinator-state.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { decodeKey, decodeValue, encodeTransaction } from './state-records.ts';
-import { assertValidTransition, bytesOf, isPrepared, type Transaction } from './transaction.ts';
+import {
+  assertValidTransition,
+  estimateTransactionBytes,
+  isPrepared,
+  type Transaction,
+} from './transaction.ts';
 
 const TRANSACTIONS_TOPIC = '__transaction_state';
 
@@ -24,9 +29,9 @@ export interface TransactionEntry {
 
 export interface TransactionStoreListener {
   /** The entry has been loaded. A prepared transaction must now be completed. */
-  serving(entry: TransactionEntry): void;
+  onLoaded(entry: TransactionEntry): void;
   /** The id was removed or moved to another node. */
-  dropped(entry: TransactionEntry): void;
+  onRemoved(entry: TransactionEntry): void;
 }
 
 export class TransactionStore {
@@ -50,7 +55,7 @@ export class TransactionStore {
       apply: (partition, key, value) => this.#apply(partition, key, value),
       onState: (partition, state) => this.#onPartitionState(partition, state),
     });
-    for (const entry of [...this.#entries.values()]) this.#listener.serving(entry);
+    for (const entry of [...this.#entries.values()]) this.#listener.onLoaded(entry);
   }
 
   /** Estimated memory of all entries. */
@@ -75,7 +80,7 @@ export class TransactionStore {
   }
 
   availability(transactionalId: string): ErrorCode {
-    return availabilityOf(this.#requireTable(), transactionalId);
+    return checkCoordinatorAvailability(this.#requireTable(), transactionalId);
   }
 
   create(transactionalId: string): TransactionEntry {
@@ -85,9 +90,9 @@ export class TransactionStore {
   remove(entry: TransactionEntry): void {
     if (!this.#entries.delete(entry.transactionalId)) return;
     this.#ongoing.delete(entry);
-    if (entry.transaction !== undefined) this.#heldBytes -= bytesOf(entry.transaction);
+    if (entry.transaction !== undefined) this.#heldBytes -= estimateTransactionBytes(entry.transaction);
     entry.transaction = undefined;
-    this.#listener.dropped(entry);
+    this.#listener.onRemoved(entry);
   }
 
   /** Increases on every start, which fences markers from an earlier coordinator. */
@@ -111,7 +116,7 @@ export class TransactionStore {
       refused: rejection.refused,
       reason: rejection.message,
     });
-    return coordinatorCode(rejection.refused, ERROR_CODES.UNKNOWN_SERVER_ERROR);
+    return stateWriteErrorCode(rejection.refused, ERROR_CODES.UNKNOWN_SERVER_ERROR);
   }
 
   #requireTable(): StateTable {
@@ -150,21 +155,21 @@ export class TransactionStore {
       return;
     }
     const entry = existingEntry ?? this.#createAt(transactionalId, partition);
-    if (entry.transaction !== undefined) this.#heldBytes -= bytesOf(entry.transaction);
-    this.#heldBytes += bytesOf(transaction);
+    if (entry.transaction !== undefined) this.#heldBytes -= estimateTransactionBytes(entry.transaction);
+    this.#heldBytes += estimateTransactionBytes(transaction);
     entry.transaction = transaction;
     if (transaction.state === 'ongoing') this.#ongoing.add(entry);
     else this.#ongoing.delete(entry);
     // A write reported as failed has been applied after all, so no caller will complete the transaction.
     const isServing = this.#table?.stateOf(partition) === 'serving';
-    if (isServing && !entry.isChanging) this.#listener.serving(entry);
+    if (isServing && !entry.isChanging) this.#listener.onLoaded(entry);
   }
 
   #onPartitionState(partition: number, state: StatePartitionState): void {
     for (const entry of [...this.#entries.values()]) {
       if (entry.statePartition !== partition) continue;
       if (state === 'gone') this.remove(entry);
-      else if (state === 'serving' && this.#table !== undefined) this.#listener.serving(entry);
+      else if (state === 'serving' && this.#table !== undefined) this.#listener.onLoaded(entry);
     }
   }
 }

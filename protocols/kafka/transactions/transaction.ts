@@ -13,7 +13,9 @@ export type TransactionState =
   | 'complete-abort';
 
 /** Valid previous states; undefined is a new id. KIP-890 clients may abort without an open transaction. */
-export const PREDECESSORS: Readonly<Record<TransactionState, readonly (TransactionState | undefined)[]>> = {
+export const VALID_PREVIOUS_STATES: Readonly<
+  Record<TransactionState, readonly (TransactionState | undefined)[]>
+> = {
   empty: [undefined, 'empty', 'complete-commit', 'complete-abort'],
   ongoing: ['empty', 'ongoing', 'complete-commit', 'complete-abort'],
   'prepare-commit': ['ongoing'],
@@ -68,7 +70,7 @@ export const NO_PARTITIONS: ReadonlyMap<string, ReadonlySet<number>> = new Map()
 export const NO_GROUPS: ReadonlySet<string> = new Set();
 
 export function assertValidTransition(current: Transaction | undefined, next: Transaction): void {
-  const isValid = PREDECESSORS[next.state].includes(current?.state);
+  const isValid = VALID_PREVIOUS_STATES[next.state].includes(current?.state);
   assert(isValid, `transaction ${next.transactionalId}: ${current?.state ?? 'unknown'} → ${next.state}`);
 }
 
@@ -136,7 +138,7 @@ const TRANSACTION_BYTES = 1_024;
 const TOPIC_BYTES = 200;
 const PARTITION_BYTES = 50;
 
-export function bytesOf({ transactionalId, partitions, groups }: Transaction): number {
+export function estimateTransactionBytes({ transactionalId, partitions, groups }: Transaction): number {
   let bytes = TRANSACTION_BYTES + 4 * transactionalId.length;
   for (const [topic, indexes] of partitions)
     bytes += TOPIC_BYTES + 2 * topic.length + PARTITION_BYTES * indexes.size;

@@ -28,7 +28,7 @@ export interface WireStream {
 
 interface SharedChunk {
   /** The position in the writer's own output where the chunk belongs. */
-  readonly at: number;
+  readonly position: number;
   readonly shared: RefCountedBytes;
 }
 
@@ -93,7 +93,8 @@ export class WireWriter {
   /** Truncates the output to `length`. */
   rewind(length: number): void {
     this.#position = this.#start + length;
-    while (this.#sharedChunks.length > 0 && this.#sharedChunks.at(-1)!.at > length) this.#sharedChunks.pop();
+    while (this.#sharedChunks.length > 0 && this.#sharedChunks.at(-1)!.position > length)
+      this.#sharedChunks.pop();
   }
 
   /** Starts a size-prefixed frame. Pass the result to `endFrame`. Frames do not nest. */
@@ -105,7 +106,7 @@ export class WireWriter {
 
   endFrame(frameStart: number): void {
     let size = this.length - frameStart - 4;
-    for (const { at: position, shared } of this.#sharedChunks)
+    for (const { position, shared } of this.#sharedChunks)
       if (position > frameStart) size += shared.bytes.length;
     this.#bytes.writeInt32BE(size, this.#start + frameStart);
   }
@@ -195,7 +196,7 @@ export class WireWriter {
   /** Appends a chunk, without copying it if it is large. Takes over the caller's reference. */
   writeShared(shared: RefCountedBytes): void {
     if (shared.bytes.length >= ZERO_COPY_BYTES_MIN) {
-      this.#sharedChunks.push({ at: this.length, shared });
+      this.#sharedChunks.push({ position: this.length, shared });
       return;
     }
     this.raw(shared.bytes);
@@ -297,9 +298,10 @@ function interleaveChunks(bufferedBytes: Buffer, shared: readonly SharedChunk[])
   const parts: OutputChunk[] = [];
   let from = 0;
   for (const chunk of shared) {
-    if (chunk.at > from) parts.push({ bytes: bufferedBytes.subarray(from, chunk.at), shared: undefined });
+    if (chunk.position > from)
+      parts.push({ bytes: bufferedBytes.subarray(from, chunk.position), shared: undefined });
     parts.push({ bytes: chunk.shared.bytes, shared: chunk.shared });
-    from = chunk.at;
+    from = chunk.position;
   }
   if (from < bufferedBytes.length) parts.push({ bytes: bufferedBytes.subarray(from), shared: undefined });
   return parts;

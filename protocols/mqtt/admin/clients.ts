@@ -67,7 +67,7 @@ function toClientView({ listener, remoteAddress, output }: Client, session: Sess
     expirySeconds: reportedExpirySeconds(durable?.expirySeconds ?? 0),
     subscriptions: session.subscriptions.size,
     inflight: session.inflightCount,
-    partitionsBehind: lag?.behind().length ?? 0,
+    partitionsBehind: lag?.laggingPartitions().length ?? 0,
     pendingBytes: output.pendingBytes + (durable?.heldBytes ?? 0),
     backlog: countBacklog(session),
     dropped: session.dropped,
@@ -75,7 +75,11 @@ function toClientView({ listener, remoteAddress, output }: Client, session: Sess
 }
 
 function countBacklog({ lag }: Session): number {
-  return lag?.behind().reduce((sum, [source, offset]) => sum + Math.max(0, source.position - offset), 0) ?? 0;
+  return (
+    lag
+      ?.laggingPartitions()
+      .reduce((sum, [source, offset]) => sum + Math.max(0, source.position - offset), 0) ?? 0
+  );
 }
 
 /** Converts the protocol's "never expires" value to Infinity (section 3.1.2.11.2). */

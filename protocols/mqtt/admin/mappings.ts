@@ -11,13 +11,13 @@ import { MqttError } from '../errors.ts';
 import { filterPattern, reachPrefilter, rulesReaching } from '../mapping/reach.ts';
 import type { CompiledRule, MappingRule } from '../mapping/rule.ts';
 import { DEFAULT_QOS } from '../subscriptions/deliveries.ts';
-import { messageTopicOf } from '../subscriptions/record-topic.ts';
+import { resolveMessageTopic } from '../subscriptions/record-topic.ts';
 import {
   isShared,
   isTopicFilter,
   isTopicName,
   isValidSharedFilter,
-  sharedFilterOf,
+  stripSharePrefix,
 } from '../topic-filter.ts';
 
 export function createMappingAdmin(context: Context): MqttMappingAdmin {
@@ -51,7 +51,7 @@ export function createMappingAdmin(context: Context): MqttMappingAdmin {
     if (!isValid) return '+ and # must each occupy a whole level, and # must be last';
     if (Buffer.byteLength(filter) > options.topicBytesMax)
       return `exceeds the limit of ${options.topicBytesMax} bytes`;
-    const plainFilter = isShared(filter) ? sharedFilterOf(filter) : filter;
+    const plainFilter = isShared(filter) ? stripSharePrefix(filter) : filter;
     const pattern = filterPattern(plainFilter);
     const exactMapping = isTopicName(plainFilter) ? mappings.map(plainFilter) : undefined;
     const candidates = onlyTopic === undefined ? hub.topics.list() : [hub.topics.get(onlyTopic) ?? []].flat();
@@ -75,9 +75,9 @@ export function createMappingAdmin(context: Context): MqttMappingAdmin {
   }
 
   function resolveRecord(topic: string, key: Buffer | null, topicHeader: Buffer | undefined): RecordMapping {
-    const { messageTopic, by } = messageTopicOf(
+    const { messageTopic, by } = resolveMessageTopic(
       mappings,
-      mappings.nameOf(topic),
+      mappings.createTopicName(topic),
       key,
       topicHeader,
       options.topicLevelsMax,

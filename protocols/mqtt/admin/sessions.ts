@@ -9,7 +9,7 @@ import type {
 import type { Context } from '../client.ts';
 import type { Session } from '../session/session.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
-import { keyOf } from '../state-records/log-positions.ts';
+import { topicPartitionKey } from '../state-records/log-positions.ts';
 import { disconnectByAdmin, reportedExpirySeconds } from './clients.ts';
 import { pageOfNames } from './name-page.ts';
 import { liveSubscriptions, storedSubscriptions } from './subscriptions.ts';
@@ -39,7 +39,7 @@ export function createSessionAdmin(context: Context): MqttSessionAdmin {
       return toSessionDetail(
         view,
         liveSubscriptions(connectedSession),
-        dispatchers.cursorsOf(connectedSession),
+        dispatchers.cursorPositions(connectedSession),
         hub.topics,
       );
     }
@@ -85,7 +85,7 @@ function toSessionDetail(
 
 /** A partition without a cursor is newer than the stored state, so delivery starts at its log start offset. */
 function cursorViews(cursors: readonly LogPosition[], topics: Topics): SessionDetail['cursors'] {
-  const offsets = new Map(cursors.map((cursor) => [keyOf(cursor), cursor.offset]));
+  const offsets = new Map(cursors.map((cursor) => [topicPartitionKey(cursor), cursor.offset]));
   return topics
     .list()
     .filter(({ internal }) => !internal)
@@ -93,7 +93,7 @@ function cursorViews(cursors: readonly LogPosition[], topics: Topics): SessionDe
       partitions.map((handle) => ({
         topic: name,
         partition: handle.partition,
-        offset: offsets.get(keyOf(handle)) ?? handle.logStartOffset,
+        offset: offsets.get(topicPartitionKey(handle)) ?? handle.logStartOffset,
       })),
     );
 }

@@ -2,7 +2,7 @@
 import type { MqttMappingAdmin, MqttSubscriberAdmin, Partition } from '../../port/index.ts';
 import type { Context } from '../client.ts';
 import type { Session } from '../session/session.ts';
-import { keyOf, type LogPosition } from '../state-records/log-positions.ts';
+import { type LogPosition, topicPartitionKey } from '../state-records/log-positions.ts';
 import { isShared } from '../topic-filter.ts';
 import { pageOfNames } from './name-page.ts';
 
@@ -88,7 +88,7 @@ function offsetLookup(cursors: readonly LogPosition[]): (partition: Partition) =
   return ({ topicId, partition }) => {
     if (++lookups <= LINEAR_LOOKUPS_MAX)
       return cursors.find((cursor) => cursor.partition === partition && cursor.topicId === topicId)?.offset;
-    index ??= new Map(cursors.map((cursor) => [keyOf(cursor), cursor.offset]));
-    return index.get(keyOf({ topicId, partition }));
+    index ??= new Map(cursors.map((cursor) => [topicPartitionKey(cursor), cursor.offset]));
+    return index.get(topicPartitionKey({ topicId, partition }));
   };
 }

@@ -10,7 +10,7 @@ import type { Session } from '../session/session.ts';
 import { SharedGroup } from '../share/share-group.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
 import { matchesFilter } from '../subscriptions/session-subscription.ts';
-import { isShared, SHARE_PREFIX, sharedFilterOf } from '../topic-filter.ts';
+import { isShared, SHARE_PREFIX, stripSharePrefix } from '../topic-filter.ts';
 import { byCodeUnits, SmallestNames } from './name-page.ts';
 
 /** Clients examined per page. Each offline client costs one log read. */
@@ -61,7 +61,7 @@ export function createSubscriptionAdmin(context: Context): MqttSubscriptionAdmin
     limit,
   }: Parameters<MqttSubscriptionAdmin['find']>[0]): Promise<SubscriptionPage> {
     // Topics under an inbound-only rule are never delivered.
-    if (topic !== undefined && mappings.ruleOf(topic)?.direction === 'in')
+    if (topic !== undefined && mappings.findRule(topic)?.direction === 'in')
       return { items: [], next: undefined };
     const matches = topic === undefined ? undefined : liveMatches(topic);
     const candidates = new SmallestNames(CLIENTS_PER_PAGE_MAX + 1);
@@ -118,5 +118,5 @@ function subscriptionView(
 
 /** Strips the `$share/<name>/` prefix, if any. */
 function plainFilter(filter: string): string {
-  return isShared(filter) ? sharedFilterOf(filter) : filter;
+  return isShared(filter) ? stripSharePrefix(filter) : filter;
 }

@@ -6,7 +6,7 @@ import type { MqttCounters } from '../counters.ts';
 import type { Mappings } from '../mapping/mappings.ts';
 import type { Session } from '../session/session.ts';
 import type { Delivery, Match } from '../subscriptions/deliveries.ts';
-import { deliveryOf, mergeSubscriptions } from '../subscriptions/deliveries.ts';
+import { findDelivery, mergeSubscriptions } from '../subscriptions/deliveries.ts';
 import type { Lag, LogSource } from '../subscriptions/log-source.ts';
 import { hasStarted, matchesFilter } from '../subscriptions/session-subscription.ts';
 import type { RecordReader } from './record-reader.ts';
@@ -53,7 +53,7 @@ export class CatchUp implements Lag {
     this.#limits = options.limits;
   }
 
-  covers(source: LogSource): boolean {
+  isLagging(source: LogSource): boolean {
     return this.#offsets.size > 0 && this.#offsets.has(source);
   }
 
@@ -76,13 +76,13 @@ export class CatchUp implements Lag {
     this.#replayingSources.add(source);
   }
 
-  beginMissed(source: LogSource, offset: number): void {
+  restoreCursor(source: LogSource, offset: number): void {
     this.#isPaused = true;
     this.#offsets.set(source, offset);
     if (offset < source.position) this.#offlineEndOffsets.set(source, source.position);
   }
 
-  behind(): [LogSource, number][] {
+  laggingPartitions(): [LogSource, number][] {
     return [...this.#offsets].filter(([source]) => !this.#replayingSources.has(source));
   }
 
@@ -225,7 +225,7 @@ export class CatchUp implements Lag {
   }
 
   #resolveDelivery(match: Match<Session>, source: LogSource, offset: number): Delivery<Session> | undefined {
-    const mergedDelivery = deliveryOf(match, this.#session);
+    const mergedDelivery = findDelivery(match, this.#session);
     if (!mergedDelivery) return undefined;
     return this.#predatesSubscription(source, offset)
       ? this.#deliveryAt(match, source, offset)
@@ -251,7 +251,7 @@ export class CatchUp implements Lag {
 
   #onRetentionSkip(source: LogSource, fromOffset: number, toOffset: number): void {
     this.#options.counters.droppedRetention += toOffset - fromOffset;
-    this.#session.perClient.skipped += toOffset - fromOffset;
+    this.#session.perClient.skippedOffsets += toOffset - fromOffset;
     this.#session.dropped += toOffset - fromOffset;
     const { clientId } = this.#session;
     const { topic, partition } = source.partition;

@@ -54,7 +54,7 @@ export class Dispatcher implements LogSource {
 
   constructor(partition: Partition, fromOffset: number, options: DispatcherOptions) {
     this.partition = partition;
-    this.name = options.mappings.nameOf(partition.topic);
+    this.name = options.mappings.createTopicName(partition.topic);
     this.#hub = options.hub;
     this.#tree = options.tree;
     this.#reader = options.reader;
@@ -113,12 +113,12 @@ export class Dispatcher implements LogSource {
    * Starts one client's new subscriptions at `readableEnd`, excluding older records not yet dispatched. Must be called
    * synchronously with their creation. A replaced subscription keeps its position [MQTT-3.8.4-3].
    */
-  begin(subscriptions: readonly SessionSubscription[]): void {
+  startSubscriptions(subscriptions: readonly SessionSubscription[]): void {
     const start = this.readableEnd;
     for (const { subscriber, starts } of subscriptions) {
       const startsAhead = start > this.#position;
       // A lagging session clears its own start offsets.
-      if (!startsAhead && subscriber.lag?.covers(this) !== true) return;
+      if (!startsAhead && subscriber.lag?.isLagging(this) !== true) return;
       starts.set(this, start);
       if (!startsAhead) continue;
       this.#pendingStarts.set(starts, subscriber);
@@ -153,7 +153,7 @@ export class Dispatcher implements LogSource {
   }
 
   /** Whether an ended subscription still has records to receive. */
-  get hasEnding(): boolean {
+  get hasDrainingSubscriptions(): boolean {
     return this.#endedSubscriptions.length > 0;
   }
 
@@ -204,7 +204,7 @@ export class Dispatcher implements LogSource {
   #clearBoundaries(): void {
     for (const [starts, subscriber] of this.#pendingStarts) {
       // A lagging session still needs its start offset and clears it later.
-      if (!subscriber.lag?.covers(this)) starts.delete(this);
+      if (!subscriber.lag?.isLagging(this)) starts.delete(this);
     }
     this.#pendingStarts.clear();
     this.#lastBoundaryOffset = 0;
@@ -228,7 +228,7 @@ export class Dispatcher implements LogSource {
 
   #sendTo(delivery: Delivery<Session>, topic: string, offset: number): void {
     const session = delivery.subscriber;
-    if (session.lag?.covers(this) || !session.mayRead(topic, this.partition.topic)) return;
+    if (session.lag?.isLagging(this) || !session.mayRead(topic, this.partition.topic)) return;
     if (!this.#reader.deliver(session, delivery)) session.lag?.begin(this, offset);
   }
 

@@ -3,8 +3,8 @@ import type { Partition, TopicView } from '../../port/index.ts';
 import type { Session, SessionSubscription } from '../session/session.ts';
 import type { CursorSources } from '../state-records/cursor-changes.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
-import { keyOf } from '../state-records/log-positions.ts';
-import { PositionSnapshots, positionIn } from '../state-records/position-snapshot.ts';
+import { topicPartitionKey } from '../state-records/log-positions.ts';
+import { PositionSnapshots, toLogPosition } from '../state-records/position-snapshot.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
 import type { LogSource } from '../subscriptions/log-source.ts';
 import type { DispatcherOptions } from './dispatcher.ts';
@@ -56,7 +56,7 @@ export class Dispatchers {
       subscriptions.set(subscription.filter, subscription);
       this.#options.tree.set(subscription);
     }
-    for (const dispatcher of this.#dispatchers.values()) dispatcher.begin(newSubscriptions);
+    for (const dispatcher of this.#dispatchers.values()) dispatcher.startSubscriptions(newSubscriptions);
     for (const [subscription, from] of replays) this.#replay(subscription, from);
   }
 
@@ -66,7 +66,7 @@ export class Dispatchers {
     for (const dispatcher of this.#dispatchers.values()) {
       const start = from.get(dispatcher.partition);
       if (start === undefined || start >= dispatcher.readableEnd) {
-        dispatcher.begin([subscription]);
+        dispatcher.startSubscriptions([subscription]);
         continue;
       }
       const cursor = sessionCursor(session, dispatcher);
@@ -98,17 +98,17 @@ export class Dispatchers {
   }
 
   /** Returns the session's next offset in each partition, omitting those at offset 0. */
-  cursorsOf(session: Session): LogPosition[] {
+  cursorPositions(session: Session): LogPosition[] {
     const positions: LogPosition[] = [];
     for (const dispatcher of this.#dispatchers.values()) {
       const offset = sessionCursor(session, dispatcher);
-      if (offset > 0) positions.push(positionIn(dispatcher, offset));
+      if (offset > 0) positions.push(toLogPosition(dispatcher, offset));
     }
     return positions;
   }
 
   /** Returns a live view of the session's cursors for state-records/cursor-changes.ts. */
-  cursorsFor(session: Session): CursorSources {
+  cursorSources(session: Session): CursorSources {
     const snapshots = this.#snapshots;
     const { clock } = this.#options.hub;
     const rulesReplacedMs = () => this.#rulesReplacedMs;
@@ -135,7 +135,7 @@ export class Dispatchers {
       const { filter, qos, noLocal, retainAsPublished, identifier } = subscription;
       const starts: LogPosition[] = [];
       for (const [source, offset] of subscription.starts) {
-        if (offset > sessionCursor(session, source)) starts.push(positionIn(source, offset));
+        if (offset > sessionCursor(session, source)) starts.push(toLogPosition(source, offset));
       }
       const isPending = session.retained?.isPending(filter) === true;
       stored.push({
@@ -171,10 +171,10 @@ export class Dispatchers {
     }
     const offsets = offsetsByPartition(cursors);
     for (const dispatcher of this.#dispatchers.values()) {
-      const key = keyOf(dispatcher.partition);
+      const key = topicPartitionKey(dispatcher.partition);
       // A crash may have truncated a log that is not flushed after every batch.
       const cursor = Math.min(offsets.get(key) ?? 0, dispatcher.partition.logEndOffset);
-      session.lag?.beginMissed(dispatcher, cursor);
+      session.lag?.restoreCursor(dispatcher, cursor);
       for (const [filter, starts] of startsByFilter) {
         const start = starts.get(key);
         if (start !== undefined) session.subscriptions.get(filter)?.starts.set(dispatcher, start);
@@ -190,7 +190,7 @@ export class Dispatchers {
     if (dispatcher !== undefined) return dispatcher;
     return {
       partition: handle,
-      name: this.#options.mappings.nameOf(handle.topic),
+      name: this.#options.mappings.createTopicName(handle.topic),
       position: 0,
       closed: true,
     };
@@ -218,7 +218,7 @@ export class Dispatchers {
 
   #stopIfIdle(): void {
     if (!this.#running || this.#options.tree.size > 0) return;
-    for (const dispatcher of this.#dispatchers.values()) if (dispatcher.hasEnding) return;
+    for (const dispatcher of this.#dispatchers.values()) if (dispatcher.hasDrainingSubscriptions) return;
     this.#stop();
   }
 
@@ -262,5 +262,5 @@ function sessionCursor(session: Session, source: LogSource): number {
 }
 
 function offsetsByPartition(positions: readonly LogPosition[]): Map<string, number> {
-  return new Map(positions.map((position) => [keyOf(position), position.offset]));
+  return new Map(positions.map((position) => [topicPartitionKey(position), position.offset]));
 }

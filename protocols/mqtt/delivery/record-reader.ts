@@ -124,7 +124,8 @@ export class RecordReader implements Origin {
   deliver(session: Session, delivery: Delivery<Session>): boolean {
     const message = this.message;
     let effectiveDelivery: Delivery<Session> | null | undefined = delivery;
-    if (delivery.own !== undefined && message.isFrom(session.clientIdBytes)) effectiveDelivery = delivery.own;
+    if (delivery.noLocalOverride !== undefined && message.isFrom(session.clientIdBytes))
+      effectiveDelivery = delivery.noLocalOverride;
     if (effectiveDelivery === null) return true;
     if (session.version === 5) message.buildProperties(this.#cursor);
     return session.deliver(message, effectiveDelivery, this);

@@ -1,7 +1,7 @@
 // CONNECT (section 3.1) and CONNACK. If a persistent session is involved, CONNACK waits until its state is on disk.
 
-import type { Accepted, Client, Context } from '../client.ts';
-import { retainedContextOf } from '../client.ts';
+import type { AcceptedConnection, Client, Context } from '../client.ts';
+import { toRetainedContext } from '../client.ts';
 import { CatchUp } from '../delivery/catch-up.ts';
 import { MqttError, malformed, notAuthorized } from '../errors.ts';
 import type { MqttOptions } from '../options.ts';
@@ -141,7 +141,7 @@ function accept(
     expirySeconds: negotiateExpirySeconds(packet, context.options),
   };
   checkWillAccess(connect);
-  if (connect.expirySeconds === 0 && context.sessions.isUnknown(clientId)) {
+  if (connect.expirySeconds === 0 && context.sessions.hasNoState(clientId)) {
     takeOver(connect);
     if (checkConnack(connect)) completeConnect(connect, undefined, false);
     return undefined;
@@ -180,7 +180,7 @@ async function acceptPersistent(connect: ConnectAttempt): Promise<void> {
   const { hub, sessions } = client.context;
   if (!sessions.isServing(clientId)) throw unavailableError('Session state is unavailable');
   takeOver(connect);
-  await sessions.detached(clientId);
+  await sessions.waitForDetach(clientId);
   // Check the CONNACK size first, so that a rejection leaves the stored session unchanged.
   if (!client.isAwaitingConnect || !checkConnack(connect)) return;
   const rejection = packet.clean ? undefined : await sessions.qos2Recovery.applyRecovered(clientId);
@@ -271,7 +271,7 @@ function completeConnect(
     client.fail(new MqttError('unstorable', REASON_BY_ERROR[rejection.refused], rejection.message)),
   );
   client.context.shared.rejoin(accepted.session);
-  resumeRetained(accepted.session, records.subscriptions, retainedContextOf(client.context));
+  resumeRetained(accepted.session, records.subscriptions, toRetainedContext(client.context));
 }
 
 function capabilities(
@@ -312,7 +312,7 @@ function effectiveKeepAlive(
   return { keepAliveSeconds: maxSeconds, keepAliveMaxSeconds: maxSeconds };
 }
 
-function newSession({ client, callbacks, packet, clientId, principal }: ConnectAttempt): Accepted {
+function newSession({ client, callbacks, packet, clientId, principal }: ConnectAttempt): AcceptedConnection {
   const { context, listener, remoteAddress } = client;
   const hookClient = { clientId, listener, remoteAddress };
   const { hub, options, counters } = context;

@@ -3,8 +3,8 @@
 // The append is synchronous. If it has to wait, for example for topic creation, the packet is deferred and the
 // connection stops reading, so a client's publishes are never reordered.
 import type { AppendRejected, Published } from '../../port/index.ts';
-import type { ConnectedClient, Handled, PacketHandler } from '../client.ts';
-import { hookClientOf } from '../client.ts';
+import type { ConnectedClient, HandlerResult, PacketHandler } from '../client.ts';
+import { toHookClient } from '../client.ts';
 import { MqttError, protocolError } from '../errors.ts';
 import type { HookPublish } from '../hooks.ts';
 import { PACKET_TYPE } from '../packets/framing.ts';
@@ -75,7 +75,7 @@ export const publishHandler: PacketHandler = {
     }
     client.context.counters.publishesReceived++;
     client.context.counters.publishBytesReceived += payloadLength;
-    if (bounds.qos === 2) client.session.durable?.receiving(bounds.packetId, partition, record.offset);
+    if (bounds.qos === 2) client.session.durable?.recordQos2Append(bounds.packetId, partition, record.offset);
     client.publishes.add(logWrite, bounds.qos, bounds.packetId, payloadLength);
     if (client.context.hooks.published !== undefined) callPublishedHook(client, route, logWrite);
     return undefined;
@@ -95,7 +95,7 @@ function hasTooManyProperties(client: ConnectedClient): boolean {
 
 function isAuthorized(client: ConnectedClient, route: Route): boolean {
   const { hooks, counters } = client.context;
-  const reasonCode = hooks.authorizePublish?.(hookClientOf(client), toHookPublish(route));
+  const reasonCode = hooks.authorizePublish?.(toHookClient(client), toHookPublish(route));
   if (reasonCode === undefined) return true;
   counters.hookRefusals++;
   reject(client, reasonCode, `Publishing to "${route.key}" is denied by the access policy`);
@@ -109,7 +109,7 @@ function callPublishedHook(
 ): void {
   const publish = toHookPublish(route);
   void logWrite.then((result) => {
-    if (result.refused === undefined) client.context.hooks.published?.(hookClientOf(client), publish);
+    if (result.refused === undefined) client.context.hooks.published?.(toHookClient(client), publish);
   });
 }
 
@@ -164,7 +164,7 @@ function reject(client: ConnectedClient, reasonCode: number, message: string): u
 }
 
 /** Creates the topic. The packet is handled again once creation has succeeded or failed. */
-function awaitTopic(client: ConnectedClient, route: Route): Handled {
+function awaitTopic(client: ConnectedClient, route: Route): HandlerResult {
   const { hub } = client.context;
   const error = client.topicError;
   client.topicError = undefined;

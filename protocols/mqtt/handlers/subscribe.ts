@@ -2,7 +2,7 @@
 // readable after this packet is handled.
 import type { AppendRejected, Partition } from '../../port/index.ts';
 import type { ConnectedClient, PacketHandler } from '../client.ts';
-import { hookClientOf, retainedContextOf } from '../client.ts';
+import { toHookClient, toRetainedContext } from '../client.ts';
 import type { NewSubscription } from '../delivery/dispatchers.ts';
 import { protocolError } from '../errors.ts';
 import type { MqttOptions } from '../options.ts';
@@ -13,7 +13,7 @@ import { readSubscribe } from '../packets/subscribe.ts';
 import { isFailure, REASON, REASON_BY_ERROR, SUBACK_FAILURE_3 } from '../reason-codes.ts';
 import type { ReplayStart } from '../replay.ts';
 import { parseReplayStart, replayOffsets, splitReplayFilter } from '../replay.ts';
-import { retainedDeliveryOf } from '../retained/retained-delivery.ts';
+import { ensureRetainedDelivery } from '../retained/retained-delivery.ts';
 import type { RetainedRequest, Session } from '../session/session.ts';
 import { subscriptionBytesMax } from '../subscriptions/subscription-tree.ts';
 import { checkTopicFilter, isShared, levelCount, wildcardCount } from '../topic-filter.ts';
@@ -35,11 +35,12 @@ export const subscribeHandler: PacketHandler = {
     client.context.dispatchers.subscribe(subscriptions);
     joinGroups(client, packet, codes);
     preparationByClient.delete(client);
-    if (subscriptions.length > 0) session.durable?.subscribed(subscriptions.map(({ filter }) => filter));
+    if (subscriptions.length > 0)
+      session.durable?.recordSubscribed(subscriptions.map(({ filter }) => filter));
     session.sendDurably(buildSuback(session, packet.packetId, codes));
     if (requests.length > 0) {
       client.context.sys.sendCurrent(session, requests);
-      retainedDeliveryOf(session, retainedContextOf(client.context)).add(requests);
+      ensureRetainedDelivery(session, toRetainedContext(client.context)).add(requests);
     }
     return undefined;
   },
@@ -151,7 +152,8 @@ function maySubscribe({ session, context }: ConnectedClient, filter: string): bo
   const { access } = context.hub;
   // `checkLimits` rejects an oversized filter, so it is never matched against the rules.
   if (!access.enforced || exceedsLimits(filter, context.options)) return true;
-  if (isShared(filter) && !context.shared.names.guardOf(filter)(session.principal)) return false;
+  if (isShared(filter) && !context.shared.names.createMembershipCheck(filter)(session.principal))
+    return false;
   return access.allowsSubscription(session.principal, filter);
 }
 
@@ -190,7 +192,7 @@ function checkReplay(client: ConnectedClient, { filter, from }: ReplayableReques
 
 function checkHook(client: ConnectedClient, { filter, qos }: SubscriptionRequest): number {
   const { hooks, counters } = client.context;
-  const reasonCode = hooks.authorizeSubscribe?.(hookClientOf(client), { filter, qos });
+  const reasonCode = hooks.authorizeSubscribe?.(toHookClient(client), { filter, qos });
   if (reasonCode === undefined) return REASON.SUCCESS;
   counters.hookRefusals++;
   return reasonCode;

@@ -9,7 +9,7 @@ import type { MappingRule } from './rule.ts';
 import { CompiledRule } from './rule.ts';
 
 /** Where an MQTT topic is stored. */
-export interface Mapped {
+export interface MappedTopic {
   readonly rule: CompiledRule | undefined;
   /** Undefined if the rule produces an invalid Kafka topic name. */
   readonly kafkaTopic: string | undefined;
@@ -60,12 +60,12 @@ export class Mappings {
     this.#listeners.push(listener);
   }
 
-  ruleOf(mqttTopic: string): MappingRule | undefined {
+  findRule(mqttTopic: string): MappingRule | undefined {
     return this.#rules.length === 0 ? undefined : this.#find(mqttTopic)?.rule.rule;
   }
 
   /** @param mqttTopic a topic name that clients may publish to. */
-  map(mqttTopic: string): Mapped {
+  map(mqttTopic: string): MappedTopic {
     const ruleMatch = this.#rules.length === 0 ? undefined : this.#find(mqttTopic);
     if (ruleMatch === undefined) {
       return { rule: undefined, kafkaTopic: kafkaTopicOf(mqttTopic), keyOf: () => mqttTopic };
@@ -79,7 +79,12 @@ export class Mappings {
   }
 
   /** Reverse-maps a record key (bounds −1 for null) to its MQTT topic. Returns undefined if no rule applies. */
-  mqttTopicOf(reverse: ReverseMapping, bytes: Buffer, keyStart: number, keyEnd: number): Buffer | undefined {
+  reverseMapKey(
+    reverse: ReverseMapping,
+    bytes: Buffer,
+    keyStart: number,
+    keyEnd: number,
+  ): Buffer | undefined {
     // Null keys use the odd seed, to distinguish them from empty keys.
     const seed = keyEnd < 0 ? reverse.seed + 1 : reverse.seed;
     const start = Math.max(keyStart, 0);
@@ -92,7 +97,7 @@ export class Mappings {
     return topic;
   }
 
-  nameOf(kafkaTopic: string): KafkaTopicName {
+  createTopicName(kafkaTopic: string): KafkaTopicName {
     return new MappedTopicName(kafkaTopic, this);
   }
 
@@ -113,7 +118,7 @@ export class Mappings {
     );
   }
 
-  reverseMappingOf(kafkaTopic: string): ReverseMapping | undefined {
+  createReverseMapping(kafkaTopic: string): ReverseMapping | undefined {
     const candidates = this.#rules.flatMap((rule): ReverseMapping['candidates'] => {
       const topicCaptures = rule.isReversible ? rule.readKafkaTopic(kafkaTopic) : undefined;
       return topicCaptures === undefined ? [] : [{ rule, topicCaptures }];
@@ -160,13 +165,13 @@ class MappedTopicName implements KafkaTopicName {
     this.#kafkaTopic = kafkaTopic;
     this.#mappings = mappings;
     this.#version = mappings.version;
-    this.#reverseMapping = mappings.reverseMappingOf(kafkaTopic);
+    this.#reverseMapping = mappings.createReverseMapping(kafkaTopic);
   }
 
   get reverseMapping(): ReverseMapping | undefined {
     if (this.#version !== this.#mappings.version) {
       this.#version = this.#mappings.version;
-      this.#reverseMapping = this.#mappings.reverseMappingOf(this.#kafkaTopic);
+      this.#reverseMapping = this.#mappings.createReverseMapping(this.#kafkaTopic);
     }
     return this.#reverseMapping;
   }

@@ -2,7 +2,7 @@
 // never delivered, and it reports an overlap whenever it cannot rule one out.
 import { kafkaTopicOf } from '../records/record-mapping.ts';
 import { covers, intersection, intersects, type Pattern } from './pattern.ts';
-import { patternIn } from './reach.ts';
+import { patternMappedTo } from './reach.ts';
 import { type CompiledRule, ruleProblems } from './rule.ts';
 
 /** A name of this length may end in a digest, which cannot be reversed. */
@@ -56,7 +56,7 @@ function ruleMayStore(kafkaTopic: string, filter: Pattern, compiled: CompiledRul
     if (start?.kind !== 'text' || kafkaTopic.startsWith(start.text)) return true;
   }
   if (kafkaTopic.length === TRUNCATED_NAME_LENGTH) return true;
-  const storedPattern = patternIn(compiled, kafkaTopic);
+  const storedPattern = patternMappedTo(compiled, kafkaTopic);
   return storedPattern !== undefined && intersects(storedPattern, filter);
 }
 

@@ -14,7 +14,7 @@ export function rulesReaching(
   const ruleIndexes: number[] = [];
   for (const [index, rule] of rules.entries()) {
     if (rule.rule.direction === 'in') continue;
-    const rulePattern = patternIn(rule, kafkaTopic);
+    const rulePattern = patternMappedTo(rule, kafkaTopic);
     if (rulePattern === undefined || !intersects(rulePattern, filter)) continue;
     // Skip the rule if an earlier one shadows it for this filter.
     const narrower = covers(rulePattern, filter) ? filter : rulePattern;
@@ -40,7 +40,7 @@ export function reachPrefilter(
 }
 
 /** Returns the pattern of MQTT topics that a rule maps to `kafkaTopic`, if any. */
-export function patternIn(rule: CompiledRule, kafkaTopic: string): Pattern | undefined {
+export function patternMappedTo(rule: CompiledRule, kafkaTopic: string): Pattern | undefined {
   const captures = rule.readKafkaTopic(kafkaTopic);
   if (captures === undefined) return undefined;
   const mqttTopic = captures.get('mqttTopic');

@@ -1,10 +1,10 @@
 // Definition, validation and compilation of a single mapping rule.
 import type { QoS } from '../packets/publish.ts';
-import { isReservedTopic, kafkaTopicOf, withinNameLimit } from '../records/record-mapping.ts';
+import { isReservedTopic, kafkaTopicOf, truncateTopicName } from '../records/record-mapping.ts';
 import type { Captures, Pattern } from './pattern.ts';
 import { matchPattern, parsePattern, topicOfCaptures } from './pattern.ts';
 import type { Template } from './template.ts';
-import { fillTemplate, namesOf, parseTemplate, readTemplate } from './template.ts';
+import { fillTemplate, parseTemplate, readTemplate, templateVariables } from './template.ts';
 import { dottedName, escapeTopicPart, topicOfDottedName, unescapeTopicPart } from './topic-escape.ts';
 
 export interface MappingRule {
@@ -54,7 +54,7 @@ export class CompiledRule {
     this.pattern = expectValid(parsePattern(rule.match));
     this.topicTemplate = rule.topic === undefined ? undefined : expectValid(parseTemplate(rule.topic));
     this.keyTemplate = expectValid(parseTemplate(rule.key));
-    this.keyUsesClientId = namesOf(this.keyTemplate).includes(BUILT_IN.CLIENT_ID);
+    this.keyUsesClientId = templateVariables(this.keyTemplate).includes(BUILT_IN.CLIENT_ID);
   }
 
   /** Returns undefined if the rule does not match the topic. */
@@ -66,7 +66,7 @@ export class CompiledRule {
   kafkaTopicOf(mqttTopic: string, captures: Captures): string | undefined {
     const name = this.#kafkaName(mqttTopic, captures);
     const isValid = name !== '' && name !== '.' && name !== '..' && !name.startsWith('__');
-    return isValid ? withinNameLimit(name, mqttTopic) : undefined;
+    return isValid ? truncateTopicName(name, mqttTopic) : undefined;
   }
 
   #kafkaName(mqttTopic: string, captures: Captures): string {
@@ -127,7 +127,10 @@ export class CompiledRule {
   get isReversible(): boolean {
     if (this.rule.direction === 'in') return false;
     if (this.rule.preset === 'dotted') return true;
-    const variables = new Set([...namesOf(this.topicTemplate ?? []), ...namesOf(this.keyTemplate)]);
+    const variables = new Set([
+      ...templateVariables(this.topicTemplate ?? []),
+      ...templateVariables(this.keyTemplate),
+    ]);
     if (variables.has(BUILT_IN.TOPIC)) return true;
     const { pattern } = this;
     return (
@@ -226,7 +229,7 @@ function* unknownNames(
   builtInNames: readonly string[],
 ): Generator<RuleProblem> {
   const availableNames = [...pattern.names, ...builtInNames];
-  for (const name of namesOf(template)) {
+  for (const name of templateVariables(template)) {
     if (availableNames.includes(name)) continue;
     const isClientId = name === BUILT_IN.CLIENT_ID;
     yield {

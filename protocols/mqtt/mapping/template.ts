@@ -29,7 +29,7 @@ export function parseTemplate(text: string): Template | string {
   return parts;
 }
 
-export function namesOf(template: Template): readonly string[] {
+export function templateVariables(template: Template): readonly string[] {
   return template.flatMap((part) => (part.kind === 'value' ? [part.name] : []));
 }
 

@@ -2,7 +2,7 @@
 import { COPY_BYTES_MAX } from '../copy-bytes.ts';
 import { NO_CLIENT_PROPERTIES, PerClientProperties } from '../packets/per-client-properties.ts';
 import type { QoS, Version } from '../packets/publish.ts';
-import { firstByteOf, packetLength, writePublishHead } from '../packets/publish-writer.ts';
+import { packetLength, publishFirstByte, writePublishHead } from '../packets/publish-writer.ts';
 import type { MessageView } from '../records/message-view.ts';
 import type { Output } from './output.ts';
 import { TopicAliases } from './topic-aliases.ts';
@@ -15,7 +15,7 @@ const SCRATCH = new PerClientProperties();
 
 export class PerClientState {
   /** Skipped offsets not yet reported to the client. */
-  skipped = 0;
+  skippedOffsets = 0;
   readonly #version: Version;
   readonly #aliases: TopicAliases | undefined;
 
@@ -26,20 +26,21 @@ export class PerClientState {
   }
 
   /** The result is valid until the next call. Call {@link noteSent} if the packet is sent. */
-  propertiesOf(message: MessageView): PerClientProperties {
-    if (this.#aliases === undefined && (this.skipped === 0 || this.#version < 5)) return NO_CLIENT_PROPERTIES;
+  buildProperties(message: MessageView): PerClientProperties {
+    if (this.#aliases === undefined && (this.skippedOffsets === 0 || this.#version < 5))
+      return NO_CLIENT_PROPERTIES;
     SCRATCH.clear();
     if (this.#aliases !== undefined) {
       const existingAlias = this.#aliases.aliasOf(topicKey(message));
       const alias = existingAlias || this.#aliases.next;
       if (alias > 0) SCRATCH.topicAlias(alias, existingAlias > 0);
     }
-    if (this.skipped > 0) SCRATCH.userProperty(SKIPPED_PROPERTY, String(this.skipped));
+    if (this.skippedOffsets > 0) SCRATCH.userProperty(SKIPPED_PROPERTY, String(this.skippedOffsets));
     return SCRATCH;
   }
 
   noteSent(message: MessageView, perClient: PerClientProperties): void {
-    this.skipped = 0;
+    this.skippedOffsets = 0;
     if (this.#aliases === undefined || perClient.omitsTopic || this.#aliases.next === 0) return;
     this.#aliases.assign(topicKey(message));
   }
@@ -70,7 +71,7 @@ export function writeMessage(
   const payloadLength = payloadEnd - payloadStart;
   const isLarge = payloadLength > COPY_BYTES_MAX;
   const start = output.reserve(packetLength(length) - (isLarge ? payloadLength : 0));
-  const firstByte = firstByteOf(qos, retain);
+  const firstByte = publishFirstByte(qos, retain);
   const at = writePublishHead(
     output.bytes,
     start,

@@ -95,7 +95,7 @@ const NO_TOPIC = Buffer.alloc(2);
 
 export const DUP = 0x08;
 
-export function firstByteOf(qos: QoS, retain: boolean): number {
+export function publishFirstByte(qos: QoS, retain: boolean): number {
   return 0x30 | (qos << 1) | (retain ? 1 : 0);
 }
 

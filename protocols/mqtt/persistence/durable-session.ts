@@ -108,9 +108,9 @@ export class DurableSession implements SessionPersistence {
   }
 
   /** Records a new in-flight message. */
-  sent(packetId: number, position: LogPosition, retain: boolean, source: LogSource | undefined): void {
+  recordSent(packetId: number, position: LogPosition, retain: boolean, source: LogSource | undefined): void {
     this.#positions.set(packetId, { ...position, retain });
-    if (source !== undefined) this.#options.cursors.moved(source);
+    if (source !== undefined) this.#options.cursors.markMoved(source);
     this.#markDirty();
   }
 
@@ -119,19 +119,19 @@ export class DurableSession implements SessionPersistence {
     this.#markDirty();
   }
 
-  freed(packetId: number): void {
+  recordCompleted(packetId: number): void {
     this.#positions.delete(packetId);
     this.#markDirty();
   }
 
   /** The partition's cursor has advanced past skipped messages. */
-  moved(source: LogSource): void {
-    this.#options.cursors.moved(source);
+  markCursorMoved(source: LogSource): void {
+    this.#options.cursors.markMoved(source);
     this.#markDirty();
   }
 
   /** Records new or replaced subscriptions. All cursors are written with them. */
-  subscribed(filters: readonly string[]): void {
+  recordSubscribed(filters: readonly string[]): void {
     for (const filter of filters) this.#options.subscriptions.set(filter);
     this.#writeAllCursors = true;
     this.#deliveryChanged = true;
@@ -139,11 +139,11 @@ export class DurableSession implements SessionPersistence {
 
   /** All retained messages for the filter have been sent. */
   retainedSent(filter: string): void {
-    this.subscribed([filter]);
+    this.recordSubscribed([filter]);
     this.#options.onDirty(this);
   }
 
-  unsubscribed(filters: readonly string[]): void {
+  recordUnsubscribed(filters: readonly string[]): void {
     for (const filter of filters) this.#options.subscriptions.delete(filter);
     this.#writeAllCursors = true;
     this.#deliveryChanged = true;
@@ -159,13 +159,13 @@ export class DurableSession implements SessionPersistence {
     return true;
   }
 
-  receiving(packetId: number, partition: Partition, offset: number): void {
-    this.received.storing(packetId, partition, offset);
+  recordQos2Append(packetId: number, partition: Partition, offset: number): void {
+    this.received.recordAppend(packetId, partition, offset);
   }
 
   /** The client has sent PUBREL. */
-  released(packetId: number): void {
-    this.received.released(packetId);
+  recordPubrel(packetId: number): void {
+    this.received.release(packetId);
     this.#receivedChanged = true;
   }
 
@@ -192,7 +192,7 @@ export class DurableSession implements SessionPersistence {
 
   /** Writes the inbound QoS 2 state. Returns the positions of appends still pending, or undefined on failure. */
   async writeReceived(): Promise<readonly LogPosition[] | undefined> {
-    const pendingAppends = this.received.unsettled();
+    const pendingAppends = this.received.pendingAppends();
     const failure = await this.#options.write({ received: this.snapshotReceived() });
     return failure === undefined ? pendingAppends : undefined;
   }
@@ -272,7 +272,7 @@ export class DurableSession implements SessionPersistence {
     const { live, cursors, now } = this.#options;
     const writeAll = this.#writeAllCursors;
     this.#writeAllCursors = false;
-    return live.isSubscribed() ? cursors.take(writeAll, now()) : cursors.takeNone();
+    return live.isSubscribed() ? cursors.take(writeAll, now()) : cursors.takeUnsubscribed();
   }
 
   #sendHeldPackets(count: number): void {

@@ -16,7 +16,7 @@ import { REASON } from '../reason-codes.ts';
 import { nameIs } from '../records/message-view.ts';
 import { ATTRIBUTE, PACKET_ID_BYTES, readPacketId } from '../records/record-mapping.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
-import { keyOf } from '../state-records/log-positions.ts';
+import { topicPartitionKey } from '../state-records/log-positions.ts';
 import type { ReceivedPublish } from '../state-records/session-records.ts';
 import type { SessionStore, StoredRecords } from './session-store.ts';
 
@@ -37,7 +37,7 @@ interface RecoveredPublish {
 
 /** One client's recovered publishes, and the offsets at which the scan ended. */
 interface ScanResult {
-  readonly found: readonly RecoveredPublish[];
+  readonly recoveredPublishes: readonly RecoveredPublish[];
   readonly ends: readonly LogPosition[];
 }
 
@@ -120,7 +120,7 @@ export class Qos2Recovery {
       }
     }
     for (const [clientId, publishes] of recoveredPublishes) {
-      this.#unappliedScans.set(clientId, { found: publishes, ends });
+      this.#unappliedScans.set(clientId, { recoveredPublishes: publishes, ends });
       const failure = await this.applyRecovered(clientId);
       if (failure === undefined) continue;
       const { message } = failure;
@@ -216,7 +216,7 @@ export class Qos2Recovery {
   #unappliedPositions(): LogPosition[] {
     for (const clientId of this.#unappliedScans.keys())
       if (!this.#mayHaveSession(clientId)) this.#unappliedScans.delete(clientId);
-    return [...this.#unappliedScans.values()].flatMap(({ found: recoveredPublishes }) =>
+    return [...this.#unappliedScans.values()].flatMap(({ recoveredPublishes }) =>
       recoveredPublishes.map(({ publish }) => publish),
     );
   }
@@ -277,7 +277,7 @@ export class Qos2Recovery {
   /** Adds the publishes that the stored session does not yet include. */
   async #updateSession(
     clientId: string,
-    { found: recoveredPublishes, ends }: ScanResult,
+    { recoveredPublishes, ends }: ScanResult,
   ): Promise<undefined | AppendRejected> {
     if (!this.#store.isServing(clientId)) return unreadableSessionError('its state partition is unavailable');
     let stored: StoredRecords | undefined;
@@ -288,10 +288,13 @@ export class Qos2Recovery {
     }
     if (stored === undefined) return undefined;
     const { session, received } = stored;
-    const completeUpTo = new Map(received.completeUpTo.map((position) => [keyOf(position), position.offset]));
+    const completeUpTo = new Map(
+      received.completeUpTo.map((position) => [topicPartitionKey(position), position.offset]),
+    );
     const missingPublishes = recoveredPublishes.filter(
       ({ sessionNumber, publish }) =>
-        sessionNumber === session.sessionNumber && publish.offset >= (completeUpTo.get(keyOf(publish)) ?? 0),
+        sessionNumber === session.sessionNumber &&
+        publish.offset >= (completeUpTo.get(topicPartitionKey(publish)) ?? 0),
     );
     if (missingPublishes.length === 0) return undefined;
     const byPacketId = new Map(received.publishes.map((publish) => [publish.packetId, publish]));
@@ -306,12 +309,12 @@ export class Qos2Recovery {
 function clampEnds(positions: readonly LogPosition[], ends: readonly LogPosition[]): LogPosition[] {
   const lowestOffsets = new Map<string, number>();
   for (const position of positions) {
-    const key = keyOf(position);
+    const key = topicPartitionKey(position);
     lowestOffsets.set(key, Math.min(lowestOffsets.get(key) ?? Number.POSITIVE_INFINITY, position.offset));
   }
   return ends.map((end) => ({
     ...end,
-    offset: Math.min(end.offset, lowestOffsets.get(keyOf(end)) ?? end.offset),
+    offset: Math.min(end.offset, lowestOffsets.get(topicPartitionKey(end)) ?? end.offset),
   }));
 }
 

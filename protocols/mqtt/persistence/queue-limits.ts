@@ -4,7 +4,7 @@ import type { Clock, Logger } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { RecordReader } from '../delivery/record-reader.ts';
 import type { Session } from '../session/session.ts';
-import { deliveryOf } from '../subscriptions/deliveries.ts';
+import { findDelivery } from '../subscriptions/deliveries.ts';
 import type { LogSource } from '../subscriptions/log-source.ts';
 import { isShared } from '../topic-filter.ts';
 
@@ -104,7 +104,7 @@ export class QueueLimits {
       reader.open(range);
       while (reader.next(offset) && reader.offset < end) {
         const match = reader.match(source);
-        const delivery = deliveryOf(match, session);
+        const delivery = findDelivery(match, session);
         if (
           delivery === undefined ||
           delivery.qos === 0 ||
@@ -132,7 +132,7 @@ export class QueueLimits {
       fromOffset,
       toOffset,
     });
-    session.perClient.skipped += skippedOffsets;
+    session.perClient.skippedOffsets += skippedOffsets;
     session.dropped += skippedOffsets;
   }
 }
@@ -144,7 +144,7 @@ function hasUnsharedSubscription({ subscriptions }: Session): boolean {
 }
 
 function laggingSources(session: Session): (readonly [LogSource, number])[] {
-  return (session.lag?.behind() ?? []).filter(
+  return (session.lag?.laggingPartitions() ?? []).filter(
     ([source, offset]) => !source.closed && offset < source.position,
   );
 }

@@ -1,7 +1,7 @@
 // A client's QoS 2 publishes that await PUBREL, with their log positions. Used to detect duplicates after a crash.
 import type { Partition } from '../../port/index.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
-import { keyOf } from '../state-records/log-positions.ts';
+import { topicPartitionKey } from '../state-records/log-positions.ts';
 import type { ReceivedPublish, StoredReceived } from '../state-records/session-records.ts';
 
 type Publish = LogPosition & { isStored: boolean };
@@ -14,7 +14,8 @@ export class ReceivedPublishes {
   constructor(stored: StoredReceived) {
     for (const publish of stored.publishes)
       this.#publishes.set(publish.packetId, { ...publish, isStored: true });
-    for (const position of stored.completeUpTo) this.#nextPositions.set(keyOf(position), position);
+    for (const position of stored.completeUpTo)
+      this.#nextPositions.set(topicPartitionKey(position), position);
   }
 
   packetIds(): IterableIterator<number> {
@@ -22,10 +23,10 @@ export class ReceivedPublishes {
   }
 
   /** Records an append that is not yet durable. */
-  storing(packetId: number, { topicId, partition }: Partition, offset: number): void {
+  recordAppend(packetId: number, { topicId, partition }: Partition, offset: number): void {
     this.#publishes.set(packetId, { topicId, partition, offset, isStored: false });
     const nextPosition = { topicId, partition, offset: offset + 1 };
-    this.#nextPositions.set(keyOf(nextPosition), nextPosition);
+    this.#nextPositions.set(topicPartitionKey(nextPosition), nextPosition);
   }
 
   stored(packetId: number): void {
@@ -38,18 +39,18 @@ export class ReceivedPublishes {
     const publish = this.#publishes.get(packetId);
     if (publish === undefined) return;
     this.#publishes.delete(packetId);
-    const nextPosition = this.#nextPositions.get(keyOf(publish));
+    const nextPosition = this.#nextPositions.get(topicPartitionKey(publish));
     if (nextPosition !== undefined && nextPosition.offset > publish.offset) {
-      this.#nextPositions.set(keyOf(publish), { ...nextPosition, offset: publish.offset });
+      this.#nextPositions.set(topicPartitionKey(publish), { ...nextPosition, offset: publish.offset });
     }
   }
 
-  released(packetId: number): void {
+  release(packetId: number): void {
     this.#publishes.delete(packetId);
   }
 
   /** Positions of appends that may still fail. */
-  unsettled(): LogPosition[] {
+  pendingAppends(): LogPosition[] {
     return [...this.#publishes.values()].filter(({ isStored }) => !isStored);
   }
 
@@ -64,7 +65,7 @@ export class ReceivedPublishes {
         continue;
       }
       // The outcome is unknown, so leave this publish to the recovery scan.
-      const key = keyOf(publish);
+      const key = topicPartitionKey(publish);
       const nextPosition = completeUpTo.get(key);
       if (nextPosition === undefined || nextPosition.offset > offset)
         completeUpTo.set(key, { topicId, partition, offset });

@@ -6,7 +6,7 @@ import type { Session } from '../session/session.ts';
 import type { StoredInFlight } from '../state-records/delivery-record.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
-import { deliveryOf } from '../subscriptions/deliveries.ts';
+import { findDelivery } from '../subscriptions/deliveries.ts';
 import type { LogSource } from '../subscriptions/log-source.ts';
 
 export interface ResumptionOptions {
@@ -58,7 +58,7 @@ async function resendPublish(
   } else {
     const match = reader.match(source);
     if (session.mayRead(match.topic, source.partition.topic)) {
-      const delivery = deliveryOf(match, session) ?? { ...WITHOUT_SUBSCRIPTION, subscriber: session };
+      const delivery = findDelivery(match, session) ?? { ...WITHOUT_SUBSCRIPTION, subscriber: session };
       const message = reader.readForResend(match, session.version === 5);
       session.redeliver(message, packetId, entry.retain, delivery);
     } else session.abandon(packetId);
@@ -75,7 +75,7 @@ function dropUnavailableMessage(
 ): void {
   counters.droppedRetention++;
   hub.log.warn('mqtt-exchange-lost', { clientId: session.clientId, ...entry });
-  session.perClient.skipped++;
+  session.perClient.skippedOffsets++;
   session.abandon(entry.packetId);
 }
 
@@ -84,5 +84,5 @@ const WITHOUT_SUBSCRIPTION: Omit<Delivery<Session>, 'subscriber'> = {
   qos: 2,
   retainAsPublished: false,
   identifiers: [],
-  own: undefined,
+  noLocalOverride: undefined,
 };

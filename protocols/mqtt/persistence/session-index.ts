@@ -177,13 +177,13 @@ export class SessionIndex {
   }
 }
 
-export interface Chunk {
+export interface ChunkLocation {
   readonly number: number;
   readonly offset: number;
 }
 
-export function chunksOf(chunks: readonly number[]): Chunk[] {
-  const locations: Chunk[] = [];
+export function unpackChunks(chunks: readonly number[]): ChunkLocation[] {
+  const locations: ChunkLocation[] = [];
   for (let at = 0; at < chunks.length; at += CHUNK_FIELDS) {
     locations.push({ number: chunks[at]!, offset: chunks[at + 1]! });
   }

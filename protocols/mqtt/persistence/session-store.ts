@@ -23,7 +23,7 @@ import {
   encodeSubscriptions,
   subscriptionsKey,
 } from '../state-records/subscription-record.ts';
-import { chunksOf, SessionIndex } from './session-index.ts';
+import { SessionIndex, unpackChunks } from './session-index.ts';
 import { SubscriptionChunks } from './subscription-chunks.ts';
 
 /** Changes to a client's records. `null` deletes a record; an absent field leaves it unchanged. */
@@ -41,7 +41,7 @@ export interface StoredRecords {
   readonly session: StoredSession;
   readonly subscriptions: readonly StoredSubscription[];
   /** Chunk number by filter. */
-  readonly chunkOf: ReadonlyMap<string, number>;
+  readonly chunkByFilter: ReadonlyMap<string, number>;
   /** Its cursors are the base merged with the overrides. */
   readonly delivery: StoredDelivery;
   readonly base: StoredCursors | undefined;
@@ -55,7 +55,7 @@ const NO_RECEIVED: StoredReceived = { completeUpTo: [], publishes: [] };
 
 export const EMPTY_RECORDS: Omit<StoredRecords, 'session'> = {
   subscriptions: [],
-  chunkOf: new Map(),
+  chunkByFilter: new Map(),
   base: undefined,
   overrides: [],
   delivery: NO_DELIVERY,
@@ -121,7 +121,7 @@ export class SessionStore {
   /** Returns the changes that delete all of a client's records except the session record. */
   removals(clientId: string): SessionChanges {
     const { chunks = [], cursorsOffset = -1 } = this.index.get(clientId) ?? {};
-    const subscriptions = new Map(chunksOf(chunks).map(({ number: chunkNumber }) => [chunkNumber, []]));
+    const subscriptions = new Map(unpackChunks(chunks).map(({ number: chunkNumber }) => [chunkNumber, []]));
     return { subscriptions, delivery: null, received: null, ...(cursorsOffset < 0 ? {} : { base: null }) };
   }
 
@@ -148,7 +148,7 @@ export class SessionStore {
     return {
       session,
       subscriptions: subscriptions ?? chunks.flatMap(([, chunk]) => chunk),
-      chunkOf: new Map(
+      chunkByFilter: new Map(
         chunks.flatMap(([chunkNumber, chunk]) => chunk.map(({ filter }) => [filter, chunkNumber] as const)),
       ),
       delivery: { ...delivery, cursors },
@@ -161,7 +161,7 @@ export class SessionStore {
   /** Like {@link read}, but first upgrades version 1 records. Call it before modifying a session. */
   async readForUpdate(clientId: string): Promise<StoredRecords | undefined> {
     const records = await this.read(clientId);
-    if (records === undefined || records.chunkOf.size === records.subscriptions.length) return records;
+    if (records === undefined || records.chunkByFilter.size === records.subscriptions.length) return records;
     const { session, subscriptions } = records;
     const chunks = new SubscriptionChunks(new Map());
     for (const { filter } of subscriptions) chunks.set(filter);
@@ -180,7 +180,7 @@ export class SessionStore {
     chunks: readonly number[],
   ): Promise<(readonly [number, readonly StoredSubscription[]])[]> {
     return Promise.all(
-      chunksOf(chunks).map(async ({ number: chunkNumber, offset }) => {
+      unpackChunks(chunks).map(async ({ number: chunkNumber, offset }) => {
         const value = await this.#readValue(partition, offset);
         return [chunkNumber, value === undefined ? [] : decodeSubscriptions(value)] as const;
       }),

@@ -99,7 +99,7 @@ export class Sessions {
   }
 
   /** True if the client ID has no stored session and no pending operation. */
-  isUnknown(clientId: string): boolean {
+  hasNoState(clientId: string): boolean {
     return (
       !this.#store.index.has(clientId) &&
       !this.#lastOperations.has(clientId) &&
@@ -147,7 +147,7 @@ export class Sessions {
     await this.exclusively(clientId, async () => {
       if (!this.#store.index.has(clientId)) return;
       disconnect();
-      await this.detached(clientId);
+      await this.waitForDetach(clientId);
       outcome = (await this.end(clientId)) ?? true;
     });
     return outcome;
@@ -171,7 +171,7 @@ export class Sessions {
   }
 
   /** Awaits the previous connection's final write and cancels the timer. Call within {@link exclusively}. */
-  async detached(clientId: string): Promise<void> {
+  async waitForDetach(clientId: string): Promise<void> {
     await this.#finalWrites.get(clientId);
     this.#timers.delete(clientId);
   }
@@ -277,8 +277,8 @@ export class Sessions {
       will: stored.session.will,
       owner: stored.session.owner,
       received: new ReceivedPublishes(received),
-      cursors: new CursorChanges(dispatchers.cursorsFor(session), stored.base, stored.overrides),
-      subscriptions: new SubscriptionChunks(stored.chunkOf),
+      cursors: new CursorChanges(dispatchers.cursorSources(session), stored.base, stored.overrides),
+      subscriptions: new SubscriptionChunks(stored.chunkByFilter),
       inFlight: delivery.inFlight,
       live: {
         isSubscribed: () => session.subscriptions.size > 0,
@@ -290,7 +290,7 @@ export class Sessions {
       write: (changes) => this.#store.write(session.clientId, changes),
       scanStart: (position) => this.qos2Recovery.scanStart(position),
       send: (packet) => session.release(packet),
-      onWritten: () => session.drained(),
+      onWritten: () => session.onDrain(),
       onWriteError,
       onDirty: (dirty) => this.#connectedSessions.markDirty(dirty),
     });

@@ -49,7 +49,7 @@ const ENTRIES_MIN = 16;
 
 /** Consecutive publishes that share a flush, and therefore a promise. */
 interface PublishBatch {
-  readonly stored: Promise<Published | AppendRejected> | undefined;
+  readonly logWrite: Promise<Published | AppendRejected> | undefined;
   /** Undefined while the flush is pending. */
   reasonCode: number | undefined;
   message: string;
@@ -113,7 +113,7 @@ export class PublishFlow {
     this.#options.unstored.add(bytes);
     if (qos === 2) this.#options.session.received.set(packetId, 'storing');
     const lastBatch = this.#batches.at(-1);
-    if (lastBatch !== undefined && lastBatch.stored === logWrite) {
+    if (lastBatch !== undefined && lastBatch.logWrite === logWrite) {
       lastBatch.count++;
       lastBatch.bytes += bytes;
       return;
@@ -123,7 +123,7 @@ export class PublishFlow {
 
   /** Separate from {@link add}, which would otherwise allocate a closure context for every publish. */
   #startBatch(logWrite: Promise<Published | AppendRejected>, bytes: number): void {
-    const batch: PublishBatch = { stored: logWrite, reasonCode: undefined, message: '', count: 1, bytes };
+    const batch: PublishBatch = { logWrite, reasonCode: undefined, message: '', count: 1, bytes };
     this.#batches.push(batch);
     void logWrite.then((result) => {
       batch.reasonCode = result.refused === undefined ? REASON.SUCCESS : REASON_BY_ERROR[result.refused];
@@ -135,7 +135,7 @@ export class PublishFlow {
   /** Rejects a publish without appending it. The acknowledgement still waits for earlier publishes. */
   reject(reasonCode: number, message: string, qos: QoS, packetId: number): void {
     this.#push(packEntry(qos, packetId));
-    this.#batches.push({ stored: undefined, reasonCode, message, count: 1, bytes: 0 });
+    this.#batches.push({ logWrite: undefined, reasonCode, message, count: 1, bytes: 0 });
     this.#acknowledgeCompleted();
   }
 

@@ -39,7 +39,7 @@ export class PublishQuota {
   }
 
   /** Call when the current packet has been handled. */
-  next(): void {
+  finishPacket(): void {
     this.#chargedBytes = undefined;
   }
 

@@ -42,7 +42,7 @@ export class PublishRateLimiter {
   }
 
   /** Call when the current packet has been handled. */
-  next(): void {
+  finishPacket(): void {
     this.#hasToken = false;
   }
 

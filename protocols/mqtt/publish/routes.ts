@@ -1,8 +1,8 @@
 // Resolves topic name bytes to a partition. A bounded cache, shared by all connections, avoids decoding the name again.
 import type { Hub, Partition, TopicView } from '../../port/index.ts';
-import { ByteKeyedCache, equal } from '../byte-keyed-cache.ts';
+import { ByteKeyedCache, keyEquals } from '../byte-keyed-cache.ts';
 import { MqttError, malformed } from '../errors.ts';
-import type { Mapped, Mappings } from '../mapping/mappings.ts';
+import type { MappedTopic, Mappings } from '../mapping/mappings.ts';
 import type { MqttOptions } from '../options.ts';
 import { isMqttUtf8 } from '../packets/utf8.ts';
 import { REASON } from '../reason-codes.ts';
@@ -31,11 +31,11 @@ export class Route {
   /** The mapping rule has `retain = "ignore"`. */
   readonly ignoresRetain: boolean;
   readonly #hub: Hub;
-  readonly #mapping: Mapped;
+  readonly #mapping: MappedTopic;
   #topic: TopicView | undefined;
   #partition: Partition | undefined;
 
-  constructor(hub: Hub, key: Buffer, mapping: Mapped, rejection: number, clientId?: string) {
+  constructor(hub: Hub, key: Buffer, mapping: MappedTopic, rejection: number, clientId?: string) {
     this.#hub = hub;
     this.#mapping = mapping;
     this.key = key;
@@ -108,7 +108,7 @@ export class Routes {
 
   /** @throws MqttError if the bytes are not a valid topic name. */
   find(bytes: Buffer, start: number, end: number): Route {
-    if (this.#lastRoute !== undefined && equal(this.#lastRoute.key, bytes, start, end))
+    if (this.#lastRoute !== undefined && keyEquals(this.#lastRoute.key, bytes, start, end))
       return this.#lastRoute;
     const route = this.#cache.get(bytes, start, end, 0) ?? this.#add(bytes, start, end);
     this.#lastRoute = route;

@@ -7,7 +7,7 @@ import { NO_CLIENT_PROPERTIES } from '../packets/per-client-properties.ts';
 import { PROPERTY } from '../packets/properties.ts';
 import type { QoS, Version } from '../packets/publish.ts';
 import type { PublishParts } from '../packets/publish-writer.ts';
-import { encodePublish, firstByteOf, publishRemainingLength } from '../packets/publish-writer.ts';
+import { encodePublish, publishFirstByte, publishRemainingLength } from '../packets/publish-writer.ts';
 import { isMqttUtf8 } from '../packets/utf8.ts';
 import { ATTRIBUTE, isReservedName } from './record-mapping.ts';
 
@@ -272,7 +272,7 @@ export interface StoredParts {
 function encodeShared(message: MessageView, version: Version): Buffer {
   const length = publishRemainingLength(message, version, 0, NO_IDENTIFIERS, NO_CLIENT_PROPERTIES);
   return encodePublish(
-    firstByteOf(0, false),
+    publishFirstByte(0, false),
     message,
     length,
     version,

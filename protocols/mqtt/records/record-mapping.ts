@@ -23,7 +23,7 @@ export function kafkaTopicOf(mqttTopic: string): string {
     const isSafe = /[A-Za-z0-9.-]/.test(character) && !isOnlyDots;
     name += isSafe ? character : `_${byte.toString(16).padStart(2, '0')}`;
   }
-  return withinNameLimit(name, level);
+  return truncateTopicName(name, level);
 }
 
 function firstLevel(mqttTopic: string): string {
@@ -34,7 +34,7 @@ function firstLevel(mqttTopic: string): string {
 }
 
 /** Truncates an overlong name and appends a digest of `original`. */
-export function withinNameLimit(name: string, original: string): string {
+export function truncateTopicName(name: string, original: string): string {
   if (name.length <= NAME_BYTES_MAX) return name;
   const digest = createHash('sha256').update(original).digest('hex').slice(0, DIGEST_DIGITS);
   return `${name.slice(0, NAME_BYTES_MAX - DIGEST_DIGITS - 1)}_${digest}`;

@@ -14,7 +14,7 @@ export interface UnsentTopic {
 }
 
 /** Delivery progress for one filter. */
-export interface RetainedWork {
+export interface RetainedFilterProgress {
   readonly request: RetainedRequest;
   /** Undefined until delivery starts. */
   cursor: TopicWalk | TableScan | undefined;
@@ -25,10 +25,10 @@ export interface RetainedWork {
 }
 
 export class PendingRetained {
-  readonly #byClient = new Map<string, Promise<readonly RetainedWork[]>>();
+  readonly #byClient = new Map<string, Promise<readonly RetainedFilterProgress[]>>();
 
   /** @param progress resolves when the closed connection's delivery has stopped */
-  keep(clientId: string, progress: Promise<readonly RetainedWork[]>): void {
+  save(clientId: string, progress: Promise<readonly RetainedFilterProgress[]>): void {
     this.#byClient.delete(clientId);
     this.#byClient.set(clientId, progress);
     for (const oldest of this.#byClient.keys()) {
@@ -41,7 +41,7 @@ export class PendingRetained {
     });
   }
 
-  take(clientId: string): Promise<readonly RetainedWork[]> | undefined {
+  take(clientId: string): Promise<readonly RetainedFilterProgress[]> | undefined {
     const progress = this.#byClient.get(clientId);
     this.#byClient.delete(clientId);
     return progress;

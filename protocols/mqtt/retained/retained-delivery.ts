@@ -8,9 +8,9 @@ import type { RetainedRequest, RetainedSender, Session } from '../session/sessio
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
 import { matchesFilter } from '../subscriptions/session-subscription.ts';
-import type { RetainedWork, UnsentTopic } from './pending-retained.ts';
+import type { RetainedFilterProgress, UnsentTopic } from './pending-retained.ts';
 import type { RetainedMessages } from './retained-messages.ts';
-import type { FoundMessage } from './retained-table.ts';
+import type { MatchedMessage } from './retained-table.ts';
 import { hasWildcard, isScanCheaper } from './scan-choice.ts';
 import { TableScan } from './table-scan.ts';
 import type { TopicWalk } from './topic-index.ts';
@@ -34,7 +34,7 @@ export interface RetainedDeliveryOptions {
 export class RetainedDelivery implements RetainedSender {
   readonly #options: RetainedDeliveryOptions;
   /** Queue of filters. The first is in progress. */
-  #filterQueue: RetainedWork[] = [];
+  #filterQueue: RetainedFilterProgress[] = [];
   readonly #message = new MessageView();
   #sendLoop: Promise<void> | undefined;
 
@@ -51,7 +51,7 @@ export class RetainedDelivery implements RetainedSender {
   }
 
   /** Resumes the previous connection's work, ahead of any new filters. */
-  resume(savedProgress: Promise<readonly RetainedWork[]>): void {
+  resume(savedProgress: Promise<readonly RetainedFilterProgress[]>): void {
     this.#sendLoop = savedProgress.then((progress) => {
       this.#filterQueue = [...progress, ...this.#filterQueue];
       this.#sendLoop = undefined;
@@ -66,11 +66,11 @@ export class RetainedDelivery implements RetainedSender {
 
   suspend(): void {
     const { retained, session } = this.#options;
-    retained.pending.keep(session.clientId, this.remainingWork());
+    retained.pending.save(session.clientId, this.remainingWork());
   }
 
   /** Resolves with the remaining QoS 1 and 2 work. Call after the session has closed. */
-  async remainingWork(): Promise<readonly RetainedWork[]> {
+  async remainingWork(): Promise<readonly RetainedFilterProgress[]> {
     await this.#sendLoop;
     return this.#filterQueue.filter(({ request }) => request.qos > 0);
   }
@@ -110,14 +110,14 @@ export class RetainedDelivery implements RetainedSender {
     }
   }
 
-  async #sendMatches(progress: RetainedWork): Promise<void> {
+  async #sendMatches(progress: RetainedFilterProgress): Promise<void> {
     const { retained } = this.#options;
     const { slicer } = retained;
     progress.unsent = progress.unsent.filter(({ topic, version }) => topic.version === version);
     const cursor = progress.cursor ?? (await this.#openCursor(progress));
     while ((progress.unsent.length > 0 || !cursor.ended) && this.#isSubscribed(progress)) {
       await slicer.begin();
-      let batch: readonly FoundMessage[] = [];
+      let batch: readonly MatchedMessage[] = [];
       try {
         batch = await this.#readNext(cursor, progress);
       } finally {
@@ -127,7 +127,7 @@ export class RetainedDelivery implements RetainedSender {
     }
   }
 
-  async #openCursor(progress: RetainedWork): Promise<TopicWalk | TableScan> {
+  async #openCursor(progress: RetainedFilterProgress): Promise<TopicWalk | TableScan> {
     const { retained } = this.#options;
     const { filter } = progress.request;
     // Wait for the index to catch up: normal delivery skips records that predate the subscription.
@@ -139,7 +139,10 @@ export class RetainedDelivery implements RetainedSender {
   }
 
   /** Reads the next batch. Its topics stay in `progress.unsent` until sent, in case the connection closes. */
-  async #readNext(cursor: TopicWalk | TableScan, progress: RetainedWork): Promise<readonly FoundMessage[]> {
+  async #readNext(
+    cursor: TopicWalk | TableScan,
+    progress: RetainedFilterProgress,
+  ): Promise<readonly MatchedMessage[]> {
     if (progress.unsent.length === 0) {
       if (cursor instanceof TableScan) {
         const batch = await this.#scanNext(cursor, progress);
@@ -151,7 +154,10 @@ export class RetainedDelivery implements RetainedSender {
     return this.#read(progress.unsent.slice(0, READ_BATCH_SIZE));
   }
 
-  #scanNext(scan: TableScan, { request: { filter }, version }: RetainedWork): Promise<FoundMessage[]> {
+  #scanNext(
+    scan: TableScan,
+    { request: { filter }, version }: RetainedFilterProgress,
+  ): Promise<MatchedMessage[]> {
     const nowMs = this.#options.clock.now();
     return this.#options.retained.scanNext(
       scan,
@@ -176,13 +182,13 @@ export class RetainedDelivery implements RetainedSender {
         topics.push({ topic, version: topic.version });
       if (walk.ended) break;
       if (walk.steps < checkAtStep) continue;
-      if (slicer.isOver) break;
+      if (slicer.isSliceExpired) break;
       checkAtStep = walk.steps + STEPS_PER_TIME_CHECK;
     }
     return topics;
   }
 
-  #read(topics: readonly UnsentTopic[]): Promise<FoundMessage[]> {
+  #read(topics: readonly UnsentTopic[]): Promise<MatchedMessage[]> {
     const { retained } = this.#options;
     return Promise.all(
       topics.map(async ({ topic, version }) => ({ topic, version, stored: await retained.read(topic) })),
@@ -190,7 +196,7 @@ export class RetainedDelivery implements RetainedSender {
   }
 
   /** @param batch a prefix of `progress.unsent` */
-  async #send(progress: RetainedWork, batch: readonly FoundMessage[]): Promise<void> {
+  async #send(progress: RetainedFilterProgress, batch: readonly MatchedMessage[]): Promise<void> {
     const { session } = this.#options;
     const { slicer } = this.#options.retained;
     let sentCount = 0;
@@ -205,7 +211,7 @@ export class RetainedDelivery implements RetainedSender {
         // A superseded message is skipped. Its replacement goes through normal delivery.
         if (!isCurrent || (session.hasCapacity && this.#deliver(message, progress.request))) sentCount++;
         else await session.waitForCapacity();
-        if (sentCount % SENDS_PER_TIME_CHECK !== 0 || !slicer.isOver) continue;
+        if (sentCount % SENDS_PER_TIME_CHECK !== 0 || !slicer.isSliceExpired) continue;
         await slicer.begin();
         slicer.end();
       }
@@ -214,7 +220,7 @@ export class RetainedDelivery implements RetainedSender {
     }
   }
 
-  #isSubscribed({ request }: RetainedWork): boolean {
+  #isSubscribed({ request }: RetainedFilterProgress): boolean {
     const { session } = this.#options;
     return !session.closed && session.subscriptions.has(request.filter);
   }
@@ -223,7 +229,7 @@ export class RetainedDelivery implements RetainedSender {
    * Returns false if subscribers may have received a newer message for the topic. If it returns a promise, await it and
    * call again. Send synchronously after the check, because the index lags normal delivery.
    */
-  #isCurrent({ topic, version, stored }: FoundMessage): boolean | Promise<void> {
+  #isCurrent({ topic, version, stored }: MatchedMessage): boolean | Promise<void> {
     if (stored === undefined || topic.entry === undefined || topic.version !== version) return false;
     const tailer = this.#options.retained.laggingTailer(topic.entry.source);
     const isNewer = tailer === undefined ? false : tailer.isNewer(stored.topic.toString());
@@ -231,7 +237,7 @@ export class RetainedDelivery implements RetainedSender {
   }
 
   /** Sends a current message. Returns false if the client is blocked. */
-  #deliver(candidate: FoundMessage, request: RetainedRequest): boolean {
+  #deliver(candidate: MatchedMessage, request: RetainedRequest): boolean {
     const { session, clock, topics, routes, counters } = this.#options;
     const stored = candidate.stored!;
     const entry = candidate.topic.entry!;
@@ -253,7 +259,7 @@ export class RetainedDelivery implements RetainedSender {
 }
 
 /** Returns the session's retained delivery, creating it on first use. */
-export function retainedDeliveryOf(
+export function ensureRetainedDelivery(
   session: Session,
   context: Omit<RetainedDeliveryOptions, 'session'>,
 ): RetainedSender {
@@ -283,7 +289,7 @@ function toDelivery(session: Session, { qos, identifier }: RetainedRequest): Del
     qos,
     retainAsPublished: true,
     identifiers: identifier > 0 ? [identifier] : [],
-    own: undefined,
+    noLocalOverride: undefined,
   };
 }
 

@@ -18,13 +18,13 @@ import type { RecordTopics } from '../subscriptions/record-topic.ts';
 import { levelCount } from '../topic-filter.ts';
 import { PendingRetained } from './pending-retained.ts';
 import { encodeRetained } from './retained-record.ts';
-import type { Change, FoundMessage, StoredMessage } from './retained-table.ts';
+import type { MatchedMessage, RetainedChange, StoredMessage } from './retained-table.ts';
 import { RetainedTable } from './retained-table.ts';
 import type { TableScan } from './table-scan.ts';
 import type { RetainedTailer } from './tailer.ts';
 import { RetainedTailers } from './tailers.ts';
 import { TimeSlicer } from './time-slicer.ts';
-import type { RetainedTopic, Source, TopicWalk } from './topic-index.ts';
+import type { RetainedTopic, SourcePartition, TopicWalk } from './topic-index.ts';
 import { TopicIndex } from './topic-index.ts';
 
 /** Interval and batch size for deleting expired messages. */
@@ -165,9 +165,10 @@ export class RetainedMessages {
     const topics: string[] = [];
     const retained = stored.then(async (result) => {
       if (this.#batch === batch) this.#batch = undefined;
-      const tailer = this.#tailers.of(partition);
+      const tailer = this.#tailers.forPartition(partition);
       const isStored = result.refused === undefined;
-      const tableResult = isStored && tailer !== undefined ? await tailer.reached(batch.lastOffset) : result;
+      const tableResult =
+        isStored && tailer !== undefined ? await tailer.waitForOffset(batch.lastOffset) : result;
       for (const topic of topics) this.#releasePending(topic);
       return tableResult;
     });
@@ -182,8 +183,8 @@ export class RetainedMessages {
   }
 
   /** Returns the partition's tailer if the index lags behind normal delivery. */
-  laggingTailer(source: Source): RetainedTailer | undefined {
-    return this.#tailers.behind(source);
+  laggingTailer(source: SourcePartition): RetainedTailer | undefined {
+    return this.#tailers.laggingTailer(source);
   }
 
   /** Topics that match a filter, exact or with wildcards. */
@@ -200,7 +201,7 @@ export class RetainedMessages {
   scanNext(
     scan: TableScan,
     matches: (topic: RetainedTopic, name: string) => boolean,
-  ): Promise<FoundMessage[]> {
+  ): Promise<MatchedMessage[]> {
     return this.#table.scanNext(scan, matches);
   }
 
@@ -240,7 +241,7 @@ export class RetainedMessages {
   }
 
   #hasCapacityFor(topic: string): boolean {
-    if (this.#pendingByTopic.has(topic) || this.#table.isKnown(topic)) return true;
+    if (this.#pendingByTopic.has(topic) || this.#table.hasMessageOrWrite(topic)) return true;
     const { retainedCountMax, retainedIndexBytesMax } = this.#limits;
     const { index } = this.#table;
     const bytes = index.heldBytes + TopicIndex.bytesMax(topic, levelCount(topic));
@@ -248,7 +249,7 @@ export class RetainedMessages {
   }
 
   /** Returns the table change for the cursor's current record, if any. */
-  #toTableChange(cursor: RecordCursor, tailer: RetainedTailer): Change | undefined {
+  #toTableChange(cursor: RecordCursor, tailer: RetainedTailer): RetainedChange | undefined {
     const message = this.#message;
     const match = this.#topics.match(cursor, tailer.name);
     message.read(cursor, match.encodedTopic, this.#hub.clock.now());
@@ -303,7 +304,7 @@ export class RetainedMessages {
   }
 
   async #removeExpired(): Promise<void> {
-    const changes: Change[] = [];
+    const changes: RetainedChange[] = [];
     for (const topic of this.#table.index.expired(this.#hub.clock.now())) {
       // A tombstone would land after the write in flight and delete the new message.
       if (this.#table.isWriting(topic)) continue;

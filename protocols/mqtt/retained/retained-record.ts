@@ -17,7 +17,7 @@
 //   00 'm'                             initialisation marker: version u8
 import type { QoS } from '../packets/publish.ts';
 import type { StoredParts } from '../records/message-view.ts';
-import type { Source } from './topic-index.ts';
+import type { SourcePartition } from './topic-index.ts';
 
 const VERSION = 1;
 const NO_EXPIRY = 255;
@@ -28,7 +28,7 @@ const POSITION_KEY = 0x70;
 const FIXED_BYTES = 3 + 6 + 1 + 4 + 6 + 2 + 4;
 
 export interface RetainedMessage extends StoredParts {
-  readonly source: Source;
+  readonly source: SourcePartition;
   readonly sourceOffset: number;
 }
 
@@ -36,7 +36,7 @@ interface RetainedFields {
   readonly qos: QoS;
   readonly expiryAt: number;
   readonly timestampMs: number;
-  readonly source: Source;
+  readonly source: SourcePartition;
   readonly sourceOffset: number;
   readonly clientId: Uint8Array | undefined;
   readonly properties: Uint8Array;
@@ -115,7 +115,7 @@ export function isInternalKey(key: Buffer): boolean {
   return key[0] === INTERNAL_KEY;
 }
 
-export function positionKey({ topicId, partition }: Source): Buffer {
+export function positionKey({ topicId, partition }: SourcePartition): Buffer {
   const key = Buffer.alloc(2 + Buffer.byteLength(topicId) + 5);
   key[0] = INTERNAL_KEY;
   key[1] = POSITION_KEY;
@@ -125,7 +125,7 @@ export function positionKey({ topicId, partition }: Source): Buffer {
 }
 
 /** Returns undefined if the key is not a checkpoint key. */
-export function decodePositionKey(key: Buffer): Source | undefined {
+export function decodePositionKey(key: Buffer): SourcePartition | undefined {
   if (key.length < 7 || key[0] !== INTERNAL_KEY || key[1] !== POSITION_KEY) return undefined;
   return { topicId: key.toString('utf8', 2, key.length - 5), partition: key.readUInt32BE(key.length - 4) };
 }

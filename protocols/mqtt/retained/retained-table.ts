@@ -10,7 +10,7 @@ import {
   type RetainedMessage,
 } from './retained-record.ts';
 import { TableScan } from './table-scan.ts';
-import type { RetainedEntry, RetainedTopic, Source } from './topic-index.ts';
+import type { RetainedEntry, RetainedTopic, SourcePartition } from './topic-index.ts';
 import { TopicIndex } from './topic-index.ts';
 
 export const RETAINED_TABLE = '__mqtt_retained';
@@ -21,7 +21,7 @@ const BATCH_RECORDS = 64;
 const SCAN_BYTES = 32 * 1024;
 
 /** Sets a topic's retained message, or deletes it if `value` is null. */
-export interface Change {
+export interface RetainedChange {
   readonly topic: string;
   readonly value: Buffer | null;
 }
@@ -32,7 +32,7 @@ export interface StoredMessage {
 }
 
 /** A message and its topic's version at the time of the lookup. */
-export interface FoundMessage {
+export interface MatchedMessage {
   readonly topic: RetainedTopic;
   readonly version: number;
   /** Undefined if the message has been removed. */
@@ -50,8 +50,8 @@ interface LogStats {
 export class RetainedTable {
   readonly index = new TopicIndex();
   /** Stored tailer checkpoints. */
-  readonly positions = new Map<Source, number>();
-  readonly #sources = new Map<string, Source>();
+  readonly positions = new Map<SourcePartition, number>();
+  readonly #sources = new Map<string, SourcePartition>();
   readonly #cache: MessageCache;
   /** By state partition. */
   readonly #logStats = new Map<number, LogStats>();
@@ -91,7 +91,7 @@ export class RetainedTable {
   }
 
   /** Interns sources, so that they can be compared by identity. */
-  sourceOf(topicId: string, partition: number): Source {
+  internSource(topicId: string, partition: number): SourcePartition {
     const name = sourceKey({ topicId, partition });
     const existingSource = this.#sources.get(name);
     if (existingSource !== undefined) return existingSource;
@@ -101,7 +101,7 @@ export class RetainedTable {
   }
 
   /** Whether the topic has a message or a write in flight. */
-  isKnown(topic: string): boolean {
+  hasMessageOrWrite(topic: string): boolean {
     return this.#writesInFlight.has(topic) || this.index.find(topic) !== undefined;
   }
 
@@ -110,7 +110,7 @@ export class RetainedTable {
   }
 
   /** Resolves when the changes are on disk and indexed, or with the first failure. Never rejects. */
-  async write(changes: readonly Change[]): Promise<undefined | AppendRejected> {
+  async write(changes: readonly RetainedChange[]): Promise<undefined | AppendRejected> {
     for (const { topic } of changes)
       this.#writesInFlight.set(topic, (this.#writesInFlight.get(topic) ?? 0) + 1);
     const writes = [...this.#byPartition(changes)].flatMap(([partition, records]) =>
@@ -181,9 +181,9 @@ export class RetainedTable {
   async scanNext(
     scan: TableScan,
     matches: (topic: RetainedTopic, name: string) => boolean,
-  ): Promise<FoundMessage[]> {
+  ): Promise<MatchedMessage[]> {
     const { partition } = scan;
-    const messages: FoundMessage[] = [];
+    const messages: MatchedMessage[] = [];
     const nextOffset = await this.#openTable.scan(
       partition,
       scan.offset,
@@ -215,7 +215,7 @@ export class RetainedTable {
     return this.#table;
   }
 
-  #byPartition(changes: readonly Change[]): Map<number, StateRecord[]> {
+  #byPartition(changes: readonly RetainedChange[]): Map<number, StateRecord[]> {
     const byPartition = new Map<number, StateRecord[]>();
     for (const { topic, value } of changes) {
       append(byPartition, this.#openTable.partitionOf(topic), { key: Buffer.from(topic), value });
@@ -250,7 +250,7 @@ export class RetainedTable {
     const entry: RetainedEntry = {
       statePartition,
       stateOffset,
-      source: this.sourceOf(topicId, partition),
+      source: this.internSource(topicId, partition),
       sourceOffset: message.sourceOffset,
       timestampMs: message.timestampMs,
       expiresAtMs: deadlineMs,
@@ -272,7 +272,7 @@ export class RetainedTable {
     }
     const decoded = decodePositionKey(key);
     if (decoded === undefined) return;
-    const source = this.sourceOf(decoded.topicId, decoded.partition);
+    const source = this.internSource(decoded.topicId, decoded.partition);
     const position = value === null ? undefined : decodePosition(value);
     if (position !== undefined) {
       this.positions.set(source, position);
@@ -348,7 +348,7 @@ function append(byPartition: Map<number, StateRecord[]>, partition: number, reco
   else records.push(record);
 }
 
-function sourceKey({ topicId, partition }: Source): string {
+function sourceKey({ topicId, partition }: SourcePartition): string {
   return `${topicId}/${partition}`;
 }
 

@@ -11,8 +11,8 @@ import type {
 } from '../../port/index.ts';
 import type { KafkaTopicName } from '../mapping/reverse-mapping.ts';
 import { ATTRIBUTE } from '../records/record-mapping.ts';
-import type { Change } from './retained-table.ts';
-import type { Source } from './topic-index.ts';
+import type { RetainedChange } from './retained-table.ts';
+import type { SourcePartition } from './topic-index.ts';
 
 const READ_BYTES = 256 * 1024;
 /** Exponential backoff for failed table writes. */
@@ -32,10 +32,12 @@ export interface RetainedTailerOptions {
   /** The same read limit that applies to the topic's subscribers. */
   visibilityOf(kafkaTopic: string): 'lastStable' | 'highWatermark';
   /** The source record of a topic's current retained message, if any. */
-  retainedFrom(topic: string): { readonly source: Source; readonly sourceOffset: number } | undefined;
+  retainedFrom(
+    topic: string,
+  ): { readonly source: SourcePartition; readonly sourceOffset: number } | undefined;
   /** The table change for the cursor's current record, if any. */
-  changeOf(cursor: RecordCursor, tailer: RetainedTailer): Change | undefined;
-  write(changes: readonly Change[]): Promise<undefined | AppendRejected>;
+  changeOf(cursor: RecordCursor, tailer: RetainedTailer): RetainedChange | undefined;
+  write(changes: readonly RetainedChange[]): Promise<undefined | AppendRejected>;
   /** Called when there are new records to process. */
   onBehind(tailer: RetainedTailer): void;
   /** Called when the position has advanced by `bytes`. */
@@ -49,13 +51,13 @@ interface Waiter {
 
 interface PendingWrite {
   readonly nextOffset: number;
-  readonly isAhead: boolean;
+  readonly isLookAhead: boolean;
   readonly topics: ReadonlySet<string>;
 }
 
 export class RetainedTailer {
   readonly partition: Partition;
-  readonly source: Source;
+  readonly source: SourcePartition;
   /** The high watermark at startup. Records below it may already be in the table. */
   readonly recoveryEnd: number;
   readonly #options: RetainedTailerOptions;
@@ -82,7 +84,12 @@ export class RetainedTailer {
   #name: KafkaTopicName | undefined;
   #closed = false;
 
-  constructor(partition: Partition, source: Source, fromOffset: number, options: RetainedTailerOptions) {
+  constructor(
+    partition: Partition,
+    source: SourcePartition,
+    fromOffset: number,
+    options: RetainedTailerOptions,
+  ) {
     this.partition = partition;
     this.source = source;
     this.recoveryEnd = partition.highWatermark;
@@ -128,7 +135,7 @@ export class RetainedTailer {
   }
 
   /** Resolves when the record at `offset` has been processed, or with the failure. Never rejects. */
-  reached(offset: number): Promise<Published | AppendRejected> {
+  waitForOffset(offset: number): Promise<Published | AppendRejected> {
     if (offset < this.#processedOffset) return Promise.resolve(SUCCESS);
     if (this.#failure !== undefined) return Promise.resolve(this.#failure);
     if (this.#closed) return Promise.resolve(PARTITION_CLOSED);
@@ -137,7 +144,7 @@ export class RetainedTailer {
 
   /** Resolves when all currently readable records have been processed, or on failure. */
   settled(): Promise<unknown> {
-    return this.reached(this.#readableEndOffset - 1);
+    return this.waitForOffset(this.#readableEndOffset - 1);
   }
 
   get #readableEndOffset(): number {
@@ -156,8 +163,9 @@ export class RetainedTailer {
 
   /** The value `#processedOffset` will have once the pending write completes. */
   #processedOffsetAfter(pendingWrite: PendingWrite | undefined): number {
-    const position = pendingWrite?.isAhead === false ? pendingWrite.nextOffset : this.#position;
-    const lookAheadOffset = pendingWrite?.isAhead === true ? pendingWrite.nextOffset : this.#lookAheadOffset;
+    const position = pendingWrite?.isLookAhead === false ? pendingWrite.nextOffset : this.#position;
+    const lookAheadOffset =
+      pendingWrite?.isLookAhead === true ? pendingWrite.nextOffset : this.#lookAheadOffset;
     return position < this.partition.lastStableOffset ? position : Math.max(position, lookAheadOffset);
   }
 
@@ -229,7 +237,7 @@ export class RetainedTailer {
       return undefined;
     }
     const topics = new Set(changes.map(({ topic }) => topic));
-    this.#pendingWrite = { nextOffset: range.nextOffset, isAhead: isLookAhead, topics };
+    this.#pendingWrite = { nextOffset: range.nextOffset, isLookAhead, topics };
     this.#notifyProgress();
     return this.#write(changes, range, isLookAhead);
   }
@@ -250,12 +258,12 @@ export class RetainedTailer {
   }
 
   /** Returns the last change for each topic in the range. */
-  #changesIn(range: RecordRange, isLookAhead: boolean): readonly Change[] {
+  #changesIn(range: RecordRange, isLookAhead: boolean): readonly RetainedChange[] {
     const { bytes, start, end } = range;
     // A byte search rules out most ranges without decoding them.
     if (bytes.subarray(start, end).indexOf(RETAIN_NAME_BYTES) < 0) return NO_CHANGES;
     const { cursor } = this.#options;
-    const changes = new Map<string, Change>();
+    const changes = new Map<string, RetainedChange>();
     cursor.reset(range);
     while (cursor.nextBatch()) {
       if (cursor.batchIsControl || cursor.batchLastOffset < this.#position) continue;
@@ -281,7 +289,7 @@ export class RetainedTailer {
   }
 
   /** Retries until the write succeeds. No further range is read in the meantime. */
-  async #write(changes: readonly Change[], range: RecordRange, isLookAhead: boolean): Promise<void> {
+  async #write(changes: readonly RetainedChange[], range: RecordRange, isLookAhead: boolean): Promise<void> {
     for (let delayMs = RETRY_DELAY_MIN_MS; ; delayMs = Math.min(delayMs * 2, RETRY_DELAY_MAX_MS)) {
       const failure = await this.#options.write(changes);
       if (failure === undefined) break;
@@ -351,4 +359,4 @@ const PARTITION_CLOSED: AppendRejected = {
   refused: 'unknown-topic',
   message: 'The partition was deleted or closed',
 };
-const NO_CHANGES: readonly Change[] = [];
+const NO_CHANGES: readonly RetainedChange[] = [];

@@ -5,7 +5,7 @@ import { encodePosition, MARKER_KEY, MARKER_VALUE, positionKey } from './retaine
 import type { RetainedTable } from './retained-table.ts';
 import type { RetainedTailerOptions } from './tailer.ts';
 import { RetainedTailer } from './tailer.ts';
-import type { Source } from './topic-index.ts';
+import type { SourcePartition } from './topic-index.ts';
 
 /** A checkpoint is written after this much time or this many bytes, whichever comes first. */
 const CHECKPOINT_INTERVAL_MS = 10_000;
@@ -16,7 +16,7 @@ export class RetainedTailers {
   readonly #table: RetainedTable;
   readonly #options: RetainedTailerOptions;
   readonly #tailers = new Map<Partition, RetainedTailer>();
-  readonly #bySource = new Map<Source, RetainedTailer>();
+  readonly #bySource = new Map<SourcePartition, RetainedTailer>();
   /** Tailers that may have unprocessed records. */
   readonly #laggingTailers = new Set<RetainedTailer>();
   /** Tailers that have advanced since the last checkpoint. */
@@ -57,7 +57,7 @@ export class RetainedTailers {
   }
 
   /** Returns the partition's tailer, or undefined if its topic was deleted. */
-  of(partition: Partition): RetainedTailer | undefined {
+  forPartition(partition: Partition): RetainedTailer | undefined {
     return this.#tailers.get(partition);
   }
 
@@ -69,7 +69,7 @@ export class RetainedTailers {
   }
 
   /** Returns the source's tailer if it lags behind normal delivery. */
-  behind(source: Source): RetainedTailer | undefined {
+  laggingTailer(source: SourcePartition): RetainedTailer | undefined {
     const tailer = this.#bySource.get(source);
     return tailer?.isBehind === true ? tailer : undefined;
   }
@@ -95,7 +95,7 @@ export class RetainedTailers {
     if (topic.internal) return;
     for (const partition of topic.partitions) {
       if (this.#tailers.has(partition)) continue;
-      const source = this.#table.sourceOf(topic.topicId, partition.partition);
+      const source = this.#table.internSource(topic.topicId, partition.partition);
       const position = this.#table.positions.get(source) ?? partition.logStartOffset;
       const fromOffset = Math.min(position, partition.highWatermark);
       const tailer = new RetainedTailer(partition, source, fromOffset, this.#options);
@@ -126,7 +126,7 @@ export class RetainedTailers {
       if (topic.internal) continue;
       for (const { partition, lastStableOffset } of topic.partitions) {
         if (lastStableOffset === 0) continue;
-        records.push(checkpointRecord(this.#table.sourceOf(topic.topicId, partition), lastStableOffset));
+        records.push(checkpointRecord(this.#table.internSource(topic.topicId, partition), lastStableOffset));
       }
     }
     const failure = await this.#table.writeInternal(records);
@@ -175,7 +175,7 @@ export class RetainedTailers {
 }
 
 /** A topic's checkpoints share one state partition. */
-function checkpointRecord(source: Source, position: number | null) {
+function checkpointRecord(source: SourcePartition, position: number | null) {
   return {
     partitionKey: source.topicId,
     key: positionKey(source),

@@ -26,7 +26,7 @@ export class TimeSlicer {
   }
 
   /** Whether the most recently started slice has used up its time. */
-  get isOver(): boolean {
+  get isSliceExpired(): boolean {
     return this.#clock.monotonic() - this.#startedMs >= SLICE_MS;
   }
 

@@ -2,7 +2,7 @@
 // filter that matches a million topics does not block the event loop.
 
 /** The topic-partition that a retained message was published to. */
-export interface Source {
+export interface SourcePartition {
   readonly topicId: string;
   readonly partition: number;
 }
@@ -11,7 +11,7 @@ export interface RetainedEntry {
   /** The message's location in the state table. */
   readonly statePartition: number;
   readonly stateOffset: number;
-  readonly source: Source;
+  readonly source: SourcePartition;
   readonly sourceOffset: number;
   /** Timestamp of the source record. */
   readonly timestampMs: number;
@@ -166,7 +166,7 @@ interface Frame {
   /** The filter level to match the children against, or {@link UNDER_HASH} inside a `#` match. */
   readonly depth: number;
   /** The unvisited children; undefined before the first step. */
-  rest: Iterator<Node> | undefined;
+  unvisitedChildren: Iterator<Node> | undefined;
 }
 
 const UNDER_HASH = -1;
@@ -182,7 +182,7 @@ export class TopicWalk {
 
   constructor(root: unknown, levels: readonly string[]) {
     this.#levels = levels;
-    this.#stack = [{ node: root as Node, depth: 0, rest: undefined }];
+    this.#stack = [{ node: root as Node, depth: 0, unvisitedChildren: undefined }];
   }
 
   /** Nodes visited so far. */
@@ -222,9 +222,9 @@ export class TopicWalk {
 
   #stepWildcard(frame: Frame, level: string | undefined): Node | undefined {
     const { node, depth } = frame;
-    const isFirst = frame.rest === undefined;
-    frame.rest ??= childrenOf(node);
-    const next = frame.rest.next();
+    const isFirst = frame.unvisitedChildren === undefined;
+    frame.unvisitedChildren ??= childrenOf(node);
+    const next = frame.unvisitedChildren.next();
     if (next.done === true) this.#stack.pop();
     // A leading wildcard does not match topics that start with `$` [MQTT-4.7.2-1].
     else if (node.parent !== undefined || !next.value.level.startsWith('$')) {
@@ -235,7 +235,7 @@ export class TopicWalk {
   }
 
   #push(node: Node, depth: number): void {
-    this.#stack.push({ node, depth, rest: undefined });
+    this.#stack.push({ node, depth, unvisitedChildren: undefined });
   }
 }
 

@@ -34,7 +34,7 @@ export class InFlightMessages {
   }
 
   /** The number of messages that count towards the client's Receive Maximum. */
-  get active(): number {
+  get activeCount(): number {
     return this.#size - this.#idsAwaitingResend.size;
   }
 

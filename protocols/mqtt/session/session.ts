@@ -13,8 +13,8 @@ import { REMAINING_LENGTH_MAX } from '../packets/publish.ts';
 import {
   DUP,
   encodePublish,
-  firstByteOf,
   packetLength,
+  publishFirstByte,
   publishRemainingLength,
 } from '../packets/publish-writer.ts';
 import { isFailure, REASON } from '../reason-codes.ts';
@@ -60,7 +60,7 @@ export interface SessionOptions {
 export interface SharedListener {
   readonly groups: Map<string, unknown>;
   /** An in-flight message has completed. */
-  freed(packetId: number): void;
+  onDeliveryCompleted(packetId: number): void;
   onCapacity(): void;
   onDisconnect(): void;
 }
@@ -90,15 +90,15 @@ export interface SessionPersistence {
   readonly isHolding: boolean;
   readonly heldBytes: number;
   hold(packet: Buffer): void;
-  sent(packetId: number, position: LogPosition, retain: boolean, source: LogSource | undefined): void;
+  recordSent(packetId: number, position: LogPosition, retain: boolean, source: LogSource | undefined): void;
   pubrecReceived(): void;
-  freed(packetId: number): void;
-  moved(source: LogSource): void;
-  subscribed(filters: readonly string[]): void;
+  recordCompleted(packetId: number): void;
+  markCursorMoved(source: LogSource): void;
+  recordSubscribed(filters: readonly string[]): void;
   retainedSent(filter: string): void;
-  unsubscribed(filters: readonly string[]): void;
-  receiving(packetId: number, partition: Partition, offset: number): void;
-  released(packetId: number): void;
+  recordUnsubscribed(filters: readonly string[]): void;
+  recordQos2Append(packetId: number, partition: Partition, offset: number): void;
+  recordPubrel(packetId: number): void;
 }
 
 /** `starts` holds the subscription's first offset in partitions where delivery has not yet reached it. */
@@ -188,7 +188,7 @@ export class Session {
 
   /** Records that a partition's cursor advanced without a delivery. */
   noteSkipped(source: LogSource): void {
-    this.durable?.moved(source);
+    this.durable?.markCursorMoved(source);
   }
 
   close(): void {
@@ -219,7 +219,7 @@ export class Session {
       return true;
     }
     const retain = message.retain && delivery.retainAsPublished;
-    const perClient = this.perClient.propertiesOf(message);
+    const perClient = this.perClient.buildProperties(message);
     const length = publishRemainingLength(message, this.version, qos, delivery.identifiers, perClient);
     if (this.#isTooLarge(length)) return true;
     this.#counters.messagesDelivered++;
@@ -234,7 +234,7 @@ export class Session {
     }
     const packetId = qos === 0 ? 0 : this.inFlight.allocate(qos === 1 ? AWAIT.PUBACK : AWAIT.PUBREC);
     if (qos > 0 && origin !== undefined)
-      durable?.sent(packetId, positionOfOrigin(origin), retain, origin.logSource);
+      durable?.recordSent(packetId, positionOfOrigin(origin), retain, origin.logSource);
     // A QoS 2 packet ID is stored before it is sent, so that it is not reused for another message after a crash.
     if (durable === undefined || (qos < 2 && !durable.isHolding)) {
       writeMessage(
@@ -250,7 +250,7 @@ export class Session {
       );
       return true;
     }
-    const firstByte = firstByteOf(qos, retain);
+    const firstByte = publishFirstByte(qos, retain);
     durable.hold(
       encodePublish(firstByte, message, length, this.version, packetId, delivery.identifiers, perClient),
     );
@@ -288,13 +288,13 @@ export class Session {
 
   /** Whether flow control allows resending another message from the previous connection. */
   get canResend(): boolean {
-    return this.inFlight.active < this.#inflightMax && this.#pendingBytes() <= this.#outputBytesMax;
+    return this.inFlight.activeCount < this.#inflightMax && this.#pendingBytes() <= this.#outputBytesMax;
   }
 
   /** Resends a message with its original packet ID and the DUP flag [MQTT-3.3.1-1] [MQTT-4.4.0-1]. */
   redeliver(message: MessageView, packetId: number, retain: boolean, delivery: Delivery<Session>): void {
     const qos: QoS = this.inFlight.get(packetId) === AWAIT.PUBACK ? 1 : 2;
-    const perClient = this.perClient.propertiesOf(message);
+    const perClient = this.perClient.buildProperties(message);
     const length = publishRemainingLength(message, this.version, qos, delivery.identifiers, perClient);
     if (this.#isTooLarge(length)) {
       this.#freePacketId(packetId);
@@ -302,7 +302,7 @@ export class Session {
     }
     this.#counters.messagesDelivered++;
     if (perClient.length > 0) this.perClient.noteSent(message, perClient);
-    const firstByte = firstByteOf(qos, retain) | DUP;
+    const firstByte = publishFirstByte(qos, retain) | DUP;
     this.send(
       encodePublish(firstByte, message, length, this.version, packetId, delivery.identifiers, perClient),
     );
@@ -369,7 +369,7 @@ export class Session {
   /** Completes an inbound QoS 2 publish. */
   pubrel(packetId: number): void {
     const wasAwaitingPubrel = this.received.delete(packetId);
-    this.durable?.released(packetId);
+    this.durable?.recordPubrel(packetId);
     // Store first: after PUBCOMP, the client may reuse the packet ID.
     this.#acknowledgeDurably(
       ACKNOWLEDGEMENT.PUBCOMP,
@@ -418,15 +418,15 @@ export class Session {
   }
 
   /** Called when the socket has drained or held packets have been released. */
-  drained(): void {
+  onDrain(): void {
     this.#isDropping = false;
     this.#onCapacity();
   }
 
   #freePacketId(packetId: number): void {
     this.inFlight.delete(packetId);
-    this.durable?.freed(packetId);
-    this.shared?.freed(packetId);
+    this.durable?.recordCompleted(packetId);
+    this.shared?.onDeliveryCompleted(packetId);
     this.#onCapacity();
   }
 

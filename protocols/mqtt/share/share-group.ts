@@ -28,7 +28,7 @@ interface SharedGroupOptions {
   /** Messages that previous members did not acknowledge. */
   readonly unacknowledged: readonly LogPosition[];
   /** Whether the rules let the principal use the share name. */
-  admits(principal: Principal): boolean;
+  mayJoin(principal: Principal): boolean;
   /** Whether a member with a persistent session that is not among `connected` may read the topic. */
   hasOfflineReader(connected: readonly Session[], mqttTopic: string, kafkaTopic: string | undefined): boolean;
   /** Called when the group's cursors or unacknowledged messages change. */
@@ -43,7 +43,7 @@ interface Member {
 
 export class SharedGroup extends Session implements LeaseOwner {
   readonly #options: SharedGroupOptions;
-  changes: CursorChanges | undefined;
+  cursorChanges: CursorChanges | undefined;
   #members: Member[] = [];
   /** Round-robin index of the next member. */
   #nextMemberIndex = 0;
@@ -75,7 +75,7 @@ export class SharedGroup extends Session implements LeaseOwner {
   join(session: Session, membership: SharedMembership, subscription: SessionSubscription): void {
     const { qos, retainAsPublished, identifier } = subscription;
     const identifiers = identifier > 0 ? [identifier] : [];
-    const delivery = { subscriber: session, qos, retainAsPublished, identifiers, own: undefined };
+    const delivery = { subscriber: session, qos, retainAsPublished, identifiers, noLocalOverride: undefined };
     const otherMembers = this.#members.filter((member) => member.session !== session);
     this.#members = [...otherMembers, { session, membership, delivery }];
     this.readersChanged();
@@ -101,7 +101,7 @@ export class SharedGroup extends Session implements LeaseOwner {
    * Next offset per partition. Earlier messages are delivered, {@link unacknowledged}, or owned by a member at QoS 2.
    */
   cursors(): LogPosition[] {
-    return this.#options.dispatchers.cursorsOf(this);
+    return this.#options.dispatchers.cursorPositions(this);
   }
 
   /** Positions of messages that are parked, awaiting redelivery or in flight at QoS 1. */
@@ -119,7 +119,7 @@ export class SharedGroup extends Session implements LeaseOwner {
     else void this.#redeliverAll(); // never rejects
   }
 
-  acknowledged(): void {
+  onAcknowledged(): void {
     this.#options.onDirty(this);
   }
 
@@ -128,7 +128,7 @@ export class SharedGroup extends Session implements LeaseOwner {
   }
 
   override noteSkipped(source: LogSource): void {
-    this.changes?.moved(source);
+    this.cursorChanges?.markMoved(source);
     this.#options.onDirty(this);
   }
 
@@ -145,7 +145,7 @@ export class SharedGroup extends Session implements LeaseOwner {
   }
 
   #isReader(session: Session): boolean {
-    return session.mayRead(this.#mqttTopic, this.#kafkaTopic) && this.#options.admits(session.principal);
+    return session.mayRead(this.#mqttTopic, this.#kafkaTopic) && this.#options.mayJoin(session.principal);
   }
 
   /** Returns false if no member can accept the message now. */
@@ -159,7 +159,7 @@ export class SharedGroup extends Session implements LeaseOwner {
       const index = (this.#nextMemberIndex + step) % members.length;
       if (!this.#deliverTo(members[index]!, message, origin)) continue;
       this.#nextMemberIndex = index + 1;
-      if (origin?.logSource !== undefined) this.changes?.moved(origin.logSource);
+      if (origin?.logSource !== undefined) this.cursorChanges?.markMoved(origin.logSource);
       this.#options.onDirty(this);
       return true;
     }
@@ -245,5 +245,5 @@ const MAX_QOS_DELIVERY: Omit<Delivery<Session>, 'subscriber'> = {
   qos: 2,
   retainAsPublished: false,
   identifiers: [],
-  own: undefined,
+  noLocalOverride: undefined,
 };

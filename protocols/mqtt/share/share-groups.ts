@@ -17,7 +17,7 @@ import type { LogPosition } from '../state-records/log-positions.ts';
 import { decodePositions, encodePositions } from '../state-records/log-positions.ts';
 import type { GroupRecords } from '../state-records/share-record.ts';
 import { decodeGroup, encodeGroup } from '../state-records/share-record.ts';
-import { isShared, sharedFilterOf } from '../topic-filter.ts';
+import { isShared, stripSharePrefix } from '../topic-filter.ts';
 import { SharedGroup } from './share-group.ts';
 import { SharedMembership } from './share-membership.ts';
 import { ShareNames } from './share-names.ts';
@@ -190,7 +190,7 @@ export class SharedGroups {
     const { hub, dispatchers, counters, mappings, reader, followBytesMax } = this.#options;
     const state = this.#states.get(filter) ?? this.#create(filter);
     const cursors = decodePositions(state.encodedCursors);
-    const mayJoin = this.names.guardOf(filter);
+    const mayJoin = this.names.createMembershipCheck(filter);
     const group = new SharedGroup({
       session: {
         clientId: filter,
@@ -209,7 +209,7 @@ export class SharedGroups {
       dispatchers,
       reader,
       unacknowledged: state.unacknowledged,
-      admits: mayJoin,
+      mayJoin,
       hasOfflineReader: (...message) => this.#hasOfflineReader(state, mayJoin, ...message),
       onDirty: () => this.#markDirty(filter),
     });
@@ -217,7 +217,7 @@ export class SharedGroups {
     group.lag = new CatchUp(group, { hub, reader, counters, mappings, followBytesMax, limits });
     this.#groups.set(filter, group);
     const subscription = {
-      filter: sharedFilterOf(filter),
+      filter: stripSharePrefix(filter),
       qos: 2,
       noLocal: false,
       retainAsPublished: false,
@@ -227,8 +227,8 @@ export class SharedGroups {
     dispatchers.restore(group, [subscription], cursors);
     const base: StoredCursors | undefined =
       state.baseId === undefined ? undefined : { id: state.baseId, positions: [] };
-    group.changes = new CursorChanges(dispatchers.cursorsFor(group), base, state.overrides);
-    if (state.baseId === UNKNOWN_BASE) group.changes.invalidateBase();
+    group.cursorChanges = new CursorChanges(dispatchers.cursorSources(group), base, state.overrides);
+    if (state.baseId === UNKNOWN_BASE) group.cursorChanges.invalidateBase();
     state.encodedCursors = NO_CURSORS;
     state.overrides = [];
     // `CatchUp` applies the queue limits before it sends anything.
@@ -294,7 +294,8 @@ export class SharedGroups {
     const group = this.#groups.get(filter);
     state.unacknowledged = group?.unacknowledged() ?? state.unacknowledged;
     state.isStored = true;
-    const change = group?.changes && takeChange(group.changes, writeAll, this.#options.hub.clock.monotonic());
+    const change =
+      group?.cursorChanges && takeChange(group.cursorChanges, writeAll, this.#options.hub.clock.monotonic());
     const base = change?.base;
     if (base !== undefined) state.baseId = base?.id;
     // An inactive group with an unknown base writes every cursor as an override, which is valid against any base.
@@ -321,7 +322,7 @@ export class SharedGroups {
       // A stale cursor only causes redelivery.
       log.error('mqtt-shared-not-stored', failure);
       state.baseId = UNKNOWN_BASE;
-      for (const group of this.#groups.values()) group.changes?.invalidateBase();
+      for (const group of this.#groups.values()) group.cursorChanges?.invalidateBase();
       return failure;
     });
     this.#writes.add(trackedWrite);

@@ -5,7 +5,7 @@ import type { LogPosition } from '../state-records/log-positions.ts';
 /** Implemented by share-group.ts. */
 export interface LeaseOwner {
   onMemberCapacity(): void;
-  acknowledged(): void;
+  onAcknowledged(): void;
 }
 
 interface Lease {
@@ -25,11 +25,11 @@ export class SharedMembership implements SharedListener {
   }
 
   /** Ends a lease on any acknowledgement, including a negative one [MQTT-4.8.2-6]. */
-  freed(packetId: number): void {
+  onDeliveryCompleted(packetId: number): void {
     const lease = this.leases.get(packetId);
     if (lease === undefined) return;
     this.leases.delete(packetId);
-    lease.group.acknowledged();
+    lease.group.onAcknowledged();
   }
 
   onCapacity(): void {

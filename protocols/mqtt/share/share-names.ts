@@ -13,7 +13,7 @@ export class ShareNames {
   }
 
   /** Returns the membership check for a `$share/…` filter. The check follows rule changes. */
-  guardOf(filter: string): (principal: Principal) => boolean {
+  createMembershipCheck(filter: string): (principal: Principal) => boolean {
     const { access, rules } = this.#hub;
     const group = filter.slice(0, filter.indexOf('/', SHARE_PREFIX.length));
     let version = -1;

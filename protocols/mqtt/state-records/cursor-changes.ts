@@ -5,7 +5,7 @@ import type { LogSource } from '../subscriptions/log-source.ts';
 import type { StoredCursors } from './delivery-record.ts';
 import type { LogPosition } from './log-positions.ts';
 import type { PositionSnapshot } from './position-snapshot.ts';
-import { positionIn } from './position-snapshot.ts';
+import { toLogPosition } from './position-snapshot.ts';
 
 /** Up to this many cursors are stored without a base snapshot. */
 const OVERRIDES_MIN = 64;
@@ -54,7 +54,7 @@ export class CursorChanges {
   }
 
   /** Marks a partition whose cursor must be stored, because a message was sent or skipped. */
-  moved(source: LogSource): void {
+  markMoved(source: LogSource): void {
     this.#overrides.add(source);
   }
 
@@ -75,7 +75,7 @@ export class CursorChanges {
   }
 
   /** Returns the change for a session without subscriptions. */
-  takeNone(): CursorChange {
+  takeUnsubscribed(): CursorChange {
     this.#overrides.clear();
     this.#fullWriteSnapshot = undefined;
     if (this.#base === undefined) return { cursors: undefined };
@@ -134,7 +134,7 @@ export class CursorChanges {
     const positions: LogPosition[] = [];
     for (const source of overrides) {
       if (source.closed) overrides.delete(source);
-      else positions.push(positionIn(source, this.#sources.cursorOf(source)));
+      else positions.push(toLogPosition(source, this.#sources.cursorOf(source)));
     }
     return positions;
   }

@@ -11,7 +11,7 @@ export interface LogPosition {
 /** Version of records that contain only positions. */
 const VERSION = 1;
 
-export function keyOf({ topicId, partition }: Omit<LogPosition, 'offset'>): string {
+export function topicPartitionKey({ topicId, partition }: Omit<LogPosition, 'offset'>): string {
   return `${partition}/${topicId}`;
 }
 
@@ -79,7 +79,7 @@ export function readList<Item>(parser: RecordParser, itemBytesMin: number, readI
 
 /** Returns `base` with the positions in `changed` added or replaced. */
 export function mergePositions(base: readonly LogPosition[], changed: readonly LogPosition[]): LogPosition[] {
-  const merged = new Map(base.map((position) => [keyOf(position), position]));
-  for (const position of changed) merged.set(keyOf(position), position);
+  const merged = new Map(base.map((position) => [topicPartitionKey(position), position]));
+  for (const position of changed) merged.set(topicPartitionKey(position), position);
   return [...merged.values()];
 }

@@ -32,7 +32,7 @@ export class PositionSnapshot {
 
   encode(): Buffer {
     if (this.#encoded === undefined) {
-      const positions = [...this.#offsets].map(([source, offset]) => positionIn(source, offset));
+      const positions = [...this.#offsets].map(([source, offset]) => toLogPosition(source, offset));
       this.#encoded = encodeCursors({ id: this.id, positions });
     }
     return this.#encoded;
@@ -70,6 +70,6 @@ export class PositionSnapshots {
   }
 }
 
-export function positionIn({ partition }: LogSource, offset: number): LogPosition {
+export function toLogPosition({ partition }: LogSource, offset: number): LogPosition {
   return { topicId: partition.topicId, partition: partition.partition, offset };
 }

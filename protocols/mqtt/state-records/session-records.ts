@@ -17,7 +17,7 @@ import { openRecord, readList, readPositions, writePositions } from './log-posit
 import type { RecordParser } from './record-bytes.ts';
 import { RecordUnreadable, RecordWriter } from './record-bytes.ts';
 import type { StoredSubscription } from './subscription-record.ts';
-import { qosOf, readSubscription } from './subscription-record.ts';
+import { decodeQos, readSubscription } from './subscription-record.ts';
 
 export const SESSIONS_TOPIC = '__mqtt_sessions';
 
@@ -165,7 +165,15 @@ function readWill(parser: RecordParser, version: number): StoredWill {
   const properties = parser.bytes();
   const delaySeconds = parser.integer();
   const principal = version === 1 ? undefined : readPrincipal(parser);
-  return { topic, payload, qos: qosOf(bits), retain: (bits & 4) !== 0, properties, delaySeconds, principal };
+  return {
+    topic,
+    payload,
+    qos: decodeQos(bits),
+    retain: (bits & 4) !== 0,
+    properties,
+    delaySeconds,
+    principal,
+  };
 }
 
 function readPrincipal(parser: RecordParser): Principal | undefined {

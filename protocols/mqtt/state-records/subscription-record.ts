@@ -72,7 +72,7 @@ export function readSubscription(parser: RecordParser): StoredSubscription {
   const starts = readPositions(parser);
   return {
     filter,
-    qos: qosOf(bits),
+    qos: decodeQos(bits),
     noLocal: (bits & 4) !== 0,
     retainAsPublished: (bits & 8) !== 0,
     identifier,
@@ -81,7 +81,7 @@ export function readSubscription(parser: RecordParser): StoredSubscription {
   };
 }
 
-export function qosOf(bits: number): QoS {
+export function decodeQos(bits: number): QoS {
   const qos = bits & 3;
   if (qos === 3) throw new RecordUnreadable('State record has invalid QoS 3');
   return qos as QoS;

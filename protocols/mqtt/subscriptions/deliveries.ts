@@ -16,7 +16,7 @@ export interface Delivery<Subscriber> {
   /**
    * Override for the client's own publishes under No Local [MQTT-3.8.3-3]: null skips them; undefined is no override.
    */
-  readonly own: Delivery<Subscriber> | null | undefined;
+  readonly noLocalOverride: Delivery<Subscriber> | null | undefined;
 }
 
 export interface Match<Subscriber> {
@@ -46,7 +46,7 @@ const CACHED_TOPIC_BYTES_MAX = 512;
 /** The cache is cleared after this many deliveries have been added. */
 const CACHED_DELIVERIES_MAX = 1_000_000;
 
-export class Matches<Subscriber> {
+export class MatchCache<Subscriber> {
   readonly #tree: SubscriptionTree<Subscription<Subscriber>>;
   readonly #cache = new ByteKeyedCache<Match<Subscriber>>(CACHE_SLOTS, CACHED_TOPIC_BYTES_MAX);
   readonly #mappings: Mappings;
@@ -76,7 +76,7 @@ export class Matches<Subscriber> {
     encodedTopic.set(bytes.subarray(start, end), 2);
     const key = encodedTopic.subarray(2);
     const topic = key.toString('utf8');
-    const rule = this.#mappings.ruleOf(topic);
+    const rule = this.#mappings.findRule(topic);
     const delivers = rule?.direction !== 'in';
     const match: Match<Subscriber> = {
       key,
@@ -106,7 +106,7 @@ export class Matches<Subscriber> {
   }
 }
 
-export function deliveryOf<Subscriber>(
+export function findDelivery<Subscriber>(
   match: Match<Subscriber>,
   subscriber: Subscriber,
 ): Delivery<Subscriber> | undefined {
@@ -131,7 +131,7 @@ export function mergeSubscriptions<Subscriber>(
     if (allowingLocal.length === matching.length) return delivery;
     return {
       ...delivery,
-      own: allowingLocal.length === 0 ? null : mergeIntoDelivery(subscriber, allowingLocal),
+      noLocalOverride: allowingLocal.length === 0 ? null : mergeIntoDelivery(subscriber, allowingLocal),
     };
   });
 }
@@ -153,7 +153,7 @@ function mergeIntoDelivery<Subscriber>(
     qos,
     retainAsPublished,
     identifiers: identifiers.length > 0 ? identifiers : NO_IDENTIFIERS,
-    own: undefined,
+    noLocalOverride: undefined,
   };
 }
 

@@ -13,17 +13,17 @@ export interface LogSource {
 
 /** A session's position in the partitions where it lags behind live delivery; see delivery/catch-up.ts. */
 export interface Lag {
-  covers(source: LogSource): boolean;
+  isLagging(source: LogSource): boolean;
   /** The next offset to send, or undefined if the partition is live. */
   offsetOf(source: LogSource): number | undefined;
   begin(source: LogSource, offset: number): void;
   /** Moves the cursor back for a replay. */
   rewind(source: LogSource, offset: number): void;
   /** Restores an offline session's cursor. Nothing is sent until {@link start}. */
-  beginMissed(source: LogSource, offset: number): void;
+  restoreCursor(source: LogSource, offset: number): void;
   start(): void;
   /** The lagging partitions and their next offsets, excluding replays. */
-  behind(): readonly (readonly [LogSource, number])[];
+  laggingPartitions(): readonly (readonly [LogSource, number])[];
   /** Advances the cursor. Returns false if it is already there or a replay has started. */
   skipTo(source: LogSource, offset: number): boolean;
   /** The session can take messages again. */

@@ -8,24 +8,24 @@ import { isMqttUtf8 } from '../packets/utf8.ts';
 import { nameIs } from '../records/message-view.ts';
 import { ATTRIBUTE, isReservedTopic } from '../records/record-mapping.ts';
 import { isTopicName, levelCount } from '../topic-filter.ts';
-import type { Match, Matches } from './deliveries.ts';
+import type { Match, MatchCache } from './deliveries.ts';
 
 const TOPIC_NAME = Buffer.from(ATTRIBUTE.TOPIC);
 const TOPIC_BYTES_MAX = 65_535;
 
 export class RecordTopics<Subscriber> {
-  readonly #matches: Matches<Subscriber>;
+  readonly #matches: MatchCache<Subscriber>;
   readonly #levelsMax: number;
   readonly #mappings: Mappings;
 
-  constructor(matches: Matches<Subscriber>, levelsMax: number, mappings: Mappings = NO_MAPPINGS) {
+  constructor(matches: MatchCache<Subscriber>, levelsMax: number, mappings: Mappings = NO_MAPPINGS) {
     this.#matches = matches;
     this.#levelsMax = levelsMax;
     this.#mappings = mappings;
   }
 
   nameOf(kafkaTopic: string): KafkaTopicName {
-    return this.#mappings.nameOf(kafkaTopic);
+    return this.#mappings.createTopicName(kafkaTopic);
   }
 
   visibilityOf(kafkaTopic: string): 'lastStable' | 'highWatermark' {
@@ -66,7 +66,7 @@ export class RecordTopics<Subscriber> {
     { bytes, keyStart, keyEnd }: RecordCursor,
     reverseMapping: ReverseMapping,
   ): Match<Subscriber> | undefined {
-    const topic = this.#mappings.mqttTopicOf(reverseMapping, bytes, keyStart, keyEnd);
+    const topic = this.#mappings.reverseMapKey(reverseMapping, bytes, keyStart, keyEnd);
     return topic === undefined ? undefined : this.#validateAndMatch(topic, 0, topic.length);
   }
 
@@ -97,7 +97,7 @@ export class RecordTopics<Subscriber> {
 }
 
 /** Applies the precedence of {@link RecordTopics.match} to a record that has not been stored. */
-export function messageTopicOf(
+export function resolveMessageTopic(
   mappings: Mappings,
   name: KafkaTopicName,
   key: Buffer | null,
@@ -110,7 +110,7 @@ export function messageTopicOf(
   const bytes = key ?? Buffer.alloc(0);
   const end = key === null ? -1 : bytes.length;
   const fromRule =
-    name.reverseMapping && mappings.mqttTopicOf(name.reverseMapping, bytes, key === null ? -1 : 0, end);
+    name.reverseMapping && mappings.reverseMapKey(name.reverseMapping, bytes, key === null ? -1 : 0, end);
   if (fromRule !== undefined && isTopic(fromRule))
     return { messageTopic: fromRule.toString('utf8'), by: 'rule' };
   const hasTopicPrefix = key?.subarray(0, name.keyPrefix.length).equals(name.keyPrefix) === true;

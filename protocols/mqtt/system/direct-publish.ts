@@ -8,7 +8,7 @@ import { encodeAttributes } from '../records/record-mapping.ts';
 import type { RetainedMessages } from '../retained/retained-messages.ts';
 import { authorizeAutoCreate, authorizePublish } from '../security/topic-access.ts';
 
-export interface DirectTarget {
+export interface DirectPublishContext {
   readonly hub: Hub;
   readonly routes: Routes;
   readonly retained: RetainedMessages;
@@ -43,7 +43,7 @@ type Outcome = DirectlyPublished | DirectRejection;
  * @throws MqttError if the topic name is invalid.
  */
 export function publishDirectly(
-  context: DirectTarget,
+  context: DirectPublishContext,
   author: Author,
   message: WillPacket,
 ): Outcome | Promise<Outcome> {
@@ -65,7 +65,7 @@ export function publishDirectly(
 }
 
 function publishTo(
-  { hub, retained }: DirectTarget,
+  { hub, retained }: DirectPublishContext,
   author: Author,
   message: WillPacket,
   route: Route,
@@ -91,7 +91,7 @@ function rejection(reasonCode: number, message: string): DirectRejection {
   return { reasonCode, message };
 }
 
-function resolveRoute({ routes }: DirectTarget, { clientId }: Author, name: string): Route {
+function resolveRoute({ routes }: DirectPublishContext, { clientId }: Author, name: string): Route {
   const topic = Buffer.from(name);
   const route = routes.find(topic, 0, topic.length);
   return route.usesClientId ? route.forClient(new Map(), clientId) : route;

@@ -5,7 +5,7 @@ const WINDOWS_MINUTES = [1, 5, 15] as const;
 
 interface Load {
   readonly read: () => number;
-  last: number;
+  lastCount: number;
   /** One per-minute rate for each window. */
   readonly averages: number[];
 }
@@ -18,7 +18,7 @@ export class LoadAverages {
   constructor(counts: Readonly<Record<string, () => number>>, nowMs: number) {
     this.#updatedMs = nowMs;
     for (const [name, read] of Object.entries(counts)) {
-      this.#loads.set(name, { read, last: read(), averages: WINDOWS_MINUTES.map(() => 0) });
+      this.#loads.set(name, { read, lastCount: read(), averages: WINDOWS_MINUTES.map(() => 0) });
     }
   }
 
@@ -28,8 +28,8 @@ export class LoadAverages {
     this.#updatedMs = nowMs;
     for (const load of this.#loads.values()) {
       const currentCount = load.read();
-      const perMinute = (currentCount - load.last) / minutes;
-      load.last = currentCount;
+      const perMinute = (currentCount - load.lastCount) / minutes;
+      load.lastCount = currentCount;
       for (const [index, window] of WINDOWS_MINUTES.entries()) {
         const previousAverage = load.averages[index]!;
         load.averages[index] = perMinute + Math.exp(-minutes / window) * (previousAverage - perMinute);

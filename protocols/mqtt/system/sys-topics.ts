@@ -58,7 +58,7 @@ export class SysTopics {
       for (const [topic, value] of this.#values) {
         if (!matchesFilter(filter, topic) || !session.mayRead(topic, undefined)) continue;
         this.#prepareMessage(topic, String(value()), true);
-        const options = { qos: 0, retainAsPublished: true, identifiers, own: undefined } as const;
+        const options = { qos: 0, retainAsPublished: true, identifiers, noLocalOverride: undefined } as const;
         session.deliver(this.#message, { subscriber: session, ...options });
       }
     }

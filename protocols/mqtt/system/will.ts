@@ -9,10 +9,10 @@ import { PROPERTY_SCOPE } from '../packets/properties.ts';
 import { isFailure, REASON, REASON_BY_ERROR } from '../reason-codes.ts';
 import type { Session } from '../session/session.ts';
 import type { StoredWill } from '../state-records/session-records.ts';
-import type { Author, DirectTarget } from './direct-publish.ts';
+import type { Author, DirectPublishContext } from './direct-publish.ts';
 import { publishDirectly } from './direct-publish.ts';
 
-interface WillContext extends DirectTarget {
+interface WillContext extends DirectPublishContext {
   readonly counters: MqttCounters;
   readonly hooks: Hooks;
 }
@@ -25,7 +25,7 @@ export function storedWillAuthor(
   return { clientId, principal: { ...principal, clientId } };
 }
 
-export function willPacketOf({ topic, payload, qos, retain, properties: bytes }: StoredWill): WillPacket {
+export function toWillPacket({ topic, payload, qos, retain, properties: bytes }: StoredWill): WillPacket {
   const properties = new MessageProperties();
   properties.read(bytes, 0, bytes.length, PROPERTY_SCOPE.WILL);
   return { topic, payload, qos, retain, bytes, properties };

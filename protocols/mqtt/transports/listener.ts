@@ -18,7 +18,7 @@ const TCP_KEEP_ALIVE_MS = 60_000;
 const FRAMING_BYTES_MAX = 64;
 
 /** A stream whose next bytes should be a CONNECT packet. */
-export interface Incoming {
+export interface IncomingStream {
   readonly stream: Duplex;
   readonly isWebSocket: boolean;
   readonly listener: string;
@@ -39,7 +39,7 @@ interface ListenerContext {
   readonly options: MqttOptions;
   readonly addresses: AddressCounts;
   /** Returns undefined to reject the stream without reading it. */
-  serve(incoming: Incoming): ConnectState | undefined;
+  serve(incoming: IncomingStream): ConnectState | undefined;
 }
 
 export class MqttListener {

@@ -5,7 +5,7 @@ import type { FastifyRequest } from 'fastify';
 import type { AuthMechanism, Hub, Login, LoginFailure, Origin } from '../../../protocols/port/index.ts';
 import type { ListenerConfig } from '../../config/broker-config.ts';
 import { AdminError } from '../http/errors.ts';
-import { type Credentials, mechanismOf, parseAuthorization } from './credentials.ts';
+import { type Credentials, parseAuthorization, requiredMechanism } from './credentials.ts';
 import { digest, type Session, Sessions } from './sessions.ts';
 
 export interface Caller {
@@ -64,7 +64,7 @@ export class HttpAuthenticator {
   ): Promise<{ session: Session; cookie: string }> {
     const login = requireLogin(await this.#verify(request, this.#requireEnabledMechanism(credentials)));
     this.#findSession(request)?.end();
-    const { secret, session } = this.#sessions.open(login, mechanismOf(credentials));
+    const { secret, session } = this.#sessions.open(login, requiredMechanism(credentials));
     return { session, cookie: this.#cookie(request, secret, session.expiresAtMs - this.#hub.clock.now()) };
   }
 
@@ -77,7 +77,7 @@ export class HttpAuthenticator {
   #requireEnabledMechanism(credentials: Credentials | undefined): Credentials {
     if (credentials === undefined)
       throw new AdminError('unauthorized', 'the Authorization header must hold Basic or Bearer credentials');
-    const mechanism = mechanismOf(credentials);
+    const mechanism = requiredMechanism(credentials);
     if (this.mechanisms.includes(mechanism)) return credentials;
     throw new AdminError('unauthorized', `this listener's \`auth\` does not include "${mechanism}"`);
   }

@@ -28,6 +28,6 @@ export function bearerCredentials(token: string): Credentials {
 }
 
 /** The entry in a listener's `auth` that admits the credentials. */
-export function mechanismOf({ kind }: Credentials): 'plain' | 'jwt' {
+export function requiredMechanism({ kind }: Credentials): 'plain' | 'jwt' {
   return kind === 'jwt' ? 'jwt' : 'plain';
 }

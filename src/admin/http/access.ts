@@ -35,11 +35,11 @@ export function requireAccess(
   name: string,
 ): void {
   if (!access.allows(principal, operation, kind, name))
-    throw denial(access, principal, operation, kind, name);
+    throw auditDenial(access, principal, operation, kind, name);
 }
 
 /** Audits a denied request and returns its error. */
-export function denial(
+export function auditDenial(
   access: Access,
   principal: Principal,
   operation: Operation,

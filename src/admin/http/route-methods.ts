@@ -20,7 +20,7 @@ export class RouteMethods {
   }
 
   /** Returns the methods of the route that matches `path`, or an empty list. */
-  of(path: string): readonly string[] {
+  allowedMethods(path: string): readonly string[] {
     this.#patterns ??= [...this.#methodsByUrl].map(([url, methods]) => compilePattern(url, methods));
     const segments = path.split('/').map(decodeSegment);
     let bestMatch: Pattern | undefined;

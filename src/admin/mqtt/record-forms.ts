@@ -7,7 +7,7 @@ import type { HttpServer } from '../http/http-server.ts';
 import type { RequestLimits } from '../http/request-limits.ts';
 import { count, errorResponses, offsetParam, partitionParam, topicParam } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
-import { findRecord, rangeAt } from '../records/get-route.ts';
+import { findRecord, readRangeAt } from '../records/get-route.ts';
 import { recordSchema } from '../records/json.ts';
 import { requirePartition, requireTopic } from '../topics/errors.ts';
 import { mappingItem, mappingSchema } from './mappings.ts';
@@ -58,7 +58,7 @@ export function recordFormsRoute(
       const topic = requireTopic(hub.topics, params.topic);
       const partition = requirePartition(topic, params.partition);
       reply.raw.once('close', singleReads.acquire(principal));
-      const range = await rangeAt(partition, params.offset);
+      const range = await readRangeAt(partition, params.offset);
       try {
         const cursor = hub.cursor();
         findRecord(cursor, range, partition, params.offset);

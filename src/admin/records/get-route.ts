@@ -50,7 +50,7 @@ export function recordRoute(server: HttpServer, { hub }: AdminTarget, { singleRe
       requireAccess(hub.access, principal, 'read', 'topic', params.topic);
       const partition = requirePartition(requireTopic(hub.topics, params.topic), params.partition);
       reply.raw.once('close', singleReads.acquire(principal));
-      const range = await rangeAt(partition, params.offset);
+      const range = await readRangeAt(partition, params.offset);
       try {
         const cursor = hub.cursor();
         findRecord(cursor, range, partition, params.offset);
@@ -71,7 +71,7 @@ export function recordRoute(server: HttpServer, { hub }: AdminTarget, { singleRe
   });
 }
 
-export async function rangeAt(partition: Partition, offset: number): Promise<RecordRange> {
+export async function readRangeAt(partition: Partition, offset: number): Promise<RecordRange> {
   const range = await partition.read({ offset, maxBytes: 1, upTo: 'highWatermark' });
   if (range.refused !== undefined)
     throw rejectionError(range, { field: 'offset', hint: offsetRangeHint(partition) });

@@ -132,7 +132,7 @@ export function recordRoutes(
       const bytesMax = scanBudget(query, topic, spans.length);
       budget.bytesLeft = bytesMax;
       const sources = createSources(hub, topic, spans, {
-        upTo: visibilityOf(query),
+        upTo: isolationToVisibility(query),
         filter,
         budget,
       });
@@ -144,7 +144,7 @@ export function recordRoutes(
         merge,
         budget,
         bytesMax,
-        progressOf: query.scanBytes === undefined ? undefined : spans,
+        requestedSpans: query.scanBytes === undefined ? undefined : spans,
         limit: query.limit ?? Number.POSITIVE_INFINITY,
         counters: server.counters,
         encodings: query,
@@ -189,7 +189,9 @@ function scanBudget(
   return Math.min(SCANNED_BYTES_MAX, Math.max(scanBytes, bytesMin));
 }
 
-export function visibilityOf({ isolation }: Pick<RecordsQuery, 'isolation'>): 'lastStable' | 'highWatermark' {
+export function isolationToVisibility({
+  isolation,
+}: Pick<RecordsQuery, 'isolation'>): 'lastStable' | 'highWatermark' {
   return isolation === 'read_uncommitted' ? 'highWatermark' : 'lastStable';
 }
 
@@ -211,7 +213,7 @@ async function resolveSpans(
   { from, to }: { readonly from: ReadPosition; readonly to: ReadPosition },
 ): Promise<readonly PartitionSpan[]> {
   if (query.cursor !== undefined) return readRecordCursor(query.cursor, topic.topicId);
-  const upTo = visibilityOf(query);
+  const upTo = isolationToVisibility(query);
   const endOffsets = selectPartitions(topic, query.partition).map((partition) => ({
     partition,
     end: visibleEndOffset(partition, upTo),

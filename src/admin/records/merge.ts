@@ -39,7 +39,7 @@ export class RecordMerge {
   }
 
   /** The unread offsets of each unfinished partition. */
-  get remaining(): { readonly partition: number; readonly from: number; readonly to: number }[] {
+  get remainingSpans(): { readonly partition: number; readonly from: number; readonly to: number }[] {
     return this.#sources
       .filter(({ hasEnded }) => !hasEnded)
       .map(({ partition, offset, end }) => ({ partition: partition.partition, from: offset, to: end }));

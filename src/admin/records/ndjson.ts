@@ -49,7 +49,7 @@ export interface RecordLinesOptions {
   /** The initial scan budget. */
   readonly bytesMax: number;
   /** The requested spans, if progress is to be reported. */
-  readonly progressOf?: readonly PartitionSpan[] | undefined;
+  readonly requestedSpans?: readonly PartitionSpan[] | undefined;
   /** Maximum records to return. */
   readonly limit: number;
   readonly encodings: RecordEncodings;
@@ -95,11 +95,11 @@ export async function* recordLines(options: RecordLinesOptions): AsyncGenerator<
     // Also runs when the client disconnects.
     merge.close();
   }
-  const remainingSpans = merge.remaining;
+  const remainingSpans = merge.remainingSpans;
   const end = {
     records,
     scannedBytes: options.bytesMax - budget.bytesLeft,
-    ...(options.progressOf && scanProgress(options.progressOf, remainingSpans)),
+    ...(options.requestedSpans && scanProgress(options.requestedSpans, remainingSpans)),
     next: remainingSpans.length === 0 ? null : writeRecordCursor(options.topicId, remainingSpans),
     ...(error === undefined ? {} : { error: { code: error.code, message: error.message } }),
   };

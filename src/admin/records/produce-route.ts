@@ -1,7 +1,7 @@
 // The route that produces records. It takes the raw body so that JSON values keep their original text.
 import * as z from 'zod';
 import type { Principal, TopicView } from '../../../protocols/port/index.ts';
-import { denial, requireAccess } from '../http/access.ts';
+import { auditDenial, requireAccess } from '../http/access.ts';
 import { AdminError, ERROR_STATUS } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import type { RequestLimits } from '../http/request-limits.ts';
@@ -99,7 +99,8 @@ export function produceRoutes(server: HttpServer, { hub }: AdminTarget, { bodies
         .filter(({ bytes, nameEnd, isNull }) => !isNull && TOPIC_HEADER.equals(bytes.subarray(0, nameEnd)))
         .map(({ bytes, nameEnd }) => bytes.subarray(nameEnd));
       const forbiddenTopic = guard.forbiddenTopic(key, topicHeaders);
-      if (forbiddenTopic !== undefined) throw denial(hub.access, principal, 'write', 'mqtt', forbiddenTopic);
+      if (forbiddenTopic !== undefined)
+        throw auditDenial(hub.access, principal, 'write', 'mqtt', forbiddenTopic);
     }
   }
 

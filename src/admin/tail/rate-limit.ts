@@ -2,7 +2,7 @@ import { TokenBucket } from '../../../protocols/net/token-bucket.ts';
 import type { Clock } from '../../../protocols/port/index.ts';
 
 export interface TailRates {
-  readonly rowsPerSecond: number;
+  readonly recordsPerSecond: number;
   readonly bytesPerSecond: number;
 }
 
@@ -14,7 +14,7 @@ export class TailRateLimiter {
 
   constructor(rates: TailRates, clock: Clock) {
     this.#clock = clock;
-    this.#recordBucket = new TokenBucket(rates.rowsPerSecond, clock.monotonic());
+    this.#recordBucket = new TokenBucket(rates.recordsPerSecond, clock.monotonic());
     this.#byteBucket = new TokenBucket(rates.bytesPerSecond, clock.monotonic());
   }
 

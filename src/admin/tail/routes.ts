@@ -16,9 +16,9 @@ import { encodingQueries, recordSchema } from '../records/json.ts';
 import {
   createRecordFilter,
   filterQueries,
+  isolationToVisibility,
   parsePositionParam,
   partitionReadError,
-  visibilityOf,
   visibleEndOffset,
 } from '../records/list-route.ts';
 import { POSITION_FORMS, resolveReadPosition } from '../records/position.ts';
@@ -28,7 +28,7 @@ import { TailRateLimiter, type TailRates } from './rate-limit.ts';
 import { Tail } from './tail.ts';
 
 const RATE_LIMITS: TailRates = {
-  rowsPerSecond: 5000,
+  recordsPerSecond: 5000,
   bytesPerSecond: 8 * 1024 * 1024,
 };
 
@@ -114,7 +114,7 @@ export function tailRoute(
           encodings: query,
           counters: server.counters,
           includesNewPartitions: query.partition === undefined,
-          visibility: visibilityOf(query),
+          visibility: isolationToVisibility(query),
           overflow: query.overflow ?? 'drop',
           rateLimit: new TailRateLimiter(RATE_LIMITS, hub.clock),
         },
@@ -158,7 +158,7 @@ export function tailRoute(
       return position;
     }
     const from = parsePositionParam(query.from ?? 'end', 'from', hub.clock.now());
-    const upTo = visibilityOf(query);
+    const upTo = isolationToVisibility(query);
     const endOffsets = partitions.map((partition) => ({ partition, end: visibleEndOffset(partition, upTo) }));
     const offsets = await mapConcurrently(endOffsets, LOOKUP_CONCURRENCY, async ({ partition, end }) => {
       try {

@@ -7,8 +7,8 @@ import { CommandError } from '../command-error.ts';
 import {
   addAdminCommand,
   addCommandGroup,
-  addList,
-  addRemoval,
+  addDeleteCommand,
+  addListCommand,
   adminAction,
   type CommandLine,
   print,
@@ -46,22 +46,22 @@ Examples:
 
 export function addAccessCommands(cli: CommandLine): void {
   const access = addCommandGroup(cli, 'access', 'manage and test access rules', EXAMPLES);
-  addList<RuleItem>(cli, access, {
+  addListCommand<RuleItem>(cli, access, {
     description: 'list rules',
     nameField: 'id',
     path: RULES_PATH,
     headings: HEADINGS,
-    cellsOf: itemCells,
+    toCells: itemCells,
   });
   addRuleCommand(cli, access, 'allow');
   addRuleCommand(cli, access, 'deny');
-  addRemoval(cli, access, {
+  addDeleteCommand(cli, access, {
     verb: 'delete',
     description: 'delete a rule',
     argument: '<id>',
     example: '5f0c1e7a92b3d846',
-    done: 'deleted',
-    pathOf: (id) => `${RULES_PATH}/${encodeURIComponent(id)}`,
+    resultKey: 'deleted',
+    resourcePath: (id) => `${RULES_PATH}/${encodeURIComponent(id)}`,
     format: (id) => `Deleted rule ${id}.`,
   });
   addTestCommand(cli, access);

@@ -2,12 +2,12 @@ import type { AdminOptions } from '../admin-client.ts';
 import {
   addAdminCommand,
   addCommandGroup,
-  addList,
-  addRemoval,
+  addDeleteCommand,
+  addListCommand,
   adminAction,
   type CommandLine,
+  formatTimestamp,
   print,
-  time,
 } from '../subcommands.ts';
 import { type Cell, table } from '../terminal/table.ts';
 
@@ -37,12 +37,12 @@ Examples:
 export function addClientCommands(cli: CommandLine): void {
   const { io } = cli;
   const clients = addCommandGroup(cli, 'clients', 'manage connected MQTT clients', EXAMPLES);
-  addList<ClientItem>(cli, clients, {
+  addListCommand<ClientItem>(cli, clients, {
     description: 'list connected clients',
     nameField: 'clientId',
     path: '/api/v1/mqtt/clients',
     headings: HEADINGS,
-    cellsOf: clientCells,
+    toCells: clientCells,
   });
   addAdminCommand(clients, 'show', 'show a client and its subscriptions', [
     'clients show boiler-7',
@@ -58,13 +58,13 @@ export function addClientCommands(cli: CommandLine): void {
         );
       }),
     );
-  addRemoval(cli, clients, {
+  addDeleteCommand(cli, clients, {
     verb: 'kick',
     description: 'disconnect a client',
     argument: '<client>',
     example: 'boiler-7',
-    done: 'disconnected',
-    pathOf: (id) => `/api/v1/mqtt/clients/${encodeURIComponent(id)}`,
+    resultKey: 'disconnected',
+    resourcePath: (id) => `/api/v1/mqtt/clients/${encodeURIComponent(id)}`,
     format: (id) => `Disconnected client ${id}.`,
   });
 }
@@ -72,7 +72,15 @@ export function addClientCommands(cli: CommandLine): void {
 function clientCells(client: ClientItem): readonly Cell[] {
   const { clientId, listener, remoteAddress, protocolVersion, connectedAtMs, subscriptions, inflight } =
     client;
-  return [clientId, listener, remoteAddress, protocolVersion, time(connectedAtMs), subscriptions, inflight];
+  return [
+    clientId,
+    listener,
+    remoteAddress,
+    protocolVersion,
+    formatTimestamp(connectedAtMs),
+    subscriptions,
+    inflight,
+  ];
 }
 
 export function filterTable(filters: readonly Subscription[], columns?: number): string {

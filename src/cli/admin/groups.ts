@@ -3,12 +3,12 @@ import { collect } from '../arguments.ts';
 import {
   addAdminCommand,
   addCommandGroup,
-  addRemoval,
+  addDeleteCommand,
   adminAction,
   type CommandLine,
+  formatTimestamp,
   print,
   printItems,
-  time,
 } from '../subcommands.ts';
 import { type Cell, table } from '../terminal/table.ts';
 
@@ -139,13 +139,13 @@ export function addGroupCommands(cli: CommandLine): void {
       }),
     );
 
-  addRemoval(cli, groups, {
+  addDeleteCommand(cli, groups, {
     verb: 'delete',
     description: 'delete an empty group and its offsets',
     argument: '<group>',
     example: 'billing',
-    done: 'deleted',
-    pathOf: groupPath,
+    resultKey: 'deleted',
+    resourcePath: groupPath,
     format: (group) => `Deleted group ${group}.`,
   });
 }
@@ -158,7 +158,7 @@ export function lagTable(partitions: readonly ConsumedPartition[], columns?: num
     row.committed,
     row.logEnd,
     row.lag,
-    time(row.committedAtMs),
+    formatTimestamp(row.committedAtMs),
     row.clientId,
     row.host,
   ]);

@@ -6,12 +6,12 @@ import { parsePositiveInteger } from '../arguments.ts';
 import {
   addAdminCommand,
   addCommandGroup,
-  addList,
+  addListCommand,
   adminAction,
   type CommandLine,
+  formatByteCount,
   print,
-  query,
-  size,
+  queryString,
 } from '../subcommands.ts';
 import { type Cell, table } from '../terminal/table.ts';
 
@@ -39,12 +39,12 @@ interface SetOptions extends EntityOptions {
 
 export function addQuotaCommands(cli: CommandLine): void {
   const quotas = addCommandGroup(cli, 'quotas', 'manage rate limits per user and client ID', EXAMPLES);
-  addList<QuotaItem>(cli, quotas, {
+  addListCommand<QuotaItem>(cli, quotas, {
     description: 'list quotas',
     nameField: 'user',
     path: QUOTAS_PATH,
     headings: HEADINGS,
-    cellsOf: quotaCells,
+    toCells: quotaCells,
   });
   addEntityCommand(quotas, 'set', 'create or change a quota; "none" removes a rate', [
     'quotas set pump7 --producer-byte-rate 1MiB --consumer-byte-rate none',
@@ -60,7 +60,7 @@ export function addQuotaCommands(cli: CommandLine): void {
           consumerByteRate: toJson(options.consumerByteRate),
           producerMessageRate: toJson(options.producerMessageRate),
         };
-        const path = QUOTAS_PATH + query({ user, clientId: options.clientId });
+        const path = QUOTAS_PATH + queryString({ user, clientId: options.clientId });
         const response = await admin.request<QuotaItem>('PATCH', path, { body });
         print(cli.io, options, response, (quota, columns) => table(HEADINGS, [quotaCells(quota)], columns));
       }),
@@ -71,7 +71,7 @@ export function addQuotaCommands(cli: CommandLine): void {
   ]).action(
     adminAction(cli, async (admin, options: EntityOptions, user: string | undefined) => {
       const entity = { user, clientId: options.clientId };
-      await admin.request('DELETE', QUOTAS_PATH + query(entity));
+      await admin.request('DELETE', QUOTAS_PATH + queryString(entity));
       print(cli.io, options, { deleted: entity }, () => 'Deleted the quota.\n');
     }),
   );
@@ -106,7 +106,7 @@ function toJson(rate: Rate | undefined): number | null | undefined {
 
 function quotaCells(quota: QuotaItem): readonly Cell[] {
   const byteRates = [quota.producerByteRate, quota.consumerByteRate].map((rate) =>
-    rate === null ? null : size(rate),
+    rate === null ? null : formatByteCount(rate),
   );
   return [quota.user, quota.clientId, ...byteRates, quota.producerMessageRate, quota.source];
 }

@@ -4,11 +4,11 @@ import {
   addCommandGroup,
   adminAction,
   type CommandLine,
+  formatByteCount,
+  formatTimestamp,
   print,
   printItems,
-  query,
-  size,
-  time,
+  queryString,
 } from '../subcommands.ts';
 
 interface RetainedItem {
@@ -40,14 +40,14 @@ export function addRetainedCommands(cli: CommandLine): void {
         printItems(
           io,
           options,
-          admin.items<RetainedItem>(`/api/v1/mqtt/retained${query({ filter })}`),
+          admin.items<RetainedItem>(`/api/v1/mqtt/retained${queryString({ filter })}`),
           ['TOPIC', 'QOS', 'SIZE', 'PUBLISHED AT', 'EXPIRES', 'VALUE'],
           (row) => [
             row.topic,
             row.qos,
-            size(row.bytes),
-            time(row.timestampMs),
-            time(row.expiresAtMs),
+            formatByteCount(row.bytes),
+            formatTimestamp(row.timestampMs),
+            formatTimestamp(row.expiresAtMs),
             row.value,
           ],
         ),
@@ -60,7 +60,7 @@ export function addRetainedCommands(cli: CommandLine): void {
     .argument('<filter>')
     .action(
       adminAction(cli, async (admin, options: AdminOptions, filter: string) => {
-        const path = `/api/v1/mqtt/retained${query({ filter })}`;
+        const path = `/api/v1/mqtt/retained${queryString({ filter })}`;
         const response = await admin.request<{ readonly cleared: number }>('DELETE', path);
         print(io, options, response, ({ cleared }) => `${cleared} cleared\n`);
       }),

@@ -2,12 +2,12 @@ import type { AdminOptions } from '../admin-client.ts';
 import {
   addAdminCommand,
   addCommandGroup,
-  addList,
-  addRemoval,
+  addDeleteCommand,
+  addListCommand,
   adminAction,
   type CommandLine,
+  formatTimestamp,
   print,
-  time,
 } from '../subcommands.ts';
 import { type Cell, table } from '../terminal/table.ts';
 import { filterTable, type Subscription } from './clients.ts';
@@ -37,12 +37,12 @@ Examples:
 export function addSessionCommands(cli: CommandLine): void {
   const { io } = cli;
   const sessions = addCommandGroup(cli, 'sessions', 'manage persistent MQTT sessions', EXAMPLES);
-  addList<SessionItem>(cli, sessions, {
+  addListCommand<SessionItem>(cli, sessions, {
     description: 'list sessions',
     nameField: 'clientId',
     path: '/api/v1/mqtt/sessions',
     headings: HEADINGS,
-    cellsOf: sessionCells,
+    toCells: sessionCells,
   });
   addAdminCommand(sessions, 'show', "show a session's subscriptions and offsets", [
     'sessions show boiler-7',
@@ -64,13 +64,13 @@ export function addSessionCommands(cli: CommandLine): void {
         );
       }),
     );
-  addRemoval(cli, sessions, {
+  addDeleteCommand(cli, sessions, {
     verb: 'delete',
     description: 'delete a session and disconnect its client',
     argument: '<client>',
     example: 'boiler-7',
-    done: 'deleted',
-    pathOf: (id) => `/api/v1/mqtt/sessions/${encodeURIComponent(id)}`,
+    resultKey: 'deleted',
+    resourcePath: (id) => `/api/v1/mqtt/sessions/${encodeURIComponent(id)}`,
     format: (id) => `Deleted session ${id}.`,
   });
 }
@@ -82,5 +82,5 @@ function sessionCells({
   subscriptions,
   inflight,
 }: SessionItem): readonly Cell[] {
-  return [clientId, connected ? 'yes' : 'no', time(expiresAtMs), subscriptions, inflight];
+  return [clientId, connected ? 'yes' : 'no', formatTimestamp(expiresAtMs), subscriptions, inflight];
 }

@@ -8,9 +8,9 @@ import {
   addCommandGroup,
   adminAction,
   type CommandLine,
+  formatTimestamp,
   print,
   printItems,
-  time,
 } from '../subcommands.ts';
 
 interface CreateOptions extends AdminOptions {
@@ -53,8 +53,8 @@ export function addTokenCommands(cli: CommandLine, users: Command): void {
         await printItems(io, options, items, HEADINGS, (token) => [
           token.id,
           token.label,
-          time(token.createdAtMs),
-          time(token.expiresAtMs),
+          formatTimestamp(token.createdAtMs),
+          formatTimestamp(token.expiresAtMs),
         ]);
       }),
     );

@@ -8,14 +8,14 @@ import { CommandError } from '../command-error.ts';
 import {
   addAdminCommand,
   addCommandGroup,
-  addList,
-  addRemoval,
+  addDeleteCommand,
+  addListCommand,
   adminAction,
   type CommandLine,
+  formatByteCount,
+  formatTimestamp,
   print,
-  query,
-  size,
-  time,
+  queryString,
 } from '../subcommands.ts';
 import { EXIT } from '../terminal/cli-io.ts';
 import { table } from '../terminal/table.ts';
@@ -52,12 +52,12 @@ export function addTopicCommands(cli: CommandLine): void {
   const { io } = cli;
   const topics = addCommandGroup(cli, 'topics', 'manage topics', EXAMPLES);
 
-  addList<TopicItem>(cli, topics, {
+  addListCommand<TopicItem>(cli, topics, {
     description: 'list topics',
     nameField: 'topic',
     path: '/api/v1/topics',
     headings: HEADINGS,
-    cellsOf: topicCells,
+    toCells: topicCells,
   });
 
   addAdminCommand(topics, 'describe', "show a topic's partitions and configuration", [
@@ -123,13 +123,13 @@ export function addTopicCommands(cli: CommandLine): void {
       }),
     );
 
-  addRemoval(cli, topics, {
+  addDeleteCommand(cli, topics, {
     verb: 'delete',
     description: 'delete a topic and its records',
     argument: '<topic>',
     example: 'orders',
-    done: 'deleted',
-    pathOf: topicPath,
+    resultKey: 'deleted',
+    resourcePath: topicPath,
     format: (topic) => `Deleted topic ${topic}.`,
   });
 }
@@ -188,7 +188,7 @@ export function addOffsetsCommand(cli: CommandLine): void {
           const { at, partition } = options;
           const response = await admin.request<Offsets>(
             'GET',
-            `${topicPath(name)}/offsets${query({ at, partition })}`,
+            `${topicPath(name)}/offsets${queryString({ at, partition })}`,
           );
           print(cli.io, options, response, offsetsTable);
         },
@@ -204,10 +204,10 @@ function offsetsTable({ partitions }: Offsets, columns?: number): string {
     row.logEnd,
     row.highWatermark,
     row.lastStable,
-    size(row.bytes),
+    formatByteCount(row.bytes),
     ...row.at.map(({ offset, reason, recordTimestampMs }) => {
       if (reason === 'end') return `${offset} (end)`;
-      return recordTimestampMs === null ? offset : `${offset} (${time(recordTimestampMs)})`;
+      return recordTimestampMs === null ? offset : `${offset} (${formatTimestamp(recordTimestampMs)})`;
     }),
   ]);
   return table(
@@ -224,7 +224,7 @@ const HEADINGS = ['TOPIC', 'PARTITIONS', 'RECORDS', 'SIZE', 'POLICY', 'MANAGED B
 function topicCells(item: TopicItem) {
   const { topic, partitions, records, bytes, cleanupPolicy, internal, declared } = item;
   const managedBy = internal ? 'hub' : declared ? 'config file' : null;
-  return [topic, partitions, records, size(bytes), cleanupPolicy, managedBy];
+  return [topic, partitions, records, formatByteCount(bytes), cleanupPolicy, managedBy];
 }
 
 function formatTopic(topic: Topic, columns?: number): string {

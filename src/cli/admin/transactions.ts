@@ -4,9 +4,9 @@ import {
   addCommandGroup,
   adminAction,
   type CommandLine,
+  formatTimestamp,
   print,
   printItems,
-  time,
 } from '../subcommands.ts';
 import { table } from '../terminal/table.ts';
 
@@ -93,8 +93,8 @@ function transactionCells(item: TransactionItem) {
     producerId,
     producerEpoch,
     `${timeoutMs / 1_000} s`,
-    time(startedAtMs),
-    time(updatedAtMs),
+    formatTimestamp(startedAtMs),
+    formatTimestamp(updatedAtMs),
   ];
 }
 

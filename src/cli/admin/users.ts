@@ -5,12 +5,12 @@ import { mapConcurrently } from '../../../storage/base/concurrently.ts';
 import type { UserItem } from '../../admin/security/users.ts';
 import type { AdminClient, AdminOptions } from '../admin-client.ts';
 import { CommandError } from '../command-error.ts';
-import { newPassword } from '../credentials/password.ts';
+import { readNewPassword } from '../credentials/password.ts';
 import {
   addAdminCommand,
   addCommandGroup,
-  addList,
-  addRemoval,
+  addDeleteCommand,
+  addListCommand,
   adminAction,
   type CommandLine,
   print,
@@ -53,21 +53,21 @@ ${PASSWORD_HELP}`;
 export function addUserCommands(cli: CommandLine): void {
   const { io } = cli;
   const users = addCommandGroup(cli, 'users', 'manage users and API tokens', EXAMPLES);
-  addList<UserItem>(cli, users, {
+  addListCommand<UserItem>(cli, users, {
     description: 'list users',
     nameField: 'name',
     path: USERS_PATH,
     headings: HEADINGS,
-    cellsOf: userCells,
+    toCells: userCells,
   });
   addChangeCommands(cli, users);
-  addRemoval(cli, users, {
+  addDeleteCommand(cli, users, {
     verb: 'delete',
     description: 'delete a user and its tokens; its access rules remain',
     argument: '<name>',
     example: 'pump7',
-    done: 'deleted',
-    pathOf: userPath,
+    resultKey: 'deleted',
+    resourcePath: userPath,
     format: (name) => `Deleted user ${name}.`,
   });
   addTokenCommands(cli, users);
@@ -77,7 +77,7 @@ export function addUserCommands(cli: CommandLine): void {
     .addHelpText('after', HASH_EXAMPLES)
     .action(async (_options, command: Command) => {
       const { hashPassword } = await import('../../security/users/hashing.ts');
-      const password = await newPassword(io).catch(({ message }: Error) => command.error(message));
+      const password = await readNewPassword(io).catch(({ message }: Error) => command.error(message));
       io.out(`${await hashPassword(password)}\n`);
     });
   addAdminCommand(users, 'import', 'add the users of a Mosquitto password file', [
@@ -155,7 +155,7 @@ function addPasswordCommand(parent: Command, name: string, description: string, 
 async function passwordChange({ withoutPassword, passwordHash }: UserOptions, io: CliIo): Promise<object> {
   return withoutPassword || passwordHash !== undefined
     ? { passwordHash }
-    : { password: await newPassword(io) };
+    : { password: await readNewPassword(io) };
 }
 
 async function importUsers(

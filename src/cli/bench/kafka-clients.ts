@@ -1,7 +1,7 @@
 // The benchmark's Kafka producer and consumer.
 import { setTimeout as delay } from 'node:timers/promises';
-import { KafkaConnection, type KafkaTarget, recordBatch } from './kafka-connection.ts';
-import type { Load, Sender } from './load.ts';
+import { encodeValueBatch, KafkaConnection, type KafkaTarget } from './kafka-connection.ts';
+import type { LoadGenerator, Sender } from './load.ts';
 
 const BATCH_RECORDS_MAX = 1_000;
 const BATCH_BYTES_MAX = 256 * 1_024;
@@ -25,13 +25,13 @@ export async function kafkaSender(
   );
   let batches = 0;
   return {
-    batchMax: batchRecordsMax,
-    windowMax: batchRecordsMax * IN_FLIGHT_REQUESTS_MAX,
+    batchRecordsMax,
+    inFlightRecordsMax: batchRecordsMax * IN_FLIGHT_REQUESTS_MAX,
     send: (payloads) =>
       connection.produce(
         topic,
         partitions[batches++ % partitions.length]!,
-        recordBatch(payloads, Date.now()),
+        encodeValueBatch(payloads, Date.now()),
       ),
     close: () => connection.close(),
   };
@@ -41,7 +41,7 @@ export async function kafkaSender(
 export async function kafkaReceiver(
   target: KafkaTarget,
   topic: string,
-  load: Load,
+  load: LoadGenerator,
 ): Promise<{ close(): void }> {
   const connection = await KafkaConnection.open(target);
   const positions = new Map<number, number>();

@@ -172,8 +172,8 @@ export class KafkaConnection {
       await this.#saslStep(`\0${user}\0${password}`);
     } else {
       const scram = new ScramClient(mechanism, user, password);
-      const challenge = await this.#saslStep(scram.first());
-      scram.verify(await this.#saslStep(scram.final(challenge)));
+      const challenge = await this.#saslStep(scram.clientFirstMessage());
+      scram.verify(await this.#saslStep(scram.clientFinalMessage(challenge)));
     }
   }
 
@@ -216,7 +216,7 @@ function throwOnError(errorCode: number, resource: string): void {
 const encoder = new BatchEncoder();
 
 /** Encodes records without keys or headers. The result is valid until the next call. */
-export function recordBatch(values: readonly Buffer[], timestampMs: number): Buffer {
+export function encodeValueBatch(values: readonly Buffer[], timestampMs: number): Buffer {
   encoder.reset();
   encoder.startBatch(0);
   values.forEach((value, offset) => {

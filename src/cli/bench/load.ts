@@ -4,9 +4,9 @@ import { setTimeout as delay } from 'node:timers/promises';
 
 export interface Sender {
   /** Maximum payloads per `send`. */
-  readonly batchMax: number;
+  readonly batchRecordsMax: number;
   /** Maximum unacknowledged payloads. */
-  readonly windowMax: number;
+  readonly inFlightRecordsMax: number;
   /** Resolves when the hub has acknowledged the payloads. */
   send(payloads: readonly Buffer[]): Promise<void>;
 }
@@ -40,7 +40,7 @@ const PAYLOAD_BYTES_MIN = RUN_ID_BYTES + 8;
 const IDLE_TIMEOUT_MS = 10_000;
 const TICK_MS = 1;
 
-export class Load {
+export class LoadGenerator {
   readonly #options: LoadOptions;
   readonly #runId = randomBytes(RUN_ID_BYTES);
   readonly #latenciesMs: Float32Array;
@@ -96,9 +96,9 @@ export class Load {
       const nowMs = performance.now();
       const scheduledCount =
         rate === undefined ? records : Math.floor(((nowMs - startMs) * rate) / 1_000) + 1;
-      const count = Math.min(scheduledCount - sent, records - sent, sender.batchMax);
+      const count = Math.min(scheduledCount - sent, records - sent, sender.batchRecordsMax);
       if (count <= 0) await delay(TICK_MS);
-      else if (this.#inFlightCount + count > sender.windowMax) await this.#nextEvent();
+      else if (this.#inFlightCount + count > sender.inFlightRecordsMax) await this.#nextEvent();
       else {
         this.#sendBatch(sender, count, (index) =>
           // Use the scheduled time to avoid coordinated omission.

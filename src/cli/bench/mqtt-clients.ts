@@ -1,6 +1,6 @@
 // The benchmark's MQTT 5 publisher and subscriber.
 import type { MqttClient } from 'mqtt';
-import type { Load, Sender } from './load.ts';
+import type { LoadGenerator, Sender } from './load.ts';
 
 type Qos = 0 | 1 | 2;
 
@@ -10,8 +10,8 @@ const FIRST_ERROR_CODE = 0x80;
 export function mqttSender(client: MqttClient, topic: string, qos: Qos): Sender {
   const receiveMaximum = client.serverProperties?.receiveMaximum ?? IN_FLIGHT_MAX;
   return {
-    batchMax: 1,
-    windowMax: qos === 0 ? IN_FLIGHT_MAX : Math.min(IN_FLIGHT_MAX, receiveMaximum),
+    batchRecordsMax: 1,
+    inFlightRecordsMax: qos === 0 ? IN_FLIGHT_MAX : Math.min(IN_FLIGHT_MAX, receiveMaximum),
     async send(payloads) {
       for (const payload of payloads) {
         const packet = await client.publishAsync(topic, payload, { qos });
@@ -23,7 +23,12 @@ export function mqttSender(client: MqttClient, topic: string, qos: Qos): Sender 
   };
 }
 
-export async function mqttReceiver(client: MqttClient, topic: string, qos: Qos, load: Load): Promise<void> {
+export async function mqttReceiver(
+  client: MqttClient,
+  topic: string,
+  qos: Qos,
+  load: LoadGenerator,
+): Promise<void> {
   client.handleMessage = (packet, done) => {
     load.receive(Buffer.from(packet.payload));
     done();
@@ -33,7 +38,7 @@ export async function mqttReceiver(client: MqttClient, topic: string, qos: Qos, 
     throw new Error(`the subscription to ${topic} was rejected`);
 }
 
-export function failOnDisconnect(client: MqttClient, load: Load): void {
+export function failOnDisconnect(client: MqttClient, load: LoadGenerator): void {
   client.once('disconnect', ({ reasonCode, properties }) => {
     load.fail(new Error(`the hub disconnected: ${properties?.reasonString ?? reasonCode}`));
   });

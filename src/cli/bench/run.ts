@@ -5,14 +5,14 @@ import { CommandError } from '../command-error.ts';
 import {
   type CredentialOptions,
   type Credentials,
-  connectionProblem,
+  describeConnectionError,
   resolveCredentials,
 } from '../credentials/options.ts';
 import { connectMqtt } from '../messages/mqtt-connect.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { kafkaReceiver, kafkaSender } from './kafka-clients.ts';
 import type { KafkaTarget } from './kafka-connection.ts';
-import { Load, type LoadResult, type Sender } from './load.ts';
+import { LoadGenerator, type LoadResult, type Sender } from './load.ts';
 import { failOnDisconnect, mqttReceiver, mqttSender } from './mqtt-clients.ts';
 
 export type BenchProtocol = 'kafka' | 'mqtt' | 'bridge';
@@ -37,7 +37,7 @@ export async function bench(protocol: BenchProtocol, options: BenchOptions, io: 
   try {
     const credentials = await resolveCredentials(options, io, protocol === 'kafka' ? 'kafka' : 'mqtt');
     clients = new BenchClients(options, credentials, io);
-    const load = new Load({
+    const load = new LoadGenerator({
       records: options.records,
       size: options.size,
       rate: options.rate,
@@ -69,7 +69,7 @@ class BenchClients {
   }
 
   /** Connects the receiver before the sender, so that it misses no record. */
-  async open(protocol: BenchProtocol, load: Load): Promise<Sender> {
+  async open(protocol: BenchProtocol, load: LoadGenerator): Promise<Sender> {
     const { topic, size, qos } = this.#options;
     if (protocol === 'mqtt') {
       await mqttReceiver(await this.#connectMqtt(load), topic, qos, load);
@@ -88,7 +88,7 @@ class BenchClients {
     for (const close of this.#closers.splice(0)) close();
   }
 
-  async #connectMqtt(load: Load): Promise<MqttClient> {
+  async #connectMqtt(load: LoadGenerator): Promise<MqttClient> {
     const client = await connectMqtt(this.#options, this.#credentials, this.#io);
     failOnDisconnect(client, load);
     this.#closers.push(() => client.end(true));
@@ -113,7 +113,10 @@ class BenchClients {
     } catch (error) {
       const { code } = error as { code?: string };
       if (code === undefined) throw error;
-      throw new CommandError(`${text} cannot be reached: ${connectionProblem(error)}`, EXIT.unreachable);
+      throw new CommandError(
+        `${text} cannot be reached: ${describeConnectionError(error)}`,
+        EXIT.unreachable,
+      );
     }
   }
 }

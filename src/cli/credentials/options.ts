@@ -113,7 +113,7 @@ async function readTlsFiles(options: CredentialOptions, io: CliIo): Promise<Cred
 }
 
 /** Describes a connection error, with the fix for common TLS mistakes. */
-export function connectionProblem(error: unknown): string {
+export function describeConnectionError(error: unknown): string {
   const { code = '', message } = error as { code?: string; message?: string };
   if (/SELF_SIGNED|UNABLE_TO_(?:VERIFY|GET_ISSUER)/.test(code))
     return `its certificate is not trusted (${code}); name its CA with --ca or POLYLOG_CA`;

@@ -17,7 +17,7 @@ export async function passwordFromStdin({ input }: CliIo): Promise<string> {
 }
 
 /** Returns the password to set: from POLYLOG_NEW_PASSWORD, a confirmed prompt or standard input. */
-export async function newPassword(io: CliIo): Promise<string> {
+export async function readNewPassword(io: CliIo): Promise<string> {
   const environmentPassword = io.environment['POLYLOG_NEW_PASSWORD'];
   if (environmentPassword) return environmentPassword;
   if (io.promptSecret === undefined) return passwordFromStdin(io);

@@ -19,11 +19,11 @@ export class ScramClient {
     this.#clientFirstBare = `n=${user.replaceAll('=', '=3D').replaceAll(',', '=2C')},r=${this.#nonce}`;
   }
 
-  first(): Buffer {
+  clientFirstMessage(): Buffer {
     return Buffer.from(`n,,${this.#clientFirstBare}`);
   }
 
-  final(serverFirst: string): Buffer {
+  clientFinalMessage(serverFirst: string): Buffer {
     const [, nonce = '', salt = '', count] = /^r=([^,]+),s=([^,]+),i=(\d+)/.exec(serverFirst) ?? [];
     const iterations = Number(count);
     if (!nonce.startsWith(this.#nonce) || iterations < ITERATIONS_MIN || iterations > ITERATIONS_MAX)

@@ -8,10 +8,10 @@ import {
   type DumpedRecord,
   dumpFrames,
   type InspectionTarget,
-  segmentFilesIn,
+  listSegmentFiles,
 } from '../../../storage/inspect/index.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
-import { bytesOf, LogProgress, sizeOf } from './progress.ts';
+import { fileSizeOrZero, LogProgress, totalFileBytes } from './progress.ts';
 import { displayPath, type LogLocation, withLogTarget } from './target.ts';
 
 export interface DumpOptions {
@@ -35,7 +35,7 @@ export function dump(location: LogLocation, options: DumpOptions, io: CliIo): Pr
     const files = await selectSegmentFiles(target, options);
     // Show progress only when the output is redirected.
     const showsProgress = io.columns === undefined && io.progress !== undefined;
-    const totalBytes = showsProgress ? await bytesOf(files.map(({ file }) => file)) : 0;
+    const totalBytes = showsProgress ? await totalFileBytes(files.map(({ file }) => file)) : 0;
     const progress = new LogProgress(showsProgress ? io : {}, totalBytes);
     let completedFileBytes = 0;
     let isCorrupt = false;
@@ -55,7 +55,7 @@ export function dump(location: LogLocation, options: DumpOptions, io: CliIo): Pr
         if (lines.isDone) break;
       }
       if (lines.isDone) break;
-      if (showsProgress) completedFileBytes += await sizeOf(file);
+      if (showsProgress) completedFileBytes += await fileSizeOrZero(file);
     }
     progress.clear();
     await lines.flush();
@@ -77,7 +77,7 @@ async function selectSegmentFiles(
   if (target.kind === 'file') return [{ file: target.path, isNewest: true }];
   const files: DumpedFile[] = [];
   for (const { directory } of target.logs) {
-    const segments = await segmentFilesIn(nodeFileSystem, directory);
+    const segments = await listSegmentFiles(nodeFileSystem, directory);
     for (const [index, segment] of segments.entries()) {
       const next = segments[index + 1];
       if (next === undefined || next.baseOffset > from) {

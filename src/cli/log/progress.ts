@@ -1,8 +1,8 @@
 // Progress display for `polylog log`, in segment bytes read.
 import { stat } from 'node:fs/promises';
 import { nodeFileSystem } from '../../../storage/index.ts';
-import { type InspectionTarget, segmentFilesIn } from '../../../storage/inspect/index.ts';
-import { size } from '../subcommands.ts';
+import { type InspectionTarget, listSegmentFiles } from '../../../storage/inspect/index.ts';
+import { formatByteCount } from '../subcommands.ts';
 import type { CliIo } from '../terminal/cli-io.ts';
 import { Progress } from '../terminal/progress.ts';
 
@@ -18,7 +18,7 @@ export class LogProgress {
   update(bytes: number): void {
     this.#progress.update(() => {
       const total = Math.max(this.#totalBytes, bytes, 1);
-      return `${size(bytes)} of ${size(total)}, ${Math.floor((100 * bytes) / total)} %`;
+      return `${formatByteCount(bytes)} of ${formatByteCount(total)}, ${Math.floor((100 * bytes) / total)} %`;
     });
   }
 
@@ -29,20 +29,20 @@ export class LogProgress {
 }
 
 /** Unreadable files count as 0 bytes; the command reports them later. */
-export async function segmentBytesOf({ logs }: InspectionTarget): Promise<number> {
+export async function totalSegmentBytes({ logs }: InspectionTarget): Promise<number> {
   let bytes = 0;
   for (const { directory } of logs) {
-    const files = await segmentFilesIn(nodeFileSystem, directory).catch(() => []);
-    bytes += await bytesOf(files.map(({ path }) => path));
+    const files = await listSegmentFiles(nodeFileSystem, directory).catch(() => []);
+    bytes += await totalFileBytes(files.map(({ path }) => path));
   }
   return bytes;
 }
 
-export async function bytesOf(files: readonly string[]): Promise<number> {
-  const sizes = files.map((file) => sizeOf(file));
+export async function totalFileBytes(files: readonly string[]): Promise<number> {
+  const sizes = files.map((file) => fileSizeOrZero(file));
   return (await Promise.all(sizes)).reduce((sum, bytes) => sum + bytes, 0);
 }
 
-export async function sizeOf(file: string): Promise<number> {
+export async function fileSizeOrZero(file: string): Promise<number> {
   return (await stat(file).catch(() => undefined))?.size ?? 0;
 }

@@ -4,16 +4,16 @@ import { levelDatabaseExists, nodeFileSystem, openMetaStore } from '../../../sto
 import type { InspectedLog } from '../../../storage/inspect/index.ts';
 import { readTopicEntry, TOPIC_PREFIX } from '../../hub/topics/meta-records.ts';
 
-export interface KnownTopic {
+export interface StoredTopicInfo {
   readonly topicId: string;
   readonly logIds: readonly number[];
   readonly compacts: boolean;
 }
 
-export type KnownTopics = ReadonlyMap<string, KnownTopic>;
+export type StoredTopicsByName = ReadonlyMap<string, StoredTopicInfo>;
 
 /** Returns topics by name, or undefined if the MetaStore is missing or has no topics. @throws StorageError */
-export async function readKnownTopics(dataDirectory: string): Promise<KnownTopics | undefined> {
+export async function readStoredTopics(dataDirectory: string): Promise<StoredTopicsByName | undefined> {
   const directory = path.join(dataDirectory, 'meta');
   // Opening would create the database.
   if (!(await levelDatabaseExists(nodeFileSystem, directory))) return undefined;
@@ -21,7 +21,7 @@ export async function readKnownTopics(dataDirectory: string): Promise<KnownTopic
   try {
     const entries = await metaStore.list(TOPIC_PREFIX);
     if (entries.length === 0) return undefined;
-    const topics = new Map<string, KnownTopic>();
+    const topics = new Map<string, StoredTopicInfo>();
     for (const entry of entries) {
       const { name, record } = readTopicEntry(entry);
       const { topicId, logIds, internal, config, state } = record;
@@ -36,7 +36,7 @@ export async function readKnownTopics(dataDirectory: string): Promise<KnownTopic
 }
 
 /** The key of a log's rows in the index. */
-export function logIdOf(topics: KnownTopics | undefined, log: InspectedLog): number | undefined {
+export function findLogId(topics: StoredTopicsByName | undefined, log: InspectedLog): number | undefined {
   if (log.topic === undefined || log.partition === undefined) return undefined;
   return topics?.get(log.topic)?.logIds[log.partition];
 }

@@ -9,7 +9,7 @@ import {
 } from '../../../storage/inspect/index.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { displayPath, type LogLocation, withLogTarget } from './target.ts';
-import { logIdOf, readKnownTopics } from './topics.ts';
+import { findLogId, readStoredTopics } from './topics.ts';
 
 export interface TruncateOptions {
   /** The first offset to remove. */
@@ -49,7 +49,7 @@ export function truncate(location: LogLocation, options: TruncateOptions, io: Cl
 
 /** The log ID is required: stale index rows would misdirect reads of records appended later. */
 async function requireLogId(dataDirectory: string, log: InspectedLog): Promise<number> {
-  const logId = logIdOf(await readKnownTopics(dataDirectory), log);
+  const logId = findLogId(await readStoredTopics(dataDirectory), log);
   if (logId !== undefined) return logId;
   throw new StorageError(
     'data-directory',

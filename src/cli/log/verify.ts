@@ -20,9 +20,9 @@ import {
   verifyLog,
 } from '../../../storage/inspect/index.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
-import { LogProgress, segmentBytesOf } from './progress.ts';
+import { LogProgress, totalSegmentBytes } from './progress.ts';
 import { displayPath, type LogLocation, withLogTarget } from './target.ts';
-import { type KnownTopics, logIdOf, readKnownTopics } from './topics.ts';
+import { findLogId, readStoredTopics, type StoredTopicsByName } from './topics.ts';
 
 const LOST_METADATA_MESSAGE =
   'there are topics on disk but none in the metadata; restore meta/ or run polylog log rebuild-meta (for a partial copy, use --no-index)';
@@ -40,7 +40,7 @@ export function verify(location: LogLocation, options: VerifyOptions, io: CliIo)
       return EXIT.failed;
     }
     const showsProgress = io.progress !== undefined;
-    const progress = new LogProgress(io, showsProgress ? await segmentBytesOf(target) : 0);
+    const progress = new LogProgress(io, showsProgress ? await totalSegmentBytes(target) : 0);
     const findings = new Findings((finding) => {
       progress.clear();
       printFinding(finding, options, io);
@@ -62,7 +62,7 @@ export function verify(location: LogLocation, options: VerifyOptions, io: CliIo)
 /** Each is undefined if it is unavailable or --no-index was given. */
 interface Databases {
   readonly index: IndexDatabase | undefined;
-  readonly topics: KnownTopics | undefined;
+  readonly topics: StoredTopicsByName | undefined;
 }
 
 interface VerifyContext extends Databases {
@@ -89,7 +89,7 @@ async function openDatabases(
     lock = await lockDirectory(dataDirectory, 'tool').catch(reportAs('io', dataDirectory));
     if (lock === undefined) return noDatabases;
     index = await openInspectedIndex(nodeFileSystem, dataDirectory).catch(reportAs('index', dataDirectory));
-    const topics = await readKnownTopics(dataDirectory)
+    const topics = await readStoredTopics(dataDirectory)
       .then((storedTopics) => {
         if (storedTopics === undefined && logs.length > 0)
           throw new StorageError('data-directory', LOST_METADATA_MESSAGE);
@@ -136,7 +136,7 @@ async function verifyPartition(
   findings: Findings,
   totals: InspectionTotals,
 ): Promise<void> {
-  const logId = logIdOf(topics, log);
+  const logId = findLogId(topics, log);
   const options = {
     fileSystem: nodeFileSystem,
     directory: log.directory,
@@ -150,7 +150,7 @@ async function verifyPartition(
 /** Warns about partitions that exist only in the MetaStore or only on disk, as after a crash during creation. */
 function checkPartitionsMatchMetadata(
   { path: dataDirectory, logs }: InspectionTarget,
-  topics: KnownTopics,
+  topics: StoredTopicsByName,
   findings: Findings,
 ): void {
   const partitionsOnDisk = new Map(

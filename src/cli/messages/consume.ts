@@ -3,7 +3,7 @@ import { Argument, type Command, InvalidArgumentError, Option } from 'commander'
 import type { AdminClient, AdminOptions } from '../admin-client.ts';
 import { parseInteger, parsePositiveInteger } from '../arguments.ts';
 import { CommandError } from '../command-error.ts';
-import { addAdminCommand, adminAction, type CommandLine, query } from '../subcommands.ts';
+import { addAdminCommand, adminAction, type CommandLine, queryString } from '../subcommands.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { Progress } from '../terminal/progress.ts';
 import { parseRange, type Range } from './range.ts';
@@ -243,7 +243,7 @@ class Consumer {
       const position = cursor === undefined ? { from, to, partition } : { cursor };
       let end: Trailer | undefined;
       for await (const text of this.#lines(
-        `records${query({ ...position, limit, ...this.#filterParameters })}`,
+        `records${queryString({ ...position, limit, ...this.#filterParameters })}`,
       )) {
         end = parseTrailer(text);
         if (end !== undefined) continue;
@@ -268,7 +268,7 @@ class Consumer {
   async #follow(from: string): Promise<void> {
     const parameters = { from, partition: this.#partition, overflow: 'wait', ...this.#filterParameters };
     let event = '';
-    for await (const text of this.#lines(`tail${query(parameters)}`)) {
+    for await (const text of this.#lines(`tail${queryString(parameters)}`)) {
       if (text.startsWith('event: ')) event = text.slice('event: '.length);
       else if (text.startsWith('data: ')) {
         const data = text.slice('data: '.length);

@@ -2,7 +2,7 @@
 import type { IClientOptions, IConnackPacket, MqttClient } from 'mqtt';
 import { parseAddress, withoutUserInfo } from '../admin-client.ts';
 import { CommandError } from '../command-error.ts';
-import { type Credentials, connectionProblem } from '../credentials/options.ts';
+import { type Credentials, describeConnectionError } from '../credentials/options.ts';
 import { ScramClient } from '../credentials/scram-client.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 
@@ -56,7 +56,7 @@ export async function connectMqtt(
       /^(?:mqtt|ws):$/.test(address.protocol) && (code === undefined || code === 'ECONNRESET');
     const hint = mayNeedTls ? ` If it has TLS, use ${address.protocol.replace(':', 's://')} and --ca.` : '';
     throw new CommandError(
-      `${origin} cannot be reached: ${connectionProblem(error)}. Check that it is the hub's MQTT listener.${hint}`,
+      `${origin} cannot be reached: ${describeConnectionError(error)}. Check that it is the hub's MQTT listener.${hint}`,
       EXIT.unreachable,
     );
   }
@@ -76,7 +76,10 @@ function loginOptions({
   const scram = new ScramClient(mechanism, user, password);
   return {
     scram,
-    properties: { authenticationMethod: mechanism.toUpperCase(), authenticationData: scram.first() },
+    properties: {
+      authenticationMethod: mechanism.toUpperCase(),
+      authenticationData: scram.clientFirstMessage(),
+    },
   };
 }
 
@@ -87,7 +90,7 @@ function waitForConnack(client: MqttClient, scram: ScramClient | undefined): Pro
     if (scram === undefined) return;
     client.handleAuth = ({ properties }, respond) => {
       try {
-        const authenticationData = scram.final(String(properties?.authenticationData));
+        const authenticationData = scram.clientFinalMessage(String(properties?.authenticationData));
         respond(undefined, {
           cmd: 'auth',
           reasonCode: CONTINUE_AUTHENTICATION,

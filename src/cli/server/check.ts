@@ -7,7 +7,7 @@ import { checkPaths } from '../../config/paths.ts';
 import { printConfig } from '../../config/print.ts';
 import { type ConfigIssue, formatIssue, formatSource } from '../../config/sources.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
-import { type ConfigOptions, loadOptionsOf } from './config-option.ts';
+import { type ConfigOptions, toLoadOptions } from './config-option.ts';
 
 export interface CheckOptions extends ConfigOptions {
   readonly print?: boolean;
@@ -20,7 +20,7 @@ export async function check(options: CheckOptions, io: CliIo): Promise<number> {
     io.out(jsonSchemaText());
     return EXIT.done;
   }
-  const { config, issues } = await loadConfig(loadOptionsOf(options, io));
+  const { config, issues } = await loadConfig(toLoadOptions(options, io));
   const errors = issues ?? (await checkPaths(config));
   const warnings =
     errors.length > 0 || config === undefined ? [] : [...config.warnings, ...(await checkMachine(config))];

@@ -12,7 +12,7 @@ export interface ConfigOptions {
   readonly set?: readonly string[];
 }
 
-export function loadOptionsOf({ config, set }: ConfigOptions, io: CliIo): LoadOptions {
+export function toLoadOptions({ config, set }: ConfigOptions, io: CliIo): LoadOptions {
   const { environment, workingDirectory } = io;
   return {
     file: config ?? defaultFile(workingDirectory),

@@ -8,13 +8,13 @@ import { createLogger, type HubLogger } from '../../logging/logger.ts';
 import { packageVersion } from '../package-files.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { banner } from './banner.ts';
-import { type ConfigOptions, configFromOptions, loadOptionsOf } from './config-option.ts';
+import { type ConfigOptions, configFromOptions, toLoadOptions } from './config-option.ts';
 import { listenForSignals } from './signals.ts';
 import { startupProblem } from './startup-error.ts';
-import { supervisor } from './systemd.ts';
+import { createSystemdNotifier } from './systemd.ts';
 
 export async function start(flags: ConfigOptions, io: CliIo): Promise<number> {
-  const options = loadOptionsOf(flags, io);
+  const options = toLoadOptions(flags, io);
   const config = await configFromOptions(options, io);
   if (!config) return EXIT.failed;
   const log = await createLogger({ ...config.log, output: process.stderr });
@@ -37,7 +37,7 @@ export async function start(flags: ConfigOptions, io: CliIo): Promise<number> {
   if (!broker) return EXIT.failed;
   brokerRef.broker = broker;
   announceReady(config, broker, log, io);
-  const systemd = supervisor(io.environment, log);
+  const systemd = createSystemdNotifier(io.environment, log);
   systemd.ready();
   log.info('stopping', { signal: await firstSignal });
   systemd.stopping();

@@ -13,7 +13,7 @@ interface SystemdNotifier {
 }
 
 /** Returns a no-op unless NOTIFY_SOCKET is set. */
-export function supervisor(environment: Environment, log: Pick<Logger, 'warn'>): SystemdNotifier {
+export function createSystemdNotifier(environment: Environment, log: Pick<Logger, 'warn'>): SystemdNotifier {
   if (environment['NOTIFY_SOCKET'] === undefined)
     return { ready: () => undefined, stopping: () => undefined };
   const notify = (...states: string[]): void => {
@@ -25,7 +25,7 @@ export function supervisor(environment: Environment, log: Pick<Logger, 'warn'>):
   return {
     ready: () => {
       notify('READY=1', 'STATUS=serving');
-      const intervalMs = watchdogMs(environment);
+      const intervalMs = watchdogIntervalMs(environment);
       if (intervalMs !== undefined) timer = setInterval(notify, intervalMs, 'WATCHDOG=1').unref();
     },
     stopping: () => {
@@ -36,7 +36,7 @@ export function supervisor(environment: Environment, log: Pick<Logger, 'warn'>):
 }
 
 /** Returns half the watchdog timeout, or undefined if the watchdog is not enabled for this process. */
-export function watchdogMs(environment: Environment): number | undefined {
+export function watchdogIntervalMs(environment: Environment): number | undefined {
   const microseconds = Number(environment['WATCHDOG_USEC']);
   const pid = environment['WATCHDOG_PID'];
   const isThisProcess = pid === undefined || Number(pid) === process.pid;

@@ -20,7 +20,7 @@ export class StreamOutput {
     });
   }
 
-  put(text: string): void {
+  writeWithoutWaiting(text: string): void {
     if (!this.#isClosed) this.#stream.write(text);
   }
 

@@ -195,7 +195,9 @@ function list(...values: string[]): ConfigType {
   return {
     type: 'list',
     check: (value) =>
-      itemsOf(value).every((item) => values.includes(item)) ? undefined : `a list of ${values.join(', ')}`,
+      splitConfigList(value).every((item) => values.includes(item))
+        ? undefined
+        : `a list of ${values.join(', ')}`,
   };
 }
 
@@ -203,7 +205,7 @@ function replicaList(): ConfigType {
   return {
     type: 'list',
     check: (value) =>
-      value.trim() === '*' || itemsOf(value).every((item) => /^(\d+:\d+)?$/.test(item))
+      value.trim() === '*' || splitConfigList(value).every((item) => /^(\d+:\d+)?$/.test(item))
         ? undefined
         : '"*" or a list of partition:broker pairs',
   };
@@ -227,7 +229,7 @@ function alwaysFalse(reason: string): ConfigType {
 }
 
 /** Splits a comma-separated list. An empty string is an empty list. */
-export function itemsOf(value: string): string[] {
+export function splitConfigList(value: string): string[] {
   return value.trim() === '' ? [] : value.split(',').map((item) => item.trim());
 }
 

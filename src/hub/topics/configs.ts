@@ -7,8 +7,8 @@ import {
   DEFINITION_BY_NAME,
   DEFINITIONS,
   HIDDEN_DEFINITIONS,
-  itemsOf,
   LONG_MAX_NUMBER,
+  splitConfigList,
 } from './config-definitions.ts';
 
 export type ConfigValues = Readonly<Record<string, string>>;
@@ -64,7 +64,7 @@ export function checkConfigConflicts(topic: ConfigValues, defaults: ConfigValues
  * Applies changes to a topic's overrides. Deleting an unset config is a no-op, even if its name is unknown. `append`
  * and `subtract` start from the effective value (KIP-339).
  */
-export function changedConfig(
+export function applyConfigChanges(
   topic: ConfigValues,
   defaults: ConfigValues,
   changes: readonly TopicConfigChange[],
@@ -81,8 +81,8 @@ export function changedConfig(
       if (definition === undefined) return { problem: `unknown topic config "${name}"` };
       if (definition.type !== 'list')
         return { problem: `cannot append to or subtract from topic config "${name}": it is not a list` };
-      const items = itemsOf(overrides.get(name) ?? valueInEffect(name, {}, defaults));
-      const combined = (operation === 'append' ? appendItems : subtractItems)(items, itemsOf(value));
+      const items = splitConfigList(overrides.get(name) ?? valueInEffect(name, {}, defaults));
+      const combined = (operation === 'append' ? appendItems : subtractItems)(items, splitConfigList(value));
       overrides.set(name, combined.join(','));
     }
   }
@@ -137,7 +137,7 @@ export function effectiveTopicConfig(topic: ConfigValues, defaults: ConfigValues
 }
 
 /** Like {@link effectiveTopicConfig}, for the storage layer's settings. */
-export function logConfigOf(topic: ConfigValues, defaults: ConfigValues): LogConfig {
+export function effectiveLogConfig(topic: ConfigValues, defaults: ConfigValues): LogConfig {
   const effectiveValue = (name: string) => valueInEffect(name, topic, defaults);
   const policy = parseCleanupPolicy(effectiveValue('cleanup.policy'));
   return {
@@ -164,7 +164,7 @@ function parseLimit(value: string): number {
 }
 
 function parseCleanupPolicy(value: string): TopicConfig['cleanupPolicy'] {
-  const policies = new Set(itemsOf(value));
+  const policies = new Set(splitConfigList(value));
   if (!policies.has('compact')) return policies.has('delete') ? 'delete' : 'none';
   return policies.has('delete') ? 'compact,delete' : 'compact';
 }

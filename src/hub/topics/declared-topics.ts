@@ -15,7 +15,7 @@ export class DeclaredTopics {
   }
 
   /** The `file:line` of the topic's declaration. */
-  at(name: string): string | undefined {
+  declaredAt(name: string): string | undefined {
     const declared = this.#byName.get(name);
     return declared && declarationLocation(declared);
   }
@@ -46,7 +46,7 @@ export class DeclaredTopics {
 }
 
 /** The changes that make a topic match its declaration. Undeclared overrides are kept. */
-export function missingConfig(
+export function changesToMatchDeclaration(
   { config }: DeclaredTopic,
   overrides: Readonly<Record<string, string>>,
 ): readonly TopicConfigChange[] {

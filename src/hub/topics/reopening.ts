@@ -66,7 +66,7 @@ export class PartitionReopener {
 
   async #hasFreeSpace(): Promise<boolean> {
     const { store } = this.#options;
-    if (store.isDiskShort) return false;
+    if (store.isDiskSpaceLow) return false;
     const freeBytes = await store.freeBytes();
     return freeBytes === undefined || freeBytes >= REOPENING_FREE_BYTES;
   }

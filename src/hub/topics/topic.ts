@@ -2,7 +2,7 @@
 import type { Clock, Logger, TopicView } from '../../../protocols/port/index.ts';
 import type { LogConfig } from '../../../storage/index.ts';
 import { HubPartition } from '../partition.ts';
-import { effectiveTopicConfig, logConfigOf } from './configs.ts';
+import { effectiveLogConfig, effectiveTopicConfig } from './configs.ts';
 import type { TopicRecord } from './meta-records.ts';
 
 export interface HubTopic extends TopicView {
@@ -55,5 +55,5 @@ function resolveConfigs(
   defaultConfig: Readonly<Record<string, string>>,
 ): Pick<HubTopic, 'config' | 'logConfig'> {
   const defaults = internal ? INTERNAL_DEFAULTS : defaultConfig;
-  return { config: effectiveTopicConfig(config, defaults), logConfig: logConfigOf(config, defaults) };
+  return { config: effectiveTopicConfig(config, defaults), logConfig: effectiveLogConfig(config, defaults) };
 }

@@ -16,8 +16,13 @@ import type { DeclaredTopic, TopicDefaults } from '../../config/broker-config.ts
 import { PARTITIONS_MAX } from '../limits.ts';
 import type { HubPartition } from '../partition.ts';
 import { warnAboutConfigsWithoutEffect } from './config-warnings.ts';
-import { changedConfig, checkConfigConflicts, checkTopicConfig, describeTopicConfig } from './configs.ts';
-import { type DeclaredTopics, missingConfig } from './declared-topics.ts';
+import {
+  applyConfigChanges,
+  checkConfigConflicts,
+  checkTopicConfig,
+  describeTopicConfig,
+} from './configs.ts';
+import { changesToMatchDeclaration, type DeclaredTopics } from './declared-topics.ts';
 import type { TopicRecord } from './meta-records.ts';
 import { collisionKeyOf, illegalTopicName, isReservedTopicName } from './names.ts';
 import { type TopicChange, TopicRegistry } from './registry.ts';
@@ -88,7 +93,7 @@ export class HubTopics implements Topics {
   }
 
   declaredAt(name: string): string | undefined {
-    return this.#options.declared.at(name);
+    return this.#options.declared.declaredAt(name);
   }
 
   async create(request: CreateTopicRequest): Promise<TopicView | TopicError> {
@@ -160,7 +165,7 @@ export class HubTopics implements Topics {
       const created = await this.create({ name, partitions, replicationFactor: -1, config, validateOnly });
       return 'error' in created ? created : undefined;
     }
-    const changes = missingConfig(declared, topic.record.config);
+    const changes = changesToMatchDeclaration(declared, topic.record.config);
     const error = changes.length === 0 ? undefined : await this.#alterConfig(name, changes, { validateOnly });
     if (error !== undefined || partitions <= topic.partitions.length) return error;
     return this.#addPartitions(name, partitions, { validateOnly });
@@ -183,7 +188,7 @@ export class HubTopics implements Topics {
       if (expected !== undefined && expected !== topic)
         return { error: 'conflict', message: `topic "${name}" was modified concurrently` };
       const overrides = others === 'kept' ? topic.record.config : {};
-      const changed = changedConfig(overrides, this.#options.defaultConfig, changes);
+      const changed = applyConfigChanges(overrides, this.#options.defaultConfig, changes);
       if ('problem' in changed) return { error: 'invalid-config', message: changed.problem };
       const rejection = checkDeclared(changed.config);
       if (rejection !== undefined || validateOnly) return rejection;

@@ -4,7 +4,7 @@ import {
   isTopicFilter,
   isTopicName,
   isValidSharedFilter,
-  sharedFilterOf,
+  stripSharePrefix,
 } from '../../../protocols/mqtt/topic-filter.ts';
 import type { AccessDecision, AccessRule } from '../../../protocols/port/index.ts';
 import { isAllowed, needsLiteralRule, type Policy, type Verdict } from './policy.ts';
@@ -21,7 +21,7 @@ export function explain(
     return explainMqtt(
       policy,
       query,
-      isShared(name) && isValidSharedFilter(name) ? sharedFilterOf(name) : name,
+      isShared(name) && isValidSharedFilter(name) ? stripSharePrefix(name) : name,
     );
   }
   const verdict = policy.resource(query, kind, name);

@@ -1,7 +1,10 @@
 // Checks the MQTT topic on which a record written over Kafka or HTTP would be delivered.
 import { intersects } from '../../../protocols/mqtt/mapping/pattern.ts';
 import { filterPattern } from '../../../protocols/mqtt/mapping/reach.ts';
-import { isPublishableTopic, messageTopicOf } from '../../../protocols/mqtt/subscriptions/record-topic.ts';
+import {
+  isPublishableTopic,
+  resolveMessageTopic,
+} from '../../../protocols/mqtt/subscriptions/record-topic.ts';
 import type { Principal, RecordGuard } from '../../../protocols/port/index.ts';
 import type { Policy } from './policy.ts';
 
@@ -20,7 +23,7 @@ const TOPIC_BYTES_MAX = 65_535;
 export function createRecordGuard(options: GuardOptions): RecordGuard {
   const { policy, principal, kafkaTopic, topicLevelsMax, mayPublish } = options;
   const { mappings } = policy;
-  const name = mappings.nameOf(kafkaTopic);
+  const name = mappings.createTopicName(kafkaTopic);
   // A key can name any MQTT topic under the topic's name, and a mapping may assign that to another Kafka topic.
   const keyTopics = filterPattern(`${kafkaTopic}/#`);
   const checksKeys =
@@ -38,7 +41,7 @@ export function createRecordGuard(options: GuardOptions): RecordGuard {
         if (mqttTopic !== '' && isForbidden(mqttTopic)) return mqttTopic;
       }
       if (!checksKeys) return undefined;
-      const { messageTopic, by } = messageTopicOf(mappings, name, key, undefined, topicLevelsMax);
+      const { messageTopic, by } = resolveMessageTopic(mappings, name, key, undefined, topicLevelsMax);
       // A header does not excuse a forbidden key, because compaction and Kafka consumers go by the key.
       const [first] = topicHeaders;
       const isRedirected = first !== undefined && isPublishableTopic(first, 0, first.length, topicLevelsMax);

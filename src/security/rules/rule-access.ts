@@ -1,5 +1,5 @@
 // Implements the port's Access: caches the decisions that hot paths repeat, and announces changes.
-import { isShared, sharedFilterOf } from '../../../protocols/mqtt/topic-filter.ts';
+import { isShared, stripSharePrefix } from '../../../protocols/mqtt/topic-filter.ts';
 import type {
   Access,
   Operation,
@@ -89,7 +89,9 @@ export class RuleAccess implements Access {
   }
 
   allowsSubscription(principal: Principal, filter: string): boolean {
-    return isAllowed(this.policy.subscription(principal, isShared(filter) ? sharedFilterOf(filter) : filter));
+    return isAllowed(
+      this.policy.subscription(principal, isShared(filter) ? stripSharePrefix(filter) : filter),
+    );
   }
 
   recordGuard(principal: Principal, kafkaTopic: string): RecordGuard | undefined {

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { connectAsync, type MqttClient } from 'mqtt';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { BROKER_NAMES } from '../../../protocols/kafka/configs/broker-configs.ts';
+import { BROKER_CONFIG_BY_TOPIC_CONFIG } from '../../../protocols/kafka/configs/broker-configs.ts';
 import { runCommandLine } from '../../../src/cli/program.ts';
 import { type AdminFixture, openAdmin } from '../admin/admin-fixture.ts';
 import { MOSQUITTO_OPTIONS } from './mosquitto-options.ts';
@@ -273,7 +273,7 @@ describe('docs/migration.md', () => {
         /\b(?:int|long|boolean|list)\('([a-z.]+)'/g,
       ),
     ];
-    const names = [...BROKER_NAMES.values(), ...declared.map(([, name]) => name!)];
+    const names = [...BROKER_CONFIG_BY_TOPIC_CONFIG.values(), ...declared.map(([, name]) => name!)];
     expect(names.length).toBeGreaterThan(50);
     const families = foreignKeys.filter((name) => name.endsWith('…')).map((name) => name.slice(0, -1));
     const isCovered = (name: string) =>

@@ -9,7 +9,11 @@ import { schemaTree, schemaValues } from '../../../src/config/schema-tree.ts';
 import { formatIssue, valueAt } from '../../../src/config/sources.ts';
 import { topicConfigSchema } from '../../../src/config/topic-config-schema.ts';
 import { DEFINITIONS } from '../../../src/hub/topics/config-definitions.ts';
-import { checkTopicConfig, effectiveTopicConfig, logConfigOf } from '../../../src/hub/topics/configs.ts';
+import {
+  checkTopicConfig,
+  effectiveLogConfig,
+  effectiveTopicConfig,
+} from '../../../src/hub/topics/configs.ts';
 import { LISTENER, validConfig } from './fixtures.ts';
 
 async function load(file: string, environment: Record<string, string> = {}) {
@@ -39,7 +43,7 @@ it('the default file is equivalent to the built-in defaults', async () => {
     topics: bareTopics,
     listeners: [],
   });
-  expect(logConfigOf({}, config)).toEqual(logConfigOf({}, bareConfig));
+  expect(effectiveLogConfig({}, config)).toEqual(effectiveLogConfig({}, bareConfig));
   expect(log).toEqual(bare.log);
   for (const { path, node } of schemaValues(schemaTree(configSchema))) {
     const shown = valueAt(raw.values, path);
@@ -76,7 +80,7 @@ it('the schema lists every topic config, and the default file keeps their defaul
   expect(Object.keys(topicConfigSchema.shape).sort()).toEqual(DEFINITIONS.map(({ name }) => name));
   expect(checkTopicConfig(broker.topics.config)).toBeUndefined();
   expect(effectiveTopicConfig({}, broker.topics.config)).toEqual(effectiveTopicConfig({}, {}));
-  expect(logConfigOf({}, broker.topics.config)).toEqual(logConfigOf({}, {}));
+  expect(effectiveLogConfig({}, broker.topics.config)).toEqual(effectiveLogConfig({}, {}));
 });
 
 it('the front ends and the schema have the same defaults', () => {

@@ -1,7 +1,7 @@
 // The event catalogue matches the events in the source.
 import { readdirSync, readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
-import { EVENTS, LOGGERS, loggerOf } from '../../../src/logging/events.ts';
+import { EVENTS, LOGGERS, loggerForEvent } from '../../../src/logging/events.ts';
 
 const CALL = String.raw`\blog(?:ger)?\??\.(?:debug|info|warn|error|fatal)\(`;
 /** Matches the event name in `logger.warn('name')` and in a private wrapper, `this.#log('name')`. */
@@ -34,9 +34,9 @@ it('lists no unused event', () => {
 });
 
 it('maps events to their loggers and unknown events to hub', () => {
-  expect([loggerOf('mqtt-connected'), loggerOf('log.tail-cut'), loggerOf('who-knows')]).toEqual([
-    'mqtt',
-    'storage',
-    'hub',
-  ]);
+  expect([
+    loggerForEvent('mqtt-connected'),
+    loggerForEvent('log.tail-cut'),
+    loggerForEvent('who-knows'),
+  ]).toEqual(['mqtt', 'storage', 'hub']);
 });

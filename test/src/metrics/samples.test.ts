@@ -17,14 +17,14 @@ describe('samples', () => {
     collected.add('things', 1, { kind: 'a' });
     collected.add('things', 2, { kind: 'b' });
     collected.add('things', 3, { kind: 'a' });
-    expect(collected.of('things')).toEqual([
+    expect(collected.forMetric('things')).toEqual([
       { labels: { kind: 'a' }, value: 4 },
       { labels: { kind: 'b' }, value: 2 },
     ]);
   });
 
   it('is empty for a metric without samples', () => {
-    expect(samples().of('things')).toEqual([]);
+    expect(samples().forMetric('things')).toEqual([]);
   });
 
   it('produces cumulative buckets, a sum and a count', () => {
@@ -32,7 +32,7 @@ describe('samples', () => {
     for (const value of [0.5, 1, 5, 50]) histogram.observe(value);
     const collected = samples();
     collected.addHistogram('seconds', histogram);
-    expect(collected.of('seconds')).toEqual([
+    expect(collected.forMetric('seconds')).toEqual([
       { metricName: 'hub_seconds_bucket', labels: { le: 1 }, value: 2 },
       { metricName: 'hub_seconds_bucket', labels: { le: 10 }, value: 3 },
       { metricName: 'hub_seconds_bucket', labels: { le: '+Inf' }, value: 4 },

@@ -10,10 +10,10 @@ function createCache(): { readonly pool: BufferPool; readonly tail: PartitionTai
   const tail = new PartitionTail(new TailCache(2 * CHUNK_BYTES_MIN, pool), () => {});
   const filled = (): Chunk => {
     const chunk = tail.withCapacity(CHUNK_BYTES_MIN);
-    chunk.open = false;
-    chunk.filled = CHUNK_BYTES_MIN;
-    chunk.written = chunk.filled;
-    chunk.flushed = chunk.filled;
+    chunk.hasOpenBatch = false;
+    chunk.filledBytes = CHUNK_BYTES_MIN;
+    chunk.writtenBytes = chunk.filledBytes;
+    chunk.flushedBytes = chunk.filledBytes;
     return chunk;
   };
   return { pool, tail, filled };
@@ -29,7 +29,7 @@ it('returns an evicted chunk to the pool', () => {
 it('returns a leased chunk only after its last release', () => {
   const { pool, filled } = createCache();
   const chunk = filled();
-  const ranges = [0, 1].map(() => new ChunkRange(chunk, 0, chunk.filled, 1));
+  const ranges = [0, 1].map(() => new ChunkRange(chunk, 0, chunk.filledBytes, 1));
   filled();
   expect(pool.bytes).toBe(0);
   ranges[0]!.release();
@@ -43,8 +43,8 @@ it('returns a leased chunk only after its last release', () => {
 it('never returns an unflushed chunk to the pool', () => {
   const { pool, tail, filled } = createCache();
   const chunk = filled();
-  chunk.flushed = 0;
-  const range = new ChunkRange(chunk, 0, chunk.filled, 1);
+  chunk.flushedBytes = 0;
+  const range = new ChunkRange(chunk, 0, chunk.filledBytes, 1);
   tail.release();
   range.release();
   expect(pool.bytes).toBe(0);

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import {
-  afterRound,
+  checkpointAfterRound,
   NOTHING_COMPACTED,
   readCompactionCheckpoint,
   tombstonesExpireBelow,
@@ -24,7 +24,7 @@ describe('tombstones', () => {
 
   it('wait longer when the clock goes backwards', () => {
     expect(tombstonesExpireBelow(rounds, 500, 0)).toBe(0);
-    const after = afterRound({ cleanedOffset: 20, rounds }, 30, 500, 0, true);
+    const after = checkpointAfterRound({ cleanedOffset: 20, rounds }, 30, 500, 0, true);
     expect(after.rounds.at(-1)).toEqual({ endOffset: 30, cleanedAtMs: 2000 });
   });
 });
@@ -32,17 +32,17 @@ describe('tombstones', () => {
 describe('afterRound', () => {
   it('tracks a run until its tombstones are removed', () => {
     const before = { cleanedOffset: 20, rounds };
-    expect(afterRound(before, 30, 3000, 10, true)).toEqual({
+    expect(checkpointAfterRound(before, 30, 3000, 10, true)).toEqual({
       cleanedOffset: 30,
       rounds: [rounds[1], { endOffset: 30, cleanedAtMs: 3000 }],
     });
-    expect(afterRound(before, 30, 3000, 20, false)).toEqual({ cleanedOffset: 30, rounds: [] });
+    expect(checkpointAfterRound(before, 30, 3000, 20, false)).toEqual({ cleanedOffset: 30, rounds: [] });
   });
 
   it('merges the oldest run into the next when the list is full', () => {
     let checkpoint = NOTHING_COMPACTED;
     for (let round = 1; round <= COMPACTION_ROUNDS_MAX + 3; round++) {
-      checkpoint = afterRound(checkpoint, 10 * round, 100 * round, 0, true);
+      checkpoint = checkpointAfterRound(checkpoint, 10 * round, 100 * round, 0, true);
     }
     expect(checkpoint.rounds.length).toBe(COMPACTION_ROUNDS_MAX);
     expect(tombstonesExpireBelow(checkpoint.rounds, 399, 0)).toBe(0);

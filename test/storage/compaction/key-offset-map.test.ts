@@ -7,7 +7,7 @@ const SECRET = Buffer.from('000102030405060708090a0b0c0d0e0f', 'hex');
 const viewOf = (bytes: Uint8Array) => new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 
 function hashOf(hash: KeyHash, message: Uint8Array): string {
-  hash.of(viewOf(message), 0, message.length);
+  hash.compute(viewOf(message), 0, message.length);
   return [hash.a, hash.b, hash.c, hash.d].map((word) => (word >>> 0).toString(16).padStart(8, '0')).join(' ');
 }
 
@@ -72,10 +72,10 @@ describe('KeyOffsetMap', () => {
           expect(map.size).toBe(model.size);
           for (const [name, offset] of model) {
             const key = Buffer.from(name, 'hex');
-            expect(map.latest(viewOf(key), 0, key.length)).toBe(offset);
+            expect(map.latestOffset(viewOf(key), 0, key.length)).toBe(offset);
           }
           const unknown = Buffer.alloc(41, 7);
-          expect(map.latest(viewOf(unknown), 0, 41)).toBe(-1);
+          expect(map.latestOffset(viewOf(unknown), 0, 41)).toBe(-1);
         },
       ),
       { numRuns: 200 },
@@ -89,10 +89,10 @@ describe('KeyOffsetMap', () => {
     expect(count).toBe(75);
     expect(map.isFull).toBe(true);
     expect(map.put(viewOf(keyOf(3)), 0, keyOf(3).length, 1000)).toBe(true);
-    expect(map.latest(viewOf(keyOf(3)), 0, keyOf(3).length)).toBe(1000);
-    expect(map.latest(viewOf(keyOf(74)), 0, keyOf(74).length)).toBe(74);
+    expect(map.latestOffset(viewOf(keyOf(3)), 0, keyOf(3).length)).toBe(1000);
+    expect(map.latestOffset(viewOf(keyOf(74)), 0, keyOf(74).length)).toBe(74);
     map.clear();
     expect(map.size).toBe(0);
-    expect(map.latest(viewOf(keyOf(3)), 0, keyOf(3).length)).toBe(-1);
+    expect(map.latestOffset(viewOf(keyOf(3)), 0, keyOf(3).length)).toBe(-1);
   });
 });

@@ -120,7 +120,7 @@ describe('the reserve', () => {
     expect(await codeOf(() => append(partition, [record('x')]))).toBe('disk-full');
     files.capacityBytes += 50_000;
     await nextCheck(machine);
-    expect(store.isDiskShort).toBe(false);
+    expect(store.isDiskSpaceLow).toBe(false);
     expect(await append(partition, [record('x')]).flushed).toBeUndefined();
     expect(log.named('disk-space-back').length).toBe(1);
     expect(log.named('disk-space-short').length).toBe(1);
@@ -140,7 +140,7 @@ describe('the reserve', () => {
     await fill(machine.partition);
     machine.files.capacityBytes += 2000;
     await nextCheck(machine);
-    expect(machine.store.isDiskShort).toBe(true);
+    expect(machine.store.isDiskSpaceLow).toBe(true);
   });
 
   it('lets internal logs use three quarters of it', async () => {

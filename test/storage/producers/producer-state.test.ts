@@ -14,7 +14,7 @@ function producer(first: number, sizes: readonly number[], epoch = 0): ProducerS
   let baseSequence = first;
   let baseOffset = 1000;
   for (const recordCount of sizes) {
-    state.appended(epoch, { baseSequence, recordCount, baseOffset, maxTimestampMs: baseOffset });
+    state.applyBatch(epoch, { baseSequence, recordCount, baseOffset, maxTimestampMs: baseOffset });
     baseSequence = sequenceAfter(baseSequence, recordCount);
     baseOffset += recordCount;
   }
@@ -51,10 +51,10 @@ describe('the expected sequence number', () => {
 
   it('is 0 after a control batch that raised the epoch, and unchanged after one that did not', () => {
     const same = producer(0, [3], 4);
-    same.markerAppended(4, 0, 9);
+    same.applyMarker(4, 0, 9);
     expect([same.validate(4, 3, 1), same.validate(4, 0, 3)]).toEqual(['next', 'duplicate']);
     const raised = producer(0, [3], 4);
-    raised.markerAppended(5, 0, 9);
+    raised.applyMarker(5, 0, 9);
     expect([raised.validate(5, 0, 1), raised.validate(5, 3, 1), raised.validate(4, 3, 1)]).toEqual([
       'next',
       'gap',
@@ -64,7 +64,7 @@ describe('the expected sequence number', () => {
 
   it('is unrestricted when only a marker is known', () => {
     const state = producer(0, []);
-    state.markerAppended(2, 0, 9);
+    state.applyMarker(2, 0, 9);
     expect([state.validate(2, 41, 1), state.validate(1, 0, 1)]).toEqual(['next', 'fenced']);
   });
 });
@@ -108,7 +108,7 @@ describe('a retried batch', () => {
 
 it('a non-contiguous batch in the log resets the state', () => {
   const state = producer(0, [3, 3]);
-  state.appended(0, { baseSequence: 100, recordCount: 2, baseOffset: 5000, maxTimestampMs: 1 });
+  state.applyBatch(0, { baseSequence: 100, recordCount: 2, baseOffset: 5000, maxTimestampMs: 1 });
   expect(state.batches).toHaveLength(1);
   expect([state.validate(0, 102, 1), state.validate(0, 0, 3), state.validate(0, 3, 3)]).toEqual([
     'next',

@@ -85,17 +85,17 @@ describe('preallocated space', () => {
     const log = await store.openPartition(PARTITION);
     await appendEach(log, 5);
     await turns(20);
-    expect([sizeOf(files), store.counters.roomBytes]).toEqual([batchesEnd(files), 0]);
+    expect([sizeOf(files), store.counters.preallocatedBytes]).toEqual([batchesEnd(files), 0]);
     await appendEach(log, 10);
     await turns(20);
     const size = sizeOf(files);
-    const { roomBytes } = store.counters;
-    expect(roomBytes).toBe(size - batchesEnd(files));
-    expect(roomBytes).toBeGreaterThan(batchesEnd(files) / 8);
-    expect(roomBytes).toBeLessThan(batchesEnd(files));
+    const { preallocatedBytes } = store.counters;
+    expect(preallocatedBytes).toBe(size - batchesEnd(files));
+    expect(preallocatedBytes).toBeGreaterThan(batchesEnd(files) / 8);
+    expect(preallocatedBytes).toBeLessThan(batchesEnd(files));
     await append(log, [record(VALUE)]).flushed;
     expect(sizeOf(files)).toBe(size);
-    expect(store.counters.roomBytes).toBeLessThan(roomBytes);
+    expect(store.counters.preallocatedBytes).toBeLessThan(preallocatedBytes);
     expect((await readAll(log)).length).toBe(16);
   });
 
@@ -115,7 +115,7 @@ describe('preallocated space', () => {
         if (random() < 0.7) await turns(Math.floor(random() * 12));
       }
       expect((await Promise.all(flushes)).filter((error) => error !== undefined)).toEqual([]);
-      expect(store.counters.roomMadeBytes).toBeGreaterThan(0);
+      expect(store.counters.totalPreallocatedBytes).toBeGreaterThan(0);
       files.crash('nothing', random);
       const again = await (await openOn(files)).store.openPartition({ ...PARTITION, leaderEpoch: 2 });
       expect(valuesOf(await readAll(again))).toEqual(values);
@@ -137,7 +137,7 @@ describe('preallocated space', () => {
   it('is truncated on close, so reopening needs no scan', async () => {
     const { files, fixture } = await openPreallocated();
     await fixture.store.close();
-    expect([sizeOf(files), fixture.store.counters.roomBytes]).toEqual([batchesEnd(files), 0]);
+    expect([sizeOf(files), fixture.store.counters.preallocatedBytes]).toEqual([batchesEnd(files), 0]);
     files.bytesRead = 0;
     const { store } = await openOn(files);
     const again = await store.openPartition({ ...PARTITION, leaderEpoch: 2 });
@@ -150,7 +150,7 @@ describe('preallocated space', () => {
     log.setHighWatermark(10);
     await log.deleteRecords(10);
     expect(files.paths().filter((path) => path.endsWith('.log'))).toEqual([]);
-    expect(fixture.store.counters.roomBytes).toBe(0);
+    expect(fixture.store.counters.preallocatedBytes).toBe(0);
     await appendEach(log, 3);
     expect((await readAll(log)).length).toBe(3);
   });
@@ -161,7 +161,7 @@ describe('preallocated space', () => {
     await fixture.store.deleteTopic(PARTITION.topic, PARTITION.topicId);
     await turns(30);
     expect(files.paths().filter((path) => path.endsWith('.log'))).toEqual([]);
-    expect(fixture.store.counters.roomBytes).toBe(0);
+    expect(fixture.store.counters.preallocatedBytes).toBe(0);
   });
 
   it('is truncated after a kill without being reported as a torn tail', async () => {
@@ -183,7 +183,7 @@ describe('preallocated space', () => {
     await fixture.store.closePartition(log);
     const again = await fixture.store.openPartition({ ...PARTITION, leaderEpoch: 2 });
     expect((await readAll(again)).length).toBe(10);
-    expect(fixture.store.counters.roomBytes).toBe(0);
+    expect(fixture.store.counters.preallocatedBytes).toBe(0);
   });
 
   it('does not block a write that does not overlap it', async () => {
@@ -353,9 +353,9 @@ describe('preallocated space', () => {
   it('does not grow while flushing is deferred, and is truncated on roll', async () => {
     const { files, fixture, log } = await openPreallocated(20_000);
     log.setConfig(logConfig({ segmentBytes: 20_000, flushMessages: 5 }));
-    const before = fixture.store.counters.roomMadeBytes;
+    const before = fixture.store.counters.totalPreallocatedBytes;
     for (let number = 0; number < 20; number++) await append(log, [record(VALUE)]).written;
-    expect(fixture.store.counters.roomMadeBytes).toBe(before);
+    expect(fixture.store.counters.totalPreallocatedBytes).toBe(before);
     log.setConfig(logConfig({ segmentBytes: 20_000 }));
     await appendEach(log, 40);
     files.crash('nothing', Math.random);
@@ -370,7 +370,7 @@ describe('preallocated space', () => {
     expect(await append(log, [record('acknowledged')]).committed).toBeUndefined();
     files.arm({ kind: 'truncate-fails' });
     await fixture.store.closePartition(log);
-    expect([log.failed?.code, fixture.store.counters.roomBytes]).toEqual(['sticky', 0]);
+    expect([log.failed?.code, fixture.store.counters.preallocatedBytes]).toEqual(['sticky', 0]);
     const again = await fixture.store.openPartition({ ...PARTITION, leaderEpoch: 2 });
     expect((await readAll(again)).length).toBe(11);
     expect(sizeOf(files)).toBe(batchesEnd(files));
@@ -390,7 +390,7 @@ describe('preallocated space', () => {
     expect(sizeOf(files)).toBeGreaterThan(batchesEnd(files));
     fixture.clock.advance(60_000);
     await fixture.store.maintain();
-    expect([sizeOf(files), fixture.store.counters.roomBytes]).toEqual([batchesEnd(files), 0]);
+    expect([sizeOf(files), fixture.store.counters.preallocatedBytes]).toEqual([batchesEnd(files), 0]);
     expect((await readAll(log)).length).toBe(11);
   });
 
@@ -451,6 +451,6 @@ describe('preallocated space', () => {
     const log = await store.openPartition(PARTITION);
     await appendEach(log, 20);
     await turns(20);
-    expect([sizeOf(files), store.counters.roomMadeBytes]).toEqual([batchesEnd(files), 0]);
+    expect([sizeOf(files), store.counters.totalPreallocatedBytes]).toEqual([batchesEnd(files), 0]);
   });
 });

@@ -2,11 +2,11 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import {
-  ageMsOf,
+  excessSegmentCount,
   isAppendedInFuture,
   isExpired,
   rollAfterMs,
-  surplusCount,
+  segmentAgeMs,
 } from '../../../storage/segments/retention.ts';
 import { FaultyFileSystem } from '../../helpers/faulty-file-system.ts';
 import {
@@ -38,7 +38,7 @@ describe('the age of a segment', () => {
     ['is the time since the append without timestamps', -1, NOW_MS - HOUR_MS, HOUR_MS],
     ['is negative when both times are in the future', NOW_MS + 2 * HOUR_MS, NOW_MS + HOUR_MS, -HOUR_MS],
   ])('%s', (_title, maxTimestampMs, appendedAtMs, ageMs) => {
-    expect(ageMsOf(ofEarlierProcess(maxTimestampMs, appendedAtMs), now)).toBe(ageMs);
+    expect(segmentAgeMs(ofEarlierProcess(maxTimestampMs, appendedAtMs), now)).toBe(ageMs);
   });
 
   it('uses the monotonic clock for appends by this process', () => {
@@ -47,7 +47,7 @@ describe('the age of a segment', () => {
       appendedAtMs: 5,
       appendedAtMonotonicMs: now.monotonicMs - 3 * HOUR_MS,
     };
-    expect(ageMsOf(segment, now)).toBe(3 * HOUR_MS);
+    expect(segmentAgeMs(segment, now)).toBe(3 * HOUR_MS);
     expect(isAppendedInFuture({ ...segment, appendedAtMs: NOW_MS + 1 }, now)).toBe(false);
   });
 
@@ -76,7 +76,7 @@ describe('retention', () => {
   ])(
     'with closed segments %j, %i total bytes and retention.bytes %d deletes %i',
     (sizes, bytes, retentionBytes, count) => {
-      expect(surplusCount(sizes, bytes, logConfig({ retentionBytes }))).toBe(count);
+      expect(excessSegmentCount(sizes, bytes, logConfig({ retentionBytes }))).toBe(count);
     },
   );
 

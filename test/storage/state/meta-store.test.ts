@@ -5,9 +5,9 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { openMetaDatabase } from '../../../storage/state/meta-database.ts';
 import {
+  createMetaStore,
   type MetaChange,
   type MetaStore,
-  metaStoreOver,
   openMetaStore,
 } from '../../../storage/state/meta-store.ts';
 
@@ -127,7 +127,7 @@ test('a failed write has an unknown outcome and advances no counter or revision'
   await store.close();
   const database = await openMetaDatabase(directory);
   vi.spyOn(database, 'write').mockRejectedValueOnce(new Error('no')).mockRejectedValueOnce(new Error('no'));
-  store = await metaStoreOver(database);
+  store = await createMetaStore(database);
   const result = await store.transact({ put: [{ key: 'a', value: 1 }] });
   expect(result).toMatchObject({ outcome: 'unknown', cause: { code: 'io' } });
   await expect(store.allocate('ids', 10)).rejects.toMatchObject({ code: 'io' });

@@ -229,7 +229,7 @@ export function selectProtocol(group: Group): string | null {
   return selected;
 }
 
-export function metadataOf(member: Member, protocolName: string | null): Buffer {
+export function protocolMetadata(member: Member, protocolName: string | null): Buffer {
   return member.protocols.find(({ name }) => name === protocolName)?.metadata ?? NO_ASSIGNMENT;
 }
 
@@ -271,18 +271,18 @@ export const MEMBER_BYTES = 1024;
 /** Estimated fixed memory per protocol. */
 const PROTOCOL_BYTES = 256;
 
-export function protocolBytesOf(protocols: readonly Protocol[]): number {
+export function estimateProtocolBytes(protocols: readonly Protocol[]): number {
   let bytes = 0;
   for (const { name, metadata } of protocols) bytes += PROTOCOL_BYTES + name.length + metadata.length;
   return bytes;
 }
 
 /** Estimates the memory held by members and pending members. */
-export function heldBytesOf(group: Group): number {
+export function estimateGroupBytes(group: Group): number {
   let heldBytes = MEMBER_BYTES * group.pendingMembers.size;
   for (const { memberId, clientId, protocols, assignment } of group.members.values()) {
     heldBytes += MEMBER_BYTES + memberId.length + clientId.length + assignment.length;
-    heldBytes += protocolBytesOf(protocols);
+    heldBytes += estimateProtocolBytes(protocols);
   }
   return heldBytes;
 }

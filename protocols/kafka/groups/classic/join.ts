@@ -12,12 +12,12 @@ import {
   currentJoinResult,
   type GroupRecord,
   type JoinResult,
-  memberTimer,
+  memberTimerKey,
   NEW_MEMBER_JOIN_TIMEOUT_MS,
-  recordOf,
   rejectJoin,
   rejectSync,
   type Transition,
+  toGroupRecord,
 } from '../effects.ts';
 import {
   addMember,
@@ -25,7 +25,7 @@ import {
   type Group,
   type JoinRequest,
   type Member,
-  metadataOf,
+  protocolMetadata,
   type Replacement,
   replaceStaticMember,
   sameProtocols,
@@ -70,7 +70,7 @@ function joinWithoutId(group: Group, request: JoinRequest, ticket: number, ctx: 
     group.pendingMembers.add(newMemberId);
     ctx.effects.push({
       kind: 'set-timer',
-      key: memberTimer(newMemberId),
+      key: memberTimerKey(newMemberId),
       delayMs: request.sessionTimeoutMs,
     });
     rejectJoin(ctx, ticket, ERROR_CODES.MEMBER_ID_REQUIRED, newMemberId);
@@ -92,7 +92,7 @@ function addJoiningMember(
   if (group.state === 'preparing-rebalance') group.hasNewMember = true;
   ctx.effects.push({
     kind: 'set-timer',
-    key: memberTimer(member.memberId),
+    key: memberTimerKey(member.memberId),
     delayMs: NEW_MEMBER_JOIN_TIMEOUT_MS,
   });
   rebalance(group, ctx);
@@ -153,7 +153,7 @@ function takeOverInstanceId(
     group.replacements.set(groupInstanceId, { member, ticket, request, oldLeaderId: group.leaderId ?? '' });
     ctx.effects.push({
       kind: 'record',
-      record: withReplacements(group, recordOf(group, ctx.nowMs)),
+      record: withReplacements(group, toGroupRecord(group, ctx.nowMs)),
       purpose: { kind: 'static-member', groupInstanceId, memberId: member.memberId },
     });
     return;
@@ -180,7 +180,7 @@ function withReplacements(group: Group, record: GroupRecord): GroupRecord {
     const { member } = replacement;
     if (leaderId === storedMember.memberId) leaderId = member.memberId;
     const { memberId, clientId, clientHost, sessionTimeoutMs, rebalanceTimeoutMs } = member;
-    const subscription = metadataOf(member, group.protocolName);
+    const subscription = protocolMetadata(member, group.protocolName);
     return {
       ...storedMember,
       memberId,
@@ -196,7 +196,7 @@ function withReplacements(group: Group, record: GroupRecord): GroupRecord {
 
 /** Fails the pending requests of the previous holder of an instance id. */
 function fence(holder: Member, ctx: Transition): void {
-  ctx.effects.push({ kind: 'clear-timer', key: memberTimer(holder.memberId) });
+  ctx.effects.push({ kind: 'clear-timer', key: memberTimerKey(holder.memberId) });
   if (holder.joinTicket !== undefined)
     rejectJoin(ctx, holder.joinTicket, ERROR_CODES.FENCED_INSTANCE_ID, holder.memberId);
   if (holder.syncTicket !== undefined) rejectSync(ctx, holder.syncTicket, ERROR_CODES.FENCED_INSTANCE_ID);

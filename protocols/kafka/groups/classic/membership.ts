@@ -2,7 +2,7 @@
 
 import { ERROR_CODES, type ErrorCode } from '../../error-codes.ts';
 import type { Transition } from '../effects.ts';
-import { memberTimer } from '../effects.ts';
+import { memberTimerKey } from '../effects.ts';
 import { dropMember, type Group, type GroupState, validateMember } from './group.ts';
 import { rebalance, removeMember, startSession } from './rebalance.ts';
 
@@ -104,7 +104,7 @@ function leave(group: Group, { memberId, groupInstanceId }: LeavingMember, ctx: 
   }
   if (group.pendingMembers.has(memberId)) {
     dropMember(group, memberId);
-    ctx.effects.push({ kind: 'clear-timer', key: memberTimer(memberId) });
+    ctx.effects.push({ kind: 'clear-timer', key: memberTimerKey(memberId) });
     return ERROR_CODES.NONE;
   }
   const error = validateMember(group, memberId, groupInstanceId);

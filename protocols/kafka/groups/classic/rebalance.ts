@@ -3,11 +3,11 @@
 import { ERROR_CODES } from '../../error-codes.ts';
 import {
   currentJoinResult,
-  memberTimer,
-  recordOf,
+  memberTimerKey,
   rejectJoin,
   rejectSync,
   type Transition,
+  toGroupRecord,
 } from '../effects.ts';
 import {
   allMembersJoined,
@@ -83,7 +83,7 @@ function completeJoin(group: Group, ctx: Transition): void {
     // A static member remains until its session expires (KIP-345).
     if (member.joinTicket !== undefined || member.groupInstanceId !== null) continue;
     dropMember(group, member.memberId);
-    ctx.effects.push({ kind: 'clear-timer', key: memberTimer(member.memberId) });
+    ctx.effects.push({ kind: 'clear-timer', key: memberTimerKey(member.memberId) });
   }
   if (group.members.size > 0 && !electJoinedLeader(group)) {
     // Only absent static members remain. Wait until they rejoin or their sessions expire.
@@ -101,7 +101,7 @@ function becomeEmpty(group: Group, ctx: Transition): void {
   group.protocolName = null;
   group.leaderId = null;
   transition(group, 'empty', ctx.nowMs);
-  ctx.effects.push({ kind: 'record', record: recordOf(group, ctx.nowMs), purpose: { kind: 'empty' } });
+  ctx.effects.push({ kind: 'record', record: toGroupRecord(group, ctx.nowMs), purpose: { kind: 'empty' } });
 }
 
 function beginSync(group: Group, ctx: Transition): void {
@@ -147,7 +147,7 @@ export function memberTimerFired(group: Group, memberId: string, ctx: Transition
 /** Removes a member and fails its pending requests. The caller must then call `rebalance`. */
 export function removeMember(group: Group, memberId: string, ctx: Transition): void {
   const member = group.members.get(memberId);
-  ctx.effects.push({ kind: 'clear-timer', key: memberTimer(memberId) });
+  ctx.effects.push({ kind: 'clear-timer', key: memberTimerKey(memberId) });
   if (member?.joinTicket !== undefined)
     rejectJoin(ctx, member.joinTicket, ERROR_CODES.UNKNOWN_MEMBER_ID, memberId);
   if (member?.syncTicket !== undefined) rejectSync(ctx, member.syncTicket, ERROR_CODES.UNKNOWN_MEMBER_ID);
@@ -157,7 +157,7 @@ export function removeMember(group: Group, memberId: string, ctx: Transition): v
 export function startSession(member: Member, ctx: Transition): void {
   ctx.effects.push({
     kind: 'set-timer',
-    key: memberTimer(member.memberId),
+    key: memberTimerKey(member.memberId),
     delayMs: member.sessionTimeoutMs,
   });
 }

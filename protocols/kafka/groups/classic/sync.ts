@@ -5,10 +5,10 @@ import {
   type GroupRecord,
   type RecordedMember,
   type RecordPurpose,
-  recordOf,
   rejectJoin,
   rejectSync,
   type Transition,
+  toGroupRecord,
 } from '../effects.ts';
 import {
   type Group,
@@ -53,7 +53,7 @@ export function syncGroup(group: Group, request: SyncRequest, ticket: number, ct
   for (const memberId of group.members.keys()) {
     assignments.set(memberId, request.assignments.get(memberId) ?? NO_ASSIGNMENT);
   }
-  const record = recordOf(group, ctx.nowMs, assignments);
+  const record = toGroupRecord(group, ctx.nowMs, assignments);
   ctx.effects.push({ kind: 'record', record, purpose: { kind: 'assignment' } });
 }
 

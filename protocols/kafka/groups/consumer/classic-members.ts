@@ -17,15 +17,15 @@ import {
   subscriptionKey,
 } from './consumer-group.ts';
 import { dropUnusedRegex, removeMembers, replaceStaticMember } from './members.ts';
-import { reconcile, waitsForOthers } from './reconciliation.ts';
+import { hasUnreleasedPartitions, reconcile } from './reconciliation.ts';
 import { refreshTarget } from './target-assignment.ts';
 import {
+  appendGroupRecord,
   type ConsumerTransition,
   clearTimer,
   ensureTimer,
   setTimer,
   type TopicImage,
-  write,
 } from './transition.ts';
 
 export function joinClassic(group: ConsumerGroup, request: JoinRequest, ctx: ConsumerTransition): JoinResult {
@@ -40,7 +40,7 @@ export function joinClassic(group: ConsumerGroup, request: JoinRequest, ctx: Con
   if (holderId !== undefined && holderId !== memberId) replaceStaticMember(group, holderId, memberId, ctx);
   const oldMember = group.members.get(memberId);
   const newMember = classicMember(memberId, request, request.protocols, subscription);
-  write(group, ctx, { kind: 'member', memberId, value: newMember });
+  appendGroupRecord(group, ctx, { kind: 'member', memberId, value: newMember });
   dropUnusedRegex(group, oldMember?.topicRegex ?? null, ctx);
   refreshTarget(
     group,
@@ -172,7 +172,7 @@ export function heartbeatClassic(
   const isReconciled = epoch === groupEpochOf(group) && state === 'stable';
   if (
     isReconciled ||
-    (state === 'unreleased' && epoch === groupEpochOf(group) && waitsForOthers(group, memberId))
+    (state === 'unreleased' && epoch === groupEpochOf(group) && hasUnreleasedPartitions(group, memberId))
   )
     return ERROR_CODES.NONE;
   ensureTimer(ctx, 'join', memberId, rebalanceTimeoutMs);

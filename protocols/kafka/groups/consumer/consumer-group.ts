@@ -1,7 +1,7 @@
 // The state of a KIP-848 consumer group. Every change is a record, applied by `applyRecord` both live and on replay.
 // Members, assignments and resolved regexes are immutable values.
 
-import { MEMBER_BYTES, type Protocol, protocolBytesOf } from '../classic/group.ts';
+import { estimateProtocolBytes, MEMBER_BYTES, type Protocol } from '../classic/group.ts';
 
 /** topicId → partitions, ascending. */
 export type Assignment = ReadonlyMap<string, readonly number[]>;
@@ -236,7 +236,7 @@ function removeOwnership({ owners }: ConsumerGroup, memberId: string, assignment
 }
 
 /** The tombstones that delete the group. The group's own record comes last. */
-export function tombstonesOf(group: ConsumerGroup): ConsumerRecord[] {
+export function groupTombstones(group: ConsumerGroup): ConsumerRecord[] {
   return [
     ...[...group.currentAssignments.keys()].map((memberId) => ({
       kind: 'current' as const,
@@ -271,7 +271,7 @@ function estimateRecordBytes(record: ConsumerRecord): number {
 }
 
 function memberBytes(member: ConsumerMember): number {
-  const protocolBytes = member.classic === null ? 0 : protocolBytesOf(member.classic.protocols);
+  const protocolBytes = member.classic === null ? 0 : estimateProtocolBytes(member.classic.protocols);
   const idBytes = 2 * member.memberId.length + member.clientId.length;
   // Counts both the subscription and its key.
   return MEMBER_BYTES + idBytes + 3 * subscriptionKey(member).length + protocolBytes;
@@ -279,7 +279,7 @@ function memberBytes(member: ConsumerMember): number {
 
 export type ConsumerGroupState = 'empty' | 'assigning' | 'reconciling' | 'stable';
 
-export function stateOf(group: ConsumerGroup): ConsumerGroupState {
+export function consumerGroupState(group: ConsumerGroup): ConsumerGroupState {
   if (group.members.size === 0) return 'empty';
   if (groupEpochOf(group) > targetEpochOf(group)) return 'assigning';
   for (const memberId of group.members.keys()) if (!isReconciled(group, memberId)) return 'reconciling';
@@ -333,7 +333,7 @@ export function sameAssignment(left: Assignment, right: Assignment): boolean {
   return true;
 }
 
-export function union(left: Assignment, right: Assignment): Assignment {
+export function mergeAssignments(left: Assignment, right: Assignment): Assignment {
   const merged = new Map(left);
   for (const [topicId, partitions] of right)
     merged.set(

@@ -14,7 +14,13 @@ import {
 import { dropUnusedRegex, replaceStaticMember } from './members.ts';
 import { reconcile } from './reconciliation.ts';
 import { refreshTarget } from './target-assignment.ts';
-import { type ConsumerTransition, type GroupFailure, groupFailure, setTimer, write } from './transition.ts';
+import {
+  appendGroupRecord,
+  type ConsumerTransition,
+  type GroupFailure,
+  groupFailure,
+  setTimer,
+} from './transition.ts';
 
 /** A null field is unchanged since the previous heartbeat. */
 export interface HeartbeatRequest {
@@ -136,10 +142,10 @@ function updateMember(group: ConsumerGroup, request: HeartbeatRequest, ctx: Cons
   const oldMember = group.members.get(request.memberId);
   const newMember = mergeHeartbeatFields(oldMember, request);
   if (oldMember !== undefined && isSameMember(oldMember, newMember)) return false;
-  write(group, ctx, { kind: 'member', memberId: newMember.memberId, value: newMember });
+  appendGroupRecord(group, ctx, { kind: 'member', memberId: newMember.memberId, value: newMember });
   const { topicRegex } = newMember;
   if (topicRegex !== null && !group.regexes.has(topicRegex))
-    write(group, ctx, {
+    appendGroupRecord(group, ctx, {
       kind: 'regex',
       regex: topicRegex,
       value: { topics: request.matchedTopics, resolvedAtMs: ctx.nowMs },

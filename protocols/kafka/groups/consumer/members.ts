@@ -11,6 +11,7 @@ import {
 } from './consumer-group.ts';
 import { refreshTarget } from './target-assignment.ts';
 import {
+  appendGroupRecord,
   type ConsumerTimerKind,
   type ConsumerTransition,
   clearTimer,
@@ -18,7 +19,6 @@ import {
   type GroupFailure,
   groupFailure,
   setTimer,
-  write,
 } from './transition.ts';
 
 export const LEAVE_EPOCH = -1;
@@ -68,7 +68,11 @@ function leaveTemporarily(group: ConsumerGroup, memberId: string, ctx: ConsumerT
     assigned,
     assignmentEpochs: new Map(assignmentEpochs),
   };
-  write(group, ctx, { kind: 'current', memberId, value: { ...value, pendingRevocation: NO_PARTITIONS } });
+  appendGroupRecord(group, ctx, {
+    kind: 'current',
+    memberId,
+    value: { ...value, pendingRevocation: NO_PARTITIONS },
+  });
   clearTimer(ctx, 'rebalance', memberId);
 }
 
@@ -88,9 +92,10 @@ export function removeMembers(
 
 function deleteMember(group: ConsumerGroup, memberId: string, ctx: ConsumerTransition): void {
   clearTimers(ctx, memberId);
-  if (group.currentAssignments.has(memberId)) write(group, ctx, { kind: 'current', memberId, value: null });
-  if (group.targets.has(memberId)) write(group, ctx, { kind: 'target', memberId, value: null });
-  write(group, ctx, { kind: 'member', memberId, value: null });
+  if (group.currentAssignments.has(memberId))
+    appendGroupRecord(group, ctx, { kind: 'current', memberId, value: null });
+  if (group.targets.has(memberId)) appendGroupRecord(group, ctx, { kind: 'target', memberId, value: null });
+  appendGroupRecord(group, ctx, { kind: 'member', memberId, value: null });
 }
 
 /** Transfers the old member's assignment to the new id, without a rebalance. */
@@ -105,19 +110,23 @@ export function replaceStaticMember(
   const target = group.targets.get(oldMemberId);
   const current = currentAssignmentOf(group, oldMemberId);
   deleteMember(group, oldMemberId, ctx);
-  write(group, ctx, { kind: 'member', memberId, value: { ...member, memberId } });
-  if (target !== undefined) write(group, ctx, { kind: 'target', memberId, value: target });
-  write(group, ctx, { kind: 'current', memberId, value: { ...current, epoch: 0, previousEpoch: 0 } });
+  appendGroupRecord(group, ctx, { kind: 'member', memberId, value: { ...member, memberId } });
+  if (target !== undefined) appendGroupRecord(group, ctx, { kind: 'target', memberId, value: target });
+  appendGroupRecord(group, ctx, {
+    kind: 'current',
+    memberId,
+    value: { ...current, epoch: 0, previousEpoch: 0 },
+  });
 }
 
 export function dropUnusedRegex(group: ConsumerGroup, regex: string | null, ctx: ConsumerTransition): void {
   if (regex === null || !group.regexes.has(regex)) return;
   for (const { topicRegex } of group.members.values()) if (topicRegex === regex) return;
-  write(group, ctx, { kind: 'regex', regex, value: null });
+  appendGroupRecord(group, ctx, { kind: 'regex', regex, value: null });
 }
 
 /** Stores new results for the regexes that are still in use. */
-export function regexesResolved(
+export function updateResolvedRegexes(
   group: ConsumerGroup,
   topicsByRegex: ReadonlyMap<string, readonly string[]>,
   ctx: ConsumerTransition,
@@ -128,7 +137,7 @@ export function regexesResolved(
     const previousTopics = group.regexes.get(regex)?.topics;
     if (!regexesInUse.has(regex) || (previousTopics !== undefined && previousTopics.join() === topics.join()))
       continue;
-    write(group, ctx, { kind: 'regex', regex, value: { topics, resolvedAtMs: ctx.nowMs } });
+    appendGroupRecord(group, ctx, { kind: 'regex', regex, value: { topics, resolvedAtMs: ctx.nowMs } });
     if (topics.length > 0 || previousTopics !== undefined) isChanged = true;
   }
   if (isChanged) refreshTarget(group, true, ctx);

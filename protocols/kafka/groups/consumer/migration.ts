@@ -8,7 +8,13 @@ import type { GroupRecord, RecordedMember } from '../effects.ts';
 import { CONSUMER_PROTOCOL_TYPE } from '../group-types.ts';
 import { classicAssignment, classicMember } from './classic-members.ts';
 import { type Assignment, type ConsumerGroup, groupEpochOf, NO_PARTITIONS } from './consumer-group.ts';
-import { type ConsumerTransition, ensureTimer, setTimer, type TopicImage, write } from './transition.ts';
+import {
+  appendGroupRecord,
+  type ConsumerTransition,
+  ensureTimer,
+  setTimer,
+  type TopicImage,
+} from './transition.ts';
 
 /** Returns the reason that a classic group cannot be upgraded, if any. */
 export function upgradeProblem(group: Group, membersMax: number): string | undefined {
@@ -25,9 +31,9 @@ export function upgradeProblem(group: Group, membersMax: number): string | undef
 export function upgrade(classicGroup: Group, group: ConsumerGroup, ctx: ConsumerTransition): void {
   const epoch = Math.max(1, classicGroup.generation);
   // Hash 0 means no topics, so the first refresh bumps the epoch.
-  write(group, ctx, { kind: 'epoch', value: { epoch, metadataHash: 0 } });
+  appendGroupRecord(group, ctx, { kind: 'epoch', value: { epoch, metadataHash: 0 } });
   for (const member of classicGroup.members.values()) importMember(classicGroup, member, group, epoch, ctx);
-  write(group, ctx, { kind: 'target-epoch', value: epoch });
+  appendGroupRecord(group, ctx, { kind: 'target-epoch', value: epoch });
 }
 
 function importMember(
@@ -42,10 +48,14 @@ function importMember(
   if (subscription === undefined) return;
   const assigned = importAssignment(group, memberId, member.assignment, ctx.topics);
   const value = classicMember(memberId, member, orderedProtocols(classicGroup, member), subscription);
-  write(group, ctx, { kind: 'member', memberId, value });
-  write(group, ctx, { kind: 'target', memberId, value: assigned });
+  appendGroupRecord(group, ctx, { kind: 'member', memberId, value });
+  appendGroupRecord(group, ctx, { kind: 'target', memberId, value: assigned });
   const current = { epoch, previousEpoch: epoch, state: 'stable' as const, assigned };
-  write(group, ctx, { kind: 'current', memberId, value: { ...current, pendingRevocation: NO_PARTITIONS } });
+  appendGroupRecord(group, ctx, {
+    kind: 'current',
+    memberId,
+    value: { ...current, pendingRevocation: NO_PARTITIONS },
+  });
   setTimer(ctx, 'session', memberId, sessionTimeoutMs);
   // Every member must rejoin to receive the new epoch.
   ensureTimer(ctx, 'join', memberId, rebalanceTimeoutMs);
@@ -87,7 +97,7 @@ function importAssignment(
 }
 
 /** Builds the classic group record for a downgrade. */
-export function downgraded(group: ConsumerGroup, topics: TopicImage, nowMs: number): GroupRecord {
+export function toClassicGroupRecord(group: ConsumerGroup, topics: TopicImage, nowMs: number): GroupRecord {
   const members: RecordedMember[] = [];
   for (const {
     memberId,

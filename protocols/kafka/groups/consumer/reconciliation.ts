@@ -11,12 +11,12 @@ import {
   type ConsumerGroup,
   type CurrentAssignment,
   currentAssignmentOf,
+  mergeAssignments,
   NO_PARTITIONS,
   sameAssignment,
   targetEpochOf,
-  union,
 } from './consumer-group.ts';
-import { type ConsumerTransition, clearTimer, setTimer, write } from './transition.ts';
+import { appendGroupRecord, type ConsumerTransition, clearTimer, setTimer } from './transition.ts';
 
 /** @param owned the partitions that the member reports, or null if it omitted them */
 export function reconcile(
@@ -28,7 +28,7 @@ export function reconcile(
   const oldAssignment = currentAssignmentOf(group, memberId);
   const newAssignment = nextAssignment(group, memberId, oldAssignment, owned);
   if (newAssignment === oldAssignment) return oldAssignment;
-  write(group, ctx, { kind: 'current', memberId, value: newAssignment });
+  appendGroupRecord(group, ctx, { kind: 'current', memberId, value: newAssignment });
   const member = group.members.get(memberId);
   // Classic members revoke by rejoining, which has its own timers.
   if (member === undefined || member.classic !== null) return newAssignment;
@@ -90,7 +90,7 @@ function stepTowardsTarget(
   return updateAssignment(current, {
     epoch: targetEpochOf(group),
     state: hasUnreleased ? 'unreleased' : 'stable',
-    assigned: free.size > 0 ? union(retained, free) : retained,
+    assigned: free.size > 0 ? mergeAssignments(retained, free) : retained,
     pendingRevocation: NO_PARTITIONS,
   });
 }
@@ -182,7 +182,7 @@ function findFreePartitions(group: ConsumerGroup, memberId: string, missing: Ass
 }
 
 /** Whether another member still owns part of this member's target. */
-export function waitsForOthers(group: ConsumerGroup, memberId: string): boolean {
+export function hasUnreleasedPartitions(group: ConsumerGroup, memberId: string): boolean {
   const target = group.targets.get(memberId) ?? NO_PARTITIONS;
   return findFreePartitions(
     group,

@@ -13,7 +13,7 @@ import {
   subscriptionKey,
   targetEpochOf,
 } from './consumer-group.ts';
-import { type ConsumerTransition, type TopicImage, write } from './transition.ts';
+import { appendGroupRecord, type ConsumerTransition, type TopicImage } from './transition.ts';
 
 /** A group's subscriptions, resolved against the existing topics. */
 interface ResolvedSubscriptions {
@@ -37,13 +37,13 @@ export function refreshTarget(group: ConsumerGroup, isChanged: boolean, ctx: Con
   const previousEpoch = group.epoch;
   if (isChanged || previousEpoch === null || previousEpoch.metadataHash !== metadataHash) {
     const epoch = (previousEpoch?.epoch ?? FIRST_EPOCH - 1) + 1;
-    write(group, ctx, { kind: 'epoch', value: { epoch, metadataHash } });
+    appendGroupRecord(group, ctx, { kind: 'epoch', value: { epoch, metadataHash } });
   }
   if (groupEpochOf(group) > targetEpochOf(group)) computeTargetAssignment(group, ctx);
 }
 
 /** The assignor requested by the most members, or the default. */
-export function assignorOf(group: ConsumerGroup): string {
+export function selectAssignor(group: ConsumerGroup): string {
   const votes = new Map<string, number>();
   let selectedAssignor = DEFAULT_ASSIGNOR;
   for (const { serverAssignor } of group.members.values()) {
@@ -56,7 +56,7 @@ export function assignorOf(group: ConsumerGroup): string {
 }
 
 /** Topics that a member is subscribed to by name or by expression. */
-export function topicNamesOf(group: ConsumerGroup, member: ConsumerMember): readonly string[] {
+export function subscribedTopicsOf(group: ConsumerGroup, member: ConsumerMember): readonly string[] {
   const regexTopics = member.topicRegex === null ? undefined : group.regexes.get(member.topicRegex)?.topics;
   return regexTopics === undefined
     ? member.topicNames
@@ -71,12 +71,12 @@ function computeTargetAssignment(group: ConsumerGroup, ctx: ConsumerTransition):
     const topics = byKey.get(subscriptionKey(member)) ?? [];
     members.push({ memberId, instanceId, topics, previous: group.targets.get(memberId) ?? NO_PARTITIONS });
   }
-  const assignor = ASSIGNORS.get(assignorOf(group));
+  const assignor = ASSIGNORS.get(selectAssignor(group));
   for (const [memberId, target] of assignor?.(members) ?? []) {
     if (sameAssignment(target, group.targets.get(memberId) ?? NO_PARTITIONS)) continue;
-    write(group, ctx, { kind: 'target', memberId, value: target });
+    appendGroupRecord(group, ctx, { kind: 'target', memberId, value: target });
   }
-  write(group, ctx, { kind: 'target-epoch', value: groupEpochOf(group) });
+  appendGroupRecord(group, ctx, { kind: 'target-epoch', value: groupEpochOf(group) });
 }
 
 function resolveSubscriptions(group: ConsumerGroup, topics: TopicImage): ResolvedSubscriptions {
@@ -88,7 +88,7 @@ function resolveSubscriptions(group: ConsumerGroup, topics: TopicImage): Resolve
   const byTopics = new Map<string, readonly SubscribedTopic[]>();
   const topicsById = new Map<string, SubscribedTopic>();
   for (const member of firstOfEachSubscription(group)) {
-    const existingTopics = topicNamesOf(group, member).flatMap((name) => topics.byName(name) ?? []);
+    const existingTopics = subscribedTopicsOf(group, member).flatMap((name) => topics.byName(name) ?? []);
     for (const topic of existingTopics)
       if (!topicsById.has(topic.topicId)) topicsById.set(topic.topicId, topic);
     // Share one array between equal topic sets, because assignors compare by identity.

@@ -60,7 +60,11 @@ export function groupFailure(
   return { errorCode: ERROR_CODES[name], errorMessage };
 }
 
-export function write(group: ConsumerGroup, ctx: ConsumerTransition, record: ConsumerRecord): void {
+export function appendGroupRecord(
+  group: ConsumerGroup,
+  ctx: ConsumerTransition,
+  record: ConsumerRecord,
+): void {
   ctx.records.push(record);
   ctx.undo.push(applyRecord(group, record, ctx.nowMs));
 }

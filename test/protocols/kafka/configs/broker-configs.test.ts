@@ -1,7 +1,7 @@
 // DescribeConfigs reports the broker's effective settings under Kafka's names.
 
 import { expect, test } from 'vitest';
-import { BROKER_NAMES } from '../../../../protocols/kafka/configs/broker-configs.ts';
+import { BROKER_CONFIG_BY_TOPIC_CONFIG } from '../../../../protocols/kafka/configs/broker-configs.ts';
 import { TOPIC_DEFAULTS } from '../../../src/hub/hub-fixture.ts';
 import { openTestKafka, type TestKafka } from '../kafka-fixture.ts';
 import { api } from '../kafka-requests.ts';
@@ -49,7 +49,7 @@ test.each([
   const address = `kafka://127.0.0.1:${kafka.port}`;
   const statePartitions = `${settings.statePartitions}`;
   const ofTopics = kafka.hub.topics.describeNewConfig({}).flatMap(({ name, value }) => {
-    const brokerName = BROKER_NAMES.get(name);
+    const brokerName = BROKER_CONFIG_BY_TOPIC_CONFIG.get(name);
     return brokerName === undefined ? [] : [[brokerName, value] as const];
   });
   const expected = {

@@ -99,8 +99,8 @@ test('a cache entry describes only the records that it contains', async () => {
   const { kafka, partition } = await cachedTopic();
   const read = (offset: number, maxBytes: number) => partition.read({ offset, maxBytes, upTo: 'lastStable' });
   const context = { encoder: new BatchEncoder(), cursor: kafka.hub.cursor() };
-  const encode = (encodedUpTo: number, ranges: unknown[]) =>
-    encodeRanges(context, { encodedUpTo, ranges } as FetchItem, { bytesMax: 6000, atLeastOne: true });
+  const encode = (cachedEndOffset: number, ranges: unknown[]) =>
+    encodeRanges(context, { cachedEndOffset, ranges } as FetchItem, { bytesMax: 6000, atLeastOne: true });
 
   // The second range does not fit.
   expect(encode(0, [await read(0, 1), await read(1, 1)])).toMatchObject({ records: 1, nextOffset: 1 });

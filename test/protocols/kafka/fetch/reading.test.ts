@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { EncodedRangeCache } from '../../../../protocols/kafka/fetch/encoded-range-cache.ts';
 import {
   type FetchItem,
-  type FetchReading,
+  type FetchReadContext,
   readItems,
   trimToLimit,
 } from '../../../../protocols/kafka/fetch/reading.ts';
@@ -52,15 +52,15 @@ function fetchOf(read: (range: ReadResult) => ReadResult) {
     source: requested,
     partition: partition as unknown as Partition,
     errorCode: 0,
-    diverging: undefined,
-    encoded: [],
-    encodedUpTo: 0,
+    divergingEpoch: undefined,
+    cachedRanges: [],
+    cachedEndOffset: 0,
     ranges: [],
     leaderEpoch: -1,
     compactionCount: -1,
-    emptyUpTo: -1,
+    emptyEndOffset: -1,
   };
-  const fetch: FetchReading = {
+  const fetch: FetchReadContext = {
     items: [item],
     upTo: 'highWatermark',
     bytesMax: 1e6,
@@ -73,7 +73,7 @@ function fetchOf(read: (range: ReadResult) => ReadResult) {
 }
 
 /** Caches a range at this offset. */
-function share({ rangeCache }: FetchReading, partition: Partition, firstOffset: number): void {
+function share({ rangeCache }: FetchReadContext, partition: Partition, firstOffset: number): void {
   const nextOffset = firstOffset + RANGE_OFFSETS;
   const bytes = Buffer.alloc(CACHED_BYTES);
   const range = {
@@ -93,7 +93,7 @@ test('a failed read releases the ranges already read', async () => {
   const { fetch, item, partition, released } = fetchOf((range) => (++reads === 3 ? READ_ERROR : range));
   share(fetch, partition, 0);
   expect(await readItems(fetch)).toBe(0);
-  expect(item).toMatchObject({ encoded: [], ranges: [] });
+  expect(item).toMatchObject({ cachedRanges: [], ranges: [] });
   expect(item.errorCode).not.toBe(0);
   expect(released()).toBe(2);
 });
@@ -120,8 +120,8 @@ test('drops cached ranges that no longer fit, and the data after them', async ()
     await readItems(fetch);
     const before = released();
     expect(trimToLimit(item, bytesMax, atLeastOne)).toBe(stay * CACHED_BYTES);
-    expect(item).toMatchObject({ encodedUpTo: stay * RANGE_OFFSETS });
-    expect([item.encoded.length, item.ranges.length]).toEqual([stay, ranges]);
+    expect(item).toMatchObject({ cachedEndOffset: stay * RANGE_OFFSETS });
+    expect([item.cachedRanges.length, item.ranges.length]).toEqual([stay, ranges]);
     expect(released() - before).toBe(7 - ranges);
   }
 });

@@ -5,10 +5,10 @@ import { describe, expect, it } from 'vitest';
 import { BatchEncoder } from '../../../../protocols/kafka/records/batch-encoder.ts';
 import { RecordsError } from '../../../../protocols/kafka/records/errors.ts';
 import {
-  batchOptionsOf,
   decompressBatch,
   type EncodeOptions,
   encodeBatches,
+  toBatchOptions,
   validateBatch,
   type WriteOptions,
   writeRecords,
@@ -72,7 +72,7 @@ describe('a produced batch', () => {
   it('passes on the producer identity', () => {
     const fields = { producerId: 4_000_000_001n, producerEpoch: 3, baseSequence: 17, attributes: 0x10 };
     const batch = validateBatch(rawBatch([simpleRecord(0, K, V)], fields), { batchBytesMax: 1000 });
-    expect(batchOptionsOf(batch, Buffer.alloc(10), 'flushed', false)).toEqual({
+    expect(toBatchOptions(batch, Buffer.alloc(10), 'flushed', false)).toEqual({
       acks: 'flushed',
       logAppendTime: false,
       byteLengthHint: 256 + 10 + 48,

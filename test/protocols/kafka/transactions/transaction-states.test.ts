@@ -2,8 +2,15 @@
 
 import { describe, expect, test } from 'vitest';
 import { ERROR_CODES } from '../../../../protocols/kafka/error-codes.ts';
-import { completed, end, nextIdentity } from '../../../../protocols/kafka/transactions/end.ts';
-import { fenced, initialize } from '../../../../protocols/kafka/transactions/initialize.ts';
+import {
+  decideEndTxn,
+  nextIdentity,
+  toCompletedState,
+} from '../../../../protocols/kafka/transactions/end.ts';
+import {
+  decideInitProducerId,
+  prepareFencingAbort,
+} from '../../../../protocols/kafka/transactions/initialize.ts';
 import {
   decodeKey,
   decodeValue,
@@ -14,9 +21,9 @@ import {
   type ClientVersion,
   checkProducer,
   type Outcome,
-  PREDECESSORS,
   type Transaction,
   type TransactionState,
+  VALID_PREVIOUS_STATES,
   withPartitions,
 } from '../../../../protocols/kafka/transactions/transaction.ts';
 
@@ -25,14 +32,14 @@ const position = { topic: 't', partition: 3 };
 
 function begun(changes: Partial<Transaction> = {}): Transaction {
   const request = { transactionalId: 'x', timeoutMs: 1000, expected: undefined };
-  const decision = initialize(undefined, request, 5, 10);
+  const decision = decideInitProducerId(undefined, request, 5, 10);
   if (decision.kind !== 'next') throw new Error(decision.kind);
   return { ...decision.next, ...changes };
 }
 
 function initialized(current: Transaction, producerId = -1, producerEpoch = -1, freshId?: number) {
   const expected = producerId < 0 ? undefined : { producerId, producerEpoch };
-  return initialize(current, { transactionalId: 'x', timeoutMs: 1000, expected }, freshId, 20);
+  return decideInitProducerId(current, { transactionalId: 'x', timeoutMs: 1000, expected }, freshId, 20);
 }
 
 function ended(
@@ -42,7 +49,7 @@ function ended(
   epoch = current.producerEpoch,
 ) {
   const { producerId } = current;
-  return end(current, { producerId, producerEpoch: epoch, outcome, clientVersion }, FRESH, 30);
+  return decideEndTxn(current, { producerId, producerEpoch: epoch, outcome, clientVersion }, FRESH, 30);
 }
 
 const nextOf = (decision: { readonly kind: string; readonly next?: Transaction }): Transaction => {
@@ -51,14 +58,14 @@ const nextOf = (decision: { readonly kind: string; readonly next?: Transaction }
 };
 
 describe('states', () => {
-  const states = Object.keys(PREDECESSORS) as TransactionState[];
+  const states = Object.keys(VALID_PREVIOUS_STATES) as TransactionState[];
 
   test.each(states)('%s follows its legal predecessors and nothing else', (state) => {
     const after = begun({ state });
     for (const before of [undefined, ...states]) {
       const enter = () =>
         assertValidTransition(before === undefined ? undefined : begun({ state: before }), after);
-      if (PREDECESSORS[state].includes(before)) expect(enter).not.toThrow();
+      if (VALID_PREVIOUS_STATES[state].includes(before)) expect(enter).not.toThrow();
       else expect(enter).toThrow(/→/);
     }
   });
@@ -113,7 +120,7 @@ describe('epochs', () => {
 
   test('fencing at the last epoch gives the next producer a new id', () => {
     const open = withPartitions(begun({ producerEpoch: 32_766 }), [position], [], 2, 1);
-    const after = completed(fenced(open, 2), 3);
+    const after = toCompletedState(prepareFencingAbort(open, 2), 3);
     expect(after).toMatchObject({ producerId: 5, producerEpoch: 32_767, state: 'complete-abort' });
     expect(initialized(after)).toEqual({ kind: 'allocate' });
     expect(nextOf(initialized(after, 5, 32_766, FRESH))).toMatchObject({
@@ -124,7 +131,7 @@ describe('epochs', () => {
 
   test('the reserved epoch is never returned to or accepted from a client', () => {
     const open = withPartitions(begun({ producerEpoch: 32_766 }), [position], [], 2, 1);
-    const after = completed(fenced(open, 2), 3);
+    const after = toCompletedState(prepareFencingAbort(open, 2), 3);
     const rejected = { kind: 'reject', errorCode: ERROR_CODES.PRODUCER_FENCED };
     expect(ended(after, 'abort', 2, 32_766)).toEqual(rejected);
     for (const version of [0, 2] as const) expect(ended(after, 'abort', version, 32_767)).toEqual(rejected);
@@ -135,18 +142,18 @@ describe('epochs', () => {
   test('each KIP-890 EndTxn bumps the epoch, and exhaustion yields a new id', () => {
     const prepared = nextOf(ended(withPartitions(begun(), [position], ['g'], 2, 1), 'commit', 2));
     expect(prepared).toMatchObject({ state: 'prepare-commit', producerEpoch: 1, lastProducerEpoch: 0 });
-    expect(completed(prepared, 5)).toMatchObject({
+    expect(toCompletedState(prepared, 5)).toMatchObject({
       state: 'complete-commit',
       producerEpoch: 1,
       startedAtMs: 1,
     });
-    expect(completed(prepared, 5).partitions.size + completed(prepared, 5).groups.size).toBe(0);
+    expect(toCompletedState(prepared, 5).partitions.size + toCompletedState(prepared, 5).groups.size).toBe(0);
     const last = nextOf(
       ended(withPartitions(begun({ producerEpoch: 32_766 }), [position], [], 2, 1), 'abort', 2),
     );
     expect(last).toMatchObject({ producerId: 5, producerEpoch: 32_767, nextProducerId: FRESH });
     expect(nextIdentity(last)).toEqual({ producerId: FRESH, producerEpoch: 0 });
-    const after = completed(last, 6);
+    const after = toCompletedState(last, 6);
     expect(after).toMatchObject({
       producerId: FRESH,
       producerEpoch: 0,
@@ -154,7 +161,7 @@ describe('epochs', () => {
       nextProducerId: -1,
     });
     const retry = { producerId: 5, producerEpoch: 32_766, outcome: 'abort', clientVersion: 2 } as const;
-    expect(end(after, retry, undefined, 7)).toEqual({ kind: 'done' });
+    expect(decideEndTxn(after, retry, undefined, 7)).toEqual({ kind: 'done' });
   });
 
   test('an older client keeps its epoch', () => {

@@ -14,7 +14,7 @@ import { RecordFill } from '../../../../protocols/mqtt/records/record-fill.ts';
 import { encodeAttributes } from '../../../../protocols/mqtt/records/record-mapping.ts';
 import type { SessionSubscription } from '../../../../protocols/mqtt/session/session.ts';
 import { Session } from '../../../../protocols/mqtt/session/session.ts';
-import { Matches } from '../../../../protocols/mqtt/subscriptions/deliveries.ts';
+import { MatchCache } from '../../../../protocols/mqtt/subscriptions/deliveries.ts';
 import { RecordTopics } from '../../../../protocols/mqtt/subscriptions/record-topic.ts';
 import type { Subscription } from '../../../../protocols/mqtt/subscriptions/subscription-tree.ts';
 import { SubscriptionTree } from '../../../../protocols/mqtt/subscriptions/subscription-tree.ts';
@@ -84,7 +84,7 @@ export class FakeClient implements Sink {
       this.#parser.parse(Buffer.from(chunk));
       written();
     }
-    this.session.drained();
+    this.session.onDrain();
   }
 
   /** Acknowledges pending messages and enables automatic acknowledgement. */
@@ -153,7 +153,7 @@ export class DeliveryFixture {
 
   constructor(followBytesMax = 64 * 1024) {
     const tree = new SubscriptionTree<SessionSubscription>();
-    const topics = new RecordTopics(new Matches<Session>(tree), LEVELS_MAX);
+    const topics = new RecordTopics(new MatchCache<Session>(tree), LEVELS_MAX);
     const { hub, counters } = this;
     this.newReader = () => new RecordReader({ cursor: hub.cursor(), clock: hub.clock, topics, counters });
     this.dispatchers = new Dispatchers({

@@ -6,7 +6,7 @@ import { RecordReader } from '../../../../protocols/mqtt/delivery/record-reader.
 import { NO_MAPPINGS } from '../../../../protocols/mqtt/mapping/mappings.ts';
 import { encodeAttributes } from '../../../../protocols/mqtt/records/record-mapping.ts';
 import type { Session, SessionSubscription } from '../../../../protocols/mqtt/session/session.ts';
-import { Matches } from '../../../../protocols/mqtt/subscriptions/deliveries.ts';
+import { MatchCache } from '../../../../protocols/mqtt/subscriptions/deliveries.ts';
 import type { LogSource } from '../../../../protocols/mqtt/subscriptions/log-source.ts';
 import { RecordTopics } from '../../../../protocols/mqtt/subscriptions/record-topic.ts';
 import { SubscriptionTree } from '../../../../protocols/mqtt/subscriptions/subscription-tree.ts';
@@ -33,7 +33,7 @@ const SHAPES = [
   { attributes: Buffer.from('\x92\xabmqtt.expiry\xc4\x0260', 'latin1'), header: undefined },
 ] as const;
 
-const source = { name: NO_MAPPINGS.nameOf('t'), partition: {} } as LogSource; // only these fields are read
+const source = { name: NO_MAPPINGS.createTopicName('t'), partition: {} } as LogSource; // only these fields are read
 const EMPTY = Buffer.alloc(0);
 
 function rangeOf(shapes: readonly number[]): RecordRange {
@@ -54,7 +54,7 @@ function rangeOf(shapes: readonly number[]): RecordRange {
 }
 
 function newReader(): RecordReader {
-  const topics = new RecordTopics<Session>(new Matches(new SubscriptionTree<SessionSubscription>()), 128);
+  const topics = new RecordTopics<Session>(new MatchCache(new SubscriptionTree<SessionSubscription>()), 128);
   return new RecordReader({
     cursor: new BatchCursor(),
     clock: SYSTEM_CLOCK,

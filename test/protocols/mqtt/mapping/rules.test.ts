@@ -27,13 +27,13 @@ function toKafka(rules: readonly MappingRule[], mqttTopic: string, clientId = 'c
 
 function toMqtt(rules: readonly MappingRule[], kafkaTopic: string, key: string | null): string | undefined {
   const mappings = new Mappings(rules);
-  const reverseMapping = mappings.nameOf(kafkaTopic).reverseMapping;
+  const reverseMapping = mappings.createTopicName(kafkaTopic).reverseMapping;
   if (reverseMapping === undefined) return undefined;
   const bytes = Buffer.from(key ?? '');
   const [start, end] = key === null ? [-1, -1] : [0, bytes.length];
-  const first = mappings.mqttTopicOf(reverseMapping, bytes, start, end)?.toString();
+  const first = mappings.reverseMapKey(reverseMapping, bytes, start, end)?.toString();
   // The cached result must match.
-  expect(mappings.mqttTopicOf(reverseMapping, bytes, start, end)?.toString()).toBe(first);
+  expect(mappings.reverseMapKey(reverseMapping, bytes, start, end)?.toString()).toBe(first);
   return first;
 }
 
@@ -145,7 +145,7 @@ describe('from Kafka to MQTT', () => {
   });
 
   it('a topic unrelated to any rule has no reverse mapping', () => {
-    expect(new Mappings([STATE, TELEMETRY]).nameOf('orders').reverseMapping).toBeUndefined();
+    expect(new Mappings([STATE, TELEMETRY]).createTopicName('orders').reverseMapping).toBeUndefined();
   });
 
   const level = fc.string({

@@ -14,7 +14,7 @@ import {
   writeVariableByteInteger,
 } from '../../../../protocols/mqtt/packets/publish.ts';
 import {
-  firstByteOf,
+  publishFirstByte,
   publishRemainingLength,
   writePublishHead,
 } from '../../../../protocols/mqtt/packets/publish-writer.ts';
@@ -183,7 +183,7 @@ describe('writing PUBLISH', () => {
         const offset = writePublishHead(
           packet,
           0,
-          firstByteOf(qos, retain),
+          publishFirstByte(qos, retain),
           length,
           message,
           version,

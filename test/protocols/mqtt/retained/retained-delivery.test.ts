@@ -4,7 +4,7 @@ import {
   RetainedDelivery,
   type RetainedDeliveryOptions,
 } from '../../../../protocols/mqtt/retained/retained-delivery.ts';
-import type { FoundMessage, StoredMessage } from '../../../../protocols/mqtt/retained/retained-table.ts';
+import type { MatchedMessage, StoredMessage } from '../../../../protocols/mqtt/retained/retained-table.ts';
 import { TableScan } from '../../../../protocols/mqtt/retained/table-scan.ts';
 import { TimeSlicer } from '../../../../protocols/mqtt/retained/time-slicer.ts';
 import { TopicIndex } from '../../../../protocols/mqtt/retained/topic-index.ts';
@@ -53,8 +53,8 @@ function fakeRetained({ isCached }: { isCached: boolean }) {
     logRatio: 1,
     isCached,
     slicer: {
-      get isOver() {
-        return slicer.isOver;
+      get isSliceExpired() {
+        return slicer.isSliceExpired;
       },
       begin: () => slicer.begin().then(() => void slice++),
       end: () => {
@@ -67,7 +67,7 @@ function fakeRetained({ isCached }: { isCached: boolean }) {
     walk: (filter: string) => index.walk(filter),
     find: (topic: string) => index.find(topic),
     scan: () => new TableScan([TOPICS.length]),
-    scanNext: async (scan: TableScan): Promise<FoundMessage[]> => {
+    scanNext: async (scan: TableScan): Promise<MatchedMessage[]> => {
       scan.moveTo(TOPICS.length);
       return TOPICS.map((name) => {
         const topic = index.find(name)!;

@@ -6,7 +6,7 @@ import { DeliveryFixture, settle } from '../delivery/delivery-fixture.ts';
 /** Redelivers all records of a topic, which is faster than publishing new ones. */
 function sendAgain(fixture: DeliveryFixture, client: FakeClient, topic: string): void {
   const partition = fixture.partition(topic);
-  const source = { partition, name: NO_MAPPINGS.nameOf(topic), position: 0, closed: false };
+  const source = { partition, name: NO_MAPPINGS.createTopicName(topic), position: 0, closed: false };
   const reader = fixture.newReader();
   reader.open(partition.rangeFrom(0, 1 << 20));
   while (reader.next(0)) {

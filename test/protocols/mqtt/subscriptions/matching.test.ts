@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
-import { Matches, mergeSubscriptions } from '../../../../protocols/mqtt/subscriptions/deliveries.ts';
+import { MatchCache, mergeSubscriptions } from '../../../../protocols/mqtt/subscriptions/deliveries.ts';
 import { matchesFilter } from '../../../../protocols/mqtt/subscriptions/session-subscription.ts';
 import type { Subscription } from '../../../../protocols/mqtt/subscriptions/subscription-tree.ts';
 import { SubscriptionTree } from '../../../../protocols/mqtt/subscriptions/subscription-tree.ts';
@@ -170,8 +170,8 @@ describe('overlapping subscriptions', () => {
       subscription('s', '+', { qos: 0 }),
     ]);
     expect(merged).toMatchObject([
-      { subscriber: 's', qos: 1, identifiers: [3, 5], retainAsPublished: true, own: undefined },
-      { subscriber: 't', qos: 2, identifiers: [], retainAsPublished: false, own: undefined },
+      { subscriber: 's', qos: 1, identifiers: [3, 5], retainAsPublished: true, noLocalOverride: undefined },
+      { subscriber: 't', qos: 2, identifiers: [], retainAsPublished: false, noLocalOverride: undefined },
     ]);
   });
 
@@ -182,20 +182,20 @@ describe('overlapping subscriptions', () => {
       subscription('t', 'a', { qos: 1, noLocal: true }),
     ]);
     expect(merged).toMatchObject([
-      { subscriber: 's', qos: 2, identifiers: [1, 2], own: { qos: 0, identifiers: [1] } },
-      { subscriber: 't', qos: 1, own: null },
+      { subscriber: 's', qos: 2, identifiers: [1, 2], noLocalOverride: { qos: 0, identifiers: [1] } },
+      { subscriber: 't', qos: 1, noLocalOverride: null },
     ]);
   });
 });
 
 describe('cached matches', () => {
   const topic = Buffer.from('xa/by');
-  const find = (matches: Matches<string>) => matches.getCached(topic, 1, 4) ?? matches.find(topic, 1, 4);
+  const find = (matches: MatchCache<string>) => matches.getCached(topic, 1, 4) ?? matches.find(topic, 1, 4);
 
   it('are looked up by byte range', () => {
     const tree = new SubscriptionTree<Subscription<string>>();
     tree.set(subscription('s', 'a/b'));
-    const matches = new Matches<string>(tree);
+    const matches = new MatchCache<string>(tree);
     const match = find(matches);
     expect(match.topic).toBe('a/b');
     expect(match.encodedTopic.toString('latin1')).toBe('\0\x03a/b');
@@ -204,7 +204,7 @@ describe('cached matches', () => {
 
   it('are invalidated when any subscription changes', () => {
     const tree = new SubscriptionTree<Subscription<string>>();
-    const matches = new Matches<string>(tree);
+    const matches = new MatchCache<string>(tree);
     expect(find(matches).deliveries).toHaveLength(0);
     tree.set(subscription('s', 'a/b'));
     expect(find(matches).deliveries).toHaveLength(1);
@@ -215,7 +215,7 @@ describe('cached matches', () => {
   it('stay correct with far more topics than cache slots', () => {
     const tree = new SubscriptionTree<Subscription<string>>();
     for (let index = 0; index < 1000; index += 2) tree.set(subscription('s', `t/${index}`));
-    const matches = new Matches<string>(tree);
+    const matches = new MatchCache<string>(tree);
     for (let round = 0; round < 2; round++) {
       for (let index = 0; index < 40_000; index++) {
         const bytes = Buffer.from(`t/${index}`);

@@ -61,7 +61,7 @@ async function readAll(
     }
     merge.close();
     expect(budget.heldBytes).toBe(0);
-    spans = merge.remaining;
+    spans = merge.remainingSpans;
   }
   return { records, heldBytes, pages };
 }

@@ -233,7 +233,7 @@ it('ends on shutdown without delaying it', async () => {
 it('allows a one-second burst of records and bytes, then refills', () => {
   let nowMs = 0;
   const clock = { now: () => nowMs, monotonic: () => nowMs, setTimer: () => ({ cancel() {} }) };
-  const limit = new TailRateLimiter({ rowsPerSecond: 2, bytesPerSecond: 100 }, clock);
+  const limit = new TailRateLimiter({ recordsPerSecond: 2, bytesPerSecond: 100 }, clock);
   expect(limit.canSend).toBe(true);
   limit.spend(150);
   expect([limit.canSend, limit.waitMs]).toEqual([false, 510]);

@@ -2,8 +2,8 @@
 import { once } from 'node:events';
 import { createServer, type Server } from 'node:net';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { recordBatch } from '../../../../src/cli/bench/kafka-connection.ts';
-import { Load, type Sender } from '../../../../src/cli/bench/load.ts';
+import { encodeValueBatch } from '../../../../src/cli/bench/kafka-connection.ts';
+import { LoadGenerator, type Sender } from '../../../../src/cli/bench/load.ts';
 import { runCommandLine } from '../../../../src/cli/program.ts';
 import { type Polylog, startPolylog } from '../../../../src/polylog.ts';
 import { temporaryDirectory } from '../../../helpers/hub-process.ts';
@@ -116,10 +116,10 @@ describe('failures', () => {
 
 describe('Load', () => {
   const options = { records: 10, size: 32, rate: undefined, interrupted: undefined };
-  const sender = (send: Sender['send']): Sender => ({ batchMax: 2, windowMax: 4, send });
+  const sender = (send: Sender['send']): Sender => ({ batchRecordsMax: 2, inFlightRecordsMax: 4, send });
 
   it('limits the unacknowledged records', async () => {
-    const load = new Load(options);
+    const load = new LoadGenerator(options);
     let pending = 0;
     let peak = 0;
     await load.run(
@@ -135,8 +135,8 @@ describe('Load', () => {
   });
 
   it('ignores records from other runs', async () => {
-    const load = new Load({ ...options, records: 1 });
-    const other = new Load({ ...options, records: 1 });
+    const load = new LoadGenerator({ ...options, records: 1 });
+    const other = new LoadGenerator({ ...options, records: 1 });
     const result = await load.run(
       sender(async ([payload]) => {
         other.receive(payload!);
@@ -150,8 +150,8 @@ describe('Load', () => {
 
   it('rejects when the sender or receiver fails', async () => {
     const refused = sender(() => Promise.reject(new Error('refused')));
-    await expect(new Load(options).run(refused)).rejects.toThrow('refused');
-    const load = new Load(options);
+    await expect(new LoadGenerator(options).run(refused)).rejects.toThrow('refused');
+    const load = new LoadGenerator(options);
     load.fail(new Error('gone'));
     await expect(load.run(sender(async () => undefined))).rejects.toThrow('gone');
   });
@@ -162,7 +162,7 @@ describe('recordBatch', () => {
     const values = ['a', 'b'.repeat(300)].map((text) => Buffer.from(text));
     const records = values.map((value) => ({ key: null, value, headers: [] }));
     const timeMs = 1_764_000_000_000;
-    expect(recordBatch(values, timeMs)).toEqual(otherBatch(records, { timestampsMs: [timeMs, timeMs] }));
+    expect(encodeValueBatch(values, timeMs)).toEqual(otherBatch(records, { timestampsMs: [timeMs, timeMs] }));
   });
 });
 

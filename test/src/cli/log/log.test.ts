@@ -392,7 +392,7 @@ describe('StreamOutput', () => {
   it('flushes written data to the reader', async () => {
     const stream = new PassThrough({ highWaterMark: 10 });
     const output = new StreamOutput(stream, fail);
-    output.put('some');
+    output.writeWithoutWaiting('some');
     expect(await output.flush()).toBe(true);
     expect(stream.read()?.toString()).toBe('some');
   });
@@ -412,7 +412,7 @@ describe('StreamOutput', () => {
     const writing = output.write('more than ten characters');
     stream.destroy(new Error('no space left'));
     expect([await writing, await output.flush(), errors]).toEqual([false, false, ['no space left']]);
-    output.put('nothing');
+    output.writeWithoutWaiting('nothing');
   });
 });
 

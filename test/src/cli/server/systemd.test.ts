@@ -2,7 +2,7 @@
 import { chmodSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { afterEach, expect, it, vi } from 'vitest';
-import { supervisor, watchdogMs } from '../../../../src/cli/server/systemd.ts';
+import { createSystemdNotifier, watchdogIntervalMs } from '../../../../src/cli/server/systemd.ts';
 import { temporaryDirectory } from '../../../helpers/hub-process.ts';
 
 const directory = temporaryDirectory();
@@ -17,7 +17,10 @@ const lines = (): string[] =>
   existsSync(callsFile) ? readFileSync(callsFile, 'utf8').trim().split('\n') : [];
 
 it('sends READY, WATCHDOG and STOPPING', async () => {
-  const systemd = supervisor({ NOTIFY_SOCKET: '/run/x', WATCHDOG_USEC: '20000' }, { warn: () => undefined });
+  const systemd = createSystemdNotifier(
+    { NOTIFY_SOCKET: '/run/x', WATCHDOG_USEC: '20000' },
+    { warn: () => undefined },
+  );
   systemd.ready();
   await vi.waitFor(() => expect(lines()).toContain('WATCHDOG=1'), { timeout: 10_000 });
   expect(lines()).toContain('READY=1 STATUS=serving');
@@ -27,7 +30,7 @@ it('sends READY, WATCHDOG and STOPPING', async () => {
 
 it('does nothing without NOTIFY_SOCKET', () => {
   const warn = vi.fn();
-  const systemd = supervisor({}, { warn });
+  const systemd = createSystemdNotifier({}, { warn });
   systemd.ready();
   systemd.stopping();
   expect(warn).not.toHaveBeenCalled();
@@ -40,5 +43,5 @@ it.each([
   [{}, undefined],
   [{ WATCHDOG_USEC: 'soon' }, undefined],
 ])('watchdog of %j: %s ms', (environment, expected) => {
-  expect(watchdogMs(environment)).toBe(expected);
+  expect(watchdogIntervalMs(environment)).toBe(expected);
 });

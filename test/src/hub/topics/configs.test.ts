@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest';
 import {
-  changedConfig,
+  applyConfigChanges,
   checkTopicConfig,
+  effectiveLogConfig,
   effectiveTopicConfig,
   isWithoutEffect,
-  logConfigOf,
   valueInEffect,
 } from '../../../../src/hub/topics/configs.ts';
 
@@ -54,7 +54,7 @@ test.each([
   expect(checkTopicConfig(config)).toBeUndefined();
   expect(isWithoutEffect(name, value)).toBe(true);
   expect(effectiveTopicConfig(config, {})).toEqual(effectiveTopicConfig({}, {}));
-  expect(logConfigOf(config, {})).toEqual(logConfigOf({}, {}));
+  expect(effectiveLogConfig(config, {})).toEqual(effectiveLogConfig({}, {}));
 });
 
 test.each([
@@ -94,12 +94,12 @@ test('precedence is topic override, hub default, built-in default', () => {
     messageTimestampAfterMaxMs: 3_600_000,
     minInsyncReplicas: 1,
   });
-  expect(logConfigOf(overrides, defaults).segmentBytes).toBe(2048);
+  expect(effectiveLogConfig(overrides, defaults).segmentBytes).toBe(2048);
   expect(valueInEffect('max.message.bytes', overrides, defaults)).toBe('1048588');
 });
 
 test('unlimited values become Infinity in the log config', () => {
-  expect(logConfigOf({ 'retention.ms': '-1', 'flush.ms': '9223372036854775807' }, {})).toMatchObject({
+  expect(effectiveLogConfig({ 'retention.ms': '-1', 'flush.ms': '9223372036854775807' }, {})).toMatchObject({
     retentionMs: Number.POSITIVE_INFINITY,
     flushMs: Number.POSITIVE_INFINITY,
     retentionBytes: Number.POSITIVE_INFINITY,
@@ -109,12 +109,12 @@ test('unlimited values become Infinity in the log config', () => {
 test('cleanup.policy accepts both policies in any order and spacing', () => {
   const overrides = { 'cleanup.policy': 'delete, compact' };
   expect(effectiveTopicConfig(overrides, {}).cleanupPolicy).toBe('compact,delete');
-  expect(logConfigOf(overrides, {})).toMatchObject({ compacts: true, deletes: true });
-  expect(logConfigOf({}, {})).toMatchObject({ compacts: false, deletes: true });
+  expect(effectiveLogConfig(overrides, {})).toMatchObject({ compacts: true, deletes: true });
+  expect(effectiveLogConfig({}, {})).toMatchObject({ compacts: false, deletes: true });
 });
 
 test('an empty list of policies keeps everything', () => {
-  expect(logConfigOf({ 'cleanup.policy': '' }, {})).toMatchObject({ deletes: false, compacts: false });
+  expect(effectiveLogConfig({ 'cleanup.policy': '' }, {})).toMatchObject({ deletes: false, compacts: false });
 });
 
 const change = (name: string, operation: 'set' | 'delete' | 'append' | 'subtract', value = '') => [
@@ -123,7 +123,7 @@ const change = (name: string, operation: 'set' | 'delete' | 'append' | 'subtract
 
 test('applies set, delete, append and subtract', () => {
   const overrides = { 'retention.ms': '1' };
-  const changed = (changes: ReturnType<typeof change>) => changedConfig(overrides, {}, changes);
+  const changed = (changes: ReturnType<typeof change>) => applyConfigChanges(overrides, {}, changes);
   expect(changed(change('retention.ms', 'set', '2'))).toEqual({ config: { 'retention.ms': '2' } });
   expect(changed(change('retention.ms', 'delete'))).toEqual({ config: {} });
   expect(changed(change('no.such', 'delete'))).toEqual({ config: overrides });
@@ -144,5 +144,5 @@ test.each([
   [change('cleanup.policy', 'append', 'shred'), 'a list of'],
   [[...change('min.compaction.lag.ms', 'set', '9'), ...change('max.compaction.lag.ms', 'set', '8')], 'above'],
 ])('rejects an invalid change: %j', (changes, problem) => {
-  expect(changedConfig({}, {}, changes)).toEqual({ problem: expect.stringContaining(problem) });
+  expect(applyConfigChanges({}, {}, changes)).toEqual({ problem: expect.stringContaining(problem) });
 });

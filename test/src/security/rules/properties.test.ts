@@ -2,7 +2,7 @@
 import { fc, test } from '@fast-check/vitest';
 import { expect } from 'vitest';
 import { Mappings } from '../../../../protocols/mqtt/mapping/mappings.ts';
-import { messageTopicOf } from '../../../../protocols/mqtt/subscriptions/record-topic.ts';
+import { resolveMessageTopic } from '../../../../protocols/mqtt/subscriptions/record-topic.ts';
 import type { AccessRule, Operation, Principal } from '../../../../protocols/port/index.ts';
 import { mappingRule } from '../../../protocols/mqtt/mapping/rule-fixture.ts';
 import { naiveMatches } from '../../../protocols/mqtt/subscriptions/naive-matcher.ts';
@@ -146,10 +146,10 @@ test.prop([ruleLists, principals, mappingLists, fc.constantFrom('a', 'b', 'of-a'
     fc.pre(bruteForce(rules, principal, 'write', { topic: kafkaTopic }));
     const guard = accessOf(rules, mappingRules).recordGuard(principal, kafkaTopic);
     const mappings = new Mappings(mappingRules);
-    const name = mappings.nameOf(kafkaTopic);
+    const name = mappings.createTopicName(kafkaTopic);
     const keys = [null, ...TOPICS.map((topic) => Buffer.from(topic))];
     const expected = keys.map((key) => {
-      const mqtt = messageTopicOf(mappings, name, key, undefined, 4).messageTopic;
+      const mqtt = resolveMessageTopic(mappings, name, key, undefined, 4).messageTopic;
       const topic = mqtt === kafkaTopic ? mqtt : mappings.map(mqtt).kafkaTopic;
       return bruteForce(rules, principal, 'write', { mqtt, topic }) ? undefined : mqtt;
     });

@@ -3,7 +3,7 @@
 import { fc, test as property } from '@fast-check/vitest';
 import { describe, expect, test } from 'vitest';
 import { ERROR_CODES } from '../../../../../protocols/kafka/error-codes.ts';
-import { createGroup, heldBytesOf } from '../../../../../protocols/kafka/groups/classic/group.ts';
+import { createGroup, estimateGroupBytes } from '../../../../../protocols/kafka/groups/classic/group.ts';
 import { applyGroupRecord, applyGroupTombstone } from '../../../../../protocols/kafka/groups/classic/sync.ts';
 import { GroupSimulation } from './group-simulation.ts';
 
@@ -507,13 +507,13 @@ property.prop([steps])('every request gets one response, and timeouts empty the 
 
 test('pending members and empty protocols count towards memory', () => {
   const simulation = new GroupSimulation();
-  const emptyBytes = heldBytesOf(simulation.group);
+  const emptyBytes = estimateGroupBytes(simulation.group);
   simulation.group.pendingMembers.add('given out');
-  const withIdBytes = heldBytesOf(simulation.group);
+  const withIdBytes = estimateGroupBytes(simulation.group);
   expect(withIdBytes).toBeGreaterThan(emptyBytes);
   simulation.join('', { protocols: { '': '' } });
-  const withMemberBytes = heldBytesOf(simulation.group);
+  const withMemberBytes = estimateGroupBytes(simulation.group);
   const [member] = simulation.group.members.values();
   member!.protocols = [...member!.protocols, { name: '', metadata: Buffer.alloc(0) }];
-  expect(heldBytesOf(simulation.group)).toBeGreaterThan(withMemberBytes);
+  expect(estimateGroupBytes(simulation.group)).toBeGreaterThan(withMemberBytes);
 });

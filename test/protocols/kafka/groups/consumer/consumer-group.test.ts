@@ -5,15 +5,15 @@ import { describe, expect, test } from 'vitest';
 import { ERROR_CODES } from '../../../../../protocols/kafka/error-codes.ts';
 import {
   applyRecord,
+  consumerGroupState,
   createConsumerGroup,
   currentAssignmentOf,
-  stateOf,
-  tombstonesOf,
+  groupTombstones,
 } from '../../../../../protocols/kafka/groups/consumer/consumer-group.ts';
 import {
   checkMemberCommit,
   checkOffsetFetch,
-  regexesResolved,
+  updateResolvedRegexes,
 } from '../../../../../protocols/kafka/groups/consumer/members.ts';
 import {
   decodeConsumerRecord,
@@ -29,7 +29,7 @@ describe('joining and leaving', () => {
     const response = simulation.join('a');
     expect(response).toMatchObject({ memberId: 'a', memberEpoch: 2 });
     expect(simulation.assigned()).toEqual({ a: 't:0,1,2,3' });
-    expect(stateOf(simulation.group)).toBe('stable');
+    expect(consumerGroupState(simulation.group)).toBe('stable');
   });
 
   test('a second member gets partitions only after the first revokes them', () => {
@@ -37,7 +37,7 @@ describe('joining and leaving', () => {
     simulation.join('a');
     const joined = simulation.join('b');
     expect(joined).toMatchObject({ memberEpoch: 3, assignment: new Map() });
-    expect(stateOf(simulation.group)).toBe('reconciling');
+    expect(consumerGroupState(simulation.group)).toBe('reconciling');
     // The member stays in its epoch until it confirms the revocation.
     expect(simulation.send('a', { memberEpoch: 2 })).toMatchObject({
       memberEpoch: 2,
@@ -54,7 +54,7 @@ describe('joining and leaving', () => {
       memberEpoch: 3,
       assignment: new Map([[FIRST_TOPIC_ID, [2, 3]]]),
     });
-    expect(stateOf(simulation.group)).toBe('stable');
+    expect(consumerGroupState(simulation.group)).toBe('stable');
   });
 
   test('the partitions of a leaving member are reassigned', () => {
@@ -66,7 +66,7 @@ describe('joining and leaving', () => {
     expect(simulation.sendHeartbeat('b')).toMatchObject({ memberEpoch: 4 });
     expect(simulation.assigned()).toEqual({ b: 't:0,1,2,3' });
     simulation.leave('b');
-    expect(stateOf(simulation.group)).toBe('empty');
+    expect(consumerGroupState(simulation.group)).toBe('empty');
     expect(simulation.leave('b')).toMatchObject({ errorCode: UNKNOWN_MEMBER_ID });
   });
 
@@ -205,7 +205,7 @@ describe('static members', () => {
     simulation.join('a', one);
     simulation.leave('a', -2, 'one');
     simulation.pass(45_000);
-    expect(stateOf(simulation.group)).toBe('empty');
+    expect(consumerGroupState(simulation.group)).toBe('empty');
   });
 
   test('hold their instance id until they leave', () => {
@@ -255,7 +255,7 @@ describe('subscriptions', () => {
     expect(simulation.assigned()).toEqual({ a: 'a-1:0 a-2:0' });
     simulation.topics.set('a-3', 1);
     simulation.run((ctx) =>
-      regexesResolved(simulation.group, new Map([['a-.*', ['a-1', 'a-2', 'a-3']]]), ctx),
+      updateResolvedRegexes(simulation.group, new Map([['a-.*', ['a-1', 'a-2', 'a-3']]]), ctx),
     );
     simulation.settle();
     expect(simulation.assigned()).toEqual({ a: 'a-1:0 a-2:0 a-3:0' });
@@ -410,7 +410,7 @@ test('records round-trip through their encoding', () => {
   simulation.join('a', regex);
   simulation.joinClassic('c', { protocols: [{ name: 'range', metadata: subscription(['t']) }] });
   simulation.settle();
-  for (const record of [...simulation.log, ...tombstonesOf(simulation.group)]) {
+  for (const record of [...simulation.log, ...groupTombstones(simulation.group)]) {
     const { key, value } = encodeConsumerRecord('g', record);
     expect(decodeConsumerRecord(key, value)).toEqual({ groupId: 'g', record });
   }
