@@ -102,7 +102,7 @@ describe('TLS listeners', () => {
     const client = await mqtt(`mqtts://${addressOf('mqtt')}`);
     writeFileSync(pathOf('hub.pem'), '');
     await expect(broker.reconfigure(broker.config)).rejects.toThrow('hub.pem contains no PEM certificate');
-    expect(await https('/api/v1/listeners')).toContain('mqtt-ws');
+    expect(await https('/api/v1/listeners')).toMatch(/"mqtt-ws"[^}]*"tls":true/);
     await (await createCertificates(directory.path)).renew({ expiresAtMs: 4e12 });
     await broker.reconfigure(broker.config);
     expect(

@@ -34,11 +34,14 @@ const listenerSchema = z
     host: z.string(),
     port: z.int().min(0).max(65_535).meta({ description: 'The bound port.' }),
     connections: count,
+    tls: z.boolean(),
   })
   .meta({
     id: 'Listener',
     description: 'A network listener.',
-    examples: [{ name: 'kafka', protocol: 'kafka', host: '127.0.0.1', port: 9092, connections: 3 }],
+    examples: [
+      { name: 'kafka', protocol: 'kafka', host: '127.0.0.1', port: 9092, connections: 3, tls: false },
+    ],
   });
 
 const listenerPage = pageSchema(listenerSchema, 'ListenerPage', 'All listeners.');
@@ -73,8 +76,8 @@ export function infoRoutes(server: HttpServer, target: AdminTarget, version: str
       response: { 200: listenerPage, ...errorResponses },
     },
     handler: () => ({
-      items: target.listeners().map(({ name, protocol, host, port, connections }) => {
-        return { name, protocol, host, port, connections };
+      items: target.listeners().map(({ name, protocol, host, port, connections, certificateExpiresAtMs }) => {
+        return { name, protocol, host, port, connections, tls: certificateExpiresAtMs !== undefined };
       }),
       next: null,
     }),
