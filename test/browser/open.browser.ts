@@ -28,6 +28,13 @@ it('remembers the theme', async () => {
   await ui.page.locator('html[data-theme=dark]').waitFor();
 });
 
+it('stretches a chart that is alone in its row', async () => {
+  await ui.page.setViewportSize({ width: 1100, height: 720 });
+  await ui.open('overview');
+  const chart = await ui.card('Highest lag').boundingBox();
+  expect(chart?.width).toBe((await ui.page.locator('.stats').boundingBox())?.width);
+});
+
 it('fits every screen into 360 px', async () => {
   await ui.page.setViewportSize({ width: 360, height: 740 });
   for (const [screen, params, text] of [

@@ -113,8 +113,18 @@ export function testRecords(site: Site, ui: Dashboard): void {
     await ui.sees('n201', ui.page.locator('figure'));
   });
 
+  it('plots the first numeric field by default', async () => {
+    await ui.fill({ 'Field to plot': 'absent' });
+    await ui.sees('No numbers to plot');
+    await ui.fill({ 'Field to plot': '' });
+    await ui.sees('n201', ui.page.locator('figure'));
+  });
+
   it('explains a missing topic', async () => {
     await ui.open('records', { topic: HTML });
     await ui.sees('does not exist', ui.page.getByRole('alert'));
+    await ui.open('topics', { topic: 'absent' });
+    await ui.sees('"absent" does not exist');
+    expect(await ui.page.getByText('Browse records').count()).toBe(0);
   });
 }

@@ -25,9 +25,11 @@ export function TopicDetail({ topic }: { topic: string }) {
             Delete <b>{topic}</b> and all its records? This cannot be undone.
           </Confirm>
         )}
-        <a class="button primary" href={link('records', { topic })}>
-          Browse records
-        </a>
+        {!resource.error && (
+          <a class="button primary" href={link('records', { topic })}>
+            Browse records
+          </a>
+        )}
       </PageHeader>
       <Loaded resource={resource}>
         {(data) => (
