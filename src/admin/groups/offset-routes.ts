@@ -21,6 +21,8 @@ import { parseResetTarget, RESET_FORMS, type ResetTarget, targetOffset } from '.
 import { groupStateSchema } from './routes.ts';
 
 const PARTITIONS_MAX = 10_000;
+/** Fits PARTITIONS_MAX entries with the longest topic name. */
+const RESET_BODY_BYTES_MAX = 4 * 1024 * 1024;
 const LOOKUP_CONCURRENCY = 32;
 /** The maximum length of a Kafka protocol string. */
 const GROUP_ID_BYTES_MAX = 32_767;
@@ -35,7 +37,11 @@ const groupOffsetsSchema = z
   })
   .meta({ id: 'GroupOffsets', description: "A group's committed offset and lag per partition." });
 
-const topicPartitionSchema = z.strictObject({ topic: topicParam, partition: count });
+const topicPartitionSchema = z.strictObject({
+  topic: topicParam,
+  partition: count,
+  offset: count.optional().meta({ description: 'Overrides `to`, for example with the result of a dry run.' }),
+});
 
 const resetBody = z
   .strictObject({
@@ -111,6 +117,7 @@ export function groupOffsetRoutes(server: HttpServer, target: AdminTarget): void
       role: 'user',
       errorCodes: ['not_found', 'group_not_empty', 'limit_reached', 'storage', 'not_ready'],
     },
+    bodyLimit: RESET_BODY_BYTES_MAX,
     schema: {
       operationId: 'resetGroupOffsets',
       summary: 'Reset the offsets of an empty group. Out-of-range offsets are clamped.',
@@ -139,8 +146,13 @@ export function groupOffsetRoutes(server: HttpServer, target: AdminTarget): void
         requireAccess(hub.access, request.principal, 'read', 'topic', topic);
         return requireTopic(hub.topics, topic);
       });
+      const overrides = offsetOverrides(request.body);
       const items = await mapConcurrently(partitions, LOOKUP_CONCURRENCY, (partition) =>
-        resetItem(partition, reset, committed.get(partitionKey(partition))),
+        resetItem(
+          partition,
+          overrides.get(partitionKey(partition)) ?? reset,
+          committed.get(partitionKey(partition)),
+        ),
       );
       const offsets = items.flatMap(({ topic, partition, after }) =>
         after === null ? [] : [{ topic, partition, offset: after }],
@@ -184,6 +196,13 @@ export function groupOffsetRoutes(server: HttpServer, target: AdminTarget): void
 
 function hasSelection({ topics, partitions }: z.output<typeof resetBody>): boolean {
   return topics !== undefined || partitions !== undefined;
+}
+
+function offsetOverrides({ partitions = [] }: z.output<typeof resetBody>): Map<string, ResetTarget> {
+  const overrides = new Map<string, ResetTarget>();
+  for (const { offset, ...partition } of partitions)
+    if (offset !== undefined) overrides.set(partitionKey(partition), { kind: 'offset', count: offset });
+  return overrides;
 }
 
 function readResetTarget(to: string, nowMs: number): ResetTarget {

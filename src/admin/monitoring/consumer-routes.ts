@@ -109,7 +109,12 @@ export function consumerRoutes(server: HttpServer, target: AdminTarget, history:
         params.protocol === 'kafka'
           ? 0
           : (target.messaging?.clients.get(params.id)?.connectedAtMs ?? Number.POSITIVE_INFINITY);
-      const past = lagHistory(history.last(60), params, sampledSinceMs);
+      // A sample sums all of a group's topics, including those hidden from this principal.
+      const offsets = params.protocol === 'kafka' ? target.groups.offsets(params.id) : undefined;
+      const hasHiddenTopic = offsets?.some(
+        ({ topic }) => !hub.access.allows(principal, 'describe', 'topic', topic),
+      );
+      const past = hasHiddenTopic ? [] : lagHistory(history.last(60), params, sampledSinceMs);
       return { ...consumer, history: [...past, { atMs: hub.clock.now(), lag: consumer.lag }] };
     },
   });

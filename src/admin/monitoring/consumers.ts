@@ -27,11 +27,11 @@ export async function readConsumer(
   key: ConsumerKey,
   onlyTopic?: string,
 ): Promise<Consumer | undefined> {
-  const found =
+  const consumer =
     key.protocol === 'kafka' ? readGroup(target, key.id) : await readSubscriber(target, key.id, onlyTopic);
-  if (found === undefined) return undefined;
-  const { state, persistent, filters } = found;
-  const partitions = found.partitions.filter(
+  if (consumer === undefined) return undefined;
+  const { state, persistent, filters } = consumer;
+  const partitions = consumer.partitions.filter(
     ({ topic }) =>
       topic === (onlyTopic ?? topic) && target.hub.access.allows(principal, 'describe', 'topic', topic),
   );

@@ -91,7 +91,7 @@ export class History {
     const totals = this.#readTotals();
     const before = this.#totals ?? totals;
     const elapsedMs = isFirst ? 0 : clock.monotonic() - this.#sampledAtMs;
-    const { logBytes, grown } = this.#readTopics(topics.list());
+    const { logBytes, appendsByTopic } = this.#readTopics(topics.list());
     this.#totals = totals;
     this.#sampledAtMs = clock.monotonic();
     return {
@@ -102,7 +102,7 @@ export class History {
       dropped: totals.dropped - before.dropped,
       connections: connectionCounts(this.#target),
       logBytes,
-      busiest: isFirst ? [] : largest(grown, ({ records }) => records, RANKED_MAX),
+      busiest: isFirst ? [] : largest(appendsByTopic, ({ records }) => records, RANKED_MAX),
       lagging: laggingConsumers(this.#target, RANKED_MAX),
     };
   }
@@ -127,9 +127,9 @@ export class History {
   }
 
   #readTopics(topics: readonly TopicView[]) {
-    const grown: { topic: string; records: number }[] = [];
+    const appendsByTopic: { topic: string; records: number }[] = [];
     const isDue = this.#sampleCount++ % SAMPLES_PER_MINUTE === 0 || topics.length <= TOPICS_PER_SAMPLE_MAX;
-    if (!isDue) return { logBytes: this.#samples.at(-1)?.logBytes ?? 0, grown };
+    if (!isDue) return { logBytes: this.#samples.at(-1)?.logBytes ?? 0, appendsByTopic };
     let logBytes = 0;
     for (const { name, internal, partitions } of topics) {
       let end = 0;
@@ -140,8 +140,8 @@ export class History {
       const records = internal ? 0 : end - (this.#ends.get(partitions[0]!) ?? 0);
       if (records <= 0) continue;
       this.#ends.set(partitions[0]!, end);
-      grown.push({ topic: name, records });
+      appendsByTopic.push({ topic: name, records });
     }
-    return { logBytes, grown };
+    return { logBytes, appendsByTopic };
   }
 }

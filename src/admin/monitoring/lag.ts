@@ -31,17 +31,23 @@ export function mayDescribe(
     : access.allows(principal, 'describe', 'cluster', cluster.clusterId);
 }
 
-/** Returns the consumers with a positive lag, highest first. */
-export function laggingConsumers({ hub, groups, messaging }: AdminTarget, limit: number): ConsumerLag[] {
+/** Returns the consumers with a positive lag, highest first. `isVisible` selects the topics counted for a group. */
+export function laggingConsumers(
+  { hub, groups, messaging }: AdminTarget,
+  limit: number,
+  isVisible: (offset: { topic: string }) => boolean = () => true,
+): ConsumerLag[] {
   const lags: ConsumerLag[] = [];
   let examined = 0;
   for (const { groupId } of groups.list()) {
     const offsets = groups.offsets(groupId) ?? [];
-    const lag = offsets.reduce(
-      (sum, { topic, partition, committed }) =>
-        sum + lagIn(hub.topics.partition(topic, partition), committed),
-      0,
-    );
+    const lag = offsets
+      .filter(isVisible)
+      .reduce(
+        (sum, { topic, partition, committed }) =>
+          sum + lagIn(hub.topics.partition(topic, partition), committed),
+        0,
+      );
     if (lag > 0) lags.push({ protocol: 'kafka', id: groupId, lag });
     examined += offsets.length;
     if (examined >= OFFSETS_MAX) break;

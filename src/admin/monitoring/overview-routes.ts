@@ -90,7 +90,7 @@ export function overviewRoutes(server: HttpServer, target: AdminTarget, history:
           (topic) => topic.recordsPerSecond,
           LISTED_MAX,
         ),
-        laggingConsumers: laggingConsumers(target, RANKED_MAX)
+        laggingConsumers: laggingConsumers(target, RANKED_MAX, isVisible)
           .filter((consumer) => mayDescribe(hub, principal, consumer))
           .slice(0, LISTED_MAX),
       };
@@ -139,15 +139,15 @@ function topicRates(samples: readonly Sample[]) {
 }
 
 function problems(target: AdminTarget, disk: DiskSpace | undefined, lastMinute: readonly Sample[]): string[] {
-  const found = [...target.ready()];
+  const messages = [...target.ready()];
   if (disk !== undefined && disk.usableBytes < disk.totalBytes * LOW_DISK_RATIO)
-    found.push(`less than ${LOW_DISK_RATIO * 100}% of the disk is free`);
+    messages.push(`less than ${LOW_DISK_RATIO * 100}% of the disk is free`);
   const dropped = lastMinute.reduce((sum, sample) => sum + sample.dropped, 0);
-  if (dropped > 0) found.push(`MQTT messages dropped in the last minute: ${dropped}`);
+  if (dropped > 0) messages.push(`MQTT messages dropped in the last minute: ${dropped}`);
   const cutoffMs = target.hub.clock.now() - LONG_TRANSACTION_MS;
   const stalled = target.transactions
     .list()
     .filter(({ state, startedAtMs }) => state === 'ongoing' && startedAtMs < cutoffMs);
-  if (stalled.length > 0) found.push(`transactions open for more than a minute: ${stalled.length}`);
-  return found;
+  if (stalled.length > 0) messages.push(`transactions open for more than a minute: ${stalled.length}`);
+  return messages;
 }

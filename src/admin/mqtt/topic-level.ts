@@ -18,7 +18,7 @@ interface TopicNode {
   readonly topic: string;
   hasChildren: boolean;
   isRetained: boolean;
-  latest: ReturnType<typeof latestOf> | null;
+  latest: ReturnType<typeof recordPreview> | null;
 }
 
 /** Returns the sorted children of `parent`, a valid topic prefix, from the messages that the principal may read. */
@@ -58,7 +58,7 @@ export async function readTopicLevel(
     const { latest } = node;
     const isSamePartition = latest?.topic === partition.topic && latest.partition === partition.partition;
     if (latest === null || isSamePartition || cursor.timestampMs >= latest.timestampMs)
-      node.latest = latestOf(cursor, partition);
+      node.latest = recordPreview(cursor, partition);
   };
   const isComplete = await visitRecentRecords(hub, mapped.slice(0, PARTITIONS_MAX), visit);
   // An `mqtt.topic` header can put a record of any topic under this parent.
@@ -84,7 +84,7 @@ function partitionsFor(hub: Hub, { mappings }: MessagingDirectory, filter: strin
   };
 }
 
-function latestOf(
+function recordPreview(
   { bytes, valueStart, valueEnd, offset, timestampMs }: RecordCursor,
   { topic, partition }: Partition,
 ) {

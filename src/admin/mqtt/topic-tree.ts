@@ -75,10 +75,10 @@ export function topicTreeRoute(server: HttpServer, target: AdminTarget): void {
       );
       const page = paginate(nodes, ({ topic }) => topic, query);
       const items = await mapConcurrently(page.items, READ_CONCURRENCY, async ({ isRetained, ...node }) => {
-        const found = isRetained
+        const retainedPage = isRetained
           ? await messaging.retained.find({ filter: node.topic, limit: 1, bytesMax: 1, principal })
           : undefined;
-        const message = found?.items[0];
+        const message = retainedPage?.items[0];
         return { ...node, retained: message === undefined ? null : previewOf(message.payload) };
       });
       return { items, next: page.next, partial };

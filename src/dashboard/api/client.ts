@@ -66,8 +66,14 @@ export async function send<T>(method: string, url: string, body?: object): Promi
   return response.status === 204 ? (undefined as T) : response.json();
 }
 
+const sessionLoads = { started: 0, applied: 0 };
+
+/** Ignores an overtaken response, which could undo a login or logout on screen. */
 export async function loadSession(): Promise<void> {
+  const sequence = ++sessionLoads.started;
   const loaded = await get<Session>('auth/session');
+  if (sequence < sessionLoads.applied) return;
+  sessionLoads.applied = sequence;
   if (JSON.stringify(loaded) !== JSON.stringify(session.value)) session.set(loaded);
 }
 

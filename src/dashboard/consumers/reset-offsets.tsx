@@ -29,25 +29,26 @@ export function ResetOffsets({ group, close }: { group: string; close(): void })
   const [preview, setPreview] = useState<{ values: object; partitions: Change[] }>();
   const { target, value, topic } = values;
   const isPreviewed = preview?.values === values;
-  async function submit() {
-    const body = {
-      to: target in EXAMPLES ? `${target}:${value}` : target,
-      topics: topic ? [topic] : undefined,
-      dryRun: !isPreviewed,
-    };
-    const { partitions } = await send<{ partitions: Change[] }>(
-      'POST',
-      path`groups/${group}/offsets:reset`,
-      body,
-    );
-    if (isPreviewed) close();
-    else setPreview({ values, partitions });
+  const url = path`groups/${group}/offsets:reset`;
+  const to = target in EXAMPLES ? `${target}:${value}` : target;
+  async function dryRun() {
+    const body = { to, topics: topic ? [topic] : undefined, dryRun: true };
+    const { partitions } = await send<{ partitions: Change[] }>('POST', url, body);
+    setPreview({ values, partitions });
+  }
+  /** Sends the previewed offsets, because a target such as `latest` may have moved since. */
+  async function apply(changes: readonly Change[]) {
+    const partitions = changes
+      .filter(({ after }) => after !== null)
+      .map((change) => ({ topic: change.topic, partition: change.partition, offset: change.after }));
+    if (partitions.length > 0) await send('POST', url, { to, partitions });
+    close();
   }
   return (
     <Form
       submit={isPreviewed ? 'Apply reset' : 'Preview'}
       kind={isPreviewed ? 'danger' : 'primary'}
-      onSubmit={submit}
+      onSubmit={isPreviewed ? () => apply(preview.partitions) : dryRun}
       onCancel={close}
     >
       <p class="muted">Stop the group's consumers first.</p>

@@ -1,4 +1,4 @@
-import { path, send } from '../api/client.ts';
+import { get, path, send } from '../api/client.ts';
 import { formatCount, formatTime } from '../format/numbers.ts';
 import { Confirm } from '../ui/dialog.tsx';
 import { Card } from '../ui/layout.tsx';
@@ -20,12 +20,12 @@ const COLUMNS: Column<Transaction>[] = [
   { title: 'Timeout', class: 'number', cell: (row) => `${formatCount(row.timeoutMs / 1000)} s` },
   {
     title: '',
-    cell: ({ transactionalId }) => (
+    cell: ({ transactionalId, startedAtMs }) => (
       <Confirm
         label="Abort"
         title="Abort transaction"
         kind="quiet"
-        onConfirm={() => send('POST', path`transactions/${transactionalId}:abort`)}
+        onConfirm={() => abort(transactionalId, startedAtMs)}
       >
         Abort the transaction of <b>{transactionalId}</b>? Its records are discarded and its producer is
         fenced.
@@ -33,6 +33,15 @@ const COLUMNS: Column<Transaction>[] = [
     ),
   },
 ];
+
+/** The producer may have begun its next transaction while the dialog was open. */
+async function abort(transactionalId: string, startedAtMs: number | null): Promise<void> {
+  const url = path`transactions/${transactionalId}`;
+  const current = await get<Transaction>(url);
+  if (current.startedAtMs !== startedAtMs)
+    throw new Error('This transaction has already ended. Nothing was aborted.');
+  await send('POST', `${url}:abort`);
+}
 
 export function Transactions() {
   return (

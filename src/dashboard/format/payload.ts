@@ -19,6 +19,15 @@ export function bytesOf({ value, valueEncoding }: EncodedValue): Uint8Array {
   return Uint8Array.from(atob(value ?? ''), (character) => character.charCodeAt(0));
 }
 
+/**
+ * Switches to base64 if editing would alter the text: an input drops line breaks, and a textarea drops carriage returns.
+ */
+export function editableValue(source: EncodedValue, control: 'input' | 'textarea'): EncodedValue {
+  if (!(control === 'input' ? /[\r\n]/ : /\r/).test(source.value ?? '')) return source;
+  const binary = Array.from(bytesOf(source), (byte) => String.fromCharCode(byte)).join('');
+  return { value: btoa(binary), valueEncoding: 'base64' };
+}
+
 /** Returns undefined if the value is not valid in the view's format. */
 export function renderValue(value: EncodedValue, view: View): string | undefined {
   switch (view) {
@@ -47,10 +56,10 @@ export function previewValue(value: EncodedValue, view: View = 'auto'): string {
 
 /** Returns the number at a dotted path such as `sensors.0.temp`. An empty path selects the whole value. */
 export function numberAt(value: EncodedValue, field: string, view: View): number | undefined {
-  let found = parseJson(view === 'msgpack' ? (messagePackToJson(value) ?? '') : textOf(value));
+  let member = parseJson(view === 'msgpack' ? (messagePackToJson(value) ?? '') : textOf(value));
   for (const name of field === '' ? [] : field.split('.'))
-    found = (found as Record<string, unknown> | null)?.[name];
-  return typeof found === 'number' && Number.isFinite(found) ? found : undefined;
+    member = (member as Record<string, unknown> | null)?.[name];
+  return typeof member === 'number' && Number.isFinite(member) ? member : undefined;
 }
 
 function textOf(value: EncodedValue): string {

@@ -30,7 +30,10 @@ export function ClearRetained({ close }: { close(): void }) {
       : { submit: 'Dry run', onSubmit: dryRun };
   return (
     <Form {...step} onCancel={close}>
-      <p class="muted">The records stay in the log, and subscribers are not notified.</p>
+      <p class="muted">
+        The records stay in the log, and subscribers are not notified. Matching messages retained after the
+        dry run are also cleared.
+      </p>
       <Input label="Topic filter" placeholder="plant/7/#" required value={filter} onChange={setFilter} />
       {preview && <p role="status">The filter matches {plural(count, 'retained message')}.</p>}
       {preview && count > 0 && (

@@ -7,8 +7,14 @@ import { Card, ProtocolBadge } from '../ui/layout.tsx';
 const COMMANDS = {
   mqtt: (host: string, port: number) =>
     `mosquitto_pub -h ${host} -p ${port} -t hello/world -m 'hello from MQTT'`,
-  kafka: (host: string, port: number) => `echo 'hello from Kafka' | kcat -P -b ${host}:${port} -t hello`,
+  kafka: (host: string, port: number) =>
+    `echo 'hello from Kafka' | kcat -P -b ${brokerArgument(host, port)} -t hello`,
 };
+
+/** An IPv6 address needs brackets, which a shell would treat as a glob. */
+function brokerArgument(host: string, port: number): string {
+  return host.includes(':') ? `'[${host}]:${port}'` : `${host}:${port}`;
+}
 
 /** Shown on an empty hub, with the addresses of its listeners. */
 export function FirstMessage() {
@@ -24,7 +30,9 @@ export function FirstMessage() {
       {(['mqtt', 'kafka'] as const).map((protocol) => {
         const listener = listeners?.find((candidate) => candidate.protocol === protocol);
         if (listener === undefined) return null;
-        const host = ['0.0.0.0', '::'].includes(listener.host) ? location.hostname : listener.host;
+        const host = ['0.0.0.0', '::'].includes(listener.host)
+          ? location.hostname.replace(/[[\]]/g, '')
+          : listener.host;
         return (
           <div key={protocol} class="command">
             <ProtocolBadge protocol={protocol} />

@@ -1,11 +1,29 @@
+import { useMemo } from 'preact/hooks';
 import { path, send } from '../api/client.ts';
 import type { LogRecord, Position } from '../api/types.ts';
+import { editableValue } from '../format/payload.ts';
 import { Input, Select, TextArea, useFields } from '../ui/controls.tsx';
 import { Form } from '../ui/form.tsx';
 import { TopicInput } from '../ui/topic-input.tsx';
 import { type Pair, PairsEditor } from './pairs-editor.tsx';
 
 const ENCODINGS = { utf8: 'Text', base64: 'Base64' };
+
+function initialFields(record: LogRecord | undefined) {
+  const key = record && editableValue({ value: record.key, valueEncoding: record.keyEncoding }, 'input');
+  const body = record && editableValue(record, 'textarea');
+  return {
+    topic: record?.topic ?? '',
+    partition: String(record?.partition ?? ''),
+    key: key?.value ?? '',
+    keyEncoding: String(key?.valueEncoding ?? 'utf8'),
+    value: body?.value ?? '',
+    valueEncoding: String(body ? body.valueEncoding : 'utf8'),
+    headers: (record?.headers ?? []).map(
+      (header): Pair => ({ ...header, ...editableValue(header, 'input') }),
+    ),
+  };
+}
 
 export function KafkaEditor({
   record,
@@ -14,15 +32,7 @@ export function KafkaEditor({
   record: LogRecord | undefined;
   onSend(sending: Promise<Position>): unknown;
 }) {
-  const [values, bind] = useFields({
-    topic: record?.topic ?? '',
-    partition: String(record?.partition ?? ''),
-    key: record?.key ?? '',
-    keyEncoding: String(record?.keyEncoding ?? 'utf8'),
-    value: record?.value ?? '',
-    valueEncoding: String(record ? record.valueEncoding : 'utf8'),
-    headers: (record?.headers ?? []) as Pair[],
-  });
+  const [values, bind] = useFields(useMemo(() => initialFields(record), [record]));
   const isTombstone = values.valueEncoding === 'null';
   async function produce(): Promise<Position> {
     const { topic, partition, key, keyEncoding, value, valueEncoding, headers } = values;

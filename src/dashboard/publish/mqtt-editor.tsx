@@ -1,5 +1,7 @@
+import { useMemo } from 'preact/hooks';
 import { send } from '../api/client.ts';
 import type { LogRecord, MqttForm, Position } from '../api/types.ts';
+import { editableValue } from '../format/payload.ts';
 import { Checkbox, Input, Select, TextArea, useFields } from '../ui/controls.tsx';
 import { Form } from '../ui/form.tsx';
 import { type Pair, PairsEditor } from './pairs-editor.tsx';
@@ -11,10 +13,11 @@ interface Props {
 }
 
 export function MqttEditor({ record, message, onSend }: Props) {
+  const payload = useMemo(() => record && editableValue(record, 'textarea'), [record]);
   const [values, bind] = useFields({
     topic: message?.topic ?? '',
-    payload: record?.value ?? '',
-    payloadEncoding: String(record?.valueEncoding ?? 'utf8'),
+    payload: payload?.value ?? '',
+    payloadEncoding: String(payload?.valueEncoding ?? 'utf8'),
     qos: String(message?.qos ?? 1),
     retain: message?.retain ?? false,
     userProperties: (message?.userProperties ?? []) as Pair[],

@@ -46,7 +46,9 @@ function Resend({ url }: { url: string }) {
     <Loaded resource={record}>
       {(data) => (
         <Loaded resource={forms}>
-          {({ mqtt }) => <Composer record={data} message={mqtt ?? undefined} />}
+          {({ kafka, mqtt }) => (
+            <Composer record={{ ...data, headers: kafka.headers }} message={mqtt ?? undefined} />
+          )}
         </Loaded>
       )}
     </Loaded>

@@ -1,4 +1,4 @@
-import { useEffect, useMemo, useState } from 'preact/hooks';
+import { useLayoutEffect, useMemo, useState } from 'preact/hooks';
 import { formatCount } from '../format/numbers.ts';
 import { Button } from '../ui/controls.tsx';
 import { Badge } from '../ui/layout.tsx';
@@ -15,7 +15,8 @@ export function LiveResults({ query, valueBytesMax }: { query: RecordQuery; valu
   const tail = useMemo(() => new Tail(url), [url]);
   const [isPaused, setPaused] = useState(false);
   const [, setRendered] = useState('');
-  useEffect(() => {
+  // A layout effect stops the stream at once on Pause, instead of after the next paint.
+  useLayoutEffect(() => {
     if (isPaused) return undefined;
     const abort = new AbortController();
     void tail.follow(abort.signal);

@@ -7,6 +7,8 @@ import { AT_DEFAULTS, queryUrl, type RecordQuery } from './query.ts';
 const PAGE_RECORDS = 200;
 const LAST_RECORDS_MAX = 10_000;
 const STEP_BYTES = 16 * 1024 * 1024;
+/** The hub truncates values, but not keys and headers. */
+const METADATA_CHARACTERS_MAX = 64 * 1024 * 1024;
 const WIDENING_FACTOR = 10;
 
 export interface Scan {
@@ -69,6 +71,15 @@ async function* scanLast(
   }
 }
 
+function metadataCharacters(records: readonly LogRecord[]): number {
+  let total = 0;
+  for (const { key, headers } of records) {
+    total += key?.length ?? 0;
+    for (const { name, value } of headers) total += name.length + (value?.length ?? 0);
+  }
+  return total;
+}
+
 async function* scanRange(
   query: RecordQuery,
   extra: Query,
@@ -84,7 +95,12 @@ async function* scanRange(
       if (records.push(record) > 2 * count) records = records.slice(-count);
     });
     scannedOffsets += end.scannedOffsets;
-    yield { ...end, records: records.slice(-count), scannedOffsets };
+    records = records.slice(-count);
+    if (metadataCharacters(records) > METADATA_CHARACTERS_MAX)
+      throw new Error(
+        'The keys and headers are too large to list. Use Last N with a lower count, or a filter.',
+      );
+    yield { ...end, records: [...records], scannedOffsets };
     if (end.next === null || (keep === 'first' && records.length === count)) return;
     cursor = end.next;
   }

@@ -1,6 +1,7 @@
 // Follows a topic's event stream with bounded memory. Only the records that get displayed are parsed.
 import { ApiError, request, splitBody } from '../api/client.ts';
 import type { LogRecord } from '../api/types.ts';
+import { withQuery } from '../state/route.ts';
 
 const RECORDS_KEPT = 50;
 const RECONNECT_MS = 1000;
@@ -14,6 +15,8 @@ export class Tail {
   error: Error | undefined;
   readonly #url: string;
   #lastEventId = '';
+  /** The start offset if there is no event to resume after. The default is the end. */
+  #from: number | undefined;
   #lines: string[] = [];
 
   constructor(url: string) {
@@ -29,7 +32,7 @@ export class Tail {
   async follow(signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
       try {
-        const response = await request(this.#url, {
+        const response = await request(withQuery(this.#url, { from: this.#from }), {
           signal,
           headers: { 'last-event-id': this.#lastEventId },
         });
@@ -55,6 +58,12 @@ export class Tail {
     if (id !== undefined) this.#lastEventId = id;
     if (type === 'dropped') this.dropped += JSON.parse(data).records;
     if (type === 'error') this.error = new Error(JSON.parse(data).message);
+    if (type === 'end' && JSON.parse(data).reason === 'the topic was deleted') {
+      // A producer can recreate the topic before the next request, which then does not fail.
+      this.#lastEventId = '';
+      this.#from = 0;
+      this.#lines = [];
+    }
     if (type !== 'record') return;
     this.received++;
     this.#lines.push(data);

@@ -193,3 +193,23 @@ it('keeps an hour of samples, each with the change since the previous one', asyn
     },
   ]);
 });
+
+it("leaves denied topics out of a group's lag and its history", async () => {
+  await admin.commit('audit', 'vault', 0, 0);
+  const audit = { protocol: 'kafka', id: 'audit', lag: 1 };
+  expect((await get('overview')).laggingConsumers).toContainEqual(audit);
+  expect((await get('overview', 'viewer')).laggingConsumers).not.toContainEqual(audit);
+  expect(await get('consumers/kafka/audit', 'viewer')).toMatchObject({ lag: 0, history: [{ lag: 0 }] });
+});
+
+it('resets a partition to its explicit offset instead of the common target', async () => {
+  const partitions = [
+    { topic: 'site', partition: 0, offset: 1 },
+    { topic: 'vault', partition: 0 },
+  ];
+  await post('groups/explicit/offsets:reset', { to: 'earliest', partitions });
+  expect((await get('groups/explicit/offsets')).partitions).toMatchObject([
+    { committed: 1 },
+    { committed: 0 },
+  ]);
+});

@@ -1,0 +1,93 @@
+// Edge cases: state that changes behind the screen, and unusual records and addresses.
+import type { Route } from 'playwright-core';
+import { beforeAll, expect, it } from 'vitest';
+import { Dashboard } from './dashboard.ts';
+import { Site } from './site.ts';
+
+const site = new Site(false);
+const ui = new Dashboard(site);
+
+beforeAll(() => site.api('topics', { topic: 'orders' }));
+
+it('applies the previewed offsets, and does not skip later records', async () => {
+  await site.api('topics/orders/records', { value: 'before the preview' });
+  await site.api('groups/billing/offsets:reset', { to: 'earliest', topics: ['orders'] });
+  await ui.open('consumers', { protocol: 'kafka', id: 'billing' });
+  await ui.click('Reset offsets');
+  await ui.fill({ 'Reset to': 'latest' });
+  await ui.click('Preview');
+  await ui.sees('orders 0 0 1');
+  await site.api('topics/orders/records', { value: 'after the preview' });
+  await ui.confirm('Apply reset');
+  expect(await site.api('groups/billing/offsets')).toMatchObject({ partitions: [{ committed: 1 }] });
+});
+
+it("does not abort the producer's next transaction", async () => {
+  const producer = await site.producer('checkout');
+  const batch = { topic: 'orders', messages: [{ value: 'pending' }] };
+  const listed = await producer.transaction();
+  await listed.send(batch);
+  await ui.open('consumers', { tab: 'transactions' });
+  await ui.click('Abort', ui.row('checkout'));
+  await listed.commit();
+  const next = await producer.transaction();
+  await next.send(batch);
+  await ui.click('Abort');
+  await ui.sees('has already ended');
+  await next.commit();
+});
+
+it('keeps line breaks when a resent record is edited', async () => {
+  const record = { key: 'a\nb', value: 'c\r\nd', headers: [{ name: 'note', value: 'e\nf' }] };
+  const { records } = await site.api('topics/orders/records', record);
+  await ui.open('publish', { topic: 'orders', record: `0:${records[0].offset}` });
+  for (const label of [/^Key$/, /^Value$/, /^Header value/])
+    for (const key of ['x', 'Backspace']) await ui.page.getByLabel(label).press(key);
+  await ui.click('Produce');
+  await ui.sees('Stored in orders');
+  expect(
+    await site.api(`topics/orders/records/0/${records[0].offset + 1}?keyEncoding=utf8&valueEncoding=utf8`),
+  ).toMatchObject(record);
+});
+
+it('keeps the properties of an MQTT message that is resent as a Kafka record', async () => {
+  const message = { topic: 'calls/1', contentType: 'text/plain', correlationData: '/wA=' };
+  await site.api('mqtt/publish', { ...message, payload: 'ping' });
+  await ui.open('publish', { topic: 'calls', record: '0:0' });
+  await ui.page.reload();
+  await ui.click('Kafka record');
+  await ui.click('Produce');
+  await ui.sees('Stored in calls');
+  const { kafka } = await site.api('topics/calls/records/0/0/forms');
+  expect(await site.api('topics/calls/records/0/1/forms')).toMatchObject({ kafka, mqtt: message });
+});
+
+it('tails a recreated topic from its start', async () => {
+  await ui.open('records', { topic: 'calls', live: '1' });
+  await ui.sees('Live 0 received');
+  const reconnection = new Promise<Route>((resolve) => void ui.page.route(/\/tail/, resolve));
+  await site.api('mqtt/publish', { topic: 'calls', payload: 'old' });
+  await ui.seesColumn(5, ['old']);
+  await fetch(`${site.hub.adminUrl}/api/v1/topics/calls`, { method: 'DELETE' });
+  await site.api('mqtt/publish', { topic: 'calls', payload: 'new' });
+  await (await reconnection).continue();
+  await ui.seesColumn(5, ['new']);
+  await ui.page.unrouteAll();
+});
+
+it('stops a search whose keys would exhaust the memory', async () => {
+  const producer = await site.producer();
+  for (let index = 0; index < 70; index++)
+    await producer.send({ topic: 'keys', messages: [{ key: 'k'.repeat(1_000_000), value: null }] });
+  await ui.open('records', { topic: 'keys' });
+  await ui.sees('too large to list', ui.page.getByRole('alert'));
+});
+
+it('quotes an IPv6 address in the kcat command', async () => {
+  const items = [{ protocol: 'kafka', host: '::1', port: 9092 }];
+  const overview = await site.api('overview');
+  await ui.page.route(/v1\/listeners/, (route) => route.fulfill({ json: { items } }));
+  await ui.page.route(/v1\/overview/, (route) => route.fulfill({ json: { ...overview, records: 0 } }));
+  await ui.open('overview');
+  await ui.sees("kcat -P -b '[::1]:9092'");
+});
