@@ -78,7 +78,10 @@ it('tails a recreated topic from its start', async () => {
 it('stops a search whose keys would exhaust the memory', async () => {
   const producer = await site.producer();
   for (let index = 0; index < 70; index++)
-    await producer.send({ topic: 'keys', messages: [{ key: 'k'.repeat(1_000_000), value: null }] });
+    await producer.send({
+      topic: 'keys',
+      messages: [{ partition: 0, key: 'k'.repeat(1_000_000), value: null }],
+    });
   await ui.open('records', { topic: 'keys' });
   await ui.sees('too large to list', ui.page.getByRole('alert'));
 });
