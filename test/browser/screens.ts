@@ -20,6 +20,8 @@ export function testScreens(site: Site, ui: Dashboard): void {
   it('shows commands for a first message on an empty hub', async () => {
     await ui.sees(`mosquitto_pub -h 127.0.0.1 -p ${site.hub.mqttPort}`);
     await ui.sees(`kcat -P -b 127.0.0.1:${site.hub.kafkaPort}`);
+    for (const option of ['-u USER -P PASSWORD', 'security.protocol=SASL_PLAINTEXT'])
+      expect(await ui.page.getByText(option).count()).toBe(site.isSecure ? 1 : 0);
   });
 
   it('creates, edits and deletes a topic', async () => {

@@ -4,11 +4,25 @@ import type { Page } from '../api/types.ts';
 import { link } from '../state/route.ts';
 import { Card, ProtocolBadge } from '../ui/layout.tsx';
 
+interface Listener {
+  protocol: string;
+  host: string;
+  port: number;
+  tls: boolean;
+}
+
 const COMMANDS = {
-  mqtt: (host: string, port: number) =>
+  mqtt: ({ host, port, tls }: Listener, hasLogin: boolean) => [
     `mosquitto_pub -h ${host} -p ${port} -t hello/world -m 'hello from MQTT'`,
-  kafka: (host: string, port: number) =>
+    tls && '--cafile ca.pem',
+    hasLogin && '-u USER -P PASSWORD',
+  ],
+  kafka: ({ host, port, tls }: Listener, hasLogin: boolean) => [
     `echo 'hello from Kafka' | kcat -P -b ${brokerArgument(host, port)} -t hello`,
+    tls && `-X security.protocol=${hasLogin ? 'SASL_SSL' : 'SSL'} -X ssl.ca.location=ca.pem`,
+    !tls && hasLogin && '-X security.protocol=SASL_PLAINTEXT',
+    hasLogin && '-X sasl.mechanism=PLAIN -X sasl.username=USER -X sasl.password=PASSWORD',
+  ],
 };
 
 /** An IPv6 address needs brackets, which a shell would treat as a glob. */
@@ -18,14 +32,14 @@ function brokerArgument(host: string, port: number): string {
 
 /** Shown on an empty hub, with the addresses of its listeners. */
 export function FirstMessage() {
-  const listeners = useApi<Page<{ protocol: string; host: string; port: number }>>('listeners', 0).data
-    ?.items;
+  const listeners = useApi<Page<Listener>>('listeners', 0).data?.items;
+  const hasLogin = Boolean(session.value?.security);
   return (
     <Card title="Send your first message">
       <p class="muted">
         This hub has no records yet. Run one of these commands, or{' '}
         <a href={link('publish')}>publish from here</a>.
-        {session.value?.security && ' Add the credentials and TLS options that the listener requires.'}
+        {hasLogin && ' Replace USER and PASSWORD. A listener without plain logins needs other options.'}
       </p>
       {(['mqtt', 'kafka'] as const).map((protocol) => {
         const listener = listeners?.find((candidate) => candidate.protocol === protocol);
@@ -36,7 +50,11 @@ export function FirstMessage() {
         return (
           <div key={protocol} class="command">
             <ProtocolBadge protocol={protocol} />
-            <pre>{COMMANDS[protocol](host, listener.port)}</pre>
+            <pre>
+              {COMMANDS[protocol]({ ...listener, host }, hasLogin)
+                .filter(Boolean)
+                .join(' \\\n  ')}
+            </pre>
           </div>
         );
       })}
