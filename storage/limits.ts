@@ -12,7 +12,7 @@ export const CHUNK_BYTES_MIN = 16 * 1024;
 /** Chunks double up to this size, which balances allocation frequency against eviction granularity. */
 export const CHUNK_BYTES_MAX = 1024 * 1024;
 
-/** Limits of a shared batch (PartitionLog.join), so that reading one record never decodes many more. */
+/** Limits of a batch that combines single-record appends, so that reading one record never decodes many more. */
 export const SHARED_BATCH_BYTES_MAX = 64 * 1024;
 export const SHARED_BATCH_RECORDS_MAX = 1000;
 
@@ -32,7 +32,7 @@ export const UNFLUSHED_LOG_BYTES_MAX = 16 * 1024 * 1024;
 export const PREALLOCATED_LOG_BYTES_MAX = 512 * 1024;
 export const PREALLOCATED_BYTES_MAX = 256 * 1024 * 1024;
 
-/** Zeros per write. A flush that competes with one takes about 0.5 ms longer. */
+/** Maximum bytes per preallocation write. Each delays a concurrent flush by about 0.5 ms. */
 export const PREALLOCATION_SLICE_BYTES_MAX = 64 * 1024;
 
 /** Concurrent preallocation writes: half of libuv's four threads, leaving the rest for appends. */
@@ -59,10 +59,10 @@ export const READ_POSITIONS_MAX = 16;
 /** Minimum file read, so that one read usually covers the first batch. */
 export const READ_BYTES_MIN = 16 * 1024;
 
-/** Larger blocks gave no measurable gain. */
+/** Size of one prefetch. Larger blocks gave no measurable gain. */
 export const READ_AHEAD_BLOCK_BYTES = 512 * 1024;
 
-/** Largest block loaded by a reader that is cached for its next read. */
+/** Maximum size of a block kept in the read-ahead cache. */
 export const READ_AHEAD_BLOCK_BYTES_MAX = 1024 * 1024;
 
 /** Per log: two blocks for each of two readers. */
@@ -98,7 +98,7 @@ export const CORRUPTION_SEARCH_BYTES_MAX = 64 * 1024 * 1024;
 /** Concurrent recovery and index scans. Each holds SCAN_BYTES of memory. */
 export const SCANS_MAX = 4;
 
-/** A missing index entry triggers indexing only in larger segments. Smaller ones are as fast to scan. */
+/** Segments up to this size are scanned instead of reindexed when an index entry is missing. */
 export const UNINDEXED_BYTES_MAX = 1024 * 1024;
 
 /** Capacity reserved for a batch of unknown size. */

@@ -16,7 +16,9 @@ export const accessSchema = z.strictObject({
   user: z.string().meta({ description: 'User name, or `*` for all users, including `ANONYMOUS`.' }),
   from: text('Client address or CIDR range. Unset: any address.'),
   allow: operations(`Operations to allow: ${RULE_OPERATIONS.map((name) => `\`${name}\``).join(', ')}.`),
-  deny: operations('Operations to deny, even if another rule allows them. Replaces `allow`.'),
+  deny: operations(
+    'Operations to deny, even if another rule allows them. A rule has either `allow` or `deny`.',
+  ),
   mqtt: text(
     'MQTT topic filter, which may contain `{user}` and `{client_id}`. A rule has exactly one of `mqtt`, `topic`, `group`, `transactional_id` and `cluster`.',
   ),
@@ -36,7 +38,7 @@ function presentResourceKeys(entry: ValidatedAccess) {
   return RESOURCE_KEYS.filter((key) => entry[key] !== undefined && entry[key] !== false);
 }
 
-/** @param entry must name a resource; see {@link accessRules} */
+/** @param entry must name a resource; see {@link accessViolations} */
 export function resolveAccess(entry: ValidatedAccess): AccessRule {
   const { user, from, allow, deny } = entry;
   const key = presentResourceKeys(entry)[0]!;
@@ -54,7 +56,7 @@ export function resolveAccess(entry: ValidatedAccess): AccessRule {
 }
 
 /** @param listeners unvalidated, so that another error in a listener does not hide its `auth` */
-export function* accessRules(
+export function* accessViolations(
   entries: readonly Indexed<ValidatedAccess>[],
   listeners: unknown,
 ): Generator<RuleViolation> {

@@ -3,7 +3,7 @@
 
 import { isIP } from 'node:net';
 import { collisionKeyOf, isReservedTopicName } from '../hub/topics/names.ts';
-import { accessRules, accessSchema } from './access.ts';
+import { accessSchema, accessViolations } from './access.ts';
 import { type Address, formatAddress, isNetwork, isWildcard } from './address.ts';
 import { listenerSecurityRules } from './listener-security.ts';
 import { mappingRules, mappingSchema, type ValidatedMapping } from './mappings.ts';
@@ -43,7 +43,7 @@ export function findRuleViolations(
     ...topicNameRules(sections.declaredTopics),
     ...topicRules(sections),
     ...kafkaRules(sections.kafka),
-    ...accessRules(
+    ...accessViolations(
       validElements(values['access'], (value) => accessSchema.safeParse(value, NO_JIT).data),
       values['listener'],
     ),

@@ -155,7 +155,7 @@ export class FetchSessions {
     return session;
   }
 
-  /** Makes the next requests examine, and so authorize, idle partitions too. */
+  /** Makes each session's next fetch recheck authorization for every partition, including idle ones. */
   markAllDue(): void {
     for (const session of this.#sessions.values()) session.markAllDue();
   }

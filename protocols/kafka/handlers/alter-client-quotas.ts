@@ -26,7 +26,7 @@ export const alterClientQuotas = defineApi({
   },
 });
 
-/** Kafka requires AlterConfigs. The operator role includes that but not quotas, so an operator also needs Alter. */
+/** Kafka requires AlterConfigs. Operators have it by role but must not change quotas, so they also need Alter. */
 function mayAlter(call: Call): boolean {
   const isOperator = call.kafka.hub.users.get(call.principal.name)?.role === 'operator';
   return authorizeCluster(call, 'alter-configs') && (!isOperator || authorizeCluster(call, 'alter'));

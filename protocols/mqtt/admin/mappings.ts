@@ -37,7 +37,7 @@ export function createMappingAdmin(context: Context): MqttMappingAdmin {
         topic: kafkaTopic,
         partition: route.partition()?.partition ?? -1,
         key: route.recordKey.toString('utf8'),
-        publishes: route.rejection === 0,
+        publishes: route.rejectionCode === 0,
         delivers: rule?.rule.direction !== 'in',
       };
     } catch (error) {

@@ -36,7 +36,7 @@ export function messagePublisher(context: Context): MessagePublisher {
         const { topic, partition } = appendResult.partition;
         const position = { topic, partition, offset: appendResult.offset };
         onAppended?.(position);
-        const writeResult = await appendResult.settled;
+        const writeResult = await appendResult.allWritten;
         if (writeResult.refused !== undefined) {
           counters.publishesRefused++;
           return {

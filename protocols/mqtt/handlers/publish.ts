@@ -14,7 +14,7 @@ import type { PublishBounds } from '../packets/publish.ts';
 import { publishBounds, readPublish } from '../packets/publish.ts';
 import type { Route } from '../publish/routes.ts';
 import { REASON, REASON_BY_ERROR } from '../reason-codes.ts';
-import { RecordFill } from '../records/record-fill.ts';
+import { PublishRecordWriter } from '../records/publish-record-writer.ts';
 import { encodeAttributes, patchPacketId } from '../records/record-mapping.ts';
 import { authorizeAutoCreate, authorizePublish } from '../security/topic-access.ts';
 
@@ -25,7 +25,7 @@ const CACHED_TOPIC_BYTES_MAX = 256;
 // Reused across packets, which is safe because handling is synchronous.
 const bounds: PublishBounds = publishBounds();
 const properties = new MessageProperties();
-const record = new RecordFill();
+const record = new PublishRecordWriter();
 record.isPayloadStable = true; // see InputBuffer
 
 export const publishHandler: PacketHandler = {
@@ -39,9 +39,14 @@ export const publishHandler: PacketHandler = {
     const route =
       version === 5 && properties.topicAlias >= 0 ? resolveAlias(client, bytes) : resolveRoute(client, bytes);
     if (bounds.qos === 2 && isDuplicate(client)) return undefined;
-    const rejection = route.rejection || (mayWrite(client, route) ? 0 : REASON.NOT_AUTHORIZED);
-    if (route.rejection !== 0) client.context.counters.topicsRefused++;
-    if (rejection !== 0) return reject(client, rejection, `Publishing to "${route.key}" is not allowed`);
+    const rejection = route.rejectionCode || (mayWrite(client, route) ? 0 : REASON.NOT_AUTHORIZED);
+    if (route.rejectionCode !== 0) client.context.counters.topicsRefused++;
+    if (rejection !== 0)
+      return reject(
+        client,
+        rejection,
+        `Topic "${route.key}" is reserved, too long or has no inbound mapping`,
+      );
     if (version === 5 && properties.userPropertyCount > 0 && hasTooManyProperties(client)) return undefined;
     if (client.context.hooks.authorizePublish !== undefined && !isAuthorized(client, route)) return undefined;
     const partition = route.partition();

@@ -24,7 +24,7 @@ export class Route {
   readonly mqttTopic: string;
   readonly kafkaTopic: string;
   /** The reason code for rejecting publishes to this topic; 0 if they are allowed. */
-  readonly rejection: number;
+  readonly rejectionCode: number;
   readonly recordKey: Buffer;
   /** The record key depends on the client ID, so callers must use {@link forClient}. */
   readonly usesClientId: boolean;
@@ -41,7 +41,7 @@ export class Route {
     this.key = key;
     this.mqttTopic = key.toString('utf8');
     this.kafkaTopic = mapping.kafkaTopic ?? '';
-    this.rejection = rejection;
+    this.rejectionCode = rejection;
     this.usesClientId = clientId === undefined && mapping.rule?.keyUsesClientId === true;
     this.ignoresRetain = mapping.rule?.rule.retain === 'ignore';
     const recordKey = mapping.keyOf(clientId ?? '');
@@ -53,7 +53,7 @@ export class Route {
     const cached = cache.get(this);
     if (cached !== undefined) return cached;
     if (cache.size >= CLIENT_ROUTES_MAX) cache.clear();
-    const route = new Route(this.#hub, this.key, this.#mapping, this.rejection, clientId);
+    const route = new Route(this.#hub, this.key, this.#mapping, this.rejectionCode, clientId);
     cache.set(this, route);
     return route;
   }

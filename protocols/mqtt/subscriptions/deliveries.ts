@@ -22,6 +22,7 @@ export interface Delivery<Subscriber> {
 export interface Match<Subscriber> {
   /** The topic name's bytes. */
   readonly key: Buffer;
+  /** Required by ByteKeyedCache; always 0 here. */
   readonly seed: number;
   readonly topic: string;
   /** The topic name with its two-byte length prefix. */

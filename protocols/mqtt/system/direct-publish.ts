@@ -3,7 +3,7 @@ import type { AppendRejected, Hub, Partition, Principal, Published } from '../..
 import type { WillPacket } from '../packets/connect.ts';
 import type { Route, Routes } from '../publish/routes.ts';
 import { REASON, REASON_BY_ERROR } from '../reason-codes.ts';
-import { RecordFill } from '../records/record-fill.ts';
+import { PublishRecordWriter } from '../records/publish-record-writer.ts';
 import { encodeAttributes } from '../records/record-mapping.ts';
 import type { RetainedMessages } from '../retained/retained-messages.ts';
 import { authorizeAutoCreate, authorizePublish } from '../security/topic-access.ts';
@@ -31,9 +31,9 @@ interface DirectlyPublished {
   readonly partition: Partition;
   readonly offset: number;
   /** Resolves when the log write has succeeded or failed. Never rejects. */
-  readonly stored: Promise<Published | AppendRejected>;
-  /** Like `stored`, but also waits for the retained table if the message is retained. */
-  readonly settled: Promise<Published | AppendRejected>;
+  readonly logWritten: Promise<Published | AppendRejected>;
+  /** Like `logWritten`, but also waits for the retained table if the message is retained. */
+  readonly allWritten: Promise<Published | AppendRejected>;
 }
 
 type Outcome = DirectlyPublished | DirectRejection;
@@ -49,8 +49,11 @@ export function publishDirectly(
 ): Outcome | Promise<Outcome> {
   const { hub } = context;
   const route = resolveRoute(context, author, message.topic);
-  if (route.rejection !== 0)
-    return rejection(route.rejection, `Publishing to "${message.topic}" is not allowed`);
+  if (route.rejectionCode !== 0)
+    return rejection(
+      route.rejectionCode,
+      `Topic "${message.topic}" is reserved, too long or has no inbound mapping`,
+    );
   if (!authorizePublish(hub, author.principal, route)) {
     return rejection(
       REASON.NOT_AUTHORIZED,
@@ -79,12 +82,12 @@ function publishTo(
   const record = buildRecord(hub, author, message, route);
   if (!message.retain || route.ignoresRetain) {
     const stored = hub.publish(partition, record.fill);
-    return { partition, offset: record.offset, stored, settled: stored };
+    return { partition, offset: record.offset, logWritten: stored, allWritten: stored };
   }
   const reasonCode = retained.checkLimits(message.topic, bytes.length + payload.length, payload.length === 0);
   if (reasonCode !== 0) return rejection(reasonCode, 'Retained message limit exceeded');
   const appended = retained.append(message.topic, partition, record.fill);
-  return { partition, offset: record.offset, stored: appended.stored, settled: appended.retained };
+  return { partition, offset: record.offset, logWritten: appended.stored, allWritten: appended.retained };
 }
 
 function rejection(reasonCode: number, message: string): DirectRejection {
@@ -113,8 +116,8 @@ async function autoCreatePartition(
   );
 }
 
-function buildRecord(hub: Hub, author: Author, message: WillPacket, route: Route): RecordFill {
-  const record = new RecordFill();
+function buildRecord(hub: Hub, author: Author, message: WillPacket, route: Route): PublishRecordWriter {
+  const record = new PublishRecordWriter();
   record.key = route.recordKey;
   record.timestampMs = hub.clock.now();
   record.payload = message.payload;

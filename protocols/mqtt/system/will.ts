@@ -83,6 +83,6 @@ async function publishWill(context: WillContext, author: Author, will: WillPacke
   if (reasonCode !== undefined) return reasonCode;
   const appendResult = await publishDirectly(context, author, will);
   if (appendResult.reasonCode !== undefined) return appendResult.reasonCode;
-  const writeResult = await appendResult.stored;
+  const writeResult = await appendResult.logWritten;
   return writeResult.refused === undefined ? REASON.SUCCESS : REASON_BY_ERROR[writeResult.refused];
 }

@@ -68,7 +68,9 @@ const resetSchema = z
         topic: z.string(),
         partition: count,
         before: count.nullable().meta({ description: 'Null if no offset was committed.' }),
-        after: count.nullable().meta({ description: 'Null if a shift has no committed offset.' }),
+        after: count.nullable().meta({
+          description: 'Null if `to` is a relative shift and the partition has no committed offset.',
+        }),
       }),
     ),
   })

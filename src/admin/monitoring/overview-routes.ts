@@ -101,7 +101,8 @@ export function overviewRoutes(server: HttpServer, target: AdminTarget, history:
     config: { role: 'viewer' },
     schema: {
       operationId: 'getHistory',
-      summary: 'Get up to an hour of throughput, connections, log size and lag. A restart clears it.',
+      summary:
+        'Get up to an hour of history of throughput, connections, log size and lag. A restart clears the history.',
       tags: ['hub'],
       querystring: z.strictObject({ minutes: integerQuery(1, 60, 'Length of the period. Default: 60.') }),
       response: { 200: historySchema, ...errorResponses },

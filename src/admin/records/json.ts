@@ -19,7 +19,9 @@ export const encodingQueries = {
   valueBytesMax: integerQuery(0, 2 ** 31, 'Truncates longer values, and reports their size in `valueBytes`.'),
 };
 
-const outputEncoding = byteEncoding.nullable().meta({ description: 'Null if the field is null.' });
+const outputEncoding = byteEncoding
+  .nullable()
+  .meta({ description: 'Encoding of the key or value; null if that key or value is null.' });
 const headerEncoding = z.enum(['utf8', 'base64']).nullable();
 
 export const recordSchema = z

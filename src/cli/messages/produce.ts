@@ -140,7 +140,7 @@ class Producer {
     });
     if (response?.records?.length !== records.length)
       throw new CommandError(
-        `after ${formatCount(this.#recordCount)}: the response does not confirm the records sent`,
+        `after ${formatCount(this.#recordCount)}: the hub did not confirm the next ${records.length}; check the topic before retrying`,
       );
     for (const { partition, offset, error } of response.records) {
       if (error !== undefined || offset === undefined) {

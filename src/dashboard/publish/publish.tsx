@@ -22,7 +22,7 @@ export function Publish() {
         title="Publish"
         note={
           mayPublish
-            ? 'Send a message in either form. Readers of both protocols receive it.'
+            ? 'Send an MQTT message or a Kafka record. Readers of both protocols receive it.'
             : 'Your role can test mappings, but cannot publish.'
         }
       />
@@ -65,7 +65,7 @@ function Composer({ record, message }: { record?: LogRecord; message?: MqttForm 
   return (
     <Card
       title={record ? 'Resend record' : 'New message'}
-      actions={<Segmented label="Form" options={FORMS} value={form} onChange={setForm} />}
+      actions={<Segmented label="Send as" options={FORMS} value={form} onChange={setForm} />}
     >
       {form === 'kafka' ? (
         <KafkaEditor record={record} onSend={track} />

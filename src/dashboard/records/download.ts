@@ -18,7 +18,8 @@ export async function downloadRecords(records: readonly LogRecord[]): Promise<vo
     (a, b) => a.partition - b.partition || a.offset - b.offset,
   )) {
     const url = `${recordUrl(record.topic, recordId(record))}?valueEncoding=utf8`;
-    const { value, valueEncoding } = valueBytes === undefined ? record : await get<LogRecord>(url);
+    const isTruncated = valueBytes !== undefined;
+    const { value, valueEncoding } = isTruncated ? await get<LogRecord>(url) : record;
     lines.push(`${JSON.stringify({ ...record, value, valueEncoding })}\n`);
   }
   const href = URL.createObjectURL(new Blob(lines, { type: 'application/x-ndjson' }));

@@ -273,7 +273,7 @@ function estimateRecordBytes(record: ConsumerRecord): number {
 function memberBytes(member: ConsumerMember): number {
   const protocolBytes = member.classic === null ? 0 : estimateProtocolBytes(member.classic.protocols);
   const idBytes = 2 * member.memberId.length + member.clientId.length;
-  // Counts both the subscription and its key.
+  // The subscription and its lookup key together are estimated at three bytes per character of the key.
   return MEMBER_BYTES + idBytes + 3 * subscriptionKey(member).length + protocolBytes;
 }
 

@@ -10,7 +10,7 @@ import { NO_MAPPINGS } from '../../../../protocols/mqtt/mapping/mappings.ts';
 import type { Sink } from '../../../../protocols/mqtt/output/output.ts';
 import { FlushQueue, Output, OutputBuffers } from '../../../../protocols/mqtt/output/output.ts';
 import type { QoS } from '../../../../protocols/mqtt/packets/publish.ts';
-import { RecordFill } from '../../../../protocols/mqtt/records/record-fill.ts';
+import { PublishRecordWriter } from '../../../../protocols/mqtt/records/publish-record-writer.ts';
 import { encodeAttributes } from '../../../../protocols/mqtt/records/record-mapping.ts';
 import type { SessionSubscription } from '../../../../protocols/mqtt/session/session.ts';
 import { Session } from '../../../../protocols/mqtt/session/session.ts';
@@ -149,7 +149,7 @@ export class DeliveryFixture {
   readonly #buffers = new OutputBuffers();
   readonly newReader: () => RecordReader;
   readonly #catchUpReader: RecordReader;
-  readonly #record = new RecordFill();
+  readonly #record = new PublishRecordWriter();
 
   constructor(followBytesMax = 64 * 1024) {
     const tree = new SubscriptionTree<SessionSubscription>();

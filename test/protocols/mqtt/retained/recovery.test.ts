@@ -2,7 +2,7 @@
 import { describe, expect, it, onTestFinished } from 'vitest';
 import type { MqttFrontEnd } from '../../../../protocols/mqtt/front-end.ts';
 import { createMqttFrontEnd } from '../../../../protocols/mqtt/front-end.ts';
-import { RecordFill } from '../../../../protocols/mqtt/records/record-fill.ts';
+import { PublishRecordWriter } from '../../../../protocols/mqtt/records/publish-record-writer.ts';
 import { encodeAttributes } from '../../../../protocols/mqtt/records/record-mapping.ts';
 import type { Partition } from '../../../../protocols/port/index.ts';
 import type { FakePartition } from '../../../helpers/fake-mqtt-hub.ts';
@@ -21,7 +21,7 @@ async function start(hub: FakeHub): Promise<MqttFrontEnd> {
 
 /** Appends the record that a PUBLISH with RETAIN would produce. */
 function publish(hub: FakeHub, partition: Partition, topic: string, payload: string): Promise<unknown> {
-  const record = new RecordFill();
+  const record = new PublishRecordWriter();
   record.key = Buffer.from(topic);
   record.timestampMs = hub.clock.now();
   record.payload = Buffer.from(payload);

@@ -3,7 +3,7 @@ import type { RecordWriter } from '../../port/index.ts';
 import type { MessageProperties } from '../packets/message-properties.ts';
 import { isReservedName } from './record-mapping.ts';
 
-export class RecordFill {
+export class PublishRecordWriter {
   key: Buffer = EMPTY;
   timestampMs = 0;
   attributes: Uint8Array = EMPTY;
