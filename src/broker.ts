@@ -1,5 +1,5 @@
-// The composition root: registers the protocol front ends and starts a broker. The front ends are half of the code, so
-// they are imported while the stores wait for the disk.
+// The composition root: registers the protocol front ends and starts a broker. The front ends are large, so to shorten
+// startup they are imported while the stores wait for disk I/O.
 import { guardHooks } from '../protocols/mqtt/guarded-hooks.ts';
 import type { Hooks } from '../protocols/mqtt/hooks.ts';
 import type { Logger } from '../protocols/port/index.ts';

@@ -45,7 +45,10 @@ export interface PolylogOptions {
   readonly workingDirectory?: string;
   /** Receives log events. By default they are discarded. */
   readonly log?: Logger;
-  /** Authenticate and authorize clients of the MQTT listeners. They do not apply to Kafka, HTTP or in-process calls. */
+  /**
+   * Hooks that authenticate and authorize clients of the MQTT listeners. They do not apply to Kafka, HTTP or in-process
+   * calls.
+   */
   readonly mqttHooks?: Hooks;
 }
 

@@ -73,7 +73,7 @@ export class LogPersistence {
     this.#onSetup(broker);
   }
 
-  /** Leaves the stored state intact. */
+  /** Marks this instance as destroyed. The stored state is left intact. */
   async destroy(): Promise<void> {
     if (this.#isDestroyed) throw new Error('destroyed called twice!');
     this.#isDestroyed = true;
@@ -141,7 +141,10 @@ export class LogPersistence {
     return Readable.from([...subscriptions].flatMap(([id, filters]) => (filters.has(topic) ? [id] : [])));
   }
 
-  /** Includes pending changes, because aedes can process two packets of one client concurrently. */
+  /**
+   * Returns the client's filters, including those with a write in progress, because aedes can process two packets of
+   * one client concurrently.
+   */
   #subscribedFilters(id: string): ReadonlySet<string> {
     return new Set([
       ...(this.#state.subscriptions.get(id)?.keys() ?? []),
@@ -229,7 +232,10 @@ export class LogPersistence {
     await this.#rewrite(client.id, entry, { ...storedPacket, messageId });
   }
 
-  /** aedes sends the message when this resolves: in publish order, after CONNACK and the session's backlog. */
+  /**
+   * Stores the packet identifier of a message that comes from the emitter. aedes sends the message when the result
+   * resolves, so results resolve in publish order, after CONNACK and the session's backlog.
+   */
   #updateLive(
     { client, replayed, writeOrder, sendOrder }: Connection,
     packet: AedesPacket,
@@ -296,7 +302,7 @@ export class LogPersistence {
     for (const queued of backlog) {
       const entry = this.#state.outgoing.get(client.id)?.get(queued.number);
       if (entry === undefined || claimed.has(entry.number) || this.#acknowledgedEntries.has(entry)) continue;
-      // Numbers restart when a queue empties, so this may be a newer message.
+      // Sequence numbers restart when a queue empties, so this entry may be a newer message.
       if (entry.messageId === undefined && entry !== queued) continue;
       yield* this.#readPackets([entry]);
     }

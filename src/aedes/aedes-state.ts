@@ -40,10 +40,11 @@ export class AedesState {
   readonly retained = new Map<string, PacketPosition>();
   /** By client, then by filter. */
   readonly subscriptions = new Map<string, Map<string, AedesSubscription>>();
+  /** The QoS 1 and 2 subscriptions, indexed by filter. */
   readonly queued = new FilterTree<QueuedSubscription>();
   queuedSubscriptionCount = 0;
   readonly outgoing = new Map<string, OutgoingQueue>();
-  /** By client, then by message identifier. */
+  /** Received QoS 2 messages that await PUBREL, by client ID and then by packet identifier. */
   readonly incoming = new Map<string, Map<number, PacketPosition>>();
   readonly wills = new Map<string, AedesPacket>();
   readonly #legacySubscriptions = new LegacySubscriptions();

@@ -60,7 +60,8 @@ interface SharedState {
   /** The `brokerId` of messages that come from the log. */
   readonly logBrokerId?: string;
   /**
-   * Messages from the log go through this broker, which queues them for offline clients, or else straight to listeners.
+   * Returns the broker that publishes messages read from the log, and so queues them for offline clients. Without a
+   * broker, those messages go straight to the emitter's listeners.
    */
   brokerOf(): AedesBroker | undefined;
 }
@@ -95,7 +96,9 @@ export function openEmitter(
   return mq;
 }
 
-/** Unique per start, because the message counter restarts at 1. */
+/**
+ * Creates the `brokerId` for messages read from the log. It is unique per start, because their counter restarts at 1.
+ */
 function newLogBrokerId(hub: Hub): string {
   return `polylog-${hub.random.uuid()}`;
 }

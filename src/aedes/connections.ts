@@ -27,7 +27,10 @@ export interface Connection {
 
 const connections = new WeakMap<object, Connection>();
 
-/** Undefined for a plain `{ id }`, as passed by an application that calls the persistence itself. */
+/**
+ * Returns the client's delivery state, creating it if needed. Returns undefined for a plain `{ id }`, as passed by an
+ * application that calls the persistence itself.
+ */
 export function getConnectionState(client: { readonly id: string }): Connection | undefined {
   if (!isConnectedClient(client)) return undefined;
   const existing = connections.get(client);

@@ -43,7 +43,7 @@ export class FilterTree<Value> {
     node.values.push(value);
   }
 
-  /** Removes the filter's first value that satisfies `predicate`, or all its values without one. */
+  /** Removes the filter's first value that satisfies `predicate`, or all its values if `predicate` is undefined. */
   remove(filter: string, predicate: ((value: Value) => boolean) | undefined): void {
     const path: (readonly [Node<Value>, string])[] = [];
     let node: Node<Value> | undefined = this.#root;
@@ -62,7 +62,7 @@ export class FilterTree<Value> {
     }
   }
 
-  /** Returns wildcard matches before exact matches. */
+  /** Returns the values of all filters that match the topic, wildcard matches first. */
   match(topic: string): Value[] {
     const { separator, wildcardOne, wildcardSome, matchEmptyLevels } = this.#syntax;
     const matches: Value[] = [];

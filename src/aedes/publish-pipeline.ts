@@ -51,21 +51,23 @@ interface PendingPublish {
   /** aedes' copy of the packet, once it has been seen. */
   packet?: PacketIdentity;
   readonly writes: Write[];
-  /** Ends the collection; without an emission if aedes rejected the publish. */
+  /** Stops collecting writes and starts the stages. `emission` is omitted if aedes rejected the publish. */
   finish(emission?: Emission): void;
 }
 
 const createStages = () => ({ append: new Sequencer(), write: new Sequencer(), deliver: new Sequencer() });
 
 export class PublishPipeline {
-  /** Replaces aedes' broker ID in queue entries: its ID and counter can repeat after a restart. */
+  /** Replaces aedes' broker ID in queue entries, because aedes' own ID and counter can repeat after a restart. */
   readonly #brokerId = `polylog-${randomUUID()}`;
   #counter = 0;
   #isClosed = false;
   #broker: PublishingBroker | undefined;
-  /** By counter and topic. Several share a key only if the application republishes a packet that it received. */
+  /**
+   * Keyed by {@link publishKey}. Publishes share a key only if the application republishes a packet that it received.
+   */
   readonly #pendingPublishes = new Map<string, PendingPublish[]>();
-  /** By the pipeline's own counter. */
+  /** The write results of publishes that have not reached the listeners yet, keyed by their `#counter` value. */
   readonly #undelivered = new Map<number, Promise<unknown>>();
   readonly #receipts = new WeakMap<AedesPacket, () => Receipt>();
 
@@ -170,7 +172,8 @@ export class PublishPipeline {
     const written = stages.write.run(appended, async () => {
       if (emission === undefined) return;
       await Promise.all(pendingPublish.writes.map((write) => write(origin)));
-      // Last, so that a crash can duplicate an unacknowledged message but never lose it.
+      // The packet identifier is written last, so that a crash can duplicate an unacknowledged message but never lose
+      // it.
       await receipt?.write();
     });
     const untrack = (): void => void this.#undelivered.delete(origin.brokerCounter);

@@ -75,8 +75,11 @@ export function readRetainedKey(key: Buffer): string {
 export interface AedesSubscription {
   readonly topic: string;
   readonly qos: 0 | 1 | 2;
+  /** The MQTT 5 Retain Handling option. */
   readonly rh?: number | undefined;
+  /** The MQTT 5 Retain As Published option. */
   readonly rap?: boolean | undefined;
+  /** The MQTT 5 No Local option. */
   readonly nl?: boolean | undefined;
   readonly subscriptionIdentifier?: number | undefined;
 }

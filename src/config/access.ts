@@ -55,7 +55,10 @@ export function resolveAccess(entry: ValidatedAccess): AccessRule {
   };
 }
 
-/** @param listeners unvalidated, so that another error in a listener does not hide its `auth` */
+/**
+ * Reports invalid rules, and rules that would not be enforced.
+ * @param listeners the unvalidated listeners, so that `auth` is seen even on a listener that fails validation
+ */
 export function* accessViolations(
   entries: readonly Indexed<ValidatedAccess>[],
   listeners: unknown,

@@ -20,7 +20,7 @@ export interface BrokerConfig {
   readonly kafka: KafkaConfig;
   readonly mqtt: MqttConfig;
   readonly access?: readonly AccessRule[];
-  /** The default topics of `/metrics/detailed`. */
+  /** The topics that `/metrics/detailed` reports when the request names none. */
   readonly detailedTopics: readonly string[];
   /** Serves the metrics without credentials. */
   readonly publicMetrics?: boolean;

@@ -49,7 +49,7 @@ export class Configuration {
   readonly #log: Logger;
   readonly #apply: ConfigurationOptions['apply'];
   #loaded: LoadedConfig;
-  /** Taken at startup and at each successful reload. */
+  /** Digests of the TLS files as of startup or the last successful reload, used to detect changed content. */
   #tlsDigests: ReadonlyMap<string, string>;
   #effectiveValues: ReadonlyMap<string, ValueInEffect>;
   /** Serializes reloads. */
@@ -98,13 +98,19 @@ export class Configuration {
     return toReloadLists(diffConfigs(this.#loaded.validated, result.config.validated));
   }
 
-  /** A file that lost all its listeners was probably truncated. Applying it would disconnect clients and reset retention. */
+  /**
+   * Returns the load options for a reload. If the running file has listeners, the new one must too: a file without any
+   * was probably truncated, and applying it would disconnect clients and reset retention.
+   */
   #reloadOptions(): LoadOptions {
     const requiresListener = sourceOf(this.#loaded.raw, ['listener']).kind !== 'default';
     return { ...this.#options, requiresListener };
   }
 
-  /** The broker checks this too, but does not see a listener whose change waits for a restart. */
+  /**
+   * Rejects a configuration that turns security on or off. The broker checks this too, but does not see listener
+   * changes that are deferred until a restart.
+   */
   #requireSameSecurityMode(result: ConfigResult): ConfigResult {
     const message = result.config && modeChangeProblem(this.#loaded.broker, result.config.broker);
     if (message === undefined) return result;

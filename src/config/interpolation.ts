@@ -20,7 +20,8 @@ export function interpolate(
     return value;
   };
   const replace = (text: string, path: Path): unknown => {
-    // In a retention, `${NAME:-1}` defaults to -1 (unlimited). The shell's reading, 1 ms or 1 byte, would delete the data.
+    // For retention settings, `${NAME:-1}` defaults to -1 (unlimited). Shell syntax would give 1 ms or 1 byte, which
+    // would delete the data.
     const keepDash = /retention\.(?:ms|bytes)$/.test(String(path.at(-1))) && /^\$\{\w+:-[12]\}$/.test(text);
     const result = isSecret(nodeAt(schema, path))
       ? substitute(text, environment, tree.secretVariables, { keepDash })

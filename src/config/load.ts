@@ -205,7 +205,10 @@ function parseDocument(text: string, { file, isEmbedded }: LoadOptions): RawConf
   }
 }
 
-/** Names the characters that come with text pasted from a web page and look correct in an editor. */
+/**
+ * Returns the column of a syntax error, and points out a non-breaking space or typographic quote there. Both are common
+ * in pasted text and hard to see in an editor.
+ */
 function syntaxHint(text: string, { line, column }: TomlError): string {
   const character = text.split('\n')[line - 1]?.charAt(column - 1) ?? '';
   if (/[\u00A0\u202F]/.test(character)) return `column ${column} is a non-breaking space; use a plain space`;

@@ -15,7 +15,7 @@ export interface LogConfig {
   readonly format: 'text' | 'json';
 }
 
-/** Session Expiry Interval of MQTT 5, section 3.1.2.11.2. */
+/** The Session Expiry Interval of a session that never expires (MQTT 5, section 3.1.2.11.2). */
 const MQTT_SESSION_NEVER_EXPIRES = 0xffff_ffff;
 
 /** @param locate returns the source of a key: `file:line`, a variable name or a flag */
@@ -116,7 +116,7 @@ export function resolveBroker(
   };
 }
 
-/** New MQTT connections per second. */
+/** Default limit on new connections per second for an MQTT listener. */
 const DEFAULT_CONNECT_RATE = 1000;
 
 function resolveListener(listener: ValidatedListener, workingDirectory: string): ListenerConfig {

@@ -25,7 +25,10 @@ export interface RawConfig {
   readonly values: RawTable;
   readonly lines: KeyLines;
   readonly overridden: Map<string, Source>;
-  /** The environment variables that the file references, outside and inside secret keys. */
+  /**
+   * The environment variables that the file references in non-secret keys. `secretVariables` lists those in secret
+   * keys.
+   */
   readonly variables: Set<string>;
   readonly secretVariables: Set<string>;
 }

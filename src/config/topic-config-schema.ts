@@ -49,7 +49,10 @@ const kafkaNumber = (unit: KafkaUnit, min: number, max: number | bigint = INT64_
     })
     .meta({ form: unit.form });
 
-/** Optional keys for configs that the hub only stores. Their values must also pass the hub's own check. */
+/**
+ * Builds optional schema keys for topic configs that are stored but have no effect. Each value must also pass the
+ * `check` of its config definition.
+ */
 function ignoredConfigs<Schema extends z.ZodType, Name extends string>(
   schema: Schema,
   names: readonly Name[],

@@ -17,7 +17,7 @@ const BYTES_PER_UNIT: Readonly<Record<string, number>> = {
 export const DURATION_EXAMPLES = '"250ms", "30s", "5m", "12h", "7d" or "2w"';
 export const SIZE_EXAMPLES = '"512B", "64KiB", "64MiB", "1GiB" (powers of 1024) or "64MB" (powers of 1000)';
 
-/** Parses `64MiB`, `64Mi` or `1 gb` to bytes. `64M` gives undefined, because tools disagree on whether it is binary. */
+/** Parses `64MiB`, `64Mi` or `1 gb` to bytes. `64M` gives undefined, because it could mean either MB or MiB. */
 export function parseSize(text: string): number | undefined {
   const [, amount, suffix = ''] = /^(\d+(?:\.\d+)?)\s*([a-z]+)$/.exec(text.toLowerCase()) ?? [];
   const name = suffix.replace(/^bytes?$/, 'b').replace(/i$/, 'ib');

@@ -22,7 +22,10 @@ import { Producer, parseRecords } from './producer.ts';
 import { Readers } from './readers.ts';
 import type { PolylogClient } from './types.ts';
 
-/** New writes are rejected while this much is unconfirmed. It stops a caller that never awaits from exhausting memory. */
+/**
+ * New writes are rejected while this many bytes await acknowledgement, so that a caller that never awaits cannot
+ * exhaust memory.
+ */
 const PENDING_BYTES_MAX = 128 * 1024 * 1024;
 /** The estimated heap cost of a pending record, in addition to its bytes. */
 const RECORD_OVERHEAD_BYTES = 512;
@@ -148,7 +151,10 @@ export function createClient(hub: Hub, messaging: MessagingDirectory): PolylogCl
   };
 }
 
-/** Fails if the hub ends the subscription, as when an operator disconnects it. Readers ignores this after a close. */
+/**
+ * Yields a subscription's messages and throws when the subscription ends, as when an operator disconnects it. {@link
+ * Readers} suppresses the error if the iterator was already closed.
+ */
 async function* receiveMessages(
   subscription: LocalSubscription,
   filter: string,

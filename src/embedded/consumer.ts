@@ -12,9 +12,9 @@ const READ_BYTES = 256 * 1024;
 interface Position {
   readonly partition: Partition;
   offset: number;
-  /** Exclusive; Infinity when following. */
+  /** The offset at which reading stops (exclusive), or Infinity if the consumer waits for new records. */
   readonly endOffset: number;
-  /** A start time that no record has reached yet. */
+  /** The requested start time. Cleared once a record at or after that time is found. */
   seekTimeMs: number | undefined;
 }
 
@@ -42,7 +42,7 @@ export class Consumer {
   async *[Symbol.asyncIterator](): AsyncGenerator<ConsumedRecord, void> {
     const { from, follow = true } = this.#options;
     while (!this.#isClosed) {
-      // Every record of a new partition is later than the call.
+      // A partition created after consume() was called holds only new records, so `latest` reads it from the start.
       if (follow) this.#addPartitions(from === 'latest' ? 'earliest' : from);
       const readablePositions = [...this.#positions.values()].filter(isReadable);
       if (readablePositions.length === 0) {
@@ -125,7 +125,7 @@ export class Consumer {
   }
 }
 
-/** A partition that could not be opened would otherwise appear empty. */
+/** Throws if the partition could not be opened. Such a partition would otherwise appear empty. */
 export function requireOpen({ openError }: Partition): void {
   if (openError !== undefined) throw new PolylogError('storage', openError);
 }

@@ -37,7 +37,7 @@ export class PolylogError extends Error {
   }
 }
 
-/** Converts an error of the code shared with the HTTP API. */
+/** Converts an admin API error to a PolylogError. A code without an equivalent becomes `storage`. */
 export function fromAdminError(
   error: { readonly code: string; readonly message: string },
   positions?: PolylogError['positions'],

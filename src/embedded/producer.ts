@@ -9,7 +9,10 @@ import { fromAdminError, PolylogError, parseArgument, type RecordPosition } from
 
 export class Producer {
   readonly #hub: Hub;
-  /** Calls for one topic await the same promise, so none overtakes an earlier one that is creating the topic. */
+  /**
+   * Topic lookups in progress. Appends to one topic await the same lookup, so none overtakes an earlier append that is
+   * creating the topic.
+   */
   readonly #lookups = new Map<string, Promise<TopicView | TopicError>>();
 
   constructor(hub: Hub) {

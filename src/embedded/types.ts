@@ -38,7 +38,10 @@ export interface ConsumeOptions {
   readonly from?: 'earliest' | 'latest' | number | Date | Readonly<Record<number, number>> | undefined;
   /** Default: all partitions, including those added later. */
   readonly partition?: number | undefined;
-  /** Whether to wait for new records; default true. If false, iteration ends at the offsets current at the call. */
+  /**
+   * Whether to wait for new records; default true. If false, iteration stops at the end offsets that the partitions had
+   * when `consume` was called.
+   */
   readonly follow?: boolean | undefined;
   /** Aborting ends the iteration without an error. */
   readonly signal?: AbortSignal | undefined;

@@ -1,4 +1,4 @@
-// The callbacks waiting for a partition to advance. They are called synchronously.
+// The callbacks to notify when a partition's offsets or availability change. They are called synchronously.
 
 interface Listener {
   call(): void;

@@ -4,7 +4,10 @@ import type { BlockIdAllocator } from './id-allocator.ts';
 import { partitionOfKey } from './murmur2.ts';
 import type { HubTopics } from './topics/topics.ts';
 
-/** The coordinator of an ID is the leader of its partition in these topics. */
+/**
+ * The coordinator of a group, transaction or session is the leader of the partition that its ID hashes to in these
+ * topics.
+ */
 const COORDINATION_TOPICS = {
   group: '__consumer_offsets',
   transaction: '__transaction_state',

@@ -1,4 +1,5 @@
-// Implements the port's `Hub` on the local stores. It owns the tailers and state tables; the broker owns the stores.
+// Implements `Hub`, the interface that the protocol front ends use, on the local stores. The hub owns the log tailers
+// and state tables; the broker owns the stores.
 import type {
   AppendRejected,
   Clock,

@@ -14,7 +14,7 @@ export const LOG_ID_BLOCK = 256;
 /** Default size of a tailer's read, in stored bytes. */
 export const TAILER_READ_BYTES = 1024 * 1024;
 
-/** Ranges that a tailer handles before it yields to the event loop. Cached reads would otherwise never yield. */
+/** Number of reads after which a tailer yields to the event loop. Cached reads would otherwise never yield. */
 export const TAILER_RANGES_PER_YIELD = 16;
 
 /** Exponential backoff after a tailer's read fails. */

@@ -1,6 +1,5 @@
-// Implements the port's `Partition` on a storage log: maintains the high watermark, notifies readers and maps errors.
-// With a single replica, the high watermark is the flushed offset, or the written offset if `flush.messages` is above
-// 1.
+// Implements `Partition` on a storage log: maintains the high watermark, notifies readers and maps errors. With a
+// single replica, the high watermark is the flushed offset, or the written offset if `flush.messages` is above 1.
 import type {
   Acks,
   Appended,
@@ -363,7 +362,9 @@ function visibleEndOffset(log: PartitionLog, upTo: Visibility): number {
   }
 }
 
-/** Maps a storage promise to a port promise once, so that appends that share a flush share the result. */
+/**
+ * Converts a write's promise to an append result and caches it, so that appends in the same flush share one promise.
+ */
 class SharedAppendResult {
   #source: WriteOutcome | undefined;
   #result: Promise<Published | AppendRejected> = ALREADY_PUBLISHED;

@@ -1,4 +1,4 @@
-// Implements the port's `StateTable` on an internal compacted topic.
+// Implements `StateTable`, a key-value table stored in an internal compacted topic.
 import type {
   AppendRejected,
   Clock,

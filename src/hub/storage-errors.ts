@@ -1,4 +1,4 @@
-// Maps storage errors to the port's rejection reasons.
+// Maps storage errors to the rejection reasons that the protocol front ends receive.
 import type {
   AppendRejected,
   AppendRejection,

@@ -1,5 +1,5 @@
-// Delivers a partition's committed records range by range. An idle tailer waits for a notification instead of polling,
-// and a slow consumer holds only one range.
+// Tails a partition and passes its committed records to a callback, one read at a time. An idle tailer waits for a
+// notification instead of polling, and a slow callback keeps only one read in memory.
 
 import type {
   Clock,

@@ -1,4 +1,5 @@
-// Opens, changes and closes listeners at startup and on reload. A front end is created for its first listener.
+// Opens, changes and closes listeners at startup and on reload. A front end (the server for one protocol) is created
+// when its first listener opens.
 import { readTlsFiles } from '../../protocols/net/tls-files.ts';
 import type { FrontEnd, Hub, ListenerView, Logger } from '../../protocols/port/index.ts';
 import { settledWithin } from '../../storage/base/timeout.ts';
@@ -90,7 +91,7 @@ export class FrontEnds {
     if (admin.length > 0) this.#admin = await this.#options.startAdmin?.(admin);
   }
 
-  /** Rejects further opens. An open in progress closes its listener when it completes. */
+  /** Prevents further listeners from opening. A listener that is still opening is closed as soon as it is open. */
   stopOpening(): void {
     this.#isStopping = true;
   }

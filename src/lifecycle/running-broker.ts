@@ -122,7 +122,7 @@ class RunningBroker implements Broker {
   readonly #options: BrokerOptions;
   readonly #clock: Clock;
   readonly #random: Random;
-  /** The stores and the hub, in the order they were opened. */
+  /** Steps that close the stores, the security services and the hub. Shutdown runs them in reverse order. */
   readonly #closeSteps: { readonly name: string; readonly work: () => Promise<void> }[] = [];
   readonly #frontEnds: FrontEnds;
   /** Serializes reloads. Never rejects. */

@@ -122,7 +122,7 @@ class RateLimitedLogger implements HubLogger {
   }
 
   #isEnabled(level: Level, event: string): boolean {
-    // Operators can change levels, and must not be able to hide the audit trail.
+    // Audit events ignore log levels, so that a user who may change levels cannot hide the audit trail.
     if (event.startsWith('audit-')) return true;
     return this.levels.isEnabledAnywhere(level) && this.levels.isEnabled(loggerForEvent(event), level);
   }

@@ -3,13 +3,13 @@
 import type { Clock, Histogram, Timer } from '../../protocols/port/index.ts';
 
 /**
- * Frequent enough for a 99th percentile at a 15 s scrape interval. Waking an idle virtual machine costs about 0.15 ms,
- * so a 20 ms interval accounted for most of an idle hub's CPU time.
+ * The sampling interval. It gives enough samples for a 99th percentile at a 15 s scrape interval. Each wakeup costs
+ * about 0.15 ms on a virtual machine, so sampling every 20 ms would dominate an idle hub's CPU time.
  */
 export const SAMPLE_MS = 100;
 
 export class EventLoopDelay {
-  /** The resolution is one millisecond. */
+  /** The observed delays in seconds, with a resolution of one millisecond. */
   readonly seconds: Histogram;
   readonly #clock: Clock;
   #timer: Timer | undefined;

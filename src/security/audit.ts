@@ -41,7 +41,9 @@ export class Audit {
     this.#log.info('audit-login', { ...principalFields(principal), mechanism });
   }
 
-  /** @param user omitted unless the user exists, because an unknown name may be a misplaced password */
+  /**
+   * @param user omitted unless the user exists, because an unknown name may be a password typed into the wrong field
+   */
   loginFailed({ listener, remoteAddress }: Origin, mechanism: string, reason: string, user?: string): void {
     this.#log.warn('audit-login-failed', { user, listener, remoteAddress, mechanism, reason });
   }

@@ -5,7 +5,10 @@ export function isSecured({ listeners }: Pick<BrokerConfig, 'listeners'>): boole
   return listeners.some(({ auth }) => auth !== undefined && auth.length > 0);
 }
 
-/** Open connections were admitted under the running mode, so only a restart may change it. */
+/**
+ * Returns an error message if a reload would turn security on or off. That requires a restart, because open connections
+ * were admitted under the current setting.
+ */
 export function modeChangeProblem(running: BrokerConfig, next: BrokerConfig): string | undefined {
   if (isSecured(running) === isSecured(next)) return undefined;
   const change = isSecured(next) ? 'on (a listener now has "auth")' : 'off (no listener has "auth")';

@@ -15,6 +15,7 @@ import {
 } from './service.ts';
 
 export interface RunningSecurity extends Required<SecurityService> {
+  /** The security services that the hub exposes to the protocol front ends. */
   readonly port: Security;
 }
 

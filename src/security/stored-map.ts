@@ -1,4 +1,5 @@
-// One MetaStore prefix, cached in memory. Only the watch changes the cache, so local and remote writes take one path.
+// An in-memory cache of the MetaStore entries under one key prefix. Only MetaStore watch events update the cache, so
+// this process's writes are applied in the same way as those of other writers.
 import type { SecurityError } from '../../protocols/port/index.ts';
 import { type MetaStore, StorageError } from '../../storage/index.ts';
 
@@ -61,8 +62,9 @@ export class StoredMap<Value> {
   }
 
   /**
-   * Runs `plan` after earlier updates have finished, and stores its changes unless another writer has changed those keys.
-   * Resolves when `entries` shows them. Changes are written in order, atomically per CHANGES_PER_TRANSACTION_MAX.
+   * Runs `plan` after earlier updates have finished, and stores its changes unless another writer has changed those
+   * keys. Resolves when `entries` reflects the changes. They are written in order, in atomic batches of up to
+   * CHANGES_PER_TRANSACTION_MAX.
    */
   async update(plan: () => Changes<Value> | SecurityError): Promise<SecurityError | undefined> {
     if (this.#pending >= UPDATES_PENDING_MAX) {
@@ -116,6 +118,7 @@ export class StoredMap<Value> {
     return undefined;
   }
 
+  /** Waits until the cache has reached `revision` or the map is closed. */
   async #watched(revision: number): Promise<void> {
     while (this.#watch !== undefined && this.#watchedRevision < revision) {
       await new Promise<void>((resolve) => {
@@ -124,7 +127,7 @@ export class StoredMap<Value> {
     }
   }
 
-  /** Returns the keys of malformed entries, which keep their previous value. */
+  /** Applies entries to the cache and returns the keys of malformed ones, which keep their previous value. */
   #apply(entries: readonly StoredEntry[]): string[] {
     const changed: string[] = [];
     const malformed: string[] = [];

@@ -220,7 +220,7 @@ function gzipLevel(): ConfigType {
   };
 }
 
-/** A switch for a feature that Kafka also refuses to enable unless the broker provides it. */
+/** A boolean config that accepts only `false`. Kafka also rejects `true` if the broker lacks the feature. */
 function alwaysFalse(reason: string): ConfigType {
   return {
     type: 'boolean',

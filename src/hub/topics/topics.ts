@@ -1,5 +1,5 @@
-// Implements the port's `Topics`. Changes are serialized per collision key, so checking that a name is free and
-// creating the topic are atomic.
+// Creates, alters and deletes topics. Changes to equal or colliding names (`a.b` and `a_b`) are serialized, so checking
+// that a name is free and creating the topic are atomic.
 import { isDeepStrictEqual } from 'node:util';
 import type {
   CreateTopicRequest,
@@ -61,7 +61,7 @@ export class HubTopics implements Topics {
   readonly #registry: TopicRegistry;
   /** Partitions being created, which count toward the limit. */
   #plannedPartitions = 0;
-  /** Keyed by collision key. */
+  /** Per-topic locks, keyed by {@link collisionKeyOf}. */
   readonly #locks = new KeyedMutex();
   /** Auto-creations in progress, by topic name. */
   readonly #pendingAutoCreations = new Map<string, Promise<TopicView | TopicError>>();

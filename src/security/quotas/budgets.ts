@@ -1,4 +1,5 @@
-// The usage of one quota key: a token bucket for each group of clients that share a rate.
+// Tracks usage against one kind of rate limit, such as `producer_byte_rate`. A budget is the token bucket of a group of
+// clients that share the limit.
 import { TokenBucket } from '../../../protocols/net/token-bucket.ts';
 
 const BUDGETS_MAX = 50_000;
@@ -8,7 +9,7 @@ const REFILL_MS = 1000;
 
 export class Budget {
   readonly rate: number;
-  /** Set when the budget leaves its table. Holders must then look it up again. */
+  /** Set when {@link Budgets} drops or replaces this budget. Callers that cached it must look it up again. */
   isEvicted = false;
   readonly #bucket: TokenBucket;
   #fullAtMs: number;
@@ -24,20 +25,25 @@ export class Budget {
   }
 
   charge(amount: number, nowMs: number): void {
-    // Refill first, or the preceding idle time would pay for more than one burst.
+    // waitMs() refills the bucket. Refilling after spending would credit the preceding idle time beyond the burst
+    // limit.
     this.#bucket.waitMs(nowMs);
     this.#bucket.spend(amount);
     this.#fullAtMs = nowMs + this.#bucket.waitMs(nowMs) + REFILL_MS;
   }
 
-  /** A full budget is equal to a new one, so it can be evicted. */
+  /** Whether the bucket has refilled completely. It then behaves like a new one, so it can be evicted. */
   isFull(nowMs: number): boolean {
     return nowMs >= this.#fullAtMs;
   }
 }
 
-/** Holds BUDGETS_MAX budgets. Further clients share one budget per quota, so a flood of client ids clears no debt. */
+/**
+ * Holds up to BUDGETS_MAX budgets. Further clients share one budget per quota, so that a flood of new client IDs cannot
+ * evict the budget of a throttled client.
+ */
 export class Budgets {
+  /** Number of lookups that received a shared budget because the size limit was reached. */
   overflows = 0;
   readonly #budgets = new Map<string, Budget>();
   readonly #sizeMax: number;

@@ -1,4 +1,4 @@
-// Quota entities: their identity, validity and order of precedence.
+// Identifies, validates and ranks quota entities. An entity is the user, client ID or both that a quota applies to.
 import type { QuotaChanges, QuotaEntity, QuotaKey } from '../../../protocols/port/index.ts';
 import { ANONYMOUS } from '../../../protocols/principals.ts';
 
@@ -8,7 +8,7 @@ export const QUOTA_KEYS = [
   'producer_message_rate',
 ] as const satisfies readonly QuotaKey[];
 
-/** Applies to the file and to run-time quotas separately. */
+/** Maximum number of quotas, counted separately for the configuration file and for those created at run time. */
 export const QUOTAS_MAX = 10_000;
 export const NAME_LENGTH_MAX = 256;
 const DEFAULT_NAME = '*';
@@ -47,7 +47,7 @@ export function checkEntity({ user, clientId }: QuotaEntity): string | undefined
 /** Returns the reason why the changes are invalid, if they are. */
 export function checkChanges(changes: QuotaChanges): string | undefined {
   for (const [key, rate] of changes) {
-    // Tools remove every key that they know of, and removing one that cannot exist is harmless.
+    // Null removes a rate. Admin tools remove every key that they know of, so removing an unsupported key is allowed.
     if (rate === null) continue;
     if (!QUOTA_KEYS.some((known) => known === key))
       return `Quota "${key.slice(0, NAME_LENGTH_MAX)}" is not supported. Use one of ${QUOTA_KEYS.join(', ')}.`;

@@ -27,7 +27,7 @@ export class Meter implements QuotaMeter {
   readonly #source: MeterSource;
   readonly #user: string;
   readonly #clientId: string;
-  /** Null if no quota applies. */
+  /** The client's token bucket for each kind of rate, or null if no quota limits that rate. */
   readonly #budgets = new Map<QuotaKey, Budget | null>();
   #version = -1;
 
@@ -77,7 +77,7 @@ export class Meter implements QuotaMeter {
       const quotaId = entityId(entity);
       const rate = source.find(quotaId)?.rates[key];
       if (rate === undefined) continue;
-      // Clients share a budget if they agree in the parts that the entity has.
+      // A user quota has one budget per user, a client ID quota one per client ID, and a quota with both one per pair.
       const groupId = entityId({
         user: entity.user === undefined ? undefined : this.#user,
         clientId: entity.clientId === undefined ? undefined : this.#clientId,

@@ -1,4 +1,5 @@
-// The quotas of the configuration file and the MetaStore. They also apply without `auth`, to client ids.
+// Manages the quotas from the configuration file and the MetaStore. Client ID quotas apply even if no listener has
+// `auth`.
 import * as z from 'zod';
 import type {
   Clock,
@@ -51,7 +52,7 @@ export class QuotaService implements Quotas, SecurityService, MeterSource {
   readonly #audit: Audit;
   readonly #stored: StoredMap<Quota>;
   readonly #isSecured: boolean;
-  /** An entity in the file hides the stored entity with the same id. */
+  /** Quotas from the configuration file, by entity ID. Each overrides a stored quota for the same entity. */
   #declared: ReadonlyMap<string, Quota> = new Map();
 
   private constructor({ clock, audit }: SecurityContext, stored: StoredMap<Quota>, isSecured: boolean) {

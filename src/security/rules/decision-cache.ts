@@ -1,8 +1,9 @@
-// Decisions by principal and resource name. All principals share one memory budget, and the cache is emptied when full.
+// Caches access decisions by principal and resource name. All principals share one memory limit, and the cache is
+// emptied when full.
 import type { Principal } from '../../../protocols/port/index.ts';
 
 const BYTES_MAX = 16 * 1024 * 1024;
-/** Estimated overhead of an entry. */
+/** Estimated heap size of an entry, excluding its name, which is counted at two bytes per UTF-16 code unit. */
 const ENTRY_BYTES = 160;
 
 export class DecisionCache<Value> {

@@ -26,7 +26,10 @@ export class FilterIndex {
     }
   }
 
-  /** Returns the first candidate that is accepted. A candidate's {@link widestLevels} intersect the topic or filter. */
+  /**
+   * Returns the first rule that overlaps the topic or filter in `levels` and satisfies `accept`. A level with a
+   * placeholder is treated as `+`, so `accept` must check the exact match.
+   */
   find(levels: readonly string[], accept: Accept): AccessRuleView | undefined {
     return search(this.#root, levels, 0, accept);
   }

@@ -18,7 +18,10 @@ export class NameIndex {
     }
   }
 
-  /** Returns the first candidate that is accepted. A candidate matches the name up to its first placeholder. */
+  /**
+   * Returns the first rule that may match `name` and satisfies `accept`. A rule is compared only up to its first
+   * placeholder, so `accept` must check the exact match.
+   */
   find(name: string, accept: (rule: AccessRuleView) => boolean): AccessRuleView | undefined {
     let found = this.#literals.get(name)?.find(accept);
     for (const length of this.#prefixLengths) {
@@ -28,7 +31,7 @@ export class NameIndex {
   }
 }
 
-/** Undefined for a literal name. */
+/** Returns the prefix shared by all names that the rule can match, or undefined if the rule has a literal name. */
 function fixedPrefixOf(rule: AccessRuleView): string | undefined {
   if (isWildcardRule(rule)) return '';
   const placeholderAt = rule.name.search(PLACEHOLDER);

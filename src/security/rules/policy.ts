@@ -66,13 +66,19 @@ export class Policy {
     return this.#rules.byFilter(query, 'allow', mqttTopic, matches) ?? byRole(role, query.operation, 'topic');
   }
 
-  /** Finds an `mqtt` deny rule for part of a Kafka topic. MQTT's state topics hold messages of every MQTT topic. */
+  /**
+   * Finds an `mqtt` deny rule that may match a message stored in the Kafka topic. Any such rule applies to the internal
+   * `__mqtt_` topics, because they hold messages of every MQTT topic.
+   */
   overlappingDeny(query: Query, kafkaTopic: string): AccessRuleView | undefined {
     if (kafkaTopic.startsWith('__mqtt_')) return this.#rules.scan(query, 'deny', 'mqtt', () => true);
     return this.#rules.overlappingDeny(query, kafkaTopic);
   }
 
-  /** Finds a role, wildcard, prefix or relevant literal name that is allowed and not overridden by a deny rule. */
+  /**
+   * Decides whether the operation is allowed on at least one resource of this kind. An allow rule with a literal name
+   * counts only if `isRelevant` accepts that name.
+   */
   anyResource(query: Query, kind: ResourceKind, isRelevant = (_name: string) => true): Verdict {
     const unlisted = this.#byName(query, kind, UNLISTED);
     if (unlisted !== undefined) return unlisted;
@@ -82,7 +88,10 @@ export class Policy {
     );
   }
 
-  /** May allow a filter whose topics are all denied by a combination of rules. Deliveries are checked separately. */
+  /**
+   * Decides whether the principal may subscribe to a filter. A filter may be allowed even though several rules together
+   * deny all its topics. That is safe, because each delivery is also checked.
+   */
   subscription(principal: Principal, filter: string): Verdict {
     const role = this.roleOf(principal);
     if (role === 'admin') return role;
@@ -110,7 +119,7 @@ export class Policy {
     );
   }
 
-  /** Decides without regard to `mqtt` rules. */
+  /** Decides access to a named resource from the user's role and the rules of that kind, ignoring `mqtt` rules. */
   #byName(query: Query, kind: ResourceKind, name: string): Verdict {
     const role = this.roleOf(query.principal);
     if (role === 'admin') return role;
@@ -123,7 +132,10 @@ export class Policy {
   }
 }
 
-/** Internal topics hold every user's state, so wildcards, prefixes and roles only describe them. */
+/**
+ * Whether access requires a rule with the exact name. Internal topics hold every user's state, so wildcards, prefixes
+ * and non-admin roles grant only the describe operations on them.
+ */
 export function needsLiteralRule(operation: Operation, kind: ResourceKind | 'mqtt', name: string): boolean {
   return kind === 'topic' && !isDescribe(operation) && isReservedTopicName(name);
 }

@@ -1,4 +1,4 @@
-// Checks the MQTT topic on which a record written over Kafka or HTTP would be delivered.
+// Checks that a Kafka or HTTP producer may publish to the MQTT topic on which its record would be delivered.
 import { intersects } from '../../../protocols/mqtt/mapping/pattern.ts';
 import { filterPattern } from '../../../protocols/mqtt/mapping/reach.ts';
 import {
@@ -17,14 +17,15 @@ interface GuardOptions {
   mayPublish(mqttTopic: string, kafkaTopic: string | undefined): boolean;
 }
 
-/** MQTT's limit. A longer header is ignored on delivery. */
+/** The maximum length of an MQTT topic. A longer `mqtt.topic` header is ignored on delivery. */
 const TOPIC_BYTES_MAX = 65_535;
 
 export function createRecordGuard(options: GuardOptions): RecordGuard {
   const { policy, principal, kafkaTopic, topicLevelsMax, mayPublish } = options;
   const { mappings } = policy;
   const name = mappings.createTopicName(kafkaTopic);
-  // A key can name any MQTT topic under the topic's name, and a mapping may assign that to another Kafka topic.
+  // A record key can select any MQTT topic under `<kafkaTopic>/`, and a mapping may assign that MQTT topic to another
+  // Kafka topic.
   const keyTopics = filterPattern(`${kafkaTopic}/#`);
   const checksKeys =
     mappings.rules.some(({ pattern }) => intersects(pattern, keyTopics)) ||
@@ -35,14 +36,14 @@ export function createRecordGuard(options: GuardOptions): RecordGuard {
   return {
     checksKeys,
     forbiddenTopic(key, topicHeaders) {
-      // Delivery uses the first header, but Kafka consumers usually trust the last.
+      // Check every `mqtt.topic` header: MQTT delivery uses the first, but Kafka consumers usually read the last.
       for (const header of topicHeaders) {
         const mqttTopic = header.toString('utf8', 0, TOPIC_BYTES_MAX);
         if (mqttTopic !== '' && isForbidden(mqttTopic)) return mqttTopic;
       }
       if (!checksKeys) return undefined;
       const { messageTopic, by } = resolveMessageTopic(mappings, name, key, undefined, topicLevelsMax);
-      // A header does not excuse a forbidden key, because compaction and Kafka consumers go by the key.
+      // The key is checked even if a header sets the MQTT topic, because compaction and Kafka consumers use the key.
       const [first] = topicHeaders;
       const isRedirected = first !== undefined && isPublishableTopic(first, 0, first.length, topicLevelsMax);
       if (isRedirected && (key === null || by === 'name')) return undefined;

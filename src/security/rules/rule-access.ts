@@ -1,4 +1,4 @@
-// Implements the port's Access: caches the decisions that hot paths repeat, and announces changes.
+// Implements `Access` with the access rules. Caches topic decisions, and notifies listeners when permissions change.
 import { isShared, stripSharePrefix } from '../../../protocols/mqtt/topic-filter.ts';
 import type {
   Access,
@@ -12,7 +12,7 @@ import { isAllowed, type Policy } from './policy.ts';
 import { createRecordGuard } from './record-guard.ts';
 
 interface RuleAccessOptions {
-  /** Called for the first decision after a change. */
+  /** Builds the policy from the current rules. Called on first use and on the first use after each change. */
   loadPolicy(): Policy;
   topicLevelsMax(): number;
   readonly denied: Access['denied'];

@@ -1,4 +1,4 @@
-// Connects the rule store, the roles and the mappings to the port's Access and RuleAdmin.
+// Builds the `Access` and `RuleAdmin` services from the rule store, the user roles and the MQTT topic mappings.
 import { Mappings } from '../../../protocols/mqtt/mapping/mappings.ts';
 import type { Access, RuleAdmin } from '../../../protocols/port/index.ts';
 import type { BrokerConfig } from '../../config/broker-config.ts';

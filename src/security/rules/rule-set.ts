@@ -25,7 +25,10 @@ type Found = AccessRuleView | undefined;
 /** A further condition on a rule. `name` is the rule's name with its placeholders filled in. */
 type Condition = (name: string, rule: AccessRuleView) => boolean;
 
-/** `mqtt` rules by the Kafka topic that stores their messages, or under undefined if that depends on a wildcard. */
+/**
+ * `mqtt` rules, keyed by the Kafka topic that stores their messages. The key is undefined if a wildcard leaves the
+ * topic undetermined.
+ */
 type RulesByTopic = Map<string | undefined, AccessRuleView[]>;
 
 interface Group {
@@ -88,7 +91,7 @@ export class RuleSet {
     });
   }
 
-  /** Finds a rule without an index. */
+  /** Finds a rule that meets the condition by linear search. */
   scan(query: Query, effect: Effect, kind: AccessRule['kind'], condition: Condition): Found {
     const accept = this.#acceptor(query, condition);
     return this.#search(query, effect, kind, ({ rules }) => rules.find(accept));
@@ -115,7 +118,7 @@ export class RuleSet {
 
   #coversAddress({ from, effect }: AccessRule, { remoteAddress }: Principal): boolean {
     if (from === undefined) return true;
-    // An unknown address may be in any range.
+    // An unknown client address may be in any range, so it matches deny rules but not allow rules.
     if (isIP(remoteAddress) === 0) return effect === 'deny';
     const network = this.#networks.get(from) ?? addressList([from]);
     this.#networks.set(from, network);

@@ -19,7 +19,7 @@ export const RULE_OPERATIONS = [
   'idempotent-write',
 ] as const;
 
-/** Limit for the configuration file, and separately for run-time rules. */
+/** Maximum number of rules, counted separately for the configuration file and for those created at run time. */
 export const RULES_MAX = 100_000;
 export const CLUSTER_NAME = 'kafka-cluster';
 export const PLACEHOLDER = /\{(user|client_id)\}/;
@@ -30,7 +30,7 @@ const TEXT_LENGTH_MAX = 1024;
 const KINDS: readonly AccessRule['kind'][] = ['mqtt', 'topic', 'group', 'transactional-id', 'cluster'];
 const MQTT_OPERATIONS: AccessRule['operations'] = ['all', 'read', 'write'];
 
-/** As in Kafka, these implications hold for allow rules only. */
+/** For each operation, the other operations that also grant it. As in Kafka, this applies only to allow rules. */
 const IMPLIED_BY: Partial<Record<Operation, AccessRule['operations']>> = {
   describe: ['read', 'write', 'delete', 'alter'],
   'describe-configs': ['alter-configs'],
@@ -89,7 +89,7 @@ function nameProblem({ kind, name, prefixed }: AccessRule): string | undefined {
   return unknown && `contains the unknown placeholder ${unknown}; use {user} or {client_id}`;
 }
 
-/** Drops foreign fields and orders the rest, so that equal rules serialize equally. */
+/** Returns only the fields of `AccessRule`, in a fixed order, so that equal rules serialize to the same JSON. */
 export function canonicalRule({
   user,
   from,

@@ -1,4 +1,5 @@
-// Implements the port's `Authenticator`. Every login ends in `#accept`, `#reject` or `#busy`, which count and audit it.
+// Verifies logins for all protocols. Every attempt ends in `#accept`, `#reject` or `#busy`. All three count it, and the
+// first two also write to the audit log.
 import { createHmac, randomBytes } from 'node:crypto';
 import type {
   Authenticator,
@@ -149,7 +150,7 @@ export class HubAuthenticator implements Authenticator {
   #startScram(mechanism: ScramMechanism, message: Buffer): ScramState | undefined {
     const first = parseClientFirst(message);
     if (first === undefined || userNameProblem(first.user) !== undefined) return undefined;
-    // Computed for known users too, so that the reply takes the same time.
+    // The decoy credential is computed for known users too, so that timing does not reveal whether a user exists.
     const decoy = this.#parts.factory.decoy(first.user, mechanism);
     const known = this.#credentialsOf(first.user).filter(isScram);
     const credential = known.find(({ parameters }) => parameters.kind === mechanism) ?? decoy;
@@ -181,7 +182,10 @@ export class HubAuthenticator implements Authenticator {
     return this.#parts.directory.users.get(user)?.credentials ?? [];
   }
 
-  /** A JWT or certificate needs no user entry, but deleting an entry ends the logins that were made under it. */
+  /**
+   * Returns a check that turns false when the user is deleted. JWT and certificate logins need no user entry; without
+   * one, the check is always true.
+   */
   #untilDeleted(name: string): () => boolean {
     const { users } = this.#parts.directory;
     const identity = users.get(name)?.identity;

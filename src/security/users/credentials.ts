@@ -16,7 +16,7 @@ const SALT_KEY_ENTRY = 'security/salt-key';
 
 export interface Credential<Hash extends PasswordHash = PasswordHash> {
   readonly parameters: Pick<Hash, 'kind' | 'salt' | 'iterations'>;
-  /** The hash or password that it was made from, for detecting changes. */
+  /** The hash or password from which this credential was made, used to detect changes. */
   readonly source: PasswordHash | string;
   hash(): Hash | Promise<Hash>;
 }
@@ -51,7 +51,10 @@ export class CredentialFactory {
     });
   }
 
-  /** Matches no password. Its salt is stable across attempts and restarts, like that of a real user. */
+  /**
+   * Returns a fake credential for an unknown user, which matches no password. Its salt is stable across attempts and
+   * restarts, like that of a real user.
+   */
   decoy(user: string, kind: ScramMechanism): Credential<ScramHash> {
     const key = randomBytes(SCRAM_DIGESTS[kind].bytes);
     const hash = { ...this.#parameters(user, kind), storedKey: key, serverKey: key };

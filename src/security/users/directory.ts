@@ -9,11 +9,11 @@ import type { StoredToken, StoredUser } from './stored-user.ts';
 
 export interface User {
   readonly name: string;
-  /** Survives changes, and differs for a later user of the same name. */
+  /** Stays the same when the user is modified, but changes if the user is deleted and created again. */
   readonly identity: symbol;
   readonly source: 'file' | 'runtime';
   readonly role: Role | undefined;
-  /** An unchanged credential keeps its identity, and a login is valid while its credential is in this list. */
+  /** A password login stays valid while its credential object is in this list, so updates reuse unchanged objects. */
   readonly credentials: readonly Credential[];
   readonly tokens: readonly StoredToken[];
 }

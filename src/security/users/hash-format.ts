@@ -29,7 +29,7 @@ export const SCRAM_DIGESTS = {
   'scram-sha-512': { algorithm: 'sha512', bytes: 64 },
 } as const;
 
-/** RFC 7677 §4. Kafka clients reject fewer. */
+/** The minimum iteration count recommended by RFC 7677 §4. Kafka clients reject lower counts. */
 export const SCRAM_ITERATIONS_MIN = 4096;
 export const ITERATIONS_MAX = 1_000_000;
 export const SALT_BYTES_MAX = 256;

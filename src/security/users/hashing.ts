@@ -36,7 +36,7 @@ export async function deriveScramHash(
   return scramHashOf(kind, { salt, iterations, saltedPassword });
 }
 
-/** RFC 5802 §3. */
+/** Derives StoredKey and ServerKey from a salted password (RFC 5802 §3). */
 export function scramHashOf(
   kind: ScramMechanism,
   { salt, iterations, saltedPassword }: SaltedPassword,

@@ -6,12 +6,12 @@ import type { JwtConfig } from '../../config/users.ts';
 import { SecurityConfigError, type SecurityContext } from '../service.ts';
 import { readJwks } from './jwks.ts';
 
-/** Limits the refreshes that tokens with an unknown key can cause. */
+/** Minimum interval between key set refreshes triggered by tokens with an unknown key. */
 const REFRESH_COOLDOWN_MS = 10_000;
 
 export interface SigningKey {
   readonly kid: string | undefined;
-  /** Rejects unless the key suits the token's algorithm. */
+  /** Resolves to the verification key, or rejects if the key does not support the token's algorithm. */
   readonly resolve: ReturnType<typeof createLocalJWKSet>;
 }
 
@@ -43,8 +43,9 @@ export class JwtKeys {
   }
 
   /**
-   * Reads a file, or a URL that replaces another source, and returns the function that applies it. Other URLs are fetched
-   * in the background, so that an outage of the identity provider prevents neither a start nor a reload.
+   * Prepares a new configuration and returns the function that applies it. A key file or a changed URL is read now, and
+   * a failure rejects. An initial or unchanged URL is fetched in the background, so that an outage of the identity
+   * provider prevents neither startup nor a reload.
    */
   async prepare(next: JwtConfig | undefined): Promise<() => void> {
     let keys: KeySet | undefined;
@@ -67,7 +68,7 @@ export class JwtKeys {
     };
   }
 
-  /** Looks for a newly published key. Never rejects. */
+  /** Refreshes the key set to find a newly published key, at most once per REFRESH_COOLDOWN_MS. Never rejects. */
   async refreshOnDemand(): Promise<void> {
     const nowMs = this.#context.clock.monotonic();
     if (this.#refreshing === undefined && nowMs - this.#demandedAtMs >= REFRESH_COOLDOWN_MS) {

@@ -9,7 +9,7 @@ const ALGORITHMS = 'RS256 RS384 RS512 PS256 PS384 PS512 ES256 ES384 ES512 EdDSA 
 export interface VerifiedJwt {
   readonly user: string;
   readonly expiresAtMs: number;
-  /** False once the signing key is withdrawn or the accepted claims change. */
+  /** False once the signing key leaves the key set, or the configured issuer, audience or user claim changes. */
   isTrusted(): boolean;
 }
 

@@ -1,11 +1,11 @@
 // Schedules password checks and applies the backoff after failed ones.
 //
 // A check acquires three semaphores in order:
-// 1. Its address and user name, one at a time. A failure holds this one for the backoff, so parallel connections do not
+// 1. One per address and user name, with a single permit. It is held during the backoff, so parallel connections do not
 //    speed up guessing. No account is ever locked.
-// 2. Its address, so that a flood from one address does not queue ahead of the others. Here it also waits while the
+// 2. One per address, so that a flood from one address does not queue ahead of others. The check also waits here while the
 //    address is over its budget of wrong passwords, which limits guessing across many names.
-// 3. A hashing thread.
+// 3. A global one that limits the number of hashing threads.
 import { availableParallelism } from 'node:os';
 import type { Clock } from '../../../protocols/port/index.ts';
 import { Semaphore } from '../../../storage/base/semaphore.ts';
@@ -15,7 +15,7 @@ import { KeyedSemaphore } from './keyed-semaphore.ts';
 const PENDING_MAX = 50_000;
 export const PENDING_PER_ADDRESS_MAX = 10_000;
 const WAIT_MAX_MS = 30_000;
-/** Also hides the differences in hashing time between users. */
+/** The initial backoff after a wrong password. It also hides differences in hashing time between users. */
 const BACKOFF_MIN_MS = 100;
 const FAILURES_BEFORE_DOUBLING = 3;
 const GUESSES_PER_ADDRESS_PER_SECOND = 20;
@@ -26,7 +26,9 @@ const FAILURE_RECORDS_MAX = 50_000;
 export interface Attempt<Result> {
   readonly address: string;
   readonly user: string;
-  /** Equal for attempts with the same password, if the mechanism reveals that. */
+  /**
+   * Returns a digest of the password, used to recognize repeats. Unset for SCRAM, which does not reveal the password.
+   */
   readonly fingerprint?: () => string;
   readonly signal?: AbortSignal | undefined;
   /** Resolves to undefined if the password is wrong. */
@@ -43,7 +45,10 @@ interface Failures {
 interface Outcome<Result> {
   readonly result: Result | undefined | 'busy';
   readonly backoff?: Promise<void>;
-  /** Repeating an outdated password is not a new guess, so it does not delay other devices. */
+  /**
+   * Whether the wrong password equals the previous wrong one. A repeat is not a new guess, so it does not delay other
+   * clients with the same address and user name.
+   */
   readonly isRepeat?: boolean;
 }
 
@@ -115,7 +120,10 @@ export class LoginQueue {
     return outcome.result;
   }
 
-  /** Uses a different key from {@link hash}, so that wrong passwords do not delay the address's JWT logins. */
+  /**
+   * Runs a password check once the address is within its rate limit for wrong passwords. The semaphore key differs from
+   * that of {@link hash}, so that wrong passwords do not delay the address's JWT logins.
+   */
   async #paced<Result>(address: string, work: () => Promise<Result>): Promise<Result> {
     const key = `password ${address}`;
     await this.#addresses.acquire(key);
@@ -145,7 +153,10 @@ export class LoginQueue {
     return this.#guesses.get(address, 'guesses', GUESSES_PER_ADDRESS_PER_SECOND, this.#clock.monotonic());
   }
 
-  /** Keeps the fingerprint, because outdated and current devices may alternate. */
+  /**
+   * Resets the failure count after a successful login. The fingerprint is kept, because another device on the same
+   * account may still be retrying an outdated password.
+   */
   #resetBackoff(account: string): void {
     const last = this.#failures.get(account);
     if (last !== undefined) this.#failures.set(account, { ...last, count: 0 });

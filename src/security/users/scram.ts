@@ -12,6 +12,7 @@ const CLIENT_FINAL = /^(c=([^,]+),r=([^,]+)(?:,(?!m=)[A-Za-z]+=[^,]+)*),p=([^,]+
 export interface ClientFirst {
   readonly user: string;
   readonly gs2Header: string;
+  /** The message without its GS2 header: `client-first-message-bare` in RFC 5802. */
   readonly bare: string;
   readonly clientNonce: string;
 }

@@ -1,4 +1,4 @@
-// Implements the port's `UserAdmin`: run-time users and API tokens.
+// Creates, changes and deletes users and API tokens at run time.
 import { randomBytes } from 'node:crypto';
 import type {
   Principal,
@@ -125,7 +125,7 @@ export class HubUserAdmin implements UserAdmin {
       if (before === undefined) return notFound(name);
       const tokens = before.tokens.filter((token) => token.id !== id);
       if (tokens.length < before.tokens.length) return { ...before, tokens };
-      // The ID is not quoted, because the token itself is easily passed in its place.
+      // The message omits the ID, because a caller may have passed the secret token by mistake.
       return { error: 'not-found', message: `User "${name}" has no token with this ID.` };
     });
     if (error === undefined) this.#parts.audit.changed(actor, 'token-removed', { name, id });

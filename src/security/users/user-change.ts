@@ -49,7 +49,10 @@ function scramProblem(change: ScramChange): string | undefined {
   return undefined;
 }
 
-/** Returns the new password hash. A SCRAM credential replaces a Mosquitto hash, which would keep the old password valid. */
+/**
+ * Applies SCRAM changes and returns the new password hash. Setting a SCRAM credential discards any Mosquitto hash,
+ * because the old password would otherwise stay valid.
+ */
 export function mergeScram(passwordHash: string | undefined, change: ScramChange): string | undefined {
   const before = (parseHashes(passwordHash ?? '') ?? []).filter((hash) => hash.kind !== 'mosquitto');
   const after = SCRAM_MECHANISMS.flatMap((mechanism) => {

@@ -83,7 +83,10 @@ export async function openUsers(context: SecurityContext, config: BrokerConfig):
   }
 }
 
-/** A hidden run-time user would return, with its old password, when the declaration is removed. */
+/**
+ * Throws if a `[[user]]` has the name of a user created at run time. Otherwise, removing the declaration later would
+ * reactivate the run-time user with its old password.
+ */
 function requireDistinctNames(users: readonly DeclaredUser[], stored: StoredMap<StoredUser>): void {
   const clash = users.find(({ name }) => stored.entries.get(name)?.source === 'runtime');
   if (clash === undefined) return;
