@@ -185,7 +185,7 @@ function guardEveryRequest(
     }
     if (request.is404) checkMethod(request, reply, routeMethods);
   });
-  // A slow upload must not outlast its credential or role.
+  // Checks the caller again, because its credential or role may have been revoked during a slow upload.
   server.addHook('preValidation', async (request) => {
     if (request.body !== undefined)
       await admitRequest(target.hub, auth, request, request.routeOptions.config.role ?? 'user');
@@ -210,7 +210,7 @@ function hostNotAllowedError({ headers }: FastifyRequest, listener: string): Adm
   );
 }
 
-/** fastify does not read the body of a GET, so its own limit does not apply. */
+/** Enforces the body limit for every method. fastify does not check it for GET, whose body it never reads. */
 function checkBodySize(request: FastifyRequest, reply: FastifyReply): void {
   const { 'content-length': length, 'transfer-encoding': encoding } = request.headers;
   const isChunked = encoding !== undefined;

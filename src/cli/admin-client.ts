@@ -135,7 +135,7 @@ export class AdminClient {
       ...(body === undefined ? {} : { 'content-type': contentType }),
     };
     const payload = contentType === 'application/json' ? JSON.stringify(body) : String(body);
-    // fetch accepts neither a CA nor a client certificate.
+    // Uses node:http(s), because fetch accepts neither a CA nor a client certificate.
     const { request } = url.protocol === 'https:' ? await import('node:https') : await import('node:http');
     const options = {
       method,

@@ -66,7 +66,7 @@ function valuesByOption(paths: readonly CommandPath[]): [option: string, choices
   return [...values].map(([option, choices]) => [option, [...choices].join(' ')]);
 }
 
-/** Patterns match by prefix, so subcommands must precede their parent. */
+/** Builds a shell `case` branch per command. Patterns match by prefix, so subcommands must precede their parent. */
 function commandBranches(paths: readonly CommandPath[]): string {
   const lines = paths.map((command) => {
     const pattern = command.path === '' ? '""' : `"${command.path}"*`;

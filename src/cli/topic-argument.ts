@@ -19,7 +19,7 @@ export function addTopicOptions(command: Command): void {
   };
 }
 
-/** Explains where the messages of an MQTT topic are stored. Returns undefined if no name looks like one. */
+/** Returns a hint about the Kafka topic to use instead, or undefined if none of `names` looks like an MQTT topic. */
 export async function mqttTopicHint(
   admin: AdminClient,
   names: readonly string[],

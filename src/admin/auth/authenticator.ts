@@ -18,7 +18,7 @@ export class HttpAuthenticator {
   readonly #hub: Hub;
   readonly #listener: () => ListenerConfig;
   readonly #sessions: Sessions;
-  /** The last login of each connection, so that a keep-alive client is not hashed and audited per request. */
+  /** Caches each connection's last login, to avoid hashing the password and auditing a login on every request. */
   readonly #lastLogins = new WeakMap<Socket, { readonly key: string; readonly login: Login }>();
 
   /** @param listener returns the current configuration, which a reload can change */

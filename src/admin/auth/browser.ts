@@ -13,7 +13,7 @@ function isRead({ method }: FastifyRequest): boolean {
   return method === 'GET' || method === 'HEAD';
 }
 
-/** Browsers send Fetch Metadata only to HTTPS and loopback origins. */
+/** Also checks User-Agent, because browsers send Sec-Fetch-Site only to HTTPS and loopback origins. */
 export function isBrowser({ headers }: FastifyRequest): boolean {
   return headers['sec-fetch-site'] !== undefined || /Gecko/.test(headers['user-agent'] ?? '');
 }
@@ -39,8 +39,9 @@ function originMatchesHost({ headers }: FastifyRequest): boolean {
 }
 
 /**
- * DNS rebinding makes a hostile page same-origin with a listener that accepts any Host. Such a page has no credentials,
- * uses plain HTTP and has a public name, so writes with all three traits require `hosts`.
+ * Guards against DNS rebinding, which makes a hostile page same-origin with a listener that accepts any Host. Such a
+ * page has no credentials, uses plain HTTP and has a public DNS name, so a write with all three traits is rejected
+ * unless the listener sets `hosts`.
  */
 export function checkAnonymousWrite(request: FastifyRequest, listener: ListenerConfig): void {
   const { origin, host = '' } = request.headers;

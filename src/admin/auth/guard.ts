@@ -15,7 +15,7 @@ declare module 'fastify' {
   }
 }
 
-/** Can be repeated to check that the request is still admitted. @throws AdminError */
+/** Authenticates the request and checks that the caller has `role`. Safe to call again. @throws AdminError */
 export async function admitRequest(
   hub: Hub,
   auth: HttpAuthenticator,
@@ -24,7 +24,7 @@ export async function admitRequest(
 ): Promise<void> {
   if (role === 'anyone' || !auth.isEnforced) return;
   const caller = await auth.identify(request);
-  // Routes release their limits on `close`, which they would miss if the client left during the login.
+  // Routes release their concurrency slots on `close`. If the client has disconnected, they would miss that event.
   if (request.socket.destroyed) throw new AdminError('request_timeout', 'the client has disconnected');
   if (caller !== undefined) {
     if (caller.session !== undefined) checkCsrfToken(request, caller.session);

@@ -17,7 +17,7 @@ const loginSchema = z
 const sessionSchema = z
   .strictObject({
     security: z.boolean().meta({ description: 'If false, every request is allowed.' }),
-    mechanisms: z.array(z.string()).meta({ description: "The listener's `auth`." }),
+    mechanisms: z.array(z.string()).meta({ description: "The listener's login mechanisms." }),
     anonymous: z.boolean().meta({ description: 'Whether requests without credentials are admitted.' }),
     user: z.string().nullable().meta({ description: 'Null without credentials.' }),
     role: roleSchema.nullable(),

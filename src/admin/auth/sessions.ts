@@ -28,7 +28,9 @@ export class Sessions {
     this.#now = now;
   }
 
-  /** At a limit, ends the user's oldest session, or else the oldest of all. */
+  /**
+   * Opens a session. At the per-user limit it ends that user's oldest session; at the total limit, the oldest of all.
+   */
   open(login: Login, mechanism: Session['mechanism']): { secret: string; session: Session } {
     const allSessions = [...this.#sessions.values()];
     const userSessions = allSessions.filter(({ principal }) => principal.name === login.principal.name);

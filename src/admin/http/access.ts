@@ -2,7 +2,10 @@
 import type { Access, Operation, Principal, ResourceKind, Role } from '../../../protocols/port/index.ts';
 import { AdminError, type ErrorCode } from './errors.ts';
 
-/** In ascending order. `anyone` needs no login; `user` needs no role, so the handler must apply the access rules. */
+/**
+ * The roles that a route can require, least privileged first. `anyone` needs no login. `user` also admits callers
+ * without a role, so the handler must apply the access rules.
+ */
 const ROUTE_ROLES = ['anyone', 'user', 'viewer', 'operator', 'admin'] as const;
 
 export type RouteRole = (typeof ROUTE_ROLES)[number];

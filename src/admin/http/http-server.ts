@@ -37,7 +37,10 @@ export function sendStream<Reply extends StreamReply>(
 
 type SchemaController = NonNullable<FastifyServerOptions['schemaController']>;
 
-/** Passing these options at creation stops fastify from importing its own compilers, a fifth of startup time. */
+/**
+ * fastify options that select zod. They also stop fastify from importing its own schema compilers, which would take a
+ * fifth of the startup time.
+ */
 export const compileWithZod = {
   schemaController: {
     // fastify's type allows only its JSON Schema compilers.

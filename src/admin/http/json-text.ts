@@ -1,6 +1,6 @@
 // Handles JSON as source text, which preserves large numbers, member order and duplicate names.
 
-/** Replaces line breaks, which can occur only between tokens. Returns undefined for invalid JSON. */
+/** Puts JSON text on one line; line breaks can occur only between tokens. Returns undefined for invalid JSON. */
 export function jsonLine(text: string): string | undefined {
   try {
     JSON.parse(text);

@@ -1,5 +1,5 @@
-// Routes release their limits and streams when the response emits `close`. Node omits that event for a pipelined
-// response that is still queued behind another when the connection closes.
+// Routes release their concurrency slots and streams when the response emits `close`. Node omits that event for a
+// pipelined response that is still queued when the connection closes, so this module emits it.
 import type { Server, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 

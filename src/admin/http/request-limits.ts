@@ -17,7 +17,8 @@ export class ConcurrencyLimit {
   }
 
   /**
-   * Returns an idempotent release function. A user without a role gets half of the limit, and so cannot lock others out.
+   * Reserves `count` units and returns an idempotent release function. With security enabled, a user without a role may
+   * hold only half of the limit, and so cannot lock others out.
    * @throws AdminError too_many_requests
    */
   acquire({ name }: Principal, count = 1): () => void {
@@ -47,9 +48,9 @@ export class ConcurrencyLimit {
 
 /** Limits shared by all admin listeners. */
 export interface RequestLimits {
-  /** Range reads. Each holds up to 8 MiB plus one batch. */
+  /** Reads of an offset range. Each buffers up to 8 MiB plus one batch. */
   readonly reads: ConcurrencyLimit;
-  /** Each holds one batch until its response is sent. */
+  /** Reads of a single record. Each buffers one batch until its response is sent. */
   readonly singleReads: ConcurrencyLimit;
   readonly tails: ConcurrencyLimit;
   /** Bytes of all bodies that are being received or appended. */

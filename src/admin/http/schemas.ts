@@ -40,7 +40,7 @@ const errorSchema = z
     examples: [{ error: { code: 'not_found', message: 'topic "telemetry" does not exist', field: 'topic' } }],
   });
 
-/** Longer than any legal topic name, so that the hub can report the naming rule. */
+/** A topic name. Names over the legal length pass this schema, so that the hub's error can state the naming rule. */
 export const topicParam = z.string().max(1024);
 
 export const partitionParam = z

@@ -23,7 +23,7 @@ export interface AdminTarget {
   readonly messaging?: MessagingDirectory | undefined;
   /** Adds the front ends' metrics. */
   collect(sink: MetricSink): void;
-  /** Includes the admin listeners. */
+  /** Lists all listeners, including those of the admin API. */
   listeners(): readonly ListenerView[];
   /** Returns the reasons why the hub is not ready, if any. */
   ready(): readonly string[];

@@ -1,4 +1,5 @@
-// The admin API's use of the time parser: adds `max-timestamp` and requires a zone with a time of day.
+// Parses times for the admin API. Unlike `parseTimeSpec`, it accepts `max-timestamp` and rejects a time of day that has
+// no time zone.
 import { type InvalidTime, parseTimeSpec } from '../../../protocols/time-spec.ts';
 
 export type TimeQuery =

@@ -31,7 +31,9 @@ const itemSchema = z
       description: 'Partitions in which the client is catching up.',
     }),
     pendingBytes: count.meta({ description: 'Bytes waiting to be written to the socket.' }),
-    backlog: count.meta({ description: 'Offsets left to catch up on, including non-matching records.' }),
+    backlog: count.meta({
+      description: 'Offsets left to read, including records that match no subscription.',
+    }),
     dropped: count.meta({ description: 'Messages lost on this connection.' }),
   })
   .meta({ id: 'MqttClientSummary', description: 'A connected MQTT client.' });

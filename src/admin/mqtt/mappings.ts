@@ -79,7 +79,7 @@ const topicResultSchema = z
     topic: z.string().nullable().meta({ description: 'Null if the rule yields an invalid topic name.' }),
     partition: count.nullable().meta({ description: 'Null while the topic does not exist.' }),
     key: z.string(),
-    publishes: z.boolean().meta({ description: 'Whether clients may publish to it.' }),
+    publishes: z.boolean().meta({ description: 'Whether clients may publish to the MQTT topic.' }),
     delivers: z.boolean().meta({ description: 'Whether subscribers receive its messages.' }),
   })
   .meta({ id: 'MappingOfTopic', description: 'The Kafka destination of an MQTT topic.' });

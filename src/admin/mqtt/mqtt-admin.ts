@@ -77,7 +77,7 @@ export function subscriptionItem(view: SubscriptionView): z.output<typeof subscr
   };
 }
 
-/** JSON has no infinity. */
+/** Converts Infinity, which JSON cannot represent, to null. */
 export function finiteOrNull(value: number): number | null {
   return Number.isFinite(value) ? value : null;
 }

@@ -4,11 +4,13 @@ import { nextTurn } from '../../../storage/base/event-loop.ts';
 import { RecordFilter } from '../records/filter.ts';
 import { RecordSource } from '../records/source.ts';
 
-/** Both budgets are divided equally among the partitions. */
+/** The record and byte budgets of one call. Each is divided equally among the partitions. */
 const RECORDS_MAX = 20_000;
 const BYTES_MAX = 16 * 1024 * 1024;
 const READ_BYTES = 64 * 1024;
-/** The start offset assumes records of average size. Reading may exceed the byte budget by this factor. */
+/**
+ * A read may exceed its byte budget by this factor, because its start offset is estimated from the average record size.
+ */
 const OVERRUN_FACTOR = 4;
 
 /** Returns false if a partition could not be read to its end. */

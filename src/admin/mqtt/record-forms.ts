@@ -64,7 +64,7 @@ export function recordFormsRoute(
         findRecord(cursor, range, partition, params.offset);
         const mqtt =
           topic.internal || !target.messaging ? null : mqttForm(target.messaging, cursor, topic.name);
-        // The rule's location is a path on the server, which `read` on a topic does not reveal.
+        // `from` is a file path on the server, so read access to the topic is not enough to see it.
         if (mqtt?.rule && !hub.access.allows(principal, 'describe', 'cluster', hub.cluster.clusterId))
           mqtt.rule.from = null;
         return { kafka: { headers: kafkaHeaders(cursor) }, mqtt };
@@ -85,7 +85,10 @@ function mqttForm({ records, mappings }: MessagingDirectory, cursor: RecordCurso
   };
 }
 
-/** Kafka consumers receive the headers, then the source attributes that are not private. */
+/**
+ * Returns the headers that a Kafka consumer receives: the record's own, then its source attributes (protocol metadata
+ * such as `mqtt.qos`). Attributes that start with `_` are private and are omitted.
+ */
 function kafkaHeaders(cursor: RecordCursor) {
   const headers = [];
   cursor.rewindHeaders();

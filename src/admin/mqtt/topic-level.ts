@@ -31,7 +31,7 @@ export async function readTopicLevel(
   const prefix = parent === undefined ? '' : `${parent}/`;
   const nodes = new Map<string, TopicNode>();
 
-  /** Adds the child that leads to `topic`, and returns it if it is that topic itself. */
+  /** Adds the child of `parent` on the path to `topic`. Returns that child, or undefined if `topic` lies deeper. */
   function add(topic: string): TopicNode | undefined {
     const end = topic.indexOf('/', prefix.length);
     const name = end < 0 ? topic : topic.slice(0, end);

@@ -35,7 +35,9 @@ const levelSchema = z
             ...preview,
           })
           .nullable()
-          .meta({ description: 'The newest recent record, with its Kafka topic.' }),
+          .meta({
+            description: 'The newest record found among recent records. Its `topic` is the Kafka topic.',
+          }),
         retained: z.strictObject(preview).nullable(),
       }),
     ),

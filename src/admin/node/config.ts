@@ -11,7 +11,7 @@ import { count, errorResponses } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 
 const CONFIG_BYTES_MAX = 4 * 1024 * 1024;
-/** Sections that would reveal what the admin-only routes protect. */
+/** Matches the security-related configuration keys, which only admins may see. */
 const ADMIN_ONLY_KEY = /^(?:user|access|quota|security)\b/;
 const TOML = 'application/toml';
 
@@ -106,7 +106,7 @@ export function configRoutes(server: HttpServer, { hub }: AdminTarget, controls:
       operationId: 'checkConfig',
       summary: 'Validate a configuration file and report what a reload would change.',
       description:
-        "The hub's overrides apply. Variables that its current file does not reference count as unset.",
+        "The running hub's overrides also apply to the submitted file. Environment variables that the hub's current file does not reference count as unset.",
       tags: ['config'],
       consumes: [TOML],
       body: z.string(),

@@ -27,7 +27,7 @@ const notReadySchema = z
   });
 
 export function healthRoutes(server: HttpServer, target: AdminTarget, auth: HttpAuthenticator): void {
-  /** The reasons contain topic names and file paths. */
+  /** The reasons for not being ready contain topic names and file paths, so they require the viewer role. */
   async function maySeeReasons(request: FastifyRequest): Promise<boolean> {
     if (!auth.isEnforced) return true;
     // Invalid credentials must not change the status of a health check.

@@ -80,7 +80,7 @@ function groupByPartition(
   for (const [index, input] of inputs.entries()) {
     const defaultPartition = input.key === null ? keylessPartition : hub.partitionFor(input.key, length);
     const requestedPartition = input.partition ?? defaultPartition;
-    // Wrapping keeps the records of each source partition together and in order.
+    // A copied record may come from a topic with more partitions. The modulo keeps each source partition in order.
     const partition = requirePartition(
       topic,
       input.isCopy ? requestedPartition % length : requestedPartition,

@@ -125,7 +125,9 @@ function recordWithBatchJson(
   return `${record.slice(0, -1)},"batch":${JSON.stringify(batch)}}`;
 }
 
-/** Copies, because the range is released before the response is sent. Returns undefined for null. */
+/**
+ * Copies the key or value, because the read buffer is released before the response is sent. Undefined if it is null.
+ */
 function copyField(cursor: RecordCursor, field: 'key' | 'value'): Buffer | undefined {
   const start = field === 'key' ? cursor.keyStart : cursor.valueStart;
   const end = field === 'key' ? cursor.keyEnd : cursor.valueEnd;

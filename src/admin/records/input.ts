@@ -8,13 +8,16 @@ import { AdminError } from '../http/errors.ts';
 import { jsonLine, memberTexts } from '../http/json-text.ts';
 import { type ByteEncoding, byteEncoding } from './json.ts';
 
-/** Bounds memory: tiny records take far more space parsed than in the body. */
+/** Maximum records per request. It bounds memory: a tiny record is far larger once parsed than in the body. */
 const RECORDS_MAX = 20_000;
 /** Records parsed between yields to the event loop, a few milliseconds of work. */
 const RECORDS_PER_YIELD = 500;
 const HEADERS_MAX = 1000;
 
-const ignoredField = z.unknown().optional().meta({ description: 'Accepted so that records can be copied.' });
+const ignoredField = z
+  .unknown()
+  .optional()
+  .meta({ description: 'Not stored. Accepted so that a record that was read can be produced unchanged.' });
 
 /** Output-only fields, accepted so that a record that was read can be produced unchanged. */
 const OUTPUT_FIELDS = {
@@ -111,7 +114,7 @@ function parseRecord(text: string, prefix: string): RecordInput {
   const isCopy = input.topic !== undefined && input.offset !== undefined;
   const encodeMember = (name: 'key' | 'value'): Buffer | null => {
     const encoding = input[`${name}Encoding`];
-    // A read shows a tombstone with a null encoding, so this is the JSON text `null`.
+    // In a copied record, a real null has a null encoding. With `json`, the stored bytes were the text `null`.
     if (isCopy && input[name] === null && encoding === 'json') return Buffer.from('null');
     return encodeInput(input[name], encoding, sourceTexts.get(name), fieldPath(prefix, name));
   };

@@ -29,7 +29,9 @@ export const recordSchema = z
     topic: z.string(),
     partition: count,
     offset: count,
-    timestampMs: milliseconds.meta({ description: '-1 = none.' }),
+    timestampMs: milliseconds.meta({
+      description: 'Milliseconds since the epoch; -1 if the record has no timestamp.',
+    }),
     timestampType: z.enum(['CreateTime', 'LogAppendTime']),
     key: z.unknown().meta({ description: 'Text, or any JSON when keyEncoding is json.' }),
     keyEncoding: outputEncoding,
@@ -146,7 +148,7 @@ function bytesJson(
   return `"${name}":"${slice.toString('base64')}","${name}Encoding":"base64"`;
 }
 
-/** A fast path for short ASCII that needs no escaping. It halves the cost for most keys and many values. */
+/** Detects short ASCII text that needs no JSON escaping, which can be serialized at half the cost. */
 function isPlainText(bytes: Buffer, start: number, end: number): boolean {
   if (end - start > FAST_PATH_BYTES_MAX) return false;
   for (let index = start; index < end; index++) {

@@ -6,6 +6,7 @@ import type { AdminError } from '../http/errors.ts';
 import { rejectionError } from '../topics/errors.ts';
 import type { RecordFilter } from './filter.ts';
 
+/** Byte accounting shared by the RecordSources of one read. */
 export interface ReadBudget {
   /** Stored bytes that may still be read. */
   bytesLeft: number;
@@ -139,7 +140,7 @@ export class RecordSource {
       }
       this.#isInBatch = false;
     }
-    // Skips any filtered records at the end of the range.
+    // Moves past any non-matching records at the end of the buffer.
     if (this.#range !== undefined) this.offset = Math.max(this.offset, this.#range.nextOffset);
     this.release();
     return false;

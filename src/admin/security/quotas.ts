@@ -1,4 +1,4 @@
-// Routes that manage quotas. The query selects the entity, because either of its names can be absent.
+// Routes that manage quotas. The user and client ID are query parameters, because either can be absent.
 import * as z from 'zod';
 import type { QuotaEntity, QuotaView } from '../../../protocols/port/index.ts';
 import { checkEntity, entityId, QUOTA_KEYS } from '../../security/quotas/entities.ts';

@@ -62,7 +62,7 @@ const testSchema = z
       .meta({ description: "The client's address. Default: the caller's." }),
     clientId: z.string().exactOptional().meta({ description: 'The value of `{client_id}`.' }),
   })
-  .meta({ id: 'AccessTest', description: 'A request to decide.' });
+  .meta({ id: 'AccessTest', description: 'An operation to test against the access rules.' });
 
 const decisionSchema = z
   .strictObject({ allowed: z.boolean(), reason: z.string(), rule: ruleSchema.nullable() })

@@ -30,17 +30,17 @@ export interface TailOptions {
   readonly overflow: 'drop' | 'wait';
   readonly rateLimit: TailRateLimiter;
   readonly output: PassThrough;
-  /** Checked before each range and on every tick. The tail ends once it returns false. */
+  /** Checked before each partition read is sent, and every TICK_MS. The tail ends once it returns false. */
   isAuthorized(): boolean;
 }
 
-/** Proxies and browsers close idle connections. */
+/** An idle stream sends an SSE comment at this interval, because proxies and browsers close idle connections. */
 const KEEPALIVE_INTERVAL_MS = 15_000;
-/** The interval for reporting dropped records when no other event is sent. */
+/** The interval for rechecking access and reporting dropped records. */
 const TICK_MS = 500;
 /** The size of one partition read. */
 const READ_BYTES = 64 * 1024;
-/** With more partitions the event ID is long, so it is sent once per write instead of once per record. */
+/** Above this partition count, the event ID is so long that it is sent once per write instead of once per record. */
 const ID_PER_RECORD_PARTITIONS_MAX = 64;
 /** The unsent output at which the overflow policy applies. */
 const BUFFERED_BYTES_MAX = 1024 * 1024;
@@ -211,7 +211,7 @@ export class Tail {
     });
   }
 
-  /** A denial is final, because records have been withheld. */
+  /** Whether the caller may still read. A denial is permanent, because resuming would skip the withheld records. */
   #checkAccess(): boolean {
     this.#isAuthorized &&= this.#options.isAuthorized();
     return this.#isAuthorized;

@@ -15,7 +15,8 @@ export const topicItemSchema = z
     bytes: count.meta({ description: 'Size on disk.' }),
     segments: count,
     records: count.meta({
-      description: 'Readable offsets. Exceeds the record count after compaction or transactions.',
+      description:
+        'The number of readable offsets. Exceeds the record count after compaction or transactions.',
     }),
   })
   .meta({ id: 'TopicSummary', description: 'A topic and its size.' });

@@ -159,7 +159,7 @@ export class KafkaConnection {
     if (password === undefined && token === undefined) return;
     const name = token === undefined ? mechanism.toUpperCase() : 'OAUTHBEARER';
     const { errorCode, mechanisms } = await this.#request(SASL_HANDSHAKE, { mechanism: name });
-    // The listener has no SASL: the credentials are for the MQTT side of a bridge.
+    // The listener has no SASL. In `bench bridge`, the credentials may be meant only for the MQTT listener.
     if (errorCode === ILLEGAL_SASL_STATE) return;
     if (errorCode !== 0)
       throw new Error(

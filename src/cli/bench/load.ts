@@ -34,7 +34,7 @@ export interface LoadResult {
 }
 
 const RUN_ID_BYTES = 8;
-/** The run ID and the send time. */
+/** Every payload starts with the run ID and the send time, an 8-byte double. */
 const PAYLOAD_BYTES_MIN = RUN_ID_BYTES + 8;
 /** Outstanding records count as lost when nothing has arrived for this long. */
 const IDLE_TIMEOUT_MS = 10_000;

@@ -22,7 +22,7 @@ export interface Credentials {
   readonly user?: string | undefined;
   readonly password?: string | undefined;
   readonly mechanism?: CredentialOptions['mechanism'];
-  /** Never set together with `user`. */
+  /** An API token or JWT. Never set together with `user`. */
   readonly token?: string;
   /** PEM text. Undefined if no TLS file was named. */
   readonly tls: { readonly ca?: string; readonly cert?: string; readonly key?: string } | undefined;

@@ -10,7 +10,7 @@ const CA_VALIDITY_DAYS = 3650;
 /** Apple's platforms reject server certificates that are valid for more than 825 days. */
 const CERTIFICATE_VALIDITY_DAYS = 730;
 
-/** PEM text. */
+/** A certificate and its private key, in PEM format. */
 export interface KeyPair {
   readonly cert: string;
   readonly key: string;

@@ -35,7 +35,7 @@ export async function readStoredTopics(dataDirectory: string): Promise<StoredTop
   }
 }
 
-/** The key of a log's rows in the index. */
+/** Returns the partition's log ID, the number that keys its rows in the index database. */
 export function findLogId(topics: StoredTopicsByName | undefined, log: InspectedLog): number | undefined {
   if (log.topic === undefined || log.partition === undefined) return undefined;
   return topics?.get(log.topic)?.logIds[log.partition];

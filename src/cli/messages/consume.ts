@@ -192,7 +192,7 @@ class Consumer {
         from: startPosition,
         ...(to === undefined ? {} : { to }),
       });
-      // After a failed write it is unknown which buffered records arrived. Committing could skip some.
+      // After a failed write to stdout, some buffered records may not have been printed. A commit would skip them.
       if (!this.#isOutputOpen || (await this.#io.flush?.()) === false) {
         throw new CommandError(
           `The output closed early, so partition ${partition} was not committed. Use --limit to read part of a topic.`,

@@ -148,7 +148,10 @@ async function withClient(
   }
 }
 
-/** Resolves with the reason when the connection ends. MQTT.js leaves unacknowledged publishes pending forever then. */
+/**
+ * Resolves with the reason when the connection ends. It is needed because MQTT.js never settles the unacknowledged
+ * publishes of a closed connection.
+ */
 function waitForDisconnect(client: MqttClient): Promise<CommandError> {
   return new Promise((resolve) => {
     client.once('disconnect', ({ reasonCode, properties }) => {
@@ -246,7 +249,7 @@ async function publish(
     const properties = property.length === 0 ? {} : { properties: { userProperties } };
     const bytesMax = client.serverProperties?.maximumPacketSize ?? PACKET_BYTES_MAX;
     const send = async (payload: Buffer): Promise<void> => {
-      // The hub would close the connection during the write, which can lose its DISCONNECT and the reason.
+      // Check the size here: the hub would close the connection mid-write, and its DISCONNECT reason could be lost.
       if (payload.length > bytesMax) {
         throw new CommandError(
           `The message has ${payload.length} bytes; the hub accepts packets of up to ${bytesMax} (mqtt.max_packet_size).`,

@@ -198,7 +198,10 @@ class Producer {
   }
 }
 
-/** Edits the text, because parsing would round 64-bit numbers. An invalid record is left for the hub to report. */
+/**
+ * Removes `partition` from a JSON record by editing its text, because parsing would round 64-bit numbers. An invalid
+ * record is left for the hub to report.
+ */
 function withoutPartition(record: string): string {
   if (!record.trimStart().startsWith('{') || jsonLine(record) === undefined) return record;
   const members = memberTexts(record);

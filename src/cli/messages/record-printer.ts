@@ -74,7 +74,7 @@ const PLACEHOLDERS: Readonly<
   '\\t': () => '\t',
 };
 
-/** A formatted line cannot say that a value is base64, so binary data is written as its original bytes. */
+/** Expands a --format template. It has no encoding field, so binary data is written as raw bytes by default. */
 function renderTemplate(record: PrintedRecord, format: string, options: PrintOptions): Buffer {
   // Splitting on a capture group puts the placeholders at the odd indexes.
   const parts = `${format}\n`.split(/(%.|\\[nt])/u);

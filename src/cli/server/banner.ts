@@ -63,7 +63,7 @@ function formatRecovery({
 }
 
 function exampleLines(listeners: readonly BannerListener[]): string[] {
-  // The examples have no credentials or CA.
+  // The example commands pass no credentials or CA, so they are omitted if any listener has a login or TLS.
   if (listeners.some(({ auth, tls }) => auth !== undefined || tls !== undefined)) return [];
   const clientAddress = (protocol: string) => {
     const listener = listeners.find((candidate) => candidate.protocol === protocol);

@@ -76,7 +76,7 @@ async function* applyByteOrderMark(
   };
   for await (const chunk of chunks)
     yield convertChunk(Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length));
-  // An input shorter than a mark is still in `head`.
+  // An input shorter than a byte order mark is still in `head`.
   if (convert === undefined) yield convertChunk();
   yield convertChunk();
 }
@@ -89,7 +89,7 @@ function converterFor(head: Buffer, warn: (text: string) => void): Converter {
     warn('warning: the input is UTF-16; its lines are converted to UTF-8.\n');
     return utf16Converter(bomHex.startsWith('fffe') ? 'utf-16le' : 'utf-16be');
   }
-  // Without a mark this could be binary data, so it is not converted.
+  // Without a byte order mark this could be binary data, so it is not converted.
   if (/^(?:(?:[^\0]\0){2}|(?:\0[^\0]){2})/.test(head.toString('latin1', 0, BOM_BYTES_MAX)))
     warn(
       'warning: the input looks like UTF-16 without a byte order mark and is read as bytes. If it is text, convert it to UTF-8.\n',
