@@ -33,7 +33,7 @@ export interface Context {
   readonly tree: SubscriptionTree<SessionSubscription>;
   readonly dispatchers: Dispatchers;
   readonly retained: RetainedMessages;
-  /** Used by lagging sessions. The dispatchers have a separate reader. */
+  /** Reads records for sessions that lag behind live delivery. The dispatchers have a separate reader. */
   readonly catchUpReader: RecordReader;
   readonly queueLimits: QueueLimits;
   readonly unstored: UnstoredBytes;
@@ -76,7 +76,7 @@ export interface AcceptedConnection {
   readonly session: Session;
   readonly publishes: PublishFlow;
   readonly will: WillPacket | undefined;
-  /** 0 disables the timeout. */
+  /** The idle timeout, which is 1.5 times the client's Keep Alive; 0 disables it. */
   readonly keepAliveMs: number;
   /** CONNECT had a non-zero Session Expiry Interval. */
   readonly sessionExpiryRequested: boolean;
@@ -86,7 +86,7 @@ export interface ConnectedClient extends Client {
   readonly session: Session;
   readonly publishes: PublishFlow;
   readonly sessionExpiryRequested: boolean;
-  /** Cache of encoded source attributes by route, then by QoS and retain flag; see handlers/publish.ts. */
+  /** Encoded record attributes (`mqtt.topic` etc.), cached by route, then by QoS and retain flag. */
   readonly attributes: Map<Route, (Uint8Array | undefined)[]>;
   readonly clientRoutes: ClientRoutes;
   /** Topic aliases set by the client. */

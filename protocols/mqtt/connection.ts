@@ -47,7 +47,7 @@ const HANDLER_BY_TYPE: readonly (PacketHandler | undefined)[] = Array.from({ len
   HANDLERS.find((handler) => handler.type === type),
 );
 
-/** Replaces the CONNECT deadline during a password check, which may be queued behind those of a whole fleet. */
+/** Replaces the CONNECT deadline during a password check, which may queue behind many other clients' checks. */
 const VERIFICATION_TIMEOUT_MS = 60_000;
 
 /** Receives the AUTH packet that a login is waiting for. */
@@ -90,7 +90,7 @@ export class Connection implements Client, AuthChannel {
   #isAwaitingDrain = false;
   #isInReadLoop = false;
   readonly #rateLimiter: PublishRateLimiter | undefined;
-  /** Created by the first publish while any quota exists. */
+  /** Undefined until the client publishes while at least one quota is configured. */
   #quota: PublishQuota | undefined;
   /** Undefined before CONNECT is accepted, or if Keep Alive is 0. */
   #keepAlive: KeepAlive | undefined;
@@ -277,7 +277,7 @@ export class Connection implements Client, AuthChannel {
     this.#socket.resume();
   }
 
-  /** Called per packet. A private getter would cost 10 ns more than this method. */
+  /** Whether input may be handled now. A method, because a private getter would cost 10 ns more per packet. */
   #isReading(): boolean {
     const isOpen = this.#state === 'awaiting-connect' || this.#state === 'connected';
     return isOpen && !this.#isPacketDeferred && !this.#isThrottled && !this.#isAwaitingDrain;

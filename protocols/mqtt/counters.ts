@@ -19,9 +19,9 @@ export function newCounters() {
     messagesDelivered: 0,
     /** Packets sent other than PUBLISH, indexed by packet type. */
     sent: new Float64Array(PACKET_TYPES),
-    /** QoS 0 messages for a client that reads too slowly. */
+    /** QoS 0 messages dropped because the client read too slowly. */
     droppedSlow: 0,
-    /** Larger than the client's Maximum Packet Size [MQTT-3.1.2-25]. */
+    /** Messages larger than the client's Maximum Packet Size [MQTT-3.1.2-25]. */
     droppedTooLarge: 0,
     /** Messages past their Message Expiry Interval. */
     droppedExpired: 0,
@@ -37,9 +37,9 @@ export function newCounters() {
     /** Transport connections, whether or not CONNECT succeeded. */
     socketsOpened: 0,
     connectionsAccepted: 0,
-    /** The total for all reasons, including those counted separately below. */
+    /** Connections rejected for any reason, including reasons that also have their own counter. */
     connectionsRefused: 0,
-    /** The WebSocket share of the two totals above. */
+    /** The WebSocket connections among `connectionsAccepted` and `connectionsRefused`. */
     webSocketsAccepted: 0,
     webSocketsRefused: 0,
     connectTimeouts: 0,

@@ -63,7 +63,7 @@ export function createMqttFrontEnd(
   return new ListeningFrontEnd(hub, { ...DEFAULT_OPTIONS, ...options }, hooks);
 }
 
-/** Connections over the per-address limit that get a CONNACK with the reason. Further ones are closed unread. */
+/** How many connections over the per-address limit get an error CONNACK. Further ones are closed unread. */
 const REJECTING_PER_ADDRESS_MAX = 8;
 
 class ListeningFrontEnd implements MqttFrontEnd {

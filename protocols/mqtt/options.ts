@@ -3,11 +3,13 @@
 import type { MappingRule } from './mapping/rule.ts';
 
 export interface MqttOptions {
-  /** In priority order, already validated by mapping/conflicts.ts. */
+  /** Mapping rules in priority order, already validated by mapping/conflicts.ts. */
   readonly mappings: readonly MappingRule[];
   /** Largest accepted packet, including the fixed header. Advertised in CONNACK (section 3.2.2.3.6). */
   readonly packetBytesMax: number;
-  /** Server Keep Alive for MQTT 5 clients that request more, or none (section 3.2.2.3.14); 0 = no limit. */
+  /**
+   * Keep Alive imposed on MQTT 5 clients that request a longer one or disable it (section 3.2.2.3.14); 0 = no limit.
+   */
   readonly keepaliveMaxSeconds: number;
   /** Inbound QoS 1 and 2 publishes per connection awaiting storage or PUBREL (section 3.2.2.3.3). */
   readonly receiveMaximum: number;
@@ -15,7 +17,7 @@ export interface MqttOptions {
   readonly inflightMax: number;
   /** Caps the Session Expiry Interval; 0xffffffff = never expires. */
   readonly sessionExpiryMaxSeconds: number;
-  /** Persistent sessions, connected or offline; 0 = no limit. */
+  /** Maximum number of persistent sessions, connected or offline; 0 = no limit. */
   readonly sessionsMax: number;
   /** Size and age limits of a session's backlog. The oldest messages are skipped; 0 = no limit. */
   readonly queueCountMax: number;
@@ -24,25 +26,25 @@ export interface MqttOptions {
   readonly topicAliasMaximum: number;
   readonly subscriptionsMax: number;
   readonly sharedGroupsMax: number;
-  /** Estimated memory of all subscriptions. */
+  /** Limit on the estimated memory of all subscriptions. */
   readonly subscriptionBytesTotalMax: number;
   readonly retainedCountMax: number;
-  /** Bytes of payload and properties per retained message. */
+  /** Maximum bytes of payload and properties per retained message. */
   readonly retainedSizeMax: number;
-  /** Estimated memory of the retained message index. */
+  /** Limit on the estimated memory of the retained message index. */
   readonly retainedIndexBytesMax: number;
   /** Size of the LRU cache of retained messages. */
   readonly retainedCacheBytesMax: number;
-  /** Levels of a topic name or filter. */
+  /** Maximum number of levels in a topic name or filter. */
   readonly topicLevelsMax: number;
-  /** Bytes in a topic name or filter. The protocol limit is 65,535. */
+  /** Maximum bytes in a topic name or filter. The protocol limit is 65,535. */
   readonly topicBytesMax: number;
-  /** `+` and `#` in one filter. */
+  /** Maximum number of `+` and `#` wildcards in one filter. */
   readonly wildcardsMax: number;
   /** User properties per message: their count, and the total bytes of names and values. */
   readonly userPropertiesMax: number;
   readonly userPropertyBytesMax: number;
-  /** 0 = no limit. */
+  /** Maximum number of connections from one IP address; 0 = no limit. */
   readonly connectionsPerAddressMax: number;
   /** Publishes per second above which a client is throttled; 0 = no limit. */
   readonly publishRateMax: number;
@@ -59,7 +61,7 @@ export interface MqttOptions {
   readonly outputBytesMax: number;
   /** Pending output above which reading from a client pauses. Bounds unread responses. */
   readonly unreadBytesMax: number;
-  /** Bytes per tailer read. */
+  /** Maximum bytes per log read when delivering to subscribers. */
   readonly followBytesMax: number;
   /** Time allowed for a client to read the final packet before its socket is destroyed. */
   readonly closeTimeoutMs: number;

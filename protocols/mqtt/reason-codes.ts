@@ -45,7 +45,7 @@ export const CONNACK_3 = {
 /** SUBACK's one failure code in 3.1.1 (section 3.9.3); 3.1 has none. */
 export const SUBACK_FAILURE_3 = 0x80;
 
-/** Section 2.4. */
+/** Reason codes of 0x80 and above indicate failure (section 2.4). */
 export const isFailure = (reasonCode: number): boolean => reasonCode >= 0x80;
 
 /** PUBACK and PUBREC reason codes (tables 3-4 and 3-5) by hub error. MQTT 3 disconnects instead [MQTT-3.3.5-2]. */

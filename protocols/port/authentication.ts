@@ -61,11 +61,11 @@ export interface TokenView {
   readonly expiresAtMs: number | undefined;
 }
 
-/** Absent fields keep their value, and null removes it. */
+/** Changes to a user. An absent field is left unchanged, and a null field is removed. */
 export interface UserChange {
   readonly role?: Role | null;
   readonly password?: string;
-  /** In Polylog's or Mosquitto's format. */
+  /** An already hashed password, in Polylog's or Mosquitto's format. */
   readonly passwordHash?: string;
   readonly scram?: Partial<Record<ScramMechanism, SaltedPassword | null>>;
 }
@@ -77,7 +77,10 @@ export interface SaltedPassword {
   readonly saltedPassword: Buffer;
 }
 
-/** Changes are stored and in effect when their promise resolves. The caller authorizes `actor`, which is audited. */
+/**
+ * Manages users. A change is stored and in effect when its promise resolves. `actor` is recorded in the audit log; the
+ * caller must check its permissions.
+ */
 export interface UserAdmin {
   list(): readonly UserView[];
   get(name: string): UserView | undefined;

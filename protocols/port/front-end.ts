@@ -19,7 +19,7 @@ export interface ListenerSecurity {
   readonly tls?: TlsOptions;
   /** Accepted login mechanisms. Without them, every client is anonymous. */
   readonly auth?: readonly AuthMechanism[];
-  /** With `auth`: also admits clients that present no credentials. */
+  /** Whether a listener with `auth` also admits clients that present no credentials. */
   readonly anonymous?: boolean;
 }
 

@@ -52,8 +52,8 @@ export interface Hub extends Security {
   histogram(): Histogram;
 
   /**
-   * Reports that the caller's record cache grew by `bytes` (shrank, if negative). The store's tail cache shrinks to
-   * compensate, down to a quarter of its limit.
+   * Reports that the caller's record cache grew by `bytes` (shrank, if negative). The store's cache of recently written
+   * records shrinks to compensate, down to a quarter of its limit.
    */
   keepElsewhere(bytes: number): void;
 
@@ -81,7 +81,7 @@ export interface Hub extends Security {
     options: {
       readonly fromOffset?: number;
       readonly maxBytes?: number;
-      /** Upper bound of reads; 'lastStable' by default. Ranges are always `committedOnly`. */
+      /** Upper bound of reads; 'lastStable' by default. Either way, cursors skip control and aborted batches. */
       readonly visibility?: 'lastStable' | 'highWatermark';
       onRange(range: RecordRange): void | Promise<void>;
       onSkip?(fromOffset: number, toOffset: number): void;

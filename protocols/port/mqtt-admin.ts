@@ -193,7 +193,7 @@ export interface RetainedQuery extends NameQuery {
   /** Omits the messages that this principal may not read. */
   readonly principal?: Principal;
   readonly filter: string;
-  /** Payload limit. The page ends with the message that reaches it. */
+  /** Limit on a page's total payload bytes. The message that reaches the limit is still included. */
   readonly bytesMax: number;
 }
 

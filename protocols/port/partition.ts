@@ -141,7 +141,8 @@ export interface Partition {
   transactionStart(producerId: number, producerEpoch?: number): number;
 
   /**
-   * An offset below the log start or past the bound is `offset-out-of-range`. Reading at the end returns no records.
+   * Reads whole batches. An offset below the log start or past `upTo` fails with `offset-out-of-range`. Reading at the
+   * end returns no records.
    */
   read(options: ReadOptions): Promise<ReadResult>;
 
@@ -151,9 +152,9 @@ export interface Partition {
    */
   deleteRecords(beforeOffset: number): Promise<RecordsDeleted | ReadRejected>;
 
-  /** First record with timestamp ≥ `timestampMs`, below the bound. Rejects when the log cannot be read. */
+  /** First record below `upTo` with timestamp ≥ `timestampMs`. Rejects when the log cannot be read. */
   offsetForTime(timestampMs: number, upTo: Visibility): Promise<TimestampedOffset | undefined>;
-  /** First record with the largest timestamp below the bound (KIP-734). Rejects when the log cannot be read. */
+  /** First record with the largest timestamp among those below `upTo` (KIP-734). Rejects if the log cannot be read. */
   offsetOfMaxTimestamp(upTo: Visibility): Promise<TimestampedOffset | undefined>;
 
   /**

@@ -4,7 +4,7 @@ import type { Principal, SecurityError } from './security.ts';
 /** The byte rates are Kafka's (KIP-13). The message rate counts records and MQTT publishes. */
 export type QuotaKey = 'producer_byte_rate' | 'consumer_byte_rate' | 'producer_message_rate';
 
-/** Positive integers, per second. */
+/** Rate limits in bytes or messages per second. Each is a positive integer. */
 export type QuotaRates = { readonly [Key in QuotaKey]?: number | undefined };
 
 /** Selects clients by user, client id or both (KIP-55). `*` is the default, which applies to each name separately. */
@@ -41,8 +41,8 @@ export interface Quotas {
   meter(principal: Principal, clientId: string): QuotaMeter;
   list(): readonly QuotaView[];
   /**
-   * Changes some rates of an entity, and deletes the entity with its last rate. The change is stored and in effect when
-   * the promise resolves. The caller authorizes `actor`, which is audited.
+   * Changes some rates of an entity. Removing its last rate deletes the entity. The change is stored and in effect when
+   * the promise resolves. `actor` is recorded in the audit log; the caller must check its permissions.
    */
   alter(
     actor: Principal,

@@ -42,11 +42,14 @@ export interface RecordWriter {
     attributes: SourceAttributes | null,
   ): boolean;
   /**
-   * A source that stays unmodified while the batch is open, which with {@link Hub.publish} outlasts `fill`. Setting it
-   * lets the writer take values from an earlier copy of that source.
+   * Set this to a source buffer that will stay unmodified while the batch is open, so that the writer can reuse its
+   * earlier copy of that buffer. With {@link Hub.publish}, the batch stays open after `fill` returns.
    */
   lastingSource: Uint8Array | undefined;
-  /** Set this to advance {@link Partition.markedEnd} past the batch. Writing a header sets it automatically. */
+  /**
+   * Flags the batch as one that searches, such as for retained messages, must read: {@link Partition.markedEnd}
+   * advances past it. Writing a header sets the flag automatically.
+   */
   isMarked: boolean;
   /** Offset of the next record. */
   readonly nextOffset: number;

@@ -34,11 +34,11 @@ export interface Access {
   readonly enforced: boolean;
   /** Increases when rules, roles or mappings change. A cached decision is valid for one version. */
   readonly version: number;
-  /** Decides for a whole resource. Reading a topic is denied if an `mqtt` deny rule overlaps it. */
+  /** Whether the operation is allowed on the whole resource. An overlapping `mqtt` deny rule denies reading a topic. */
   allows(principal: Principal, operation: Operation, kind: ResourceKind, name: string): boolean;
   /** Whether the operation is allowed on at least one resource of this kind (KIP-679). */
   allowsAny(principal: Principal, operation: Operation, kind: ResourceKind): boolean;
-  /** Decides for one MQTT topic. `kafkaTopic` is the topic that stores it, or undefined for `$SYS`. */
+  /** Whether the operation is allowed on an MQTT topic. `kafkaTopic` stores it, and is undefined for `$SYS`. */
   allowsMqtt(
     principal: Principal,
     operation: 'read' | 'write',
@@ -103,7 +103,10 @@ export interface SecurityError {
   readonly message: string;
 }
 
-/** Changes are stored and in effect when their promise resolves. The caller authorizes `actor`, which is audited. */
+/**
+ * Manages access rules. A change is stored and in effect when its promise resolves. `actor` is recorded in the audit
+ * log; the caller must check its permissions.
+ */
 export interface RuleAdmin {
   list(): readonly AccessRuleView[];
   add(actor: Principal, rules: readonly AccessRule[]): Promise<readonly AccessRuleView[] | SecurityError>;

@@ -19,7 +19,7 @@ const DELETE_BATCH_SIZE = 1000;
 export function createRetainedAdmin({ hub, mappings, options, retained }: Context): MqttRetainedAdmin {
   function allows(principal: Principal | undefined, operation: 'read' | 'write', name: string): boolean {
     if (principal === undefined || !hub.access.enforced) return true;
-    // As in delivery, the rules of the Kafka topic that the message was written to apply.
+    // As in delivery, access is checked against the Kafka topic that the message was written to.
     const source = retained.find(name)?.entry?.source;
     const kafkaTopic = (source && hub.topics.getById(source.topicId)?.name) ?? mappings.map(name).kafkaTopic;
     return hub.access.allowsMqtt(principal, operation, name, kafkaTopic);

@@ -6,7 +6,7 @@ import { type LogPosition, topicPartitionKey } from '../state-records/log-positi
 import { isShared } from '../topic-filter.ts';
 import { pageOfNames } from './name-page.ts';
 
-/** With more filters than this, every partition counts as subscribed instead of resolving each filter. */
+/** A client with more filters than this is treated as subscribed to `#`, to avoid resolving each filter. */
 const FILTERS_MAX = 64;
 
 export function createSubscriberAdmin(
@@ -79,7 +79,7 @@ export function createSubscriberAdmin(
   };
 }
 
-/** A session has a cursor for every partition of the hub, so an index pays off only after this many lookups. */
+/** Cursor lookups done by linear search before building a Map, which is costly with one cursor per partition. */
 const LINEAR_LOOKUPS_MAX = 16;
 
 function offsetLookup(cursors: readonly LogPosition[]): (partition: Partition) => number | undefined {

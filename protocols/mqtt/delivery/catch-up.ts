@@ -106,7 +106,7 @@ export class CatchUp implements Lag {
     else this.#tailNextPartition();
   }
 
-  /** Never rejects. */
+  /** Pauses delivery while messages over the queue limits are skipped. Never rejects. */
   async #applyLimits(limits: LagLimits): Promise<void> {
     this.#isPaused = true;
     try {

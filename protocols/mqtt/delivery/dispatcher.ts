@@ -41,11 +41,12 @@ export class Dispatcher implements LogSource {
   /** Identifies the current tailer, so that ranges from a previous one are ignored. */
   #tailerToken = {};
   #position: number;
-  /**
-   * Below this offset the tree alone cannot determine recipients, because a subscription has since started or ended.
-   */
+  /** The highest offset at which a subscription starts or ends. Below it, `#deliveriesAt` finds the recipients. */
   #lastBoundaryOffset = 0;
-  /** Start offsets to clear at `#lastBoundaryOffset`. Keyed by the map, which survives replacement of its subscription. */
+  /**
+   * The subscriptions' `starts` maps to remove this partition from once `#lastBoundaryOffset` is reached. The map is
+   * the key because it stays the same when its subscription is replaced.
+   */
   readonly #pendingStarts = new Map<SessionSubscription['starts'], Session>();
   #endedSubscriptions: { readonly subscription: SessionSubscription; readonly end: number }[] = [];
   #closed = false;
@@ -99,7 +100,7 @@ export class Dispatcher implements LogSource {
   close(): void {
     this.#closed = true;
     this.#tailer.close();
-    // Subscriptions outlive the topic.
+    // Subscriptions outlive a deleted topic, so remove their references to this dispatcher.
     for (const starts of this.#pendingStarts.keys()) starts.delete(this);
     this.#pendingStarts.clear();
   }
@@ -135,7 +136,7 @@ export class Dispatcher implements LogSource {
     if (end <= this.#position) return;
     for (const subscription of subscriptions) {
       this.#pendingStarts.delete(subscription.starts);
-      // Nothing has been published since it began.
+      // Nothing has been published since the subscription started.
       if ((subscription.starts.get(this) ?? 0) >= end) continue;
       this.#endedSubscriptions.push({ subscription, end });
       this.#lastBoundaryOffset = Math.max(this.#lastBoundaryOffset, end);

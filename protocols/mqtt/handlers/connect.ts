@@ -23,7 +23,7 @@ import type { StoredWill } from '../state-records/session-records.ts';
 import { NEVER_EXPIRES } from '../state-records/session-records.ts';
 import { connectRejectionError } from '../transports/rejection.ts';
 
-/** The timeout is 1.5 times the client's Keep Alive [MQTT-3.1.2-22]. */
+/** Milliseconds of idle timeout per second of Keep Alive: the timeout is 1.5 times as long [MQTT-3.1.2-22]. */
 const KEEP_ALIVE_MS_PER_SECOND = 1500;
 
 export function handleConnect(
@@ -63,7 +63,7 @@ function encodeRejection(error: MqttError, { version, packetBytesMax }: ConnectP
   }
   if (version === 5) {
     const packet = encodeConnack(5, error.reasonCode, false, { reasonString: error.message });
-    // [MQTT-3.2.2-19]
+    // Omit the reason string if it would exceed the client's Maximum Packet Size [MQTT-3.2.2-19].
     return packet.length <= packetBytesMax ? packet : encodeConnack(5, error.reasonCode, false);
   }
   const code = RETURN_CODE_3.get(error.reasonCode);
@@ -114,7 +114,7 @@ export function grantedExpirySeconds(
   return Math.min(requestedSeconds, sessionExpiryMaxSeconds);
 }
 
-/** An MQTT 3 session ends with its connection if clean, and otherwise gets the maximum (3.1.1 section 3.1.2.4). */
+/** MQTT 3 has no expiry interval: a clean session gets 0, any other the configured maximum (3.1.1 section 3.1.2.4). */
 function negotiateExpirySeconds(
   { version, clean, sessionExpirySeconds }: ConnectPacket,
   options: MqttOptions,
@@ -157,7 +157,7 @@ interface ConnectAttempt extends Identified {
   readonly expirySeconds: number;
 }
 
-/** The will is authorized again when it is published. */
+/** Throws if the client may not publish to its will topic. The check is repeated when the will is published. */
 function checkWillAccess({ client, packet: { will }, principal }: ConnectAttempt): void {
   const { hub, routes } = client.context;
   if (will === undefined || !hub.access.enforced) return;
@@ -233,7 +233,7 @@ function toStoredWill({ packet, principal }: ConnectAttempt): StoredWill | undef
   };
 }
 
-/** MQTT 3.1 has no Session Present flag. */
+/** Encodes the CONNACK for an accepted client. Session Present is never set for MQTT 3.1, which lacks the flag. */
 function encodeSuccessConnack(
   { client, packet, clientId, expirySeconds, authenticationData }: ConnectAttempt,
   isSessionPresent: boolean,

@@ -26,7 +26,7 @@ const CACHED_TOPIC_BYTES_MAX = 256;
 const bounds: PublishBounds = publishBounds();
 const properties = new MessageProperties();
 const record = new PublishRecordWriter();
-record.isPayloadStable = true; // see InputBuffer
+record.isPayloadStable = true; // InputBuffer never overwrites received bytes
 
 export const publishHandler: PacketHandler = {
   type: PACKET_TYPE.PUBLISH,
@@ -207,6 +207,7 @@ function publishAttributes({ session }: ConnectedClient, route: Route) {
 /** Attributes of a publish without properties. They are cached, since only the packet ID varies. */
 function cachedAttributes(client: ConnectedClient, route: Route): Uint8Array {
   if (route.key.length > CACHED_TOPIC_BYTES_MAX) return encodeAttributes(publishAttributes(client, route));
+  // Slots 0 to 2 are the QoS levels without RETAIN, and 3 to 5 those with it.
   const variant = bounds.qos + (bounds.retain ? 3 : 0);
   const variants = client.attributes.get(route) ?? addCacheEntry(client, route);
   const cached = variants[variant] ?? encodeAttributes(publishAttributes(client, route));

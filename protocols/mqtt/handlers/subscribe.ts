@@ -65,7 +65,7 @@ function parseReplayRequests(packet: SubscribePacket): ReplayablePacket {
 
 /** Results of the asynchronous work for the deferred packet. */
 interface PreparationResult {
-  /** Start offsets by replay start; undefined if the lookup failed. */
+  /** The first offset per partition for each requested `from` value; undefined if the lookup failed. */
   readonly offsets: ReadonlyMap<string, ReadonlyMap<Partition, number> | undefined>;
   /** Storage errors by shared filter. */
   readonly refused: ReadonlyMap<string, AppendRejected>;
@@ -184,7 +184,7 @@ function joinGroups(
 
 function checkReplay(client: ConnectedClient, { filter, from }: ReplayableRequest): number {
   if (from === undefined) return REASON.SUCCESS;
-  // All members of a shared group use the same cursor.
+  // One member cannot rewind a shared subscription, because all members use the same cursor.
   if (isShared(filter) || !client.context.mappings.allowsReplay(filter)) return REPLAY_FORBIDDEN;
   const hasOffsets = preparationByClient.get(client)?.offsets.get(from) !== undefined;
   return hasOffsets ? REASON.SUCCESS : REASON.IMPLEMENTATION_SPECIFIC_ERROR;

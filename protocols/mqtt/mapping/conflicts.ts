@@ -57,7 +57,7 @@ function findAmbiguities(
     }));
 }
 
-/** @param left the earlier rule. */
+/** Whether a Kafka topic and key could map back to different MQTT topics. `left` is the earlier rule. */
 function areAmbiguous(left: CompiledRule, right: CompiledRule): boolean {
   // A wider rule after a narrower one is a fallback: the first match also wins in reverse mapping.
   if (covers(right.pattern, left.pattern)) return false;
@@ -77,7 +77,7 @@ function encodesWholeTopic({ rule, keyTemplate }: CompiledRule): boolean {
 /** A glob for topic names or keys: a sequence of single characters and wildcards. */
 type Glob = readonly string[];
 
-/** Wildcards for one level and for any text. They cannot collide with a single character. */
+/** Glob wildcards for one topic level and for any text. All other glob elements are single characters. */
 const ANY_LEVEL = 'level';
 const ANY_TEXT = 'anything';
 

@@ -5,7 +5,7 @@ import { covers, intersection, intersects, type Pattern } from './pattern.ts';
 import { patternMappedTo } from './reach.ts';
 import { type CompiledRule, ruleProblems } from './rule.ts';
 
-/** A name of this length may end in a digest, which cannot be reversed. */
+/** A Kafka topic name of this length may have been truncated and hashed, so it cannot be mapped back. */
 const TRUNCATED_NAME_LENGTH = 249;
 
 /** Whether a publish, or a record without an `mqtt.topic` header, can put a matching message in the Kafka topic. */
@@ -64,7 +64,7 @@ function defaultMayStore(kafkaTopic: string, filter: Pattern): boolean {
   return (singleDefaultTopic(filter) ?? kafkaTopic) === kafkaTopic;
 }
 
-/** Undefined if the first non-empty level is a wildcard. */
+/** The filter's Kafka topic under the default mapping; undefined if its first non-empty level is a wildcard. */
 function singleDefaultTopic({ levels, isOpen }: Pattern): string | undefined {
   const first = levels.find((level) => level.kind === 'any' || level.text !== '');
   if (first === undefined) return isOpen ? undefined : kafkaTopicOf('/');

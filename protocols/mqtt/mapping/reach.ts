@@ -62,7 +62,10 @@ function reachesWithoutRule(pattern: Pattern, filter: Pattern, rules: readonly C
   return !rules.some((rule) => covers(rule.pattern, narrower));
 }
 
-/** The default mapping uses the first non-empty level. One leading empty level here represents any number of them. */
+/**
+ * Returns the patterns of the MQTT topics that the default mapping (first non-empty level) stores in `kafkaTopic`. The
+ * pattern with one leading empty level stands for any number of them.
+ */
 function patternsWithoutRule(kafkaTopic: string): Pattern[] {
   const firstLevels = new Set([kafkaTopic, unescapeTopicPart(kafkaTopic) ?? kafkaTopic]);
   return [...firstLevels]

@@ -7,12 +7,12 @@ const BUFFER_BYTES = [1024, 16 * 1024, 64 * 1024] as const;
 const LARGE_CAPACITY = BUFFER_BYTES[2];
 
 /**
- * A large buffer ends with a window that mirrors part of the source range. Payloads can then be copied with
- * `copyWithin`, which allocates no subarray.
+ * Size of the window: a scratch area at the end of a large buffer that holds a copy of part of the records being
+ * delivered. Payloads are copied out of it with `copyWithin`, which allocates no subarray.
  */
 const WINDOW_BYTES = 16 * 1024;
 const LARGE_BUFFER_BYTES = LARGE_CAPACITY + WINDOW_BYTES;
-/** Larger payloads bypass the window, because the copy costs more than the allocation. */
+/** Payloads above this size bypass the window, because copying them twice costs more than allocating a subarray. */
 const WINDOWED_BYTES_MAX = 1024;
 
 /** A buffer pool shared by all connections. */
@@ -100,7 +100,7 @@ export class Output {
   /** Completed chunks that precede `bytes`. */
   #chunks: Buffer[] = [];
   #chunkBytes = 0;
-  /** A shared packet, held by reference while it is the only pending output. */
+  /** A packet encoded once for many clients, held by reference while it is the only pending output. */
   #sharedPacket: Buffer | undefined;
   /** Pool buffers handed to the socket, in the order of its writes; undefined = not from the pool. */
   readonly #buffersInSocket: (Buffer | undefined)[] = [];

@@ -1,4 +1,4 @@
-// Outbound topic aliases (section 3.3.2.3.4). The first topics sent to a client keep theirs for the whole connection.
+// Outbound topic aliases (section 3.3.2.3.4). They go to the first topics sent to a client and are never reassigned.
 
 /** Caps the client's Topic Alias Maximum, to bound memory. */
 const ALIASES_MAX = 256;

@@ -8,7 +8,7 @@ import { PacketReader } from './packet-reader.ts';
 import { PROPERTY_SCOPE, PropertyCursor } from './properties.ts';
 import type { Version } from './publish.ts';
 
-/** First bytes; PUBREL has the flags 0010 [MQTT-3.6.1-1]. */
+/** The first fixed header byte of each acknowledgement. PUBREL has the flags 0010 [MQTT-3.6.1-1]. */
 export const ACKNOWLEDGEMENT = { PUBACK: 0x40, PUBREC: 0x50, PUBREL: 0x62, PUBCOMP: 0x70 } as const;
 
 /** Packet identifier and reason code of the packet read last; reused. */
@@ -17,9 +17,9 @@ interface AcknowledgementFields {
   reasonCode: number;
 }
 
-/** Tables 3-4 and 3-5, without 0x10, which only servers send. */
+/** Valid PUBACK and PUBREC reason codes (tables 3-4 and 3-5), without 0x10, which only servers send. */
 const PUBLISH_REASONS = new Set([0x00, 0x80, 0x83, 0x87, 0x90, 0x91, 0x97, 0x99]);
-/** Tables 3-6 and 3-7. */
+/** Valid PUBREL and PUBCOMP reason codes (tables 3-6 and 3-7). */
 const RELEASE_REASONS = new Set([0x00, 0x92]);
 
 export function readAcknowledgement(

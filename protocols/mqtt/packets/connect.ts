@@ -83,7 +83,7 @@ export function readConnect(
   return { version, clean, keepAliveSeconds, clientId, will, userName, password, ...properties };
 }
 
-/** 3.1 lets a user name or password be missing although its flag is set (3.1 section 3.1). */
+/** MQTT 3.1 lets a user name or password be missing although its flag is set (MQTT 3.1, section 3.1). */
 function isFieldPresent(reader: PacketReader, flags: number, flag: number, version: Version): boolean {
   return (flags & flag) !== 0 && !(version === 3 && reader.remaining === 0);
 }
@@ -108,7 +108,7 @@ function readVersion(reader: PacketReader, progress: ConnectProgress): Version {
 
 function readFlags(reader: PacketReader, version: Version): number {
   const flags = reader.byte('Connect Flags');
-  // 3.1 leaves the bit unused (3.1 section 3.1).
+  // MQTT 3.1 ignores the reserved flag (MQTT 3.1, section 3.1).
   if (version > 3 && (flags & FLAG.RESERVED) !== 0)
     throw malformed('CONNECT has the reserved flag set [MQTT-3.1.2-3]');
   const willQos = (flags >> 3) & 3;
@@ -117,7 +117,7 @@ function readFlags(reader: PacketReader, version: Version): number {
   }
   if (willQos === 3) throw malformed('Invalid Will QoS 3 [MQTT-3.1.2-12]');
   const withPasswordOnly = (flags & (FLAG.USER_NAME | FLAG.PASSWORD)) === FLAG.PASSWORD;
-  // MQTT 5 allows it (section 3.1.2.9).
+  // Only MQTT 5 allows a password without a user name (section 3.1.2.9).
   if (version < 5 && withPasswordOnly) throw malformed('A password requires a user name [MQTT-3.1.2-22]');
   return flags;
 }

@@ -13,7 +13,7 @@ interface DisconnectPacket {
   readonly sessionExpirySeconds: number | undefined;
 }
 
-/** Table 3-13, those that a client may send. */
+/** The DISCONNECT reason codes that a client may send (table 3-13). */
 const CLIENT_REASONS = new Set([
   0x00, 0x04, 0x80, 0x81, 0x82, 0x83, 0x90, 0x93, 0x94, 0x95, 0x96, 0x97, 0x98, 0x99,
 ]);

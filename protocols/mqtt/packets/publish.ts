@@ -1,4 +1,4 @@
-// PUBLISH (section 3.3). This is the hot path, so decoding records byte positions and allocates nothing.
+// PUBLISH (section 3.3). This is the hot path, so the decoder stores byte positions and allocates nothing.
 //
 //   byte 1   0011 DUP QoS QoS RETAIN
 //   topic name (string) | packet identifier (QoS 1 and 2) | properties (v5) | payload (the rest)
@@ -109,5 +109,5 @@ export function writeVariableByteInteger(target: Uint8Array, start: number, valu
   return at;
 }
 
-/** Section 2.1.4. */
+/** The largest Remaining Length that four bytes can encode (section 2.1.4). */
 export const REMAINING_LENGTH_MAX = 268_435_455;

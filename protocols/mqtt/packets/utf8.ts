@@ -35,13 +35,13 @@ function sequenceLength(bytes: Uint8Array, at: number, end: number): number {
   const first = bytes[at]!;
   if (first >= 0xc2 && first <= 0xdf) return hasContinuationBytes(bytes, at + 1, 1, end, 0x80, 0xbf) ? 2 : 0;
   if (first >= 0xe0 && first <= 0xef) {
-    // E0 A0…: not overlong. ED …9F: no surrogate.
+    // The second byte's range excludes overlong encodings (after E0) and surrogates (after ED).
     const low = first === 0xe0 ? 0xa0 : 0x80;
     const high = first === 0xed ? 0x9f : 0xbf;
     return hasContinuationBytes(bytes, at + 1, 2, end, low, high) ? 3 : 0;
   }
   if (first >= 0xf0 && first <= 0xf4) {
-    // F0 90…: not overlong. F4 …8F: not above U+10FFFF.
+    // The second byte's range excludes overlong encodings (after F0) and code points above U+10FFFF (after F4).
     const low = first === 0xf0 ? 0x90 : 0x80;
     const high = first === 0xf4 ? 0x8f : 0xbf;
     return hasContinuationBytes(bytes, at + 1, 3, end, low, high) ? 4 : 0;

@@ -7,7 +7,7 @@ import type { DurableSession } from './durable-session.ts';
 const FLUSH_INTERVAL_MS = 1000;
 /** Age at which a session's full set of cursors is rewritten, if any have moved. */
 const REFRESH_AGE_MS = 60_000;
-/** Refreshes are rate-limited to REFRESHES_MAX per interval: about 1 MB with 10,000 partitions. */
+/** At most REFRESHES_MAX sessions rewrite all their cursors per interval: about 1 MB with 10,000 partitions. */
 const REFRESH_INTERVAL_MS = 1000;
 const REFRESHES_MAX = 20;
 

@@ -15,7 +15,7 @@ import type { SubscriptionChunks } from './subscription-chunks.ts';
 /** Read access to the current in-memory session. */
 interface LiveSessionState {
   isSubscribed(): boolean;
-  /** Skips filters that are no longer subscribed. */
+  /** Returns the subscriptions in stored form, omitting filters that are no longer subscribed. */
   subscriptions(filters: readonly string[]): StoredSubscription[];
   /** In-flight packet IDs and their expected acknowledgements, in original send order. */
   awaited(): Iterable<readonly [packetId: number, awaited: StoredInFlight['awaited']]>;
@@ -91,7 +91,7 @@ export class DurableSession implements SessionPersistence {
     return this.#pendingWrite;
   }
 
-  /** While true, later packets must also be held, to preserve order. */
+  /** Whether packets are waiting for a state write. If so, later packets must also be held, to preserve order. */
   get isHolding(): boolean {
     return this.#heldPackets.length > 0;
   }
@@ -114,7 +114,7 @@ export class DurableSession implements SessionPersistence {
     this.#markDirty();
   }
 
-  /** An in-flight QoS 2 message has advanced from PUBREC to PUBCOMP. */
+  /** Records that an in-flight QoS 2 message has received PUBREC and now awaits PUBCOMP. */
   pubrecReceived(): void {
     this.#markDirty();
   }

@@ -13,7 +13,7 @@ interface QueueLimitsOptions {
   readonly log: Logger;
   readonly counters: MqttCounters;
   readonly reader: RecordReader;
-  /** 0 disables either limit. */
+  /** Maximum message count and age of a session's backlog; 0 disables a limit. */
   readonly countMax: number;
   readonly ageMaxMs: number;
 }

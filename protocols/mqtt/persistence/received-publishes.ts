@@ -29,6 +29,7 @@ export class ReceivedPublishes {
     this.#nextPositions.set(topicPartitionKey(nextPosition), nextPosition);
   }
 
+  /** Records that the publish's append is durable. */
   stored(packetId: number): void {
     const publish = this.#publishes.get(packetId);
     if (publish !== undefined) publish.isStored = true;

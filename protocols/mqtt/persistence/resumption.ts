@@ -16,7 +16,7 @@ export interface ResumptionOptions {
   sourceOf(position: LogPosition): LogSource | undefined;
 }
 
-/** A read always returns at least one whole batch. */
+/** A limit of one byte reads exactly one batch, because the first batch is always returned whole. */
 const READ_BYTES = 1;
 
 /** Resolves when everything has been resent or the session has closed. Never rejects. */

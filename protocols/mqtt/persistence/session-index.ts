@@ -30,7 +30,7 @@ export interface SessionSummary {
   readonly inFlightCount: number;
 }
 
-/** See {@link IndexEntry.chunks}. */
+/** Array elements per subscription record in {@link IndexEntry.chunks}. */
 const CHUNK_FIELDS = 3;
 
 export class SessionIndex {

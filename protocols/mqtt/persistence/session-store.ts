@@ -29,7 +29,7 @@ import { SubscriptionChunks } from './subscription-chunks.ts';
 /** Changes to a client's records. `null` deletes a record; an absent field leaves it unchanged. */
 export interface SessionChanges {
   readonly session?: StoredSession | null;
-  /** By chunk number. An empty list deletes the chunk. */
+  /** Changed subscriptions by chunk number; see subscription-chunks.ts. An empty list deletes the chunk. */
   readonly subscriptions?: ReadonlyMap<number, readonly StoredSubscription[]>;
   /** The full cursor snapshot, which the delivery record overrides. */
   readonly base?: PositionSnapshot | null;
@@ -42,7 +42,7 @@ export interface StoredRecords {
   readonly subscriptions: readonly StoredSubscription[];
   /** Chunk number by filter. */
   readonly chunkByFilter: ReadonlyMap<string, number>;
-  /** Its cursors are the base merged with the overrides. */
+  /** The delivery state, whose `cursors` are already `base` merged with `overrides`. */
   readonly delivery: StoredDelivery;
   readonly base: StoredCursors | undefined;
   /** Cursors that differ from `base`. */

@@ -64,7 +64,10 @@ export class Sessions {
   /** The pending final write of each client's last connection. */
   readonly #finalWrites = new Map<string, Promise<void>>();
   readonly #connectedSessions: ConnectedSessions;
-  /** A final write failed. Only the recovery scan can find its QoS 2 state, so checkpoints must not advance. */
+  /**
+   * Set if a session could not be stored on disconnect. QoS 2 checkpoints then stop advancing, because only the
+   * recovery scan can find that session's publishes.
+   */
   #hasFailedFinalWrite = false;
 
   private constructor(store: SessionStore, options: SessionsOptions) {
@@ -213,7 +216,7 @@ export class Sessions {
     };
   }
 
-  /** Returns the stored session, or undefined if it is missing or unreadable. */
+  /** Publishes the stored will, if any. Returns the stored session, or undefined if it is missing or unreadable. */
   async #publishWill(clientId: string): Promise<StoredSession | undefined> {
     try {
       const session = (await this.#store.readForUpdate(clientId))?.session;
@@ -387,7 +390,7 @@ export class Sessions {
     this.#log.info('mqtt-session-expired', { clientId });
   }
 
-  /** See {@link Qos2Recovery}. Returns undefined if any write failed. */
+  /** Stores the sessions' inbound QoS 2 state. Returns the positions of pending appends, or undefined on failure. */
   async #checkpointReceived(): Promise<readonly LogPosition[] | undefined> {
     const writeResults = await this.#connectedSessions.writeReceived();
     // Also await the final writes of sessions that have disconnected.

@@ -1,5 +1,5 @@
-// Applies the producer quotas to one connection by backpressure. A publish is charged on arrival and waits for the
-// usage before it to be paid off, so connections that share a quota are served in arrival order.
+// Applies the producer quotas to one connection by backpressure. A publish is charged on arrival and delayed until
+// earlier usage is within the quota, so connections that share a quota are served in arrival order.
 import { chargeProducer, PRODUCER_QUOTAS, waitForQuota } from '../../net/quota-wait.ts';
 import type { Clock, QuotaMeter, Timer } from '../../port/index.ts';
 import type { ConnectedClient } from '../client.ts';
@@ -23,6 +23,7 @@ export class PublishQuota {
     this.#client = client;
     this.#clock = clock;
     this.#meter = quotas.meter(client.session.principal, client.session.clientId);
+    // A third of the idle timeout is half of the client's Keep Alive.
     this.#pingIntervalMs = keepAliveMs > 0 ? keepAliveMs / 3 : Number.POSITIVE_INFINITY;
     this.#onReady = onReady;
   }
@@ -65,8 +66,8 @@ export class PublishQuota {
   }
 
   /**
-   * A PINGREQ may be queued behind any number of unread publishes, and a client that gets no response disconnects. It
-   * is therefore answered in advance, twice per Keep Alive of waiting.
+   * Sends an unsolicited PINGRESP each time the client has been throttled for half its Keep Alive. Its PINGREQ may be
+   * queued behind unread publishes, and a client that gets no response disconnects.
    */
   #keepClientAlive(elapsedMs: number): void {
     this.#waitedSincePingMs += elapsedMs;

@@ -19,6 +19,7 @@ const CLIENT_ROUTES_MAX = 256;
 export class Route {
   /** The MQTT topic name. */
   readonly key: Buffer;
+  /** Required by ByteKeyedCache; routes need no seed. */
   readonly seed = 0;
   /** `key` as a string. */
   readonly mqttTopic: string;

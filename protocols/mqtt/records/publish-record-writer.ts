@@ -14,14 +14,14 @@ export class PublishRecordWriter {
   payload: Buffer = EMPTY;
   payloadStart = 0;
   payloadEnd = 0;
-  /** Its positions refer to `propertyBytes`. */
+  /** The publish's MQTT 5 properties, as positions in `propertyBytes`. */
   properties: MessageProperties | undefined = undefined;
   propertyBytes: Buffer = EMPTY;
 
   /** Offset of the last record written. */
   offset = -1;
 
-  /** Bound once, to avoid allocating a closure per publish. */
+  /** Writes the record. An arrow function, so that passing it as a callback allocates no closure per publish. */
   readonly fill = (writer: RecordWriter): void => {
     this.offset = writer.nextOffset;
     const { properties, key, timestampMs, payload, payloadStart, payloadEnd, attributes } = this;

@@ -45,7 +45,7 @@ export function isReservedTopic(mqttTopic: string): boolean {
   return mqttTopic.startsWith('$') || firstLevel(mqttTopic).startsWith('__');
 }
 
-/** Names of source attributes, which other protocols show as headers. */
+/** Names of the record attributes that hold MQTT metadata. Other protocols show them as headers. */
 export const ATTRIBUTE = {
   TOPIC: 'mqtt.topic',
   CLIENT_ID: 'mqtt.client-id',
@@ -55,9 +55,9 @@ export const ATTRIBUTE = {
   RESPONSE_TOPIC: 'mqtt.response-topic',
   CORRELATION_DATA: 'mqtt.correlation-data',
   PAYLOAD_FORMAT: 'mqtt.payload-format',
-  /** Decimal seconds from the record's timestamp. */
+  /** The Message Expiry Interval in seconds, as decimal text, counted from the record's timestamp. */
   EXPIRY: 'mqtt.expiry',
-  /** Private. The two-byte packet ID of a QoS 2 publish, preceded by a six-byte session number if persistent. */
+  /** A QoS 2 publish's two-byte packet ID, after a six-byte session number if persistent. Never shown as a header. */
   PACKET_ID: '_mqtt.packet-id',
 } as const;
 
@@ -140,7 +140,7 @@ function pushProperties(pairs: [string, Uint8Array][], bytes: Buffer, values: Me
   pushNumber(ATTRIBUTE.EXPIRY, values.expirySeconds);
 }
 
-/** MessagePack's shortest forms; names are shorter than 32 bytes, pairs fewer than 16, values fit 16 bits. */
+/** Encodes the pairs as a flat MessagePack array. Assumes under 16 pairs, names under 32 bytes, values under 64 KiB. */
 function encodePairs(pairs: readonly [string, Uint8Array][]): Uint8Array {
   const sizeMax = pairs.reduce((sum, [name, value]) => sum + 1 + name.length + 3 + value.length, 3);
   const encoded = Buffer.allocUnsafe(sizeMax);

@@ -20,7 +20,7 @@ export interface RetainedFilterProgress {
   cursor: TopicWalk | TableScan | undefined;
   /** The index version when delivery started. */
   version: number;
-  /** Holds no payloads, because it is kept for as long as the client is offline. */
+  /** Matched topics not yet sent. Their payloads are not kept, because the client may stay offline for long. */
   unsent: readonly UnsentTopic[];
 }
 

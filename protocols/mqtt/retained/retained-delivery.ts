@@ -89,7 +89,7 @@ export class RetainedDelivery implements RetainedSender {
     });
   }
 
-  /** Never rejects. */
+  /** Sends the retained messages for each queued filter in turn. Never rejects. */
   async #sendQueuedFilters(): Promise<void> {
     const { session, log } = this.#options;
     for (

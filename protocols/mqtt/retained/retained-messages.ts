@@ -280,7 +280,7 @@ export class RetainedMessages {
     return { topic, value };
   }
 
-  /** During recovery, the table may already have this record or a later one from another partition. */
+  /** Whether recovery should skip this record, because the table already has it or a later message for its topic. */
   #isAlreadyApplied(topic: string, cursor: RecordCursor, { source, recoveryEnd }: RetainedTailer): boolean {
     if (cursor.offset >= recoveryEnd) return false;
     const entry = this.#table.index.find(topic)?.entry;

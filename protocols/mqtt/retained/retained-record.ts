@@ -25,6 +25,7 @@ const NO_CLIENT = 0xffff;
 const INTERNAL_KEY = 0x00;
 const POSITION_KEY = 0x70;
 
+/** Total size of a value's fixed-width fields and length prefixes. */
 const FIXED_BYTES = 3 + 6 + 1 + 4 + 6 + 2 + 4;
 
 export interface RetainedMessage extends StoredParts {

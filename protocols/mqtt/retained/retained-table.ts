@@ -49,7 +49,7 @@ interface LogStats {
 
 export class RetainedTable {
   readonly index = new TopicIndex();
-  /** Stored tailer checkpoints. */
+  /** For each source partition, the stored offset at which its `RetainedTailer` resumes after a restart. */
   readonly positions = new Map<SourcePartition, number>();
   readonly #sources = new Map<string, SourcePartition>();
   readonly #cache: MessageCache;

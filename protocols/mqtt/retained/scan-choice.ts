@@ -4,7 +4,7 @@ import type { TopicWalk } from './topic-index.ts';
 
 /** One random read costs as much as scanning this many records. */
 const RECORDS_PER_READ = 16;
-/** Counting stops early if fewer than one in this many nodes match. */
+/** The index walk is chosen early if fewer than one in this many visited nodes match the filter. */
 const NODES_PER_MATCH = 32;
 const STEPS_PER_SLICE = 2000;
 

@@ -19,7 +19,7 @@ const READ_BYTES = 256 * 1024;
 const RETRY_DELAY_MIN_MS = 100;
 const RETRY_DELAY_MAX_MS = 10_000;
 
-/** Once look-ahead has cleared this many topics, it stops until the open transaction ends. */
+/** Look-ahead (reading past an open transaction) pauses after clearing this many topics, until the transaction ends. */
 const LOOK_AHEAD_CLEARS_MAX = 10_000;
 
 /** Every retained record contains these bytes, as an attribute or header name. */
@@ -64,7 +64,7 @@ export class RetainedTailer {
   readonly #visibility: 'lastStable' | 'highWatermark';
   readonly #stopListening: () => void;
   #position: number;
-  /** The partition's size at the last skip. */
+  /** The partition's size when `#skipUnmarked` last advanced, used to count the bytes skipped. */
   #byteSize: number;
   #tailer: TailerHandle | undefined;
   #waiters: Waiter[] = [];

@@ -143,7 +143,7 @@ export class Authentication {
     this.#reauthentication = 'verifying';
     const step = await exchange.step(message);
     if (step.failed === 'busy') throw loginError(step);
-    // [MQTT-4.12.1-2]. DISCONNECT cannot carry 0x86.
+    // A failure disconnects the client [MQTT-4.12.1-2]. DISCONNECT cannot carry 0x86 (Bad User Name or Password).
     if (step.failed !== undefined) throw notAuthorized('Re-authentication failed');
     if (step.login === undefined) {
       this.#reauthentication = exchange;
@@ -177,7 +177,7 @@ export class Authentication {
 
   #setLogin(result: Login | LoginFailure): void {
     if (result.failed !== undefined) throw loginError(result);
-    // A revocation during the verification found no login to check.
+    // The credentials may have been revoked during verification, when `revalidate` had no login to check yet.
     if (!result.isValid()) throw loginError({ failed: 'credentials' });
     this.#login = result;
     this.#scheduleExpiry();
@@ -197,7 +197,7 @@ export class Authentication {
     );
   }
 
-  /** [MQTT-4.12.0-3] [MQTT-4.12.0-5] [MQTT-4.12.1-1] */
+  /** Validates the reason code and method of an AUTH packet [MQTT-4.12.0-3] [MQTT-4.12.0-5] [MQTT-4.12.1-1]. */
   #checkAuth({ reasonCode, method }: AuthPacket, expected: number): void {
     if (reasonCode !== expected) throw protocolError(`Expected AUTH reason code 0x${expected.toString(16)}`);
     if (method !== this.#method) throw protocolError('AUTH must use the authentication method of CONNECT');

@@ -34,7 +34,7 @@ async function verify(client: Client, packet: ConnectPacket): Promise<Identified
   );
   checkVerdict(client, identity?.refusal);
   const principal = principalOf(client);
-  // On a listener with `auth`, a hook can refuse a client but cannot name it.
+  // On a listener with `auth`, a hook can reject a client but cannot set its principal.
   const name = authentication.listenerHasAuth ? undefined : identity?.principal;
   return { principal: name ? { ...principal, name } : principal, authenticationData };
 }

@@ -2,7 +2,7 @@
 import type { Hub, Principal } from '../../port/index.ts';
 import type { Route } from '../publish/routes.ts';
 
-/** Audits a denial. */
+/** Whether the principal may publish to the route's topic. A denial is written to the audit log. */
 export function authorizePublish({ access }: Hub, principal: Principal, route: Route): boolean {
   if (!access.enforced || access.allowsMqtt(principal, 'write', route.mqttTopic, route.kafkaTopic))
     return true;

@@ -118,6 +118,7 @@ export class Session {
   readonly subscriptions = new Map<string, SessionSubscription>();
   /** Inbound QoS 2 publishes awaiting PUBREL, by packet ID. */
   readonly received = new Map<number, 'storing' | 'stored'>();
+  /** Delivers from the partitions in which this session has fallen behind live delivery. */
   lag: Lag | undefined;
   /** Messages lost on this connection, for the admin API. */
   dropped = 0;
@@ -138,7 +139,7 @@ export class Session {
   readonly #outputBytesMax: number;
   readonly inFlight = new InFlightMessages();
   readonly #capacityWaiters: (() => void)[] = [];
-  /** Limits the slow-client warning to once until the socket drains. */
+  /** Set after the slow-client warning is logged, to suppress repeats until the socket drains. */
   #isDropping = false;
   #capacityFreed = false; // since delivery last resumed
   #resumeTimer: Timer | undefined;
@@ -268,12 +269,12 @@ export class Session {
     return true;
   }
 
-  /** Buffered output plus held packets. A private getter would cost 10 ns more than this method. */
+  /** Bytes buffered or held for a state write. A method, because a private getter would cost 10 ns more per call. */
   #pendingBytes(): number {
     return this.#output.pendingBytes + (this.durable?.heldBytes ?? 0);
   }
 
-  /** Sends a packet after any held packets. */
+  /** Sends a packet, after any packets that are waiting for session state to reach the disk. */
   send(packet: Buffer): void {
     if (this.durable?.isHolding) this.durable.hold(packet);
     else this.#output.write(packet);
@@ -308,7 +309,7 @@ export class Session {
     );
   }
 
-  /** [MQTT-4.4.0-1] */
+  /** Resends an unacknowledged PUBREL after a reconnect [MQTT-4.4.0-1]. */
   resendPubrel(packetId: number): void {
     this.acknowledge(ACKNOWLEDGEMENT.PUBREL, packetId, REASON.SUCCESS);
   }

@@ -13,11 +13,11 @@ import type { Delivery } from '../subscriptions/deliveries.ts';
 import type { LogSource, Origin } from '../subscriptions/log-source.ts';
 import type { LeaseOwner, SharedMembership } from './share-membership.ts';
 
-/** A read always returns at least one whole batch. */
+/** A limit of one byte reads exactly one batch, because the first batch is always returned whole. */
 const READ_BYTES = 1;
 /** New deliveries pause while more messages than this await redelivery. */
 const REDELIVERIES_MAX = 10_000;
-/** With this many messages parked, the group waits at the next message that only offline members may read. */
+/** Limit on messages set aside because only offline members may read them. A further one blocks the group. */
 const PARKED_MAX = 1000;
 
 interface SharedGroupOptions {
@@ -166,7 +166,7 @@ export class SharedGroup extends Session implements LeaseOwner {
     return false;
   }
 
-  /** Returns false for a message that is not in a log. */
+  /** Sets a message aside for an offline member. Returns false if the message is not in a log. */
   #park(origin: Origin | undefined): boolean {
     if (origin?.logSource === undefined) return false;
     const { topicId, partition } = origin.source;

@@ -2,7 +2,7 @@
 import type { SharedListener } from '../session/session.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 
-/** Implemented by share-group.ts. */
+/** The shared group that redelivers a member's unacknowledged messages (leases) if it leaves; see share-group.ts. */
 export interface LeaseOwner {
   onMemberCapacity(): void;
   onAcknowledged(): void;

@@ -25,7 +25,7 @@ export class ShareNames {
         effects = this.#effectsOn(group);
       }
       if (effects.size === 0 || access.allows(principal, 'read', 'group', group)) return true;
-      // An allow rule reserves the name. Deny rules alone exclude only their users.
+      // If any allow rule covers the share name, only its users may join. Otherwise, anyone not denied may.
       return (
         !effects.has('allow') && rules.explain(principal, 'read', 'group', group).rule?.effect !== 'deny'
       );

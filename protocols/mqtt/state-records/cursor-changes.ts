@@ -9,7 +9,7 @@ import { toLogPosition } from './position-snapshot.ts';
 
 /** Up to this many cursors are stored without a base snapshot. */
 const OVERRIDES_MIN = 64;
-/** A new base is cheaper than overrides for more than this fraction of the partitions. */
+/** A new base snapshot is written once more than this fraction of the cursors differ from the current one. */
 const OVERRIDES_FRACTION = 1 / 4;
 
 /** One session's view of the dispatchers. */
@@ -110,7 +110,10 @@ export class CursorChanges {
     return { base, cursors };
   }
 
-  /** The doubling threshold keeps a session that lags everywhere from rebasing on every write. */
+  /**
+   * Whether `count` overrides justify a new base snapshot. The count must have doubled since the last one; otherwise a
+   * session that lags in every partition would write a new base every time.
+   */
   #needsRebase(count: number): boolean {
     return (
       count >

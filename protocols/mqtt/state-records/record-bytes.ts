@@ -24,7 +24,7 @@ export class RecordWriter {
     this.#bytes[this.#length++] = value;
   }
 
-  /** From 0 to 2^53 − 1. */
+  /** Writes an integer from 0 to 2^53 − 1 as LEB128. */
   integer(value: number): void {
     this.#reserve(8);
     let remainingBits = value;

@@ -83,7 +83,7 @@ export function idOfKey(key: Buffer): string {
   return key.toString('utf8', 1);
 }
 
-/** The owner needs no new version: release 0.1.0 ignores unknown flags and trailing bytes. */
+/** Session record flags. OWNER needs no new record version: release 0.1.0 ignores unknown flags and trailing bytes. */
 const FLAG = { WILL: 1, CONNECTED: 2, OWNER: 4 } as const;
 
 export function encodeSession(session: StoredSession): Buffer {

@@ -16,6 +16,7 @@ export interface Lag {
   isLagging(source: LogSource): boolean;
   /** The next offset to send, or undefined if the partition is live. */
   offsetOf(source: LogSource): number | undefined;
+  /** Marks the partition as lagging from `offset`, the first record that could not be sent. */
   begin(source: LogSource, offset: number): void;
   /** Moves the cursor back for a replay. */
   rewind(source: LogSource, offset: number): void;

@@ -30,9 +30,9 @@ export function isOriginAllowed(headers: IncomingHttpHeaders, policy: OriginPoli
     .replace(/:\d+$/, '')
     .replace(/^\[(.*)\]$/, '$1')
     .toLowerCase();
-  // A third party cannot rebind these.
+  // DNS rebinding cannot affect an IP address, localhost or the listener's own host name.
   if (isIP(name) !== 0 || name === 'localhost' || name === policy.host.toLowerCase()) return true;
-  // Remote clients use names that the broker cannot know, such as a container's service name.
+  // Remote clients may use any name, such as a container's service name, so allow them unless they are browsers.
   return !isLoopback(policy.host) && BROWSER_HEADERS.every((header) => headers[header] === undefined);
 }
 
