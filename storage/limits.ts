@@ -1,12 +1,12 @@
 // Fixed limits of the store.
 
-/** Includes the batch frame. Lengths are u32, and Buffer positions must stay below 2^31. */
+/** Maximum size of a batch, including its header frame. Lengths are u32, and Buffer positions must stay below 2^31. */
 export const BATCH_BYTES_MAX = 1024 * 1024 * 1024;
 
-/** Positions in a segment are u32 in the index; Kafka's `segment.bytes` is an int32 as well. */
+/** Maximum segment size. The index stores positions in 32 bits, and Kafka's `segment.bytes` is an int32. */
 export const SEGMENT_BYTES_MAX = 2 ** 31 - 1;
 
-/** Initial chunk size. Small, because most partitions are idle. */
+/** Size of a partition's first tail cache chunk (its write buffer). It is small because most partitions are idle. */
 export const CHUNK_BYTES_MIN = 16 * 1024;
 
 /** Chunks double up to this size, which balances allocation frequency against eviction granularity. */
@@ -16,19 +16,22 @@ export const CHUNK_BYTES_MAX = 1024 * 1024;
 export const SHARED_BATCH_BYTES_MAX = 64 * 1024;
 export const SHARED_BATCH_RECORDS_MAX = 1000;
 
-/** Store-wide. Above this, appends are rejected as `busy`. */
+/** Maximum unflushed bytes across all logs. Above this, appends are rejected as `busy`. */
 export const UNFLUSHED_BYTES_MAX = 512 * 1024 * 1024;
 
-/** Above this, every write is flushed regardless of policy, so only a slow disk reaches UNFLUSHED_BYTES_MAX. */
+/**
+ * With this many unflushed bytes across all logs, every write is flushed regardless of the flush policy, so only a slow
+ * disk reaches UNFLUSHED_BYTES_MAX.
+ */
 export const UNFLUSHED_BYTES_HIGH = 256 * 1024 * 1024;
 
 /** How often free space is measured while appends arrive or space is low. */
 export const DISK_CHECK_INTERVAL_MS = 1000;
 
-/** Per log. Bounds both the duration of a flush and the data that recovery rewrites after a kill. */
+/** Maximum written but unflushed bytes per log. Bounds the duration of a flush and the data that recovery rewrites. */
 export const UNFLUSHED_LOG_BYTES_MAX = 16 * 1024 * 1024;
 
-/** Preallocated bytes per log and per store. */
+/** Maximum preallocated space of one log and, below, of all logs together. */
 export const PREALLOCATED_LOG_BYTES_MAX = 512 * 1024;
 export const PREALLOCATED_BYTES_MAX = 256 * 1024 * 1024;
 
@@ -41,16 +44,16 @@ export const PREALLOCATIONS_MAX = 2;
 /** Maintenance releases a log's preallocated space after this long without appends. */
 export const PREALLOCATION_IDLE_MS = 60_000;
 
-/** Larger writes trigger no preallocation, because writing every byte twice would cost more than it saves. */
+/** Largest write that triggers preallocation. Above this, writing zeros first would cost more than it saves. */
 export const PREALLOCATION_WRITE_BYTES_MAX = 16 * 1024;
 
 /** Preallocation requires this much free space above the reserve. */
 export const PREALLOCATION_FREE_BYTES_MIN = 1024 * 1024 * 1024;
 
-/** Cached segment descriptors. */
+/** Maximum number of segment file descriptors kept open. */
 export const OPEN_FILES_MAX = 800;
 
-/** Descriptors for metadata files, directories and recovery. */
+/** Maximum number of descriptors open at once for metadata files, directories and recovery. */
 export const METADATA_FILES_OPEN_MAX = 100;
 
 /** Cached read positions per partition. This many sequential readers avoid index lookups. */
@@ -59,28 +62,28 @@ export const READ_POSITIONS_MAX = 16;
 /** Minimum file read, so that one read usually covers the first batch. */
 export const READ_BYTES_MIN = 16 * 1024;
 
-/** Size of one prefetch. Larger blocks gave no measurable gain. */
+/** Bytes read from a segment file by one prefetch. In benchmarks, larger blocks did not speed up reads. */
 export const READ_AHEAD_BLOCK_BYTES = 512 * 1024;
 
 /** Maximum size of a block kept in the read-ahead cache. */
 export const READ_AHEAD_BLOCK_BYTES_MAX = 1024 * 1024;
 
-/** Per log: two blocks for each of two readers. */
+/** Maximum prefetched blocks per log: enough for two sequential readers with two blocks each. */
 export const READ_AHEAD_BLOCKS_MAX = 4;
 
-/** Store-wide: two blocks for each of sixteen readers. */
+/** Maximum prefetched bytes across all logs: enough for sixteen sequential readers with two blocks each. */
 export const READ_AHEAD_BYTES_MAX = 16 * 1024 * 1024;
 
 /** Concurrent prefetches: half of libuv's four threads, leaving the rest for appends. */
 export const READ_AHEADS_MAX = 2;
 
-/** A block unused for this long may be evicted. */
+/** A prefetched block that is unused for this long may be evicted. */
 export const READ_AHEAD_IDLE_MS = 5000;
 
-/** Store-wide cache of aborted-transaction rows. */
+/** Size limit of the store-wide cache of aborted-transaction index rows. */
 export const ABORTED_CACHE_BYTES_MAX = 4 * 1024 * 1024;
 
-/** Store-wide. Covers about 8 GiB of log at 16 KiB per batch. */
+/** Size limit of the store-wide offset index cache. It covers about 8 GiB of log at 16 KiB per batch. */
 export const INDEX_CACHE_BYTES_MAX = 8 * 1024 * 1024;
 
 /** Caps a client's requested read size. The first batch may exceed it. */
@@ -113,7 +116,7 @@ export const CUT_ZEROS_MAX = 4096;
 /** Maintenance yields to the event loop after this long. */
 export const MAINTENANCE_SLICE_MS = 2;
 
-/** Deleted topics released per event-loop iteration. */
+/** Maximum number of deleted topics whose logs are closed in one event-loop iteration. */
 export const TOPIC_DELETIONS_MAX = 8;
 
 /** Concurrent directory renames for topic deletion. */
@@ -126,7 +129,7 @@ export const METADATA_WRITES_MAX = 2;
 export const POOLED_BUFFER_BYTES_MIN = CHUNK_BYTES_MIN;
 export const POOLED_BUFFER_BYTES_MAX = 4 * 1024 * 1024;
 
-/** Free buffers kept in the pool: enough for eight file readers. */
+/** Maximum total size of the free buffers kept in the pool: enough for eight file readers. */
 export const POOL_BYTES_MAX = 8 * 1024 * 1024;
 
 /** Throttled work yields to the event loop after this long. */
@@ -142,8 +145,8 @@ export const THROTTLE_PAUSE_MAX_MS = 100;
 export const COMPACTION_BUFFER_BYTES = 1024 * 1024;
 
 /**
- * Compaction flushes incrementally, so that it does not delay the flushes of appends. On a busy disk, a flush took 7 ms
- * with nothing pending, 14 ms with 1 MiB and 30 ms with 8 MiB.
+ * Compaction flushes its output after this many bytes, so that it does not delay the flushes of appends. On a busy
+ * disk, a flush took 7 ms with nothing pending, 14 ms with 1 MiB and 30 ms with 8 MiB.
  */
 export const COMPACTION_FLUSH_BYTES = 1024 * 1024;
 

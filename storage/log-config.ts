@@ -1,7 +1,7 @@
 // Per-log settings, derived from the topic config. Changes apply from the next append or maintenance cycle.
 import { SEGMENT_BYTES_MAX } from './limits.ts';
 
-/** `Infinity` means no limit. */
+/** The settings of one partition log. For any size or time limit, `Infinity` means unlimited. */
 export interface LogConfig {
   /** A batch that would exceed this size starts a new segment. */
   readonly segmentBytes: number;

@@ -59,7 +59,7 @@ export interface PartitionOptions {
   readonly partition: number;
   /** The log's key in the index: a u32 that is never reused within the store. */
   readonly logId: number;
-  /** Incremented on each open. Must be at least `diskLeaderEpoch`. */
+  /** The caller increments the leader epoch for each open. It must be at least {@link LogStore.diskLeaderEpoch}. */
   readonly leaderEpoch: number;
   readonly config: LogConfig;
   /** Internal logs may use most of the disk reserve. Default false. */
@@ -226,12 +226,12 @@ export class LogStore {
     return this.#store.disk.isLow;
   }
 
-  /** Undefined if the query fails. Never rejects. */
+  /** Measures free disk space. Resolves to undefined if the query fails, and never rejects. */
   freeBytes(): Promise<number | undefined> {
     return this.#store.disk.measure();
   }
 
-  /** Undefined if the query fails. Never rejects. */
+  /** Measures total and usable disk space. Resolves to undefined if the query fails, and never rejects. */
   async diskSpace(): Promise<{ readonly totalBytes: number; readonly usableBytes: number } | undefined> {
     try {
       const [totalBytes, usableBytes] = await Promise.all([
@@ -350,7 +350,7 @@ export class LogStore {
     const { topic, topicId, logId, leaderEpoch } = options;
     const { fileSystem } = this.#store;
     const cachedScan = this.#scans.take(directory, topicId);
-    // No await since `directory` was chosen: this call reserves it.
+    // This call reserves `directory`. An await between choosing the path and this call would let another topic take it.
     await this.#topics.ensure(topic, topicId);
     const scan = cachedScan ?? (await this.#scans.scan(directory));
     if (scan === undefined) await fileSystem.mkdir(directory);

@@ -6,7 +6,7 @@ import { MAINTENANCE_SLICE_MS } from './limits.ts';
 
 export interface MaintainableLog {
   readonly name: string;
-  /** Must be cheap: it is called for every log in every cycle. */
+  /** Whether `maintain` may have work to do. Must be cheap: it is called for every log in every cycle. */
   maintenanceDue(): boolean;
   /** Rolls by age and applies retention. Does nothing on a closed log. */
   maintain(): Promise<void>;
@@ -15,10 +15,10 @@ export interface MaintainableLog {
 interface MaintenanceOptions<T extends MaintainableLog> {
   readonly clock: Clock;
   readonly log: Logger;
-  /** 0 disables the timer. */
+  /** Interval between maintenance cycles. 0 disables the timer. */
   readonly checkIntervalMs: number;
   logs(): readonly T[];
-  /** Quick store-wide work that runs before the logs. */
+  /** Does quick store-wide work at the start of each cycle, before any log is maintained. */
   maintainShared(): void;
   /** Compacts eligible logs, dirtiest first, until `stopped` returns true. */
   compact(logs: readonly T[], stopped: () => boolean): Promise<void>;
@@ -61,7 +61,7 @@ export class Maintenance<T extends MaintainableLog> {
     await this.#compaction;
   }
 
-  /** Compaction may still be running. */
+  /** Whether no roll and retention cycle is running. Compaction may still be in progress. */
   get isBetweenCycles(): boolean {
     return this.#cycle === undefined;
   }

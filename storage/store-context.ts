@@ -37,6 +37,6 @@ export interface StoreContext {
   readonly flushTimeoutMs: number;
   readonly concurrentFlushBytes: number;
   readonly preallocateAfterBytes: number;
-  /** Store-wide count of preallocation writes. */
+  /** Number of preallocation writes in flight across all logs. */
   readonly zeroFills: { inFlight: number };
 }

@@ -5,7 +5,7 @@ const BATCH_COUNT_BUCKETS = [1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024];
 
 export interface StoreCounters {
   flushes: number;
-  /** Includes the write. */
+  /** Duration of each flush, including the write that precedes it. */
   readonly flushSeconds: Histogram;
   /** Batches per flush. */
   readonly flushBatches: Histogram;
@@ -13,11 +13,13 @@ export interface StoreCounters {
   appendedRecords: number;
   appendedBytes: number;
   unflushedBytes: number;
+  /** Bytes of valid batches that recovery scanned at the ends of logs. */
   recoveredBytes: number;
   /** Compaction runs, records removed and bytes written. */
   compactions: number;
   compactedRecords: number;
   compactedBytes: number;
+  /** Bytes of torn writes that recovery truncated. */
   cutBytes: number;
   /** Bytes currently preallocated, and the total ever preallocated. */
   preallocatedBytes: number;

@@ -4,7 +4,7 @@ import type { FileSystem } from './files/file-system.ts';
 import type { IndexDatabase } from './indexes/database.ts';
 
 export interface LogStoreOptions {
-  /** Created if missing. Its parent must exist. */
+  /** The data directory, which is created if missing. Its parent must exist. */
   readonly directory: string;
   readonly nodeId: number;
   readonly clock: Clock;
@@ -16,13 +16,13 @@ export interface LogStoreOptions {
   readonly fileSystem?: FileSystem;
   /** Replaces LevelDB in `index/`, for tests. The directory is then not locked. */
   readonly index?: IndexDatabase;
-  /** Log bytes per index entry. */
+  /** Minimum bytes of log between two entries of the sparse offset index. */
   readonly indexIntervalBytes?: number;
   /** Store-wide cache limit, including memory charged through {@link LogStore.chargeExternalBytes}. */
   readonly tailCacheBytes?: number;
   /** Log bytes between a partition's recovery checkpoints. */
   readonly checkpointBytes?: number;
-  /** A flush that takes longer fails the partition. */
+  /** Time limit for one flush. If it is exceeded, the partition rejects appends until it is reopened. */
   readonly flushTimeoutMs?: number;
   /** Minimum pending bytes to start a second concurrent flush. */
   readonly concurrentFlushBytes?: number;

@@ -9,7 +9,7 @@ export class CoalescedWork {
     this.#work = work;
   }
 
-  /** Settles with a run that started after this call. */
+  /** Requests a run. The promise settles with the outcome of a run that starts no earlier than this call. */
   run(): Promise<void> {
     if (this.#running === undefined) return this.#start();
     this.#next ??= this.#running.then(

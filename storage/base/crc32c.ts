@@ -3,7 +3,7 @@
 import { crc32c as nativeCrc32c } from '@node-rs/crc32';
 
 const POLYNOMIAL_REFLECTED = 0x82f63b78;
-/** The measured break-even point is about 350 bytes. */
+/** Shortest input passed to the native implementation, which overtakes the lookup tables at about 350 bytes. */
 const NATIVE_BYTES_MIN = 320;
 
 const TABLES = makeTables();

@@ -1,4 +1,4 @@
-// Types shared by the store and the port.
+// Types shared by the store and the `Hub` interface that the protocol front ends use.
 
 /** Complete batches in offset order. The bytes are valid until `release` is called. */
 export interface RecordRange {
@@ -30,9 +30,9 @@ export interface SegmentView {
   readonly file: string;
   readonly leaderEpoch: number;
   readonly baseOffset: number;
-  /** One past the last offset that its batches cover. */
+  /** One past the last offset that the segment's batches cover. */
   readonly endOffset: number;
-  /** Includes unflushed batches. */
+  /** Size of the segment, including unflushed batches. */
   readonly byteSize: number;
   readonly flushedBytes: number;
   /** Undefined until the segment is indexed. */
@@ -62,7 +62,7 @@ export interface BatchOptions {
   readonly producerId?: number;
   readonly producerEpoch?: number;
   readonly baseSequence?: number;
-  /** Number of records that `fill` writes. Required with a producer id: sequences are validated before encoding. */
+  /** Number of records in the batch. Required with a producer id, because sequences are validated before encoding. */
   readonly recordCount?: number;
   readonly transactional?: boolean;
   readonly logAppendTime?: boolean;

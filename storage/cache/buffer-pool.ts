@@ -38,7 +38,7 @@ export class BufferPool {
     return free;
   }
 
-  /** The buffer and its views must not be used afterwards. */
+  /** Returns a buffer to the pool. The buffer and its views must not be used afterwards. */
   release(buffer: Buffer): void {
     const sizeClass = this.#classes.get(buffer.length);
     if (sizeClass === undefined || !this.#evictFor(sizeClass)) return;
@@ -57,7 +57,7 @@ export class BufferPool {
     return sizeClass;
   }
 
-  /** Returns false if all free buffers belong to more recently used size classes. */
+  /** Makes room for one buffer of this class. Returns false if no less recently used class has a buffer to evict. */
   #evictFor({ size, lastUsed }: SizeClass): boolean {
     while (this.#bytes + size > this.#bytesMax) {
       let victim: SizeClass | undefined;

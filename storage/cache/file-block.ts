@@ -162,7 +162,7 @@ export class FileRange implements RecordRange {
     this.#block = block;
   }
 
-  /** Undefined after release. */
+  /** The segment and file position at which the range starts. Undefined after release. */
   get location(): RangeLocation | undefined {
     return this.#block && { segment: this.segment, position: this.#block.position + this.start };
   }

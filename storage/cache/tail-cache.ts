@@ -17,7 +17,7 @@ import type { BufferPool } from './buffer-pool.ts';
 export class Chunk implements LruNode<Chunk> {
   readonly bytes: Buffer;
   readonly view: DataView;
-  /** Set by the first finished batch, along with `filePosition` and `firstOffset`. */
+  /** The segment that this chunk mirrors. Set by the first finished batch, with `filePosition` and `firstOffset`. */
   segment: Segment | undefined = undefined;
   /** File position of byte 0. */
   filePosition = 0;
@@ -44,7 +44,7 @@ export class Chunk implements LruNode<Chunk> {
     this.#owner = owner;
   }
 
-  /** Unflushed batches can only be read from memory. */
+  /** False while the chunk is pinned by an open or unflushed batch, which cannot be read from the file yet. */
   get isEvictable(): boolean {
     return !this.hasOpenBatch && this.flushedBytes === this.filledBytes;
   }
@@ -73,7 +73,7 @@ export class ChunkRange implements RecordRange {
     chunk.leases++;
   }
 
-  /** Undefined after release. */
+  /** The segment and file position at which the range starts. Undefined after release. */
   get location(): RangeLocation | undefined {
     const { segment, filePosition } = this.#chunk ?? {};
     if (segment === undefined || filePosition === undefined) return undefined;
@@ -131,7 +131,7 @@ export class TailCache {
     this.trim();
   }
 
-  /** The owner must already have dropped the chunk. */
+  /** Removes a chunk from the cache. Its owner must already have dropped it. */
   remove(chunk: Chunk): void {
     if (!chunk.isCached) return;
     chunk.isCached = false;
@@ -143,7 +143,7 @@ export class TailCache {
     else chunk.releasePool = this.#pool;
   }
 
-  /** Whether pinned chunks exceed the limit. */
+  /** Whether the cache is over its limit, which happens when open or unflushed batches prevent eviction. */
   get isOverfull(): boolean {
     return this.#bytes > this.bytesMax;
   }

@@ -20,7 +20,7 @@ import {
 
 const NO_TIMESTAMP_MS = -1;
 
-/** The output is `bytes[0, length)`. */
+/** Copies the surviving records of each batch into the output buffer, `bytes[0, length)`. */
 export class BatchCompactor {
   bytes: Buffer;
   length = 0;

@@ -1,4 +1,5 @@
-// compaction-checkpoint.json. If the file is lost, the whole log counts as dirty and tombstone retention restarts.
+// Reads and writes compaction-checkpoint.json. If the file is lost, the whole log counts as uncompacted and tombstone
+// retention restarts.
 import { join } from 'node:path';
 import { COMPACTION_CHECKPOINT_FILE } from '../files/file-names.ts';
 import type { FileSystem } from '../files/file-system.ts';
@@ -14,7 +15,7 @@ interface CompactionRound {
 export interface CompactionCheckpoint {
   /** Below this offset, each key has at most one record. */
   readonly cleanedOffset: number;
-  /** In ascending order of both fields. */
+  /** The runs whose tombstones are still in the log, ascending by both end offset and time. */
   readonly rounds: readonly CompactionRound[];
 }
 

@@ -29,7 +29,7 @@ export class ClosedSegmentScan {
     return this.#scan.view;
   }
 
-  /** `more`: call `load` and step again. @throws StorageError corrupt */
+  /** Advances to the next batch. If it returns `more`, call `load` and step again. @throws StorageError corrupt */
   step(): 'batch' | 'more' | 'end' {
     const scan = this.#scan;
     const step = scan.step();

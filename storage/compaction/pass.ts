@@ -24,7 +24,7 @@ interface PassOptions {
   /** The compactable prefix of the log. */
   readonly segments: readonly Segment[];
   readonly cleanedOffset: number;
-  /** Must be empty. */
+  /** An empty map, which the pass fills with the latest offset of each key. */
   readonly map: KeyOffsetMap;
   readonly throttle: Throttle;
   /** Tombstones and transaction markers below this offset are removed. */
@@ -130,7 +130,9 @@ export class CompactionPass {
     });
   }
 
-  /** The segment is below the last stable offset, so all its transactions have ended. */
+  /**
+   * Loads the aborted transactions from offset `first` on. All have ended: the segment is below the last stable offset.
+   */
   async #loadAbortedBatches(segment: Segment, first: number): Promise<AbortedBatches> {
     const transactions = await this.#options.log.aborted.find(segment, {
       first,
@@ -186,7 +188,7 @@ export class CompactionPass {
     return 1;
   }
 
-  /** The old and new files coexist until the swap. */
+  /** Throws `disk-full` unless the compacted file fits beside the segments that it will replace. */
   async #requireFreeSpace(segments: readonly Segment[]): Promise<void> {
     const { log } = this.#options;
     const totalBytes = segments.reduce((bytes, { byteSize }) => bytes + byteSize, 0);
@@ -199,7 +201,10 @@ export class CompactionPass {
     );
   }
 
-  /** Counts dropped records, and batches that were dropped while empty or lost their transactional flag. */
+  /**
+   * Copies a segment's surviving records to `output`. Returns the number of records dropped, and the number of batches
+   * that either lost their transactional flag or were already empty and are now dropped.
+   */
   async #compactSegment(segment: Segment, output: CompactedFile): Promise<ChangeCounts> {
     const changes = { records: 0, batches: 0 };
     let records = 0;
@@ -252,8 +257,8 @@ export class CompactionPass {
   }
 
   /**
-   * A transaction marker is kept as long as a tombstone, so that a consumer partway through the transaction reaches it.
-   * It is also kept while it is its producer's latest batch.
+   * Whether a transaction marker survives. It has the same retention as a tombstone, so that a consumer partway through
+   * the transaction reaches it. It is also kept while it is its producer's latest batch.
    */
   #keepsMarker({ batchBaseOffset, batchProducerId }: BatchCursor): boolean {
     const { log, tombstonesExpireBelow, tombstonesTrackedBelow } = this.#options;

@@ -12,6 +12,7 @@ export interface CompactionPlan {
   readonly dirtyRatio: number;
   /** Whether a record has exceeded max.compaction.lag.ms. */
   readonly isOverdue: boolean;
+  /** Number of uncompacted offsets in `segments`, an upper bound on the number of keys to map. */
   readonly dirtyOffsets: number;
 }
 

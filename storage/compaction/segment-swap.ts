@@ -61,7 +61,7 @@ export async function deleteObsoleteFiles(
   }
 }
 
-/** Recovery uses checkpointed byte positions to scan the newest segment and to restore producers from older ones. */
+/** Resets a recovery checkpoint that points into the replaced segments, whose byte positions are about to change. */
 async function invalidatePositions(log: CompactedLog, replaced: readonly Segment[]): Promise<void> {
   const baseOffsets = replaced.map(({ baseOffset }) => baseOffset);
   const newest = log.segments.all.findLast(({ flushedBytes }) => flushedBytes > 0);

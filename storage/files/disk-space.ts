@@ -16,7 +16,7 @@ interface DiskSpaceOptions {
   readonly directory: string;
   readonly clock: Clock;
   readonly log: Logger;
-  /** 0 disables the reserve and its measurements. */
+  /** Free space below which appends are rejected. 0 disables both the check and the measurements. */
   readonly reserveBytes: number;
   /** Appended bytes that may not have reached the file system. */
   unwrittenBytes(): number;
@@ -25,7 +25,7 @@ interface DiskSpaceOptions {
 export class DiskSpace {
   readonly #options: DiskSpaceOptions;
   readonly #reserveBytes: number;
-  /** A conservative estimate. Infinity if unknown. */
+  /** A conservative estimate of the free disk space. Infinity if unknown. */
   #freeBytes = Number.POSITIVE_INFINITY;
   /** An estimate below this triggers a measurement. */
   #checkBelowBytes = Number.NEGATIVE_INFINITY;
@@ -42,7 +42,7 @@ export class DiskSpace {
     this.#reserveBytes = options.reserveBytes;
   }
 
-  /** Must complete before the first append. */
+  /** Takes the first measurement. Must complete before the first append. */
   async open(): Promise<void> {
     if (this.#reserveBytes > 0) await this.#refreshEstimate();
   }
@@ -110,7 +110,7 @@ export class DiskSpace {
     this.#timer = this.#options.clock.setTimer(DISK_CHECK_INTERVAL_MS, () => void this.#refreshEstimate());
   }
 
-  /** Never rejects. */
+  /** Measures free space and, under load or while space is low, schedules the next measurement. Never rejects. */
   async #refreshEstimate(): Promise<void> {
     this.#isMeasuring = true;
     this.#hasRecentAppends = false;
@@ -136,9 +136,11 @@ export class DiskSpace {
   #updateEstimate(freeBytes: number): void {
     const reserveBytes = this.#reserveBytes;
     this.#freeBytes = freeBytes;
+    // Measure again halfway to the reserve, unless that step is so small (1/64 of it) that measurements would pile up.
     const halfHeadroomBytes = (freeBytes - reserveBytes) / 2;
     this.#checkBelowBytes =
       halfHeadroomBytes > reserveBytes / 64 ? reserveBytes + halfHeadroomBytes : reserveBytes;
+    // Appends resume only at 1/16 above the reserve, so that the state does not flap.
     if (freeBytes < reserveBytes) this.#markLow();
     else if (this.#isLow && freeBytes >= reserveBytes + reserveBytes / 16) {
       this.#isLow = false;

@@ -50,7 +50,7 @@ export interface OpenFile {
   close(): Promise<void>;
 }
 
-/** Sequential, because fs.rm removes all entries at once and would saturate libuv's four threads. */
+/** Removes a directory one entry at a time. fs.rm removes all at once, which would saturate libuv's four threads. */
 async function removeTree(path: string): Promise<void> {
   let entries: fs.Dirent[];
   try {

@@ -21,7 +21,7 @@ export interface RecoveryCheckpoint {
   readonly logEndOffset: number;
   /** Whether a producer snapshot should exist. Absent in files from earlier versions. */
   readonly producers?: boolean;
-  /** All transactions that began below this offset had ended. Absent if unknown or without producers. */
+  /** All transactions that began below this offset had ended. Absent if unknown or if the log had no producer state. */
   readonly stableOffset?: number;
 }
 

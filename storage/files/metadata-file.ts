@@ -10,8 +10,8 @@ const INITIAL_READ_BYTES = 4 * 1024;
 const JSON_FILE_BYTES_MAX = 16 * 1024 * 1024;
 
 /**
- * The state after a power failure: the new file (`durable`), the old or new file (`atomic`), or anything (`unsynced`, for
- * files that only save work). Each sync costs about as much as the rest of the write.
+ * What a power failure just after the write can leave: the new file (`durable`), the old or new file (`atomic`), or
+ * anything (`unsynced`, for files that can be rebuilt). Each sync costs about as much as the rest of the write.
  */
 export type Durability = 'durable' | 'atomic' | 'unsynced';
 
@@ -37,7 +37,10 @@ function withChecksum(head: string): string {
 }
 
 const CHECKSUM_FIELD = ',"checksum":"00000000"}\n';
-/** With more mismatched characters the field counts as absent, as in files from the first version. */
+/**
+ * If the end of a file differs from CHECKSUM_FIELD in more characters than this, the file is assumed to predate
+ * checksums.
+ */
 const CHECKSUM_FIELD_MISMATCHES_MAX = 8;
 
 /** Whether the text ends in a recognisable checksum field that does not match. */

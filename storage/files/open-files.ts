@@ -18,7 +18,7 @@ export class OpenFiles {
   /** Least recently used first. */
   readonly #entries = new Map<string, Entry>();
   readonly #pendingCloses = new Set<Promise<void>>();
-  /** Includes files being opened or closed. */
+  /** Number of descriptors held, including those of files being opened or closed. */
   #descriptorCount = 0;
   readonly #waiters: (() => void)[] = [];
 

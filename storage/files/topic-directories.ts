@@ -26,7 +26,7 @@ export class TopicDirectories {
   readonly #log: Logger;
   readonly #layout: TopicLayout;
   readonly #versionWrite: CoalescedWork;
-  /** By topic id, so that all partitions share one creation. */
+  /** Directory creations by topic id, so that all partitions of a topic wait for the same one. */
   readonly #creations = new Map<string, Promise<void>>();
   /** Concurrent topic creations and deletions share directory syncs. */
   readonly #topicsSync: CoalescedWork;
@@ -118,7 +118,7 @@ export class TopicDirectories {
     return id === undefined ? await this.#exists(directory) : id === topicId;
   }
 
-  /** Durably frees the name, unless the directory belongs to another topic id. */
+  /** Deletes the topic's directory, unless it belongs to another topic id. Resolves once the deletion is durable. */
   async delete(topic: string, topicId: string): Promise<void> {
     this.#creations.delete(topicId);
     const deletedPath = await this.#renames.run(async () =>
@@ -153,7 +153,7 @@ export class TopicDirectories {
   async #create(topic: string, topicId: string): Promise<void> {
     this.#layout.reserve(topic, topicId);
     const directory = this.#layout.pathOf(topic);
-    // Before the directory exists: a release that only knows layout 1 must never open it.
+    // Record layout version 2 before creating a numbered directory, so that older releases refuse the data directory.
     if (this.#layout.isNumbered(topic)) await this.#versionWrite.run();
     if (!(await makeDirectory(this.#fileSystem, directory))) {
       const id = await this.#readTopicId(directory);

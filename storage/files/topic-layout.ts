@@ -12,7 +12,7 @@ export const LAYOUT_VERSION_MAX = NUMBERED_LAYOUT_VERSION;
 
 interface Entry {
   readonly name: string;
-  /** The incarnation that last reserved the directory; undefined if it was only found on disk. */
+  /** Id of the topic that last reserved the directory; undefined if the directory was only found on disk. */
   topicId: string | undefined;
 }
 

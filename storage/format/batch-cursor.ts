@@ -34,13 +34,15 @@ import {
 } from './frame.ts';
 import { LengthPrefix } from './message-pack.ts';
 
-/** array(4), flags, int64, nil, array(0). */
+/** Size of the smallest record metadata: array prefix, flags, int64 timestamp, null key and empty header array. */
 const METADATA_BYTES_MIN = 1 + 1 + 9 + 1 + 1;
 
 const NO_BYTES = Buffer.alloc(0);
 const NO_VIEW = viewOf(NO_BYTES);
 
-/** Implements the port's RecordCursor. Position −1 means null. Reuse one instance with `reset`. */
+/**
+ * Implements the RecordCursor that protocols use. A null key or value has position −1. Reuse an instance with `reset`.
+ */
 export class BatchCursor {
   bytes: Buffer = NO_BYTES;
   batchBaseOffset = -1;
@@ -61,7 +63,7 @@ export class BatchCursor {
   batchProducerId = -1;
   batchProducerEpoch = -1;
   batchBaseSequence = -1;
-  /** Includes the batch frame. */
+  /** Size of the current batch, including its header frame. */
   batchByteLength = 0;
   batchStart = 0;
 
@@ -113,7 +115,7 @@ export class BatchCursor {
       this.#committedOnly && range.aborted !== undefined ? new AbortedBatches(range.aborted) : undefined;
   }
 
-  /** In a `committedOnly` range, skips control and aborted batches. */
+  /** Advances to the next batch, or returns false. In a `committedOnly` range, skips control and aborted batches. */
   nextBatch(): boolean {
     if (!this.#committedOnly) return this.#stepBatch();
     while (this.#stepBatch()) {
@@ -204,7 +206,7 @@ export class BatchCursor {
     this.#nextHeaderAt = this.#headersAt;
   }
 
-  /** Includes private attributes. */
+  /** Advances to the record's next source attribute (protocol-specific metadata), including private ones. */
   nextAttribute(): boolean {
     if (this.#attributesLeft === 0) return false;
     this.#attributesLeft--;

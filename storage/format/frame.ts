@@ -6,14 +6,14 @@
 import { crc32c } from '../base/crc32c.ts';
 import { BATCH_BYTES_MAX } from '../limits.ts';
 
-/** offset, total_len, metadata_len, protocol_data_len, data_len. */
+/** Combined size of a frame's fixed fields: offset, total_len, metadata_len, protocol_data_len and data_len. */
 export const FRAME_FIXED_BYTES = 8 + 4 + 4 + 4 + 4;
 
 export const FRAME_TOTAL_LEN_AT = 8;
 export const FRAME_METADATA_LEN_AT = 12;
 export const FRAME_METADATA_AT = 16;
 
-/** Never used by MessagePack, so no record's metadata begins with it. */
+/** First metadata byte of a batch frame. MessagePack never uses this byte, so no record's metadata begins with it. */
 export const BATCH_MARK = 0xc1;
 export const FORMAT_VERSION = 1;
 
@@ -42,7 +42,7 @@ export const ATTRIBUTE_LOG_APPEND_TIME = 4;
 /** Set on abort markers. */
 export const ATTRIBUTE_ABORTS = 8;
 
-/** Metadata of a record: an array of flags, timestamp, key, headers. */
+/** MessagePack prefix of a record's metadata, a four-element array of flags, timestamp, key and headers. */
 export const RECORD_METADATA_ARRAY = 0x94;
 export const RECORD_FLAG_NULL_VALUE = 1;
 export const MSGPACK_NIL = 0xc0;

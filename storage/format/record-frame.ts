@@ -11,7 +11,7 @@ import {
 } from './frame.ts';
 import { PREFIX_BYTES_MAX } from './message-pack.ts';
 
-/** array(4), flags, int64 and its eight bytes. */
+/** Size of the metadata before the key: array prefix, flags, and the timestamp's type byte and eight value bytes. */
 const METADATA_FIXED_BYTES = 1 + 1 + 1 + 8;
 const FLAGS_AT = FRAME_METADATA_AT + 1;
 const TIMESTAMP_AT = FRAME_METADATA_AT + 2;

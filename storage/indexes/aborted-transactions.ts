@@ -55,7 +55,7 @@ class AbortedTransactionSearch {
     return this.#matches.sort((a, b) => a.firstOffset - b.firstOffset);
   }
 
-  /** Whether all transactions that began in the span had ended. */
+  /** Whether every transaction in the span had ended by the time the last stable offset reached `stableOffset`. */
   hasEndedBy(stableOffset: number): boolean {
     return stableOffset > this.#span.last;
   }

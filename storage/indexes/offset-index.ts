@@ -23,14 +23,14 @@ import {
 import type { IndexDatabase, IndexRow } from './database.ts';
 import { IndexCache } from './row-cache.ts';
 
-/** Key spaces 1 to 3 had rows without checksums. */
+/** The first byte of a key selects the kind of row. Values 1 to 3 are retired: their rows had no checksums. */
 export const SPACE_OFFSETS = 4;
 export const SPACE_TIMES = 5;
 export const SPACE_SUMMARIES = 6;
 export const SPACE_ABORTED = 7;
 export const KEY_SPACES = [SPACE_OFFSETS, SPACE_TIMES, SPACE_SUMMARIES, SPACE_ABORTED] as const;
 const KEY_BYTES = 1 + 4 + 8 + 8;
-/** Older 32-byte summaries lack the last append time and are rebuilt. */
+/** Size of a segment's summary row. Older 32-byte summaries lack the last append time and are rebuilt. */
 const SUMMARY_BYTES = 8 + 8 + 8 + 8 + 8;
 /** Segments with control batches have a transaction summary at this position. */
 const TRANSACTIONS_AT = SUMMARY_BYTES;
@@ -38,7 +38,7 @@ const SUMMARY_BYTES_WITH_TRANSACTIONS = TRANSACTIONS_AT + 4 + 8 + 8;
 /** Run number of the row that counts the aborted transactions of a partly indexed segment. */
 const ABORTED_COUNT_RUN_INDEX = 0xffffffff;
 
-/** Amortises the cost per call without blocking other work. */
+/** Summary rows fetched per database call: enough to amortise the call, but too few to block other work. */
 const SUMMARIES_PER_READ = 1000;
 
 /** The persistent index of one log. */
@@ -129,7 +129,7 @@ export class OffsetIndex {
     index.evictPersistedRuns();
   }
 
-  /** Returns undefined if the closed segment is not fully indexed. */
+  /** Reads a closed segment's timestamps from its summary row. Returns undefined if it is not fully indexed. */
   async times(segment: Segment): Promise<SegmentTimes | undefined> {
     return decodeTimes(await this.#database.get(this.#key(SPACE_SUMMARIES, segment, 0)), segment);
   }

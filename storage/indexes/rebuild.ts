@@ -28,7 +28,7 @@ const NO_TIMES = { firstTimestampMs: -1, maxTimestampMs: -1 };
 export class IndexBuilder {
   readonly #store: StoreContext;
   readonly #index: OffsetIndex;
-  /** Allocated only while work is in flight. */
+  /** Indexing in progress, by segment. Undefined while there is none. */
   #inFlight: Map<Segment, Promise<SegmentTimes | undefined>> | undefined;
   #releaseReason: 'closed' | 'deleted' | undefined;
 
@@ -59,7 +59,7 @@ export class IndexBuilder {
     for (const [index, segment] of segmentsWithoutTimes.entries()) segment.times ??= times[index];
   }
 
-  /** The segment must be closed. */
+  /** Replaces the timestamps of a closed segment, in memory and in the index. */
   async changeTimes(segment: Segment, times: SegmentTimes): Promise<void> {
     segment.times = times;
     await this.#inFlight?.get(segment)?.catch(() => {});
@@ -87,7 +87,10 @@ export class IndexBuilder {
     await this.#index.dropSegment(segment);
   }
 
-  /** Returns undefined if the segment is removed meanwhile. @throws StorageError corrupt, io */
+  /**
+   * Indexes the rest of a closed segment and returns its timestamps, or undefined if it is removed meanwhile.
+   * @throws StorageError corrupt, io
+   */
   complete(segment: Segment): Promise<SegmentTimes | undefined> {
     let indexing = this.#inFlight?.get(segment);
     if (indexing === undefined) {

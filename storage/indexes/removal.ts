@@ -17,7 +17,7 @@ export class IndexRemoval {
     });
   }
 
-  /** The entries must no longer be in use. */
+  /** Removes all index entries of these logs, which must no longer be in use. */
   remove(logIds: Iterable<number>): Promise<void> {
     for (const logId of logIds) this.#pendingLogIds.push(logId);
     return this.#removal.run();

@@ -13,7 +13,7 @@ import {
 } from '../format/frame.ts';
 import { LengthPrefix } from '../format/message-pack.ts';
 
-/** array(4), flags, int64, nil, array(0). */
+/** Size of the smallest record metadata: array prefix, flags, int64 timestamp, null key and empty header array. */
 const RECORD_METADATA_BYTES_MIN = 1 + 1 + 9 + 1 + 1;
 /** Largest positive fixint. */
 const FIXINT_MAX = 0x7f;
@@ -23,7 +23,7 @@ export type PairListener = (nameStart: number, nameEnd: number, valueStart: numb
 
 /** A reusable parser. Its positions refer to the view passed to `read`. */
 export class RecordFrame {
-  /** Includes the fixed-size fields. */
+  /** Size of the whole frame. Unlike `totalLength`, it includes the fixed-size fields. */
   byteLength = 0;
   totalLength = 0;
   metadataLength = 0;
@@ -210,7 +210,7 @@ export function batchFrameProblem(view: DataView, at: number): string | undefine
   return undefined;
 }
 
-/** bin 8, 16, 32 and str 8, 16, 32. */
+/** Size of the shortest MessagePack bin or str prefix with an 8-, 16- or 32-bit field that can hold `length`. */
 function sizedPrefixBytes(length: number): number {
   if (length < 256) return 2;
   return length < 65536 ? 3 : 5;

@@ -15,7 +15,7 @@ import { findTopicsOnDisk } from './topics.ts';
 
 export interface InspectionTarget {
   readonly kind: 'data' | 'topic' | 'partition' | 'file';
-  /** Absolute. */
+  /** Absolute path of the file or directory. */
   readonly path: string;
   /** The enclosing data directory, if any. */
   readonly dataDirectory: string | undefined;

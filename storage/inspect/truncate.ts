@@ -29,10 +29,11 @@ export interface TruncationPlan {
   readonly directory: string;
   /** The new log end offset, at or below the requested offset. */
   readonly endOffset: number;
-  /** Undefined when truncating at a segment boundary. */
+  /** The segment to shorten and its new size in bytes. Undefined when truncating at a segment boundary. */
   readonly shortened: { readonly segment: CheckedSegment; readonly position: number } | undefined;
   /** Segments removed entirely, in offset order. */
   readonly removed: readonly CheckedSegment[];
+  /** Total bytes that the truncation removes from the log. */
   readonly cutBytes: number;
   /** Unchanged segments, in offset order. */
   readonly kept: readonly CheckedSegment[];
@@ -215,7 +216,7 @@ async function truncateSegment(
   }
 }
 
-/** Includes the shortened segment, whose last entries would point past its new end. */
+/** Drops the index rows of the removed segments and of the shortened one, whose entries would point past its end. */
 async function dropIndexRows(plan: TruncationPlan, index: OffsetIndex): Promise<void> {
   const segments = [...plan.removed, ...(plan.shortened === undefined ? [] : [plan.shortened.segment])];
   for (const { leaderEpoch, baseOffset } of segments) {

@@ -89,7 +89,9 @@ export class LevelHandle<K, V> {
     }
   }
 
-  /** Opening writes files. While the disk would refuse them, the database stays open and serves reads. */
+  /**
+   * Throws if the disk would reject the files that a reopen writes, so that the database stays open and serves reads.
+   */
   async #checkDisk(): Promise<void> {
     const fileSystem = this.#fileSystem;
     const directory = this.#level.location;

@@ -49,9 +49,9 @@ export class LogAppender {
   #markedEndOffset: number;
   #unflushedBytes = 0;
   #activeSegment: Segment | undefined;
-  /** Dropped when its chunk is evicted. */
+  /** The batch encoder, reused between appends. It is dropped when its chunk is evicted from the tail cache. */
   #writer: BatchWriter | undefined;
-  /** The writer has an open shared batch. */
+  /** Whether the writer has an open shared batch: one that collects the single records appended through `join`. */
   #hasSharedBatch = false;
   #isInFillCallback = false;
   /** Start time of the current write group. */
@@ -78,7 +78,10 @@ export class LogAppender {
     return this.#logEndOffset;
   }
 
-  /** End offset of the last marked batch (BatchWriter.isMarked). All recovered batches count as marked. */
+  /**
+   * End offset of the last batch that has record headers or that a caller flagged with {@link BatchWriter.isMarked}.
+   * Batches from before the log was opened all count as flagged.
+   */
   get markedEnd(): number {
     return this.#markedEndOffset;
   }
@@ -87,7 +90,7 @@ export class LogAppender {
     return this.#producers;
   }
 
-  /** Undefined if there are no producers. */
+  /** Encodes the current producer state. Undefined if there are no producers. */
   get producerSnapshot(): EncodedSnapshot | undefined {
     const producers = this.#producers;
     if (producers === undefined || producers.size === 0) return undefined;
@@ -225,7 +228,7 @@ export class LogAppender {
     this.#producers!.onAppended(batch, segment.index!.appendedAtMs);
   }
 
-  /** Adds exactly one record to the open shared batch, at the log end offset. */
+  /** Appends exactly one record to the shared batch, which combines consecutive single-record appends. */
   join(fill: (writer: BatchWriter) => void): WriteGroup {
     assert(!this.#isInFillCallback, 'fill does not append recursively');
     const writer = this.#hasSharedBatch && this.#writer ? this.#writer : this.#beginBatch(0, NO_OPTIONS, 0);
@@ -251,7 +254,7 @@ export class LogAppender {
     return group;
   }
 
-  /** Finishes the open shared batch, if there is one. */
+  /** Finishes the batch that collects records from `join`, if one is open. */
   sealShared(): void {
     if (!this.#hasSharedBatch) return;
     this.#hasSharedBatch = false;
@@ -320,7 +323,7 @@ export class LogAppender {
     }
     segment.firstAppendMonotonicMs ??= monotonicMs;
     segment.appendedAtMonotonicMs = monotonicMs;
-    // A chunk mirrors one file.
+    // A chunk mirrors a single segment file, so the first batch after a roll needs a new chunk.
     if (writer.chunk.filledBytes > 0 && writer.chunk.segment !== segment) writer.moveToNextChunk();
     const { chunk } = writer;
     if (chunk.filledBytes === 0) {

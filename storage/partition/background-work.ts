@@ -5,7 +5,7 @@ import type { Logger } from '../base/environment.ts';
 export class BackgroundWork {
   readonly #name: string;
   readonly #log: Logger;
-  /** Allocated only while work is in flight. */
+  /** The tasks in progress. Undefined while there are none. */
   #tasks: Set<Promise<void>> | undefined;
 
   constructor(name: string, log: Logger) {

@@ -34,7 +34,7 @@ interface PartitionView {
 export interface LogContext {
   readonly partition: PartitionView;
   readonly state: LogState;
-  /** For messages: `topic-3`. */
+  /** Topic and partition number, such as `orders-3`, for errors and log events. */
   readonly name: string;
   readonly directory: string;
   readonly leaderEpoch: number;

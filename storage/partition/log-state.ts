@@ -33,9 +33,9 @@ export class LogState {
     return this.#failure ?? this.#corruption();
   }
 
-  /** Appends resume once all corrupt segments have been deleted. */
+  /** Returns the error of a corrupt segment that is still in the log. Appends resume once all of them are deleted. */
   #corruption(): StorageError | undefined {
-    // Called on every append. A private getter would cost 10 ns more.
+    // This runs on every append, so it is a method: a private getter would cost 10 ns more per call.
     if (this.#corruptSegments === undefined) return undefined;
     for (const [segment, error] of this.#corruptSegments) {
       if (!segment.isRemoved) return error;

@@ -33,7 +33,7 @@ export class PartitionLog implements FlusherHost {
   readonly topic: string;
   readonly partition: number;
   readonly leaderEpoch: number;
-  /** For messages: `topic-3`. */
+  /** Topic and partition number, such as `orders-3`, for errors and log events. */
   readonly name: string;
   /** Called when the log start offset advances. */
   onStartMoved: (() => void) | undefined = undefined;
@@ -128,7 +128,7 @@ export class PartitionLog implements FlusherHost {
     return this.#flushedOffset;
   }
 
-  /** Initially equal to the flushed offset. */
+  /** Records below this offset are visible to consumers. When the log opens, it equals the flushed offset. */
   get highWatermark(): number {
     return this.#highWatermark;
   }
@@ -200,7 +200,10 @@ export class PartitionLog implements FlusherHost {
     return this.#flusher.flush();
   }
 
-  /** Adds exactly one record to the open shared batch, which has no producer identity. @throws as `append` */
+  /**
+   * Appends exactly one record. Consecutive calls share a batch, which has no producer id.
+   * @throws the same errors as `append`
+   */
   join(fill: (writer: BatchWriter) => void): WriteProgress {
     this.#state.checkAppend(undefined);
     return this.#appender.join(fill);

@@ -28,7 +28,7 @@ export class ProducerBudget {
     this.#counters = options.counters;
   }
 
-  /** Includes pinned producers. */
+  /** Number of producers tracked across all logs, including those with an open transaction. */
   get count(): number {
     return this.#count;
   }
@@ -84,7 +84,7 @@ export class ProducerBudget {
     return nowMs - usedAtMs >= this.expirationMs;
   }
 
-  /** The choice is approximate while the list is unsorted. */
+  /** Evicts the least recently used producer. The choice is approximate until recovered producers have been sorted. */
   #evict(): void {
     const state = this.#lru.oldest;
     // Never evict the producer just added, even if all others are pinned.

@@ -2,16 +2,17 @@
 // handles live appends and replay. Sequence numbers restart at 0 with each epoch and wrap after 2^31 − 1.
 
 export const SEQUENCE_MAX = 2 ** 31 - 1;
-/** Matches the maximum number of in-flight requests of an idempotent producer. */
+/** Batches remembered per producer to detect duplicates. An idempotent producer has at most five requests in flight. */
 export const CACHED_BATCHES_MAX = 5;
 /** Beyond this distance, an old sequence number is indistinguishable from a future one after wraparound. */
 const SEQUENCE_COUNT_MAX = 2 ** 30;
 
-/** Any sequence number is accepted next. */
+/** Marks the last sequence number as unknown, so that the next batch may start at any sequence number. */
 const NO_SEQUENCE = -1;
 
 /** Per cached batch: baseSequence, recordCount (as appended), baseOffset, maxTimestampMs. */
 const FIELDS_PER_BATCH = 4;
+/** Template for the ring of cached batches. The fractional filler makes V8 store doubles from the start. */
 const EMPTY_WINDOW: readonly number[] = new Array<number>(CACHED_BATCHES_MAX * FIELDS_PER_BATCH).fill(-0.5);
 
 /**

@@ -25,13 +25,16 @@ export interface ProducerSnapshot {
 /** Must not be written until the batches that it covers are flushed. */
 export interface EncodedSnapshot {
   readonly logEndOffset: number;
-  /** Every transaction that began below it had ended. */
+  /** Every transaction that began below this offset had ended when the snapshot was taken. */
   readonly stableOffset: number;
   readonly bytes: Buffer;
 }
 
 const CHECKSUM_BYTES = 4;
-/** Upper bound for one producer, and for the header. No value or array prefix takes more than 9 bytes. */
+/**
+ * Upper bound of the encoded size of one producer, or of the header. A producer has 10 items (values and array
+ * prefixes) plus 5 per cached batch, and no item takes more than 9 bytes.
+ */
 const PRODUCER_BYTES_MAX = 9 * (10 + 5 * CACHED_BATCHES_MAX);
 /** A sanity limit, far above any real snapshot. */
 const SNAPSHOT_BYTES_MAX = 1024 * 1024 * 1024;

@@ -119,7 +119,7 @@ export class LogReader {
     return range;
   }
 
-  /** Returns undefined if the aborted transactions are not in memory. */
+  /** Sets `range.aborted` from memory. If the index database is needed, releases the range and returns undefined. */
   #withAborted(range: ChunkRange, segment: Segment): ChunkRange | undefined {
     const span = transactionalSpan(range);
     if (span === undefined) return range;
@@ -155,7 +155,7 @@ export class LogReader {
     }
   }
 
-  /** Releases the range and returns false if a segment was removed meanwhile. */
+  /** Sets `range.aborted`. If a segment was removed during the lookup, releases the range and returns false. */
   async #findAborted(range: RecordRange): Promise<boolean> {
     if (!(range instanceof FileRange)) return true;
     const span = transactionalSpan(range);

@@ -29,7 +29,7 @@ export class DirectoryScans {
     }
   }
 
-  /** The log must not be open or opening. */
+  /** Scans the directory and keeps the result for `take`. The log must not be open or opening. */
   async scanAndCache(directory: string, topicId: string): Promise<DirectoryScan | undefined> {
     const entry: CachedScan = { topicId, scan: undefined };
     this.#entries.set(directory, entry);

@@ -28,8 +28,8 @@ export interface RecoveredLog {
 /** Describes an earlier instance of the log, in this process, whose write or flush failed. */
 export interface LogFailure {
   /**
-   * A segment's flushed size, once settled. Later bytes are truncated: they may never reach the disk, even after a
-   * flush.
+   * Returns a segment's flushed size, which is final once `isSettled` returns true. Recovery truncates later bytes,
+   * because they may never reach the disk, even after another flush.
    */
   readonly flushedBytesOf: (baseOffset: number) => number | undefined;
   /** Whether all I/O has completed. A hung call could still write. */
@@ -100,7 +100,8 @@ export async function recoverLog(
   for (const { name } of empty) await fileSystem.unlink(join(directory, name));
   if (empty.length > 0) await fileSystem.syncDirectory(directory);
   const startOffset = manifest?.logStartOffset ?? 0;
-  // A crash can restore some deleted segments but not later ones, so their producer state would be stale.
+  // Skip segments below the log start offset. A crash can undo only some deletions, and replaying the segments that
+  // reappear would give stale producer state.
   const retainedFiles = files.filter(
     (_, index) => (files[index + 1]?.baseOffset ?? Number.POSITIVE_INFINITY) > startOffset,
   );
@@ -176,7 +177,10 @@ const NO_FILE = { baseOffset: 0 };
 interface SegmentFiles {
   /** Non-empty files in offset order. */
   readonly files: readonly SegmentFile[];
-  /** To be deleted. They do not even prove the log end offset: a failed write may have truncated the previous file. */
+  /**
+   * Empty files, which recovery deletes. Their base offsets do not prove where the log ended, because a failed write
+   * may have truncated the previous file.
+   */
   readonly empty: readonly SegmentFile[];
   /** Files from the first duplicate base offset or decreasing leader epoch onwards. */
   readonly conflicting: readonly SegmentFile[];

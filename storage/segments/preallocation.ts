@@ -23,7 +23,7 @@ export interface PreallocationContext {
   readonly log: Logger;
   /** Segment size at which preallocation starts. `Infinity` disables it. */
   readonly preallocateAfterBytes: number;
-  /** Store-wide count of preallocation writes. */
+  /** Number of preallocation writes in flight across all logs. */
   readonly zeroFills: { inFlight: number };
   readonly disk: { readonly canPreallocate: boolean };
 }
@@ -41,7 +41,7 @@ export class Preallocator {
   #end = 0;
   /** This segment's contribution to `counters.preallocatedBytes`. */
   #allocatedBytes = 0;
-  /** Start of the write of zeros in flight. */
+  /** File position of the preallocation write in flight, or `Infinity` if there is none. */
   #sliceStart = Number.POSITIVE_INFINITY;
   #zeroFill: Promise<void> | undefined;
   #stopped = false;
@@ -61,7 +61,10 @@ export class Preallocator {
     return this.#zeroFill !== undefined;
   }
 
-  /** A write that ends at `end` must await the result, or zeros could overwrite it. Never rejects. */
+  /**
+   * Returns the preallocation write, if any, that could overwrite data ending at `end`. Await it first; it never
+   * rejects.
+   */
   pendingZeros(end: number): Promise<void> | undefined {
     return end > this.#sliceStart ? this.#zeroFill : undefined;
   }
@@ -85,7 +88,7 @@ export class Preallocator {
     // Bytes below `byteSize` may be in flight. Start one slice further, so that writes rarely wait for zeros.
     const start = this.#end > byteSize ? this.#end : byteSize + sliceBytes;
     const { counters, disk, zeroFills } = this.#store;
-    // Retried after the next write.
+    // If a limit prevents preallocation now, the next durable write tries again.
     if (zeroFills.inFlight >= PREALLOCATIONS_MAX) return;
     if (start + sliceBytes > this.#segmentBytes) return;
     if (counters.preallocatedBytes + sliceBytes > PREALLOCATED_BYTES_MAX || !disk.canPreallocate) return;
@@ -112,7 +115,7 @@ export class Preallocator {
     this.#allocatedBytes = bytes;
   }
 
-  /** Never rejects. */
+  /** Writes `length` zero bytes at `start`. Never rejects: an error stops this preallocator. */
   async #fill(start: number, length: number): Promise<void> {
     const { files, zeroFills, counters, log } = this.#store;
     const { path } = this.#segment;

@@ -24,7 +24,9 @@ export function readClocks(clock: Clock): ClockReading {
   return { wallMs: clock.now(), monotonicMs: clock.monotonic() };
 }
 
-/** Negative if both times are in the future. */
+/**
+ * Returns the segment's age for retention. Negative if its largest timestamp and last append are both in the future.
+ */
 export function segmentAgeMs(segment: AgedSegment, now: ClockReading): number {
   const sinceAppendMs =
     segment.appendedAtMonotonicMs === undefined

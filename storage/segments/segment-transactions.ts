@@ -9,7 +9,7 @@ export interface TransactionSummary {
   readonly abortedCount: number;
   /** Lowest first offset of an aborted transaction, or `Infinity`. */
   readonly firstOffsetMin: number;
-  /** Every transaction that began below it had ended by the segment's last control batch. */
+  /** Every transaction that began below this offset had ended by the segment's last control batch. */
   readonly stableOffset: number;
 }
 

@@ -9,23 +9,23 @@ export class Segment {
   readonly leaderEpoch: number;
   readonly baseOffset: number;
   path: string;
-  /** Includes unflushed batches. */
+  /** Size of the segment, including unflushed batches. */
   byteSize: number;
   /** File reads never go past this position. */
   flushedBytes: number;
-  /** One past the last offset that its batches cover. */
+  /** One past the last offset that the segment's batches cover. */
   endOffset: number;
   /** Set once deleted or replaced by compaction. Readers must check it after each await, and restart if it is set. */
   isRemoved = false;
   /** Whether this log instance appended a transactional batch or marker. */
   hasTransactions = false;
-  /** Present only while the segment is active. */
+  /** The in-memory index. It is dropped once the segment is closed and its entries are persisted. */
   index: SegmentIndex | undefined = undefined;
   /** Loaded lazily from the index once the segment is closed. */
   times: SegmentTimes | undefined = undefined;
   /**
-   * Undefined if an earlier process wrote the segment. A compacted segment inherits the latest append time of its
-   * sources, here and in `times`, so that compaction does not reset its age.
+   * Monotonic times of the first and last appends. Undefined if an earlier process wrote the segment. A compacted
+   * segment inherits them from its sources, like `times.appendedAtMs`, so that compaction does not reset its age.
    */
   firstAppendMonotonicMs: number | undefined = undefined;
   appendedAtMonotonicMs: number | undefined = undefined;

@@ -139,7 +139,10 @@ class ChecksummedDatabase implements MetaDatabase {
     await this.#handle.close().finally(() => this.#directory.close());
   }
 
-  /** A truncated log looks like a crash, whereas a truncated table is detected. */
+  /**
+   * Moves LevelDB's write-ahead log into a table file. Truncation of a table is detected at the next open, whereas a
+   * truncated log is indistinguishable from a crash.
+   */
   async #moveLogToTable(): Promise<void> {
     // Compacting a range without keys only flushes the memtable.
     await this.#handle.write((level) => level.compactRange('\0', '\0'));

@@ -38,7 +38,7 @@ export interface StateTableOptions {
   readonly partitions: number;
   readonly clock: Clock;
   readonly log: Logger;
-  /** May retain `key` and `value`. */
+  /** Applies one record to the owner's in-memory state. The callback may retain `key` and `value`. */
   apply(partition: number, key: Buffer, value: Buffer | null, offset: number, timestampMs: number): void;
   onState?(partition: number, state: StatePartitionState): void;
 }
@@ -67,7 +67,7 @@ export class StateTable {
     return this.#getPartition(partition).load(log);
   }
 
-  /** Fails pending writes. The owner must discard the state built by `apply`. */
+  /** Stops serving a partition and fails its pending writes. The owner must discard the state built by `apply`. */
   unload(partition: number): void {
     this.#getPartition(partition).unload();
   }

@@ -15,7 +15,7 @@ export class ActiveFile {
   #preallocator: Preallocator | undefined;
   #writtenBytes = 0;
   #acknowledgedBytes = 0;
-  /** At most UNFLUSHED_LOG_BYTES_MAX, or one larger chunk. */
+  /** Bytes written but not yet flushed. Exceeds UNFLUSHED_LOG_BYTES_MAX only if a single chunk does. */
   #unsyncedBytes = 0;
   #datasyncFailed = false;
   /** Whether the last write used O_DSYNC. */
@@ -39,7 +39,7 @@ export class ActiveFile {
     return this.#unsyncedBytes > 0;
   }
 
-  /** Enforces the bound on unflushed data that recovery relies on when rewriting the tail. */
+  /** Whether writing this range would exceed UNFLUSHED_LOG_BYTES_MAX, the limit that recovery relies on. */
   needsFlushBefore({ start, end: trimAndFlush }: DirtyRange): boolean {
     return this.#unsyncedBytes > 0 && this.#unsyncedBytes + trimAndFlush - start > UNFLUSHED_LOG_BYTES_MAX;
   }
@@ -53,7 +53,7 @@ export class ActiveFile {
     this.#acknowledgedBytes = 0;
   }
 
-  /** The segment must be flushed and have no preallocated space. */
+  /** Stops tracking the current segment, which must be flushed and have no preallocated space. */
   detach(): void {
     this.#segment = undefined;
     this.#preallocator = undefined;
@@ -61,7 +61,7 @@ export class ActiveFile {
     this.#acknowledgedBytes = 0;
   }
 
-  /** A write of the range must await the result, or zeros could overwrite it. Never rejects. */
+  /** Returns the preallocation write, if any, that could overwrite this range. Await it first; it never rejects. */
   pendingZeros({ chunk, end: trimAndFlush }: DirtyRange): Promise<void> | undefined {
     return this.#preallocator?.pendingZeros(chunk.filePosition + trimAndFlush);
   }
@@ -84,7 +84,7 @@ export class ActiveFile {
       }
       return isSynchronous;
     };
-    // Set by `begin`.
+    // `begin` has set `#segment`.
     return this.#store.files.with(
       this.#segment!.path,
       write,
@@ -147,7 +147,9 @@ export class ActiveFile {
     this.#preallocator = undefined;
   }
 
-  /** Waits for zeros in flight, indefinitely if the disk hangs. Never rejects. */
+  /**
+   * Stops preallocating and waits for the preallocation write in flight, indefinitely if the disk hangs. Never rejects.
+   */
   async stopPreallocation(): Promise<void> {
     await this.#preallocator?.stop();
   }

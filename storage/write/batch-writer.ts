@@ -32,7 +32,7 @@ const DEFAULT_EXPANSION_RATIO = 3;
 /** Returns a new chunk with at least `minBytes` free. The previous chunk receives no more batches. */
 type ChunkSource = (minBytes: number) => Chunk;
 
-/** Implements the port's RecordWriter. The members after `endRecord` are for LogAppender. */
+/** Implements the RecordWriter that protocols use. The members after `endRecord` are for LogAppender. */
 export class BatchWriter {
   readonly #nextChunk: ChunkSource;
   #chunk: Chunk;
@@ -47,7 +47,9 @@ export class BatchWriter {
   readonly #window = new SourceWindow();
   /** A source buffer whose bytes do not change, so it may be copied ahead in bulk. */
   lastingSource: Uint8Array | undefined;
-  /** Set if a record has headers, or by a caller that needs to find the batch later. */
+  /**
+   * Whether this batch advances the log's `markedEnd` offset. Set when a record has headers; callers may also set it.
+   */
   isMarked = false;
   #recordAt = -1;
   #headersLeft = 0;
@@ -239,7 +241,7 @@ export class BatchWriter {
     return this.#batchAt;
   }
 
-  /** Includes the batch frame. */
+  /** Size of the open batch so far, including its header frame. */
   get byteLength(): number {
     return this.#at - this.#batchAt;
   }

@@ -15,7 +15,7 @@ export interface FlushPolicy {
 interface FlushTriggerOptions {
   readonly policy: FlushPolicy;
   readonly clock: Clock;
-  /** Store-wide total. */
+  /** Returns the unflushed bytes of all logs in the store. */
   unflushedBytes(): number;
   isCacheOverfull(): boolean;
   /** Called when a flush becomes due without a write to trigger it. */

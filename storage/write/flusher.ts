@@ -19,7 +19,7 @@ import type { InFlightWrite, LazyOutcome, WriteGroup } from './write-group.ts';
 
 /** The operations that a flusher needs from its log. */
 export interface FlusherHost {
-  /** Finishes the shared batch, so that the next write includes it. */
+  /** Finishes the batch that collects single-record appends, so that the next write includes it. */
   sealShared(): void;
   takeDirty(): DirtyRange[];
   segmentBytes(): number;
@@ -41,7 +41,7 @@ export interface FlusherHost {
    */
   acknowledged(endOffset: number): void;
   flushFailed(error: StorageError): void;
-  /** Store-wide total. */
+  /** Returns the unflushed bytes of all logs in the store. */
   unflushedBytes(): number;
   isCacheOverfull(): boolean;
 }
@@ -243,7 +243,7 @@ export class Flusher {
 
   #schedule(): void {
     if (this.#isScheduled || this.#secondWrite !== undefined) return;
-    // #finish starts the next write.
+    // Without O_DSYNC, writes cannot overlap. `#finish` starts the next one when the current one ends.
     if (this.#firstWrite !== undefined && !this.#file.isSynchronous) return;
     this.#isScheduled = true;
     this.#store.scheduler.schedule(this);
@@ -257,7 +257,7 @@ export class Flusher {
     const openGroup = this.#openGroup;
     if (openGroup?.durable !== true || group?.durable !== true || !this.#file.isSynchronous) return false;
     if (openGroup.byteLength < this.#store.concurrentFlushBytes) return false;
-    // The open shared batch is not yet counted in `byteLength`.
+    // `byteLength` excludes the batch that is still collecting single-record appends, so allow for its maximum size.
     return byteLength + openGroup.byteLength + SHARED_BATCH_BYTES_MAX <= UNFLUSHED_LOG_BYTES_MAX;
   }
 
@@ -337,7 +337,8 @@ export class Flusher {
     await this.#host.createSegment(segment, synchronous);
     file.begin(segment, this.#host.segmentBytes());
     if (previous === undefined) return;
-    // Only now: had the creation failed, unacknowledged data would be truncated, and the index must not refer to it.
+    // Index the old segment only after the new file exists. A failed creation truncates the old segment's
+    // unacknowledged data, and the index must not refer to that data.
     this.#host.segmentClosed(previous);
     this.#store.files.drop(previous.path);
   }
@@ -397,7 +398,10 @@ export class Flusher {
     this.#notifyIdle();
   }
 
-  /** Returns a promise only after a failure, to avoid allocating on the hot path. */
+  /**
+   * Counts a write as ended and rolls back after a failure. Only a rollback returns a promise, which saves an
+   * allocation.
+   */
   #settle(): Promise<void> | undefined {
     // The last outstanding write rolls back, or another could land after the truncation.
     if (this.#failure === undefined || this.#unsettledWriteCount > 1) {
@@ -410,7 +414,7 @@ export class Flusher {
   }
 
   async #rollBack(): Promise<void> {
-    // Zeros in flight would extend the file again after the truncation.
+    // A preallocation write in flight would extend the file again after the truncation.
     await this.#file.stopPreallocation();
     if (!this.#isAbandoned) await this.#file.rollBack();
   }

@@ -1,7 +1,7 @@
 // Speeds up copying many small slices of one buffer, such as the payloads from one socket read. A window of the source
 // is copied to the end of the chunk, and each slice is then an allocation-free copyWithin. The window starts small and
 // doubles, so a source with few slices costs little.
-/** Also the maximum slice size. */
+/** Initial size of the window, and the largest slice that is copied through it. */
 export const WINDOW_BYTES_MIN = 1024;
 const WINDOW_BYTES_MAX = 64 * 1024;
 
@@ -20,8 +20,8 @@ export class SourceWindow {
   }
 
   /**
-   * Returns the slice's position in the chunk, or −1. From a source's second slice on, a miss moves the window,
-   * provided that as much space again stays free after `freeStart`.
+   * Returns the position of a copy of `source[start, end)` in the chunk, or −1. A miss moves the window to the slice,
+   * unless this is the source's first slice or the window would take over half of the space after `freeStart`.
    */
   find(source: Uint8Array, start: number, end: number, chunk: Uint8Array, freeStart: number): number {
     if (source === this.#source && start >= this.#start && end <= this.#end) {

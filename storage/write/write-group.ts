@@ -4,7 +4,7 @@ import type { DirtyRange } from '../cache/tail-cache.ts';
 import type { StorageError } from '../errors.ts';
 import type { StoredBatch } from '../producers/producer-state.ts';
 
-/** The promises never reject. */
+/** The stages of an append. Each promise resolves with undefined on success or with the error, and never rejects. */
 export interface WriteProgress {
   readonly written: Promise<StorageError | undefined>;
   readonly flushed: Promise<StorageError | undefined>;
@@ -22,7 +22,7 @@ export interface Append extends WriteProgress {
 export class WriteGroup implements WriteProgress {
   batchCount = 0;
   recordCount = 0;
-  /** Excludes the open shared batch. */
+  /** Size of the group's finished batches. Excludes a batch that is still collecting single-record appends. */
   byteLength = 0;
   endOffset = 0;
   /** Whether acknowledgement waits for the flush. */
