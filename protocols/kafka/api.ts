@@ -60,7 +60,7 @@ export type NoResponse = typeof NO_RESPONSE | typeof CLOSE_CONNECTION;
 export type Reply<Response> = Response | NoResponse;
 
 export interface DeferredResponseOptions {
-  /** Settles when non-overlapping requests may start, if that is later than `ready`. */
+  /** Settles when the requests that {@link Api.overlaps} holds back may start. Defaults to `ready`. */
   readonly settled?: Promise<unknown> | undefined;
   /** Memory held until `settled` that is not accounted for elsewhere. */
   readonly heldBytes?: number;
@@ -199,12 +199,15 @@ function isNoResponse(reply: unknown): reply is NoResponse {
   return reply === NO_RESPONSE || reply === CLOSE_CONNECTION;
 }
 
-/** Decides without auditing. Use it to filter a listing, and {@link authorize} for a resource that the client named. */
+/**
+ * Checks a permission without writing an audit event. Use it to filter a listing, and {@link authorize} for a resource
+ * that the client named.
+ */
 export function allows(call: Call, operation: Operation, kind: ResourceKind, name: string): boolean {
   return call.kafka.hub.access.allows(call.principal, operation, kind, name);
 }
 
-/** Decides, and audits a denial. */
+/** Checks a permission, and writes an audit event if it is denied. */
 export function authorize(call: Call, operation: Operation, kind: ResourceKind, name: string): boolean {
   if (allows(call, operation, kind, name)) return true;
   call.kafka.hub.access.denied(call.principal, operation, kind, name);
@@ -220,8 +223,8 @@ export function authorizeCluster(call: Call, operation: Operation): boolean {
 }
 
 /**
- * Some APIs accept a permission on the cluster in place of one on each topic or group. Only a rule counts for this:
- * roles cover those resources directly, and must not override a deny rule on them.
+ * Whether an ACL rule allows the operation on the cluster, which some APIs accept in place of a permission on each
+ * topic or group. A permission from a role does not count, because it would override deny rules on those resources.
  */
 export function hasClusterRule(call: Call, operation: Operation): boolean {
   if (!allowsCluster(call, operation)) return false;

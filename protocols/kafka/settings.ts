@@ -102,7 +102,7 @@ export function kafkaSettings(options: KafkaOptions): KafkaSettings {
     requestBytesMax: options.requestBytesMax ?? 100 * MEBIBYTE,
     unansweredRequestsMax: options.unansweredRequestsMax ?? 256,
     writeBacklogBytesMax: options.writeBacklogBytesMax ?? 16 * MEBIBYTE,
-    // A maximum-size request needs twice its size during reassembly, and must fit alongside others.
+    // A request needs up to twice its size during reassembly, so the factor of 4 fits two maximum-size requests.
     connectionBytesTotalMax:
       options.connectionBytesTotalMax ?? Math.max(512 * MEBIBYTE, 4 * (options.requestBytesMax ?? 0)),
     connectionsPerAddressMax: options.connectionsPerAddressMax ?? 0,

@@ -25,6 +25,7 @@ export async function alterResources<R extends Resource>(
   resources: readonly R[],
   options: {
     readonly changesOf: (resource: R) => readonly TopicConfigChange[] | ResourceError;
+    /** Whether configs that the request omits are kept or reset to their defaults. */
     readonly others: 'kept' | 'reset';
     readonly validateOnly: boolean;
   },
@@ -109,7 +110,10 @@ function checkResource(call: Call, { resourceType, resourceName }: Resource): Re
   }
 }
 
-/** Deleting a non-topic config succeeds as a no-op, because Kafka's reassignment tool does that for every broker. */
+/**
+ * Rejects changes to non-topic configs. Deleting one succeeds as a no-op, because Kafka's reassignment tool deletes
+ * configs on every broker.
+ */
 function checkReadOnly(changes: readonly TopicConfigChange[]): ResourceError | undefined {
   const names = changes.filter(({ operation }) => operation !== 'delete').map(({ name }) => name);
   if (names.length === 0) return undefined;

@@ -14,7 +14,7 @@ import { type RefCountedBytes, RefCountedPool } from '../wire/ref-counted-bytes.
  * them on two cores need more than 16 MiB to avoid re-encoding.
  */
 const CACHE_BYTES_MAX = 36 * 1024 * 1024;
-/** Below this size, encoding costs less than the rest of the response. */
+/** Smaller ranges are not cached, because encoding them costs less than building the rest of the response. */
 const RANGE_BYTES_MIN = 4 * 1024;
 const RANGE_BYTES_MAX = 4 * 1024 * 1024;
 const AGE_MAX_MS = 60_000;
@@ -26,7 +26,7 @@ const UNUSED_ENTRIES_MAX = 64;
 const PREFETCH_BYTES_MAX = 8 * 1024 * 1024;
 /** Limit on free buffers pooled for reuse. */
 const SPARE_BYTES_MAX = 4 * 1024 * 1024;
-/** Consecutive full responses after which a consumer counts as sequential. */
+/** A consumer counts as sequential after this many full responses that each start where the previous one ended. */
 const SEQUENTIAL_RESPONSES_MIN = 2;
 
 /** Changes whenever the records at existing offsets may have changed. Captured before the records are read. */
@@ -53,7 +53,7 @@ interface PartitionCache {
   /** Ring buffer of recent fetch offsets. */
   readonly recentOffsets: number[];
   oldestOffsetIndex: number;
-  /** Insertions still allowed before the next hit. */
+  /** How many more ranges may be cached. A cache hit or a repeated fetch offset resets it to UNUSED_ENTRIES_MAX. */
   insertionsLeft: number;
   /**
    * Ring buffer of the end offsets of full responses. `sequentialCounts` holds the number of consecutive responses
@@ -82,8 +82,8 @@ export class EncodedRangeCache {
   readonly #onResize: (bytes: number) => void;
   readonly #partitions = new WeakMap<Partition, Partial<Record<Visibility, PartitionCache>>>();
   /**
-   * FIFO eviction list; each consumer reads a range only once. A Set is unsuitable, because finding its first element
-   * slows down as elements are deleted.
+   * Head of the linked eviction list, which is FIFO because each consumer reads a range only once. A Set is unsuitable,
+   * because finding its first element slows down as elements are deleted.
    */
   #oldest: Entry | undefined;
   #newest: Entry | undefined;
@@ -154,7 +154,10 @@ export class EncodedRangeCache {
     return cached;
   }
 
-  /** Records the end of a full response. Returns whether the consumer is reading sequentially. */
+  /**
+   * Records the end of a full response: one that stopped before the end of the partition. Returns whether the consumer
+   * is reading sequentially.
+   */
   recordFullResponse(
     partition: Partition,
     upTo: Visibility,
@@ -164,7 +167,7 @@ export class EncodedRangeCache {
     const cache = this.#getOrCreateCache(partition, upTo);
     const { responseEndOffsets, sequentialCounts } = cache;
     const existingSlot = responseEndOffsets.indexOf(nextOffset);
-    if (existingSlot >= 0) return sequentialCounts[existingSlot]! >= SEQUENTIAL_RESPONSES_MIN; // same length
+    if (existingSlot >= 0) return sequentialCounts[existingSlot]! >= SEQUENTIAL_RESPONSES_MIN; // parallel arrays
     const previousSlot = responseEndOffsets.indexOf(firstOffset);
     const slot = previousSlot < 0 ? cache.oldestEndIndex : previousSlot;
     if (previousSlot < 0) cache.oldestEndIndex = (cache.oldestEndIndex + 1) % RECENT_OFFSETS_MAX;
@@ -235,7 +238,7 @@ export class EncodedRangeCache {
     this.#scheduleSweep();
   }
 
-  /** Expires entries even when no fetches arrive, to return their memory to the tail cache. */
+  /** Expires entries even when no fetches arrive, so that the log's cache of recent writes can use their memory. */
   #scheduleSweep(): void {
     if (this.#oldest === undefined) return;
     this.#sweepTimer ??= this.#clock.setTimer(AGE_MAX_MS, () => {

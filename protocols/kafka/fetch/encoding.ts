@@ -36,8 +36,8 @@ export function encodeRanges(
     const encoded = encodeBatches(encoder, cursor, range, options);
     ({ nextOffset } = encoded);
     records += encoded.records;
-    // The range may begin before the output. A client told of an abort whose marker it never receives would discard
-    // that producer's committed records.
+    // Omit transactions that ended before the first encoded offset. A client told of an abort whose marker it never
+    // receives would discard that producer's committed records.
     const overlapping = range.aborted?.filter(({ lastOffset }) => lastOffset >= cachedEndOffset);
     addAborted(aborted, overlapping, nextOffset);
     if (nextOffset < range.nextOffset) break;
@@ -62,8 +62,9 @@ export function addAborted(
 }
 
 /**
- * Moves the aborted transaction that the first of `batches` continues to the front of the list. The protocol defines no
- * order, but kafkajs consumes one entry per record, and would otherwise deliver aborted records after each split.
+ * If `batches` starts inside an aborted transaction, moves that transaction to the front of `aborted`. The protocol
+ * defines no order, but kafkajs consumes one entry per record, and would otherwise deliver aborted records when a
+ * transaction spans two responses.
  */
 export function listContinuedAbortFirst(
   aborted: AbortedTransaction[],

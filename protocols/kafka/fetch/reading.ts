@@ -12,7 +12,10 @@ import type { FetchedPartition } from './session.ts';
 
 /** A partition of a Fetch request and the data read from it. */
 export interface FetchItem extends FetchedPartition {
-  /** The originating entry. In a fetch session, a later request may have replaced its `request`. */
+  /**
+   * The request or session entry that this item was created from. In a fetch session, a later request may have replaced
+   * its `request`.
+   */
   readonly source: FetchedPartition;
   /** Undefined if the lookup failed with `errorCode`. */
   readonly partition: Partition | undefined;
@@ -25,7 +28,7 @@ export interface FetchItem extends FetchedPartition {
   cachedEndOffset: number;
   /** Consecutive stored ranges. The first contains at least one record to return. */
   ranges: RecordRange[];
-  /** Captured, with `compactionCount`, before `ranges` was read. */
+  /** The partition's leader epoch. It and `compactionCount` are captured before `ranges` is read. */
   leaderEpoch: number;
   compactionCount: number;
   /** There are no records from the fetch offset up to this offset; -1 if nothing was skipped. */
@@ -34,6 +37,7 @@ export interface FetchItem extends FetchedPartition {
 
 export interface FetchReadContext {
   readonly items: readonly FetchItem[];
+  /** The offset at which reading stops, as set by the isolation level. */
   readonly upTo: Visibility;
   readonly bytesMax: number;
   /** Topics are named by id. */
@@ -78,7 +82,8 @@ export async function readItem(
   item.compactionCount = partition.compactionCount;
   let bytes = appendCachedRanges(fetch, item, partition, maxBytes);
   let offset = item.cachedEndOffset;
-  // Stop at a cached range boundary to stay aligned with other consumers.
+  // If cached ranges fill over half of the limit, stop here, so that the next fetch starts at the same offset as those
+  // of other consumers.
   if (2 * bytes > maxBytes) return bytes;
   while (needsRead(partition, offset, fetch.upTo)) {
     const isFirst = !hasBytes && bytes === 0;
@@ -151,7 +156,7 @@ export function trimToLimit(item: FetchItem, bytesMax: number, atLeastOne: boole
   return bytes;
 }
 
-/** Avoids an await for caught-up partitions, which are the majority in a large session. */
+/** Whether the consumer has caught up. Checking this first avoids an await for most partitions of a large session. */
 function isAtEnd({ partition, request }: FetchItem, upTo: Visibility): boolean {
   return partition !== undefined && !partition.deleted && !needsRead(partition, request.fetchOffset, upTo);
 }

@@ -65,7 +65,10 @@ export class FetchSession {
   byteLength = 0;
   readonly #topics = new Map<string, CachedTopic>();
   #size = 0;
-  /** In serving order. Partitions that returned records move to the end, to prevent starvation. */
+  /**
+   * The partitions that the next fetch must examine, in order. Those that returned records move to the end, to prevent
+   * starvation.
+   */
   readonly #duePartitions = new Set<CachedPartition>();
   /** Isolation level of the last request. Partitions that are not due are caught up at this level. */
   #upTo: Visibility;
@@ -174,7 +177,7 @@ export class FetchSession {
     const logStartOffset = result.logStartOffset ?? -1;
     const hasChanged =
       cached.highWatermark !== result.highWatermark || cached.logStartOffset !== logStartOffset;
-    // Invalidate the offset after an error, so that the recovery is reported.
+    // After an error, store -1 so that the next successful result counts as a change and is sent.
     cached.highWatermark = isError ? -1 : result.highWatermark;
     cached.logStartOffset = logStartOffset;
     const isDivergent = result.divergingEpoch !== undefined;
@@ -205,7 +208,10 @@ export class FetchSession {
     previousListener?.onEnd();
   }
 
-  /** Must run in the tick that built the response, or an advance could be missed. */
+  /**
+   * Stops examining a caught-up partition until it advances. Must run in the tick that built the response, or an
+   * advance could be missed.
+   */
   #markIdle(cached: CachedPartition, partition: Partition): void {
     if (partition.deleted || needsRead(partition, cached.request.fetchOffset, this.#upTo)) return;
     this.#duePartitions.delete(cached);

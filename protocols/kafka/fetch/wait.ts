@@ -9,12 +9,13 @@ export interface WatchedPartition {
   readonly partition: Partition;
   readonly source: FetchedPartition;
   readonly fetchOffset: number;
+  /** Records below this offset have already been counted towards `minBytes`. */
   countedUpTo: number;
 }
 
 export interface FetchWait {
   readonly watched: readonly WatchedPartition[];
-  /** Also reports advances of its idle partitions, which are not in `watched`. */
+  /** The fetch session, if any. It reports new records in its caught-up partitions, which are not in `watched`. */
   readonly session: FetchSession | undefined;
   /** Stored bytes still needed; at least 1. */
   readonly missingBytes: number;

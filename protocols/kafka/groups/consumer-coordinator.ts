@@ -385,7 +385,10 @@ export class ConsumerCoordinator {
   }
 }
 
-/** Estimates the memory of a subscription. Each name is stored in the topic list and in a lookup key. */
+/**
+ * Estimates the memory of a subscription. A name counts three bytes per character, because it is stored both in the
+ * topic list and in a lookup key.
+ */
 function estimateSubscriptionBytes({ topicNames, topicRegex }: HeartbeatRequest): number {
   let bytes = topicRegex?.length ?? 0;
   for (const name of topicNames ?? []) bytes += TOPIC_NAME_BYTES + 3 * name.length;

@@ -117,7 +117,7 @@ export class GroupCoordinator {
       };
       const error = this.#checkJoin(groupId, request);
       if (error !== ERROR_CODES.NONE) return fail(error);
-      // Only a new member can create a group. A member with an id belonged to a deleted group.
+      // Only a new member can create a group. If a member has an id but its group is missing, the group was deleted.
       const isNewMember = request.memberId === '';
       const entry =
         this.#store.get(groupId) ?? (isNewMember ? this.create(groupId, request.clientHost) : undefined);

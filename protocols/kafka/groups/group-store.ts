@@ -31,12 +31,13 @@ export interface GroupEntry {
   group: Group;
   /** Set if the group uses the consumer protocol. */
   consumer: ConsumerGroup | undefined;
-  /** The entry must not be removed while this is above zero. */
+  /** Number of writes in progress for the group. The entry must not be removed while this is above zero. */
   recordsInFlight: number;
   /** Address of the client that created the group; undefined if it was loaded at startup. */
   createdBy: string | undefined;
   /** Member memory currently charged to the group. */
   heldBytes: number;
+  /** The partition of `__consumer_offsets` that stores the group. */
   readonly statePartition: number;
   readonly offsets: Map<string, Map<number, CommittedOffset>>;
   /** Offsets of open transactions: producer id → topic → partition → offset. */
@@ -296,7 +297,7 @@ export class GroupStore {
     if (existingEntry === undefined && pending === undefined) return;
     const entry = existingEntry ?? this.#createAt(key.groupId, statePartition);
     this.#setPending(entry, key, pending);
-    // During replay, no caller removes the unused entry.
+    // After a live write, the caller removes an unused entry. During replay there is no such caller, so remove it here.
     if (pending === undefined && this.#table === undefined && !isGroupInUse(entry)) this.remove(entry);
   }
 

@@ -27,7 +27,9 @@ export interface Committer extends MemberIdentity {
   readonly clientHost: string;
 }
 
-/** Offsets per batch. Applying one chunk blocks the event loop for a few milliseconds. */
+/**
+ * A large commit is written in chunks of this many offsets. Applying one blocks the event loop for a few milliseconds.
+ */
 export const COMMIT_CHUNK_ITEMS = 1_000;
 
 export interface CommitItem {
@@ -177,7 +179,7 @@ export class GroupOffsets {
     return committed !== undefined && this.matchesTopicId(topic, committed) ? committed : undefined;
   }
 
-  /** topic → partition → offset, of topics that exist. */
+  /** The group's committed offsets, as topic → partition → offset. Deleted topics are omitted. */
   allCommitted(groupId: string): Map<string, Map<number, CommittedOffset>> {
     const offsetsByTopic = new Map<string, Map<number, CommittedOffset>>();
     for (const [topic, partitions] of this.#coordinator.store.get(groupId)?.offsets ?? []) {

@@ -84,7 +84,7 @@ export interface CommittedOffset {
   readonly committedAtMs: number;
   /** The zero UUID if the record has no topic id. */
   readonly topicId: string;
-  /** Log offset of the commit. The commit with the higher one wins. */
+  /** Offset of the commit's record in `__consumer_offsets`. Of two commits for a partition, the higher one wins. */
   readonly recordOffset: number;
 }
 

@@ -37,7 +37,7 @@ interface InFlightWrites {
   recordCount: number;
 }
 
-/** Chunks are also limited in bytes, because every key repeats the group id. */
+/** Size limit of one write when a transaction ends. A count limit is not enough, as every key repeats the group id. */
 const CHUNK_BYTES = 1024 * 1024;
 const NO_WRITES: readonly Promise<unknown>[] = [];
 
@@ -288,8 +288,10 @@ function* iteratePendingOffsets(entries: readonly GroupEntry[], producerId: numb
 type LatestCommitLookup = (topic: string, partition: number) => number;
 
 /**
- * Pending offsets are already applied, so a plain in-flight commit is later in the log; a transactional one carries its
- * own position. If an in-flight commit is lost, so are the records that end the transaction, which follow it.
+ * Finds each partition's latest commit, so that ending a transaction does not overwrite a newer offset. A
+ * non-transactional commit in flight counts as newest, because pending offsets are already in the log. A transactional
+ * one counts at its `recordOffset`. Relying on an in-flight commit is safe: if it is lost, so are the records that end
+ * the transaction, which follow it.
  */
 function createLatestCommitLookup({ offsets, inFlightCommits }: GroupEntry): LatestCommitLookup {
   const inFlight = new Map<string, Map<number, number>>();

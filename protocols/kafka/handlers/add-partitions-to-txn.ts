@@ -73,7 +73,7 @@ async function addPartitions(
   return buildTopicResults(topics, () => downgradeProducerFenced(code, call.version, FENCED_VERSION_MIN));
 }
 
-/** The broker versions need only a rule that allows ClusterAction. */
+/** Checks the Write permission. In versions 4+, which brokers send, an ACL rule that allows ClusterAction suffices. */
 function mayWrite(call: Call, kind: 'topic' | 'transactional-id', name: string): boolean {
   if (call.version >= BATCHED_VERSION_MIN && hasClusterRule(call, 'cluster-action')) return true;
   return authorize(call, 'write', kind, name);

@@ -26,7 +26,10 @@ export const alterClientQuotas = defineApi({
   },
 });
 
-/** Kafka requires AlterConfigs. Operators have it by role but must not change quotas, so they also need Alter. */
+/**
+ * As in Kafka, changing quotas requires AlterConfigs on the cluster. The `operator` role grants AlterConfigs but is not
+ * meant to allow quota changes, so a user with that role also needs Alter on the cluster.
+ */
 function mayAlter(call: Call): boolean {
   const isOperator = call.kafka.hub.users.get(call.principal.name)?.role === 'operator';
   return authorizeCluster(call, 'alter-configs') && (!isOperator || authorizeCluster(call, 'alter'));

@@ -39,7 +39,7 @@ export const alterUserScramCredentials = defineApi({
   },
 });
 
-/** Kafka's limits. */
+/** Kafka's limits on the SCRAM iteration count. */
 const ITERATIONS_MIN = 4096;
 const ITERATIONS_MAX = 16_384;
 

@@ -32,7 +32,10 @@ export const createAcls = defineApi({
   },
 });
 
-/** Returns one status per rule. A batch with an invalid rule is bisected, because ACLs fail independently. */
+/**
+ * Returns one status per rule. One invalid rule fails the whole list, so the list is then split in half and retried
+ * until all valid rules are added.
+ */
 async function addRules(call: Call, rules: readonly AccessRule[]): Promise<Status[]> {
   if (rules.length === 0) return [];
   const result = await call.kafka.hub.rules.add(call.principal, rules);

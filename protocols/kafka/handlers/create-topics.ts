@@ -35,7 +35,7 @@ export const createTopics = defineApi({
   },
 });
 
-/** Logs failures, because many clients hide the error message. Creating an existing topic is routine. */
+/** Logs failures, because many clients hide the error message. TOPIC_ALREADY_EXISTS is routine and is not logged. */
 function logFailures(call: Call, topics: readonly TopicResult[]): void {
   for (const { name, errorCode, errorMessage } of topics) {
     if (errorMessage === null || errorCode === ERROR_CODES.TOPIC_ALREADY_EXISTS) continue;

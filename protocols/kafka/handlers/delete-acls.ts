@@ -67,7 +67,8 @@ async function removeAcls(
   const narrowedRules = [...keptOperations].flatMap(([{ id: _id, source: _source, ...rule }, operations]) =>
     operations.length === 0 ? [] : [{ ...rule, operations }],
   );
-  // Add before removing, so that the rest of a deny rule never lapses.
+  // Add the narrowed rules before removing the originals, so that operations that stay denied are never briefly
+  // allowed.
   const addResult = narrowedRules.length === 0 ? [] : await hub.rules.add(principal, narrowedRules);
   if ('error' in addResult) return statusOf(addResult);
   return statusOf(

@@ -51,9 +51,9 @@ interface Fetch extends FetchReadContext {
   readonly request: FetchRequest;
   readonly call: Call;
   readonly context: Exclude<FetchPlan, { readonly kind: 'rejected' }>;
-  /** The version of the rules when the request arrived. */
+  /** The version of the access rules when the request arrived. */
   readonly accessVersion: number;
-  /** In an incremental fetch, only the partitions that are due. */
+  /** The partitions to read. An incremental fetch has only those that may have something new to report. */
   items: readonly FetchItem[];
   /** Ranges to prefetch after the response is sent. */
   readonly prefetchTargets: PrefetchTarget[];
@@ -232,7 +232,7 @@ function toWatchedPartition(item: FetchItem): WatchedPartition {
   };
 }
 
-/** Runs just before the write, which copies the shared encoder's output. */
+/** Builds the response. It refers to the shared encoder's buffer, so it must be written before any await. */
 function respond(fetch: Fetch): FetchResponse {
   const { context, call, request } = fetch;
   call.kafka.encoder.reset();
@@ -318,6 +318,7 @@ function encodeItem(
     // Another fetch may have cached these records since they were read.
     const bytes = appendCachedRanges(fetch, item, partition, bytesMax - partitionBytes);
     partitionBytes += bytes;
+    // As in `readItem`, end on a cached range once over half of the limit is filled.
     if (bytes > 0 && 2 * partitionBytes > bytesMax) releaseRanges(item);
   }
   const atLeastOne = encodedBytes + partitionBytes === 0;

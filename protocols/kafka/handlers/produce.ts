@@ -101,7 +101,7 @@ interface ProduceState {
   readonly items: readonly ProduceItem[];
   /** Undefined if the request's value is invalid. */
   readonly acks: Acks | undefined;
-  /** In append order. Consecutive appends that share a flush share an entry. */
+  /** The promises that the response waits for, in append order. Consecutive appends that share a flush share one. */
   readonly acknowledgements: Promise<Acknowledgement>[];
   /** With acks=1, these resolve when the records become visible to consumers. */
   readonly visibilityWaits: Promise<unknown>[];
@@ -375,7 +375,10 @@ function chargeQuota({ call, items, appendedRecords }: ProduceState): number {
   return call.throttle.produced(call, bytes, appendedRecords);
 }
 
-/** Reuses a lone acknowledgement promise, so that requests sharing a flush are also responded to together. */
+/**
+ * Defers the response until all appends are acknowledged. A single promise is passed on unwrapped, so that the
+ * connection can recognize requests that share a flush and write their responses together.
+ */
 function respondWhenAcknowledged(state: ProduceState): Outcome<ProduceResponse> {
   if (state.call.kafka.hub.quotas.active) state.throttleTimeMs = chargeQuota(state);
   const { acknowledgements, visibilityWaits, appendedBytes } = state;

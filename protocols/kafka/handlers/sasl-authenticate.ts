@@ -15,7 +15,7 @@ export const saslAuthenticate = defineApi({
   handle: async ({ authBytes }, call) => (await call.authentication.step(authBytes)) ?? CLOSE_CONNECTION,
 });
 
-/** The same step after SaslHandshake version 0. Its frames have no header and cannot carry an error. */
+/** Handles a SASL message sent after SaslHandshake version 0. Such frames have no header and cannot carry an error. */
 export const rawSaslToken: Api = {
   ...saslAuthenticate,
   async handle(reader, call) {

@@ -1,6 +1,7 @@
 // WriteTxnMarkers, used by remote coordinators and by `kafka-transactions` to abort a hanging transaction (KIP-664). It
-// requires Alter or ClusterAction on the cluster, and also Write if the topic is internal or only a role grants these.
-// Markers with a stale coordinator or producer epoch are always rejected.
+// requires Alter or ClusterAction on the cluster. It also requires Write on the topic if the topic is internal, or if
+// the cluster permission comes from a role instead of an ACL rule. Markers with a stale coordinator or producer epoch
+// are always rejected.
 
 import type { TransactionEnd } from '../../port/index.ts';
 import { allowsCluster, authorize, authorizeCluster, type Call, defineApi, hasClusterRule } from '../api.ts';

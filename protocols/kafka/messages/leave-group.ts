@@ -9,7 +9,7 @@ export const LeaveGroupRequest = message(
   {
     groupId: string(),
     memberId: string({ versions: '0-2' }),
-    /** Several members since KIP-345. */
+    /** The members to remove. Replaces `memberId` from version 3 (KIP-345). */
     members: array(
       {
         memberId: string(),

@@ -11,7 +11,7 @@ export const ListTransactionsRequest = message(
     producerIdFilters: array(int64()),
     /** Minimum transaction duration in milliseconds; negative disables the filter. */
     durationFilter: int64({ versions: '1+', default: -1 }),
-    /** RE2 (KIP-1152); null or empty = any. */
+    /** An RE2 regex that transactional ids must match (KIP-1152). Null or empty matches all ids. */
     transactionalIdPattern: string({ versions: '2+', nullable: '2+', default: null }),
   },
 );

@@ -31,7 +31,10 @@ import type { ConnectionMemory } from './connection-memory.ts';
 
 /** Bytes still read while dispatch is blocked, so that a disconnect is detected. */
 const READ_AHEAD_BYTES_MAX = 256 * 1024;
-/** Time to respond to a running request after revocation, since that request may be the user's own password change. */
+/**
+ * Time that a running request gets to respond after its login is revoked. That request may be the password change that
+ * caused the revocation.
+ */
 const REVOCATION_GRACE_MS = 500;
 const RAW_TOKEN_HEADER: RequestHeader = {
   apiKey: rawSaslToken.key,
@@ -145,7 +148,7 @@ export class Connection {
     socket.on('close', () => this.#onClose());
   }
 
-  /** Time of the last activity; undefined while a request is in flight or the connection is muted. */
+  /** Time of the last activity; undefined while a request is in flight or a quota is throttling the connection. */
   get idleSinceMs(): number | undefined {
     return this.#responseQueue.length > 0 || this.#isHandlerRunning || this.#throttle.isMuted
       ? undefined

@@ -1,5 +1,6 @@
-// Applies quotas to one connection. A request over quota is served, its response reports the throttle time, and the
-// connection is muted for that time (KIP-219). Muting also slows clients that ignore the time or get no response.
+// Applies quotas to one connection. A request over quota is served and its response reports the throttle time. For that
+// time the connection is muted: it starts no new request (KIP-219). Muting also slows clients that ignore the throttle
+// time or get no response.
 import { CONSUMER_QUOTAS, chargeProducer, PRODUCER_QUOTAS, waitForQuota } from '../../net/quota-wait.ts';
 import type { Hub, Principal, QuotaKey, QuotaMeter, Timer } from '../../port/index.ts';
 
@@ -14,10 +15,13 @@ interface Caller {
 export class Throttle {
   readonly #hub: Hub;
   readonly #onUnmuted: () => void;
-  /** At most one per request in flight, since a muted connection starts no request. */
+  /**
+   * Running throttle timers. There is at most one per request in flight, since a muted connection starts no request.
+   */
   readonly #waits = new Set<Timer>();
-  /** The client id can change with every request, but rarely does. */
+  /** Caches the quota meter of the last request. The client id can change with every request, but rarely does. */
   #latest: (Caller & { readonly meter: QuotaMeter }) | undefined;
+  /** The quota lists that {@link inheritDebt} has already checked. */
   readonly #inherited = new Set<readonly QuotaKey[]>();
   #isClosed = false;
 
@@ -30,7 +34,10 @@ export class Throttle {
     return this.#waits.size > 0;
   }
 
-  /** Mutes for any existing debt before the first request under these quotas, so that reconnecting gains nothing. */
+  /**
+   * Mutes the connection if the caller is already over these quotas, so that reconnecting does not avoid throttling.
+   * Only the first call for each `keys` has an effect.
+   */
   inheritDebt(caller: Caller, keys: readonly QuotaKey[]): void {
     if (this.#inherited.has(keys)) return;
     this.#inherited.add(keys);

@@ -30,7 +30,7 @@ import {
 const ARENA_BYTES = 256 * 1024;
 /** A larger arena is freed on `reset`, so that one large response does not pin memory. */
 const RETAINED_ARENA_BYTES_MAX = 8 * 1024 * 1024;
-/** Below this a loop over bytes is cheaper than the call of copyWithin. */
+/** Below this size, copying byte by byte is cheaper than calling `copyWithin`. */
 const LOOP_COPY_BYTES = 32;
 const VARINT_BYTES_MAX = 5;
 const CONTROL_VERSION = 0;
@@ -40,7 +40,10 @@ const CONTROL_TYPE_COMMIT = 1;
 const CONTROL_KEY_BYTES = 2 + 2;
 /** version i16, coordinator epoch i32. */
 const CONTROL_VALUE_BYTES = 2 + 4;
-/** Attributes, timestamp and offset delta of a byte each, key and value with their lengths, number of headers. */
+/**
+ * Size of a control record: one byte each for the attributes, timestamp delta and offset delta, then the key and the
+ * value with a length byte each, then one byte for the header count.
+ */
 const CONTROL_RECORD_BYTES = 3 + 1 + CONTROL_KEY_BYTES + 1 + CONTROL_VALUE_BYTES + 1;
 const TWO_TO_32 = 4_294_967_296;
 const NO_TIMESTAMP = -1;
@@ -51,7 +54,7 @@ export interface BatchAttributes {
   readonly isLogAppendTime: boolean;
   readonly isTransactional: boolean;
   readonly isControl: boolean;
-  /** −1 = none, with epoch and sequence −1. */
+  /** -1 if the batch has no producer id. The epoch and sequence are then -1 too. */
   readonly producerId: number;
   readonly producerEpoch: number;
   readonly baseSequence: number;
@@ -75,7 +78,7 @@ export class BatchEncoder {
   /** Output occupies [0, #position) and the staged source [#stagedStart, end). */
   #position = 0;
   #stagedStart = ARENA_BYTES;
-  /** Position in the arena of position 0 of the source. */
+  /** Add this to a position in the source to get the position of its staged copy in the arena. */
   #sourceBase = 0;
   /** The source, if it is read in place instead of staged. */
   #borrowedSource: Buffer | undefined;
@@ -109,7 +112,7 @@ export class BatchEncoder {
     const byteLength = end - start;
     this.#borrowedSource = undefined;
     this.#stagedStart = this.#arena.length;
-    // An encoded batch is about as long as its source.
+    // Make room for the source and its encoding, which is about as long. A new arena gets one more length as headroom.
     if (this.#position + 2 * byteLength > this.#arena.length) {
       this.#replaceArena(Math.max(2 * this.#arena.length, this.#position + 3 * byteLength));
     }
@@ -258,7 +261,7 @@ export class BatchEncoder {
     }
   }
 
-  /** A new arena; output keeps its positions, the staged source moves to the new end. */
+  /** Switches to a larger arena. The output keeps its positions, and the staged source moves to the new end. */
   #replaceArena(byteLength: number): void {
     const oldArena = this.#arena;
     const newArena = Buffer.allocUnsafeSlow(Math.max(ARENA_BYTES, byteLength));
@@ -284,7 +287,7 @@ function attributeBits(attributes: BatchAttributes): number {
   );
 }
 
-/** Looked up once: a lookup through a Buffer's prototypes is a quarter of what a move of 100 bytes costs. */
+/** Cached, because looking the method up on a Buffer costs a quarter as much as moving 100 bytes. */
 const { copyWithin } = Uint8Array.prototype;
 
 function move(arena: Buffer, position: number, from: number, byteLength: number): number {

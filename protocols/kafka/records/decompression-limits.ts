@@ -2,7 +2,10 @@
 
 import { invalidRecord, RecordsError, tooLarge } from './errors.ts';
 
-/** One zstd block. Java clients omit the content size, so this is the tightest bound for their smallest batches. */
+/**
+ * Output up to this size is decompressed synchronously, and larger output on the thread pool. It equals one zstd block:
+ * Java clients omit the content size, so even their smallest batches count as a full block.
+ */
 export const SYNC_OUTPUT_BYTES_MAX = 128 * 1024;
 
 export function checkOutputBytes(outputBytes: number, outputBytesMax: number): void {

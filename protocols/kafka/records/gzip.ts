@@ -9,7 +9,7 @@ const gunzipAsync = promisify(gunzip);
 const GZIP_BYTES_MIN = 18;
 
 export function decompressGzip(section: Buffer, outputBytesMax: number): Buffer | Promise<Buffer> {
-  // The trailer's ISIZE is the output length modulo 2^32, of the last member: a hint, not to be trusted.
+  // The trailer's ISIZE field is only a hint: it covers just the last gzip member, wraps at 2^32 and can be forged.
   const declaredBytes = section.length < GZIP_BYTES_MIN ? 0 : section.readUInt32LE(section.length - 4);
   checkOutputBytes(declaredBytes, outputBytesMax);
   return runCodec('gzip', () => {

@@ -25,7 +25,7 @@ const VERSION_1 = 0x40;
 const BLOCK_CHECKSUM_BIT = 0x10;
 const CONTENT_SIZE_BIT = 0x08;
 const CONTENT_CHECKSUM_BIT = 0x04;
-/** A reserved bit and the dictionary bit: Kafka has neither. */
+/** The reserved bit and the dictionary id bit of the FLG byte. Kafka uses neither. */
 const UNSUPPORTED_BITS = 0x03;
 const UNCOMPRESSED_BIT = 0x8000_0000;
 

@@ -1,4 +1,5 @@
-// Encodes a record's headers for Fetch: its own, followed by its public source attributes.
+// Encodes a record's headers for Fetch: its own headers, followed by its source attributes. These are name-value pairs
+// stored by the protocol that received the record, such as the MQTT topic.
 import type { RecordCursor } from '../../port/index.ts';
 import { type BatchEncoder, headerByteLength } from './batch-encoder.ts';
 

@@ -12,7 +12,7 @@ import { BATCH_HEADER_BYTES, checkBatchCrc, type RecordBatch, readRecordBatch } 
 import { encodeRecordWithHeaders, PreviousHeaders } from './record-headers.ts';
 import { RecordReader } from './record-reader.ts';
 
-/** Upper bounds on storage overhead, for the size hint. */
+/** Upper bounds on the bytes that storage adds per record and per batch, used to compute `byteLengthHint`. */
 const STORED_RECORD_BYTES = 48;
 const STORED_BATCH_BYTES = 256;
 /** Limit on record errors reported per batch. */
@@ -231,6 +231,7 @@ export function encodeBatches(
   cursor.reset(range);
   const splitBytes = Math.max(bytesMax, SPLIT_BYTES_MIN);
   const maySplit = atLeastOne || bytesMax >= SPLIT_BYTES_MIN;
+  // Copying the whole range is not worthwhile if less than half of it fits the output.
   if (range.end - range.start > 2 * splitBytes) encoder.borrow(range.bytes);
   else encoder.stage(range.bytes, range.start, range.end);
   while (cursor.nextBatch()) {

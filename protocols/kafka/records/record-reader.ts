@@ -8,7 +8,7 @@
 
 import { invalidRecord } from './errors.ts';
 
-/** Seven numbers of at least one byte each. */
+/** The smallest record has seven one-byte fields, from its length to its header count. */
 const RECORD_BYTES_MIN = 7;
 const HEADER_BYTES_MIN = 2;
 const NO_BYTES: Buffer = Buffer.alloc(0);
@@ -24,7 +24,7 @@ export class RecordReader {
   /** Relative to the batch's base timestamp. */
   timestampDelta = 0;
   offsetDelta = 0;
-  /** Positions in the section's buffer; −1 = null. */
+  /** Positions of the key and value in the buffer passed to `reset`; -1 for a null key or value. */
   keyStart = -1;
   keyEnd = -1;
   valueStart = -1;
@@ -36,7 +36,7 @@ export class RecordReader {
   headerValueStart = -1;
   headerValueEnd = -1;
 
-  /** Starts on a section that must hold exactly `recordCount` records. */
+  /** Starts reading `bytes[start, end)`, which must hold exactly `recordCount` records. */
   reset(bytes: Buffer, start: number, end: number, recordCount: number): void {
     if (recordCount < 0 || recordCount * RECORD_BYTES_MIN > end - start) {
       throw invalidRecord(`Invalid record count ${recordCount} for ${end - start} bytes`);
@@ -61,7 +61,7 @@ export class RecordReader {
       return false;
     }
     this.#recordsLeft--;
-    // While the record's own length is read, the section is the bound.
+    // The record's end is unknown until its length is read, so bound that read by the end of the input.
     this.#recordEnd = this.#end;
     const length = this.#varint();
     const recordEnd = this.#position + length;

@@ -81,7 +81,7 @@ function readBlockHeader(section: Buffer, start: number, end: number): Block {
 }
 
 function concatOutputs(outputs: readonly (string | Buffer)[], outputBytes: number): Buffer {
-  // Strings only come when `asBuffer` is false.
+  // The cast is safe, because snappy returns strings only if its `asBuffer` option is false.
   const buffers = outputs as readonly Buffer[];
   const output = buffers.length === 1 ? buffers[0]! : Buffer.concat(buffers);
   if (output.length !== outputBytes) throw invalidRecord('Snappy output differs from its declared size');

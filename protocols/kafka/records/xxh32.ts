@@ -1,4 +1,4 @@
-// xxHash32 with seed 0, for the header checksum of LZ4 frames: inputs below 16 bytes, so without its long loop.
+// xxHash32 with seed 0, for the header checksum of LZ4 frames. The loop for inputs of 16 bytes or more is omitted.
 
 const PRIME_1 = 0x9e3779b1;
 const PRIME_2 = 0x85ebca77;
@@ -6,7 +6,7 @@ const PRIME_3 = 0xc2b2ae3d;
 const PRIME_4 = 0x27d4eb2f;
 const PRIME_5 = 0x165667b1;
 
-/** Unsigned 32 bits. `end - start` must be below 16. */
+/** Hashes `bytes[start, end)`, which must be shorter than 16 bytes, to an unsigned 32-bit integer. */
 export function xxh32(bytes: Buffer, start: number, end: number): number {
   let hash = (PRIME_5 + (end - start)) | 0;
   let position = start;

@@ -94,7 +94,7 @@ function contentSize(section: Buffer, position: number, byteLength: number): num
   return section.readUIntLE(position, byteLength) + (byteLength === 2 ? 256 : 0);
 }
 
-/** RFC 8878 §3.1.1.1.2: five bits of exponent, three of mantissa, from 1 KiB. */
+/** Decodes a window descriptor to bytes. It has a five-bit exponent and a three-bit mantissa (RFC 8878 §3.1.1.1.2). */
 function windowSize(descriptor: number): number {
   const base = 2 ** (10 + (descriptor >> 3));
   return base + (base / 8) * (descriptor & 0x07);

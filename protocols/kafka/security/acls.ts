@@ -48,11 +48,11 @@ export interface Acl {
 
 export interface AclEntry {
   readonly acl: Acl;
-  /** The rules that state this ACL. */
+  /** The access rules that translate to this ACL. */
   readonly rules: AccessRuleView[];
 }
 
-/** The distinct ACLs that the rules state. */
+/** Translates access rules to ACLs, merging duplicates. */
 export function aclsOf(rules: readonly AccessRuleView[]): AclEntry[] {
   const entries = new Map<string, AclEntry>();
   for (const rule of rules) {

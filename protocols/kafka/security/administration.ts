@@ -11,7 +11,7 @@ export interface Status {
 
 export const SUCCESS: Status = { errorCode: ERROR_CODES.NONE, errorMessage: null };
 
-/** By their code in KIP-554. */
+/** The SCRAM mechanisms, keyed by their wire code (KIP-554). */
 export const SCRAM_MECHANISMS: ReadonlyMap<number, ScramMechanism> = new Map([
   [1, 'scram-sha-256'],
   [2, 'scram-sha-512'],
@@ -19,7 +19,7 @@ export const SCRAM_MECHANISMS: ReadonlyMap<number, ScramMechanism> = new Map([
 
 /** Maximum number of creations, filters or credentials in one request. */
 export const ITEMS_MAX = 10_000;
-/** The hub's messages can quote the client's input, and must fit a Kafka string. */
+/** Error messages are truncated to this length, because they can quote client input and must fit a Kafka string. */
 const MESSAGE_LENGTH_MAX = 1_000;
 
 /** Returns the error that applies to the whole request, if any. */

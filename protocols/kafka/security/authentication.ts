@@ -21,7 +21,7 @@ import { SASL_NAMES, type SaslExchange, type SaslMechanism, startExchange } from
 export const LOGIN_BYTES_MAX = 32 * 1024;
 /** Time that a client has for each step of a login. Time spent in verification is not counted. */
 export const LOGIN_STEP_TIMEOUT_MS = 10_000;
-/** A SCRAM login takes five requests if the client has to repeat ApiVersions. */
+/** Limit on requests before authentication. A SCRAM login takes five if the client has to repeat ApiVersions. */
 export const LOGIN_REQUESTS_MAX = 8;
 const TIMER_DELAY_MS_MAX = 0x7fff_ffff;
 
@@ -75,12 +75,14 @@ export class Authentication {
     return this.#identity?.login.principal ?? this.#anonymous;
   }
 
-  /** True for an admitted anonymous client too. */
+  /** Whether the client has authenticated or has been admitted as anonymous. */
   get isComplete(): boolean {
     return this.#identity !== undefined;
   }
 
-  /** Once set, the connection must start no request, and close after its pending responses. */
+  /**
+   * Why authentication failed. Once set, the connection must start no request, and close after its pending responses.
+   */
   get failure(): string | undefined {
     return this.#failure;
   }

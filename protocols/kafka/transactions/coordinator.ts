@@ -224,7 +224,7 @@ export class TransactionCoordinator implements TransactionVerification {
     return entry === undefined ? -1 : this.#store.coordinatorEpochOf(entry);
   }
 
-  /** Resolves once the decision is durable. It is then completed even after a crash. */
+  /** Resolves once the decision to commit or abort is durable. The transaction then completes even after a crash. */
   async end(transactionalId: string, request: EndRequest, newProducerId?: number): Promise<ProducerResult> {
     if (transactionalId === '') return errorResult(ERROR_CODES.INVALID_REQUEST);
     const result = await this.#whenIdle(transactionalId, async (entry) => {
@@ -299,7 +299,7 @@ export class TransactionCoordinator implements TransactionVerification {
   /**
    * Calls `action` synchronously once the id has no transition in progress. Waiting briefly for the previous transaction's
    * markers is faster than a client retry.
-   * @param actionreceives undefined for an unknown id
+   * @param action receives undefined for an unknown id
    */
   async #whenIdle<Result>(
     transactionalId: string,

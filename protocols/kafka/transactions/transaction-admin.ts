@@ -6,7 +6,7 @@ import { ERROR_CODES, errorName } from '../error-codes.ts';
 import type { TransactionCoordinator } from './coordinator.ts';
 import { isPrepared, type Transaction, type TransactionState } from './transaction.ts';
 
-/** Kafka's names. */
+/** Kafka's names for the transaction states. */
 export const STATE_NAMES: Readonly<Record<TransactionState, string>> = {
   empty: 'Empty',
   ongoing: 'Ongoing',

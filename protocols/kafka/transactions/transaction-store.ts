@@ -15,6 +15,7 @@ const TRANSACTIONS_TOPIC = '__transaction_state';
 
 export interface TransactionEntry {
   readonly transactionalId: string;
+  /** The partition of `__transaction_state` that stores the id. */
   readonly statePartition: number;
   /** Undefined until the first record is written. */
   transaction: Transaction | undefined;
@@ -160,7 +161,7 @@ export class TransactionStore {
     entry.transaction = transaction;
     if (transaction.state === 'ongoing') this.#ongoing.add(entry);
     else this.#ongoing.delete(entry);
-    // A write reported as failed has been applied after all, so no caller will complete the transaction.
+    // If a write that was reported as failed is applied after all, no request completes the transaction, so do it here.
     const isServing = this.#table?.stateOf(partition) === 'serving';
     if (isServing && !entry.isChanging) this.#listener.onLoaded(entry);
   }

@@ -102,7 +102,7 @@ export function int32<const O extends FieldOptions<number>>(options?: O): Scalar
   return scalar(options, 0, INT32);
 }
 
-/** A JS number; see the reader for what happens beyond 2^53. */
+/** Decodes to a number, which is exact only up to 2^53. See reader.ts for larger values. */
 export function int64<const O extends FieldOptions<number>>(options?: O): Scalar<O, number> {
   return scalar(options, 0, INT64);
 }
@@ -111,7 +111,7 @@ export function float64<const O extends FieldOptions<number>>(options?: O): Scal
   return scalar(options, 0, FLOAT64);
 }
 
-/** Canonical text form; {@link ZERO_UUID} stands for "none". */
+/** A UUID, as a string in canonical form. {@link ZERO_UUID} stands for "none". */
 export function uuid<const O extends FieldOptions<string>>(options?: O): Scalar<O, string> {
   return scalar(options, ZERO_UUID, UUID);
 }
@@ -143,14 +143,14 @@ export function string<const O extends FieldOptions<string>>(options?: O): Scala
 
 const NO_BYTES: Buffer = Buffer.alloc(0);
 
-/** A view of the frame, valid for as long as the frame is. */
+/** A byte string. The decoded value is a view of the frame, valid for as long as the frame is. */
 export function bytes<const O extends FieldOptions<Buffer>>(
   options?: O,
 ): Field<Nullable<O, Buffer>, Nullable<O, Uint8Array>, IsOptional<O>> {
   return bytesField(options, NO_BYTES);
 }
 
-/** Record batches, as `bytes` on the wire; null unless set. */
+/** Record batches, encoded like {@link bytes}. The default is null. */
 export function records<const O extends FieldOptions<Buffer>>(
   options?: O,
 ): Field<Nullable<O, Buffer>, Nullable<O, Uint8Array | RecordChunks>, IsOptional<O>> {

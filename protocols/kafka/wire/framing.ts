@@ -63,7 +63,7 @@ export class FrameReader {
 
   /**
    * The next frame without its length prefix, or undefined if it is incomplete or {@link error} is set.
-   * @param bytesMax a lower size limit for this frame
+   * @param bytesMax a stricter maximum size for this frame only
    */
   next(bytesMax = this.#frameBytesMax): Buffer | undefined {
     if (this.#error !== undefined) return undefined;

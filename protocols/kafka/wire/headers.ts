@@ -15,8 +15,8 @@ export interface RequestHeader {
 }
 
 /**
- * The part that all header versions share. Once the message is known, `finishRequestHeader` must follow.
- * The client id has an int16 length in flexible headers too.
+ * Reads the fields that all request header versions share. Call `finishRequestHeader` once the request's schema is
+ * known. The client id has an int16 length in flexible headers too.
  */
 export function readRequestHeader(reader: WireReader): RequestHeader {
   const apiKey = reader.int16();

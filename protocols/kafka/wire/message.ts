@@ -12,7 +12,7 @@ export interface MessageOptions {
   readonly versions: readonly [number, number];
   /** First flexible version (KIP-482): compact lengths, tagged fields, and a flexible header; absent = none. */
   readonly flexible?: number;
-  /** ApiVersionsResponse alone: its header is never flexible, so that any client can read it (KIP-511). */
+  /** The header is never flexible. Only ApiVersionsResponse sets this, so that any client can read it (KIP-511). */
   readonly plainHeader?: boolean;
 }
 

@@ -8,14 +8,14 @@
 import { malformed, WireError } from './errors.ts';
 
 const MEBIBYTE = 1024 * 1024;
-/** Eager budget per frame byte. Strings can take another two bytes per byte. */
+/** Memory allowed for eagerly decoded arrays, per byte of the frame. Strings can take as much again. */
 const EAGER_BUDGET_PER_BYTE = 2;
 const EAGER_BUDGET_BYTES_MIN = 64 * 1024;
-/** Total budget per frame byte. */
+/** Estimated decoded size allowed per byte of the frame. A request above this total budget is rejected. */
 const BUDGET_PER_BYTE = 8;
-/** A valid 10 KB request can decode to 200 KB. */
+/** Minimum total budget, needed because a valid 10 KB request can decode to 200 KB. */
 const BUDGET_BYTES_MIN = MEBIBYTE;
-/** Record data is sliced instead of decoded, and is not counted. */
+/** Maximum total budget. Record data does not count, because it is sliced instead of decoded. */
 const BUDGET_BYTES_MAX = 64 * MEBIBYTE;
 
 const TWO_TO_32 = 4_294_967_296;
@@ -191,7 +191,7 @@ export class WireReader {
     throw malformed('a varint has more than 5 bytes');
   }
 
-  /** The canonical form, in lower case. */
+  /** Reads a UUID as a lowercase string in canonical form. */
   uuid(): string {
     const position = this.#advance(16);
     const bytes = this.#bytes;

@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 
-/** Smaller buffers are cheap to allocate. */
+/** Smaller buffers are not pooled, because they are cheap to allocate. */
 const POOLED_BYTES_MIN = 16 * 1024;
 /** Maximum ratio of a reused buffer's size to its contents. */
 const OVERSIZE_RATIO_MAX = 2;

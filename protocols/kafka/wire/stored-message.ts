@@ -7,7 +7,7 @@ import { WireWriter } from './writer.ts';
 
 const writer = new WireWriter();
 
-/** @throws WireError unrepresentable */
+/** @throws WireError with the code 'unrepresentable' if a value does not fit its field */
 export function encodeStored<F extends Fields>(
   version: number,
   schema: Message<F>,

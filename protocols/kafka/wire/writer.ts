@@ -2,7 +2,7 @@
 //
 // Small frames share a slab. The bytes that `take` returns are never overwritten, but they pin the slab, so copy them
 // for long-term use. A large frame gets its own buffer, which is recycled after the socket write to reduce garbage.
-// Shared chunks are not copied; they are interleaved with the buffer when it is written.
+// Shared chunks, which are cached record batches, are not copied but interleaved with the buffer when it is written.
 
 import { unrepresentable } from './errors.ts';
 import type { RefCountedBytes } from './ref-counted-bytes.ts';
@@ -218,6 +218,7 @@ export class WireWriter {
 
   #text(value: string, compact: boolean): void {
     const characters = value.length;
+    // UTF-8 takes at most 3 bytes per UTF-16 code unit, and the length prefix at most 5.
     this.#ensureCapacity(characters * 3 + 5);
     if (characters <= ASCII_LOOP_CHARACTERS) {
       const startPosition = this.#position;

@@ -30,6 +30,7 @@ export interface Member {
   rebalanceTimeoutMs: number;
   protocols: readonly Protocol[];
   assignment: Buffer;
+  /** Identifies the member's unanswered JoinGroup request, as `syncTicket` does for SyncGroup. */
   joinTicket: number | undefined;
   syncTicket: number | undefined;
   /** The member has not yet completed its first join. */
@@ -203,7 +204,10 @@ export function supportsProtocols(group: Group, request: JoinRequest): boolean {
   return false;
 }
 
-/** Protocols supported by all members; undefined if there are no members. Linear, as clients control the count. */
+/**
+ * Protocols supported by all members; undefined if there are no members. Must run in linear time, because a client can
+ * send any number of protocols.
+ */
 function commonProtocols(members: readonly Member[]): ReadonlySet<string> | undefined {
   let common: ReadonlySet<string> | undefined;
   for (const { protocols } of members) {

@@ -52,7 +52,7 @@ export function joinGroup(group: Group, request: JoinRequest, ticket: number, ct
   }
 }
 
-/** Pending members count too; otherwise they would be unbounded. */
+/** Whether the join would exceed the group size limit. Pending members count, so that their number is bounded too. */
 function isFull(group: Group, request: JoinRequest, ctx: Transition): boolean {
   if (group.members.has(request.memberId) || group.pendingMembers.has(request.memberId)) return false;
   if (request.groupInstanceId !== null && group.staticMembers.has(request.groupInstanceId)) return false;

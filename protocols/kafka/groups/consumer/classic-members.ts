@@ -75,7 +75,10 @@ function checkJoin(
   return isFull ? ERROR_CODES.GROUP_MAX_SIZE_REACHED : ERROR_CODES.NONE;
 }
 
-/** Matches the protocols that all other classic members support. A downgrade needs one. */
+/**
+ * Matches the protocols that all other classic members support. Converting back to a classic group requires a common
+ * protocol.
+ */
 function commonProtocolMatcher(group: ConsumerGroup, memberId: string): (name: string) => boolean {
   const protocolSets: ReadonlySet<string>[] = [];
   for (const member of group.members.values()) {

@@ -66,7 +66,7 @@ function decodeMemberSubscription(group: Group, member: Member) {
   return metadata === undefined ? undefined : decodeSubscription(metadata);
 }
 
-/** The chosen protocol first. */
+/** Returns the member's protocols, with the group's selected protocol first. */
 function orderedProtocols(group: Group, member: Member) {
   const selectedProtocols = member.protocols.filter(({ name }) => name === group.protocolName);
   return [

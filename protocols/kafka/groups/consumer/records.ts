@@ -67,7 +67,7 @@ const TargetAssignmentValue = message('ConsumerGroupTargetAssignmentMemberValue'
 
 const currentPartitions = {
   ...topicPartitions,
-  /** One for each partition, or none at all; KIP-1251. */
+  /** The epoch in which each of `partitions` was assigned (KIP-1251). If empty, the member epoch applies to all. */
   assignmentEpochs: array(int32(), { tag: 0, default: [] }),
 };
 

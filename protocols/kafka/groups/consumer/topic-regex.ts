@@ -7,7 +7,7 @@ const LENGTH_MAX = 1_024;
 const REPEATED_LENGTH_MAX = 20_000;
 /** Limit on compiled instructions, and so on the steps per input character. */
 const PROGRAM_SIZE_MAX = 1_500;
-/** Bounds the parser's recursion depth. */
+/** Limit on parenthesised groups in a regex, which bounds the parser's recursion depth. */
 const GROUPS_MAX = 100;
 
 export type TopicPattern = (name: string) => boolean;
