@@ -40,8 +40,8 @@ export class ActiveFile {
   }
 
   /** Whether writing this range would exceed UNFLUSHED_LOG_BYTES_MAX, the limit that recovery relies on. */
-  needsFlushBefore({ start, end: trimAndFlush }: DirtyRange): boolean {
-    return this.#unsyncedBytes > 0 && this.#unsyncedBytes + trimAndFlush - start > UNFLUSHED_LOG_BYTES_MAX;
+  needsFlushBefore({ start, end }: DirtyRange): boolean {
+    return this.#unsyncedBytes > 0 && this.#unsyncedBytes + end - start > UNFLUSHED_LOG_BYTES_MAX;
   }
 
   /** Switches to a newly created segment. */
@@ -62,8 +62,8 @@ export class ActiveFile {
   }
 
   /** Returns the preallocation write, if any, that could overwrite this range. Await it first; it never rejects. */
-  pendingZeros({ chunk, end: trimAndFlush }: DirtyRange): Promise<void> | undefined {
-    return this.#preallocator?.pendingZeros(chunk.filePosition + trimAndFlush);
+  pendingZeros({ chunk, end }: DirtyRange): Promise<void> | undefined {
+    return this.#preallocator?.pendingZeros(chunk.filePosition + end);
   }
 
   /** Writes a range and returns whether it is already durable. Call `onWritten` afterwards, in range order. */
@@ -72,11 +72,11 @@ export class ActiveFile {
     synchronous: boolean | undefined,
     usesSecondDescriptor: boolean,
   ): Promise<boolean> {
-    const { chunk, start, end: trimAndFlush } = range;
+    const { chunk, start, end } = range;
     const write = async (file: OpenFile): Promise<boolean> => {
       const isSynchronous = file.isSynchronous === true;
       try {
-        await file.write(chunk.bytes, start, trimAndFlush - start, chunk.filePosition + start);
+        await file.write(chunk.bytes, start, end - start, chunk.filePosition + start);
       } catch (error) {
         // With O_DSYNC, a failed write is indistinguishable from a failed flush.
         if (isSynchronous) this.#datasyncFailed = true;
@@ -93,13 +93,13 @@ export class ActiveFile {
     );
   }
 
-  onWritten({ chunk, start, end: trimAndFlush }: DirtyRange, isOnDisk: boolean): void {
+  onWritten({ chunk, start, end }: DirtyRange, isOnDisk: boolean): void {
     this.#isSynchronous = isOnDisk;
-    this.#writtenBytes = chunk.filePosition + trimAndFlush;
-    if (isOnDisk) this.#preallocate(trimAndFlush - start);
+    this.#writtenBytes = chunk.filePosition + end;
+    if (isOnDisk) this.#preallocate(end - start);
     else {
       this.#preallocator?.advance(this.#writtenBytes);
-      this.#unsyncedBytes += trimAndFlush - start;
+      this.#unsyncedBytes += end - start;
     }
   }
 
