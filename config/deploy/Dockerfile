@@ -15,8 +15,6 @@ RUN npm run build && npm prune --omit=dev --ignore-scripts
 
 FROM node:24-bookworm-slim
 ENV NODE_ENV=production
-# Limits V8's young generation, which lowers memory use under load.
-ENV NODE_OPTIONS=--max-semi-space-size=4
 WORKDIR /opt/polylog
 COPY --from=build /build/package.json ./
 COPY --from=build /build/node_modules node_modules

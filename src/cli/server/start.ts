@@ -12,6 +12,7 @@ import { type ConfigOptions, configFromOptions, toLoadOptions } from './config-o
 import { listenForSignals } from './signals.ts';
 import { startupProblem } from './startup-error.ts';
 import { createSystemdNotifier } from './systemd.ts';
+import { limitYoungGeneration } from './young-generation.ts';
 
 export async function start(flags: ConfigOptions, io: CliIo): Promise<number> {
   const options = toLoadOptions(flags, io);
@@ -19,6 +20,7 @@ export async function start(flags: ConfigOptions, io: CliIo): Promise<number> {
   if (!config) return EXIT.failed;
   const log = await createLogger({ ...config.log, output: process.stderr });
   exitOnUncaughtError(log);
+  limitYoungGeneration();
   for (const warning of config.warnings) log.warn('config-warning', { problem: formatIssue(warning) });
   const firstSignal = listenForSignals({ source: process, exit: (code) => process.exit(code), log });
   const brokerRef: { broker?: Broker } = {};
