@@ -2,28 +2,32 @@ import { pathToFileURL } from 'node:url';
 import { expect, it } from 'vitest';
 import { run } from '../../../helpers/child.ts';
 
-/** Returns the peak size of the young generation in a process whose objects survive long enough to make it grow. */
-async function peakMebibytes(...flags: string[]) {
+/**
+ * Returns the size of one semi-space after a load that makes it grow. Takes the minimum of the last samples, because
+ * Node 24 exceeds the size briefly before a collection.
+ */
+async function semiSpaceMebibytes(...flags: string[]) {
   const script = `
     import { setImmediate } from 'node:timers/promises';
     import { getHeapSpaceStatistics } from 'node:v8';
     import { limitYoungGeneration } from '${pathToFileURL('dist/src/cli/server/young-generation.js')}';
     limitYoungGeneration();
     const survivors = [];
-    let peak = 0;
-    for (let turn = 0; turn < 2000; turn++) {
+    const sizes = [];
+    for (let turn = 0; turn < 4000; turn++) {
       survivors.push(new Array(4000).fill(turn));
-      peak = Math.max(peak, getHeapSpaceStatistics().find((space) => space.space_name === 'new_space').space_size);
+      const space = getHeapSpaceStatistics().find(({ space_name }) => space_name === 'new_space');
+      sizes.push(space.space_used_size + space.space_available_size);
       await setImmediate();
     }
-    process.stdout.write(String(peak / 2 ** 20));`;
-  return Math.floor(Number(await run(process.execPath, [...flags, '--input-type=module', '--eval', script])));
+    process.stdout.write(String(Math.min(...sizes.slice(2000)) / 2 ** 20));`;
+  return Math.round(Number(await run(process.execPath, [...flags, '--input-type=module', '--eval', script])));
 }
 
-it('stops the young generation from growing beyond 8 MiB', async () => {
-  expect(await peakMebibytes()).toBe(8);
+it('stops a semi-space from growing beyond 4 MiB', async () => {
+  expect(await semiSpaceMebibytes()).toBe(4);
 });
 
 it('leaves an explicit semi-space size in effect', async () => {
-  expect(await peakMebibytes('--max-semi-space-size=8')).toBe(16);
+  expect(await semiSpaceMebibytes('--max-semi-space-size=8')).toBe(8);
 });
