@@ -19,7 +19,7 @@ import { RecordReader } from './delivery/record-reader.ts';
 import type { Hooks } from './hooks.ts';
 import { ALLOW_ALL } from './hooks.ts';
 import { Mappings } from './mapping/mappings.ts';
-import { collectContext, collectCounters } from './metrics.ts';
+import { collectCounters, collectGauges } from './metrics.ts';
 import type { MqttOptions } from './options.ts';
 import { DEFAULT_OPTIONS } from './options.ts';
 import { FlushQueue, OutputBuffers } from './output/output.ts';
@@ -186,7 +186,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
 
   collect(sink: MetricSink): void {
     collectCounters(this.counters, sink);
-    if (this.#context !== undefined) collectContext(this.#context, sink);
+    if (this.#context !== undefined) collectGauges(this.#context, sink);
   }
 
   get messaging(): MessagingDirectory | undefined {

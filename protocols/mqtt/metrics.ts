@@ -1,4 +1,4 @@
-// Reports the front end's counters and gauges.
+// Reports the MQTT counters and gauges.
 import type { MetricSink } from '../port/index.ts';
 import type { Context } from './client.ts';
 import { droppedByReason, type MqttCounters } from './counters.ts';
@@ -35,7 +35,7 @@ export function collectCounters(counters: MqttCounters, sink: MetricSink): void 
     sink.add('mqtt_refused_total', count, { reason });
 }
 
-export function collectContext({ clients, sessions, retained, tree }: Context, sink: MetricSink): void {
+export function collectGauges({ clients, sessions, retained, tree }: Context, sink: MetricSink): void {
   let [persistentCount, inflight] = [0, 0];
   for (const { session } of clients.values()) {
     if (session?.durable !== undefined) persistentCount++;

@@ -34,6 +34,6 @@ export async function mqttTopicHint(
     .catch(() => undefined);
   const fix = resolved?.topic
     ? `It maps to the Kafka topic "${resolved.topic}".`
-    : 'Find it with polylog mapping resolve.';
+    : 'Run polylog mapping resolve to find the Kafka topic.';
   return `"${name}" looks like an MQTT topic, but this command takes a Kafka topic. ${fix} For MQTT topics, use polylog sub and polylog pub.`;
 }

@@ -36,7 +36,7 @@ export const mqttSchema = z
     }),
     queue_count_max: z.int().min(0).max(1_000_000).prefault(0).meta({
       description:
-        'Maximum messages queued for an offline client. The oldest are skipped and the client is notified. 0: unlimited.',
+        'Maximum messages queued for an offline client. Above it the oldest are skipped; MQTT 5 clients receive the count in `polylog.skipped`. 0: unlimited.',
     }),
     queue_age_max: duration(0, 3650 * DAY_MS)
       .prefault('0s')

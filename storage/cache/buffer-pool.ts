@@ -57,7 +57,7 @@ export class BufferPool {
     return sizeClass;
   }
 
-  /** Makes room for one buffer of this class. Returns false if no less recently used class has a buffer to evict. */
+  /** Makes room for one buffer of this class. Evicts only from size classes used less recently than this one. Returns false if that frees too little. */
   #evictFor({ size, lastUsed }: SizeClass): boolean {
     while (this.#bytes + size > this.#bytesMax) {
       let victim: SizeClass | undefined;

@@ -386,7 +386,7 @@ export class ConsumerCoordinator {
 }
 
 /**
- * Estimates the memory of a subscription. A name counts three bytes per character, because it is stored both in the
+ * Estimates the memory of a subscription. A name is estimated at three bytes per character, because it is stored both in the
  * topic list and in a lookup key.
  */
 function estimateSubscriptionBytes({ topicNames, topicRegex }: HeartbeatRequest): number {

@@ -8,7 +8,7 @@ import { checkCommit, type MemberIdentity } from './classic/membership.ts';
 import { checkMemberCommit, checkOffsetFetch, EPOCH_VERSION_MIN } from './consumer/members.ts';
 import type { GroupCoordinator } from './coordinator.ts';
 import type { GroupEntry } from './group-store.ts';
-import { type CommittedOffset, encodeGroup, encodeOffset, type OffsetToRecord } from './state-records.ts';
+import { type CommittedOffset, encodeGroup, encodeOffset, type UnwrittenOffset } from './state-records.ts';
 
 export interface OffsetSettings {
   /** offset.metadata.max.bytes */
@@ -168,7 +168,7 @@ export class GroupOffsets {
     return checkOffsetFetch(group, { memberId: memberId ?? '', epoch });
   }
 
-  toStoredOffset({ topic, offset, leaderEpoch, metadata }: CommitItem): OffsetToRecord {
+  toStoredOffset({ topic, offset, leaderEpoch, metadata }: CommitItem): UnwrittenOffset {
     const topicId = this.#hub.topics.get(topic)?.topicId ?? ZERO_UUID;
     return { offset, leaderEpoch, metadata, committedAtMs: this.#hub.clock.now(), topicId };
   }

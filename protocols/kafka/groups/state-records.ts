@@ -88,7 +88,7 @@ export interface CommittedOffset {
   readonly recordOffset: number;
 }
 
-export type OffsetToRecord = Omit<CommittedOffset, 'recordOffset'>;
+export type UnwrittenOffset = Omit<CommittedOffset, 'recordOffset'>;
 
 /** An offset in an open transaction. The marker is validated against these epochs; -1 means unknown. */
 export interface PendingOffset extends CommittedOffset {
@@ -96,7 +96,7 @@ export interface PendingOffset extends CommittedOffset {
   readonly coordinatorEpoch: number;
 }
 
-export type PendingOffsetToRecord = Omit<PendingOffset, 'recordOffset'>;
+export type UnwrittenPendingOffset = Omit<PendingOffset, 'recordOffset'>;
 
 interface OffsetTags {
   readonly producerEpoch?: number;
@@ -119,7 +119,7 @@ export type DecodedKey =
   | ({ readonly kind: 'pending-offset' } & PendingOffsetKeyFields)
   | { readonly kind: 'group'; readonly groupId: string };
 
-export function encodeOffset(key: OffsetKeyFields, committed: OffsetToRecord | null): StateRecord {
+export function encodeOffset(key: OffsetKeyFields, committed: UnwrittenOffset | null): StateRecord {
   const { groupId: group, topic, partition } = key;
   return {
     key: encodeStored(OFFSET_KEY, OffsetKey, { group, topic, partition }),
@@ -135,7 +135,7 @@ export function encodeTransactionalOffset(key: OffsetKeyFields, pending: Committ
 
 export function encodePendingOffset(
   { groupId: group, producerId, topic, partition }: PendingOffsetKeyFields,
-  pending: PendingOffsetToRecord | null,
+  pending: UnwrittenPendingOffset | null,
 ): StateRecord {
   return {
     key: encodeStored(PENDING_OFFSET_KEY, PendingOffsetKey, { group, producerId, topic, partition }),
@@ -144,7 +144,7 @@ export function encodePendingOffset(
 }
 
 function encodeOffsetValue(
-  { offset, leaderEpoch, metadata, committedAtMs, topicId }: OffsetToRecord,
+  { offset, leaderEpoch, metadata, committedAtMs, topicId }: UnwrittenOffset,
   { producerEpoch = NO_EPOCH, coordinatorEpoch = NO_EPOCH, commitOffset = -1 }: OffsetTags,
 ): Buffer {
   return encodeStored(OFFSET_VALUE_VERSION, OffsetValue, {

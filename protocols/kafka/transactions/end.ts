@@ -1,4 +1,4 @@
-// EndTxn state transitions. With transactions v2 (KIP-890), each end bumps the producer epoch, which fences late
+// EndTxn state transitions. With transactions v2 (KIP-890), each commit or abort bumps the producer epoch, which fences late
 // writes. A request with the previous epoch is a retry.
 
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
@@ -88,8 +88,8 @@ function isCommitAfterAbort(current: Transaction, { outcome }: EndRequest, isRet
 
 /**
  * Handles EndTxn with no open transaction. A KIP-890 client may abort without knowing whether any write arrived. A
- * commit may have overtaken its batches, through a race in the Java producer's sender; after a retriable error, the
- * producer sends the batches first.
+ * race in the Java producer can also send a commit before the transaction's batches; a retriable error makes it send
+ * the batches and then retry the commit.
  */
 function endEmpty(
   current: Transaction,

@@ -94,7 +94,11 @@ function hasTooManyProperties(client: ConnectedClient): boolean {
     return false;
   }
   counters.userPropertiesRefused++;
-  reject(client, REASON.QUOTA_EXCEEDED, 'User properties exceed the count or size limit');
+  reject(
+    client,
+    REASON.QUOTA_EXCEEDED,
+    `User properties exceed the limit of ${options.userPropertiesMax} properties or ${options.userPropertyBytesMax} bytes`,
+  );
   return true;
 }
 

@@ -99,12 +99,12 @@ function templateGlob(template: Template, mqttTopicGlob: Glob): Glob {
   });
 }
 
-function patternGlob({ levels, isOpen }: Pattern, separator: string): Glob {
+function patternGlob({ levels, hasMultiLevelWildcard }: Pattern, separator: string): Glob {
   const glob = levels.flatMap((level, depth) => [
     ...(depth > 0 ? [separator] : []),
     ...(level.kind === 'literal' ? level.text : [ANY_LEVEL]),
   ]);
-  return isOpen ? [...glob, ANY_TEXT] : glob;
+  return hasMultiLevelWildcard ? [...glob, ANY_TEXT] : glob;
 }
 
 /** Whether any string matches both globs, by dynamic programming over pairs of positions. */

@@ -39,7 +39,7 @@ function singleMappedTopic(filter: Pattern, rule: CompiledRule): string | undefi
   // A name that depends on a wildcard changes when the wildcards are filled in differently.
   const [firstTopic, secondTopic] = ['x', 'y'].map((filler) => {
     const levels = filter.levels.map((level) => (level.kind === 'literal' ? level.text : filler));
-    if (filter.isOpen) levels.push(filler);
+    if (filter.hasMultiLevelWildcard) levels.push(filler);
     const captures = rule.captures(levels);
     return captures && rule.kafkaTopicOf(levels.join('/'), captures);
   });
@@ -65,8 +65,8 @@ function defaultMayStore(kafkaTopic: string, filter: Pattern): boolean {
 }
 
 /** The filter's Kafka topic under the default mapping; undefined if its first non-empty level is a wildcard. */
-function singleDefaultTopic({ levels, isOpen }: Pattern): string | undefined {
+function singleDefaultTopic({ levels, hasMultiLevelWildcard }: Pattern): string | undefined {
   const first = levels.find((level) => level.kind === 'any' || level.text !== '');
-  if (first === undefined) return isOpen ? undefined : kafkaTopicOf('/');
+  if (first === undefined) return hasMultiLevelWildcard ? undefined : kafkaTopicOf('/');
   return first.kind === 'literal' ? kafkaTopicOf(first.text) : undefined;
 }

@@ -10,7 +10,7 @@ export type PatternLevel =
 export interface Pattern {
   readonly levels: readonly PatternLevel[];
   /** The pattern ends in `#`, which matches zero or more levels. */
-  readonly isOpen: boolean;
+  readonly hasMultiLevelWildcard: boolean;
   readonly names: ReadonlySet<string>;
 }
 
@@ -38,19 +38,20 @@ export function parsePattern(filter: string): Pattern | string {
     names.add(name);
     levels.push({ kind: 'any', name });
   }
-  const isOpen = texts.at(-1) === '#';
-  if (isOpen) levels.pop();
+  const hasMultiLevelWildcard = texts.at(-1) === '#';
+  if (hasMultiLevelWildcard) levels.pop();
   const filterLevels = levels.map((level) => (level.kind === 'any' ? '+' : level.text));
-  if (!isTopicFilter([...filterLevels, ...(isOpen ? ['#'] : [])].join('/'))) {
+  if (!isTopicFilter([...filterLevels, ...(hasMultiLevelWildcard ? ['#'] : [])].join('/'))) {
     return '+ and # must each occupy a whole level, and # must be last';
   }
-  return { levels, isOpen, names };
+  return { levels, hasMultiLevelWildcard, names };
 }
 
 /** Matches the levels of a topic name. Returns the captures, or undefined if it does not match. */
 export function matchPattern(pattern: Pattern, topic: readonly string[]): Captures | undefined {
-  const { levels, isOpen } = pattern;
-  if (topic.length < levels.length || (!isOpen && topic.length > levels.length)) return undefined;
+  const { levels, hasMultiLevelWildcard } = pattern;
+  if (topic.length < levels.length || (!hasMultiLevelWildcard && topic.length > levels.length))
+    return undefined;
   for (let depth = 0; depth < levels.length; depth++) {
     const level = levels[depth]!;
     if (level.kind === 'literal' && level.text !== topic[depth]) return undefined;
@@ -67,7 +68,7 @@ const NO_CAPTURES: Captures = new Map();
 
 /** Rebuilds a topic name from captures. Returns undefined if they do not determine every level. */
 export function topicOfCaptures(pattern: Pattern, captures: Captures): string | undefined {
-  if (pattern.isOpen) return undefined;
+  if (pattern.hasMultiLevelWildcard) return undefined;
   const texts: string[] = [];
   for (const level of pattern.levels) {
     const text = level.kind === 'literal' ? level.text : captures.get(level.name ?? '');
@@ -79,9 +80,9 @@ export function topicOfCaptures(pattern: Pattern, captures: Captures): string | 
 
 /** Whether every topic that `inner` matches is one that `outer` matches. */
 export function covers(outer: Pattern, inner: Pattern): boolean {
-  if (inner.isOpen && !outer.isOpen) return false;
+  if (inner.hasMultiLevelWildcard && !outer.hasMultiLevelWildcard) return false;
   if (inner.levels.length < outer.levels.length) return false;
-  if (!outer.isOpen && inner.levels.length > outer.levels.length) return false;
+  if (!outer.hasMultiLevelWildcard && inner.levels.length > outer.levels.length) return false;
   return outer.levels.every((level, depth) => {
     const other = inner.levels[depth]!;
     return level.kind === 'any' || (other.kind === 'literal' && other.text === level.text);
@@ -90,8 +91,8 @@ export function covers(outer: Pattern, inner: Pattern): boolean {
 
 /** Whether some topic matches both. */
 export function intersects(left: Pattern, right: Pattern): boolean {
-  if (!left.isOpen && right.levels.length > left.levels.length) return false;
-  if (!right.isOpen && left.levels.length > right.levels.length) return false;
+  if (!left.hasMultiLevelWildcard && right.levels.length > left.levels.length) return false;
+  if (!right.hasMultiLevelWildcard && left.levels.length > right.levels.length) return false;
   const commonDepth = Math.min(left.levels.length, right.levels.length);
   for (let depth = 0; depth < commonDepth; depth++) {
     const leftLevel = left.levels[depth]!;
@@ -109,5 +110,9 @@ export function intersection(left: Pattern, right: Pattern): Pattern | undefined
   const levels = longer.levels.map((level, depth) =>
     level.kind === 'any' ? (shorter.levels[depth] ?? level) : level,
   );
-  return { levels, isOpen: left.isOpen && right.isOpen, names: new Set() };
+  return {
+    levels,
+    hasMultiLevelWildcard: left.hasMultiLevelWildcard && right.hasMultiLevelWildcard,
+    names: new Set(),
+  };
 }

@@ -78,23 +78,23 @@ function patternsWithoutRule(kafkaTopic: string): Pattern[] {
 }
 
 function openPattern(levels: readonly PatternLevel[]): Pattern {
-  return { levels, isOpen: true, names: NO_NAMES };
+  return { levels, hasMultiLevelWildcard: true, names: NO_NAMES };
 }
 
 function exactPattern(topic: string): Pattern {
   const levels = topic.split('/').map((text): PatternLevel => ({ kind: 'literal', text }));
-  return { levels, isOpen: false, names: NO_NAMES };
+  return { levels, hasMultiLevelWildcard: false, names: NO_NAMES };
 }
 
 /** Converts a valid subscription filter to a pattern. Braces are ordinary characters. */
 export function filterPattern(filter: string): Pattern {
   const texts = filter.split('/');
-  const isOpen = texts.at(-1) === '#';
-  if (isOpen) texts.pop();
+  const hasMultiLevelWildcard = texts.at(-1) === '#';
+  if (hasMultiLevelWildcard) texts.pop();
   const levels = texts.map(
     (text): PatternLevel => (text === '+' ? { kind: 'any', name: undefined } : { kind: 'literal', text }),
   );
-  return { levels, isOpen, names: NO_NAMES };
+  return { levels, hasMultiLevelWildcard, names: NO_NAMES };
 }
 
 const NO_NAMES: ReadonlySet<string> = new Set();

@@ -134,7 +134,7 @@ export class CompiledRule {
     if (variables.has(BUILT_IN.TOPIC)) return true;
     const { pattern } = this;
     return (
-      !pattern.isOpen &&
+      !pattern.hasMultiLevelWildcard &&
       pattern.levels.every((level) => level.kind === 'literal' || variables.has(level.name ?? ''))
     );
   }
@@ -148,8 +148,8 @@ function expectValid<T>(parsed: T | string): T {
 }
 
 /**
- * Returns the first character of the following literal, which is escaped inside the value so that it can delimit it.
- * Characters used in escape sequences cannot be delimiters; see {@link separatorProblems}.
+ * Returns the delimiter after a variable: the next literal's first character. It is escaped in the variable's value.
+ * Characters used in escape sequences cannot be delimiters; see {@link delimiterProblems}.
  */
 function leadingDelimiter(next: string): string {
   return /^[.\-A-Zg-z]/.test(next) ? next.charAt(0) : '';
@@ -196,13 +196,13 @@ function* topicProblems(rule: MappingRule, pattern: Pattern): Generator<RuleProb
       hint: 'choose another name',
     };
   }
-  if (rule.direction !== 'in') yield* separatorProblems(template);
+  if (rule.direction !== 'in') yield* delimiterProblems(template);
 }
 
 const NAME_LENGTH_MAX = 249;
 
 /** Reports variables that are not followed by a usable delimiter. The last variable needs none. */
-function* separatorProblems(template: Template): Generator<RuleProblem> {
+function* delimiterProblems(template: Template): Generator<RuleProblem> {
   for (const [index, part] of template.entries()) {
     const next = template[index + 1];
     if (part.kind === 'text' || next === undefined) continue;

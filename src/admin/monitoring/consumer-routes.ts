@@ -8,7 +8,7 @@ import type { HttpServer } from '../http/http-server.ts';
 import { encodeCursor, invalidCursorError, nameQuery, pageQuery, pageSchema } from '../http/paging.ts';
 import { count, errorResponses, milliseconds, topicParam } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
-import { READS_MAX, readConsumer } from './consumers.ts';
+import { LISTED_SUBSCRIPTIONS_MAX, readConsumer } from './consumers.ts';
 import { type History, RANKED_MAX, type Sample } from './history.ts';
 import { type ConsumerKey, mayDescribe } from './lag.ts';
 
@@ -25,7 +25,9 @@ const itemSchema = z
     id: z.string().meta({ description: 'The group ID or MQTT client identifier.' }),
     state: z.string().meta({ description: "A group's state, or `connected` or `offline`." }),
     persistent: z.boolean(),
-    reads: z.array(z.string()).meta({ description: `Up to ${READS_MAX} Kafka topics or MQTT filters.` }),
+    reads: z
+      .array(z.string())
+      .meta({ description: `Up to ${LISTED_SUBSCRIPTIONS_MAX} Kafka topics or MQTT filters.` }),
     lag: count.meta({ description: 'Summed over partitions. For MQTT it includes non-matching records.' }),
   })
   .meta({ id: 'ConsumerSummary', description: 'A consumer group or an MQTT subscriber.' });

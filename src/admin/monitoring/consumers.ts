@@ -5,7 +5,7 @@ import { AdminError } from '../http/errors.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { type ConsumerKey, type ConsumerLag, lagIn } from './lag.ts';
 
-export const READS_MAX = 20;
+export const LISTED_SUBSCRIPTIONS_MAX = 20;
 
 export interface Consumer extends ConsumerLag {
   readonly state: string;
@@ -35,7 +35,10 @@ export async function readConsumer(
     ({ topic }) =>
       topic === (onlyTopic ?? topic) && target.hub.access.allows(principal, 'describe', 'topic', topic),
   );
-  const reads = [...(filters ?? new Set(partitions.map(({ topic }) => topic)))].slice(0, READS_MAX);
+  const reads = [...(filters ?? new Set(partitions.map(({ topic }) => topic)))].slice(
+    0,
+    LISTED_SUBSCRIPTIONS_MAX,
+  );
   return {
     ...key,
     state,

@@ -34,7 +34,7 @@ const itemSchema = z
     backlog: count.meta({
       description: 'Offsets left to read, including records that match no subscription.',
     }),
-    dropped: count.meta({ description: 'Messages lost on this connection.' }),
+    dropped: count.meta({ description: 'Messages that the hub dropped or skipped for this connection.' }),
   })
   .meta({ id: 'MqttClientSummary', description: 'A connected MQTT client.' });
 

@@ -23,8 +23,8 @@ export function HistoryCharts({ samples }: { samples: readonly Sample[] }) {
     { label, color: 'accent', values: samples.map((sample) => sample[metric]) },
   ];
   const charts = [
-    { label: 'Records in per second', series: byProtocol('appended') },
-    { label: 'Records out per second', series: byProtocol('delivered') },
+    { label: 'Incoming records per second', series: byProtocol('appended') },
+    { label: 'Outgoing records per second', series: byProtocol('delivered') },
     { label: 'Connections', series: byProtocol('connections') },
     { label: 'Log size', series: single('Size', 'logBytes'), format: formatBytes },
     { label: 'Highest lag', series: single('Records', 'worstLag') },

@@ -10,12 +10,12 @@ import { KafkaEditor } from './kafka-editor.tsx';
 import { MappingRules, MappingTester } from './mapping-tester.tsx';
 import { MqttEditor } from './mqtt-editor.tsx';
 
-const FORMS: Record<string, string> = { mqtt: 'MQTT message', kafka: 'Kafka record' };
+const PROTOCOL_LABELS: Record<string, string> = { mqtt: 'MQTT message', kafka: 'Kafka record' };
 
 export function Publish() {
   const { topic, record } = useParams<'topic' | 'record'>();
   const mayPublish = useMayPublish();
-  const isViewer = useRole('viewer');
+  const mayViewMappings = useRole('viewer');
   return (
     <>
       <PageHeader
@@ -28,7 +28,7 @@ export function Publish() {
       />
       <div class="columns top">
         {mayPublish && (topic && record ? <Resend url={recordUrl(topic, record)} /> : <Composer />)}
-        {isViewer && (
+        {mayViewMappings && (
           <div class="stack">
             <MappingTester />
             <MappingRules />
@@ -65,7 +65,7 @@ function Composer({ record, message }: { record?: LogRecord; message?: MqttForm 
   return (
     <Card
       title={record ? 'Resend record' : 'New message'}
-      actions={<Segmented label="Send as" options={FORMS} value={form} onChange={setForm} />}
+      actions={<Segmented label="Send as" options={PROTOCOL_LABELS} value={form} onChange={setForm} />}
     >
       {form === 'kafka' ? (
         <KafkaEditor record={record} onSend={track} />
