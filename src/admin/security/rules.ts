@@ -2,6 +2,7 @@
 import { isIP } from 'node:net';
 import * as z from 'zod';
 import type { AccessRuleView } from '../../../protocols/port/index.ts';
+import { RULE_OPERATIONS } from '../../security/rules/rule.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { pageQuery, pageSchema, paginate } from '../http/paging.ts';
 import { errorResponses, sourceSchema } from '../http/schemas.ts';
@@ -11,18 +12,7 @@ import { CHANGE_ERRORS, requireSuccess } from './errors.ts';
 const RULES_PER_REQUEST_MAX = 1000;
 const BODY_BYTES_MAX = 4 * 1024 * 1024;
 
-const operation = z.enum([
-  'read',
-  'write',
-  'create',
-  'delete',
-  'alter',
-  'describe',
-  'describe-configs',
-  'alter-configs',
-  'cluster-action',
-  'idempotent-write',
-]);
+const operation = z.enum(RULE_OPERATIONS).exclude(['all']);
 const kind = z.enum(['topic', 'group', 'cluster', 'transactional-id', 'mqtt']);
 
 const newRuleSchema = z
@@ -30,7 +20,7 @@ const newRuleSchema = z
     user: z.string().meta({ description: 'A user name, or `*` for every user.' }),
     from: z.string().exactOptional().meta({ description: 'Client address or CIDR range. Default: any.' }),
     effect: z.enum(['allow', 'deny']),
-    operations: z.array(z.enum([...operation.options, 'all'])).min(1),
+    operations: z.array(z.enum(RULE_OPERATIONS)).min(1),
     kind,
     name: z.string().meta({ description: 'A resource name, `*` for all, or an MQTT filter.' }),
     prefixed: z.boolean().default(false).meta({ description: 'Whether `name` is a prefix.' }),
