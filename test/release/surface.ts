@@ -75,7 +75,7 @@ export async function collectSurface(entryPoints: EntryPoints): Promise<Surface>
   }
 }
 
-/** Of prom-client's process metrics, only those that exist on every platform and from the start. */
+/** The prom-client process metrics that exist on every platform and immediately after start-up. */
 function scrapedMetrics(text: string): NameGraph {
   const samples = text.matchAll(/^((?:polylog|process_(?:cpu|resident|start)|nodejs_heap)_\w+)(.*)$/gm);
   return listGraph(
