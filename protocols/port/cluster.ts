@@ -1,4 +1,5 @@
 // Nodes, partition leaders and coordinators.
+import type { Peers } from './peers.ts';
 
 export interface Node {
   readonly nodeId: number;
@@ -13,10 +14,21 @@ export interface Endpoint {
 export interface Cluster {
   readonly clusterId: string;
   readonly nodeId: number;
+  /** Undefined on a single node. */
+  readonly peers?: Peers;
+  /**
+   * Waits until `hub.topics` and the leaders reflect every change that completed before the call, so that a missing topic
+   * is known not to exist. False if the metadata store is unreachable.
+   */
+  sync(): Promise<boolean>;
+  /** The live nodes. */
   nodes(): readonly Node[];
   /** Node ID of the partition's leader, or -1 if it has none. */
   leaderOf(topic: string, partition: number): number;
   replicasOf(topic: string, partition: number): readonly number[];
+  inSyncReplicasOf(topic: string, partition: number): readonly number[];
+  /** Replicas outside the in-sync set that can still be elected (KIP-966). */
+  eligibleReplicasOf(topic: string, partition: number): readonly number[];
   controller(): number;
   coordinatorOf(kind: 'group' | 'transaction' | 'session', id: string): number;
   /** A node's advertised address on a listener. If undefined, use the address that the client connected to. */

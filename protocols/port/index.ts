@@ -22,6 +22,7 @@ export type * from './metrics.ts';
 export type * from './mqtt-admin.ts';
 export type * from './mqtt-inspector.ts';
 export type * from './partition.ts';
+export type * from './peers.ts';
 export type * from './quotas.ts';
 export type * from './records.ts';
 export type * from './security.ts';

@@ -52,6 +52,18 @@ export class SingleNodeCluster implements Cluster {
     return this.#options.topics.partition(topic, partition) === undefined ? [] : [this.nodeId];
   }
 
+  inSyncReplicasOf(topic: string, partition: number): readonly number[] {
+    return this.replicasOf(topic, partition);
+  }
+
+  eligibleReplicasOf(): readonly number[] {
+    return [];
+  }
+
+  sync(): Promise<boolean> {
+    return Promise.resolve(true);
+  }
+
   controller(): number {
     return this.nodeId;
   }

@@ -1,0 +1,44 @@
+// The cluster's metadata store: a MetaStore with leases and a local cache of every key.
+import type {
+  MetaChange,
+  MetaEntry,
+  MetaStore,
+  MetaTransaction,
+  TransactResult,
+} from '../../../storage/index.ts';
+
+/** A lease that is kept alive until it is revoked or lost. */
+export interface Lease {
+  readonly id: string;
+  /** Monotonic time until which the lease is assumed to be held: 0.9 TTL after its last successful keepalive was sent. */
+  readonly heldUntilMs: number;
+  /** Stops the keepalives and tries to delete the lease's keys. Never rejects. */
+  revoke(): Promise<void>;
+}
+
+export interface LeasedTransaction extends MetaTransaction {
+  /** The keys in `put` are deleted when this lease ends. */
+  readonly lease?: Lease;
+}
+
+export interface ClusterStore extends MetaStore {
+  /** Makes one attempt, with a deadline. */
+  transact(transaction: LeasedTransaction): Promise<TransactResult>;
+  /**
+   * Repeats a guarded transaction until its outcome is definite, then waits for the cache to include that outcome. A
+   * refusal can mean that an earlier attempt applied, so check the keys. Returns `unknown` only if the store closes.
+   */
+  settle(transaction: LeasedTransaction): Promise<TransactResult>;
+  grantLease(ttlMs: number, onLost: () => void): Promise<Lease>;
+
+  /** The cache is a consistent snapshot at this revision. It can lag without bound, so a miss does not prove absence. */
+  readonly cachedRevision: number;
+  cached(key: string): MetaEntry | undefined;
+  cachedList(prefix: string): readonly MetaEntry[];
+  /** Calls `listener` after each update of the cache. Intermediate values can be skipped. Returns a function that unsubscribes. */
+  onChange(listener: (changes: readonly MetaChange[]) => void): () => void;
+  /** Waits until the cache includes every transaction that completed before the call. False if etcd is unreachable. */
+  sync(): Promise<boolean>;
+  /** Monotonic time of the last response from etcd. */
+  readonly lastContactMs: number;
+}

@@ -1,0 +1,26 @@
+// The keys and JSON values that a cluster stores in etcd.
+
+export const NO_LEADER = -1;
+
+/** Exists while the node is registered. The entry's revision is the node's broker epoch. */
+export const liveKey = (nodeId: number): string => `live/${nodeId}`;
+
+export const partitionKey = (topicId: string, partition: number): string =>
+  `partition/${topicId}/${partition}`;
+
+export interface PartitionRecord {
+  readonly leader: number;
+  readonly leaderEpoch: number;
+  /** The leader may lead only while it is registered with this broker epoch. */
+  readonly leaderBrokerEpoch: number;
+  /** The first replica is the preferred leader. Includes `adding` and `removing`. */
+  readonly replicas: readonly number[];
+  /** In-sync replicas. */
+  readonly isr: readonly number[];
+  /** Eligible leader replicas (KIP-966): not in the ISR, but known to hold every committed record. */
+  readonly elr: readonly number[];
+  readonly minIsr: number;
+  /** The replicas that a reassignment in progress adds and removes. */
+  readonly adding: readonly number[];
+  readonly removing: readonly number[];
+}
