@@ -13,6 +13,8 @@ export type Acks = 'none' | 'written' | 'flushed';
 
 export interface BatchOptions extends BaseBatchOptions {
   readonly acks: Acks;
+  /** How long `acks: 'flushed'` waits for other replicas before it fails with `timeout`. The batch may still commit. */
+  readonly timeoutMs?: number;
 }
 
 /**
@@ -102,12 +104,20 @@ export interface BatchPosition extends BaseBatchPosition {
   readonly refused?: undefined;
 }
 
-/** A partition that this node leads. The handle becomes unusable once its topic is deleted. */
+/**
+ * A partition as seen from this node. Only the leader accepts appends; a follower serves reads up to its own high
+ * watermark. The handle becomes unusable once its topic is deleted.
+ */
 export interface Partition {
   readonly topic: string;
   readonly topicId: string;
   readonly partition: number;
+  /** The latest leader epoch known to this node, whichever node leads. */
   readonly leaderEpoch: number;
+  /** Whether this node may act as the leader now. Self-fencing changes this without notice, so check it per request. */
+  readonly isLeader: boolean;
+  /** Whether this node leads and has committed every record of earlier epochs. Until then its offsets may be stale. */
+  readonly isEpochCommitted: boolean;
   readonly logStartOffset: number;
   readonly logEndOffset: number;
   readonly highWatermark: number;
@@ -158,8 +168,8 @@ export interface Partition {
   offsetOfMaxTimestamp(upTo: Visibility): Promise<TimestampedOffset | undefined>;
 
   /**
-   * Calls `listener` synchronously when the high watermark or log start offset moves, or the topic is deleted. Returns
-   * a function that unsubscribes.
+   * Calls `listener` synchronously when the high watermark or log start offset moves, the leader epoch or this node's
+   * role changes, or the topic is deleted. Returns a function that unsubscribes.
    */
   onAdvance(listener: () => void): () => void;
 

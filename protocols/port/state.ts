@@ -15,6 +15,13 @@ export interface StateTable {
   /** Hashes the ID with murmur2, like Kafka's default partitioner. */
   partitionOf(id: string): number;
   stateOf(partition: number): StatePartitionState;
+  /** The partition's leader epoch, which is the coordinator epoch. In a cluster, a change unloads the partition first. */
+  epochOf(partition: number): number;
+  /**
+   * Confirms that no other node had taken over the partition when the call was made, so that state in memory includes
+   * every acknowledged write. False if the partition is not serving or that cannot be confirmed. Never rejects.
+   */
+  confirm(partition: number): Promise<boolean>;
   /** Resolves after the records are flushed and applied. They form one batch, so all or none survive a crash. */
   write(partition: number, records: readonly StateRecord[]): Promise<undefined | AppendRejected>;
   /**

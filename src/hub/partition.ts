@@ -93,6 +93,14 @@ export class HubPartition implements Partition {
     return this.#leaderEpoch;
   }
 
+  get isLeader(): boolean {
+    return this.#log !== undefined;
+  }
+
+  get isEpochCommitted(): boolean {
+    return this.#log !== undefined;
+  }
+
   /**
    * Attaches a log, or replaces a failed one. Until it is replaced, a failed log rejects appends and, once closed,
    * rejects reads with `not-leader`.

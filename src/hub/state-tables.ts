@@ -55,18 +55,20 @@ export async function openStateTable(
     handle.onReopened((reopened) => void load(handle, reopened)), // never rejects
   ]);
   await Promise.all(topic.partitions.map((handle) => load(handle, handle.log)));
-  return new HubStateTable(topic.name, topic.partitions.length, table, stopListening);
+  return new HubStateTable(topic, table, stopListening);
 }
 
 export class HubStateTable implements StateTable {
   readonly topic: string;
   readonly partitions: number;
+  readonly #handles: readonly HubPartition[];
   readonly #table: StoredTable;
   readonly #stopListening: readonly (() => void)[];
 
-  constructor(topic: string, partitions: number, table: StoredTable, stopListening: readonly (() => void)[]) {
-    this.topic = topic;
-    this.partitions = partitions;
+  constructor(topic: HubTopic, table: StoredTable, stopListening: readonly (() => void)[]) {
+    this.topic = topic.name;
+    this.partitions = topic.partitions.length;
+    this.#handles = topic.partitions;
     this.#table = table;
     this.#stopListening = stopListening;
   }
@@ -77,6 +79,14 @@ export class HubStateTable implements StateTable {
 
   stateOf(partition: number): StatePartitionState {
     return this.#table.stateOf(partition);
+  }
+
+  epochOf(partition: number): number {
+    return this.#handles[partition]!.leaderEpoch;
+  }
+
+  async confirm(partition: number): Promise<boolean> {
+    return this.stateOf(partition) === 'serving';
   }
 
   async write(partition: number, records: readonly StateRecord[]): Promise<undefined | AppendRejected> {

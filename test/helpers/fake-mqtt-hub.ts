@@ -76,6 +76,8 @@ interface Pending {
 }
 
 export class FakePartition implements Partition {
+  readonly isLeader = true;
+  readonly isEpochCommitted = true;
   readonly topic: string;
   readonly topicId: string;
   readonly partition: number;

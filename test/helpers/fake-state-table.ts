@@ -51,6 +51,8 @@ export function openFakeStateTable(
     partitions: PARTITIONS,
     partitionOf: (id) => partitionOfKey(Buffer.from(id), PARTITIONS),
     stateOf: (): StatePartitionState => 'serving',
+    epochOf: () => 0,
+    confirm: async () => true,
     read: async (partition, offset) => {
       log.reads++;
       return log.partitions[partition]?.[offset];

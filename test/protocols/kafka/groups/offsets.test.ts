@@ -25,6 +25,8 @@ const FIRST_JOIN = {
 };
 
 class HeldTable implements StateTable {
+  readonly epochOf = () => 0;
+  readonly confirm = async () => true;
   readonly topic = '__consumer_offsets';
   readonly partitions = 1;
   readonly held: (() => void)[] = [];
