@@ -101,6 +101,7 @@ export class CatchUp implements Lag {
   }
 
   resume(): void {
+    if (this.#session.retained?.isSending) return;
     if (this.#tailer !== undefined || this.#closed || this.#isPaused || this.#offsets.size === 0) return;
     if (this.#limits?.isDue(this.#session)) void this.#applyLimits(this.#limits);
     else this.#tailNextPartition();

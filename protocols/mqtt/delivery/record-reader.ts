@@ -127,6 +127,7 @@ export class RecordReader implements Origin {
     if (delivery.noLocalOverride !== undefined && message.isFrom(session.clientIdBytes))
       effectiveDelivery = delivery.noLocalOverride;
     if (effectiveDelivery === null) return true;
+    if (session.retained?.isSending) return false;
     if (session.version === 5) message.buildProperties(this.#cursor);
     return session.deliver(message, effectiveDelivery, this);
   }

@@ -82,6 +82,7 @@ export const publishHandler: PacketHandler = {
     client.context.counters.publishBytesReceived += payloadLength;
     if (bounds.qos === 2) client.session.durable?.recordQos2Append(bounds.packetId, partition, record.offset);
     client.publishes.add(logWrite, bounds.qos, bounds.packetId, payloadLength);
+    if (bounds.retain) client.publishes.markRetained();
     if (client.context.hooks.published !== undefined) callPublishedHook(client, route, logWrite);
     return undefined;
   },

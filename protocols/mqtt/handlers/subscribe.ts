@@ -26,6 +26,8 @@ export const subscribeHandler: PacketHandler = {
     const packet = parseReplayRequests(readSubscribe(bytes, start, end, session.version));
     // Validate every filter first, so that an invalid packet has no partial effect.
     for (const request of packet.requests) checkRequest(request);
+    // A message that this client has just retained must reach the subscription as retained, not as live.
+    if (client.publishes.hasRetained) return client.publishes.settled();
     const preparing = prepare(client, packet);
     if (preparing !== undefined) return preparing;
     const added: AddedFilters = { filters: new Set(), bytes: 0 };

@@ -83,6 +83,7 @@ export class PublishFlow {
   #count = 0;
   #bytes = 0;
   #isCompleting = false;
+  #hasRetained = false;
   #closed = false;
   readonly #emptyWaiters: (() => void)[] = [];
 
@@ -98,6 +99,16 @@ export class PublishFlow {
 
   get isEmpty(): boolean {
     return this.#count === 0;
+  }
+
+  /** Whether a retained publish may be among the pending ones. */
+  get hasRetained(): boolean {
+    return this.#hasRetained;
+  }
+
+  /** Marks the publish that was just added as retained. */
+  markRetained(): void {
+    this.#hasRetained = true;
   }
 
   /** Resolves when no publishes are pending. */
@@ -155,7 +166,10 @@ export class PublishFlow {
   #acknowledgeCompleted(): void {
     // A callback may publish and re-enter here. The outer loop then handles the new batch in order.
     if (this.#isCompleting || !this.#completeBatches()) return;
-    if (this.isEmpty) for (const resolve of this.#emptyWaiters.splice(0)) resolve();
+    if (this.isEmpty) {
+      this.#hasRetained = false;
+      for (const resolve of this.#emptyWaiters.splice(0)) resolve();
+    }
     this.#options.onProgress();
   }
 

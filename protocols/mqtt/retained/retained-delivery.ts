@@ -42,6 +42,10 @@ export class RetainedDelivery implements RetainedSender {
     this.#options = options;
   }
 
+  get isSending(): boolean {
+    return this.#sendLoop !== undefined;
+  }
+
   add(requests: readonly RetainedRequest[]): void {
     for (const request of requests) {
       if (this.#mayMatch(request))
@@ -54,8 +58,7 @@ export class RetainedDelivery implements RetainedSender {
   resume(savedProgress: Promise<readonly RetainedFilterProgress[]>): void {
     this.#sendLoop = savedProgress.then((progress) => {
       this.#filterQueue = [...progress, ...this.#filterQueue];
-      this.#sendLoop = undefined;
-      this.#start();
+      this.#onLoopEnded();
     });
   }
 
@@ -84,9 +87,15 @@ export class RetainedDelivery implements RetainedSender {
 
   #start(): void {
     if (this.#sendLoop !== undefined || this.#filterQueue.length === 0) return;
-    this.#sendLoop = this.#sendQueuedFilters().finally(() => {
-      this.#sendLoop = undefined;
-    });
+    this.#sendLoop = this.#sendQueuedFilters().finally(() => this.#onLoopEnded());
+  }
+
+  #onLoopEnded(): void {
+    const { session } = this.#options;
+    this.#sendLoop = undefined;
+    if (session.closed) return;
+    if (this.#filterQueue.length > 0) this.#start();
+    else session.lag?.resume();
   }
 
   /** Sends the retained messages for each queued filter in turn. Never rejects. */

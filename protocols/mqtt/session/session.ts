@@ -67,6 +67,8 @@ export interface SharedListener {
 
 /** Sends retained messages for new subscriptions; see retained/retained-delivery.ts. */
 export interface RetainedSender {
+  /** While true, records wait in the log so that they follow the retained messages. Calls `Lag.resume` when done. */
+  readonly isSending: boolean;
   add(requests: readonly RetainedRequest[]): void;
   isPending(filter: string): boolean;
   /** Saves the unsent retained messages for the client's next connection. */
