@@ -18,6 +18,7 @@ import { withDescriptorLimit } from './files/descriptor-budget.ts';
 import { DiskSpace } from './files/disk-space.ts';
 import { INDEX_DIRECTORY, MANIFEST_FILE } from './files/file-names.ts';
 import { nodeFileSystem } from './files/file-system.ts';
+import { MetadataRevisionFile } from './files/metadata-revision.ts';
 import { OpenFiles } from './files/open-files.ts';
 import { TopicDirectories } from './files/topic-directories.ts';
 import { openCheckedIndex } from './indexes/checksums.ts';
@@ -79,7 +80,13 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
     const files = new OpenFiles(rawFileSystem, OPEN_FILES_MAX);
     const cache = new TailCache(options.tailCacheBytes ?? STORE_DEFAULTS.tailCacheBytes, pool);
     const counters = newCounters();
-    const identity = await loadNodeIdentity(fileSystem, directory, options.nodeId, options.random);
+    const identity = await loadNodeIdentity(
+      fileSystem,
+      directory,
+      options.nodeId,
+      options.random,
+      options.clusterId,
+    );
     await options.onOwned?.();
     // Opening the index rewrites its files, so it follows every check that can refuse the directory.
     index ??= await openCheckedIndex(join(directory, INDEX_DIRECTORY), log);
@@ -201,6 +208,10 @@ export class LogStore {
 
   get directory(): string {
     return this.#directory;
+  }
+
+  get metadataRevision(): MetadataRevisionFile {
+    return new MetadataRevisionFile(this.#store.fileSystem, this.#directory);
   }
 
   get counters(): Readonly<StoreCounters> {

@@ -7,6 +7,8 @@ export interface LogStoreOptions {
   /** The data directory, which is created if missing. Its parent must exist. */
   readonly directory: string;
   readonly nodeId: number;
+  /** The cluster that the directory belongs to, or joins if it is empty. Absent for a single node. */
+  readonly clusterId?: string;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Logger;

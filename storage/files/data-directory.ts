@@ -2,17 +2,21 @@
 import { dirname, join } from 'node:path';
 import type { Random } from '../base/environment.ts';
 import { errorCodeOf, StorageError, toStorageError } from '../errors.ts';
-import { NODE_FILE } from './file-names.ts';
+import { NODE_FILE, TOPICS_DIRECTORY } from './file-names.ts';
 import type { FileSystem } from './file-system.ts';
 import { checkFormatVersion } from './manifest.ts';
 import { asFields, makeDirectory, readJsonFile, UNREADABLE, writeJsonFile } from './metadata-file.ts';
-import { LAYOUT_VERSION_MAX } from './topic-layout.ts';
+
+const CLUSTER_MEMBER_VERSION = 4;
+/** The highest `formatVersion` in `node.json` that this release opens. */
+export const LAYOUT_VERSION_MAX = CLUSTER_MEMBER_VERSION;
 
 export interface NodeIdentity {
   readonly clusterId: string;
   readonly nodeId: number;
   readonly diskId: string;
   readonly previousStopWasClean: boolean;
+  readonly isClusterMember?: true;
 }
 
 /** Creates the directory if necessary. @throws StorageError data-directory */
@@ -35,6 +39,7 @@ export async function prepareDirectory(fileSystem: FileSystem, directory: string
 
 /**
  * Reads `node.json`, or generates an identity for {@link writeIdentity} to persist. Requires the directory lock.
+ * @param clusterId the cluster that the node joins; undefined for a single node
  * @throws StorageError data-directory, format, io
  */
 export async function loadNodeIdentity(
@@ -42,6 +47,7 @@ export async function loadNodeIdentity(
   directory: string,
   nodeId: number,
   random: Random,
+  clusterId?: string,
 ): Promise<NodeIdentity> {
   const path = join(directory, NODE_FILE);
   const stored = await readIdentity(fileSystem, path);
@@ -51,18 +57,47 @@ export async function loadNodeIdentity(
       `${directory} belongs to node ${stored.nodeId}, but this is node ${nodeId}; change the node id or use another data directory`,
     );
   }
-  return stored ?? { clusterId: random.uuid(), nodeId, diskId: random.uuid(), previousStopWasClean: true };
+  if (stored !== undefined) {
+    const problem = membershipProblem(stored, clusterId);
+    if (problem !== undefined) throw new StorageError('data-directory', `${directory} ${problem}`);
+    return stored;
+  }
+  if (clusterId === undefined)
+    return { clusterId: random.uuid(), nodeId, diskId: random.uuid(), previousStopWasClean: true };
+  if (await hasTopics(fileSystem, directory)) {
+    throw new StorageError(
+      'data-directory',
+      `${directory} has topics but no ${NODE_FILE}; restore that file, or join the cluster with an empty data directory`,
+    );
+  }
+  return { clusterId, nodeId, diskId: random.uuid(), previousStopWasClean: true, isClusterMember: true };
+}
+
+function membershipProblem(stored: NodeIdentity, clusterId: string | undefined): string | undefined {
+  if (!stored.isClusterMember) {
+    if (clusterId === undefined) return undefined;
+    return 'holds the data of a single node; remove [cluster], or join the cluster with an empty data directory';
+  }
+  if (clusterId === undefined)
+    return `belongs to a member of cluster ${stored.clusterId} and cannot start alone; add [cluster] to the configuration`;
+  if (clusterId === stored.clusterId) return undefined;
+  return `belongs to cluster ${stored.clusterId}, but the cluster in etcd has the id ${clusterId}; check cluster.name and cluster.etcd.endpoints`;
+}
+
+async function hasTopics(fileSystem: FileSystem, directory: string): Promise<boolean> {
+  if (!(await fileSystem.readdir(directory)).includes(TOPICS_DIRECTORY)) return false;
+  return (await fileSystem.readdir(join(directory, TOPICS_DIRECTORY))).length > 0;
 }
 
 export function writeIdentity(
   fileSystem: FileSystem,
   directory: string,
-  { clusterId, nodeId, diskId }: NodeIdentity,
+  { clusterId, nodeId, diskId, isClusterMember }: NodeIdentity,
   cleanStop: boolean,
   layoutVersion: number,
 ): Promise<void> {
   return writeJsonFile(fileSystem, join(directory, NODE_FILE), {
-    formatVersion: layoutVersion,
+    formatVersion: isClusterMember ? CLUSTER_MEMBER_VERSION : layoutVersion,
     clusterId,
     nodeId,
     diskId,
@@ -93,7 +128,10 @@ async function readIdentity(fileSystem: FileSystem, path: string): Promise<NodeI
       `${path} is corrupt; restore it, or remove it to generate a new identity`,
     );
   }
-  return { clusterId, nodeId, diskId, previousStopWasClean: cleanStop === true };
+  const identity = { clusterId, nodeId, diskId, previousStopWasClean: cleanStop === true };
+  return fields['formatVersion'] === CLUSTER_MEMBER_VERSION
+    ? { ...identity, isClusterMember: true }
+    : identity;
 }
 
 function describe(error: unknown, directory: string): string {

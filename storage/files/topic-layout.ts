@@ -7,8 +7,6 @@ import { numberedDirectoryName, topicOfDirectoryName } from './file-names.ts';
 
 const PLAIN_LAYOUT_VERSION = 1;
 const NUMBERED_LAYOUT_VERSION = 2;
-/** The highest `formatVersion` in `node.json` that this release opens. */
-export const LAYOUT_VERSION_MAX = NUMBERED_LAYOUT_VERSION;
 
 interface Entry {
   readonly name: string;

@@ -2,6 +2,7 @@
 import { join } from 'node:path';
 import { NOTHING_COMPACTED, readCompactionCheckpoint } from '../compaction/checkpoint.ts';
 import { StorageError } from '../errors.ts';
+import { LAYOUT_VERSION_MAX } from '../files/data-directory.ts';
 import {
   CHECKPOINT_FILE,
   COMPACTION_CHECKPOINT_FILE,
@@ -19,7 +20,6 @@ import {
   readManifest,
 } from '../files/manifest.ts';
 import { asFields, isOffset, readJsonFile } from '../files/metadata-file.ts';
-import { LAYOUT_VERSION_MAX } from '../files/topic-layout.ts';
 import { FORMAT_VERSION } from '../format/frame.ts';
 import { type EpochStart, epochStarts } from '../segments/leader-epochs.ts';
 import { Segment, SegmentList } from '../segments/segment.ts';
