@@ -16,7 +16,10 @@ export async function createTopic(kafkaPort: number, name: string, numPartitions
     key,
     version,
     [createTopics.CreateTopicsRequest, createTopics.CreateTopicsResponse],
-    { topics: [{ name, numPartitions, replicationFactor: 1, assignments: [], configs: [] }] },
+    {
+      topics: [{ name, numPartitions, replicationFactor: 1, assignments: [], configs: [] }],
+      timeoutMs: 60_000,
+    },
   );
   client.close();
   const [topic] = response.topics;

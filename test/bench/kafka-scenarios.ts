@@ -56,22 +56,6 @@ export const kafkaScenarios: readonly LoadScenario[] = [
     baseline: { groupBytes: 5 * (BATCH_BYTES + 100 * RECORD_BYTES), groupRecords: 500 },
   },
   {
-    name: 'produce 100 B × 100, 4 connections × 5 in flight',
-    load: produce({ size: 100, batch: 100, connections: 4 }),
-    records: 2_000_000,
-    metric: 'recordsPerSecond',
-    targets: [faster('kafka', 4), faster('kafka-page-cache', 1.3)],
-    baseline: { groupBytes: 20 * (BATCH_BYTES + 100 * RECORD_BYTES), groupRecords: 2000 },
-  },
-  {
-    name: 'produce 1,000 B × 16, 4 connections × 5 in flight',
-    load: produce({ size: 1000, batch: 16, connections: 4 }),
-    records: 400_000,
-    metric: 'recordsPerSecond',
-    targets: [faster('kafka', 4), faster('kafka-page-cache', 0.9)],
-    baseline: { groupBytes: 20 * (BATCH_BYTES + 16 * 1008), groupRecords: 320 },
-  },
-  {
     name: 'produce 100 B × 1, 16 connections × 5 in flight',
     load: produce({ size: 100, batch: 1, connections: 16 }),
     records: 150_000,
@@ -118,7 +102,7 @@ export const kafkaScenarios: readonly LoadScenario[] = [
     load: fetch(100, 100),
     records: 1_000_000,
     metric: 'recordsPerSecond',
-    targets: [faster('kafka-page-cache', 0.15)],
+    targets: [faster('kafka-page-cache', 0.3)],
   },
   {
     // The records fit in the tail cache.
@@ -138,13 +122,6 @@ export const kafkaScenarios: readonly LoadScenario[] = [
     metric: 'recordsPerSecond',
     // Memory includes whatever the earlier rows left allocated.
     targets: [{ against: 'kafka-page-cache', metric: 'brokerResidentMiB', atMost: 0.25 }],
-  },
-  {
-    name: 'Java producer-perf, 100 B',
-    load: { generator: 'producer-perf', args: ['--record-size', '100'] },
-    records: 1_000_000,
-    metric: 'recordsPerSecond',
-    targets: [],
   },
   {
     name: 'Java producer-perf, 1,000 B, 100 ms transactions',

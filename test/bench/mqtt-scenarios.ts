@@ -69,27 +69,6 @@ export const mqttScenarios: readonly LoadScenario[] = [
     targets: [faster('mosquitto', 2)],
   },
   {
-    name: 'QoS 0, 1 → 10',
-    load: load({ qos: 0, subscribers: 10 }),
-    records: 100_000,
-    metric: 'deliveredPerSecond',
-    targets: [faster('mosquitto', 4)],
-  },
-  {
-    name: 'QoS 1, 1 → 10',
-    load: load({ qos: 1, subscribers: 10 }),
-    records: 50_000,
-    metric: 'deliveredPerSecond',
-    targets: [faster('mosquitto', 2)],
-  },
-  {
-    name: 'QoS 1, 50 → 1',
-    load: load({ qos: 1, publishers: 50 }),
-    records: 200_000,
-    metric: 'deliveredPerSecond',
-    targets: [faster('mosquitto', 1.5)],
-  },
-  {
     name: 'publish-to-delivery latency, QoS 1, half load',
     load: load({ qos: 1 }),
     records: 200_000,

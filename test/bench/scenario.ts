@@ -24,6 +24,7 @@ export const METRICS = {
   openFiles: 'files',
   megabytes: 'MB',
   cpuPercent: '% CPU',
+  cpuMicrosecondsPerRecord: 'µs CPU/record',
   kilobytes: 'kB',
   heapGrowthMiB: 'MiB heap growth',
 } as const;

@@ -6,6 +6,7 @@ import { kafkaScenarios } from './kafka-scenarios.ts';
 import { memoryScenarios } from './memory-scenarios.ts';
 import { mqttScenarios } from './mqtt-scenarios.ts';
 import type { Scenario } from './probe.ts';
+import { productionScenarios } from './production-scenarios.ts';
 import { securityScenarios } from './security-scenarios.ts';
 import { startUpScenarios } from './start-up-scenarios.ts';
 import { storageScenarios } from './storage-scenarios.ts';
@@ -17,6 +18,7 @@ export interface Suite {
 }
 
 export const SUITES = {
+  production: { scenarios: productionScenarios, hasBrokers: false },
   storage: { scenarios: storageScenarios, hasBrokers: false },
   kafka: { scenarios: kafkaScenarios, hasBrokers: true },
   mqtt: { scenarios: mqttScenarios, hasBrokers: true },

@@ -2,7 +2,7 @@
 //
 //   kafka-load --port N --topic T --mode produce|fetch|latency|once|paced|arrivals [--records N] [--seconds N]
 //              [--size BYTES] [--batch RECORDS] [--connections N] [--in-flight N] [--acks -1|0|1]
-//              [--rate RECORDS_PER_SECOND] [--laps N] [--max-bytes N] [--pid BROKER]
+//              [--rate RECORDS_PER_SECOND] [--laps N] [--max-bytes N] [--partitions N] [--pid BROKER]
 //
 // produce   closed loop: each connection keeps --in-flight requests of --batch records outstanding
 // fetch     each connection reads partition 0 from offset 0 until it has seen --records, --laps times over
@@ -14,7 +14,7 @@
 //           sampled for values that start with the sender's CLOCK_MONOTONIC time (a double, in seconds).
 //
 // --seconds limits the duration of produce and once.
-// Uses partition 0. A missing topic is auto-created by a Metadata request.
+// Produce requests rotate over the first --partitions (default 1). A missing topic is auto-created by a Metadata request.
 // Build: cc -O2 -o kafka-load kafka-load.c
 #define _GNU_SOURCE
 #include "kafka-wire.h"
@@ -24,7 +24,7 @@ enum { API_PRODUCE = 0, API_FETCH = 1, API_METADATA = 3 };
 
 static const char *topic = "bench", *mode = "produce";
 static long port = 9092, records = 100000, size = 100, batch = 100, connections = 1, in_flight = 5, acks = -1,
-            rate = 1000, laps = 1, max_bytes = 1 << 20, seconds_max = 100, broker_pid = 0;
+            rate = 1000, laps = 1, max_bytes = 1 << 20, seconds_max = 100, partitions = 1, broker_pid = 0;
 static double stop_at;
 
 typedef struct {
@@ -39,7 +39,7 @@ typedef struct {
 // --------------------------------------------------------------------------------------------- encoding
 
 static Writer produce_request;
-static size_t batch_start, first_value_start;
+static size_t partition_at, batch_start, first_value_start;
 
 // Encodes the Produce request once. The latency modes overwrite its first value with a timestamp.
 static void encode_produce(void) {
@@ -52,7 +52,8 @@ static void encode_produce(void) {
   write_u32(writer, 1);
   write_string(writer, topic);
   write_u32(writer, 1);
-  write_u32(writer, 0);  // partition
+  partition_at = writer->length;
+  write_u32(writer, 0);
   size_t length_at = writer->length;
   write_u32(writer, 0);
 
@@ -92,6 +93,8 @@ static void encode_produce(void) {
 }
 
 static void send_produce(Client *client) {
+  static long requests;
+  store_u32(produce_request.bytes + partition_at, (uint32_t)(requests++ % partitions));
   connection_put(&client->connection, produce_request.bytes, produce_request.length);
   client->outstanding++;
 }
@@ -234,9 +237,11 @@ static bool topic_has_leader(Client *client) {
 static void await_topic(Client *client) {
   double deadline = now_seconds() + STALL_SECONDS;
   // Metadata can name a leader before that leader serves requests.
-  while (!topic_has_leader(client) || log_end(&client->connection, client, topic, 0) < 0) {
-    if (now_seconds() > deadline) fail("topic %s did not become ready", topic);
-    usleep(50000);
+  for (long partition = 0; partition < partitions; partition++) {
+    while ((partition == 0 && !topic_has_leader(client)) || log_end(&client->connection, client, topic, partition) < 0) {
+      if (now_seconds() > deadline) fail("topic %s did not become ready", topic);
+      usleep(50000);
+    }
   }
 }
 
@@ -343,7 +348,7 @@ int main(int count, char **arguments) {
       {"--records", &records, NULL},     {"--size", &size, NULL},       {"--batch", &batch, NULL},
       {"--connections", &connections, NULL}, {"--in-flight", &in_flight, NULL}, {"--acks", &acks, NULL},
       {"--rate", &rate, NULL},           {"--max-bytes", &max_bytes, NULL}, {"--pid", &broker_pid, NULL},
-      {"--seconds", &seconds_max, NULL}, {"--laps", &laps, NULL},
+      {"--seconds", &seconds_max, NULL}, {"--laps", &laps, NULL},       {"--partitions", &partitions, NULL},
       {NULL, NULL, NULL},
   };
   read_options(count, arguments, options);
@@ -352,7 +357,7 @@ int main(int count, char **arguments) {
   bool paced = strcmp(mode, "paced") == 0, arrivals = strcmp(mode, "arrivals") == 0;
   if (!produces && !fetches && !once && !latency && !paced && !arrivals) fail("unknown mode %s", mode);
   if (records < 1 || size < 0 || size > 8 << 20 || batch < 1 || batch > 1 << 20 || connections < 1 || in_flight < 1 || rate < 1 ||
-      laps < 1)
+      laps < 1 || partitions < 1)
     fail("an option is out of range");
   is_stamped = latency || arrivals;
   if ((latency || paced) && size < 8) fail("latency needs records of 8 bytes or more");

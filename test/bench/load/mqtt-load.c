@@ -3,7 +3,11 @@
 //   mqtt-load --port N [--publishers N] [--subscribers N] [--qos 0|1|2] [--version 4|5] [--size BYTES]
 //             [--messages N (of all publishers)] [--seconds N] [--window N] [--topic T] [--rate PER_SECOND]
 //             [--idle CONNECTIONS] [--filters N] [--pid BROKER]
+//             [--first-levels N] [--in-flight N] [--retain 0|1] [--subscribe all|pairs|shared]
 //
+// --first-levels gives each publisher its own topic, under one of N first levels; subscribers use a wildcard.
+// --subscribe pairs gives each subscriber one publisher's topic; shared puts all subscribers in one shared subscription.
+// --in-flight limits each publisher's unacknowledged messages.
 // --idle opens idle connections first; idleConnectionKiB is the broker's memory growth per connection.
 // --filters adds a client with that many non-matching subscriptions.
 // With --publishers 0, prints `ready` and times --messages from the first arrival. Latency is sampled for payloads
@@ -21,9 +25,12 @@ enum {
   CONNECT = 1, CONNACK = 2, PUBLISH = 3, PUBACK = 4, PUBREC = 5, PUBREL = 6, PUBCOMP = 7, SUBSCRIBE = 8, SUBACK = 9
 };
 
-static const char *topic = "bench/device/0001/telemetry";
+static const char *topic = "bench/device/0001/telemetry", *subscribe = "all";
 static long port = 1883, publishers = 1, subscribers = 1, qos = 0, version = 4, size = 64, messages = 100000,
-            window = 1000, rate = 0, seconds_max = 100, idle = 0, filters = 0, broker_pid = 0;
+            window = 1000, rate = 0, seconds_max = 100, idle = 0, filters = 0, broker_pid = 0, first_levels = 0,
+            in_flight = 60000, retain = 0;
+// The number of subscribers that receive each message.
+static long copies;
 
 typedef struct {
   Connection connection;
@@ -31,6 +38,7 @@ typedef struct {
   long acknowledged_filters;
   long sent, acknowledged, received;
   uint16_t packet_id;
+  uint8_t *publish_packet;
 } Client;
 
 static Client *clients;
@@ -38,7 +46,7 @@ static long client_count, ready_count, sent_total, acknowledged_total, received_
 
 static Costs first_arrival;
 
-static uint8_t *publish_packet;
+// The same for all publishers, whose topics have equal lengths.
 static size_t publish_length, packet_id_at, payload_at;
 
 // --------------------------------------------------------------------------------------------- packets
@@ -82,13 +90,25 @@ static void send_connect(Client *client, long number) {
   send_packet(client, CONNECT << 4, body, length);
 }
 
+static const char *topic_of(long publisher) {
+  static char name[480];
+  if (first_levels == 0) return topic;
+  snprintf(name, sizeof name, "%s-%05ld/device-%05ld/state", topic, publisher % first_levels, publisher);
+  return name;
+}
+
+static const char *filter_of(long subscriber) {
+  if (first_levels == 0 || strcmp(subscribe, "pairs") == 0) return topic_of(subscriber);
+  return strcmp(subscribe, "shared") == 0 ? "$share/load/+/+/state" : "+/+/state";
+}
+
 static void send_subscribe(Client *client) {
   uint8_t body[512];
   size_t length = 0;
   store_u16(body, 1);
   length += 2;
   if (version == 5) body[length++] = 0;
-  length += write_text(body + length, topic);
+  length += write_text(body + length, filter_of(client - clients - publishers));
   body[length++] = (uint8_t)qos;
   send_packet(client, SUBSCRIBE << 4 | 2, body, length);
 }
@@ -111,21 +131,23 @@ static void send_filters(Client *client, long first) {
 }
 
 // Encodes the PUBLISH once. Each send overwrites its packet identifier and timestamp.
-static void encode_publish(void) {
-  size_t body = 2 + strlen(topic) + (qos > 0 ? 2 : 0) + (version == 5 ? 1 : 0) + (size_t)size;
-  publish_packet = reserve(NULL, body + 16);
-  publish_packet[0] = (uint8_t)(PUBLISH << 4 | qos << 1);
+static uint8_t *encode_publish(const char *name) {
+  size_t body = 2 + strlen(name) + (qos > 0 ? 2 : 0) + (version == 5 ? 1 : 0) + (size_t)size;
+  uint8_t *publish_packet = reserve(NULL, body + 16);
+  publish_packet[0] = (uint8_t)(PUBLISH << 4 | qos << 1 | retain);
   size_t length = 1 + write_remaining_length(publish_packet + 1, body);
-  length += write_text(publish_packet + length, topic);
+  length += write_text(publish_packet + length, name);
   packet_id_at = length;
   if (qos > 0) length += 2;
   if (version == 5) publish_packet[length++] = 0;
   payload_at = length;
   memset(publish_packet + length, 'x', (size_t)size);
   publish_length = length + (size_t)size;
+  return publish_packet;
 }
 
 static void send_publish(Client *client) {
+  uint8_t *publish_packet = client->publish_packet;
   if (qos > 0) {
     client->packet_id = client->packet_id == 65535 ? 1 : client->packet_id + 1;
     store_u16(publish_packet + packet_id_at, client->packet_id);
@@ -149,6 +171,7 @@ static void on_publish(Client *client, const uint8_t *packet, const uint8_t *bod
     connection_put(&client->connection, acknowledgement, sizeof acknowledgement);
     at += 2;
   }
+  if (packet[0] & 1) return;  // retained by an earlier run
   if (version == 5) {  // skip the properties
     size_t properties = 0;
     for (int shift = 0; shift < 28; shift += 7) {
@@ -234,6 +257,7 @@ static void read_packets(Client *client) {
 // ------------------------------------------------------------------------------------------------- load
 
 static long slowest_received(void) {
+  if (copies == 1) return received_total;
   long slowest = sent_total;
   for (long i = publishers; i < publishers + subscribers; i++)
     if (clients[i].received < slowest) slowest = clients[i].received;
@@ -253,7 +277,7 @@ static void publish_more(double started_at) {
     Client *client = &clients[(first + i) % publishers];
     long burst = 0;
     while (client->sent < per_publisher && burst < burst_max && due > 0 && (subscribers == 0 || ahead < window) &&
-           (qos == 0 || client->sent - client->acknowledged < window) &&
+           (qos == 0 || client->sent - client->acknowledged < in_flight) &&
            connection_pending(&client->connection) < 256 * 1024) {
       send_publish(client);
       burst++;
@@ -308,7 +332,8 @@ int main(int count, char **arguments) {
       {"--qos", &qos, NULL},           {"--version", &version, NULL},       {"--size", &size, NULL},
       {"--messages", &messages, NULL}, {"--window", &window, NULL},         {"--topic", NULL, &topic},
       {"--rate", &rate, NULL},         {"--pid", &broker_pid, NULL},        {"--seconds", &seconds_max, NULL},
-      {"--idle", &idle, NULL},         {"--filters", &filters, NULL},
+      {"--idle", &idle, NULL},         {"--filters", &filters, NULL},       {"--first-levels", &first_levels, NULL},
+      {"--retain", &retain, NULL},     {"--in-flight", &in_flight, NULL},   {"--subscribe", NULL, &subscribe},
       {NULL, NULL, NULL},
   };
   read_options(count, arguments, options);
@@ -318,7 +343,8 @@ int main(int count, char **arguments) {
     fail("an option is out of range");
 
   alarm((unsigned)(DEADLINE_SECONDS + (rate > 0 ? (double)messages / (double)rate : 0)));
-  encode_publish();
+  if (in_flight > window) in_flight = window;
+  copies = strcmp(subscribe, "all") == 0 ? subscribers : 1;
   allow_many_files();
   Client *idlers = calloc((size_t)idle + 1, sizeof *idlers);
   double idle_kib = open_idle(idlers);
@@ -327,19 +353,21 @@ int main(int count, char **arguments) {
   for (long i = 0; i < client_count; i++) {
     clients[i].publishes = i < publishers;
     clients[i].filters = i == publishers + subscribers;
+    if (i < publishers) clients[i].publish_packet = encode_publish(topic_of(i));
     open_client(&clients[i], i);
+    if (i % 50 == 49) await_ready(idle + i + 1);
   }
   await_ready(idle + client_count);
   if (publishers == 0) printf("ready\n"), fflush(stdout);
 
   long to_send = publishers > 0 ? messages / publishers * publishers : 0;
-  long to_receive = (publishers > 0 ? to_send : messages) * subscribers;
+  long to_receive = (publishers > 0 ? to_send : messages) * copies;
   double expected_seconds = rate > 0 ? (double)messages / (double)rate : (double)seconds_max, resident_early = 0;
   Costs start = costs_now((int)broker_pid);
   while (sent_total < to_send || received_total < to_receive || (qos > 0 && acknowledged_total < to_send)) {
     // Stop publishing at the time limit.
     if (sent_total < to_send && now_seconds() - start.wall >= (double)seconds_max)
-      to_send = sent_total, to_receive = to_send * subscribers;
+      to_send = sent_total, to_receive = to_send * copies;
     if (sent_total < to_send) publish_more(start.wall);
     if (resident_early == 0 && now_seconds() - start.wall > expected_seconds / 3)
       resident_early = process_resident_mib((int)broker_pid);

@@ -1,0 +1,130 @@
+// Loads spread over many partitions or devices. The hub flushes before every acknowledgement; its peers do not. Each
+// row starts its own brokers, so that peak memory belongs to that row.
+import { join } from 'node:path';
+import { run } from '../helpers/child.ts';
+import { startHubProcess } from '../helpers/hub-process.ts';
+import { createTopic } from './kafka-requests.ts';
+import type { Broker } from './peers.ts';
+import type { Bench, Probe, Runner } from './probe.ts';
+import { peakResidentMiB } from './process-usage.ts';
+import type { Generator, PerformanceTarget } from './scenario.ts';
+
+const TOPIC = 'production';
+/** 250 MB. */
+const MEMORY_TARGET: PerformanceTarget = { metric: 'peakResidentMiB', atMost: 238 };
+/** More than any broker takes within the time limit of a run. */
+const UNLIMITED_RECORDS = 10_000_000;
+
+interface Shape {
+  readonly name: string;
+  readonly generator: Generator;
+  readonly args: string;
+  readonly partitions?: number;
+  readonly records?: number;
+  /** Minimum throughput, relative to the peer. */
+  readonly ratioMin?: number;
+  /** The row with a tenth of the partitions or devices. CPU time per record may be at most twice as high here. */
+  readonly scalesFrom?: string;
+}
+
+const produce = (partitions: number, size: number, batch: number, connections: number): Shape => ({
+  name: `Kafka, ${partitions.toLocaleString('en')} ${partitions === 1 ? 'partition' : 'partitions'}, ${size.toLocaleString('en')} B × ${batch}`,
+  generator: 'kafka-load',
+  args: `--partitions ${partitions} --size ${size} --batch ${batch} --connections ${connections}`,
+  partitions,
+});
+
+const publish = (name: string, args: string): Shape => ({
+  name: `MQTT, ${name}`,
+  generator: 'mqtt-load',
+  args: `--qos 1 --in-flight 1 ${args}`,
+});
+
+const HUNDRED_PARTITIONS = produce(100, 100, 10, 16);
+const HUNDRED_DEVICES = publish('100 devices, 100 first levels', '--publishers 100 --first-levels 100');
+const FLEET = '--publishers 1000 --first-levels 1';
+
+const SHAPES: readonly Shape[] = [
+  { ...produce(1, 100, 100, 4), ratioMin: 1 },
+  { ...produce(1, 100, 10, 16), ratioMin: 1 },
+  { ...produce(12, 1000, 16, 4), ratioMin: 0.6 },
+  { ...HUNDRED_PARTITIONS, ratioMin: 1 },
+  { ...produce(1000, 100, 10, 16), ratioMin: 1, scalesFrom: HUNDRED_PARTITIONS.name },
+  {
+    name: 'Java producer, keyed, 100 partitions, 100 B',
+    generator: 'producer-perf',
+    args: '--record-size 100 --key-distribution random --record-key-range 10000',
+    partitions: 100,
+    records: 500_000,
+  },
+  { ...publish('1,000 devices, one first level', FLEET), ratioMin: 1.2 },
+  { ...publish('1,000 devices, retained', `${FLEET} --retain 1`), ratioMin: 0.8 },
+  HUNDRED_DEVICES,
+  {
+    ...publish('1,000 devices, 1,000 first levels', '--publishers 1000 --first-levels 1000'),
+    ratioMin: 0.8,
+    scalesFrom: HUNDRED_DEVICES.name,
+  },
+  // The topologies of the Open MQTT Benchmark Suite's basic set, run at the highest rate instead of a fixed one.
+  publish('1,000 point-to-point pairs', `${FLEET} --size 16 --subscribers 1000 --subscribe pairs`),
+  publish('fan-out to 1,000', '--size 16 --subscribers 1000 --window 1'),
+  publish('shared fan-in, 1,000 → 5', `${FLEET} --size 16 --subscribers 5 --subscribe shared`),
+];
+
+export const productionScenarios: readonly Probe[] = SHAPES.map(toProbe);
+
+function toProbe(shape: Shape): Probe {
+  const { name, generator, partitions, ratioMin, scalesFrom } = shape;
+  const peerName = generator === 'mqtt-load' ? 'mosquitto' : 'kafka-page-cache';
+  const metric = generator === 'mqtt-load' ? 'deliveredPerSecond' : 'recordsPerSecond';
+  const targets = [MEMORY_TARGET];
+  if (ratioMin !== undefined) targets.unshift({ against: peerName, metric, atLeast: ratioMin });
+  if (scalesFrom !== undefined)
+    targets.push({ againstRow: scalesFrom, metric: 'cpuMicrosecondsPerRecord', atMost: 2 });
+  return {
+    name,
+    metric,
+    targets,
+    async open(bench) {
+      const { kafkaPort, mqttPort, pid, stop } = await startHubProcess(join(bench.directory, 'hub'));
+      const brokers: Broker[] = [
+        { name: 'hub', kafkaPort, mqttPort, pid, stop: async () => void (await stop()) },
+      ];
+      const close = async (): Promise<void> => {
+        for (const broker of brokers) await broker.stop();
+      };
+      try {
+        for (const peer of await bench.peers(peerName)) brokers.push(await peer.start(bench.directory));
+        const runners = Object.fromEntries(
+          brokers.map((broker) => [broker.name, runnerOf(shape, broker, bench)]),
+        );
+        if (partitions !== undefined) {
+          for (const broker of brokers) await createTopic(broker.kafkaPort!, TOPIC, partitions);
+          // A new JVM needs more than the usual warm-up round.
+          for (const runner of Object.values(runners))
+            for (let round = 0; round < 2; round++) await runner({});
+        }
+        return { runners, close };
+      } catch (error) {
+        await close();
+        throw error;
+      }
+    },
+  };
+}
+
+function runnerOf(
+  { generator, args, records = UNLIMITED_RECORDS }: Shape,
+  broker: Broker,
+  bench: Bench,
+): Runner {
+  return async () => {
+    const loadRun = { broker, topic: TOPIC, records: Math.round(records * bench.scale) };
+    const result = await bench.generators.run({ generator, args: args.split(' ') }, loadRun);
+    // Otherwise the next broker would pay for writing back this one's dirty pages.
+    await run('sync', []);
+    const measured = { ...result, peakResidentMiB: peakResidentMiB(broker.pid) };
+    if (result.brokerCpuSeconds === undefined || result.records === undefined) return measured;
+    return { ...measured, cpuMicrosecondsPerRecord: (result.brokerCpuSeconds * 1e6) / result.records };
+  };
+}
