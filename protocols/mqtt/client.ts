@@ -18,7 +18,7 @@ import type { Session, SessionSubscription } from './session/session.ts';
 import type { SharedGroups } from './share/share-groups.ts';
 import type { SubscriptionTree } from './subscriptions/subscription-tree.ts';
 import type { SysTopics } from './system/sys-topics.ts';
-import type { Wills } from './system/will.ts';
+import type { ReleaseWill, Wills } from './system/will.ts';
 import type { ConnectRejection } from './transports/rejection.ts';
 
 export interface Context {
@@ -76,6 +76,9 @@ export interface AcceptedConnection {
   readonly session: Session;
   readonly publishes: PublishFlow;
   readonly will: WillPacket | undefined;
+  /** Set if the will is stored apart from a persistent session. */
+  readonly releaseWill?: ReleaseWill | undefined;
+  readonly isBridge: boolean;
   /** The idle timeout, which is 1.5 times the client's Keep Alive; 0 disables it. */
   readonly keepAliveMs: number;
   /** CONNECT had a non-zero Session Expiry Interval. */
@@ -86,6 +89,8 @@ export interface ConnectedClient extends Client {
   readonly session: Session;
   readonly publishes: PublishFlow;
   readonly sessionExpiryRequested: boolean;
+  /** The client is an MQTT 3 bridge of another broker. */
+  readonly isBridge: boolean;
   /** Encoded record attributes (`mqtt.topic` etc.), cached by route, then by QoS and retain flag. */
   readonly attributes: Map<Route, (Uint8Array | undefined)[]>;
   readonly clientRoutes: ClientRoutes;

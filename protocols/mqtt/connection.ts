@@ -136,6 +136,10 @@ export class Connection implements Client, AuthChannel {
     return this.#accepted?.publishes;
   }
 
+  get isBridge(): boolean {
+    return this.#accepted?.isBridge ?? false;
+  }
+
   get sessionExpiryRequested(): boolean {
     return this.#accepted?.sessionExpiryRequested ?? false;
   }
@@ -233,11 +237,13 @@ export class Connection implements Client, AuthChannel {
 
   #receive(chunk: Buffer): void {
     if (this.#state === 'ending' || this.#state === 'closed') return;
-    this.#keepAlive?.recordActivity();
     this.receivedAtMs = this.context.hub.clock.now();
     this.context.counters.bytesReceived += chunk.length;
     this.#input.push(chunk);
+    const bufferedBytes = this.#input.length;
     this.#read();
+    if (this.#input.length < bufferedBytes) this.#keepAlive?.recordActivity();
+    else this.#keepAlive?.recordPartialPacket(chunk.length);
   }
 
   /** Handles buffered packets until one blocks, then pauses or resumes the socket accordingly. */
@@ -474,6 +480,7 @@ export class Connection implements Client, AuthChannel {
     // Another connection may have taken the identifier already.
     if (clients.get(session.clientId) === this) clients.delete(session.clientId);
     const willWrite = wills.connectionEnded(session, this.#will);
+    this.#accepted?.releaseWill?.(willWrite);
     sessions.detach(session, this.publishes, willWrite);
     session.close();
     if (session.durable !== undefined) session.retained?.suspend();

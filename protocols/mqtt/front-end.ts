@@ -214,6 +214,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     context?.sys.close();
     await context?.shared.close();
     await context?.sessions.close();
+    await context?.wills.settled();
     context?.dispatchers.close();
     await context?.retained.close();
   }
@@ -300,6 +301,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
         return options.sharedGroupsMax;
       },
     });
+    await wills.recover(sessions.wills);
     return {
       hub,
       options,

@@ -10,9 +10,13 @@ interface KeepAliveOptions {
   onTimeout(): void;
 }
 
+/** Bytes of an incomplete packet that count as activity: a large packet on a slow link qualifies, a trickle does not. */
+const PROGRESS_BYTES_MIN = 1024;
+
 export class KeepAlive {
   readonly #options: KeepAliveOptions;
   #lastActivityMs: number;
+  #partialBytes = 0;
   #timer: Timer;
 
   constructor(options: KeepAliveOptions) {
@@ -21,7 +25,13 @@ export class KeepAlive {
     this.#timer = this.#scheduleCheck(options.keepAliveMs);
   }
 
+  recordPartialPacket(bytes: number): void {
+    this.#partialBytes += bytes;
+    if (this.#partialBytes >= PROGRESS_BYTES_MIN) this.recordActivity();
+  }
+
   recordActivity(): void {
+    this.#partialBytes = 0;
     this.#lastActivityMs = this.#options.clock.monotonic();
   }
 

@@ -1,5 +1,6 @@
-// CONNECT (section 3.1) and CONNACK. If a persistent session is involved, CONNACK waits until its state is on disk.
+// CONNECT (section 3.1) and CONNACK. CONNACK waits until a persistent session or a will is on disk.
 
+import { isBridgeClientId, isBridgeStateTopic } from '../bridge-names.ts';
 import type { AcceptedConnection, Client, Context } from '../client.ts';
 import { toRetainedContext } from '../client.ts';
 import { CatchUp } from '../delivery/catch-up.ts';
@@ -21,6 +22,7 @@ import { authorizePublish } from '../security/topic-access.ts';
 import { Session } from '../session/session.ts';
 import type { StoredWill } from '../state-records/session-records.ts';
 import { NEVER_EXPIRES } from '../state-records/session-records.ts';
+import type { ReleaseWill } from '../system/will.ts';
 import { connectRejectionError } from '../transports/rejection.ts';
 
 /** Milliseconds of idle timeout per second of Keep Alive: the timeout is 1.5 times as long [MQTT-3.1.2-22]. */
@@ -141,7 +143,10 @@ function accept(
     expirySeconds: negotiateExpirySeconds(packet, context.options),
   };
   checkWillAccess(connect);
-  if (connect.expirySeconds === 0 && context.sessions.hasNoState(clientId)) {
+  if (isBridgeClientId(clientId) && principal.inProcess !== true)
+    throw badClientId('The client ID is reserved for a bridge of this server');
+  const storesWill = packet.will !== undefined && context.sessions.isServing(clientId);
+  if (connect.expirySeconds === 0 && !storesWill && context.sessions.hasNoState(clientId)) {
     takeOver(connect);
     if (checkConnack(connect)) completeConnect(connect, undefined, false);
     return undefined;
@@ -155,12 +160,15 @@ interface ConnectAttempt extends Identified {
   readonly packet: ConnectPacket;
   readonly clientId: string;
   readonly expirySeconds: number;
+  readonly releaseWill?: ReleaseWill | undefined;
 }
 
 /** Throws if the client may not publish to its will topic. The check is repeated when the will is published. */
 function checkWillAccess({ client, packet: { will }, principal }: ConnectAttempt): void {
   const { hub, routes } = client.context;
   if (will === undefined || !hub.access.enforced) return;
+  // A bridge sets this will by default, and must be able to connect without access to it.
+  if (isBridgeStateTopic(will.topic)) return;
   const topic = Buffer.from(will.topic);
   if (!authorizePublish(hub, principal, routes.find(topic, 0, topic.length))) {
     throw notAuthorized('Not authorized to publish to the will topic');
@@ -174,7 +182,7 @@ function takeOver({ client: { context }, clientId, principal }: ConnectAttempt):
   previous?.takeOver();
 }
 
-/** Accepts a client that has or requests a persistent session. */
+/** Accepts a client that has or needs stored state: a persistent session or a will. */
 async function acceptPersistent(connect: ConnectAttempt): Promise<void> {
   const { client, packet, clientId, principal, expirySeconds } = connect;
   const { hub, sessions } = client.context;
@@ -196,10 +204,7 @@ async function acceptPersistent(connect: ConnectAttempt): Promise<void> {
     throw unavailableError('The previous session could not be discarded');
   }
   if (!client.isAwaitingConnect) return;
-  if (expirySeconds === 0 && resumedRecords === undefined) {
-    completeConnect(connect, undefined, false);
-    return;
-  }
+  if (expirySeconds === 0 && resumedRecords === undefined) return acceptTransient(connect);
   if (previousRecords === undefined && sessions.isFull) {
     throw new MqttError('sessions', REASON.QUOTA_EXCEEDED, 'Persistent session limit reached');
   }
@@ -212,6 +217,16 @@ async function acceptPersistent(connect: ConnectAttempt): Promise<void> {
   if ('refused' in records) throw unavailableError(records.message);
   if (client.isAwaitingConnect) completeConnect(connect, records, resumedRecords !== undefined);
   else await sessions.abortConnect(clientId, records);
+}
+
+/** Accepts a client whose session ends with its connection. Only its will is stored. */
+async function acceptTransient(connect: ConnectAttempt): Promise<void> {
+  const { client, clientId } = connect;
+  const { sessions, wills } = client.context;
+  const will = toStoredWill(connect);
+  const releaseWill = will && (await wills.store(sessions.wills, clientId, will));
+  if (client.isAwaitingConnect) completeConnect({ ...connect, releaseWill }, undefined, false);
+  else releaseWill?.();
 }
 
 function unavailableError(message: string): MqttError {
@@ -312,7 +327,14 @@ function effectiveKeepAlive(
   return { keepAliveSeconds: maxSeconds, keepAliveMaxSeconds: maxSeconds };
 }
 
-function newSession({ client, callbacks, packet, clientId, principal }: ConnectAttempt): AcceptedConnection {
+function newSession({
+  client,
+  callbacks,
+  packet,
+  clientId,
+  principal,
+  releaseWill,
+}: ConnectAttempt): AcceptedConnection {
   const { context, listener, remoteAddress } = client;
   const hookClient = { clientId, listener, remoteAddress };
   const { hub, options, counters } = context;
@@ -355,6 +377,8 @@ function newSession({ client, callbacks, packet, clientId, principal }: ConnectA
     session,
     publishes,
     will: packet.will,
+    releaseWill,
+    isBridge: packet.isBridge,
     keepAliveMs: keepAliveSeconds * KEEP_ALIVE_MS_PER_SECOND,
     sessionExpiryRequested: packet.sessionExpirySeconds > 0,
   };

@@ -3,6 +3,7 @@
 // The append is synchronous. If it has to wait, for example for topic creation, the packet is deferred and the
 // connection stops reading, so a client's publishes are never reordered.
 import type { AppendRejected, Published } from '../../port/index.ts';
+import { isBridgeStateTopic } from '../bridge-names.ts';
 import type { ConnectedClient, HandlerResult, PacketHandler } from '../client.ts';
 import { toHookClient } from '../client.ts';
 import { MqttError, protocolError } from '../errors.ts';
@@ -44,16 +45,19 @@ export const publishHandler: PacketHandler = {
     if (rejection !== 0)
       return reject(
         client,
+        route,
         rejection,
         `Topic "${route.key}" is reserved, too long or has no inbound mapping`,
       );
-    if (version === 5 && properties.userPropertyCount > 0 && hasTooManyProperties(client)) return undefined;
+    if (version === 5 && properties.userPropertyCount > 0 && hasTooManyProperties(client, route))
+      return undefined;
     if (client.context.hooks.authorizePublish !== undefined && !isAuthorized(client, route)) return undefined;
     const partition = route.partition();
     if (partition === undefined) return awaitTopic(client, route);
     if (end - start > route.messageBytesMax) {
       return reject(
         client,
+        route,
         REASON_BY_ERROR['too-large'],
         `Message exceeds max.message.bytes of topic "${route.kafkaTopic}"`,
       );
@@ -71,7 +75,7 @@ export const publishHandler: PacketHandler = {
       const retainedLength = payloadLength + bounds.propertiesEnd - bounds.propertiesStart;
       const retainRejection = retained.checkLimits(topic, retainedLength, payloadLength === 0);
       if (retainRejection !== 0)
-        return reject(client, retainRejection, `Retained message limit exceeded for "${topic}"`);
+        return reject(client, route, retainRejection, `Retained message limit exceeded for "${topic}"`);
       prepareRecord(client, route, bytes);
       logWrite = retained.publish(topic, partition, record.fill);
     } else {
@@ -88,7 +92,7 @@ export const publishHandler: PacketHandler = {
   },
 };
 
-function hasTooManyProperties(client: ConnectedClient): boolean {
+function hasTooManyProperties(client: ConnectedClient, route: Route): boolean {
   const { options, counters } = client.context;
   const { userPropertyCount, userPropertyBytes } = properties;
   if (userPropertyCount <= options.userPropertiesMax && userPropertyBytes <= options.userPropertyBytesMax) {
@@ -97,6 +101,7 @@ function hasTooManyProperties(client: ConnectedClient): boolean {
   counters.userPropertiesRefused++;
   reject(
     client,
+    route,
     REASON.QUOTA_EXCEEDED,
     `User properties exceed the limit of ${options.userPropertiesMax} properties or ${options.userPropertyBytesMax} bytes`,
   );
@@ -108,7 +113,7 @@ function isAuthorized(client: ConnectedClient, route: Route): boolean {
   const reasonCode = hooks.authorizePublish?.(toHookClient(client), toHookPublish(route));
   if (reasonCode === undefined) return true;
   counters.hookRefusals++;
-  reject(client, reasonCode, `Publishing to "${route.key}" is denied by the access policy`);
+  reject(client, route, reasonCode, `Publishing to "${route.key}" is denied by the access policy`);
   return false;
 }
 
@@ -169,7 +174,13 @@ function mayWrite({ session, context }: ConnectedClient, route: Route): boolean 
   return authorizePublish(context.hub, session.principal, route);
 }
 
-function reject(client: ConnectedClient, reasonCode: number, message: string): undefined {
+function reject(client: ConnectedClient, route: Route, reasonCode: number, message: string): undefined {
+  if (client.session.version < 5 && bounds.qos === 1 && isBridgeStateTopic(route.mqttTopic)) {
+    // Closing the connection would lock the bridge out, so its state is dropped like a QoS 0 message and acknowledged.
+    client.publishes.reject(reasonCode, message, 0, 0);
+    client.publishes.reject(REASON.SUCCESS, '', bounds.qos, bounds.packetId);
+    return;
+  }
   client.publishes.reject(reasonCode, message, bounds.qos, bounds.packetId);
 }
 
@@ -178,9 +189,14 @@ function awaitTopic(client: ConnectedClient, route: Route): HandlerResult {
   const { hub } = client.context;
   const error = client.topicError;
   client.topicError = undefined;
-  if (error !== undefined) return reject(client, REASON_BY_ERROR[error.error], error.message);
+  if (error !== undefined) return reject(client, route, REASON_BY_ERROR[error.error], error.message);
   if (!authorizeAutoCreate(hub, client.session.principal, route)) {
-    return reject(client, REASON.NOT_AUTHORIZED, `Not authorized to create topic "${route.kafkaTopic}"`);
+    return reject(
+      client,
+      route,
+      REASON.NOT_AUTHORIZED,
+      `Not authorized to create topic "${route.kafkaTopic}"`,
+    );
   }
   return hub.topics.ensure(route.kafkaTopic).then((result) => {
     if ('error' in result) client.topicError = result;

@@ -23,7 +23,8 @@ export const subscribeHandler: PacketHandler = {
   name: 'SUBSCRIBE',
   handle(client, _firstByte, bytes, start, end) {
     const { session } = client;
-    const packet = parseReplayRequests(readSubscribe(bytes, start, end, session.version));
+    const received = parseReplayRequests(readSubscribe(bytes, start, end, session.version));
+    const packet = client.isBridge ? withBridgeOptions(received) : received;
     // Validate every filter first, so that an invalid packet has no partial effect.
     for (const request of packet.requests) checkRequest(request);
     // A message that this client has just retained must reach the subscription as retained, not as live.
@@ -62,6 +63,16 @@ function parseReplayRequests(packet: SubscribePacket): ReplayablePacket {
     const { filter, from } = splitReplayFilter(request.filter);
     return { ...request, filter, from: from ?? packet.from };
   });
+  return { ...packet, requests };
+}
+
+/** MQTT 3 has no subscription options, so the bridge flag in CONNECT implies the two that a bridge needs. */
+function withBridgeOptions(packet: ReplayablePacket): ReplayablePacket {
+  const requests = packet.requests.map((request) => ({
+    ...request,
+    noLocal: !isShared(request.filter),
+    retainAsPublished: true,
+  }));
   return { ...packet, requests };
 }
 

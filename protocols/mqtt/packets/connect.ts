@@ -11,6 +11,8 @@ import type { QoS, Version } from './publish.ts';
 
 export interface ConnectPacket {
   readonly version: Version;
+  /** The protocol level has Mosquitto's bridge flag: 0x83 or 0x84. */
+  readonly isBridge: boolean;
   /** Clean Session in MQTT 3, Clean Start in MQTT 5. */
   readonly clean: boolean;
   readonly keepAliveSeconds: number;
@@ -54,6 +56,7 @@ export interface ConnectProgress {
   packetBytesMax: number;
 }
 
+const BRIDGE_LEVEL_FLAG = 0x80;
 const FLAG = { RESERVED: 1, CLEAN: 2, WILL: 4, WILL_RETAIN: 32, PASSWORD: 64, USER_NAME: 128 } as const;
 
 /** @param progress is updated as soon as its fields have been read. */
@@ -64,7 +67,7 @@ export function readConnect(
   progress: ConnectProgress,
 ): ConnectPacket {
   const reader = new PacketReader(bytes, start, end);
-  const version = readVersion(reader, progress);
+  const { version, isBridge } = readProtocol(reader, progress);
   progress.version = version;
   const flags = readFlags(reader, version);
   const keepAliveSeconds = reader.twoByteInteger('Keep Alive');
@@ -80,7 +83,7 @@ export function readConnect(
     : undefined;
   reader.expectEnd('CONNECT');
   const clean = (flags & FLAG.CLEAN) !== 0;
-  return { version, clean, keepAliveSeconds, clientId, will, userName, password, ...properties };
+  return { version, isBridge, clean, keepAliveSeconds, clientId, will, userName, password, ...properties };
 }
 
 /** MQTT 3.1 lets a user name or password be missing although its flag is set (MQTT 3.1, section 3.1). */
@@ -89,7 +92,10 @@ function isFieldPresent(reader: PacketReader, flags: number, flag: number, versi
 }
 
 /** [MQTT-3.1.2-1], [MQTT-3.1.2-2]. MQIsdp is the protocol name of MQTT 3.1. */
-function readVersion(reader: PacketReader, progress: ConnectProgress): Version {
+function readProtocol(
+  reader: PacketReader,
+  progress: ConnectProgress,
+): Pick<ConnectPacket, 'version' | 'isBridge'> {
   const name = reader.string('Protocol Name', 'allowed');
   const level = reader.byte('Protocol Level');
   if (name !== 'MQTT' && name !== 'MQIsdp') {
@@ -101,8 +107,9 @@ function readVersion(reader: PacketReader, progress: ConnectProgress): Version {
       'Protocol Name must be MQTT or MQIsdp',
     );
   }
-  if (name === 'MQTT' && (level === 4 || level === 5)) return level;
-  if (name === 'MQIsdp' && level === 3) return level;
+  if (name === 'MQTT' && level === 5) return { version: 5, isBridge: false };
+  const version = name === 'MQTT' ? 4 : 3;
+  if ((level & ~BRIDGE_LEVEL_FLAG) === version) return { version, isBridge: level !== version };
   throw new UnsupportedVersion(`Unsupported protocol ${name} level ${level}`);
 }
 

@@ -23,6 +23,7 @@ import {
   encodeSubscriptions,
   subscriptionsKey,
 } from '../state-records/subscription-record.ts';
+import type { WillRecords } from '../state-records/will-record.ts';
 import { SessionIndex, unpackChunks } from './session-index.ts';
 import { SubscriptionChunks } from './subscription-chunks.ts';
 
@@ -69,7 +70,21 @@ export class SessionStore {
   readonly #checkpoints = new Map<string, readonly LogPosition[]>();
   /** Shared group records by filter, kept until {@link takeGroups}. */
   #groups: Map<string, GroupValues> | undefined = new Map();
+  /** Will records by ID, kept until they are taken. */
+  #loadedWills: Map<string, Buffer> | undefined = new Map();
   #table: StateTable | undefined;
+
+  readonly wills: WillRecords = {
+    take: () => {
+      const wills = this.#loadedWills ?? [];
+      this.#loadedWills = undefined;
+      return wills;
+    },
+    write: (clientId, recordId, value) =>
+      this.#openTable.write(this.#openTable.partitionOf(clientId), [
+        { key: recordKey(RECORD_KIND.WILL, recordId), value },
+      ]),
+  };
 
   private constructor(log: Logger, startedAtMs: number) {
     this.#log = log;
@@ -257,6 +272,10 @@ export class SessionStore {
         return;
       case RECORD_KIND.RECEIVED:
         this.index.applyReceived(id, value, offset);
+        return;
+      case RECORD_KIND.WILL:
+        if (value === null) this.#loadedWills?.delete(id);
+        else this.#loadedWills?.set(id, value);
         return;
       case RECORD_KIND.SHARED:
         this.#applyGroup(id, { group: value ?? undefined });

@@ -9,6 +9,7 @@ import type { LogPosition } from '../state-records/log-positions.ts';
 import type { StoredSession, StoredWill } from '../state-records/session-records.ts';
 import type { GroupRecords } from '../state-records/share-record.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
+import type { WillRecords } from '../state-records/will-record.ts';
 import { ConnectedSessions } from './connected-sessions.ts';
 import { DurableSession } from './durable-session.ts';
 import { Qos2Recovery } from './qos2-recovery.ts';
@@ -206,6 +207,11 @@ export class Sessions {
     this.qos2Recovery.sessionEnded(clientId);
     this.#options.onEnded(clientId);
     return undefined;
+  }
+
+  /** Wills of connections without a persistent session. */
+  get wills(): WillRecords {
+    return this.#store.wills;
   }
 
   /** Records of shared subscriptions. */

@@ -1,6 +1,8 @@
 // The default mapping from MQTT topics to Kafka topics, and the record attributes that preserve a PUBLISH's metadata.
 // See message-view.ts for the inverse.
+
 import { createHash } from 'node:crypto';
+import { isBridgeStateTopic } from '../bridge-names.ts';
 import type { MessageProperties } from '../packets/message-properties.ts';
 
 /** Kafka's topic name limit. */
@@ -42,6 +44,7 @@ export function truncateTopicName(name: string, original: string): string {
 
 /** Topics starting with `$` (section 4.7.2) or `__` (internal state) are closed to publishers. */
 export function isReservedTopic(mqttTopic: string): boolean {
+  if (isBridgeStateTopic(mqttTopic)) return false;
   return mqttTopic.startsWith('$') || firstLevel(mqttTopic).startsWith('__');
 }
 

@@ -123,10 +123,10 @@ export class Authentication {
   reauthenticate(packet: AuthPacket): void {
     const mechanism = this.#mechanism;
     if (!isScram(mechanism)) {
-      const isRequest = packet.reasonCode === AUTH_REASON.RE_AUTHENTICATE;
+      // DISCONNECT cannot carry 0x8C, Bad Authentication Method (section 3.14.2.1).
       throw new MqttError(
         'authentication',
-        isRequest ? REASON.BAD_AUTHENTICATION_METHOD : REASON.PROTOCOL_ERROR,
+        REASON.PROTOCOL_ERROR,
         'AUTH without an authentication method in CONNECT [MQTT-4.12.0-7]',
       );
     }

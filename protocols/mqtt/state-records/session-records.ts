@@ -6,6 +6,7 @@
 //   b  base cursors (delivery-record.ts)
 //   c  cursor overrides and in-flight messages (delivery-record.ts)
 //   r  inbound QoS 2 publishes awaiting PUBREL, and the offsets up to which that list is complete
+//   w  the will of a connection without a persistent session (will-record.ts)
 //   q  QoS 2 recovery checkpoints, keyed by topic ID (log-positions.ts)
 //   g, h  shared groups, keyed by filter (share-record.ts)
 
@@ -28,6 +29,7 @@ export const RECORD_KIND = {
   DELIVERY: 0x63,
   RECEIVED: 0x72,
   QOS2_CHECKPOINT: 0x71,
+  WILL: 0x77,
   SHARED: 0x67,
   SHARED_CURSORS: 0x68,
 } as const;
@@ -146,7 +148,7 @@ function readHead(parser: RecordParser): SessionHead {
   };
 }
 
-function writeWill(writer: RecordWriter, will: StoredWill): void {
+export function writeWill(writer: RecordWriter, will: StoredWill): void {
   writer.string(will.topic);
   writer.bytes(will.payload);
   writer.byte(will.qos | (will.retain ? 4 : 0));
@@ -158,7 +160,7 @@ function writeWill(writer: RecordWriter, will: StoredWill): void {
   writer.string(remoteAddress);
 }
 
-function readWill(parser: RecordParser, version: number): StoredWill {
+export function readWill(parser: RecordParser, version: number): StoredWill {
   const topic = parser.string();
   const payload = parser.bytes();
   const bits = parser.byte();

@@ -9,6 +9,7 @@ import { PROPERTY_SCOPE } from '../packets/properties.ts';
 import { isFailure, REASON, REASON_BY_ERROR } from '../reason-codes.ts';
 import type { Session } from '../session/session.ts';
 import type { StoredWill } from '../state-records/session-records.ts';
+import { decodeWillRecord, encodeWillRecord, type WillRecords } from '../state-records/will-record.ts';
 import type { Author, DirectPublishContext } from './direct-publish.ts';
 import { publishDirectly } from './direct-publish.ts';
 
@@ -31,6 +32,9 @@ export function toWillPacket({ topic, payload, qos, retain, properties: bytes }:
   return { topic, payload, qos, retain, bytes, properties };
 }
 
+/** Deletes a stored will once `published` has resolved, so that a crash can duplicate the will but never lose it. */
+export type ReleaseWill = (published?: Promise<void>) => void;
+
 /** Publishes wills and tracks their writes, so that shutdown can wait for them. */
 export class Wills {
   readonly #context: WillContext;
@@ -38,6 +42,45 @@ export class Wills {
 
   constructor(context: WillContext) {
     this.#context = context;
+  }
+
+  /** Publishes the wills that a crash left. Call before accepting clients, whose messages must follow their old wills. */
+  async recover(records: WillRecords): Promise<void> {
+    for (const [recordId, value] of records.take()) {
+      try {
+        const { clientId, will } = decodeWillRecord(value);
+        const published = this.publish(storedWillAuthor(clientId, will), toWillPacket(will));
+        this.#release(records, clientId, recordId, published);
+      } catch (error) {
+        this.#context.hub.log.error('mqtt-session-unreadable', { error });
+      }
+    }
+    await this.settled();
+  }
+
+  /** Stores the will of a client without a persistent session. A failure is only logged, so the client still connects. */
+  async store(records: WillRecords, clientId: string, will: StoredWill): Promise<ReleaseWill> {
+    const recordId = this.#context.hub.random.uuid();
+    await this.#write(records, clientId, recordId, encodeWillRecord(clientId, will));
+    return (published) => this.#release(records, clientId, recordId, published);
+  }
+
+  #release(records: WillRecords, clientId: string, recordId: string, published = Promise.resolve()): void {
+    const deletion = published
+      .then(() => this.#write(records, clientId, recordId, null))
+      .finally(() => this.#pendingWrites.delete(deletion));
+    this.#pendingWrites.add(deletion);
+  }
+
+  async #write(
+    records: WillRecords,
+    clientId: string,
+    recordId: string,
+    value: Buffer | null,
+  ): Promise<void> {
+    const failure = await records.write(clientId, recordId, value);
+    if (failure !== undefined)
+      this.#context.hub.log.error('mqtt-session-not-stored', { clientId, message: failure.message });
   }
 
   /** Publishes the will now, unless it is delayed. `will` is undefined after a normal DISCONNECT. */

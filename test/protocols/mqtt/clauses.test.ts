@@ -294,7 +294,7 @@ const AUTHS: Clause[] = [
   ['3.15.2.1', 'an unknown reason code', 'f0 01 04 15000161', PROTOCOL, SINCE_5],
   ['3.15.2.2.2', 'no method', 'f0 19 00', PROTOCOL, SINCE_5],
   ['3.15.2.2.3', 'data and no method', 'f0 19 04 160001ff', PROTOCOL, SINCE_5],
-  ['4.12.1', 'an unknown method', 'f0 19 04 15000161', 0x8c, SINCE_5],
+  ['4.12.1', 'an unknown method', 'f0 19 04 15000161', 0x82, SINCE_5],
   ['3.15.2.2.1', 'trailing bytes', 'f0 19 00 00', MALFORMED, SINCE_5],
   ...invalidProperties('AUTH', 'f0 19 ?', ['Authentication Method', 'Authentication Data', 'Reason String']),
 ];
@@ -430,7 +430,7 @@ describe('CONNECT', () => {
     ['0004 4d515454 00', '20020001'],
     ['0004 4d515454 03', '20020001'],
     ['0004 4d515454 06', '20020001'],
-    ['0004 4d515454 84', '20020001'],
+    ['0004 4d515454 85', '20020001'],
     ['0006 4d5149736470 04', '20020001'],
     ['0006 4d5149736470 05', '20020001'],
     ['0004 6d717474 04', ''],

@@ -124,7 +124,7 @@ const REASONS: Record<keyof typeof REASON, Description> = {
   UNSUPPORTED_PROTOCOL_VERSION: { sentIn: 'CONNACK', notes: 'Protocol level 5 with a name other than MQTT' },
   CLIENT_IDENTIFIER_NOT_VALID: {
     sentIn: 'CONNACK',
-    notes: 'Longer than 1,024 bytes; in MQTT 3, also empty with Clean Session 0',
+    notes: 'Longer than 1,024 bytes, or starts with `$bridge/`; in MQTT 3, also empty with Clean Session 0',
   },
   BAD_USER_NAME_OR_PASSWORD: { sentIn: 'CONNACK', notes: 'Unknown user, wrong password or invalid token' },
   NOT_AUTHORIZED: {
@@ -136,8 +136,8 @@ const REASONS: Record<keyof typeof REASON, Description> = {
   SERVER_BUSY: { sentIn: 'CONNACK, DISCONNECT', notes: 'Too many pending or failed logins' },
   SERVER_SHUTTING_DOWN: { sentIn: 'DISCONNECT', notes: 'The hub is stopping or the listener was removed' },
   BAD_AUTHENTICATION_METHOD: {
-    sentIn: 'CONNACK, DISCONNECT',
-    notes: 'The listener or connection does not use this method',
+    sentIn: 'CONNACK',
+    notes: 'The listener does not use this method',
   },
   KEEP_ALIVE_TIMEOUT: { sentIn: 'DISCONNECT', notes: 'No packet for 1.5 times the keep alive' },
   SESSION_TAKEN_OVER: { sentIn: 'DISCONNECT', notes: 'Another connection has the same client identifier' },

@@ -229,3 +229,37 @@ it('a will is authorized as its original principal after a restart', async () =>
   expect(hub.published).toBe(1);
   expect(principals).toMatchObject([{ name: 'alice', listener: 'mqtt', remoteAddress: '127.0.0.1' }]);
 });
+
+describe('the will of a clean session', () => {
+  const CLEAN = { clean: true, expirySeconds: 0 };
+
+  it('is published once after a crash, before clients can connect', async () => {
+    const hub = await TestBroker.started();
+    await hub.device({ ...CLEAN, retain: true });
+    expect(hub.frontEnd.messaging?.sessions.count).toBe(0);
+    await hub.start();
+    expect(hub.published).toBe(1);
+    await hub.start();
+    expect([hub.published, hub.frontEnd.retained.count]).toEqual([1, 1]);
+  });
+
+  it('is not published by a crash after DISCONNECT', async () => {
+    const hub = await TestBroker.started();
+    const device = await hub.device(CLEAN);
+    device.send({ cmd: 'disconnect' });
+    await device.end();
+    await hub.settle();
+    await hub.start();
+    expect(hub.published).toBe(0);
+  });
+
+  it('stays stored when the connection that it took over releases its own will', async () => {
+    const hub = await TestBroker.started();
+    await hub.device(CLEAN);
+    await hub.device(CLEAN);
+    await hub.settle();
+    expect(hub.published).toBe(1);
+    await hub.start();
+    expect(hub.published).toBe(2);
+  });
+});
