@@ -2,6 +2,7 @@
 // never reads the file, the environment or flags. The schema files describe each setting.
 
 import type { AccessRule, ListenerSecurity, Quota } from '../../protocols/port/index.ts';
+import type { ClusterConfig } from './cluster.ts';
 import type { MappingConfig } from './mappings.ts';
 import type { AuthenticationConfig } from './users.ts';
 
@@ -9,7 +10,9 @@ export interface BrokerConfig {
   readonly dataDirectory: string;
   readonly nodeId: number;
   readonly rack?: string;
-  /** In file order. Names are unique. */
+  /** Undefined on a single node. */
+  readonly cluster?: ClusterConfig;
+  /** In file order, without the peer listener. Names are unique. */
   readonly listeners: readonly ListenerConfig[];
   readonly authentication: AuthenticationConfig;
   readonly storage: StorageConfig;
@@ -57,6 +60,8 @@ export interface StorageConfig {
 export interface TopicDefaults {
   readonly partitions: number;
   readonly partitionsMax: number;
+  /** Defaults to 3, or the number of nodes if there are fewer. */
+  readonly replicationFactor?: number;
   readonly autoCreate: boolean;
   /** Auto-creation stops at this many topics, excluding internal topics. */
   readonly autoCreateLimit: number;
@@ -70,6 +75,8 @@ export interface DeclaredTopic {
   readonly name: string;
   /** -1 creates the topic with the default count and leaves an existing topic's count unchanged. */
   readonly partitions: number;
+  /** Applies only when the topic is created. */
+  readonly replicationFactor?: number;
   readonly config: Readonly<Record<string, string>>;
   /** Quoted in the error when a client tries to change a declared setting. */
   readonly origin?: DeclaredOrigin;

@@ -4,6 +4,7 @@ import { statSync } from 'node:fs';
 import { isIP } from 'node:net';
 import { readTlsFiles, TlsFileError } from '../../protocols/net/tls-files.ts';
 import type { LoadedConfig } from './load.ts';
+import { listenersInFileOrder } from './resolve.ts';
 import { type ConfigIssue, dottedKey, sourceOf } from './sources.ts';
 import { DAY_MS } from './value-kinds.ts';
 
@@ -12,7 +13,7 @@ const WORLD_READABLE = 0o004;
 
 /** Reports files that would prevent startup. */
 export function* certificateErrors(config: LoadedConfig): Generator<ConfigIssue> {
-  for (const [index, { tls }] of config.broker.listeners.entries()) {
+  for (const [index, { tls }] of listenersInFileOrder(config).entries()) {
     try {
       if (tls !== undefined) readTlsFiles(tls);
     } catch (error) {
@@ -24,7 +25,7 @@ export function* certificateErrors(config: LoadedConfig): Generator<ConfigIssue>
 
 /** Reports certificates that clients would reject, and exposed keys. Requires that there are no `certificateErrors`. */
 export function* certificateWarnings(config: LoadedConfig, nowMs: number): Generator<ConfigIssue> {
-  for (const [index, { tls, advertised }] of config.broker.listeners.entries()) {
+  for (const [index, { tls, advertised, protocol }] of listenersInFileOrder(config).entries()) {
     if (tls === undefined) continue;
     const { certificate, expiresAtMs } = readTlsFiles(tls);
     const warning = (problem: string, hint: string) =>
@@ -36,7 +37,8 @@ export function* certificateWarnings(config: LoadedConfig, nowMs: number): Gener
       );
     if (Date.parse(certificate.validFrom) > nowMs)
       yield warning(`is not valid until ${certificate.validFrom}`, 'check the system clock');
-    const host = advertised?.host;
+    // Nodes identify each other by URI, not by host name.
+    const host = protocol === 'peer' ? undefined : advertised?.host;
     if (host !== undefined && !(isIP(host) === 0 ? certificate.checkHost(host) : certificate.checkIP(host)))
       yield warning(`does not cover the advertised host ${host}`, 'add it as a subject alternative name');
     if (process.platform !== 'win32' && statSync(tls.key).mode & WORLD_READABLE)
@@ -53,7 +55,7 @@ export function* certificateWarnings(config: LoadedConfig, nowMs: number): Gener
 /** Digests of the listeners' valid PEM files, by dotted key such as `listener.mqtt.tls.cert`. */
 export function tlsFileDigests(config: LoadedConfig): ReadonlyMap<string, string> {
   const digests = new Map<string, string>();
-  for (const { name, tls } of config.broker.listeners) {
+  for (const { name, tls } of listenersInFileOrder(config)) {
     if (tls === undefined) continue;
     try {
       for (const [setting, pem] of Object.entries(readTlsFiles(tls).pem))

@@ -3,7 +3,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Address } from './address.ts';
 import { portsCollide } from './rules.ts';
 import { configSchema, type ValidatedConfig, type ValidatedListener } from './schema.ts';
-import { schemaTree, type TableNode } from './schema-tree.ts';
+import { schemaTree, schemaValues, type TableNode } from './schema-tree.ts';
 
 export interface ConfigChanges {
   /** Dotted keys, such as `mqtt.receive_maximum`, `listener.lan` or `mapping."x/#".qos`. */
@@ -33,6 +33,7 @@ export function diffConfigs(running: ValidatedConfig, next: ValidatedConfig): Co
     if (name === 'listener') merged[name] = mergeListeners(running.listener, next.listener, lists);
     else if (name === 'topic') merged[name] = compareByName(name, running.topic, next.topic, lists);
     else if (name === 'mapping') merged[name] = compareRules(running.mapping, next.mapping, lists);
+    else if (name === 'cluster' && !(before && after)) merged[name] = defer(name, before, after, lists);
     else if (node.kind === 'table')
       merged[name] = mergeTable(name, node, before as Section, after as Section, lists);
     else merged[name] = compare(name, before, after, lists);
@@ -44,6 +45,12 @@ export function diffConfigs(running: ValidatedConfig, next: ValidatedConfig): Co
 function compare(key: string, before: unknown, after: unknown, lists: KeyLists): unknown {
   lists[isDeepStrictEqual(before, after) ? 'unchanged' : 'applied'].push(key);
   return after;
+}
+
+/** Keeps the running value of a setting that cannot change without a restart. */
+function defer<T>(key: string, before: T, after: T, lists: KeyLists): T {
+  if (!isDeepStrictEqual(before, after)) lists.needsRestart.push(key);
+  return before;
 }
 
 function compareByName<T extends { readonly name: string }>(
@@ -108,7 +115,7 @@ function mergeTable(
     }
     if (before[name] === undefined && after[name] === undefined) continue;
     const isSame = isDeepStrictEqual(before[name], after[name]);
-    const needsRestart = !isSame && node.kind === 'value' && node.restart;
+    const needsRestart = !isSame && [...schemaValues(node)].some((value) => value.node.restart);
     lists[isSame ? 'unchanged' : needsRestart ? 'needsRestart' : 'applied'].push(childKey);
     const value = needsRestart ? before[name] : after[name];
     if (value !== undefined) merged[name] = value;
@@ -118,7 +125,7 @@ function mergeTable(
 
 /**
  * A listener whose address or protocol changed keeps all its old settings until a restart. A new listener needs a
- * restart if a running listener holds its port.
+ * restart if a running listener holds its port. Any change to the peer listener needs a restart.
  */
 function mergeListeners(
   before: readonly ValidatedListener[],
@@ -130,15 +137,17 @@ function mergeListeners(
   for (const listener of after) {
     const running = before.find(({ name }) => name === listener.name);
     if (running !== undefined) merged.push(mergeListener(running, listener, lists));
-    else if (before.some(({ bind }) => portsCollide(bind, listener.bind))) deferredNames.add(listener.name);
+    else if (listener.protocol === 'peer' || before.some(({ bind }) => portsCollide(bind, listener.bind)))
+      deferredNames.add(listener.name);
     else merged.push(listener);
   }
   const isPortReused = (bind: Address) =>
     after.some((candidate) => deferredNames.has(candidate.name) && portsCollide(bind, candidate.bind));
   for (const listener of before) {
     if (after.some(({ name }) => name === listener.name)) continue;
-    if (isPortReused(listener.bind)) merged.push(listener);
-    lists[isPortReused(listener.bind) ? 'needsRestart' : 'applied'].push(`listener.${listener.name}`);
+    const isKept = listener.protocol === 'peer' || isPortReused(listener.bind);
+    if (isKept) merged.push(listener);
+    lists[isKept ? 'needsRestart' : 'applied'].push(`listener.${listener.name}`);
   }
   for (const { name } of after) {
     if (deferredNames.has(name)) lists.needsRestart.push(`listener.${name}`);
@@ -157,7 +166,7 @@ function mergeListener(
   const node = root.kind === 'table' ? root.keys.get('listener') : undefined;
   if (node?.kind !== 'tables') throw new TypeError('the listener schema must be an array of tables');
   mergeTable(`listener.${after.name}`, node.element, before, after, listenerLists);
-  const needsRestart = listenerLists.needsRestart.length > 0;
+  const needsRestart = before.protocol === 'peer' || listenerLists.needsRestart.length > 0;
   for (const key of listenerLists.unchanged) lists.unchanged.push(key);
   for (const key of listenerLists.needsRestart) lists.needsRestart.push(key);
   for (const key of listenerLists.applied) lists[needsRestart ? 'needsRestart' : 'applied'].push(key);

@@ -177,7 +177,7 @@ export class Configuration {
     deferredKeys: ReadonlySet<string>,
   ): ReadonlyMap<string, ValueInEffect> {
     const isDeferred = (key: string) =>
-      deferredKeys.has(key) || deferredKeys.has(key.split('.', 2).join('.')); // a listener is deferred as a whole
+      [...deferredKeys].some((deferred) => key === deferred || key.startsWith(`${deferred}.`));
     const after = effectiveValues(next.raw).flatMap((value): ValueInEffect[] => {
       if (!isDeferred(value.key)) return [value];
       const { pending: _, ...before } = this.#effectiveValues.get(value.key) ?? {};

@@ -23,6 +23,7 @@ export function effectiveValues(tree: RawConfig): EffectiveValue[] {
 function* valuesUnder(tree: RawConfig, node: SchemaNode, path: Path): Generator<EffectiveValue> {
   switch (node.kind) {
     case 'table':
+      if (node.optional && valueAt(tree.values, path) === undefined) return;
       for (const [key, child] of node.keys) yield* valuesUnder(tree, child, [...path, key]);
       return;
     case 'tables': {

@@ -9,12 +9,14 @@ import type { ListenerConfig } from './broker-config.ts';
 import { certificateWarnings } from './certificate-checks.ts';
 import type { LoadedConfig } from './load.ts';
 import { listeningPorts, lockHolder } from './processes.ts';
+import { listenersInFileOrder } from './resolve.ts';
 import type { Path } from './schema-tree.ts';
 import { type ConfigIssue, dottedKey, type Source, sourceOf } from './sources.ts';
 import { formatSize } from './units.ts';
 
 export async function checkMachine(config: LoadedConfig): Promise<ConfigIssue[]> {
-  const { dataDirectory, listeners } = config.broker;
+  const { dataDirectory } = config.broker;
+  const listeners = listenersInFileOrder(config);
   const hubPid = await lockHolder(path.join(dataDirectory, 'index', 'LOCK'));
   const hubPorts = hubPid === undefined ? new Set<number>() : await listeningPorts(hubPid);
   const issues = await Promise.all([

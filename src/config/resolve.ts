@@ -3,6 +3,7 @@
 import path from 'node:path';
 import { resolveAccess } from './access.ts';
 import type { BrokerConfig, DeclaredOrigin, DeclaredTopic, ListenerConfig } from './broker-config.ts';
+import { resolveCluster } from './cluster.ts';
 import { resolveListenerSecurity } from './listener-security.ts';
 import { resolveMapping } from './mappings.ts';
 import { resolveQuota } from './quotas.ts';
@@ -24,12 +25,15 @@ export function resolveBroker(
   workingDirectory: string,
   locate?: (path: Path) => string,
 ): BrokerConfig {
-  const { server, storage, topics, kafka, mqtt } = config;
+  const { server, storage, topics, kafka, mqtt, cluster } = config;
+  const listeners = config.listener.map((listener) => resolveListener(listener, workingDirectory));
+  const peer = listeners.find(({ protocol }) => protocol === 'peer');
   return {
     dataDirectory: path.resolve(workingDirectory, server.data_dir),
     nodeId: server.node_id,
     ...(server.rack === undefined ? {} : { rack: server.rack }),
-    listeners: config.listener.map((listener) => resolveListener(listener, workingDirectory)),
+    ...(cluster && peer && { cluster: resolveCluster(cluster, peer, workingDirectory) }),
+    listeners: listeners.filter((listener) => listener !== peer),
     ...(config.access.length === 0 ? {} : { access: config.access.map(resolveAccess) }),
     authentication: resolveAuthentication(config.user, config.security, workingDirectory),
     storage: {
@@ -43,6 +47,7 @@ export function resolveBroker(
     topics: {
       partitions: topics.partitions,
       partitionsMax: topics.partitions_max,
+      ...(topics.replication_factor && { replicationFactor: topics.replication_factor }),
       autoCreate: topics.auto_create,
       autoCreateLimit: topics.auto_create_limit,
       config: {
@@ -116,6 +121,17 @@ export function resolveBroker(
   };
 }
 
+/** All listeners, including the peer listener, at their indexes in the file. */
+export function listenersInFileOrder(config: {
+  readonly validated: ValidatedConfig;
+  readonly broker: BrokerConfig;
+}): readonly ListenerConfig[] {
+  const { listeners, cluster } = config.broker;
+  if (cluster === undefined) return listeners;
+  const peerIndex = config.validated.listener.findIndex(({ protocol }) => protocol === 'peer');
+  return listeners.toSpliced(peerIndex, 0, { ...cluster.peer, protocol: 'peer' });
+}
+
 /** Default limit on new connections per second for an MQTT listener. */
 const DEFAULT_CONNECT_RATE = 1000;
 
@@ -137,7 +153,12 @@ function resolveListener(listener: ValidatedListener, workingDirectory: string):
 }
 
 function resolveTopic(topic: ValidatedTopic): DeclaredTopic {
-  return { name: topic.name, partitions: topic.partitions ?? -1, config: toKafkaTopicConfig(topic.config) };
+  return {
+    name: topic.name,
+    partitions: topic.partitions ?? -1,
+    ...(topic.replication_factor && { replicationFactor: topic.replication_factor }),
+    config: toKafkaTopicConfig(topic.config),
+  };
 }
 
 function locateTopicSettings(

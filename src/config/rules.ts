@@ -5,6 +5,7 @@ import { isIP } from 'node:net';
 import { collisionKeyOf, isReservedTopicName } from '../hub/topics/names.ts';
 import { accessSchema, accessViolations } from './access.ts';
 import { type Address, formatAddress, isNetwork, isWildcard } from './address.ts';
+import { clusterRules } from './cluster-rules.ts';
 import { listenerSecurityRules } from './listener-security.ts';
 import { mappingRules, mappingSchema, type ValidatedMapping } from './mappings.ts';
 import { quotaRules, quotaSchema } from './quotas.ts';
@@ -38,6 +39,7 @@ export function findRuleViolations(
   return [
     ...(isEmbedded ? [] : missingListener(values)),
     ...listenerRules(sections.listeners),
+    ...clusterRules(values, sections.listeners),
     ...authenticationRules(values),
     ...duplicateNames('topic', sections.declaredTopics),
     ...topicNameRules(sections.declaredTopics),
@@ -88,7 +90,7 @@ function* missingListener(values: RawTable): Generator<RuleViolation> {
 function* listenerRules(listeners: readonly Indexed<ValidatedListener>[]): Generator<RuleViolation> {
   yield* duplicateNames('listener', listeners);
   yield* portConflicts(listeners);
-  yield* listenerSecurityRules(listeners);
+  yield* listenerSecurityRules(listeners.filter(({ value }) => value.protocol !== 'peer'));
   for (const { index, value } of listeners) {
     yield* advertisedRules(['listener', index], value);
     yield* proxyRules(['listener', index], value);
@@ -100,8 +102,8 @@ function* advertisedRules(path: Path, listener: ValidatedListener): Generator<Ru
   const { advertised, protocol } = listener;
   if (advertised === undefined) return;
   const keyPath = [...path, 'advertised'];
-  if (protocol !== 'kafka') {
-    yield { path: keyPath, message: `does not apply to ${protocol}`, hint: 'Kafka listeners only' };
+  if (protocol !== 'kafka' && protocol !== 'peer') {
+    yield { path: keyPath, message: `does not apply to ${protocol}`, hint: 'Kafka and peer listeners only' };
   } else if (isWildcard(advertised.host)) {
     const hint =
       'set the address that clients use, or remove this key to advertise the address they connected to';

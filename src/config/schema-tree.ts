@@ -6,6 +6,8 @@ export type SchemaNode = TableNode | TableArrayNode | ValueNode;
 /** `[section]`, or `{ … }` as a value. */
 export interface TableNode {
   readonly kind: 'table';
+  /** Whether the table's defaults apply only if the table is present. */
+  readonly optional: boolean;
   readonly keys: ReadonlyMap<string, SchemaNode>;
 }
 
@@ -46,7 +48,7 @@ export function schemaTree(schema: z.ZodType): SchemaNode {
         // zod's core type does not express that the children of a classic schema are classic schemas.
         keys.set(key, schemaTree(value as z.ZodType));
       }
-      return { kind: 'table', keys };
+      return { kind: 'table', optional: !required && fallback === undefined, keys };
     }
     case 'array': {
       const element = schemaTree((definition as z.core.$ZodArrayDef).element as z.ZodType);

@@ -3,6 +3,7 @@
 
 import * as z from 'zod';
 import { accessListSchema } from './access.ts';
+import { clusterSchema } from './cluster.ts';
 import { kafkaSchema } from './kafka-schema.ts';
 import { listenerSecuritySchema } from './listener-security.ts';
 import { mappingSchema } from './mappings.ts';
@@ -13,6 +14,7 @@ import { securitySchema, usersSchema } from './users.ts';
 import { address, DAY_MS, duration, GIB, MIB, size } from './value-kinds.ts';
 
 const INT32_MAX = 2 ** 31 - 1;
+const REPLICAS_MAX = 32;
 
 export const listenerSchema = z.strictObject({
   name: z
@@ -22,10 +24,10 @@ export const listenerSchema = z.strictObject({
       'must be 1 to 64 letters, digits and inner hyphens',
     )
     .meta({ description: 'Unique name, used in logs, overrides and the admin API.' }),
-  protocol: z.enum(['kafka', 'mqtt', 'mqtt-ws', 'http']).meta({
+  protocol: z.enum(['kafka', 'mqtt', 'mqtt-ws', 'http', 'peer']).meta({
     restart: true,
     description:
-      'Protocol to serve. `mqtt-ws` is MQTT over WebSocket at path /mqtt; `http` is the admin API.',
+      'Protocol to serve. `mqtt-ws` is MQTT over WebSocket at path /mqtt; `http` is the admin API; `peer` connects the nodes of a cluster.',
   }),
   bind: address(
     '"host:port"',
@@ -38,7 +40,7 @@ export const listenerSchema = z.strictObject({
     .optional()
     .meta({
       description:
-        'Kafka: address advertised to clients; must not be a wildcard such as 0.0.0.0. Unset: the address that the client connected to.',
+        'Kafka and peer: address advertised to clients or other nodes; must not be a wildcard such as 0.0.0.0. Unset: the address that the client connected to, or `bind` in a cluster.',
     }),
   ...listenerSecuritySchema.shape,
   proxy_trusted: z.array(z.string()).max(1000).optional().meta({
@@ -84,6 +86,9 @@ export const topicSchema = z.strictObject({
     description:
       'Minimum partition count; missing partitions are added. Unset: `topics.partitions` at creation.',
   }),
+  replication_factor: z.int().min(1).max(REPLICAS_MAX).optional().meta({
+    description: 'Replicas of each partition when the topic is created. Unset: `topics.replication_factor`.',
+  }),
   config: topicConfigSchema.prefault({}),
 });
 
@@ -97,7 +102,7 @@ export const configSchema = z.strictObject({
       }),
       node_id: z.int().min(0).max(INT32_MAX).prefault(1).meta({
         restart: true,
-        description: 'Node ID reported to Kafka clients.',
+        description: 'Node ID reported to Kafka clients. Must be unique in a cluster.',
       }),
       rack: z.string().min(1).max(255).optional().meta({
         restart: true,
@@ -105,6 +110,8 @@ export const configSchema = z.strictObject({
       }),
     })
     .prefault({}),
+
+  cluster: clusterSchema.optional(),
 
   listener: z.array(listenerSchema).max(64).prefault([]),
 
@@ -164,6 +171,10 @@ export const configSchema = z.strictObject({
       }),
       partitions_max: z.int().min(1).max(100_000).prefault(10_000).meta({
         description: 'Maximum partitions per topic.',
+      }),
+      replication_factor: z.int().min(1).max(REPLICAS_MAX).optional().meta({
+        description:
+          'Default replicas of each partition for new topics. Unset: 3, or the number of nodes if there are fewer.',
       }),
       auto_create: z.boolean().prefault(true).meta({
         description: 'Creates topics automatically on first use.',

@@ -123,7 +123,7 @@ export const topicConfigSchema = z.strictObject({
   }),
   'min.insync.replicas': z.int().min(1).max(INT32_MAX).optional().meta({
     description:
-      'Replicas that must have a record before acks=all succeeds. Capped at the replica count, which is 1.',
+      'Replicas that must have a record before acks=all succeeds. Capped at the replica count. Unset: 2 with three or more replicas, otherwise 1.',
   }),
   ...ignoredConfigs(z.enum(COMPRESSIONS), ['compression.type']),
   ...ignoredConfigs(z.int(), ['compression.gzip.level', 'compression.lz4.level', 'compression.zstd.level']),

@@ -231,7 +231,7 @@ describe('listeners', () => {
       [
         'polylog.toml:1: listener[0].name: is missing',
         'polylog.toml:2: listener[0].nam: unknown key (did you mean name?)',
-        'polylog.toml:3: listener[0].protocol: must be one of kafka, mqtt, mqtt-ws, http, not "amqp"',
+        'polylog.toml:3: listener[0].protocol: must be one of kafka, mqtt, mqtt-ws, http, peer, not "amqp"',
         'polylog.toml:4: listener[0].bind: must be "host:port", not "9092" (such as "127.0.0.1:9092", "0.0.0.0:9092" or "[::1]:9092"; port 0 selects a free port)',
       ],
     ],
@@ -278,7 +278,7 @@ describe('listeners', () => {
     [
       'advertised on an MQTT listener',
       listener('advertised = "x:1"', '127.0.0.1:1', 'mqtt'),
-      ['polylog.toml:5: listener.a.advertised: does not apply to mqtt (Kafka listeners only)'],
+      ['polylog.toml:5: listener.a.advertised: does not apply to mqtt (Kafka and peer listeners only)'],
     ],
     [
       'invalid hosts',
@@ -306,7 +306,7 @@ describe('listeners', () => {
       `${listener('', '0.0.0.0:1')}[[listener]]\nname = "b"\nbind = "x"`,
       [
         'polylog.toml:4: listener.a.bind: 0.0.0.0:1 is reachable from other machines without authentication (set auth, bind 127.0.0.1, or allow all clients with anonymous = true)',
-        'polylog.toml:5: listener.b.protocol: is missing (one of kafka, mqtt, mqtt-ws, http)',
+        'polylog.toml:5: listener.b.protocol: is missing (one of kafka, mqtt, mqtt-ws, http, peer)',
         'polylog.toml:7: listener.b.bind: must be "host:port", not "x" (such as "127.0.0.1:9092", "0.0.0.0:9092" or "[::1]:9092"; port 0 selects a free port)',
       ],
     ],
