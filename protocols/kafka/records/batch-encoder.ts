@@ -5,7 +5,15 @@
 // buffer, at a quarter of the cost of a copy between buffers. The arena is reused for every response.
 
 import { crc32c } from '../../../storage/base/crc32c.ts';
-import { varintByteLength, varlongByteLength, writeVarint, writeVarlong } from '../wire/varint.ts';
+import {
+  SHORT_VARINT_LIMIT,
+  shortVarintByteLength,
+  varintByteLength,
+  varlongByteLength,
+  writeShortVarint,
+  writeVarint,
+  writeVarlong,
+} from '../wire/varint.ts';
 import {
   ATTRIBUTES_AT,
   BASE_OFFSET_AT,
@@ -30,8 +38,10 @@ import {
 const ARENA_BYTES = 256 * 1024;
 /** A larger arena is freed on `reset`, so that one large response does not pin memory. */
 const RETAINED_ARENA_BYTES_MAX = 8 * 1024 * 1024;
-/** Below this size, copying byte by byte is cheaper than calling `copyWithin`. */
-const LOOP_COPY_BYTES = 32;
+/** Below this size, a copy loop is cheaper than calling `copyWithin`. */
+const LOOP_COPY_BYTES = 64;
+/** A record's attribute byte and six short varints. */
+const SHORT_FIELDS_BYTES_MAX = 1 + 6 * 2;
 const VARINT_BYTES_MAX = 5;
 const CONTROL_VERSION = 0;
 const CONTROL_TYPE_ABORT = 0;
@@ -75,6 +85,7 @@ export interface RecordSlices {
 
 export class BatchEncoder {
   #arena: Buffer = Buffer.allocUnsafeSlow(ARENA_BYTES);
+  #view: DataView = new DataView(this.#arena.buffer);
   /** Output occupies [0, #position) and the staged source [#stagedStart, end). */
   #position = 0;
   #stagedStart = ARENA_BYTES;
@@ -91,7 +102,7 @@ export class BatchEncoder {
 
   /** Discards the output and invalidates all slices. */
   reset(): void {
-    if (this.#arena.length > RETAINED_ARENA_BYTES_MAX) this.#arena = Buffer.allocUnsafeSlow(ARENA_BYTES);
+    if (this.#arena.length > RETAINED_ARENA_BYTES_MAX) this.#setArena(Buffer.allocUnsafeSlow(ARENA_BYTES));
     this.#position = 0;
     this.#borrowedSource = undefined;
     this.#stagedStart = this.#arena.length;
@@ -156,6 +167,38 @@ export class BatchEncoder {
     const valueBytes = valueStart < 0 ? 0 : slices.valueEnd - valueStart;
     const keyLength = keyStart < 0 ? -1 : keyBytes;
     const valueLength = valueStart < 0 ? -1 : valueBytes;
+    const dataBytes = keyBytes + valueBytes + headersByteLength;
+    const bytesMax = dataBytes + SHORT_FIELDS_BYTES_MAX;
+    // Fast path for the usual record, in which every varint has one or two bytes.
+    if (
+      timestampDelta >= 0 &&
+      timestampDelta < SHORT_VARINT_LIMIT &&
+      offsetDelta < SHORT_VARINT_LIMIT &&
+      bytesMax < SHORT_VARINT_LIMIT &&
+      this.#position + bytesMax <= lengthMax &&
+      this.#position + bytesMax <= this.#stagedStart
+    ) {
+      this.#recordCount++;
+      if (timestampMs > this.#maxTimestampMs) this.#maxTimestampMs = timestampMs;
+      const view = this.#view;
+      const fieldBytes =
+        1 +
+        shortVarintByteLength(timestampDelta) +
+        shortVarintByteLength(offsetDelta) +
+        shortVarintByteLength(keyLength) +
+        shortVarintByteLength(valueLength) +
+        shortVarintByteLength(headerCount);
+      let position = writeShortVarint(view, this.#position, fieldBytes + dataBytes);
+      view.setUint8(position++, 0); // record attributes: none are defined
+      position = writeShortVarint(view, position, timestampDelta | 0);
+      position = writeShortVarint(view, position, offsetDelta);
+      position = writeShortVarint(view, position, keyLength);
+      if (keyBytes > 0) position = this.#copySource(position, keyStart, keyBytes);
+      position = writeShortVarint(view, position, valueLength);
+      if (valueBytes > 0) position = this.#copySource(position, valueStart, valueBytes);
+      this.#position = writeShortVarint(view, position, headerCount);
+      return true;
+    }
     const byteLength =
       1 +
       varlongByteLength(timestampDelta) +
@@ -222,7 +265,7 @@ export class BatchEncoder {
 
   /** Appends a copy of earlier output, to reuse a previous record's headers. */
   repeat(start: number, byteLength: number): void {
-    this.#position = move(this.#arena, this.#position, start, byteLength);
+    this.#position = move(this.#arena, this.#view, this.#position, start, byteLength);
   }
 
   /** @param lastOffset the last offset that the batch covers, even if that record was compacted away */
@@ -251,7 +294,7 @@ export class BatchEncoder {
 
   #copySource(position: number, start: number, byteLength: number): number {
     if (this.#borrowedSource === undefined)
-      return move(this.#arena, position, start + this.#sourceBase, byteLength);
+      return move(this.#arena, this.#view, position, start + this.#sourceBase, byteLength);
     return position + this.#borrowedSource.copy(this.#arena, position, start, start + byteLength);
   }
 
@@ -270,7 +313,12 @@ export class BatchEncoder {
     newArena.set(oldArena.subarray(this.#stagedStart), stagedStart);
     this.#sourceBase += stagedStart - this.#stagedStart;
     this.#stagedStart = stagedStart;
-    this.#arena = newArena;
+    this.#setArena(newArena);
+  }
+
+  #setArena(arena: Buffer): void {
+    this.#arena = arena;
+    this.#view = new DataView(arena.buffer);
   }
 }
 
@@ -290,12 +338,15 @@ function attributeBits(attributes: BatchAttributes): number {
 /** Cached, because looking the method up on a Buffer costs a quarter as much as moving 100 bytes. */
 const { copyWithin } = Uint8Array.prototype;
 
-function move(arena: Buffer, position: number, from: number, byteLength: number): number {
+function move(arena: Buffer, view: DataView, position: number, from: number, byteLength: number): number {
   if (byteLength >= LOOP_COPY_BYTES) {
     copyWithin.call(arena, position, from, from + byteLength);
     return position + byteLength;
   }
-  for (let index = 0; index < byteLength; index++) arena[position + index] = arena[from + index]!;
+  let index = 0;
+  for (; index + 4 <= byteLength; index += 4)
+    view.setInt32(position + index, view.getInt32(from + index, true), true);
+  for (; index < byteLength; index++) view.setUint8(position + index, view.getUint8(from + index));
   return position + byteLength;
 }
 

@@ -55,3 +55,20 @@ function zigzagBigInt(value: number): bigint {
   const bigValue = BigInt(value);
   return BigInt.asUintN(64, (bigValue << 1n) ^ (bigValue >> 63n));
 }
+
+/** A short varint holds a value from -1 to just below this limit, in one or two bytes. */
+export const SHORT_VARINT_LIMIT = 8192;
+
+export function shortVarintByteLength(value: number): number {
+  return value < 64 ? 1 : 2;
+}
+
+/** Writes a short varint and returns the next position. */
+export function writeShortVarint(view: DataView, position: number, value: number): number {
+  if (value < 64) {
+    view.setUint8(position, (value << 1) ^ (value >> 31));
+    return position + 1;
+  }
+  view.setUint16(position, 0x8000 | (value << 9) | (value >> 6));
+  return position + 2;
+}

@@ -1,11 +1,14 @@
 // Zigzag varints of record batches, against an encoder that works in BigInt throughout.
 
 import { fc, test as property } from '@fast-check/vitest';
-import { expect } from 'vitest';
+import { expect, it } from 'vitest';
 import { RecordReader } from '../../../../protocols/kafka/records/record-reader.ts';
 import {
+  SHORT_VARINT_LIMIT,
+  shortVarintByteLength,
   varintByteLength,
   varlongByteLength,
+  writeShortVarint,
   writeVarint,
   writeVarlong,
 } from '../../../../protocols/kafka/wire/varint.ts';
@@ -43,4 +46,13 @@ property.prop([safe, int32])('is read back', (timestampDelta, offsetDelta) => {
   expect(reader.next()).toBe(true);
   expect([reader.timestampDelta, reader.offsetDelta]).toEqual([timestampDelta, offsetDelta]);
   expect(reader.next()).toBe(false);
+});
+
+it('writes every short varint like any other', () => {
+  const bytes = Buffer.alloc(2);
+  const view = new DataView(bytes.buffer);
+  const values = Array.from({ length: SHORT_VARINT_LIMIT + 1 }, (_, index) => index - 1);
+  const written = values.map((value) => bytes.toString('hex', 0, writeShortVarint(view, 0, value)));
+  expect(written).toEqual(values.map((value) => zigzag(value).toString('hex')));
+  expect(values.map(shortVarintByteLength)).toEqual(values.map(varintByteLength));
 });
