@@ -1,14 +1,16 @@
 // The interface between connections and request handlers. Each file in handlers/ defines one `Api`.
 
-import type { ListenerView, Operation, Principal, QuotaKey, ResourceKind } from '../port/index.ts';
+import type { ListenerView, Operation, Principal, QuotaKey, ResourceKind, Topics } from '../port/index.ts';
 import type { FetchContext } from './fetch/encoding.ts';
 import type { FetchSessions } from './fetch/sessions.ts';
 import type { GroupAdministration } from './groups/administration.ts';
 import type { GroupCoordinator } from './groups/coordinator.ts';
 import type { GroupOffsets } from './groups/offsets.ts';
 import type { TransactionalOffsets } from './groups/transactional-offsets.ts';
+import { syncMetadata } from './metadata-sync.ts';
 import type { KafkaCounters, RequestTimings } from './metrics.ts';
 import type { Throttle } from './quotas/throttle.ts';
+import type { RefusedFirstBatches } from './refused-first-batches.ts';
 import { CLUSTER_NAME } from './security/acls.ts';
 import type { Authentication } from './security/authentication.ts';
 import type { KafkaSettings } from './settings.ts';
@@ -27,6 +29,7 @@ export interface KafkaContext extends FetchContext {
   readonly transactionalOffsets: TransactionalOffsets;
   readonly groupAdministration: GroupAdministration;
   readonly transactions: TransactionCoordinator;
+  readonly refusedFirstBatches: RefusedFirstBatches;
   readonly fetchSessions: FetchSessions;
   readonly apis: readonly Api[];
   listeners(): readonly ListenerView[];
@@ -151,6 +154,8 @@ export interface ApiDefinition<Req extends Fields, Res extends Fields> {
   readonly overlaps?: 'same-api' | 'other-apis';
   readonly request: Message<Req>;
   readonly response: Message<Res>;
+  /** In a cluster, whether to update the topic cache first. If that fails, the handler runs on the cache as it is. */
+  needsSync?(request: StructValue<Req>, topics: Topics): boolean;
   handle(
     request: StructValue<Req>,
     call: Call,
@@ -187,7 +192,12 @@ export function defineApi<Req extends Fields, Res extends Fields>(definition: Ap
     handleUnsupportedVersion: definition.handleUnsupportedVersion,
     handle(reader, call) {
       finishRequestHeader(reader, request, call.version);
-      const outcome = definition.handle(request.read(reader, call.version), call);
+      const body = request.read(reader, call.version);
+      const { hub } = call.kafka;
+      const outcome =
+        hub.cluster.peers !== undefined && definition.needsSync?.(body, hub.topics)
+          ? syncMetadata(hub).then(() => definition.handle(body, call))
+          : definition.handle(body, call);
       return outcome instanceof Promise
         ? outcome.then((resolved) => toWritable(resolved, call.version))
         : toWritable(outcome, call.version);

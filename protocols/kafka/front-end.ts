@@ -34,6 +34,7 @@ import { ApiIndex } from './network/api-index.ts';
 import { Connection } from './network/connection.ts';
 import { ConnectionMemory } from './network/connection-memory.ts';
 import { BatchEncoder } from './records/batch-encoder.ts';
+import { RefusedFirstBatches } from './refused-first-batches.ts';
 import { changeSettings, type KafkaOptions, kafkaSettings } from './settings.ts';
 import { TransactionCoordinator } from './transactions/coordinator.ts';
 import { type TransactionStatistics, transactionStatistics } from './transactions/statistics.ts';
@@ -56,7 +57,7 @@ export async function openKafkaContext(
   const settings = kafkaSettings(options);
   const groups = await GroupCoordinator.open(hub, settings.groups);
   const offsets = new GroupOffsets(hub, groups, settings.offsets);
-  const transactionalOffsets = new TransactionalOffsets(groups, offsets, settings.pendingOffsets);
+  const transactionalOffsets = new TransactionalOffsets(hub, groups, offsets, settings.pendingOffsets);
   const transactions = await TransactionCoordinator.open(hub, settings.transactions, transactionalOffsets);
   return {
     hub,
@@ -66,6 +67,7 @@ export async function openKafkaContext(
     transactionalOffsets,
     transactions,
     groupAdministration: new GroupAdministration(groups),
+    refusedFirstBatches: new RefusedFirstBatches(),
     fetchSessions: new FetchSessions(settings.fetchSessions, hub.clock, hub.random),
     apis: APIS,
     encoder: new BatchEncoder(),

@@ -20,6 +20,8 @@ export interface Random extends BaseRandom {
 export interface HubSettings {
   readonly dataDirectory: string;
   readonly defaultPartitions: number;
+  /** 1 if absent. */
+  readonly defaultReplicationFactor?: number;
   readonly autoCreate: boolean;
   /** Partition count of each internal topic. */
   readonly statePartitions: number;

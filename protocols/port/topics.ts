@@ -46,8 +46,10 @@ export interface CreateTopicRequest {
   readonly name: string;
   /** -1 selects the configured default. */
   readonly partitions: number;
-  /** Must be 1, or -1 for the default. */
+  /** -1 selects the configured default. */
   readonly replicationFactor: number;
+  /** The replicas of each partition, preferred leader first. Replaces automatic placement. */
+  readonly assignments?: readonly (readonly number[])[] | undefined;
   /** Kafka topic configs. Unknown names and invalid values are rejected. */
   readonly config: Readonly<Record<string, string>>;
   readonly validateOnly?: boolean;
@@ -92,7 +94,11 @@ export interface Topics {
   addPartitions(
     name: string,
     total: number,
-    options?: { readonly validateOnly?: boolean },
+    options?: {
+      readonly validateOnly?: boolean;
+      /** The replicas of each new partition. */
+      readonly assignments?: readonly (readonly number[])[] | undefined;
+    },
   ): Promise<undefined | TopicError>;
   /** The effective value of every Kafka topic config, sorted by name. Undefined if the topic does not exist. */
   describeConfig(name: string): readonly TopicConfigEntry[] | undefined;

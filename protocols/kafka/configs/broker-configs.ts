@@ -3,6 +3,7 @@
 
 import type { ListenerView, TopicConfigEntry } from '../../port/index.ts';
 import type { Call } from '../api.ts';
+import { OFFSETS_TOPIC, TRANSACTIONS_TOPIC } from '../coordinator-state.ts';
 import { ASSIGNORS } from '../groups/consumer/assignors.ts';
 
 export interface BrokerConfig {
@@ -96,6 +97,10 @@ function* topicDefaults(call: Call): Iterable<BrokerConfig> {
   }
 }
 
+function replicaCount(call: Call, topic: string): number {
+  return call.kafka.hub.cluster.replicasOf(topic, 0).length;
+}
+
 function nodeConfigs(call: Call): BrokerConfig[] {
   const { hub, settings } = call.kafka;
   const { dataDirectory, defaultPartitions, autoCreate, statePartitions } = hub.settings;
@@ -117,7 +122,9 @@ function nodeConfigs(call: Call): BrokerConfig[] {
     long('connections.max.idle.ms', settings.idleTimeoutMs, 600_000, [
       'Idle connections are closed after this time.',
     ]),
-    int('default.replication.factor', 1, 1, ['The default replication factor of new topics.']),
+    int('default.replication.factor', hub.settings.defaultReplicationFactor ?? 1, 1, [
+      'The default replication factor of new topics.',
+    ]),
     boolean('delete.topic.enable', true, true, ['Whether topics can be deleted.']),
     int('fetch.max.bytes', settings.fetchBytesMax, null, ['The maximum bytes returned by a fetch.']),
     list('listeners', formatListeners(call, boundAddress), null, ['The addresses to listen on.']),
@@ -132,7 +139,9 @@ function nodeConfigs(call: Call): BrokerConfig[] {
       'The maximum number of incremental fetch sessions.',
     ]),
     int('offsets.topic.num.partitions', statePartitions, 50, ['The partition count of the offsets topic.']),
-    int('offsets.topic.replication.factor', 1, 3, ['The replication factor of the offsets topic.']),
+    int('offsets.topic.replication.factor', replicaCount(call, OFFSETS_TOPIC), 3, [
+      'The replication factor of the offsets topic.',
+    ]),
     int('socket.request.max.bytes', settings.requestBytesMax, 104_857_600, ['The maximum request size.']),
   ];
 }
@@ -194,7 +203,7 @@ function transactionConfigs(call: Call): BrokerConfig[] {
     int('transaction.state.log.num.partitions', call.kafka.hub.settings.statePartitions, 50, [
       'The partition count of the transaction topic.',
     ]),
-    int('transaction.state.log.replication.factor', 1, 3, [
+    int('transaction.state.log.replication.factor', replicaCount(call, TRANSACTIONS_TOPIC), 3, [
       'The replication factor of the transaction topic.',
     ]),
     int('transactional.id.expiration.ms', idExpirationMs, 604_800_000, [

@@ -103,6 +103,14 @@ export class FetchSession {
       for (const cached of partitions.values()) this.#duePartitions.add(cached);
   }
 
+  /** Self-fencing sends no notification, so a session with nothing else to report checks its idle partitions. */
+  markFencedDue(): void {
+    if (this.#duePartitions.size > 0) return;
+    for (const { partitions } of this.#topics.values())
+      for (const cached of partitions.values())
+        if (cached.watchedPartition?.isLeader === false) this.#duePartitions.add(cached);
+  }
+
   upsert({ topic, request }: FetchedPartition): void {
     const key = this.#topicKey(topic);
     let cachedTopic = this.#topics.get(key);

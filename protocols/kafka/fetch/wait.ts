@@ -2,6 +2,8 @@
 // The wait is driven by partition notifications and counts only new bytes.
 
 import type { Hub, Partition, Visibility } from '../../port/index.ts';
+import { ERROR_CODES } from '../error-codes.ts';
+import { checkLeadership } from '../leadership.ts';
 import { readableEndOffset } from './readable-end.ts';
 import type { FetchedPartition, FetchSession } from './session.ts';
 
@@ -102,8 +104,13 @@ class MinBytesWatcher {
   #onAdvance(watched: WatchedPartition): void {
     if (this.#isClosed) return;
     const { partition, fetchOffset, countedUpTo } = watched;
-    // Report a deleted topic or an out-of-range offset immediately.
-    if (partition.deleted || partition.logStartOffset > fetchOffset) {
+    const leadership = checkLeadership(
+      this.#hub.cluster,
+      partition,
+      watched.source.request.currentLeaderEpoch,
+    );
+    // Report a leader change, a deleted topic or an out-of-range offset immediately.
+    if (leadership !== ERROR_CODES.NONE || partition.deleted || partition.logStartOffset > fetchOffset) {
       this.#onComplete();
       return;
     }

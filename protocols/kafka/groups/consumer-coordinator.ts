@@ -369,6 +369,7 @@ export class ConsumerCoordinator {
     name: string | undefined,
   ): Promise<void> {
     const matchResult = await this.#resolver.match(regex, name === undefined ? undefined : [name]);
+    if (this.#store.get(entry.groupId) !== entry) return;
     const previousTopics = group.regexes.get(regex)?.topics;
     if (matchResult.problem !== undefined || previousTopics === undefined || entry.consumer !== group) return;
     const topics =

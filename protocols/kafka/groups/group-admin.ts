@@ -34,7 +34,7 @@ export interface GroupAdminContext {
 export function createGroupAdmin(context: GroupAdminContext): GroupAdmin {
   const { store, offsets, administration, topics } = context;
   return {
-    list: () => [...store.entries()].map((entry) => toGroupView(entry, topics)),
+    list: () => store.entries().map((entry) => toGroupView(entry, topics)),
     get: (groupId) => {
       const entry = store.get(groupId);
       return entry === undefined ? undefined : toGroupView(entry, topics);

@@ -85,6 +85,8 @@ export class GroupStore {
   readonly #entries = new Map<string, GroupEntry>();
   /** Groups with pending offsets, by producer id. */
   readonly #pendingByProducer = new Map<number, ProducerOffsets>();
+  /** Work that outlives an unload must not write, because this node may have loaded newer state since. */
+  readonly #unloadedEntries = new WeakSet<GroupEntry>();
   #pendingCount = 0;
   #table: StateTable | undefined;
   #offsetBytes = 0;
@@ -102,7 +104,7 @@ export class GroupStore {
         this.#apply(partition, key, value, { offset, timestampMs }),
       onState: (partition, state) => this.#onPartitionState(partition, state),
     });
-    for (const entry of this.#entries.values()) this.#listener.onLoaded(entry);
+    for (const entry of this.entries()) this.#listener.onLoaded(entry);
   }
 
   /** Estimated memory of committed and pending offsets. */
@@ -129,27 +131,29 @@ export class GroupStore {
   }
 
   partitionOf(groupId: string): number {
-    return this.#requireTable().partitionOf(groupId);
+    return this.table.partitionOf(groupId);
   }
 
   stateOf(statePartition: number): StatePartitionState {
-    return this.#requireTable().stateOf(statePartition);
+    return this.table.stateOf(statePartition);
   }
 
-  entries(): IterableIterator<GroupEntry> {
-    return this.#entries.values();
+  /** Omits partitions that are being replayed, as `get` does, because their state is incomplete. */
+  entries(): GroupEntry[] {
+    return [...this.#entries.values()].filter((entry) => this.#isServing(entry));
   }
 
   get(groupId: string): GroupEntry | undefined {
-    return this.#entries.get(groupId);
+    const entry = this.#entries.get(groupId);
+    return entry !== undefined && this.#isServing(entry) ? entry : undefined;
   }
 
   availability(groupId: string): ErrorCode {
-    return checkCoordinatorAvailability(this.#requireTable(), groupId);
+    return checkCoordinatorAvailability(this.#hub, this.table, groupId);
   }
 
   create(groupId: string): GroupEntry {
-    return this.#createAt(groupId, this.#requireTable().partitionOf(groupId));
+    return this.#createAt(groupId, this.table.partitionOf(groupId));
   }
 
   /** Removes an entry from memory without writing tombstones. */
@@ -166,6 +170,7 @@ export class GroupStore {
 
   /** Writes records atomically. Resolves to NONE once they are durable and applied. Never rejects. */
   async write(entry: GroupEntry, records: readonly StateRecord[]): Promise<ErrorCode> {
+    if (this.#unloadedEntries.has(entry)) return ERROR_CODES.NOT_COORDINATOR;
     return this.writeTo(entry.statePartition, records, { group: entry.groupId });
   }
 
@@ -175,7 +180,7 @@ export class GroupStore {
     records: readonly StateRecord[],
     logFields: object,
   ): Promise<ErrorCode> {
-    const rejection = await this.#requireTable().write(statePartition, records);
+    const rejection = await this.table.write(statePartition, records);
     if (rejection === undefined) return ERROR_CODES.NONE;
     this.#hub.log.warn('group-state-not-written', {
       ...logFields,
@@ -185,7 +190,11 @@ export class GroupStore {
     return stateWriteErrorCode(rejection.refused, ERROR_CODES.INVALID_COMMIT_OFFSET_SIZE);
   }
 
-  #requireTable(): StateTable {
+  #isServing({ statePartition }: GroupEntry): boolean {
+    return this.#table?.stateOf(statePartition) === 'serving';
+  }
+
+  get table(): StateTable {
     if (this.#table === undefined) throw new Error('the group store is not open');
     return this.#table;
   }
@@ -298,7 +307,7 @@ export class GroupStore {
     const entry = existingEntry ?? this.#createAt(key.groupId, statePartition);
     this.#setPending(entry, key, pending);
     // After a live write, the caller removes an unused entry. During replay there is no such caller, so remove it here.
-    if (pending === undefined && this.#table === undefined && !isGroupInUse(entry)) this.remove(entry);
+    if (pending === undefined && !this.#isServing(entry) && !isGroupInUse(entry)) this.remove(entry);
   }
 
   #setPending(
@@ -337,8 +346,10 @@ export class GroupStore {
   #onPartitionState(partition: number, state: StatePartitionState): void {
     for (const entry of [...this.#entries.values()]) {
       if (entry.statePartition !== partition) continue;
-      if (state === 'gone') this.remove(entry);
-      else if (state === 'serving' && this.#table !== undefined) this.#listener.onLoaded(entry);
+      if (state === 'gone') {
+        this.#unloadedEntries.add(entry);
+        this.remove(entry);
+      } else if (state === 'serving' && this.#table !== undefined) this.#listener.onLoaded(entry);
     }
   }
 }

@@ -189,13 +189,20 @@ export class GroupOffsets {
     return offsetsByTopic;
   }
 
+  /** Whether the group has an offset that {@link committed} ignores. */
+  hasUnknownTopic(groupId: string): boolean {
+    for (const [topic, partitions] of this.#coordinator.store.get(groupId)?.offsets ?? [])
+      for (const committed of partitions.values()) if (!this.matchesTopicId(topic, committed)) return true;
+    return false;
+  }
+
   matchesTopicId(topic: string, committed: CommittedOffset): boolean {
     const view = this.#hub.topics.get(topic);
     return view !== undefined && (committed.topicId === ZERO_UUID || committed.topicId === view.topicId);
   }
 
   async #dropTopic(topic: TopicView): Promise<void> {
-    for (const entry of [...this.#coordinator.store.entries()]) {
+    for (const entry of this.#coordinator.store.entries()) {
       const partitions = [...(entry.offsets.get(topic.name) ?? [])]
         .filter(([, { topicId }]) => topicId === topic.topicId || topicId === ZERO_UUID)
         .map(([partition]) => partition);
@@ -221,7 +228,7 @@ export class GroupOffsets {
   /** Offsets expire only in an empty group, counted from the later of the commit and the last leave (KIP-211). */
   async #expire(): Promise<void> {
     const cutoffMs = this.#hub.clock.now() - this.#settings.retentionMs;
-    for (const entry of [...this.#coordinator.store.entries()]) {
+    for (const entry of this.#coordinator.store.entries()) {
       for (const [topic, partitions] of [...entry.offsets]) {
         // Check for each topic, because a member may join during the previous write.
         if (hasMembers(entry)) break;

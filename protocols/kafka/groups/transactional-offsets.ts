@@ -1,16 +1,13 @@
 // Transactional offset commits. Offsets are written immediately as pending records. When the transaction commits, each
 // final offset and the tombstone of its pending record share a batch, so a crash leaves both or neither.
 
-import type { StateRecord, TransactionEnd } from '../../port/index.ts';
+import type { Hub, StateRecord, TransactionEnd } from '../../port/index.ts';
 import { OFFSETS_TOPIC } from '../coordinator-state.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
-import type { OffsetMarkerTarget } from '../transactions/markers.ts';
+import type { OffsetMarkerTarget } from '../transactions/marker-router.ts';
 import type { TopicPartition, TransactionalProducer } from '../transactions/transaction.ts';
-import {
-  OFFSET_COMMIT_VERSIONS,
-  producerErrorCode,
-  type TransactionVerification,
-} from '../transactions/verification.ts';
+import { OFFSET_COMMIT_VERSIONS, producerErrorCode } from '../transactions/verification.ts';
+import { type TransactionVerifier, verifiedCode } from '../transactions/verifier.ts';
 import { checkTransactionalCommit } from './classic/membership.ts';
 import { checkMemberCommit, EPOCH_VERSION_MIN } from './consumer/members.ts';
 import type { GroupCoordinator } from './coordinator.ts';
@@ -44,13 +41,15 @@ const NO_WRITES: readonly Promise<unknown>[] = [];
 export class TransactionalOffsets implements OffsetMarkerTarget {
   readonly topic = OFFSETS_TOPIC;
   readonly counters: PendingOffsetCounters = { offsetsRejected: 0 };
+  readonly #hub: Hub;
   readonly #coordinator: GroupCoordinator;
   readonly #offsets: GroupOffsets;
   readonly #limits: PendingOffsetLimits;
   /** In-flight writes by producer id. Ending a transaction waits for them. */
   readonly #writesByProducer = new Map<number, InFlightWrites>();
 
-  constructor(coordinator: GroupCoordinator, offsets: GroupOffsets, limits: PendingOffsetLimits) {
+  constructor(hub: Hub, coordinator: GroupCoordinator, offsets: GroupOffsets, limits: PendingOffsetLimits) {
+    this.#hub = hub;
     this.#coordinator = coordinator;
     this.#offsets = offsets;
     this.#limits = limits;
@@ -62,7 +61,7 @@ export class TransactionalOffsets implements OffsetMarkerTarget {
     groupId: string,
     identity: Committer,
     items: readonly CommitItem[],
-    verification: TransactionVerification,
+    verifier: TransactionVerifier,
   ): Promise<ErrorCode[]> {
     const failAll = (code: ErrorCode): ErrorCode[] => items.map(() => code);
     if (groupId === '') return failAll(ERROR_CODES.INVALID_GROUP_ID);
@@ -70,7 +69,7 @@ export class TransactionalOffsets implements OffsetMarkerTarget {
     if (existingItems.length === 0) return failAll(ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
     const availability = this.#coordinator.availability(groupId);
     if (availability !== ERROR_CODES.NONE) return failAll(availability);
-    const codes = await this.#writeChunks(producer, groupId, identity, existingItems, verification);
+    const codes = await this.#writeChunks(producer, groupId, identity, existingItems, verifier);
     const codesByItem = new Map(existingItems.map((item, index) => [item, codes[index]]));
     return items.map((item) => codesByItem.get(item) ?? ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
   }
@@ -84,45 +83,49 @@ export class TransactionalOffsets implements OffsetMarkerTarget {
     return { topic: OFFSETS_TOPIC, partition: this.#coordinator.store.partitionOf(groupId) };
   }
 
-  async #verify(
-    producer: TransactionalProducer,
-    groupId: string,
-    version: number,
-    verification: TransactionVerification,
-  ): Promise<ErrorCode> {
-    const partition = this.offsetsPartitionOf(groupId);
-    const code =
-      version >= OFFSET_COMMIT_VERSIONS.implicitAddSince
-        ? await verification.add(producer, [partition], 2, [groupId])
-        : ((await verification.verify(producer, [partition]))[0] ?? ERROR_CODES.UNKNOWN_SERVER_ERROR);
-    return producerErrorCode(code, version, OFFSET_COMMIT_VERSIONS, ERROR_CODES.COORDINATOR_NOT_AVAILABLE);
-  }
-
   /** Writes in chunks. The transaction may end between chunks, so each one is verified. */
   async #writeChunks(
     producer: TransactionalProducer,
     groupId: string,
     identity: Committer,
     items: readonly CommitItem[],
-    verification: TransactionVerification,
+    verifier: TransactionVerifier,
   ): Promise<ErrorCode[]> {
     const codes: ErrorCode[] = [];
     for (let start = 0; start < items.length; start += COMMIT_CHUNK_ITEMS) {
       const chunk = items.slice(start, start + COMMIT_CHUNK_ITEMS);
-      const availability = this.#coordinator.availability(groupId);
-      const errorCode =
-        availability === ERROR_CODES.NONE
-          ? await this.#verify(producer, groupId, identity.version, verification)
-          : availability;
-      // Do not await between verification and the write.
-      const coordinatorEpoch = verification.coordinatorEpochOf(producer.transactionalId);
-      codes.push(
-        ...(errorCode === ERROR_CODES.NONE
-          ? await this.#write({ ...producer, coordinatorEpoch }, groupId, identity, chunk)
-          : chunk.map(() => errorCode)),
-      );
+      codes.push(...(await this.#verifyAndWrite(producer, groupId, identity, chunk, verifier)));
     }
     return codes;
+  }
+
+  async #verifyAndWrite(
+    producer: TransactionalProducer,
+    groupId: string,
+    identity: Committer,
+    items: readonly CommitItem[],
+    verifier: TransactionVerifier,
+  ): Promise<ErrorCode[]> {
+    const failAll = (code: ErrorCode): ErrorCode[] => items.map(() => code);
+    const partition = this.#hub.topics.partition(OFFSETS_TOPIC, this.#coordinator.store.partitionOf(groupId));
+    if (partition === undefined) return failAll(ERROR_CODES.COORDINATOR_NOT_AVAILABLE);
+    const { version } = identity;
+    const mode = version >= OFFSET_COMMIT_VERSIONS.implicitAddSince ? 'add' : 'verify';
+    const verified = await verifier.check(producer, [partition], mode, [groupId]);
+    // Do not await between these checks and the write.
+    const availability = this.#coordinator.availability(groupId);
+    if (availability !== ERROR_CODES.NONE) return failAll(availability);
+    const code = verifiedCode(verified);
+    if (code !== ERROR_CODES.NONE)
+      return failAll(
+        producerErrorCode(code, version, OFFSET_COMMIT_VERSIONS, ERROR_CODES.COORDINATOR_NOT_AVAILABLE),
+      );
+    return this.#write(
+      { ...producer, coordinatorEpoch: verified.coordinatorEpoch },
+      groupId,
+      identity,
+      items,
+    );
   }
 
   async #write(
@@ -189,18 +192,33 @@ export class TransactionalOffsets implements OffsetMarkerTarget {
   async endTransaction(statePartition: number, end: TransactionEnd): Promise<ErrorCode> {
     const { producerId } = end;
     const { store } = this.#coordinator;
+    const isClustered = this.#hub.cluster.peers !== undefined;
+    const epoch = store.table.epochOf(statePartition);
     for (let isFirstChunk = true; ; isFirstChunk = false) {
       while (this.#writesByProducer.has(producerId))
         await Promise.all(this.#writesByProducer.get(producerId)?.promises ?? NO_WRITES);
       // If the partition has moved, the marker is retried at its new coordinator.
       if (store.stateOf(statePartition) !== 'serving') return ERROR_CODES.NOT_COORDINATOR;
+      if (store.table.epochOf(statePartition) !== epoch) return ERROR_CODES.NOT_COORDINATOR;
       const entries = store.groupsWithPendingOffsets(producerId, statePartition);
-      if (entries.length === 0) return ERROR_CODES.NONE;
+      if (entries.length === 0)
+        return isClustered && isFirstChunk ? this.#confirmNonePending(statePartition) : ERROR_CODES.NONE;
       const error = isFirstChunk ? checkMarker(entries, end) : ERROR_CODES.NONE;
       if (error !== ERROR_CODES.NONE) return error;
       const code = await this.#writeEnd(entries, end);
       if (code !== ERROR_CODES.NONE) return code;
     }
+  }
+
+  /** A deposed coordinator does not know the pending offsets that its successor has accepted. */
+  async #confirmNonePending(statePartition: number): Promise<ErrorCode> {
+    const isConfirmed = await this.#coordinator.store.table.confirm(statePartition);
+    return isConfirmed ? ERROR_CODES.NONE : ERROR_CODES.NOT_COORDINATOR;
+  }
+
+  /** In a cluster, a missing topic may exist. Its offset is committed, and stays hidden if the topic was deleted. */
+  #mayTopicExist(topic: string, pending: PendingOffset): boolean {
+    return this.#hub.cluster.peers !== undefined || this.#offsets.matchesTopicId(topic, pending);
   }
 
   /** Finalizes one chunk. After a crash between chunks the rest is still pending, and the marker is retried. */
@@ -222,7 +240,7 @@ export class TransactionalOffsets implements OffsetMarkerTarget {
       affectedGroups.set(entry, { commits, latestCommit });
       const key = { groupId: entry.groupId, topic, partition };
       const isNewest = latestCommit(topic, partition) < pending.recordOffset;
-      if (outcome === 'commit' && isNewest && this.#offsets.matchesTopicId(topic, pending)) {
+      if (outcome === 'commit' && isNewest && this.#mayTopicExist(topic, pending)) {
         records.push(encodeTransactionalOffset(key, pending));
         commits.push({ topic, partition, recordOffset: pending.recordOffset });
         recordBytes += lastRecordBytes(records);

@@ -21,6 +21,10 @@ export const addPartitionsToTxn = defineApi({
   max: 5,
   request: AddPartitionsToTxnRequest,
   response: AddPartitionsToTxnResponse,
+  needsSync: (request, topics) =>
+    flatten(request.v3AndBelowTopics).some(
+      ({ topic, partition }) => topics.partition(topic, partition) === undefined,
+    ),
   async handle(request, call): Promise<AddPartitionsToTxnResponse> {
     if (call.version < BATCHED_VERSION_MIN) {
       const identity = {

@@ -13,6 +13,7 @@ export const alterConfigs = defineApi({
   max: 2,
   request: AlterConfigsRequest,
   response: AlterConfigsResponse,
+  needsSync: () => true,
   async handle(request, call): Promise<AlterConfigsResponse> {
     const { resources, validateOnly } = request;
     return {

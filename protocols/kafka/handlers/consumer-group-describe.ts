@@ -1,6 +1,7 @@
 // ConsumerGroupDescribe (KIP-848). Classic groups are reported as not found. Version 1 adds the member type (KIP-1099).
 
 import { authorize, type Call, defineApi } from '../api.ts';
+import { readConfirmed } from '../coordinator-state.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import {
   type Assignment,
@@ -34,17 +35,22 @@ export const consumerGroupDescribe = defineApi({
   max: 1,
   request: ConsumerGroupDescribeRequest,
   response: ConsumerGroupDescribeResponse,
-  handle(request, call): ConsumerGroupDescribeResponse {
-    return { groups: request.groupIds.map((groupId) => describe(request, call, groupId)) };
-  },
+  handle: (request, call) =>
+    readConfirmed(call.kafka.hub, call.kafka.groups, request.groupIds, (availabilityOf) => ({
+      groups: request.groupIds.map((groupId) => describe(request, call, groupId, availabilityOf(groupId))),
+    })),
 });
 
-function describe(request: ConsumerGroupDescribeRequest, call: Call, groupId: string): GroupResult {
+function describe(
+  request: ConsumerGroupDescribeRequest,
+  call: Call,
+  groupId: string,
+  availability: ErrorCode,
+): GroupResult {
   const { groups } = call.kafka;
   if (groupId === '') return failure(groupId, ERROR_CODES.INVALID_GROUP_ID);
   if (!authorize(call, 'describe', 'group', groupId))
     return failure(groupId, ERROR_CODES.GROUP_AUTHORIZATION_FAILED);
-  const availability = groups.availability(groupId);
   if (availability !== ERROR_CODES.NONE) return failure(groupId, availability);
   const entry = groups.store.get(groupId);
   if (entry?.consumer === undefined) {

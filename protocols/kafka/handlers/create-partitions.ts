@@ -6,6 +6,7 @@ import { authorize, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode, TOPIC_ERROR_CODES } from '../error-codes.ts';
 import { reportInternalError } from '../internal-errors.ts';
 import { CreatePartitionsRequest, CreatePartitionsResponse } from '../messages/create-partitions.ts';
+import { checkReplicaLists } from '../requests/assignments.ts';
 
 type TopicRequest = CreatePartitionsRequest['topics'][number];
 type TopicResult = CreatePartitionsResponse['results'][number];
@@ -17,6 +18,7 @@ export const createPartitions = defineApi({
   max: 3,
   request: CreatePartitionsRequest,
   response: CreatePartitionsResponse,
+  needsSync: () => true,
   async handle(request, call): Promise<CreatePartitionsResponse> {
     const counts = new Map<string, number>();
     for (const { name } of request.topics) counts.set(name, (counts.get(name) ?? 0) + 1);
@@ -51,10 +53,11 @@ async function extendTopic(
   }
   try {
     const { validateOnly, timeoutMs } = request;
+    const assignments = topic.assignments?.map(({ brokerIds }) => brokerIds);
     const error = await withDeadline(
       hub.clock,
       timeoutMs,
-      hub.topics.addPartitions(name, count, { validateOnly }),
+      hub.topics.addPartitions(name, count, { validateOnly, ...(assignments && { assignments }) }),
     );
     return toTopicResult(topic, error);
   } catch (error) {
@@ -66,9 +69,10 @@ function checkAssignment(call: Call, { assignments }: TopicRequest, addedCount: 
   if (assignments === null) return undefined;
   if (assignments.length !== addedCount)
     return `Attempted to add ${addedCount} partition(s), but ${assignments.length} assignment(s) were specified.`;
-  const { nodeId } = call.kafka.hub.cluster;
-  const isLocal = assignments.every(({ brokerIds }) => brokerIds.length === 1 && brokerIds[0] === nodeId);
-  return isLocal ? undefined : `Each partition must be assigned to broker ${nodeId} only.`;
+  return checkReplicaLists(
+    call.kafka.hub.cluster,
+    assignments.map(({ brokerIds }) => brokerIds),
+  );
 }
 
 function toTopicResult(topic: TopicRequest, error: undefined | TopicError | Deadline): TopicResult {

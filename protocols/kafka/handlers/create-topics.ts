@@ -8,6 +8,7 @@ import { CONFIG_SOURCES } from '../configs/resources.ts';
 import { ERROR_CODES, type ErrorCode, TOPIC_ERROR_CODES } from '../error-codes.ts';
 import { reportInternalError } from '../internal-errors.ts';
 import { CreateTopicsRequest, CreateTopicsResponse } from '../messages/create-topics.ts';
+import { checkReplicaLists } from '../requests/assignments.ts';
 
 type TopicRequest = CreateTopicsRequest['topics'][number];
 type TopicResult = CreateTopicsResponse['topics'][number];
@@ -19,6 +20,7 @@ export const createTopics = defineApi({
   max: 7,
   request: CreateTopicsRequest,
   response: CreateTopicsResponse,
+  needsSync: () => true,
   async handle(request, call): Promise<CreateTopicsResponse> {
     const counts = new Map<string, number>();
     for (const { name } of request.topics) counts.set(name, (counts.get(name) ?? 0) + 1);
@@ -68,6 +70,7 @@ async function createTopic(
         name: topic.name,
         partitions: topic.assignments.length > 0 ? topic.assignments.length : topic.numPartitions,
         replicationFactor: topic.replicationFactor,
+        ...(topic.assignments.length > 0 && { assignments: replicaLists(topic) }),
         config: configOverrides(topic),
         validateOnly: request.validateOnly,
       }),
@@ -91,13 +94,24 @@ function checkAssignment(
   const indexes = new Set(assignments.map(({ partitionIndex }) => partitionIndex));
   const isConsecutive =
     indexes.size === assignments.length && assignments.every((_item, index) => indexes.has(index));
-  const { nodeId } = call.kafka.hub.cluster;
-  const isLocal = assignments.every(({ brokerIds }) => brokerIds.length === 1 && brokerIds[0] === nodeId);
-  if (isConsecutive && isLocal) return undefined;
   const message = isConsecutive
-    ? `Each partition must be assigned to broker ${nodeId} only.`
+    ? checkReplicaLists(call.kafka.hub.cluster, replicaLists(topic))
     : 'Partitions should be a consecutive 0-based integer sequence.';
-  return { code: ERROR_CODES.INVALID_REPLICA_ASSIGNMENT, message };
+  return message === undefined ? undefined : { code: ERROR_CODES.INVALID_REPLICA_ASSIGNMENT, message };
+}
+
+function replicaLists({ assignments }: TopicRequest): (readonly number[])[] {
+  return [...assignments]
+    .sort((a, b) => a.partitionIndex - b.partitionIndex)
+    .map(({ brokerIds }) => brokerIds);
+}
+
+/** A topic that was only validated has no replicas yet. */
+function replicationFactorOf(call: Call, { name, assignments, replicationFactor }: TopicRequest): number {
+  const { cluster, settings } = call.kafka.hub;
+  if (replicationFactor > 0) return replicationFactor;
+  const replicas = assignments[0]?.brokerIds ?? cluster.replicasOf(name, 0);
+  return replicas.length > 0 ? replicas.length : (settings.defaultReplicationFactor ?? 1);
 }
 
 function toTopicResult(
@@ -118,7 +132,7 @@ function toTopicResult(
     errorCode: ERROR_CODES.NONE,
     errorMessage: null,
     numPartitions: outcome.partitions.length,
-    replicationFactor: Math.max(1, topic.replicationFactor),
+    replicationFactor: replicationFactorOf(call, topic),
     configs: call.kafka.hub.topics
       .describeNewConfig(configOverrides(topic))
       .map(({ name, value, source }) => ({

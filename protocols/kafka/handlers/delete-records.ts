@@ -7,6 +7,7 @@ import { authorize, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode, READ_ERROR_CODES } from '../error-codes.ts';
 import { reportInternalError } from '../internal-errors.ts';
 import { DeleteRecordsRequest, DeleteRecordsResponse } from '../messages/delete-records.ts';
+import { namesUnknownPartition } from '../metadata-sync.ts';
 
 const HIGH_WATERMARK = -1;
 const NO_LOW_WATERMARK = -1;
@@ -24,6 +25,7 @@ export const deleteRecords = defineApi({
   max: 2,
   request: DeleteRecordsRequest,
   response: DeleteRecordsResponse,
+  needsSync: namesUnknownPartition,
   async handle(request, call): Promise<DeleteRecordsResponse> {
     const { clock } = call.kafka.hub;
     const deadlineMs = clock.monotonic() + request.timeoutMs;
@@ -60,6 +62,8 @@ async function deleteInPartition(
     return failure(partitionIndex, ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
   if (view.internal) return failure(partitionIndex, ERROR_CODES.INVALID_TOPIC_EXCEPTION);
   if (view.config.cleanupPolicy === 'compact') return failure(partitionIndex, ERROR_CODES.POLICY_VIOLATION);
+  if (hub.cluster.peers !== undefined && !(partition.isLeader && partition.isEpochCommitted))
+    return failure(partitionIndex, ERROR_CODES.NOT_LEADER_OR_FOLLOWER);
   try {
     const result = await withDeadline(hub.clock, timeoutMs, deleteUpTo(partition, request.offset));
     if (result === 'deadline') return failure(partitionIndex, ERROR_CODES.REQUEST_TIMED_OUT);

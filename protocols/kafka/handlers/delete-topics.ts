@@ -24,6 +24,7 @@ export const deleteTopics = defineApi({
   max: 6,
   request: DeleteTopicsRequest,
   response: DeleteTopicsResponse,
+  needsSync: () => true,
   async handle(request, call): Promise<DeleteTopicsResponse> {
     const refs: readonly TopicRef[] =
       call.version >= BY_ID_VERSION_MIN

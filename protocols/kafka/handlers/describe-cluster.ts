@@ -1,10 +1,10 @@
-// DescribeCluster. Controller endpoints are not supported (KIP-919), and brokers are never fenced (KIP-1073).
+// DescribeCluster. Controller endpoints are not supported (KIP-919), and only live brokers are listed (KIP-1073).
 
 import { defineApi } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import { DescribeClusterRequest, DescribeClusterResponse } from '../messages/describe-cluster.ts';
 import { clusterOperations, OPERATIONS_UNKNOWN } from '../requests/authorized-operations.ts';
-import { brokers } from '../requests/nodes.ts';
+import { brokers, controllerId } from '../requests/nodes.ts';
 
 const BROKER_ENDPOINT_TYPE = 1;
 const CONTROLLER_ENDPOINT_TYPE = 2;
@@ -30,7 +30,7 @@ export const describeCluster = defineApi({
     return {
       errorCode: ERROR_CODES.NONE,
       clusterId: cluster.clusterId,
-      controllerId: cluster.controller(),
+      controllerId: controllerId(call),
       brokers: brokers(call).map(({ nodeId, host, port, rack }) => ({ brokerId: nodeId, host, port, rack })),
       clusterAuthorizedOperations: includeClusterAuthorizedOperations
         ? clusterOperations(call)

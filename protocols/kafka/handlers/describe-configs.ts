@@ -36,6 +36,7 @@ export const describeConfigs = defineApi({
   max: 4,
   request: DescribeConfigsRequest,
   response: DescribeConfigsResponse,
+  needsSync: () => true,
   handle(request, call): DescribeConfigsResponse {
     const distinctResources = new Map(
       request.resources.map((resource) => [`${resource.resourceType}/${resource.resourceName}`, resource]),

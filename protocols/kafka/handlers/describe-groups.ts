@@ -2,6 +2,7 @@
 // GROUP_ID_NOT_FOUND (KIP-1043).
 
 import { authorize, type Call, defineApi } from '../api.ts';
+import { readConfirmed } from '../coordinator-state.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { type Group, type Member, NO_ASSIGNMENT, protocolMetadata } from '../groups/classic/group.ts';
 import { CLASSIC_STATE_NAMES } from '../groups/group-types.ts';
@@ -19,16 +20,21 @@ export const describeGroups = defineApi({
   max: 6,
   request: DescribeGroupsRequest,
   response: DescribeGroupsResponse,
-  handle(request, call): DescribeGroupsResponse {
-    return { groups: request.groups.map((groupId) => describe(request, call, groupId)) };
-  },
+  handle: (request, call) =>
+    readConfirmed(call.kafka.hub, call.kafka.groups, request.groups, (availabilityOf) => ({
+      groups: request.groups.map((groupId) => describe(request, call, groupId, availabilityOf(groupId))),
+    })),
 });
 
-function describe(request: DescribeGroupsRequest, call: Call, groupId: string): GroupResult {
+function describe(
+  request: DescribeGroupsRequest,
+  call: Call,
+  groupId: string,
+  availability: ErrorCode,
+): GroupResult {
   const { groups } = call.kafka;
   if (!authorize(call, 'describe', 'group', groupId))
     return failure(groupId, ERROR_CODES.GROUP_AUTHORIZATION_FAILED);
-  const availability = groups.availability(groupId);
   if (availability !== ERROR_CODES.NONE) return failure(groupId, availability);
   const authorizedOperations = request.includeAuthorizedOperations
     ? groupOperations(call, groupId)

@@ -1,5 +1,5 @@
-// DescribeLogDirs (KIP-113) reports the single data directory, with disk space from version 4 (KIP-827). Unknown and
-// offline partitions are omitted.
+// DescribeLogDirs (KIP-113) reports the single data directory, with disk space from version 4 (KIP-827). It lists
+// the replicas that are open on this node.
 
 import { authorizeCluster, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';
@@ -51,7 +51,8 @@ function describeTopic(call: Call, name: string, indexes: Iterable<number>): Top
   const partitions: PartitionResult[] = [];
   for (const partitionIndex of indexes) {
     const partition = topics.partition(name, partitionIndex);
-    if (partition === undefined || cluster.leaderOf(name, partitionIndex) < 0) continue;
+    if (partition === undefined || partition.openError !== undefined) continue;
+    if (!cluster.replicasOf(name, partitionIndex).includes(cluster.nodeId)) continue;
     partitions.push({ partitionIndex, partitionSize: partition.byteSize, offsetLag: 0, isFutureKey: false });
   }
   return { name, partitions };

@@ -31,15 +31,14 @@ export const describeProducers = defineApi({
 });
 
 function describePartition(call: Call, topic: string, partitionIndex: number): PartitionResult {
-  const { topics, cluster } = call.kafka.hub;
+  const { topics } = call.kafka.hub;
   if (!authorize(call, 'read', 'topic', topic))
     return failure(partitionIndex, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED);
   if (topics.illegalName(topic) !== undefined)
     return failure(partitionIndex, ERROR_CODES.INVALID_TOPIC_EXCEPTION);
   const partition = topics.partition(topic, partitionIndex);
   if (partition === undefined) return failure(partitionIndex, ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
-  if (cluster.leaderOf(topic, partitionIndex) < 0)
-    return failure(partitionIndex, ERROR_CODES.NOT_LEADER_OR_FOLLOWER);
+  if (!partition.isLeader) return failure(partitionIndex, ERROR_CODES.NOT_LEADER_OR_FOLLOWER);
   const activeProducers = partition.producers().map((producer) => ({
     producerId: producer.producerId,
     producerEpoch: producer.producerEpoch,

@@ -1,5 +1,4 @@
-// DescribeTopicPartitions (KIP-966), paginated by a cursor. An empty topic list selects all topics. There are no
-// eligible leader replicas.
+// DescribeTopicPartitions (KIP-966), paginated by a cursor. An empty topic list selects all topics.
 
 import type { TopicView } from '../../port/index.ts';
 import { allows, authorize, type Call, defineApi } from '../api.ts';
@@ -9,6 +8,7 @@ import {
   DescribeTopicPartitionsResponse,
 } from '../messages/describe-topic-partitions.ts';
 import { OPERATIONS_UNKNOWN, topicOperations } from '../requests/authorized-operations.ts';
+import { brokerIds } from '../requests/nodes.ts';
 import { partitionMetadata } from '../requests/partition-metadata.ts';
 import { ZERO_UUID } from '../wire/reader.ts';
 
@@ -24,6 +24,7 @@ export const describeTopicPartitions = defineApi({
   max: 0,
   request: DescribeTopicPartitionsRequest,
   response: DescribeTopicPartitionsResponse,
+  needsSync: () => true,
   handle(request, call): DescribeTopicPartitionsResponse {
     const { cursor } = request;
     const names = topicNamesFromCursor(request, call);
@@ -86,16 +87,16 @@ function describeTopic(
     const code = isIllegal ? ERROR_CODES.INVALID_TOPIC_EXCEPTION : ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION;
     return { ...failure(name, code), topicAuthorizedOperations };
   }
+  const liveIds = brokerIds(call);
   return {
     errorCode: ERROR_CODES.NONE,
     name,
     topicId: topic.topicId,
     isInternal: topic.internal,
     partitions: topic.partitions.slice(startIndex, endIndex).map((partition) => ({
-      ...partitionMetadata(cluster, partition),
-      eligibleLeaderReplicas: [],
+      ...partitionMetadata(cluster, liveIds, partition),
+      eligibleLeaderReplicas: cluster.eligibleReplicasOf(name, partition.partition),
       lastKnownElr: [],
-      offlineReplicas: [],
     })),
     topicAuthorizedOperations,
   };

@@ -1,6 +1,7 @@
 // DescribeTransactions (KIP-664). The partition list includes partitions of the offsets topic.
 
 import { allows, authorize, type Call, defineApi } from '../api.ts';
+import { readConfirmed } from '../coordinator-state.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import {
   DescribeTransactionsRequest,
@@ -18,18 +19,19 @@ export const describeTransactions = defineApi({
   request: DescribeTransactionsRequest,
   response: DescribeTransactionsResponse,
   /** Deduplicates ids, so that a small request cannot cause a huge response. */
-  handle(request, call): DescribeTransactionsResponse {
-    const ids = new Set(request.transactionalIds);
-    return { transactionStates: [...ids].map((transactionalId) => describe(call, transactionalId)) };
+  handle(request, call) {
+    const ids = [...new Set(request.transactionalIds)];
+    return readConfirmed(call.kafka.hub, call.kafka.transactions, ids, (availabilityOf) => ({
+      transactionStates: ids.map((id) => describe(call, id, availabilityOf(id))),
+    }));
   },
 });
 
-function describe(call: Call, transactionalId: string): TransactionResult {
+function describe(call: Call, transactionalId: string, availability: ErrorCode): TransactionResult {
   const { transactions } = call.kafka;
   if (!authorize(call, 'describe', 'transactional-id', transactionalId))
     return failure(transactionalId, ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
   if (transactionalId === '') return failure(transactionalId, ERROR_CODES.INVALID_REQUEST);
-  const availability = transactions.availability(transactionalId);
   if (availability !== ERROR_CODES.NONE) return failure(transactionalId, availability);
   const transaction = transactions.store.get(transactionalId)?.transaction;
   if (transaction === undefined) return failure(transactionalId, ERROR_CODES.TRANSACTIONAL_ID_NOT_FOUND);

@@ -23,9 +23,9 @@ import {
 import type { FetchedPartition, FetchSession } from '../fetch/session.ts';
 import type { FetchPlan } from '../fetch/sessions.ts';
 import { type WatchedPartition, waitForBytes } from '../fetch/wait.ts';
+import { checkLeadership, leaderHint } from '../leadership.ts';
 import { FetchRequest, FetchResponse } from '../messages/fetch.ts';
 import { encodeEmptyRange } from '../records/empty-range.ts';
-import { checkLeaderEpoch } from '../requests/leader-epoch.ts';
 import { brokers } from '../requests/nodes.ts';
 import { RecordChunks } from '../wire/record-chunks.ts';
 
@@ -130,6 +130,7 @@ async function runFetch(fetch: Fetch): Promise<void> {
       onCancel: call.onCancel,
     });
     if (outcome === 'disconnected') return;
+    if (hub.cluster.peers !== undefined) session?.markFencedDue();
     if (session !== undefined) fetch.items = createFetchItems(session.duePartitions(upTo), request, call);
     await readItems(fetch);
   }
@@ -184,7 +185,7 @@ function createFetchItem(
   else if (!authorize(call, 'read', 'topic', name)) item.errorCode = ERROR_CODES.TOPIC_AUTHORIZATION_FAILED;
   else if (partition === undefined) item.errorCode = ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION;
   else {
-    item.errorCode = checkLeaderEpoch(partition, request.currentLeaderEpoch);
+    item.errorCode = checkLeadership(call.kafka.hub.cluster, partition, request.currentLeaderEpoch);
     if (item.errorCode !== ERROR_CODES.NONE) return item;
     if (Math.max(replicaId, replicaState.replicaId) >= 0)
       item.errorCode = replicaFetchError(request.currentLeaderEpoch);
@@ -199,7 +200,7 @@ function unknownIdError({ resolvedName }: FetchItem['topic'], call: Call): Error
   return isRecreated ? ERROR_CODES.INCONSISTENT_TOPIC_ID : ERROR_CODES.UNKNOWN_TOPIC_ID;
 }
 
-/** There are no followers, so a replica fetch implies stale metadata. */
+/** Followers use the peer protocol, so a replica fetch implies stale metadata. */
 function replicaFetchError(currentLeaderEpoch: number): ErrorCode {
   return currentLeaderEpoch < 0 ? ERROR_CODES.NOT_LEADER_OR_FOLLOWER : ERROR_CODES.UNKNOWN_LEADER_EPOCH;
 }
@@ -244,6 +245,7 @@ function respond(fetch: Fetch): FetchResponse {
     return { errorCode: ERROR_CODES.INVALID_FETCH_SESSION_EPOCH, responses: [] };
   }
   if (haveRulesChanged(fetch)) rejectUnauthorizedItems(fetch);
+  if (call.kafka.hub.cluster.peers !== undefined) rejectDeposedItems(fetch);
   const session = getOrOpenSession(fetch);
   let encodedBytes = 0;
   const responses: TopicResult[] = [];
@@ -274,6 +276,18 @@ function rejectUnauthorizedItems({ call, items }: Fetch): void {
     if (item.partition === undefined || authorize(call, 'read', 'topic', item.partition.topic)) continue;
     releaseItem(item);
     item.errorCode = ERROR_CODES.TOPIC_AUTHORIZATION_FAILED;
+  }
+}
+
+/** Leadership can end during a read or wait. A follower's offsets must not make a consumer reset its position. */
+function rejectDeposedItems({ call, items }: Fetch): void {
+  for (const item of items) {
+    const wasRead = hasNoError(item) || item.errorCode === ERROR_CODES.OFFSET_OUT_OF_RANGE;
+    if (item.partition === undefined || !wasRead) continue;
+    const code = checkLeadership(call.kafka.hub.cluster, item.partition, item.request.currentLeaderEpoch);
+    if (code === ERROR_CODES.NONE) continue;
+    releaseItem(item);
+    item.errorCode = code;
   }
 }
 
@@ -368,9 +382,7 @@ function failure({ call }: Fetch, { request, partition, errorCode }: FetchItem):
     abortedTransactions: null,
     records: NO_RECORDS,
   };
-  const isWrongLeader =
-    errorCode === ERROR_CODES.NOT_LEADER_OR_FOLLOWER || errorCode === ERROR_CODES.FENCED_LEADER_EPOCH;
-  if (call.version < LEADER_HINTS_SINCE_VERSION || !isWrongLeader || partition === undefined) return result;
-  const leaderId = call.kafka.hub.cluster.leaderOf(partition.topic, partition.partition);
-  return { ...result, currentLeader: { leaderId, leaderEpoch: partition.leaderEpoch } };
+  if (call.version < LEADER_HINTS_SINCE_VERSION || partition === undefined) return result;
+  const currentLeader = leaderHint(call.kafka.hub.cluster, partition, errorCode);
+  return currentLeader === undefined ? result : { ...result, currentLeader };
 }

@@ -3,7 +3,7 @@
 import { authorize, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { FindCoordinatorRequest, FindCoordinatorResponse } from '../messages/find-coordinator.ts';
-import { endpointOf } from '../requests/nodes.ts';
+import { brokers } from '../requests/nodes.ts';
 
 const GROUP_KEY_TYPE = 0;
 const TRANSACTION_KEY_TYPE = 1;
@@ -48,9 +48,17 @@ function authorizeAndLookUp(call: Call, keyType: number, key: string): Coordinat
 
 function lookUpCoordinator(call: Call, kind: 'group' | 'transaction', key: string): Coordinator {
   const nodeId = call.kafka.hub.cluster.coordinatorOf(kind, key);
-  if (nodeId < 0)
+  const broker = brokers(call).find((candidate) => candidate.nodeId === nodeId);
+  if (broker === undefined)
     return failure(key, ERROR_CODES.COORDINATOR_NOT_AVAILABLE, `The ${kind} coordinator is not available.`);
-  return { key, nodeId, ...endpointOf(call, nodeId), errorCode: ERROR_CODES.NONE, errorMessage: null };
+  return {
+    key,
+    nodeId,
+    host: broker.host,
+    port: broker.port,
+    errorCode: ERROR_CODES.NONE,
+    errorMessage: null,
+  };
 }
 
 function failure(key: string, errorCode: ErrorCode, errorMessage: string): Coordinator {

@@ -20,6 +20,7 @@ export const incrementalAlterConfigs = defineApi({
   max: 1,
   request: IncrementalAlterConfigsRequest,
   response: IncrementalAlterConfigsResponse,
+  needsSync: () => true,
   async handle(request, call): Promise<IncrementalAlterConfigsResponse> {
     const { resources, validateOnly } = request;
     return {

@@ -53,7 +53,9 @@ async function initIdempotentProducer({ kafka }: Call): Promise<InitProducerIdRe
     const producerId = await kafka.hub.cluster.allocateProducerId();
     return { errorCode: ERROR_CODES.NONE, producerId, producerEpoch: 0 };
   } catch (error) {
-    return failure(reportInternalError(kafka.hub, 'InitProducerId', error));
+    const code = reportInternalError(kafka.hub, 'InitProducerId', error);
+    // In a cluster, ids run out while the metadata store is down, and the producer should retry.
+    return failure(kafka.hub.cluster.peers === undefined ? code : ERROR_CODES.COORDINATOR_LOAD_IN_PROGRESS);
   }
 }
 

@@ -6,8 +6,9 @@ import { authorize, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { readableEndOffset } from '../fetch/readable-end.ts';
 import { reportInternalError } from '../internal-errors.ts';
+import { checkLeadership } from '../leadership.ts';
 import { ListOffsetsRequest, ListOffsetsResponse } from '../messages/list-offsets.ts';
-import { checkLeaderEpoch } from '../requests/leader-epoch.ts';
+import { namesUnknownPartition } from '../metadata-sync.ts';
 
 const LATEST = -1;
 const EARLIEST = -2;
@@ -21,6 +22,7 @@ const SENTINEL_VERSION_MIN: ReadonlyMap<number, number> = new Map([
   [EARLIEST_LOCAL, 8],
   [LATEST_TIERED, 9],
 ]);
+const NOT_AVAILABLE_VERSION_MIN = 5;
 const READ_COMMITTED = 1;
 const ISOLATION_LEVELS: ReadonlySet<number> = new Set([0, READ_COMMITTED]);
 
@@ -34,6 +36,7 @@ export const listOffsets = defineApi({
   max: 10,
   request: ListOffsetsRequest,
   response: ListOffsetsResponse,
+  needsSync: namesUnknownPartition,
   async handle(request, call): Promise<ListOffsetsResponse> {
     const upTo = request.isolationLevel === READ_COMMITTED ? 'lastStable' : 'highWatermark';
     const topics: ListOffsetsResponse['topics'][number][] = [];
@@ -80,16 +83,34 @@ async function listPartition(
     return failure(request, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED);
   const partition = hub.topics.partition(topic, request.partitionIndex);
   if (partition === undefined) return failure(request, ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
-  const epochError = checkLeaderEpoch(partition, request.currentLeaderEpoch);
-  if (epochError !== ERROR_CODES.NONE) return failure(request, epochError);
+  const error = checkPartition(call, partition, request);
+  if (error !== ERROR_CODES.NONE) return failure(request, error);
   try {
     return await lookUpOffset(call, partition, request, upTo);
   } catch (error) {
+    const leadership = checkLeadership(hub.cluster, partition);
+    if (leadership !== ERROR_CODES.NONE) return failure(request, leadership);
     return failure(
       request,
       reportInternalError(hub, `ListOffsets of ${topic}-${request.partitionIndex}`, error),
     );
   }
+}
+
+/** A new leader's high watermark can be behind its predecessor's, and offsets must not move backwards (KIP-207). */
+function checkPartition(
+  call: Call,
+  partition: Partition,
+  { currentLeaderEpoch, timestamp }: PartitionRequest,
+): ErrorCode {
+  const { cluster } = call.kafka.hub;
+  const leadership = checkLeadership(cluster, partition, currentLeaderEpoch);
+  if (leadership !== ERROR_CODES.NONE || cluster.peers === undefined) return leadership;
+  if (partition.isEpochCommitted || timestamp === EARLIEST || timestamp === EARLIEST_LOCAL)
+    return ERROR_CODES.NONE;
+  return call.version >= NOT_AVAILABLE_VERSION_MIN
+    ? ERROR_CODES.OFFSET_NOT_AVAILABLE
+    : ERROR_CODES.LEADER_NOT_AVAILABLE;
 }
 
 async function lookUpOffset(

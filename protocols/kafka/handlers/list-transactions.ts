@@ -1,7 +1,8 @@
 // ListTransactions (KIP-664), filtered by state, producer, duration (KIP-994) and id pattern (KIP-1152).
 
 import { allows, type Call, defineApi } from '../api.ts';
-import { ERROR_CODES } from '../error-codes.ts';
+import { isAnyPartitionLoading } from '../coordinator-state.ts';
+import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { compileTopicRegex } from '../groups/consumer/topic-regex.ts';
 import { ListTransactionsRequest, ListTransactionsResponse } from '../messages/list-transactions.ts';
 import type { Transaction } from '../transactions/transaction.ts';
@@ -22,19 +23,18 @@ export const listTransactions = defineApi({
     const { stateFilters, transactionalIdPattern } = request;
     const pattern = transactionalIdPattern === null ? '' : transactionalIdPattern;
     const matches = pattern === '' ? () => true : compileTopicRegex(pattern);
-    if (typeof matches !== 'function')
-      return {
-        errorCode: ERROR_CODES.INVALID_REGULAR_EXPRESSION,
-        unknownStateFilters: [],
-        transactionStates: [],
-      };
-    const matchingTransactions = [...call.kafka.transactions.store.entries()].flatMap(({ transaction }) =>
-      transaction !== undefined &&
-      matchesFilters(request, transaction, call) &&
-      matches(transaction.transactionalId)
-        ? [transaction]
-        : [],
-    );
+    if (typeof matches !== 'function') return failure(ERROR_CODES.INVALID_REGULAR_EXPRESSION);
+    const { store } = call.kafka.transactions;
+    if (isAnyPartitionLoading(store.table)) return failure(ERROR_CODES.COORDINATOR_LOAD_IN_PROGRESS);
+    const matchingTransactions = store
+      .entries()
+      .flatMap(({ transaction }) =>
+        transaction !== undefined &&
+        matchesFilters(request, transaction, call) &&
+        matches(transaction.transactionalId)
+          ? [transaction]
+          : [],
+      );
     return {
       errorCode: ERROR_CODES.NONE,
       unknownStateFilters: stateFilters.filter((state) => !VALID_STATES.has(state)),
@@ -46,6 +46,10 @@ export const listTransactions = defineApi({
     };
   },
 });
+
+function failure(errorCode: ErrorCode): ListTransactionsResponse {
+  return { errorCode, unknownStateFilters: [], transactionStates: [] };
+}
 
 function matchesFilters(
   { stateFilters, producerIdFilters, durationFilter }: ListTransactionsRequest,

@@ -7,7 +7,7 @@ import { allows, authorize, type Call, defineApi, hasClusterRule } from '../api.
 import { ERROR_CODES, type ErrorCode, TOPIC_ERROR_CODES } from '../error-codes.ts';
 import { MetadataRequest, MetadataResponse } from '../messages/metadata.ts';
 import { clusterOperations, OPERATIONS_UNKNOWN, topicOperations } from '../requests/authorized-operations.ts';
-import { brokers } from '../requests/nodes.ts';
+import { brokerIds, brokers, controllerId } from '../requests/nodes.ts';
 import { partitionMetadata } from '../requests/partition-metadata.ts';
 import { ZERO_UUID } from '../wire/reader.ts';
 
@@ -23,6 +23,10 @@ export const metadata = defineApi({
   max: 13,
   request: MetadataRequest,
   response: MetadataResponse,
+  needsSync: (request, topics) =>
+    (request.topics ?? []).some(
+      (topic) => (hasId(topic) ? topics.getById(topic.topicId) : topics.get(topic.name ?? '')) === undefined,
+    ),
   async handle(request, call): Promise<MetadataResponse> {
     const { cluster } = call.kafka.hub;
     if (!isValidRequest(request, call)) {
@@ -30,10 +34,10 @@ export const metadata = defineApi({
       return { brokers: [], topics, errorCode: ERROR_CODES.INVALID_REQUEST };
     }
     return {
+      topics: await describeTopics(request, call),
       brokers: brokers(call),
       clusterId: cluster.clusterId,
-      controllerId: cluster.controller(),
-      topics: await describeTopics(request, call),
+      controllerId: controllerId(call),
       clusterAuthorizedOperations: request.includeClusterAuthorizedOperations
         ? clusterOperations(call)
         : OPERATIONS_UNKNOWN,
@@ -97,19 +101,24 @@ async function describeTopic(
   if (!hasClusterRule(call, 'create') && !authorize(call, 'create', 'topic', topic.name))
     return failure(call, topic, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED);
   const created = await topics.ensure(topic.name);
-  return 'error' in created
-    ? failure(call, topic, TOPIC_ERROR_CODES[created.error])
-    : topicMetadata(call, created);
+  if (!('error' in created)) return topicMetadata(call, created);
+  const isTransient = created.error === 'conflict' || created.error === 'unknown-outcome';
+  return failure(
+    call,
+    topic,
+    isTransient ? ERROR_CODES.LEADER_NOT_AVAILABLE : TOPIC_ERROR_CODES[created.error],
+  );
 }
 
 function topicMetadata(call: Call, topic: TopicView): TopicResult {
   const { cluster } = call.kafka.hub;
+  const liveIds = brokerIds(call);
   return {
     errorCode: ERROR_CODES.NONE,
     name: topic.name,
     topicId: topic.topicId,
     isInternal: topic.internal,
-    partitions: topic.partitions.map((partition) => partitionMetadata(cluster, partition)),
+    partitions: topic.partitions.map((partition) => partitionMetadata(cluster, liveIds, partition)),
   };
 }
 

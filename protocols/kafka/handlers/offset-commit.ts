@@ -6,6 +6,7 @@ import { authorize, DeferredResponse, defineApi, type Outcome } from '../api.ts'
 import { ERROR_CODES } from '../error-codes.ts';
 import { COMMIT_CHUNK_ITEMS } from '../groups/offsets.ts';
 import { OffsetCommitRequest, OffsetCommitResponse } from '../messages/offset-commit.ts';
+import { namesUnknownPartition } from '../metadata-sync.ts';
 import { commitOffsets, rejectCommit } from '../requests/offset-commits.ts';
 
 /** Estimated memory per partition while the commit is in flight, excluding metadata. */
@@ -19,6 +20,7 @@ export const offsetCommit = defineApi({
   overlaps: 'same-api',
   request: OffsetCommitRequest,
   response: OffsetCommitResponse,
+  needsSync: namesUnknownPartition,
   handle(request, call): Outcome<OffsetCommitResponse> | Promise<OffsetCommitResponse> {
     const { groupId } = request;
     if (!authorize(call, 'read', 'group', groupId))

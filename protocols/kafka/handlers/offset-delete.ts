@@ -3,6 +3,7 @@
 import { authorize, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { OffsetDeleteRequest, OffsetDeleteResponse } from '../messages/offset-delete.ts';
+import { namesUnknownPartition } from '../metadata-sync.ts';
 
 type TopicResult = OffsetDeleteResponse['topics'][number];
 
@@ -13,6 +14,7 @@ export const offsetDelete = defineApi({
   max: 0,
   request: OffsetDeleteRequest,
   response: OffsetDeleteResponse,
+  needsSync: namesUnknownPartition,
   async handle(request, call): Promise<OffsetDeleteResponse> {
     const { groupId } = request;
     if (!authorize(call, 'delete', 'group', groupId)) return failure(ERROR_CODES.GROUP_AUTHORIZATION_FAILED);

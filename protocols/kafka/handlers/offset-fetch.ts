@@ -2,9 +2,11 @@
 // `requireStable` (KIP-447), 8 multiple groups (KIP-709) and 9 the member epoch (KIP-848).
 
 import { allows, authorize, type Call, defineApi } from '../api.ts';
+import { type Availability, readConfirmed } from '../coordinator-state.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import type { CommittedOffset } from '../groups/state-records.ts';
 import { OffsetFetchRequest, OffsetFetchResponse } from '../messages/offset-fetch.ts';
+import { syncMetadata } from '../metadata-sync.ts';
 
 const GROUPS_VERSION_MIN = 8;
 /** First version with a group-level error code. */
@@ -25,24 +27,47 @@ export const offsetFetch = defineApi({
   max: 9,
   request: OffsetFetchRequest,
   response: OffsetFetchResponse,
-  handle(request, call): OffsetFetchResponse {
-    const { requireStable } = request;
-    if (call.version >= GROUPS_VERSION_MIN)
-      return {
-        groups: request.groups.map(({ groupId, topics, memberId, memberEpoch }) =>
-          fetchGroup(call, groupId, topics, { memberId, memberEpoch, requireStable }),
-        ),
-      };
-    const { topics, errorCode } = fetchGroup(call, request.groupId, request.topics, {
-      ...NO_MEMBER,
-      requireStable,
-    });
-    return {
-      topics: topics.map((topic) => ({ ...topic, name: topic.name ?? '' })),
-      errorCode: errorCode ?? 0,
-    };
+  handle(request, call): OffsetFetchResponse | Promise<OffsetFetchResponse> {
+    const { hub, groups } = call.kafka;
+    if (hub.cluster.peers !== undefined) return respondInCluster(request, call);
+    return respond(request, call, (groupId) => groups.availability(groupId));
   },
 });
+
+/** A topic that is missing from a stale cache must not hide its offsets, or the consumer would reset its position. */
+async function respondInCluster(request: OffsetFetchRequest, call: Call): Promise<OffsetFetchResponse> {
+  const { hub, groups, offsets } = call.kafka;
+  const groupIds = [
+    ...new Set(
+      call.version >= GROUPS_VERSION_MIN ? request.groups.map(({ groupId }) => groupId) : [request.groupId],
+    ),
+  ];
+  const isSynced = groupIds.some((groupId) => offsets.hasUnknownTopic(groupId)) && (await syncMetadata(hub));
+  return readConfirmed(hub, groups, groupIds, (availabilityOf) =>
+    respond(request, call, (groupId) =>
+      isSynced || !offsets.hasUnknownTopic(groupId)
+        ? availabilityOf(groupId)
+        : ERROR_CODES.COORDINATOR_LOAD_IN_PROGRESS,
+    ),
+  );
+}
+
+function respond(request: OffsetFetchRequest, call: Call, availabilityOf: Availability): OffsetFetchResponse {
+  const { requireStable } = request;
+  if (call.version >= GROUPS_VERSION_MIN)
+    return {
+      groups: request.groups.map(({ groupId, topics, memberId, memberEpoch }) =>
+        fetchGroup(call, groupId, topics, { memberId, memberEpoch, requireStable }, availabilityOf(groupId)),
+      ),
+    };
+  const { groupId } = request;
+  const requester = { ...NO_MEMBER, requireStable };
+  const { topics, errorCode } = fetchGroup(call, groupId, request.topics, requester, availabilityOf(groupId));
+  return {
+    topics: topics.map((topic) => ({ ...topic, name: topic.name ?? '' })),
+    errorCode: errorCode ?? 0,
+  };
+}
 
 interface Requester {
   readonly memberId: string | null;
@@ -57,9 +82,10 @@ function fetchGroup(
   groupId: string,
   topics: readonly TopicRequest[] | null,
   requester: Requester,
+  availability: ErrorCode,
 ): GroupResult {
   const { offsets } = call.kafka;
-  const errorCode = checkGroup(call, groupId, requester);
+  const errorCode = checkGroup(call, groupId, requester, availability);
   if (errorCode !== ERROR_CODES.NONE) return groupError(call, groupId, topics, errorCode);
   if (topics === null) {
     const visibleOffsets = [...offsets.allCommitted(groupId)].filter(([topic]) =>
@@ -80,10 +106,14 @@ function fetchGroup(
   return { groupId, topics: topics.map((topic) => fetchTopic(call, groupId, topic, requester)) };
 }
 
-function checkGroup(call: Call, groupId: string, { memberId, memberEpoch }: Requester): ErrorCode {
-  const { groups, offsets } = call.kafka;
+function checkGroup(
+  call: Call,
+  groupId: string,
+  { memberId, memberEpoch }: Requester,
+  availability: ErrorCode,
+): ErrorCode {
+  const { offsets } = call.kafka;
   if (!authorize(call, 'describe', 'group', groupId)) return ERROR_CODES.GROUP_AUTHORIZATION_FAILED;
-  const availability = groups.availability(groupId);
   if (availability !== ERROR_CODES.NONE) return availability;
   return offsets.checkFetch(groupId, memberId, memberEpoch);
 }

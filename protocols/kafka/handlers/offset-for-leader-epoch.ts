@@ -4,11 +4,11 @@
 import type { Partition } from '../../port/index.ts';
 import { authorize, type Call, defineApi, hasClusterRule } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
+import { checkLeadership } from '../leadership.ts';
 import {
   OffsetForLeaderEpochRequest,
   OffsetForLeaderEpochResponse,
 } from '../messages/offset-for-leader-epoch.ts';
-import { checkLeaderEpoch } from '../requests/leader-epoch.ts';
 
 type PartitionRequest = OffsetForLeaderEpochRequest['topics'][number]['partitions'][number];
 type PartitionResult = OffsetForLeaderEpochResponse['topics'][number]['partitions'][number];
@@ -34,10 +34,9 @@ function lookUpEpoch(call: Call, topic: string, request: PartitionRequest): Part
     return failure(request, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED);
   const partition = call.kafka.hub.topics.partition(topic, request.partition);
   if (partition === undefined) return failure(request, ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
-  if (call.kafka.hub.cluster.leaderOf(topic, request.partition) < 0)
-    return failure(request, ERROR_CODES.NOT_LEADER_OR_FOLLOWER);
-  const error = checkLeaderEpoch(partition, request.currentLeaderEpoch);
+  const error = checkLeadership(call.kafka.hub.cluster, partition, request.currentLeaderEpoch);
   if (error !== ERROR_CODES.NONE) return failure(request, error);
+  if (!partition.isLeader) return failure(request, ERROR_CODES.NOT_LEADER_OR_FOLLOWER);
   return {
     errorCode: ERROR_CODES.NONE,
     partition: request.partition,
@@ -50,8 +49,12 @@ function findEpochEnd(
   epoch: number,
 ): { readonly leaderEpoch: number; readonly endOffset: number } {
   if (epoch < 0 || epoch > partition.leaderEpoch) return { leaderEpoch: -1, endOffset: -1 };
-  // The current epoch ends at the high watermark, even if it has no records yet.
-  if (epoch === partition.leaderEpoch) return { leaderEpoch: epoch, endOffset: partition.highWatermark };
+  // The current epoch ends at the high watermark, even if it has no records yet. A new leader's high watermark can be
+  // behind a consumer's position, which would look like truncation.
+  if (epoch === partition.leaderEpoch) {
+    const endOffset = partition.isEpochCommitted ? partition.highWatermark : partition.logEndOffset;
+    return { leaderEpoch: epoch, endOffset };
+  }
   return partition.endOfEpoch(epoch) ?? { leaderEpoch: epoch, endOffset: partition.logStartOffset };
 }
 

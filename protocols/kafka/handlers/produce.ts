@@ -6,7 +6,7 @@
 // gaps and stale epochs (KIP-98). The first transactional batch in a partition is verified with the coordinator, which
 // prevents hanging transactions; from version 12 the request also adds the partition (KIP-890).
 //
-// `timeoutMs` is ignored, because the store's watchdog fails stalled writes.
+// `timeoutMs` limits the wait for other replicas. The store's watchdog fails stalled local writes.
 
 import assert from 'node:assert/strict';
 import { PRODUCER_QUOTAS } from '../../net/quota-wait.ts';
@@ -14,6 +14,7 @@ import type {
   Acks,
   Appended,
   AppendRejected,
+  BatchOptions,
   Partition,
   Published,
   TopicConfig,
@@ -31,11 +32,13 @@ import {
 } from '../api.ts';
 import { APPEND_ERROR_CODES, ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { recordsErrorCode } from '../internal-errors.ts';
+import { checkLeadership, leaderHint } from '../leadership.ts';
 import { ProduceRequest, ProduceResponse } from '../messages/produce.ts';
 import { COMPRESSION } from '../records/compression.ts';
 import { RecordsError } from '../records/errors.ts';
 import {
   ATTRIBUTES_AT,
+  BASE_SEQUENCE_AT,
   BATCH_HEADER_BYTES,
   MAGIC,
   MAGIC_AT,
@@ -51,8 +54,10 @@ import {
   type WriteOptions,
   writeRecords,
 } from '../records/record-mapping.ts';
+import { brokers } from '../requests/nodes.ts';
 import { findForbiddenTopic } from '../security/record-guard.ts';
 import { PRODUCE_VERSIONS, producerErrorCode } from '../transactions/verification.ts';
+import { type Verified, verifiedCode } from '../transactions/verifier.ts';
 
 const ACKS: ReadonlyMap<number, Acks> = new Map([
   [-1, 'flushed'],
@@ -61,7 +66,14 @@ const ACKS: ReadonlyMap<number, Acks> = new Map([
 ]);
 /** First version that allows zstd (KIP-110). */
 const ZSTD_VERSION_MIN = 7;
+const LEADER_HINTS_SINCE_VERSION = 10;
 const TOPIC_IDS_SINCE_VERSION = 13;
+/** Refusals that can end between two pipelined requests. */
+const TRANSIENT_CODES: ReadonlySet<number> = new Set([
+  ERROR_CODES.NOT_LEADER_OR_FOLLOWER,
+  ERROR_CODES.NOT_ENOUGH_REPLICAS,
+  ERROR_CODES.CONCURRENT_TRANSACTIONS,
+]);
 
 type PartitionData = ProduceRequest['topicData'][number]['partitionData'][number];
 type PartitionResult = ProduceResponse['responses'][number]['partitionResponses'][number];
@@ -75,6 +87,7 @@ interface ProduceItem {
   readonly data: PartitionData;
   result: PartitionResult | undefined;
   appended: Appended | undefined;
+  verified: Verified | undefined;
   logAppendTimeMs: number;
   /** Index into `ProduceState.acknowledgements`. */
   acknowledgementIndex: number;
@@ -119,6 +132,11 @@ export const produce = defineApi({
   quotas: PRODUCER_QUOTAS,
   request: ProduceRequest,
   response: ProduceResponse,
+  needsSync: ({ topicData }, topics) =>
+    topicData.some(({ name, topicId, partitionData }) => {
+      const topic = topics.get(name) ?? topics.getById(topicId);
+      return partitionData.some(({ index }) => topic?.partitions[index] === undefined);
+    }),
   handle: handleProduce,
 });
 
@@ -144,7 +162,7 @@ function handleProduce(
     appendedRecords: 0,
     throttleTimeMs: 0,
   };
-  const pendingAdd = call.version >= PRODUCE_VERSIONS.implicitAddSince ? addToTransaction(state) : undefined;
+  const pendingAdd = checkTransaction(state);
   const pendingItems =
     pendingAdd === undefined ? processItems(state, 0) : pendingAdd.then(() => processItems(state, 0));
   return pendingItems === undefined
@@ -152,10 +170,11 @@ function handleProduce(
     : pendingItems.then(() => respondWhenAcknowledged(state));
 }
 
-/** Adds all new partitions to the transaction together, with a single coordinator write. */
-function addToTransaction(state: ProduceState): Promise<unknown> | undefined {
+/** Adds or verifies all new partitions together, with a single coordinator request. */
+function checkTransaction(state: ProduceState): Promise<unknown> | undefined {
   const { transactionalId } = state.request;
   if (transactionalId === null) return undefined;
+  const mode = state.call.version >= PRODUCE_VERSIONS.implicitAddSince ? 'add' : 'verify';
   const additions: {
     readonly item: ProduceItem;
     readonly producer: Producer;
@@ -178,10 +197,11 @@ function addToTransaction(state: ProduceState): Promise<unknown> | undefined {
     producer.producerId === first.producer.producerId &&
     producer.producerEpoch === first.producer.producerEpoch;
   const add = async (producer: Producer, group: typeof additions): Promise<void> => {
-    const partitions = group.map(({ partition: { topic, partition } }) => ({ topic, partition }));
-    const code = await transactions.add({ transactionalId, ...producer }, partitions, 2);
-    if (code !== ERROR_CODES.NONE)
-      for (const { item } of group) item.result = transactionFailure(state, item, code);
+    const partitions = group.map(({ partition }) => partition);
+    const verified = await transactions.verifier.check({ transactionalId, ...producer }, partitions, mode);
+    // Some partition is not in the transaction. Separate verifications find out which.
+    if (verified.code === ERROR_CODES.TRANSACTION_ABORTABLE) return;
+    for (const { item } of group) item.verified = verified;
   };
   const otherAdditions = additions.filter((addition) => !isFirstProducer(addition));
   return Promise.all([
@@ -202,10 +222,11 @@ async function appendVerified(checkedItem: CheckedItem, recordBytes: Buffer): Pr
   const { state, item, partition, batch } = checkedItem;
   const { producerId, producerEpoch } = batch;
   const identity = { transactionalId: state.request.transactionalId ?? '', producerId, producerEpoch };
-  const [code] = await state.call.kafka.transactions.verify(identity, [partition]);
-  // Append synchronously after verification, so that no marker can come in between.
+  const { verifier } = state.call.kafka.transactions;
+  const code = verifiedCode(item.verified ?? (await verifier.check(identity, [partition], 'verify')));
+  // Append synchronously after the check, so that no marker can come in between.
   if (code === ERROR_CODES.NONE) append(checkedItem, recordBytes);
-  else item.result = transactionFailure(state, item, code ?? ERROR_CODES.UNKNOWN_SERVER_ERROR);
+  else item.result = transactionFailure(state, item, code);
 }
 
 function transactionFailure({ call }: ProduceState, item: ProduceItem, code: ErrorCode): PartitionResult {
@@ -221,6 +242,7 @@ function createItem(topic: string | undefined, data: PartitionData): ProduceItem
     data,
     result: undefined,
     appended: undefined,
+    verified: undefined,
     logAppendTimeMs: -1,
     acknowledgementIndex: -1,
   };
@@ -237,7 +259,6 @@ function processItems(state: ProduceState, startIndex: number): Promise<void> | 
 
 function processItem(state: ProduceState, item: ProduceItem): Promise<void> | undefined {
   const { hub, settings } = state.call.kafka;
-  if (item.result !== undefined) return undefined;
   const topic = item.topic === undefined ? undefined : hub.topics.get(item.topic);
   const partition = topic?.partitions[item.data.index];
   const errorCode = checkItem(state, item, topic, partition);
@@ -281,7 +302,7 @@ function checkItem(
   if (!authorize(state.call, 'write', 'topic', item.topic)) return ERROR_CODES.TOPIC_AUTHORIZATION_FAILED;
   if (topic?.internal === true) return ERROR_CODES.INVALID_TOPIC_EXCEPTION;
   if (topic === undefined || partition === undefined) return ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION;
-  return ERROR_CODES.NONE;
+  return checkLeadership(state.call.kafka.hub.cluster, partition);
 }
 
 /** Runs in the same tick as the append, because rules can change during decompression or verification. */
@@ -309,7 +330,12 @@ function append(checkedItem: CheckedItem, recordBytes: Buffer): void {
   const { state, item, config, partition, batch } = checkedItem;
   item.result = checkRecordAccess(checkedItem, recordBytes);
   if (item.result !== undefined) return;
-  const nowMs = state.call.kafka.hub.clock.now();
+  const { hub, refusedFirstBatches } = state.call.kafka;
+  if (batch.baseSequence > 0 && refusedFirstBatches.isMissing(partition, batch)) {
+    item.result = failure(item, ERROR_CODES.OUT_OF_ORDER_SEQUENCE_NUMBER, 'Expected sequence number 0.');
+    return;
+  }
+  const nowMs = hub.clock.now();
   const isLogAppendTime = config.messageTimestampType === 'LogAppendTime';
   const logAppendTimeMs = isLogAppendTime ? nowMs : -1;
   const writeOptions: WriteOptions = {
@@ -318,7 +344,8 @@ function append(checkedItem: CheckedItem, recordBytes: Buffer): void {
     latestTimestampMs: nowMs + config.messageTimestampAfterMaxMs,
     requireKeys: config.cleanupPolicy.startsWith('compact'),
   };
-  const options = toBatchOptions(batch, recordBytes, state.acks ?? 'flushed', isLogAppendTime);
+  let options = toBatchOptions(batch, recordBytes, state.acks ?? 'flushed', isLogAppendTime);
+  if (hub.cluster.peers !== undefined) options = withReplication(options, state.request);
   const appended = partition.append(options, (writer) =>
     writeRecords(writer, batch, recordBytes, writeOptions),
   );
@@ -339,6 +366,25 @@ function append(checkedItem: CheckedItem, recordBytes: Buffer): void {
   if (appended.settled !== undefined) pushUnlessLast(state.visibilityWaits, appended.settled);
 }
 
+/** Only acks=all depends on other replicas. */
+function withReplication(options: BatchOptions, { acks, timeoutMs }: ProduceRequest): BatchOptions {
+  return acks === -1 ? { ...options, timeoutMs: Math.max(1, timeoutMs) } : { ...options, acks: 'written' };
+}
+
+function partitionOf({ kafka }: Call, { topic, data }: ProduceItem): Partition | undefined {
+  return topic === undefined ? undefined : kafka.hub.topics.partition(topic, data.index);
+}
+
+function rememberRefusedFirstBatches({ call, items }: ProduceState): void {
+  for (const item of items) {
+    if (item.result === undefined || !TRANSIENT_CODES.has(item.result.errorCode)) continue;
+    const { records } = item.data;
+    const partition = partitionOf(call, item);
+    if (partition !== undefined && hasHeader(records) && records.readInt32BE(BASE_SEQUENCE_AT) === 0)
+      call.kafka.refusedFirstBatches.add(partition, readProducer(records));
+  }
+}
+
 /** Returns the index of `value`. */
 function pushUnlessLast<T>(values: T[], value: T): number {
   if (values.length === 0 || values[values.length - 1] !== value) values.push(value);
@@ -355,9 +401,15 @@ function isTransactionAuthorized({ request, call }: ProduceState, { data }: Prod
 
 /** Reads the producer from the header of a transactional batch that has not been validated yet. */
 function readTransactionalProducer(records: Buffer | null): Producer | undefined {
-  if (records === null || records.length < BATCH_HEADER_BYTES || records[MAGIC_AT] !== MAGIC)
-    return undefined;
-  if ((records.readInt16BE(ATTRIBUTES_AT) & TRANSACTIONAL_BIT) === 0) return undefined;
+  if (!hasHeader(records) || (records.readInt16BE(ATTRIBUTES_AT) & TRANSACTIONAL_BIT) === 0) return undefined;
+  return readProducer(records);
+}
+
+function hasHeader(records: Buffer | null): records is Buffer {
+  return records !== null && records.length >= BATCH_HEADER_BYTES && records[MAGIC_AT] === MAGIC;
+}
+
+function readProducer(records: Buffer): Producer {
   return {
     producerId: Number(records.readBigInt64BE(PRODUCER_ID_AT)),
     producerEpoch: records.readInt16BE(PRODUCER_EPOCH_AT),
@@ -381,6 +433,7 @@ function chargeQuota({ call, items, appendedRecords }: ProduceState): number {
  */
 function respondWhenAcknowledged(state: ProduceState): Outcome<ProduceResponse> {
   if (state.call.kafka.hub.quotas.active) state.throttleTimeMs = chargeQuota(state);
+  if (state.call.kafka.hub.cluster.peers !== undefined) rememberRefusedFirstBatches(state);
   const { acknowledgements, visibilityWaits, appendedBytes } = state;
   const [first] = acknowledgements;
   if (first === undefined) return respond(state, []);
@@ -395,7 +448,9 @@ function respond(
   state: ProduceState,
   acknowledgements: readonly Acknowledgement[],
 ): ProduceResponse | NoResponse {
-  const results = state.items.map((item) => buildPartitionResult(item, acknowledgements));
+  const results = state.items.map((item) =>
+    withLeaderHint(state.call, item, buildPartitionResult(item, acknowledgements)),
+  );
   if (state.request.acks === 0)
     return results.some(({ errorCode }) => errorCode !== ERROR_CODES.NONE) ? CLOSE_CONNECTION : NO_RESPONSE;
   let next = 0;
@@ -405,7 +460,17 @@ function respond(
     responses.push({ name, topicId, partitionResponses: results.slice(next, next + partitionData.length) });
     next += partitionData.length;
   }
-  return { responses, throttleTimeMs: state.throttleTimeMs };
+  const { throttleTimeMs } = state;
+  return results.some(({ currentLeader }) => currentLeader !== undefined)
+    ? { responses, throttleTimeMs, nodeEndpoints: brokers(state.call) }
+    : { responses, throttleTimeMs };
+}
+
+function withLeaderHint(call: Call, item: ProduceItem, result: PartitionResult): PartitionResult {
+  if (result.errorCode === ERROR_CODES.NONE || call.version < LEADER_HINTS_SINCE_VERSION) return result;
+  const partition = partitionOf(call, item);
+  const currentLeader = partition && leaderHint(call.kafka.hub.cluster, partition, result.errorCode);
+  return currentLeader === undefined ? result : { ...result, currentLeader };
 }
 
 function buildPartitionResult(

@@ -4,6 +4,7 @@
 import { authorize, defineApi } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import { TxnOffsetCommitRequest, TxnOffsetCommitResponse } from '../messages/txn-offset-commit.ts';
+import { namesUnknownPartition } from '../metadata-sync.ts';
 import { commitOffsets, rejectCommit } from '../requests/offset-commits.ts';
 
 export const txnOffsetCommit = defineApi({
@@ -13,6 +14,7 @@ export const txnOffsetCommit = defineApi({
   max: 5,
   request: TxnOffsetCommitRequest,
   response: TxnOffsetCommitResponse,
+  needsSync: namesUnknownPartition,
   async handle(request, call): Promise<TxnOffsetCommitResponse> {
     const { transactionalId, groupId } = request;
     if (!authorize(call, 'write', 'transactional-id', transactionalId))
@@ -21,7 +23,7 @@ export const txnOffsetCommit = defineApi({
       return rejectCommit(request, ERROR_CODES.GROUP_AUTHORIZATION_FAILED);
     const { transactionalOffsets, transactions } = call.kafka;
     return commitOffsets(request, call, (identity, items) =>
-      transactionalOffsets.commit(request, groupId, identity, items, transactions),
+      transactionalOffsets.commit(request, groupId, identity, items, transactions.verifier),
     );
   },
 });

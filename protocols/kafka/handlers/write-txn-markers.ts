@@ -1,4 +1,4 @@
-// WriteTxnMarkers, used by remote coordinators and by `kafka-transactions` to abort a hanging transaction (KIP-664). It
+// WriteTxnMarkers, used by `kafka-transactions` to abort a hanging transaction (KIP-664). It
 // requires Alter or ClusterAction on the cluster. It also requires Write on the topic if the topic is internal, or if
 // the cluster permission comes from a role instead of an ACL rule. Markers with a stale coordinator or producer epoch
 // are always rejected.
@@ -48,7 +48,7 @@ async function writeToPartition(
   topic: string,
   index: number,
 ): Promise<ErrorCode> {
-  const { hub, transactionalOffsets } = call.kafka;
+  const { hub, transactions } = call.kafka;
   const { producerId, producerEpoch, coordinatorEpoch } = marker;
   if (producerId < 0 || producerEpoch < 0) return ERROR_CODES.INVALID_REQUEST;
   const outcome = marker.transactionResult ? 'commit' : 'abort';
@@ -56,9 +56,8 @@ async function writeToPartition(
   if (!mayWrite(call, topic)) return ERROR_CODES.TOPIC_AUTHORIZATION_FAILED;
   const partition = hub.topics.partition(topic, index);
   if (partition === undefined) return ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION;
-  if (topic === transactionalOffsets.topic) return transactionalOffsets.endTransaction(index, end);
-  const { refused: failure } = await partition.endTransaction(end);
-  return failure === undefined ? ERROR_CODES.NONE : APPEND_ERROR_CODES[failure];
+  const result = await transactions.router.append(partition, end);
+  return typeof result === 'string' ? APPEND_ERROR_CODES[result] : result;
 }
 
 function mayWrite(call: Call, topic: string): boolean {

@@ -1,10 +1,13 @@
-// Broker addresses for a client: the listener's advertised address, or else the one that the client connected to.
+// Broker addresses for a client, on the listener that it uses.
 
 import type { Endpoint } from '../../port/index.ts';
 import type { Call } from '../api.ts';
 
-export function endpointOf(call: Call, nodeId: number): Endpoint {
-  return call.kafka.hub.cluster.endpoint(nodeId, call.principal.listener) ?? call.localEndpoint;
+/** Undefined if another node lacks the listener. This node falls back to the address that the client connected to. */
+function endpointOf(call: Call, nodeId: number): Endpoint | undefined {
+  const { cluster } = call.kafka.hub;
+  const advertised = cluster.endpoint(nodeId, call.principal.listener);
+  return advertised ?? (nodeId === cluster.nodeId ? call.localEndpoint : undefined);
 }
 
 export interface Broker {
@@ -14,10 +17,21 @@ export interface Broker {
   readonly rack: string | null;
 }
 
+/** The live nodes that the client can reach. */
 export function brokers(call: Call): Broker[] {
-  return call.kafka.hub.cluster.nodes().map(({ nodeId, rack }) => ({
-    nodeId,
-    ...endpointOf(call, nodeId),
-    rack: rack ?? null,
-  }));
+  return call.kafka.hub.cluster.nodes().flatMap(({ nodeId, rack }) => {
+    const endpoint = endpointOf(call, nodeId);
+    return endpoint === undefined ? [] : [{ nodeId, ...endpoint, rack: rack ?? null }];
+  });
+}
+
+export function brokerIds(call: Call): ReadonlySet<number> {
+  return new Set(brokers(call).map(({ nodeId }) => nodeId));
+}
+
+/** The node for admin requests. Any node forwards them, so this one stands in for an unreachable controller. */
+export function controllerId(call: Call): number {
+  const { cluster } = call.kafka.hub;
+  const controller = cluster.controller();
+  return brokerIds(call).has(controller) ? controller : cluster.nodeId;
 }

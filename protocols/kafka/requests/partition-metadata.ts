@@ -10,13 +10,17 @@ export interface PartitionMetadata {
   readonly leaderEpoch: number;
   readonly replicaNodes: readonly number[];
   readonly isrNodes: readonly number[];
+  readonly offlineReplicas: readonly number[];
 }
 
+/** @param brokerIds the nodes in the broker list; clients cannot handle a leader outside it */
 export function partitionMetadata(
   cluster: Cluster,
+  brokerIds: ReadonlySet<number>,
   { topic, partition, leaderEpoch }: Partition,
 ): PartitionMetadata {
-  const leaderId = cluster.leaderOf(topic, partition);
+  const leader = cluster.leaderOf(topic, partition);
+  const leaderId = brokerIds.has(leader) ? leader : -1;
   const replicas = cluster.replicasOf(topic, partition);
   return {
     errorCode: leaderId < 0 ? ERROR_CODES.LEADER_NOT_AVAILABLE : ERROR_CODES.NONE,
@@ -24,6 +28,7 @@ export function partitionMetadata(
     leaderId,
     leaderEpoch,
     replicaNodes: replicas,
-    isrNodes: replicas,
+    isrNodes: cluster.inSyncReplicasOf(topic, partition),
+    offlineReplicas: replicas.filter((nodeId) => !brokerIds.has(nodeId)),
   };
 }

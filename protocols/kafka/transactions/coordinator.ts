@@ -6,8 +6,10 @@ import { AddressQuota } from '../address-quota.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { reportInternalError } from '../internal-errors.ts';
 import { decideEndTxn, type EndRequest, nextIdentity, toCompletedState } from './end.ts';
+import { VerificationGuards } from './guards.ts';
 import { decideInitProducerId, type InitRequest, prepareFencingAbort } from './initialize.ts';
-import { MarkerWriter, type OffsetMarkerTarget } from './markers.ts';
+import { MarkerRouter, type OffsetMarkerTarget } from './marker-router.ts';
+import { MarkerWriter } from './markers.ts';
 import {
   type ClientVersion,
   checkProducer,
@@ -27,6 +29,7 @@ import {
   TransactionStore,
 } from './transaction-store.ts';
 import type { TransactionVerification } from './verification.ts';
+import { TransactionVerifier } from './verifier.ts';
 
 export interface TransactionSettings {
   /** transaction.max.timeout.ms */
@@ -60,6 +63,8 @@ export interface ProducerResult {
 
 export class TransactionCoordinator implements TransactionVerification {
   readonly counters: TransactionCounters = { committed: 0, aborted: 0, timedOut: 0, idsExpired: 0 };
+  readonly router: MarkerRouter;
+  readonly verifier: TransactionVerifier;
   readonly #hub: Hub;
   readonly #settings: TransactionSettings;
   readonly #store: TransactionStore;
@@ -75,7 +80,10 @@ export class TransactionCoordinator implements TransactionVerification {
   private constructor(hub: Hub, settings: TransactionSettings, offsets: OffsetMarkerTarget) {
     this.#hub = hub;
     this.#settings = settings;
-    this.#markers = new MarkerWriter(hub, offsets);
+    const guards = new VerificationGuards();
+    this.router = new MarkerRouter(hub, offsets, guards);
+    this.verifier = new TransactionVerifier(hub, this, guards);
+    this.#markers = new MarkerWriter(hub, this.router);
     this.#quota = new AddressQuota(() => settings.idsPerClientMax);
     this.#store = new TransactionStore(hub, {
       onLoaded: (entry) => this.#startCompletion(entry),
@@ -279,6 +287,8 @@ export class TransactionCoordinator implements TransactionVerification {
     for (const timer of this.#timers) timer.cancel();
     this.#timers.clear();
     this.#markers.close();
+    this.router.close();
+    this.verifier.close();
   }
 
   /** Validates the producer, in the same order as Kafka, and then calls `action`. */
@@ -310,11 +320,30 @@ export class TransactionCoordinator implements TransactionVerification {
       const availability = this.availability(transactionalId);
       if (availability !== ERROR_CODES.NONE) return availability;
       const entry = this.#store.get(transactionalId);
-      if (entry === undefined || isIdle(entry)) return action(entry);
+      if (entry === undefined || isIdle(entry))
+        return this.#hub.cluster.peers === undefined
+          ? action(entry)
+          : this.#runConfirmed(transactionalId, entry, action);
       const remainingMs = deadlineMs - this.#hub.clock.monotonic();
       if (remainingMs <= 0) return ERROR_CODES.CONCURRENT_TRANSACTIONS;
       await this.#waitForIdle(entry, remainingMs);
     }
+  }
+
+  /** A deposed coordinator has stale state, so a result that no committed write backs needs a confirmation. */
+  async #runConfirmed<Result>(
+    transactionalId: string,
+    entry: TransactionEntry | undefined,
+    action: (entry: TransactionEntry | undefined) => Result | Promise<Result>,
+  ): Promise<Result | ErrorCode> {
+    const { table } = this.#store;
+    const partition = table.partitionOf(transactionalId);
+    const epoch = table.epochOf(partition);
+    const stateBefore = entry?.transaction;
+    const result = await action(entry);
+    if (entry?.transaction !== undefined && entry.transaction !== stateBefore) return result;
+    const isConfirmed = table.epochOf(partition) === epoch && (await table.confirm(partition));
+    return isConfirmed ? result : ERROR_CODES.NOT_COORDINATOR;
   }
 
   #waitForIdle(entry: TransactionEntry, waitMs: number): Promise<void> {
@@ -353,14 +382,14 @@ export class TransactionCoordinator implements TransactionVerification {
   /** Writes the markers and then the completion record, retrying both. */
   async #complete(entry: TransactionEntry, prepared: Transaction): Promise<void> {
     const { transactionalId } = entry;
-    if (!(await this.#markers.write(prepared, this.#store.coordinatorEpochOf(entry)))) return;
-    await this.#markers.retry({ transactionalId }, async () => {
-      // If the id has moved to another node, that node writes the markers again.
-      if (this.#store.get(transactionalId) !== entry || entry.transaction !== prepared) return undefined;
+    // If the id moves to another node, that node writes the markers again.
+    const isWanted = (): boolean => entry.transaction === prepared;
+    if (!(await this.#markers.write(prepared, this.#store.coordinatorEpochOf(entry), isWanted))) return;
+    await this.#markers.retry({ transactionalId }, isWanted, async () => {
       const code = await this.#store.write(entry, toCompletedState(prepared, this.#hub.clock.now()));
-      if (code !== ERROR_CODES.NONE) return code;
-      this.counters[prepared.state === 'prepare-commit' ? 'committed' : 'aborted']++;
-      return undefined;
+      if (code === ERROR_CODES.NONE)
+        this.counters[prepared.state === 'prepare-commit' ? 'committed' : 'aborted']++;
+      return code;
     });
   }
 
@@ -399,7 +428,7 @@ export class TransactionCoordinator implements TransactionVerification {
   async #abortTimedOut(): Promise<void> {
     const nowMs = this.#hub.clock.now();
     const abortWrites: Promise<unknown>[] = [];
-    for (const entry of [...this.#store.ongoing()]) {
+    for (const entry of this.#store.ongoing()) {
       const { transaction, isChanging, transactionalId } = entry;
       if (transaction === undefined || isChanging || transaction.startedAtMs + transaction.timeoutMs >= nowMs)
         continue;
@@ -413,7 +442,7 @@ export class TransactionCoordinator implements TransactionVerification {
   async #removeExpired(): Promise<void> {
     const cutoffMs = this.#hub.clock.now() - this.#settings.idExpirationMs;
     const removals: Promise<unknown>[] = [];
-    for (const entry of [...this.#store.entries()]) {
+    for (const entry of this.#store.entries()) {
       const { transaction } = entry;
       if (transaction === undefined || !isIdle(entry) || transaction.state === 'ongoing') continue;
       if (transaction.updatedAtMs > cutoffMs) continue;

@@ -3,14 +3,8 @@
 
 import type { AppendRejected, Hub, Timer, TransactionEnd } from '../../port/index.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
+import type { MarkerResult, MarkerRouter } from './marker-router.ts';
 import { outcomeOf, type Transaction } from './transaction.ts';
-
-/** Applies transaction markers to the offsets topic. */
-export interface OffsetMarkerTarget {
-  readonly topic: string;
-  /** Resolves to NONE on success. Never rejects. */
-  endTransaction(partition: number, end: TransactionEnd): Promise<ErrorCode>;
-}
 
 export interface MarkerCounters {
   markersWritten: number;
@@ -53,8 +47,10 @@ const ACTION_BY_CODE = new Map<ErrorCode, FailureAction>([
 
 const BACKOFF_MIN_MS = 20;
 const BACKOFF_MAX_MS = 2_000;
+/** Most failures in a cluster end with an election, and consumers wait for the next attempt. */
+const CLUSTER_BACKOFF_MAX_MS = 250;
 
-type Attempt = () => Promise<ErrorCode | AppendRejected['refused'] | undefined>;
+type Attempt = () => Promise<MarkerResult>;
 
 export class MarkerWriter {
   readonly counters: MarkerCounters = {
@@ -64,14 +60,14 @@ export class MarkerWriter {
     markersAbandoned: 0,
   };
   readonly #hub: Hub;
-  readonly #offsets: OffsetMarkerTarget;
+  readonly #router: MarkerRouter;
   readonly #backoffs = new Set<() => void>();
   #pendingCount = 0;
   #isClosed = false;
 
-  constructor(hub: Hub, offsets: OffsetMarkerTarget) {
+  constructor(hub: Hub, router: MarkerRouter) {
     this.#hub = hub;
-    this.#offsets = offsets;
+    this.#router = router;
   }
 
   /** Markers not yet written. */
@@ -84,53 +80,43 @@ export class MarkerWriter {
     for (const wake of [...this.#backoffs]) wake();
   }
 
-  /** Resolves to true once every marker is written or dropped, or to false if the writer closes first. */
-  async write(transaction: Transaction, coordinatorEpoch: number): Promise<boolean> {
+  /** Resolves to true once every marker is written or dropped, or to false if {@link retry} stops first. */
+  async write(transaction: Transaction, coordinatorEpoch: number, isWanted: () => boolean): Promise<boolean> {
     const { transactionalId, producerId, producerEpoch, partitions } = transaction;
     const end = { producerId, producerEpoch, outcome: outcomeOf(transaction), coordinatorEpoch };
     const markerWrites: Promise<boolean>[] = [];
     for (const [topic, indexes] of partitions)
       for (const partition of indexes)
         markerWrites.push(
-          this.#writeWithRetry({ transactionalId, topic, partition }, () =>
+          this.#writeWithRetry({ transactionalId, topic, partition }, isWanted, () =>
             this.#writeOnce(topic, partition, end),
           ),
         );
     return (await Promise.all(markerWrites)).every(Boolean);
   }
 
-  async #writeWithRetry(logFields: object, attempt: Attempt): Promise<boolean> {
+  async #writeWithRetry(logFields: object, isWanted: () => boolean, attempt: Attempt): Promise<boolean> {
     this.#pendingCount++;
     try {
-      return await this.retry(logFields, attempt);
+      return await this.retry(logFields, isWanted, attempt);
     } finally {
       this.#pendingCount--;
     }
   }
 
-  /** Makes one attempt. Resolves to undefined once the marker is durable. Never rejects. */
-  async #writeOnce(topic: string, partition: number, end: TransactionEnd): ReturnType<Attempt> {
-    const rejection = await this.#append(topic, partition, end);
-    if (rejection === undefined) this.counters.markersWritten++;
-    return rejection;
+  async #writeOnce(topic: string, partition: number, end: TransactionEnd): Promise<MarkerResult> {
+    const result = await this.#router.send(topic, partition, end);
+    if (result === ERROR_CODES.NONE) this.counters.markersWritten++;
+    return result;
   }
 
-  async #append(topic: string, partition: number, end: TransactionEnd): ReturnType<Attempt> {
-    if (topic === this.#offsets.topic) {
-      const code = await this.#offsets.endTransaction(partition, end);
-      return code === ERROR_CODES.NONE ? undefined : code;
-    }
-    const partitionLog = this.#hub.topics.partition(topic, partition);
-    if (partitionLog === undefined) return 'unknown-topic';
-    return (await partitionLog.endTransaction(end)).refused;
-  }
-
-  /** Retries with backoff until success or a permanent error. Returns false if the writer closes first. */
-  async retry(logFields: object, attempt: Attempt): Promise<boolean> {
+  /** Retries with backoff until success or a permanent error. False if the writer closes or `isWanted` fails first. */
+  async retry(logFields: object, isWanted: () => boolean, attempt: Attempt): Promise<boolean> {
     let isReported = false;
     for (let backoffMs = BACKOFF_MIN_MS; ; backoffMs = Math.min(2 * backoffMs, BACKOFF_MAX_MS)) {
+      if (!isWanted()) return false;
       const rejection = await attempt();
-      if (rejection === undefined) return true;
+      if (rejection === ERROR_CODES.NONE) return true;
       const action =
         typeof rejection === 'string' ? ACTION_BY_REJECTION[rejection] : ACTION_BY_CODE.get(rejection);
       if (action === 'skip' || action === 'abandon') {
@@ -144,7 +130,9 @@ export class MarkerWriter {
         isReported = true;
         this.#hub.log.error('transaction-not-ended', { ...logFields, refused: rejection });
       }
-      await this.#backoff(backoffMs);
+      await this.#backoff(
+        this.#hub.cluster.peers === undefined ? backoffMs : Math.min(backoffMs, CLUSTER_BACKOFF_MAX_MS),
+      );
       if (this.#isClosed) return false;
     }
   }

@@ -20,9 +20,9 @@ export function createTransactionAdmin(coordinator: TransactionCoordinator): Tra
   const { store } = coordinator;
   return {
     list: () =>
-      [...store.entries()].flatMap(({ transaction }) =>
-        transaction === undefined ? [] : [toTransactionView(transaction)],
-      ),
+      store
+        .entries()
+        .flatMap(({ transaction }) => (transaction === undefined ? [] : [toTransactionView(transaction)])),
     get: (transactionalId) => {
       const transaction = store.get(transactionalId)?.transaction;
       return transaction === undefined ? undefined : toTransactionView(transaction);

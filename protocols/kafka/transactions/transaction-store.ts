@@ -1,7 +1,11 @@
 // The in-memory state of this node's transactional ids. It changes only through `#apply`, both live and on replay.
 
 import type { Hub, StatePartitionState, StateTable } from '../../port/index.ts';
-import { checkCoordinatorAvailability, stateWriteErrorCode } from '../coordinator-state.ts';
+import {
+  checkCoordinatorAvailability,
+  stateWriteErrorCode,
+  TRANSACTIONS_TOPIC,
+} from '../coordinator-state.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { decodeKey, decodeValue, encodeTransaction } from './state-records.ts';
 import {
@@ -10,8 +14,6 @@ import {
   isPrepared,
   type Transaction,
 } from './transaction.ts';
-
-const TRANSACTIONS_TOPIC = '__transaction_state';
 
 export interface TransactionEntry {
   readonly transactionalId: string;
@@ -56,7 +58,7 @@ export class TransactionStore {
       apply: (partition, key, value) => this.#apply(partition, key, value),
       onState: (partition, state) => this.#onPartitionState(partition, state),
     });
-    for (const entry of [...this.#entries.values()]) this.#listener.onLoaded(entry);
+    for (const entry of this.entries()) this.#listener.onLoaded(entry);
   }
 
   /** Estimated memory of all entries. */
@@ -68,37 +70,42 @@ export class TransactionStore {
     return this.#entries.size;
   }
 
-  entries(): IterableIterator<TransactionEntry> {
-    return this.#entries.values();
+  /** Omits partitions that are being replayed, as `get` does, because their state is incomplete. */
+  entries(): TransactionEntry[] {
+    return [...this.#entries.values()].filter((entry) => this.#isServing(entry));
   }
 
-  ongoing(): Iterable<TransactionEntry> {
-    return this.#ongoing;
+  ongoing(): TransactionEntry[] {
+    return [...this.#ongoing].filter((entry) => this.#isServing(entry));
   }
 
   get(transactionalId: string): TransactionEntry | undefined {
-    return this.#entries.get(transactionalId);
+    const entry = this.#entries.get(transactionalId);
+    return entry !== undefined && this.#isServing(entry) ? entry : undefined;
   }
 
   availability(transactionalId: string): ErrorCode {
-    return checkCoordinatorAvailability(this.#requireTable(), transactionalId);
+    // Peers can send requests while the table is still opening.
+    if (this.#table === undefined) return ERROR_CODES.COORDINATOR_LOAD_IN_PROGRESS;
+    return checkCoordinatorAvailability(this.#hub, this.table, transactionalId);
   }
 
   create(transactionalId: string): TransactionEntry {
-    return this.#createAt(transactionalId, this.#requireTable().partitionOf(transactionalId));
+    return this.#createAt(transactionalId, this.table.partitionOf(transactionalId));
   }
 
   remove(entry: TransactionEntry): void {
-    if (!this.#entries.delete(entry.transactionalId)) return;
+    if (this.#entries.get(entry.transactionalId) !== entry) return;
+    this.#entries.delete(entry.transactionalId);
     this.#ongoing.delete(entry);
     if (entry.transaction !== undefined) this.#heldBytes -= estimateTransactionBytes(entry.transaction);
     entry.transaction = undefined;
     this.#listener.onRemoved(entry);
   }
 
-  /** Increases on every start, which fences markers from an earlier coordinator. */
+  /** Increases on every start and election, which fences markers from an earlier coordinator. */
   coordinatorEpochOf({ statePartition }: TransactionEntry): number {
-    return this.#hub.topics.partition(TRANSACTIONS_TOPIC, statePartition)?.leaderEpoch ?? 0;
+    return this.table.epochOf(statePartition);
   }
 
   /** Resolves to NONE once the state is durable and applied. Null deletes the id. Never rejects. */
@@ -108,7 +115,7 @@ export class TransactionStore {
     const record = encodeTransaction(transactionalId, next);
     if (record === undefined) return ERROR_CODES.INVALID_REQUEST;
     entry.isChanging = true;
-    const rejection = await this.#requireTable().write(statePartition, [record]);
+    const rejection = await this.table.write(statePartition, [record]);
     entry.isChanging = false;
     notifyIfIdle(entry);
     if (rejection === undefined) return ERROR_CODES.NONE;
@@ -120,7 +127,11 @@ export class TransactionStore {
     return stateWriteErrorCode(rejection.refused, ERROR_CODES.UNKNOWN_SERVER_ERROR);
   }
 
-  #requireTable(): StateTable {
+  #isServing({ statePartition }: TransactionEntry): boolean {
+    return this.#table?.stateOf(statePartition) === 'serving';
+  }
+
+  get table(): StateTable {
     if (this.#table === undefined) throw new Error('the transaction store is not open');
     return this.#table;
   }
@@ -162,8 +173,7 @@ export class TransactionStore {
     if (transaction.state === 'ongoing') this.#ongoing.add(entry);
     else this.#ongoing.delete(entry);
     // If a write that was reported as failed is applied after all, no request completes the transaction, so do it here.
-    const isServing = this.#table?.stateOf(partition) === 'serving';
-    if (isServing && !entry.isChanging) this.#listener.onLoaded(entry);
+    if (this.#isServing(entry) && !entry.isChanging) this.#listener.onLoaded(entry);
   }
 
   #onPartitionState(partition: number, state: StatePartitionState): void {

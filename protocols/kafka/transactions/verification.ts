@@ -1,7 +1,5 @@
 // Transaction verification (KIP-890). Records and offsets are written only to partitions that the coordinator has in
-// the transaction, which prevents hanging transactions. The interface is asynchronous to allow a remote coordinator.
-// Callers must act on a result in the same event-loop iteration: a marker requires a disk write first, so none can come
-// in between.
+// the transaction, which prevents hanging transactions.
 
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import type { ClientVersion, TopicPartition, TransactionalProducer } from './transaction.ts';

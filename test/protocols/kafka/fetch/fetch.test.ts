@@ -2,7 +2,7 @@
 
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { ERROR_CODES } from '../../../../protocols/kafka/error-codes.ts';
-import { checkLeaderEpoch } from '../../../../protocols/kafka/requests/leader-epoch.ts';
+import { checkLeaderEpoch } from '../../../../protocols/kafka/leadership.ts';
 import type { Partition } from '../../../../protocols/port/index.ts';
 import { recordBatch } from '../../../helpers/raw-kafka.ts';
 import { type KafkaSocket, openKafka, type TestKafka, whenCalled } from '../kafka-fixture.ts';

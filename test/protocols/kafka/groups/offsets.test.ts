@@ -69,6 +69,7 @@ async function openOffsets() {
   const clock = new SkippingClock();
   let table: HeldTable | undefined;
   const hub = {
+    cluster: {},
     clock,
     random: { uuid: () => 'uuid', below: () => 0 },
     log: { debug() {}, info() {}, warn() {}, error() {} },
