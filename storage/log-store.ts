@@ -65,6 +65,8 @@ export interface PartitionOptions {
   readonly config: LogConfig;
   /** Internal logs may use most of the disk reserve. Default false. */
   readonly internal?: boolean;
+  /** Opens the log as one of several replicas. Only the records below `highWatermark` are known to be committed. */
+  readonly replica?: { readonly highWatermark: number };
 }
 
 /** @throws StorageError locked, data-directory, format, io */
@@ -212,6 +214,16 @@ export class LogStore {
 
   get metadataRevision(): MetadataRevisionFile {
     return new MetadataRevisionFile(this.#store.fileSystem, this.#directory);
+  }
+
+  /** Only for storage/replica/. */
+  get context(): StoreContext {
+    return this.#store;
+  }
+
+  /** Only for storage/replica/. */
+  get topicDirectories(): TopicDirectories {
+    return this.#topics;
   }
 
   get counters(): Readonly<StoreCounters> {

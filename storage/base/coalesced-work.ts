@@ -11,7 +11,7 @@ export class CoalescedWork {
 
   /** Requests a run. The promise settles with the outcome of a run that starts no earlier than this call. */
   run(): Promise<void> {
-    if (this.#running === undefined) return this.#start();
+    if (this.#running === undefined) return this.#next ?? this.#start();
     this.#next ??= this.#running.then(
       () => this.#start(),
       () => this.#start(),

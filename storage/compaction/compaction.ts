@@ -133,6 +133,7 @@ export class Compaction {
         wallMs,
         log.config().deleteRetentionMs,
       );
+      await log.beforePurging(tombstoneExpiryOffset);
       const pass = new CompactionPass(this.#context, {
         log,
         segments: plan.segments,
@@ -176,10 +177,12 @@ export class Compaction {
       const stored = await readCompactionCheckpoint(this.#context.fileSystem, log.directory);
       // A checkpoint past the offset at which the log was opened is stale: the log has been truncated.
       const offsetAtOpen = log.segments.all.find(
-        ({ leaderEpoch }) => leaderEpoch === log.leaderEpoch,
+        ({ leaderEpoch }) => leaderEpoch === log.state.leaderEpoch,
       )?.baseOffset;
-      state.checkpoint =
-        stored.cleanedOffset > (offsetAtOpen ?? log.stableOffset()) ? NOTHING_COMPACTED : stored;
+      // A replica changes epochs while it is open, and its truncation removes a stale checkpoint.
+      const { replica, flushedOffset } = log.partition;
+      const validOffset = replica === undefined ? (offsetAtOpen ?? log.stableOffset()) : flushedOffset;
+      state.checkpoint = stored.cleanedOffset > validOffset ? NOTHING_COMPACTED : stored;
     }
     return state.checkpoint;
   }

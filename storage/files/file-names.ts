@@ -1,6 +1,7 @@
 // Builds and parses the names in the data directory.
 
 export const NODE_FILE = 'node.json';
+export const REPLICAS_FILE = 'replicas.json';
 export const INDEX_DIRECTORY = 'index';
 export const TOPICS_DIRECTORY = 'topics';
 /** Deleted topics are atomically moved here, by topic id, and removed in the background. */

@@ -12,6 +12,8 @@ export interface Manifest {
   readonly leaderEpoch: number;
   readonly highWatermark: number;
   readonly logStartOffset: number;
+  /** Only for a replica: compaction may have removed tombstones and transaction markers below this offset. */
+  readonly purgedOffset?: number | undefined;
 }
 
 /** All data before `bytePosition`, including older segments, is flushed and was valid. */
@@ -30,10 +32,10 @@ export async function readManifest(fileSystem: FileSystem, directory: string): P
   const path = join(directory, MANIFEST_FILE);
   const fields = asFields(await readJsonFile(fileSystem, path));
   if (fields === undefined) return undefined;
-  const { formatVersion, leaderEpoch, highWatermark, logStartOffset } = fields;
+  const { formatVersion, leaderEpoch, highWatermark, logStartOffset, purgedOffset } = fields;
   checkFormatVersion(formatVersion, path);
   if (!isOffset(leaderEpoch) || !isOffset(highWatermark) || !isOffset(logStartOffset)) return undefined;
-  return { leaderEpoch, highWatermark, logStartOffset };
+  return { leaderEpoch, highWatermark, logStartOffset, ...(isOffset(purgedOffset) ? { purgedOffset } : {}) };
 }
 
 export function writeManifest(
@@ -47,6 +49,7 @@ export function writeManifest(
     leaderEpoch: manifest.leaderEpoch,
     highWatermark: manifest.highWatermark,
     logStartOffset: manifest.logStartOffset,
+    purgedOffset: manifest.purgedOffset,
   };
   return writeJsonFile(fileSystem, join(directory, MANIFEST_FILE), content, durability);
 }

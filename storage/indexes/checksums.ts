@@ -48,6 +48,7 @@ export function withChecksums(database: IndexDatabase, onCorrupt: (key: Buffer) 
       return row === undefined ? undefined : { key: row.key, value: verifyRow(row.key, row.value) };
     },
     clear: (low, high) => database.clear(low, high),
+    sync: async () => database.sync?.(),
     close: () => database.close(),
   };
 }

@@ -1,4 +1,4 @@
-// The ordered key-value store behind the offset index. Writes are never synced: lost rows are rebuilt from the log.
+// The ordered key-value store behind the offset index. Writes are not synced: lost rows are rebuilt from the log.
 import { ClassicLevel } from 'classic-level';
 import { errorCodeOf, StorageError } from '../errors.ts';
 import { nodeFileSystem } from '../files/file-system.ts';
@@ -17,6 +17,8 @@ export interface IndexDatabase {
   floor(low: Buffer, high: Buffer): Promise<IndexRow | undefined>;
   /** Removes the rows with `low` ≤ key ≤ `high`. */
   clear(low: Buffer, high: Buffer): Promise<void>;
+  /** Makes earlier changes durable. */
+  sync?(): Promise<void>;
   close(): Promise<void>;
 }
 
@@ -83,6 +85,8 @@ async function open(directory: string, options: { createIfMissing?: boolean } = 
       return entry === undefined ? undefined : { key: entry[0], value: entry[1] };
     },
     clear: (low, high) => handle.write((level) => level.clear({ gte: low, lte: high })),
+    // LevelDB syncs only as part of a write. No row has this key.
+    sync: () => handle.write((level) => level.del(Buffer.of(0xff), { sync: true })),
     close: () => handle.close(),
   };
 }

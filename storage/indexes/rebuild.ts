@@ -2,15 +2,9 @@
 
 import { StorageError, toStorageError } from '../errors.ts';
 import type { OpenFile } from '../files/file-system.ts';
-import { decodeControlRecord } from '../format/control-record.ts';
 import {
-  ATTRIBUTE_ABORTS,
-  ATTRIBUTE_CONTROL,
-  BATCH_ATTRIBUTES_AT,
   BATCH_FIRST_TIMESTAMP_AT,
-  BATCH_PRODUCER_ID_AT,
   batchBaseOffsetAt,
-  batchMaxTimestampAt,
   batchRecordCountAt,
   readInt64,
 } from '../format/frame.ts';
@@ -220,22 +214,12 @@ export class IndexBuilder {
       if (step !== 'good') {
         throw new StorageError('corrupt', `${segment.path}: the batch at byte ${scan.position} is corrupt`);
       }
-      const { view, at, byteLength } = scan;
+      const { view, at } = scan;
       const baseOffset = batchBaseOffsetAt(view, at);
       if (baseOffset >= segment.endOffset) return;
-      if (batchRecordCountAt(view, at) === 0) {
-        if (!firstTimestampOnly) index.addEmptyBatch(baseOffset, scan.position);
-        continue;
-      }
-      const firstTimestampMs = readInt64(view, at + BATCH_FIRST_TIMESTAMP_AT);
-      if (firstTimestampOnly) return index.setFirstTimestamp(firstTimestampMs);
-      index.addBatch(baseOffset, scan.position, firstTimestampMs, batchMaxTimestampAt(view, at));
-      const attributes = view.getUint16(at + BATCH_ATTRIBUTES_AT);
-      if ((attributes & ATTRIBUTE_CONTROL) === 0) continue;
-      const control = decodeControlRecord(view, at, byteLength);
-      if (control === undefined) continue;
-      const producerId = readInt64(view, at + BATCH_PRODUCER_ID_AT);
-      index.addMarker(baseOffset, producerId, (attributes & ATTRIBUTE_ABORTS) !== 0, control);
+      if (!firstTimestampOnly) index.addStoredBatch(view, at, scan.position);
+      else if (batchRecordCountAt(view, at) > 0)
+        return index.setFirstTimestamp(readInt64(view, at + BATCH_FIRST_TIMESTAMP_AT));
     }
   }
 }

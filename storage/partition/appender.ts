@@ -6,7 +6,15 @@ import type { BatchOptions } from '../base/log-types.ts';
 import type { Chunk, DirtyRange } from '../cache/tail-cache.ts';
 import { NO_OPTIONS } from '../format/batch-frame.ts';
 import { encodeControlRecord } from '../format/control-record.ts';
-import { ATTRIBUTE_ABORTS, ATTRIBUTE_CONTROL } from '../format/frame.ts';
+import {
+  ATTRIBUTE_ABORTS,
+  ATTRIBUTE_CONTROL,
+  BATCH_LEADER_EPOCH_AT,
+  batchBaseOffsetAt,
+  batchByteLengthAt,
+  batchLastOffsetAt,
+  batchRecordCountAt,
+} from '../format/frame.ts';
 import {
   BATCH_BYTES_MAX,
   BATCH_INITIAL_BYTES,
@@ -15,6 +23,7 @@ import {
   SHARED_BATCH_RECORDS_MAX,
 } from '../limits.ts';
 import type { LogConfig } from '../log-config.ts';
+import { producerBatchAt } from '../producers/batch-header.ts';
 import { type ProducerBatch, ProducerStates } from '../producers/producer-states.ts';
 import { type EncodedSnapshot, encodeProducerSnapshot } from '../producers/snapshot.ts';
 import type { RecoveredLog } from '../recovery/recovery.ts';
@@ -94,7 +103,7 @@ export class LogAppender {
   get producerSnapshot(): EncodedSnapshot | undefined {
     const producers = this.#producers;
     if (producers === undefined || producers.size === 0) return undefined;
-    return encodeProducerSnapshot(producers, this.#log.leaderEpoch, this.#logEndOffset);
+    return encodeProducerSnapshot(producers, this.#log.state.leaderEpoch, this.#logEndOffset);
   }
 
   get active(): Segment | undefined {
@@ -287,11 +296,11 @@ export class LogAppender {
   }
 
   #beginBatch(minBytes: number, options: BatchOptions, controlAttributes: number): BatchWriter {
-    const { tail, leaderEpoch } = this.#log;
+    const { tail, state } = this.#log;
     const chunk = tail.withCapacity(Math.max(minBytes, BATCH_INITIAL_BYTES));
     chunk.hasOpenBatch = true;
     this.#writer ??= this.#newWriter(chunk);
-    this.#writer.begin(chunk, this.#logEndOffset, leaderEpoch, options, controlAttributes);
+    this.#writer.begin(chunk, this.#logEndOffset, state.leaderEpoch, options, controlAttributes);
     return this.#writer;
   }
 
@@ -309,8 +318,48 @@ export class LogAppender {
   /** Adds a finished batch to the log. */
   #addFinishedBatch(writer: BatchWriter): WriteGroup {
     const { byteLength, baseOffset, recordCount } = writer;
-    const { clock } = this.#store;
     const group = this.#flusher.join();
+    const segment = this.#segmentFor(group, baseOffset, this.#log.state.leaderEpoch, byteLength);
+    // A chunk mirrors a single segment file, so the first batch after a roll needs a new chunk.
+    if (writer.chunk.filledBytes > 0 && writer.chunk.segment !== segment) writer.moveToNextChunk();
+    segment.index!.addBatch(baseOffset, segment.byteSize, writer.firstTimestampMs, writer.maxTimestampMs);
+    this.#extend(group, writer.chunk, byteLength, recordCount, baseOffset + recordCount);
+    if (writer.isMarked) this.#markedEndOffset = segment.endOffset;
+    this.#log.partition.replica?.onSealed?.();
+    return group;
+  }
+
+  /** Appends another replica's batch, which the caller has validated, without changing it. */
+  appendCopy(bytes: Buffer, view: DataView, at: number, isMarked: boolean): void {
+    assert(!this.#hasSharedBatch, 'a follower has no open batch');
+    const { tail } = this.#log;
+    const byteLength = batchByteLengthAt(view, at);
+    const group = this.#flusher.join();
+    // A new segment includes any compaction gap before the batch, so that epochs end where they do on the leader.
+    const baseOffset = Math.min(this.#logEndOffset, batchBaseOffsetAt(view, at));
+    const segment = this.#segmentFor(
+      group,
+      baseOffset,
+      view.getUint32(at + BATCH_LEADER_EPOCH_AT),
+      byteLength,
+    );
+    let chunk = tail.withCapacity(byteLength);
+    if (chunk.filledBytes > 0 && chunk.segment !== segment) chunk = tail.addChunk(byteLength);
+    // The writer may refer to source bytes that it staged in the chunk's free space.
+    this.#writer = undefined;
+    bytes.copy(chunk.bytes, chunk.filledBytes, at, at + byteLength);
+    segment.index!.addStoredBatch(view, at, segment.byteSize);
+    this.#extend(group, chunk, byteLength, batchRecordCountAt(view, at), batchLastOffsetAt(view, at) + 1);
+    if (isMarked) this.#markedEndOffset = segment.endOffset;
+    const batch = producerBatchAt(view, at);
+    if (batch === undefined) return;
+    if (batch.isTransactional) segment.hasTransactions = true;
+    this.#ensuredProducers.replay(batch, this.#nowMs);
+  }
+
+  /** Returns the segment for the next batch, and rolls if necessary. An active segment has its index in memory. */
+  #segmentFor(group: WriteGroup, baseOffset: number, leaderEpoch: number, byteLength: number): Segment {
+    const { clock } = this.#store;
     if (group.batchCount === 0) {
       // Read the clocks once per group. Its batches arrive within one tick or one flush.
       this.#nowMs = clock.now();
@@ -318,29 +367,29 @@ export class LogAppender {
     }
     const monotonicMs = this.#monotonicMs;
     let segment = this.#activeSegment;
-    if (segment === undefined || this.#shouldRoll(segment, byteLength, monotonicMs)) {
-      segment = this.#roll(baseOffset);
+    if (segment?.leaderEpoch !== leaderEpoch || this.#shouldRoll(segment, byteLength, monotonicMs)) {
+      segment = this.#roll(baseOffset, leaderEpoch);
     }
     segment.firstAppendMonotonicMs ??= monotonicMs;
     segment.appendedAtMonotonicMs = monotonicMs;
-    // A chunk mirrors a single segment file, so the first batch after a roll needs a new chunk.
-    if (writer.chunk.filledBytes > 0 && writer.chunk.segment !== segment) writer.moveToNextChunk();
-    const { chunk } = writer;
+    segment.index!.appendedAtMs = this.#nowMs;
+    return segment;
+  }
+
+  /** Extends the active segment by the batch that follows the chunk's filled bytes. */
+  #extend(group: WriteGroup, chunk: Chunk, byteLength: number, recordCount: number, endOffset: number): void {
+    const segment = this.#activeSegment!;
     if (chunk.filledBytes === 0) {
       chunk.segment = segment;
       chunk.filePosition = segment.byteSize;
-      chunk.firstOffset = baseOffset;
+      chunk.firstOffset = segment.endOffset;
     }
-    const index = segment.index!; // an active segment has its entries in memory
-    index.addBatch(baseOffset, segment.byteSize, writer.firstTimestampMs, writer.maxTimestampMs);
-    index.appendedAtMs = this.#nowMs;
     segment.byteSize += byteLength;
-    segment.endOffset = baseOffset + recordCount;
+    segment.endOffset = endOffset;
     chunk.filledBytes += byteLength;
     chunk.endOffset = segment.endOffset;
     chunk.hasOpenBatch = false;
     this.#logEndOffset = segment.endOffset;
-    if (writer.isMarked) this.#markedEndOffset = segment.endOffset;
     this.#unflushedBytes += byteLength;
     const { counters } = this.#store;
     counters.unflushedBytes += byteLength;
@@ -351,7 +400,6 @@ export class LogAppender {
     group.recordCount += recordCount;
     group.byteLength += byteLength;
     group.endOffset = segment.endOffset;
-    return group;
   }
 
   #shouldRoll(segment: Segment, byteLength: number, monotonicMs: number): boolean {
@@ -363,8 +411,8 @@ export class LogAppender {
     );
   }
 
-  #roll(baseOffset: number): Segment {
-    const { directory, leaderEpoch, segments } = this.#log;
+  #roll(baseOffset: number, leaderEpoch: number): Segment {
+    const { directory, segments } = this.#log;
     const segment = new Segment(directory, leaderEpoch, baseOffset);
     segment.index = new SegmentIndex(this.#store.indexIntervalBytes, 0);
     segments.push(segment);

@@ -16,6 +16,8 @@ export interface CompactedLog extends LogContext {
   isLatestProducerBatch(producerId: number, baseOffset: number): boolean;
   /** Durably invalidates any checkpoint that refers to byte positions in these segments. */
   invalidatePositions(segmentBases: readonly number[], newestBase: number): Promise<void>;
+  /** Durably records, for a replica, that tombstones and markers below `offset` are about to be removed. */
+  beforePurging(offset: number): Promise<void>;
   /** Runs `change` with exclusive access to the segment list and its files. */
   exclusively<Result>(change: () => Promise<Result>): Promise<Result>;
 }

@@ -17,6 +17,7 @@ export interface PartitionLogOptions {
   readonly leaderEpoch: number;
   readonly config: LogConfig;
   readonly internal?: boolean;
+  readonly replica?: { readonly highWatermark: number };
   readonly directory: string;
 }
 
@@ -27,6 +28,7 @@ interface PartitionView {
   readonly flushedOffset: number;
   readonly onStartMoved: (() => void) | undefined;
   readonly onFailed: (() => void) | undefined;
+  readonly replica: { readonly isLeader: boolean; readonly onSealed: (() => void) | undefined } | undefined;
   read(offset: number, maxBytes: number, upTo: number): Promise<RecordRange>;
 }
 
@@ -37,7 +39,6 @@ export interface LogContext {
   /** Topic and partition number, such as `orders-3`, for errors and log events. */
   readonly name: string;
   readonly directory: string;
-  readonly leaderEpoch: number;
   readonly segments: SegmentList;
   readonly tail: PartitionTail;
   readonly index: OffsetIndex;

@@ -85,7 +85,7 @@ export class LogRetention {
     if (!this.#log.state.canAdvanceStart) return;
     if (this.#isRollDue(now)) await this.#appender.sealActive();
     else await this.#appender.trimIdlePreallocation(now.monotonicMs);
-    if (this.#appender.config.deletes) this.#advanceStartOffset(await this.#startAfterRetention(now));
+    if (this.#appliesRetention) this.#advanceStartOffset(await this.#startAfterRetention(now));
     await this.exclusively(() => this.#persistStart());
   }
 
@@ -100,6 +100,10 @@ export class LogRetention {
 
   async settled(): Promise<void> {
     await this.#exclusiveQueue;
+  }
+
+  get #appliesRetention(): boolean {
+    return this.#appender.config.deletes && this.#log.partition.replica?.isLeader !== false;
   }
 
   #advanceStartOffset(offset: number): void {
@@ -185,7 +189,7 @@ export class LogRetention {
   #mayDelete(oldest: Segment, now: ClockReading): boolean {
     const { segments } = this.#log;
     const { config } = this.#appender;
-    if (!config.deletes) return false;
+    if (!this.#appliesRetention) return false;
     if (Number.isFinite(config.retentionBytes)) {
       if (excessSegmentCount([oldest.byteSize], segments.byteSize, config) > 0) return true;
     }

@@ -7,7 +7,7 @@ import type { StoreContext } from '../store-context.ts';
 export class LogState {
   readonly #store: StoreContext;
   readonly #name: string;
-  readonly #leaderEpoch: number;
+  leaderEpoch: number;
   readonly #isInternal: boolean;
   #status: 'open' | 'closed' | 'deleted' = 'open';
   #failure: StorageError | undefined;
@@ -23,7 +23,7 @@ export class LogState {
   ) {
     this.#store = store;
     this.#name = name;
-    this.#leaderEpoch = options.leaderEpoch;
+    this.leaderEpoch = options.leaderEpoch;
     this.#isInternal = options.internal ?? false;
     this.#failure = corrupt;
   }
@@ -103,12 +103,9 @@ export class LogState {
   /** @throws StorageError closed, deleted, sticky, corrupt, fenced-epoch, unknown-epoch, disk-full, busy */
   checkAppend(requestEpoch: number | undefined): void {
     this.ensureWritable();
-    if (requestEpoch !== undefined && requestEpoch !== this.#leaderEpoch) {
-      const code = requestEpoch < this.#leaderEpoch ? 'fenced-epoch' : 'unknown-epoch';
-      throw new StorageError(
-        code,
-        `${this.#name} has leader epoch ${this.#leaderEpoch}, not ${requestEpoch}`,
-      );
+    if (requestEpoch !== undefined && requestEpoch !== this.leaderEpoch) {
+      const code = requestEpoch < this.leaderEpoch ? 'fenced-epoch' : 'unknown-epoch';
+      throw new StorageError(code, `${this.#name} has leader epoch ${this.leaderEpoch}, not ${requestEpoch}`);
     }
     this.#store.disk.checkAppend(this.#isInternal);
     if (this.#store.counters.unflushedBytes > UNFLUSHED_BYTES_MAX) {

@@ -24,6 +24,7 @@ interface MetadataSource {
   /** Undefined when there are no producers. */
   producers(): EncodedSnapshot | undefined;
   flush(): Promise<StorageError | undefined>;
+  readonly replica: { waitForCommit(offset: number): Promise<void> } | undefined;
 }
 
 /** A checkpoint with a producer snapshot taken at the same time or later. */
@@ -106,11 +107,25 @@ export class LogMetadataFiles {
     if (!isDurable) await this.#writeManifest('durable');
   }
 
+  persistManifest(): Promise<void> {
+    return this.#writeManifest('durable');
+  }
+
+  /** A replica stores only snapshots of committed batches, which no truncation can invalidate. */
+  #isCommitted(producers: EncodedSnapshot | undefined): boolean {
+    if (producers === undefined || this.#source.replica === undefined) return true;
+    return producers.logEndOffset <= this.#source.manifest().highWatermark;
+  }
+
   /** May be called after the log was released, if file creation was slow. */
   onSegmentCreated(segments: SegmentList): void {
     if (this.#isClosing) return;
-    if (this.#hasSegment) this.#isCheckpointDue = true;
+    // A failover starts an epoch in many replicas at once, so that alone writes no metadata files.
+    const continuesEpoch = segments.at(segments.length - 2)?.leaderEpoch === segments.newest?.leaderEpoch;
+    const isReplica = this.#source.replica !== undefined;
+    if (this.#hasSegment && (continuesEpoch || !isReplica)) this.#isCheckpointDue = true;
     this.#hasSegment = true;
+    if (isReplica) return;
     const starts = epochStarts(segments);
     if (starts.at(-1)?.[1] !== segments.newest?.baseOffset) return;
     const writing = writeLeaderEpochs(this.#store.fileSystem, this.#directory, starts);
@@ -142,6 +157,7 @@ export class LogMetadataFiles {
     if (this.#pendingCheckpoint === undefined) return;
     // A snapshot must not reach the disk before the batches it covers, so wait for the next flush.
     if ((this.#pendingCheckpoint.producers?.logEndOffset ?? 0) > this.#flushedOffset) return;
+    if (!this.#isCommitted(this.#pendingCheckpoint.producers)) return;
     const writing = this.#trackCheckpointWrite(this.#writeCheckpoint(this.#pendingCheckpoint, 'durable'));
     this.#pendingCheckpoint = undefined;
     this.#background.add('writing a checkpoint', writing);
@@ -188,6 +204,10 @@ export class LogMetadataFiles {
   async close(checkpoint: RecoveryCheckpoint | undefined): Promise<void> {
     this.#isClosing = true;
     await this.#background.settled();
+    if (this.#source.replica !== undefined && !this.#isCommitted(this.#source.producers())) {
+      // Recovery continues from the previous checkpoint and snapshot.
+      return this.#writeManifest('atomic');
+    }
     const { logStartOffset } = this.#source.manifest();
     if (logStartOffset > this.#startOffsetLimit) await this.#snapshotProducers(logStartOffset);
     if (!this.#isCheckpointAtEnd) {
@@ -227,6 +247,9 @@ export class LogMetadataFiles {
     const error = producers.logEndOffset > this.#flushedOffset ? await this.#source.flush() : undefined;
     if (error !== undefined)
       throw new StorageError('sticky', 'cannot snapshot producer state: the flush failed', error);
+    await this.#source.replica?.waitForCommit(producers.logEndOffset);
+    if (!this.#isCommitted(producers))
+      throw new StorageError('busy', 'cannot snapshot producer state until the latest records are committed');
     await this.#writeSnapshot(producers, 'durable');
   }
 
@@ -267,6 +290,7 @@ function manifestsEqual(manifest: Manifest, stored: Manifest | undefined): boole
   return (
     stored?.leaderEpoch === manifest.leaderEpoch &&
     stored.highWatermark === manifest.highWatermark &&
+    stored.purgedOffset === manifest.purgedOffset &&
     stored.logStartOffset === manifest.logStartOffset
   );
 }

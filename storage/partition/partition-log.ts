@@ -24,6 +24,7 @@ import { LogAppender, type TransactionEnd } from './appender.ts';
 import { BackgroundWork } from './background-work.ts';
 import type { CompactedLog } from './compacted-log.ts';
 import type { LogContext, PartitionLogOptions } from './log-context.ts';
+import { LogReplica } from './log-replica.ts';
 import { LogRetention } from './log-retention.ts';
 import { LogState } from './log-state.ts';
 import { LogMetadataFiles } from './metadata-files.ts';
@@ -32,7 +33,8 @@ import { LogReads } from './reads.ts';
 export class PartitionLog implements FlusherHost {
   readonly topic: string;
   readonly partition: number;
-  readonly leaderEpoch: number;
+  /** Defined if the log was opened as a replica. */
+  readonly replica: LogReplica | undefined;
   /** Topic and partition number, such as `orders-3`, for errors and log events. */
   readonly name: string;
   /** Called when the log start offset advances. */
@@ -62,12 +64,12 @@ export class PartitionLog implements FlusherHost {
   constructor(store: StoreContext, options: PartitionLogOptions, recovered: RecoveredLog) {
     this.topic = options.topic;
     this.partition = options.partition;
-    this.leaderEpoch = options.leaderEpoch;
     this.#store = store;
     this.name = `${options.topic}-${options.partition}`;
     this.#state = new LogState(store, this.name, options, recovered.corrupt);
     const segments = new SegmentList(recovered.segments);
-    this.#highWatermark = recovered.logEndOffset;
+    this.#highWatermark = initialHighWatermark(options, recovered);
+    recovered.producers?.onHighWatermark(this.#highWatermark);
     this.#flushedOffset = recovered.logEndOffset;
     this.#recoveredSegment = segments.newest;
     const tail = new PartitionTail(store.cache, (chunk) => this.#appender.onChunkEvicted(chunk));
@@ -78,7 +80,6 @@ export class PartitionLog implements FlusherHost {
       state: this.#state,
       name: this.name,
       directory: options.directory,
-      leaderEpoch: options.leaderEpoch,
       segments,
       tail,
       index,
@@ -94,7 +95,11 @@ export class PartitionLog implements FlusherHost {
       clampLogConfig(options.config),
       recovered,
     );
+    this.replica =
+      options.replica &&
+      new LogReplica(this.#context, this.#appender, store.clock, recovered.manifest?.purgedOffset ?? 0);
     this.#metadata = new LogMetadataFiles(store, options.directory, this.#context.background, recovered, {
+      replica: this.replica,
       manifest: () => this.#manifest,
       producers: () => this.#appender.producerSnapshot,
       flush: () => this.#flusher.flush(),
@@ -108,6 +113,15 @@ export class PartitionLog implements FlusherHost {
     );
     // Preserve a corrupt log's manifest, which records how far the log once reached.
     if (recovered.corrupt === undefined) this.#metadata.onOpened();
+  }
+
+  get leaderEpoch(): number {
+    return this.#state.leaderEpoch;
+  }
+
+  /** The log start offset that survives a restart. */
+  get persistedStartOffset(): number {
+    return this.#metadata.startOffset;
   }
 
   get logStartOffset(): number {
@@ -128,7 +142,7 @@ export class PartitionLog implements FlusherHost {
     return this.#flushedOffset;
   }
 
-  /** Records below this offset are visible to consumers. When the log opens, it equals the flushed offset. */
+  /** Records below this offset are visible to consumers. Except in a replica, it starts at the log end. */
   get highWatermark(): number {
     return this.#highWatermark;
   }
@@ -167,6 +181,7 @@ export class PartitionLog implements FlusherHost {
     );
     this.#highWatermark = offset;
     this.#appender.producers?.onHighWatermark(offset);
+    this.replica?.onHighWatermark(offset);
   }
 
   /** Applies from the next append or maintenance cycle. */
@@ -294,6 +309,7 @@ export class PartitionLog implements FlusherHost {
   /** Rejects further operations and cancels queued metadata writes. */
   markDeleted(): void {
     this.#state.markDeleted();
+    this.replica?.onClosing();
     this.#flusher.abandon();
     this.#metadata.abandon();
   }
@@ -328,6 +344,11 @@ export class PartitionLog implements FlusherHost {
         this.producers?.isLatestProducerBatch(producerId, offset) === true,
       invalidatePositions: (segmentBases, newestBase) =>
         this.#metadata.invalidatePositions(segmentBases, newestBase),
+      beforePurging: async (offset) => {
+        if (this.replica === undefined || offset === 0) return;
+        this.replica.purgedOffset = Math.max(this.replica.purgedOffset, offset);
+        await this.#metadata.persistManifest();
+      },
       exclusively: (change) => this.#retention.exclusively(change),
       ...this.#context,
     };
@@ -403,6 +424,7 @@ export class PartitionLog implements FlusherHost {
   }
 
   acknowledged(offset: number): void {
+    if (this.replica !== undefined) this.replica.storedOffset = offset;
     try {
       this.onCommitted?.(offset);
     } catch (error) {
@@ -435,6 +457,7 @@ export class PartitionLog implements FlusherHost {
       // Recovery assumes that everything below this offset was on disk.
       highWatermark: Math.min(this.#highWatermark, this.flushedOffset),
       logStartOffset: this.logStartOffset,
+      purgedOffset: this.replica?.purgedOffset,
     };
   }
 
@@ -446,6 +469,7 @@ export class PartitionLog implements FlusherHost {
   async #close(): Promise<void> {
     if (!this.#state.isOpen) return;
     this.#state.markClosed();
+    this.replica?.onClosing();
     await this.#flusher.flush();
     await this.#flusher.idle();
     await this.#flusher.trimPreallocation();
@@ -478,4 +502,13 @@ export class PartitionLog implements FlusherHost {
     tail.release();
     for (const segment of segments) this.#store.files.drop(segment.path);
   }
+}
+
+function initialHighWatermark({ replica }: PartitionLogOptions, recovered: RecoveredLog): number {
+  const { logStartOffset, logEndOffset, manifest } = recovered;
+  if (replica === undefined) return logEndOffset;
+  return Math.min(
+    logEndOffset,
+    Math.max(replica.highWatermark, manifest?.highWatermark ?? 0, logStartOffset),
+  );
 }

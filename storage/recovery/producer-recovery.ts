@@ -9,24 +9,15 @@
 import { basename, dirname, join } from 'node:path';
 import { PRODUCER_SNAPSHOT_FILE } from '../files/file-names.ts';
 import type { RecoveryCheckpoint } from '../files/manifest.ts';
-import { decodeControlRecord } from '../format/control-record.ts';
 import {
-  ATTRIBUTE_CONTROL,
-  ATTRIBUTE_TRANSACTIONAL,
-  BATCH_ATTRIBUTES_AT,
-  BATCH_BASE_SEQUENCE_AT,
   BATCH_FRAME_BYTES,
-  BATCH_LAST_OFFSET_DELTA_AT,
-  BATCH_PRODUCER_EPOCH_AT,
-  BATCH_PRODUCER_ID_AT,
   batchBaseOffsetAt,
   batchByteLengthAt,
-  batchMaxTimestampAt,
   looksLikeBatch,
-  readInt64,
   viewOf,
 } from '../format/frame.ts';
 import { HEADER_SCAN_BYTES } from '../limits.ts';
+import { isControlAt, producerBatchAt } from '../producers/batch-header.ts';
 import { ProducerStates } from '../producers/producer-states.ts';
 import { type ProducerSnapshot, readProducerSnapshot } from '../producers/snapshot.ts';
 import type { StoreContext } from '../store-context.ts';
@@ -114,7 +105,6 @@ export class ProducerRecovery {
       this.#reset(0);
       await this.#replayFiles(logEndOffset);
     }
-    this.#states.onHighWatermark(logEndOffset);
     return this.#states.size === 0 ? undefined : this.#states;
   }
 
@@ -205,26 +195,8 @@ export class ProducerRecovery {
   }
 
   #replay(view: DataView, at: number, usedAtMs: number): void {
-    const producerId = readInt64(view, at + BATCH_PRODUCER_ID_AT);
-    if (producerId < 0) return;
-    const baseOffset = batchBaseOffsetAt(view, at);
-    if (baseOffset < this.#nextOffset) return;
-    const isControl = isControlAt(view, at);
-    const batch = {
-      producerId,
-      epoch: view.getInt16(at + BATCH_PRODUCER_EPOCH_AT),
-      baseSequence: view.getInt32(at + BATCH_BASE_SEQUENCE_AT),
-      // The original count, before any compaction.
-      recordCount: view.getUint32(at + BATCH_LAST_OFFSET_DELTA_AT) + 1,
-      baseOffset,
-      maxTimestampMs: batchMaxTimestampAt(view, at),
-      isTransactional: (view.getUint16(at + BATCH_ATTRIBUTES_AT) & ATTRIBUTE_TRANSACTIONAL) !== 0,
-      isControl,
-      coordinatorEpoch: isControl ? coordinatorEpochAt(view, at) : -1,
-    };
-    // Earlier versions stored these fields without validating them.
-    if (batch.epoch < 0 || (batch.baseSequence < 0 && !batch.isControl)) return;
-    this.#states.replay(batch, usedAtMs);
+    const batch = producerBatchAt(view, at);
+    if (batch !== undefined && batch.baseOffset >= this.#nextOffset) this.#states.replay(batch, usedAtMs);
   }
 
   /** Upper bound of the append times in a file. */
@@ -232,15 +204,4 @@ export class ProducerRecovery {
     const nowMs = this.#store.clock.now();
     return Math.min(file?.mtimeMs ?? nowMs, nowMs);
   }
-}
-
-function isControlAt(view: DataView, at: number): boolean {
-  return (view.getUint16(at + BATCH_ATTRIBUTES_AT) & ATTRIBUTE_CONTROL) !== 0;
-}
-
-/** −1 if the batch is incomplete or not a transaction marker. */
-function coordinatorEpochAt(view: DataView, at: number): number {
-  const byteLength = batchByteLengthAt(view, at);
-  if (at + byteLength > view.byteLength) return -1;
-  return decodeControlRecord(view, at, byteLength)?.coordinatorEpoch ?? -1;
 }

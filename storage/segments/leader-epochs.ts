@@ -24,10 +24,11 @@ export function epochStarts(segments: SegmentList): EpochStart[] {
 export function endOfEpoch(
   segments: SegmentList,
   leaderEpoch: number,
-  current: EpochEnd,
+  current?: EpochEnd,
 ): EpochEnd | undefined {
   const { all } = segments;
-  if (all.length === 0) return current.leaderEpoch <= leaderEpoch ? current : undefined;
+  if (all.length === 0)
+    return current !== undefined && current.leaderEpoch <= leaderEpoch ? current : undefined;
   let low = 0;
   let high = all.length;
   while (low < high) {

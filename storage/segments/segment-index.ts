@@ -1,7 +1,20 @@
 // The in-memory sparse index of one segment. Entries are grouped into runs, each encoded as one database row
 // (docs/storage-format.md).
-import type { ControlRecord } from '../format/control-record.ts';
-import { readInt64, viewOf, writeInt64 } from '../format/frame.ts';
+import { type ControlRecord, decodeControlRecord } from '../format/control-record.ts';
+import {
+  ATTRIBUTE_ABORTS,
+  ATTRIBUTE_CONTROL,
+  BATCH_ATTRIBUTES_AT,
+  BATCH_FIRST_TIMESTAMP_AT,
+  BATCH_PRODUCER_ID_AT,
+  batchBaseOffsetAt,
+  batchByteLengthAt,
+  batchMaxTimestampAt,
+  batchRecordCountAt,
+  readInt64,
+  viewOf,
+  writeInt64,
+} from '../format/frame.ts';
 import { SegmentTransactions, type TransactionSummary } from './segment-transactions.ts';
 
 /** The base offset and file position of a batch. */
@@ -137,6 +150,27 @@ export class SegmentIndex {
 
   setFirstTimestamp(firstTimestampMs: number): void {
     this.#firstTimestampMs = firstTimestampMs;
+  }
+
+  /** Adds the encoded batch at `at`, whatever its kind. */
+  addStoredBatch(view: DataView, at: number, position: number): void {
+    const baseOffset = batchBaseOffsetAt(view, at);
+    if (batchRecordCountAt(view, at) === 0) {
+      this.addEmptyBatch(baseOffset, position);
+      return;
+    }
+    this.addBatch(
+      baseOffset,
+      position,
+      readInt64(view, at + BATCH_FIRST_TIMESTAMP_AT),
+      batchMaxTimestampAt(view, at),
+    );
+    const attributes = view.getUint16(at + BATCH_ATTRIBUTES_AT);
+    if ((attributes & ATTRIBUTE_CONTROL) === 0) return;
+    const control = decodeControlRecord(view, at, batchByteLengthAt(view, at));
+    if (control === undefined) return;
+    const producerId = readInt64(view, at + BATCH_PRODUCER_ID_AT);
+    this.addMarker(baseOffset, producerId, (attributes & ATTRIBUTE_ABORTS) !== 0, control);
   }
 
   /** Adds a batch that compaction has emptied. */

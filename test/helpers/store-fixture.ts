@@ -86,7 +86,7 @@ export class TestClock implements Clock {
   }
 }
 
-/** An in-memory index. Like the real one, it survives close() and is never synced. */
+/** An in-memory index. Like the real one, it survives close() and is synced only on request. */
 export class MemoryIndex implements IndexDatabase {
   /** Values in insertion order. Keys are latin1 strings, which sort in byte order. */
   #values = new Map<string, Buffer>();
@@ -124,6 +124,10 @@ export class MemoryIndex implements IndexDatabase {
         if (name >= lowest && name <= highest) values.delete(name);
       }
     });
+  }
+
+  async sync(): Promise<void> {
+    this.#restart(this.#values);
   }
 
   async close(): Promise<void> {}

@@ -1,0 +1,222 @@
+// Truncates, empties or deletes a replica. Everything that refers to the removed records is durably dropped first, then
+// the segments, newest first. A crash at any step therefore leaves a valid prefix of the log.
+import { dirname, join } from 'node:path';
+import { readCompactionCheckpoint } from '../compaction/checkpoint.ts';
+import { errorCodeOf, StorageError } from '../errors.ts';
+import {
+  CHECKPOINT_FILE,
+  COMPACTION_CHECKPOINT_FILE,
+  LEADER_EPOCHS_FILE,
+  PRODUCER_SNAPSHOT_FILE,
+  parseSegmentFileName,
+} from '../files/file-names.ts';
+import type { FileSystem, OpenFile } from '../files/file-system.ts';
+import {
+  type RecoveryCheckpoint,
+  readCheckpoint,
+  readManifest,
+  writeCheckpoint,
+  writeManifest,
+} from '../files/manifest.ts';
+import { removeIfExists } from '../files/metadata-file.ts';
+import { batchBaseOffsetAt, batchLastOffsetAt } from '../format/frame.ts';
+import { clearLogs, OffsetIndex } from '../indexes/offset-index.ts';
+import type { LogStore, PartitionOptions } from '../log-store.ts';
+import type { PartitionLog } from '../partition/partition-log.ts';
+import { readProducerSnapshot } from '../producers/snapshot.ts';
+import { BatchScan } from '../segments/batch-scan.ts';
+import type { Segment } from '../segments/segment.ts';
+import type { StoreContext } from '../store-context.ts';
+
+type ReplicaName = Pick<PartitionOptions, 'topic' | 'topicId' | 'partition' | 'logId'>;
+
+export async function replicaExists(store: LogStore, name: ReplicaName): Promise<boolean> {
+  if (!(await store.topicDirectories.has(name.topic, name.topicId))) return false;
+  try {
+    return (await store.context.fileSystem.stat(directoryOf(store, name))).isDirectory;
+  } catch (error) {
+    if (errorCodeOf(error) === 'ENOENT') return false;
+    throw error;
+  }
+}
+
+/** Closes the log and removes every batch that ends above `offset`. The caller reopens it, even after an error. */
+export async function truncateReplica(
+  store: LogStore,
+  name: ReplicaName,
+  log: PartitionLog,
+  offset: number,
+): Promise<void> {
+  const { context } = store;
+  const { fileSystem } = context;
+  const directory = directoryOf(store, name);
+  await store.closePartition(log);
+  if (log.failed !== undefined) throw log.failed;
+  const { segments, purgedOffset } = log.replica!;
+  const index = new OffsetIndex(context.index, name.logId, context.indexCache);
+  const last =
+    offset > log.logStartOffset ? segments.findLast(({ baseOffset }) => baseOffset < offset) : undefined;
+  const end = last && (await context.scans.run(() => findEnd(fileSystem, index, last, offset)));
+  const endOffset = end?.logEndOffset ?? offset;
+
+  for (const segment of segments) {
+    if (last === undefined || segment.endOffset > endOffset) await index.dropSegment(segment);
+  }
+  // Rows that reappeared after a power failure could describe other batches at the same positions.
+  await context.index.sync?.();
+  await rewindMetadata(fileSystem, directory, endOffset, end);
+  await removeSegments(context, directory, last?.baseOffset ?? -1);
+  if (last === undefined || end === undefined) {
+    const { leaderEpoch } = log;
+    const manifest = { leaderEpoch, highWatermark: offset, logStartOffset: offset, purgedOffset };
+    await writeManifest(fileSystem, directory, manifest, 'durable');
+  } else if (end.bytePosition < last.byteSize) {
+    await withFile(fileSystem, last.path, async (file) => {
+      await file.truncate(end.bytePosition);
+      await file.datasync();
+    });
+  }
+}
+
+/** Empties a closed log, which may be corrupt, so that it continues at `logStartOffset`. */
+export async function resetReplica(
+  store: LogStore,
+  name: ReplicaName,
+  start: { readonly leaderEpoch: number; readonly logStartOffset: number; readonly purgedOffset: number },
+): Promise<void> {
+  await removeRecords(store, name);
+  const manifest = { ...start, highWatermark: start.logStartOffset };
+  await writeManifest(store.context.fileSystem, directoryOf(store, name), manifest, 'durable');
+}
+
+/** Deletes a closed log, if it exists. */
+export async function deleteReplica(store: LogStore, name: ReplicaName): Promise<void> {
+  if (!(await replicaExists(store, name))) return;
+  const { fileSystem } = store.context;
+  const directory = directoryOf(store, name);
+  await removeRecords(store, name);
+  await fileSystem.removeTree(directory);
+  await fileSystem.syncDirectory(dirname(directory));
+}
+
+function directoryOf(store: LogStore, { topic, partition }: ReplicaName): string {
+  return store.topicDirectories.partitionDirectory(topic, partition);
+}
+
+async function removeRecords(store: LogStore, name: ReplicaName): Promise<void> {
+  const { context } = store;
+  const directory = directoryOf(store, name);
+  await clearLogs(context.index, name.logId, name.logId);
+  await context.index.sync?.();
+  await rewindMetadata(context.fileSystem, directory, 0, undefined);
+  await removeSegments(context, directory, -1);
+}
+
+/** Finds the end of the segment's last batch that lies entirely below `offset`. */
+async function findEnd(
+  fileSystem: FileSystem,
+  index: OffsetIndex,
+  segment: Segment,
+  offset: number,
+): Promise<RecoveryCheckpoint> {
+  const entry = await index.floor(segment, offset - 1);
+  return withFile(fileSystem, segment.path, async (file) => {
+    // Index entries are only hints.
+    const isUsable = entry !== undefined && entry.position < segment.byteSize;
+    const end =
+      (isUsable ? await scanTo(file, segment, offset, entry) : undefined) ??
+      (await scanTo(file, segment, offset, undefined));
+    if (end === undefined)
+      throw new StorageError('corrupt', `${segment.path} is corrupt before offset ${offset}`);
+    return end;
+  });
+}
+
+/** Undefined if a batch is invalid, or `start` is not a batch below `offset`. */
+async function scanTo(
+  file: OpenFile,
+  segment: Segment,
+  offset: number,
+  start: { readonly offset: number; readonly position: number } | undefined,
+): Promise<RecoveryCheckpoint | undefined> {
+  const scan = new BatchScan(start?.position ?? 0, segment.byteSize);
+  const end = { segmentBase: segment.baseOffset, bytePosition: 0, logEndOffset: segment.baseOffset };
+  while (end.logEndOffset < offset) {
+    const step = scan.step();
+    if (step === 'end') break;
+    if (step === 'more') {
+      await scan.load(file);
+      continue;
+    }
+    if (step !== 'good') return undefined;
+    const lastOffset = batchLastOffsetAt(scan.view, scan.at);
+    const isAtStart = scan.position === start?.position;
+    if (isAtStart && (batchBaseOffsetAt(scan.view, scan.at) !== start.offset || lastOffset >= offset))
+      return undefined;
+    if (lastOffset >= offset) break;
+    end.bytePosition = scan.position + scan.byteLength;
+    end.logEndOffset = lastOffset + 1;
+  }
+  return end;
+}
+
+/** @param end undefined if no segment remains */
+async function rewindMetadata(
+  fileSystem: FileSystem,
+  directory: string,
+  endOffset: number,
+  end: RecoveryCheckpoint | undefined,
+): Promise<void> {
+  const remove = (file: string) => removeIfExists(fileSystem, join(directory, file));
+  const checkpoint = await readCheckpoint(fileSystem, directory);
+  if (end === undefined) await remove(CHECKPOINT_FILE);
+  else if (checkpoint !== undefined && checkpoint.logEndOffset > endOffset) {
+    await writeCheckpoint(
+      fileSystem,
+      directory,
+      { ...end, producers: checkpoint.producers ?? true },
+      'atomic',
+    );
+  }
+  // These three cover only committed records, so they change only in a reset or after an unclean election.
+  const manifest = await readManifest(fileSystem, directory);
+  if (manifest !== undefined && manifest.highWatermark > endOffset) {
+    await writeManifest(fileSystem, directory, { ...manifest, highWatermark: endOffset }, 'atomic');
+  }
+  const snapshot = await readProducerSnapshot(fileSystem, directory);
+  if (snapshot !== undefined && snapshot.logEndOffset > endOffset) await remove(PRODUCER_SNAPSHOT_FILE);
+  const { cleanedOffset } = await readCompactionCheckpoint(fileSystem, directory);
+  if (cleanedOffset > endOffset) await remove(COMPACTION_CHECKPOINT_FILE);
+  await remove(LEADER_EPOCHS_FILE);
+  await fileSystem.syncDirectory(directory);
+}
+
+/** Removes the segment files that start above `baseOffset`, each durably before the next, so that no hole can appear. */
+async function removeSegments(
+  { fileSystem, files }: StoreContext,
+  directory: string,
+  baseOffset: number,
+): Promise<void> {
+  const names = (await fileSystem.readdir(directory)).filter(
+    (name) => (parseSegmentFileName(name)?.baseOffset ?? -1) > baseOffset,
+  );
+  for (const name of names.sort().reverse()) {
+    const path = join(directory, name);
+    await fileSystem.unlink(path);
+    files.drop(path);
+    await fileSystem.syncDirectory(directory);
+  }
+}
+
+async function withFile<Result>(
+  fileSystem: FileSystem,
+  path: string,
+  use: (file: OpenFile) => Promise<Result>,
+): Promise<Result> {
+  const file = await fileSystem.open(path, 'write');
+  try {
+    return await use(file);
+  } finally {
+    await file.close();
+  }
+}
