@@ -15,7 +15,7 @@ const LAYERS = {
   'protocols/kafka/':
     'network handlers requests quotas security configs fetch groups transactions records messages wire',
   'protocols/mqtt/':
-    'admin handlers transports system security share retained persistence delivery publish session state-records subscriptions output mapping records packets',
+    'admin bridge handlers transports system security share retained persistence delivery publish session state-records subscriptions output mapping records packets',
   'src/admin/':
     'dashboard monitoring openapi node mqtt transactions groups tail records topics security auth http',
   'src/cli/': 'bench log messages admin init server credentials terminal',
@@ -26,6 +26,7 @@ const PROTOCOL_IMPORTS = [
   [/^src\/broker\.ts$/, /./],
   [/^src\/polylog\.ts$/, /^protocols\/mqtt\/hooks\.ts$/],
   [/^src\/config\/mappings\.ts$/, /^protocols\/mqtt\/mapping\//],
+  [/^src\/config\/bridges\.ts$/, /^protocols\/mqtt\/topic-filter/],
   [/^src\/security\/rules\//, /^protocols\/mqtt\/(mapping\/|topic-filter|subscriptions\/record-topic)/],
   [/^src\/cli\/bench\//, /^protocols\/kafka\/(wire\/|messages\/|records\/|error-codes)/],
 ];

@@ -59,6 +59,19 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} is rejecting {{ $value }} {{ $labels.protocol }} connections per second"
+      - alert: PolylogBridgeDown
+        expr: avg_over_time(polylog_mqtt_bridge_connected[5m]) < 0.5
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Bridge {{ $labels.bridge }} on {{ $labels.instance }} is disconnected"
+          description: "Outbound messages wait in the log until retention deletes them. Run polylog bridges list for the error."
+      - alert: PolylogBridgeRefusing
+        expr: increase(polylog_mqtt_bridge_dropped_total{reason="refused"}[15m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "Bridge {{ $labels.bridge }} on {{ $labels.instance }} is skipping refused messages"
+          description: "Look for mqtt-bridge-message-refused in the log."
       - alert: PolylogReloadFailed
         expr: increase(polylog_config_reload_total{result="refused"}[15m]) > 0
         labels: { severity: warning }

@@ -1,4 +1,5 @@
 // The MQTT front end: its listeners, connections and shared broker state.
+import type { Duplex } from 'node:stream';
 import { isDeepStrictEqual } from 'node:util';
 import { AddressCounts } from '../net/address-counts.ts';
 import type {
@@ -8,8 +9,10 @@ import type {
   ListenerView,
   MessagingDirectory,
   MetricSink,
+  Principal,
 } from '../port/index.ts';
 import { createMqttAdmin } from './admin/mqtt-admin.ts';
+import { Bridges } from './bridge/bridges.ts';
 import type { Client, Context } from './client.ts';
 import { Connection } from './connection.ts';
 import type { MqttCounters } from './counters.ts';
@@ -30,6 +33,7 @@ import { Routes, reroute } from './publish/routes.ts';
 import { RetainedMessages } from './retained/retained-messages.ts';
 import type { Session, SessionSubscription } from './session/session.ts';
 import { SharedGroups } from './share/share-groups.ts';
+import { NEVER_EXPIRES } from './state-records/session-records.ts';
 import { MatchCache } from './subscriptions/deliveries.ts';
 import { RecordTopics } from './subscriptions/record-topic.ts';
 import { SubscriptionTree } from './subscriptions/subscription-tree.ts';
@@ -85,6 +89,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
   readonly #listeners: MqttListener[] = [];
   #removedListenerBytesSent = 0;
   readonly #connections = new Set<Connection>();
+  #bridges: Bridges | undefined;
   #wills: Wills | undefined;
   #stopListening: (() => void) | undefined;
 
@@ -104,8 +109,19 @@ class ListeningFrontEnd implements MqttFrontEnd {
     const context = await this.#opening;
     this.#context = context;
     this.#stopListening ??= this.#hub.authenticator.onRevocation(() => this.#revalidateLogins());
-    this.#messaging ??= createMqttAdmin(context, this.#localSubscriber(context));
+    if (this.#messaging === undefined) await this.#openLocalClients(context);
     return context;
+  }
+
+  /** Creates the admin interface and starts the bridges. */
+  #openLocalClients(context: Context): Promise<void> {
+    const serve = (principal: Principal, stream: Duplex) => this.#serveLocally(context, principal, stream);
+    const admin = createMqttAdmin(context, (principal, filter, from) =>
+      subscribeLocally((stream) => serve(principal, stream), filter, from),
+    );
+    this.#bridges = new Bridges({ context, subscribers: admin.subscribers, serve });
+    this.#messaging = { ...admin, bridges: this.#bridges };
+    return this.#bridges.run(this.#options.bridges);
   }
 
   async listen(options: ListenerOptions): Promise<ListenerView> {
@@ -130,6 +146,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       this.#context?.mappings.replace(newOptions.mappings);
     Object.assign(this.#options, newOptions);
     this.#context?.sys.intervalChanged();
+    void this.#bridges?.run(this.#options.bridges);
     for (const listener of this.#listeners) listener.optionsChanged();
   }
 
@@ -152,24 +169,15 @@ class ListeningFrontEnd implements MqttFrontEnd {
     this.#removedListenerBytesSent += listener.tcp.bytesSent;
   }
 
-  /** Subscribers inside the process do not log in or send PINGREQ, so hooks and the keep-alive limit do not apply. */
-  #localSubscriber(context: Context): MessagingDirectory['subscribe'] {
-    return (principal, filter, from) => {
-      const { listener, remoteAddress } = principal;
-      const localContext = {
-        ...context,
-        hooks: ALLOW_ALL,
-        options: { ...context.options, keepaliveMaxSeconds: 0 },
-      };
-      const origin: Omit<IncomingStream, 'stream'> = {
-        listener,
-        remoteAddress,
-        isWebSocket: false,
-        rejection: undefined,
-        security: { settings: {}, localPrincipal: principal },
-      };
-      return subscribeLocally((stream) => this.#serve(localContext, { ...origin, stream }), filter, from);
-    };
+  /** Clients inside the process do not log in or send PINGREQ, so hooks and the limits on idle time do not apply. */
+  #serveLocally(context: Context, principal: Principal, stream: Duplex): void {
+    const options = { ...context.options, keepaliveMaxSeconds: 0, sessionExpiryMaxSeconds: NEVER_EXPIRES };
+    const { listener, remoteAddress } = principal;
+    const security = { settings: {}, localPrincipal: principal };
+    this.#serve(
+      { ...context, hooks: ALLOW_ALL, options },
+      { stream, listener, remoteAddress, isWebSocket: false, rejection: undefined, security },
+    );
   }
 
   #serve(context: Context, incoming: IncomingStream): Connection {
@@ -186,6 +194,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
 
   collect(sink: MetricSink): void {
     collectCounters(this.counters, sink);
+    this.#bridges?.collect(sink);
     if (this.#context !== undefined) collectGauges(this.#context, sink);
   }
 
@@ -211,6 +220,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     this.#stopListening?.();
     // If the context never opened, there is nothing more to close.
     const context = await this.#opening?.catch(() => undefined);
+    await this.#bridges?.close();
     context?.sys.close();
     await context?.shared.close();
     await context?.sessions.close();
@@ -226,6 +236,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
   /** Resolves when all connections are closed and their wills are published. */
   async #stop(end: (connection: Connection) => void): Promise<void> {
     const stopped = this.#listeners.map((listener) => listener.stopAccepting());
+    if (this.#options.bridges.length > 0) await this.#bridges?.close();
     const connections = [...this.#connections];
     for (const connection of connections) end(connection);
     await Promise.all([...stopped, ...connections.map(({ closed }) => closed)]);

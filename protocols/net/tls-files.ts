@@ -1,4 +1,4 @@
-// Reads and validates the PEM files of a TLS listener.
+// Reads and validates the PEM files of a TLS listener or client.
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import { readFileSync, statSync } from 'node:fs';
 import { createSecureContext } from 'node:tls';
@@ -27,7 +27,7 @@ export interface TlsFiles {
 }
 
 /** @throws TlsFileError, whose message never quotes a file's content */
-export function readTlsFiles({ cert, key, ca }: TlsOptions): TlsFiles {
+export function readTlsFiles({ cert, key, ca }: Pick<TlsOptions, Setting>): TlsFiles {
   const certificates = readPemFile('cert', cert, parseCertificates);
   const privateKey = readPemFile('key', key, parsePrivateKey);
   const certificate = certificates.find((candidate) => candidate.checkPrivateKey(privateKey));
@@ -47,6 +47,19 @@ export function readTlsFiles({ cert, key, ca }: TlsOptions): TlsFiles {
     throw new TlsFileError('cert', cert, `cannot be used for TLS: ${(error as Error).message}`);
   }
   return { pem, certificate, expiresAtMs: Math.min(...chain.map(({ validTo }) => Date.parse(validTo))) };
+}
+
+/** Returns `tls.connect` options. Without `ca`, Node trusts its public root certificates. Throws TlsFileError. */
+export function readClientTlsFiles({
+  cert,
+  key,
+  ca,
+}: Readonly<Record<Setting, string | undefined>>): Partial<TlsFiles['pem']> {
+  const identity = cert !== undefined && key !== undefined && readTlsFiles({ cert, key }).pem;
+  return {
+    ...(identity && { cert: identity.cert, key: identity.key }),
+    ...(ca !== undefined && { ca: readPemFile('ca', ca, parseCertificates).map(String) }),
+  };
 }
 
 const READ_PROBLEMS: Readonly<Record<string, string>> = {

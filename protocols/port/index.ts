@@ -14,6 +14,7 @@ export type {
   TimestampedOffset,
 } from '../../storage/base/log-types.ts';
 export type * from './authentication.ts';
+export type * from './bridges.ts';
 export type * from './cluster.ts';
 export type * from './front-end.ts';
 export type * from './hub.ts';

@@ -1,4 +1,5 @@
 // Client, session and retained message administration, implemented by the MQTT front end.
+import type { MqttBridgeAdmin } from './bridges.ts';
 import type { MqttRecordReader, SubscriberView } from './mqtt-inspector.ts';
 import type { AppendRejected } from './partition.ts';
 import type { Principal } from './security.ts';
@@ -13,6 +14,7 @@ export interface MessagingDirectory {
   readonly mappings: MqttMappingAdmin;
   readonly subscribers: MqttSubscriberAdmin;
   readonly records: MqttRecordReader;
+  readonly bridges: MqttBridgeAdmin;
   /**
    * Subscribes from inside the process; access rules apply, hooks do not. Resolves once the subscription is active.
    * @param from where a replay of stored messages starts; undefined for retained and live messages

@@ -27,6 +27,7 @@ import type { AdminTarget } from './http/target.ts';
 import { consumerRoutes } from './monitoring/consumer-routes.ts';
 import type { History } from './monitoring/history.ts';
 import { overviewRoutes } from './monitoring/overview-routes.ts';
+import { mqttBridgeRoutes } from './mqtt/bridges.ts';
 import { mqttClientRoutes } from './mqtt/clients.ts';
 import { mappingRoutes } from './mqtt/mappings.ts';
 import { mqttPublishRoutes } from './mqtt/publish.ts';
@@ -145,6 +146,7 @@ function addRoutes(server: HttpServer, options: HttpServerOptions, auth: HttpAut
   mqttClientRoutes(server, target);
   mqttSessionRoutes(server, target);
   mqttSubscriptionRoutes(server, target);
+  mqttBridgeRoutes(server, target);
   topicTreeRoute(server, target);
   mqttRetainedRoutes(server, target);
   mqttPublishRoutes(server, target);

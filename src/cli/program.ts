@@ -2,6 +2,7 @@
 
 import { Command, CommanderError, InvalidArgumentError, Option } from 'commander';
 import { addAccessCommands } from './admin/access.ts';
+import { addBridgeCommands } from './admin/bridges.ts';
 import { addClientCommands } from './admin/clients.ts';
 import { addGroupCommands } from './admin/groups.ts';
 import { addHealthCommand } from './admin/health.ts';
@@ -140,6 +141,7 @@ function buildProgram(io: CliIo, finish: (exitCode: number) => void): Command {
   addProduceCommand(cli);
   addClientCommands(cli);
   addSessionCommands(cli);
+  addBridgeCommands(cli);
   addRetainedCommands(cli);
   addMappingCommands(cli);
   addMqttClientCommands(cli);

@@ -1,7 +1,7 @@
 // The resolved broker configuration: durations and sizes are numbers, and paths are absolute. Code below src/broker.ts
 // never reads the file, the environment or flags. The schema files describe each setting.
 
-import type { AccessRule, ListenerSecurity, Quota } from '../../protocols/port/index.ts';
+import type { AccessRule, BridgeOptions, ListenerSecurity, Quota } from '../../protocols/port/index.ts';
 import type { ClusterConfig } from './cluster.ts';
 import type { MappingConfig } from './mappings.ts';
 import type { AuthenticationConfig } from './users.ts';
@@ -147,4 +147,5 @@ export interface MqttConfig {
   readonly sysIntervalMs: number;
   /** In priority order, already checked for conflicts. */
   readonly mappings: readonly MappingConfig[];
+  readonly bridges?: readonly BridgeOptions[];
 }

@@ -1,8 +1,8 @@
-// Checks the certificate files that listeners name.
+// Checks the certificate files that listeners and bridges name.
 import { createHash } from 'node:crypto';
 import { statSync } from 'node:fs';
 import { isIP } from 'node:net';
-import { readTlsFiles, TlsFileError } from '../../protocols/net/tls-files.ts';
+import { readClientTlsFiles, readTlsFiles, TlsFileError } from '../../protocols/net/tls-files.ts';
 import type { LoadedConfig } from './load.ts';
 import { listenersInFileOrder } from './resolve.ts';
 import { type ConfigIssue, dottedKey, sourceOf } from './sources.ts';
@@ -13,6 +13,20 @@ const WORLD_READABLE = 0o004;
 
 /** Reports files that would prevent startup. */
 export function* certificateErrors(config: LoadedConfig): Generator<ConfigIssue> {
+  for (const [index, { tls }] of (config.broker.mqtt.bridges ?? []).entries()) {
+    try {
+      readClientTlsFiles(tls);
+    } catch (error) {
+      if (!(error instanceof TlsFileError)) throw error;
+      const path = ['bridge', index, 'tls', error.setting];
+      yield {
+        source: sourceOf(config.raw, path),
+        key: dottedKey(config.raw.values, path),
+        message: error.message,
+        hint: undefined,
+      };
+    }
+  }
   for (const [index, { tls }] of listenersInFileOrder(config).entries()) {
     try {
       if (tls !== undefined) readTlsFiles(tls);

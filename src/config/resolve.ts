@@ -2,6 +2,7 @@
 
 import path from 'node:path';
 import { resolveAccess } from './access.ts';
+import { resolveBridge } from './bridges.ts';
 import type { BrokerConfig, DeclaredOrigin, DeclaredTopic, ListenerConfig } from './broker-config.ts';
 import { resolveCluster } from './cluster.ts';
 import { resolveListenerSecurity } from './listener-security.ts';
@@ -113,6 +114,9 @@ export function resolveBroker(
       connectionsPerAddressMax: mqtt.connections_per_address_max,
       publishRateMax: mqtt.publish_rate_max,
       sysIntervalMs: mqtt.sys_interval,
+      ...(config.bridge.length > 0 && {
+        bridges: config.bridge.map((bridge) => resolveBridge(bridge, workingDirectory)),
+      }),
       mappings: config.mapping.map((mapping, index) => ({
         ...resolveMapping(mapping),
         ...(locate === undefined ? {} : { declaredAt: locate(['mapping', index]) }),

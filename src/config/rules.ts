@@ -5,6 +5,7 @@ import { isIP } from 'node:net';
 import { collisionKeyOf, isReservedTopicName } from '../hub/topics/names.ts';
 import { accessSchema, accessViolations } from './access.ts';
 import { type Address, formatAddress, isNetwork, isWildcard } from './address.ts';
+import { bridgeRules, bridgeSchema } from './bridges.ts';
 import { clusterRules } from './cluster-rules.ts';
 import { listenerSecurityRules } from './listener-security.ts';
 import { mappingRules, mappingSchema, type ValidatedMapping } from './mappings.ts';
@@ -36,6 +37,7 @@ export function findRuleViolations(
   { isEmbedded = false }: { readonly isEmbedded?: boolean } = {},
 ): RuleViolation[] {
   const sections = validSections(values);
+  const bridges = validElements(values['bridge'], (value) => bridgeSchema.safeParse(value, NO_JIT).data);
   return [
     ...(isEmbedded ? [] : missingListener(values)),
     ...listenerRules(sections.listeners),
@@ -54,6 +56,8 @@ export function findRuleViolations(
       sections.listeners.some(({ value }) => value.auth !== undefined),
     ),
     ...mappingRules(sections.mappings),
+    ...duplicateNames('bridge', bridges),
+    ...bridgeRules(bridges),
   ];
 }
 

@@ -3,6 +3,7 @@
 
 import * as z from 'zod';
 import { accessListSchema } from './access.ts';
+import { bridgeSchema } from './bridges.ts';
 import { clusterSchema } from './cluster.ts';
 import { kafkaSchema } from './kafka-schema.ts';
 import { listenerSecuritySchema } from './listener-security.ts';
@@ -193,6 +194,8 @@ export const configSchema = z.strictObject({
   topic: z.array(topicSchema).max(10_000).prefault([]),
 
   mapping: z.array(mappingSchema).max(1000).prefault([]),
+
+  bridge: z.array(bridgeSchema).max(64).prefault([]),
 
   access: accessListSchema,
 

@@ -1,6 +1,6 @@
 // Opens, changes and closes listeners at startup and on reload. A front end (the server for one protocol) is created
 // when its first listener opens.
-import { readTlsFiles } from '../../protocols/net/tls-files.ts';
+import { readClientTlsFiles, readTlsFiles } from '../../protocols/net/tls-files.ts';
 import type { FrontEnd, Hub, ListenerView, Logger } from '../../protocols/port/index.ts';
 import { settledWithin } from '../../storage/base/timeout.ts';
 import type { BrokerConfig, ListenerConfig } from '../config/broker-config.ts';
@@ -84,6 +84,8 @@ export class FrontEnds {
       const { frontEnd } = await this.#create({ name: 'embedded', protocol }, hub, config);
       await frontEnd.open?.();
     }
+    // Before any listener, so that a new bridge queues the first record.
+    if (config.mqtt.bridges !== undefined) await this.#openBridgeHost(hub, config);
     const admin = config.listeners.filter(({ protocol }) => protocol === ADMIN_PROTOCOL);
     for (const listener of config.listeners) {
       if (listener.protocol !== ADMIN_PROTOCOL) await this.#listen(listener, hub, config);
@@ -99,6 +101,7 @@ export class FrontEnds {
   /** Validates every listener's certificates and opens the listeners added in `next`, all or none. Throws BrokerError. */
   async openNewListeners(hub: Hub, running: BrokerConfig, next: BrokerConfig): Promise<readonly string[]> {
     for (const listener of next.listeners) checkCertificates(listener);
+    checkBridgeCertificates(next);
     const newListeners = next.listeners.filter(({ name }) =>
       running.listeners.every((existing) => existing.name !== name),
     );
@@ -115,6 +118,8 @@ export class FrontEnds {
         else await this.#listenAdmin(listener);
         openedNames.push(listener.name);
       }
+      // With the running configuration, because bridges must not start before the reload is certain.
+      if (next.mqtt.bridges !== undefined) await this.#openBridgeHost(hub, running);
       return openedNames;
     } catch (error) {
       await this.close(openedNames);
@@ -145,6 +150,14 @@ export class FrontEnds {
         );
       }),
     );
+  }
+
+  /** Bridges run in the MQTT front end, even if it has no listener. */
+  async #openBridgeHost(hub: Hub, config: BrokerConfig): Promise<void> {
+    if (this.#frontEndFor('mqtt') !== undefined) return;
+    const { frontEnd } = await this.#create({ name: 'bridge', protocol: 'mqtt' }, hub, config);
+    await frontEnd.open?.();
+    await this.#closeIfStopping(frontEnd);
   }
 
   async #listen(listener: ListenerConfig, hub: Hub, config: BrokerConfig): Promise<void> {
@@ -203,6 +216,16 @@ function checkCertificates({ name, tls }: ListenerConfig): void {
     if (tls !== undefined) readTlsFiles(tls);
   } catch (error) {
     throw new BrokerError('listen', `listener "${name}": ${(error as Error).message}`, error);
+  }
+}
+
+function checkBridgeCertificates({ mqtt }: BrokerConfig): void {
+  for (const { name, tls } of mqtt.bridges ?? []) {
+    try {
+      readClientTlsFiles(tls);
+    } catch (error) {
+      throw new BrokerError('listen', `bridge "${name}": ${(error as Error).message}`, error);
+    }
   }
 }
 

@@ -37,6 +37,9 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
   },
   mqtt: {
     'mqtt-abandoned': 'A connection was closed without sending DISCONNECT.',
+    'mqtt-bridge-connected': 'A bridge connected to its remote broker.',
+    'mqtt-bridge-disconnected': 'A bridge lost its connection or could not connect. It retries with backoff.',
+    'mqtt-bridge-message-refused': 'A bridge skipped a message that its destination does not accept.',
     'mqtt-checkpoint-failed': 'The checkpoint of the QoS 2 recovery scan could not be stored.',
     'mqtt-client-overtaken': 'Retention deleted messages before a lagging client received them.',
     'mqtt-connect-refused': 'A CONNECT was rejected.',

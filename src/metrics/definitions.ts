@@ -49,6 +49,10 @@ export const METRICS = {
   mqtt_retained_messages: gauge('Retained messages'),
   mqtt_retained_bytes: gauge('Stored size of retained messages'),
   mqtt_inflight: gauge('Unacknowledged QoS 1 and 2 messages sent to clients'),
+  mqtt_bridge_connected: gauge('1 if the bridge is connected to its remote broker', 'bridge'),
+  mqtt_bridge_lag: gauge('Records that the bridge has yet to send or skip', 'bridge'),
+  mqtt_bridge_messages_total: counter('Messages forwarded by the bridge', 'bridge', 'direction'),
+  mqtt_bridge_dropped_total: counter('Messages not forwarded by the bridge', 'bridge', 'direction', 'reason'),
   mqtt_refused_total: counter('Rejected MQTT operations, by reason', 'reason'),
 
   groups: gauge('Consumer groups', 'state'),

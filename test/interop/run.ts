@@ -3,6 +3,7 @@
 import { describeRunning, killChildrenExcept, runningChildren } from '../helpers/child.ts';
 import { startHubProcess, temporaryDirectory } from '../helpers/hub-process.ts';
 import { bankTransfer } from './bank.ts';
+import { bridges } from './bridges.ts';
 import type { InteropCase } from './case.ts';
 import { connectCases } from './connect.ts';
 import { connectSource } from './connect-source.ts';
@@ -57,6 +58,7 @@ const cases: readonly InteropCase[] = [
   ...connectCases,
   ...transactionCases,
   ...restarts,
+  ...bridges,
   streamsExactlyOnce,
   connectSource,
   ...differential,

@@ -14,7 +14,7 @@ import { createSubscriptionAdmin } from './subscriptions.ts';
 export function createMqttAdmin(
   context: Context,
   subscribe: MessagingDirectory['subscribe'],
-): MessagingDirectory {
+): Omit<MessagingDirectory, 'bridges'> {
   const mappings = createMappingAdmin(context);
   return {
     clients: createClientAdmin(context),

@@ -205,7 +205,7 @@ async function acceptPersistent(connect: ConnectAttempt): Promise<void> {
   }
   if (!client.isAwaitingConnect) return;
   if (expirySeconds === 0 && resumedRecords === undefined) return acceptTransient(connect);
-  if (previousRecords === undefined && sessions.isFull) {
+  if (previousRecords === undefined && sessions.isFull && !isBridgeClientId(clientId)) {
     throw new MqttError('sessions', REASON.QUOTA_EXCEEDED, 'Persistent session limit reached');
   }
   const owner = ownerToStore(hub.access, principal, resumedRecords?.session);

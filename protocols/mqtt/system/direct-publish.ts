@@ -24,6 +24,8 @@ interface DirectRejection {
   readonly message: string;
   /** Distinguishes an oversized message from other causes of Quota exceeded. */
   readonly isTooLarge?: boolean;
+  /** The Kafka topic could not be created for a reason that may pass, such as a full disk. */
+  readonly isRetriable?: boolean;
 }
 
 interface DirectlyPublished {
@@ -109,7 +111,10 @@ async function autoCreatePartition(
     return rejection(REASON.NOT_AUTHORIZED, `Not authorized to create topic "${route.kafkaTopic}"`);
   }
   const result = await hub.topics.ensure(route.kafkaTopic);
-  if ('error' in result) return rejection(REASON_BY_ERROR[result.error], result.message);
+  if ('error' in result) {
+    const reasonCode = REASON_BY_ERROR[result.error];
+    return { reasonCode, message: result.message, isRetriable: reasonCode !== REASON.TOPIC_NAME_INVALID };
+  }
   return (
     route.partition() ??
     rejection(REASON_BY_ERROR['unknown-topic'], `Topic "${route.kafkaTopic}" was deleted`)

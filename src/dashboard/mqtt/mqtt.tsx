@@ -1,5 +1,6 @@
 import { Action } from '../ui/dialog.tsx';
 import { PageHeader, Tabs } from '../ui/layout.tsx';
+import { Bridges } from './bridges.tsx';
 import { ClearRetained } from './clear-retained.tsx';
 import { Clients } from './clients.tsx';
 import { TopicTree } from './topic-tree.tsx';
@@ -7,7 +8,7 @@ import { TopicTree } from './topic-tree.tsx';
 export function Mqtt() {
   return (
     <>
-      <PageHeader title="MQTT" note="Topics, retained messages and connected clients.">
+      <PageHeader title="MQTT" note="Topics, retained messages, connected clients and bridges.">
         <Action label="Clear retained" title="Clear retained messages">
           {(close) => <ClearRetained close={close} />}
         </Action>
@@ -16,6 +17,7 @@ export function Mqtt() {
         tabs={[
           { id: 'tree', title: 'Topic tree', content: <TopicTree /> },
           { id: 'clients', title: 'Clients', content: <Clients /> },
+          { id: 'bridges', title: 'Bridges', content: <Bridges /> },
         ]}
       />
     </>

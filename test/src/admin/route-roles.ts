@@ -5,7 +5,7 @@ export const ROUTE_ROLES: Readonly<Record<string, string>> = {
     getGroupOffsets resetGroupOffsets publishMqttMessage listRetainedMessages getRecordForms`,
   viewer: `getInfo listListeners getMetrics getDetailedMetrics getConfig listLoggers getLogger listSegments
     getBatchPosition listGroups getGroup listTransactions getTransaction listMqttClients getMqttClient
-    listMqttSessions getMqttSession listMqttSubscriptions listMappings resolveMapping getOverview getHistory
+    listMqttSessions getMqttSession listMqttSubscriptions listMqttBridges listMappings resolveMapping getOverview getHistory
     listConsumers getConsumer listMqttTopics`,
   operator: `setLogger createTopic alterTopic deleteTopic addPartitions deleteRecordsBefore deleteGroup
     deleteGroupOffsets abortTransaction disconnectMqttClient endMqttSession clearRetainedMessages`,

@@ -80,6 +80,7 @@ export const mqttArea: Area = {
         rejected(`${PATH}/subscriptions?matches=a/%2B`, 400, 'invalid_request', 'matches'),
       ],
     },
+    [`GET ${PATH}/bridges`]: { valid: [`${PATH}/bridges`], invalid: invalidPaging(`${PATH}/bridges`) },
     [`GET ${PATH}/retained`]: {
       valid: [`${PATH}/retained`, `${PATH}/retained?filter=r/%2B&limit=1&valueEncoding=base64`],
       invalid: [

@@ -1,0 +1,141 @@
+// A bridge's outbound queue: a persistent session on this hub, connected only while the remote broker is.
+import type { Duplex } from 'node:stream';
+import type { Packet } from 'mqtt-packet';
+import type { BridgeOptions, MqttSubscriberAdmin, Principal } from '../../port/index.ts';
+import { inProcessPrincipal } from '../../principals.ts';
+import { BRIDGE_CLIENT_ID_PREFIX } from '../bridge-names.ts';
+import type { Context } from '../client.ts';
+import { isFailure } from '../reason-codes.ts';
+import { NEVER_EXPIRES } from '../state-records/session-records.ts';
+import { failureReason, LocalClient, MQTT_5 } from '../system/local-client.ts';
+
+export interface BridgeHost {
+  readonly context: Context;
+  readonly subscribers: MqttSubscriberAdmin;
+  /** Attaches the broker to its end of an in-process connection. */
+  serve(principal: Principal, stream: Duplex): void;
+}
+
+/** Subscription Identifier of a filter whose retained messages have not been requested. It is stored with the session. */
+const RETAINED_PENDING = 1;
+const RETAIN_HANDLING = { SEND: 0, OMIT: 2 } as const;
+
+export class LocalSession {
+  readonly clientId: string;
+  readonly principal = inProcessPrincipal('bridge');
+  readonly #host: BridgeHost;
+  readonly #filters: readonly string[];
+  readonly #qos: 0 | 1;
+  #retainedPendingFilters: readonly string[] = [];
+
+  constructor(host: BridgeHost, { name, qos }: BridgeOptions, filters: readonly string[]) {
+    this.clientId = BRIDGE_CLIENT_ID_PREFIX + name;
+    this.#host = host;
+    this.#filters = filters;
+    this.#qos = qos;
+  }
+
+  /** Makes the stored subscriptions equal the filters, so that messages queue even if the remote broker is down. */
+  async prepare(): Promise<void> {
+    const { sessions } = this.#host.context;
+    await sessions.settled(this.clientId);
+    const stored = (await sessions.peek(this.clientId))?.subscriptions ?? [];
+    const storedByFilter = new Map(stored.map((subscription) => [subscription.filter, subscription]));
+    const added = this.#filters.filter((filter) => storedByFilter.get(filter)?.qos !== this.#qos);
+    const removed = [...storedByFilter.keys()].filter((filter) => !this.#filters.includes(filter));
+    this.#retainedPendingFilters = this.#filters.filter(
+      (filter) => added.includes(filter) || storedByFilter.get(filter)?.identifier === RETAINED_PENDING,
+    );
+    if (added.length + removed.length === 0) return;
+    const client = this.#connect(1);
+    try {
+      if (added.length > 0) {
+        this.#subscribe(client, added, RETAIN_HANDLING.OMIT);
+        await skipUntil(client, 'suback');
+      }
+      if (removed.length > 0) {
+        client.send({ cmd: 'unsubscribe', messageId: 1, unsubscriptions: removed });
+        await skipUntil(client, 'unsuback');
+      }
+    } finally {
+      await this.disconnect(client);
+    }
+  }
+
+  /** Starts delivery. Retained messages are included for new filters, or for all if the remote session is new. */
+  resume(receiveMaximum: number, isRemoteSessionNew: boolean): LocalClient {
+    const client = this.#connect(receiveMaximum);
+    const filters = isRemoteSessionNew ? this.#filters : this.#retainedPendingFilters;
+    if (filters.length > 0) this.#subscribe(client, filters, RETAIN_HANDLING.SEND);
+    return client;
+  }
+
+  /** Resolves when the session's position is on disk. */
+  async disconnect(client: LocalClient): Promise<void> {
+    const stream = client.brokerStream;
+    if (!stream.destroyed) await new Promise((resolve) => stream.once('close', resolve).destroy());
+    await this.#host.context.sessions.settled(this.clientId);
+  }
+
+  async measureLag(): Promise<number> {
+    const { context, subscribers } = this.#host;
+    await context.sessions.settled(this.clientId);
+    const positions = (await subscribers.read(this.clientId))?.positions ?? [];
+    const inflight =
+      context.clients.get(this.clientId)?.session?.inflightCount ??
+      context.sessions.summaryOf(this.clientId)?.inFlightCount ??
+      0;
+    return positions.reduce(
+      (sum, { partition, offset }) => sum + Math.max(0, partition.highWatermark - offset),
+      inflight,
+    );
+  }
+
+  #connect(receiveMaximum: number): LocalClient {
+    const client = new LocalClient();
+    this.#host.serve(this.principal, client.brokerStream);
+    const properties = { sessionExpiryInterval: NEVER_EXPIRES, receiveMaximum };
+    client.send({
+      cmd: 'connect',
+      clientId: this.clientId,
+      clean: false,
+      keepalive: 0,
+      properties,
+      ...MQTT_5,
+    });
+    return client;
+  }
+
+  #subscribe(client: LocalClient, filters: readonly string[], retainHandling: number): void {
+    client.send({
+      cmd: 'subscribe',
+      messageId: 1,
+      subscriptions: filters.map((topic) => ({
+        topic,
+        qos: this.#qos,
+        nl: true,
+        rap: true,
+        rh: retainHandling,
+      })),
+      properties: retainHandling === RETAIN_HANDLING.OMIT ? { subscriptionIdentifier: RETAINED_PENDING } : {},
+    });
+  }
+}
+
+/** Returns the hub's next packet. Rejects if it is a refusal or the connection has ended. */
+export async function receiveOrThrow(client: LocalClient): Promise<Packet> {
+  const packet = await client.receive();
+  if (
+    packet === undefined ||
+    packet.cmd === 'disconnect' ||
+    (packet.cmd === 'connack' && isFailure(packet.reasonCode ?? 0)) ||
+    (packet.cmd === 'suback' && packet.granted.some((code) => isFailure(Number(code))))
+  )
+    throw new Error(`The local session failed: ${failureReason(packet)}`);
+  return packet;
+}
+
+/** Skipped messages are not acknowledged, so the session delivers them again. */
+async function skipUntil(client: LocalClient, command: Packet['cmd']): Promise<void> {
+  while ((await receiveOrThrow(client)).cmd !== command);
+}

@@ -1,0 +1,48 @@
+// Bridges from the hub to other MQTT brokers. src/config/bridges.ts describes each setting.
+
+/** `out` is from the hub to the remote broker. */
+export type BridgeDirection = 'in' | 'out';
+
+export interface BridgeOptions {
+  readonly name: string;
+  /** Never contains credentials. */
+  readonly url: string;
+  /** Topic filters, without the prefixes. */
+  readonly filters: Readonly<Record<BridgeDirection, readonly string[]>>;
+  readonly localPrefix: string;
+  readonly remotePrefix: string;
+  readonly qos: 0 | 1;
+  readonly protocolVersion: 4 | 5;
+  readonly bridgeFlag: boolean;
+  readonly clientId: string | undefined;
+  readonly user: string | undefined;
+  readonly password: string | undefined;
+  /** Absolute paths of PEM files. */
+  readonly tls: Readonly<Record<'ca' | 'cert' | 'key', string | undefined>>;
+  readonly keepaliveSeconds: number;
+  readonly reconnectDelayMaxMs: number;
+  readonly inflightMax: number;
+  readonly packetBytesMax: number;
+}
+
+export interface BridgeView {
+  readonly name: string;
+  readonly url: string;
+  /** `connecting` lasts until the first attempt has succeeded or failed. */
+  readonly state: 'connecting' | 'connected' | 'disconnected';
+  readonly sinceMs: number;
+  /** Why the last connection or attempt ended; undefined while connected. */
+  readonly error: string | undefined;
+  /** The client ID of the local session. */
+  readonly session: string;
+  /** Unacknowledged messages plus unread records, matching or not, in the partitions of the outbound filters. */
+  readonly lag: number;
+  readonly sent: number;
+  readonly received: number;
+  readonly dropped: number;
+}
+
+export interface MqttBridgeAdmin {
+  /** The bridges that run on this node, in name order. */
+  list(): Promise<readonly BridgeView[]>;
+}

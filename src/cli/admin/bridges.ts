@@ -1,0 +1,38 @@
+import { addCommandGroup, addListCommand, type CommandLine } from '../subcommands.ts';
+
+interface BridgeItem {
+  readonly name: string;
+  readonly url: string;
+  readonly state: string;
+  readonly error: string | null;
+  readonly lag: number;
+  readonly sent: number;
+  readonly received: number;
+  readonly dropped: number;
+}
+
+const EXAMPLES = `
+Examples:
+  polylog bridges list
+  polylog bridges list --output json
+`;
+
+export function addBridgeCommands(cli: CommandLine): void {
+  const bridges = addCommandGroup(cli, 'bridges', 'show bridges to other MQTT brokers', EXAMPLES);
+  addListCommand<BridgeItem>(cli, bridges, {
+    description: 'list bridges with their state and lag',
+    nameField: 'name',
+    path: '/api/v1/mqtt/bridges',
+    headings: ['BRIDGE', 'URL', 'STATE', 'LAG', 'SENT', 'RECEIVED', 'DROPPED', 'ERROR'],
+    toCells: ({ name, url, state, lag, sent, received, dropped, error }) => [
+      name,
+      url,
+      state,
+      lag,
+      sent,
+      received,
+      dropped,
+      error ?? '',
+    ],
+  });
+}

@@ -1,0 +1,60 @@
+import { formatCount, formatTime } from '../format/numbers.ts';
+import { link } from '../state/route.ts';
+import { Badge, Card } from '../ui/layout.tsx';
+import { PagedTable } from '../ui/paged-table.tsx';
+import { Empty } from '../ui/states.tsx';
+import type { Column } from '../ui/table.tsx';
+
+const TONES = { connecting: undefined, connected: 'good', disconnected: 'bad' } as const;
+
+interface Bridge {
+  name: string;
+  url: string;
+  state: keyof typeof TONES;
+  sinceMs: number;
+  error: string | null;
+  session: string;
+  lag: number;
+  sent: number;
+  received: number;
+  dropped: number;
+}
+
+const COLUMNS: Column<Bridge>[] = [
+  {
+    title: 'Bridge',
+    cell: ({ name, session }) => <a href={link('consumers', { protocol: 'mqtt', id: session })}>{name}</a>,
+  },
+  { title: 'Remote broker', class: 'optional muted', cell: (bridge) => bridge.url },
+  {
+    title: 'State',
+    class: 'fill',
+    cell: ({ state, error }) => (
+      <span title={error ?? undefined}>
+        <Badge tone={TONES[state]}>{state}</Badge> {error}
+      </span>
+    ),
+  },
+  { title: 'Since', class: 'optional muted', cell: (bridge) => formatTime(bridge.sinceMs) },
+  { title: 'Lag', class: 'number', cell: (bridge) => formatCount(bridge.lag) },
+  { title: 'Sent', class: 'number optional', cell: (bridge) => formatCount(bridge.sent) },
+  { title: 'Received', class: 'number optional', cell: (bridge) => formatCount(bridge.received) },
+  { title: 'Drops', class: 'number', cell: (bridge) => formatCount(bridge.dropped) },
+];
+
+export function Bridges() {
+  return (
+    <Card title="Bridges to other brokers">
+      <PagedTable
+        url="mqtt/bridges"
+        columns={COLUMNS}
+        keyOf={({ name }) => name}
+        empty={
+          <Empty title="No bridges are configured">
+            Add a [[bridge]] to the configuration and reload it.
+          </Empty>
+        }
+      />
+    </Card>
+  );
+}

@@ -1,0 +1,161 @@
+// Bridges to and from a real Mosquitto.
+import { deepEqual, equal, ok } from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
+import { writeFileSync } from 'node:fs';
+import { userInfo } from 'node:os';
+import { join } from 'node:path';
+import { connect } from 'mqtt';
+import { Child, run } from '../helpers/child.ts';
+import { temporaryDirectory } from '../helpers/hub-process.ts';
+import { mqttJsOn, Queue } from '../helpers/mqtt-clients.ts';
+import type { InteropCase } from './case.ts';
+import { freePort, withDedicatedHub } from './dedicated-hub.ts';
+
+interface Mosquitto {
+  readonly port: number;
+  start(): Promise<void>;
+  /** Uses SIGTERM, because Mosquitto keeps acknowledged messages only if it can save them on exit. */
+  stop(): Promise<void>;
+}
+
+async function withMosquitto<Result>(
+  settings: string,
+  use: (broker: Mosquitto) => Promise<Result>,
+): Promise<Result> {
+  const directory = temporaryDirectory();
+  const port = await freePort();
+  const file = join(directory.path, 'mosquitto.conf');
+  const storage = `user ${userInfo().username}\npersistence true\npersistence_location ${directory.path}/\nmax_queued_messages 1000000`;
+  writeFileSync(file, `${storage}\nlistener ${port} 127.0.0.1\nallow_anonymous true\n${settings}\n`);
+  let child: Child | undefined;
+  const broker: Mosquitto = {
+    port,
+    async start() {
+      child = new Child('mosquitto', ['-c', file], { timeoutMs: 60_000 });
+      await child.waitFor(/ running/);
+    },
+    async stop() {
+      child?.kill('SIGTERM');
+      await child?.finished;
+    },
+  };
+  try {
+    await broker.start();
+    return await use(broker);
+  } finally {
+    await broker.stop();
+    directory.remove();
+  }
+}
+
+/** A persistent subscriber that reconnects. It reports each message as `payload` or `payload retained`. */
+async function observe(port: number, filter: string) {
+  const client = connect(`mqtt://127.0.0.1:${port}`, {
+    protocolVersion: 5,
+    clientId: randomUUID(),
+    clean: false,
+    reconnectPeriod: 100,
+    properties: { sessionExpiryInterval: 600 },
+  });
+  const messages = new Queue<string>();
+  client.on('message', (_topic, payload, { retain }) =>
+    messages.push(`${payload}${retain ? ' retained' : ''}`),
+  );
+  await client.subscribeAsync(filter, { qos: 1, rap: true });
+  const distinct = new Set<string>();
+  return {
+    client,
+    next: () => messages.next(),
+    /** Waits for `count` different messages in total, and returns them in order of first arrival. */
+    async distinct(count: number) {
+      while (distinct.size < count) distinct.add(await messages.next());
+      return [...distinct];
+    },
+  };
+}
+
+async function publishAll(
+  port: number,
+  topic: string,
+  payloads: readonly string[],
+  retain = false,
+): Promise<void> {
+  const client = await mqttJsOn(port, 4);
+  await Promise.all(payloads.map((payload) => client.publishAsync(topic, payload, { qos: 1, retain })));
+  await client.endAsync();
+}
+
+/** Alternates between the brokers, so that an echo would arrive before the next expected message. */
+async function expectOneCopyEachWay(hubPort: number, mosquittoPort: number): Promise<void> {
+  const observers = [await observe(hubPort, 'edge/#'), await observe(mosquittoPort, 'edge/#')];
+  for (const [index, port] of [hubPort, mosquittoPort, hubPort, mosquittoPort, hubPort].entries()) {
+    const retain = index >= 2;
+    await publishAll(port, 'edge/a', [`${index}`], retain);
+    for (const { next } of observers) equal(await next(), `${index}${retain ? ' retained' : ''}`);
+  }
+  for (const { client } of observers) await client.endAsync();
+}
+
+const fromMosquitto = (setting: string): InteropCase => ({
+  name: `mosquitto bridge to the hub (${setting || 'defaults'}): one copy each way, and its state`,
+  needs: ['mosquitto'],
+  run: () =>
+    withDedicatedHub('', async ({ mqttPort }) => {
+      const state = await observe(mqttPort, '$SYS/broker/connection/+/state');
+      await publishAll(mqttPort, 'ready', ['yes'], true);
+      const settings = `connection hub\naddress 127.0.0.1:${mqttPort}\ntopic edge/# both 1\ntopic ready in 1\n${setting}`;
+      await withMosquitto(settings, async ({ port }) => {
+        equal(await state.next(), '1 retained');
+        // The bridge subscribes in order, so this message shows that both filters are active.
+        const ready = await observe(port, 'ready');
+        await ready.next();
+        await ready.client.endAsync();
+        await expectOneCopyEachWay(mqttPort, port);
+      });
+      equal(await state.next(), '0 retained');
+      await state.client.endAsync();
+    }),
+});
+
+const PHASE_MESSAGES = 2000;
+const NUMBERS = Array.from({ length: 3 * PHASE_MESSAGES }, (_, index) => `${index}`);
+const phase = (index: number) => NUMBERS.slice(index * PHASE_MESSAGES, (index + 1) * PHASE_MESSAGES);
+
+const toMosquitto = (version: string): InteropCase => ({
+  name: `mosquitto bridge from the hub (MQTT ${version}): no loss through an outage and SIGKILL of the hub`,
+  needs: ['mosquitto', 'kcat'],
+  run: () =>
+    withMosquitto('', (mosquitto) => {
+      const config = `[[bridge]]\nname = "up"\nurl = "mqtt://127.0.0.1:${mosquitto.port}"\nprotocol_version = "${version}"
+out = ["edge/#", "up/#"]\nin = ["edge/#", "down/#"]\nreconnect_delay_max = "200ms"\ninflight_max = 10\n`;
+      return withDedicatedHub(config, async (hub) => {
+        await expectOneCopyEachWay(hub.mqttPort, mosquitto.port);
+        const [up, down] = [await observe(mosquitto.port, 'up/#'), await observe(hub.mqttPort, 'down/#')];
+        await Promise.all([
+          publishAll(hub.mqttPort, 'up/n', phase(0)),
+          publishAll(mosquitto.port, 'down/n', NUMBERS),
+        ]);
+        await mosquitto.stop();
+        await publishAll(hub.mqttPort, 'up/n', phase(1));
+        await hub.killAndStart();
+        const input = Buffer.from(phase(2).join('\n'));
+        await run('kcat', ['-P', '-b', `127.0.0.1:${hub.kafkaPort}`, '-t', 'up', '-k', 'up/n'], { input });
+        const response = await fetch(`http://127.0.0.1:${hub.adminPort}/api/v1/mqtt/bridges`);
+        const [view] = ((await response.json()) as { items: { lag: number }[] }).items;
+        ok(view !== undefined && view.lag >= 2 * PHASE_MESSAGES, JSON.stringify(view));
+        await mosquitto.start();
+        await up.distinct(PHASE_MESSAGES + 100);
+        await hub.killAndStart();
+        for (const observer of [up, down]) {
+          deepEqual(await observer.distinct(NUMBERS.length), NUMBERS);
+          await observer.client.endAsync();
+        }
+        return `${NUMBERS.length} messages each way, in order`;
+      });
+    }),
+});
+
+export const bridges: readonly InteropCase[] = [
+  ...['', 'bridge_protocol_version mqttv31', 'bridge_protocol_version mqttv50'].map(fromMosquitto),
+  ...['5', '3.1.1'].map(toMosquitto),
+];
