@@ -5,8 +5,10 @@ import fs from 'node:fs';
 import path from 'node:path';
 import { build } from 'esbuild';
 
-/** Loaded from node_modules: packages with native code, and `mqtt`, which few commands need. */
+/** Loaded from node_modules: packages with native code, and large ones that few commands need. */
 const EXTERNAL = [
+  '@grpc/grpc-js',
+  '@grpc/proto-loader',
   '@node-rs/crc32',
   '@toondepauw/node-zstd',
   'lz4-napi',

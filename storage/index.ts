@@ -27,6 +27,7 @@ export {
 } from './log-store.ts';
 export type { PartitionLog } from './partition/partition-log.ts';
 export {
+  assertMetaKey,
   counterKeyOf,
   type MetaChange,
   type MetaCondition,

@@ -99,6 +99,13 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     crashed: 'The process is exiting after an internal error.',
     'declared-topic-differs': 'A topic has more partitions than declared. None are removed.',
     'disk-epoch-unknown': 'The leader epoch of a partition could not be read from disk.',
+    'etcd-available': 'etcd responds again.',
+    'etcd-change-not-applied': 'Applying a metadata change failed with an internal error.',
+    'etcd-revision-regressed':
+      'etcd was restored or replaced while this node ran. The node no longer uses it.',
+    'etcd-unavailable': 'etcd cannot be read. The node continues with cached metadata.',
+    'etcd-value-malformed': "A key under the cluster's etcd prefix does not contain JSON.",
+    'etcd-write-delayed': 'A metadata change has failed repeatedly and is still being retried.',
     'failed-log-not-closed': 'A failed log could not be closed before reopening.',
     'follower-beyond-end':
       "A log was truncated below a tailer's position. The tailer resumes at the new end.",
@@ -114,6 +121,11 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'partition-reopened': 'A failed partition was reopened and accepts appends again.',
     'partitions-not-reopened': 'Failed partitions could not be reopened and will be retried.',
     'notify-failed': 'A systemd notification could not be sent.',
+    'peer-connection-failed':
+      'A connection to another node was closed after a malformed message or an internal error.',
+    'peer-rejected':
+      'A connection between nodes was rejected, for example for a wrong secret, certificate or cluster ID.',
+    'peer-request-failed': 'A request from another node failed with an internal error.',
     ready: 'The hub is ready. Replaces the startup banner when the log format is JSON.',
     'repeats-left-out': 'Repeats of an event were suppressed. Gives their count and the last occurrence.',
     'start-failed': 'Startup failed with an internal error.',

@@ -1,7 +1,7 @@
 // An in-memory cache of the MetaStore entries under one key prefix. Only MetaStore watch events update the cache, so
 // this process's writes are applied in the same way as those of other writers.
 import type { SecurityError } from '../../protocols/port/index.ts';
-import { type MetaStore, StorageError } from '../../storage/index.ts';
+import { type MetaStore, type MetaWatch, StorageError } from '../../storage/index.ts';
 
 /** Each change is a condition and a write, and etcd allows 128 operations per transaction. */
 export const CHANGES_PER_TRANSACTION_MAX = 60;
@@ -27,9 +27,7 @@ export class StoredMap<Value> {
   readonly #values = new Map<string, Value>();
   readonly #revisions = new Map<string, number>();
   readonly #listeners = new Set<(keys: readonly string[]) => void>();
-  #watch: { close(): void } | undefined;
-  #watchedRevision = 0;
-  #wakeWriter = (): void => {};
+  #watch: MetaWatch | undefined;
   #queue: Promise<unknown> = Promise.resolve();
   #pending = 0;
 
@@ -71,7 +69,10 @@ export class StoredMap<Value> {
       return { error: 'limit', message: 'Too many changes are waiting to be stored. Try again later.' };
     }
     this.#pending++;
-    const done = this.#queue.then(() => {
+    const done = this.#queue.then(async (): Promise<SecurityError | undefined> => {
+      if (!(await this.#sync())) {
+        return { error: 'storage', message: 'The metadata store is unreachable, so nothing was changed.' };
+      }
       const changes = plan();
       return 'error' in changes ? changes : this.#write(changes);
     });
@@ -82,7 +83,6 @@ export class StoredMap<Value> {
   close(): void {
     this.#watch?.close();
     this.#watch = undefined;
-    this.#wakeWriter();
   }
 
   async #write(changes: Changes<Value>): Promise<SecurityError | undefined> {
@@ -113,18 +113,19 @@ export class StoredMap<Value> {
       if (result.outcome === 'unknown') {
         return { error: 'storage', message: `The change may not have been stored: ${result.cause.message}` };
       }
-      await this.#watched(result.revision);
+      if (!(await this.#sync())) {
+        return {
+          error: 'storage',
+          message: 'The metadata store became unreachable. The change may take effect later.',
+        };
+      }
     }
     return undefined;
   }
 
-  /** Waits until the cache has reached `revision` or the map is closed. */
-  async #watched(revision: number): Promise<void> {
-    while (this.#watch !== undefined && this.#watchedRevision < revision) {
-      await new Promise<void>((resolve) => {
-        this.#wakeWriter = resolve;
-      });
-    }
+  /** Waits until the cache includes all completed writes, including those of other nodes. */
+  async #sync(): Promise<boolean> {
+    return this.#watch?.sync?.() ?? true;
   }
 
   /** Applies entries to the cache and returns the keys of malformed ones, which keep their previous value. */
@@ -132,7 +133,6 @@ export class StoredMap<Value> {
     const changed: string[] = [];
     const malformed: string[] = [];
     for (const { key: storedKey, value, revision } of entries) {
-      this.#watchedRevision = Math.max(this.#watchedRevision, revision);
       try {
         const key = decodeURIComponent(storedKey.slice(this.#options.prefix.length));
         if (value === undefined) {
@@ -148,7 +148,6 @@ export class StoredMap<Value> {
       }
     }
     for (const listener of this.#listeners) listener(changed);
-    this.#wakeWriter();
     return malformed;
   }
 }

@@ -47,6 +47,11 @@ export interface MetaChange {
 }
 
 export interface MetaWatch {
+  /**
+   * Present if the watch can lag or skip intermediate values. Waits until the listener has seen the effect of every
+   * transaction that completed before the call. False if the store is unreachable.
+   */
+  sync?(): Promise<boolean>;
   close(): void;
 }
 
@@ -122,7 +127,7 @@ class LevelMetaStore implements MetaStore {
   }
 
   async get(key: string): Promise<MetaEntry | undefined> {
-    assertKey(key);
+    assertMetaKey(key);
     const row = this.#openDatabase.get(ENTRY_PREFIX + key);
     return row === undefined ? undefined : parseEntry(key, row);
   }
@@ -135,9 +140,9 @@ class LevelMetaStore implements MetaStore {
   }
 
   async transact(transaction: MetaTransaction): Promise<TransactResult> {
-    for (const { key } of transaction.if ?? []) assertKey(key);
-    for (const { key } of transaction.put ?? []) assertKey(key);
-    for (const key of transaction.delete ?? []) assertKey(key);
+    for (const { key } of transaction.if ?? []) assertMetaKey(key);
+    for (const { key } of transaction.put ?? []) assertMetaKey(key);
+    for (const key of transaction.delete ?? []) assertMetaKey(key);
     return this.#enqueue(() => this.#apply(transaction));
   }
 
@@ -251,7 +256,7 @@ function toChanges(transaction: MetaTransaction, revision: number): readonly Met
   return [...put, ...deleted];
 }
 
-function assertKey(key: string): void {
+export function assertMetaKey(key: string): void {
   assert(
     /^[\x21-\x7e]+$/.test(key) && key.length <= KEY_LENGTH_MAX,
     `invalid meta key ${JSON.stringify(key)}`,

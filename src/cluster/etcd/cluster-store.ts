@@ -17,7 +17,7 @@ export interface Lease {
 }
 
 export interface LeasedTransaction extends MetaTransaction {
-  /** The keys in `put` are deleted when this lease ends. */
+  /** The keys in `put` are deleted when this lease ends. If it has ended, the transaction is refused with key `lease`. */
   readonly lease?: Lease;
 }
 
@@ -27,8 +27,10 @@ export interface ClusterStore extends MetaStore {
   /**
    * Repeats a guarded transaction until its outcome is definite, then waits for the cache to include that outcome. A
    * refusal can mean that an earlier attempt applied, so check the keys. Returns `unknown` only if the store closes.
+   * @throws EtcdError if the transaction exceeds etcd's limits
    */
   settle(transaction: LeasedTransaction): Promise<TransactResult>;
+  /** @throws StorageError if etcd is unreachable */
   grantLease(ttlMs: number, onLost: () => void): Promise<Lease>;
 
   /** The cache is a consistent snapshot at this revision. It can lag without bound, so a miss does not prove absence. */

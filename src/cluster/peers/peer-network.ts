@@ -9,18 +9,24 @@ export interface PeerChannel<Message> {
    * @param onSent called once `payload` may be reused, even if the channel has closed
    */
   send(message: Message, payload?: readonly Buffer[], onSent?: () => void): void;
-  /** Starts receiving. An exception in `onMessage` closes the channel. `onClose` is called exactly once. */
+  /** Starts receiving. An exception in `onMessage` closes the channel. `onClose` is called once, asynchronously. */
   listen(onMessage: (message: Message, payload: Buffer) => void, onClose: () => void): void;
   close(): void;
 }
 
 export interface ConnectFailure {
-  /** `refused`: nothing listens at the address. `rejected`: authentication or the handshake failed. */
-  readonly failed: 'refused' | 'rejected' | 'timeout' | 'unknown-node';
+  /**
+   * - `refused`: nothing listens at the address.
+   * - `rejected`: the credentials, cluster IDs, node IDs or versions do not match.
+   * - `unavailable`: the connection broke, a node is unregistered, or the service has not started.
+   */
+  readonly failed: 'refused' | 'rejected' | 'unavailable' | 'timeout' | 'unknown-node';
   readonly message: string;
 }
 
 export interface PeerNetwork extends Peers {
+  /** The address at which other nodes reach this one. */
+  readonly address: Endpoint;
   /** Opens a channel to a named service of a node. Never rejects. */
   connect<Message>(nodeId: number, service: string): Promise<PeerChannel<Message> | ConnectFailure>;
   accept<Message>(service: string, onChannel: (channel: PeerChannel<Message>) => void): void;

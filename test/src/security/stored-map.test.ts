@@ -38,16 +38,6 @@ test('splits a large update into transactions of under 128 operations, up to the
   expect((await open('b/')).entries.size).toBe(200);
 });
 
-test('an update waits for a watch that lags behind the write', async () => {
-  const watch = metaStore.watch.bind(metaStore);
-  vi.spyOn(metaStore, 'watch').mockImplementationOnce((prefix, revision, listener) =>
-    watch(prefix, revision, (changes) => setImmediate(listener, changes)),
-  );
-  const map = await open('c/');
-  await map.update(() => new Map([['key', 1]]));
-  expect(map.entries.get('key')).toBe(1);
-});
-
 test('refuses to open over a malformed entry', async () => {
   await metaStore.transact({ put: [{ key: 'd/key', value: 'text' }] });
   await expect(open('d/')).rejects.toThrow('d/key is malformed');
