@@ -1,6 +1,7 @@
 // Keeps the progress of retained message delivery while a persistent session is offline (section 4.1). Progress is held
 // in memory only: after a restart, delivery starts over for the subscriptions stored as pending.
 import type { RetainedRequest } from '../session/session.ts';
+import type { RetainedSnapshot } from './snapshots.ts';
 import type { TableScan } from './table-scan.ts';
 import type { RetainedTopic, TopicWalk } from './topic-index.ts';
 
@@ -18,8 +19,8 @@ export interface RetainedFilterProgress {
   readonly request: RetainedRequest;
   /** Undefined until delivery starts. */
   cursor: TopicWalk | TableScan | undefined;
-  /** The index version when delivery started. */
-  version: number;
+  /** Closed while the client is offline. */
+  snapshot: RetainedSnapshot;
   /** Matched topics not yet sent. Their payloads are not kept, because the client may stay offline for long. */
   unsent: readonly UnsentTopic[];
 }

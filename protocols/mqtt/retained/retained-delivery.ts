@@ -10,12 +10,15 @@ import type { Delivery } from '../subscriptions/deliveries.ts';
 import { matchesFilter } from '../subscriptions/session-subscription.ts';
 import type { RetainedFilterProgress, UnsentTopic } from './pending-retained.ts';
 import type { RetainedMessages } from './retained-messages.ts';
-import type { MatchedMessage } from './retained-table.ts';
+import type { MatchedMessage, StoredMessage } from './retained-table.ts';
 import { hasWildcard, isScanCheaper } from './scan-choice.ts';
+import type { RetainedSnapshot } from './snapshots.ts';
 import { TableScan } from './table-scan.ts';
-import type { TopicWalk } from './topic-index.ts';
+import type { RetainedEntry, TopicWalk } from './topic-index.ts';
 
 const READ_BATCH_SIZE = 16;
+/** A batch ends with the message that reaches this size. */
+const READ_BATCH_BYTES = 1024 * 1024;
 const SENDS_PER_TIME_CHECK = 8;
 /** Index nodes visited between checks of the time slice. */
 const STEPS_PER_TIME_CHECK = 64;
@@ -48,8 +51,9 @@ export class RetainedDelivery implements RetainedSender {
 
   add(requests: readonly RetainedRequest[]): void {
     for (const request of requests) {
-      if (this.#mayMatch(request))
-        this.#filterQueue.push({ request, cursor: undefined, version: 0, unsent: [] });
+      if (!this.#mayMatch(request)) continue;
+      const snapshot = this.#options.retained.snapshot();
+      this.#filterQueue.push({ request, cursor: undefined, snapshot, unsent: [] });
     }
     this.#start();
   }
@@ -57,6 +61,9 @@ export class RetainedDelivery implements RetainedSender {
   /** Resumes the previous connection's work, ahead of any new filters. */
   resume(savedProgress: Promise<readonly RetainedFilterProgress[]>): void {
     this.#sendLoop = savedProgress.then((progress) => {
+      for (const filterProgress of progress) {
+        if (filterProgress.cursor === undefined) filterProgress.snapshot = this.#options.retained.snapshot();
+      }
       this.#filterQueue = [...progress, ...this.#filterQueue];
       this.#onLoopEnded();
     });
@@ -93,8 +100,8 @@ export class RetainedDelivery implements RetainedSender {
   #onLoopEnded(): void {
     const { session } = this.#options;
     this.#sendLoop = undefined;
-    if (session.closed) return;
-    if (this.#filterQueue.length > 0) this.#start();
+    if (session.closed) for (const { snapshot } of this.#filterQueue) snapshot.close();
+    else if (this.#filterQueue.length > 0) this.#start();
     else session.lag?.resume();
   }
 
@@ -114,6 +121,7 @@ export class RetainedDelivery implements RetainedSender {
       }
       if (session.closed) return;
       this.#filterQueue.shift();
+      progress.snapshot.close();
       const { filter, qos } = progress.request;
       if (qos > 0 && session.subscriptions.has(filter)) session.durable?.retainedSent(filter);
     }
@@ -140,8 +148,7 @@ export class RetainedDelivery implements RetainedSender {
     const { retained } = this.#options;
     const { filter } = progress.request;
     // Wait for the index to catch up: normal delivery skips records that predate the subscription.
-    await retained.settled();
-    progress.version = retained.version;
+    await progress.snapshot.ready;
     const useScan = await isScanCheaper(filter, retained, () => this.#isSubscribed(progress));
     progress.cursor = useScan ? retained.scan() : retained.walk(filter);
     return progress.cursor;
@@ -158,37 +165,42 @@ export class RetainedDelivery implements RetainedSender {
         progress.unsent = batch.map(({ topic, version }) => ({ topic, version }));
         return batch;
       }
-      progress.unsent = this.#nextTopics(cursor, progress.version);
+      progress.unsent = this.#nextTopics(cursor, progress.snapshot);
     }
-    return this.#read(progress.unsent.slice(0, READ_BATCH_SIZE));
+    return this.#read(progress.unsent.slice(0, READ_BATCH_SIZE), progress.snapshot);
   }
 
   #scanNext(
     scan: TableScan,
-    { request: { filter }, version }: RetainedFilterProgress,
+    { request: { filter }, snapshot }: RetainedFilterProgress,
   ): Promise<MatchedMessage[]> {
     const nowMs = this.#options.clock.now();
-    return this.#options.retained.scanNext(
-      scan,
-      (topic, name) =>
-        topic.version <= version && topic.entry!.expiresAtMs > nowMs && matchesFilter(filter, name),
-    );
+    return this.#options.retained.scanNext(scan, (topic, name) => {
+      const state = snapshot.stateOf(topic);
+      return state !== undefined && state.entry!.expiresAtMs > nowMs && matchesFilter(filter, name)
+        ? state
+        : undefined;
+    });
   }
 
-  /** Returns the next unexpired topics that have not changed since `version`. */
-  #nextTopics(walk: TopicWalk, version: number): UnsentTopic[] {
+  /** Returns the next unexpired topics of the snapshot. */
+  #nextTopics(walk: TopicWalk, snapshot: RetainedSnapshot): UnsentTopic[] {
     const { clock, retained } = this.#options;
     const { slicer } = retained;
     const nowMs = clock.now();
     const topics: UnsentTopic[] = [];
+    let bytes = 0;
     const stepsEnd = walk.steps + STEPS_PER_SLICE;
     for (
       let checkAtStep = walk.steps + STEPS_PER_TIME_CHECK;
-      topics.length < READ_BATCH_SIZE && walk.steps < stepsEnd;
+      topics.length < READ_BATCH_SIZE && bytes < READ_BATCH_BYTES && walk.steps < stepsEnd;
     ) {
       const topic = walk.next(checkAtStep - walk.steps);
-      if (topic !== undefined && topic.version <= version && topic.entry!.expiresAtMs > nowMs)
-        topics.push({ topic, version: topic.version });
+      const state = topic && snapshot.stateOf(topic);
+      if (topic !== undefined && state?.entry !== undefined && state.entry.expiresAtMs > nowMs) {
+        topics.push({ topic, version: state.version });
+        bytes += state.entry.byteLength;
+      }
       if (walk.ended) break;
       if (walk.steps < checkAtStep) continue;
       if (slicer.isSliceExpired) break;
@@ -197,10 +209,13 @@ export class RetainedDelivery implements RetainedSender {
     return topics;
   }
 
-  #read(topics: readonly UnsentTopic[]): Promise<MatchedMessage[]> {
+  #read(topics: readonly UnsentTopic[], snapshot: RetainedSnapshot): Promise<MatchedMessage[]> {
     const { retained } = this.#options;
     return Promise.all(
-      topics.map(async ({ topic, version }) => ({ topic, version, stored: await retained.read(topic) })),
+      topics.map(async ({ topic, version }) => {
+        const state = snapshot.stateOf(topic);
+        return { topic, version, stored: state && (await retained.read(state)) };
+      }),
     );
   }
 
@@ -211,14 +226,11 @@ export class RetainedDelivery implements RetainedSender {
     let sentCount = 0;
     try {
       while (sentCount < batch.length && this.#isSubscribed(progress)) {
-        const message = batch[sentCount]!;
-        const isCurrent = this.#isCurrent(message);
-        if (typeof isCurrent !== 'boolean') {
-          await isCurrent;
-          continue;
-        }
-        // A superseded message is skipped. Its replacement goes through normal delivery.
-        if (!isCurrent || (session.hasCapacity && this.#deliver(message, progress.request))) sentCount++;
+        const { topic, version, stored } = batch[sentCount]!;
+        const state = progress.snapshot.stateOf(topic);
+        // A message that was cleared or compacted away is skipped. Its replacement follows from the log.
+        if (stored === undefined || state?.version !== version) sentCount++;
+        else if (session.hasCapacity && this.#deliver(stored, state.entry!, progress.request)) sentCount++;
         else await session.waitForCapacity();
         if (sentCount % SENDS_PER_TIME_CHECK !== 0 || !slicer.isSliceExpired) continue;
         await slicer.begin();
@@ -234,22 +246,9 @@ export class RetainedDelivery implements RetainedSender {
     return !session.closed && session.subscriptions.has(request.filter);
   }
 
-  /**
-   * Returns false if subscribers may have received a newer message for the topic. If it returns a promise, await it and
-   * call again. Send synchronously after the check, because the index lags normal delivery.
-   */
-  #isCurrent({ topic, version, stored }: MatchedMessage): boolean | Promise<void> {
-    if (stored === undefined || topic.entry === undefined || topic.version !== version) return false;
-    const tailer = this.#options.retained.laggingTailer(topic.entry.source);
-    const isNewer = tailer === undefined ? false : tailer.isNewer(stored.topic.toString());
-    return isNewer === undefined ? tailer!.nextProgress() : !isNewer;
-  }
-
-  /** Sends a current message. Returns false if the client is blocked. */
-  #deliver(candidate: MatchedMessage, request: RetainedRequest): boolean {
+  /** Returns false if the client is blocked. */
+  #deliver(stored: StoredMessage, entry: RetainedEntry, request: RetainedRequest): boolean {
     const { session, clock, topics, routes, counters } = this.#options;
-    const stored = candidate.stored!;
-    const entry = candidate.topic.entry!;
     // If the source topic was deleted, authorize against the topic that the name maps to now.
     const { topic } = stored;
     const kafkaTopic =

@@ -20,11 +20,12 @@ import { PendingRetained } from './pending-retained.ts';
 import { encodeRetained } from './retained-record.ts';
 import type { MatchedMessage, RetainedChange, StoredMessage } from './retained-table.ts';
 import { RetainedTable } from './retained-table.ts';
+import type { RetainedSnapshot } from './snapshots.ts';
 import type { TableScan } from './table-scan.ts';
 import type { RetainedTailer } from './tailer.ts';
 import { RetainedTailers } from './tailers.ts';
 import { TimeSlicer } from './time-slicer.ts';
-import type { RetainedTopic, SourcePartition, TopicWalk } from './topic-index.ts';
+import type { RetainedTopic, TopicWalk } from './topic-index.ts';
 import { TopicIndex } from './topic-index.ts';
 
 /** Interval and batch size for deleting expired messages. */
@@ -114,11 +115,6 @@ export class RetainedMessages {
     return this.#table.index.heldBytes;
   }
 
-  /** Incremented on every change; see {@link RetainedTopic.version}. */
-  get version(): number {
-    return this.#table.index.version;
-  }
-
   /** Returns a reason code if a message of `byteLength` (payload and properties) would exceed a limit, else 0. */
   checkLimits(topic: string, byteLength: number, isEmpty: boolean): number {
     if (isEmpty) return 0;
@@ -182,9 +178,9 @@ export class RetainedMessages {
     return this.#tailers.settled();
   }
 
-  /** Returns the partition's tailer if the index lags behind normal delivery. */
-  laggingTailer(source: SourcePartition): RetainedTailer | undefined {
-    return this.#tailers.laggingTailer(source);
+  /** Opens a view of the messages that are readable in the log now. The caller must close it. */
+  snapshot(): RetainedSnapshot {
+    return this.#table.snapshots.open(this.#tailers.backlog());
   }
 
   /** Topics that match a filter, exact or with wildcards. */
@@ -200,9 +196,9 @@ export class RetainedMessages {
   /** Reads the next messages of a scan. Rejects if the log cannot be read. */
   scanNext(
     scan: TableScan,
-    matches: (topic: RetainedTopic, name: string) => boolean,
+    select: (topic: RetainedTopic, name: string) => RetainedTopic | undefined,
   ): Promise<MatchedMessage[]> {
-    return this.#table.scanNext(scan, matches);
+    return this.#table.scanNext(scan, select);
   }
 
   find(topic: string): RetainedTopic | undefined {

@@ -9,6 +9,7 @@ import {
   MARKER_KEY,
   type RetainedMessage,
 } from './retained-record.ts';
+import { RetainedSnapshots } from './snapshots.ts';
 import { TableScan } from './table-scan.ts';
 import type { RetainedEntry, RetainedTopic, SourcePartition } from './topic-index.ts';
 import { TopicIndex } from './topic-index.ts';
@@ -49,6 +50,7 @@ interface LogStats {
 
 export class RetainedTable {
   readonly index = new TopicIndex();
+  readonly snapshots = new RetainedSnapshots(this.index);
   /** For each source partition, the stored offset at which its `RetainedTailer` resumes after a restart. */
   readonly positions = new Map<SourcePartition, number>();
   readonly #sources = new Map<string, SourcePartition>();
@@ -177,10 +179,13 @@ export class RetainedTable {
     return this.index.retainedBytes <= this.#cache.guaranteedBytes;
   }
 
-  /** Reads the next matching messages of a scan. Rejects if the log cannot be read. */
+  /**
+   * Reads the next matching messages of a scan. Rejects if the log cannot be read.
+   * @param select returns the state of the topic to read, or undefined to skip the topic
+   */
   async scanNext(
     scan: TableScan,
-    matches: (topic: RetainedTopic, name: string) => boolean,
+    select: (topic: RetainedTopic, name: string) => RetainedTopic | undefined,
   ): Promise<MatchedMessage[]> {
     const { partition } = scan;
     const messages: MatchedMessage[] = [];
@@ -192,12 +197,13 @@ export class RetainedTable {
         if (value === null || isInternalKey(key)) return;
         const name = key.toString('utf8');
         const topic = this.index.find(name);
-        // Skip superseded records.
-        if (topic?.entry?.stateOffset !== offset || topic.entry.statePartition !== partition) return;
-        if (!matches(topic, name)) return;
+        if (topic === undefined) return;
+        const state = select(topic, name);
+        // Skip the topic's other records.
+        if (state?.entry?.stateOffset !== offset || state.entry.statePartition !== partition) return;
         const message = decodeRetained(Buffer.from(value));
         if (message === undefined) return;
-        messages.push({ topic, version: topic.version, stored: { topic: Buffer.from(key), message } });
+        messages.push({ topic, version: state.version, stored: { topic: Buffer.from(key), message } });
       },
     );
     scan.moveTo(nextOffset);
@@ -243,8 +249,11 @@ export class RetainedTable {
     if (message === undefined) throw new Error(`Cannot decode a retained message of ${value.length} bytes`);
     const topic = key.toString('utf8');
     const deadlineMs = expiresAtMs(message);
-    const previous = this.index.find(topic)?.entry;
-    if (previous !== undefined) this.#cache.delete(previous);
+    const previous = this.index.find(topic);
+    if (previous?.entry !== undefined) {
+      this.#cache.delete(previous.entry);
+      this.snapshots.beforeReplace(previous);
+    }
     // An expired message is indexed, so that the sweep deletes it, but not cached.
     const { topicId, partition } = message.source;
     const entry: RetainedEntry = {
@@ -261,7 +270,10 @@ export class RetainedTable {
   }
 
   #remove(key: Buffer): void {
-    const removed = this.index.delete(key.toString('utf8'));
+    const name = key.toString('utf8');
+    const topic = this.index.find(name);
+    if (topic !== undefined) this.snapshots.beforeClear(topic);
+    const removed = this.index.delete(name);
     if (removed !== undefined) this.#cache.delete(removed);
   }
 

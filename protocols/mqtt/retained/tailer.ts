@@ -49,12 +49,6 @@ interface Waiter {
   resolve(result: Published | AppendRejected): void;
 }
 
-interface PendingWrite {
-  readonly nextOffset: number;
-  readonly isLookAhead: boolean;
-  readonly topics: ReadonlySet<string>;
-}
-
 export class RetainedTailer {
   readonly partition: Partition;
   readonly source: SourcePartition;
@@ -76,8 +70,6 @@ export class RetainedTailer {
   #lookAheadOffset = 0;
   /** Topics cleared by look-ahead, with the offset of the clearing record. */
   readonly #clearedByLookAhead = new Map<string, number>();
-  #pendingWrite: PendingWrite | undefined;
-  #progressWaiters: (() => void)[] = [];
   /** Set while table writes are failing. */
   #failure: AppendRejected | undefined;
   #cancelRetryDelay: (() => void) | undefined;
@@ -117,23 +109,6 @@ export class RetainedTailer {
     return !this.#closed && !this.partition.deleted && this.#processedOffset < this.#readableEndOffset;
   }
 
-  /** Whether a newer message for the topic may have been delivered; undefined if unknown until {@link nextProgress}. */
-  isNewer(topic: string): boolean | undefined {
-    if (!this.isBehind) return false;
-    const pendingWrite = this.#pendingWrite;
-    if (pendingWrite?.topics.has(topic) === true) return true;
-    // Do not make the caller wait while failing writes block progress.
-    return this.#failure !== undefined || this.#processedOffsetAfter(pendingWrite) >= this.#readableEndOffset
-      ? false
-      : undefined;
-  }
-
-  /** Resolves when the tailer makes progress, fails or closes. */
-  nextProgress(): Promise<void> {
-    if (!this.isBehind) return Promise.resolve();
-    return new Promise((resolve) => this.#progressWaiters.push(resolve));
-  }
-
   /** Resolves when the record at `offset` has been processed, or with the failure. Never rejects. */
   waitForOffset(offset: number): Promise<Published | AppendRejected> {
     if (offset < this.#processedOffset) return Promise.resolve(SUCCESS);
@@ -158,15 +133,8 @@ export class RetainedTailer {
 
   /** All readable records below this offset have been processed. */
   get #processedOffset(): number {
-    return this.#processedOffsetAfter(undefined);
-  }
-
-  /** The value `#processedOffset` will have once the pending write completes. */
-  #processedOffsetAfter(pendingWrite: PendingWrite | undefined): number {
-    const position = pendingWrite?.isLookAhead === false ? pendingWrite.nextOffset : this.#position;
-    const lookAheadOffset =
-      pendingWrite?.isLookAhead === true ? pendingWrite.nextOffset : this.#lookAheadOffset;
-    return position < this.partition.lastStableOffset ? position : Math.max(position, lookAheadOffset);
+    const position = this.#position;
+    return position < this.partition.lastStableOffset ? position : Math.max(position, this.#lookAheadOffset);
   }
 
   close(): void {
@@ -236,23 +204,12 @@ export class RetainedTailer {
       this.#finish(range, isLookAhead);
       return undefined;
     }
-    const topics = new Set(changes.map(({ topic }) => topic));
-    this.#pendingWrite = { nextOffset: range.nextOffset, isLookAhead, topics };
-    this.#notifyProgress();
     return this.#write(changes, range, isLookAhead);
-  }
-
-  #notifyProgress(): void {
-    if (this.#progressWaiters.length === 0) return;
-    const waiters = this.#progressWaiters;
-    this.#progressWaiters = [];
-    for (const resolve of waiters) resolve();
   }
 
   #finish(range: RecordRange, isLookAhead: boolean): void {
     const { start, end, nextOffset } = range;
     range.release?.();
-    this.#pendingWrite = undefined;
     if (isLookAhead) this.#moveLookAheadTo(nextOffset);
     else this.#moveTo(nextOffset, end - start);
   }
@@ -340,7 +297,6 @@ export class RetainedTailer {
   }
 
   #resolveWaiters(): void {
-    this.#notifyProgress();
     if (this.#waiters.length === 0) return;
     const end = this.#processedOffset;
     const readyWaiters = this.#waiters.filter(({ offset }) => offset < end);
@@ -349,7 +305,6 @@ export class RetainedTailer {
   }
 
   #failWaiters(failure: AppendRejected): void {
-    this.#notifyProgress();
     for (const { resolve } of this.#waiters.splice(0)) resolve(failure);
   }
 }

@@ -3,6 +3,7 @@
 import type { AppendRejected, Hub, Partition, Timer, TopicView } from '../../port/index.ts';
 import { encodePosition, MARKER_KEY, MARKER_VALUE, positionKey } from './retained-record.ts';
 import type { RetainedTable } from './retained-table.ts';
+import type { IndexBacklog } from './snapshots.ts';
 import type { RetainedTailerOptions } from './tailer.ts';
 import { RetainedTailer } from './tailer.ts';
 import type { SourcePartition } from './topic-index.ts';
@@ -68,10 +69,13 @@ export class RetainedTailers {
     return catchUps.length === 0 ? undefined : Promise.all(catchUps);
   }
 
-  /** Returns the source's tailer if it lags behind normal delivery. */
-  laggingTailer(source: SourcePartition): RetainedTailer | undefined {
-    const tailer = this.#bySource.get(source);
-    return tailer?.isBehind === true ? tailer : undefined;
+  /** Returns undefined if all tailers have caught up. */
+  backlog(): IndexBacklog | undefined {
+    const indexed = this.settled();
+    if (indexed === undefined) return undefined;
+    const endOffsets = new Map<SourcePartition, number>();
+    for (const { source, partition } of this.#laggingTailers) endOffsets.set(source, partition.highWatermark);
+    return { endOffsets, indexed };
   }
 
   /** Stores the current positions, so that recovery does not reapply earlier records. Never rejects. */

@@ -116,9 +116,13 @@ export class TopicIndex {
 
   /** Removes all entries stored in one state partition. */
   deletePartition(statePartition: number): void {
-    const walk = this.walk('#');
-    for (let topic = walk.next(); topic !== undefined; topic = walk.next()) {
-      if (topic.entry?.statePartition === statePartition) this.#clear(topic as Node);
+    // One walk per first level, because `#` alone omits topics that start with `$`.
+    const firstLevels = childrenOf(this.#root);
+    for (let next = firstLevels.next(); next.done !== true; next = firstLevels.next()) {
+      const walk = this.walk(`${next.value.level}/#`);
+      for (let topic = walk.next(); topic !== undefined; topic = walk.next()) {
+        if (topic.entry?.statePartition === statePartition) this.#clear(topic as Node);
+      }
     }
   }
 

@@ -1,10 +1,12 @@
 // RetainedDelivery, and the work it hands over when a connection closes.
+
 import { expect, it } from 'vitest';
 import {
   RetainedDelivery,
   type RetainedDeliveryOptions,
 } from '../../../../protocols/mqtt/retained/retained-delivery.ts';
 import type { MatchedMessage, StoredMessage } from '../../../../protocols/mqtt/retained/retained-table.ts';
+import { RetainedSnapshots } from '../../../../protocols/mqtt/retained/snapshots.ts';
 import { TableScan } from '../../../../protocols/mqtt/retained/table-scan.ts';
 import { TimeSlicer } from '../../../../protocols/mqtt/retained/time-slicer.ts';
 import { TopicIndex } from '../../../../protocols/mqtt/retained/topic-index.ts';
@@ -49,7 +51,6 @@ function fakeRetained({ isCached }: { isCached: boolean }) {
   });
   const retained = {
     count: index.size,
-    version: index.version,
     logRatio: 1,
     isCached,
     slicer: {
@@ -63,7 +64,7 @@ function fakeRetained({ isCached }: { isCached: boolean }) {
       },
     },
     settled: () => undefined,
-    laggingTailer: () => undefined,
+    snapshot: () => new RetainedSnapshots(index).open(),
     walk: (filter: string) => index.walk(filter),
     find: (topic: string) => index.find(topic),
     scan: () => new TableScan([TOPICS.length]),
@@ -157,25 +158,4 @@ it('skips messages replaced since the disconnect', async () => {
   delivery.resume(Promise.resolve(remaining));
   await eventually(() => sent.length === TOPICS.length - 11);
   expect(sent).not.toContain(TOPICS[50]);
-});
-
-it('checks for a newer message immediately before sending', async () => {
-  const { retained } = fakeRetained({ isCached: false });
-  const changing = new Set<string>();
-  let hasCaughtUp = false;
-  const tailer = {
-    isNewer: (topic: string) => changing.has(topic) || (hasCaughtUp ? false : undefined),
-    // The tailer discovers a pending write to one topic.
-    nextProgress: async () => {
-      hasCaughtUp = true;
-      changing.add(TOPICS[3]!);
-    },
-  };
-  const { delivery, sent } = deliveryTo(
-    { ...retained, laggingTailer: () => tailer },
-    { capacity: TOPICS.length },
-  );
-  delivery.add([REQUEST]);
-  await eventually(() => sent.length === TOPICS.length - 1);
-  expect(sent).not.toContain(TOPICS[3]);
 });

@@ -122,3 +122,31 @@ it('delivers cached messages without reading the log', async () => {
   expect(topicsOf(await receive(client, RETAINED_TOPICS.length))).toEqual(RETAINED_TOPICS);
   expect(logOf(broker)).toMatchObject({ reads: 0, scans: 0 });
 });
+
+it.each([
+  ['a scan', UNCACHED],
+  ['an index walk', {}],
+])('%s sends the values as of SUBSCRIBE before any later message', async (_method, options) => {
+  const broker = await serve(options);
+  const publisher = await retainAll(broker);
+  const client = await broker.client(5, SMALL_WINDOW);
+  await subscribe(client, '#', 1);
+  publisher.send({ cmd: 'publish', topic: 'site/live', payload: 'live', qos: 0, dup: false, retain: false });
+  const updatedTopics = TOPICS.slice(-30);
+  for (const topic of updatedTopics) await retain(publisher, topic, 'later');
+  const retained = await receive(client, RETAINED_TOPICS.length);
+  expect(topicsOf(retained)).toEqual(RETAINED_TOPICS);
+  expect(retained.filter((packet) => !packet.retain || String(packet.payload) === 'later')).toEqual([]);
+  expect(topicsOf(await receive(client, 31))).toEqual(['site/live', ...updatedTopics].sort());
+});
+
+it('sends a message as retained to a SUBSCRIBE that directly follows its PUBLISH', async () => {
+  const client = await (await serve()).client(5);
+  client.socket.cork();
+  client.send({ cmd: 'publish', topic: 'site/1', payload: 'on', qos: 0, dup: false, retain: true });
+  client.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: 'site/1', qos: 0 }] });
+  client.socket.uncork();
+  await client.expect('suback');
+  expect(await client.expect('publish')).toMatchObject({ topic: 'site/1', retain: true });
+  await ping(client);
+});

@@ -39,7 +39,8 @@ async function openFilled() {
 async function readAll(table: RetainedTable, scan: TableScan): Promise<string[]> {
   const found: string[] = [];
   for (let left = TOPICS.length; left > 0 && !scan.ended; left--) {
-    for (const { topic } of await table.scanNext(scan, () => true)) found.push(table.index.nameOf(topic));
+    for (const { topic } of await table.scanNext(scan, (state) => state))
+      found.push(table.index.nameOf(topic));
   }
   expect(scan.ended).toBe(true);
   return found.sort();
@@ -53,7 +54,7 @@ it('finds every topic once', async () => {
 it('skips a partition that was truncated', async () => {
   const { table, log } = await openFilled();
   const scan = table.scan();
-  await table.scanNext(scan, () => true);
+  await table.scanNext(scan, (state) => state);
   log.partitions[0]!.length = 2;
   expect(await readAll(table, scan)).not.toEqual([]);
 });

@@ -1,0 +1,87 @@
+// Point-in-time views of the retained messages. A subscription receives the values as of its SUBSCRIBE and then the
+// later updates from the log, so it neither misses a busy topic nor sees an older value after a newer one.
+import type { RetainedTopic, SourcePartition } from './topic-index.ts';
+
+/** When this many replaced entries are kept, all are dropped, and open snapshots omit their topics. */
+const REPLACED_ENTRIES_MAX = 100_000;
+
+export interface RetainedSnapshot {
+  /** Resolves when the index has every message of the snapshot. Undefined if it had them from the start. */
+  readonly ready: Promise<unknown> | undefined;
+  /** Returns the topic's state in this snapshot; undefined if it had no message or has been cleared since. */
+  stateOf(topic: RetainedTopic): RetainedTopic | undefined;
+  /** Releases replaced entries. The snapshot then contains only unchanged topics. Idempotent. */
+  close(): void;
+}
+
+/** Records that are readable in the log but not yet indexed. */
+export interface IndexBacklog {
+  readonly endOffsets: ReadonlyMap<SourcePartition, number>;
+  readonly indexed: Promise<unknown>;
+}
+
+export class RetainedSnapshots {
+  readonly #index: { readonly version: number };
+  /** Earlier states of each topic, oldest first. They hold log positions, not payloads. */
+  readonly #replaced = new Map<RetainedTopic, RetainedTopic[]>();
+  #replacedCount = 0;
+  #openCount = 0;
+  #unreadyCount = 0;
+  /** No ready snapshot contains an entry above this version. */
+  #versionMax = 0;
+
+  constructor(index: { readonly version: number }) {
+    this.#index = index;
+  }
+
+  open(backlog?: IndexBacklog): RetainedSnapshot {
+    const openedAtVersion = this.#index.version;
+    this.#versionMax = openedAtVersion;
+    this.#openCount++;
+    let isOpen = true;
+    const contains = ({ entry, version }: RetainedTopic) =>
+      entry !== undefined &&
+      (version <= openedAtVersion || entry.sourceOffset < (backlog?.endOffsets.get(entry.source) ?? 0));
+    return {
+      ready: backlog && this.#awaitBacklog(backlog),
+      stateOf: (topic) => {
+        if (contains(topic)) return topic;
+        return isOpen && topic.entry !== undefined
+          ? this.#replaced.get(topic)?.findLast(contains)
+          : undefined;
+      },
+      close: () => {
+        if (isOpen && --this.#openCount === 0) this.#dropReplaced();
+        isOpen = false;
+      },
+    };
+  }
+
+  /** Must be called before a topic's entry is replaced. */
+  beforeReplace(topic: RetainedTopic): void {
+    if (this.#openCount === 0 || (this.#unreadyCount === 0 && topic.version > this.#versionMax)) return;
+    if (this.#replacedCount === REPLACED_ENTRIES_MAX) this.#dropReplaced();
+    const states = this.#replaced.get(topic) ?? [];
+    states.push({ entry: topic.entry, version: topic.version });
+    this.#replaced.set(topic, states);
+    this.#replacedCount++;
+  }
+
+  /** Must be called before a topic is cleared, so that its earlier values cannot reappear. */
+  beforeClear(topic: RetainedTopic): void {
+    this.#replacedCount -= this.#replaced.get(topic)?.length ?? 0;
+    this.#replaced.delete(topic);
+  }
+
+  async #awaitBacklog({ indexed }: IndexBacklog): Promise<void> {
+    this.#unreadyCount++;
+    await indexed;
+    this.#unreadyCount--;
+    this.#versionMax = this.#index.version;
+  }
+
+  #dropReplaced(): void {
+    this.#replaced.clear();
+    this.#replacedCount = 0;
+  }
+}
