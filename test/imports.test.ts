@@ -27,7 +27,10 @@ const PROTOCOL_IMPORTS = [
   [/^src\/polylog\.ts$/, /^protocols\/mqtt\/hooks\.ts$/],
   [/^src\/config\/mappings\.ts$/, /^protocols\/mqtt\/mapping\//],
   [/^src\/config\/bridges\.ts$/, /^protocols\/mqtt\/topic-filter/],
-  [/^src\/security\/rules\//, /^protocols\/mqtt\/(mapping\/|topic-filter|subscriptions\/record-topic)/],
+  [
+    /^src\/security\/rules\//,
+    /^protocols\/mqtt\/(mapping\/|bridge-names|topic-filter|subscriptions\/record-topic)/,
+  ],
   [/^src\/cli\/bench\//, /^protocols\/kafka\/(wire\/|messages\/|records\/|error-codes)/],
 ];
 

@@ -47,6 +47,9 @@ data:
     name = "admin"
     role = "admin"
 
+    [mqtt]
+    copied_headers = "ignore"
+
     [log]
     format = "json"
 ---

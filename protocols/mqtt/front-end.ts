@@ -140,10 +140,10 @@ class ListeningFrontEnd implements MqttFrontEnd {
   }
 
   reconfigure(options: Partial<MqttOptions>): void {
-    const { mappings } = this.#options;
+    const { mappings, copiedHeaders } = this.#options;
     const newOptions = { ...DEFAULT_OPTIONS, ...options };
-    if (!isDeepStrictEqual(newOptions.mappings, mappings))
-      this.#context?.mappings.replace(newOptions.mappings);
+    if (!isDeepStrictEqual(newOptions.mappings, mappings) || newOptions.copiedHeaders !== copiedHeaders)
+      this.#context?.mappings.replace(newOptions.mappings, newOptions.copiedHeaders);
     Object.assign(this.#options, newOptions);
     this.#context?.sys.intervalChanged();
     void this.#bridges?.run(this.#options.bridges);
@@ -247,9 +247,9 @@ class ListeningFrontEnd implements MqttFrontEnd {
   async #openContext(hub: Hub, options: MqttOptions): Promise<Context> {
     const { counters } = this;
     const tree = new SubscriptionTree<SessionSubscription>();
-    const mappings = new Mappings(options.mappings);
+    const mappings = new Mappings(options.mappings, options.copiedHeaders);
     const matches = new MatchCache<Session>(tree, mappings);
-    const topics = new RecordTopics(matches, options.topicLevelsMax, mappings);
+    const topics = new RecordTopics(matches, options.topicLevelsMax, mappings, hub.log);
     const createReader = () => new RecordReader({ cursor: hub.cursor(), clock: hub.clock, topics, counters });
     const routes = new Routes(hub, options, mappings);
     mappings.onReplaced(() => {

@@ -1,12 +1,14 @@
 // Limits and timeouts of the MQTT front end. Most come from the `[mqtt]` configuration section.
 
 import type { BridgeOptions } from '../port/index.ts';
+import type { CopiedHeaders } from './mapping/mappings.ts';
 import type { MappingRule } from './mapping/rule.ts';
 
 export interface MqttOptions {
   /** Mapping rules in priority order, already validated by mapping/conflicts.ts. */
   readonly mappings: readonly MappingRule[];
   readonly bridges: readonly BridgeOptions[];
+  readonly copiedHeaders: CopiedHeaders;
   /** Largest accepted packet, including the fixed header. Advertised in CONNACK (section 3.2.2.3.6). */
   readonly packetBytesMax: number;
   /**
@@ -72,6 +74,7 @@ export interface MqttOptions {
 export const DEFAULT_OPTIONS: MqttOptions = {
   mappings: [],
   bridges: [],
+  copiedHeaders: 'follow',
   packetBytesMax: 1024 * 1024,
   keepaliveMaxSeconds: 0,
   receiveMaximum: 1024,

@@ -1,6 +1,6 @@
 // Client, session and retained message administration, implemented by the MQTT front end.
 import type { MqttBridgeAdmin } from './bridges.ts';
-import type { MqttRecordReader, SubscriberView } from './mqtt-inspector.ts';
+import type { MqttRecordReader, RecordMapping, SubscriberView } from './mqtt-inspector.ts';
 import type { AppendRejected } from './partition.ts';
 import type { Principal } from './security.ts';
 
@@ -267,8 +267,16 @@ export interface MqttMappingAdmin {
   ofTopic(topic: string, clientId: string): TopicMapping | string;
   /** @param onlyTopic limits the result to one Kafka topic */
   ofFilter(filter: string, onlyTopic?: string): FilterMapping | string;
-  /** @param topicHeader the MQTT topic stored in the record, if any */
-  ofRecord(topic: string, key: Buffer | null, topicHeader: Buffer | undefined): RecordMapping;
+  /**
+   * @param topicHeader the MQTT topic stored in the record, if any
+   * @param looksCopied the record has an `mqtt.client-id` header and one `mqtt.topic`, which is not its response topic
+   */
+  ofRecord(
+    topic: string,
+    key: Buffer | null,
+    topicHeader: Buffer | undefined,
+    looksCopied?: boolean,
+  ): RecordMapping;
 }
 
 export interface MappingView {
@@ -308,16 +316,4 @@ export interface FilterMapping {
     readonly rules: readonly number[];
     readonly partitions: readonly number[];
   }[];
-}
-
-/** The MQTT message that a record is delivered as. */
-export interface RecordMapping {
-  readonly messageTopic: string;
-  /** The source of `messageTopic`: a record header, a rule, the record key or the Kafka topic name. */
-  readonly by: 'header' | 'rule' | 'key' | 'name';
-  /** Index of the rule that controls delivery, or -1. */
-  readonly rule: number;
-  readonly delivers: boolean;
-  /** Maximum QoS of the delivery. */
-  readonly qos: number;
 }

@@ -5,9 +5,24 @@ import type { RecordCursor } from './records.ts';
 /** Reads the cursor's current record as an MQTT message. */
 export interface MqttRecordReader {
   topicOf(cursor: RecordCursor, kafkaTopic: string): string;
+  mappingOf(cursor: RecordCursor, kafkaTopic: string): RecordMapping;
   messageOf(cursor: RecordCursor, kafkaTopic: string): RecordMessage;
   /** Whether an MQTT topic matches a valid filter. */
   matches(filter: string, topic: string): boolean;
+}
+
+/** The MQTT message that a record is delivered as. */
+export interface RecordMapping {
+  /** A mapping rule or `mqtt.copied_headers` overrides the record's retain flag. */
+  readonly ignoresRetain: boolean;
+  readonly messageTopic: string;
+  /** The source of `messageTopic`: a record header, a rule, the record key or the Kafka topic name. */
+  readonly by: 'header' | 'rule' | 'key' | 'name';
+  /** Index of the rule that controls delivery, or -1. */
+  readonly rule: number;
+  readonly delivers: boolean;
+  /** Maximum QoS of the delivery. */
+  readonly qos: number;
 }
 
 export interface MessageProperties {

@@ -60,7 +60,11 @@ export interface RecordGuard {
   /** False if only records with an `mqtt.topic` header need the check. */
   readonly checksKeys: boolean;
   /** Returns the forbidden MQTT topic, or undefined if the record is allowed. */
-  forbiddenTopic(key: Buffer | null, topicHeaders: readonly Buffer[]): string | undefined;
+  forbiddenTopic(
+    key: Buffer | null,
+    topicHeaders: readonly Buffer[],
+    hasClientIdHeader?: boolean,
+  ): string | undefined;
 }
 
 export interface AccessRule {

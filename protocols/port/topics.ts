@@ -77,6 +77,11 @@ export interface Topics {
   /** Returns a writable (not internal) topic, auto-creating it if allowed. Concurrent calls share one creation. */
   ensure(name: string): Promise<TopicView | TopicError>;
   /**
+   * Returns how the existing topics prevent the auto-creation of this one: a topic or partition limit, or a colliding
+   * name. Undefined if they do not, if the topic exists, or if auto-creation is off.
+   */
+  autoCreateObstacle(name: string): 'limit' | 'collision' | undefined;
+  /**
    * Atomically changes a topic's configs. Fails for internal topics.
    * @param options.others whether configs not named in `changes` are kept or reset to their defaults
    * @param options.expected fails with `conflict` unless this is still the current view

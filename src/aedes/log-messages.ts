@@ -102,10 +102,9 @@ export class LogMessages {
   #recordToPacket(kafkaTopic: string): AedesPacket | undefined {
     const { hub, messaging, brokerId } = this.#options;
     const cursor = this.#cursor;
-    const { bytes, keyStart, keyEnd, valueStart, valueEnd } = cursor;
+    const { bytes, valueStart, valueEnd } = cursor;
     const fields = readRecordFields(cursor);
-    const key = keyEnd < 0 ? null : bytes.subarray(keyStart, keyEnd);
-    const mapping = messaging.mappings.ofRecord(kafkaTopic, key, fields.mqttFields.get(TOPIC_FIELD));
+    const mapping = messaging.records.mappingOf(cursor, kafkaTopic);
     if (!mapping.delivers) return undefined;
     const mqttField = (name: string): string | undefined =>
       fields.mqttFields.get(`mqtt.${name}`)?.toString('utf8');
@@ -122,7 +121,7 @@ export class LogMessages {
       // MQTT has no null payload.
       payload: valueEnd < 0 ? Buffer.alloc(0) : Buffer.from(bytes.subarray(valueStart, valueEnd)),
       qos: qos === 1 || qos === 2 ? qos : 0,
-      retain: mqttField('retain') === '1',
+      retain: mqttField('retain') === '1' && !mapping.ignoresRetain,
       dup: false,
       ...(properties === undefined ? {} : { properties }),
       ...(Number.isNaN(expirySeconds) ? {} : { messageExpiry: expiresAtMs }),

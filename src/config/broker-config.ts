@@ -117,6 +117,7 @@ export interface KafkaConfig {
 }
 
 export interface MqttConfig {
+  readonly copiedHeaders: 'follow' | 'ignore';
   readonly packetBytesMax: number;
   readonly connectTimeoutMs: number;
   /** 0 = unlimited. */

@@ -7,8 +7,13 @@ export const mqttSchema = z
     max_packet_size: size(1024, 256 * MIB)
       .prefault('1MiB')
       .meta({
-        description: 'Maximum packet size. A larger packet closes the connection without being read.',
+        description:
+          'Maximum packet size. A larger packet closes the connection without being read. Raising it also raises the defaults of `retained_size_max` and `max.message.bytes`.',
       }),
+    copied_headers: z.enum(['follow', 'ignore']).prefault('follow').meta({
+      description:
+        'Routing of an MQTT message that was copied to another Kafka topic with its headers. "follow": to its original MQTT topic again. "ignore" (recommended): as a non-retained record of the new topic.',
+    }),
     connect_timeout: duration(100, DAY_MS).prefault('10s').meta({
       description: 'Time allowed for a new connection to send CONNECT.',
     }),
@@ -53,9 +58,10 @@ export const mqttSchema = z
       description: 'Maximum number of retained messages.',
     }),
     retained_size_max: size(0, 256 * MIB)
-      .prefault('1MiB')
+      .optional()
       .meta({
-        description: 'Maximum size of a retained message, including its properties.',
+        description:
+          'Maximum size of a retained message, including its properties. Default: `max_packet_size`, and at least 1 MiB.',
       }),
     topic_levels_max: z.int().min(1).max(65_535).prefault(128).meta({
       description: 'Maximum levels in a topic name or filter.',

@@ -11,6 +11,7 @@ import { resolveQuota } from './quotas.ts';
 import type { ValidatedConfig, ValidatedListener, ValidatedTopic } from './schema.ts';
 import type { Path } from './schema-tree.ts';
 import { resolveAuthentication } from './users.ts';
+import { MIB } from './value-kinds.ts';
 
 export interface LogConfig {
   readonly level: 'debug' | 'info' | 'warn' | 'error';
@@ -19,6 +20,10 @@ export interface LogConfig {
 
 /** The Session Expiry Interval of a session that never expires (MQTT 5, section 3.1.2.11.2). */
 const MQTT_SESSION_NEVER_EXPIRES = 0xffff_ffff;
+/** The largest Remaining Length. Paho rejects a CONNACK that announces a larger Maximum Packet Size. */
+const MQTT_PACKET_BYTES_MAX = 268_435_455;
+/** The built-in default of `max.message.bytes`. */
+const KAFKA_DEFAULT_MESSAGE_BYTES = 1_048_588;
 
 /** @param locate returns the source of a key: `file:line`, a variable name or a flag */
 export function resolveBroker(
@@ -54,6 +59,9 @@ export function resolveBroker(
       config: {
         'flush.messages': String(storage.flush_messages),
         'flush.ms': String(storage.flush_interval),
+        ...(mqtt.max_packet_size > KAFKA_DEFAULT_MESSAGE_BYTES
+          ? { 'max.message.bytes': String(mqtt.max_packet_size) }
+          : {}),
         ...toKafkaTopicConfig(topics.config),
       },
       statePartitions: topics.state_partitions,
@@ -88,7 +96,8 @@ export function resolveBroker(
       transactionAbortCheckMs: kafka.transaction_abort_check_interval,
     },
     mqtt: {
-      packetBytesMax: mqtt.max_packet_size,
+      packetBytesMax: Math.min(mqtt.max_packet_size, MQTT_PACKET_BYTES_MAX),
+      copiedHeaders: mqtt.copied_headers,
       connectTimeoutMs: mqtt.connect_timeout,
       keepaliveMaxSeconds: Math.ceil(mqtt.keepalive_max / 1000),
       receiveMaximum: mqtt.receive_maximum,
@@ -104,7 +113,7 @@ export function resolveBroker(
       subscriptionsMax: mqtt.subscriptions_max,
       sharedGroupsMax: mqtt.shared_groups_max,
       retainedCountMax: mqtt.retained_count_max,
-      retainedSizeMax: mqtt.retained_size_max,
+      retainedSizeMax: mqtt.retained_size_max ?? Math.max(mqtt.max_packet_size, MIB),
       topicLevelsMax: mqtt.topic_levels_max,
       topicBytesMax: mqtt.topic_length_max,
       wildcardsMax: mqtt.wildcards_max,

@@ -45,6 +45,8 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'mqtt-connect-refused': 'A CONNECT was rejected.',
     'mqtt-connected': 'A client connected.',
     'mqtt-connection-failed': 'A connection was closed after an internal error.',
+    'mqtt-copied-headers-followed':
+      'A record copied to another Kafka topic was routed to its original MQTT topic. Logged once.',
     'mqtt-delivery-failed': 'A record was not delivered because of an internal error. Delivery continues.',
     'mqtt-disconnecting': 'A client is being disconnected for violating the protocol or a limit.',
     'mqtt-dispatcher-cannot-read': 'A partition could not be read for delivery to subscribers.',
@@ -81,6 +83,7 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'mqtt-too-many-connections': "A connection was refused because the listener's limit was reached.",
     'mqtt-too-many-of-address': 'A connection was refused because the per-address limit was reached.',
     'mqtt-websocket-refused': 'A WebSocket handshake was invalid or its origin is not allowed.',
+    'mqtt-topic-overflow': 'A message was stored in the overflow topic. Logged once per cause.',
     'mqtt-will-refused': 'A will could not be published.',
   },
   admin: {
@@ -146,6 +149,7 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'topic-configured': "A topic's configuration changed.",
     'topic-created': 'A topic was created.',
     'topic-deleted': 'A topic was deleted.',
+    'topic-limit-near': 'Half of `topics.auto_create_limit` is used. Logged once.',
     'topic-extended': 'Partitions were added to a topic.',
     'topic-files-not-deleted': "A deleted topic's files could not be removed. The next startup retries.",
     'topic-unknown': 'A topic exists on disk but not in the metadata.',

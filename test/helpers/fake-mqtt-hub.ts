@@ -425,6 +425,10 @@ export class FakeTopics implements Topics {
     throw new Error('not implemented in FakeHub');
   }
 
+  autoCreateObstacle(): undefined {
+    return undefined;
+  }
+
   illegalName(): undefined {
     return undefined;
   }

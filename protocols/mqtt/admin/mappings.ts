@@ -1,4 +1,6 @@
 // Admin API queries that resolve a topic, a filter or a Kafka record against the active mapping rules.
+
+import { OVERFLOW_TOPIC } from '../../overflow-topic.ts';
 import type {
   FilterMapping,
   MappingView,
@@ -8,10 +10,12 @@ import type {
 } from '../../port/index.ts';
 import type { Context } from '../client.ts';
 import { MqttError } from '../errors.ts';
+import { kafkaTopicsOf, mayStore } from '../mapping/overlap.ts';
+import { covers, intersects, type Pattern } from '../mapping/pattern.ts';
 import { filterPattern, reachPrefilter, rulesReaching } from '../mapping/reach.ts';
 import type { CompiledRule, MappingRule } from '../mapping/rule.ts';
 import { DEFAULT_QOS } from '../subscriptions/deliveries.ts';
-import { resolveMessageTopic } from '../subscriptions/record-topic.ts';
+import { isIgnoredCopy, resolveMessageTopic } from '../subscriptions/record-topic.ts';
 import {
   isShared,
   isTopicFilter,
@@ -31,12 +35,13 @@ export function createMappingAdmin(context: Context): MqttMappingAdmin {
     try {
       const topicRoute = routes.find(bytes, 0, bytes.length);
       const route = topicRoute.usesClientId ? topicRoute.forClient(new Map(), clientId) : topicRoute;
-      const { rule, kafkaTopic } = mappings.map(topic);
+      const { rule } = mappings.map(topic);
+      const { storageTopic } = route;
       return {
         rule: ruleIndex(rule),
-        topic: kafkaTopic,
+        topic: storageTopic,
         partition: route.partition()?.partition ?? -1,
-        key: route.recordKey.toString('utf8'),
+        key: storageTopic === OVERFLOW_TOPIC ? topic : route.recordKey.toString('utf8'),
         publishes: route.rejectionCode === 0,
         delivers: rule?.rule.direction !== 'in',
       };
@@ -57,9 +62,10 @@ export function createMappingAdmin(context: Context): MqttMappingAdmin {
     const candidates = onlyTopic === undefined ? hub.topics.list() : [hub.topics.get(onlyTopic) ?? []].flat();
     const mayReach = reachPrefilter(pattern, mappings.rules);
     const topics = candidates
-      .filter(({ internal, name }) => !internal && mayReach(name))
+      .filter(({ internal, name }) => !internal && (name === OVERFLOW_TOPIC || mayReach(name)))
       .flatMap(({ name, partitions }) => {
-        const rules = rulesReaching(pattern, name, mappings.rules);
+        const rules =
+          name === OVERFLOW_TOPIC ? rulesOverflowing(pattern) : rulesReaching(pattern, name, mappings.rules);
         if (rules.length === 0) return [];
         // An MQTT topic maps to one partition unless its key includes the client ID.
         const isSinglePartition =
@@ -74,18 +80,42 @@ export function createMappingAdmin(context: Context): MqttMappingAdmin {
     return { topics };
   }
 
-  function resolveRecord(topic: string, key: Buffer | null, topicHeader: Buffer | undefined): RecordMapping {
+  /** Like `rulesReaching`, for the overflow topic. */
+  function rulesOverflowing(filter: Pattern): number[] {
+    const { rules } = mappings;
+    const mappedTopic = kafkaTopicsOf(filter, rules)?.[0] ?? OVERFLOW_TOPIC;
+    const mayOverflow = mappedTopic === OVERFLOW_TOPIC || hub.topics.get(mappedTopic) === undefined;
+    if (!mayOverflow || !mayStore(OVERFLOW_TOPIC, filter, rules)) return [];
+    const indexes: number[] = [];
+    for (const [index, { rule, pattern }] of rules.entries()) {
+      if (rule.direction !== 'in' && intersects(pattern, filter)) indexes.push(index);
+      if (covers(pattern, filter)) return indexes;
+    }
+    return [...indexes, -1];
+  }
+
+  function resolveRecord(
+    topic: string,
+    key: Buffer | null,
+    topicHeader: Buffer | undefined,
+    looksCopied = false,
+  ): RecordMapping {
+    const isCopy =
+      looksCopied &&
+      topicHeader !== undefined &&
+      isIgnoredCopy(mappings, topic, topicHeader, options.topicLevelsMax);
     const { messageTopic, by } = resolveMessageTopic(
       mappings,
       mappings.createTopicName(topic),
       key,
-      topicHeader,
+      isCopy ? undefined : topicHeader,
       options.topicLevelsMax,
     );
     const { rule } = mappings.map(messageTopic);
     return {
       messageTopic,
       by,
+      ignoresRetain: isCopy || rule?.rule.retain === 'ignore',
       rule: ruleIndex(rule),
       delivers: rule?.rule.direction !== 'in',
       qos: rule?.rule.qos ?? DEFAULT_QOS,

@@ -8,24 +8,24 @@ import type {
 import type { Context } from '../client.ts';
 import { PROPERTY } from '../packets/properties.ts';
 import type { QoS } from '../packets/publish.ts';
-import { MessageView, nameIs } from '../records/message-view.ts';
-import { ATTRIBUTE } from '../records/record-mapping.ts';
+import { MessageView } from '../records/message-view.ts';
+import { readStoredTopic, topicAttribute } from '../records/routing-headers.ts';
 import { matchesFilter } from '../subscriptions/session-subscription.ts';
-
-const TOPIC_NAME = Buffer.from(ATTRIBUTE.TOPIC);
 
 export function createRecordReader({ hub }: Context, mappings: MqttMappingAdmin): MqttRecordReader {
   function resolveMapping(cursor: RecordCursor, kafkaTopic: string) {
     const key = cursor.keyStart < 0 ? null : cursor.bytes.subarray(cursor.keyStart, cursor.keyEnd);
-    return mappings.ofRecord(kafkaTopic, key, topicAttribute(cursor) ?? topicHeader(cursor));
+    const { topic, looksCopied } = readStoredTopic(cursor);
+    return mappings.ofRecord(kafkaTopic, key, topic, looksCopied);
   }
 
   return {
     matches: matchesFilter,
+    mappingOf: resolveMapping,
     topicOf: (cursor, kafkaTopic) =>
       topicAttribute(cursor)?.toString() ?? resolveMapping(cursor, kafkaTopic).messageTopic,
     messageOf(cursor, kafkaTopic) {
-      const { messageTopic: topic, ...mapping } = resolveMapping(cursor, kafkaTopic);
+      const { messageTopic: topic, ignoresRetain, ...mapping } = resolveMapping(cursor, kafkaTopic);
       const message = new MessageView();
       // Reading at the record's own time yields the original expiry interval.
       message.read(cursor, Buffer.from(topic), cursor.timestampMs, mapping.qos as QoS);
@@ -35,29 +35,11 @@ export function createRecordReader({ hub }: Context, mappings: MqttMappingAdmin)
         ...decodeProperties(message.properties.subarray(0, message.propertiesLength)),
         topic,
         qos: message.qos,
-        retain: message.retain && mappings.list()[mapping.rule]?.retain !== 'ignore',
+        retain: message.retain && !ignoresRetain,
         expired: cursor.timestampMs + message.remainingMs <= hub.clock.now(),
       };
     },
   };
-}
-
-function topicAttribute(cursor: RecordCursor): Buffer | undefined {
-  cursor.rewindAttributes();
-  return cursor.attributeCount > 0 && cursor.nextAttribute() ? currentTopic(cursor) : undefined;
-}
-
-function topicHeader(cursor: RecordCursor): Buffer | undefined {
-  cursor.rewindHeaders();
-  let topic: Buffer | undefined;
-  while (topic === undefined && cursor.nextHeader()) topic = currentTopic(cursor);
-  return topic;
-}
-
-function currentTopic({ bytes, nameStart, nameEnd, itemStart, itemEnd }: RecordCursor): Buffer | undefined {
-  return itemEnd >= 0 && nameIs(TOPIC_NAME, bytes, nameStart, nameEnd)
-    ? bytes.subarray(itemStart, itemEnd)
-    : undefined;
 }
 
 /** Decodes the output of `MessageView.buildProperties`. */

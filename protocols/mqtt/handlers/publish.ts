@@ -2,6 +2,8 @@
 //
 // The append is synchronous. If it has to wait, for example for topic creation, the packet is deferred and the
 // connection stops reading, so a client's publishes are never reordered.
+
+import { OVERFLOW_TOPIC } from '../../overflow-topic.ts';
 import type { AppendRejected, Published } from '../../port/index.ts';
 import { isBridgeStateTopic } from '../bridge-names.ts';
 import type { ConnectedClient, HandlerResult, PacketHandler } from '../client.ts';
@@ -54,12 +56,13 @@ export const publishHandler: PacketHandler = {
     if (client.context.hooks.authorizePublish !== undefined && !isAuthorized(client, route)) return undefined;
     const partition = route.partition();
     if (partition === undefined) return awaitTopic(client, route);
+    if (partition.topic === OVERFLOW_TOPIC) client.context.routes.reportOverflow(route);
     if (end - start > route.messageBytesMax) {
       return reject(
         client,
         route,
         REASON_BY_ERROR['too-large'],
-        `Message exceeds max.message.bytes of topic "${route.kafkaTopic}"`,
+        `Message exceeds max.message.bytes of topic "${partition.topic}"`,
       );
     }
     if (bounds.qos === 2 && client.session.durable !== undefined) {
@@ -198,7 +201,7 @@ function awaitTopic(client: ConnectedClient, route: Route): HandlerResult {
       `Not authorized to create topic "${route.kafkaTopic}"`,
     );
   }
-  return hub.topics.ensure(route.kafkaTopic).then((result) => {
+  return route.ensureTopic().then((result) => {
     if ('error' in result) client.topicError = result;
   });
 }

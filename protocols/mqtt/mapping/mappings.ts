@@ -1,18 +1,24 @@
 // The ordered mapping rules. Only the first rule that matches an MQTT topic applies. Results are cached in routes.ts
 // (publish), deliveries.ts (delivery) and here (reverse mapping); replacing the rules invalidates all three caches.
+
+import { OVERFLOW_TOPIC } from '../../overflow-topic.ts';
 import { ByteKeyedCache } from '../byte-keyed-cache.ts';
-import { kafkaTopicOf } from '../records/record-mapping.ts';
+import { kafkaTopicOf, NAME_BYTES_MAX } from '../records/record-mapping.ts';
 import type { Captures } from './pattern.ts';
 import { intersects, parsePattern } from './pattern.ts';
 import type { KafkaTopicName, ReverseMapping } from './reverse-mapping.ts';
 import type { MappingRule } from './rule.ts';
 import { CompiledRule } from './rule.ts';
+import { unescapeTopicPart } from './topic-escape.ts';
+
+/** Whether a record that was copied to another Kafka topic with its headers is delivered on its original MQTT topic. */
+export type CopiedHeaders = 'follow' | 'ignore';
 
 /** Where an MQTT topic is stored. */
 export interface MappedTopic {
   readonly rule: CompiledRule | undefined;
-  /** Undefined if the rule produces an invalid Kafka topic name. */
-  readonly kafkaTopic: string | undefined;
+  /** The overflow topic if there is no valid name. A `Route` also overflows if this topic cannot be created. */
+  readonly kafkaTopic: string;
   /** Returns the record key for a publisher. */
   keyOf(clientId: string): string;
 }
@@ -26,21 +32,28 @@ interface CachedKey {
 
 const CACHE_SLOTS = 16_384;
 const KEY_BYTES_MAX = 512;
+const SLASH = 0x2f;
 
 export class Mappings {
   #rules: readonly CompiledRule[];
+  #copiedHeaders: CopiedHeaders;
   #version = 0;
   readonly #listeners: (() => void)[] = [];
   readonly #keyCache = new ByteKeyedCache<CachedKey>(CACHE_SLOTS, KEY_BYTES_MAX);
   #seed = 0;
 
   /** @throws TypeError if a rule cannot be parsed. */
-  constructor(rules: readonly MappingRule[] = []) {
+  constructor(rules: readonly MappingRule[] = [], copiedHeaders: CopiedHeaders = 'follow') {
+    this.#copiedHeaders = copiedHeaders;
     this.#rules = rules.map((rule) => new CompiledRule(rule));
   }
 
   get rules(): readonly CompiledRule[] {
     return this.#rules;
+  }
+
+  get ignoresCopiedHeaders(): boolean {
+    return this.#copiedHeaders === 'ignore';
   }
 
   /** Incremented each time the rules are replaced. */
@@ -49,8 +62,9 @@ export class Mappings {
   }
 
   /** Replaces the rules with immediate effect. If a rule cannot be parsed, throws and changes nothing. */
-  replace(rules: readonly MappingRule[]): void {
+  replace(rules: readonly MappingRule[], copiedHeaders = this.#copiedHeaders): void {
     this.#rules = rules.map((rule) => new CompiledRule(rule));
+    this.#copiedHeaders = copiedHeaders;
     this.#version++;
     this.#keyCache.clear();
     for (const listener of this.#listeners) listener();
@@ -68,14 +82,18 @@ export class Mappings {
   map(mqttTopic: string): MappedTopic {
     const ruleMatch = this.#rules.length === 0 ? undefined : this.#find(mqttTopic);
     if (ruleMatch === undefined) {
-      return { rule: undefined, kafkaTopic: kafkaTopicOf(mqttTopic), keyOf: () => mqttTopic };
+      const kafkaTopic = mqttTopic.startsWith('$') ? OVERFLOW_TOPIC : kafkaTopicOf(mqttTopic);
+      return { rule: undefined, kafkaTopic, keyOf: () => mqttTopic };
     }
     const { rule, captures } = ruleMatch;
-    return {
-      rule,
-      kafkaTopic: rule.kafkaTopicOf(mqttTopic, captures),
-      keyOf: (clientId) => rule.keyOf(mqttTopic, captures, clientId),
-    };
+    const kafkaTopic = rule.kafkaTopicOf(mqttTopic, captures) ?? OVERFLOW_TOPIC;
+    if (kafkaTopic === OVERFLOW_TOPIC) return { rule, kafkaTopic, keyOf: () => mqttTopic };
+    return { rule, kafkaTopic, keyOf: (clientId) => rule.keyOf(mqttTopic, captures, clientId) };
+  }
+
+  /** Whether a publish to the MQTT topic can be stored in the Kafka topic. Any name can overflow. */
+  belongsTo(mqttTopic: string, kafkaTopic: string): boolean {
+    return kafkaTopic === OVERFLOW_TOPIC || this.map(mqttTopic).kafkaTopic === kafkaTopic;
   }
 
   /** Reverse-maps a record key (bounds −1 for null) to its MQTT topic. Returns undefined if no rule applies. */
@@ -103,6 +121,8 @@ export class Mappings {
 
   /** The read limit for a Kafka topic, from the isolation level of the first rule that can map to it. */
   visibilityOf(kafkaTopic: string): 'lastStable' | 'highWatermark' {
+    // The overflow topic is shared, so one rule must not lower its isolation level.
+    if (kafkaTopic === OVERFLOW_TOPIC) return 'lastStable';
     const rule = this.#rules.find((candidate) => candidate.readKafkaTopic(kafkaTopic) !== undefined);
     return rule?.rule.isolation === 'read_uncommitted' ? 'highWatermark' : 'lastStable';
   }
@@ -119,6 +139,7 @@ export class Mappings {
   }
 
   createReverseMapping(kafkaTopic: string): ReverseMapping | undefined {
+    if (kafkaTopic === OVERFLOW_TOPIC) return undefined;
     const candidates = this.#rules.flatMap((rule): ReverseMapping['candidates'] => {
       const topicCaptures = rule.isReversible ? rule.readKafkaTopic(kafkaTopic) : undefined;
       return topicCaptures === undefined ? [] : [{ rule, topicCaptures }];
@@ -153,28 +174,51 @@ export class Mappings {
 /** A long-lived handle that refreshes its reverse mapping when the rules change. */
 class MappedTopicName implements KafkaTopicName {
   readonly bytes: Buffer;
-  readonly keyPrefix: Buffer;
-  readonly #kafkaTopic: string;
+  readonly text: string;
+  /** False if the default mapping produces this name only from an identical level. */
+  readonly #isDerivedName: boolean;
   readonly #mappings: Mappings;
   #version: number;
   #reverseMapping: ReverseMapping | undefined;
 
   constructor(kafkaTopic: string, mappings: Mappings) {
     this.bytes = Buffer.from(kafkaTopic);
-    this.keyPrefix = Buffer.from(`${kafkaTopic}/`);
-    this.#kafkaTopic = kafkaTopic;
+    this.text = kafkaTopic;
+    this.#isDerivedName = kafkaTopic === OVERFLOW_TOPIC || isEscapedName(kafkaTopic);
     this.#mappings = mappings;
     this.#version = mappings.version;
     this.#reverseMapping = mappings.createReverseMapping(kafkaTopic);
   }
 
+  isTopicKey(bytes: Buffer, start: number, end: number): boolean {
+    if (end <= start) return false;
+    if (this.#startsWithName(bytes, start, end)) return true;
+    // Ordinary Kafka keys are ruled out without being decoded.
+    if (!this.#isDerivedName && bytes[start] !== SLASH) return false;
+    return this.#mappings.belongsTo(bytes.toString('utf8', start, end), this.text);
+  }
+
+  #startsWithName(bytes: Buffer, start: number, end: number): boolean {
+    const name = this.bytes;
+    if (end - start <= name.length || bytes[start + name.length] !== SLASH) return false;
+    for (let at = 0; at < name.length; at++) if (bytes[start + at] !== name[at]) return false;
+    return true;
+  }
+
   get reverseMapping(): ReverseMapping | undefined {
     if (this.#version !== this.#mappings.version) {
       this.#version = this.#mappings.version;
-      this.#reverseMapping = this.#mappings.createReverseMapping(this.#kafkaTopic);
+      this.#reverseMapping = this.#mappings.createReverseMapping(this.text);
     }
     return this.#reverseMapping;
   }
+}
+
+/** Whether the name may result from escaping or truncating a topic level. */
+function isEscapedName(kafkaTopic: string): boolean {
+  if (kafkaTopic.length === NAME_BYTES_MAX) return true;
+  const level = unescapeTopicPart(kafkaTopic) ?? kafkaTopic;
+  return level !== kafkaTopic && kafkaTopicOf(level) === kafkaTopic;
 }
 
 export const NO_MAPPINGS = new Mappings();

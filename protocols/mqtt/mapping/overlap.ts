@@ -1,19 +1,24 @@
 // Relates MQTT filters to Kafka topics for access control. Unlike reach.ts, it includes messages that are stored but
 // never delivered, and it reports an overlap whenever it cannot rule one out.
+import { OVERFLOW_TOPIC } from '../../overflow-topic.ts';
 import { kafkaTopicOf } from '../records/record-mapping.ts';
-import { covers, intersection, intersects, type Pattern } from './pattern.ts';
-import { patternMappedTo } from './reach.ts';
+import { isSystemTopic } from '../topic-filter.ts';
+import { covers, intersection, intersects, isDollarPattern, type Pattern } from './pattern.ts';
+import { filterPattern, patternMappedTo } from './reach.ts';
 import { type CompiledRule, ruleProblems } from './rule.ts';
 
 /** A Kafka topic name of this length may have been truncated and hashed, so it cannot be mapped back. */
 const TRUNCATED_NAME_LENGTH = 249;
+/** Covers the only system topics that are stored. A bridge's name may span several levels. */
+const BRIDGE_STATE_TOPICS = filterPattern('$SYS/broker/connection/+/+/#');
 
 /** Whether a publish, or a record without an `mqtt.topic` header, can put a matching message in the Kafka topic. */
 export function mayStore(kafkaTopic: string, filter: Pattern, rules: readonly CompiledRule[]): boolean {
   const [first] = filter.levels;
   // A record can take its MQTT topic from the Kafka topic's name, or from a key that starts with it.
   if (first?.kind !== 'literal' || first.text === kafkaTopic) return true;
-  if (first.text.startsWith('$')) return false;
+  if (isSystemTopic(first.text) && !intersects(filter, BRIDGE_STATE_TOPICS)) return false;
+  if (kafkaTopic === OVERFLOW_TOPIC) return true;
   for (const rule of rules) {
     const commonPattern = intersection(rule.pattern, filter);
     if (commonPattern === undefined) continue;
@@ -23,7 +28,7 @@ export function mayStore(kafkaTopic: string, filter: Pattern, rules: readonly Co
   return defaultMayStore(kafkaTopic, filter);
 }
 
-/** Lists the Kafka topics that can store messages for a filter. Undefined if that depends on a wildcard. */
+/** Lists the Kafka topics for a filter's messages, unless they overflow. Undefined if that depends on a wildcard. */
 export function kafkaTopicsOf(filter: Pattern, rules: readonly CompiledRule[]): string[] | undefined {
   const [first] = filter.levels;
   if (first?.kind !== 'literal') return undefined;
@@ -65,7 +70,9 @@ function defaultMayStore(kafkaTopic: string, filter: Pattern): boolean {
 }
 
 /** The filter's Kafka topic under the default mapping; undefined if its first non-empty level is a wildcard. */
-function singleDefaultTopic({ levels, hasMultiLevelWildcard }: Pattern): string | undefined {
+function singleDefaultTopic(filter: Pattern): string | undefined {
+  if (isDollarPattern(filter)) return OVERFLOW_TOPIC;
+  const { levels, hasMultiLevelWildcard } = filter;
   const first = levels.find((level) => level.kind === 'any' || level.text !== '');
   if (first === undefined) return hasMultiLevelWildcard ? undefined : kafkaTopicOf('/');
   return first.kind === 'literal' ? kafkaTopicOf(first.text) : undefined;

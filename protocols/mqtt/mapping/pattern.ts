@@ -47,9 +47,15 @@ export function parsePattern(filter: string): Pattern | string {
   return { levels, hasMultiLevelWildcard, names };
 }
 
+/** Whether the pattern matches topics that start with `$`, which a leading wildcard does not [MQTT-4.7.2-1]. */
+export function isDollarPattern({ levels: [first] }: Pattern): boolean {
+  return first?.kind === 'literal' && first.text.startsWith('$');
+}
+
 /** Matches the levels of a topic name. Returns the captures, or undefined if it does not match. */
 export function matchPattern(pattern: Pattern, topic: readonly string[]): Captures | undefined {
   const { levels, hasMultiLevelWildcard } = pattern;
+  if (topic[0]?.startsWith('$') && !isDollarPattern(pattern)) return undefined;
   if (topic.length < levels.length || (!hasMultiLevelWildcard && topic.length > levels.length))
     return undefined;
   for (let depth = 0; depth < levels.length; depth++) {
@@ -80,6 +86,7 @@ export function topicOfCaptures(pattern: Pattern, captures: Captures): string | 
 
 /** Whether every topic that `inner` matches is one that `outer` matches. */
 export function covers(outer: Pattern, inner: Pattern): boolean {
+  if (isDollarPattern(outer) !== isDollarPattern(inner)) return false;
   if (inner.hasMultiLevelWildcard && !outer.hasMultiLevelWildcard) return false;
   if (inner.levels.length < outer.levels.length) return false;
   if (!outer.hasMultiLevelWildcard && inner.levels.length > outer.levels.length) return false;
@@ -91,6 +98,7 @@ export function covers(outer: Pattern, inner: Pattern): boolean {
 
 /** Whether some topic matches both. */
 export function intersects(left: Pattern, right: Pattern): boolean {
+  if (isDollarPattern(left) !== isDollarPattern(right)) return false;
   if (!left.hasMultiLevelWildcard && right.levels.length > left.levels.length) return false;
   if (!right.hasMultiLevelWildcard && left.levels.length > right.levels.length) return false;
   const commonDepth = Math.min(left.levels.length, right.levels.length);

@@ -73,7 +73,8 @@ function patternsWithoutRule(kafkaTopic: string): Pattern[] {
     .flatMap((text) => {
       const level: PatternLevel = { kind: 'literal', text };
       const empty: PatternLevel = { kind: 'literal', text: '' };
-      return [openPattern([level]), openPattern([empty, level])];
+      const afterEmptyLevel = openPattern([empty, level]);
+      return text.startsWith('$') ? [afterEmptyLevel] : [openPattern([level]), afterEmptyLevel];
     });
 }
 

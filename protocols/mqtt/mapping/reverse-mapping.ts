@@ -4,9 +4,10 @@ import type { CompiledRule } from './rule.ts';
 
 /** Precomputed data for all records of one Kafka topic. */
 export interface KafkaTopicName {
+  readonly text: string;
   readonly bytes: Buffer;
-  /** `<name>/`. A key with this prefix is used as the MQTT topic. */
-  readonly keyPrefix: Buffer;
+  /** Whether a record key (bounds −1 for null) names an MQTT topic of this Kafka topic. The caller validates it. */
+  isTopicKey(bytes: Buffer, start: number, end: number): boolean;
   /** Undefined if no rule applies to the topic. Changes when the rules are replaced. */
   readonly reverseMapping: ReverseMapping | undefined;
 }

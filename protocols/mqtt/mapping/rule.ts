@@ -1,8 +1,10 @@
 // Definition, validation and compilation of a single mapping rule.
+
+import { OVERFLOW_TOPIC } from '../../overflow-topic.ts';
 import type { QoS } from '../packets/publish.ts';
 import { isReservedTopic, kafkaTopicOf, truncateTopicName } from '../records/record-mapping.ts';
 import type { Captures, Pattern } from './pattern.ts';
-import { matchPattern, parsePattern, topicOfCaptures } from './pattern.ts';
+import { isDollarPattern, matchPattern, parsePattern, topicOfCaptures } from './pattern.ts';
 import type { Template } from './template.ts';
 import { fillTemplate, parseTemplate, readTemplate, templateVariables } from './template.ts';
 import { dottedName, escapeTopicPart, topicOfDottedName, unescapeTopicPart } from './topic-escape.ts';
@@ -71,7 +73,8 @@ export class CompiledRule {
 
   #kafkaName(mqttTopic: string, captures: Captures): string {
     if (this.rule.preset === 'dotted') return dottedName(mqttTopic);
-    if (this.topicTemplate === undefined) return kafkaTopicOf(mqttTopic);
+    if (this.topicTemplate === undefined)
+      return mqttTopic.startsWith('$') ? OVERFLOW_TOPIC : kafkaTopicOf(mqttTopic);
     return fillTemplate(this.topicTemplate, (name, next) => {
       const value = name === BUILT_IN.TOPIC ? mqttTopic : (captures.get(name) ?? '');
       return escapeTopicPart(value, leadingDelimiter(next));
@@ -108,6 +111,7 @@ export class CompiledRule {
 
   /** The Kafka topic under the default mapping, if the pattern's first non-empty level is a literal. */
   get defaultTopic(): string | undefined {
+    if (isDollarPattern(this.pattern)) return OVERFLOW_TOPIC;
     const first = this.pattern.levels.find((level) => level.kind === 'any' || level.text !== '');
     return first?.kind === 'literal' ? kafkaTopicOf(first.text) : undefined;
   }

@@ -1,5 +1,7 @@
 // Resolves topic name bytes to a partition. A bounded cache, shared by all connections, avoids decoding the name again.
-import type { Hub, Partition, TopicView } from '../../port/index.ts';
+
+import { OVERFLOW_TOPIC } from '../../overflow-topic.ts';
+import type { Hub, Partition, TopicError, TopicView } from '../../port/index.ts';
 import { ByteKeyedCache, keyEquals } from '../byte-keyed-cache.ts';
 import { MqttError, malformed } from '../errors.ts';
 import type { MappedTopic, Mappings } from '../mapping/mappings.ts';
@@ -23,15 +25,18 @@ export class Route {
   readonly seed = 0;
   /** `key` as a string. */
   readonly mqttTopic: string;
+  /** The mapped Kafka topic. Access rules apply to this name even if the route overflows. */
   readonly kafkaTopic: string;
   /** The reason code for rejecting publishes to this topic; 0 if they are allowed. */
   readonly rejectionCode: number;
-  readonly recordKey: Buffer;
+  /** Valid after {@link partition}, because the overflow topic is always keyed by the MQTT topic. */
+  recordKey: Buffer;
   /** The record key depends on the client ID, so callers must use {@link forClient}. */
   readonly usesClientId: boolean;
   /** The mapping rule has `retain = "ignore"`. */
   readonly ignoresRetain: boolean;
   readonly #hub: Hub;
+  readonly #mappedKey: Buffer;
   readonly #mapping: MappedTopic;
   #topic: TopicView | undefined;
   #partition: Partition | undefined;
@@ -41,12 +46,13 @@ export class Route {
     this.#mapping = mapping;
     this.key = key;
     this.mqttTopic = key.toString('utf8');
-    this.kafkaTopic = mapping.kafkaTopic ?? '';
+    this.kafkaTopic = mapping.kafkaTopic;
     this.rejectionCode = rejection;
     this.usesClientId = clientId === undefined && mapping.rule?.keyUsesClientId === true;
     this.ignoresRetain = mapping.rule?.rule.retain === 'ignore';
     const recordKey = mapping.keyOf(clientId ?? '');
-    this.recordKey = recordKey === this.mqttTopic ? key : Buffer.from(recordKey);
+    this.#mappedKey = recordKey === this.mqttTopic ? key : Buffer.from(recordKey);
+    this.recordKey = this.#mappedKey;
   }
 
   /** Returns this route with the record key for one client. */
@@ -59,11 +65,32 @@ export class Route {
     return route;
   }
 
+  /**
+   * The topic that stores the messages: the overflow topic while the mapped one cannot be created. This depends only on
+   * the existing topics and the configuration, so it is the same after a restart and needs no state per name.
+   */
+  get storageTopic(): string {
+    return this.#hub.topics.autoCreateObstacle(this.kafkaTopic) === undefined
+      ? this.kafkaTopic
+      : OVERFLOW_TOPIC;
+  }
+
+  /** Auto-creates the storage topic. */
+  async ensureTopic(): Promise<TopicView | TopicError> {
+    const { topics } = this.#hub;
+    const name = this.storageTopic;
+    const result = await topics.ensure(name);
+    // A colliding topic may have been created in the meantime.
+    return name === this.storageTopic ? result : topics.ensure(this.storageTopic);
+  }
+
   /** Returns undefined if the Kafka topic does not exist. Stable as long as the partition count is unchanged. */
   partition(): Partition | undefined {
-    const topic = this.#hub.topics.get(this.kafkaTopic);
+    const { topics } = this.#hub;
+    const topic = topics.get(this.kafkaTopic) ?? topics.get(this.storageTopic);
     if (topic !== this.#topic) {
       this.#topic = topic;
+      this.recordKey = topic?.name === OVERFLOW_TOPIC ? this.key : this.#mappedKey;
       this.#partition = topic?.partitions[this.#hub.partitionFor(this.recordKey, topic.partitions.length)];
     }
     return this.#partition;
@@ -91,6 +118,7 @@ export class Routes {
   readonly #cache = new ByteKeyedCache<Route>(CACHE_SLOTS, CACHED_TOPIC_BYTES_MAX);
   /** The most recent route. Consecutive publishes usually have the same topic. */
   #lastRoute: Route | undefined;
+  readonly #reportedOverflowCauses = new Set<string>();
 
   constructor(hub: Hub, limits: TopicLimits, mappings: Mappings) {
     this.#hub = hub;
@@ -114,6 +142,22 @@ export class Routes {
     const route = this.#cache.get(bytes, start, end, 0) ?? this.#add(bytes, start, end);
     this.#lastRoute = route;
     return route;
+  }
+
+  /** Warns about the first publish to the overflow topic for each cause. */
+  reportOverflow({ mqttTopic, kafkaTopic }: Route): void {
+    const cause = this.#hub.topics.autoCreateObstacle(kafkaTopic) ?? 'name';
+    if (this.#reportedOverflowCauses.has(cause)) return;
+    this.#reportedOverflowCauses.add(cause);
+    const [firstLevel, ...otherLevels] = mqttTopic.split('/');
+    const isPerDevice = cause === 'limit' && firstLevel !== '';
+    const match = isPerDevice ? ['+', ...otherLevels].join('/') : `${firstLevel}/#`;
+    this.#hub.log.warn('mqtt-topic-overflow', {
+      mqttTopic,
+      topic: OVERFLOW_TOPIC,
+      cause,
+      hint: `to choose the Kafka topic, add a [[mapping]] rule such as match = ${JSON.stringify(match)}, topic = "devices"`,
+    });
   }
 
   #add(bytes: Buffer, start: number, end: number): Route {
@@ -142,7 +186,6 @@ export class Routes {
       !isReservedTopic(topic) &&
       levelCount(topic) <= this.#limits.topicLevelsMax &&
       key.length <= this.#limits.topicBytesMax &&
-      mapping.kafkaTopic !== undefined &&
       mapping.rule?.rule.direction !== 'out';
     return new Route(this.#hub, key, mapping, isAllowed ? 0 : REASON.TOPIC_NAME_INVALID);
   }

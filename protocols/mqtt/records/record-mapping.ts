@@ -4,9 +4,10 @@
 import { createHash } from 'node:crypto';
 import { isBridgeStateTopic } from '../bridge-names.ts';
 import type { MessageProperties } from '../packets/message-properties.ts';
+import { isSystemTopic } from '../topic-filter.ts';
 
 /** Kafka's topic name limit. */
-const NAME_BYTES_MAX = 249;
+export const NAME_BYTES_MAX = 249;
 const DIGEST_DIGITS = 32;
 
 /**
@@ -42,10 +43,11 @@ export function truncateTopicName(name: string, original: string): string {
   return `${name.slice(0, NAME_BYTES_MAX - DIGEST_DIGITS - 1)}_${digest}`;
 }
 
-/** Topics starting with `$` (section 4.7.2) or `__` (internal state) are closed to publishers. */
+/** System topics, except a bridge's state, and topics starting with `__` (internal state) are closed to publishers. */
 export function isReservedTopic(mqttTopic: string): boolean {
-  if (isBridgeStateTopic(mqttTopic)) return false;
-  return mqttTopic.startsWith('$') || firstLevel(mqttTopic).startsWith('__');
+  return (
+    (isSystemTopic(mqttTopic) && !isBridgeStateTopic(mqttTopic)) || firstLevel(mqttTopic).startsWith('__')
+  );
 }
 
 /** Names of the record attributes that hold MQTT metadata. Other protocols show them as headers. */

@@ -3,9 +3,13 @@ import type { Hub, Principal } from '../../port/index.ts';
 import type { Route } from '../publish/routes.ts';
 
 /** Whether the principal may publish to the route's topic. A denial is written to the audit log. */
-export function authorizePublish({ access }: Hub, principal: Principal, route: Route): boolean {
-  if (!access.enforced || access.allowsMqtt(principal, 'write', route.mqttTopic, route.kafkaTopic))
-    return true;
+export function authorizePublish(hub: Hub, principal: Principal, route: Route): boolean {
+  const { access } = hub;
+  if (!access.enforced) return true;
+  if (access.allowsMqtt(principal, 'write', route.mqttTopic, route.kafkaTopic)) {
+    // Overflowing takes the place of creating the topic, so it needs the same permission.
+    return route.storageTopic === route.kafkaTopic || authorizeAutoCreate(hub, principal, route);
+  }
   access.denied(principal, 'write', 'mqtt', route.mqttTopic);
   return false;
 }

@@ -30,7 +30,7 @@ export interface Match<Subscriber> {
   readonly deliveries: readonly Delivery<Subscriber>[];
   /** False if the mapping rule has `direction = "in"`. */
   readonly delivers: boolean;
-  /** True if the mapping rule has `retain = "ignore"`. */
+  /** True if the mapping rule has `retain = "ignore"`, or the record's copied headers are ignored. */
   readonly ignoresRetain: boolean;
   /** QoS of records that were not published over MQTT. */
   readonly defaultQos: QoS;

@@ -1,24 +1,34 @@
 // Determines a record's MQTT topic and subscribers. In order of precedence: the topic it was published to, the
-// `mqtt.topic` header, a reverse mapping rule, a key that starts with `<Kafka topic>/`, and the Kafka topic name.
-import type { RecordCursor, RecordMapping } from '../../port/index.ts';
+// last `mqtt.topic` header, a reverse mapping rule, a key that maps to the Kafka topic, and the Kafka topic name.
+import type { Logger, RecordCursor, RecordMapping } from '../../port/index.ts';
 import type { Mappings } from '../mapping/mappings.ts';
 import { NO_MAPPINGS } from '../mapping/mappings.ts';
 import type { KafkaTopicName, ReverseMapping } from '../mapping/reverse-mapping.ts';
 import { isMqttUtf8 } from '../packets/utf8.ts';
-import { nameIs } from '../records/message-view.ts';
-import { ATTRIBUTE, isReservedTopic } from '../records/record-mapping.ts';
+import { isReservedTopic } from '../records/record-mapping.ts';
+import { isTopicField, RoutingHeaders } from '../records/routing-headers.ts';
 import { isTopicName, levelCount } from '../topic-filter.ts';
 import type { Match, MatchCache } from './deliveries.ts';
 
-const TOPIC_NAME = Buffer.from(ATTRIBUTE.TOPIC);
 const TOPIC_BYTES_MAX = 65_535;
 
 export class RecordTopics<Subscriber> {
   readonly #matches: MatchCache<Subscriber>;
   readonly #levelsMax: number;
   readonly #mappings: Mappings;
+  readonly #log: Logger | undefined;
+  readonly #headers = new RoutingHeaders();
+  /** Variants of cached matches for copied records, which are never retained. */
+  readonly #copyMatches = new WeakMap<Match<Subscriber>, Match<Subscriber>>();
+  #hasReportedCopy = false;
 
-  constructor(matches: MatchCache<Subscriber>, levelsMax: number, mappings: Mappings = NO_MAPPINGS) {
+  constructor(
+    matches: MatchCache<Subscriber>,
+    levelsMax: number,
+    mappings: Mappings = NO_MAPPINGS,
+    log?: Logger,
+  ) {
+    this.#log = log;
     this.#matches = matches;
     this.#levelsMax = levelsMax;
     this.#mappings = mappings;
@@ -33,11 +43,17 @@ export class RecordTopics<Subscriber> {
   }
 
   match(cursor: RecordCursor, name: KafkaTopicName): Match<Subscriber> {
-    if (cursor.attributeCount > 0 && cursor.nextAttribute() && isTopic(cursor)) {
+    if (cursor.attributeCount > 0 && cursor.nextAttribute() && isTopicField(cursor)) {
       return this.#matchValidTopic(cursor.bytes, cursor.itemStart, cursor.itemEnd);
     }
     return (
-      (cursor.headerCount > 0 ? this.#fromHeader(cursor) : undefined) ??
+      (cursor.headerCount > 0 ? this.#fromHeaders(cursor, name) : undefined) ??
+      this.#withoutHeaders(cursor, name)
+    );
+  }
+
+  #withoutHeaders(cursor: RecordCursor, name: KafkaTopicName): Match<Subscriber> {
+    return (
       (name.reverseMapping === undefined ? undefined : this.#fromRules(cursor, name.reverseMapping)) ??
       this.#fromKey(cursor, name) ??
       this.#matchValidTopic(name.bytes, 0, name.bytes.length)
@@ -51,15 +67,29 @@ export class RecordTopics<Subscriber> {
   /** Whether {@link match} has just found the topic among the record's attributes. */
   matchedByAttribute(cursor: RecordCursor): boolean {
     const { nameStart, attributesStart, attributesEnd } = cursor;
-    return nameStart > attributesStart && nameStart < attributesEnd && isTopic(cursor);
+    return nameStart > attributesStart && nameStart < attributesEnd && isTopicField(cursor);
   }
 
-  #fromHeader(cursor: RecordCursor): Match<Subscriber> | undefined {
-    cursor.rewindHeaders();
-    while (cursor.nextHeader()) {
-      if (isTopic(cursor)) return this.#validateAndMatch(cursor.bytes, cursor.itemStart, cursor.itemEnd);
+  #fromHeaders(cursor: RecordCursor, name: KafkaTopicName): Match<Subscriber> | undefined {
+    const { topicStart, topicEnd, looksCopied } = this.#headers.read(cursor);
+    const match = topicEnd < 0 ? undefined : this.#validateAndMatch(cursor.bytes, topicStart, topicEnd);
+    if (match === undefined || !looksCopied || this.#mappings.belongsTo(match.topic, name.text)) return match;
+    if (this.#mappings.ignoresCopiedHeaders) return this.#withoutRetain(this.#withoutHeaders(cursor, name));
+    if (!this.#hasReportedCopy) {
+      this.#hasReportedCopy = true;
+      this.#log?.warn('mqtt-copied-headers-followed', {
+        topic: name.text,
+        mqttTopic: match.topic,
+        hint: 'set mqtt.copied_headers = "ignore" unless copies should reach the original subscribers',
+      });
     }
-    return undefined;
+    return match;
+  }
+
+  #withoutRetain(match: Match<Subscriber>): Match<Subscriber> {
+    const copyMatch = this.#copyMatches.get(match) ?? { ...match, ignoresRetain: true };
+    this.#copyMatches.set(match, copyMatch);
+    return copyMatch;
   }
 
   #fromRules(
@@ -72,12 +102,9 @@ export class RecordTopics<Subscriber> {
 
   #fromKey(cursor: RecordCursor, name: KafkaTopicName): Match<Subscriber> | undefined {
     const { bytes, keyStart, keyEnd } = cursor;
-    const prefix = name.keyPrefix;
-    if (keyEnd - keyStart < prefix.length) return undefined;
-    for (let at = 0; at < prefix.length; at++) {
-      if (bytes[keyStart + at] !== prefix[at]) return undefined;
-    }
-    return this.#validateAndMatch(bytes, keyStart, keyEnd);
+    return name.isTopicKey(bytes, keyStart, keyEnd)
+      ? this.#validateAndMatch(bytes, keyStart, keyEnd)
+      : undefined;
   }
 
   #matchValidTopic(bytes: Buffer, start: number, end: number): Match<Subscriber> {
@@ -113,10 +140,9 @@ export function resolveMessageTopic(
     name.reverseMapping && mappings.reverseMapKey(name.reverseMapping, bytes, key === null ? -1 : 0, end);
   if (fromRule !== undefined && isTopic(fromRule))
     return { messageTopic: fromRule.toString('utf8'), by: 'rule' };
-  const hasTopicPrefix = key?.subarray(0, name.keyPrefix.length).equals(name.keyPrefix) === true;
-  if (key !== null && hasTopicPrefix && isTopic(key))
+  if (key !== null && name.isTopicKey(key, 0, key.length) && isTopic(key))
     return { messageTopic: key.toString('utf8'), by: 'key' };
-  return { messageTopic: name.bytes.toString(), by: 'name' };
+  return { messageTopic: name.text, by: 'name' };
 }
 
 /** Whether the bytes are a topic name that a client could publish to. */
@@ -126,6 +152,16 @@ export function isPublishableTopic(bytes: Buffer, start: number, end: number, le
   return isTopicName(topic) && !isReservedTopic(topic) && levelCount(topic) <= levelsMax;
 }
 
-function isTopic(cursor: RecordCursor): boolean {
-  return cursor.itemEnd >= 0 && nameIs(TOPIC_NAME, cursor.bytes, cursor.nameStart, cursor.nameEnd);
+/** Whether `mqtt.copied_headers` discards the topic header of a record whose headers look copied. */
+export function isIgnoredCopy(
+  mappings: Mappings,
+  kafkaTopic: string,
+  topicHeader: Buffer,
+  levelsMax: number,
+): boolean {
+  return (
+    mappings.ignoresCopiedHeaders &&
+    isPublishableTopic(topicHeader, 0, topicHeader.length, levelsMax) &&
+    !mappings.belongsTo(topicHeader.toString('utf8'), kafkaTopic)
+  );
 }

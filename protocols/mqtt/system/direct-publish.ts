@@ -1,4 +1,6 @@
 // Publishes a will or an admin API message, with the same routing, access rules and limits as a client's PUBLISH.
+
+import { OVERFLOW_TOPIC } from '../../overflow-topic.ts';
 import type { AppendRejected, Hub, Partition, Principal, Published } from '../../port/index.ts';
 import type { WillPacket } from '../packets/connect.ts';
 import type { Route, Routes } from '../publish/routes.ts';
@@ -70,7 +72,7 @@ export function publishDirectly(
 }
 
 function publishTo(
-  { hub, retained }: DirectPublishContext,
+  { hub, retained, routes }: DirectPublishContext,
   author: Author,
   message: WillPacket,
   route: Route,
@@ -78,9 +80,10 @@ function publishTo(
 ): Outcome {
   const { payload, bytes } = message;
   if (bytes.length + payload.length > route.messageBytesMax) {
-    const reason = `Message exceeds max.message.bytes of topic "${route.kafkaTopic}"`;
+    const reason = `Message exceeds max.message.bytes of topic "${partition.topic}"`;
     return { ...rejection(REASON_BY_ERROR['too-large'], reason), isTooLarge: true };
   }
+  if (partition.topic === OVERFLOW_TOPIC) routes.reportOverflow(route);
   const record = buildRecord(hub, author, message, route);
   if (!message.retain || route.ignoresRetain) {
     const stored = hub.publish(partition, record.fill);
@@ -110,7 +113,7 @@ async function autoCreatePartition(
   if (!authorizeAutoCreate(hub, author.principal, route)) {
     return rejection(REASON.NOT_AUTHORIZED, `Not authorized to create topic "${route.kafkaTopic}"`);
   }
-  const result = await hub.topics.ensure(route.kafkaTopic);
+  const result = await route.ensureTopic();
   if ('error' in result) {
     const reasonCode = REASON_BY_ERROR[result.error];
     return { reasonCode, message: result.message, isRetriable: reasonCode !== REASON.TOPIC_NAME_INVALID };

@@ -59,7 +59,11 @@ const querySchema = z
       .string()
       .max(MQTT_STRING_LENGTH_MAX)
       .optional()
-      .meta({ description: 'With `kafkaTopic`: the `mqtt.topic` header.' }),
+      .meta({ description: 'With `kafkaTopic`: the last `mqtt.topic` header.' }),
+    copied: z.boolean().optional().meta({
+      description:
+        'With `mqttTopicHeader`: the headers were copied unchanged from an MQTT message, so `mqtt.copied_headers` applies.',
+    }),
   })
   .meta({
     id: 'MappingQuestion',
@@ -76,7 +80,10 @@ const topicResultSchema = z
     asked: z.literal('topic'),
     mqttTopic: z.string(),
     rule: ruleIndex,
-    topic: z.string().nullable().meta({ description: 'Null if the rule yields an invalid topic name.' }),
+    topic: z
+      .string()
+      .nullable()
+      .meta({ description: '`mqtt-overflow` if the name cannot have its own topic.' }),
     partition: count.nullable().meta({ description: 'Null while the topic does not exist.' }),
     key: z.string(),
     publishes: z.boolean().meta({ description: 'Whether clients may publish to the MQTT topic.' }),
@@ -197,7 +204,12 @@ function resolveRecord(kafkaTopic: string, query: MappingQuery, mappings: MqttMa
   const { key = null, keyEncoding = 'utf8', mqttTopicHeader } = query;
   const bytes = key === null ? null : textToBytes(key, keyEncoding, 'key');
   const header = mqttTopicHeader === undefined ? undefined : Buffer.from(mqttTopicHeader);
-  const { messageTopic, by, rule, delivers, qos } = mappings.ofRecord(kafkaTopic, bytes, header);
+  const { messageTopic, by, rule, delivers, qos } = mappings.ofRecord(
+    kafkaTopic,
+    bytes,
+    header,
+    query.copied,
+  );
   return {
     asked: 'record' as const,
     topic: kafkaTopic,

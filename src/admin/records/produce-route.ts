@@ -14,6 +14,7 @@ import { parseRecordBody, type RecordInput, recordInputSchema } from './input.ts
 
 const BODY_BYTES_MAX = 16 * 1024 * 1024;
 const TOPIC_HEADER = Buffer.from('mqtt.topic');
+const CLIENT_ID_HEADER = Buffer.from('mqtt.client-id');
 const NDJSON = 'application/x-ndjson';
 
 const outcomeSchema = z.strictObject({
@@ -95,10 +96,13 @@ export function produceRoutes(server: HttpServer, { hub }: AdminTarget, { bodies
     const guard = hub.access.recordGuard(principal, topic.name);
     if (guard === undefined) return;
     for (const { key, headers } of records) {
-      const topicHeaders = headers
-        .filter(({ bytes, nameEnd, isNull }) => !isNull && TOPIC_HEADER.equals(bytes.subarray(0, nameEnd)))
-        .map(({ bytes, nameEnd }) => bytes.subarray(nameEnd));
-      const forbiddenTopic = guard.forbiddenTopic(key, topicHeaders);
+      // A null value counts as an empty one, because it overrides earlier headers.
+      const valuesOf = (name: Buffer) =>
+        headers
+          .filter(({ bytes, nameEnd }) => name.equals(bytes.subarray(0, nameEnd)))
+          .map(({ bytes, nameEnd }) => bytes.subarray(nameEnd));
+      const hasClientId = valuesOf(CLIENT_ID_HEADER).length > 0;
+      const forbiddenTopic = guard.forbiddenTopic(key, valuesOf(TOPIC_HEADER), hasClientId);
       if (forbiddenTopic !== undefined)
         throw auditDenial(hub.access, principal, 'write', 'mqtt', forbiddenTopic);
     }

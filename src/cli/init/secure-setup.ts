@@ -84,6 +84,9 @@ protocol = "http"
 bind = "127.0.0.1:9640"
 auth = ["plain"]
 
+[mqtt]
+copied_headers = "ignore"
+
 [[user]]
 name = "admin"
 role = "admin"

@@ -3,7 +3,7 @@ import { send } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
 import type { MappingRule, Page, TopicSource } from '../api/types.ts';
 import { TOPIC_SOURCES } from '../records/both-forms.tsx';
-import { Input, Select, useFields } from '../ui/controls.tsx';
+import { Checkbox, Input, Select, useFields } from '../ui/controls.tsx';
 import { Form } from '../ui/form.tsx';
 import { Card, Facts } from '../ui/layout.tsx';
 import { Empty, Loaded } from '../ui/states.tsx';
@@ -36,11 +36,18 @@ const KINDS: Record<string, string> = {
 };
 
 export function MappingTester() {
-  const [values, bind] = useFields({ kind: 'topic', name: '', clientId: '', key: '', header: '' });
+  const [values, bind] = useFields({
+    kind: 'topic',
+    name: '',
+    clientId: '',
+    key: '',
+    header: '',
+    copied: false,
+  });
   const [result, setResult] = useState<{ values: object; resolved: Resolved }>();
-  const { kind, name, clientId, key, header } = values;
+  const { kind, name, clientId, key, header, copied } = values;
   async function resolve() {
-    const body = { [kind]: name, clientId, key: key || null, mqttTopicHeader: header || undefined };
+    const body = { [kind]: name, clientId, key: key || null, mqttTopicHeader: header || undefined, copied };
     setResult({ values, resolved: await send('POST', 'mappings:resolve', body) });
   }
   return (
@@ -53,6 +60,9 @@ export function MappingTester() {
           {kind === 'kafkaTopic' && <Input label="Record key" placeholder="None" {...bind('key')} />}
           {kind === 'kafkaTopic' && (
             <Input label="mqtt.topic header" placeholder="None" {...bind('header')} />
+          )}
+          {kind === 'kafkaTopic' && header !== '' && (
+            <Checkbox label="Copied with its headers" {...bind('copied')} />
           )}
         </div>
       </Form>

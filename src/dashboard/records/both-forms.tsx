@@ -8,7 +8,7 @@ import { Empty } from '../ui/states.tsx';
 export const TOPIC_SOURCES: Readonly<Record<TopicSource, string>> = {
   header: 'The mqtt.topic header sets the MQTT topic.',
   rule: 'The rule, applied in reverse, gives the MQTT topic.',
-  key: 'The key is the MQTT topic, because it starts with the Kafka topic name.',
+  key: 'The key is the MQTT topic, because it maps to this Kafka topic.',
   name: 'The Kafka topic name is the MQTT topic.',
 };
 

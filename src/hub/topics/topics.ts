@@ -1,6 +1,8 @@
 // Creates, alters and deletes topics. Changes to equal or colliding names (`a.b` and `a_b`) are serialized, so checking
 // that a name is free and creating the topic are atomic.
+
 import { isDeepStrictEqual } from 'node:util';
+import { OVERFLOW_TOPIC } from '../../../protocols/overflow-topic.ts';
 import type {
   CreateTopicRequest,
   Random,
@@ -65,6 +67,7 @@ export class HubTopics implements Topics {
   readonly #locks = new KeyedMutex();
   /** Auto-creations in progress, by topic name. */
   readonly #pendingAutoCreations = new Map<string, Promise<TopicView | TopicError>>();
+  #hasWarnedNearLimit = false;
 
   constructor(options: TopicsOptions, loaded: readonly HubTopic[]) {
     this.#options = options;
@@ -138,6 +141,14 @@ export class HubTopics implements Topics {
     const creation = this.#autoCreate(name).finally(() => this.#pendingAutoCreations.delete(name));
     this.#pendingAutoCreations.set(name, creation);
     return creation;
+  }
+
+  autoCreateObstacle(name: string): 'limit' | 'collision' | undefined {
+    if (this.#registry.get(name) !== undefined || name === OVERFLOW_TOPIC) return undefined;
+    const { autoCreate, partitions } = this.#options.defaults;
+    if (!autoCreate || this.#pendingAutoCreations.has(name)) return undefined;
+    if (this.#isAtAutoCreateLimit() || this.#partitionCount() + partitions > PARTITIONS_MAX) return 'limit';
+    return this.#registry.collidingName(name) === undefined ? undefined : 'collision';
   }
 
   alterConfig(
@@ -297,7 +308,7 @@ export class HubTopics implements Topics {
         message: `topic "${name}" collides with existing topic "${collidingName}"`,
       };
     }
-    if (this.#partitionCount() + partitions > PARTITIONS_MAX) {
+    if (this.#partitionCount() + partitions > PARTITIONS_MAX && name !== OVERFLOW_TOPIC) {
       return { error: 'limit', message: `the broker is limited to ${PARTITIONS_MAX} partitions` };
     }
     return undefined;
@@ -376,13 +387,32 @@ export class HubTopics implements Topics {
         message: `cannot auto-create topic "${name}": free disk space is below the reserve`,
       };
     }
-    // Auto-creations in progress count toward the limit.
-    if (this.#registry.userTopicCount + this.#pendingAutoCreations.size < autoCreateLimit) return undefined;
+    // The overflow topic is needed exactly when the limit is reached.
+    if (name === OVERFLOW_TOPIC || !this.#isAtAutoCreateLimit()) return undefined;
     const message = `cannot auto-create topic "${name}": the limit of ${autoCreateLimit} topics is reached (topics.auto_create_limit)`;
     return { error: 'limit', message };
   }
 
+  /** Auto-creations in progress count toward the limit. */
+  #isAtAutoCreateLimit(): boolean {
+    return (
+      this.#registry.userTopicCount + this.#pendingAutoCreations.size >=
+      this.#options.defaults.autoCreateLimit
+    );
+  }
+
+  #warnNearAutoCreateLimit(topic: string): void {
+    const limit = this.#options.defaults.autoCreateLimit;
+    const count = this.#registry.userTopicCount;
+    if (this.#hasWarnedNearLimit || count < limit / 2) return;
+    this.#hasWarnedNearLimit = true;
+    const hint =
+      'if MQTT topics start with a device ID, add a [[mapping]] rule such as match = "+/online", topic = "devices"';
+    this.#options.log.warn('topic-limit-near', { topic, count, limit, hint });
+  }
+
   async #autoCreate(name: string): Promise<TopicView | TopicError> {
+    this.#warnNearAutoCreateLimit(name);
     const created = await this.create({ name, partitions: -1, replicationFactor: -1, config: {} });
     return 'error' in created && created.error === 'exists' ? (this.#registry.get(name) ?? created) : created;
   }

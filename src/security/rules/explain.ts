@@ -1,4 +1,5 @@
 // Explains an access decision, for `polylog access test`.
+
 import {
   isShared,
   isTopicFilter,
@@ -6,6 +7,7 @@ import {
   isValidSharedFilter,
   stripSharePrefix,
 } from '../../../protocols/mqtt/topic-filter.ts';
+import { OVERFLOW_TOPIC } from '../../../protocols/overflow-topic.ts';
 import type { AccessDecision, AccessRule } from '../../../protocols/port/index.ts';
 import { isAllowed, needsLiteralRule, type Policy, type Verdict } from './policy.ts';
 import { describeRule } from './rule.ts';
@@ -31,6 +33,8 @@ export function explain(
       reason: 'An internal topic needs the admin role or a rule with its exact name.',
     };
   }
+  if (kind === 'topic' && name === OVERFLOW_TOPIC && query.operation === 'read')
+    return decisionOf(verdict, ' The overflow topic can contain the messages of any topic.');
   const isOverlap = typeof verdict === 'object' && verdict.kind === 'mqtt';
   return decisionOf(verdict, isOverlap ? ' The topic can contain messages that match this filter.' : '');
 }

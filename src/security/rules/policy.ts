@@ -1,9 +1,19 @@
 // Decides access from a snapshot of the rules and mappings. The order is: the admin role, deny rules, allow rules, the
 // other roles, and denial by default.
+
+import { isBridgeStateTopic } from '../../../protocols/mqtt/bridge-names.ts';
 import type { Mappings } from '../../../protocols/mqtt/mapping/mappings.ts';
 import { kafkaTopicsOf, mayStore } from '../../../protocols/mqtt/mapping/overlap.ts';
-import { covers, intersection, matchPattern, type Pattern } from '../../../protocols/mqtt/mapping/pattern.ts';
+import {
+  covers,
+  intersection,
+  intersects,
+  matchPattern,
+  type Pattern,
+} from '../../../protocols/mqtt/mapping/pattern.ts';
 import { filterPattern } from '../../../protocols/mqtt/mapping/reach.ts';
+import { isSystemTopic } from '../../../protocols/mqtt/topic-filter.ts';
+import { OVERFLOW_TOPIC } from '../../../protocols/overflow-topic.ts';
 import type {
   AccessRuleView,
   Operation,
@@ -47,18 +57,42 @@ export class Policy {
     const verdict = this.#byName(query, kind, name);
     if (verdict === 'admin' || !isAllowed(verdict)) return verdict;
     const readsTopic = kind === 'topic' && query.operation === 'read';
+    if (readsTopic && name === OVERFLOW_TOPIC) return this.#readOverflow(query);
     return (readsTopic ? this.overlappingDeny(query, name) : undefined) ?? verdict;
   }
 
-  mqtt(query: Query, mqttTopic: string, kafkaTopic: string | undefined): Verdict {
+  /** The overflow topic can hold the messages of any topic, so every deny rule applies and a prefix does not suffice. */
+  #readOverflow(query: Query): Verdict {
+    return (
+      this.overlappingDeny(query, OVERFLOW_TOPIC) ??
+      this.#rules.scan(query, 'deny', 'topic', () => true) ??
+      this.#rules.byName(query, 'allow', 'topic', OVERFLOW_TOPIC, true) ??
+      this.#byName(query, 'topic', UNLISTED)
+    );
+  }
+
+  /**
+   * Returns the Kafka topic whose rules apply to a message. Overflowing does not change who has access, and a rule for
+   * the overflow topic grants nothing on the MQTT topics that share it.
+   */
+  #governingTopic(mqttTopic: string, storedIn: string | undefined): string | undefined {
+    if (storedIn !== OVERFLOW_TOPIC) return storedIn;
+    const { kafkaTopic } = this.mappings.map(mqttTopic);
+    return kafkaTopic === OVERFLOW_TOPIC && mqttTopic.split('/', 1)[0] !== OVERFLOW_TOPIC
+      ? undefined
+      : kafkaTopic;
+  }
+
+  mqtt(query: Query, mqttTopic: string, storedIn: string | undefined): Verdict {
     const role = this.roleOf(query.principal);
     if (role === 'admin') return role;
-    const isSystem = mqttTopic.startsWith('$');
-    if (isSystem && query.operation !== 'read') return undefined;
+    const isSystem = isSystemTopic(mqttTopic);
+    if (isSystem && query.operation !== 'read' && !isBridgeStateTopic(mqttTopic)) return undefined;
     const matches = (filter: string) =>
       matchPattern(filterPattern(filter), mqttTopic.split('/')) !== undefined;
     const denial = this.#rules.byFilter(query, 'deny', mqttTopic, matches);
     if (denial !== undefined) return denial;
+    const kafkaTopic = this.#governingTopic(mqttTopic, storedIn);
     if (kafkaTopic !== undefined && !isSystem) {
       const verdict = this.#byName(query, 'topic', kafkaTopic);
       if (verdict !== undefined || isReservedTopicName(kafkaTopic)) return verdict;
@@ -72,6 +106,10 @@ export class Policy {
    */
   overlappingDeny(query: Query, kafkaTopic: string): AccessRuleView | undefined {
     if (kafkaTopic.startsWith('__mqtt_')) return this.#rules.scan(query, 'deny', 'mqtt', () => true);
+    if (kafkaTopic === OVERFLOW_TOPIC)
+      return this.#rules.scan(query, 'deny', 'mqtt', (filter) =>
+        mayStore(kafkaTopic, filterPattern(filter), this.mappings.rules),
+      );
     return this.#rules.overlappingDeny(query, kafkaTopic);
   }
 
@@ -103,9 +141,10 @@ export class Policy {
       const part = intersection(filterPattern(name), pattern);
       return part !== undefined && this.#coveringDeny(query, part) === undefined;
     });
-    if (filter.startsWith('$')) return mqttRule ?? role;
-
     const { rules } = this.mappings;
+    if (filter.startsWith('$') && !rules.some((rule) => intersects(rule.pattern, pattern)))
+      return mqttRule ?? role;
+
     const topics = kafkaTopicsOf(pattern, rules);
     if (topics === undefined)
       return mqttRule ?? this.anyResource(query, 'topic', (name) => mayStore(name, pattern, rules));

@@ -1,10 +1,13 @@
 // Checks that a Kafka or HTTP producer may publish to the MQTT topic on which its record would be delivered.
+
 import { intersects } from '../../../protocols/mqtt/mapping/pattern.ts';
 import { filterPattern } from '../../../protocols/mqtt/mapping/reach.ts';
 import {
+  isIgnoredCopy,
   isPublishableTopic,
   resolveMessageTopic,
 } from '../../../protocols/mqtt/subscriptions/record-topic.ts';
+import { OVERFLOW_TOPIC } from '../../../protocols/overflow-topic.ts';
 import type { Principal, RecordGuard } from '../../../protocols/port/index.ts';
 import type { Policy } from './policy.ts';
 
@@ -25,9 +28,10 @@ export function createRecordGuard(options: GuardOptions): RecordGuard {
   const { mappings } = policy;
   const name = mappings.createTopicName(kafkaTopic);
   // A record key can select any MQTT topic under `<kafkaTopic>/`, and a mapping may assign that MQTT topic to another
-  // Kafka topic.
+  // Kafka topic. In the overflow topic, a key can select any MQTT topic at all.
   const keyTopics = filterPattern(`${kafkaTopic}/#`);
   const checksKeys =
+    kafkaTopic === OVERFLOW_TOPIC ||
     mappings.rules.some(({ pattern }) => intersects(pattern, keyTopics)) ||
     policy.overlappingDeny({ principal, operation: 'write' }, kafkaTopic) !== undefined;
   const isForbidden = (mqttTopic: string) =>
@@ -35,8 +39,9 @@ export function createRecordGuard(options: GuardOptions): RecordGuard {
 
   return {
     checksKeys,
-    forbiddenTopic(key, topicHeaders) {
-      // Check every `mqtt.topic` header: MQTT delivery uses the first, but Kafka consumers usually read the last.
+    forbiddenTopic(key, topicHeaders, hasClientId = false) {
+      // Check even the headers that delivery ignores. The record outlives `mqtt.copied_headers` and the mapping rules,
+      // and Kafka consumers may trust any of its headers.
       for (const header of topicHeaders) {
         const mqttTopic = header.toString('utf8', 0, TOPIC_BYTES_MAX);
         if (mqttTopic !== '' && isForbidden(mqttTopic)) return mqttTopic;
@@ -44,8 +49,15 @@ export function createRecordGuard(options: GuardOptions): RecordGuard {
       if (!checksKeys) return undefined;
       const { messageTopic, by } = resolveMessageTopic(mappings, name, key, undefined, topicLevelsMax);
       // The key is checked even if a header sets the MQTT topic, because compaction and Kafka consumers use the key.
-      const [first] = topicHeaders;
-      const isRedirected = first !== undefined && isPublishableTopic(first, 0, first.length, topicLevelsMax);
+      const last = topicHeaders.at(-1);
+      const isRedirected =
+        last !== undefined &&
+        isPublishableTopic(last, 0, last.length, topicLevelsMax) &&
+        !(
+          hasClientId &&
+          topicHeaders.length === 1 &&
+          isIgnoredCopy(mappings, kafkaTopic, last, topicLevelsMax)
+        );
       if (isRedirected && (key === null || by === 'name')) return undefined;
       return isForbidden(messageTopic) ? messageTopic : undefined;
     },

@@ -19,7 +19,7 @@ export async function openRules(
   roles: Roles,
 ): Promise<RuleService> {
   let { mqtt } = config;
-  const mappings = new Mappings(mqtt.mappings);
+  const mappings = new Mappings(mqtt.mappings, mqtt.copiedHeaders);
   const denials = { mqtt: 0, topic: 0, group: 0, 'transactional-id': 0, cluster: 0 };
   const store = await RuleStore.open(context);
   store.declare(config.access ?? []);
@@ -46,7 +46,7 @@ export async function openRules(
     },
     prepare: (next) => () => {
       mqtt = next.mqtt;
-      mappings.replace(mqtt.mappings);
+      mappings.replace(mqtt.mappings, mqtt.copiedHeaders);
       store.declare(next.access ?? []);
       access.invalidate();
     },

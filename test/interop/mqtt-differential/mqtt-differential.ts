@@ -99,7 +99,7 @@ function checkDifferences(
   );
 }
 
-async function withMosquitto<Result>(use: (port: number) => Promise<Result>): Promise<Result> {
+export async function withMosquitto<Result>(use: (port: number) => Promise<Result>): Promise<Result> {
   const directory = temporaryDirectory();
   const port = await freePort();
   const config = join(directory.path, 'mosquitto.conf');

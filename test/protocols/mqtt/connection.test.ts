@@ -51,7 +51,7 @@ describe('CONNECT', () => {
     ['a reserved connect flag', '10 0e 0004 4d515454 05 03 0000 00 0001 63', 0x81],
     ['an authentication method', '10 12 0004 4d515454 05 02 0000 04 15000161 0001 63', 0x8c],
     ['a duplicate property', '10 14 0004 4d515454 05 02 0000 06 210001210001 0001 63', 0x82],
-    ['a will for $SYS', '10 16 0004 4d515454 05 06 0000 00 0001 63 00 0002 2477 0001 78', 0x90],
+    ['a will for $SYS', '10 18 0004 4d515454 05 06 0000 00 0001 63 00 0004 24535953 0001 78', 0x90],
   ] as const)('with %s is rejected with an MQTT 5 reason code', async (_label, hex, reasonCode) => {
     const { raw, frontEnd } = await serve();
     const client = await raw(5);

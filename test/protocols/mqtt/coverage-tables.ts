@@ -149,7 +149,7 @@ const REASONS: Record<keyof typeof REASON, Description> = {
   TOPIC_NAME_INVALID: {
     sentIn: 'CONNACK, PUBACK, PUBREC, DISCONNECT',
     notes:
-      'A wildcard, a `$` or `__` prefix, too many levels, a Kafka name collision, or a rule with `direction = "out"`',
+      'A wildcard, a reserved prefix, too many levels, a missing topic with auto-creation off, or a rule with `direction = "out"`',
   },
   PACKET_IDENTIFIER_NOT_FOUND: { sentIn: 'PUBREL, PUBCOMP', notes: 'No such message is in flight' },
   RECEIVE_MAXIMUM_EXCEEDED: {
@@ -161,7 +161,7 @@ const REASONS: Record<keyof typeof REASON, Description> = {
   QUOTA_EXCEEDED: {
     sentIn: 'CONNACK, PUBACK, PUBREC, SUBACK',
     notes:
-      'A full disk, or above `mqtt.sessions_max`, `mqtt.connections_per_address_max`, `mqtt.retained_count_max`, `mqtt.retained_size_max`, `mqtt.subscriptions_max`, `mqtt.shared_groups_max`, `mqtt.user_properties_max`, `topics.auto_create_limit` or `topics.config."max.message.bytes"`',
+      'A full disk, or above `mqtt.sessions_max`, `mqtt.connections_per_address_max`, `mqtt.retained_count_max`, `mqtt.retained_size_max`, `mqtt.subscriptions_max`, `mqtt.shared_groups_max`, `mqtt.user_properties_max` or `topics.config."max.message.bytes"`',
   },
   ADMINISTRATIVE_ACTION: {
     sentIn: 'DISCONNECT',

@@ -62,7 +62,25 @@ async function resumeWithBacklog(broker: Serving): Promise<Connected> {
 type Key = Exclude<keyof MqttOptions, 'mappings'>;
 
 /** For each option, a new value and a check that would fail with the default. */
-const EFFECTS: Readonly<Partial<Record<Key, readonly [number, (broker: Serving) => Promise<void>]>>> = {
+const EFFECTS: Readonly<
+  Partial<Record<Key, readonly [number | string, (broker: Serving) => Promise<void>]>>
+> = {
+  copiedHeaders: [
+    'ignore',
+    async (broker) => {
+      const client = await broker.client(5);
+      client.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: '#', qos: 0 }] });
+      await client.expect('suback');
+      await broker.hub.produce('dead', {
+        value: 'x',
+        headers: [
+          ['mqtt.topic', 'door/1'],
+          ['mqtt.client-id', 'app'],
+        ],
+      });
+      expect((await client.expect('publish')).topic).toBe('dead');
+    },
+  ],
   packetBytesMax: [
     9_999,
     async (broker) => expect(await connack(broker)).toMatchObject({ maximumPacketSize: 9_999 }),

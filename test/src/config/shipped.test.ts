@@ -32,7 +32,7 @@ it('the default file binds loopback addresses only', async () => {
   ]);
 });
 
-it('the default file is equivalent to the built-in defaults', async () => {
+it('the default file is equivalent to the built-in defaults, except for copied_headers', async () => {
   const { broker, log, raw } = await load('config/polylog.toml');
   const bare = validConfig(LISTENER);
   const dataDirectory = bare.broker.dataDirectory;
@@ -40,6 +40,7 @@ it('the default file is equivalent to the built-in defaults', async () => {
   const { config: bareConfig, ...bareTopics } = bare.broker.topics;
   expect({ ...broker, dataDirectory, topics, listeners: [] }).toEqual({
     ...bare.broker,
+    mqtt: { ...bare.broker.mqtt, copiedHeaders: 'ignore' },
     topics: bareTopics,
     listeners: [],
   });

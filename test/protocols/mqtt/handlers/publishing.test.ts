@@ -231,7 +231,7 @@ describe('a publish', () => {
     expect(await device.expect('puback')).toMatchObject({ reasonCode: 0x83 });
   });
 
-  it.each(['$SYS/broker', '$x', '__consumer_offsets', '__x/y'])(
+  it.each(['$SYS/broker', '$share/x', '__consumer_offsets', '__x/y'])(
     'to %s gets Topic Name Invalid',
     async (topic) => {
       const { client, hub } = await serve();

@@ -70,11 +70,12 @@ describe('a publish', () => {
     expect(hub.topics.get('states')).toBeUndefined();
   });
 
-  it('that maps to an invalid Kafka topic name is rejected', async () => {
-    const { client } = await serve({ mappings: [mappingRule({ match: 'x/{a}', topic: '{a}' })] });
+  it('that maps to an invalid Kafka topic name overflows', async () => {
+    const { client, hub } = await serve({ mappings: [mappingRule({ match: 'x/{a}', topic: '{a}' })] });
     const publisher = await client(5);
     publisher.send(message('x/..'));
-    expect(await publisher.expect('puback')).toMatchObject({ reasonCode: 0x90 });
+    await publisher.expect('puback');
+    expect(hub.topics.partition('mqtt-overflow', 0)?.highWatermark).toBe(1);
   });
 });
 

@@ -62,7 +62,7 @@ describe('the Kafka topic of an MQTT topic', () => {
     expect(left).not.toBe(right);
   });
 
-  it.each(['$SYS/x', '$x', '__consumer_offsets', '__x/y', '/__x'])('%s is reserved', (topic) => {
+  it.each(['$SYS/x', '$replay/x', '__consumer_offsets', '__x/y', '/__x'])('%s is reserved', (topic) => {
     expect(isReservedTopic(topic)).toBe(true);
   });
 

@@ -133,3 +133,48 @@ it('explains a decision with the rule behind it', () => {
   expect(explain(policy, query, 'mqtt', 'plant/2/+')).toMatchObject({ allowed: false, rule: denied });
   expect(explain(policy, query, 'group', 'plant')).toEqual({ allowed: false, reason: expect.any(String) });
 });
+
+describe('the overflow topic', () => {
+  const overflow = 'mqtt-overflow';
+  const everything = allow('all', 'topic', '*');
+
+  it('applies the rules of the mapped topic to readers and to produced keys', () => {
+    const access = accessOf([
+      allow('all', 'topic', overflow),
+      allow('all', 'topic', 'own'),
+      allow('all', 'mqtt', '+/open'),
+      allow('all', 'mqtt', '$aws/own'),
+      deny('all', 'topic', 'secret'),
+    ]);
+    const names = ['own/a', 'other/a', 'other/open', 'secret/open', '$aws/open', '$aws/own'];
+    const allowed = ['own/a', 'other/open', '$aws/own'];
+    expect(names.filter((name) => access.allowsMqtt(ann, 'read', name, overflow))).toEqual(allowed);
+    const guard = access.recordGuard(ann, overflow)!;
+    expect(names.filter((name) => guard.forbiddenTopic(Buffer.from(name), []) === undefined)).toEqual(
+      allowed,
+    );
+  });
+
+  it.each([
+    [true, [everything]],
+    [true, [allow('read', 'topic', overflow), deny('read', 'mqtt', '$SYS/broker/uptime')]],
+    [false, [allow('read', 'topic', 'mqtt', { prefixed: true })]],
+    [false, [everything, deny('read', 'topic', 'secret')]],
+    [false, [everything, deny('read', 'mqtt', 'secret/a')]],
+    [false, [everything, deny('read', 'mqtt', '$aws/#')]],
+  ])('is readable over Kafka only if none of its messages can be denied (%#)', (expected, rules) => {
+    expect(accessOf(rules).allows(ann, 'read', 'topic', overflow)).toBe(expected);
+  });
+});
+
+it('checks the topic that a record falls back to when its header is overridden or ignored', () => {
+  const guard = accessOf([allow('all', 'topic', '*'), deny('write', 'mqtt', 'door')]).recordGuard(
+    ann,
+    'door',
+  )!;
+  const open = Buffer.from('open/1');
+  expect(guard.forbiddenTopic(null, [open])).toBeUndefined();
+  expect(guard.forbiddenTopic(null, [open], true)).toBe('door');
+  for (const last of ['', 'a/#', 'door'])
+    expect(guard.forbiddenTopic(null, [open, Buffer.from(last)])).toBe('door');
+});

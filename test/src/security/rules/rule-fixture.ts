@@ -27,7 +27,7 @@ export function accessOf(
 ): RuleAccess {
   const views = rules.map((rule) => ruleView(rule, 'file'));
   return new RuleAccess({
-    loadPolicy: () => new Policy(views, new Mappings(mappings), () => role),
+    loadPolicy: () => new Policy(views, new Mappings(mappings, 'ignore'), () => role),
     topicLevelsMax: () => 4,
     denied: () => {},
   });
