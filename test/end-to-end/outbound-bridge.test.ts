@@ -118,6 +118,8 @@ it('keeps its backlog, whatever the session limits, until the remote broker acce
   const session = await fetch(`${edge.adminUrl}/api/v1/mqtt/sessions/%24bridge%2Fup`);
   expect(await session.json()).toMatchObject({ connected: false, expiresAtMs: null });
   const metrics = await (await fetch(`${edge.adminUrl}/metrics`)).text();
+  expect(metrics).toContain('polylog_mqtt_bridge_messages_total{bridge="up",direction="out"} 0');
+  expect(metrics).toContain('polylog_mqtt_bridge_dropped_total{bridge="up",direction="in",reason="loop"} 0');
   expect(metrics).toContain('polylog_mqtt_bridge_lag{bridge="up"} 4');
   expect(metrics).toContain('polylog_mqtt_bridge_connected{bridge="up"} 0');
 

@@ -26,7 +26,10 @@ async function withMosquitto<Result>(
   const port = await freePort();
   const file = join(directory.path, 'mosquitto.conf');
   const storage = `user ${userInfo().username}\npersistence true\npersistence_location ${directory.path}/\nmax_queued_messages 1000000`;
-  writeFileSync(file, `${storage}\nlistener ${port} 127.0.0.1\nallow_anonymous true\n${settings}\n`);
+  writeFileSync(
+    file,
+    `${storage}\nlistener ${port} 127.0.0.1\nallow_anonymous true\nset_tcp_nodelay true\n${settings}\n`,
+  );
   let child: Child | undefined;
   const broker: Mosquitto = {
     port,

@@ -36,6 +36,7 @@ describe('/metrics', () => {
     const lines = await scrape();
     const missing = Object.entries(METRICS)
       .filter(([name]) => !GROUP_METRICS.has(name) && !SECURITY_METRIC.test(name))
+      .filter(([, { labels }]) => !labels.includes('bridge'))
       .filter(([name, { type }]) => !lines.includes(`# TYPE ${PREFIX}${name} ${type}`));
     expect(missing.map(([name]) => name)).toEqual([]);
   });
