@@ -1,7 +1,7 @@
 // Implements `Partition` on a storage log: maintains the high watermark, notifies readers and maps errors. With a
-// single replica, the high watermark is the flushed offset, or the written offset if `flush.messages` is above 1.
+// single replica, the high watermark is the flushed offset, or the written offset if `flush.messages` is above 1. In a
+// cluster, replication owns the log and its high watermark.
 import type {
-  Acks,
   Appended,
   AppendRejected,
   AppendRejection,
@@ -26,6 +26,7 @@ import type {
 } from '../../protocols/port/index.ts';
 import { type Append, type PartitionLog, StorageError } from '../../storage/index.ts';
 import { AdvanceListeners } from './advance-listeners.ts';
+import type { Leadership } from './leadership.ts';
 import { BATCH_BYTES_MAX } from './limits.ts';
 import { toAppendRejection, toReadRejection } from './storage-errors.ts';
 
@@ -48,11 +49,13 @@ export class HubPartition implements Partition {
   readonly #clock: Clock;
   readonly #isInternal: boolean;
   #log: PartitionLog | undefined;
-  /** Same as `#log`, but undefined for internal topics, which only their state table writes to. */
+  /** Same as `#log`, but undefined on a follower and for internal topics, which only their state table writes to. */
   #writableLog: PartitionLog | undefined;
   #unavailableRejection: UnavailableRejection;
   #isDeleted = false;
   #leaderEpoch: number;
+  #isReplicated = false;
+  #leadership: Leadership | undefined;
 
   readonly #advanceListeners: AdvanceListeners;
   readonly #writeResults = new SharedAppendResult();
@@ -93,12 +96,47 @@ export class HubPartition implements Partition {
     return this.#leaderEpoch;
   }
 
+  get isReplicated(): boolean {
+    return this.#isReplicated;
+  }
+
+  /** Defined while this node leads a replicated partition. */
+  get leadership(): Leadership | undefined {
+    return this.#leadership;
+  }
+
   get isLeader(): boolean {
-    return this.#log !== undefined;
+    return this.#isReplicated ? this.#leadership?.isFenced === false : this.#log !== undefined;
   }
 
   get isEpochCommitted(): boolean {
-    return this.#log !== undefined;
+    if (!this.#isReplicated) return this.#log !== undefined;
+    return this.#leadership !== undefined && this.highWatermark >= this.#leadership.epochStartOffset;
+  }
+
+  /** Sets this node's role in a cluster, which never calls {@link open}. @param log the local replica, if any */
+  assign(log: PartitionLog | undefined, leaderEpoch: number, leadership: Leadership | undefined): void {
+    const isSame = log === this.#log && leaderEpoch === this.#leaderEpoch && leadership === this.#leadership;
+    if (this.#isDeleted || (this.#isReplicated && isSame)) return;
+    const keepsOpenError = log === undefined && this.openError !== undefined;
+    this.#isReplicated = true;
+    this.#log = log;
+    this.#leaderEpoch = leaderEpoch;
+    this.#leadership = leadership;
+    this.#writableLog = leadership === undefined || this.#isInternal ? undefined : log;
+    if (this.#isInternal && log !== undefined) this.#rejectAsInternal();
+    else if (!keepsOpenError)
+      this.#unavailableRejection = { refused: 'not-leader', message: `this node does not lead ${this.name}` };
+    this.#advanceListeners.notify();
+  }
+
+  /** Wakes readers after replication has changed the log's offsets. */
+  notifyAdvance(): void {
+    this.#advanceListeners.notify();
+  }
+
+  #rejectAsInternal(): void {
+    this.#unavailableRejection = { refused: 'unknown-topic', message: `${this.topic} is an internal topic` };
   }
 
   /**
@@ -110,11 +148,7 @@ export class HubPartition implements Partition {
     if (this.#log !== undefined) detach(this.#log);
     this.#log = log;
     this.#leaderEpoch = log.leaderEpoch;
-    if (this.#isInternal)
-      this.#unavailableRejection = {
-        refused: 'unknown-topic',
-        message: `${this.topic} is an internal topic`,
-      };
+    if (this.#isInternal) this.#rejectAsInternal();
     else this.#writableLog = log;
     log.onCommitted = (offset) => this.#advanceTo(log, offset);
     log.onFailed = onFailed;
@@ -136,6 +170,7 @@ export class HubPartition implements Partition {
     if (this.#log !== undefined) detach(this.#log);
     this.#log = undefined;
     this.#writableLog = undefined;
+    this.#leadership = undefined;
     this.#isDeleted = true;
     this.#unavailableRejection = { refused: 'unknown-topic', message: `topic "${this.topic}" was deleted` };
     this.#advanceListeners.notify();
@@ -190,37 +225,60 @@ export class HubPartition implements Partition {
       const message = `batch of ${options.byteLengthHint} bytes exceeds the limit of ${BATCH_BYTES_MAX} bytes`;
       return { refused: 'too-large', message };
     }
+    const rejection = this.#leadership?.checkAppend(options.acks === 'flushed');
+    if (rejection !== undefined) return rejection;
     const logAppendTimeMs = options.logAppendTime === true ? this.#clock.now() : -1;
     try {
       const append = log.append(options, fill);
-      if (append.repeats === undefined)
-        return this.#describeAppend(log, append, options.acks, logAppendTimeMs);
+      if (append.repeats === undefined) return this.#describeAppend(log, append, options, logAppendTimeMs);
       const originalTimeMs = options.logAppendTime === true ? append.repeats.maxTimestampMs : -1;
-      return { ...this.#describeAppend(log, append, options.acks, originalTimeMs), duplicate: true };
+      return { ...this.#describeAppend(log, append, options, originalTimeMs), duplicate: true };
     } catch (error) {
       return toRejectionOrThrow(error);
     }
   }
 
-  #describeAppend(log: PartitionLog, append: Append, acks: Acks, logAppendTimeMs: number): Appended {
+  #describeAppend(
+    log: PartitionLog,
+    append: Append,
+    options: BatchOptions,
+    logAppendTimeMs: number,
+  ): Appended {
+    const { acks } = options;
     const { baseOffset } = append;
     const { logStartOffset } = log;
     if (acks === 'none')
       return { baseOffset, logStartOffset, logAppendTimeMs, acknowledged: ALREADY_PUBLISHED };
+    // The original of a duplicate may be flushed here and still not be committed.
+    const replicated = this.#leadership?.whenCommitted(
+      append.committed,
+      append.repeats === undefined ? log.logEndOffset : baseOffset + append.repeats.recordCount,
+      options.timeoutMs,
+    );
     if (acks === 'flushed') {
-      const acknowledged = this.#flushResults.of(append.committed);
+      const acknowledged = replicated ?? this.#flushResults.of(append.committed);
       return { baseOffset, logStartOffset, logAppendTimeMs, acknowledged };
     }
     const acknowledged = this.#writeResults.of(append.written);
-    return { baseOffset, logStartOffset, logAppendTimeMs, acknowledged, settled: append.committed };
+    return {
+      baseOffset,
+      logStartOffset,
+      logAppendTimeMs,
+      acknowledged,
+      settled: replicated ?? append.committed,
+    };
   }
 
   /** See {@link Hub.publish}. */
   publish(fill: (writer: RecordWriter) => void): Promise<Published | AppendRejected> {
     const log = this.#writableLog;
     if (log === undefined) return Promise.resolve(this.#unavailableRejection);
+    const leadership = this.#leadership;
     try {
-      return this.#flushResults.of(log.join(fill).committed);
+      if (leadership === undefined) return this.#flushResults.of(log.join(fill).committed);
+      const rejection = leadership.checkAppend(true);
+      if (rejection !== undefined) return Promise.resolve(rejection);
+      return leadership.whenCommitted(log.join(fill).committed, log.logEndOffset);
     } catch (error) {
       return Promise.resolve(toRejectionOrThrow(error));
     }
@@ -229,13 +287,17 @@ export class HubPartition implements Partition {
   async endTransaction(end: TransactionEnd): Promise<Published | AppendRejected> {
     const log = this.#writableLog;
     if (log === undefined) return this.#unavailableRejection;
+    const rejection = this.#leadership?.checkAppend(true);
+    if (rejection !== undefined) return rejection;
     const { producerId, producerEpoch, outcome, coordinatorEpoch } = end;
     try {
       const aborts = outcome === 'abort';
       const append = log.endTransaction({ producerId, producerEpoch, aborts, coordinatorEpoch });
+      const replicated = this.#leadership?.whenCommitted(append.committed, log.logEndOffset);
       // The coordinator discards the transaction afterwards, so flush the marker regardless of `flush.messages`.
       const [error, failure] = await Promise.all([append.committed, log.flush()]);
-      return toAppendResult(error ?? failure);
+      const result = toAppendResult(error ?? failure);
+      return result.refused === undefined ? (replicated ?? result) : result;
     } catch (error) {
       return toRejectionOrThrow(error);
     }
@@ -252,7 +314,10 @@ export class HubPartition implements Partition {
     const end = visibleEndOffset(log, options.upTo);
     const isolation = options.upTo === 'lastStable' ? 'committed' : 'all';
     // An offset between the last stable offset and the high watermark is valid, but returns no records.
-    const maxValidOffset = options.upTo === 'lastStable' ? log.highWatermark : end;
+    let maxValidOffset = options.upTo === 'lastStable' ? log.highWatermark : end;
+    // So is an offset that another replica may already have served.
+    if (this.#isReplicated)
+      maxValidOffset = this.#leadership === undefined ? Math.max(offset, end) : log.logEndOffset;
     if (offset < log.logStartOffset || offset > maxValidOffset) {
       const message = `offset ${offset} is out of range for ${this.name} (${log.logStartOffset} to ${maxValidOffset})`;
       return { refused: 'offset-out-of-range', message };
@@ -271,8 +336,15 @@ export class HubPartition implements Partition {
   async deleteRecords(beforeOffset: number): Promise<RecordsDeleted | ReadRejected> {
     const log = this.#writableLog;
     if (log === undefined) return this.#unavailableRejection;
+    const leadership = this.#leadership;
     try {
-      return { logStartOffset: await log.deleteRecords(beforeOffset) };
+      const logStartOffset = await log.deleteRecords(beforeOffset);
+      if (leadership === undefined || (await leadership.whenStartReplicated(logStartOffset)))
+        return { logStartOffset };
+      return {
+        refused: 'not-leader',
+        message: `the replicas of ${this.name} did not confirm the deletion; retry`,
+      };
     } catch (error) {
       if (error instanceof StorageError) return toReadRejection(error);
       throw error;
@@ -311,6 +383,11 @@ export class HubPartition implements Partition {
 
   endOfEpoch(leaderEpoch: number): EpochEnd | undefined {
     const log = this.#log;
+    // A consumer may have read past a new leader's high watermark, and would mistake that offset for a truncation.
+    if (log !== undefined && this.#isReplicated)
+      return leaderEpoch === log.leaderEpoch
+        ? { leaderEpoch, endOffset: log.logEndOffset }
+        : log.endOfEpoch(leaderEpoch);
     const end = log?.endOfEpoch(leaderEpoch);
     // Records above the high watermark can still be lost.
     return end && log && { ...end, endOffset: Math.min(end.endOffset, log.highWatermark) };

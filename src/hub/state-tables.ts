@@ -11,6 +11,7 @@ import type {
 import { type PartitionLog, StateTable as StoredTable } from '../../storage/index.ts';
 import { partitionOfKey } from './murmur2.ts';
 import type { HubPartition } from './partition.ts';
+import { followLeadership } from './replicated-state.ts';
 import { toAppendRejection } from './storage-errors.ts';
 import type { HubTopic } from './topics/topic.ts';
 
@@ -26,7 +27,7 @@ export const STATE_TOPIC_CONFIG: Readonly<Record<string, string>> = {
   'delete.retention.ms': String(24 * 3_600_000),
 };
 
-/** Resolves when every partition has been replayed or has failed to load. */
+/** Resolves when every partition has been replayed or has failed to load. In a cluster, partitions load later. */
 export async function openStateTable(
   topic: HubTopic,
   options: StateTableOptions,
@@ -41,6 +42,10 @@ export async function openStateTable(
     apply,
     ...(onState === undefined ? {} : { onState }),
   });
+  if (topic.partitions.some((handle) => handle.isReplicated)) {
+    const stopFollowing = topic.partitions.map((handle) => followLeadership(table, handle, clock, log));
+    return new HubStateTable(topic, table, stopFollowing);
+  }
   const load = async (handle: HubPartition, partitionLog: PartitionLog | undefined): Promise<void> => {
     if (partitionLog === undefined) return; // already logged; the state stays `gone`
     try {
@@ -86,10 +91,20 @@ export class HubStateTable implements StateTable {
   }
 
   async confirm(partition: number): Promise<boolean> {
-    return this.stateOf(partition) === 'serving';
+    if (this.stateOf(partition) !== 'serving') return false;
+    const handle = this.#handles[partition]!;
+    const { leadership } = handle;
+    if (leadership === undefined) return true;
+    return (
+      (await leadership.confirm()) &&
+      handle.leadership === leadership &&
+      this.stateOf(partition) === 'serving'
+    );
   }
 
   async write(partition: number, records: readonly StateRecord[]): Promise<undefined | AppendRejected> {
+    const rejection = this.#handles[partition]?.leadership?.checkAppend(true);
+    if (rejection !== undefined) return rejection;
     const error = await this.#table.write(partition, records);
     return error === undefined ? undefined : toAppendRejection(error);
   }
@@ -107,11 +122,15 @@ export class HubStateTable implements StateTable {
     return this.#table.scan(partition, fromOffset, maxBytes, onRecord);
   }
 
-  /** Names of the partitions that are not loaded. */
+  /** Names of the partitions that failed to load. */
   unloadedPartitions(): readonly string[] {
     const partitions = Array.from({ length: this.partitions }, (_, partition) => partition);
     return partitions
-      .filter((partition) => this.stateOf(partition) !== 'serving')
+      .filter((partition) => {
+        const { isReplicated, leadership } = this.#handles[partition]!;
+        const state = this.stateOf(partition);
+        return isReplicated ? leadership !== undefined && state === 'gone' : state !== 'serving';
+      })
       .map((partition) => `${this.topic}-${partition}`);
   }
 

@@ -73,6 +73,8 @@ export class Tailer implements TailerHandle {
 
   /** A reopened log may have lost its unflushed tail. New records reuse those offsets and must be delivered. */
   #clampToLogEnd(): void {
+    // A replica that is behind will receive the same records again.
+    if (this.#partition.isReplicated) return;
     const { logEndOffset, name } = this.#partition;
     if (this.#isRunning || this.#partition.deleted || this.#offset <= logEndOffset) return;
     this.#log.warn('follower-beyond-end', { partition: name, offset: this.#offset, logEndOffset });

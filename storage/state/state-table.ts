@@ -30,6 +30,12 @@ export interface StateLog {
   readonly highWatermark: number;
   append(options: BatchOptions, fill: (writer: BatchWriter) => void): Append;
   read(offset: number, maxBytes: number, upTo: number): Promise<RecordRange>;
+  readonly replicated?: {
+    /** An earlier leader may have acknowledged any record below this offset, so all must be applied before serving. */
+    readonly loadEndOffset: number;
+    /** Called after a read error has unloaded the partition. */
+    onFailed(error: StorageError): void;
+  };
 }
 
 export interface StateTableOptions {
@@ -65,6 +71,11 @@ export class StateTable {
    */
   load(partition: number, log: StateLog): Promise<void> {
     return this.#getPartition(partition).load(log);
+  }
+
+  /** Starts to load a partition that is `gone`. It serves once the high watermark allows; see {@link StateLog.replicated}. */
+  loadReplicated(partition: number, log: StateLog): void {
+    this.#getPartition(partition).loadReplicated(log);
   }
 
   /** Stops serving a partition and fails its pending writes. The owner must discard the state built by `apply`. */
@@ -154,6 +165,13 @@ class StatePartition {
     this.#setState('serving');
   }
 
+  loadReplicated(log: StateLog): void {
+    this.#log = log;
+    this.#nextOffset = log.logStartOffset;
+    this.#setState('loading');
+    this.advance();
+  }
+
   unload(): void {
     if (this.state === 'gone') return;
     this.#log = undefined;
@@ -210,14 +228,25 @@ class StatePartition {
 
   advance(): void {
     const log = this.#log;
-    if (log === undefined || this.#isApplying || this.state !== 'serving') return;
+    if (log === undefined || this.#isApplying) return;
+    if (this.state !== 'serving' && log.replicated === undefined) return;
     this.#catchUp(log).then((error) => {
       if (this.#log !== log) this.advance();
-      if (error === undefined) return;
+      else if (log.replicated !== undefined) this.#onReplicaCaughtUp(log.replicated, error);
+      if (error === undefined || log.replicated !== undefined) return;
       // The records are durable but not applied. The next advance retries them.
       this.#options.log.error('state-not-applied', { table: this.#name, error });
       this.#failWaiters(log.highWatermark, error);
     });
+  }
+
+  #onReplicaCaughtUp(replicated: NonNullable<StateLog['replicated']>, error: StorageError | undefined): void {
+    if (error !== undefined) {
+      this.unload();
+      replicated.onFailed(error);
+    } else if (this.state === 'loading' && this.#nextOffset >= replicated.loadEndOffset) {
+      this.#setState('serving');
+    }
   }
 
   #waitUntilApplied(append: Append, recordCount: number): Promise<StorageError | undefined> {

@@ -23,4 +23,12 @@ export interface PartitionRecord {
   /** The replicas that a reassignment in progress adds and removes. */
   readonly adding: readonly number[];
   readonly removing: readonly number[];
+  /** Former candidates that may have lost unflushed records. If no other is left, the longest log becomes the ISR. */
+  readonly uncertain?: readonly UncertainReplica[];
+}
+
+export interface UncertainReplica {
+  readonly nodeId: number;
+  readonly lastEpoch: number;
+  readonly logEndOffset: number;
 }

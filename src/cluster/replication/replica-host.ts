@@ -9,6 +9,10 @@ export interface ReplicaHost {
   readonly nodeId: number;
   /** Undefined while this node is not registered. */
   readonly brokerEpoch: number | undefined;
+  /** Whether the node last registered with another disk. */
+  readonly isDiskNew: boolean;
+  /** Changes when the operating system restarts. Without it, every unclean stop counts as a reboot. */
+  readonly bootId?: string | undefined;
   readonly store: LogStore;
   readonly metadata: ClusterStore;
   readonly network: PeerNetwork;
@@ -33,6 +37,8 @@ export interface Replicas {
   add(partition: HubPartition, logConfig: () => LogConfig): Promise<void>;
   /** Stops managing a deleted topic's partition. The caller deletes its files afterwards. */
   remove(partition: HubPartition): Promise<void>;
+  /** Reopens a failed log. Returns whether it works now. */
+  reopen(partition: HubPartition): Promise<boolean>;
   onBrokerEpochChanged(): void;
   /** The offset that each follower has acknowledged. Undefined unless this node leads the partition. */
   followerOffsets(partition: HubPartition): ReadonlyMap<number, number> | undefined;

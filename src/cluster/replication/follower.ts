@@ -1,0 +1,171 @@
+// Follows one partition in one leader epoch: appends the leader's batches, acknowledges them and copies its offsets.
+import type { Timer } from '../../../protocols/port/index.ts';
+import type { PartitionLog } from '../../../storage/index.ts';
+import type { ReplicationContext } from './context.ts';
+import type { FollowerLink, StreamReceiver } from './follower-link.ts';
+import { RETRY_DELAY_MS } from './limits.ts';
+import { truncationOffset } from './log-matching.ts';
+import type { Data, FollowerMessage, LeaderMessage, Reset } from './messages.ts';
+import type { StoredRecord } from './record-writer.ts';
+
+/** `truncate` and `reset` stop the follower. A new one continues on the reopened log. */
+export interface FollowerOwner {
+  notifyReaders(): void;
+  truncate(offset: number): void;
+  reset(start: Reset): void;
+}
+
+export class Follower implements StreamReceiver {
+  readonly log: PartitionLog;
+  readonly leaderEpoch: number;
+  readonly #context: ReplicationContext;
+  readonly #owner: FollowerOwner;
+  readonly #link: FollowerLink;
+  readonly #stored: StoredRecord;
+  /** Undefined while waiting to retry, and once stopped. */
+  #stream: number | undefined;
+  #isRequested = false;
+  /** The latest message of the stream. Until there is one, the log may have diverged from the leader's. */
+  #latest: Data | undefined;
+  #isMovingStart = false;
+  #retryTimer: Timer | undefined;
+  #startTimer: Timer | undefined;
+
+  constructor(
+    context: ReplicationContext,
+    owner: FollowerOwner,
+    link: FollowerLink,
+    log: PartitionLog,
+    stored: StoredRecord,
+  ) {
+    this.#context = context;
+    this.#owner = owner;
+    this.#link = link;
+    this.#stored = stored;
+    this.log = log;
+    this.leaderEpoch = stored.value.leaderEpoch;
+    this.#openStream();
+  }
+
+  /** Nothing more is appended or acknowledged in this epoch, which keeps a deposed leader from committing. */
+  stop(): void {
+    if (this.#stream !== undefined) this.#link.remove(this.#stream);
+    this.#stream = undefined;
+    this.#retryTimer?.cancel();
+    this.#startTimer?.cancel();
+    this.#isMovingStart = false;
+    this.onDisconnected();
+  }
+
+  onDisconnected(): void {
+    this.#isRequested = false;
+    this.#latest = undefined;
+  }
+
+  nextMessage(): FollowerMessage | undefined {
+    const { log, leaderEpoch } = this;
+    const replica = log.replica!;
+    const stream = this.#stream!;
+    if (!this.#isRequested) {
+      this.#isRequested = true;
+      const { logEndOffset, highWatermark } = log;
+      const { lastEpoch, purgedOffset } = replica;
+      const isCorrupt = log.failed !== undefined;
+      return {
+        type: 'open',
+        stream,
+        key: this.#stored.key,
+        leaderEpoch,
+        lastEpoch,
+        logEndOffset,
+        highWatermark,
+        purgedOffset,
+        isCorrupt,
+      };
+    }
+    if (this.#latest === undefined) return undefined;
+    // The coordinator forgets a transaction once its markers are committed, so they must be flushed under any policy.
+    const offset = replica.hasUnflushedMarker ? log.flushedOffset : replica.storedOffset;
+    return {
+      type: 'ack',
+      stream,
+      offset,
+      logStartOffset: log.persistedStartOffset,
+      barrier: this.#latest.barrier,
+    };
+  }
+
+  receive(message: LeaderMessage, batches: Buffer): void {
+    if (message.type === 'data') this.#onData(message, batches);
+    else if (message.type === 'diverged') this.#owner.truncate(truncationOffset(this.log, message));
+    else if (message.type === 'reset') this.#owner.reset(message);
+    else this.#retryLater();
+  }
+
+  /** Called when the log has stored more records. */
+  advance(): void {
+    this.#acknowledge();
+    this.#copyOffsets();
+  }
+
+  #onData(data: Data, batches: Buffer): void {
+    const { log } = this;
+    const replica = log.replica!;
+    try {
+      if (data.offset !== log.logEndOffset)
+        throw new Error(`received offset ${data.offset}, but the log ends at ${log.logEndOffset}`);
+      if (batches.length > 0) replica.append(batches, data.markedEnd);
+    } catch (error) {
+      this.#context.host.log.warn('replication-failed', { partition: log.name, error });
+      this.#retryLater();
+      return;
+    }
+    this.#context.counters.receivedBytes += batches.length;
+    if (replica.hasUnflushedMarker) void log.flush().then(() => this.#acknowledge());
+    if (data.barrier !== this.#latest?.barrier) this.#acknowledge();
+    this.#latest = data;
+    this.#copyOffsets();
+  }
+
+  #acknowledge(): void {
+    if (this.#stream !== undefined) this.#link.schedule(this.#stream);
+  }
+
+  #copyOffsets(): void {
+    if (this.#latest === undefined) return;
+    const { log } = this;
+    const highWatermark = Math.min(this.#latest.highWatermark, log.replica!.storedOffset);
+    const hasAdvanced = highWatermark > log.highWatermark;
+    if (hasAdvanced) log.setHighWatermark(highWatermark);
+    const startOffset = Math.min(this.#latest.logStartOffset, log.highWatermark);
+    if (startOffset > log.persistedStartOffset && !this.#isMovingStart) void this.#moveStart(startOffset);
+    if (hasAdvanced) this.#owner.notifyReaders();
+  }
+
+  /** Never rejects. */
+  async #moveStart(offset: number): Promise<void> {
+    const { clock, log } = this.#context.host;
+    const finish = (): void => {
+      this.#isMovingStart = false;
+      this.advance();
+    };
+    this.#isMovingStart = true;
+    try {
+      await this.log.deleteRecords(offset);
+      finish();
+    } catch (error) {
+      if (this.#stream === undefined) return;
+      log.warn('replication-failed', { partition: this.log.name, error });
+      this.#startTimer = clock.setTimer(RETRY_DELAY_MS, finish);
+    }
+  }
+
+  #openStream(): void {
+    this.#stream = this.#link.add(this, this.#stored.value.leaderBrokerEpoch);
+  }
+
+  #retryLater(): void {
+    this.stop();
+    this.#retryTimer = this.#context.host.clock.setTimer(RETRY_DELAY_MS, () => this.#openStream());
+  }
+}

@@ -1,0 +1,60 @@
+// The changes that replicas make to a partition's record, as pure functions.
+import { NO_LEADER, type PartitionRecord, type UncertainReplica } from '../metadata/records.ts';
+
+/** Whether the node can be elected, and so must hold every committed record. */
+export function isCandidate(record: PartitionRecord, nodeId: number): boolean {
+  return record.isr.includes(nodeId) || record.elr.includes(nodeId);
+}
+
+/**
+ * Replaces the ISR. Below `minIsr` nothing more is committed, so the members that it loses stay eligible.
+ * @param incomplete replicas that may lack committed records
+ */
+export function withIsr(
+  record: PartitionRecord,
+  isr: readonly number[],
+  incomplete: readonly number[],
+): PartitionRecord {
+  const former = [...record.elr, ...record.isr].filter((id) => !isr.includes(id) && !incomplete.includes(id));
+  const { uncertain = [], ...fields } = record;
+  const stillUncertain = uncertain.filter(
+    ({ nodeId }) => !isr.includes(nodeId) && record.replicas.includes(nodeId),
+  );
+  return {
+    ...fields,
+    isr,
+    elr: isr.length >= record.minIsr ? [] : former,
+    ...(stillUncertain.length === 0 ? {} : { uncertain: stillUncertain }),
+  };
+}
+
+/** Removes a node from the ISR and from leadership. @param isComplete whether it still has every record it acknowledged */
+export function withoutMember(record: PartitionRecord, nodeId: number, isComplete: boolean): PartitionRecord {
+  const isr = record.isr.filter((id) => id !== nodeId);
+  const leader = record.leader === nodeId ? NO_LEADER : record.leader;
+  return withIsr({ ...record, leader }, isr, isComplete ? [] : [nodeId]);
+}
+
+/**
+ * Removes a node that may have lost records.
+ * @param remainder its log, if at most an unflushed tail was lost. Once every candidate has reported one, the longest
+ *   log is the best that exists and becomes the ISR.
+ */
+export function afterDataLoss(
+  record: PartitionRecord,
+  nodeId: number,
+  remainder: UncertainReplica | undefined,
+): PartitionRecord {
+  const uncertain = (record.uncertain ?? []).filter((other) => other.nodeId !== nodeId);
+  const isReported =
+    remainder !== undefined &&
+    (isCandidate(record, nodeId) || uncertain.length < (record.uncertain?.length ?? 0));
+  if (isReported) uncertain.push(remainder);
+  const next = withoutMember({ ...record, uncertain }, nodeId, false);
+  const wasLastCandidate = isCandidate(record, nodeId) && next.isr.length + next.elr.length === 0;
+  if (!isReported || !wasLastCandidate) return next;
+  const [longest] = next.uncertain!.toSorted(
+    (a, b) => b.lastEpoch - a.lastEpoch || b.logEndOffset - a.logEndOffset,
+  );
+  return withIsr(next, [longest!.nodeId], []);
+}

@@ -1,0 +1,160 @@
+// Sends one partition's batches and offsets to one follower.
+import type { Logger, RecordRange } from '../../../storage/index.ts';
+import type { CatchUpRate } from './catch-up-rate.ts';
+import type { FollowerProgress, FollowerStream } from './follower-progress.ts';
+import type { Leader } from './leader.ts';
+import { CATCH_UP_WINDOW_BYTES, READ_BYTES, WINDOW_BYTES } from './limits.ts';
+import { canContinueAt } from './log-matching.ts';
+import type { Ack, Data, LeaderMessage, Open } from './messages.ts';
+
+/** The connection, as its streams use it. */
+export interface StreamCarrier {
+  readonly brokerEpoch: number;
+  readonly catchUpRate: CatchUpRate;
+  readonly log: Logger;
+  /** Bytes that are being read or are unacknowledged. */
+  windowBytes: number;
+  /** Calls `stream.pump` in the next turn of the event loop. */
+  schedule(stream: LeaderStream): void;
+  /** Releases `range` once it has been sent. */
+  send(message: LeaderMessage, range?: RecordRange): void;
+  onStreamClosed(stream: LeaderStream): void;
+}
+
+export class LeaderStream implements FollowerStream {
+  readonly id: number;
+  readonly brokerEpoch: number;
+  sentOffset: number;
+  readonly #link: StreamCarrier;
+  readonly #leader: Leader;
+  readonly #follower: FollowerProgress;
+  readonly #followerPurgedOffset: number;
+  /** Bounded by the window. */
+  readonly #unacknowledged: { readonly endOffset: number; readonly byteLength: number }[] = [];
+  #lastSent: Data | undefined;
+  #isReading = false;
+  #isClosed = false;
+
+  constructor(link: StreamCarrier, leader: Leader, follower: FollowerProgress, open: Open) {
+    this.id = open.stream;
+    this.brokerEpoch = link.brokerEpoch;
+    this.sentOffset = open.logEndOffset;
+    this.#link = link;
+    this.#leader = leader;
+    this.#follower = follower;
+    this.#followerPurgedOffset = open.purgedOffset;
+  }
+
+  wake(): void {
+    this.#link.schedule(this);
+  }
+
+  close(): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    this.#releaseWindow(Number.POSITIVE_INFINITY);
+    this.#link.onStreamClosed(this);
+    this.#leader.onStreamClosed(this.#follower);
+  }
+
+  onAck(ack: Ack): void {
+    if (ack.offset > this.sentOffset)
+      throw new Error(`a follower acknowledged unsent records of ${this.#leader.log.name}`);
+    this.#releaseWindow(ack.offset);
+    this.#leader.onAck(this.#follower, this, ack);
+  }
+
+  /** Sends at most one read. `blocked` means that batches are waiting for the window or the rate limit. */
+  pump(): 'idle' | 'more' | 'blocked' {
+    if (this.#isClosed || !this.#canContinue()) return 'idle';
+    const { log } = this.#leader;
+    const endOffset = log.replica!.sealedEndOffset;
+    const isBehind = this.sentOffset < endOffset && !this.#isReading;
+    const maxBytes = isBehind ? this.#allowedBytes() : 0;
+    if (maxBytes <= 0) {
+      if (this.#hasNewOffsets()) this.#send(undefined);
+      return isBehind ? 'blocked' : 'idle';
+    }
+    const range = log.readCached(this.sentOffset, maxBytes, endOffset);
+    if (range === undefined)
+      void this.#readFile(maxBytes, endOffset); // never rejects
+    else this.#send(range);
+    return this.sentOffset < endOffset ? 'more' : 'idle';
+  }
+
+  /** Closes the stream if retention or compaction has overtaken it. The follower's next request is answered by a reset. */
+  #canContinue(): boolean {
+    if (!canContinueAt(this.#leader.log, this.sentOffset, this.#followerPurgedOffset)) this.close();
+    return !this.#isClosed;
+  }
+
+  get #isCatchingUp(): boolean {
+    const { nodeId, joinWaitMs } = this.#follower;
+    return joinWaitMs === 0 && !this.#leader.isSuccessor(nodeId);
+  }
+
+  #allowedBytes(): number {
+    const { windowBytes, catchUpRate } = this.#link;
+    if (!this.#isCatchingUp) return windowBytes < WINDOW_BYTES ? READ_BYTES : 0;
+    return windowBytes < CATCH_UP_WINDOW_BYTES ? Math.min(READ_BYTES, catchUpRate.availableBytes) : 0;
+  }
+
+  #hasNewOffsets(): boolean {
+    const { log, barrier } = this.#leader;
+    const last = this.#lastSent;
+    return (
+      last?.highWatermark !== log.highWatermark ||
+      last.logStartOffset !== log.logStartOffset ||
+      last.barrier !== barrier
+    );
+  }
+
+  async #readFile(maxBytes: number, endOffset: number): Promise<void> {
+    const { log } = this.#leader;
+    this.#isReading = true;
+    this.#link.windowBytes += maxBytes;
+    try {
+      const range = await log.read(this.sentOffset, maxBytes, endOffset);
+      // A failed log can end beyond its readable records.
+      if (range.end === range.start) this.close();
+      if (this.#canContinue()) this.#send(range);
+      else range.release?.();
+    } catch (error) {
+      if (this.#canContinue()) this.#link.log.warn('replication-failed', { partition: log.name, error });
+      this.close();
+    }
+    this.#link.windowBytes -= maxBytes;
+    this.#isReading = false;
+    this.wake();
+  }
+
+  #send(range: RecordRange | undefined): void {
+    const { log, barrier } = this.#leader;
+    const { highWatermark, logStartOffset, markedEnd } = log;
+    const byteLength = range === undefined ? 0 : range.end - range.start;
+    const offset = this.sentOffset;
+    this.#lastSent = {
+      type: 'data',
+      stream: this.id,
+      offset,
+      byteLength,
+      highWatermark,
+      logStartOffset,
+      markedEnd,
+      barrier,
+    };
+    if (range !== undefined) {
+      this.sentOffset = range.nextOffset;
+      this.#unacknowledged.push({ endOffset: range.nextOffset, byteLength });
+      this.#link.windowBytes += byteLength;
+      if (this.#isCatchingUp) this.#link.catchUpRate.spend(byteLength);
+    }
+    this.#link.send(this.#lastSent, range);
+  }
+
+  #releaseWindow(offset: number): void {
+    while (this.#unacknowledged.length > 0 && this.#unacknowledged[0]!.endOffset <= offset) {
+      this.#link.windowBytes -= this.#unacknowledged.shift()!.byteLength;
+    }
+  }
+}

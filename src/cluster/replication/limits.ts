@@ -1,0 +1,31 @@
+// Limits and intervals of replication.
+
+/** Unacknowledged bytes per follower node. One more read may start while any of it is free. */
+export const WINDOW_BYTES = 8 * 1024 * 1024;
+/** Followers outside the ISR leave the rest of the window to those that producers wait for. */
+export const CATCH_UP_WINDOW_BYTES = WINDOW_BYTES / 2;
+/** Bytes per read, and the size at which a frame is sent. A batch is never split. */
+export const READ_BYTES = 1024 * 1024;
+export const MESSAGES_PER_FRAME_MAX = 500;
+/** Open and waiting streams per connection. A connection that asks for more is closed. */
+export const STREAMS_PER_LINK_MAX = 200_000;
+
+/** Interval of timeout and lag checks. Lag is counted in ticks, so the leader's own stalls do not add to it. */
+export const TICK_MS = 250;
+/** A follower whose node has sent no heartbeat for this long leaves the ISR. */
+export const SILENCE_MAX_MS = 2000;
+/** How long the high watermark waits for a follower that is about to catch up. */
+export const JOIN_WAIT_MS = 2 * TICK_MS;
+export const COMMIT_TIMEOUT_MS = 30_000;
+/** Time limit of a barrier, and of replicating a log start offset. */
+export const CONFIRMATION_TIMEOUT_MS = 5000;
+export const CHECKPOINT_INTERVAL_MS = 5000;
+
+export const RECONNECT_DELAY_MIN_MS = 25;
+export const RETRY_DELAY_MS = 1000;
+export const REOPEN_DELAY_MAX_MS = 30_000;
+
+/** etcd allows 128 conditions per transaction. The rest are for broker epochs. */
+export const RECORDS_PER_TRANSACTION_MAX = 100;
+/** Logs that are opened, truncated or deleted at once. */
+export const LOG_CHANGES_MAX = 32;

@@ -1,0 +1,307 @@
+// Applies one partition's record to this node. Roles change synchronously. Work on the files or the record runs as one
+// task at a time, during which the node has no role.
+import type { Timer } from '../../../protocols/port/index.ts';
+import { type PartitionLog, StorageError } from '../../../storage/index.ts';
+import { REOPENING_FREE_BYTES } from '../../hub/limits.ts';
+import type { HubPartition } from '../../hub/partition.ts';
+import { liveKey, NO_LEADER, type PartitionRecord, partitionKey } from '../metadata/records.ts';
+import type { ReplicationContext } from './context.ts';
+import { Follower, type FollowerOwner } from './follower.ts';
+import type { FollowerLink } from './follower-link.ts';
+import { afterDataLoss, isCandidate, withoutMember } from './isr-changes.ts';
+import { Leader, type LeaderOwner } from './leader.ts';
+import { REOPEN_DELAY_MAX_MS, RETRY_DELAY_MS } from './limits.ts';
+import { type DataLoss, hasUnflushedAcks, type LocalLog } from './local-log.ts';
+import type { Reset } from './messages.ts';
+import type { StoredRecord } from './record-writer.ts';
+
+export interface ReplicaOwner {
+  linkTo(leaderId: number): FollowerLink;
+  /** Answers the followers that are waiting for this partition. */
+  answerFollowers(key: string): void;
+  /** Ends the broker epoch of this node's previous process, unless the node has registered since. */
+  endPreviousRegistration(): Promise<void>;
+}
+
+export class Replica implements LeaderOwner, FollowerOwner {
+  readonly key: string;
+  readonly handle: HubPartition;
+  readonly local: LocalLog;
+  readonly #context: ReplicationContext;
+  readonly #owner: ReplicaOwner;
+  #role: Leader | Follower | undefined;
+  /** An epoch is led only once: a reopened log may have lost batches that followers hold. */
+  #lastLedEpoch = -1;
+  #task: Promise<void> | undefined;
+  /** Set from a failed task until the next attempt. */
+  #hasTaskFailed = false;
+  #retryTimer: Timer | undefined;
+  #retryDelayMs = RETRY_DELAY_MS;
+  /** Set while a withdrawal is being written, and for a pause afterwards. */
+  #isWithdrawing = false;
+  #withdrawalTimer: Timer | undefined;
+  /** Interrupts a task's wait for etcd. */
+  #interrupt: (() => void) | undefined;
+  #isStarted = false;
+  #isStopped = false;
+
+  constructor(context: ReplicationContext, owner: ReplicaOwner, handle: HubPartition, local: LocalLog) {
+    this.key = partitionKey(handle.topicId, handle.partition);
+    this.handle = handle;
+    this.local = local;
+    this.#context = context;
+    this.#owner = owner;
+  }
+
+  get leader(): Leader | undefined {
+    return this.#role instanceof Leader ? this.#role : undefined;
+  }
+
+  get #stored(): StoredRecord | undefined {
+    return this.#context.host.metadata.cached(this.key) as StoredRecord | undefined;
+  }
+
+  /** Resolves once the log is open and checked, or has failed to open. */
+  async start(): Promise<void> {
+    this.#isStarted = true;
+    this.reconcile();
+    await this.#task;
+  }
+
+  /** Leaves the log open. */
+  async stop(): Promise<void> {
+    this.#isStopped = true;
+    this.#retryTimer?.cancel();
+    this.#withdrawalTimer?.cancel();
+    this.#interrupt?.();
+    this.#endRole();
+    await this.#task;
+  }
+
+  reconcile(): void {
+    if (!this.#isStarted || this.#isStopped) return;
+    const stored = this.#stored;
+    if (stored === undefined) {
+      this.#endRole();
+      return;
+    }
+    const record = stored.value;
+    const isAssigned = record.replicas.includes(this.#context.host.nodeId);
+    if (this.#task === undefined && !this.#hasTaskFailed) {
+      if (isAssigned && this.local.log === undefined) this.#run(() => this.#open());
+      else if (!isAssigned && this.local.mayExist) this.#run(() => this.local.delete());
+    }
+    this.#applyRole(stored);
+    // While a log is being truncated, its closed instance keeps the handle's offsets from falling to 0.
+    const log = this.local.log ?? (isAssigned && !this.#hasTaskFailed ? this.handle.log : undefined);
+    this.leader?.update(stored);
+    this.handle.assign(log, record.leaderEpoch, this.leader);
+    if (this.leader !== undefined) this.#owner.answerFollowers(this.key);
+    else if (this.#task === undefined && !this.#isWithdrawing) void this.#withdraw(stored); // never rejects
+  }
+
+  notifyReaders(): void {
+    this.handle.notifyAdvance();
+  }
+
+  truncate(offset: number): void {
+    this.#run(() => this.local.truncate(offset));
+  }
+
+  reset(start: Reset): void {
+    this.#run(() => this.local.reset(start));
+  }
+
+  /** Reopens a log that has failed. Returns whether it works now. */
+  async reopen(): Promise<boolean> {
+    if (this.#task === undefined && !this.#isStopped && this.#hasFailed) {
+      this.#hasTaskFailed = false;
+      this.#run(() => this.local.close());
+    }
+    while (this.#task !== undefined) await this.#task;
+    return !this.#hasFailed;
+  }
+
+  get #hasFailed(): boolean {
+    return this.#hasTaskFailed || this.local.log?.failed !== undefined;
+  }
+
+  #isElected(record: PartitionRecord): boolean {
+    const { nodeId, brokerEpoch } = this.#context.host;
+    return record.leader === nodeId && record.leaderBrokerEpoch === brokerEpoch;
+  }
+
+  #wantedRole(record: PartitionRecord, log: PartitionLog): typeof Leader | typeof Follower | undefined {
+    const { nodeId, brokerEpoch } = this.#context.host;
+    if (this.#task !== undefined || brokerEpoch === undefined || record.leaderEpoch < log.leaderEpoch)
+      return undefined;
+    // A failed log still serves reads, which is better than having no leader.
+    if (this.#isElected(record))
+      return this.#hasFailed && this.#hasLiveSuccessor(record) ? undefined : Leader;
+    if (record.leader === NO_LEADER || record.leader === nodeId) return undefined;
+    // A corrupt log follows only to be reset.
+    return log.failed === undefined || log.failed.code === 'corrupt' ? Follower : undefined;
+  }
+
+  #applyRole(stored: StoredRecord): void {
+    const { log } = this.local;
+    const { leader, leaderEpoch } = stored.value;
+    const wanted = log && this.#wantedRole(stored.value, log);
+    if (wanted !== undefined && this.#role instanceof wanted && this.#role.leaderEpoch === leaderEpoch)
+      return;
+    this.#endRole();
+    if (log === undefined) return;
+    if (wanted === Follower) {
+      log.replica!.setRole(leaderEpoch, false);
+      this.#role = new Follower(this.#context, this, this.#owner.linkTo(leader), log, stored);
+    } else if (wanted === Leader && leaderEpoch > this.#lastLedEpoch) {
+      this.#lastLedEpoch = leaderEpoch;
+      log.replica!.setRole(leaderEpoch, true);
+      this.#role = new Leader(this.#context, this, log, stored);
+    }
+  }
+
+  #endRole(): void {
+    const role = this.#role;
+    if (role === undefined) return;
+    this.#role = undefined;
+    role.stop();
+    role.log.replica!.setRole(role.leaderEpoch, false);
+    this.handle.assign(role.log, role.leaderEpoch, undefined);
+  }
+
+  #hasLiveSuccessor({ isr, elr }: PartitionRecord): boolean {
+    const { nodeId, metadata } = this.#context.host;
+    return [...isr, ...elr].some((id) => id !== nodeId && metadata.cached(liveKey(id)) !== undefined);
+  }
+
+  /** Gives up whatever the record expects of this node that it cannot provide. */
+  async #withdraw(stored: StoredRecord): Promise<void> {
+    const { host, records } = this.#context;
+    const next = this.#recordAfterWithdrawal(stored.value);
+    if (next === undefined) return;
+    this.#isWithdrawing = true;
+    const outcome = await records.replace(stored, next);
+    if (outcome === 'unknown' || this.#isStopped) return;
+    if (outcome === 'applied') host.log.warn('replica-withdrawn', { partition: this.handle.name });
+    // Two failed replicas would otherwise pass the leadership back and forth at full speed.
+    this.#withdrawalTimer = host.clock.setTimer(outcome === 'applied' ? RETRY_DELAY_MS : 0, () => {
+      this.#isWithdrawing = false;
+      this.reconcile();
+    });
+  }
+
+  #recordAfterWithdrawal(record: PartitionRecord): PartitionRecord | undefined {
+    const { nodeId } = this.#context.host;
+    const { log } = this.local;
+    if (this.#hasFailed && this.#hasLiveSuccessor(record)) {
+      // A log that is not open is checked before it leads.
+      const isComplete = log === undefined || (log.failed?.code !== 'corrupt' && !hasUnflushedAcks(log));
+      const isListed = isComplete ? record.isr.includes(nodeId) : isCandidate(record, nodeId);
+      return isListed ? withoutMember(record, nodeId, isComplete) : undefined;
+    }
+    const needsNewEpoch =
+      this.#isElected(record) && log !== undefined && record.leaderEpoch === this.#lastLedEpoch;
+    return needsNewEpoch ? { ...record, leader: NO_LEADER } : undefined;
+  }
+
+  #run(work: () => Promise<void>): void {
+    this.#endRole();
+    this.#task = work()
+      .catch((error: unknown) => this.#onTaskFailed(error))
+      .then(() => {
+        this.#task = undefined;
+        this.reconcile();
+      });
+  }
+
+  #onTaskFailed(error: unknown): void {
+    if (this.#isStopped) return;
+    this.#context.host.log.error('replica-failed', { partition: this.handle.name, error });
+    this.#hasTaskFailed = true;
+    this.handle.assign(undefined, this.handle.leaderEpoch, undefined);
+    this.handle.failToOpen(
+      error instanceof StorageError ? error : new StorageError('io', String(error), error),
+    );
+    this.#retryLater(() => this.reopen());
+  }
+
+  async #open(): Promise<void> {
+    await this.local.open(
+      () => this.#stored?.value.leaderEpoch ?? this.handle.leaderEpoch,
+      (loss, log) =>
+        new Promise((resolve, reject) => {
+          this.#interrupt = () => reject(new StorageError('closed', `${this.handle.name} is closed`));
+          if (this.#isStopped) this.#interrupt();
+          else this.#reportLoss(loss, log).then(resolve, reject);
+        }),
+    );
+    const log = this.local.log!;
+    log.onCommitted = () => {
+      this.#retryDelayMs = RETRY_DELAY_MS;
+      this.#role?.advance();
+    };
+    log.replica!.onSealed = () => this.leader?.wake();
+    log.onStartMoved = () => {
+      this.leader?.wake();
+      this.notifyReaders();
+    };
+    log.onFailed = () => this.#onLogFailed(log);
+  }
+
+  /**
+   * Leaves the ISR and the ELR. The record is rewritten even if this node is in neither, which defeats a transaction in
+   * flight that would add it.
+   */
+  async #reportLoss(loss: DataLoss, log: PartitionLog | undefined): Promise<void> {
+    const { host, records } = this.#context;
+    const { nodeId } = host;
+    if (loss !== 'not-created')
+      host.log.warn('replica-incomplete', { partition: this.handle.name, reason: loss });
+    if (this.#stored?.value.replicas.length === 1 && loss !== 'new-disk') return;
+    await this.#owner.endPreviousRegistration();
+    const remainder = {
+      nodeId,
+      lastEpoch: log?.replica?.lastEpoch ?? -1,
+      logEndOffset: log?.logEndOffset ?? 0,
+    };
+    const hasAllFlushed = loss === 'unflushed' || loss === 'not-created';
+    for (
+      let stored = this.#stored;
+      stored?.value.replicas.includes(nodeId) && !this.#isStopped;
+      stored = this.#stored
+    ) {
+      const outcome = await records.replace(
+        stored,
+        afterDataLoss(stored.value, nodeId, hasAllFlushed ? remainder : undefined),
+      );
+      if (outcome === 'applied') return;
+      if (outcome === 'unknown') throw new StorageError('closed', 'the metadata store is closed');
+    }
+  }
+
+  /** As on a single node, only a full disk is retried: a disk that failed a flush cannot be trusted. */
+  #onLogFailed(log: PartitionLog): void {
+    if (this.#role instanceof Follower) this.#endRole();
+    this.reconcile();
+    this.notifyReaders();
+    const cause = log.failed?.cause;
+    if (cause instanceof StorageError && cause.code === 'disk-full')
+      this.#retryLater(() => this.#reopenIfSpaceIsFree());
+  }
+
+  async #reopenIfSpaceIsFree(): Promise<void> {
+    const { store } = this.#context.host;
+    const freeBytes = (await store.freeBytes()) ?? Number.POSITIVE_INFINITY;
+    if (freeBytes >= REOPENING_FREE_BYTES && !store.isDiskSpaceLow) await this.reopen();
+    else this.#retryLater(() => this.#reopenIfSpaceIsFree());
+  }
+
+  /** @param retry must not reject */
+  #retryLater(retry: () => Promise<unknown>): void {
+    if (this.#isStopped) return;
+    this.#retryTimer?.cancel();
+    this.#retryTimer = this.#context.host.clock.setTimer(this.#retryDelayMs, () => void retry());
+    this.#retryDelayMs = Math.min(2 * this.#retryDelayMs, REOPEN_DELAY_MAX_MS);
+  }
+}
