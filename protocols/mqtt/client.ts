@@ -2,10 +2,10 @@
 import type { Hub, TopicError } from '../port/index.ts';
 import type { MqttCounters } from './counters.ts';
 import type { Dispatchers } from './delivery/dispatchers.ts';
-import type { RecordReader } from './delivery/record-reader.ts';
 import type { HookClient, Hooks } from './hooks.ts';
 import type { Mappings } from './mapping/mappings.ts';
 import type { MqttOptions } from './options.ts';
+import type { PublishOrder } from './order/publish-order.ts';
 import type { Output } from './output/output.ts';
 import type { WillPacket } from './packets/connect.ts';
 import type { QueueLimits } from './persistence/queue-limits.ts';
@@ -33,8 +33,7 @@ export interface Context {
   readonly tree: SubscriptionTree<SessionSubscription>;
   readonly dispatchers: Dispatchers;
   readonly retained: RetainedMessages;
-  /** Reads records for sessions that lag behind live delivery. The dispatchers have a separate reader. */
-  readonly catchUpReader: RecordReader;
+  readonly order: PublishOrder;
   readonly queueLimits: QueueLimits;
   readonly unstored: UnstoredBytes;
   /** Connected clients by client identifier. */

@@ -17,6 +17,7 @@ import type { Client, Context } from './client.ts';
 import { Connection } from './connection.ts';
 import type { MqttCounters } from './counters.ts';
 import { newCounters } from './counters.ts';
+import { BacklogIndexer } from './delivery/backlog-indexer.ts';
 import { Dispatchers } from './delivery/dispatchers.ts';
 import { RecordReader } from './delivery/record-reader.ts';
 import type { Hooks } from './hooks.ts';
@@ -25,6 +26,7 @@ import { Mappings } from './mapping/mappings.ts';
 import { collectCounters, collectGauges } from './metrics.ts';
 import type { MqttOptions } from './options.ts';
 import { DEFAULT_OPTIONS } from './options.ts';
+import { PublishOrder } from './order/publish-order.ts';
 import { FlushQueue, OutputBuffers } from './output/output.ts';
 import { QueueLimits } from './persistence/queue-limits.ts';
 import { Sessions } from './persistence/sessions.ts';
@@ -91,6 +93,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
   readonly #connections = new Set<Connection>();
   #bridges: Bridges | undefined;
   #wills: Wills | undefined;
+  #indexer: BacklogIndexer | undefined;
   #stopListening: (() => void) | undefined;
 
   constructor(hub: Hub, options: MqttOptions, hooks: Hooks) {
@@ -145,6 +148,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     if (!isDeepStrictEqual(newOptions.mappings, mappings) || newOptions.copiedHeaders !== copiedHeaders)
       this.#context?.mappings.replace(newOptions.mappings, newOptions.copiedHeaders);
     Object.assign(this.#options, newOptions);
+    this.#indexer?.reconfigure();
     this.#context?.sys.intervalChanged();
     void this.#bridges?.run(this.#options.bridges);
     for (const listener of this.#listeners) listener.optionsChanged();
@@ -257,18 +261,28 @@ class ListeningFrontEnd implements MqttFrontEnd {
     });
     const retained = await RetainedMessages.open({ hub, counters, topics, limits: options });
     this.#retained = retained;
-    const { followBytesMax } = options;
+    const order = new PublishOrder(hub.clock, hub.cluster.peers === undefined);
     const dispatchers = new Dispatchers({
       hub,
       tree,
-      reader: createReader(),
+      order,
+      createReader,
       counters,
       mappings,
-      followBytesMax,
+      followBytesMax: options.followBytesMax,
+      qos0LagMaxMs: () => options.qos0LagMaxMs,
     });
+    const indexer = new BacklogIndexer({
+      hub,
+      index: dispatchers.backlog,
+      reader: createReader(),
+      mappings,
+      routing: () => JSON.stringify([options.mappings, options.copiedHeaders, options.topicLevelsMax]),
+    });
+    this.#indexer = indexer;
     const clients = new Map<string, Client>();
     const catchUpReader = createReader();
-    const wills = new Wills({ hub, routes, retained, counters, hooks: this.#hooks });
+    const wills = new Wills({ hub, order, routes, retained, counters, hooks: this.#hooks });
     this.#wills = wills;
     const queueLimits = new QueueLimits({
       clock: hub.clock,
@@ -292,6 +306,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       hub,
       clients,
       dispatchers,
+      indexer,
       resumption: { hub, reader: catchUpReader, counters },
       queueLimits,
       get sessionsMax() {
@@ -302,12 +317,10 @@ class ListeningFrontEnd implements MqttFrontEnd {
       hub,
       dispatchers,
       counters,
-      mappings,
       reader: catchUpReader,
       records: sessions.groups,
       ownerOf: (clientId) => sessions.ownerOf(clientId),
       queueLimits,
-      followBytesMax,
       get groupsMax() {
         return options.sharedGroupsMax;
       },
@@ -336,7 +349,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       }),
       tree,
       dispatchers,
-      catchUpReader,
+      order,
       queueLimits,
       unstored: new UnstoredBytes(options.unstoredBytesTotalMax),
       clients,

@@ -26,6 +26,8 @@ export interface MqttOptions {
   /** Size and age limits of a session's backlog. The oldest messages are skipped; 0 = no limit. */
   readonly queueCountMax: number;
   readonly queueAgeMaxMs: number;
+  /** Lag after which a connected client loses QoS 0 messages of busy topics; 0 = no limit. */
+  readonly qos0LagMaxMs: number;
   /** Inbound topic aliases per client (section 3.2.2.3.8). */
   readonly topicAliasMaximum: number;
   readonly subscriptionsMax: number;
@@ -83,6 +85,7 @@ export const DEFAULT_OPTIONS: MqttOptions = {
   sessionsMax: 0,
   queueCountMax: 0,
   queueAgeMaxMs: 0,
+  qos0LagMaxMs: 10_000,
   sharedGroupsMax: 1000,
   topicAliasMaximum: 32,
   subscriptionsMax: 10_000,

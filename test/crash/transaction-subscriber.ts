@@ -1,10 +1,10 @@
 // An in-process MQTT subscriber to `#` that uses the real dispatchers and session, without a socket.
 
 import { newCounters } from '../../protocols/mqtt/counters.ts';
-import { CatchUp } from '../../protocols/mqtt/delivery/catch-up.ts';
 import { Dispatchers } from '../../protocols/mqtt/delivery/dispatchers.ts';
 import { RecordReader } from '../../protocols/mqtt/delivery/record-reader.ts';
 import { NO_MAPPINGS } from '../../protocols/mqtt/mapping/mappings.ts';
+import { PublishOrder } from '../../protocols/mqtt/order/publish-order.ts';
 import { FlushQueue, Output, OutputBuffers } from '../../protocols/mqtt/output/output.ts';
 import { Session, type SessionSubscription } from '../../protocols/mqtt/session/session.ts';
 import { MatchCache } from '../../protocols/mqtt/subscriptions/deliveries.ts';
@@ -23,8 +23,16 @@ export function subscribeToAll(hub: Hub, from: ReadonlyMap<Partition, number>): 
   const topics = new RecordTopics(new MatchCache<Session>(tree), LEVELS_MAX);
   const newReader = (): RecordReader =>
     new RecordReader({ cursor: hub.cursor(), clock: hub.clock, topics, counters });
-  const shared = { hub, counters, mappings: NO_MAPPINGS, followBytesMax: BYTES_MAX };
-  const dispatchers = new Dispatchers({ ...shared, tree, reader: newReader() });
+  const dispatchers = new Dispatchers({
+    hub,
+    counters,
+    mappings: NO_MAPPINGS,
+    followBytesMax: BYTES_MAX,
+    tree,
+    createReader: newReader,
+    order: new PublishOrder(hub.clock, true),
+    qos0LagMaxMs: () => 0,
+  });
   const queue = new FlushQueue((flush) => setImmediate(flush));
   const client = new FakeClient(
     (sink) =>
@@ -44,7 +52,7 @@ export function subscribeToAll(hub: Hub, from: ReadonlyMap<Partition, number>): 
     5,
     hub.clock,
   );
-  client.session.lag = new CatchUp(client.session, { ...shared, reader: newReader() });
+  client.session.lag = dispatchers.createLag(client.session);
   dispatchers.subscribe([
     {
       subscriber: client.session,

@@ -305,9 +305,8 @@ export class FakeHub implements Hub {
     return follow(asFake(partition), options);
   }
 
-  get cluster(): never {
-    throw new Error('not implemented in FakeHub');
-  }
+  /** A single node, which has no `peers`. */
+  readonly cluster = {} as Hub['cluster'];
 
   get settings(): never {
     throw new Error('not implemented in FakeHub');

@@ -1,15 +1,24 @@
-// Delivery to a lagging session. It reads the log one partition at a time, as fast as the client accepts messages, and
-// rejoins live delivery at the dispatcher's position. While blocked it holds only offsets, so a stalled client uses no
-// buffers and does not delay other clients.
-import type { Hub, RecordRange, TailerHandle } from '../../port/index.ts';
-import type { MqttCounters } from '../counters.ts';
+// Delivery to a lagging session. It merges the lagging partitions by order stamp, as fast as the client accepts
+// messages, and rejoins live delivery at the dispatchers' positions. It works in passes and holds only offsets between
+// them, so a stalled client uses no buffers and does not delay other clients.
+import { nextTurn } from '../../../storage/base/event-loop.ts';
+import type { Semaphore } from '../../../storage/base/semaphore.ts';
+import type { Timer } from '../../port/index.ts';
+import type { BacklogIndex, BacklogQuery } from '../backlog/backlog-index.ts';
 import type { Mappings } from '../mapping/mappings.ts';
+import { StampHeap } from '../order/stamp-heap.ts';
 import type { Session } from '../session/session.ts';
-import type { Delivery, Match } from '../subscriptions/deliveries.ts';
-import { findDelivery, mergeSubscriptions } from '../subscriptions/deliveries.ts';
 import type { Lag, LogSource } from '../subscriptions/log-source.ts';
-import { hasStarted, matchesFilter } from '../subscriptions/session-subscription.ts';
-import type { RecordReader } from './record-reader.ts';
+import type { BacklogSenderOptions, OpenRange } from './backlog-sender.ts';
+import { BacklogSender, LagCursor } from './backlog-sender.ts';
+import { readCommitted } from './log-reads.ts';
+import type { ReaderPool } from './reader-pool.ts';
+
+/** Concurrent passes over all sessions, and the bytes read after which a pass ends. Together they bound memory. */
+export const PASSES_MAX = 16;
+const PASS_BYTES = 4 * 1024 * 1024;
+const READ_BYTES_MIN = 2048;
+const RETRY_MS = 1000;
 
 /** Limits a session's backlog; see persistence/queue-limits.ts. */
 export interface LagLimits {
@@ -19,262 +28,293 @@ export interface LagLimits {
   apply(session: Session): Promise<void>;
 }
 
-interface CatchUpOptions {
-  readonly hub: Hub;
-  readonly reader: RecordReader;
-  readonly counters: MqttCounters;
+export interface CatchUpOptions extends BacklogSenderOptions {
+  readonly readers: ReaderPool;
+  readonly passes: Semaphore;
+  readonly backlog: BacklogIndex;
   readonly mappings: Mappings;
   readonly followBytesMax: number;
-  readonly limits?: LagLimits;
 }
 
 export class CatchUp implements Lag {
   readonly #session: Session;
   readonly #options: CatchUpOptions;
-  readonly #reader: RecordReader;
   readonly #limits: LagLimits | undefined;
-  /** Next offset to send for each lagging partition. The first entry is being read. */
-  readonly #offsets = new Map<LogSource, number>();
-  /** End offsets of the records appended while the client was offline. */
-  readonly #offlineEndOffsets = new Map<LogSource, number>();
-  /** Partitions being replayed, which are exempt from the queue limits. */
-  readonly #replayingSources = new Set<LogSource>();
-  /** True while in-flight messages are being resent or the queue limits are being applied. */
+  readonly #sender: BacklogSender;
+  readonly #cursors = new Map<LogSource, LagCursor>();
+  /** The cursors being merged: all except those of unreadable partitions, which wait for `#retryTimer`. */
+  readonly #merged = new StampHeap<LagCursor>();
+  #query: BacklogQuery | undefined;
+  /** True while in-flight messages are being resent. */
   #isPaused = false;
-  #tailer: TailerHandle | undefined;
-  /** Consecutive partition read failures. */
-  #consecutiveFailures = 0;
+  #isRunning = false;
+  /** Whether another pass should follow the current one. */
+  #isPassDue = false;
+  #retryTimer: Timer | undefined;
   #closed = false;
 
-  constructor(session: Session, options: CatchUpOptions) {
+  constructor(session: Session, options: CatchUpOptions, limits?: LagLimits) {
     this.#session = session;
     this.#options = options;
-    this.#reader = options.reader;
-    this.#limits = options.limits;
+    this.#limits = limits;
+    this.#sender = new BacklogSender(session, options);
   }
 
   isLagging(source: LogSource): boolean {
-    return this.#offsets.size > 0 && this.#offsets.has(source);
+    return this.#cursors.has(source);
   }
 
   offsetOf(source: LogSource): number | undefined {
-    return this.#offsets.get(source);
+    return this.#cursors.get(source)?.offset;
   }
 
-  /** Switches a partition to catch-up at `offset`, the first record that could not be sent. */
+  defers(source: LogSource, offset: number): boolean {
+    if (this.#cursors.size === 0) return false;
+    if (this.#cursors.has(source)) return true;
+    if (this.#merged.size === 0) return false;
+    this.begin(source, offset);
+    return true;
+  }
+
   begin(source: LogSource, offset: number): void {
-    if (this.#closed) return;
-    this.#offsets.set(source, offset);
+    if (!this.#closed) this.#setCursor(source, offset);
   }
 
   rewind(source: LogSource, offset: number): void {
-    if (this.#closed) return;
-    // The tailer may be reading this partition at a later offset.
-    this.#stopTailing();
-    this.#offsets.set(source, offset);
-    this.#offlineEndOffsets.delete(source);
-    this.#replayingSources.add(source);
+    if (!this.#closed) this.#setCursor(source, offset).isReplay = true;
   }
 
   restoreCursor(source: LogSource, offset: number): void {
     this.#isPaused = true;
-    this.#offsets.set(source, offset);
-    if (offset < source.position) this.#offlineEndOffsets.set(source, source.position);
+    this.#setCursor(source, offset).offlineEnd = source.position;
+  }
+
+  /** Replaces any previous cursor, so that a read in flight for it is ignored. */
+  #setCursor(source: LogSource, offset: number): LagCursor {
+    const previous = this.#cursors.get(source);
+    if (previous !== undefined) this.#merged.delete(previous);
+    const cursor = new LagCursor(source, offset, this.#options.hub.clock.now());
+    this.#cursors.set(source, cursor);
+    this.#merged.set(cursor);
+    return cursor;
   }
 
   laggingPartitions(): [LogSource, number][] {
-    return [...this.#offsets].filter(([source]) => !this.#replayingSources.has(source));
+    return [...this.#cursors.values()]
+      .filter(({ isReplay }) => !isReplay)
+      .map(({ source, offset }) => [source, offset]);
   }
 
   skipTo(source: LogSource, offset: number): boolean {
+    const cursor = this.#cursors.get(source);
     // The partition may have gone live or been rewound since the limit was computed.
-    if (this.#closed || this.#replayingSources.has(source) || offset <= (this.#offsets.get(source) ?? offset))
-      return false;
-    this.#offsets.set(source, offset);
+    if (cursor === undefined || cursor.isReplay || offset <= cursor.offset) return false;
+    this.#countLost(cursor, Math.min(offset, source.partition.logStartOffset));
+    cursor.offset = offset;
     this.#session.noteSkipped(source);
     return true;
   }
 
+  nextCandidate(source: LogSource, offset: number): number {
+    const offlineEnd = this.#cursors.get(source)?.offlineEnd ?? 0;
+    const query = this.#backlogQuery();
+    const queued = offset < offlineEnd ? query.next(source.partition, offset, 'queued') : offset;
+    if (queued < offlineEnd) return queued;
+    return Math.min(source.position, query.next(source.partition, Math.max(offset, offlineEnd), 'all'));
+  }
+
+  subscriptionsChanged(): void {
+    this.#query = undefined;
+  }
+
+  #backlogQuery(): BacklogQuery {
+    this.#query ??= this.#options.backlog.query(this.#session.subscriptions.values());
+    return this.#query;
+  }
+
   start(): void {
     this.#isPaused = false;
+    // Drop the cursors without a backlog at once, so that they neither defer live messages nor wait for a pass.
+    if (!this.#isRunning) for (const cursor of this.#cursors.values()) this.#seek(cursor);
     this.resume();
   }
 
-  resume(): void {
-    if (this.#session.retained?.isSending) return;
-    if (this.#tailer !== undefined || this.#closed || this.#isPaused || this.#offsets.size === 0) return;
-    if (this.#limits?.isDue(this.#session)) void this.#applyLimits(this.#limits);
-    else this.#tailNextPartition();
-  }
-
-  /** Pauses delivery while messages over the queue limits are skipped. Never rejects. */
-  async #applyLimits(limits: LagLimits): Promise<void> {
-    this.#isPaused = true;
-    try {
-      await limits.apply(this.#session);
-    } catch (error) {
-      this.#options.hub.log.error('mqtt-queue-not-read', { clientId: this.#session.clientId, error });
-    }
-    this.#isPaused = false;
-    // A replay may have started a tailer during the await.
-    if (this.#tailer === undefined && !this.#closed) this.#tailNextPartition();
-  }
+  readonly resume = (): void => {
+    if (this.#isPaused || this.#merged.size === 0 || this.#session.retained?.isSending) return;
+    this.#isPassDue = true;
+    if (!this.#isRunning) void this.#run();
+  };
 
   close(): void {
     this.#closed = true;
-    this.#stopTailing();
-    this.#offsets.clear();
-    this.#offlineEndOffsets.clear();
-    this.#replayingSources.clear();
+    this.#retryTimer?.cancel();
+    for (const cursor of this.#cursors.values()) this.#merged.delete(cursor);
+    this.#cursors.clear();
   }
 
-  #tailNextPartition(): void {
-    for (const [source, fromOffset] of this.#offsets) {
-      if (source.closed || fromOffset >= source.position) {
-        this.#goLive(source);
-        continue;
+  /** Never rejects. */
+  async #run(): Promise<void> {
+    this.#isRunning = true;
+    while (this.#isPassDue && this.#merged.size > 0) {
+      if (this.#limits?.isDue(this.#session))
+        await this.#limits.apply(this.#session).catch((error: unknown) => this.#logReadError(error));
+      await this.#pass();
+    }
+    this.#isRunning = false;
+  }
+
+  /** Sends until the session has caught up, has to wait, or has read {@link PASS_BYTES}. Never rejects. */
+  async #pass(): Promise<void> {
+    const { passes, readers } = this.#options;
+    const openRanges = new Map<LagCursor, OpenRange>();
+    await passes.acquire();
+    try {
+      await this.#merge(openRanges);
+    } catch (error) {
+      this.#isPassDue = false;
+      this.#logReadError(error);
+      this.#retryLater();
+    } finally {
+      for (const { reader, range } of openRanges.values()) readers.close(reader, range);
+      passes.release();
+    }
+  }
+
+  async #merge(openRanges: Map<LagCursor, OpenRange>): Promise<void> {
+    let bytesRead = 0;
+    let yieldAtBytes = PASS_BYTES / 4;
+    for (let cursor = this.#merged.first; cursor !== undefined; cursor = this.#merged.first) {
+      if (!openRanges.has(cursor)) {
+        if (bytesRead >= yieldAtBytes) {
+          await nextTurn();
+          if (bytesRead >= PASS_BYTES) return;
+          yieldAtBytes = bytesRead + PASS_BYTES / 4;
+          continue;
+        }
+        bytesRead += await this.#read(cursor, openRanges);
       }
-      this.#tailer = this.#options.hub.follow(source.partition, {
-        fromOffset,
-        maxBytes: this.#options.followBytesMax,
-        visibility: this.#options.mappings.visibilityOf(source.partition.topic),
-        onRange: (range) => {
-          this.#send(source, range);
-          this.#reader.close(range);
-        },
-        onSkip: (from, to) => this.#onRetentionSkip(source, from, to),
-        onError: (errorCode) => this.#onReadError(source, errorCode),
-      });
+      if (this.#send(cursor, openRanges)) continue;
+      this.#isPassDue = false;
       return;
     }
   }
 
-  #stopTailing(): void {
-    this.#tailer?.close();
-    this.#tailer = undefined;
-  }
-
-  /** Sends records up to the dispatcher's position, or until the client is blocked. */
-  #send(source: LogSource, range: RecordRange): void {
-    const fromOffset = this.#offsets.get(source);
-    if (fromOffset === undefined) return;
-    this.#consecutiveFailures = 0;
-    const reader = this.#reader;
-    const end = source.position;
-    reader.open(range);
-    while (reader.next(fromOffset) && reader.offset < end) {
-      if (this.#sendRecord(source)) continue;
-      // Backpressure: the session calls `resume` when it can send again.
-      this.#offsets.set(source, reader.offset);
-      this.#stopTailing();
-      return;
+  /** Opens the cursor's next range, if it has one. Returns the number of bytes to charge to the pass. */
+  async #read(cursor: LagCursor, openRanges: Map<LagCursor, OpenRange>): Promise<number> {
+    const { mappings, followBytesMax, readers } = this.#options;
+    if (!this.#seek(cursor)) return 0;
+    const { source, offset } = cursor;
+    const { partition } = source;
+    // Size the read by the number of messages nearby, so that an isolated one costs a single batch.
+    const nearby = this.#backlogQuery().count(partition, offset, offset + 256, 'all');
+    const share = Math.max(READ_BYTES_MIN, Math.floor(PASS_BYTES / 2 / this.#merged.size));
+    const maxBytes = Math.min(followBytesMax, share, Math.max(1, nearby) * READ_BYTES_MIN);
+    const range = await readCommitted(partition, offset, maxBytes, mappings);
+    if (range.refused === undefined && range.nextOffset > offset) {
+      openRanges.set(cursor, { range, reader: readers.open(range) });
+      return Math.max(READ_BYTES_MIN, range.end - range.start);
     }
-    this.#offsets.set(source, Math.min(range.nextOffset, end));
-    if (range.nextOffset >= end) this.#goLive(source);
-    else if (this.#offsets.size > 1) this.#rotate(source);
-    else return;
-    this.#stopTailing();
-    this.#tailNextPartition();
+    if (range.refused === undefined) range.release?.();
+    if (cursor.heapIndex >= 0 && !source.closed && offset >= partition.logStartOffset) {
+      // Continue without this partition, so that it does not stall the others.
+      this.#merged.delete(cursor);
+      this.#retryLater();
+    }
+    return READ_BYTES_MIN;
   }
 
-  /** Moves a partition to the back of the round-robin order. */
-  #rotate(source: LogSource): void {
-    const offset = this.#offsets.get(source) as number;
-    this.#offsets.delete(source);
-    this.#offsets.set(source, offset);
+  /** Sends from the cursor's open range. Returns false if delivery has to wait for {@link resume}. */
+  #send(cursor: LagCursor, openRanges: Map<LagCursor, OpenRange>): boolean {
+    const { order, readers } = this.#options;
+    const open = openRanges.get(cursor);
+    if (open === undefined || cursor.heapIndex < 0) return true;
+    const stampMax = this.#merged.lowestStampExcept(cursor);
+    const result = this.#sender.send(cursor, open, stampMax);
+    if (this.#closed) return false;
+    if (result !== 'preceded') this.#raiseStamp(cursor, stampMax);
+    this.#merged.set(cursor);
+    if (result === 'blocked') return false;
+    if (result === 'done') {
+      openRanges.delete(cursor);
+      readers.close(open.reader, open.range);
+      if (cursor.offset >= cursor.source.position) this.#goLive(cursor);
+    } else if (cursor.stamp <= stampMax) {
+      // The earlier message has not been dispatched yet.
+      order.onceProgressed(this.resume);
+      return false;
+    }
+    return true;
   }
 
-  #goLive(source: LogSource): void {
-    this.#offsets.delete(source);
-    this.#offlineEndOffsets.delete(source);
-    this.#replayingSources.delete(source);
+  /** Raises a cursor's stamp where that is safe, so that a flood of unstamped records cannot starve other partitions. */
+  #raiseStamp(cursor: LagCursor, otherStamp: number): void {
+    const { order } = this.#options;
+    if (!order.mayHaveStampsFrom(cursor.source.partition, cursor.offset)) {
+      cursor.stamp = Math.min(otherStamp, order.lowestPendingStamp);
+    } else if (cursor.offset >= cursor.horizonOffset) {
+      cursor.stamp = Math.max(cursor.stamp, cursor.horizonStamp);
+      cursor.horizonOffset = cursor.source.position;
+      cursor.horizonStamp = order.lowestPendingStamp;
+    }
+  }
+
+  /** Advances the cursor past deleted and unrelated records. Returns false if the partition has gone live. */
+  #seek(cursor: LagCursor): boolean {
+    const { source } = cursor;
+    if (!source.closed && cursor.offset < source.position) {
+      if (cursor.offset < source.partition.logStartOffset) this.#skipDeleted(cursor);
+      const next = this.nextCandidate(source, cursor.offset);
+      this.#options.counters.droppedOffline += this.#backlogQuery().countIndexed(
+        source.partition,
+        cursor.offset,
+        Math.min(next, cursor.offlineEnd),
+      );
+      cursor.offset = next;
+      if (next < source.position) return true;
+    }
+    this.#goLive(cursor);
+    return false;
+  }
+
+  #goLive(cursor: LagCursor): void {
+    const { source } = cursor;
+    this.#cursors.delete(source);
+    this.#merged.delete(cursor);
+    this.#sender.noteOnTime(cursor);
+    if (this.#cursors.size === 0) this.#query = undefined;
     for (const subscription of this.#session.subscriptions.values()) {
       const start = subscription.starts.get(source);
       if (start !== undefined && start <= source.position) subscription.starts.delete(source);
     }
   }
 
-  /** Returns false if the client is blocked. An error drops only this record. */
-  #sendRecord(source: LogSource): boolean {
-    const reader = this.#reader;
-    try {
-      const match = reader.match(source);
-      const delivery = this.#resolveDelivery(match, source, reader.offset);
-      if (!delivery || !this.#session.mayRead(match.topic, source.partition.topic) || !reader.read(match))
-        return true;
-      // QoS 0 messages are not queued for offline clients.
-      if (
-        Math.min(reader.message.qos, delivery.qos) === 0 &&
-        this.#wasPublishedOffline(source, reader.offset)
-      ) {
-        this.#options.counters.droppedOffline++;
-        return true;
-      }
-      // Other QoS 0 messages wait instead of being dropped, since they can be read from the log again.
-      if (Math.min(reader.message.qos, delivery.qos) === 0 && !this.#session.hasCapacity) return false;
-      return reader.deliver(this.#session, delivery);
-    } catch (error) {
-      this.#options.counters.droppedFault++;
-      const { topic, partition } = source.partition;
-      this.#options.hub.log.error('mqtt-delivery-failed', { topic, partition, offset: reader.offset, error });
-      return true;
-    }
-  }
-
-  #wasPublishedOffline(source: LogSource, offset: number): boolean {
-    return this.#offlineEndOffsets.size > 0 && offset < (this.#offlineEndOffsets.get(source) ?? 0);
-  }
-
-  #resolveDelivery(match: Match<Session>, source: LogSource, offset: number): Delivery<Session> | undefined {
-    const mergedDelivery = findDelivery(match, this.#session);
-    if (!mergedDelivery) return undefined;
-    return this.#predatesSubscription(source, offset)
-      ? this.#deliveryAt(match, source, offset)
-      : mergedDelivery;
-  }
-
-  /** Whether any subscription starts after this offset. */
-  #predatesSubscription(source: LogSource, offset: number): boolean {
-    for (const subscription of this.#session.subscriptions.values()) {
-      if (!hasStarted(subscription, source, offset)) return true;
-    }
-    return false;
-  }
-
-  /** Slow path: considers only the subscriptions that had started at this offset. */
-  #deliveryAt(match: Match<Session>, source: LogSource, offset: number): Delivery<Session> | undefined {
-    const startedSubscriptions = [...this.#session.subscriptions.values()].filter(
-      (subscription) =>
-        hasStarted(subscription, source, offset) && matchesFilter(subscription.filter, match.topic),
-    );
-    return mergeSubscriptions(startedSubscriptions)[0];
-  }
-
-  #onRetentionSkip(source: LogSource, fromOffset: number, toOffset: number): void {
+  #skipDeleted(cursor: LagCursor): void {
+    const session = this.#session;
+    const { clientId } = session;
+    const { topic, partition, logStartOffset: toOffset } = cursor.source.partition;
+    const fromOffset = cursor.offset;
     this.#options.counters.droppedRetention += toOffset - fromOffset;
-    this.#session.perClient.skippedOffsets += toOffset - fromOffset;
-    this.#session.dropped += toOffset - fromOffset;
-    const { clientId } = this.#session;
-    const { topic, partition } = source.partition;
+    session.perClient.skippedOffsets += toOffset - fromOffset;
+    session.dropped += toOffset - fromOffset;
     this.#options.hub.log.warn('mqtt-client-overtaken', { clientId, topic, partition, fromOffset, toOffset });
-    this.#offsets.set(source, Math.max(toOffset, this.#offsets.get(source) ?? 0));
-    this.#session.noteSkipped(source);
-    if (toOffset < source.position) return;
-    // Caught up. No further range may arrive, so move on to the other partitions now.
-    this.#goLive(source);
-    this.#stopTailing();
-    this.#tailNextPartition();
+    this.#countLost(cursor, toOffset);
+    cursor.offset = toOffset;
+    session.noteSkipped(cursor.source);
   }
 
-  /** Moves on from an unreadable partition. If all are unreadable, the tailer retries after a delay. */
-  #onReadError(source: LogSource, errorCode: string): void {
-    if (errorCode === 'unknown-topic') this.#offsets.delete(source);
-    else if (++this.#consecutiveFailures < this.#offsets.size) this.#rotate(source);
-    else {
-      this.#consecutiveFailures = 0;
-      return;
-    }
-    this.#stopTailing();
-    this.#tailNextPartition();
+  #countLost({ source, offset }: LagCursor, toOffset: number): void {
+    this.#session.lostToRetention += this.#backlogQuery().count(source.partition, offset, toOffset, 'queued');
+  }
+
+  #retryLater(): void {
+    this.#retryTimer ??= this.#options.hub.clock.setTimer(RETRY_MS, () => {
+      this.#retryTimer = undefined;
+      for (const cursor of this.#cursors.values()) if (cursor.heapIndex < 0) this.#merged.set(cursor);
+      this.resume();
+    });
+  }
+
+  #logReadError(error: unknown): void {
+    this.#options.hub.log.error('mqtt-queue-not-read', { clientId: this.#session.clientId, error });
   }
 }

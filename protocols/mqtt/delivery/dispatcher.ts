@@ -1,16 +1,18 @@
 // Reads each new record of one partition once and sends it to every matching live session. It never waits for a client:
-// a session that cannot keep up switches to catch-up.ts.
+// a session that cannot keep up switches to catch-up.ts. It does wait for earlier publishes in other partitions.
 import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { Hub, Partition, RecordRange, TailerHandle } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { Mappings } from '../mapping/mappings.ts';
 import type { KafkaTopicName } from '../mapping/reverse-mapping.ts';
+import type { OrderedPartition, PublishOrder } from '../order/publish-order.ts';
 import type { Session, SessionSubscription } from '../session/session.ts';
 import type { Delivery, Match } from '../subscriptions/deliveries.ts';
 import { mergeSubscriptions } from '../subscriptions/deliveries.ts';
 import type { LogSource } from '../subscriptions/log-source.ts';
 import { hasStarted, matchesFilter } from '../subscriptions/session-subscription.ts';
 import type { SubscriptionTree } from '../subscriptions/subscription-tree.ts';
+import type { ReaderPool } from './reader-pool.ts';
 import type { RecordReader } from './record-reader.ts';
 
 /** Deliveries plus matching steps after which the dispatcher yields to the event loop. */
@@ -19,7 +21,8 @@ const STEPS_PER_YIELD = 10_000;
 export interface DispatcherOptions {
   readonly hub: Hub;
   readonly tree: SubscriptionTree<SessionSubscription>;
-  readonly reader: RecordReader;
+  readonly readers: ReaderPool;
+  readonly order: PublishOrder;
   readonly counters: MqttCounters;
   readonly mappings: Mappings;
   readonly followBytesMax: number;
@@ -32,7 +35,8 @@ export class Dispatcher implements LogSource {
   readonly name: KafkaTopicName;
   readonly #hub: Hub;
   readonly #tree: SubscriptionTree<SessionSubscription>;
-  readonly #reader: RecordReader;
+  readonly #order: PublishOrder;
+  readonly #ordered: OrderedPartition;
   readonly #counters: MqttCounters;
   readonly #onSettled: () => void;
   readonly #options: DispatcherOptions;
@@ -50,20 +54,23 @@ export class Dispatcher implements LogSource {
   readonly #pendingStarts = new Map<SessionSubscription['starts'], Session>();
   #endedSubscriptions: { readonly subscription: SessionSubscription; readonly end: number }[] = [];
   #closed = false;
-  /** A payload in the current range was sent by reference, so the range's buffer cannot be reused. */
-  #isRangeReferenced = false;
+  /** The stamp for which no other partition had an earlier record. */
+  #admittedStamp = 0;
+  /** Work done in the current range since the last yield. */
+  #steps = 0;
 
   constructor(partition: Partition, fromOffset: number, options: DispatcherOptions) {
     this.partition = partition;
     this.name = options.mappings.createTopicName(partition.topic);
     this.#hub = options.hub;
     this.#tree = options.tree;
-    this.#reader = options.reader;
+    this.#order = options.order;
     this.#counters = options.counters;
     this.#onSettled = options.onSettled;
     this.#position = fromOffset;
     this.#options = options;
     this.#visibility = options.mappings.visibilityOf(partition.topic);
+    this.#ordered = options.order.attach(partition, this);
     this.#tailer = this.#startTailer();
   }
 
@@ -72,6 +79,8 @@ export class Dispatcher implements LogSource {
     const visibility = this.#options.mappings.visibilityOf(this.partition.topic);
     if (this.#closed || visibility === this.#visibility) return;
     this.#visibility = visibility;
+    this.#order.endWait(this.#ordered);
+    this.#order.update(this.#ordered);
     this.#tailer.close();
     this.#tailer = this.#startTailer();
   }
@@ -83,9 +92,9 @@ export class Dispatcher implements LogSource {
       fromOffset: this.#position,
       maxBytes: this.#options.followBytesMax,
       visibility: this.#visibility,
-      onRange: (range) => this.#dispatch(range, token),
+      onRange: (range) => this.#dispatch(range, this.#options.readers.open(range), token),
       onSkip: (from, to) => this.#onRetentionSkip(from, to),
-      onError: (refusal, message) => this.#logReadError(refusal, message),
+      onError: (refusal, message) => this.#onReadError(refusal, message),
     });
   }
 
@@ -99,6 +108,7 @@ export class Dispatcher implements LogSource {
 
   close(): void {
     this.#closed = true;
+    this.#order.detach(this.#ordered);
     this.#tailer.close();
     // Subscriptions outlive a deleted topic, so remove their references to this dispatcher.
     for (const starts of this.#pendingStarts.keys()) starts.delete(this);
@@ -158,46 +168,65 @@ export class Dispatcher implements LogSource {
     return this.#endedSubscriptions.length > 0;
   }
 
-  /** Dispatches a range. Returns a promise if it had to yield to the event loop before finishing. */
-  #dispatch(range: RecordRange, token: object): undefined | Promise<void> {
+  /** Dispatches a range. Returns a promise if it had to wait before finishing. */
+  #dispatch(range: RecordRange, reader: RecordReader, token: object): undefined | Promise<void> {
+    const wait = this.#sendRange(range, reader, token);
+    return wait && this.#finishRange(wait, range, reader, token);
+  }
+
+  async #finishRange(
+    firstWait: Promise<void>,
+    range: RecordRange,
+    reader: RecordReader,
+    token: object,
+  ): Promise<void> {
+    for (let wait: Promise<void> | undefined = firstWait; wait; wait = this.#sendRange(range, reader, token))
+      await wait;
+  }
+
+  /** Continues with a range. If it returns a promise, call it again when that resolves. */
+  #sendRange(range: RecordRange, reader: RecordReader, token: object): undefined | Promise<void> {
     if (this.#closed || token !== this.#tailerToken) return undefined;
-    const reader = this.#reader;
-    reader.open(range);
-    const tree = this.#tree;
-    const initialSteps = tree.steps;
-    let deliveryCount = 0;
     try {
       while (reader.next(this.#position)) {
-        deliveryCount += this.#sendRecord();
+        const wait = this.#steps < STEPS_PER_YIELD ? this.#sendRecord(reader) : this.#yield();
+        if (wait !== undefined) {
+          reader.unread();
+          return wait;
+        }
         this.#position = reader.offset + 1;
-        if (deliveryCount + tree.steps - initialSteps < STEPS_PER_YIELD) continue;
-        this.#isRangeReferenced ||= reader.message.isReferenced;
-        return nextTurn().then(() => this.#dispatch(range, token));
       }
     } catch (error) {
       // Skip the range: decoding it again would fail the same way.
-      this.#position = range.nextOffset;
+      this.#endRange(range, reader);
       throw error;
     }
-    this.#position = range.nextOffset;
-    if (!this.#isRangeReferenced) reader.close(range);
-    this.#isRangeReferenced = false;
-    if (this.#lastBoundaryOffset > 0 && this.#position >= this.#lastBoundaryOffset) this.#clearBoundaries();
+    this.#endRange(range, reader);
     return undefined;
   }
 
-  /** Returns the number of recipients. An error drops only this record. */
-  #sendRecord(): number {
+  #yield(): Promise<void> {
+    this.#steps = 0;
+    return nextTurn();
+  }
+
+  #endRange(range: RecordRange, reader: RecordReader): void {
+    this.#steps = 0;
+    this.#position = range.nextOffset;
+    this.#options.readers.close(reader, range);
+    this.#order.update(this.#ordered);
+    if (this.#lastBoundaryOffset > 0 && this.#position >= this.#lastBoundaryOffset) this.#clearBoundaries();
+  }
+
+  /** Returns a promise, without sending, if the record must wait its turn. An error drops only this record. */
+  #sendRecord(reader: RecordReader): undefined | Promise<void> {
     try {
-      return this.#send();
+      return this.#send(reader);
     } catch (error) {
+      this.#steps++;
       this.#counters.droppedFault++;
-      this.#hub.log.error('mqtt-delivery-failed', {
-        ...this.#logFields(),
-        offset: this.#reader.offset,
-        error,
-      });
-      return 1;
+      this.#hub.log.error('mqtt-delivery-failed', { ...this.#logFields(), offset: reader.offset, error });
+      return undefined;
     }
   }
 
@@ -214,23 +243,32 @@ export class Dispatcher implements LogSource {
     this.#onSettled();
   }
 
-  #send(): number {
-    const reader = this.#reader;
+  #send(reader: RecordReader): undefined | Promise<void> {
+    const initialSteps = this.#tree.steps;
     const match = reader.match(this);
     const offset = reader.offset;
     const deliveries =
       offset < this.#lastBoundaryOffset ? this.#deliveriesAt(match, offset) : match.deliveries;
-    if (deliveries.length === 0 || !reader.read(match)) return 0;
+    this.#steps += this.#tree.steps - initialSteps;
+    if (deliveries.length === 0) return undefined;
+    const { stamp } = reader;
+    if (stamp !== this.#admittedStamp && stamp > 0) {
+      const turn = this.#order.admit(this.#ordered, stamp);
+      if (turn !== undefined) return turn;
+      this.#admittedStamp = stamp;
+    }
+    if (!reader.read(match)) return undefined;
+    this.#steps += deliveries.length;
     reader.message.isShared = deliveries.length > 1;
     for (let index = 0; index < deliveries.length; index++)
-      this.#sendTo(deliveries[index]!, match.topic, offset);
-    return deliveries.length;
+      this.#sendTo(reader, deliveries[index]!, match.topic, offset);
+    return undefined;
   }
 
-  #sendTo(delivery: Delivery<Session>, topic: string, offset: number): void {
+  #sendTo(reader: RecordReader, delivery: Delivery<Session>, topic: string, offset: number): void {
     const session = delivery.subscriber;
-    if (session.lag?.isLagging(this) || !session.mayRead(topic, this.partition.topic)) return;
-    if (!this.#reader.deliver(session, delivery)) session.lag?.begin(this, offset);
+    if (session.lag?.defers(this, offset) || !session.mayRead(topic, this.partition.topic)) return;
+    if (!reader.deliver(session, delivery)) session.lag?.begin(this, offset);
   }
 
   /** Slow path for records that precede a subscription's start or end offset. */
@@ -251,10 +289,12 @@ export class Dispatcher implements LogSource {
   #onRetentionSkip(fromOffset: number, toOffset: number): void {
     this.#counters.droppedRetention += toOffset - fromOffset;
     this.#position = toOffset;
+    this.#order.update(this.#ordered);
     this.#hub.log.warn('mqtt-dispatcher-overtaken', { ...this.#logFields(), fromOffset, toOffset });
   }
 
-  #logReadError(refusal: string, message: string): void {
+  #onReadError(refusal: string, message: string): void {
+    this.#order.markStalled(this.#ordered);
     this.#hub.log.warn('mqtt-dispatcher-cannot-read', { ...this.#logFields(), refusal, message });
   }
 

@@ -1,30 +1,51 @@
 // Runs one dispatcher per partition while at least one subscription exists.
+
+import { Semaphore } from '../../../storage/base/semaphore.ts';
 import type { Partition, TopicView } from '../../port/index.ts';
+import { BacklogIndex } from '../backlog/backlog-index.ts';
 import type { Session, SessionSubscription } from '../session/session.ts';
 import type { CursorSources } from '../state-records/cursor-changes.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 import { topicPartitionKey } from '../state-records/log-positions.ts';
 import { PositionSnapshots, toLogPosition } from '../state-records/position-snapshot.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
-import type { LogSource } from '../subscriptions/log-source.ts';
+import type { Lag, LogSource } from '../subscriptions/log-source.ts';
+import type { CatchUpOptions, LagLimits } from './catch-up.ts';
+import { CatchUp, PASSES_MAX } from './catch-up.ts';
 import type { DispatcherOptions } from './dispatcher.ts';
 import { Dispatcher } from './dispatcher.ts';
+import { readableEndOf } from './log-reads.ts';
+import { ReaderPool } from './reader-pool.ts';
+import type { RecordReader } from './record-reader.ts';
 
 export interface NewSubscription extends Omit<SessionSubscription, 'starts'> {
   /** Start offset per partition for a replay (see replay.ts); undefined starts at the end. */
   readonly from?: ReadonlyMap<Partition, number> | undefined;
 }
 
+interface DispatchersOptions extends Omit<DispatcherOptions, 'onSettled' | 'readers'> {
+  createReader(): RecordReader;
+  /** 0 = no limit. */
+  qos0LagMaxMs(): number;
+}
+
 export class Dispatchers {
-  readonly #options: DispatcherOptions;
+  readonly backlog = new BacklogIndex();
+  readonly #options: DispatcherOptions & CatchUpOptions;
   readonly #dispatchers = new Map<Partition, Dispatcher>();
   readonly #snapshots: PositionSnapshots;
   readonly #stopListening: () => void;
   #running = false;
   #rulesReplacedMs = Number.NEGATIVE_INFINITY;
 
-  constructor(options: Omit<DispatcherOptions, 'onSettled'>) {
-    this.#options = { ...options, onSettled: () => this.#stopIfIdle() };
+  constructor(options: DispatchersOptions) {
+    this.#options = {
+      ...options,
+      readers: new ReaderPool(options.createReader),
+      passes: new Semaphore(PASSES_MAX),
+      backlog: this.backlog,
+      onSettled: () => this.#stopIfIdle(),
+    };
     this.#snapshots = new PositionSnapshots(() => options.hub.random.uuid());
     options.mappings.onReplaced(() => {
       this.#rulesReplacedMs = options.hub.clock.monotonic();
@@ -41,6 +62,22 @@ export class Dispatchers {
     return this.#options.tree.heldBytes;
   }
 
+  createLag(session: Session, limits?: LagLimits): Lag {
+    return new CatchUp(session, this.#options, limits);
+  }
+
+  /** Like {@link createLag}, but a shared group never drops late QoS 0 messages. */
+  createGroupLag(group: Session, limits: LagLimits): Lag {
+    return new CatchUp(group, { ...this.#options, qos0LagMaxMs: () => 0 }, limits);
+  }
+
+  /** Shrinks the backlog index to what a disconnecting persistent session has yet to receive. */
+  releaseDelivered(session: Session): void {
+    const query = this.backlog.query(session.subscriptions.values());
+    for (const dispatcher of this.#dispatchers.values())
+      query.releaseBelow(dispatcher.partition, sessionCursor(session, dispatcher));
+  }
+
   /** Adds or replaces the subscriptions of one SUBSCRIBE packet. */
   subscribe(requests: readonly NewSubscription[]): void {
     if (requests.length === 0) return;
@@ -55,6 +92,7 @@ export class Dispatchers {
       else if (!previous) newSubscriptions.push(subscription);
       subscriptions.set(subscription.filter, subscription);
       this.#options.tree.set(subscription);
+      request.subscriber.lag?.subscriptionsChanged();
     }
     for (const dispatcher of this.#dispatchers.values()) dispatcher.startSubscriptions(newSubscriptions);
     for (const [subscription, from] of replays) this.#replay(subscription, from);
@@ -89,6 +127,7 @@ export class Dispatchers {
       session.subscriptions.delete(filter);
       this.#options.tree.delete(filter, session);
       endedSubscriptions.push(subscription);
+      session.lag?.subscriptionsChanged();
       return true;
     });
     if (endedSubscriptions.length > 0)
@@ -212,7 +251,9 @@ export class Dispatchers {
     this.#running = true;
     for (const topic of this.#options.hub.topics.list()) {
       if (topic.internal) continue;
-      for (const partition of topic.partitions) this.#add(partition, this.#readableEndOffset(partition));
+      // The initial position must be readable, or catch-up would stall on an open transaction.
+      for (const partition of topic.partitions)
+        this.#add(partition, readableEndOf(partition, this.#options.mappings));
     }
   }
 
@@ -227,13 +268,6 @@ export class Dispatchers {
     for (const dispatcher of this.#dispatchers.values()) dispatcher.close();
     this.#dispatchers.clear();
     this.#snapshots.clear();
-  }
-
-  /** The initial dispatcher position. It must be readable, or catch-up would stall on an open transaction. */
-  #readableEndOffset(partition: Partition): number {
-    return this.#options.mappings.visibilityOf(partition.topic) === 'lastStable'
-      ? partition.lastStableOffset
-      : partition.highWatermark;
   }
 
   /** New partitions are delivered from their first record. */

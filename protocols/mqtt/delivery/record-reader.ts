@@ -2,6 +2,8 @@
 // delivery.
 import type { Clock, Partition, RecordCursor, RecordRange } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
+import { readStamp } from '../order/stamp.ts';
+import type { QoS } from '../packets/publish.ts';
 import { MessageView } from '../records/message-view.ts';
 import type { Session } from '../session/session.ts';
 import type { Delivery, Match } from '../subscriptions/deliveries.ts';
@@ -33,6 +35,9 @@ export class RecordReader implements Origin {
   #hasSameAttributes = false;
   #isLastMatchDecoded = false;
   #source: LogSource | undefined;
+  /** The stamp in the last matched record's attributes; −1 until it is read. */
+  #stamp = -1;
+  #isUnread = false;
 
   constructor(options: RecordReaderOptions) {
     this.#cursor = options.cursor;
@@ -47,6 +52,16 @@ export class RecordReader implements Origin {
 
   get timestampMs(): number {
     return this.#cursor.timestampMs;
+  }
+
+  get openedAtMs(): number {
+    return this.#nowMs;
+  }
+
+  /** The order stamp of the record last passed to `match`; 0 if it has none. */
+  get stamp(): number {
+    if (this.#stamp < 0) this.#stamp = readStamp(this.#cursor);
+    return this.#stamp;
   }
 
   /** The partition of the record last passed to `match`. */
@@ -65,6 +80,7 @@ export class RecordReader implements Origin {
   open(range: RecordRange): void {
     this.#nowMs = this.#clock.now();
     this.#cursor.reset(range);
+    this.#isUnread = false;
     this.#lastMatch = undefined;
     this.message.beginRange(range.bytes, range.end);
   }
@@ -77,6 +93,10 @@ export class RecordReader implements Origin {
   /** Advances to the next record at or after `fromOffset`, skipping control batches. */
   next(fromOffset: number): boolean {
     const cursor = this.#cursor;
+    if (this.#isUnread) {
+      this.#isUnread = false;
+      if (cursor.offset >= fromOffset) return true;
+    }
     for (;;) {
       while (cursor.nextRecord()) {
         if (cursor.offset >= fromOffset) return true;
@@ -85,6 +105,14 @@ export class RecordReader implements Origin {
         if (!cursor.nextBatch()) return false;
       } while (cursor.batchIsControl || cursor.batchLastOffset < fromOffset);
     }
+  }
+
+  /** Makes `next` return the current record again. Call before an `await`, during which its match can change. */
+  unread(): void {
+    this.#isUnread = true;
+    this.#lastMatch = undefined;
+    this.#cursor.rewindAttributes();
+    this.#cursor.rewindHeaders();
   }
 
   /** Returns the subscribers of the current record's topic. */
@@ -97,6 +125,7 @@ export class RecordReader implements Origin {
     this.#lastAttributesStart = cursor.attributesStart;
     this.#lastAttributesEnd = cursor.attributesEnd;
     if (lastMatch !== undefined && this.#hasSameAttributes) return lastMatch;
+    this.#stamp = -1;
     const match = this.#topics.match(cursor, source.name);
     this.#lastMatch = cursor.headerCount === 0 && this.#topics.matchedByAttribute(cursor) ? match : undefined;
     this.#isLastMatchDecoded = false;
@@ -118,6 +147,11 @@ export class RecordReader implements Origin {
     if (this.message.remainingMs > 0) return true;
     this.#counters.droppedExpired++;
     return false;
+  }
+
+  readQos(match: Match<Session>): QoS {
+    this.#read(match);
+    return this.message.qos;
   }
 
   /** Returns false if the session is blocked and the record must be retried. */

@@ -3,7 +3,6 @@
 import { isBridgeClientId, isBridgeStateTopic } from '../bridge-names.ts';
 import type { AcceptedConnection, Client, Context } from '../client.ts';
 import { toRetainedContext } from '../client.ts';
-import { CatchUp } from '../delivery/catch-up.ts';
 import { MqttError, malformed, notAuthorized } from '../errors.ts';
 import type { MqttOptions } from '../options.ts';
 import type { ConnackProperties } from '../packets/cold-packets.ts';
@@ -357,14 +356,7 @@ function newSession({
       mayForward: (topic) => context.hooks.authorizeForward?.(hookClient, topic) !== false,
     }),
   });
-  session.lag = new CatchUp(session, {
-    hub,
-    reader: context.catchUpReader,
-    counters,
-    mappings: context.mappings,
-    followBytesMax: options.followBytesMax,
-    limits: context.queueLimits,
-  });
+  session.lag = context.dispatchers.createLag(session, context.queueLimits);
   const publishes = new PublishFlow({
     session,
     counters,

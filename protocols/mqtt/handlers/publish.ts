@@ -4,12 +4,13 @@
 // connection stops reading, so a client's publishes are never reordered.
 
 import { OVERFLOW_TOPIC } from '../../overflow-topic.ts';
-import type { AppendRejected, Published } from '../../port/index.ts';
+import type { AppendRejected, Partition, Published } from '../../port/index.ts';
 import { isBridgeStateTopic } from '../bridge-names.ts';
 import type { ConnectedClient, HandlerResult, PacketHandler } from '../client.ts';
 import { toHookClient } from '../client.ts';
 import { MqttError, protocolError } from '../errors.ts';
 import type { HookPublish } from '../hooks.ts';
+import { patchStamp, STAMP_ATTRIBUTE_BYTES, withStampAttribute } from '../order/stamp.ts';
 import { PACKET_TYPE } from '../packets/framing.ts';
 import { MessageProperties } from '../packets/message-properties.ts';
 import { PROPERTY_SCOPE } from '../packets/properties.ts';
@@ -79,12 +80,13 @@ export const publishHandler: PacketHandler = {
       const retainRejection = retained.checkLimits(topic, retainedLength, payloadLength === 0);
       if (retainRejection !== 0)
         return reject(client, route, retainRejection, `Retained message limit exceeded for "${topic}"`);
-      prepareRecord(client, route, bytes);
+      prepareRecord(client, route, partition, bytes);
       logWrite = retained.publish(topic, partition, record.fill);
     } else {
-      prepareRecord(client, route, bytes);
+      prepareRecord(client, route, partition, bytes);
       logWrite = client.context.hub.publish(partition, record.fill);
     }
+    client.context.order.noteAppended(partition, logWrite);
     client.context.counters.publishesReceived++;
     client.context.counters.publishBytesReceived += payloadLength;
     if (bounds.qos === 2) client.session.durable?.recordQos2Append(bounds.packetId, partition, record.offset);
@@ -206,7 +208,7 @@ function awaitTopic(client: ConnectedClient, route: Route): HandlerResult {
   });
 }
 
-function prepareRecord(client: ConnectedClient, route: Route, bytes: Buffer): void {
+function prepareRecord(client: ConnectedClient, route: Route, partition: Partition, bytes: Buffer): void {
   const withProperties = bounds.propertiesEnd > bounds.propertiesStart;
   record.key = route.recordKey;
   record.timestampMs = client.receivedAtMs;
@@ -218,25 +220,37 @@ function prepareRecord(client: ConnectedClient, route: Route, bytes: Buffer): vo
   record.propertyBytes = bytes;
   record.attributes =
     withProperties && properties.hasStandardProperties
-      ? encodeAttributes(publishAttributes(client, route), { bytes, values: properties })
+      ? publishAttributes(client, route, { bytes, values: properties })
       : cachedAttributes(client, route);
+  const { session, context } = client;
+  if (!context.order.isEnabled) return;
+  const stamp = context.order.stampFor(partition, session.lastPublishedTo, client.receivedAtMs);
+  session.lastPublishedTo = partition;
+  if (patchStamp(record.attributes, stamp)) record.attributesAreMutable = true;
 }
 
-function publishAttributes({ session }: ConnectedClient, route: Route) {
+function publishAttributes(
+  { session, context }: ConnectedClient,
+  route: Route,
+  messageProperties?: Parameters<typeof encodeAttributes>[1],
+): Uint8Array {
   const { qos, retain, packetId } = bounds;
   const sessionNumber = session.durable?.sessionNumber;
-  return { topic: route.key, clientId: session.clientIdBytes, qos, retain, packetId, sessionNumber };
+  const publish = { topic: route.key, clientId: session.clientIdBytes, qos, retain, packetId, sessionNumber };
+  const attributes = encodeAttributes(publish, messageProperties);
+  return context.order.isEnabled ? withStampAttribute(attributes) : attributes;
 }
 
-/** Attributes of a publish without properties. They are cached, since only the packet ID varies. */
+/** Attributes of a publish without properties. They are cached, since only the packet ID and stamp vary. */
 function cachedAttributes(client: ConnectedClient, route: Route): Uint8Array {
-  if (route.key.length > CACHED_TOPIC_BYTES_MAX) return encodeAttributes(publishAttributes(client, route));
+  if (route.key.length > CACHED_TOPIC_BYTES_MAX) return publishAttributes(client, route);
   // Slots 0 to 2 are the QoS levels without RETAIN, and 3 to 5 those with it.
   const variant = bounds.qos + (bounds.retain ? 3 : 0);
   const variants = client.attributes.get(route) ?? addCacheEntry(client, route);
-  const cached = variants[variant] ?? encodeAttributes(publishAttributes(client, route));
+  const cached = variants[variant] ?? publishAttributes(client, route);
   variants[variant] = cached;
-  if (bounds.qos === 2) patchPacketId(cached, bounds.packetId);
+  if (bounds.qos === 2)
+    patchPacketId(cached, bounds.packetId, client.context.order.isEnabled ? STAMP_ATTRIBUTE_BYTES : 0);
   return cached;
 }
 

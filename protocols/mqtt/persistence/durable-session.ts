@@ -20,6 +20,7 @@ interface LiveSessionState {
   /** In-flight packet IDs and their expected acknowledgements, in original send order. */
   awaited(): Iterable<readonly [packetId: number, awaited: StoredInFlight['awaited']]>;
   lastPacketId(): number;
+  lostToRetention(): number;
 }
 
 type SentPosition = LogPosition & Pick<StoredInFlight, 'retain'>;
@@ -264,7 +265,12 @@ export class DurableSession implements SessionPersistence {
       const position = this.#positions.get(packetId);
       if (position !== undefined) inFlight.push({ ...position, packetId, awaited });
     }
-    const delivery: StoredDelivery = { cursors, lastPacketId: live.lastPacketId(), inFlight };
+    const delivery: StoredDelivery = {
+      cursors,
+      lastPacketId: live.lastPacketId(),
+      inFlight,
+      lostToRetention: live.lostToRetention(),
+    };
     return base === undefined ? { delivery } : { base, delivery };
   }
 

@@ -27,6 +27,7 @@ interface QueuedMessage {
   readonly source: LogSource;
   readonly offset: number;
   readonly timestampMs: number;
+  readonly stamp: number;
 }
 
 export class QueueLimits {
@@ -78,7 +79,7 @@ export class QueueLimits {
       const queuedMessages = await this.#readQueuedMessages(session, source, offset);
       if (session.closed) return;
       newestMessages = [...newestMessages, ...queuedMessages].sort(
-        (left, right) => left.timestampMs - right.timestampMs,
+        (left, right) => left.timestampMs - right.timestampMs || left.stamp - right.stamp,
       );
       newestMessages = newestMessages.slice(-countMax);
     }
@@ -101,6 +102,8 @@ export class QueueLimits {
     let queuedMessages: QueuedMessage[] = [];
     let offset = Math.max(fromOffset, source.partition.logStartOffset);
     while (offset < end && !session.closed) {
+      offset = session.lag?.nextCandidate(source, offset) ?? offset;
+      if (offset >= end) break;
       const range = await source.partition.read({ offset, maxBytes: READ_BYTES, upTo: 'lastStable' });
       if (range.refused !== undefined || range.nextOffset <= offset) break;
       reader.open(range);
@@ -113,7 +116,12 @@ export class QueueLimits {
           !session.mayRead(match.topic, source.partition.topic)
         )
           continue;
-        queuedMessages.push({ source, offset: reader.offset, timestampMs: reader.timestampMs });
+        queuedMessages.push({
+          source,
+          offset: reader.offset,
+          timestampMs: reader.timestampMs,
+          stamp: reader.stamp,
+        });
       }
       range.release?.();
       offset = range.nextOffset;

@@ -74,6 +74,7 @@ function dropUnavailableMessage(
   hub: Hub,
 ): void {
   counters.droppedRetention++;
+  session.lostToRetention++;
   hub.log.warn('mqtt-exchange-lost', { clientId: session.clientId, ...entry });
   session.perClient.skippedOffsets++;
   session.abandon(entry.packetId);

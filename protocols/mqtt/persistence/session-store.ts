@@ -1,5 +1,6 @@
 // Reads and writes persistent sessions in the state table, and keeps the session index up to date.
 import type { AppendRejected, Hub, Logger, StateRecord, StateTable } from '../../port/index.ts';
+import type { BacklogIndexer } from '../delivery/backlog-indexer.ts';
 import type { StoredCursors, StoredDelivery } from '../state-records/delivery-record.ts';
 import { decodeCursors, decodeDelivery, encodeDelivery } from '../state-records/delivery-record.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
@@ -24,6 +25,7 @@ import {
   subscriptionsKey,
 } from '../state-records/subscription-record.ts';
 import type { WillRecords } from '../state-records/will-record.ts';
+import { isShared, stripSharePrefix } from '../topic-filter.ts';
 import { SessionIndex, unpackChunks } from './session-index.ts';
 import { SubscriptionChunks } from './subscription-chunks.ts';
 
@@ -73,6 +75,8 @@ export class SessionStore {
   /** Will records by ID, kept until they are taken. */
   #loadedWills: Map<string, Buffer> | undefined = new Map();
   #table: StateTable | undefined;
+  readonly #indexer: BacklogIndexer | undefined;
+  #backlogIndexOffset = -1;
 
   readonly wills: WillRecords = {
     take: () => {
@@ -86,20 +90,32 @@ export class SessionStore {
       ]),
   };
 
-  private constructor(log: Logger, startedAtMs: number) {
+  private constructor(log: Logger, startedAtMs: number, indexer: BacklogIndexer | undefined) {
+    this.#indexer = indexer;
     this.#log = log;
     this.index = new SessionIndex(startedAtMs);
   }
 
   /** Resolves when the state table has been replayed. */
-  static async open(hub: Hub): Promise<SessionStore> {
-    const store = new SessionStore(hub.log, hub.clock.now());
+  static async open(hub: Hub, indexer?: BacklogIndexer): Promise<SessionStore> {
+    const store = new SessionStore(hub.log, hub.clock.now(), indexer);
     store.#table = await hub.stateTable({
       topic: SESSIONS_TOPIC,
       apply: (_partition, key, value, offset) => store.#apply(key, value, offset),
     });
     store.index.removeOrphans();
+    if (indexer !== undefined) await store.#openIndexer(indexer);
     return store;
+  }
+
+  async #openIndexer(indexer: BacklogIndexer): Promise<void> {
+    const partition = this.#openTable.partitionOf('');
+    const key = recordKey(RECORD_KIND.BACKLOG_INDEX, '');
+    const snapshot = await this.#readValue(partition, this.#backlogIndexOffset).catch((error: unknown) => {
+      this.#log.warn('mqtt-backlog-not-indexed', { error });
+      return undefined;
+    });
+    indexer.open(snapshot, (value) => this.#openTable.write(partition, [{ key, value }]));
   }
 
   /** Whether the client's state partition is available. */
@@ -263,6 +279,10 @@ export class SessionStore {
         return;
       case RECORD_KIND.SUBSCRIPTIONS:
         this.index.applySubscriptions(key, value, offset);
+        this.#indexer?.watch(key.toString('latin1'), value === null ? [] : topicFiltersOf(value));
+        return;
+      case RECORD_KIND.BACKLOG_INDEX:
+        this.#backlogIndexOffset = offset;
         return;
       case RECORD_KIND.CURSORS:
         this.index.applyCursors(id, value, offset);
@@ -290,5 +310,16 @@ export class SessionStore {
       default:
         this.#log.debug('mqtt-session-record-unknown', { kind: key[0] });
     }
+  }
+}
+
+function topicFiltersOf(subscriptionsRecord: Buffer): string[] {
+  try {
+    return decodeSubscriptions(subscriptionsRecord).map(({ filter }) =>
+      isShared(filter) ? stripSharePrefix(filter) : filter,
+    );
+  } catch {
+    // The error is reported when the session is loaded. It must not fail the replay of other sessions.
+    return [];
   }
 }

@@ -1,6 +1,7 @@
 // The lifecycle of persistent sessions: create, resume, detach and expire. Operations on one client ID are serialised,
 // so a takeover sees the final state of the previous connection.
 import type { AppendRejected, Clock, Hub, Logger, Principal } from '../../port/index.ts';
+import type { BacklogIndexer } from '../delivery/backlog-indexer.ts';
 import type { Dispatchers } from '../delivery/dispatchers.ts';
 import type { PublishFlow } from '../publish/publish-flow.ts';
 import type { Session } from '../session/session.ts';
@@ -30,6 +31,7 @@ interface SessionsOptions {
   /** Connected clients by client identifier. */
   readonly clients: ReadonlyMap<string, { readonly session: Session | undefined }>;
   readonly dispatchers: Dispatchers;
+  readonly indexer: BacklogIndexer;
   readonly resumption: Omit<ResumptionOptions, 'sourceOf'>;
   readonly queueLimits: QueueLimits;
   readonly sessionsMax: number;
@@ -50,6 +52,7 @@ interface SessionContents {
   readonly subscriptions: readonly StoredSubscription[];
   /** Partitions created since the last connection have no cursor. */
   readonly cursors: readonly LogPosition[];
+  readonly lostToRetention: number;
 }
 
 export class Sessions {
@@ -85,7 +88,7 @@ export class Sessions {
 
   /** Loads the stored sessions and runs crash recovery. */
   static async open(options: SessionsOptions): Promise<Sessions> {
-    const store = await SessionStore.open(options.hub);
+    const store = await SessionStore.open(options.hub, options.indexer);
     const sessions = new Sessions(store, options);
     await sessions.qos2Recovery.recover();
     for (const clientId of store.index.clientIds()) sessions.#setDeadline(clientId);
@@ -136,7 +139,8 @@ export class Sessions {
   async peek(clientId: string): Promise<SessionContents | undefined> {
     const stored = await this.#store.read(clientId);
     if (stored === undefined) return undefined;
-    return { subscriptions: stored.subscriptions, cursors: stored.delivery.cursors ?? [] };
+    const { cursors = [], lostToRetention = 0 } = stored.delivery;
+    return { subscriptions: stored.subscriptions, cursors, lostToRetention };
   }
 
   /** Resolves when the client ID's pending operations have finished. */
@@ -278,6 +282,7 @@ export class Sessions {
     const { dispatchers } = this.#options;
     const { delivery, received } = stored;
     session.inFlight.restore(delivery.inFlight, delivery.lastPacketId);
+    session.lostToRetention = delivery.lostToRetention ?? 0;
     dispatchers.restore(session, stored.subscriptions, delivery.cursors ?? []);
     const durable = new DurableSession({
       clientId: session.clientId,
@@ -294,6 +299,7 @@ export class Sessions {
         subscriptions: (filters) => dispatchers.storedSubscriptions(session, filters),
         awaited: () => session.inFlight.awaited(),
         lastPacketId: () => session.inFlight.lastPacketId,
+        lostToRetention: () => session.lostToRetention,
       },
       now: () => this.#clock.monotonic(),
       write: (changes) => this.#store.write(session.clientId, changes),
@@ -332,6 +338,7 @@ export class Sessions {
     this.#connectedSessions.delete(durable);
     const atMs = this.#clock.now();
     const changes = durable.close(atMs);
+    this.#options.dispatchers.releaseDelivered(session);
     const write = async (): Promise<void> => {
       // The outcome of the last publishes must be known before the client can resend them.
       await Promise.all([publishes?.settled(), durable.pendingWrite]);
@@ -360,7 +367,7 @@ export class Sessions {
     while (this.#finalWrites.size + this.#lastOperations.size > 0) {
       await Promise.all([...this.#finalWrites.values(), ...this.#lastOperations.values()]);
     }
-    await this.qos2Recovery.close();
+    await Promise.all([this.qos2Recovery.close(), this.#options.indexer.close()]);
   }
 
   #setDeadline(clientId: string): void {

@@ -124,6 +124,10 @@ export class Session {
   lag: Lag | undefined;
   /** Messages lost on this connection, for the admin API. */
   dropped = 0;
+  /** QoS 1 and 2 messages that retention deleted before delivery, over the life of the session. */
+  lostToRetention = 0;
+  /** The partition of the client's last publish; see order/publish-order.ts. */
+  lastPublishedTo: Partition | undefined;
   retained: RetainedSender | undefined;
   shared: SharedListener | undefined;
   /** Undefined for a session that ends with its connection. */
@@ -217,8 +221,9 @@ export class Session {
     const qos = Math.min(message.qos, delivery.qos) as QoS;
     if (qos > 0 && this.inFlight.size >= this.#inflightMax) return false;
     if (this.#pendingBytes() > this.#outputBytesMax) {
-      if (qos > 0) return false;
-      this.#dropForSlowClient();
+      // A message that is in the log can wait there.
+      if (qos > 0 || origin !== undefined) return false;
+      this.dropForSlowClient();
       return true;
     }
     const retain = message.retain && delivery.retainAsPublished;
@@ -321,7 +326,7 @@ export class Session {
     this.#freePacketId(packetId);
   }
 
-  #dropForSlowClient(): void {
+  dropForSlowClient(): void {
     this.#counters.droppedSlow++;
     this.dropped++;
     if (this.#isDropping) return;

@@ -4,10 +4,8 @@ import type { AppendRejected, Hub, Partition, Principal, Timer } from '../../por
 import { anonymousPrincipal } from '../../principals.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { LagLimits } from '../delivery/catch-up.ts';
-import { CatchUp } from '../delivery/catch-up.ts';
 import type { Dispatchers } from '../delivery/dispatchers.ts';
 import type { RecordReader } from '../delivery/record-reader.ts';
-import type { Mappings } from '../mapping/mappings.ts';
 import { FlushQueue, Output, OutputBuffers } from '../output/output.ts';
 import type { Session, SessionSubscription } from '../session/session.ts';
 import type { CursorChange } from '../state-records/cursor-changes.ts';
@@ -35,10 +33,8 @@ interface SharedGroupsOptions {
   readonly hub: Hub;
   readonly dispatchers: Dispatchers;
   readonly counters: MqttCounters;
-  readonly mappings: Mappings;
   readonly reader: RecordReader;
   readonly records: GroupRecords;
-  readonly followBytesMax: number;
   readonly groupsMax: number;
   readonly queueLimits: LagLimits;
   /** The owner of a persistent session, if it has one. */
@@ -187,7 +183,7 @@ export class SharedGroups {
   }
 
   #open(filter: string): SharedGroup {
-    const { hub, dispatchers, counters, mappings, reader, followBytesMax } = this.#options;
+    const { hub, dispatchers, counters, reader, queueLimits } = this.#options;
     const state = this.#states.get(filter) ?? this.#create(filter);
     const cursors = decodePositions(state.encodedCursors);
     const mayJoin = this.names.createMembershipCheck(filter);
@@ -213,8 +209,7 @@ export class SharedGroups {
       hasOfflineReader: (...message) => this.#hasOfflineReader(state, mayJoin, ...message),
       onDirty: () => this.#markDirty(filter),
     });
-    const { queueLimits: limits } = this.#options;
-    group.lag = new CatchUp(group, { hub, reader, counters, mappings, followBytesMax, limits });
+    group.lag = dispatchers.createGroupLag(group, queueLimits);
     this.#groups.set(filter, group);
     const subscription = {
       filter: stripSharePrefix(filter),

@@ -3,7 +3,8 @@
 // batch.
 //
 //   b: version = 1; snapshot ID (position-snapshot.ts); positions
-//   c: version = 2; has-subscriptions flag; positions if set; last packet ID; topic IDs; in-flight messages
+//   c: version = 2; has-subscriptions flag; positions if set; last packet ID; topic IDs; in-flight messages;
+//      messages lost to retention, if any (release 0.1.0 ignores trailing bytes)
 //
 // Version 1 of `c` has the same layout but no base, so it lists every cursor.
 import {
@@ -34,6 +35,7 @@ export interface StoredDelivery {
   readonly lastPacketId: number;
   /** In original send order. */
   readonly inFlight: readonly StoredInFlight[];
+  readonly lostToRetention?: number;
 }
 
 export type ExpectedAck = 'puback' | 'pubrec' | 'pubcomp';
@@ -78,6 +80,7 @@ export function encodeDelivery(delivery: StoredDelivery): Buffer {
     writer.integer(partition);
     writer.integer(offset);
   }
+  if (delivery.lostToRetention) writer.integer(delivery.lostToRetention);
   return writer.finish();
 }
 
@@ -105,5 +108,10 @@ export function decodeDelivery(value: Buffer): StoredDelivery {
       throw new RecordUnreadable('State record has an invalid in-flight message');
     return { packetId, awaited, retain, topicId, partition: parser.integer(), offset: parser.integer() };
   });
-  return { cursors, lastPacketId, inFlight };
+  return {
+    cursors,
+    lastPacketId,
+    inFlight,
+    ...(parser.remaining > 0 && { lostToRetention: parser.integer() }),
+  };
 }

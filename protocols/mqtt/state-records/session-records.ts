@@ -9,6 +9,7 @@
 //   w  the will of a connection without a persistent session (will-record.ts)
 //   q  QoS 2 recovery checkpoints, keyed by topic ID (log-positions.ts)
 //   g, h  shared groups, keyed by filter (share-record.ts)
+//   x  the backlog index, with an empty ID (backlog/index-snapshot.ts)
 
 import { pack, unpack } from 'msgpackr/pack';
 import type { Principal } from '../../port/index.ts';
@@ -32,6 +33,7 @@ export const RECORD_KIND = {
   WILL: 0x77,
   SHARED: 0x67,
   SHARED_CURSORS: 0x68,
+  BACKLOG_INDEX: 0x78,
 } as const;
 export type RecordKind = (typeof RECORD_KIND)[keyof typeof RECORD_KIND];
 

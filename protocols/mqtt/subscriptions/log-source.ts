@@ -16,6 +16,8 @@ export interface Lag {
   isLagging(source: LogSource): boolean;
   /** The next offset to send, or undefined if the partition is live. */
   offsetOf(source: LogSource): number | undefined;
+  /** Whether a live record must follow the session's backlog. If so, catch-up will send it. */
+  defers(source: LogSource, offset: number): boolean;
   /** Marks the partition as lagging from `offset`, the first record that could not be sent. */
   begin(source: LogSource, offset: number): void;
   /** Moves the cursor back for a replay. */
@@ -27,6 +29,9 @@ export interface Lag {
   laggingPartitions(): readonly (readonly [LogSource, number])[];
   /** Advances the cursor. Returns false if it is already there or a replay has started. */
   skipTo(source: LogSource, offset: number): boolean;
+  /** The first offset from `offset` on that may hold a message, at most the dispatcher's position. */
+  nextCandidate(source: LogSource, offset: number): number;
+  subscriptionsChanged(): void;
   /** The session can take messages again. */
   resume(): void;
   close(): void;

@@ -2,6 +2,8 @@
 
 import { OVERFLOW_TOPIC } from '../../overflow-topic.ts';
 import type { AppendRejected, Hub, Partition, Principal, Published } from '../../port/index.ts';
+import type { PublishOrder } from '../order/publish-order.ts';
+import { patchStamp, withStampAttribute } from '../order/stamp.ts';
 import type { WillPacket } from '../packets/connect.ts';
 import type { Route, Routes } from '../publish/routes.ts';
 import { REASON, REASON_BY_ERROR } from '../reason-codes.ts';
@@ -13,6 +15,7 @@ import { authorizeAutoCreate, authorizePublish } from '../security/topic-access.
 export interface DirectPublishContext {
   readonly hub: Hub;
   readonly routes: Routes;
+  readonly order: PublishOrder;
   readonly retained: RetainedMessages;
 }
 
@@ -72,7 +75,7 @@ export function publishDirectly(
 }
 
 function publishTo(
-  { hub, retained, routes }: DirectPublishContext,
+  { hub, order, retained, routes }: DirectPublishContext,
   author: Author,
   message: WillPacket,
   route: Route,
@@ -85,13 +88,19 @@ function publishTo(
   }
   if (partition.topic === OVERFLOW_TOPIC) routes.reportOverflow(route);
   const record = buildRecord(hub, author, message, route);
+  if (order.isEnabled) {
+    record.attributes = withStampAttribute(record.attributes);
+    patchStamp(record.attributes, order.stampFor(partition, undefined, record.timestampMs));
+  }
   if (!message.retain || route.ignoresRetain) {
     const stored = hub.publish(partition, record.fill);
+    order.noteAppended(partition, stored);
     return { partition, offset: record.offset, logWritten: stored, allWritten: stored };
   }
   const reasonCode = retained.checkLimits(message.topic, bytes.length + payload.length, payload.length === 0);
   if (reasonCode !== 0) return rejection(reasonCode, 'Retained message limit exceeded');
   const appended = retained.append(message.topic, partition, record.fill);
+  order.noteAppended(partition, appended.stored);
   return { partition, offset: record.offset, logWritten: appended.stored, allWritten: appended.retained };
 }
 

@@ -3,10 +3,11 @@
 import type { IPublishPacket, Packet } from 'mqtt-packet';
 import mqttPacket from 'mqtt-packet';
 import { newCounters } from '../../../../protocols/mqtt/counters.ts';
-import { CatchUp } from '../../../../protocols/mqtt/delivery/catch-up.ts';
 import { Dispatchers } from '../../../../protocols/mqtt/delivery/dispatchers.ts';
 import { RecordReader } from '../../../../protocols/mqtt/delivery/record-reader.ts';
 import { NO_MAPPINGS } from '../../../../protocols/mqtt/mapping/mappings.ts';
+import { PublishOrder } from '../../../../protocols/mqtt/order/publish-order.ts';
+import { patchStamp, withStampAttribute } from '../../../../protocols/mqtt/order/stamp.ts';
 import type { Sink } from '../../../../protocols/mqtt/output/output.ts';
 import { FlushQueue, Output, OutputBuffers } from '../../../../protocols/mqtt/output/output.ts';
 import type { QoS } from '../../../../protocols/mqtt/packets/publish.ts';
@@ -23,6 +24,7 @@ import type { FakePartition } from '../../../helpers/fake-mqtt-hub.ts';
 import { FakeHub } from '../../../helpers/fake-mqtt-hub.ts';
 
 export const LEVELS_MAX = 16;
+export const QOS0_LAG_MAX_MS = 10_000;
 export const OUTPUT_BYTES_MAX = 128 * 1024;
 
 /** Yields to the event loop so that pending deliveries finish. */
@@ -148,8 +150,9 @@ export class DeliveryFixture {
   readonly #queue = new FlushQueue((flush) => setImmediate(flush));
   readonly #buffers = new OutputBuffers();
   readonly newReader: () => RecordReader;
-  readonly #catchUpReader: RecordReader;
   readonly #record = new PublishRecordWriter();
+  readonly #order = new PublishOrder(this.hub.clock, true);
+  readonly #lastPartitions = new Map<string | undefined, FakePartition>();
 
   constructor(followBytesMax = 64 * 1024) {
     const tree = new SubscriptionTree<SessionSubscription>();
@@ -159,16 +162,14 @@ export class DeliveryFixture {
     this.dispatchers = new Dispatchers({
       hub,
       tree,
-      reader: this.newReader(),
+      createReader: this.newReader,
+      order: this.#order,
+      qos0LagMaxMs: () => QOS0_LAG_MAX_MS,
       counters,
       mappings: NO_MAPPINGS,
       followBytesMax,
     });
-    this.#catchUpReader = this.newReader();
-    this.followBytesMax = followBytesMax;
   }
-
-  readonly followBytesMax: number;
 
   /** Creates a subscribed client with automatic acknowledgement disabled. */
   holdingClient(
@@ -183,7 +184,7 @@ export class DeliveryFixture {
   }
 
   client(clientId: string, options: ClientOptions = {}): FakeClient {
-    const { hub, counters, followBytesMax } = this;
+    const { hub, counters } = this;
     const version = options.version ?? 5;
     const client = new FakeClient(
       (sink) =>
@@ -204,13 +205,7 @@ export class DeliveryFixture {
       hub.clock,
     );
     const { session } = client;
-    session.lag = new CatchUp(session, {
-      hub,
-      reader: this.#catchUpReader,
-      counters,
-      mappings: NO_MAPPINGS,
-      followBytesMax,
-    });
+    session.lag = this.dispatchers.createLag(session);
     return client;
   }
 
@@ -256,6 +251,11 @@ export class DeliveryFixture {
       retain: options.retain ?? false,
       packetId: 0,
     });
-    void this.partition(kafkaTopic, options.partition).publish(record.fill);
+    const partition = this.partition(kafkaTopic, options.partition);
+    const previous = this.#lastPartitions.get(options.clientId);
+    this.#lastPartitions.set(options.clientId, partition);
+    record.attributes = withStampAttribute(record.attributes);
+    patchStamp(record.attributes, this.#order.stampFor(partition, previous, record.timestampMs));
+    this.#order.noteAppended(partition, partition.publish(record.fill));
   }
 }

@@ -1,0 +1,126 @@
+// Records where the messages for each persistent subscription are, so that catch-up can skip unrelated traffic. The
+// index is only an optimisation: an offset that it does not cover is treated as a possible match.
+import type { Partition } from '../../port/index.ts';
+import type { QoS } from '../packets/publish.ts';
+import { isShared } from '../topic-filter.ts';
+import type { OffsetRuns } from './offset-runs.ts';
+import type { PartitionIndex } from './partition-index.ts';
+import type { WatchedFilter } from './watched-filters.ts';
+import { WatchedFilters } from './watched-filters.ts';
+
+/** Limits over all partitions, which take up to about 20 MB and 40 MB. See {@link BacklogIndex.enforceLimits}. */
+const RUNS_MAX = 500_000;
+const RUN_LISTS_MAX = 250_000;
+
+export class BacklogIndex {
+  readonly filters = new WatchedFilters();
+  readonly partitions = new Map<Partition, PartitionIndex>();
+
+  /** The result is valid until a subscription is added or replaced. */
+  query(subscriptions: Iterable<{ readonly filter: string; readonly qos: QoS }>): BacklogQuery {
+    // The backlog of a shared subscription belongs to its group.
+    const terms = [...subscriptions]
+      .filter(({ filter }) => !isShared(filter))
+      .map(({ filter, qos }) => ({ filter: this.filters.find(filter), qos }));
+    return new BacklogQuery(this.partitions, terms);
+  }
+
+  /** Discards the partitions with the most lists, then merges runs in the longest lists, as far as necessary. */
+  enforceLimits(): void {
+    const entries = [...this.partitions.values()].map((index) => ({ index, lists: index.prune() }));
+    entries.sort((left, right) => left.lists.length - right.lists.length);
+    let listCount = entries.reduce((sum, { lists }) => sum + lists.length, 0);
+    while (listCount > RUN_LISTS_MAX) {
+      const { index, lists } = entries.pop()!;
+      index.restartAt(index.position);
+      listCount -= lists.length;
+    }
+    const allLists = entries.flatMap(({ lists }) => lists);
+    while (allLists.reduce((sum, { size }) => sum + size, 0) > RUNS_MAX) {
+      for (const { index, lists } of entries)
+        for (const runs of lists)
+          if (runs.size > RUNS_MAX / listCount) runs.halve(index.partition.logStartOffset);
+    }
+  }
+}
+
+/** `queued` selects the messages that a session receives at QoS 1 or 2. */
+export type MessageSelection = 'all' | 'queued';
+
+interface Term {
+  readonly filter: WatchedFilter | undefined;
+  readonly qos: QoS;
+}
+
+/** The index as seen through one session's subscriptions. */
+export class BacklogQuery {
+  readonly #partitions: ReadonlyMap<Partition, PartitionIndex>;
+  readonly #terms: readonly Term[];
+
+  constructor(partitions: ReadonlyMap<Partition, PartitionIndex>, terms: readonly Term[]) {
+    this.#partitions = partitions;
+    this.#terms = terms;
+  }
+
+  /** The lowest offset from `offset` on that may hold a message. */
+  next(partition: Partition, offset: number, selection: MessageSelection): number {
+    const { start, end, lists } = this.#lookUp(partition, selection);
+    if (offset < start || offset >= end) return offset;
+    return lists.reduce((lowest, runs) => Math.min(lowest, runs.next(offset)), end);
+  }
+
+  /** An upper bound on the number of messages in `[from, to)`. */
+  count(partition: Partition, from: number, to: number, selection: MessageSelection): number {
+    if (from >= to) return 0;
+    const { start, end, lists } = this.#lookUp(partition, selection);
+    const coveredFrom = Math.max(from, start);
+    const coveredTo = Math.min(to, end);
+    if (coveredFrom >= coveredTo) return to - from;
+    const matches = lists.reduce((sum, runs) => sum + runs.count(coveredFrom, coveredTo), 0);
+    return to - from - Math.max(0, coveredTo - coveredFrom - matches);
+  }
+
+  /** The number of indexed messages of any QoS in `[from, to)`. */
+  countIndexed(partition: Partition, from: number, to: number): number {
+    if (from >= to) return 0;
+    return this.#lookUp(partition, 'all').lists.reduce((sum, runs) => sum + runs.count(from, to), 0);
+  }
+
+  /** Frees the detail below the session's cursor, for filters that no other session has. */
+  releaseBelow(partition: Partition, cursor: number): void {
+    const index = this.#partitions.get(partition);
+    if (index === undefined || index.qos0Runs.size + index.queuedRuns.size === 0) return;
+    for (const { filter } of this.#terms) {
+      if (filter?.references !== 1) continue;
+      index.qos0Runs.get(filter)?.mergeBelow(cursor);
+      index.queuedRuns.get(filter)?.mergeBelow(cursor);
+    }
+  }
+
+  /** Returns the offsets in which all the filters are indexed, and their runs. */
+  #lookUp(partition: Partition, selection: MessageSelection): Coverage {
+    const index = this.#partitions.get(partition);
+    if (index === undefined) return NO_COVERAGE;
+    index.checkTruncation();
+    const lists: OffsetRuns[] = [];
+    let generation = 0;
+    for (const { filter, qos } of this.#terms) {
+      if (selection === 'queued' && qos === 0) continue;
+      if (filter === undefined || filter.references === 0) return NO_COVERAGE;
+      generation = Math.max(generation, filter.generation);
+      const queuedRuns = index.queuedRuns.get(filter);
+      const qos0Runs = selection === 'all' ? index.qos0Runs.get(filter) : undefined;
+      if (queuedRuns !== undefined) lists.push(queuedRuns);
+      if (qos0Runs !== undefined) lists.push(qos0Runs);
+    }
+    return { start: index.coverageStart(generation), end: index.position, lists };
+  }
+}
+
+interface Coverage {
+  readonly start: number;
+  readonly end: number;
+  readonly lists: readonly OffsetRuns[];
+}
+
+const NO_COVERAGE: Coverage = { start: 0, end: 0, lists: [] };

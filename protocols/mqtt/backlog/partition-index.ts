@@ -1,0 +1,81 @@
+// One partition's share of the backlog index: the offsets that match each watched filter.
+import type { Partition } from '../../port/index.ts';
+import { OffsetRuns } from './offset-runs.ts';
+import type { WatchedFilter } from './watched-filters.ts';
+
+/** When there are more marks, the one closest to its successor is dropped, which only narrows the coverage. */
+const MARKS_MAX = 128;
+
+/** From `offset` on, the index covers every filter up to `generation`. */
+interface CoverageMark {
+  readonly generation: number;
+  readonly offset: number;
+}
+
+export class PartitionIndex {
+  readonly partition: Partition;
+  /** The next offset to index. */
+  position: number;
+  /** The leader epoch in which the indexed offsets were last known to be in the log. */
+  leaderEpoch: number;
+  marks: CoverageMark[] = [];
+  /** QoS 0 messages are indexed separately, because they are not queued for offline clients. */
+  readonly qos0Runs = new Map<WatchedFilter, OffsetRuns>();
+  readonly queuedRuns = new Map<WatchedFilter, OffsetRuns>();
+
+  constructor(partition: Partition, position: number) {
+    this.partition = partition;
+    this.position = position;
+    this.leaderEpoch = partition.leaderEpoch;
+  }
+
+  /** Discards the index and continues at `position`. */
+  restartAt(position: number): void {
+    this.position = position;
+    this.marks = [];
+    this.qos0Runs.clear();
+    this.queuedRuns.clear();
+  }
+
+  /** Discards the index if the log has lost indexed records, whose offsets are then reused. */
+  checkTruncation(): void {
+    const { partition, leaderEpoch } = this;
+    const validEnd =
+      partition.leaderEpoch === leaderEpoch
+        ? partition.logEndOffset
+        : (partition.endOfEpoch(leaderEpoch)?.endOffset ?? partition.logStartOffset);
+    this.leaderEpoch = partition.leaderEpoch;
+    if (validEnd < this.position) this.restartAt(validEnd);
+  }
+
+  /** Records that indexing continues with all filters up to `generation`. */
+  cover(generation: number): void {
+    const { marks } = this;
+    if (marks.at(-1)?.generation === generation) return;
+    if (marks.push({ generation, offset: this.position }) <= MARKS_MAX) return;
+    const gaps = marks.slice(1).map(({ offset }, index) => offset - marks[index]!.offset);
+    marks.splice(gaps.indexOf(Math.min(...gaps)), 1);
+  }
+
+  /** The offset from which all filters up to `generation` are indexed. */
+  coverageStart(generation: number): number {
+    return this.marks.find((mark) => mark.generation >= generation)?.offset ?? this.position;
+  }
+
+  /** Adds a match. Returns whether it started a run. */
+  add(filter: WatchedFilter, offset: number, isQos0: boolean): boolean {
+    const byFilter = isQos0 ? this.qos0Runs : this.queuedRuns;
+    const runs = byFilter.get(filter);
+    if (runs !== undefined) return runs.add(offset, this.partition.logStartOffset);
+    byFilter.set(filter, new OffsetRuns([offset, offset + 1, 1]));
+    return true;
+  }
+
+  /** Drops the runs of filters that are no longer watched, and returns the others. */
+  prune(): OffsetRuns[] {
+    return [this.qos0Runs, this.queuedRuns].flatMap((byFilter) => {
+      for (const filter of byFilter.keys()) if (filter.references === 0) byFilter.delete(filter);
+      return [...byFilter.values()];
+    });
+  }
+}

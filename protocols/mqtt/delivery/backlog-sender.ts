@@ -1,0 +1,177 @@
+// Sends the records of one range to a lagging session; catch-up.ts chooses the ranges.
+import type { Hub, RecordRange } from '../../port/index.ts';
+import type { MqttCounters } from '../counters.ts';
+import type { PublishOrder } from '../order/publish-order.ts';
+import { StampedItem } from '../order/stamp-heap.ts';
+import type { Session } from '../session/session.ts';
+import type { Delivery, Match } from '../subscriptions/deliveries.ts';
+import { findDelivery, mergeSubscriptions } from '../subscriptions/deliveries.ts';
+import type { LogSource } from '../subscriptions/log-source.ts';
+import { hasStarted, matchesFilter } from '../subscriptions/session-subscription.ts';
+import { LoadShedding } from './load-shedding.ts';
+import type { RecordReader } from './record-reader.ts';
+
+/** A session's position in a partition where it lags. */
+export class LagCursor extends StampedItem {
+  readonly source: LogSource;
+  /** The next offset to send. */
+  offset: number;
+  /** When the session began to lag here, in epoch milliseconds. */
+  readonly sinceMs: number;
+  /** The end of the records appended while the client was offline. */
+  offlineEnd = 0;
+  /** A replay is exempt from the queue and lag limits. */
+  isReplay = false;
+  /** No record from `horizonOffset` on has a stamp below `horizonStamp`. */
+  horizonOffset = 0;
+  horizonStamp = 0;
+
+  constructor(source: LogSource, offset: number, sinceMs: number) {
+    super();
+    this.source = source;
+    this.offset = offset;
+    this.sinceMs = sinceMs;
+  }
+}
+
+export interface OpenRange {
+  readonly range: RecordRange;
+  readonly reader: RecordReader;
+}
+
+export interface BacklogSenderOptions {
+  readonly hub: Hub;
+  readonly counters: MqttCounters;
+  readonly order: PublishOrder;
+  /** 0 = no limit. */
+  qos0LagMaxMs(): number;
+}
+
+/** `preceded`: another partition may have an earlier message. `blocked`: the client cannot take more. */
+type SendResult = 'done' | 'preceded' | 'blocked';
+
+export class BacklogSender {
+  readonly #session: Session;
+  readonly #options: BacklogSenderOptions;
+  /** Set from the first late QoS 0 message until the partition of the latest one is on time again. */
+  #shedding: LoadShedding | undefined;
+  #lateCursor: LagCursor | undefined;
+
+  constructor(session: Session, options: BacklogSenderOptions) {
+    this.#session = session;
+    this.#options = options;
+  }
+
+  /** Sends the messages below the dispatcher's position with stamps up to `stampMax`, and advances the cursor. */
+  send(cursor: LagCursor, { range, reader }: OpenRange, stampMax: number): SendResult {
+    const end = cursor.source.position;
+    try {
+      while (reader.next(cursor.offset) && reader.offset < end) {
+        const result = this.#sendRecord(cursor, reader, stampMax);
+        if (result === 'done') continue;
+        cursor.offset = reader.offset;
+        reader.unread();
+        return result;
+      }
+    } catch (error) {
+      // Skip the range: decoding it again would fail the same way.
+      this.#noteFault(cursor.source, cursor.offset, error);
+    }
+    cursor.offset = Math.min(range.nextOffset, end);
+    return 'done';
+  }
+
+  /** Called when a cursor is within the lag limit or has caught up. */
+  noteOnTime(cursor: LagCursor): void {
+    if (cursor !== this.#lateCursor) return;
+    this.#lateCursor = undefined;
+    this.#shedding = undefined;
+  }
+
+  /** An error drops only this record. */
+  #sendRecord(cursor: LagCursor, reader: RecordReader, stampMax: number): SendResult {
+    const { source } = cursor;
+    const { order } = this.#options;
+    try {
+      const match = reader.match(source);
+      const delivery = this.#resolveDelivery(match, source, reader.offset);
+      if (!delivery) return 'done';
+      const stamp = order.isEnabled ? reader.stamp : 0;
+      if (stamp > 0) {
+        cursor.stamp = stamp;
+        if (stamp > stampMax || order.hasPendingBefore(stamp)) return 'preceded';
+      }
+      return this.#deliver(cursor, reader, match, delivery) ? 'done' : 'blocked';
+    } catch (error) {
+      this.#noteFault(source, reader.offset, error);
+      return 'done';
+    }
+  }
+
+  /** Returns false if the client is blocked. */
+  #deliver(
+    cursor: LagCursor,
+    reader: RecordReader,
+    match: Match<Session>,
+    delivery: Delivery<Session>,
+  ): boolean {
+    const session = this.#session;
+    if (!session.mayRead(match.topic, cursor.source.partition.topic) || !reader.read(match)) return true;
+    if (Math.min(reader.message.qos, delivery.qos) === 0) {
+      // QoS 0 messages are not queued for offline clients.
+      if (reader.offset < cursor.offlineEnd) {
+        this.#options.counters.droppedOffline++;
+        return true;
+      }
+      if (!session.hasCapacity) return false;
+      if (this.#sheds(cursor, reader, match.topic)) {
+        session.dropForSlowClient();
+        return true;
+      }
+    }
+    return reader.deliver(session, delivery);
+  }
+
+  #sheds(cursor: LagCursor, reader: RecordReader, topic: string): boolean {
+    const lagMaxMs = this.#options.qos0LagMaxMs();
+    // A Kafka producer can set any timestamp, so a message counts as no older than the lag itself.
+    const lagMs = reader.openedAtMs - Math.max(reader.timestampMs, cursor.sinceMs);
+    if (lagMaxMs === 0 || lagMs <= lagMaxMs || cursor.isReplay) {
+      this.noteOnTime(cursor);
+      return false;
+    }
+    this.#lateCursor = cursor;
+    this.#shedding ??= new LoadShedding();
+    return this.#shedding.drops(topic, reader.message.payloadEnd - reader.message.payloadStart);
+  }
+
+  #noteFault({ partition: { topic, partition } }: LogSource, offset: number, error: unknown): void {
+    this.#options.counters.droppedFault++;
+    this.#options.hub.log.error('mqtt-delivery-failed', { topic, partition, offset, error });
+  }
+
+  #resolveDelivery(match: Match<Session>, source: LogSource, offset: number): Delivery<Session> | undefined {
+    const mergedDelivery = findDelivery(match, this.#session);
+    if (!mergedDelivery) return undefined;
+    return this.#predatesSubscription(source, offset)
+      ? this.#deliveryAt(match, source, offset)
+      : mergedDelivery;
+  }
+
+  /** Whether any subscription starts after this offset. */
+  #predatesSubscription(source: LogSource, offset: number): boolean {
+    for (const subscription of this.#session.subscriptions.values()) {
+      if (!hasStarted(subscription, source, offset)) return true;
+    }
+    return false;
+  }
+
+  /** Slow path: considers only the subscriptions that had started at this offset. */
+  #deliveryAt(match: Match<Session>, source: LogSource, offset: number): Delivery<Session> | undefined {
+    const startedSubscriptions = [...this.#session.subscriptions.values()].filter(
+      (subscription) =>
+        hasStarted(subscription, source, offset) && matchesFilter(subscription.filter, match.topic),
+    );
+    return mergeSubscriptions(startedSubscriptions)[0];
+  }
+}

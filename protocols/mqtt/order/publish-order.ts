@@ -1,0 +1,212 @@
+// Keeps each publisher's order across the partitions of one node. Every publish carries the node's current stamp, which
+// increases whenever a publisher changes partition. Stamps therefore never decrease within a partition, and records
+// with equal stamps in different partitions are independent. A dispatcher sends a record only when no other partition
+// has an undispatched record with a lower stamp.
+import type { AppendRejected, Clock, Partition, Published, Timer } from '../../port/index.ts';
+import { StampedItem, StampHeap } from './stamp-heap.ts';
+
+/** Stamps follow the wall clock, so that they keep increasing after a restart. */
+const STAMPS_PER_MS = 1024;
+/** Flushes remembered per partition. Forgetting one only makes the partition's lower bound less exact. */
+const FLUSHES_MAX = 8;
+/** A partition that delays others and makes no progress for this long is ignored until it does. */
+export const STALL_MS = 5000;
+
+type LogWrite = Promise<Published | AppendRejected>;
+
+interface DispatchProgress {
+  readonly position: number;
+  readonly readableEnd: number;
+}
+
+/** One partition's place in the order. */
+export class OrderedPartition extends StampedItem {
+  readonly partition: Partition;
+  dispatcher: DispatchProgress | undefined;
+  /** The log end when tracking began. Any earlier record may have a stamp. */
+  readonly trackedFrom: number;
+  /** The offset after the last stamped record. */
+  stampedEnd = 0;
+  lastWrite: LogWrite | undefined;
+  pendingWrites = 0;
+  /** For each recent flush: no record from `offset` on has a stamp below `stamp`. */
+  readonly flushes: { readonly offset: number; readonly stamp: number }[] = [];
+  /** The dispatcher position at which the partition failed or stalled; −1 if it has not. */
+  stalledAt = -1;
+  /** Set while the dispatcher waits for other partitions. */
+  wake: (() => void) | undefined;
+
+  constructor(partition: Partition) {
+    super();
+    this.partition = partition;
+    this.trackedFrom = partition.logEndOffset;
+  }
+}
+
+export class PublishOrder {
+  /** False in a cluster, where records are not stamped and order is per partition. */
+  readonly isEnabled: boolean;
+  readonly #clock: Clock;
+  readonly #partitions = new WeakMap<Partition, OrderedPartition>();
+  /** Partitions with undispatched stamped records, by whether their dispatcher is waiting for another partition. */
+  readonly #active = new StampHeap<OrderedPartition>();
+  readonly #waiting = new StampHeap<OrderedPartition>();
+  /** At most one listener per lagging session. */
+  readonly #progressListeners = new Set<() => void>();
+  #stamp: number;
+  #stallTimer: Timer | undefined;
+
+  constructor(clock: Clock, isEnabled: boolean) {
+    this.#clock = clock;
+    this.isEnabled = isEnabled;
+    this.#stamp = isEnabled ? Math.floor(clock.now() * STAMPS_PER_MS) : 0;
+  }
+
+  /** The stamp for a publish. `previous` is the partition of the publisher's last publish, if known. */
+  stampFor(partition: Partition, previous: Partition | undefined, nowMs: number): number {
+    if (partition !== previous) this.#stamp = Math.max(this.#stamp + 1, Math.floor(nowMs * STAMPS_PER_MS));
+    return this.#stamp;
+  }
+
+  /** Registers a record with the current stamp. Call synchronously after appending it. */
+  noteAppended(partition: Partition, write: LogWrite): void {
+    if (!this.isEnabled) return;
+    const ordered = this.#orderedPartition(partition);
+    const previousEnd = ordered.stampedEnd;
+    ordered.stampedEnd = partition.logEndOffset;
+    if (write !== ordered.lastWrite) this.#noteFlush(ordered, previousEnd, write);
+  }
+
+  #noteFlush(ordered: OrderedPartition, offset: number, write: LogWrite): void {
+    ordered.lastWrite = write;
+    ordered.pendingWrites++;
+    if (ordered.flushes.push({ offset, stamp: this.#stamp }) > FLUSHES_MAX) ordered.flushes.shift();
+    if (ordered.heapIndex < 0) this.update(ordered);
+    void write.then(() => {
+      ordered.pendingWrites--;
+      // Any stamped record that is still not readable has failed.
+      if (ordered.pendingWrites === 0)
+        ordered.stampedEnd = Math.min(ordered.stampedEnd, ordered.partition.highWatermark);
+      // Neither a failure nor a record behind an open transaction wakes the dispatcher.
+      if (ordered.heapIndex >= 0 && !delaysOthers(ordered)) this.update(ordered);
+    });
+  }
+
+  attach(partition: Partition, dispatcher: DispatchProgress): OrderedPartition {
+    const ordered = this.#orderedPartition(partition);
+    ordered.dispatcher = dispatcher;
+    this.update(ordered);
+    return ordered;
+  }
+
+  /** Removes a partition from the order and ends its dispatcher's wait. */
+  detach(ordered: OrderedPartition): void {
+    ordered.dispatcher = undefined;
+    this.endWait(ordered);
+    this.update(ordered);
+    if (this.#active.size > 0) return;
+    this.#stallTimer?.cancel();
+    this.#stallTimer = undefined;
+  }
+
+  /** A lower bound on the stamps still to be dispatched, ignoring failed and blocked partitions. */
+  get lowestPendingStamp(): number {
+    return Math.min(this.#active.first?.stamp ?? this.#stamp, this.#waiting.first?.stamp ?? this.#stamp);
+  }
+
+  mayHaveStampsFrom(partition: Partition, offset: number): boolean {
+    const { trackedFrom, stampedEnd } = this.#orderedPartition(partition);
+    return offset < Math.max(trackedFrom, stampedEnd);
+  }
+
+  /** Whether a record must wait. A stamp above the current one predates a restart with the clock set back. */
+  hasPendingBefore(stamp: number): boolean {
+    return stamp <= this.#stamp && this.lowestPendingStamp < stamp;
+  }
+
+  /** Returns undefined if the partition's next record may be dispatched now, or else a promise to wait for. */
+  admit(ordered: OrderedPartition, stamp: number): Promise<void> | undefined {
+    if (stamp > this.#stamp) return undefined;
+    ordered.stamp = stamp;
+    this.#active.set(ordered);
+    if (!this.hasPendingBefore(stamp)) return undefined;
+    this.#active.delete(ordered);
+    this.#waiting.set(ordered);
+    const turn = new Promise<void>((resolve) => {
+      ordered.wake = resolve;
+    });
+    this.#wakeAdmitted();
+    this.#watchForStall();
+    return turn;
+  }
+
+  /** Re-evaluates a partition after its dispatcher has moved. */
+  update(ordered: OrderedPartition): void {
+    if (ordered.wake !== undefined) return;
+    const { flushes, dispatcher } = ordered;
+    if (dispatcher !== undefined && delaysOthers(ordered)) {
+      while (flushes.length > 0 && flushes[0]!.offset <= dispatcher.position)
+        ordered.stamp = Math.max(ordered.stamp, flushes.shift()!.stamp);
+      this.#active.set(ordered);
+    } else this.#active.delete(ordered);
+    this.#wakeAdmitted();
+  }
+
+  /** Stops waiting for a partition until its dispatcher moves again. */
+  markStalled(ordered: OrderedPartition): void {
+    ordered.stalledAt = ordered.dispatcher?.position ?? -1;
+    this.update(ordered);
+  }
+
+  /** Calls `listener` once, when {@link lowestPendingStamp} may have increased. */
+  onceProgressed(listener: () => void): void {
+    this.#progressListeners.add(listener);
+    this.#watchForStall();
+  }
+
+  #wakeAdmitted(): void {
+    const waiting = this.#waiting;
+    while (waiting.first !== undefined && !this.hasPendingBefore(waiting.first.stamp))
+      this.endWait(waiting.first);
+    if (this.#progressListeners.size === 0) return;
+    for (const listener of this.#progressListeners) queueMicrotask(listener);
+    this.#progressListeners.clear();
+  }
+
+  /** Wakes a waiting dispatcher, which must call {@link admit} again. */
+  endWait(ordered: OrderedPartition): void {
+    if (ordered.wake === undefined) return;
+    this.#waiting.delete(ordered);
+    this.#active.set(ordered);
+    ordered.wake();
+    ordered.wake = undefined;
+  }
+
+  #watchForStall(): void {
+    const first = this.#active.first;
+    if (this.#stallTimer !== undefined || first === undefined) return;
+    const position = first.dispatcher?.position;
+    this.#stallTimer = this.#clock.setTimer(STALL_MS, () => {
+      this.#stallTimer = undefined;
+      if (first.heapIndex >= 0 && first.dispatcher?.position === position) this.markStalled(first);
+      if (this.#waiting.size + this.#progressListeners.size > 0) this.#watchForStall();
+    });
+  }
+
+  #orderedPartition(partition: Partition): OrderedPartition {
+    let ordered = this.#partitions.get(partition);
+    if (ordered === undefined) {
+      ordered = new OrderedPartition(partition);
+      this.#partitions.set(partition, ordered);
+    }
+    return ordered;
+  }
+}
+
+/** Whether the partition has stamped records that its dispatcher can be expected to send soon. */
+function delaysOthers({ dispatcher, partition, stampedEnd, stalledAt }: OrderedPartition): boolean {
+  if (dispatcher === undefined) return false;
+  const { position, readableEnd } = dispatcher;
+  const isBehindTransaction = position >= readableEnd && readableEnd < partition.highWatermark;
+  return position < stampedEnd && position !== stalledAt && !isBehindTransaction;
+}
