@@ -133,6 +133,8 @@ export interface SessionView {
 }
 
 export interface SessionDetail extends SessionView {
+  /** QoS 1 and 2 messages deleted before delivery, over the life of the session. An upper bound. */
+  readonly lostToRetention: number;
   readonly filters: readonly SubscriptionView[];
   /** Next offset to deliver, per partition. Empty without subscriptions. */
   readonly cursors: readonly {

@@ -131,6 +131,7 @@ export interface MqttConfig {
   readonly sessionsMax: number;
   readonly queueCountMax: number;
   readonly queueAgeMaxMs: number;
+  readonly qos0LagMaxMs: number;
   readonly subscriptionsMax: number;
   readonly sharedGroupsMax: number;
   readonly retainedCountMax: number;

@@ -48,6 +48,12 @@ export const mqttSchema = z
       .meta({
         description: 'Queued messages older than this are skipped when a client reconnects. "0s": unlimited.',
       }),
+    qos0_lag_max: duration(0, 3650 * DAY_MS)
+      .prefault('10s')
+      .meta({
+        description:
+          'A connected client that is further behind than this loses QoS 0 messages of its busy topics. "0s": unlimited.',
+      }),
     subscriptions_max: z.int().min(1).max(1_000_000).prefault(10_000).meta({
       description: 'Maximum subscriptions per client.',
     }),

@@ -110,6 +110,7 @@ export function resolveBroker(
       sessionsMax: mqtt.sessions_max,
       queueCountMax: mqtt.queue_count_max,
       queueAgeMaxMs: mqtt.queue_age_max,
+      qos0LagMaxMs: mqtt.qos0_lag_max,
       subscriptionsMax: mqtt.subscriptions_max,
       sharedGroupsMax: mqtt.shared_groups_max,
       retainedCountMax: mqtt.retained_count_max,

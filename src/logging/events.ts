@@ -41,6 +41,8 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'mqtt-bridge-disconnected': 'A bridge lost its connection or could not connect. It retries with backoff.',
     'mqtt-bridge-message-refused': 'A bridge skipped a message that its destination does not accept.',
     'mqtt-checkpoint-failed': 'The checkpoint of the QoS 2 recovery scan could not be stored.',
+    'mqtt-backlog-not-indexed':
+      'The backlog index could not be loaded or extended. Returning sessions scan the log instead.',
     'mqtt-client-overtaken': 'Retention deleted messages before a lagging client received them.',
     'mqtt-connect-refused': 'A CONNECT was rejected.',
     'mqtt-connected': 'A client connected.',

@@ -13,6 +13,7 @@ export const METRICS = {
   p99Ms: 'ms p99',
   p99BeyondFlushMs: 'ms p99 above flush',
   ms: 'ms',
+  cpuMs: 'ms CPU',
   moreMs: 'ms extra',
   readKiB: 'KiB read',
   indexPercent: '% of the log',

@@ -4,6 +4,7 @@ import { bridgeScenarios } from './bridge-scenarios.ts';
 import { dashboardScenarios } from './dashboard-scenarios.ts';
 import { kafkaScenarios } from './kafka-scenarios.ts';
 import { memoryScenarios } from './memory-scenarios.ts';
+import { catchUpScenarios } from './mqtt-catch-up.ts';
 import { mqttScenarios } from './mqtt-scenarios.ts';
 import type { Scenario } from './probe.ts';
 import { productionScenarios } from './production-scenarios.ts';
@@ -21,7 +22,7 @@ export const SUITES = {
   production: { scenarios: productionScenarios, hasBrokers: false },
   storage: { scenarios: storageScenarios, hasBrokers: false },
   kafka: { scenarios: kafkaScenarios, hasBrokers: true },
-  mqtt: { scenarios: mqttScenarios, hasBrokers: true },
+  mqtt: { scenarios: [...mqttScenarios, ...catchUpScenarios], hasBrokers: true },
   bridge: { scenarios: bridgeScenarios, hasBrokers: true },
   security: { scenarios: securityScenarios, hasBrokers: false },
   memory: { scenarios: memoryScenarios, hasBrokers: false },

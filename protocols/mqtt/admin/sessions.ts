@@ -6,6 +6,7 @@ import type {
   SubscriptionView,
   Topics,
 } from '../../port/index.ts';
+import type { QueriedSubscription } from '../backlog/backlog-index.ts';
 import type { Context } from '../client.ts';
 import type { Session } from '../session/session.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
@@ -36,21 +37,45 @@ export function createSessionAdmin(context: Context): MqttSessionAdmin {
     if (view === undefined) return undefined;
     const connectedSession = liveSession(context, clientId);
     if (connectedSession !== undefined) {
+      const { subscriptions, lostToRetention } = connectedSession;
+      const cursors = dispatchers.cursorPositions(connectedSession);
+      const unreached = countDeleted(subscriptions.values(), cursors);
       return toSessionDetail(
         view,
         liveSubscriptions(connectedSession),
-        dispatchers.cursorPositions(connectedSession),
+        cursors,
+        lostToRetention + unreached,
         hub.topics,
       );
     }
     const storedSession = await sessions.peek(clientId);
     if (storedSession === undefined) return undefined;
+    const { subscriptions, cursors, lostToRetention } = storedSession;
+    const unreached = countDeleted(subscriptions, cursors);
     return toSessionDetail(
       view,
-      storedSubscriptions(clientId, storedSession.subscriptions),
-      storedSession.cursors,
+      storedSubscriptions(clientId, subscriptions),
+      cursors,
+      lostToRetention + unreached,
       hub.topics,
     );
+  }
+
+  /** Counts the deleted messages ahead of the cursors, which the session itself counts only when it reaches them. */
+  function countDeleted(
+    subscriptions: Iterable<QueriedSubscription>,
+    cursors: readonly LogPosition[],
+  ): number {
+    const query = dispatchers.backlog.query(subscriptions);
+    const offsets = new Map(cursors.map((cursor) => [topicPartitionKey(cursor), cursor.offset]));
+    let count = 0;
+    for (const { internal, partitions } of hub.topics.list()) {
+      for (const partition of internal ? [] : partitions) {
+        const cursor = offsets.get(topicPartitionKey(partition)) ?? 0;
+        count += query.count(partition, cursor, partition.logStartOffset, 'queued');
+      }
+    }
+    return count;
   }
 
   return {
@@ -78,9 +103,15 @@ function toSessionDetail(
   view: SessionView,
   filters: readonly SubscriptionView[],
   cursors: readonly LogPosition[],
+  lostToRetention: number,
   topics: Topics,
 ): SessionDetail {
-  return { ...view, filters, cursors: filters.length === 0 ? [] : cursorViews(cursors, topics) };
+  return {
+    ...view,
+    filters,
+    lostToRetention,
+    cursors: filters.length === 0 ? [] : cursorViews(cursors, topics),
+  };
 }
 
 /** A partition without a cursor is newer than the stored state, so delivery starts at its log start offset. */

@@ -12,12 +12,17 @@ import { WatchedFilters } from './watched-filters.ts';
 const RUNS_MAX = 500_000;
 const RUN_LISTS_MAX = 250_000;
 
+export interface QueriedSubscription {
+  readonly filter: string;
+  readonly qos: QoS;
+}
+
 export class BacklogIndex {
   readonly filters = new WatchedFilters();
   readonly partitions = new Map<Partition, PartitionIndex>();
 
   /** The result is valid until a subscription is added or replaced. */
-  query(subscriptions: Iterable<{ readonly filter: string; readonly qos: QoS }>): BacklogQuery {
+  query(subscriptions: Iterable<QueriedSubscription>): BacklogQuery {
     // The backlog of a shared subscription belongs to its group.
     const terms = [...subscriptions]
       .filter(({ filter }) => !isShared(filter))
@@ -71,7 +76,7 @@ export class BacklogQuery {
 
   /** An upper bound on the number of messages in `[from, to)`. */
   count(partition: Partition, from: number, to: number, selection: MessageSelection): number {
-    if (from >= to) return 0;
+    if (from >= to || !this.#terms.some(({ qos }) => qos > 0 || selection === 'all')) return 0;
     const { start, end, lists } = this.#lookUp(partition, selection);
     const coveredFrom = Math.max(from, start);
     const coveredTo = Math.min(to, end);

@@ -34,6 +34,10 @@ const sessionPage = pageSchema(itemSchema, 'MqttSessionPage', 'A page of session
 const sessionSchema = z
   .strictObject({
     ...itemSchema.shape,
+    lostToRetention: count.meta({
+      description:
+        'QoS 1 and 2 messages deleted before delivery, over the life of the session. An upper bound.',
+    }),
     filters: z.array(subscriptionSchema),
     partitions: z.array(consumedPartitionSchema).meta({
       description:
@@ -79,7 +83,12 @@ export function mqttSessionRoutes(server: HttpServer, target: AdminTarget): void
         target.hub.topics,
         subscribedPartitions(detail, mappings),
       ).filter(({ topic }) => target.hub.access.allows(request.principal, 'describe', 'topic', topic));
-      return { ...toSessionItem(detail), filters: detail.filters.map(subscriptionItem), partitions };
+      return {
+        ...toSessionItem(detail),
+        lostToRetention: detail.lostToRetention,
+        filters: detail.filters.map(subscriptionItem),
+        partitions,
+      };
     },
   });
 

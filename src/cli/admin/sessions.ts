@@ -22,6 +22,7 @@ interface SessionItem {
 }
 
 interface Session extends SessionItem {
+  readonly lostToRetention: number;
   readonly filters: readonly Subscription[];
   readonly partitions: Parameters<typeof lagTable>[0];
 }
@@ -57,7 +58,11 @@ export function addSessionCommands(cli: CommandLine): void {
         );
         print(io, options, response, (session, columns) =>
           [
-            table(HEADINGS, [sessionCells(session)], columns),
+            table(
+              [...HEADINGS, 'LOST TO RETENTION'],
+              [[...sessionCells(session), session.lostToRetention]],
+              columns,
+            ),
             filterTable(session.filters, columns),
             lagTable(session.partitions, columns),
           ].join('\n'),

@@ -79,6 +79,7 @@ export function ConsumerDetail({ protocol, id }: Pick<Consumer, 'protocol' | 'id
                 value={formatCount(detail.lag)}
                 note={isGroup ? '' : 'Includes non-matching records'}
               />
+              {!isGroup && detail.persistent && <LostToRetention id={id} />}
             </div>
             <Card title="Lag over time">
               <LagChart {...detail} />
@@ -90,6 +91,17 @@ export function ConsumerDetail({ protocol, id }: Pick<Consumer, 'protocol' | 'id
         )}
       </Loaded>
     </>
+  );
+}
+
+function LostToRetention({ id }: Pick<Consumer, 'id'>) {
+  const { data } = useApi<{ lostToRetention: number }>(path`mqtt/sessions/${id}`);
+  return (
+    <Stat
+      label="Lost to retention"
+      value={data ? formatCount(data.lostToRetention) : '–'}
+      note="Messages deleted before delivery"
+    />
   );
 }
 

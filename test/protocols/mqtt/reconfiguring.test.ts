@@ -191,6 +191,22 @@ const EFFECTS: Readonly<
       expect((await (await resumeWithBacklog(broker)).expect('publish')).payload.toString()).toBe('3');
     },
   ],
+  qos0LagMaxMs: [
+    1,
+    async (broker) => {
+      const client = await broker.client(5, { properties: { receiveMaximum: 1 } });
+      client.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: 't', qos: 1 }] });
+      await client.expect('suback');
+      const publisher = await broker.client(5);
+      const late = message('t', { qos: 0, payload: Buffer.alloc(20_000) });
+      publisher.send(message('t', { messageId: 1 }), message('t', { messageId: 2 }), late, late);
+      await eventually(() => broker.hub.topics.partition('t', 0)?.highWatermark === 4);
+      broker.hub.clock.advance(2);
+      for (let count = 0; count < 2; count++)
+        client.send({ cmd: 'puback', messageId: (await client.expect('publish')).messageId! });
+      await eventually(() => broker.frontEnd.counters.droppedSlow === 1);
+    },
+  ],
   sysIntervalMs: [
     1_000,
     async (broker) => {

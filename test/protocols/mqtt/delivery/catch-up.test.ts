@@ -2,7 +2,7 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { QoS } from '../../../../protocols/mqtt/packets/publish.ts';
-import { DeliveryFixture, OUTPUT_BYTES_MAX, settle } from './delivery-fixture.ts';
+import { DeliveryFixture, OUTPUT_BYTES_MAX, QOS0_LAG_MAX_MS, settle } from './delivery-fixture.ts';
 
 const numbers = (count: number, from = 0) =>
   Array.from({ length: count }, (_, index) => String(from + index));
@@ -110,19 +110,30 @@ describe('a client that does not read', () => {
     expect(client.payloads).toEqual(numbers(500).map(payload));
   });
 
-  it('loses QoS 0 messages, which are counted and logged once', async () => {
+  async function stallAtQos0(stallMs: number) {
     const fixture = new DeliveryFixture();
-    const [stalled, quick] = [fixture.client('stalled'), fixture.client('quick')];
-    fixture.subscribe(stalled, '#', { qos: 0 });
-    fixture.subscribe(quick, '#', { qos: 0 });
-    stalled.stalled = true;
-    for (const index of numbers(500)) fixture.publish('t', 't/1', index.padEnd(1000, '.'));
+    const client = fixture.client('stalled');
+    fixture.subscribe(client, '#', { qos: 0 });
+    client.stalled = true;
+    for (const index of numbers(500))
+      fixture.publish('t', index.endsWith('50') ? 't/quiet' : 't/busy', index.padEnd(1000));
     await settle();
-    stalled.stalled = false;
+    fixture.hub.clock.advance(stallMs);
+    fixture.publish('t', 't/busy', '500');
+    client.stalled = false;
     await settle();
-    expect(quick.payloads).toHaveLength(500);
-    expect(stalled.payloads.length + fixture.counters.droppedSlow).toBe(500);
-    expect(fixture.counters.droppedSlow).toBeGreaterThan(100);
+    return { fixture, received: client.payloads.map((payload) => payload.trim()) };
+  }
+
+  it('gets every QoS 0 message within the lag limit', async () => {
+    expect((await stallAtQos0(QOS0_LAG_MAX_MS)).received).toEqual(numbers(501));
+  });
+
+  it('loses only late QoS 0 messages of a busy topic, which are counted and logged once', async () => {
+    const { fixture, received } = await stallAtQos0(QOS0_LAG_MAX_MS + 1);
+    expect(received).toEqual(expect.arrayContaining(['50', '150', '250', '350', '450', '500']));
+    expect(received.length + fixture.counters.droppedSlow).toBe(501);
+    expect(fixture.counters.droppedSlow).toBeGreaterThan(300);
     expect(fixture.hub.log.entries.filter(({ level }) => level === 'warn')).toMatchObject([
       { event: 'mqtt-message-dropped', fields: { clientId: 'stalled' } },
     ]);

@@ -1,0 +1,147 @@
+// A publisher's order across partitions, and fairness between partitions.
+import fc from 'fast-check';
+import { describe, expect, it, vi } from 'vitest';
+import { STALL_MS } from '../../../../protocols/mqtt/order/publish-order.ts';
+import type { FakePartition } from '../../../helpers/fake-mqtt-hub.ts';
+import { eventually } from '../front-end-fixture.ts';
+import { DeliveryFixture, settle } from './delivery-fixture.ts';
+
+const TOPICS = ['a', 'b', 'c', 'd'];
+
+function manualFixture(): DeliveryFixture {
+  const fixture = new DeliveryFixture(600);
+  fixture.hub.flushMode = 'manual';
+  return fixture;
+}
+
+it("keeps each publisher's order for any flush order and client pace", async () => {
+  const step = fc.record({
+    kind: fc.constantFrom(
+      'publish',
+      'publish',
+      'publish',
+      'produce',
+      'flush',
+      'flush',
+      'acknowledge',
+      'settle',
+    ),
+    topic: fc.constantFrom(...TOPICS),
+    clientId: fc.constantFrom('x' as const, 'y' as const),
+    qos: fc.constantFrom(0 as const, 1 as const),
+  });
+  const steps = fc.array(step, { minLength: 30, maxLength: 120, size: 'max' });
+  await fc.assert(
+    fc.asyncProperty(steps, fc.integer({ min: 1, max: 6 }), async (sequence, inflightMax) => {
+      const fixture = manualFixture();
+      const live = fixture.client('live');
+      fixture.subscribe(live, '#');
+      const slow = fixture.holdingClient('slow', '#', { inflightMax, qos: 1 });
+      const published = { x: [] as string[], y: [] as string[] };
+      for (const [index, { kind, topic, clientId, qos }] of sequence.entries()) {
+        if (kind === 'publish') {
+          published[clientId].push(clientId + index);
+          fixture.publish(topic, topic, clientId + index, { clientId, qos });
+        } else if (kind === 'produce') void fixture.hub.produce(topic, { value: 'kafka' });
+        else if (kind === 'flush') fixture.partition(topic).flush();
+        else if (kind === 'acknowledge') slow.acknowledge();
+        else await settle();
+      }
+      for (const topic of TOPICS) fixture.partition(topic).flush();
+      slow.resumeAcknowledging();
+      const total = sequence.filter(({ kind }) => kind === 'publish' || kind === 'produce').length;
+      for (const client of [live, slow]) {
+        await eventually(() => client.publishes.length >= total);
+        const from = (clientId: string) => client.payloads.filter((payload) => payload.startsWith(clientId));
+        expect({ x: from('x'), y: from('y') }).toEqual(published);
+      }
+    }),
+    { numRuns: 40 },
+  );
+});
+
+describe('live delivery', () => {
+  const obstacles: Record<string, (partition: FakePartition, fixture: DeliveryFixture) => void> = {
+    'fails to write': (partition) => partition.fail({ refused: 'storage', message: 'a bad sector' }),
+    'cannot be read': (partition) => {
+      partition.unreadable = true;
+      partition.flush();
+    },
+    'has an open transaction': (partition) => {
+      vi.spyOn(partition, 'lastStableOffset', 'get').mockReturnValue(0);
+      partition.nextReadWaitsFor = new Promise(() => undefined);
+      partition.flush();
+    },
+    'is deleted': ({ topic }, { hub }) => void hub.topics.delete(topic),
+    'makes no progress': (_partition, { hub }) => hub.clock.advance(STALL_MS),
+  };
+
+  it.each(Object.entries(obstacles))('stops waiting for a partition that %s', async (_name, obstruct) => {
+    const fixture = manualFixture();
+    const client = fixture.client('live');
+    fixture.subscribe(client, '#');
+    for (const topic of ['a', 'c', 'b']) fixture.publish(topic, topic, topic);
+    for (const topic of ['b', 'c']) fixture.partition(topic).flush();
+    await settle();
+    expect(client.payloads).toEqual([]);
+    obstruct(fixture.partition('a'), fixture);
+    await settle();
+    expect(client.payloads).toEqual(['c', 'b']);
+  });
+
+  it('does not wait for a later publish', async () => {
+    const fixture = manualFixture();
+    const client = fixture.client('live');
+    fixture.subscribe(client, '#');
+    fixture.publish('a', 'a', '0');
+    fixture.publish('b', 'b', '1');
+    fixture.partition('a').flush();
+    fixture.publish('a', 'a', '2');
+    fixture.partition('b').flush();
+    await settle();
+    expect(client.payloads).toEqual(['0', '1']);
+  });
+});
+
+describe('catch-up', () => {
+  it('waits for an earlier publish that was unflushed when the session resumed', async () => {
+    const fixture = manualFixture();
+    for (const topic of ['a', 'b']) fixture.publish(topic, topic, topic);
+    fixture.partition('b').flush();
+    const client = fixture.client('returning');
+    const subscription = { qos: 1, noLocal: false, retainAsPublished: false, identifier: 0 } as const;
+    fixture.dispatchers.restore(client.session, [{ ...subscription, filter: '#', starts: [] }], []);
+    client.session.lag?.start();
+    await settle();
+    fixture.partition('a').flush();
+    await settle();
+    expect(client.payloads).toEqual(['a', 'b']);
+  });
+
+  it('does not hold a publish behind a backlog of Kafka records', async () => {
+    const fixture = new DeliveryFixture();
+    const client = fixture.holdingClient('slow', '#', { inflightMax: 2, qos: 1 });
+    for (let index = 0; index < 100; index++) void fixture.hub.produce('busy', { value: 'busy' });
+    await settle();
+    fixture.publish('quiet', 'quiet', 'quiet');
+    await settle();
+    client.resumeAcknowledging();
+    await eventually(() => client.publishes.length === 101);
+    expect(client.payloads.indexOf('quiet')).toBeLessThan(10);
+  });
+
+  it('returns to a partition that becomes readable again', async () => {
+    const fixture = new DeliveryFixture();
+    const client = fixture.holdingClient('slow', '#', { inflightMax: 1, qos: 1 });
+    for (const topic of ['a', 'b']) fixture.publish(topic, topic, topic);
+    await settle();
+    fixture.partition('b').unreadable = true;
+    client.resumeAcknowledging();
+    fixture.publish('c', 'c', 'c');
+    await eventually(() => client.publishes.length === 2);
+    fixture.partition('b').unreadable = false;
+    fixture.hub.clock.advance(1000);
+    await settle();
+    expect(client.payloads).toEqual(['a', 'c', 'b']);
+  });
+});
