@@ -91,3 +91,29 @@ groups:
         annotations:
           summary: "The certificate of listener {{ $labels.listener }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           description: "Replace the certificate and key files. If they are already replaced, look for tls-certificate-refused in the log."
+      - alert: PolylogPartitionsOffline
+        expr: max by (job) (polylog_cluster_offline_partitions) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} partitions of {{ $labels.job }} have no leader"
+          description: "Run polylog cluster status and start the nodes that are down."
+      - alert: PolylogPartitionsUnderMinIsr
+        expr: max by (job) (polylog_cluster_under_min_isr_partitions) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} partitions of {{ $labels.job }} have too few in-sync replicas to accept writes"
+      - alert: PolylogPartitionsUnderReplicated
+        expr: max by (job) (polylog_cluster_under_replicated_partitions) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} partitions of {{ $labels.job }} are under-replicated"
+      - alert: PolylogEtcdUnreachable
+        expr: polylog_cluster_etcd_silence_seconds > 10
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} cannot reach etcd"
+          description: "Leaders keep serving, but a failed node cannot be replaced."

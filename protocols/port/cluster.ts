@@ -11,6 +11,11 @@ export interface Endpoint {
   readonly port: number;
 }
 
+export interface Member extends Node {
+  readonly state: 'live' | 'draining' | 'down';
+  readonly peer: Endpoint;
+}
+
 export interface Cluster {
   readonly clusterId: string;
   readonly nodeId: number;
@@ -23,6 +28,8 @@ export interface Cluster {
   sync(): Promise<boolean>;
   /** The live nodes. */
   nodes(): readonly Node[];
+  /** Every node that has joined, live or not. Undefined on a single node. */
+  members?(): readonly Member[];
   /** Node ID of the partition's leader, or -1 if it has none. */
   leaderOf(topic: string, partition: number): number;
   replicasOf(topic: string, partition: number): readonly number[];

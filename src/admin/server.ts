@@ -36,6 +36,7 @@ import { mqttRetainedRoutes } from './mqtt/retained.ts';
 import { mqttSessionRoutes } from './mqtt/sessions.ts';
 import { mqttSubscriptionRoutes } from './mqtt/subscriptions.ts';
 import { topicTreeRoute } from './mqtt/topic-tree.ts';
+import { clusterRoutes } from './node/cluster.ts';
 import { configRoutes } from './node/config.ts';
 import { healthRoutes } from './node/health.ts';
 import { infoRoutes } from './node/info.ts';
@@ -127,6 +128,7 @@ function addRoutes(server: HttpServer, options: HttpServerOptions, auth: HttpAut
   ruleRoutes(server, target);
   quotaRoutes(server, target);
   infoRoutes(server, target, version);
+  clusterRoutes(server, target.hub);
   overviewRoutes(server, target, options.history);
   metricsRoutes(server, target, options.metrics);
   configRoutes(server, target, operations);

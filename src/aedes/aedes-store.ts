@@ -31,6 +31,10 @@ export async function openAedesStore(
   polylog: AedesHub,
   options: AedesStoreOptions = {},
 ): Promise<AedesStore> {
+  if (polylog.hub.cluster.peers !== undefined)
+    throw new Error(
+      'aedes cannot run on a cluster member, because it keeps its state in one process; remove [cluster]',
+    );
   const { stateTopic = STATE_TOPIC, ...emitterOptions } = options;
   let broker: AedesBroker | undefined;
   const deliveries = new Deliveries();

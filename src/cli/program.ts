@@ -4,6 +4,7 @@ import { Command, CommanderError, InvalidArgumentError, Option } from 'commander
 import { addAccessCommands } from './admin/access.ts';
 import { addBridgeCommands } from './admin/bridges.ts';
 import { addClientCommands } from './admin/clients.ts';
+import { addClusterCommands } from './admin/cluster.ts';
 import { addGroupCommands } from './admin/groups.ts';
 import { addHealthCommand } from './admin/health.ts';
 import { addMappingCommands } from './admin/mapping.ts';
@@ -134,6 +135,7 @@ function buildProgram(io: CliIo, finish: (exitCode: number) => void): Command {
   addInitCommand(cli);
   addHealthCommand(cli);
   addReloadCommand(cli);
+  addClusterCommands(cli, addConfigOptions);
   addTopicCommands(cli);
   addOffsetsCommand(cli);
   addGroupCommands(cli);

@@ -16,6 +16,18 @@ const COORDINATION_TOPICS = {
 
 const NO_NODE = -1;
 
+export function findCoordinator(
+  cluster: Cluster,
+  topics: HubTopics,
+  kind: keyof typeof COORDINATION_TOPICS,
+  id: string,
+): number {
+  const name = COORDINATION_TOPICS[kind];
+  const topic = topics.get(name);
+  if (topic === undefined) return NO_NODE;
+  return cluster.leaderOf(name, partitionOfKey(Buffer.from(id, 'utf8'), topic.partitions.length));
+}
+
 interface ClusterOptions {
   readonly clusterId: string;
   readonly nodeId: number;
@@ -69,10 +81,7 @@ export class SingleNodeCluster implements Cluster {
   }
 
   coordinatorOf(kind: 'group' | 'transaction' | 'session', id: string): number {
-    const name = COORDINATION_TOPICS[kind];
-    const topic = this.#options.topics.get(name);
-    if (topic === undefined) return NO_NODE;
-    return this.leaderOf(name, partitionOfKey(Buffer.from(id, 'utf8'), topic.partitions.length));
+    return findCoordinator(this, this.#options.topics, kind, id);
   }
 
   endpoint(nodeId: number, listener: string): Endpoint | undefined {

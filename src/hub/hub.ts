@@ -3,6 +3,7 @@
 import type {
   AppendRejected,
   Clock,
+  Cluster,
   DiskSpace,
   Endpoint,
   Hub,
@@ -24,13 +25,16 @@ import { PartlyAppliedError } from '../config/partly-applied.ts';
 import { SECURITY_DISABLED } from '../security/disabled.ts';
 import { SingleNodeCluster } from './cluster.ts';
 import { BlockIdAllocator } from './id-allocator.ts';
-import { PRODUCER_ID_BLOCK } from './limits.ts';
+import { DEFAULT_REPLICATION_FACTOR, PRODUCER_ID_BLOCK } from './limits.ts';
 import { partitionOfKey } from './murmur2.ts';
 import { HubPartition } from './partition.ts';
 import { type HubStateTable, openStateTable, STATE_TOPIC_CONFIG } from './state-tables.ts';
 import { Tailer, type TailerOptions } from './tailer.ts';
+import type { TopicBackend } from './topics/backend.ts';
 import { checkTopicConfig } from './topics/configs.ts';
 import { DeclaredTopics } from './topics/declared-topics.ts';
+import { LocalTopicBackend } from './topics/local-backend.ts';
+import { TopicRegistry } from './topics/registry.ts';
 import { PartitionReopener } from './topics/reopening.ts';
 import { TopicStore } from './topics/topic-store.ts';
 import { HubTopics } from './topics/topics.ts';
@@ -87,25 +91,9 @@ export async function openHub(options: HubOptions): Promise<LocalHub> {
       return live.defaults.config;
     },
   });
-  const loadedTopics = await topicStore.load();
-  const topics = new HubTopics(
-    {
-      topicStore,
-      declared,
-      random,
-      clock,
-      log,
-      isDiskShort: () => store.isDiskSpaceLow,
-      get defaults() {
-        return live.defaults;
-      },
-      get defaultConfig() {
-        return live.defaults.config;
-      },
-    },
-    loadedTopics,
-  );
-  const reopener = new PartitionReopener({ topics, store, clock, log });
+  const backend = new LocalTopicBackend(topicStore, new TopicRegistry(await topicStore.load(), log));
+  const topics = createTopics(backend, declared, live, options);
+  const reopener = new PartitionReopener({ topics: backend, store, clock, log });
   for (const topic of options.declaredTopics) await declareTopic(topics, topic, log);
   const cluster = new SingleNodeCluster({
     clusterId: store.identity.clusterId,
@@ -118,15 +106,39 @@ export async function openHub(options: HubOptions): Promise<LocalHub> {
   return new LocalHub({ topics, declared, cluster, live, store, reopener, security, clock, random, log });
 }
 
+export function createTopics(
+  backend: TopicBackend,
+  declared: DeclaredTopics,
+  live: LiveSettings,
+  { store, clock, random, log }: Pick<HubOptions, 'store' | 'clock' | 'random' | 'log'>,
+): HubTopics {
+  return new HubTopics({
+    backend,
+    declared,
+    random,
+    clock,
+    log,
+    isDiskShort: () => store.isDiskSpaceLow,
+    get defaults() {
+      return live.defaults;
+    },
+    get defaultConfig() {
+      return live.defaults.config;
+    },
+  });
+}
+
 /** Shared by reference and updated in place on reload. */
-interface LiveSettings {
+export interface LiveSettings {
   defaults: TopicDefaults;
   advertised: ReadonlyMap<string, Endpoint>;
 }
 
+type Reopener = Pick<PartitionReopener, 'reopen' | 'close'>;
+
 export class LocalHub implements Hub {
   readonly topics: HubTopics;
-  readonly cluster: SingleNodeCluster;
+  readonly cluster: Cluster;
   readonly settings: HubSettings;
   readonly access: Security['access'];
   readonly authenticator: Security['authenticator'];
@@ -140,17 +152,17 @@ export class LocalHub implements Hub {
   readonly #declaredTopics: DeclaredTopics;
   readonly #liveSettings: LiveSettings;
   readonly #store: LogStore;
-  readonly #reopener: PartitionReopener;
+  readonly #reopener: Reopener;
   readonly #tailers = new Set<Tailer>();
   readonly #tables: HubStateTable[] = [];
 
   constructor(options: {
     readonly topics: HubTopics;
     readonly declared: DeclaredTopics;
-    readonly cluster: SingleNodeCluster;
+    readonly cluster: Cluster;
     readonly live: LiveSettings;
     readonly store: LogStore;
-    readonly reopener: PartitionReopener;
+    readonly reopener: Reopener;
     readonly security: Security;
     readonly clock: Clock;
     readonly random: Random;
@@ -158,7 +170,7 @@ export class LocalHub implements Hub {
   }) {
     this.topics = options.topics;
     this.cluster = options.cluster;
-    this.settings = createSettingsView(options.live, options.store);
+    this.settings = createSettingsView(options.live, options.store, options.cluster);
     this.access = options.security.access;
     this.authenticator = options.security.authenticator;
     this.users = options.security.users;
@@ -256,9 +268,9 @@ export class LocalHub implements Hub {
     if (this.#store.isDiskSpaceLow)
       problems.push('appends are rejected: free disk space is below the reserve');
     for (const { partitions } of this.topics.list()) {
-      for (const { name, log } of partitions) {
-        if (log === undefined) problems.push(`partition ${name} could not be opened`);
-        else if (log.failed !== undefined) {
+      for (const { name, log, openError } of partitions) {
+        if (openError !== undefined) problems.push(`partition ${name} could not be opened`);
+        else if (log?.failed !== undefined) {
           problems.push(`partition ${name} rejects appends: ${log.failed.message}`);
         }
       }
@@ -276,7 +288,7 @@ export class LocalHub implements Hub {
   }
 }
 
-function createSettingsView(live: LiveSettings, store: LogStore): HubSettings {
+function createSettingsView(live: LiveSettings, store: LogStore, cluster: Cluster): HubSettings {
   const { statePartitions } = live.defaults;
   return {
     dataDirectory: store.directory,
@@ -284,13 +296,20 @@ function createSettingsView(live: LiveSettings, store: LogStore): HubSettings {
     get defaultPartitions() {
       return live.defaults.partitions;
     },
+    get defaultReplicationFactor() {
+      return (
+        live.defaults.replicationFactor ??
+        Math.min(DEFAULT_REPLICATION_FACTOR, cluster.members?.().length ?? 1)
+      );
+    },
     get autoCreate() {
       return live.defaults.autoCreate;
     },
   };
 }
 
-function checkDefaults({ config }: TopicDefaults): void {
+/** @throws HubError */
+export function checkDefaults({ config }: TopicDefaults): void {
   const problem = checkTopicConfig(config);
   if (problem !== undefined) throw new HubError('topic-config', `[topics] config: ${problem}`);
 }
@@ -305,7 +324,8 @@ function partlyAppliedError(changedTopics: readonly string[], cause: unknown): P
   );
 }
 
-async function declareTopic(
+/** @throws HubError */
+export async function declareTopic(
   topics: HubTopics,
   declared: DeclaredTopic,
   log: Logger,

@@ -27,3 +27,6 @@ export const REOPENING_FREE_BYTES = 8 * 1024 * 1024;
 /** Exponential backoff between attempts to reopen a partition. */
 export const REOPENING_DELAY_MIN_MS = 1000;
 export const REOPENING_DELAY_MAX_MS = 60_000;
+
+/** Replicas of a topic whose replication factor is not configured, once the cluster has that many nodes. */
+export const DEFAULT_REPLICATION_FACTOR = 3;

@@ -1,10 +1,7 @@
 // The broker's lifecycle. Opens the stores, the hub, the front ends and the admin API, in that order. A failed start
 // cleans up through the normal shutdown path.
-import fs from 'node:fs/promises';
-import path from 'node:path';
 import type {
   Clock,
-  Endpoint,
   GroupAdmin,
   GroupError,
   Hub,
@@ -16,25 +13,15 @@ import type {
   TransactionAdmin,
 } from '../../protocols/port/index.ts';
 import { settledWithin } from '../../storage/base/timeout.ts';
-import {
-  type FileSystem,
-  findTopicsOnDisk,
-  type LogStore,
-  levelDatabaseExists,
-  type MetaStore,
-  nodeFileSystem,
-  openLogStore,
-  openMetaStore,
-  type StoreCounters,
-} from '../../storage/index.ts';
+import type { FileSystem, StoreCounters } from '../../storage/index.ts';
 import type { BrokerConfig, ListenerConfig } from '../config/broker-config.ts';
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '../hub/clock.ts';
-import { type LocalHub, openHub } from '../hub/hub.ts';
-import { checkForLostMeta } from '../hub/topics/topic-store.ts';
-import { isSecured } from '../security/mode.ts';
-import { openSecurity, type RunningSecurity } from '../security/security.ts';
+import type { LocalHub } from '../hub/hub.ts';
+import type { ClusterConnections } from './cluster-member.ts';
 import { type AdminServer, BrokerError, type FrontEndFactory, FrontEnds } from './front-ends.ts';
+import type { OnClose, OpenNode } from './node.ts';
 import type { Recovery } from './recovery.ts';
+import { openSingleNode } from './single-node.ts';
 
 export interface Broker {
   readonly config: BrokerConfig;
@@ -72,6 +59,7 @@ export interface BrokerOptions {
   readonly clock?: Clock;
   readonly random?: Random;
   readonly fileSystem?: FileSystem;
+  readonly cluster?: ClusterConnections;
 }
 
 /** Time allowed for graceful client disconnects. */
@@ -125,16 +113,13 @@ class RunningBroker implements Broker {
   /** Steps that close the stores, the security services and the hub. Shutdown runs them in reverse order. */
   readonly #closeSteps: { readonly name: string; readonly work: () => Promise<void> }[] = [];
   readonly #frontEnds: FrontEnds;
-  /** Serializes reloads. Never rejects. */
+  /** Serializes the start and the changes of configuration. Never rejects. */
   #reconfiguring: Promise<unknown> = Promise.resolve();
   #state: 'starting' | 'started' | 'stopping' = 'starting';
-  #store: LogStore | undefined;
-  #metaStore: MetaStore | undefined;
-  #hub: LocalHub | undefined;
-  #security: RunningSecurity | undefined;
+  #node: OpenNode | undefined;
+  #settingsFaults: readonly string[] = [];
   #recovery: Recovery | undefined;
   #stopping: Promise<void> | undefined;
-  #resumeMetadataWrites: () => void = () => undefined;
 
   constructor(
     config: BrokerConfig,
@@ -156,15 +141,15 @@ class RunningBroker implements Broker {
     });
   }
 
-  async start(): Promise<void> {
-    try {
-      await this.#openHub();
-      await this.#frontEnds.start(this.#components.hub, this.#config, this.#options.alwaysOpen);
-    } finally {
-      this.#resumeMetadataWrites();
-    }
-    this.#state = 'started';
-    this.#log.info('started', { ...this.recovery, faults: this.#components.hub.faults().length });
+  start(): Promise<void> {
+    return this.#serialize(async () => {
+      await this.#openNode();
+      const { node } = this.#components;
+      await this.#frontEnds.start(node.hub, this.#config, this.#options.alwaysOpen);
+      await node.onListening(this.listeners());
+      this.#state = 'started';
+      this.#log.info('started', { ...this.recovery, faults: node.hub.faults().length });
+    });
   }
 
   get config(): BrokerConfig {
@@ -172,7 +157,11 @@ class RunningBroker implements Broker {
   }
 
   reconfigure(next: BrokerConfig): Promise<void> {
-    const done = this.#reconfiguring.then(() => this.#reconfigure(next));
+    return this.#serialize(() => this.#reconfigure(next));
+  }
+
+  #serialize(work: () => Promise<void>): Promise<void> {
+    const done = this.#reconfiguring.then(work);
     this.#reconfiguring = done.catch(() => undefined); // the caller handles the error
     return done;
   }
@@ -183,15 +172,15 @@ class RunningBroker implements Broker {
   }
 
   get hub(): LocalHub {
-    return this.#components.hub;
+    return this.#components.node.hub;
   }
 
   get clusterId(): string {
-    return this.#components.store.identity.clusterId;
+    return this.#components.node.store.identity.clusterId;
   }
 
   get storeCounters(): StoreCounters {
-    return this.#components.store.counters;
+    return this.#components.node.store.counters;
   }
 
   get recovery(): Recovery {
@@ -213,8 +202,9 @@ class RunningBroker implements Broker {
 
   collect(sink: MetricSink): void {
     for (const frontEnd of this.#frontEnds.all) frontEnd.collect?.(sink);
-    this.#security?.collect(sink);
-    for (const { use, bytes, bytesMax } of this.#components.store.buffers) {
+    this.#node?.security.collect(sink);
+    this.#node?.collect?.(sink);
+    for (const { use, bytes, bytesMax } of this.#components.node.store.buffers) {
       sink.add('buffer_bytes', bytes, { use });
       sink.add('buffer_bytes_max', bytesMax, { use });
     }
@@ -226,55 +216,40 @@ class RunningBroker implements Broker {
   }
 
   ready(): readonly string[] {
-    return this.#state === 'started' ? this.#components.hub.faults() : [`the hub is ${this.#state}`];
+    return this.#state === 'started'
+      ? [...this.#settingsFaults, ...this.#components.node.faults()]
+      : [`the hub is ${this.#state}`];
   }
 
-  get #components(): { readonly store: LogStore; readonly hub: LocalHub; readonly recovery: Recovery } {
-    if (this.#store === undefined || this.#hub === undefined || this.#recovery === undefined) {
+  get #components(): { readonly node: OpenNode; readonly recovery: Recovery } {
+    if (this.#node === undefined || this.#recovery === undefined) {
       throw new Error('the broker has not opened its hub yet');
     }
-    return { store: this.#store, hub: this.#hub, recovery: this.#recovery };
+    return { node: this.#node, recovery: this.#recovery };
   }
 
-  async #openHub(): Promise<void> {
-    const { dataDirectory, nodeId, rack, storage, topics, declaredTopics } = this.#config;
-    const environment = { clock: this.#clock, random: this.#random, log: this.#log };
+  async #openNode(): Promise<void> {
+    const { cluster } = this.#config;
     const { fileSystem } = this.#options;
+    const environment = {
+      clock: this.#clock,
+      random: this.#random,
+      log: this.#log,
+      ...(fileSystem && { fileSystem }),
+    };
+    const onClose: OnClose = (name, work) => this.#closeSteps.push({ name, work });
     const beganAtMs = this.#clock.monotonic();
-    // The log store opens first, because it locks and validates the data directory.
-    const store = await openLogStore({
-      directory: dataDirectory,
-      onOwned: () => this.#openMetaStore(dataDirectory),
-      nodeId,
-      ...environment,
-      ...storage,
-      ...(fileSystem === undefined ? {} : { fileSystem }),
-    }).catch(async (error: unknown) => {
-      await this.#metaStore?.close();
-      throw error;
-    });
-    this.#closeSteps.push({ name: 'log store', work: () => store.close() });
-    const metaStore = this.#metaStore!; // set by onOwned
-    this.#closeSteps.push({ name: 'meta store', work: () => metaStore.close() });
-    this.#resumeMetadataWrites = store.pauseMetadataWrites();
-    const advertised = advertisedEndpoints(this.#config.listeners);
-    const security = await openSecurity({ metaStore, ...environment }, this.#config);
-    this.#closeSteps.push({ name: 'security', work: async () => security.close() });
-    this.#security = security;
-    const hub = await openHub({
-      security: security.port,
-      store,
-      metaStore,
-      nodeId,
-      rack,
-      topics,
-      declaredTopics,
-      advertised,
-      ...environment,
-    });
-    this.#closeSteps.push({ name: 'hub', work: async () => hub.close() });
-    this.#store = store;
-    this.#hub = hub;
+    if (cluster === undefined) {
+      this.#node = await openSingleNode(this.#config, environment, onClose);
+    } else {
+      const { openClusterMember } = await import('./cluster-member.ts');
+      this.#node = await openClusterMember({ ...this.#config, cluster }, environment, onClose, {
+        ...this.#options.cluster,
+        onSettingsChanged: () => void this.#serialize(() => this.#adoptClusterSettings()),
+      });
+    }
+    const { store, hub, config = this.#config } = this.#node;
+    this.#config = config;
     this.#recovery = {
       durationMs: Math.round(this.#clock.monotonic() - beganAtMs),
       partitions: hub.topics.list().reduce((count, topic) => count + topic.partitions.length, 0),
@@ -284,39 +259,42 @@ class RunningBroker implements Broker {
     };
   }
 
-  /** Rejects missing or corrupt metadata before anything in the data directory is changed. */
-  async #openMetaStore(dataDirectory: string): Promise<void> {
-    const directory = path.join(dataDirectory, 'meta');
-    if (!(await levelDatabaseExists(nodeFileSystem, directory))) {
-      const names = (await findTopicsOnDisk(nodeFileSystem, dataDirectory)).map(({ name }) => name);
-      checkForLostMeta(dataDirectory, names);
+  /** Applies the cluster-wide settings that a reload on any node has stored. Never rejects. */
+  async #adoptClusterSettings(): Promise<void> {
+    if (this.#state !== 'started') return;
+    const { security, config = this.#config } = this.#components.node;
+    try {
+      const applySecurity = await security.prepare(config);
+      applySecurity();
+      this.#frontEnds.change(config);
+      this.#config = config;
+      this.#settingsFaults = [];
+    } catch (error) {
+      this.#log.error('cluster-settings-not-applied', { error });
+      this.#settingsFaults = ['the cluster-wide settings could not be applied; see the log'];
     }
-    this.#metaStore = await openMetaStore(directory);
-    if (!isSecured(this.#config)) return;
-    // The metadata holds password hashes, and an existing data directory may be world-readable.
-    await fs
-      .chmod(directory, 0o700)
-      .catch((error: Error) => this.#log.warn('meta-not-restricted', { directory, reason: error.message }));
   }
 
   /** Steps that can fail run first, so that they can be rolled back. */
   async #reconfigure(next: BrokerConfig): Promise<void> {
     this.#requireStarted();
-    const { hub } = this.#components;
+    const { node } = this.#components;
     const currentConfig = this.#config;
-    const applySecurity = await this.#security?.prepare(next);
-    const openedListeners = await this.#frontEnds.openNewListeners(hub, currentConfig, next);
+    const applySecurity = await node.security.prepare(next);
+    const openedListeners = await this.#frontEnds.openNewListeners(node.hub, currentConfig, next);
     try {
-      const { topics, declaredTopics, listeners } = next;
-      await hub.reconfigure({ topics, declaredTopics, advertised: advertisedEndpoints(listeners) });
+      await node.reconfigure(next);
       this.#requireStarted();
     } catch (error) {
       await this.#frontEnds.close(openedListeners);
       throw error;
     }
-    applySecurity?.();
+    applySecurity();
     this.#frontEnds.change(next);
     this.#config = next;
+    this.#settingsFaults = [];
+    // Not awaited: it lasts as long as etcd is unreachable.
+    void node.onListening(this.listeners());
     const nextListenerNames = new Set(next.listeners.map(({ name }) => name));
     const removedListeners = currentConfig.listeners.filter(({ name }) => !nextListenerNames.has(name));
     const adminNames = new Set(this.#frontEnds.admin?.listeners().map(({ name }) => name));
@@ -345,6 +323,8 @@ class RunningBroker implements Broker {
         outcome === 'deadline' ? { what: step, limitMs } : { what: step, error: outcome.error },
       );
     };
+    // Clients are still connected during the handover, so they learn the new leaders from this node.
+    await this.#node?.handOver?.();
     const frontEnds = this.#frontEnds.all;
     await Promise.all(
       frontEnds.map((frontEnd) => close(`drain ${frontEnd.protocol}`, DRAIN_MS, () => frontEnd.drain())),
@@ -358,10 +338,4 @@ class RunningBroker implements Broker {
     for (const { name, work } of this.#closeSteps.toReversed()) await close(name, STOP_MS, work);
     if (wasStarted) this.#log.info('stopped', { durationMs: Math.round(performance.now() - beganAtMs) });
   }
-}
-
-function advertisedEndpoints(listeners: readonly ListenerConfig[]): ReadonlyMap<string, Endpoint> {
-  return new Map(
-    listeners.flatMap(({ name, advertised }) => (advertised === undefined ? [] : [[name, advertised]])),
-  );
 }

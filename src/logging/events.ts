@@ -95,6 +95,21 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'log-level-changed': 'A log level was changed, or a temporary level expired.',
   },
   hub: {
+    'cluster-settings-differ':
+      "The node's file differs from the cluster-wide settings, which take precedence.",
+    'cluster-settings-not-applied':
+      'Changed cluster-wide settings could not be applied. The node is not ready.',
+    'cluster-settings-stored': 'A reload changed the cluster-wide settings.',
+    'cluster-task-failed': 'A background task of a cluster member failed.',
+    'controller-elected': 'This node became the controller.',
+    'declared-topic-pending':
+      'A topic declaration cannot be applied yet, usually because too few nodes have joined.',
+    'handover-incomplete': 'The node is stopping before all its leaderships have moved.',
+    'leaders-elected': 'The controller elected partition leaders.',
+    'node-evicted': 'This node ended the registration of a node that no other node can reach.',
+    'node-halted': 'The node stopped serving, because etcd was replaced or another node took its ID.',
+    'node-registered': 'The node registered in etcd with a new broker epoch.',
+    'registration-lost': 'The node lost its registration and its leaderships, and will register again.',
     'aedes-log-unreadable': 'A partition could not be read for an aedes broker.',
     'aedes-message-failed': 'An aedes broker failed to process a message from the log.',
     'config-refused': 'A reload failed. Nothing changed except any keys listed as applied.',

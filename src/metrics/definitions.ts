@@ -89,6 +89,18 @@ export const METRICS = {
 
   access_denied_total: counter('Requests refused by access control, by resource kind', 'kind'),
 
+  cluster_nodes: gauge('Nodes of the cluster, live or down', 'state'),
+  cluster_controller: gauge('1 if this node is the controller, otherwise 0'),
+  cluster_led_partitions: gauge('Partitions that this node leads'),
+  cluster_offline_partitions: gauge('Partitions of the cluster without a leader'),
+  cluster_under_replicated_partitions: gauge('Partitions of the cluster with a replica that is not in sync'),
+  cluster_under_min_isr_partitions: gauge(
+    'Partitions of the cluster with too few in-sync replicas to commit',
+  ),
+  cluster_elections_total: counter('Partition leaders that this node elected as the controller'),
+  cluster_evictions_total: counter('Unreachable nodes that this node evicted'),
+  cluster_etcd_silence_seconds: gauge('Time since the last response from etcd'),
+
   quota_throttles_total: counter('Requests and publishes that a quota delayed or rejected', 'quota'),
   quota_throttle_seconds_total: counter('Delay imposed by quotas', 'quota'),
   quota_budgets: gauge('Users and client IDs whose usage is tracked', 'quota'),

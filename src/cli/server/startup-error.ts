@@ -21,6 +21,7 @@ const EXPECTED_ERROR_CODES = new Set([
   'topic-config',
   'declared-topic',
   'security-config',
+  'cluster',
   'locked',
   'data-directory',
   'format',

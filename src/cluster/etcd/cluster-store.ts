@@ -43,4 +43,6 @@ export interface ClusterStore extends MetaStore {
   sync(): Promise<boolean>;
   /** Monotonic time of the last response from etcd. */
   readonly lastContactMs: number;
+  /** Why the store is permanently unusable: etcd's revision has decreased. Setting it calls the change listeners. */
+  readonly failure?: string | undefined;
 }

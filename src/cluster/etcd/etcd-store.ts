@@ -74,6 +74,10 @@ class EtcdStore implements ClusterStore {
     return this.#mirror.cache.revision;
   }
 
+  get failure(): string | undefined {
+    return this.#session.isClosed ? undefined : this.#session.permanentError?.message;
+  }
+
   get lastContactMs(): number {
     return this.#session.lastContactMs;
   }

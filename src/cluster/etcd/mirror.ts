@@ -84,6 +84,7 @@ export class PrefixMirror {
     const message = `etcd is at revision ${revision} but had reached ${seenRevision}; it was restored or replaced`;
     this.#session.permanentError = new EtcdError('unavailable', message);
     this.#cancelWatch?.();
+    this.#notify([], revision);
     return this.#session.permanentError;
   }
 
@@ -166,6 +167,10 @@ export class PrefixMirror {
     for (const check of this.#revisionWaiters) check();
     if (changes.length === 0) return;
     changes.sort((left, right) => left.revision - right.revision);
+    this.#notify(changes, revision);
+  }
+
+  #notify(changes: readonly MetaChange[], revision: number): void {
     for (const listener of this.#listeners) {
       try {
         listener(changes);

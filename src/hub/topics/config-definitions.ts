@@ -99,7 +99,7 @@ export const DEFINITIONS: readonly ConfigDefinition[] = [
     'Minimum time that a record stays uncompacted.',
   ]),
   honoured('min.insync.replicas', int(1n, INT_MAX), '1', [
-    'Replicas that must have a record before a write with acks=all is acknowledged. Capped at the replica count, which is 1.',
+    'Replicas that must have a record before a write with acks=all is acknowledged. Capped at the replica count.',
   ]),
   ignored('preallocate', boolean(), 'false', ['Whether to preallocate a whole segment file.']),
   ignored('remote.copy.lag.bytes', long(-1n, LONG_MAX), '-1', ['Tiered storage upload lag in bytes.']),

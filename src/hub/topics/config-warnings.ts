@@ -10,7 +10,7 @@ export function warnAboutConfigsWithoutEffect(
   const reported = new Set<string>();
   topics.onChange(({ topic }) => {
     for (const { name, value } of topics.describeConfig(topic.name) ?? []) {
-      if (reported.has(name) || !isWithoutEffect(name, value)) continue;
+      if (reported.has(name) || !isWithoutEffect(name, value, topic.config.minInsyncReplicas)) continue;
       reported.add(name);
       log.warn('topic-config-without-effect', { topic: topic.name, config: name, value });
     }

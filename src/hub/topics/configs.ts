@@ -13,9 +13,6 @@ import {
 
 export type ConfigValues = Readonly<Record<string, string>>;
 
-/** A single node holds one replica of each partition. */
-const REPLICA_COUNT = 1;
-
 /** Returns an error message for the first invalid entry, or undefined. */
 export function checkTopicConfig(config: ConfigValues): string | undefined {
   for (const [name, value] of Object.entries(config)) {
@@ -33,8 +30,8 @@ function checkEntry(name: string, value: string): string | undefined {
 }
 
 /** Whether a valid entry asks for behaviour that the hub does not provide. */
-export function isWithoutEffect(name: string, value: string): boolean {
-  if (name === 'min.insync.replicas') return Number(value) > REPLICA_COUNT;
+export function isWithoutEffect(name: string, value: string, replicas = 1): boolean {
+  if (name === 'min.insync.replicas') return Number(value) > replicas;
   const definition = DEFINITION_BY_NAME.get(name);
   return definition !== undefined && !definition.honoured && !matchesDefault(definition, value);
 }
@@ -123,7 +120,7 @@ export function describeTopicConfig(topic: ConfigValues, defaults: ConfigValues)
 }
 
 /** Resolves validated configs. Precedence: topic override, hub default, built-in default. */
-export function effectiveTopicConfig(topic: ConfigValues, defaults: ConfigValues): TopicConfig {
+export function effectiveTopicConfig(topic: ConfigValues, defaults: ConfigValues, replicas = 1): TopicConfig {
   const effectiveValue = (name: string) => valueInEffect(name, topic, defaults);
   return {
     cleanupPolicy: parseCleanupPolicy(effectiveValue('cleanup.policy')),
@@ -132,7 +129,7 @@ export function effectiveTopicConfig(topic: ConfigValues, defaults: ConfigValues
       effectiveValue('message.timestamp.type') === 'LogAppendTime' ? 'LogAppendTime' : 'CreateTime',
     messageTimestampBeforeMaxMs: parseLimit(effectiveValue('message.timestamp.before.max.ms')),
     messageTimestampAfterMaxMs: parseLimit(effectiveValue('message.timestamp.after.max.ms')),
-    minInsyncReplicas: Math.min(Number(effectiveValue('min.insync.replicas')), REPLICA_COUNT),
+    minInsyncReplicas: Math.min(Number(effectiveValue('min.insync.replicas')), replicas),
   };
 }
 

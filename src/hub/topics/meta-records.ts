@@ -16,6 +16,8 @@ export interface TopicRecord {
   readonly config: Readonly<Record<string, string>>;
   /** Each partition's key in the store. Log IDs are never reused. */
   readonly logIds: readonly number[];
+  /** Present in a cluster. With `grows`, partitions that have fewer replicas than `factor` gain more as nodes join. */
+  readonly replication?: { readonly factor: number; readonly grows: boolean };
 }
 
 export interface Leadership {

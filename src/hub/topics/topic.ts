@@ -50,10 +50,24 @@ export function reconfiguredTopic(
   return { ...topic, revision, record, ...resolveConfigs(record, defaultConfig) };
 }
 
+/** The values of the configs that a topic does not override. */
+export function configDefaultsOf(
+  { internal, replication }: TopicRecord,
+  defaultConfig: Readonly<Record<string, string>>,
+  replicas = replication?.factor ?? 1,
+): Readonly<Record<string, string>> {
+  const defaults = internal ? INTERNAL_DEFAULTS : defaultConfig;
+  return replicas >= 3 ? { 'min.insync.replicas': '2', ...defaults } : defaults;
+}
+
 function resolveConfigs(
-  { config, internal }: TopicRecord,
+  record: TopicRecord,
   defaultConfig: Readonly<Record<string, string>>,
 ): Pick<HubTopic, 'config' | 'logConfig'> {
-  const defaults = internal ? INTERNAL_DEFAULTS : defaultConfig;
-  return { config: effectiveTopicConfig(config, defaults), logConfig: effectiveLogConfig(config, defaults) };
+  const { config, replication } = record;
+  const defaults = configDefaultsOf(record, defaultConfig);
+  return {
+    config: effectiveTopicConfig(config, defaults, replication?.factor),
+    logConfig: effectiveLogConfig(config, defaults),
+  };
 }

@@ -1,6 +1,4 @@
-// Creates, alters and deletes topics. Changes to equal or colliding names (`a.b` and `a_b`) are serialized, so checking
-// that a name is free and creating the topic are atomic.
-
+// Validates requests to create, alter and delete topics, and passes them to the backend.
 import { isDeepStrictEqual } from 'node:util';
 import { OVERFLOW_TOPIC } from '../../../protocols/overflow-topic.ts';
 import type {
@@ -12,11 +10,11 @@ import type {
   Topics,
   TopicView,
 } from '../../../protocols/port/index.ts';
-import { KeyedMutex } from '../../../storage/base/keyed-mutex.ts';
 import { StorageError } from '../../../storage/index.ts';
 import type { DeclaredTopic, TopicDefaults } from '../../config/broker-config.ts';
 import { PARTITIONS_MAX } from '../limits.ts';
 import type { HubPartition } from '../partition.ts';
+import type { Assignments, TopicBackend } from './backend.ts';
 import { warnAboutConfigsWithoutEffect } from './config-warnings.ts';
 import {
   applyConfigChanges,
@@ -26,20 +24,20 @@ import {
 } from './configs.ts';
 import { changesToMatchDeclaration, type DeclaredTopics } from './declared-topics.ts';
 import type { TopicRecord } from './meta-records.ts';
-import { collisionKeyOf, illegalTopicName, isReservedTopicName } from './names.ts';
-import { type TopicChange, TopicRegistry } from './registry.ts';
+import { illegalTopicName, isReservedTopicName } from './names.ts';
+import type { TopicChange, TopicRegistry } from './registry.ts';
 import {
   buildHubTopic,
+  configDefaultsOf,
   type HubTopic,
   type HubTopicContext,
   INTERNAL_DEFAULTS,
   reconfiguredTopic,
 } from './topic.ts';
-import type { TopicStore } from './topic-store.ts';
 
 /** The defaults change on reload, so they must not be cached. */
 interface TopicsOptions extends HubTopicContext {
-  readonly topicStore: TopicStore;
+  readonly backend: TopicBackend;
   readonly defaults: TopicDefaults;
   readonly declared: DeclaredTopics;
   readonly random: Random;
@@ -55,6 +53,8 @@ interface CreationPlan {
   readonly partitions: number;
   readonly config: Readonly<Record<string, string>>;
   readonly internal: boolean;
+  readonly replicationFactor: number | undefined;
+  readonly assignments: Assignments;
   readonly validateOnly: boolean;
 }
 
@@ -63,15 +63,13 @@ export class HubTopics implements Topics {
   readonly #registry: TopicRegistry;
   /** Partitions being created, which count toward the limit. */
   #plannedPartitions = 0;
-  /** Per-topic locks, keyed by {@link collisionKeyOf}. */
-  readonly #locks = new KeyedMutex();
   /** Auto-creations in progress, by topic name. */
   readonly #pendingAutoCreations = new Map<string, Promise<TopicView | TopicError>>();
   #hasWarnedNearLimit = false;
 
-  constructor(options: TopicsOptions, loaded: readonly HubTopic[]) {
+  constructor(options: TopicsOptions) {
     this.#options = options;
-    this.#registry = new TopicRegistry(loaded, options.log);
+    this.#registry = options.backend.registry;
     warnAboutConfigsWithoutEffect(this, options.log);
   }
 
@@ -114,20 +112,15 @@ export class HubTopics implements Topics {
   ): Promise<HubTopic | TopicError> {
     const existing = this.#registry.get(name);
     if (existing !== undefined) return existing;
-    const created = await this.#create({ name, partitions, replicationFactor: 1, config }, true);
+    const created = await this.#create({ name, partitions, replicationFactor: -1, config }, true);
     return 'error' in created && created.error === 'exists' ? (this.#registry.get(name) ?? created) : created;
   }
 
   async delete(name: string): Promise<undefined | TopicError> {
-    return this.#locks.run(collisionKeyOf(name), async () => {
+    return this.#options.backend.exclusive(name, async (): Promise<undefined | TopicError> => {
       const topic = this.#userTopic(name);
       if ('error' in topic) return topic;
-      const rejection = this.#options.declared.checkDeletion(name);
-      if (rejection !== undefined) return rejection;
-      const error = await this.#options.topicStore.markDeleting(topic);
-      if (error !== undefined) return error;
-      this.#registry.remove(topic);
-      return this.#options.topicStore.finishDeletion(name, topic.record);
+      return this.#options.declared.checkDeletion(name) ?? this.#options.backend.delete(topic);
     });
   }
 
@@ -170,10 +163,10 @@ export class HubTopics implements Topics {
 
   /** Creates or alters a topic to match its declaration. Never removes partitions. */
   async declare(declared: DeclaredTopic, validateOnly: boolean): Promise<undefined | TopicError> {
-    const { name, partitions, config } = declared;
+    const { name, partitions, config, replicationFactor = -1 } = declared;
     const topic = this.#registry.get(name);
     if (topic === undefined) {
-      const created = await this.create({ name, partitions, replicationFactor: -1, config, validateOnly });
+      const created = await this.create({ name, partitions, replicationFactor, config, validateOnly });
       return 'error' in created ? created : undefined;
     }
     const changes = changesToMatchDeclaration(declared, topic.record.config);
@@ -193,7 +186,7 @@ export class HubTopics implements Topics {
     { others = 'kept', validateOnly = false, expected }: AlterOptions,
     checkDeclared: (config: TopicRecord['config']) => TopicError | undefined = () => undefined,
   ): Promise<undefined | TopicError> {
-    return this.#locks.run(collisionKeyOf(name), async () => {
+    return this.#options.backend.exclusive(name, async (): Promise<undefined | TopicError> => {
       const topic = this.#userTopic(name);
       if ('error' in topic) return topic;
       if (expected !== undefined && expected !== topic)
@@ -203,55 +196,34 @@ export class HubTopics implements Topics {
       if ('problem' in changed) return { error: 'invalid-config', message: changed.problem };
       const rejection = checkDeclared(changed.config);
       if (rejection !== undefined || validateOnly) return rejection;
-      const updatedTopic = await this.#options.topicStore.setConfig(topic, changed.config);
-      if ('error' in updatedTopic) return updatedTopic;
-      this.#registry.replace(topic, updatedTopic, 'configured');
-      return undefined;
+      return this.#options.backend.setConfig(topic, changed.config);
     });
   }
 
   async #addPartitions(
     name: string,
     total: number,
-    { validateOnly = false }: NonNullable<Parameters<Topics['addPartitions']>[2]> = {},
+    { validateOnly = false, assignments }: NonNullable<Parameters<Topics['addPartitions']>[2]> = {},
     checkDeclared: () => TopicError | undefined = () => undefined,
   ): Promise<undefined | TopicError> {
-    return this.#locks.run(collisionKeyOf(name), async () => {
+    return this.#options.backend.exclusive(name, async (): Promise<undefined | TopicError> => {
       const topic = this.#userTopic(name);
       if ('error' in topic) return topic;
       const count = total - topic.partitions.length;
       const rejection = checkDeclared() ?? this.#checkPartitionCount(topic, total);
       if (rejection !== undefined || validateOnly) return rejection;
-      this.#plannedPartitions += count;
-      const extendedTopic = await this.#extend(topic, count);
-      this.#plannedPartitions -= count;
-      if ('error' in extendedTopic) return extendedTopic;
-      this.#registry.replace(topic, extendedTopic, 'extended');
-      return undefined;
+      return this.#withPlanned(count, () => this.#options.backend.addPartitions(topic, count, assignments));
     });
   }
 
   describeConfig(name: string): readonly TopicConfigEntry[] | undefined {
     const record = this.#registry.get(name)?.record;
     if (record === undefined) return undefined;
-    return describeTopicConfig(
-      record.config,
-      record.internal ? INTERNAL_DEFAULTS : this.#options.defaultConfig,
-    );
+    return describeTopicConfig(record.config, configDefaultsOf(record, this.#options.defaultConfig));
   }
 
   describeNewConfig(overrides: Readonly<Record<string, string>>): readonly TopicConfigEntry[] {
     return describeTopicConfig(overrides, this.#options.defaultConfig);
-  }
-
-  /** Reopens failed partitions. Holds the topic's lock to exclude a concurrent deletion. */
-  async reopen(topicId: string, partitions: readonly HubPartition[]): Promise<void> {
-    const name = this.#registry.getById(topicId)?.name;
-    if (name === undefined) return;
-    await this.#locks.run(collisionKeyOf(name), async () => {
-      const topic = this.#registry.getById(topicId);
-      if (topic !== undefined) await this.#options.topicStore.reopen(topic, partitions);
-    });
   }
 
   onChange(listener: (change: TopicChange) => void): () => void {
@@ -261,44 +233,54 @@ export class HubTopics implements Topics {
   async #create(request: CreateTopicRequest, internal: boolean): Promise<HubTopic | TopicError> {
     const plan = this.#planCreation(request, internal);
     if ('error' in plan) return plan;
-    return this.#locks.run(collisionKeyOf(plan.name), async () => {
+    return this.#options.backend.exclusive(plan.name, async () => {
       const rejection = this.#checkPlan(plan);
       if (rejection !== undefined) return rejection;
       if (plan.validateOnly) return this.#plannedTopic(plan);
-      this.#plannedPartitions += plan.partitions;
-      const created = await this.#executePlan(plan);
-      this.#plannedPartitions -= plan.partitions;
+      const { name, partitions, assignments } = plan;
+      const created = await this.#withPlanned(partitions, () =>
+        this.#options.backend.create(name, this.#newRecord(plan), partitions, assignments),
+      );
       if ('error' in created) return created;
-      this.#registry.add(created);
       // The defaults may have been reloaded while the logs were opening.
-      this.#reapplyDefaults(created);
+      if (this.#registry.get(name) === created) this.#reapplyDefaults(created);
       return this.#registry.get(plan.name) ?? created;
     });
   }
 
   #planCreation(request: CreateTopicRequest, internal: boolean): CreationPlan | TopicError {
-    const { name, config, validateOnly = false } = request;
+    const { name, config, assignments, validateOnly = false } = request;
     const { defaults } = this.#options;
     const nameProblem = illegalTopicName(name);
     if (nameProblem !== undefined) return { error: 'invalid-name', message: nameProblem };
-    const partitions = request.partitions === -1 ? defaults.partitions : request.partitions;
+    const partitions =
+      assignments?.length ?? (request.partitions === -1 ? defaults.partitions : request.partitions);
     if (!Number.isInteger(partitions) || partitions < 1 || partitions > defaults.partitionsMax) {
       const message = `number of partitions must be between 1 and ${defaults.partitionsMax}; got ${partitions}`;
       return { error: partitions > defaults.partitionsMax ? 'limit' : 'invalid-partitions', message };
     }
-    if (request.replicationFactor !== -1 && request.replicationFactor !== 1) {
-      const message = `replication factor must be 1 because there is only one broker; got ${request.replicationFactor}`;
-      return { error: 'invalid-replication-factor', message };
-    }
+    const defaultFactor = internal ? undefined : defaults.replicationFactor;
+    const replicationFactor =
+      assignments?.[0]?.length ??
+      (request.replicationFactor === -1 ? defaultFactor : request.replicationFactor);
     const problem =
       checkTopicConfig(config) ??
       checkConfigConflicts(config, internal ? INTERNAL_DEFAULTS : this.#options.defaultConfig);
     if (problem !== undefined) return { error: 'invalid-config', message: problem };
-    return { name, partitions, config, internal, validateOnly };
+    return { name, partitions, config, internal, replicationFactor, assignments, validateOnly };
   }
 
   /** The checks that require the topic's lock. */
-  #checkPlan({ name, partitions }: CreationPlan): TopicError | undefined {
+  #checkPlan({ name, partitions, replicationFactor = 1 }: CreationPlan): TopicError | undefined {
+    const { nodeCount } = this.#options.backend;
+    if (!Number.isInteger(replicationFactor) || replicationFactor < 1 || replicationFactor > nodeCount) {
+      const range =
+        nodeCount === 1
+          ? '1 because there is only one broker'
+          : `between 1 and ${nodeCount}, the number of brokers`;
+      const message = `replication factor must be ${range}; got ${replicationFactor}`;
+      return { error: 'invalid-replication-factor', message };
+    }
     if (this.#registry.get(name) !== undefined)
       return { error: 'exists', message: `topic "${name}" already exists` };
     const collidingName = this.#registry.collidingName(name);
@@ -314,30 +296,34 @@ export class HubTopics implements Topics {
     return undefined;
   }
 
-  async #executePlan(plan: CreationPlan): Promise<HubTopic | TopicError> {
-    const { topicStore, random } = this.#options;
+  /** Counts new partitions toward the limit while `change` creates them. */
+  async #withPlanned<T>(partitions: number, change: () => Promise<T>): Promise<T | TopicError> {
+    this.#plannedPartitions += partitions;
     try {
-      const deletingRecord = await topicStore.interruptedDeletion(plan.name);
-      const error = deletingRecord && (await topicStore.finishDeletion(plan.name, deletingRecord));
-      if (error !== undefined) return error;
-      const logIds = await topicStore.allocateLogIds(plan.partitions);
-      return await topicStore.create(plan.name, newTopicRecord(plan, random.uuid(), logIds));
+      return await change();
     } catch (error) {
       if (!(error instanceof StorageError)) throw error;
       return { error: 'storage', message: error.message };
+    } finally {
+      this.#plannedPartitions -= partitions;
     }
+  }
+
+  #newRecord({ internal, config, replicationFactor }: CreationPlan): Omit<TopicRecord, 'logIds'> {
+    const { random, backend } = this.#options;
+    return {
+      topicId: random.uuid(),
+      state: 'live',
+      internal,
+      config: { ...config },
+      ...backend.replicationFields(replicationFactor),
+    };
   }
 
   /** The result of `validateOnly`: an unregistered topic whose partitions have no logs. */
   #plannedTopic(plan: CreationPlan): HubTopic {
     const epochs = Array.from({ length: plan.partitions }, () => 0);
-    return buildHubTopic(
-      plan.name,
-      0,
-      newTopicRecord(plan, this.#options.random.uuid(), epochs),
-      epochs,
-      this.#options,
-    );
+    return buildHubTopic(plan.name, 0, { ...this.#newRecord(plan), logIds: epochs }, epochs, this.#options);
   }
 
   #userTopic(name: string): HubTopic | TopicError {
@@ -364,15 +350,6 @@ export class HubTopics implements Topics {
     if (this.#partitionCount() + total - partitions.length > PARTITIONS_MAX)
       return { error: 'limit', message: `the broker is limited to ${PARTITIONS_MAX} partitions` };
     return undefined;
-  }
-
-  async #extend(topic: HubTopic, count: number): Promise<HubTopic | TopicError> {
-    try {
-      return await this.#options.topicStore.addPartitions(topic, count);
-    } catch (error) {
-      if (!(error instanceof StorageError)) throw error;
-      return { error: 'storage', message: error.message };
-    }
   }
 
   #checkAutoCreate(name: string): TopicError | undefined {
@@ -430,12 +407,4 @@ export class HubTopics implements Topics {
 
 function internalTopicError(name: string): TopicError {
   return { error: 'internal-topic', message: `topic "${name}" is reserved for internal use` };
-}
-
-function newTopicRecord(
-  { internal, config }: CreationPlan,
-  topicId: string,
-  logIds: readonly number[],
-): TopicRecord {
-  return { topicId, state: 'live', internal, config: { ...config }, logIds };
 }

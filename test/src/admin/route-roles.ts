@@ -3,7 +3,7 @@ export const ROUTE_ROLES: Readonly<Record<string, string>> = {
   anyone: 'getLiveness getReadiness getSession logIn logOut',
   user: `getOpenApi listTopics getTopic getTopicOffsets readRecords getRecord tailRecords appendRecords
     getGroupOffsets resetGroupOffsets publishMqttMessage listRetainedMessages getRecordForms`,
-  viewer: `getInfo listListeners getMetrics getDetailedMetrics getConfig listLoggers getLogger listSegments
+  viewer: `getInfo getClusterStatus listListeners getMetrics getDetailedMetrics getConfig listLoggers getLogger listSegments
     getBatchPosition listGroups getGroup listTransactions getTransaction listMqttClients getMqttClient
     listMqttSessions getMqttSession listMqttSubscriptions listMqttBridges listMappings resolveMapping getOverview getHistory
     listConsumers getConsumer listMqttTopics`,

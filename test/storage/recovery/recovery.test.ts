@@ -550,11 +550,11 @@ describe('a newer format version', () => {
       await machine.stoppedAfterSix();
       machine.change(path, (bytes) => {
         const { checksum: _, ...fields } = JSON.parse(bytes.toString());
-        return Buffer.from(encodeJsonFile({ ...fields, formatVersion: 3 }));
+        return Buffer.from(encodeJsonFile({ ...fields, formatVersion: 99 }));
       });
       await expect(machine.open()).rejects.toMatchObject({
         code: 'format',
-        message: expect.stringMatching(/format version 3/),
+        message: expect.stringMatching(/format version 99/),
       });
     },
   );

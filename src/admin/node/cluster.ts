@@ -1,0 +1,104 @@
+// The route that summarizes the nodes and partitions of the cluster.
+import * as z from 'zod';
+import type { Hub } from '../../../protocols/port/index.ts';
+import { withDeadline } from '../../../storage/base/timeout.ts';
+import { formatAddress } from '../../config/address.ts';
+import type { HttpServer } from '../http/http-server.ts';
+import { count, errorResponses } from '../http/schemas.ts';
+
+const SYNC_TIMEOUT_MS = 2000;
+
+const statusSchema = z
+  .strictObject({
+    clusterId: z.string(),
+    nodeId: z.int().meta({ description: 'The node that answered.' }),
+    controller: z.int().nullable(),
+    current: z
+      .boolean()
+      .meta({ description: 'False if etcd is unreachable, so that the answer may be stale.' }),
+    partitions: count,
+    underReplicatedPartitions: count,
+    offlinePartitions: count,
+    nodes: z.array(
+      z.strictObject({
+        nodeId: z.int(),
+        state: z.enum(['live', 'draining', 'down']),
+        rack: z.string().nullable(),
+        peerAddress: z.string().nullable(),
+        leaders: count,
+        replicas: count,
+        inSyncReplicas: count,
+      }),
+    ),
+  })
+  .meta({
+    id: 'ClusterStatus',
+    description: 'The nodes and partitions of the cluster. A single node is a cluster of one.',
+    examples: [
+      {
+        clusterId: 'q3Vw2kzbTsGX9SUDJt1ZXA',
+        nodeId: 1,
+        controller: 1,
+        current: true,
+        partitions: 32,
+        underReplicatedPartitions: 0,
+        offlinePartitions: 0,
+        nodes: [
+          {
+            nodeId: 1,
+            state: 'live',
+            rack: null,
+            peerAddress: 'hub-1:9641',
+            leaders: 32,
+            replicas: 32,
+            inSyncReplicas: 32,
+          },
+        ],
+      },
+    ],
+  });
+
+export type ClusterStatus = z.infer<typeof statusSchema>;
+
+export function clusterRoutes(server: HttpServer, hub: Hub): void {
+  server.get('/api/v1/cluster', {
+    config: { role: 'viewer' },
+    schema: {
+      operationId: 'getClusterStatus',
+      summary: 'Get the nodes and the counts of under-replicated and offline partitions.',
+      tags: ['hub'],
+      response: { 200: statusSchema, ...errorResponses },
+    },
+    handler: () => clusterStatus(hub),
+  });
+}
+
+async function clusterStatus({ cluster, topics, clock }: Hub): Promise<ClusterStatus> {
+  const current = (await withDeadline(clock, SYNC_TIMEOUT_MS, cluster.sync())) === true;
+  const members =
+    cluster.members?.() ??
+    cluster.nodes().map((node) => ({ ...node, state: 'live' as const, peer: undefined }));
+  const nodes = members.map(({ nodeId, state, rack = null, peer }) => {
+    const peerAddress = peer === undefined ? null : formatAddress(peer);
+    return { nodeId, state, rack, peerAddress, leaders: 0, replicas: 0, inSyncReplicas: 0 };
+  });
+  const counts = { partitions: 0, underReplicatedPartitions: 0, offlinePartitions: 0 };
+  for (const { topic, partition } of topics.list().flatMap(({ partitions }) => partitions)) {
+    const leader = cluster.leaderOf(topic, partition);
+    const replicas = cluster.replicasOf(topic, partition);
+    const isr = cluster.inSyncReplicasOf(topic, partition);
+    let inSyncCount = 0;
+    for (const node of nodes) {
+      if (node.nodeId === leader) node.leaders++;
+      if (replicas.includes(node.nodeId)) node.replicas++;
+      if (node.state === 'down' || !isr.includes(node.nodeId)) continue;
+      node.inSyncReplicas++;
+      inSyncCount++;
+    }
+    counts.partitions++;
+    if (inSyncCount < replicas.length) counts.underReplicatedPartitions++;
+    if (leader < 0) counts.offlinePartitions++;
+  }
+  const controller = cluster.controller() < 0 ? null : cluster.controller();
+  return { clusterId: cluster.clusterId, nodeId: cluster.nodeId, controller, current, ...counts, nodes };
+}

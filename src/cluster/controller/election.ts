@@ -1,0 +1,60 @@
+// The rules for choosing a partition's leader. Each function returns its argument if nothing changes.
+import { NO_LEADER, type PartitionRecord } from '../metadata/records.ts';
+import { hasLiveLeader, isAvailable, isDraining, type Membership } from '../metadata/view.ts';
+
+/** Replaces a leader whose broker epoch has ended, or that has resigned or is draining. */
+export function electIfNeeded(record: PartitionRecord, membership: Membership): PartitionRecord {
+  if (hasLiveLeader(membership, record)) {
+    const successor = isDraining(membership, record.leader)
+      ? availableSuccessor(record, membership)
+      : undefined;
+    return successor === undefined ? record : withLeader(record, successor, membership);
+  }
+  // Only members of the ISR and ELR are known to hold every committed record.
+  const winner =
+    bestCandidate(record, record.isr, membership) ?? bestCandidate(record, record.elr, membership);
+  if (winner !== undefined) return withLeader(record, winner, membership);
+  return record.leader === NO_LEADER ? record : withLeader(record, NO_LEADER, membership);
+}
+
+/** The first in-sync replica that is live and not draining. */
+export function availableSuccessor(
+  { replicas, isr }: PartitionRecord,
+  membership: Membership,
+): number | undefined {
+  return replicas.find((nodeId) => isr.includes(nodeId) && isAvailable(membership, nodeId));
+}
+
+/** Returns leadership to the first replica, if it is in sync and available. */
+export function electPreferred(record: PartitionRecord, membership: Membership): PartitionRecord {
+  const preferred = record.replicas[0]!;
+  if (record.leader === preferred || availableSuccessor(record, membership) !== preferred) return record;
+  return withLeader(record, preferred, membership);
+}
+
+/** Starts a new leader epoch. A winner from the ELR becomes the whole ISR, and the former ISR joins the ELR. */
+export function withLeader(record: PartitionRecord, leader: number, { live }: Membership): PartitionRecord {
+  const elected = {
+    ...record,
+    leader,
+    leaderEpoch: record.leaderEpoch + 1,
+    leaderBrokerEpoch: live.get(leader) ?? 0,
+  };
+  if (leader === NO_LEADER || record.isr.includes(leader)) return elected;
+  const elr = [...record.elr, ...record.isr].filter((nodeId) => nodeId !== leader);
+  return withMinIsr({ ...elected, isr: [leader], elr }, record.minIsr);
+}
+
+/** With `minIsr` members in the ISR the high watermark can advance, so the ELR must be cleared in the same write. */
+export function withMinIsr(record: PartitionRecord, minIsr: number): PartitionRecord {
+  return { ...record, minIsr, elr: record.isr.length >= minIsr ? [] : record.elr };
+}
+
+function bestCandidate(
+  { replicas }: PartitionRecord,
+  members: readonly number[],
+  membership: Membership,
+): number | undefined {
+  const candidates = replicas.filter((nodeId) => members.includes(nodeId) && membership.live.has(nodeId));
+  return candidates.find((nodeId) => !isDraining(membership, nodeId)) ?? candidates[0];
+}

@@ -1,0 +1,67 @@
+// Rack-aware placement of replicas.
+import { type ConfigValues, valueInEffect } from '../../hub/topics/configs.ts';
+import type { TopicRecord } from '../../hub/topics/meta-records.ts';
+import { configDefaultsOf } from '../../hub/topics/topic.ts';
+import { NO_LEADER, type PartitionRecord } from '../metadata/records.ts';
+import { isAvailable, type Membership } from '../metadata/view.ts';
+
+/**
+ * Extends `existing` to `count` replicas, or to all nodes if there are fewer. Prefers available nodes, then the racks
+ * with the fewest replicas. Consecutive positions rotate the leader and, after each full rotation, its followers, so
+ * that the partitions of a failed node move to different successors.
+ */
+export function placeReplicas(
+  membership: Membership,
+  position: number,
+  count: number,
+  existing: readonly number[] = [],
+): number[] {
+  const all = [...membership.nodes.keys()].sort((a, b) => a - b);
+  const rackOf = (nodeId: number) => membership.nodes.get(nodeId)?.value.rack;
+  const replicas = [...existing];
+  const inSameRack = (nodeId: number) => replicas.filter((other) => rackOf(other) === rackOf(nodeId)).length;
+  for (const available of [true, false]) {
+    const ring = rotate(
+      all.filter((nodeId) => isAvailable(membership, nodeId) === available),
+      position,
+    );
+    const ordered = [...ring.slice(0, 1), ...rotate(ring.slice(1), Math.floor(position / ring.length))];
+    const candidates = ordered.filter((nodeId) => !existing.includes(nodeId));
+    while (replicas.length < count && candidates.length > 0) {
+      const counts = candidates.map(inSameRack);
+      replicas.push(...candidates.splice(counts.indexOf(Math.min(...counts)), 1));
+    }
+  }
+  return replicas;
+}
+
+export function rotate(items: readonly number[], steps: number): number[] {
+  return items.map((_, index) => items[(index + steps) % items.length]!);
+}
+
+/** `min.insync.replicas` for a partition with this many replicas, capped at that number. */
+export function minIsrOf(topic: TopicRecord, defaultConfig: ConfigValues, replicas: number): number {
+  const defaults = configDefaultsOf(topic, defaultConfig, replicas);
+  return Math.min(Number(valueInEffect('min.insync.replicas', topic.config, defaults)), replicas);
+}
+
+/** The first record of a partition. Any replica may be in the ISR, because the log is empty. */
+export function newPartition(
+  replicas: readonly number[],
+  minIsr: number,
+  membership: Membership,
+): PartitionRecord {
+  const available = replicas.filter((nodeId) => isAvailable(membership, nodeId));
+  const leader = available[0] ?? NO_LEADER;
+  return {
+    leader,
+    leaderEpoch: 0,
+    leaderBrokerEpoch: membership.live.get(leader) ?? 0,
+    replicas,
+    isr: available.length > 0 ? available : replicas,
+    elr: [],
+    minIsr,
+    adding: [],
+    removing: [],
+  };
+}

@@ -1,0 +1,45 @@
+// Changes to a partition's set of replicas. Each function returns its argument if nothing changes.
+import type { PartitionRecord } from '../metadata/records.ts';
+import { hasLiveLeader, isAvailable, type Membership } from '../metadata/view.ts';
+import { availableSuccessor, withLeader, withMinIsr } from './election.ts';
+import { placeReplicas, rotate } from './placement.ts';
+
+/** Starts to add available nodes to a partition that has fewer than `factor` replicas. */
+export function grow(
+  record: PartitionRecord,
+  factor: number,
+  position: number,
+  membership: Membership,
+): PartitionRecord {
+  if (record.replicas.length >= factor || record.removing.length > 0) return record;
+  const added = placeReplicas(membership, position, factor, record.replicas)
+    .slice(record.replicas.length)
+    .filter((nodeId) => isAvailable(membership, nodeId));
+  if (added.length === 0) return record;
+  // Without the rotation, the cluster's first node would remain the preferred leader of every partition.
+  const replicas = rotate(
+    [...record.replicas, ...added].sort((a, b) => a - b),
+    position,
+  );
+  return { ...record, replicas, adding: [...record.adding, ...added] };
+}
+
+/** Drops the `removing` replicas once the `adding` ones are in sync and the remaining ISR is large enough. */
+export function completeReassignment(
+  record: PartitionRecord,
+  minIsrFor: (replicas: number) => number,
+  membership: Membership,
+): PartitionRecord {
+  const { adding, removing } = record;
+  if (adding.length + removing.length === 0 || !hasLiveLeader(membership, record)) return record;
+  if (!adding.every((nodeId) => record.isr.includes(nodeId))) return record;
+  const remains = (nodeId: number) => !removing.includes(nodeId);
+  const replicas = record.replicas.filter(remains);
+  const isr = record.isr.filter(remains);
+  const minIsr = minIsrFor(replicas.length);
+  if (isr.length < minIsr) return record;
+  const completed = withMinIsr({ ...record, replicas, isr, adding: [], removing: [] }, minIsr);
+  if (remains(record.leader)) return completed;
+  const successor = availableSuccessor(completed, membership);
+  return successor === undefined ? record : withLeader(completed, successor, membership);
+}

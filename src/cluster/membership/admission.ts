@@ -1,0 +1,60 @@
+// The checks that a starting node passes before it changes any log or metadata.
+import { isDeepStrictEqual } from 'node:util';
+import { ClusterError, NODES_MAX, type NodeRecord } from '../metadata/cluster-records.ts';
+import { type NodeContext, waitForMetadata } from '../metadata/context.ts';
+import type { PeerNetwork } from '../peers/peer-network.ts';
+import { HEARTBEAT_SERVICE } from './heartbeats.ts';
+
+/** etcd rounds leases up and expires them periodically. */
+const LEASE_EXPIRY_MARGIN_MS = 2000;
+/** Lower than any real broker epoch. */
+const UNREGISTERED_EPOCH = 0;
+
+/**
+ * Waits for the lease of a crashed predecessor, unless it had the same disk and address, which this process now holds.
+ * @throws ClusterError if another process keeps using this node's ID
+ */
+export async function checkNodeIdIsFree(
+  context: NodeContext,
+  { diskId, peer }: Pick<NodeRecord, 'diskId' | 'peer'>,
+  leaseTtlMs: number,
+): Promise<void> {
+  const { nodeId, view } = context;
+  const holder = view.nodes.get(nodeId)?.value;
+  if (holder === undefined) {
+    if (view.nodes.size < NODES_MAX) return;
+    throw new ClusterError(`the cluster already has the maximum of ${NODES_MAX} nodes`);
+  }
+  if (holder.diskId === diskId && isDeepStrictEqual(holder.peer, peer)) return;
+  if (await waitForMetadata(context, () => !view.live.has(nodeId), leaseTtlMs + LEASE_EXPIRY_MARGIN_MS))
+    return;
+  throw new ClusterError(duplicateIdMessage(nodeId, holder));
+}
+
+export function duplicateIdMessage(nodeId: number, { peer }: NodeRecord): string {
+  return `node id ${nodeId} is in use by the node at ${peer.host}:${peer.port}; give each node its own server.node_id`;
+}
+
+/** @throws ClusterError if a live node rejects this node's credentials and none accepts them */
+export async function checkPeerCredentials(
+  { nodeId, view }: NodeContext,
+  network: PeerNetwork,
+): Promise<void> {
+  const rejections: string[] = [];
+  network.setBrokerEpoch(UNREGISTERED_EPOCH);
+  const isAccepted = await new Promise<boolean>((resolve) => {
+    const probes = [...view.live.keys()]
+      .filter((peerId) => peerId !== nodeId)
+      .map(async (peerId) => {
+        const channel = await network.connect(peerId, HEARTBEAT_SERVICE);
+        if (!('failed' in channel)) resolve(true);
+        else if (channel.failed === 'rejected') rejections.push(`node ${peerId}: ${channel.message}`);
+      });
+    void Promise.all(probes).then(() => resolve(false));
+  });
+  network.setBrokerEpoch(undefined); // closes the probes
+  if (isAccepted || rejections.length === 0) return;
+  throw new ClusterError(
+    `the running nodes reject this node (${rejections[0]}); check cluster.secret or the peer listener's certificates`,
+  );
+}

@@ -1,0 +1,200 @@
+// Failure detection. Each node sends heartbeats to every other live node, listing the nodes that it suspects. A node that
+// all others suspect is evicted without waiting for its lease.
+import type { Timer } from '../../../protocols/port/index.ts';
+import type { ClusterConfig } from '../../config/cluster.ts';
+import { CONTROLLER_KEY, unchanged } from '../metadata/cluster-records.ts';
+import type { NodeContext } from '../metadata/context.ts';
+import { liveKey } from '../metadata/records.ts';
+import type { PeerChannel, PeerNetwork } from '../peers/peer-network.ts';
+
+export const HEARTBEAT_SERVICE = 'heartbeat';
+
+type Timing = Pick<ClusterConfig, 'heartbeatIntervalMs' | 'suspectAfterMs'>;
+
+interface Heartbeat {
+  /** The broker epochs of the suspected nodes. No two registrations have the same one. */
+  readonly suspects: readonly number[];
+}
+
+/** One registration of another node. */
+interface Peer {
+  readonly nodeId: number;
+  readonly brokerEpoch: number;
+  outgoing: PeerChannel<Heartbeat> | 'connecting' | undefined;
+  connectedAtMs: number;
+  refusesConnections: boolean;
+  /** Monotonic time of the last heartbeat. */
+  heardAtMs: number;
+  /** The same in running time, or the time at which monitoring began. */
+  silentSinceMs: number;
+  suspects: readonly number[];
+}
+
+export class Heartbeats {
+  /** Nodes evicted by this node since it started. */
+  evictions = 0;
+  readonly #context: NodeContext;
+  readonly #network: PeerNetwork;
+  readonly #timing: Timing;
+  readonly #peers = new Map<number, Peer>();
+  #brokerEpoch: number | undefined;
+  #timer: Timer | undefined;
+  #tickedAtMs = 0;
+  #runningAtTickMs = 0;
+  #isEvicting = false;
+
+  constructor(context: NodeContext, network: PeerNetwork, timing: Timing) {
+    this.#context = context;
+    this.#network = network;
+    this.#timing = timing;
+    network.accept<Heartbeat>(HEARTBEAT_SERVICE, (channel) =>
+      channel.listen(
+        (heartbeat) => this.#receive(channel, heartbeat),
+        () => {},
+      ),
+    );
+  }
+
+  /** Call after each change to the metadata or to this node's broker epoch. Undefined stops the heartbeats. */
+  update(brokerEpoch: number | undefined): void {
+    const { view, nodeId: ownId } = this.#context;
+    const isNewEpoch = brokerEpoch !== this.#brokerEpoch;
+    this.#brokerEpoch = brokerEpoch;
+    for (const peer of this.#peers.values()) {
+      if (!isNewEpoch && view.live.get(peer.nodeId) === peer.brokerEpoch) continue;
+      this.#peers.delete(peer.nodeId);
+      if (typeof peer.outgoing === 'object') peer.outgoing.close();
+    }
+    if (isNewEpoch) this.#timer?.cancel();
+    if (brokerEpoch === undefined) return;
+    if (isNewEpoch) this.#tick();
+    for (const [nodeId, peerEpoch] of view.live) {
+      if (nodeId === ownId || this.#peers.has(nodeId)) continue;
+      const peer: Peer = {
+        nodeId,
+        brokerEpoch: peerEpoch,
+        outgoing: undefined,
+        connectedAtMs: 0,
+        refusesConnections: false,
+        heardAtMs: Number.NEGATIVE_INFINITY,
+        silentSinceMs: this.#runningMs(),
+        suspects: [],
+      };
+      this.#peers.set(nodeId, peer);
+      void this.#connect(peer);
+    }
+  }
+
+  /** Time since a node's last heartbeat, without this node's own stalls. Infinity if the node is not live. */
+  silenceMs(nodeId: number): number {
+    const peer = this.#peers.get(nodeId);
+    if (peer !== undefined) return this.#runningMs() - peer.silentSinceMs;
+    return this.#context.view.live.has(nodeId) ? 0 : Number.POSITIVE_INFINITY;
+  }
+
+  /** Whether a heartbeat arrived recently. A node stops sending them once it learns that this node's epoch has ended. */
+  hears(nodeId: number): boolean {
+    const peer = this.#peers.get(nodeId);
+    return (
+      peer !== undefined && this.#context.clock.monotonic() - peer.heardAtMs < this.#timing.suspectAfterMs
+    );
+  }
+
+  /** A clock that stops while a tick is overdue, because a stalled process cannot receive heartbeats. */
+  #runningMs(): number {
+    const sinceTickMs = this.#context.clock.monotonic() - this.#tickedAtMs;
+    return this.#runningAtTickMs + Math.min(sinceTickMs, this.#timing.heartbeatIntervalMs);
+  }
+
+  #tick(): void {
+    const { clock } = this.#context;
+    const { heartbeatIntervalMs, suspectAfterMs } = this.#timing;
+    this.#runningAtTickMs = this.#runningMs();
+    this.#tickedAtMs = clock.monotonic();
+    this.#timer = clock.setTimer(heartbeatIntervalMs, () => this.#tick());
+    for (const peer of this.#peers.values()) {
+      if (peer.outgoing === undefined) void this.#connect(peer);
+      else if (peer.outgoing !== 'connecting' && this.#tickedAtMs - peer.connectedAtMs > suspectAfterMs) {
+        // Replacing a connection that may be half-open also bounds the heartbeats queued on it.
+        if (this.#suspects(peer) || peer.suspects.includes(this.#brokerEpoch!)) peer.outgoing.close();
+      }
+    }
+    this.#broadcast();
+  }
+
+  async #connect(peer: Peer): Promise<void> {
+    const { clock } = this.#context;
+    const isCurrent = () => this.#peers.get(peer.nodeId) === peer;
+    peer.outgoing = 'connecting';
+    const channel = await this.#network.connect<Heartbeat>(peer.nodeId, HEARTBEAT_SERVICE);
+    peer.outgoing = undefined;
+    if ('failed' in channel) {
+      peer.refusesConnections = channel.failed === 'refused';
+      if (peer.refusesConnections) this.#broadcast();
+      return;
+    }
+    if (!isCurrent()) return channel.close();
+    peer.outgoing = channel;
+    peer.connectedAtMs = clock.monotonic();
+    peer.refusesConnections = false;
+    channel.listen(
+      () => {},
+      () => {
+        peer.outgoing = undefined;
+        // An immediate attempt detects a killed process. Short-lived connections wait for the next tick.
+        const ageMs = clock.monotonic() - peer.connectedAtMs;
+        if (isCurrent() && ageMs >= this.#timing.heartbeatIntervalMs) void this.#connect(peer);
+      },
+    );
+    this.#broadcast();
+  }
+
+  #broadcast(): void {
+    const peers = [...this.#peers.values()];
+    const suspects = peers.filter((peer) => this.#suspects(peer)).map(({ brokerEpoch }) => brokerEpoch);
+    for (const { outgoing } of peers) if (typeof outgoing === 'object') outgoing.send({ suspects });
+    if (suspects.length > 0) void this.#evictIfAgreed();
+  }
+
+  #receive({ peer: sender }: PeerChannel<Heartbeat>, { suspects }: Heartbeat): void {
+    if (!Array.isArray(suspects)) throw new Error('malformed heartbeat');
+    const peer = this.#peers.get(sender.nodeId);
+    if (peer?.brokerEpoch !== sender.brokerEpoch) return;
+    peer.heardAtMs = this.#context.clock.monotonic();
+    peer.silentSinceMs = this.#runningMs();
+    peer.suspects = suspects;
+    if (suspects.length > 0) void this.#evictIfAgreed();
+  }
+
+  #suspects(peer: Peer): boolean {
+    return peer.refusesConnections || this.silenceMs(peer.nodeId) >= this.#timing.suspectAfterMs;
+  }
+
+  /** The lowest remaining node evicts. One that suspects several nodes may itself be isolated, and leaves it to the leases. */
+  async #evictIfAgreed(): Promise<void> {
+    const { nodeId, metadata, view, log } = this.#context;
+    const peers = [...this.#peers.values()];
+    const suspect = peers.find((peer) => this.#suspects(peer));
+    if (suspect === undefined || this.#isEvicting) return;
+    const agrees = (peer: Peer) => !this.#suspects(peer) && peer.suspects.includes(suspect.brokerEpoch);
+    if (!peers.every((peer) => peer === suspect || (peer.nodeId > nodeId && agrees(peer)))) return;
+    const { controller } = view;
+    this.#isEvicting = true;
+    // A single attempt: after an etcd outage the suspicion may be obsolete.
+    const { outcome } = await metadata.transact({
+      if: [
+        unchanged(liveKey(nodeId), this.#brokerEpoch),
+        unchanged(liveKey(suspect.nodeId), suspect.brokerEpoch),
+        unchanged(CONTROLLER_KEY, controller?.revision),
+      ],
+      delete: [liveKey(suspect.nodeId), ...(controller?.nodeId === suspect.nodeId ? [CONTROLLER_KEY] : [])],
+    });
+    this.#isEvicting = false;
+    if (outcome === 'applied') {
+      this.evictions++;
+      const reason = suspect.refusesConnections ? 'it refuses connections' : 'it sends no heartbeats';
+      log.warn('node-evicted', { nodeId: suspect.nodeId, reason });
+    }
+    await metadata.sync();
+  }
+}

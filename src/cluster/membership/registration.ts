@@ -1,0 +1,174 @@
+// Keeps this node registered: maintains `node/<id>`, and writes `live/<id>` again after an eviction or a lost lease.
+import { isDeepStrictEqual } from 'node:util';
+import type { Lease } from '../etcd/cluster-store.ts';
+import {
+  CONTROLLER_KEY,
+  type LiveRecord,
+  type NodeRecord,
+  nodeKey,
+  unchanged,
+} from '../metadata/cluster-records.ts';
+import type { NodeContext } from '../metadata/context.ts';
+import { Reconciler } from '../metadata/reconciler.ts';
+import { liveKey } from '../metadata/records.ts';
+import { duplicateIdMessage } from './admission.ts';
+
+/** The delay before registering again doubles while registrations last less than the maximum. */
+const BACKOFF_MIN_MS = 100;
+const BACKOFF_MAX_MS = 5000;
+
+type OwnFields = Omit<NodeRecord, 'draining'>;
+
+interface RegistrationOptions {
+  readonly fields: OwnFields;
+  readonly leaseTtlMs: number;
+  /** Returns why the node must not serve, if there is a reason. */
+  readonly checkMetadata: () => string | undefined;
+  /** Called after `current` or `problem` has changed. */
+  readonly onChange: () => void;
+}
+
+export class Registration {
+  /** Undefined while the node is not registered. */
+  current: { readonly brokerEpoch: number; readonly lease: Lease; readonly sinceMs: number } | undefined;
+  /** Why the node has permanently stopped serving. */
+  problem: string | undefined;
+  readonly #context: NodeContext;
+  readonly #options: RegistrationOptions;
+  readonly #reconciler: Reconciler;
+  #fields: OwnFields;
+  /** The record that the first registration may replace. */
+  #predecessor: NodeRecord | undefined;
+  #backoffMs = 0;
+  #retryAtMs = 0;
+  #isClosed = false;
+
+  constructor(context: NodeContext, options: RegistrationOptions) {
+    this.#context = context;
+    this.#options = options;
+    this.#fields = options.fields;
+    this.#predecessor = context.view.nodes.get(context.nodeId)?.value;
+    this.#reconciler = new Reconciler(context, 'registration', () =>
+      this.current === undefined ? this.#register() : this.#writeRecord(),
+    );
+  }
+
+  /** Call to start registering, and then after each change to the metadata. */
+  update(): void {
+    this.#reconciler.request();
+  }
+
+  /** Ends the registration if the cached metadata no longer has it or must not be used. */
+  verify(): void {
+    const { nodeId, view } = this.#context;
+    const problem = this.#options.checkMetadata();
+    if (problem !== undefined) this.#halt(problem);
+    else if (view.live.get(nodeId) !== this.current?.brokerEpoch)
+      this.#end('the node was evicted or its lease expired');
+  }
+
+  /** Changes the node's record. Resolves when it is stored, or at once if the node is waiting to register. */
+  change(fields: Partial<Pick<NodeRecord, 'endpoints' | 'stopping'>>): Promise<void> {
+    this.#fields = { ...this.#fields, ...fields };
+    this.#reconciler.request();
+    return this.#reconciler.idle();
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    this.#reconciler.close();
+    const lease = this.current?.lease;
+    this.current = undefined;
+    this.#options.onChange();
+    await lease?.revoke();
+  }
+
+  async #register(): Promise<void> {
+    const { nodeId, metadata, clock, log } = this.#context;
+    const waitMs = this.#retryAtMs - clock.monotonic();
+    if (waitMs > 0) return this.#reconciler.requestAfter(Math.ceil(waitMs));
+    if (!(await metadata.sync())) throw new Error('etcd is unreachable');
+    const lease = await metadata.grantLease(this.#options.leaseTtlMs, () => {
+      if (this.current?.lease === lease) this.#end('its lease expired');
+    });
+    try {
+      const brokerEpoch = await this.#writeLiveKey(lease);
+      if (brokerEpoch === undefined || this.#isClosed) return this.#reconciler.requestAfter(BACKOFF_MIN_MS);
+      this.current = { brokerEpoch, lease, sinceMs: clock.monotonic() };
+    } finally {
+      if (this.current === undefined) void lease.revoke();
+    }
+    this.#predecessor = undefined;
+    log.info('node-registered', { nodeId, brokerEpoch: this.current.brokerEpoch });
+    this.#options.onChange();
+    this.verify();
+    this.update();
+  }
+
+  /** Returns the new broker epoch, or undefined if the attempt failed. */
+  async #writeLiveKey(lease: Lease): Promise<number | undefined> {
+    const { nodeId, metadata, view } = this.#context;
+    // The record needs its own transaction, because it must outlive the lease.
+    await this.#writeRecord();
+    const stored = view.nodes.get(nodeId);
+    if (this.#isClosed || stored === undefined || !isSameNode(stored.value, this.#fields)) return undefined;
+    const { controller } = view;
+    const heldController = controller?.nodeId === nodeId;
+    await metadata.settle({
+      if: [
+        unchanged(nodeKey(nodeId), stored.revision),
+        unchanged(liveKey(nodeId), view.live.get(nodeId)),
+        ...(heldController ? [unchanged(CONTROLLER_KEY, controller.revision)] : []),
+      ],
+      put: [{ key: liveKey(nodeId), value: { lease: lease.id } satisfies LiveRecord }],
+      delete: heldController ? [CONTROLLER_KEY] : [],
+      lease,
+    });
+    const entry = metadata.cached(liveKey(nodeId));
+    return entry !== undefined && (entry.value as LiveRecord).lease === lease.id ? entry.revision : undefined;
+  }
+
+  async #writeRecord(): Promise<void> {
+    const { nodeId, metadata, view } = this.#context;
+    const stored = view.nodes.get(nodeId);
+    const problem = this.#options.checkMetadata();
+    if (problem !== undefined) return this.#halt(problem);
+    if (stored !== undefined && !isSameNode(stored.value, this.#fields)) {
+      // ISR memberships that another disk gained under this ID say nothing about this node's logs.
+      const mayReplace = !view.live.has(nodeId) && isSameNode(stored.value, this.#predecessor);
+      if (!mayReplace) return this.#halt(duplicateIdMessage(nodeId, stored.value));
+    }
+    const value: NodeRecord = { ...this.#fields, draining: stored?.value.draining ?? false };
+    if (this.#isClosed || isDeepStrictEqual(stored?.value, value)) return;
+    await metadata.settle({
+      if: [unchanged(nodeKey(nodeId), stored?.revision), unchanged(liveKey(nodeId), view.live.get(nodeId))],
+      put: [{ key: nodeKey(nodeId), value }],
+    });
+  }
+
+  #end(reason: string): void {
+    if (this.current === undefined) return;
+    const { clock, log } = this.#context;
+    const { brokerEpoch, lease, sinceMs } = this.current;
+    const nowMs = clock.monotonic();
+    const doubledMs = nowMs - sinceMs > BACKOFF_MAX_MS ? 0 : 2 * this.#backoffMs;
+    this.#backoffMs = Math.min(Math.max(doubledMs, BACKOFF_MIN_MS), BACKOFF_MAX_MS);
+    this.#retryAtMs = nowMs + this.#backoffMs;
+    this.current = undefined;
+    log.warn('registration-lost', { brokerEpoch, reason });
+    void lease.revoke();
+    this.#options.onChange();
+    this.#reconciler.request();
+  }
+
+  #halt(problem: string): void {
+    if (this.#isClosed) return;
+    this.problem = problem;
+    this.#context.log.error('node-halted', { reason: problem });
+    void this.close();
+  }
+}
+
+function isSameNode(left: OwnFields, right: OwnFields | undefined): boolean {
+  return left.diskId === right?.diskId && isDeepStrictEqual(left.peer, right.peer);
+}

@@ -1,0 +1,63 @@
+// The keys and JSON values in etcd that describe the cluster, its nodes and its deleted topics.
+import type { Endpoint } from '../../../protocols/port/index.ts';
+import type { MetaCondition } from '../../../storage/index.ts';
+
+export const CLUSTER_KEY = 'cluster';
+export const SETTINGS_KEY = 'settings';
+/** Holds the controller's node ID, under the same lease as its `live` key. */
+export const CONTROLLER_KEY = 'controller';
+/** Guards, and is rewritten by, every change to the set of topics and partitions. */
+export const CATALOG_KEY = 'catalog';
+export const CATALOG_WRITE = { key: CATALOG_KEY, value: {} } as const;
+
+export const nodeKey = (nodeId: number): string => `node/${nodeId}`;
+export const tombstoneKey = (topicId: string): string => `deleted/${topicId}`;
+
+/** The highest level of metadata and peer formats that this release supports. */
+export const FEATURE_LEVEL = 1;
+/** Keeps a transaction below etcd's limit of 128 conditions and 128 operations. */
+export const PARTITIONS_PER_TRANSACTION = 100;
+/** A transaction must have room for a condition on each node's broker epoch. */
+export const NODES_MAX = 25;
+
+export interface ClusterRecord {
+  readonly id: string;
+  readonly mode: string;
+  readonly featureLevel: number;
+}
+
+export interface NodeRecord {
+  readonly diskId: string;
+  readonly rack?: string;
+  readonly peer: Endpoint;
+  /** Client addresses, by listener name. */
+  readonly endpoints: readonly (Endpoint & { readonly listener: string })[];
+  readonly featureLevel: number;
+  /** Set by an operator, and kept across restarts. */
+  readonly draining: boolean;
+  /** Set during a graceful shutdown, and cleared by the next start. */
+  readonly stopping: boolean;
+}
+
+export interface LiveRecord {
+  /** Identifies the registration, so that its writer can recognize it after a lost reply. */
+  readonly lease: string;
+}
+
+export interface Tombstone {
+  readonly name: string;
+  readonly logIds: readonly number[];
+  /** The nodes that have not yet deleted the topic's files. */
+  readonly nodes: readonly number[];
+}
+
+/** The condition that a key still has this revision, or is still absent. */
+export function unchanged(key: string, revision: number | undefined): MetaCondition {
+  return revision === undefined ? { key, absent: true } : { key, revision };
+}
+
+/** A cluster problem that the operator can fix, with a user-facing message. */
+export class ClusterError extends Error {
+  override readonly name = 'ClusterError';
+  readonly code = 'cluster';
+}

@@ -1,0 +1,66 @@
+// Creates a cluster in etcd, and reads its identity.
+import type { Random } from '../../../protocols/port/index.ts';
+import type { BrokerConfig } from '../../config/broker-config.ts';
+import type { ClusterConfig } from '../../config/cluster.ts';
+import { checkDefaults } from '../../hub/hub.ts';
+import type { ClusterStore } from '../etcd/cluster-store.ts';
+import {
+  CATALOG_WRITE,
+  CLUSTER_KEY,
+  ClusterError,
+  type ClusterRecord,
+  FEATURE_LEVEL,
+  SETTINGS_KEY,
+} from './cluster-records.ts';
+import { settingsOf } from './settings.ts';
+
+export interface MemberConfig extends BrokerConfig {
+  readonly cluster: ClusterConfig;
+}
+
+/** Leaves an existing cluster unchanged. @throws ClusterError or HubError */
+export async function initializeCluster(
+  metadata: ClusterStore,
+  config: MemberConfig,
+  random: Random,
+): Promise<{ readonly clusterId: string; readonly isNew: boolean }> {
+  const { name, mode } = config.cluster;
+  checkDefaults(config.topics);
+  const record: ClusterRecord = { id: random.uuid(), mode, featureLevel: FEATURE_LEVEL };
+  if (metadata.cached(CLUSTER_KEY) === undefined) {
+    if (metadata.cachedList('').length > 0)
+      throw new ClusterError(
+        `etcd has keys under /polylog/${name}/ but no cluster record; choose another cluster.name`,
+      );
+    await metadata.transact({
+      if: [{ key: CLUSTER_KEY, absent: true }],
+      put: [
+        { key: CLUSTER_KEY, value: record },
+        { key: SETTINGS_KEY, value: settingsOf(config) },
+        CATALOG_WRITE,
+      ],
+    });
+    if (!(await metadata.sync()) || metadata.cached(CLUSTER_KEY) === undefined)
+      throw new ClusterError(
+        `etcd did not confirm the creation of cluster "${name}"; check its health and permissions, and try again`,
+      );
+  }
+  const clusterId = readClusterId(metadata, config.cluster);
+  return { clusterId, isNew: clusterId === record.id };
+}
+
+/** @throws ClusterError if the cluster does not exist or this node cannot take part in it */
+export function readClusterId(metadata: ClusterStore, { name, mode }: ClusterConfig): string {
+  const record = metadata.cached(CLUSTER_KEY)?.value as ClusterRecord | undefined;
+  if (record === undefined)
+    throw new ClusterError(
+      `cluster "${name}" does not exist in etcd; check cluster.name, or create it with \`polylog cluster init\``,
+    );
+  if (record.mode !== mode)
+    throw new ClusterError(`cluster "${name}" has the mode "${record.mode}", but cluster.mode is "${mode}"`);
+  if (record.featureLevel > FEATURE_LEVEL)
+    throw new ClusterError(
+      `cluster "${name}" has feature level ${record.featureLevel}, but this release supports only ${FEATURE_LEVEL}; upgrade Polylog`,
+    );
+  return record.id;
+}

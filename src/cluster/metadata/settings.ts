@@ -1,0 +1,81 @@
+// The part of the configuration that is stored in etcd and applies to every node.
+import { isDeepStrictEqual } from 'node:util';
+import type { BrokerConfig } from '../../config/broker-config.ts';
+import type { DeclaredUser } from '../../config/users.ts';
+import type { ClusterStore } from '../etcd/cluster-store.ts';
+import { ClusterError, SETTINGS_KEY, unchanged } from './cluster-records.ts';
+
+export interface ClusterSettings
+  extends Required<Pick<BrokerConfig, 'topics' | 'declaredTopics' | 'access' | 'quotas'>> {
+  readonly mappings: BrokerConfig['mqtt']['mappings'];
+  /** Excludes users declared with a plaintext password, which must not reach etcd. */
+  readonly users: readonly DeclaredUser[];
+}
+
+/** Below etcd's request limit of 1.5 MiB. */
+const SETTINGS_BYTES_MAX = 1024 * 1024;
+
+/** Returns the settings as they would be read back from etcd. @throws ClusterError if they are too large */
+export function settingsOf(config: BrokerConfig): ClusterSettings {
+  const { topics, declaredTopics, access = [], quotas = [], mqtt, authentication } = config;
+  const users = authentication.users.filter(({ password }) => password === undefined);
+  const json = JSON.stringify({ topics, declaredTopics, access, quotas, mappings: mqtt.mappings, users });
+  if (Buffer.byteLength(json) <= SETTINGS_BYTES_MAX) return JSON.parse(json);
+  throw new ClusterError(
+    'the cluster-wide settings exceed 1 MiB; create some topics, users or rules at run time instead',
+  );
+}
+
+/** Replaces the cluster-wide parts of a node's configuration. */
+export function withSettings(config: BrokerConfig, settings: ClusterSettings): BrokerConfig {
+  const { topics, declaredTopics, access, quotas, mappings, users } = settings;
+  const sharedNames = new Set(users.map(({ name }) => name));
+  const localUsers = config.authentication.users.filter(
+    ({ name, password }) => password !== undefined && !sharedNames.has(name),
+  );
+  return {
+    ...config,
+    topics,
+    declaredTopics,
+    access,
+    quotas,
+    mqtt: { ...config.mqtt, mappings },
+    authentication: { ...config.authentication, users: [...users, ...localUsers] },
+  };
+}
+
+/** The names of the configuration sections that differ. The file positions of declarations are ignored. */
+export function differingSections(left: ClusterSettings, right: ClusterSettings): string[] {
+  const sectionsOf = (settings: ClusterSettings): Record<string, unknown> => ({
+    topics: settings.topics,
+    topic: settings.declaredTopics.map(({ origin: _, ...topic }) => topic),
+    mapping: settings.mappings,
+    user: settings.users,
+    access: settings.access,
+    quota: settings.quotas,
+  });
+  const [leftSections, rightSections] = [sectionsOf(left), sectionsOf(right)];
+  return Object.keys(leftSections).filter(
+    (name) => !isDeepStrictEqual(leftSections[name], rightSections[name]),
+  );
+}
+
+export function cachedSettings(metadata: ClusterStore): ClusterSettings | undefined {
+  return metadata.cached(SETTINGS_KEY)?.value as ClusterSettings | undefined;
+}
+
+/** Resolves once the cache has the new settings. @throws ClusterError */
+export async function storeSettings(metadata: ClusterStore, settings: ClusterSettings): Promise<void> {
+  const { outcome } = await metadata.transact({
+    if: [unchanged(SETTINGS_KEY, metadata.cached(SETTINGS_KEY)?.revision)],
+    put: [{ key: SETTINGS_KEY, value: settings }],
+  });
+  const stored = (await metadata.sync()) ? cachedSettings(metadata) : undefined;
+  if (stored !== undefined && (outcome === 'applied' || differingSections(stored, settings).length === 0))
+    return;
+  throw new ClusterError(
+    outcome === 'refused'
+      ? 'another node changed the cluster-wide settings at the same time; reload again'
+      : 'etcd did not confirm the cluster-wide settings; reload again when it is reachable',
+  );
+}

@@ -1,0 +1,66 @@
+// Combines a node's configuration file with the cluster-wide settings, and keeps the hub's topic settings current.
+import { checkDefaults, declareTopic, type LiveSettings } from '../hub/hub.ts';
+import { DeclaredTopics } from '../hub/topics/declared-topics.ts';
+import type { HubTopics } from '../hub/topics/topics.ts';
+import { ClusterError } from './metadata/cluster-records.ts';
+import type { NodeContext } from './metadata/context.ts';
+import type { MemberConfig } from './metadata/initialize.ts';
+import {
+  type ClusterSettings,
+  cachedSettings,
+  differingSections,
+  settingsOf,
+  storeSettings,
+  withSettings,
+} from './metadata/settings.ts';
+
+export class NodeSettings {
+  readonly live: LiveSettings;
+  readonly declared: DeclaredTopics;
+  /** This node's own configuration. */
+  file: MemberConfig;
+  readonly #context: NodeContext;
+  #shared: ClusterSettings;
+
+  constructor(context: NodeContext, file: MemberConfig) {
+    const shared = cachedSettings(context.metadata);
+    if (shared === undefined)
+      throw new ClusterError('the key "settings" of the cluster is missing from etcd');
+    this.#context = context;
+    this.#shared = shared;
+    this.file = file;
+    this.live = { defaults: shared.topics, advertised: new Map() };
+    this.declared = new DeclaredTopics(shared.declaredTopics);
+    const sections = differingSections(shared, settingsOf(file));
+    if (sections.length > 0) context.log.warn('cluster-settings-differ', { sections });
+  }
+
+  get effective(): MemberConfig {
+    return { ...withSettings(this.file, this.#shared), cluster: this.file.cluster };
+  }
+
+  /** Adopts the cached settings, and returns whether they changed. */
+  refresh(topics: HubTopics): boolean {
+    const shared = cachedSettings(this.#context.metadata);
+    if (shared === undefined || shared === this.#shared) return false;
+    this.#shared = shared;
+    this.live.defaults = shared.topics;
+    this.declared.replace(shared.declaredTopics);
+    topics.applyDefaults();
+    return true;
+  }
+
+  /** Stores a reloaded file's cluster-wide settings, if they differ. @throws ClusterError or HubError */
+  async publish(file: MemberConfig, topics: HubTopics): Promise<void> {
+    const { metadata, log } = this.#context;
+    const next = settingsOf(file);
+    const sections = differingSections(this.#shared, next);
+    if (sections.length > 0) {
+      checkDefaults(next.topics);
+      for (const declared of next.declaredTopics) await declareTopic(topics, declared, log, true);
+      await storeSettings(metadata, next);
+      log.info('cluster-settings-stored', { sections });
+    }
+    this.file = file;
+  }
+}

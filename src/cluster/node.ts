@@ -1,0 +1,319 @@
+// Assembles one node of a cluster from injected parts.
+import type { Clock, Endpoint, Logger, MetricSink, Random, Security } from '../../protocols/port/index.ts';
+import { withDeadline } from '../../storage/base/timeout.ts';
+import type { LogStore } from '../../storage/index.ts';
+import { createTopics, LocalHub } from '../hub/hub.ts';
+import { SECURITY_DISABLED } from '../security/disabled.ts';
+import { Controller } from './controller/controller.ts';
+import type { ClusterStore } from './etcd/cluster-store.ts';
+import { collectHealth, countCatchingUp, countTransferable } from './health.ts';
+import { checkNodeIdIsFree, checkPeerCredentials } from './membership/admission.ts';
+import { Heartbeats } from './membership/heartbeats.ts';
+import { Registration } from './membership/registration.ts';
+import { RevisionFloor } from './membership/revision-floor.ts';
+import { ClusterError, FEATURE_LEVEL, type NodeRecord } from './metadata/cluster-records.ts';
+import { type NodeContext, waitForMetadata } from './metadata/context.ts';
+import type { MemberConfig } from './metadata/initialize.ts';
+import { ProducerIds } from './metadata/producer-ids.ts';
+import { isDraining, MetadataView } from './metadata/view.ts';
+import { NodeSettings } from './node-settings.ts';
+import { openPeerNetwork } from './peers/network.ts';
+import type { PeerNetwork } from './peers/peer-network.ts';
+import type { PeerTransport } from './peers/transport.ts';
+import { createPortCluster } from './port-cluster.ts';
+import type { ReplicaHost, Replicas } from './replication/replica-host.ts';
+import { createReplicas } from './replication/replicas.ts';
+import { Catalog } from './topics/catalog.ts';
+import { declarationReconciler } from './topics/declarations.ts';
+import { TopicMirror } from './topics/mirror.ts';
+
+/** The caller closes `metadata` and `store` after the node. */
+export interface ClusterNodeParts {
+  readonly config: MemberConfig;
+  /** Opened with the ID that `readClusterId` returns. */
+  readonly store: LogStore;
+  readonly metadata: ClusterStore;
+  readonly transport: PeerTransport;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: Logger;
+  /** Changes when the machine reboots. If absent, every unclean stop counts as a reboot. */
+  readonly bootId?: string | undefined;
+  /** Called with the effective configuration once the node is admitted. Security is disabled by default. */
+  readonly openSecurity?: (config: MemberConfig) => Promise<Security>;
+  /** Called after the cluster-wide part of {@link ClusterNode.config} has changed. */
+  readonly onSettingsChanged?: () => void;
+}
+
+const REGISTRATION_TIMEOUT_MS = 30_000;
+/** The shares of the shutdown's 5 s. */
+const HANDOVER_MS = 1200;
+const DEREGISTRATION_MS = 300;
+
+/**
+ * Recovers the replicas and registers the node.
+ * @throws ClusterError or StorageError, after closing everything it opened
+ */
+export async function openClusterNode(parts: ClusterNodeParts): Promise<ClusterNode> {
+  const node = new ClusterNode(parts);
+  try {
+    await node.start();
+    return node;
+  } catch (error) {
+    await node.close();
+    throw error;
+  }
+}
+
+export type { ClusterNode };
+
+class ClusterNode {
+  readonly context: NodeContext;
+  hub!: LocalHub;
+  replicas!: Replicas;
+  readonly #parts: ClusterNodeParts;
+  readonly #settings: NodeSettings;
+  /** Run in reverse order. */
+  readonly #closeSteps: (() => unknown)[] = [];
+  #network!: PeerNetwork;
+  #heartbeats!: Heartbeats;
+  #registration!: Registration;
+  #controller!: Controller;
+  #onRegistrationOutcome = (): void => {};
+  #hasCaughtUp = false;
+
+  constructor(parts: ClusterNodeParts) {
+    const { config, metadata, clock, random, log } = parts;
+    const view = new MetadataView(metadata, clock);
+    this.#closeSteps.push(view.close);
+    this.#parts = parts;
+    this.context = { nodeId: config.nodeId, metadata, view, clock, random, log };
+    this.#settings = new NodeSettings(this.context, config);
+  }
+
+  /** The configuration in effect: the node's file with the cluster-wide settings. */
+  get config(): MemberConfig {
+    return this.#settings.effective;
+  }
+
+  /** Undefined while the node is not registered. */
+  get brokerEpoch(): number | undefined {
+    return this.#registration.current?.brokerEpoch;
+  }
+
+  async start(): Promise<void> {
+    await this.#admit();
+    await this.#openHub();
+    await this.#register();
+  }
+
+  /** Publishes the addresses of the client listeners, by name. */
+  advertise(endpoints: ReadonlyMap<string, Endpoint>): Promise<void> {
+    return this.#registration.change({
+      endpoints: [...endpoints].map(([listener, { host, port }]) => ({ listener, host, port })),
+    });
+  }
+
+  /** Applies a reloaded file, and its cluster-wide settings on every node. @throws ClusterError or HubError */
+  reconfigure(config: MemberConfig): Promise<void> {
+    return this.#settings.publish(config, this.hub.topics);
+  }
+
+  /** Reasons why the node is not ready, in addition to the hub's. A node that falls behind later stays ready. */
+  faults(): readonly string[] {
+    if (this.brokerEpoch === undefined)
+      return [this.#registration.problem ?? 'the node is not registered in etcd'];
+    const count = this.#hasCaughtUp ? 0 : countCatchingUp(this.context);
+    this.#hasCaughtUp = count === 0;
+    return count === 0 ? [] : [`${count} replicas are catching up with their leaders`];
+  }
+
+  collect(sink: MetricSink): void {
+    collectHealth(this.context, sink);
+    sink.add('cluster_elections_total', this.#controller.elections);
+    sink.add('cluster_evictions_total', this.#heartbeats.evictions);
+    this.replicas.collect(sink);
+  }
+
+  /** Asks the controller to move this node's leaderships before a shutdown, and waits a limited time for that. */
+  async handOver(): Promise<void> {
+    if (this.brokerEpoch === undefined) return;
+    void this.#registration.change({ stopping: true });
+    if (await waitForMetadata(this.context, () => countTransferable(this.context) === 0, HANDOVER_MS)) return;
+    this.context.log.warn('handover-incomplete', { partitions: countTransferable(this.context) });
+  }
+
+  /** Idempotent. */
+  async close(): Promise<void> {
+    for (const step of this.#closeSteps.splice(0).reverse()) await step();
+  }
+
+  /** Makes the checks that can refuse the node, without changing logs or metadata. */
+  async #admit(): Promise<void> {
+    const { context } = this;
+    const { config, store, transport, clock, log } = this.#parts;
+    const floor = await RevisionFloor.open(context, store);
+    this.#closeSteps.push(() => floor.close());
+    const { clusterId, nodeId, diskId } = store.identity;
+    const addressOf = (id: number) => context.view.nodes.get(id)?.value.peer;
+    const network = await openPeerNetwork({
+      transport,
+      directory: { clusterId, nodeId, addressOf },
+      clock,
+      log,
+    });
+    this.#closeSteps.push(() => network.close());
+    this.#network = network;
+    this.#heartbeats = new Heartbeats(context, network, config.cluster);
+    const fields = ownRecord(config, diskId, network.address);
+    await checkNodeIdIsFree(context, fields, config.cluster.leaseTtlMs);
+    await checkPeerCredentials(context, network);
+    this.#registration = new Registration(context, {
+      fields,
+      leaseTtlMs: config.cluster.leaseTtlMs,
+      checkMetadata: () => floor.check(),
+      onChange: () => this.#onBrokerEpochChanged(),
+    });
+  }
+
+  async #openHub(): Promise<void> {
+    const { context } = this;
+    const { store, metadata, clock, random, log, openSecurity } = this.#parts;
+    const { live, declared } = this.#settings;
+    const security = (await openSecurity?.(this.config)) ?? SECURITY_DISABLED;
+    const producerIds = new ProducerIds(metadata);
+    await producerIds.refill();
+    // Subscribes before replication does, so that an ended registration takes effect before any record that came with it.
+    this.#closeSteps.push(metadata.onChange(() => this.#registration.verify()));
+    this.#controller = new Controller(context, this.#registration);
+    this.#closeSteps.push(() => this.#controller.close());
+    this.replicas = createReplicas(this.#replicaHost());
+    this.#closeSteps.push(() => this.replicas.close());
+    const mirror = new TopicMirror(context, store, this.replicas, live);
+    this.#closeSteps.push(() => mirror.close());
+    const topics = createTopics(new Catalog(context, mirror, live), declared, live, this.#parts);
+    const cluster = createPortCluster(context, {
+      clusterId: store.identity.clusterId,
+      peers: this.#network,
+      topics,
+      allocateProducerId: () => producerIds.allocate(),
+    });
+    const reopener = { reopen: this.replicas.reopen.bind(this.replicas), close: () => {} };
+    this.hub = new LocalHub({
+      reopener,
+      topics,
+      declared,
+      cluster,
+      live,
+      store,
+      security,
+      clock,
+      random,
+      log,
+    });
+    this.#closeSteps.push(() => this.hub.close());
+    // A replica that may have lost data must leave the ISR and ELR before registration makes it electable.
+    await mirror.recovered();
+  }
+
+  async #register(): Promise<void> {
+    const { metadata, clock, onSettingsChanged } = this.#parts;
+    const registration = this.#registration;
+    const declarations = declarationReconciler(this.context, this.hub.topics);
+    const update = (): void => {
+      if (registration.problem !== undefined) return;
+      registration.update();
+      this.#heartbeats.update(this.brokerEpoch);
+      this.#controller.update();
+      if (this.#settings.refresh(this.hub.topics)) onSettingsChanged?.();
+      declarations.request();
+    };
+    this.#closeSteps.push(
+      () => withDeadline(clock, DEREGISTRATION_MS, registration.close()),
+      () => declarations.close(),
+      metadata.onChange(update),
+    );
+    const outcome = new Promise<void>((resolve) => {
+      this.#onRegistrationOutcome = resolve;
+    });
+    update();
+    if (
+      registration.problem === undefined &&
+      (await withDeadline(clock, REGISTRATION_TIMEOUT_MS, outcome)) === 'deadline'
+    )
+      throw new ClusterError(
+        `the node could not register within ${REGISTRATION_TIMEOUT_MS / 1000} s; check that etcd is healthy`,
+      );
+    if (registration.problem !== undefined) throw new ClusterError(registration.problem);
+  }
+
+  #onBrokerEpochChanged(): void {
+    this.#network.setBrokerEpoch(this.brokerEpoch);
+    this.#heartbeats.update(this.brokerEpoch);
+    this.replicas.onBrokerEpochChanged();
+    this.#controller.update();
+    this.#onRegistrationOutcome();
+    // A halted node must not act on the metadata, which could tell it to truncate or delete replicas.
+    if (this.#registration.problem !== undefined) void this.close();
+  }
+
+  /** Self-fencing. Reads the clock on each call, because timers are late after a pause. */
+  #mayLead(successors: readonly number[]): boolean {
+    const { current } = this.#registration;
+    const { nodeId, clock } = this.context;
+    if (current === undefined) return false;
+    return (
+      clock.monotonic() < current.lease.heldUntilMs ||
+      successors.every((id) => id === nodeId || this.#heartbeats.hears(id))
+    );
+  }
+
+  #replicaHost(): ReplicaHost {
+    const { nodeId, metadata, view, clock, log } = this.context;
+    const { store, bootId } = this.#parts;
+    const registeredDiskId = view.nodes.get(nodeId)?.value.diskId;
+    const [registration, settings] = [this.#registration, this.#settings];
+    return {
+      nodeId,
+      store,
+      bootId,
+      isDiskNew: registeredDiskId !== undefined && registeredDiskId !== store.identity.diskId,
+      metadata,
+      network: this.#network,
+      clock,
+      log,
+      get brokerEpoch() {
+        return registration.current?.brokerEpoch;
+      },
+      get replicaLagMaxMs() {
+        return settings.file.cluster.replicaLagMaxMs;
+      },
+      get catchUpRateMax() {
+        return settings.file.cluster.catchUpRateMax;
+      },
+      mayLead: (successors) => this.#mayLead(successors),
+      silenceMs: (id) => this.#heartbeats.silenceMs(id),
+      isDraining: (id) => isDraining(view, id),
+    };
+  }
+}
+
+function ownRecord(
+  { rack, listeners }: MemberConfig,
+  diskId: string,
+  peer: Endpoint,
+): Omit<NodeRecord, 'draining'> {
+  // A listener on port 0 is advertised once it is bound.
+  const endpoints = listeners.flatMap((listener) => {
+    const { host, port } = listener.advertised ?? listener;
+    return port === 0 ? [] : [{ listener: listener.name, host, port }];
+  });
+  return {
+    diskId,
+    ...(rack === undefined ? {} : { rack }),
+    peer: { host: peer.host, port: peer.port },
+    endpoints,
+    featureLevel: FEATURE_LEVEL,
+    stopping: false,
+  };
+}

@@ -1,0 +1,52 @@
+// Implements the port's `Cluster` on the cached metadata.
+import type { Cluster, Peers } from '../../protocols/port/index.ts';
+import { findCoordinator } from '../hub/cluster.ts';
+import type { HubTopics } from '../hub/topics/topics.ts';
+import type { NodeContext } from './metadata/context.ts';
+import { NO_LEADER } from './metadata/records.ts';
+import { hasLiveLeader, isDraining } from './metadata/view.ts';
+
+interface PortClusterParts extends Pick<Cluster, 'clusterId' | 'allocateProducerId'> {
+  readonly peers: Peers;
+  readonly topics: HubTopics;
+}
+
+export function createPortCluster(
+  { nodeId, metadata, view }: NodeContext,
+  { topics, ...parts }: PortClusterParts,
+): Cluster {
+  const sortedNodes = () => [...view.nodes].sort(([a], [b]) => a - b);
+  const cluster: Cluster = {
+    ...parts,
+    nodeId,
+    sync: () => metadata.sync(),
+    nodes: () =>
+      sortedNodes().flatMap(([id, { value }]) =>
+        view.live.has(id) ? [{ nodeId: id, rack: value.rack }] : [],
+      ),
+    members: () =>
+      sortedNodes().map(([id, { value }]) => {
+        const liveState = isDraining(view, id) ? 'draining' : 'live';
+        return {
+          nodeId: id,
+          rack: value.rack,
+          peer: value.peer,
+          state: view.live.has(id) ? liveState : 'down',
+        };
+      }),
+    leaderOf: (topic, partition) => {
+      const record = view.partition(topic, partition);
+      return record !== undefined && hasLiveLeader(view, record) ? record.leader : NO_LEADER;
+    },
+    replicasOf: (topic, partition) => view.partition(topic, partition)?.replicas ?? [],
+    inSyncReplicasOf: (topic, partition) => view.partition(topic, partition)?.isr ?? [],
+    eligibleReplicasOf: (topic, partition) => view.partition(topic, partition)?.elr ?? [],
+    controller: () => view.controller?.nodeId ?? NO_LEADER,
+    coordinatorOf: (kind, id) => findCoordinator(cluster, topics, kind, id),
+    endpoint: (id, name) => {
+      const endpoint = view.nodes.get(id)?.value.endpoints.find(({ listener }) => listener === name);
+      return endpoint && { host: endpoint.host, port: endpoint.port };
+    },
+  };
+  return cluster;
+}

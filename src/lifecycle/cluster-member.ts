@@ -1,0 +1,100 @@
+// Opens the stores and the hub of a cluster member. Loaded only with `[cluster]`.
+import { readFile } from 'node:fs/promises';
+import type { Clock, Logger } from '../../protocols/port/index.ts';
+import { openLogStore } from '../../storage/index.ts';
+import type { ClusterStore } from '../cluster/etcd/cluster-store.ts';
+import { type Etcd, EtcdError } from '../cluster/etcd/etcd.ts';
+import { openClusterStore } from '../cluster/etcd/etcd-store.ts';
+import { ClusterError } from '../cluster/metadata/cluster-records.ts';
+import { type MemberConfig, readClusterId } from '../cluster/metadata/initialize.ts';
+import { openClusterNode } from '../cluster/node.ts';
+import { tcpTransport } from '../cluster/peers/tcp-transport.ts';
+import type { PeerTransport } from '../cluster/peers/transport.ts';
+import type { ClusterConfig } from '../config/cluster.ts';
+import { openSecurity, type RunningSecurity } from '../security/security.ts';
+import type { NodeEnvironment, OnClose, OpenNode } from './node.ts';
+
+/** Replacements for the configured connections. */
+export interface ClusterConnections {
+  readonly etcd?: Etcd;
+  readonly transport?: PeerTransport;
+}
+
+/** @throws ClusterError if etcd is unreachable */
+export async function connectMetadata(
+  config: ClusterConfig,
+  { clock, log }: { readonly clock: Clock; readonly log: Logger },
+  replacement?: Etcd,
+): Promise<ClusterStore> {
+  try {
+    const etcd =
+      replacement ?? (await import('../cluster/etcd/grpc-etcd.ts')).connectEtcd(config.etcd, clock);
+    return await openClusterStore({ etcd, name: config.name, clock, log });
+  } catch (error) {
+    throw error instanceof EtcdError ? new ClusterError(error.message) : error;
+  }
+}
+
+export async function openClusterMember(
+  config: MemberConfig,
+  environment: NodeEnvironment,
+  onClose: OnClose,
+  options: ClusterConnections & { readonly onSettingsChanged: () => void },
+): Promise<OpenNode> {
+  const { dataDirectory: directory, nodeId, storage } = config;
+  const metadata = await connectMetadata(config.cluster, environment, options.etcd);
+  onClose('etcd', () => metadata.close());
+  const clusterId = readClusterId(metadata, config.cluster);
+  const store = await openLogStore({ directory, nodeId, clusterId, ...environment, ...storage });
+  onClose('log store', () => store.close());
+  const tcp = tcpTransport(config.cluster);
+  let security!: RunningSecurity;
+  const node = await openClusterNode({
+    config,
+    store,
+    metadata,
+    transport: options.transport ?? tcp,
+    ...environment,
+    bootId: await readBootId(),
+    onSettingsChanged: options.onSettingsChanged,
+    openSecurity: async (effective) => {
+      security = await openSecurity({ metaStore: metadata, ...environment }, effective);
+      onClose('security', async () => security.close());
+      return security.port;
+    },
+  });
+  onClose('cluster node', () => node.close());
+  return {
+    store,
+    hub: node.hub,
+    security,
+    get config() {
+      return node.config;
+    },
+    onListening: (listeners) => {
+      const advertised = new Map(node.config.listeners.map(({ name, advertised }) => [name, advertised]));
+      return node.advertise(
+        new Map(listeners.map((bound) => [bound.name, advertised.get(bound.name) ?? bound])),
+      );
+    },
+    reconfigure: async ({ cluster = node.config.cluster, ...next }) => {
+      const previous = node.config.cluster;
+      tcp.reconfigure(cluster);
+      await node.reconfigure({ ...next, cluster }).catch((error: unknown) => {
+        tcp.reconfigure(previous);
+        throw error;
+      });
+    },
+    faults: () => [...node.faults(), ...node.hub.faults()],
+    collect: (sink) => node.collect(sink),
+    handOver: () => node.handOver(),
+  };
+}
+
+/** Undefined on systems other than Linux. */
+function readBootId(): Promise<string | undefined> {
+  return readFile('/proc/sys/kernel/random/boot_id', 'utf8').then(
+    (text) => text.trim(),
+    () => undefined,
+  );
+}

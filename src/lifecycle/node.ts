@@ -1,0 +1,32 @@
+// The part of a broker that differs between a single node and a cluster member: its stores, security services and hub.
+import type { Clock, ListenerView, Logger, MetricSink, Random } from '../../protocols/port/index.ts';
+import type { FileSystem, LogStore } from '../../storage/index.ts';
+import type { BrokerConfig } from '../config/broker-config.ts';
+import type { LocalHub } from '../hub/hub.ts';
+import type { RunningSecurity } from '../security/security.ts';
+
+export interface NodeEnvironment {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: Logger;
+  readonly fileSystem?: FileSystem;
+}
+
+/** Registers a shutdown step. Steps run in reverse order, also after a failed start. */
+export type OnClose = (name: string, work: () => Promise<void>) => void;
+
+export interface OpenNode {
+  readonly store: LogStore;
+  readonly hub: LocalHub;
+  readonly security: RunningSecurity;
+  /** The configuration in effect, if it can differ from the file. */
+  readonly config?: BrokerConfig;
+  /** Called once the listeners are open, and after each reload. */
+  onListening(listeners: readonly ListenerView[]): Promise<void>;
+  reconfigure(next: BrokerConfig): Promise<void>;
+  /** Reasons why the node is not ready; empty if it is. */
+  faults(): readonly string[];
+  collect?(sink: MetricSink): void;
+  /** Moves leadership to other nodes before a shutdown. */
+  handOver?(): Promise<void>;
+}

@@ -1,0 +1,93 @@
+// Opens the stores and the hub of a node without `[cluster]`.
+import fs from 'node:fs/promises';
+import path from 'node:path';
+import type { Logger } from '../../protocols/port/index.ts';
+import {
+  findTopicsOnDisk,
+  levelDatabaseExists,
+  type MetaStore,
+  nodeFileSystem,
+  openLogStore,
+  openMetaStore,
+} from '../../storage/index.ts';
+import type { BrokerConfig } from '../config/broker-config.ts';
+import { openHub } from '../hub/hub.ts';
+import { checkForLostMeta } from '../hub/topics/topic-store.ts';
+import { isSecured } from '../security/mode.ts';
+import { openSecurity } from '../security/security.ts';
+import type { NodeEnvironment, OnClose, OpenNode } from './node.ts';
+
+export async function openSingleNode(
+  config: BrokerConfig,
+  environment: NodeEnvironment,
+  onClose: OnClose,
+): Promise<OpenNode> {
+  const { dataDirectory, nodeId, rack, storage } = config;
+  let openedMetaStore: MetaStore | undefined;
+  // The log store opens first, because it locks and validates the data directory.
+  const store = await openLogStore({
+    directory: dataDirectory,
+    onOwned: async () => {
+      openedMetaStore = await openCheckedMetaStore(config, environment.log);
+    },
+    nodeId,
+    ...environment,
+    ...storage,
+  }).catch(async (error: unknown) => {
+    await openedMetaStore?.close();
+    throw error;
+  });
+  let resume: (() => void) | undefined = store.pauseMetadataWrites();
+  const resumeMetadataWrites = async (): Promise<void> => {
+    resume?.();
+    resume = undefined;
+  };
+  onClose('log store', () => resumeMetadataWrites().then(() => store.close()));
+  const metaStore = openedMetaStore!; // set by onOwned
+  onClose('meta store', () => metaStore.close());
+  const security = await openSecurity({ metaStore, ...environment }, config);
+  onClose('security', async () => security.close());
+  const hub = await openHub({
+    security: security.port,
+    store,
+    metaStore,
+    nodeId,
+    rack,
+    ...hubSettingsOf(config),
+    ...environment,
+  });
+  onClose('hub', async () => hub.close());
+  return {
+    store,
+    hub,
+    security,
+    onListening: resumeMetadataWrites,
+    reconfigure: (next) => hub.reconfigure(hubSettingsOf(next)),
+    faults: () => hub.faults(),
+  };
+}
+
+/** Rejects missing or corrupt metadata before anything in the data directory is changed. */
+async function openCheckedMetaStore(config: BrokerConfig, log: Logger): Promise<MetaStore> {
+  const { dataDirectory } = config;
+  const directory = path.join(dataDirectory, 'meta');
+  if (!(await levelDatabaseExists(nodeFileSystem, directory))) {
+    const names = (await findTopicsOnDisk(nodeFileSystem, dataDirectory)).map(({ name }) => name);
+    checkForLostMeta(dataDirectory, names);
+  }
+  const metaStore = await openMetaStore(directory);
+  if (isSecured(config)) {
+    // The metadata holds password hashes, and an existing data directory may be world-readable.
+    await fs
+      .chmod(directory, 0o700)
+      .catch((error: Error) => log.warn('meta-not-restricted', { directory, reason: error.message }));
+  }
+  return metaStore;
+}
+
+function hubSettingsOf({ topics, declaredTopics, listeners }: BrokerConfig) {
+  const advertised = new Map(
+    listeners.flatMap(({ name, advertised }) => (advertised === undefined ? [] : [[name, advertised]])),
+  );
+  return { topics, declaredTopics, advertised };
+}

@@ -1,0 +1,162 @@
+import { describe, expect, it } from 'vitest';
+import { placeReplicas } from '../../../../src/cluster/controller/placement.ts';
+import { plan } from '../../../../src/cluster/controller/plan.ts';
+import type { PartitionRecord } from '../../../../src/cluster/metadata/records.ts';
+import type { Metadata } from '../../../../src/cluster/metadata/view.ts';
+import type { TopicRecord } from '../../../../src/hub/topics/meta-records.ts';
+
+interface Situation {
+  readonly record?: Partial<PartitionRecord>;
+  readonly topic?: Partial<TopicRecord>;
+  readonly partitions?: number;
+  /** One letter for each node. */
+  readonly racks?: string;
+  readonly down?: readonly number[];
+  readonly draining?: readonly number[];
+}
+
+const HEALTHY: PartitionRecord = {
+  leader: 1,
+  leaderEpoch: 5,
+  leaderBrokerEpoch: 10,
+  replicas: [1, 2, 3],
+  isr: [1, 2, 3],
+  elr: [],
+  minIsr: 2,
+  adding: [],
+  removing: [],
+};
+const stored = <Value>(value: Value) => ({ value, revision: 7, seenAtMs: 0 });
+const range = (length: number) => Array.from({ length }, (_, index) => index);
+const ledBy = (leader: number) => ({ leader, leaderEpoch: 6, leaderBrokerEpoch: Math.max(0, 10 * leader) });
+
+function metadataOf({
+  record,
+  topic,
+  partitions = 1,
+  racks = 'aaaa',
+  down = [],
+  draining = [],
+}: Situation): Metadata {
+  const ids = range(racks.length).map((index) => index + 1);
+  const node = { diskId: 'd', peer: { host: 'h', port: 1 }, endpoints: [], featureLevel: 1, stopping: false };
+  const logIds = range(partitions);
+  return {
+    catalogRevision: 3,
+    nodes: new Map(
+      ids.map((id) => [id, stored({ ...node, rack: racks[id - 1]!, draining: draining.includes(id) })]),
+    ),
+    live: new Map(ids.filter((id) => !down.includes(id)).map((id) => [id, 10 * id])),
+    topics: new Map([
+      ['t', stored({ topicId: 'id', state: 'live', internal: false, config: {}, logIds, ...topic })],
+    ]),
+    partitions: new Map([['id', new Map(logIds.map((index) => [index, stored({ ...HEALTHY, ...record })]))]]),
+    tombstones: new Map(),
+  };
+}
+
+const written = (situation: Situation, nowMs = 0) =>
+  plan(metadataOf(situation), {}, nowMs).steps[0]?.transaction.put?.[0]?.value;
+
+describe('the controller', () => {
+  const moving = { replicas: [1, 2, 3, 4], adding: [4], removing: [1] };
+  const single = { replicas: [1], isr: [1], minIsr: 1 };
+  const growing = { replication: { factor: 3, grows: true } };
+
+  it.each<[string, Situation, Partial<PartitionRecord> | undefined]>([
+    ['leaves a healthy partition alone', { down: [3] }, undefined],
+    ['elects the first live ISR member', { down: [1], record: { isr: [1, 3] } }, ledBy(3)],
+    ['raises the epoch when the leader has registered again', { record: { leaderBrokerEpoch: 9 } }, ledBy(1)],
+    ['prefers a node that is not draining', { down: [1], draining: [2] }, ledBy(3)],
+    ['falls back to a draining node', { down: [1, 3], draining: [2] }, ledBy(2)],
+    ['replaces a draining leader', { draining: [1] }, ledBy(2)],
+    [
+      'keeps a draining leader without a successor',
+      { draining: [1], record: { isr: [1], elr: [2] } },
+      undefined,
+    ],
+    [
+      'elects from the ELR',
+      { down: [1], record: { isr: [1], elr: [3] } },
+      { ...ledBy(3), isr: [3], elr: [1] },
+    ],
+    ['never elects outside the ISR and ELR', { down: [1], record: { isr: [1] } }, ledBy(-1)],
+    ['does not rewrite an offline partition', { down: [1], record: { isr: [1], leader: -1 } }, undefined],
+    [
+      'clears the ELR when it lowers minIsr',
+      { topic: { config: { 'min.insync.replicas': '1' } }, record: { isr: [1], elr: [2] } },
+      { minIsr: 1, elr: [] },
+    ],
+    [
+      'caps minIsr at the replica count',
+      { topic: { config: { 'min.insync.replicas': '5' } } },
+      { minIsr: 3 },
+    ],
+    ['waits for added replicas', { record: moving }, undefined],
+    ['waits until enough replicas remain in sync', { record: { ...moving, isr: [1, 4] } }, undefined],
+    [
+      'completes a move',
+      { record: { ...moving, isr: [1, 3, 4] } },
+      { ...ledBy(3), replicas: [2, 3, 4], isr: [3, 4], adding: [], removing: [] },
+    ],
+    [
+      'grows onto live nodes without raising minIsr',
+      { topic: growing, record: single, down: [2] },
+      { replicas: [1, 3, 4], adding: [3, 4] },
+    ],
+    [
+      'raises minIsr after growing',
+      { topic: growing, record: { adding: [2, 3], minIsr: 1 } },
+      { adding: [], minIsr: 2 },
+    ],
+    ['keeps a chosen replication factor', { record: single }, undefined],
+  ])('%s', (_, situation, change) => {
+    expect(written(situation)).toEqual(change && { ...HEALTHY, ...situation.record, ...change });
+  });
+
+  it('returns leadership to the preferred replica after 30 s', () => {
+    const situation = { record: { leader: 2, leaderBrokerEpoch: 20 } };
+    expect(plan(metadataOf(situation), {}, 29_999)).toEqual({ steps: [], nextAtMs: 30_000 });
+    expect(written(situation, 30_000)).toMatchObject(ledBy(1));
+    expect(written({ record: { ...situation.record, isr: [2, 3] } }, 30_000)).toBeUndefined();
+  });
+
+  it("batches elections, guarded by each record and the winner's broker epoch", () => {
+    const { steps } = plan(metadataOf({ down: [1], partitions: 201 }), {}, 0);
+    expect(steps.map(({ elections }) => elections)).toEqual([100, 100, 1]);
+    expect(steps[2]?.transaction.if).toEqual([
+      { key: 'partition/id/200', revision: 7 },
+      { key: 'live/2', revision: 20 },
+    ]);
+  });
+
+  it('deletes orphaned partitions after a minute, through the catalog', () => {
+    const metadata = metadataOf({ partitions: 2, topic: { logIds: [0] } });
+    expect(plan(metadata, {}, 0)).toEqual({ steps: [], nextAtMs: 60_000 });
+    expect(plan(metadata, {}, 60_000).steps[0]?.transaction).toEqual({
+      if: [{ key: 'catalog', revision: 3 }],
+      put: [{ key: 'catalog', value: {} }],
+      delete: ['partition/id/1'],
+    });
+  });
+});
+
+describe('placement', () => {
+  it('uses each pair of leader and successor once in a full cycle', () => {
+    const pairs = range(12).map((position) => placeReplicas(metadataOf({}), position, 2).join());
+    expect(new Set(pairs).size).toBe(12);
+  });
+
+  it.each(['aabbc', 'aaabc', 'abcabc'])('uses every rack of %s', (racks) => {
+    for (const position of range(30))
+      expect(
+        placeReplicas(metadataOf({ racks }), position, 3)
+          .map((id) => racks[id - 1])
+          .sort(),
+      ).toEqual(['a', 'b', 'c']);
+  });
+
+  it('uses unavailable nodes last', () => {
+    expect(placeReplicas(metadataOf({ down: [1], draining: [2] }), 0, 3)).toEqual([3, 4, 1]);
+  });
+});

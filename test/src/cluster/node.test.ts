@@ -1,0 +1,141 @@
+import { rm } from 'node:fs/promises';
+import { afterEach, describe, expect, it } from 'vitest';
+import { type ClusterOptions, startCluster, type TestCluster } from '../../helpers/cluster.ts';
+import { createTopic, publish } from './records.ts';
+
+const POLL = { timeout: 15_000, interval: 10 };
+const FAST = ['cluster.heartbeat_interval=50ms', 'cluster.suspect_after=500ms', 'cluster.lease_ttl=2s'];
+let cluster: TestCluster;
+
+/** Starts a cluster with the topic `t`, which has one record and is led by node 1. */
+async function start(options: ClusterOptions = {}): Promise<void> {
+  cluster = await startCluster({
+    ...options,
+    settings: ['topics.state_partitions=1', ...(options.settings ?? [])],
+  });
+  await createTopic(cluster.node(1), 't', { assignments: [cluster.nodes.map(({ nodeId }) => nodeId)] });
+  await cluster.settled();
+  expect(await publish(cluster.node(1), 't')).toBe(1);
+}
+
+const hubOf = (nodeId: number) => cluster.node(nodeId).broker.hub;
+const hasLogged = (nodeId: number, event: string) =>
+  cluster.node(nodeId).logged.some((line) => line.includes(event));
+
+afterEach(() => cluster.stop());
+
+describe('a cluster', () => {
+  it('replaces a killed leader, reports it, and copies the records to its new disk', async () => {
+    await start();
+    const { broker } = cluster.node(1);
+    cluster.kill(1);
+    await cluster.settled();
+    expect(await publish(cluster.node(2), 't')).toBe(2);
+    const { adminUrl } = cluster.node(3);
+    expect(await (await fetch(`${adminUrl}/api/v1/cluster`)).json()).toMatchObject({
+      underReplicatedPartitions: 3,
+      offlinePartitions: 0,
+      nodes: [{ state: 'down', leaders: 0 }, { state: 'live' }, { inSyncReplicas: 3 }],
+    });
+    expect(await (await fetch(`${adminUrl}/metrics`)).text()).toContain(
+      'polylog_cluster_under_replicated_partitions 3',
+    );
+    await broker.stop();
+    await rm(broker.config.dataDirectory, { recursive: true });
+    await cluster.start(1);
+    await cluster.settled();
+    expect(hubOf(1).topics.partition('t', 0)?.logEndOffset).toBe(2);
+  });
+
+  it('evicts an isolated node, which evicts nobody and returns later', async () => {
+    await start({ settings: FAST });
+    for (const other of [2, 3]) {
+      cluster.network.block(1, other);
+      cluster.network.block(other, 1);
+    }
+    await expect.poll(() => hubOf(3).cluster.leaderOf('t', 0), POLL).toBe(2);
+    expect([1, 2, 3].map((nodeId) => hasLogged(nodeId, 'node-evicted'))).toEqual([false, true, false]);
+    cluster.network.heal();
+    await cluster.settled();
+    expect(await publish(cluster.leaderOf('t'), 't')).toBe(2);
+  });
+
+  it('serves without etcd, until the leader stops hearing a possible successor', async () => {
+    await start({ settings: FAST });
+    cluster.etcd.setDown(true);
+    await expect.poll(() => etcdSilenceSeconds(1), POLL).toBeGreaterThan(2);
+    expect(await publish(cluster.node(1), 't')).toBe(2);
+    const producerIds = await Promise.all(
+      [1, 2, 3].map((nodeId) => hubOf(nodeId).cluster.allocateProducerId()),
+    );
+    expect(new Set(producerIds).size).toBe(3);
+    expect(cluster.node(1).broker.ready()).toEqual([]);
+    cluster.network.block(3, 1);
+    await expect.poll(() => hubOf(1).topics.partition('t', 0)?.isLeader, POLL).toBe(false);
+    cluster.etcd.setDown(false);
+  });
+
+  it('moves leadership before a stopping node deregisters', async () => {
+    await start();
+    const key = `/polylog/test/partition/${hubOf(1).topics.get('t')?.topicId}/0`;
+    let leader: unknown;
+    cluster.etcd.observers.add((events) => {
+      if (events.some((event) => event.key.endsWith('live/1')))
+        leader = JSON.parse(cluster.etcd.entries.get(key)!.value!).leader;
+    });
+    await cluster.node(1).stop();
+    await expect.poll(() => leader, POLL).toBe(2);
+  });
+
+  it("applies one node's reload everywhere, and prefers it to a stale file", async () => {
+    const toml = 'auth = ["plain"]\n[[user]]\nname = "local"\npassword = "plaintext-secret"\n';
+    await start({ nodes: 2, toml });
+    const added =
+      '[[user]]\nname = "ann"\n[[access]]\nuser = "ann"\nallow = ["read"]\ntopic = "t"\n[[topic]]\nname = "new"\n';
+    const settings = ['topics.state_partitions=1', 'topics.partitions=2'];
+    await cluster.node(2).broker.reconfigure(cluster.configOf(2, { toml: toml + added, settings }));
+    await cluster.start(3);
+    expect(hasLogged(3, 'cluster-settings-differ')).toBe(true);
+    for (const { topics, rules, users } of [1, 3].map(hubOf)) {
+      await expect
+        .poll(() => [topics.get('new')?.partitions.length, rules.list().length], POLL)
+        .toEqual([2, 1]);
+      expect(
+        users
+          .list()
+          .map(({ name }) => name)
+          .sort(),
+      ).toEqual(['ann', 'local']);
+    }
+    await hubOf(3).rules.add({ name: 'test', listener: 'test', remoteAddress: '', inProcess: true }, [
+      { user: 'bob', effect: 'allow', operations: ['read'], kind: 'topic', name: 't', prefixed: false },
+    ]);
+    await expect.poll(() => hubOf(1).rules.list().length, POLL).toBe(2);
+    expect(JSON.stringify([...cluster.etcd.entries])).not.toContain('plaintext-secret');
+  });
+
+  it('refuses a duplicate node ID without changing the metadata', async () => {
+    await start({ nodes: 1, settings: FAST });
+    const { revision } = cluster.etcd;
+    await expect(cluster.start(2, { ...cluster.configOf(2), nodeId: 1 })).rejects.toThrow(
+      'node id 1 is in use',
+    );
+    expect(cluster.etcd.revision).toBe(revision);
+  });
+
+  it('neither serves nor starts after the revision of etcd has decreased', async () => {
+    await start({ nodes: 1 });
+    cluster.etcd.revision -= 1;
+    await hubOf(1).cluster.sync();
+    expect(cluster.node(1).broker.ready()[0]).toContain('restored');
+    expect(await publish(cluster.node(1), 't')).toBe('not-leader');
+    await cluster.node(1).stop();
+    await expect(cluster.start(1)).rejects.toThrow('restored from a backup');
+  });
+});
+
+function etcdSilenceSeconds(nodeId: number): number | undefined {
+  const samples = new Map<string, number>();
+  cluster.node(nodeId).broker.collect({ add: (name, value) => samples.set(name, value), addHistogram() {} });
+  return samples.get('cluster_etcd_silence_seconds');
+}
