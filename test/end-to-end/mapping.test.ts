@@ -144,21 +144,6 @@ it('overflows at the topic limit, keyed by MQTT topic, and again after a restart
   await expect(mqtt.publishAsync('e/1', 'x', { qos: 1 })).rejects.toMatchObject({ code: 0x90 });
 });
 
-it('does not overflow a name whose topic the publisher may not create', async () => {
-  const { mqtt } = await start(`[topics]
-auto_create_limit = 1
-[[access]]
-user = "*"
-allow = ["write"]
-mqtt = "#"
-[[access]]
-user = "*"
-deny = ["create"]
-topic = "closed"`);
-  for (const topic of ['a/1', 'b/1']) await mqtt.publishAsync(topic, 'x', { qos: 1 });
-  await expect(mqtt.publishAsync('closed/1', 'x', { qos: 1 })).rejects.toMatchObject({ code: 0x87 });
-});
-
 it('accepts colliding names that are first published at the same time', async () => {
   const { api, kafka } = await start('');
   await Promise.all(

@@ -49,7 +49,7 @@ it('the default file is equivalent to the built-in defaults, except for copied_h
   for (const { path, node } of schemaValues(schemaTree(configSchema))) {
     const shown = valueAt(raw.values, path);
     if (shown !== undefined && node.default !== undefined && !path.includes('*'))
-      expect([path, shown]).toEqual([path, node.default]);
+      expect([path, shown]).toEqual([path, path.includes('copied_headers') ? 'ignore' : node.default]);
   }
 });
 

@@ -84,6 +84,14 @@ describe('publishing', () => {
     ]);
   });
 
+  it('does not overflow a name whose topic the publisher may not create', async () => {
+    await addRule('alice', 'allow', '+/new');
+    const alice = await logIn('alice');
+    expect([await publish(alice, 'a.b/new'), await publish(alice, 'a_b/new')]).toEqual([0, 0]);
+    await addRule('alice', 'deny', 'a_b', { kind: 'topic', operations: ['create'] });
+    expect(await publish(alice, 'a_b/new')).toBe(0x87);
+  });
+
   it('checks an alias on every use', async () => {
     const alice = await logIn('alice');
     const aliased = (topic: string) => publish(alice, topic, { properties: { topicAlias: 1 } });
