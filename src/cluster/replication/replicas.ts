@@ -171,6 +171,9 @@ class NodeReplicas implements Replicas, ReplicaOwner {
   }
 
   #onMetadataChanged(changes: readonly MetaChange[]): void {
+    // The checkpoint records which logs acknowledge unflushed records, and that setting may have changed.
+    if (changes.some(({ key }) => key.startsWith(TOPIC_PREFIX) || key === 'settings'))
+      this.#sinceCheckpointMs = CHECKPOINT_INTERVAL_MS;
     if (changes.some(({ key }) => key.startsWith('live/') || key.startsWith('node/'))) this.#reconcileAll();
     else for (const { key } of changes) this.#replicas.get(key)?.reconcile();
   }
