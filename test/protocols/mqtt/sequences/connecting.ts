@@ -215,5 +215,5 @@ export const connecting: readonly Sequence[] = [
     'a!',
     'b< 20 00 00',
   ),
-  sequence('5: AUTH with an unknown method (4.12.1)', ONLY_5, 'a> f0 19 04 15 "x"', 'a< e0 8c *', 'a!'),
+  sequence('5: AUTH with an unknown method (4.12.1)', ONLY_5, 'a> f0 19 04 15 "x"', 'a< e0 82 *', 'a!'),
 ];
