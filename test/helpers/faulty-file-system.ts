@@ -62,6 +62,8 @@ export class FaultyFileSystem {
   bytesRead = 0;
   /** Latency of an operation in event-loop iterations; at least one. */
   latencyTicks: () => number = () => 1;
+  /** Runs the next step of an operation. A simulation replaces it to use virtual time. */
+  schedule: (step: () => void) => unknown = (step) => setImmediate(step);
   /** Whether synchronous writes (O_DSYNC) are supported. */
   hasSynchronousFiles = true;
   /** Enables segment preallocation. */
@@ -211,13 +213,13 @@ export class FaultyFileSystem {
         this.#inFlight++;
         const tick = (): void => {
           if (generation !== this.#generation) return;
-          if (--ticks > 0) setImmediate(tick);
+          if (--ticks > 0) this.schedule(tick);
           else {
             this.#inFlight--;
             resolve();
           }
         };
-        setImmediate(tick);
+        this.schedule(tick);
       });
     const view = {
       open: (path: string, mode: OpenMode, synchronous = false) =>

@@ -1,0 +1,102 @@
+// The faults that a history chooses from. Faults overlap freely, and can strike every node at once.
+import type { MemoryEtcdClient } from '../helpers/memory-etcd.ts';
+import type { SimulatedNode } from './node.ts';
+import type { World } from './world.ts';
+
+/** Starts a fault, and returns the function that ends it, if it lasts. */
+export type Fault = (world: World, node: SimulatedNode) => (() => void) | undefined;
+
+const othersOf = (world: World, node: SimulatedNode): number[] =>
+  world.nodes.filter((other) => other !== node).map(({ id }) => id);
+
+function blockLinks({ network }: World, links: readonly (readonly [from: number, to: number])[]): () => void {
+  for (const [from, to] of links) network.block(from, to);
+  return () => {
+    for (const [from, to] of links) network.heal(from, to);
+  };
+}
+
+function disturbEtcd({ etcd }: SimulatedNode, fields: Partial<MemoryEtcdClient>): () => void {
+  if (etcd !== undefined) Object.assign(etcd, fields);
+  return () => etcd?.heal();
+}
+
+function endAll(...ends: (() => void)[]): () => void {
+  return () => {
+    for (const end of ends) end();
+  };
+}
+
+export const freezeCache = (node: SimulatedNode) =>
+  disturbEtcd(node, { areWatchesStalled: true, areReadsLost: true });
+
+export const cutFromPeers = (world: World, node: SimulatedNode) =>
+  blockLinks(
+    world,
+    othersOf(world, node).flatMap((other) => [[node.id, other] as const, [other, node.id] as const]),
+  );
+
+function losePower({ random }: World, node: SimulatedNode): () => void {
+  node.powerOff(random.pick(['nothing', 'anything', 'anything']));
+  return () => node.start();
+}
+
+export const FAULTS: Readonly<Record<string, Fault>> = {
+  crash(_world, node) {
+    node.kill();
+    return () => node.start();
+  },
+  restart: (_world, node) => void node.restart(),
+  'power-loss': losePower,
+  blackout: (world) => endAll(...world.nodes.map((node) => losePower(world, node))),
+  'disk-loss'(world, node) {
+    const end = losePower(world, node);
+    if (!world.hasLostDisk) node.replaceDisk();
+    world.hasLostDisk = true;
+    return end;
+  },
+  'slow-disk'(world, node) {
+    node.diskDelayMs = world.random.pick([30, 400]);
+    return () => {
+      node.diskDelayMs = 0.5;
+    };
+  },
+  pause(_world, { actor }) {
+    actor?.pause();
+    return () => actor?.resume();
+  },
+  'one-way-partition'(world, node) {
+    const others = othersOf(world, node);
+    const isOutgoing = world.random.chance(0.5);
+    const targets = world.random.chance(0.5) ? others : [world.random.pick(others)];
+    return blockLinks(
+      world,
+      targets.map((other) => (isOutgoing ? [node.id, other] : [other, node.id])),
+    );
+  },
+  /** Clients still reach the node. */
+  isolation: (world, node) => endAll(cutFromPeers(world, node), disturbEtcd(node, { link: 'lost-request' })),
+  'connection-reset': (world, node) =>
+    void world.network.reset(node.id, world.random.pick(othersOf(world, node))),
+  'lost-replies'(world) {
+    world.clientReplyLoss = 0.3;
+    return endAll(...world.nodes.map((node) => disturbEtcd(node, { faultRate: 0.3 })), () => {
+      world.clientReplyLoss = 0;
+    });
+  },
+  'etcd-partition': (world, node) =>
+    disturbEtcd(node, { link: world.random.pick(['refused', 'lost-request', 'lost-reply']) }),
+  'delayed-etcd-writes': (_world, node) => disturbEtcd(node, { faultOf: () => 'held' }),
+  'stale-watch': (world, node) =>
+    endAll(() => world.random.chance(0.5) && world.etcd.compact(), freezeCache(node)),
+  'false-eviction': (world, node) => void world.evict(node.id),
+  'unnoticed-eviction'(world, node) {
+    const end = freezeCache(node);
+    world.evict(node.id);
+    return end;
+  },
+  'etcd-outage'({ etcd }) {
+    etcd.setDown(true);
+    return () => etcd.setDown(false);
+  },
+};

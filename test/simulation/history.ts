@@ -1,0 +1,116 @@
+// One history: a random choice of workloads under a random choice of faults, or a targeted schedule.
+import { FAULTS } from './faults.ts';
+import { Invariants } from './invariants.ts';
+import { SCHEDULES } from './schedules/index.ts';
+import { WORKLOADS } from './workloads/index.ts';
+import type { RunningWorkload } from './workloads/workload.ts';
+import { World } from './world.ts';
+
+const ROUNDS = 14;
+const FAULT_KINDS = 4;
+const FAULT_DURATIONS_MS = [10, 300, 2_000, 4_500];
+const ROUND_GAPS_MS = [20, 40, 150, 600, 1_600];
+
+export interface HistoryOptions {
+  /** Replaces the random choice of workloads. */
+  readonly workload?: string | undefined;
+  /** Replaces the random workloads and faults. The seed still selects the delays and the store's options. */
+  readonly schedule?: string | undefined;
+  readonly rounds?: number | undefined;
+}
+
+export interface History {
+  readonly error: unknown;
+  readonly trace: readonly string[];
+  readonly eventCount: number;
+}
+
+export async function runHistory(seed: number, options: HistoryOptions = {}): Promise<History> {
+  const world = new World(seed);
+  const invariants = new Invariants(world);
+  const schedule = options.schedule === undefined ? undefined : lookUp(SCHEDULES, options.schedule);
+  if (options.workload !== undefined) lookUp(WORKLOADS, options.workload);
+  const error = await world.scheduler
+    .run(async () => {
+      await world.start();
+      await (schedule === undefined
+        ? runRandomly(world, options)
+        : world.finish('the schedule', schedule(world)));
+      await world.recovered();
+      await invariants.verify();
+    })
+    .catch((failure: unknown) => failure);
+  return { error, trace: world.traceLines, eventCount: world.scheduler.eventCount };
+}
+
+function lookUp<Value>(table: Readonly<Record<string, Value>>, name: string): Value {
+  if (Object.hasOwn(table, name)) return table[name]!;
+  throw new Error(`Unknown name "${name}". Use one of: ${Object.keys(table).join(', ')}.`);
+}
+
+async function runRandomly(world: World, { workload, rounds = ROUNDS }: HistoryOptions): Promise<void> {
+  const { random } = world;
+  const choose = (): string => workload ?? random.pick(Object.keys(WORKLOADS));
+  const running: RunningWorkload[] = [];
+  for (const name of new Set(random.chance(0.3) ? [choose(), choose()] : [choose()])) {
+    world.trace(`WORKLOAD ${name}`);
+    running.push(await world.finish(`the setup of ${name}`, WORKLOADS[name]!(world)));
+  }
+  await runRounds(
+    world,
+    running.flatMap(({ clients }) => clients),
+    rounds,
+  );
+  await world.recovered();
+  for (const { verify } of running) await world.finish('the verification', verify());
+}
+
+/** Each round starts the idle clients, so that its fault strikes while their requests are in flight. */
+async function runRounds(world: World, clients: RunningWorkload['clients'], rounds: number): Promise<void> {
+  const { random, clock } = world;
+  // A few kinds per history repeat and combine more often than a choice from all of them would.
+  const kinds = Array.from({ length: FAULT_KINDS }, () => random.pick(Object.keys(FAULTS)));
+  const busyClients = new Map<unknown, Promise<unknown>>();
+  const activeFaults = new Set<() => void>();
+  for (let round = 0; round < rounds; round++) {
+    world.endBackoffs();
+    for (const client of clients)
+      if (!busyClients.has(client))
+        busyClients.set(
+          client,
+          client().then(() => busyClients.delete(client), world.scheduler.fail),
+        );
+    await clock.sleep(random.between(0, random.pick([3, 15])));
+    if (random.chance(0.55 / 2 ** activeFaults.size)) startFault(world, random.pick(kinds), activeFaults);
+    await waitForNextRound(world);
+  }
+  for (const end of activeFaults) end();
+  await world.finish('a client', Promise.all(busyClients.values()));
+}
+
+function startFault(world: World, kind: string, activeFaults: Set<() => void>): void {
+  const { random, clock } = world;
+  const { leader } = [...world.records.values()].at(-1)!;
+  const node = leader > 0 && random.chance(0.3) ? world.node(leader) : random.pick(world.nodes);
+  world.trace(`FAULT ${kind} on node ${node.id}`);
+  const heal = FAULTS[kind]!(world, node);
+  if (heal === undefined) return;
+  const end = (): void => {
+    if (!activeFaults.delete(end)) return;
+    world.trace(`END ${kind} on node ${node.id}`);
+    heal();
+  };
+  activeFaults.add(end);
+  clock.setTimer(random.pick(FAULT_DURATIONS_MS) * random.between(0.7, 1.3), end);
+}
+
+/** Sometimes ends at an election or ISR change, so that the next fault interrupts it. */
+async function waitForNextRound({ random, clock, recordObservers }: World): Promise<void> {
+  let wake = (): void => {};
+  await new Promise<void>((resolve) => {
+    wake = () => resolve();
+    clock.setTimer(random.pick(ROUND_GAPS_MS), wake);
+    if (random.chance(0.4)) recordObservers.add(wake);
+  });
+  recordObservers.delete(wake);
+}

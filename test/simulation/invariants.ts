@@ -1,0 +1,121 @@
+// The replication invariants, checked at every change of a partition record and every advance of a high watermark.
+import assert from 'node:assert/strict';
+import type { Partition, TopicView } from '../../protocols/port/index.ts';
+import { NO_LEADER, type PartitionRecord, partitionKey } from '../../src/cluster/metadata/records.ts';
+import { BATCH_CHECKSUM_AT } from '../../storage/format/frame.ts';
+import type { NodeProcess } from './node.ts';
+import { scanReplica } from './replica-scan.ts';
+import type { World } from './world.ts';
+
+/** Everything that any node has exposed as committed in one partition. */
+interface Ledger {
+  readonly topicId: string;
+  readonly partition: number;
+  endOffset: number;
+  /** By base offset. */
+  readonly fingerprints: Map<number, string>;
+}
+
+export class Invariants {
+  readonly #world: World;
+  readonly #ledgers = new Map<string, Ledger>();
+
+  constructor(world: World) {
+    this.#world = world;
+    world.processHooks.push((process) => this.#watch(process));
+    world.recordObservers.add((key, record, before) => {
+      checkRecord(record, before);
+      this.#checkCandidates(key);
+    });
+  }
+
+  /** Compares every replica with the ledger from its start. The cluster must have recovered. */
+  async verify(): Promise<void> {
+    for (const topic of this.#world.node(1).process!.member.hub.topics.list())
+      for (const source of topic.partitions)
+        for (const [nodeId, replica] of this.#world.replicasOf(source)) {
+          assert.equal(
+            replica.lastStableOffset,
+            replica.highWatermark,
+            `${source.name} has an open transaction on node ${nodeId}`,
+          );
+          await this.#compare(nodeId, topic, replica, 0);
+        }
+  }
+
+  #watch({ member, actor }: NodeProcess): void {
+    const { topics, cluster } = member.hub;
+    const watchTopic = (topic: TopicView): void => {
+      for (const replica of topic.partitions) {
+        let checkedOffset = replica.highWatermark;
+        replica.onAdvance(() => {
+          if (replica.deleted || actor.isKilled) return;
+          this.#onAdvance(cluster.nodeId, topic, replica, checkedOffset).catch(this.#world.scheduler.fail);
+          checkedOffset = replica.highWatermark;
+        });
+      }
+    };
+    topics.list().forEach(watchTopic);
+    topics.onChange(({ kind, topic }) => kind === 'created' && watchTopic(topic));
+  }
+
+  async #onAdvance(nodeId: number, topic: TopicView, replica: Partition, fromOffset: number): Promise<void> {
+    const ledger = this.#ledgerOf(replica);
+    if (replica.highWatermark > ledger.endOffset) {
+      ledger.endOffset = replica.highWatermark;
+      this.#checkCandidates(partitionKey(replica.topicId, replica.partition));
+    }
+    if (replica.highWatermark > fromOffset) await this.#compare(nodeId, topic, replica, fromOffset);
+  }
+
+  /** Every registered member of the ISR and ELR has flushed all committed records. */
+  #checkCandidates(key: string): void {
+    const ledger = this.#ledgers.get(key);
+    const record = this.#world.records.get(key);
+    if (ledger === undefined || record === undefined) return;
+    for (const nodeId of [...record.isr, ...record.elr]) {
+      const topic = this.#world.node(nodeId).process?.member.hub.topics.getById(ledger.topicId);
+      const log = topic?.partitions[ledger.partition]?.log;
+      if (log === undefined || log.failed !== undefined || log.flushedOffset >= ledger.endOffset) continue;
+      throw new Error(
+        `node ${nodeId} can be elected for ${log.name} with ${log.flushedOffset} of ${ledger.endOffset} committed records`,
+      );
+    }
+  }
+
+  /** A committed batch is the same on every replica and never changes, except that compaction rewrites its content. */
+  #compare(nodeId: number, topic: TopicView, replica: Partition, fromOffset: number): Promise<void> {
+    const { fingerprints } = this.#ledgerOf(replica);
+    const isCompacted = topic.config.cleanupPolicy.includes('compact');
+    return scanReplica(replica, fromOffset, ({ bytes, batchStart, batchBaseOffset, batchLeaderEpoch }) => {
+      const checksum = isCompacted ? 0 : bytes.readUInt32BE(batchStart + BATCH_CHECKSUM_AT);
+      const actual = `epoch ${batchLeaderEpoch}, checksum ${checksum}`;
+      const expected = fingerprints.get(batchBaseOffset) ?? actual;
+      fingerprints.set(batchBaseOffset, expected);
+      if (actual !== expected)
+        assert.fail(
+          `offset ${batchBaseOffset} of ${topic.name}-${replica.partition} was committed with ${expected}, but node ${nodeId} has ${actual}`,
+        );
+    });
+  }
+
+  #ledgerOf({ topicId, partition }: Partition): Ledger {
+    const key = partitionKey(topicId, partition);
+    const ledger = this.#ledgers.get(key) ?? { topicId, partition, endOffset: 0, fingerprints: new Map() };
+    this.#ledgers.set(key, ledger);
+    return ledger;
+  }
+}
+
+function checkRecord(record: PartitionRecord, before: PartitionRecord | undefined): void {
+  const { leader, leaderEpoch, leaderBrokerEpoch, isr, elr, minIsr } = record;
+  assert(!isr.some((nodeId) => elr.includes(nodeId)), 'the ISR and ELR overlap');
+  assert(isr.length < minIsr || elr.length === 0, 'the ELR is not empty although the ISR can commit');
+  if (before === undefined) return;
+  assert(leaderEpoch >= before.leaderEpoch, 'the leader epoch decreased');
+  const isSameLeader = leader === before.leader && leaderBrokerEpoch === before.leaderBrokerEpoch;
+  assert(
+    leaderEpoch > before.leaderEpoch || isSameLeader || leader === NO_LEADER,
+    'a leader epoch has two leaders',
+  );
+}

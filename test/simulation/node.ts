@@ -1,0 +1,157 @@
+// One simulated machine: its disk, and the process that runs the real store, cluster code, hub and Kafka coordinators.
+import type { KafkaContext } from '../../protocols/kafka/api.ts';
+import { KafkaFrontEnd, openKafkaContext } from '../../protocols/kafka/front-end.ts';
+import { openClusterStore } from '../../src/cluster/etcd/etcd-store.ts';
+import { readClusterId } from '../../src/cluster/metadata/initialize.ts';
+import { type ClusterNode, openClusterNode } from '../../src/cluster/node.ts';
+import { type LogStore, openLogStore } from '../../storage/index.ts';
+import { type CrashMode, FaultyFileSystem } from '../helpers/faulty-file-system.ts';
+import type { MemoryEtcdClient } from '../helpers/memory-etcd.ts';
+import { MemoryIndex } from '../helpers/store-fixture.ts';
+import { CLUSTER_NAME } from './config.ts';
+import { Actor } from './scheduler.ts';
+import type { World } from './world.ts';
+
+const RESTART_DELAY_MS = 700;
+const STOP_TIMEOUT_MS = 4_500;
+
+export interface NodeProcess {
+  readonly actor: Actor;
+  readonly store: LogStore;
+  readonly member: ClusterNode;
+  readonly kafka: KafkaContext;
+}
+
+export class SimulatedNode {
+  readonly id: number;
+  files!: FaultyFileSystem;
+  /** The longest time that a file operation takes. */
+  diskDelayMs = 0.5;
+  /** Set from the start of a process until it ends. */
+  actor: Actor | undefined;
+  etcd: MemoryEtcdClient | undefined;
+  /** Set while the process serves clients. */
+  process: NodeProcess | undefined;
+  readonly #world: World;
+  #index!: MemoryIndex;
+  #bootCount = 0;
+
+  constructor(world: World, id: number) {
+    this.#world = world;
+    this.id = id;
+    this.replaceDisk();
+  }
+
+  /** Starts a process unless one exists. A start that fails with a known error is repeated, as by a service manager. */
+  start(): void {
+    if (this.actor !== undefined) return;
+    const world = this.#world;
+    const actor = new Actor(world.scheduler);
+    const etcd = world.etcd.connect(actor);
+    actor.skewMs = world.random.below(2_000);
+    this.actor = actor;
+    this.etcd = etcd;
+    actor.setTimer(0, () =>
+      this.#open(actor, etcd).catch((error: Error) => {
+        if (!/^(Etcd|Cluster|Storage|Hub)Error$/.test(error.name)) return world.scheduler.fail(error);
+        world.trace(`node ${this.id} did not start: ${error.message}`);
+        this.kill();
+        world.clock.setTimer(RESTART_DELAY_MS, () => this.start());
+      }),
+    );
+  }
+
+  kill(): void {
+    this.actor?.kill();
+    this.etcd?.close();
+    this.#world.network.crash(this.id);
+    this.files.kill();
+    this.actor = undefined;
+    this.process = undefined;
+  }
+
+  /** @param keep how much unsynced data survives */
+  powerOff(keep: CrashMode): void {
+    const { network, random } = this.#world;
+    network.powerOff(this.id);
+    this.kill();
+    this.files.crash(keep, random.next);
+    this.#index.crash(random.next);
+    this.#bootCount++;
+  }
+
+  /** The node must be stopped. */
+  replaceDisk(): void {
+    const { random, scheduler, clock } = this.#world;
+    this.#index = new MemoryIndex();
+    this.files = new FaultyFileSystem(['/']);
+    this.files.random = random.next;
+    this.files.now = () => clock.now();
+    this.files.hasSynchronousFiles = random.chance(0.7);
+    this.files.schedule = (complete) =>
+      (this.actor ?? scheduler.current).setTimer(random.between(0, this.diskDelayMs), complete);
+  }
+
+  /** Shuts down gracefully and starts again. */
+  restart(): void {
+    const { process } = this;
+    if (process === undefined) return;
+    const { actor, member, kafka, store } = process;
+    const exit = (): void => {
+      this.kill();
+      this.start();
+    };
+    actor.setTimer(STOP_TIMEOUT_MS, exit);
+    this.run(async () => {
+      await member.handOver();
+      if (this.process !== process) return;
+      this.process = undefined;
+      const frontEnd = new KafkaFrontEnd(kafka);
+      await frontEnd.drain();
+      await frontEnd.close();
+      await member.close();
+      await member.context.metadata.close();
+      await store
+        .close()
+        .catch((error: Error) => this.#world.trace(`node ${this.id} did not close: ${error.message}`));
+      exit();
+    });
+  }
+
+  /** Starts retention and compaction. */
+  maintain(): void {
+    this.run(({ store }) => store.maintain());
+  }
+
+  /** Starts a task on the event loop of the serving process, if there is one, so that faults apply to it. */
+  run(task: (process: NodeProcess) => Promise<unknown>): void {
+    const { process } = this;
+    process?.actor.setTimer(0, () => void task(process).catch(this.#world.scheduler.fail));
+  }
+
+  async #open(actor: Actor, etcd: MemoryEtcdClient): Promise<void> {
+    const world = this.#world;
+    const config = { ...world.config, nodeId: this.id };
+    const environment = { clock: actor, random: world.random, log: world.loggerOf(`node ${this.id}`) };
+    const metadata = await openClusterStore({ etcd, name: CLUSTER_NAME, ...environment });
+    const store = await openLogStore({
+      directory: '/data',
+      nodeId: this.id,
+      clusterId: readClusterId(metadata, config.cluster),
+      ...environment,
+      fileSystem: this.files.process(),
+      index: this.#index,
+      ...world.storeOptions,
+    });
+    const transport = world.network.transport(this.id, actor);
+    const bootId = `boot-${this.#bootCount}`;
+    const member = await openClusterNode({ config, store, metadata, transport, bootId, ...environment });
+    const kafka = await openKafkaContext(member.hub, {
+      groupInitialRebalanceDelayMs: 0,
+      groupConsumerSessionTimeoutMs: 300_000,
+    });
+    const process = { actor, store, member, kafka: { ...kafka, listeners: () => [] } };
+    for (const extend of world.processHooks) await extend(process, this);
+    this.process = process;
+  }
+}
