@@ -220,11 +220,11 @@ export class MemoryEtcdClient implements Etcd {
       server.observers.delete(send);
       this.#watchEnders.delete(end);
     };
-    const end = () => {
+    const end = (): void => {
       detach();
       line.push(() => watcher.onEnd());
     };
-    const send = (): void => {
+    const send = () => {
       if (this.areWatchesStalled || this.link !== 'up') return;
       if (server.isDown || nextRevision < server.compactedRevision) return end();
       const events = server.eventsFrom(nextRevision).filter(({ key }) => inRange(range, key));

@@ -16,8 +16,10 @@ export interface KeyPair {
   readonly key: string;
 }
 
+type Usage = 'serverAuth' | 'clientAuth';
+
 export interface CertificateRequest {
-  readonly usage: 'serverAuth' | 'clientAuth';
+  readonly usage: Usage | readonly Usage[];
   readonly subject: x509.JsonName;
   readonly altNames: x509.JsonGeneralNames;
   readonly expiresAtMs?: number;
@@ -62,7 +64,7 @@ export async function createLocalCa(nowMs: number): Promise<LocalCa> {
         extensions: [
           new x509.BasicConstraintsExtension(false, undefined, true),
           new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, true),
-          new x509.ExtendedKeyUsageExtension([x509.ExtendedKeyUsage[usage]]),
+          new x509.ExtendedKeyUsageExtension([usage].flat().map((name) => x509.ExtendedKeyUsage[name])),
           new x509.AuthorityKeyIdentifierExtension(keyId.keyId),
           await x509.SubjectKeyIdentifierExtension.create(keys.publicKey),
           ...(altNames.length === 0 ? [] : [new x509.SubjectAlternativeNameExtension(altNames)]),

@@ -118,6 +118,7 @@ class GrpcEtcd implements Etcd {
     stream.on('data', ({ canceled, events }: Responses['Watch']) => {
       if (!isActive()) return;
       if (canceled) return end();
+      if (events.length === 0) return;
       watcher.onEvents(
         events.map(({ type, kv }) =>
           type === EVENT_DELETE ? { ...toEntry(kv), value: undefined } : toEntry(kv),

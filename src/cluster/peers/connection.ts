@@ -120,6 +120,7 @@ export class PeerConnection<Message = unknown> implements PeerChannel<Message> {
     this.#log.warn('peer-connection-failed', {
       node: this.peer.nodeId,
       address: this.#socket.remoteAddress,
+      reason: String(error),
       error,
     });
     this.close();
