@@ -31,6 +31,27 @@ export const DISK_CHECK_INTERVAL_MS = 1000;
 /** Maximum written but unflushed bytes per log. Bounds the duration of a flush and the data that recovery rewrites. */
 export const UNFLUSHED_LOG_BYTES_MAX = 16 * 1024 * 1024;
 
+/** Commits of this size or more bypass the journal: writing them twice costs more than sharing a flush saves. */
+export const JOURNAL_COMMIT_BYTES_MAX = 16 * 1024;
+
+/** Maximum bytes per journal flush. */
+export const JOURNAL_BLOCK_BYTES_MAX = 1024 * 1024;
+
+/** Largest journal file that replay loads into memory. */
+export const JOURNAL_FILE_BYTES_MAX = 1024 * 1024 * 1024;
+
+/** Longest time between checkpoints of a journal in use, and between attempts to resume a failed one. */
+export const JOURNAL_CHECKPOINT_INTERVAL_MS = 60_000;
+
+/** Concurrent write-backs of a checkpoint, which leave one of libuv's four threads for the journal. */
+export const JOURNAL_WRITE_BACKS_MAX = 3;
+
+/** Segments replayed concurrently at startup. */
+export const JOURNAL_REPLAYS_MAX = 16;
+
+/** Adjacent chunks are copied into one write up to this size, because each synchronous write costs a flush. */
+export const GATHERED_WRITE_BYTES_MAX = 512 * 1024;
+
 /** Maximum preallocated space of one log and, below, of all logs together. */
 export const PREALLOCATED_LOG_BYTES_MAX = 512 * 1024;
 export const PREALLOCATED_BYTES_MAX = 256 * 1024 * 1024;
@@ -126,7 +147,7 @@ export const RENAMES_MAX = 2;
 export const METADATA_WRITES_MAX = 2;
 
 /** Range of buffer sizes that the pool reuses. */
-export const POOLED_BUFFER_BYTES_MIN = CHUNK_BYTES_MIN;
+export const POOLED_BUFFER_BYTES_MIN = 2 * 1024;
 export const POOLED_BUFFER_BYTES_MAX = 4 * 1024 * 1024;
 
 /** Maximum total size of the free buffers kept in the pool: enough for eight file readers. */

@@ -24,6 +24,7 @@ import { TopicDirectories } from './files/topic-directories.ts';
 import { openCheckedIndex } from './indexes/checksums.ts';
 import { IndexRemoval } from './indexes/removal.ts';
 import { IndexCache } from './indexes/row-cache.ts';
+import { Journal } from './journal/journal.ts';
 import { type DirectoryLock, lockDirectory } from './leveldb/directory-lock.ts';
 import {
   INDEX_CACHE_BYTES_MAX,
@@ -46,6 +47,7 @@ import type { StoreContext } from './store-context.ts';
 import { newCounters, type StoreCounters } from './store-counters.ts';
 import { type LogStoreOptions, STORE_DEFAULTS } from './store-options.ts';
 import { FlushScheduler } from './write/flush-scheduler.ts';
+import { JournalWriter } from './write/journal-writer.ts';
 
 /** Buffer memory and its limit, for one purpose. */
 export interface BufferUse {
@@ -90,10 +92,21 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
       options.clusterId,
     );
     await options.onOwned?.();
+    const { clock, random } = options;
+    const journal: Journal = new Journal({
+      fileSystem: rawFileSystem,
+      dataDirectory: directory,
+      clock,
+      random,
+      log,
+      counters,
+      writeFormatVersion: () => topics.writeVersion(),
+    });
+    const journalContents = await journal.load();
     // Opening the index rewrites its files, so it follows every check that can refuse the directory.
     index ??= await openCheckedIndex(join(directory, INDEX_DIRECTORY), log);
     const topics = new TopicDirectories(fileSystem, directory, log, (version) =>
-      writeIdentity(fileSystem, directory, identity, false, version),
+      writeIdentity(fileSystem, directory, identity, false, Math.max(version, journal.formatVersion)),
     );
     const disk = new DiskSpace({
       fileSystem,
@@ -107,6 +120,9 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
     const opening = [topics.open(), disk.open()];
     await Promise.allSettled(opening); // leave nothing in flight if one fails
     await Promise.all(opening);
+    if (journalContents !== undefined) await journal.replay(journalContents);
+    const scheduler = new FlushScheduler();
+    const flushTimeoutMs = options.flushTimeoutMs ?? STORE_DEFAULTS.flushTimeoutMs;
     const overwritesInPlace = await overwriteCheck;
     const maintenance = {
       checkIntervalMs: options.checkIntervalMs ?? STORE_DEFAULTS.checkIntervalMs,
@@ -129,7 +145,19 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
         counters,
         onSizeChange: (bytes) => cache.chargeExternalBytes(bytes),
       }),
-      scheduler: new FlushScheduler(),
+      scheduler,
+      journal,
+      journalWriter: new JournalWriter({
+        journal,
+        scheduler,
+        cache,
+        disk,
+        clock,
+        counters,
+        flushTimeoutMs,
+        journalBytes: options.journalBytes ?? STORE_DEFAULTS.journalBytes,
+        partitionsMin: options.journalPartitionsMin ?? STORE_DEFAULTS.journalPartitionsMin,
+      }),
       producers: new ProducerBudget({
         producersMax: options.producersMax ?? STORE_DEFAULTS.producersMax,
         expirationMs: options.producerExpirationMs ?? STORE_DEFAULTS.producerExpirationMs,
@@ -142,7 +170,7 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
       counters,
       indexIntervalBytes: options.indexIntervalBytes ?? STORE_DEFAULTS.indexIntervalBytes,
       checkpointBytes: options.checkpointBytes ?? STORE_DEFAULTS.checkpointBytes,
-      flushTimeoutMs: options.flushTimeoutMs ?? STORE_DEFAULTS.flushTimeoutMs,
+      flushTimeoutMs,
       concurrentFlushBytes: options.concurrentFlushBytes ?? STORE_DEFAULTS.concurrentFlushBytes,
       zeroFills: { inFlight: 0 },
       // Preallocation speeds up flushes only on file systems that overwrite in place.
@@ -291,13 +319,14 @@ export class LogStore {
     return log;
   }
 
-  /** Flushes and closes one partition, which may then be opened again. */
+  /** Flushes and closes one partition, which may then be opened again. A healthy log leaves no journal entry. */
   async closePartition(log: PartitionLog): Promise<void> {
     const directory = this.#topics.partitionDirectory(log.topic, log.partition);
     const open = this.#partitions.get(directory);
     if (open === undefined || (await open.log) !== log) return;
     try {
       await log.close();
+      if (log.failed === undefined) await this.#store.journal.release(log);
     } finally {
       const { failure } = log;
       // Its topic may have been deleted meanwhile.
@@ -352,6 +381,7 @@ export class LogStore {
     try {
       await this.#deletions.run(() => this.#abandon(partitions));
       await this.#topics.delete(topic, topicId);
+      this.#store.journal.discardTopic(topicId);
       await this.#indexRemoval.remove([...logIds, ...partitions.map(({ logId }) => logId)]);
     } catch (error) {
       throw toStorageError(error, `deleting ${topic}`);
@@ -371,7 +401,7 @@ export class LogStore {
 
   async #open(directory: string, options: PartitionOptions): Promise<PartitionLog> {
     const { topic, topicId, logId, leaderEpoch } = options;
-    const { fileSystem } = this.#store;
+    const { fileSystem, journal } = this.#store;
     const cachedScan = this.#scans.take(directory, topicId);
     // This call reserves `directory`. An await between choosing the path and this call would let another topic take it.
     await this.#topics.ensure(topic, topicId);
@@ -386,6 +416,9 @@ export class LogStore {
         `cannot reopen ${directory}: a write issued before the failure is still in flight`,
       );
     }
+    // Recovery needs complete segments, and may truncate or reuse the files of a failed or deleted log.
+    if (scan === undefined || failure !== undefined || journal.isRetaining(options))
+      await journal.release(options);
     const directoryScan = scan ?? { names: [], manifest: undefined };
     const recovered = await recoverLog(this.#store, directory, logId, directoryScan, leaderEpoch, failure);
     this.#failures.delete(directory);
@@ -405,11 +438,13 @@ export class LogStore {
   }
 
   async #close(): Promise<void> {
-    const { fileSystem, index, files } = this.#store;
+    const { fileSystem, index, files, journal, journalWriter } = this.#store;
     await this.#maintenance.stop();
     const openResults = await Promise.allSettled(this.#partitions.all().map(({ log }) => log));
     const logs = openResults.flatMap((result) => (result.status === 'fulfilled' ? result.value : []));
     const closeResults = await Promise.allSettled(logs.map((log) => log.close()));
+    await journal.close();
+    journalWriter.close();
     await this.#topics.settled();
     await files.close();
     this.#store.disk.close();
@@ -421,7 +456,7 @@ export class LogStore {
         this.#directory,
         this.identity,
         isCleanStop,
-        this.#topics.layoutVersion,
+        Math.max(this.#topics.layoutVersion, journal.formatVersion),
       );
     } catch (error) {
       throw toStorageError(error, `closing ${this.#directory}`);

@@ -10,9 +10,11 @@ import type { FileSystem } from './files/file-system.ts';
 import type { OpenFiles } from './files/open-files.ts';
 import type { IndexDatabase } from './indexes/database.ts';
 import type { IndexCache } from './indexes/row-cache.ts';
+import type { Journal } from './journal/journal.ts';
 import type { ProducerBudget } from './producers/budget.ts';
 import type { StoreCounters } from './store-counters.ts';
 import type { FlushScheduler } from './write/flush-scheduler.ts';
+import type { JournalWriter } from './write/journal-writer.ts';
 
 export interface StoreContext {
   readonly fileSystem: FileSystem;
@@ -21,6 +23,8 @@ export interface StoreContext {
   readonly cache: TailCache;
   readonly pool: BufferPool;
   readonly scheduler: FlushScheduler;
+  readonly journal: Journal;
+  readonly journalWriter: JournalWriter;
   readonly index: IndexDatabase;
   readonly indexCache: IndexCache;
   readonly readAhead: ReadAheadBudget;

@@ -12,7 +12,14 @@ export interface StoreCounters {
   flushedBatches: number;
   appendedRecords: number;
   appendedBytes: number;
+  /** Bytes not yet flushed in their segments, including `journalBacklogBytes`. */
   unflushedBytes: number;
+  /** Bytes that are durable only in the journal. */
+  journalBacklogBytes: number;
+  /** Journal flushes, the partition commits that shared them, and completed checkpoints. */
+  journalFlushes: number;
+  journalCommits: number;
+  journalCheckpoints: number;
   /** Bytes of valid batches that recovery scanned at the ends of logs. */
   recoveredBytes: number;
   /** Compaction runs, records removed and bytes written. */
@@ -39,6 +46,10 @@ export function newCounters(): StoreCounters {
     appendedRecords: 0,
     appendedBytes: 0,
     unflushedBytes: 0,
+    journalBacklogBytes: 0,
+    journalFlushes: 0,
+    journalCommits: 0,
+    journalCheckpoints: 0,
     recoveredBytes: 0,
     compactions: 0,
     compactedRecords: 0,

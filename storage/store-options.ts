@@ -28,6 +28,10 @@ export interface LogStoreOptions {
   readonly flushTimeoutMs?: number;
   /** Minimum pending bytes to start a second concurrent flush. */
   readonly concurrentFlushBytes?: number;
+  /** Size limit of the journal. 0 disables it, but an existing journal is still replayed. */
+  readonly journalBytes?: number;
+  /** Number of partitions that must be committing at once for the journal to be used. */
+  readonly journalPartitionsMin?: number;
   /** Segment size at which preallocation starts, on file systems that overwrite in place. `Infinity` disables it. */
   readonly preallocateAfterBytes?: number;
   /** Appends are rejected when free space is below this. 0 disables the reserve. */
@@ -50,6 +54,8 @@ export const STORE_DEFAULTS = {
   checkpointBytes: 64 * 1024 * 1024,
   flushTimeoutMs: 30_000,
   concurrentFlushBytes: 32 * 1024,
+  journalBytes: 64 * 1024 * 1024,
+  journalPartitionsMin: 2,
   preallocateAfterBytes: 256 * 1024,
   diskReserveBytes: 0,
   producersMax: 100_000,

@@ -44,6 +44,7 @@ export function resolveBroker(
     authentication: resolveAuthentication(config.user, config.security, workingDirectory),
     storage: {
       flushTimeoutMs: storage.flush_timeout,
+      journalBytes: storage.journal_size,
       diskReserveBytes: storage.disk_reserve_size,
       checkIntervalMs: storage.check_interval,
       checkpointBytes: storage.checkpoint_size,

@@ -131,6 +131,13 @@ export const configSchema = z.strictObject({
         restart: true,
         description: 'If a flush takes longer than this, the partition rejects appends until it is reopened.',
       }),
+      journal_size: size(0, 512 * MIB)
+        .prefault('64MiB')
+        .meta({
+          restart: true,
+          description:
+            'Size limit of the journal, in which small appends to different partitions share one flush. "0B": no journal; each partition flushes separately.',
+        }),
       checkpoint_size: size(64 * 1024, 64 * GIB)
         .prefault('64MiB')
         .meta({

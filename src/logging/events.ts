@@ -191,6 +191,11 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'disk-space-short': 'Free disk space is below the reserve. Appends are rejected; reads continue.',
     'disk-space-unknown': 'Free disk space could not be determined.',
     'index.damaged': 'The index database is corrupt and will be rebuilt from the logs.',
+    'journal.damaged':
+      'A journal block is corrupt. Partitions that needed it are truncated at the missing records.',
+    'journal.failed':
+      'A journal write or checkpoint failed. Partitions flush separately until a retry succeeds.',
+    'journal.replayed': 'The journal was copied into the segments after an unclean stop.',
     'log.background-failed': "A log's background task failed.",
     'log.commit-listener-failed': 'A flush callback threw an unexpected error.',
     'log.compacting-not-removed': 'A file of an interrupted compaction could not be removed.',

@@ -51,9 +51,13 @@ export async function collectHub(target: MetricsTarget, version: string, sink: M
 function collectStore({ storeCounters: counters, recovery }: MetricsTarget, sink: MetricSink): void {
   sink.add('log_appended_records_total', counters.appendedRecords);
   sink.add('log_appended_bytes_total', counters.appendedBytes);
-  sink.add('log_unflushed_bytes', counters.unflushedBytes);
+  sink.add('log_unflushed_bytes', counters.unflushedBytes - counters.journalBacklogBytes);
   sink.addHistogram('log_flush_seconds', counters.flushSeconds);
   sink.addHistogram('log_flush_batches', counters.flushBatches);
+  sink.add('log_journal_flushes_total', counters.journalFlushes);
+  sink.add('log_journal_commits_total', counters.journalCommits);
+  sink.add('log_journal_checkpoints_total', counters.journalCheckpoints);
+  sink.add('log_journal_backlog_bytes', counters.journalBacklogBytes);
   sink.add('log_room_bytes', counters.preallocatedBytes);
   sink.add('log_room_made_bytes_total', counters.totalPreallocatedBytes);
   sink.add('log_compactions_total', counters.compactions);

@@ -152,12 +152,12 @@ export class TailCache {
   trim(): void {
     const { bytesMax } = this;
     const limitBytes = Math.max(bytesMax * CHUNK_FRACTION_MIN, bytesMax - this.#externalBytes);
-    if (this.#bytes <= limitBytes) return;
-    for (const chunk of this.#chunks) {
+    for (let next = this.#chunks.oldest; next !== undefined && this.#bytes > limitBytes; ) {
+      const chunk = next;
+      next = chunk.newer;
       if (!chunk.isEvictable) continue;
       chunk.evict();
       this.remove(chunk);
-      if (this.#bytes <= limitBytes) return;
     }
   }
 }
@@ -167,6 +167,8 @@ export class PartitionTail implements ChunkOwner {
   readonly #cache: TailCache;
   readonly #onEvict: (chunk: Chunk) => void;
   readonly #chunks: Chunk[] = [];
+  /** Size at which chunks stop doubling. */
+  chunkBytesMax = CHUNK_BYTES_MAX;
 
   /** @param onEvict must drop all references to the chunk */
   constructor(cache: TailCache, onEvict: (chunk: Chunk) => void) {
@@ -185,7 +187,7 @@ export class PartitionTail implements ChunkOwner {
   addChunk(minBytes: number): Chunk {
     const newest = this.#chunks.at(-1);
     const targetBytes = newest === undefined ? CHUNK_BYTES_MIN : 2 * newest.bytes.length;
-    const chunk = this.#cache.newChunk(Math.max(Math.min(targetBytes, CHUNK_BYTES_MAX), minBytes), this);
+    const chunk = this.#cache.newChunk(Math.max(Math.min(targetBytes, this.chunkBytesMax), minBytes), this);
     if (newest !== undefined && newest.filledBytes === 0) {
       this.#chunks.pop();
       this.#cache.remove(newest);
@@ -210,12 +212,14 @@ export class PartitionTail implements ChunkOwner {
   /** Returns the unwritten ranges in order. The caller must write them. */
   takeDirty(): DirtyRange[] {
     const ranges: DirtyRange[] = [];
-    for (const chunk of this.#chunks) {
-      if (chunk.writtenBytes === chunk.filledBytes) continue;
+    for (let index = this.#chunks.length - 1; index >= 0; index--) {
+      const chunk = this.#chunks[index]!;
+      if (chunk.filledBytes === 0) continue;
+      if (chunk.writtenBytes === chunk.filledBytes) break;
       ranges.push({ chunk, start: chunk.writtenBytes, end: chunk.filledBytes });
       chunk.writtenBytes = chunk.filledBytes;
     }
-    return ranges;
+    return ranges.length > 1 ? ranges.reverse() : ranges;
   }
 
   evict(chunk: Chunk): void {

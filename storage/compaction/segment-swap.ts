@@ -2,7 +2,7 @@
 // a segment always ends at the base offset in the next file's name.
 //
 // 1. `<first>.log.cleaned` is complete and durable. After a crash, recovery deletes it.
-// 2. Checkpoints that hold byte positions in the old segments are durably replaced.
+// 2. Journal entries and checkpoints that hold byte positions in the old segments are durably removed.
 // 3. The new segment enters the segment list. Readers of the old ones retry.
 // 4. The file is durably renamed over the first old segment. After a crash, it is read up to the second one.
 // 5. The other old segments are deleted oldest first, each durably before the next. If the third were deleted while the
@@ -26,6 +26,7 @@ export async function replaceSegments(
   replacement: Segment,
   obsoleteFiles: string[],
 ): Promise<boolean> {
+  await context.journal.releaseBelow(log.partition, replaced.at(-1)!.baseOffset + 1);
   const isReplaced = await log.exclusively(async () => {
     if (!log.isWritable() || replaced.some((segment) => segment.isRemoved)) return false;
     await invalidatePositions(log, replaced);

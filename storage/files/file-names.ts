@@ -3,6 +3,7 @@
 export const NODE_FILE = 'node.json';
 export const REPLICAS_FILE = 'replicas.json';
 export const INDEX_DIRECTORY = 'index';
+export const JOURNAL_DIRECTORY = 'journal';
 export const TOPICS_DIRECTORY = 'topics';
 /** Deleted topics are atomically moved here, by topic id, and removed in the background. */
 export const DELETED_DIRECTORY = 'deleted';
@@ -36,6 +37,15 @@ export function parseSegmentFileName(name: string): SegmentName | undefined {
   const leaderEpoch = Number.parseInt(match[1]!, 16);
   const baseOffset = Number(match[2]);
   return Number.isSafeInteger(baseOffset) ? { leaderEpoch, baseOffset } : undefined;
+}
+
+/** The number only orders a directory listing. `uuid` makes the name, and so the checksums, unique. */
+export function journalFileName(number: number, uuid: string): string {
+  return `${String(number).padStart(10, '0')}-${uuid}.journal`;
+}
+
+export function isJournalFileName(name: string): boolean {
+  return /^[0-9]{10,}-.+\.journal$/.test(name);
 }
 
 /** Compaction output. It joins the log only when renamed over the first segment that it replaces. */

@@ -108,9 +108,13 @@ export async function readWholeFile(
   }
 }
 
-async function openIfExists(fileSystem: FileSystem, path: string): Promise<OpenFile | undefined> {
+export async function openIfExists(
+  fileSystem: FileSystem,
+  path: string,
+  mode: 'read' | 'write' = 'read',
+): Promise<OpenFile | undefined> {
   try {
-    return await fileSystem.open(path, 'read');
+    return await fileSystem.open(path, mode);
   } catch (error) {
     if (errorCodeOf(error) === 'ENOENT') return undefined;
     throw error;

@@ -73,6 +73,11 @@ export class TopicDirectories {
       this.#removeInBackground(join(deletedDirectory, name));
   }
 
+  /** Rewrites `node.json`, after any write in progress. */
+  writeVersion(): Promise<void> {
+    return this.#versionWrite.run();
+  }
+
   get layoutVersion(): number {
     return this.#layout.version;
   }
@@ -114,7 +119,7 @@ export class TopicDirectories {
   async #lookUp(topic: string, topicId: string): Promise<boolean> {
     if (!this.#layout.has(topic)) return false;
     const directory = this.#layout.pathOf(topic);
-    const id = await this.#readTopicId(directory);
+    const id = await readTopicId(this.#fileSystem, directory);
     return id === undefined ? await this.#exists(directory) : id === topicId;
   }
 
@@ -156,7 +161,7 @@ export class TopicDirectories {
     // Record layout version 2 before creating a numbered directory, so that older releases refuse the data directory.
     if (this.#layout.isNumbered(topic)) await this.#versionWrite.run();
     if (!(await makeDirectory(this.#fileSystem, directory))) {
-      const id = await this.#readTopicId(directory);
+      const id = await readTopicId(this.#fileSystem, directory);
       if (id === topicId) return;
       if (id !== undefined) {
         await this.#quarantine(topic, id, directory);
@@ -180,14 +185,6 @@ export class TopicDirectories {
   async #adopt(topic: string, topicId: string, directory: string): Promise<void> {
     const partitions = await this.#countPartitions(directory);
     if (partitions > 0) this.#log.warn('topic.id-made-anew', { topic, topicId, partitions, path: directory });
-  }
-
-  async #readTopicId(directory: string): Promise<string | undefined> {
-    const path = join(directory, TOPIC_FILE);
-    const fields = asFields(await readJsonFile(this.#fileSystem, path));
-    checkFormatVersion(fields?.['formatVersion'], path);
-    const topicId = fields?.['topicId'];
-    return typeof topicId === 'string' ? topicId : undefined;
   }
 
   async #exists(directory: string): Promise<boolean> {
@@ -225,6 +222,15 @@ export class TopicDirectories {
         this.#log.warn('topic.not-removed', { path, error, code: errorCodeOf(error) });
       });
   }
+}
+
+/** Returns undefined if the directory's `topic.json` is missing or corrupt. @throws StorageError format */
+export async function readTopicId(fileSystem: FileSystem, directory: string): Promise<string | undefined> {
+  const path = join(directory, TOPIC_FILE);
+  const fields = asFields(await readJsonFile(fileSystem, path));
+  checkFormatVersion(fields?.['formatVersion'], path);
+  const topicId = fields?.['topicId'];
+  return typeof topicId === 'string' ? topicId : undefined;
 }
 
 /** Guards against path traversal. The hub has already validated the name. */

@@ -8,6 +8,7 @@ export {
   listSegmentFiles,
 } from './dump.ts';
 export { emptyInspectionTotals, type Finding, Findings, type InspectionTotals } from './findings.ts';
+export { emptyJournal, viewWithJournal } from './journal.ts';
 export {
   findInspectionTarget,
   type InspectedLog,

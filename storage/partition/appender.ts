@@ -137,6 +137,7 @@ export class LogAppender {
     const segment = this.#activeSegment;
     if (segment === undefined) return true;
     const flusher = this.#flusher;
+    await flusher.writeBack();
     await flusher.trimPreallocation();
     if (this.#activeSegment !== segment || this.#hasSharedBatch || this.#isInFillCallback) return false;
     if (segment.flushedBytes < segment.byteSize || !flusher.closeSegment(segment)) return false;

@@ -12,6 +12,7 @@ import type { LogState } from './log-state.ts';
 
 export interface PartitionLogOptions {
   readonly topic: string;
+  readonly topicId: string;
   readonly partition: number;
   readonly logId: number;
   readonly leaderEpoch: number;
@@ -23,6 +24,8 @@ export interface PartitionLogOptions {
 
 /** The members of PartitionLog that its components use. */
 interface PartitionView {
+  readonly topicId: string;
+  readonly partition: number;
   readonly logStartOffset: number;
   readonly highWatermark: number;
   readonly flushedOffset: number;

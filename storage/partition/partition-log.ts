@@ -1,6 +1,7 @@
 // The segmented log of one partition. The owner sets the high watermark and the `on…` callbacks. Neither the high
 // watermark nor the flushed offset exceeds the log end offset.
 
+import { basename, dirname } from 'node:path';
 import { assert } from '../base/assert.ts';
 import type { BatchOptions, EpochEnd, RecordRange, TimestampedOffset } from '../base/log-types.ts';
 import { type DirtyRange, PartitionTail } from '../cache/tail-cache.ts';
@@ -9,6 +10,7 @@ import type { Manifest, RecoveryCheckpoint } from '../files/manifest.ts';
 import { AbortedTransactions } from '../indexes/aborted-transactions.ts';
 import { OffsetIndex } from '../indexes/offset-index.ts';
 import { IndexBuilder } from '../indexes/rebuild.ts';
+import type { JournalTarget } from '../journal/journal-format.ts';
 import { clampLogConfig, type LogConfig } from '../log-config.ts';
 import type { ProducerStates } from '../producers/producer-states.ts';
 import { emptyRange, type Isolation } from '../read/log-reader.ts';
@@ -17,7 +19,6 @@ import { endOfEpoch } from '../segments/leader-epochs.ts';
 import { type Segment, SegmentList } from '../segments/segment.ts';
 import type { StoreContext } from '../store-context.ts';
 import type { BatchWriter } from '../write/batch-writer.ts';
-import type { FlushTotals } from '../write/flush-policy.ts';
 import { Flusher, type FlusherHost } from '../write/flusher.ts';
 import type { Append, WriteProgress } from '../write/write-group.ts';
 import { LogAppender, type TransactionEnd } from './appender.ts';
@@ -32,6 +33,7 @@ import { LogReads } from './reads.ts';
 
 export class PartitionLog implements FlusherHost {
   readonly topic: string;
+  readonly topicId: string;
   readonly partition: number;
   /** Defined if the log was opened as a replica. */
   readonly replica: LogReplica | undefined;
@@ -63,6 +65,7 @@ export class PartitionLog implements FlusherHost {
 
   constructor(store: StoreContext, options: PartitionLogOptions, recovered: RecoveredLog) {
     this.topic = options.topic;
+    this.topicId = options.topicId;
     this.partition = options.partition;
     this.#store = store;
     this.name = `${options.topic}-${options.partition}`;
@@ -137,7 +140,7 @@ export class PartitionLog implements FlusherHost {
     return this.#appender.markedEnd;
   }
 
-  /** Records below this offset are on disk. */
+  /** Records below this offset are on disk, in a segment or the journal. */
   get flushedOffset(): number {
     return this.#flushedOffset;
   }
@@ -317,6 +320,8 @@ export class PartitionLog implements FlusherHost {
   /** Releases all resources after `markDeleted`. */
   async abandon(): Promise<void> {
     await this.#flusher.idle();
+    // Otherwise a checkpoint could start the write-back while the files are being deleted.
+    await this.#flusher.writeBack();
     await this.#retention.settled();
     this.#appender.discardUnflushed();
     await this.#release('deleted');
@@ -329,7 +334,10 @@ export class PartitionLog implements FlusherHost {
     return {
       isSettled: () => this.#flusher.isSettled,
       abandon: () => this.#flusher.abandon(),
-      flushedBytesOf: (base) => segments.find(({ baseOffset }) => baseOffset === base)?.flushedBytes,
+      flushedBytesOf: (base) => {
+        const segment = segments.find(({ baseOffset }) => baseOffset === base);
+        return segment && Math.max(segment.flushedBytes, segment.journaledBytes);
+      },
     };
   }
 
@@ -407,18 +415,30 @@ export class PartitionLog implements FlusherHost {
     this.#appender.onFlushed(ranges);
   }
 
-  flushed({ endOffset, batches, bytes }: FlushTotals, durationMs: number): void {
-    const { counters, cache } = this.#store;
-    const { background, index } = this.#context;
+  journalTarget({ leaderEpoch, baseOffset }: Segment): JournalTarget {
+    const topicDirectory = basename(dirname(this.#context.directory));
+    return { topicDirectory, topicId: this.topicId, partition: this.partition, leaderEpoch, baseOffset };
+  }
+
+  limitChunks(bytesMax: number): void {
+    this.#context.tail.chunkBytesMax = bytesMax;
+  }
+
+  flushed(endOffset: number, batches: number, durationMs: number): void {
+    const { counters } = this.#store;
     this.#flushedOffset = endOffset;
     counters.flushes++;
     counters.flushedBatches += batches;
     counters.flushSeconds.observe(durationMs / 1000);
     counters.flushBatches.observe(batches);
-    cache.trim();
+  }
+
+  segmentFlushed(bytes: number): void {
+    const { background, index } = this.#context;
+    this.#store.cache.trim();
     const { active } = this.#appender;
     if (active?.index?.hasFullRuns) {
-      background.add('indexing', index.store(active, active.index, endOffset, false));
+      background.add('indexing', index.store(active, active.index, this.#flushedOffset, false));
     }
     if (active !== undefined) this.#metadata.onFlushed(bytes, this.#checkpointAtFlushedEnd(active));
   }
@@ -472,6 +492,7 @@ export class PartitionLog implements FlusherHost {
     this.replica?.onClosing();
     await this.#flusher.flush();
     await this.#flusher.idle();
+    await this.#flusher.writeBack();
     await this.#flusher.trimPreallocation();
     await this.#retention.settled();
     try {

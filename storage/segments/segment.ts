@@ -13,6 +13,8 @@ export class Segment {
   byteSize: number;
   /** File reads never go past this position. */
   flushedBytes: number;
+  /** End of the last commit that went through the journal. The file may be shorter until it is written back. */
+  journaledBytes = 0;
   /** One past the last offset that the segment's batches cover. */
   endOffset: number;
   /** Set once deleted or replaced by compaction. Readers must check it after each await, and restart if it is set. */

@@ -1,14 +1,19 @@
 // The segment file being written. Tracks its written, flushed and acknowledged sizes, and rolls back failed writes.
 
-import type { DirtyRange } from '../cache/tail-cache.ts';
+import type { BufferPool } from '../cache/buffer-pool.ts';
 import { errorCodeOf } from '../errors.ts';
 import type { OpenFile } from '../files/file-system.ts';
 import { UNFLUSHED_LOG_BYTES_MAX } from '../limits.ts';
 import { type PreallocationContext, Preallocator } from '../segments/preallocation.ts';
 import type { Segment } from '../segments/segment.ts';
+import { gather, type SegmentWrite } from './segment-writes.ts';
+
+export interface ActiveFileContext extends PreallocationContext {
+  readonly pool: BufferPool;
+}
 
 export class ActiveFile {
-  readonly #store: PreallocationContext;
+  readonly #store: ActiveFileContext;
   readonly #name: string;
   #segment: Segment | undefined;
   #segmentBytes = 0;
@@ -22,7 +27,7 @@ export class ActiveFile {
   #isSynchronous = false;
 
   /** @param name the log's name, for messages */
-  constructor(store: PreallocationContext, name: string) {
+  constructor(store: ActiveFileContext, name: string) {
     this.#store = store;
     this.#name = name;
   }
@@ -40,8 +45,8 @@ export class ActiveFile {
   }
 
   /** Whether writing this range would exceed UNFLUSHED_LOG_BYTES_MAX, the limit that recovery relies on. */
-  needsFlushBefore({ start, end }: DirtyRange): boolean {
-    return this.#unsyncedBytes > 0 && this.#unsyncedBytes + end - start > UNFLUSHED_LOG_BYTES_MAX;
+  needsFlushBefore({ byteLength }: SegmentWrite): boolean {
+    return this.#unsyncedBytes > 0 && this.#unsyncedBytes + byteLength > UNFLUSHED_LOG_BYTES_MAX;
   }
 
   /** Switches to a newly created segment. */
@@ -62,26 +67,29 @@ export class ActiveFile {
   }
 
   /** Returns the preallocation write, if any, that could overwrite this range. Await it first; it never rejects. */
-  pendingZeros({ chunk, end }: DirtyRange): Promise<void> | undefined {
-    return this.#preallocator?.pendingZeros(chunk.filePosition + end);
+  pendingZeros({ position, byteLength }: SegmentWrite): Promise<void> | undefined {
+    return this.#preallocator?.pendingZeros(position + byteLength);
   }
 
   /** Writes a range and returns whether it is already durable. Call `onWritten` afterwards, in range order. */
   write(
-    range: DirtyRange,
+    { ranges, position, byteLength }: SegmentWrite,
     synchronous: boolean | undefined,
     usesSecondDescriptor: boolean,
   ): Promise<boolean> {
-    const { chunk, start, end } = range;
+    const { pool } = this.#store;
+    const { chunk, start } = ranges[0]!;
     const write = async (file: OpenFile): Promise<boolean> => {
       const isSynchronous = file.isSynchronous === true;
+      const copy = ranges.length > 1 ? gather(ranges, pool.take(byteLength)) : undefined;
       try {
-        await file.write(chunk.bytes, start, end - start, chunk.filePosition + start);
+        await file.write(copy ?? chunk.bytes, copy ? 0 : start, byteLength, position);
       } catch (error) {
         // With O_DSYNC, a failed write is indistinguishable from a failed flush.
         if (isSynchronous) this.#datasyncFailed = true;
         throw error;
       }
+      if (copy !== undefined) pool.release(copy);
       return isSynchronous;
     };
     // `begin` has set `#segment`.
@@ -93,14 +101,15 @@ export class ActiveFile {
     );
   }
 
-  onWritten({ chunk, start, end }: DirtyRange, isOnDisk: boolean): void {
+  onWritten({ segment, position, byteLength }: SegmentWrite, isOnDisk: boolean): void {
     this.#isSynchronous = isOnDisk;
-    this.#writtenBytes = chunk.filePosition + end;
-    if (isOnDisk) this.#preallocate(end - start);
-    else {
-      this.#preallocator?.advance(this.#writtenBytes);
-      this.#unsyncedBytes += end - start;
-    }
+    this.#writtenBytes = position + byteLength;
+    if (!isOnDisk) this.#unsyncedBytes += byteLength;
+    // Preallocation pays only for a log that keeps flushing its own segment.
+    const wasJournaledRecently =
+      segment.journaledBytes > 0 && position < segment.journaledBytes + this.#store.preallocateAfterBytes;
+    if (isOnDisk && !wasJournaledRecently) this.#preallocate(byteLength);
+    else this.#preallocator?.advance(this.#writtenBytes);
   }
 
   #preallocate(length: number): void {
@@ -166,7 +175,10 @@ export class ActiveFile {
   async rollBack(): Promise<void> {
     const segment = this.#segment;
     if (segment === undefined) return;
-    const position = this.#datasyncFailed ? segment.flushedBytes : this.#acknowledgedBytes;
+    const writtenBackBytes = Math.min(segment.journaledBytes, segment.flushedBytes);
+    const position = this.#datasyncFailed
+      ? segment.flushedBytes
+      : Math.max(this.#acknowledgedBytes, writtenBackBytes);
     // Update first, so that readers stay out of the truncated range.
     segment.flushedBytes = Math.min(segment.flushedBytes, position);
     const { files, log } = this.#store;

@@ -23,7 +23,7 @@ interface FlushTriggerOptions {
 }
 
 /** The data covered by one flush. */
-export interface FlushTotals {
+interface FlushTotals {
   readonly endOffset: number;
   readonly batches: number;
   readonly bytes: number;
@@ -32,8 +32,8 @@ export interface FlushTotals {
 export class FlushTrigger {
   readonly #options: FlushTriggerOptions;
   #policy: FlushPolicy;
-  /** Result of the next flush. */
-  #outcome = new LazyOutcome();
+  /** Result of the next flush. Created late, or it would outlive the young generation in a log that is seldom written. */
+  #outcome: LazyOutcome | undefined;
   /** Written but not yet flushed. */
   #ranges: DirtyRange[] = [];
   #endOffset = 0;
@@ -51,7 +51,7 @@ export class FlushTrigger {
   }
 
   newGroup(): WriteGroup {
-    return new WriteGroup(this.#policy.flushMessages <= 1, this.#outcome);
+    return new WriteGroup(this.#policy.flushMessages <= 1, this.#nextOutcome());
   }
 
   /** A stricter policy triggers an immediate flush. */
@@ -74,7 +74,7 @@ export class FlushTrigger {
 
   request(): Promise<StorageError | undefined> {
     this.#isRequested = true;
-    return this.#outcome.promise;
+    return this.#nextOutcome().promise;
   }
 
   /** Whether this write must be followed by a flush. */
@@ -93,8 +93,8 @@ export class FlushTrigger {
 
   /** Starts a flush and returns its outcome. Later groups wait for the next one. */
   begin(): LazyOutcome {
-    const outcome = this.#outcome;
-    this.#outcome = new LazyOutcome();
+    const outcome = this.#nextOutcome();
+    this.#outcome = undefined;
     this.#isRequested = false;
     this.#timer?.cancel();
     this.#timer = undefined;
@@ -147,6 +147,11 @@ export class FlushTrigger {
   close(): LazyOutcome {
     this.#timer?.cancel();
     this.#timer = undefined;
+    return this.#nextOutcome();
+  }
+
+  #nextOutcome(): LazyOutcome {
+    this.#outcome ??= new LazyOutcome();
     return this.#outcome;
   }
 }

@@ -1,15 +1,18 @@
 // Defers writes to the end of the event-loop iteration, so that appends from all connections share them.
 
 export class FlushScheduler {
-  #pendingFlushers: Startable[] = [];
+  #pending: Startable[] = [];
 
+  /** A target that is scheduled by another's `start`, as the journal writer is, starts last in the same pass. */
   schedule(target: Startable): void {
-    this.#pendingFlushers.push(target);
-    if (this.#pendingFlushers.length > 1) return;
+    this.#pending.push(target);
+    if (this.#pending.length > 1) return;
     setImmediate(() => {
-      const flushers = this.#pendingFlushers;
-      this.#pendingFlushers = [];
-      for (const flusher of flushers) flusher.start();
+      try {
+        for (const pending of this.#pending) pending.start();
+      } finally {
+        this.#pending = [];
+      }
     });
   }
 }

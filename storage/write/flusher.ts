@@ -2,19 +2,31 @@
 // that must be durable use O_DSYNC, which halves the thread pool round trips. A second durable write may overlap the
 // first to keep the disk busy, but results are always applied in order.
 //
+// A small durable group may go through the journal instead (journal-writer.ts). Its bytes then join the backlog, which the
+// next direct write puts in the segment first. A journaled write never overlaps another.
+//
 // A failed or hung write or flush is never retried. The page cache may have dropped the data, so a later successful
 // fdatasync would prove nothing.
 
 import type { Clock } from '../base/environment.ts';
 import type { DirtyRange } from '../cache/tail-cache.ts';
 import { StorageError, toStorageError } from '../errors.ts';
-import { SHARED_BATCH_BYTES_MAX, UNFLUSHED_LOG_BYTES_MAX } from '../limits.ts';
-import type { PreallocationContext } from '../segments/preallocation.ts';
+import type { Journal } from '../journal/journal.ts';
+import type { JournalTarget } from '../journal/journal-format.ts';
+import {
+  CHUNK_BYTES_MAX,
+  JOURNAL_COMMIT_BYTES_MAX,
+  SHARED_BATCH_BYTES_MAX,
+  UNFLUSHED_LOG_BYTES_MAX,
+} from '../limits.ts';
 import type { Segment } from '../segments/segment.ts';
-import { ActiveFile } from './active-file.ts';
-import { type FlushPolicy, type FlushTotals, FlushTrigger } from './flush-policy.ts';
+import { ActiveFile, type ActiveFileContext } from './active-file.ts';
+import { type FlushPolicy, FlushTrigger } from './flush-policy.ts';
 import type { FlushScheduler } from './flush-scheduler.ts';
 import { FlushWatchdog } from './flush-watchdog.ts';
+import { JournalBacklog } from './journal-backlog.ts';
+import type { JournalClient, JournalWriter } from './journal-writer.ts';
+import { toSegmentWrites } from './segment-writes.ts';
 import type { InFlightWrite, LazyOutcome, WriteGroup } from './write-group.ts';
 
 /** The operations that a flusher needs from its log. */
@@ -33,8 +45,12 @@ export interface FlusherHost {
   /** The segment is complete and flushed. */
   segmentClosed(segment: Segment): void;
   bytesFlushed(ranges: readonly DirtyRange[]): void;
-  /** Called after `bytesFlushed` and before the flush's promises resolve. */
-  flushed(flushed: FlushTotals, durationMs: number): void;
+  journalTarget(segment: Segment): JournalTarget;
+  /** Batches became durable, in the segment or the journal. Called before the flush's promises resolve. */
+  flushed(endOffset: number, batches: number, durationMs: number): void;
+  /** Called after `flushed` if the segments hold every durable batch. `bytes` were added since the last call. */
+  segmentFlushed(bytes: number): void;
+  limitChunks(bytesMax: number): void;
   /**
    * Records below the offset may become visible. Called before promises resolve, and after `flushed` for a durable
    * group.
@@ -46,7 +62,9 @@ export interface FlusherHost {
   isCacheOverfull(): boolean;
 }
 
-interface FlusherContext extends PreallocationContext {
+interface FlusherContext extends ActiveFileContext {
+  readonly journal: Journal;
+  readonly journalWriter: JournalWriter;
   readonly scheduler: FlushScheduler;
   readonly clock: Clock;
   readonly flushTimeoutMs: number;
@@ -54,7 +72,7 @@ interface FlusherContext extends PreallocationContext {
   readonly concurrentFlushBytes: number;
 }
 
-export class Flusher {
+export class Flusher implements JournalClient {
   readonly #host: FlusherHost;
   readonly #store: FlusherContext;
   readonly #name: string;
@@ -79,6 +97,11 @@ export class Flusher {
   #onTrimmed: (() => void) | undefined;
   readonly #idleWaiters: (() => void)[] = [];
   #isAbandoned = false;
+  /** Created for each segment that uses the journal. */
+  #backlog: JournalBacklog | undefined;
+  #isQueuedForJournal = false;
+  /** Whether this log is counted in {@link JournalWriter.committingLogs}. */
+  #isCommitting = false;
 
   constructor(host: FlusherHost, store: FlusherContext, name: string, policy: FlushPolicy) {
     this.#host = host;
@@ -98,8 +121,9 @@ export class Flusher {
   join(): WriteGroup {
     if (this.#openGroup === undefined) {
       this.#openGroup = this.#trigger.newGroup();
+      this.#setCommitting(this.#openGroup.durable);
       this.#schedule();
-    } else if (this.#firstWrite !== undefined) {
+    } else if (this.#firstWrite?.isJournaled === false) {
       this.#schedule();
     }
     return this.#openGroup;
@@ -129,6 +153,11 @@ export class Flusher {
     const flushed = this.#trigger.request();
     this.#schedule();
     return flushed;
+  }
+
+  /** Flushes the journaled bytes in the segment. Never rejects; an error fails the log. */
+  async writeBack(): Promise<void> {
+    await this.#backlog?.writeBack();
   }
 
   /** Resolves when no write is pending or in flight. */
@@ -169,19 +198,125 @@ export class Flusher {
   /** Starts the next write, if one is pending and allowed. */
   start(): void {
     this.#isScheduled = false;
-    if (this.#failure !== undefined || this.#secondWrite !== undefined || this.#trimStartedAtMs !== undefined)
+    if (this.#isBlocked || !this.#hasPendingWrite) return;
+    const { journalWriter } = this.#store;
+    if (
+      this.#mayJournal &&
+      (this.#isQueuedForJournal ||
+        journalWriter.isWorthwhile(this, this.#openGroup!.byteLength, this.#backlogBytes > 0))
+    ) {
+      if (!this.#isQueuedForJournal) journalWriter.enqueue(this);
+      this.#isQueuedForJournal = true;
       return;
-    if (this.#openGroup === undefined && (!this.#trigger.isRequested || this.#trigger.isEmpty)) return;
+    }
     if (this.#firstWrite !== undefined && !this.#mayOverlap(this.#firstWrite)) return;
+    const write = this.#takeWrite();
+    if (write !== undefined) this.#writeDirectly(write);
+  }
+
+  onJournalReady(): void {
+    this.#isQueuedForJournal = false;
+    if (this.#isBlocked || !this.#mayJournal) {
+      this.start();
+      return;
+    }
+    const write = this.#takeWrite();
+    if (write === undefined) return;
+    const segment = this.#file.segment!; // checked by #mayJournal
+    // Replay creates no files, so a write that rolls the segment is direct.
+    write.isJournaled =
+      write.ranges.at(-1)?.chunk.segment === segment &&
+      this.#store.journalWriter.add(this, this.#backlogOf(segment), write);
+    if (!write.isJournaled) this.#writeDirectly(write);
+  }
+
+  onJournalFlushed(nowMs: number): void {
+    const write = this.#firstWrite;
+    if (write === undefined) return;
+    try {
+      // A journaled write has a durable group, a flush and a backlog.
+      const group = write.group!;
+      this.#backlog!.add(write);
+      this.#host.limitChunks(this.#store.journalWriter.chunkBytesMax);
+      this.#host.flushed(group.endOffset, group.batchCount, nowMs - write.startedAtMs);
+      this.#acknowledge(group);
+      group.settleWritten(undefined);
+      write.flush!.settle(undefined);
+      this.#firstWrite = undefined;
+      if (this.#hasPendingWrite && !this.#isQueuedForJournal) this.#schedule();
+      this.#notifyIdle();
+    } catch (error) {
+      this.#fail(toStorageError(error, `completing a flush of ${this.#name}`));
+    }
+  }
+
+  onJournalFailed(): void {
+    const write = this.#firstWrite;
+    if (write === undefined) return;
+    write.isJournaled = false;
+    write.startedAtMs = this.#store.clock.monotonic();
+    this.#writeDirectly(write);
+  }
+
+  get #isBlocked(): boolean {
+    return (
+      this.#failure !== undefined || this.#secondWrite !== undefined || this.#trimStartedAtMs !== undefined
+    );
+  }
+
+  get #hasPendingWrite(): boolean {
+    if (this.#openGroup !== undefined || (this.#trigger.isRequested && !this.#trigger.isEmpty)) return true;
+    return this.#backlog?.isWriteBackDue === true;
+  }
+
+  /** The open group may be journaled only if all earlier bytes are durable by then, so that replay leaves no gap. */
+  get #mayJournal(): boolean {
+    return (
+      this.#openGroup?.durable === true &&
+      this.#file.segment !== undefined &&
+      this.#trigger.isEmpty &&
+      this.#firstWrite?.isJournaled !== false &&
+      this.#backlog?.isWriteBackDue !== true
+    );
+  }
+
+  get #backlogBytes(): number {
+    return this.#backlog?.byteLength ?? 0;
+  }
+
+  #backlogOf(segment: Segment): JournalBacklog {
+    if (this.#backlog?.segment !== segment) {
+      this.#backlog = new JournalBacklog(
+        this.#store,
+        segment,
+        this.#host.journalTarget(segment),
+        this.start.bind(this),
+      );
+    }
+    return this.#backlog;
+  }
+
+  #setCommitting(isCommitting: boolean): void {
+    if (isCommitting !== this.#isCommitting)
+      this.#store.journalWriter.committingLogs += isCommitting ? 1 : -1;
+    this.#isCommitting = isCommitting;
+  }
+
+  /** Closes the open group and makes it a write in flight. Returns undefined if that fails the log. */
+  #takeWrite(): InFlightWrite | undefined {
     try {
       this.#host.sealShared();
     } catch (error) {
       this.#fail(toStorageError(error, `finishing a batch of ${this.#name}`));
-      return;
+      return undefined;
     }
     const write = this.#begin();
     if (this.#firstWrite === undefined) this.#firstWrite = write;
     else this.#secondWrite = write;
+    return write;
+  }
+
+  #writeDirectly(write: InFlightWrite): void {
     this.#unsettledWriteCount++;
     this.#armWatchdog();
     this.#lastWriteDone = this.#write(write).then(
@@ -231,6 +366,7 @@ export class Flusher {
   close(): void {
     this.#watchdog?.cancel();
     this.#trigger.close();
+    this.#backlog?.clear();
     this.#file.releasePreallocation();
   }
 
@@ -244,7 +380,7 @@ export class Flusher {
   #schedule(): void {
     if (this.#isScheduled || this.#secondWrite !== undefined) return;
     // Without O_DSYNC, writes cannot overlap. `#finish` starts the next one when the current one ends.
-    if (this.#firstWrite !== undefined && !this.#file.isSynchronous) return;
+    if (this.#firstWrite?.isJournaled === false && !this.#file.isSynchronous) return;
     this.#isScheduled = true;
     this.#store.scheduler.schedule(this);
   }
@@ -253,7 +389,8 @@ export class Flusher {
    * Writes may overlap only with O_DSYNC, since one fdatasync would cover both. The second must be large enough to be
    * worthwhile, and the total must not exceed what recovery rewrites.
    */
-  #mayOverlap({ group, byteLength }: InFlightWrite): boolean {
+  #mayOverlap({ group, byteLength, isJournaled }: InFlightWrite): boolean {
+    if (isJournaled || this.#backlogBytes > 0) return false;
     const openGroup = this.#openGroup;
     if (openGroup?.durable !== true || group?.durable !== true || !this.#file.isSynchronous) return false;
     if (openGroup.byteLength < this.#store.concurrentFlushBytes) return false;
@@ -265,7 +402,8 @@ export class Flusher {
     const group = this.#openGroup;
     const ranges = this.#host.takeDirty();
     this.#openGroup = undefined;
-    const flush = this.#trigger.isDue(group, ranges) ? this.#trigger.begin() : undefined;
+    const flush =
+      this.#backlogBytes > 0 || this.#trigger.isDue(group, ranges) ? this.#trigger.begin() : undefined;
     const byteLength = ranges.reduce((sum, { start, end }) => sum + end - start, 0);
     const first = this.#firstWrite;
     const previous = first === undefined ? undefined : this.#lastWriteDone;
@@ -277,33 +415,45 @@ export class Flusher {
       byteLength,
       flush,
       startedAtMs,
+      isJournaled: false,
       usesSecondDescriptor,
       previous,
     };
   }
 
   async #write(write: InFlightWrite): Promise<void> {
-    const { group, ranges } = write;
+    const { group } = write;
+    const hasBacklog = this.#backlogBytes > 0;
+    const ranges = hasBacklog ? this.#backlog!.ranges.concat(write.ranges) : write.ranges;
+    const synchronous = group?.durable ?? true;
+    if (
+      !hasBacklog &&
+      (!synchronous ||
+        write.byteLength >= JOURNAL_COMMIT_BYTES_MAX ||
+        this.#store.journal.dirtyLogs.size === 0)
+    ) {
+      this.#host.limitChunks(CHUNK_BYTES_MAX);
+    }
     const file = this.#file;
-    for (const range of ranges) {
-      const segment = range.chunk.segment!; // set with the chunk's first finished batch
+    for (const part of toSegmentWrites(ranges)) {
+      const { segment } = part;
       // Create a segment only after all earlier data is on disk.
       if (segment !== file.segment && write.previous !== undefined) await write.previous;
       // Stop if the watchdog fired or the previous write failed.
       if (this.#failure !== undefined) return;
-      if (segment !== file.segment) await this.#rollTo(segment, group?.durable === true);
+      if (segment !== file.segment) await this.#rollTo(segment, synchronous);
       if (this.#failure !== undefined) return;
-      if (file.needsFlushBefore(range)) await file.datasync();
-      const zeroFill = file.pendingZeros(range);
+      if (file.needsFlushBefore(part)) await file.datasync();
+      const zeroFill = file.pendingZeros(part);
       if (zeroFill !== undefined) await zeroFill;
       // Recheck immediately before writing: after a failure, the path may name a new file.
       if (this.#failure !== undefined) return;
-      const isOnDisk = await file.write(range, group?.durable, write.usesSecondDescriptor);
+      const isOnDisk = await file.write(part, synchronous, write.usesSecondDescriptor);
       if (write.previous !== undefined) await write.previous;
       write.previous = undefined;
       if (this.#failure !== undefined) return;
-      file.onWritten(range, isOnDisk);
-      this.#trigger.onRangeWritten(range);
+      file.onWritten(part, isOnDisk);
+      for (const range of part.ranges) this.#trigger.onRangeWritten(range);
     }
     if (this.#failure !== undefined) return;
     if (group !== undefined) this.#onGroupWritten(group, write.startedAtMs);
@@ -329,7 +479,7 @@ export class Flusher {
       if (this.#failure !== undefined) return;
       await file.trimAndFlush();
       if (this.#failure !== undefined) return;
-      this.#host.bytesFlushed(this.#trigger.takeRanges());
+      this.#onBytesFlushed();
     } else {
       await this.#host.flushRecoveredSegment();
       if (this.#failure !== undefined) return;
@@ -357,11 +507,18 @@ export class Flusher {
   }
 
   #finishFlush({ group, startedAtMs }: InFlightWrite, flush: LazyOutcome): void {
-    this.#host.bytesFlushed(this.#trigger.takeRanges());
+    this.#onBytesFlushed();
     this.#file.acknowledge();
-    this.#host.flushed(this.#trigger.takeTotals(), this.#store.clock.monotonic() - startedAtMs);
+    const { endOffset, batches, bytes } = this.#trigger.takeTotals();
+    if (batches > 0) this.#host.flushed(endOffset, batches, this.#store.clock.monotonic() - startedAtMs);
+    this.#host.segmentFlushed(bytes);
     if (group?.durable) this.#acknowledge(group);
     flush.settle(undefined);
+  }
+
+  #onBytesFlushed(): void {
+    this.#host.bytesFlushed(this.#trigger.takeRanges());
+    this.#backlog?.clear();
   }
 
   #armWatchdog(): void {
@@ -375,7 +532,9 @@ export class Flusher {
     return new FlushWatchdog({
       clock,
       timeoutMs: flushTimeoutMs,
-      startedAtMs: () => this.#firstWrite?.startedAtMs ?? this.#trimStartedAtMs,
+      // The journal has its own watchdog.
+      startedAtMs: () =>
+        this.#firstWrite?.isJournaled === false ? this.#firstWrite.startedAtMs : this.#trimStartedAtMs,
       onTimeout: () => this.#fail(new StorageError('io', message)),
     });
   }
@@ -394,6 +553,7 @@ export class Flusher {
     this.#openGroup = undefined;
     void this.#file.stopPreallocation();
     this.#onTrimmed?.();
+    this.#backlog?.retain();
     this.#host.flushFailed(error);
     this.#notifyIdle();
   }
@@ -426,6 +586,8 @@ export class Flusher {
 
   #notifyIdle(): void {
     if (!this.#isIdle) return;
+    this.#setCommitting(false);
+    if (this.#idleWaiters.length === 0) return;
     for (const resolve of this.#idleWaiters.splice(0)) resolve();
   }
 }

@@ -58,7 +58,9 @@ export interface InFlightWrite {
   readonly byteLength: number;
   /** Undefined if no flush follows the write. */
   readonly flush: LazyOutcome | undefined;
-  readonly startedAtMs: number;
+  startedAtMs: number;
+  /** Whether the write is in a journal block, as opposed to the segment. */
+  isJournaled: boolean;
   /** Overlapping writes use different descriptors. */
   readonly usesSecondDescriptor: boolean;
   /** Resolves when the previous write has ended or failed. */

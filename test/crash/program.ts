@@ -2,7 +2,9 @@
 // shutdowns and crashes, on a file system that loses unsynced writes. After every recovery, acknowledged records must
 // exist, records already read must be unchanged, and the log must be a prefix of the appended records.
 import { errorCodeOf } from '../../storage/errors.ts';
+import type { FileSystem } from '../../storage/files/file-system.ts';
 import { emptyInspectionTotals, Findings } from '../../storage/inspect/findings.ts';
+import { planTruncation, truncateLog } from '../../storage/inspect/truncate.ts';
 import { verifyLog } from '../../storage/inspect/verify.ts';
 import {
   type CrashMode,
@@ -31,9 +33,16 @@ function describeConfig(config: TrackedLog['config']): string {
 /** Log event counts, used to check that the programs reach the failure paths. */
 export type EventCounts = Map<string, number>;
 
+/** Changes the file system that the store sees. */
+type FileSystemWrapper = (fileSystem: FileSystem) => FileSystem;
+
 /** Runs one program. Errors include the seed and a trace of the steps. */
-export async function runProgram(seed: number, eventCounts: EventCounts = new Map()): Promise<void> {
-  const program = new Program(seed, eventCounts);
+export async function runProgram(
+  seed: number,
+  eventCounts: EventCounts = new Map(),
+  wrap: FileSystemWrapper = (fileSystem) => fileSystem,
+): Promise<void> {
+  const program = new Program(seed, eventCounts, wrap);
   try {
     await program.run();
   } catch (error) {
@@ -48,16 +57,20 @@ class Program {
   readonly #index = new MemoryIndex();
   readonly #clock = new TestClock();
   readonly #eventCounts: EventCounts;
+  readonly #wrap: FileSystemWrapper;
   #logs: TrackedLog[];
   /** Topics whose deletion was acknowledged. They must never reappear. */
   readonly #deleted: { readonly topic: string; readonly topicId: string }[] = [];
   /** Deletions that were started but not acknowledged. */
   #deleting: { readonly topic: string; readonly topicId: string }[] = [];
   #logIds = 0;
+  #uuids = 0;
   #recordCount = 0;
   /** Only some programs use producer state or compaction, because both slow the search for other bugs. */
   readonly #producing: boolean;
   readonly #compacting: boolean;
+  /** Whether most processes use the journal. They still write large and first commits directly. */
+  readonly #journaling: boolean;
   #fixture: StoreFixture | undefined;
   /** A fault was injected in this process, so I/O errors are tolerated. */
   #faulty = false;
@@ -71,7 +84,8 @@ class Program {
   #lossMode: 'kill' | 'crash' = 'kill';
   #backgroundError: unknown;
 
-  constructor(seed: number, eventCounts: EventCounts) {
+  constructor(seed: number, eventCounts: EventCounts, wrap: FileSystemWrapper) {
+    this.#wrap = wrap;
     this.#eventCounts = eventCounts;
     this.#random = seededRandom(seed);
     this.#files.random = this.#random;
@@ -81,7 +95,8 @@ class Program {
     if (this.#oneIn(3)) this.#files.latencyTicks = () => 1 + this.#randomInt(4);
     this.#producing = this.#oneIn(3);
     this.#compacting = this.#oneIn(3);
-    const topics = this.#oneIn(4) ? ['events', 'other'] : ['events'];
+    this.#journaling = this.#oneIn(2);
+    const topics = this.#oneIn(this.#journaling ? 2 : 4) ? ['events', 'other'] : ['events'];
     this.#logs = topics.map((topic) => this.#newLog(topic));
   }
 
@@ -97,6 +112,7 @@ class Program {
     await this.#open();
     await this.#cleanStop();
     await this.#verifyLogs();
+    check(this.#journalFiles.length === 0, () => `a clean stop left ${this.#journalFiles}`);
     const orphans = this.#files.paths().filter((path) => path.startsWith(`${DIRECTORY}/deleted/`));
     check(orphans.length === 0, () => `files of deleted topics remain: ${orphans}`);
     if (this.#backgroundError !== undefined) throw this.#backgroundError;
@@ -123,14 +139,27 @@ class Program {
   }
 
   #countEvents(): void {
-    for (const { event } of this.#fixture?.log.events ?? []) {
-      this.#eventCounts.set(event, (this.#eventCounts.get(event) ?? 0) + 1);
-    }
+    if (this.#fixture === undefined) return;
+    const { flushes, journalFlushes, journalCommits, journalCheckpoints } = this.#fixture.store.counters;
+    const add = (event: string, count: number): void => {
+      if (count > 0) this.#eventCounts.set(event, (this.#eventCounts.get(event) ?? 0) + count);
+    };
+    for (const { event } of this.#fixture.log.events) add(event, 1);
+    add('journaled commit', journalCommits);
+    add('shared journal flush', journalCommits - journalFlushes);
+    add('journal checkpoint', journalCheckpoints);
+    if (journalCommits > 0) add('direct commit beside the journal', flushes - journalCommits);
+    check(
+      this.#fixture.log.named('journal.damaged').length === 0,
+      () => 'a torn journal was reported as corrupt',
+    );
   }
 
   async #step(): Promise<void> {
     await this.#repairAll();
     if (this.#compacting && this.#oneIn(5)) return this.#maintain();
+    if (this.#journaling && this.#oneIn(3)) await this.#appendToAll();
+    if (!this.#faulty && this.#journalFiles.length > 0 && this.#oneIn(6)) return this.#closeAndTruncate();
     const choice = this.#randomInt(100);
     if (choice < 27) await this.#append('background');
     else if (choice < 37) await this.#append('wait');
@@ -166,6 +195,18 @@ class Program {
     );
     if (mode === 'wait') await this.#settle();
     else if (this.#oneIn(2)) await this.#ticks(1 + this.#randomInt(20));
+  }
+
+  /** Commits small batches to all logs at once, which is the load that the journal takes. */
+  async #appendToAll(): Promise<void> {
+    for (let rounds = 2 + this.#randomInt(4); rounds > 0; rounds--) {
+      const healthy = this.#logs.filter(({ log }) => log!.failed === undefined);
+      const appends = healthy.map((tracked) => tracked.append([this.#record()], this.#oneIn(3)));
+      for (const appending of appends) this.#inBackground(appending);
+      await (this.#oneIn(4) ? this.#ticks(1) : Promise.all(appends));
+    }
+    this.trace.push(`append to all: ${this.#logs.map(({ records }) => records.length)}`);
+    await this.#repairAll();
   }
 
   /** Checks reads and timestamp lookups against the model. Flushed records that were read must stay durable. */
@@ -318,7 +359,8 @@ class Program {
 
   #randomFault(): Fault {
     const after = this.#randomInt(3);
-    const files = this.#oneIn(3) ? { files: /\.json\.new$|\.json$|\.snapshot/ } : {};
+    const pattern = this.#journaling && this.#oneIn(2) ? /journal/ : /\.json\.new$|\.json$|\.snapshot/;
+    const files = this.#oneIn(this.#journaling ? 2 : 3) ? { files: pattern } : {};
     switch (this.#randomInt(9)) {
       case 0:
       case 1:
@@ -345,7 +387,7 @@ class Program {
     }
   }
 
-  /** Hangs a flush until the watchdog fails the log, then lets the call return. */
+  /** Hangs a flush until the watchdog fails the log or the journal, then lets the call return. */
   async #hang(): Promise<void> {
     const tracked = this.#randomLog();
     this.trace.push(`${tracked.topic}: datasync-hangs`);
@@ -357,11 +399,20 @@ class Program {
     tracked.log!.setConfig(tracked.config);
     await this.#ticks(40);
     if (tracked.log!.failed !== undefined) return;
-    this.#files.arm({ kind: 'datasync-hangs', files: new RegExp(`/${tracked.topic}/0/.*\\.log$`) });
+    const events = this.#fixture!.log;
+    const journalFailures = events.named('journal.failed').length;
+    this.#files.arm({
+      kind: 'datasync-hangs',
+      files: new RegExp(`/${tracked.topic}/0/.*\\.log$|\\.journal$`),
+    });
     this.#inBackground(tracked.append([this.#record(), this.#record()], false));
     for (let ticks = 0; this.#files.isArmed && ticks < 1000; ticks++) await this.#ticks(1);
     this.#clock.advance(60_000);
-    check(tracked.log?.failed !== undefined, () => 'the watchdog did not fail the log');
+    await this.#ticks(1);
+    check(
+      tracked.log?.failed !== undefined || events.named('journal.failed').length > journalFailures,
+      () => 'the watchdog failed neither the log nor the journal',
+    );
     if (this.#oneIn(3)) return this.#crash();
     this.#files.releaseHanging();
     await this.#ticks(10);
@@ -385,6 +436,36 @@ class Program {
     if (this.#oneIn(3)) return this.#restart();
     this.#clearFaults();
     await this.#openLogs();
+  }
+
+  /** Closes a log, which checkpoints the journal, and truncates it as a replica would. Replay must not undo that. */
+  async #closeAndTruncate(): Promise<void> {
+    await this.#settle();
+    const tracked = this.#randomLog();
+    const log = tracked.log!;
+    this.trace.push(`${tracked.topic}: close`);
+    const closing = this.#fixture!.store.closePartition(log);
+    if (this.#oneIn(2)) {
+      // Stop during the checkpoint, at the latest when the files have just been removed.
+      this.#inBackground(closing);
+      for (let ticks = this.#randomInt(200); ticks > 0 && this.#journalFiles.length > 0; ticks--)
+        await this.#ticks(1);
+      return this.#restart();
+    }
+    await closing;
+    tracked.log = undefined;
+    const offset = log.logEndOffset - 1 - this.#randomInt(4);
+    if (offset > log.logStartOffset && !this.#compacting && !this.#producing) {
+      const fileSystem = this.#files.process();
+      const plan = await planTruncation(fileSystem, `${DIRECTORY}/topics/${tracked.topic}/0`, offset);
+      await truncateLog(fileSystem, plan, { database: this.#index, logId: tracked.logId });
+      this.#index.restore(this.#index.rows());
+      this.trace.push(`truncate at ${plan.endOffset}`);
+      tracked.records = tracked.records.slice(0, plan.endOffset);
+      tracked.durableOffset = plan.endOffset;
+      tracked.writtenOffset = plan.endOffset;
+    }
+    await (this.#oneIn(2) ? this.#restart() : this.#openLogs());
   }
 
   async #stopAndOpen(): Promise<void> {
@@ -495,13 +576,17 @@ class Program {
     this.#clearFaults();
     this.#countEvents();
     this.#fixture = undefined;
+    this.#checkFormatVersion();
     this.#fixture = await openStore({
       directory: DIRECTORY,
-      fileSystem: this.#files.process(),
+      fileSystem: this.#wrap(this.#files.process()),
       index: this.#index,
       clock: this.#clock,
+      random: { uuid: () => `uuid-${++this.#uuids}` },
       indexIntervalBytes: 64 + this.#randomInt(1000),
-      tailCacheBytes: this.#oneIn(2) ? 0 : 1 << 20,
+      tailCacheBytes: this.#oneIn(this.#journaling ? 8 : 2) ? 0 : 1 << 20,
+      journalBytes: this.#journaling && !this.#oneIn(8) ? 2048 << this.#randomInt(7) : 0,
+      journalPartitionsMin: 1 + this.#randomInt(this.#logs.length),
       checkpointBytes: 500 + this.#randomInt(5000),
       ...(this.#oneIn(2) ? { concurrentFlushBytes: 1 } : {}),
       preallocateAfterBytes: this.#randomInt(4000),
@@ -528,6 +613,17 @@ class Program {
       check(epoch === 0, () => `deleted topic ${topicId} reappeared with epoch ${epoch}`);
     }
     if (stop === 'clean') this.#inBackground(this.#checkNoRecoveryScan());
+  }
+
+  get #journalFiles(): string[] {
+    return this.#files.paths().filter((path) => path.endsWith('.journal'));
+  }
+
+  /** Releases without a journal must refuse the directory whenever a journal file exists. */
+  #checkFormatVersion(): void {
+    if (this.#journalFiles.length === 0) return;
+    const { formatVersion } = JSON.parse(this.#files.bytesOf(`${DIRECTORY}/node.json`).toString());
+    check(formatVersion === 3, () => `format version ${formatVersion} with ${this.#journalFiles}`);
   }
 
   async #checkNoRecoveryScan(): Promise<void> {

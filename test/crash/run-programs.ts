@@ -12,6 +12,12 @@ const SHARDS = 2;
 const REQUIRED_EVENTS = [
   'log.tail-cut',
   'log.failed',
+  'journal.replayed',
+  'journal.failed',
+  'journaled commit',
+  'shared journal flush',
+  'journal checkpoint',
+  'direct commit beside the journal',
   'topic.set-aside',
   'compaction.done',
   'log.background-failed',

@@ -9,6 +9,7 @@ import {
   dumpFrames,
   type InspectionTarget,
   listSegmentFiles,
+  viewWithJournal,
 } from '../../../storage/inspect/index.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { fileSizeOrZero, LogProgress, totalFileBytes } from './progress.ts';
@@ -32,15 +33,18 @@ const ATTRIBUTES = ['transactional', 'control', 'append-time', 'aborts'] as cons
 export function dump(location: LogLocation, options: DumpOptions, io: CliIo): Promise<number> {
   return withLogTarget(location, io, async (target) => {
     const lines = new LineWriter(io, options.limit ?? Number.POSITIVE_INFINITY);
+    const { fileSystem, corruptBlocks } = await viewWithJournal(nodeFileSystem, target.dataDirectory);
+    for (const { path, position } of corruptBlocks)
+      io.err(`polylog: ${displayPath(path, io)} byte ${position}: corrupt journal block\n`);
     const files = await selectSegmentFiles(target, options);
     // Show progress only when the output is redirected.
     const showsProgress = io.columns === undefined && io.progress !== undefined;
     const totalBytes = showsProgress ? await totalFileBytes(files.map(({ file }) => file)) : 0;
     const progress = new LogProgress(showsProgress ? io : {}, totalBytes);
     let completedFileBytes = 0;
-    let isCorrupt = false;
+    let isCorrupt = corruptBlocks.length > 0;
     for (const { file, isNewest } of files) {
-      for await (const frame of dumpFrames(nodeFileSystem, file, offsetRange(options))) {
+      for await (const frame of dumpFrames(fileSystem, file, offsetRange(options))) {
         progress.update(completedFileBytes + frame.position);
         if (frame.kind === 'invalid') {
           // A torn or in-progress write at the end of the newest segment is not a failure.

@@ -1,11 +1,13 @@
 import path from 'node:path';
 import { type IndexDatabase, lockDirectory, nodeFileSystem, StorageError } from '../../../storage/index.ts';
 import {
+  emptyJournal,
   type InspectedLog,
   openInspectedIndex,
   planTruncation,
   type TruncationPlan,
   truncateLog,
+  viewWithJournal,
 } from '../../../storage/inspect/index.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { displayPath, type LogLocation, withLogTarget } from './target.ts';
@@ -28,7 +30,8 @@ export function truncate(location: LogLocation, options: TruncateOptions, io: Cl
     let index: IndexDatabase | undefined;
     try {
       if (dataDirectory !== undefined) index = await openInspectedIndex(nodeFileSystem, dataDirectory);
-      const plan = await planTruncation(nodeFileSystem, log.directory, options.at);
+      const { fileSystem } = await viewWithJournal(nodeFileSystem, dataDirectory);
+      const plan = await planTruncation(fileSystem, log.directory, options.at);
       const logIndex =
         index === undefined || dataDirectory === undefined
           ? undefined
@@ -36,6 +39,7 @@ export function truncate(location: LogLocation, options: TruncateOptions, io: Cl
       if (plan.cutBytes > 0 && options.dryRun !== true) {
         // Reading `interrupted` installs a SIGINT handler, so Ctrl-C cannot stop the truncation halfway.
         void io.interrupted;
+        if (dataDirectory !== undefined) await emptyJournal(nodeFileSystem, dataDirectory);
         await truncateLog(nodeFileSystem, plan, logIndex);
       }
       printPlan(plan, options, io);

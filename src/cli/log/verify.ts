@@ -2,6 +2,7 @@
 import path from 'node:path';
 import {
   type DirectoryLock,
+  type FileSystem,
   type IndexDatabase,
   lockDirectory,
   nodeFileSystem,
@@ -18,6 +19,7 @@ import {
   type InspectionTotals,
   openInspectedIndex,
   verifyLog,
+  viewWithJournal,
 } from '../../../storage/inspect/index.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { LogProgress, totalSegmentBytes } from './progress.ts';
@@ -48,7 +50,10 @@ export function verify(location: LogLocation, options: VerifyOptions, io: CliIo)
     const totals = emptyInspectionTotals();
     const { lock, index, topics } = await openDatabases(target, options, findings, io);
     try {
-      await verifyTarget(target, { index, topics, progress }, findings, totals);
+      const { fileSystem, corruptBlocks } = await viewWithJournal(nodeFileSystem, target.dataDirectory);
+      for (const block of corruptBlocks)
+        findings.error('damaged', block, 'corrupt journal block; its records may be lost');
+      await verifyTarget(target, { fileSystem, index, topics, progress }, findings, totals);
     } finally {
       progress.clear();
       await index?.close();
@@ -66,6 +71,7 @@ interface Databases {
 }
 
 interface VerifyContext extends Databases {
+  readonly fileSystem: FileSystem;
   readonly progress: LogProgress;
 }
 
@@ -132,13 +138,13 @@ async function verifyTarget(
 
 async function verifyPartition(
   log: InspectedLog,
-  { index, topics, progress }: VerifyContext,
+  { index, topics, progress, fileSystem }: VerifyContext,
   findings: Findings,
   totals: InspectionTotals,
 ): Promise<void> {
   const logId = findLogId(topics, log);
   const options = {
-    fileSystem: nodeFileSystem,
+    fileSystem,
     directory: log.directory,
     index: index !== undefined && logId !== undefined ? { database: index, logId } : undefined,
     compacts: topics?.get(log.topic ?? '')?.compacts ?? false,

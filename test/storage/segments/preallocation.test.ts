@@ -39,6 +39,7 @@ const openOn = (
     directory: '/data',
     fileSystem,
     index: new MemoryIndex(),
+    journalBytes: 0,
     preallocateAfterBytes,
     concurrentFlushBytes: 1,
     diskReserveBytes: 1,

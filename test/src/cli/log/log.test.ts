@@ -237,7 +237,7 @@ describe('polylog log verify', () => {
     }));
 
   it.each<[string, string, (content: string) => string]>([
-    ['node.json', 'format', (content) => content.replace('"formatVersion":1', '"formatVersion":3')],
+    ['node.json', 'format', (content) => content.replace('"formatVersion":1', '"formatVersion":99')],
     ['node.json', 'small-file', () => '{}'],
     [
       'topics/orders/topic.json',

@@ -1,0 +1,277 @@
+// The files of the journal, from replay at startup to their removal by checkpoints. Two invariants hold:
+//
+// - A file is removed only when each acknowledged entry is flushed in its segment, or copied to another journal file.
+// - A segment is truncated, rewritten or created again only when no file has an entry for it (see `release`).
+import { join } from 'node:path';
+import { CoalescedWork } from '../base/coalesced-work.ts';
+import { mapConcurrently } from '../base/concurrently.ts';
+import type { Clock, Logger, Random, Timer } from '../base/environment.ts';
+import { StorageError, toStorageError } from '../errors.ts';
+import { JOURNAL_DIRECTORY, journalFileName } from '../files/file-names.ts';
+import type { FileSystem } from '../files/file-system.ts';
+import { makeDirectory } from '../files/metadata-file.ts';
+import { JOURNAL_CHECKPOINT_INTERVAL_MS, JOURNAL_REPLAYS_MAX, JOURNAL_WRITE_BACKS_MAX } from '../limits.ts';
+import type { StoreCounters } from '../store-counters.ts';
+import { JournalFile } from './journal-file.ts';
+import { type BlockWriter, blockOfPatch, type PartitionId, type SegmentPatch } from './journal-format.ts';
+import { applyPatch, ignoreMissing, type JournalContents, mergeExtents, readJournal } from './replay.ts';
+
+const JOURNAL_FORMAT_VERSION = 3;
+
+interface JournalOptions {
+  readonly fileSystem: FileSystem;
+  readonly dataDirectory: string;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: Logger;
+  readonly counters: StoreCounters;
+  /** Durably records {@link Journal.formatVersion} in `node.json`. */
+  writeFormatVersion(): Promise<void>;
+}
+
+/** A log with journaled bytes that are not yet flushed in its segment. */
+export interface DirtyLog {
+  /** Resolves once those bytes are flushed, deleted or passed to {@link Journal.retain}. Never rejects. */
+  writeBack(): Promise<unknown>;
+}
+
+export class Journal {
+  readonly dirtyLogs = new Set<DirtyLog>();
+  /** Resolves when the block in flight has ended and its logs are in `dirtyLogs`. Set by the writer. */
+  commitInFlight: Promise<void> | undefined;
+  readonly #options: JournalOptions;
+  readonly #directory: string;
+  readonly #checkpoints = new CoalescedWork(() => this.#checkpoint());
+  /** Every file that may exist on disk. */
+  #files: JournalFile[] = [];
+  #activeFile: JournalFile | undefined;
+  /** Acknowledged bytes that could not be written to their segments. They count against the journal's size. */
+  readonly #retainedPatches = new Set<SegmentPatch>();
+  #fileNumber = 0;
+  #mayHaveEntries = false;
+  #isDirectoryPrepared = false;
+  #isCheckpointing = false;
+  #isSuspended = false;
+  #isClosed = false;
+  #timer: Timer | undefined;
+
+  constructor(options: JournalOptions) {
+    this.#options = options;
+    this.#directory = join(options.dataDirectory, JOURNAL_DIRECTORY);
+  }
+
+  /** The lowest `formatVersion` for `node.json`. Releases without a journal must refuse one that may have entries. */
+  get formatVersion(): number {
+    return this.#mayHaveEntries ? JOURNAL_FORMAT_VERSION : 1;
+  }
+
+  /** False from a failure until a periodic checkpoint succeeds. */
+  get isWritable(): boolean {
+    return !this.#isSuspended && !this.#isClosed;
+  }
+
+  get byteSize(): number {
+    let bytes = 0;
+    for (const file of this.#files) bytes += file.byteSize;
+    return bytes;
+  }
+
+  /** Bytes written since the last checkpoint began. */
+  get activeBytes(): number {
+    return this.#activeFile?.byteSize ?? 0;
+  }
+
+  /** The file for the next block. */
+  get activeFile(): JournalFile {
+    if (this.#activeFile === undefined) {
+      this.#activeFile = this.#newFile();
+      this.#startTimer();
+    }
+    return this.#activeFile;
+  }
+
+  /** Reads the files of the previous process. Must precede any write of `node.json`. */
+  async load(): Promise<JournalContents | undefined> {
+    const { fileSystem, dataDirectory } = this.#options;
+    const contents = await readJournal(fileSystem, dataDirectory);
+    if (contents === undefined) return undefined;
+    // A killed process may have removed files without a sync, and a power loss would restore them.
+    await fileSystem.syncDirectory(this.#directory);
+    this.#files = contents.fileNames.map((name) => new JournalFile(fileSystem, this.#directory, name));
+    for (const file of this.#files) for (const { target } of contents.patches) file.addTarget(target);
+    this.#mayHaveEntries = this.#files.length > 0;
+    return this.#mayHaveEntries ? contents : undefined;
+  }
+
+  /** Replays the result of `load`, before any log opens. A segment that cannot be written affects only its own log. */
+  async replay({ patches, corruptBlocks }: JournalContents): Promise<void> {
+    const { fileSystem, dataDirectory, log } = this.#options;
+    for (const { path, position } of corruptBlocks) log.error('journal.damaged', { path, position });
+    await mapConcurrently(patches, JOURNAL_REPLAYS_MAX, (patch) =>
+      // Opening the log tries again and reports the error.
+      applyPatch(fileSystem, dataDirectory, patch).catch(() => this.retain(patch)),
+    );
+    log.info('journal.replayed', { segments: patches.length - this.#retainedPatches.size });
+    await this.#tryCheckpoint();
+  }
+
+  append(file: JournalFile, block: BlockWriter): Promise<void> {
+    return file.append(block, () => this.#prepareDirectory());
+  }
+
+  /** Stops journaling after an error. Logs flush their own segments in the meantime. */
+  suspend(error: unknown): void {
+    this.#options.log.error('journal.failed', { error });
+    this.#isSuspended = true;
+    this.#activeFile = undefined;
+    this.#startTimer();
+  }
+
+  /** Keeps a copy of a failed log's journaled bytes until `release` or `discardTopic`. */
+  retain({ target, extents }: SegmentPatch): void {
+    this.#retainedPatches.add({ target, extents: mergeExtents(extents) });
+  }
+
+  /** Whether the partition's segments lack acknowledged bytes, which `release` restores. */
+  isRetaining(id: PartitionId): boolean {
+    return this.#retainedPatchesOf(id).length > 0;
+  }
+
+  /**
+   * Completes the segments of a closed log and removes its entries, so that its files may be truncated or replaced.
+   * The log must have no write in flight.
+   * @throws StorageError io, disk-full
+   */
+  async release(id: PartitionId): Promise<void> {
+    const { fileSystem, dataDirectory } = this.#options;
+    for (const patch of this.#retainedPatchesOf(id)) {
+      await applyPatch(fileSystem, dataDirectory, patch).catch((error: unknown) => {
+        throw toStorageError(
+          error,
+          `replaying the journal into ${patch.target.topicDirectory}-${id.partition}`,
+        );
+      });
+      this.#retainedPatches.delete(patch);
+    }
+    await this.releaseBelow(id, Number.POSITIVE_INFINITY);
+  }
+
+  /** Removes the entries of the closed segments that start below `offset`. @throws StorageError io, disk-full */
+  async releaseBelow({ topicId, partition }: PartitionId, offset: number): Promise<void> {
+    const hasEntries = (): boolean =>
+      this.#files.some((file) => file.hasSegmentBelow(topicId, partition, offset));
+    if (!hasEntries()) return;
+    if (!this.#isClosed) await this.#checkpoints.run();
+    if (hasEntries())
+      throw new StorageError('io', `the journal still has entries of ${topicId}-${partition}`);
+  }
+
+  /** Frees a deleted topic's entries in the background. Replay already ignores them. */
+  discardTopic(topicId: string): void {
+    for (const patch of this.#retainedPatches) {
+      if (patch.target.topicId === topicId) this.#retainedPatches.delete(patch);
+    }
+    if (!this.#isClosed && this.#files.some((file) => file.hasTopic(topicId))) void this.#tryCheckpoint();
+  }
+
+  /** Starts a checkpoint unless one is running. */
+  startCheckpoint(): void {
+    if (!this.#isCheckpointing && !this.#isClosed) void this.#tryCheckpoint();
+  }
+
+  /** Empties the journal, apart from the entries of failed logs. All logs must be closed. Never rejects. */
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    this.#timer?.cancel();
+    await this.#tryCheckpoint();
+    for (const file of this.#files) await file.close();
+    this.#mayHaveEntries = this.#files.length > 0;
+  }
+
+  #retainedPatchesOf({ topicId, partition }: PartitionId): SegmentPatch[] {
+    return [...this.#retainedPatches].filter(
+      ({ target }) => target.topicId === topicId && target.partition === partition,
+    );
+  }
+
+  #newFile(): JournalFile {
+    const { fileSystem, random } = this.#options;
+    this.#fileNumber++;
+    const file = new JournalFile(
+      fileSystem,
+      this.#directory,
+      journalFileName(this.#fileNumber, random.uuid()),
+    );
+    this.#files.push(file);
+    return file;
+  }
+
+  async #prepareDirectory(): Promise<void> {
+    if (this.#isDirectoryPrepared) return;
+    await makeDirectory(this.#options.fileSystem, this.#directory);
+    if (this.#isClosed && this.#files.length === 0) throw new StorageError('closed', 'the journal is closed');
+    this.#mayHaveEntries = true;
+    // This also syncs the data directory, which makes the new directory durable.
+    await this.#options.writeFormatVersion();
+    this.#isDirectoryPrepared = true;
+  }
+
+  #startTimer(): void {
+    if (this.#isClosed) return;
+    this.#timer ??= this.#options.clock.setTimer(JOURNAL_CHECKPOINT_INTERVAL_MS, async () => {
+      this.#timer = undefined;
+      if (await this.#tryCheckpoint()) this.#isSuspended = false;
+    });
+  }
+
+  /** Returns whether the checkpoint succeeded. A failure is already logged. */
+  #tryCheckpoint(): Promise<boolean> {
+    return this.#checkpoints.run().then(
+      () => true,
+      () => false,
+    );
+  }
+
+  /** Flushes all journaled bytes in their segments and removes the existing files. Commits continue in a new file. */
+  async #checkpoint(): Promise<void> {
+    const files = [...this.#files];
+    if (files.length === 0) return;
+    this.#activeFile = undefined;
+    this.#isCheckpointing = true;
+    try {
+      await this.commitInFlight;
+      // Start with the logs that were written back last, whose descriptors are still cached.
+      await mapConcurrently([...this.dirtyLogs].reverse(), JOURNAL_WRITE_BACKS_MAX, (log) => log.writeBack());
+      await this.#copyRetainedPatches();
+      await this.#remove(files);
+      this.#options.counters.journalCheckpoints++;
+    } catch (error) {
+      this.suspend(error);
+      throw toStorageError(error, 'checkpointing the journal');
+    } finally {
+      this.#isCheckpointing = false;
+    }
+  }
+
+  /** Gives the bytes of failed logs a file of their own, so that they do not pin the other files. */
+  async #copyRetainedPatches(): Promise<void> {
+    const patches = [...this.#retainedPatches];
+    if (patches.length === 0) return;
+    const file = this.#newFile();
+    for (const { target } of patches) file.addTarget(target);
+    try {
+      for (const patch of patches) await this.append(file, blockOfPatch(patch));
+    } catch (error) {
+      await this.#remove([file]);
+      throw error;
+    }
+  }
+
+  async #remove(files: readonly JournalFile[]): Promise<void> {
+    const { fileSystem } = this.#options;
+    for (const file of files) await file.remove();
+    // The directory is missing if its creation failed.
+    await fileSystem.syncDirectory(this.#directory).catch(ignoreMissing);
+    this.#files = this.#files.filter((file) => !files.includes(file));
+  }
+}

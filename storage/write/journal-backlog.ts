@@ -1,0 +1,89 @@
+// The bytes of an active segment that are durable only in the journal. They stay pinned in the tail cache, which serves
+// their readers, until the log's next direct write flushes them in the segment.
+import type { DirtyRange } from '../cache/tail-cache.ts';
+import type { DirtyLog, Journal } from '../journal/journal.ts';
+import { encodeTarget, type JournalTarget } from '../journal/journal-format.ts';
+import type { Segment } from '../segments/segment.ts';
+import type { StoreCounters } from '../store-counters.ts';
+import { type InFlightWrite, LazyOutcome } from './write-group.ts';
+
+interface BacklogContext {
+  readonly journal: Journal;
+  readonly counters: StoreCounters;
+}
+
+export class JournalBacklog implements DirtyLog {
+  readonly segment: Segment;
+  readonly target: JournalTarget;
+  readonly encodedTarget: Buffer;
+  readonly #store: BacklogContext;
+  readonly #startWrite: () => void;
+  /** Contiguous, with one range per chunk. */
+  #ranges: { readonly chunk: DirtyRange['chunk']; readonly start: number; end: number }[] = [];
+  #byteLength = 0;
+  #writeBack: LazyOutcome | undefined;
+
+  /** @param startWrite called when a write-back becomes due */
+  constructor(store: BacklogContext, segment: Segment, target: JournalTarget, startWrite: () => void) {
+    this.#store = store;
+    this.segment = segment;
+    this.target = target;
+    this.encodedTarget = encodeTarget(target);
+    this.#startWrite = startWrite;
+  }
+
+  get byteLength(): number {
+    return this.#byteLength;
+  }
+
+  get ranges(): readonly DirtyRange[] {
+    return this.#ranges;
+  }
+
+  get isWriteBackDue(): boolean {
+    return this.#writeBack !== undefined;
+  }
+
+  /** Records a commit that the journal has flushed. */
+  add({ ranges, byteLength }: InFlightWrite): void {
+    if (this.#byteLength === 0) this.#store.journal.dirtyLogs.add(this);
+    for (const { chunk, start, end } of ranges) {
+      const last = this.#ranges.at(-1);
+      if (last?.chunk === chunk) last.end = end;
+      else this.#ranges.push({ chunk, start, end });
+      this.segment.journaledBytes = chunk.filePosition + end;
+    }
+    this.#byteLength += byteLength;
+    this.#store.counters.journalBacklogBytes += byteLength;
+  }
+
+  writeBack(): Promise<unknown> {
+    if (this.#byteLength === 0) return Promise.resolve();
+    this.#writeBack ??= new LazyOutcome();
+    const { promise } = this.#writeBack;
+    this.#startWrite();
+    return promise;
+  }
+
+  /** Hands the bytes of a failed log to the journal, which restores them before the log reopens. */
+  retain(): void {
+    if (this.#byteLength === 0) return;
+    const extents = this.#ranges.map(({ chunk, start, end }) => ({
+      position: chunk.filePosition + start,
+      bytes: chunk.bytes.subarray(start, end),
+    }));
+    this.#store.journal.retain({ target: this.target, extents });
+    this.clear();
+  }
+
+  /** Called once the bytes are flushed in the segment, or no longer needed. */
+  clear(): void {
+    if (this.#byteLength === 0) return;
+    this.#store.journal.dirtyLogs.delete(this);
+    this.#store.counters.journalBacklogBytes -= this.#byteLength;
+    this.#ranges = [];
+    this.#byteLength = 0;
+    this.#writeBack?.settle(undefined);
+    this.#writeBack = undefined;
+  }
+}

@@ -1,0 +1,65 @@
+// Checks that the storage programs depend on every sync of the commit path: `npx tsx test/crash/missing-syncs.ts`.
+// Each sync in turn is replaced by a no-op, and seeds run until a program fails that passes with the sync in place.
+import type { FileSystem } from '../../storage/files/file-system.ts';
+import { runProgram } from './program.ts';
+
+const SEEDS_MAX = 5000;
+
+type Operation = 'datasync' | 'O_DSYNC' | 'syncDirectory';
+/** `caller` is matched against the stack trace. */
+type Sync = readonly [operation: Operation, path: RegExp, caller?: RegExp];
+
+const SYNCS: Readonly<Record<string, Sync>> = {
+  'journal block, fdatasync': ['datasync', /\.journal$/],
+  'journal block, O_DSYNC': ['O_DSYNC', /\.journal$/],
+  'journal directory, after creating a file': ['syncDirectory', /journal$/, /JournalFile\.append/],
+  'journal directory, after removing files': ['syncDirectory', /journal$/, /#remove/],
+  'journal directory, at startup': ['syncDirectory', /journal$/, /Journal\.load/],
+  'format version, file': ['datasync', /node\.json\.new$/],
+  'format version, directory': ['syncDirectory', /^\/data$/, /writeWholeFile/],
+  'segment, after replay': ['datasync', /\.log$/, /applyPatch/],
+  'segment, fdatasync': ['datasync', /\.log$/, /ActiveFile\.datasync/],
+  'segment, O_DSYNC': ['O_DSYNC', /\.log$/],
+  'partition directory, after creating a segment': ['syncDirectory', /\/0$/, /createSegment/],
+};
+
+function without([operation, paths, caller]: Sync, fileSystem: FileSystem): FileSystem {
+  const skips = (attempted: Operation, path: string): boolean =>
+    attempted === operation && paths.test(path) && (caller?.test(new Error().stack ?? '') ?? true);
+  return {
+    ...fileSystem,
+    syncDirectory: (path) =>
+      skips('syncDirectory', path) ? Promise.resolve() : fileSystem.syncDirectory(path),
+    async open(path, mode, synchronous) {
+      const pretends = synchronous === true && skips('O_DSYNC', path);
+      const file = await fileSystem.open(path, mode, synchronous && !pretends);
+      return {
+        ...file,
+        isSynchronous: pretends || file.isSynchronous === true,
+        datasync: () => (skips('datasync', path) ? Promise.resolve() : file.datasync()),
+      };
+    },
+  };
+}
+
+async function firstFailure(sync: Sync): Promise<string | undefined> {
+  for (let seed = 1; seed <= SEEDS_MAX; seed++) {
+    try {
+      await runProgram(seed, new Map(), (fileSystem) => without(sync, fileSystem));
+    } catch (error) {
+      const [message = ''] = (error as Error).message.split('\n');
+      // A skipped sync cannot hang, which says nothing about durability.
+      if (message.includes('watchdog')) continue;
+      await runProgram(seed);
+      return message;
+    }
+  }
+  return undefined;
+}
+
+for (const [name, sync] of Object.entries(SYNCS)) {
+  if (!name.includes(process.argv[2] ?? '')) continue;
+  const failure = await firstFailure(sync);
+  console.log(`${name}: ${failure ?? `NOT DETECTED in ${SEEDS_MAX} seeds`}`);
+  if (failure === undefined) process.exitCode = 1;
+}

@@ -1,0 +1,256 @@
+import { describe, expect, it } from 'vitest';
+import { nextTurn } from '../../../storage/base/event-loop.ts';
+import {
+  emptyJournal,
+  planTruncation,
+  truncateLog,
+  viewWithJournal,
+} from '../../../storage/inspect/index.ts';
+import { JOURNAL_CHECKPOINT_INTERVAL_MS } from '../../../storage/limits.ts';
+import type { PartitionLog } from '../../../storage/partition/partition-log.ts';
+import type { LogStoreOptions } from '../../../storage/store-options.ts';
+import { FaultyFileSystem, seededRandom } from '../../helpers/faulty-file-system.ts';
+import {
+  append,
+  codeOf,
+  MemoryIndex,
+  openStore,
+  PARTITION,
+  readAll,
+  record,
+  type StoreFixture,
+  valuesOf,
+} from '../../helpers/store-fixture.ts';
+
+const FIRST_DIRECTORY = '/data/topics/events/0';
+const FIRST_SEGMENTS = /events\/0\/.*\.log$/;
+const SUCCESS = [undefined, undefined, undefined];
+
+/** A store with three partitions on a simulated disk. */
+class Machine {
+  readonly files = new FaultyFileSystem(['/']);
+  fixture!: StoreFixture;
+  logs: PartitionLog[] = [];
+  topicId = PARTITION.topicId;
+  #uuids = 0;
+
+  /** Each partition holds "a" in its segment and "b" in the journal. */
+  static async start(options: Partial<LogStoreOptions> = {}): Promise<Machine> {
+    const machine = new Machine();
+    await machine.openStore(options);
+    await machine.openLogs();
+    await machine.commit('a');
+    await machine.commit('b');
+    return machine;
+  }
+
+  get store() {
+    return this.fixture.store;
+  }
+
+  get journalFiles(): string[] {
+    return this.files.paths().filter((path) => path.endsWith('.journal'));
+  }
+
+  get formatVersion(): number {
+    return JSON.parse(this.files.bytesOf('/data/node.json').toString()).formatVersion;
+  }
+
+  async openStore(options: Partial<LogStoreOptions> = {}): Promise<void> {
+    const random = { uuid: () => `uuid-${++this.#uuids}` };
+    const fileSystem = this.files.process();
+    this.fixture = await openStore({
+      directory: '/data',
+      fileSystem,
+      index: new MemoryIndex(),
+      random,
+      ...options,
+    });
+  }
+
+  open(partition: number): Promise<PartitionLog> {
+    return this.store.openPartition({ ...PARTITION, topicId: this.topicId, partition, logId: partition });
+  }
+
+  async openLogs(): Promise<void> {
+    this.logs = await Promise.all([0, 1, 2].map((partition) => this.open(partition)));
+  }
+
+  commit(value: string, logs = this.logs): Promise<(string | undefined)[]> {
+    return Promise.all(logs.map(async (log) => (await append(log, [record(value)]).committed)?.code));
+  }
+
+  contents(): Promise<string[]> {
+    return Promise.all(this.logs.map(async (log) => valuesOf(await readAll(log)).join('')));
+  }
+
+  losePower(): void {
+    this.files.crash('nothing', seededRandom(1));
+  }
+
+  async recover(options: Partial<LogStoreOptions> = {}): Promise<string[]> {
+    this.losePower();
+    await this.openStore(options);
+    await this.openLogs();
+    return this.contents();
+  }
+
+  async settle(): Promise<void> {
+    do await nextTurn();
+    while (!this.files.isIdle);
+  }
+
+  async checkpoint(): Promise<void> {
+    await this.settle();
+    this.fixture.clock.advance(JOURNAL_CHECKPOINT_INTERVAL_MS);
+    await this.settle();
+  }
+}
+
+describe('the journal', () => {
+  it('commits partitions with one flush, in one tick, in order of first append', async () => {
+    const machine = await Machine.start();
+    const events: (number | string)[] = [];
+    for (const log of machine.logs) {
+      log.onCommitted = () => {
+        if (events.push(log.partition) === 1) queueMicrotask(() => events.push('next tick'));
+      };
+    }
+    await machine.commit(
+      'c',
+      [2, 0, 2, 1].map((partition) => machine.logs[partition]!),
+    );
+    expect(events).toEqual([2, 0, 1, 'next tick']);
+    expect(machine.store.counters).toMatchObject({ journalFlushes: 2, journalCommits: 6 });
+    expect(await machine.recover()).toEqual(['abc', 'abc', 'abcc']);
+  });
+
+  it('is bypassed by large commits and by a lone partition', async () => {
+    const machine = await Machine.start();
+    const large = 'x'.repeat(70_000);
+    await machine.commit(large);
+    await machine.commit('c', machine.logs.slice(2));
+    expect(machine.store.counters).toMatchObject({
+      journalFlushes: 1,
+      journalBacklogBytes: 0,
+      unflushedBytes: 0,
+    });
+    expect(await machine.recover()).toEqual([`ab${large}`, `ab${large}`, `ab${large}c`]);
+  });
+
+  it('raises the format version until a clean stop empties it', async () => {
+    const machine = await Machine.start();
+    expect([machine.formatVersion, machine.journalFiles.length]).toEqual([3, 1]);
+    await machine.store.close();
+    machine.losePower();
+    expect([machine.formatVersion, machine.journalFiles]).toEqual([1, []]);
+    expect(await machine.recover()).toEqual(['ab', 'ab', 'ab']);
+  });
+
+  it('is replayed but not written when switched off', async () => {
+    const machine = await Machine.start();
+    expect(await machine.recover({ journalBytes: 0 })).toEqual(['ab', 'ab', 'ab']);
+    await machine.commit('c');
+    await machine.commit('d');
+    expect(machine.journalFiles).toEqual([]);
+  });
+
+  it('stays within its size while a partition hangs, and the others continue', async () => {
+    const machine = await Machine.start({ journalBytes: 4096 });
+    machine.files.arm({ kind: 'write-hangs', files: FIRST_SEGMENTS });
+    for (let round = 0; round < 40; round++) await machine.commit('c', machine.logs.slice(1));
+    const journal = Buffer.concat(machine.journalFiles.map((path) => machine.files.bytesOf(path)));
+    expect(journal.length).toBeGreaterThan(3800);
+    expect(journal.length).toBeLessThanOrEqual(4096);
+    const expected = `ab${'c'.repeat(40)}`;
+    expect(await machine.recover()).toEqual(['ab', expected, expected]);
+  });
+
+  it('acknowledges nothing after a failed flush, except what the segments then flush', async () => {
+    const machine = await Machine.start();
+    machine.files.arm(
+      { kind: 'datasync-fails', files: /\.journal$/ },
+      { kind: 'datasync-fails', files: FIRST_SEGMENTS },
+    );
+    expect(await machine.commit('c')).toEqual(['io', undefined, undefined]);
+    expect(await machine.recover()).toEqual(['ab', 'abc', 'abc']);
+  });
+
+  it('resumes after a failure', async () => {
+    const machine = await Machine.start();
+    machine.files.arm({ kind: 'datasync-fails', files: /\.journal$/ });
+    expect(await machine.commit('c')).toEqual(SUCCESS);
+    await machine.checkpoint();
+    await machine.commit('d');
+    expect(machine.store.counters.journalFlushes).toBe(2);
+    expect(await machine.recover()).toEqual(['abcd', 'abcd', 'abcd']);
+  });
+
+  it.each(['a power loss', 'a stop', 'reopening'])(
+    'keeps the records of a failed write-back across checkpoints and %s',
+    async (event) => {
+      const machine = await Machine.start();
+      const [original] = machine.journalFiles;
+      machine.files.arm({ kind: 'datasync-fails', files: FIRST_SEGMENTS });
+      await machine.checkpoint();
+      expect(machine.logs.map((log) => log.failed?.code)).toEqual(['sticky', undefined, undefined]);
+      expect(machine.journalFiles).not.toContain(original);
+      await machine.commit('c', machine.logs.slice(1));
+      await machine.checkpoint();
+      expect(await machine.contents()).toEqual(['ab', 'abc', 'abc']);
+      if (event === 'a stop') await machine.store.close();
+      if (event === 'reopening') {
+        await machine.store.closePartition(machine.logs[0]!);
+        expect(valuesOf(await readAll(await machine.open(0)))).toEqual(['a', 'b']);
+      }
+      expect(machine.formatVersion).toBe(3);
+      expect(await machine.recover()).toEqual(['ab', 'abc', 'abc']);
+    },
+  );
+
+  it('keeps a partition closed until its entries can be replayed', async () => {
+    const machine = await Machine.start();
+    machine.losePower();
+    const fault = { kind: 'open-fails', code: 'EIO', files: FIRST_SEGMENTS } as const;
+    machine.files.arm(fault, fault);
+    await machine.openStore();
+    expect([await codeOf(machine.open(0)), await codeOf(machine.open(1))]).toEqual(['io', undefined]);
+    expect(await machine.recover()).toEqual(['ab', 'ab', 'ab']);
+  });
+
+  it('does not replay a deleted topic into its successor', async () => {
+    const machine = await Machine.start();
+    machine.files.arm({ kind: 'unlink-fails', files: /\.journal$/ });
+    await machine.store.deleteTopic(PARTITION.topic, machine.topicId);
+    machine.topicId = 'incarnation-2';
+    await machine.openLogs();
+    await machine.commit('z');
+    expect(machine.journalFiles).toHaveLength(1);
+    expect(await machine.recover()).toEqual(['z', 'z', 'z']);
+  });
+
+  it('reports a corrupt block and replays the later ones', async () => {
+    const machine = await Machine.start();
+    const path = machine.journalFiles[0]!;
+    const position = machine.files.bytesOf(path).length;
+    await machine.commit('c', machine.logs.slice(0, 2));
+    await machine.commit('d');
+    machine.files.overwrite(path, machine.files.bytesOf(path).fill(0xff, position + 8, position + 12));
+    expect(await machine.recover()).toEqual(['ab', 'ab', 'abd']);
+    expect(machine.fixture.log.named('journal.damaged')).toMatchObject([{ fields: { path, position } }]);
+  });
+
+  it('is read by offline tools without changes, and emptied before a truncation', async () => {
+    const machine = await Machine.start();
+    await machine.commit('c');
+    machine.losePower();
+    const before = machine.files.image();
+    const fileSystem = machine.files.process();
+    const view = await viewWithJournal(fileSystem, '/data');
+    const plan = await planTruncation(view.fileSystem, FIRST_DIRECTORY, 2);
+    expect(machine.files.image()).toEqual(before);
+    await emptyJournal(fileSystem, '/data');
+    await truncateLog(fileSystem, plan, undefined);
+    expect(await machine.recover()).toEqual(['ab', 'abc', 'abc']);
+  });
+});
