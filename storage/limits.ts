@@ -31,6 +31,9 @@ export const DISK_CHECK_INTERVAL_MS = 1000;
 /** Maximum written but unflushed bytes per log. Bounds the duration of a flush and the data that recovery rewrites. */
 export const UNFLUSHED_LOG_BYTES_MAX = 16 * 1024 * 1024;
 
+/** Longest time that a batch with `defersFlush` stays unflushed in a log that otherwise flushes every batch. */
+export const DEFERRED_FLUSH_MS = 60_000;
+
 /** Commits of this size or more bypass the journal: writing them twice costs more than sharing a flush saves. */
 export const JOURNAL_COMMIT_BYTES_MAX = 16 * 1024;
 

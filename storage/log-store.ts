@@ -46,6 +46,7 @@ import { highestLeaderEpoch, type LogFailure, recoverLog } from './recovery/reco
 import type { StoreContext } from './store-context.ts';
 import { newCounters, type StoreCounters } from './store-counters.ts';
 import { type LogStoreOptions, STORE_DEFAULTS } from './store-options.ts';
+import { limitTotalSize } from './total-retention.ts';
 import { FlushScheduler } from './write/flush-scheduler.ts';
 import { JournalWriter } from './write/journal-writer.ts';
 
@@ -125,6 +126,7 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
     const flushTimeoutMs = options.flushTimeoutMs ?? STORE_DEFAULTS.flushTimeoutMs;
     const overwritesInPlace = await overwriteCheck;
     const maintenance = {
+      retentionBytes: options.retentionBytes ?? Number.POSITIVE_INFINITY,
       checkIntervalMs: options.checkIntervalMs ?? STORE_DEFAULTS.checkIntervalMs,
       random: options.random,
       mapBytes: options.compactionMapBytes ?? STORE_DEFAULTS.compactionMapBytes,
@@ -206,7 +208,7 @@ export class LogStore {
     lock: DirectoryLock | undefined,
     identity: NodeIdentity,
     topics: TopicDirectories,
-    maintenance: CompactionOptions & { readonly checkIntervalMs: number },
+    maintenance: CompactionOptions & { readonly checkIntervalMs: number; readonly retentionBytes: number },
     store: StoreContext,
   ) {
     this.#directory = directory;
@@ -223,6 +225,7 @@ export class LogStore {
       checkIntervalMs: maintenance.checkIntervalMs,
       logs: () => this.#partitions.opened(),
       maintainShared: () => store.producers.expire(store.clock.now()),
+      limitSize: (logs, stopped) => limitTotalSize(logs, maintenance.retentionBytes, store.log, stopped),
       compact: (logs, stopped) => compaction.run(logs, stopped),
     });
     this.#maintenance.start();

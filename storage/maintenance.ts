@@ -20,6 +20,8 @@ interface MaintenanceOptions<T extends MaintainableLog> {
   logs(): readonly T[];
   /** Does quick store-wide work at the start of each cycle, before any log is maintained. */
   maintainShared(): void;
+  /** Enforces a limit on the total size, after each log's own retention. */
+  limitSize?(logs: readonly T[], stopped: () => boolean): Promise<void>;
   /** Compacts eligible logs, dirtiest first, until `stopped` returns true. */
   compact(logs: readonly T[], stopped: () => boolean): Promise<void>;
 }
@@ -93,6 +95,7 @@ export class Maintenance<T extends MaintainableLog> {
       await nextTurn();
       sliceStartMs = clock.monotonic();
     }
+    await this.#options.limitSize?.(this.#options.logs(), () => this.#stopped);
   }
 
   async #compactLogs(): Promise<void> {

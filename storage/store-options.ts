@@ -40,6 +40,8 @@ export interface LogStoreOptions {
   readonly producersMax?: number;
   /** Idle time after which a producer's state expires. */
   readonly producerExpirationMs?: number;
+  /** Limit on the total size of all logs, enforced by each maintenance cycle. Default: none. */
+  readonly retentionBytes?: number;
   /** Interval between maintenance cycles. 0 disables the timer. */
   readonly checkIntervalMs?: number;
   /** Size of the key map allocated during compaction, at 32 bytes per key. */

@@ -127,6 +127,8 @@ export interface Partition {
    * records can stop here. Records that existed when the log was opened count as marked.
    */
   readonly markedEnd: number;
+  /** Whether records are acknowledged before they are flushed (`flush.messages` above 1). */
+  readonly isFlushRelaxed?: boolean;
   /** Increases whenever compaction rewrites the log. Cached records are stale once this or `leaderEpoch` changes. */
   readonly compactionCount: number;
   readonly deleted: boolean;

@@ -24,6 +24,10 @@ export interface StateTable {
   confirm(partition: number): Promise<boolean>;
   /** Resolves after the records are flushed and applied. They form one batch, so all or none survive a crash. */
   write(partition: number, records: readonly StateRecord[]): Promise<undefined | AppendRejected>;
+  /** Like {@link write}, but a power loss can lose the records until {@link flush}, or for a minute. */
+  writeDeferred?(partition: number, records: readonly StateRecord[]): Promise<undefined | AppendRejected>;
+  /** Makes all applied records durable. Present if {@link writeDeferred} is. */
+  flush?(): Promise<undefined | AppendRejected>;
   /**
    * Reads the record at an offset passed to `apply`, so that large or rarely used values need not stay in memory.
    * Undefined if it was compacted away, in which case `apply` has seen a later offset for the key. Rejects if the log

@@ -51,6 +51,7 @@ export interface ListenerConfig extends ListenerSecurity {
 export interface StorageConfig {
   readonly flushTimeoutMs: number;
   readonly journalBytes?: number;
+  readonly retentionBytes?: number;
   readonly diskReserveBytes: number;
   readonly checkIntervalMs: number;
   readonly checkpointBytes: number;

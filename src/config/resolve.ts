@@ -45,6 +45,7 @@ export function resolveBroker(
     storage: {
       flushTimeoutMs: storage.flush_timeout,
       journalBytes: storage.journal_size,
+      ...(storage.retention_size && { retentionBytes: storage.retention_size }),
       diskReserveBytes: storage.disk_reserve_size,
       checkIntervalMs: storage.check_interval,
       checkpointBytes: storage.checkpoint_size,

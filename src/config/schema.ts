@@ -156,6 +156,13 @@ export const configSchema = z.strictObject({
           description:
             'Appends are rejected while free disk space is below this size. Reads, retention and deletion continue. "0B": no reserve.',
         }),
+      retention_size: size(MIB, 64 * 1024 * GIB)
+        .optional()
+        .meta({
+          restart: true,
+          description:
+            'Limit on the total size of all logs. Each check deletes the oldest segments of the largest partitions, read or not, until they fit. Internal topics and topics that only compact count but are not deleted from. Unset: no limit.',
+        }),
       check_interval: duration(100, 365 * DAY_MS)
         .prefault('5m')
         .meta({

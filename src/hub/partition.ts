@@ -202,6 +202,10 @@ export class HubPartition implements Partition {
     return this.#log === undefined ? 0 : lastStableOffsetOf(this.#log);
   }
 
+  get isFlushRelaxed(): boolean {
+    return (this.#log?.config.flushMessages ?? 1) > 1;
+  }
+
   get markedEnd(): number {
     return this.#log?.markedEnd ?? 0;
   }

@@ -109,6 +109,26 @@ export class HubStateTable implements StateTable {
     return error === undefined ? undefined : toAppendRejection(error);
   }
 
+  async writeDeferred(
+    partition: number,
+    records: readonly StateRecord[],
+  ): Promise<undefined | AppendRejected> {
+    const handle = this.#handles[partition];
+    if (handle === undefined || handle.leadership !== undefined) return this.write(partition, records);
+    const error = await this.#table.write(partition, records, true);
+    return error === undefined ? undefined : toAppendRejection(error);
+  }
+
+  async flush(): Promise<undefined | AppendRejected> {
+    const errors = await Promise.all(
+      this.#handles.map(({ log }) =>
+        log !== undefined && log.flushedOffset < log.highWatermark ? log.flush() : undefined,
+      ),
+    );
+    const error = errors.find((candidate) => candidate !== undefined);
+    return error === undefined ? undefined : toAppendRejection(error);
+  }
+
   read(partition: number, offset: number): Promise<StateRecord | undefined> {
     return this.#table.read(partition, offset);
   }

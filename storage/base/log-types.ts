@@ -66,6 +66,8 @@ export interface BatchOptions {
   readonly recordCount?: number;
   readonly transactional?: boolean;
   readonly logAppendTime?: boolean;
+  /** Commits the batch once it is written, whatever the flush policy. For data that can be derived again. */
+  readonly defersFlush?: boolean;
   /** Estimated upper bound of the encoded size, used to choose a large enough buffer. */
   readonly byteLengthHint?: number;
 }

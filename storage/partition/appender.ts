@@ -215,7 +215,7 @@ export class LogAppender {
       this.#isInFillCallback = false;
     }
     const baseOffset = this.#logEndOffset;
-    return new GroupedAppend(baseOffset, this.#addFinishedBatch(writer));
+    return new GroupedAppend(baseOffset, this.#addFinishedBatch(writer, options.defersFlush));
   }
 
   /** Updates producer state with the batch just accepted. */
@@ -317,9 +317,9 @@ export class LogAppender {
   }
 
   /** Adds a finished batch to the log. */
-  #addFinishedBatch(writer: BatchWriter): WriteGroup {
+  #addFinishedBatch(writer: BatchWriter, defersFlush = false): WriteGroup {
     const { byteLength, baseOffset, recordCount } = writer;
-    const group = this.#flusher.join();
+    const group = this.#flusher.join(defersFlush);
     const segment = this.#segmentFor(group, baseOffset, this.#log.state.leaderEpoch, byteLength);
     // A chunk mirrors a single segment file, so the first batch after a roll needs a new chunk.
     if (writer.chunk.filledBytes > 0 && writer.chunk.segment !== segment) writer.moveToNextChunk();

@@ -32,6 +32,7 @@ interface PartitionView {
   readonly onStartMoved: (() => void) | undefined;
   readonly onFailed: (() => void) | undefined;
   readonly replica: { readonly isLeader: boolean; readonly onSealed: (() => void) | undefined } | undefined;
+  flush(): Promise<unknown>;
   read(offset: number, maxBytes: number, upTo: number): Promise<RecordRange>;
 }
 

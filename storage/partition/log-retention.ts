@@ -89,6 +89,21 @@ export class LogRetention {
     await this.exclusively(() => this.#persistStart());
   }
 
+  /** Deletes the oldest segment, even the active one, if the cleanup policy allows. Returns the bytes freed. */
+  async deleteOldestSegment(): Promise<number> {
+    const { segments, partition, state } = this.#log;
+    const oldest = segments.at(0);
+    if (oldest === undefined || !this.#appliesRetention || !state.canAdvanceStart) return 0;
+    if (oldest === this.#appender.active) {
+      await partition.flush();
+      await this.#appender.sealActive();
+    }
+    if (!this.#isClosed(oldest) || oldest.endOffset > partition.highWatermark || !state.canAdvanceStart)
+      return 0;
+    await this.deleteRecords(oldest.endOffset);
+    return oldest.isRemoved ? oldest.byteSize : 0;
+  }
+
   /**
    * Runs `change` with exclusive access to the segment list and its files. Keep it short: DeleteRecords waits for it.
    */

@@ -8,7 +8,7 @@ export class LogState {
   readonly #store: StoreContext;
   readonly #name: string;
   leaderEpoch: number;
-  readonly #isInternal: boolean;
+  readonly isInternal: boolean;
   #status: 'open' | 'closed' | 'deleted' = 'open';
   #failure: StorageError | undefined;
   /** Segments in which readers found corruption. */
@@ -24,7 +24,7 @@ export class LogState {
     this.#store = store;
     this.#name = name;
     this.leaderEpoch = options.leaderEpoch;
-    this.#isInternal = options.internal ?? false;
+    this.isInternal = options.internal ?? false;
     this.#failure = corrupt;
   }
 
@@ -107,7 +107,7 @@ export class LogState {
       const code = requestEpoch < this.leaderEpoch ? 'fenced-epoch' : 'unknown-epoch';
       throw new StorageError(code, `${this.#name} has leader epoch ${this.leaderEpoch}, not ${requestEpoch}`);
     }
-    this.#store.disk.checkAppend(this.#isInternal);
+    this.#store.disk.checkAppend(this.isInternal);
     if (this.#store.counters.unflushedBytes > UNFLUSHED_BYTES_MAX) {
       throw new StorageError(
         'busy',

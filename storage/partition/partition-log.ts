@@ -293,6 +293,11 @@ export class PartitionLog implements FlusherHost {
     return this.#retention.deleteRecords(beforeOffset);
   }
 
+  /** See {@link LogRetention.deleteOldestSegment}. Internal logs are exempt. @throws as `deleteRecords` */
+  async deleteOldestSegment(): Promise<number> {
+    return this.#state.isInternal ? 0 : this.#retention.deleteOldestSegment();
+  }
+
   /** A cheap check for whether {@link maintain} has work to do. */
   maintenanceDue(): boolean {
     return this.#state.canAdvanceStart && this.#retention.isDue();

@@ -90,9 +90,14 @@ export class StateTable {
   /**
    * Appends the records as one batch and resolves once they are flushed and applied. Never rejects: a failure resolves
    * with the error, which is `closed` if the partition is not serving.
+   * @param defersFlush see {@link BatchOptions.defersFlush}
    */
-  write(partition: number, records: readonly StateRecord[]): Promise<StorageError | undefined> {
-    return this.#getPartition(partition).write(records);
+  write(
+    partition: number,
+    records: readonly StateRecord[],
+    defersFlush = false,
+  ): Promise<StorageError | undefined> {
+    return this.#getPartition(partition).write(records, defersFlush);
   }
 
   /** Returns the record at `offset`, or undefined if it was removed. @throws StorageError (closed unless serving) */
@@ -149,6 +154,7 @@ class StatePartition {
 
   async load(log: StateLog): Promise<void> {
     if (this.state === 'loading') this.unload(); // the previous log was closed during replay
+    if (this.#nextOffset > log.highWatermark) this.unload(); // a failed flush lost deferred records
     this.#log = log;
     if (this.state === 'serving') {
       this.advance();
@@ -179,7 +185,7 @@ class StatePartition {
     this.#failWaiters(Number.POSITIVE_INFINITY, new StorageError('closed', `${this.#name} was unloaded`));
   }
 
-  write(records: readonly StateRecord[]): Promise<StorageError | undefined> {
+  write(records: readonly StateRecord[], defersFlush: boolean): Promise<StorageError | undefined> {
     const log = this.#log;
     if (log === undefined || this.state !== 'serving') {
       return Promise.resolve(new StorageError('closed', `${this.#name} is ${this.state}`));
@@ -188,7 +194,7 @@ class StatePartition {
     const timestampMs = this.#options.clock.now();
     let append: Append;
     try {
-      append = log.append({}, (writer) => writeRecords(writer, records, timestampMs));
+      append = log.append({ defersFlush }, (writer) => writeRecords(writer, records, timestampMs));
     } catch (error) {
       return Promise.resolve(toStorageError(error, `append to ${this.#name}`));
     }
@@ -254,7 +260,7 @@ class StatePartition {
     return new Promise((resolve) => {
       const waiter: Waiter = { endOffset, resolve };
       this.#waiters.push(waiter);
-      append.flushed.then((error) => {
+      append.committed.then((error) => {
         if (error === undefined) return;
         this.#waiters = this.#waiters.filter((other) => other !== waiter);
         resolve(error);

@@ -4,7 +4,7 @@
 import type { Clock, Timer } from '../base/environment.ts';
 import type { DirtyRange } from '../cache/tail-cache.ts';
 import type { StorageError } from '../errors.ts';
-import { UNFLUSHED_BYTES_HIGH, UNFLUSHED_LOG_BYTES_MAX } from '../limits.ts';
+import { DEFERRED_FLUSH_MS, UNFLUSHED_BYTES_HIGH, UNFLUSHED_LOG_BYTES_MAX } from '../limits.ts';
 import { LazyOutcome, WriteGroup } from './write-group.ts';
 
 export interface FlushPolicy {
@@ -50,8 +50,13 @@ export class FlushTrigger {
     this.#policy = options.policy;
   }
 
-  newGroup(): WriteGroup {
-    return new WriteGroup(this.#policy.flushMessages <= 1, this.#nextOutcome());
+  /** Whether the policy flushes every batch that does not defer its flush. */
+  get isStrict(): boolean {
+    return this.#policy.flushMessages <= 1;
+  }
+
+  newGroup(defersFlush: boolean): WriteGroup {
+    return new WriteGroup(this.isStrict && !defersFlush, this.#nextOutcome());
   }
 
   /** A stricter policy triggers an immediate flush. */
@@ -81,7 +86,8 @@ export class FlushTrigger {
   isDue(group: WriteGroup | undefined, ranges: readonly DirtyRange[]): boolean {
     if (group?.durable || this.#isRequested) return true;
     const { flushMessages, flushMs } = this.#policy;
-    if (this.#records + (group?.recordCount ?? 0) >= flushMessages || flushMs === 0) return true;
+    if (!this.isStrict && (this.#records + (group?.recordCount ?? 0) >= flushMessages || flushMs === 0))
+      return true;
     let bytes = this.#bytes;
     for (const { start, end } of ranges) bytes += end - start;
     return (
@@ -133,7 +139,7 @@ export class FlushTrigger {
   /** Arms the `flushMs` timer, unless it is already running. */
   startTimer(): void {
     const { clock } = this.#options;
-    const { flushMs } = this.#policy;
+    const flushMs = this.isStrict ? DEFERRED_FLUSH_MS : this.#policy.flushMs;
     if (this.#timer !== undefined || flushMs === Number.POSITIVE_INFINITY) return;
     this.#timer = clock.setTimer(Math.max(0, this.#oldestWriteAtMs + flushMs - clock.monotonic()), () => {
       this.#timer = undefined;

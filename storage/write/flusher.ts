@@ -118,14 +118,15 @@ export class Flusher implements JournalClient {
   }
 
   /** Returns the open group and schedules its write. */
-  join(): WriteGroup {
+  join(defersFlush = false): WriteGroup {
     if (this.#openGroup === undefined) {
-      this.#openGroup = this.#trigger.newGroup();
+      this.#openGroup = this.#trigger.newGroup(defersFlush);
       this.#setCommitting(this.#openGroup.durable);
       this.#schedule();
     } else if (this.#firstWrite?.isJournaled === false) {
       this.#schedule();
     }
+    if (!this.#openGroup.durable && !defersFlush) this.#openGroup.durable = this.#trigger.isStrict;
     return this.#openGroup;
   }
 

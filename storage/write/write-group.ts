@@ -26,7 +26,7 @@ export class WriteGroup implements WriteProgress {
   byteLength = 0;
   endOffset = 0;
   /** Whether acknowledgement waits for the flush. */
-  readonly durable: boolean;
+  durable: boolean;
   readonly #written = new LazyOutcome();
   readonly #flushed: LazyOutcome;
 

@@ -16,6 +16,7 @@ export const METRICS = {
   cpuMs: 'ms CPU',
   moreMs: 'ms extra',
   readKiB: 'KiB read',
+  writtenKiB: 'KiB written',
   indexPercent: '% of the log',
   brokerResidentMiB: 'MiB',
   peakResidentMiB: 'MiB peak',

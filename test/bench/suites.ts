@@ -2,6 +2,7 @@
 
 import { bridgeScenarios } from './bridge-scenarios.ts';
 import { dashboardScenarios } from './dashboard-scenarios.ts';
+import { journalScenarios } from './journal-scenarios.ts';
 import { kafkaScenarios } from './kafka-scenarios.ts';
 import { memoryScenarios } from './memory-scenarios.ts';
 import { catchUpScenarios } from './mqtt-catch-up.ts';
@@ -20,7 +21,7 @@ export interface Suite {
 
 export const SUITES = {
   production: { scenarios: productionScenarios, hasBrokers: false },
-  storage: { scenarios: storageScenarios, hasBrokers: false },
+  storage: { scenarios: [...storageScenarios, ...journalScenarios], hasBrokers: false },
   kafka: { scenarios: kafkaScenarios, hasBrokers: true },
   mqtt: { scenarios: [...mqttScenarios, ...catchUpScenarios], hasBrokers: true },
   bridge: { scenarios: bridgeScenarios, hasBrokers: true },

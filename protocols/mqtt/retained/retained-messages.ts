@@ -252,9 +252,10 @@ export class RetainedMessages {
     if (!message.retain || !match.delivers || match.ignoresRetain) return undefined;
     const { topic } = match;
     if (this.#isAlreadyApplied(topic, cursor, tailer)) return undefined;
+    const defersFlush = message.qos === 0 || tailer.partition.isFlushRelaxed === true;
     // An empty payload clears the topic [MQTT-3.3.1-6], and so does an expired message.
     if (message.payloadStart === message.payloadEnd || message.remainingMs <= 0)
-      return { topic, value: null };
+      return { topic, value: null, defersFlush };
     message.buildProperties(cursor);
     const properties = message.properties.subarray(0, message.propertiesLength);
     if (message.expiryAt >= 0) properties.writeUInt32BE(message.expirySeconds, message.expiryAt);
@@ -273,7 +274,7 @@ export class RetainedMessages {
       properties,
       payload,
     });
-    return { topic, value };
+    return { topic, value, defersFlush };
   }
 
   /** Whether recovery should skip this record, because the table already has it or a later message for its topic. */

@@ -25,6 +25,8 @@ const SCAN_BYTES = 32 * 1024;
 export interface RetainedChange {
   readonly topic: string;
   readonly value: Buffer | null;
+  /** Set if no acknowledgement promises that the change is durable. Recovery copies it from the log again. */
+  readonly defersFlush?: boolean;
 }
 
 export interface StoredMessage {
@@ -111,12 +113,18 @@ export class RetainedTable {
     return this.#writesInFlight.has(topic);
   }
 
-  /** Resolves when the changes are on disk and indexed, or with the first failure. Never rejects. */
+  /** Resolves when the changes are stored and indexed, or with the first failure. Never rejects. */
   async write(changes: readonly RetainedChange[]): Promise<undefined | AppendRejected> {
     for (const { topic } of changes)
       this.#writesInFlight.set(topic, (this.#writesInFlight.get(topic) ?? 0) + 1);
+    const table = this.#openTable;
+    const defersFlush = changes.every((change) => change.defersFlush);
     const writes = [...this.#byPartition(changes)].flatMap(([partition, records]) =>
-      splitIntoBatches(records).map((batch) => this.#openTable.write(partition, batch)),
+      splitIntoBatches(records).map((batch) =>
+        defersFlush && table.writeDeferred
+          ? table.writeDeferred(partition, batch)
+          : table.write(partition, batch),
+      ),
     );
     const failures = await Promise.all(writes);
     for (const { topic } of changes) {
@@ -131,6 +139,9 @@ export class RetainedTable {
   async writeInternal(
     records: readonly (StateRecord & { readonly partitionKey: string })[],
   ): Promise<undefined | AppendRejected> {
+    // A checkpoint must not become durable before the deferred changes that it covers.
+    const flushFailure = await this.#openTable.flush?.();
+    if (flushFailure !== undefined) return flushFailure;
     const byPartition = new Map<number, StateRecord[]>();
     for (const { partitionKey, key, value } of records) {
       const partition = this.#openTable.partitionOf(partitionKey);

@@ -230,7 +230,9 @@ export class RetainedTailer {
         if (cursor.offset < this.#position) continue;
         const change = this.#options.changeOf(cursor, this);
         if (change === undefined || this.#isSuperseded(change.topic, cursor.offset)) continue;
-        changes.set(change.topic, change);
+        // The acknowledgement of a replaced change depends on its replacement.
+        const mustFlush = change.defersFlush && changes.get(change.topic)?.defersFlush === false;
+        changes.set(change.topic, mustFlush ? { ...change, defersFlush: false } : change);
         if (isLookAhead && change.value === null) this.#clearedByLookAhead.set(change.topic, cursor.offset);
       }
     }

@@ -15,15 +15,17 @@ it('config/polylog.schema.json is what polylog check --schema prints', async () 
   expect(JSON.parse(await readFile('config/polylog.schema.json', 'utf8'))).toEqual(schema);
 });
 
-it.each(['config/polylog.toml', 'config/examples/gateway-lan.toml', 'config/examples/ephemeral.toml'])(
-  '%s references the schema and conforms to it',
-  async (file) => {
-    const text = await readFile(file, 'utf8');
-    const schemaFile = /^#:schema (\S+)\n/.exec(text)?.[1] ?? 'nowhere';
-    expect(new URL(schemaFile, `file:///${file}`).pathname).toBe('/config/polylog.schema.json');
-    expect(problems(text)).toEqual([]);
-  },
-);
+it.each([
+  'config/polylog.toml',
+  'config/examples/gateway-lan.toml',
+  'config/examples/ephemeral.toml',
+  'config/examples/edge.toml',
+])('%s references the schema and conforms to it', async (file) => {
+  const text = await readFile(file, 'utf8');
+  const schemaFile = /^#:schema (\S+)\n/.exec(text)?.[1] ?? 'nowhere';
+  expect(new URL(schemaFile, `file:///${file}`).pathname).toBe('/config/polylog.schema.json');
+  expect(problems(text)).toEqual([]);
+});
 
 describe('validation', () => {
   it.each([
