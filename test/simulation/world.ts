@@ -46,14 +46,14 @@ export class World {
     this.etcd = new MemoryEtcd(links());
     this.network = new MemoryNetwork(links());
     this.nodes = [1, 2, 3].map((id) => new SimulatedNode(this, id));
-    const journal = { journalBytes: random.pick([0, 8192]), journalPartitionsMin: random.pick([1, 2]) };
     this.storeOptions = {
       checkIntervalMs: 0,
       tailCacheBytes: random.pick([64, 1024]) * 1024,
       compactionMapBytes: 4096,
       indexIntervalBytes: 256,
       checkpointBytes: random.pick([512, 1 << 20]),
-      ...journal,
+      journalBytes: random.pick([0, 8192]),
+      journalPartitionsMin: random.pick([1, 2]),
     };
     this.etcd.observers.add((events) => {
       for (const { key, value } of events) this.#onEtcdChange(key.slice(KEY_PREFIX.length), value);
