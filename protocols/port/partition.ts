@@ -135,6 +135,9 @@ export interface Partition {
   /** The error message if the log could not be opened. All offsets then read as 0. */
   readonly openError?: string | undefined;
 
+  /** Confirms that no other node had taken over the partition when the call was made. Never rejects. */
+  confirmLeadership(): Promise<boolean>;
+
   /**
    * Appends one batch, in call order; its offsets are final on return. `fill` runs once, synchronously. If it throws,
    * nothing is appended and the error is rethrown. Internal topics reject appends with `unknown-topic`.

@@ -109,6 +109,10 @@ export class HubPartition implements Partition {
     return this.#isReplicated ? this.#leadership?.isFenced === false : this.#log !== undefined;
   }
 
+  async confirmLeadership(): Promise<boolean> {
+    return this.#leadership?.confirm() ?? this.isLeader;
+  }
+
   get isEpochCommitted(): boolean {
     if (!this.#isReplicated) return this.#log !== undefined;
     return this.#leadership !== undefined && this.highWatermark >= this.#leadership.epochStartOffset;

@@ -76,6 +76,7 @@ interface Pending {
 }
 
 export class FakePartition implements Partition {
+  readonly confirmLeadership = async () => true;
   readonly isLeader = true;
   readonly isEpochCommitted = true;
   readonly topic: string;

@@ -67,6 +67,9 @@ async function deleteInPartition(
   try {
     const result = await withDeadline(hub.clock, timeoutMs, deleteUpTo(partition, request.offset));
     if (result === 'deadline') return failure(partitionIndex, ERROR_CODES.REQUEST_TIMED_OUT);
+    // A deposed leader does not know its successor's offsets.
+    if (result.refused === 'offset-out-of-range' && !(await partition.confirmLeadership()))
+      return failure(partitionIndex, ERROR_CODES.NOT_LEADER_OR_FOLLOWER);
     if (result.refused !== undefined) return failure(partitionIndex, READ_ERROR_CODES[result.refused]);
     return { partitionIndex, lowWatermark: result.logStartOffset, errorCode: ERROR_CODES.NONE };
   } catch (error) {

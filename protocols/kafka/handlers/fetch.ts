@@ -134,6 +134,17 @@ async function runFetch(fetch: Fetch): Promise<void> {
     if (session !== undefined) fetch.items = createFetchItems(session.duePartitions(upTo), request, call);
     await readItems(fetch);
   }
+  if (call.kafka.hub.cluster.peers !== undefined)
+    await Promise.all(fetch.items.filter(movesConsumer).map(confirmLeadership));
+}
+
+function movesConsumer({ errorCode, divergingEpoch }: FetchItem): boolean {
+  return errorCode === ERROR_CODES.OFFSET_OUT_OF_RANGE || divergingEpoch !== undefined;
+}
+
+/** A deposed leader lacks its successor's records, and must not make their consumers reset their positions. */
+async function confirmLeadership(item: FetchItem): Promise<void> {
+  if (!(await item.partition?.confirmLeadership())) item.errorCode = ERROR_CODES.NOT_LEADER_OR_FOLLOWER;
 }
 
 /** Adds partitions that advanced during the read. */

@@ -74,13 +74,14 @@ const TRANSIENT_CODES: ReadonlySet<number> = new Set([
   ERROR_CODES.NOT_ENOUGH_REPLICAS,
   ERROR_CODES.CONCURRENT_TRANSACTIONS,
 ]);
+const UNCONFIRMED: AppendRejected = { refused: 'not-leader', message: 'This node may have been deposed.' };
 
 type PartitionData = ProduceRequest['topicData'][number]['partitionData'][number];
 type PartitionResult = ProduceResponse['responses'][number]['partitionResponses'][number];
 
 type Acknowledgement = Published | AppendRejected;
 
-/** One partition of the request. Processing sets either `result` (an error) or `appended`. */
+/** One partition of the request. Processing sets either `result` (an error) or `acknowledgementIndex`. */
 interface ProduceItem {
   /** Undefined for an unknown topic id. */
   readonly topic: string | undefined;
@@ -332,7 +333,7 @@ function append(checkedItem: CheckedItem, recordBytes: Buffer): void {
   if (item.result !== undefined) return;
   const { hub, refusedFirstBatches } = state.call.kafka;
   if (batch.baseSequence > 0 && refusedFirstBatches.isMissing(partition, batch)) {
-    item.result = failure(item, ERROR_CODES.OUT_OF_ORDER_SEQUENCE_NUMBER, 'Expected sequence number 0.');
+    reject(checkedItem, { refused: 'gap', message: 'Expected sequence number 0.' });
     return;
   }
   const nowMs = hub.clock.now();
@@ -350,7 +351,7 @@ function append(checkedItem: CheckedItem, recordBytes: Buffer): void {
     writeRecords(writer, batch, recordBytes, writeOptions),
   );
   if (appended.refused !== undefined) {
-    item.result = failure(item, APPEND_ERROR_CODES[appended.refused], appended.message);
+    reject(checkedItem, appended);
     return;
   }
   const { counters } = state.call.kafka;
@@ -364,6 +365,16 @@ function append(checkedItem: CheckedItem, recordBytes: Buffer): void {
   item.logAppendTimeMs = appended.duplicate === true ? appended.logAppendTimeMs : logAppendTimeMs;
   item.acknowledgementIndex = pushUnlessLast(state.acknowledgements, appended.acknowledged);
   if (appended.settled !== undefined) pushUnlessLast(state.visibilityWaits, appended.settled);
+}
+
+/** A sequence gap can be fatal to a producer, and a deposed leader sees gaps where its successor has the batches. */
+function reject({ state, item, partition }: CheckedItem, rejection: AppendRejected): void {
+  if (rejection.refused !== 'gap' || state.call.kafka.hub.cluster.peers === undefined) {
+    item.result = failure(item, APPEND_ERROR_CODES[rejection.refused], rejection.message);
+    return;
+  }
+  const confirmed = partition.confirmLeadership().then((isLeader) => (isLeader ? rejection : UNCONFIRMED));
+  item.acknowledgementIndex = pushUnlessLast(state.acknowledgements, confirmed);
 }
 
 /** Only acks=all depends on other replicas. */
@@ -480,9 +491,9 @@ function buildPartitionResult(
   const { appended, result, logAppendTimeMs } = item;
   if (result !== undefined) return result;
   const acknowledgement = acknowledgements[item.acknowledgementIndex];
-  assert(appended !== undefined && acknowledgement !== undefined, `produce to ${item.topic} has no result`);
-  if (acknowledgement.refused !== undefined)
+  if (acknowledgement?.refused !== undefined)
     return failure(item, APPEND_ERROR_CODES[acknowledgement.refused], acknowledgement.message);
+  assert(appended !== undefined && acknowledgement !== undefined, `produce to ${item.topic} has no result`);
   const { baseOffset, logStartOffset } = appended;
   return { index: item.data.index, errorCode: ERROR_CODES.NONE, baseOffset, logAppendTimeMs, logStartOffset };
 }

@@ -6,7 +6,7 @@ import { cutFromPeers } from '../faults.ts';
 import { createTopicRequest } from '../kafka-client.ts';
 import { Producer } from '../producer.ts';
 import type { World } from '../world.ts';
-import { arrange, elect, type Schedule, SETTLE_MS } from './steps.ts';
+import { arrange, deposeSilently, elect, type Schedule, SETTLE_MS } from './steps.ts';
 
 const nameOf = (result: { readonly errorCode: number } | undefined) => result && errorName(result.errorCode);
 
@@ -107,6 +107,25 @@ export const RESPONSE_SCHEDULES: Record<string, Schedule> = {
     assert.equal(await produce(1, { ...nextRequest(), acks: 1 }), 'NOT_LEADER_OR_FOLLOWER');
     end();
     world.etcd.setDown(false);
+  },
+
+  async 'deposed-leader'(world) {
+    const { client, target, produce } = await setUp(world);
+    await produce(1);
+    const end = await deposeSilently(world, 1);
+    assert.equal(await produce(world.recordOf(target).leader), 'NONE');
+    world.clock.setTimer(SETTLE_MS, () => {
+      end();
+      world.node(1).etcd!.breakWatches();
+    });
+    const [produced, fetched] = await Promise.all([
+      produce(1),
+      client.send(1, api.fetch, 11, fetchOf(target.topic, 2)),
+    ]);
+    assert.deepEqual(
+      [produced, nameOf(fetched?.responses[0]?.partitions[0])],
+      ['NOT_LEADER_OR_FOLLOWER', 'NOT_LEADER_OR_FOLLOWER'],
+    );
   },
 
   async 'refused-first-batch'(world) {
