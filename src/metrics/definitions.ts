@@ -66,6 +66,14 @@ export const METRICS = {
   transaction_markers_total: counter('Transaction markers, by result', 'result'),
   transaction_offsets_pending: gauge('Offset commits pending in open transactions'),
 
+  replica_lag_max: gauge('Maximum follower lag in records, among the partitions that this node leads'),
+  isr_changes_total: counter('Followers that this node added to or removed from an in-sync set', 'change'),
+  replication_bytes_total: counter('Batch bytes sent to followers and received from leaders', 'direction'),
+  replica_truncations_total: counter(
+    'Local replicas that were truncated or reset to match their leader',
+    'kind',
+  ),
+
   topics: gauge('Topics, including internal topics'),
   partitions: gauge('Partitions of all topics'),
   log_bytes: gauge('Bytes of all logs on disk'),

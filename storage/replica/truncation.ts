@@ -52,6 +52,8 @@ export async function truncateReplica(
   const directory = directoryOf(store, name);
   await store.closePartition(log);
   if (log.failed !== undefined) throw log.failed;
+  // Replay would otherwise restore the removed batches.
+  await context.journal.release(name);
   const { segments, purgedOffset } = log.replica!;
   const index = new OffsetIndex(context.index, name.logId, context.indexCache);
   const last =
@@ -106,6 +108,7 @@ function directoryOf(store: LogStore, { topic, partition }: ReplicaName): string
 async function removeRecords(store: LogStore, name: ReplicaName): Promise<void> {
   const { context } = store;
   const directory = directoryOf(store, name);
+  await context.journal.release(name);
   await clearLogs(context.index, name.logId, name.logId);
   await context.index.sync?.();
   await rewindMetadata(context.fileSystem, directory, 0, undefined);

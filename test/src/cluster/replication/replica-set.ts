@@ -210,7 +210,14 @@ async function openNode(set: ReplicaSet, nodeId: number) {
   const { clock } = set;
   const log = new TestLogger();
   const fileSystem = set.disks.get(nodeId)!.process();
-  const { store } = await openStore({ directory: '/data', fileSystem, index: new MemoryIndex(), clock, log });
+  const { store } = await openStore({
+    directory: '/data',
+    fileSystem,
+    index: new MemoryIndex(),
+    journalBytes: 8192,
+    clock,
+    log,
+  });
   const etcd = set.etcd.connect();
   const directory = { clusterId: 'test', nodeId, addressOf: memoryAddressOf };
   const host = {
