@@ -1,4 +1,5 @@
 // Nodes, partition leaders and coordinators.
+import type { DataPlane } from './data-plane.ts';
 import type { Peers } from './peers.ts';
 
 export interface Node {
@@ -21,6 +22,8 @@ export interface Cluster {
   readonly nodeId: number;
   /** Undefined on a single node. */
   readonly peers?: Peers;
+  /** Undefined on a single node. */
+  readonly dataPlane?: DataPlane;
   /**
    * Waits until `hub.topics` and the leaders reflect every change that completed before the call, so that a missing topic
    * is known not to exist. False if the metadata store is unreachable.

@@ -69,7 +69,7 @@ export interface Hub extends Security {
    * Appends one record and resolves as with `acks: 'flushed'`. `fill` runs synchronously and must write exactly one
    * record; if it throws, nothing is appended and the error is rethrown. Records published to a partition in one tick
    * share a batch. Callers that share a flush get the same promise object, so a connection can acknowledge them
-   * together. Never rejects.
+   * together. In a cluster, the batch is forwarded to the leader and appended once. Never rejects.
    */
   publish(partition: Partition, fill: (writer: RecordWriter) => void): Promise<Published | AppendRejected>;
 

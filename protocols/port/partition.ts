@@ -44,6 +44,8 @@ export type AppendRejection =
 export interface AppendRejected {
   readonly refused: AppendRejection;
   readonly message: string;
+  /** Set if a write that was forwarded to the leader may have committed, or may still commit. */
+  readonly isUncertain?: true;
 }
 
 export interface Appended {
@@ -65,6 +67,8 @@ export interface Appended {
 
 export interface Published {
   readonly refused?: undefined;
+  /** Set in a cluster, where {@link RecordWriter.nextOffset} in `Hub.publish` is relative to this offset. */
+  readonly baseOffset?: number;
 }
 
 /** A transaction marker for one partition. */
@@ -105,8 +109,8 @@ export interface BatchPosition extends BaseBatchPosition {
 }
 
 /**
- * A partition as seen from this node. Only the leader accepts appends; a follower serves reads up to its own high
- * watermark. The handle becomes unusable once its topic is deleted.
+ * A partition as seen from this node. Only the leader accepts `append`. Offsets and reads work on every node, but may
+ * lag behind the leader's; see {@link DataPlane.refreshOffsets}. The handle becomes unusable once its topic is deleted.
  */
 export interface Partition {
   readonly topic: string;

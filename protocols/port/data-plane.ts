@@ -1,0 +1,48 @@
+// Reaching partitions that other nodes lead. No promise rejects.
+import type { AppendRejected, Partition, Published } from './partition.ts';
+import type { RecordWriter } from './records.ts';
+
+export interface DataPlane {
+  /** Undefined while this node is not registered. When it changes, all pending writes fail as uncertain. */
+  readonly brokerEpoch: number | undefined;
+  /** A node's broker epoch in the cached metadata; undefined if it is not live. */
+  brokerEpochOf(nodeId: number): number | undefined;
+  /** Calls `listener` after any node's broker epoch has begun or ended. Returns a function that unsubscribes. */
+  onBrokerEpochChange(listener: () => void): () => void;
+
+  /** Like {@link Hub.publish} for one atomic batch. A write that is refused at once returns no promise. */
+  append(
+    partition: Partition,
+    options: { readonly logAppendTime: boolean; readonly byteLengthHint: number },
+    fill: (writer: RecordWriter) => void,
+  ): Promise<Published | AppendRejected> | AppendRejected;
+
+  /**
+   * Makes the leader observe the metadata that this node has seen, commit its whole log and confirm that it still leads.
+   * Afterwards, a write from a broker epoch that this node knew to have ended, or a write of this node that had failed,
+   * is below the returned offset or will never commit. The handle's high watermark has reached that offset.
+   * @returns undefined if no leader did so within a few seconds
+   */
+  commitTail(partition: Partition): Promise<number | undefined>;
+
+  /**
+   * Waits until `hub.topics` and the handles' offsets include every write that was acknowledged before the call.
+   * Concurrent calls share their requests.
+   * @param topic defaults to all topics except internal ones
+   * @returns the partitions that are offline or whose leader did not answer within a few seconds
+   */
+  refreshOffsets(topic?: string): Promise<readonly Partition[]>;
+
+  /**
+   * Calls a method of {@link Peers} on the partition's leader. The call is repeated after a failure, a change of leader
+   * or a reply of undefined, so the handler may run several times.
+   * @param request called for each attempt
+   * @returns undefined after `timeoutMs`, or if the topic is deleted
+   */
+  askLeader<Request, Reply>(
+    partition: Partition,
+    method: string,
+    request: (leaderEpoch: number) => Request,
+    timeoutMs: number,
+  ): Promise<Reply | undefined>;
+}
