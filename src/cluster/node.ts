@@ -81,6 +81,7 @@ class ClusterNode {
   #controller!: Controller;
   #onRegistrationOutcome = (): void => {};
   #hasCaughtUp = false;
+  #closing = Promise.resolve();
 
   constructor(parts: ClusterNodeParts) {
     const { config, metadata, clock, random, log } = parts;
@@ -144,8 +145,11 @@ class ClusterNode {
   }
 
   /** Idempotent. */
-  async close(): Promise<void> {
-    for (const step of this.#closeSteps.splice(0).reverse()) await step();
+  close(): Promise<void> {
+    this.#closing = this.#closing.then(async () => {
+      for (const step of this.#closeSteps.splice(0).reverse()) await step();
+    });
+    return this.#closing;
   }
 
   /** Makes the checks that can refuse the node, without changing logs or metadata. */
@@ -254,7 +258,7 @@ class ClusterNode {
     this.#controller.update();
     this.#onRegistrationOutcome();
     // A halted node must not act on the metadata, which could tell it to truncate or delete replicas.
-    if (this.#registration.problem !== undefined) void this.close();
+    if (this.#registration.problem !== undefined) this.close().catch(() => {}); // the owner's call reports the error
   }
 
   /** Self-fencing. Reads the clock on each call, because timers are late after a pause. */

@@ -2,7 +2,7 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { vi } from 'vitest';
+import { setTimeout } from 'node:timers/promises';
 import { startAdmin } from '../../src/admin/start-admin.ts';
 import { startBroker } from '../../src/broker.ts';
 import { initializeCluster, type MemberConfig } from '../../src/cluster/metadata/initialize.ts';
@@ -163,13 +163,11 @@ export class TestCluster {
   /** Waits until exactly the running nodes are live and in sync, and each of their partitions has a serving leader. */
   async settled(): Promise<void> {
     await Promise.all(this.nodes.map(({ broker }) => broker.hub.cluster.sync()));
-    await vi.waitFor(
-      () => {
-        const problems = this.nodes.flatMap((node) => [...this.#problemsOf(node)]);
-        if (problems.length > 0) throw new Error(problems.join('\n'));
-      },
-      { timeout: 15_000, interval: 10 },
-    );
+    for (const deadlineMs = performance.now() + 15_000; ; await setTimeout(10)) {
+      const problems = this.nodes.flatMap((node) => [...this.#problemsOf(node)]);
+      if (problems.length === 0) return;
+      if (performance.now() > deadlineMs) throw new Error(problems.join('\n'));
+    }
   }
 
   async stop(): Promise<void> {

@@ -34,6 +34,11 @@ const createBody = z
   .strictObject({
     topic: z.string().max(1024),
     partitions: z.int().min(1).optional().meta({ description: 'Default: `topics.partitions`.' }),
+    replicationFactor: z
+      .int()
+      .min(1)
+      .optional()
+      .meta({ description: 'Default: `topics.replication_factor`.' }),
     config: z.record(configName, configValue).optional().meta({ description: 'Kafka topic configs.' }),
   })
   .meta({
@@ -101,12 +106,12 @@ export function topicRoutes(server: HttpServer, { hub }: AdminTarget): void {
       response: { 201: topicSchema, ...errorResponses },
     },
     handler: async (request, reply) => {
-      const { topic: name, partitions = -1, config = {} } = request.body;
+      const { topic: name, partitions = -1, replicationFactor = -1, config = {} } = request.body;
       requireAccess(access, request.principal, 'create', 'topic', name);
       const configs = Object.fromEntries(
         Object.entries(config).map(([entry, value]) => [entry, String(value)]),
       );
-      const created = await topics.create({ name, partitions, replicationFactor: -1, config: configs });
+      const created = await topics.create({ name, partitions, replicationFactor, config: configs });
       if ('error' in created) throw topicError(created);
       reply.code(201).header('location', `/api/v1/topics/${encodeURIComponent(name)}`);
       return topicResponse(topics.get(name) ?? created, reply);

@@ -82,11 +82,16 @@ export function addTopicCommands(cli: CommandLine): void {
   ])
     .argument('<topic>')
     .option('-p, --partitions <number>', "partition count (default: the hub's setting)", parseInteger)
+    .option(
+      '--replication-factor <number>',
+      "replicas of each partition (default: the hub's setting)",
+      parseInteger,
+    )
     .option('-c, --config <name=value>', 'set a topic config (repeatable)', collectConfig)
     .action(
       adminAction(cli, async (admin, options: CreateOptions, topic: string) => {
-        const { partitions, config = {} } = options;
-        const body = { topic, ...(partitions === undefined ? {} : { partitions }), config };
+        const { partitions, replicationFactor, config = {} } = options;
+        const body = { topic, partitions, replicationFactor, config };
         const response = await admin.request<Topic>('POST', '/api/v1/topics', { body });
         print(io, options, response, changeFormatter(Object.keys(config)));
       }),
@@ -136,6 +141,7 @@ export function addTopicCommands(cli: CommandLine): void {
 
 interface CreateOptions extends AdminOptions {
   readonly partitions?: number;
+  readonly replicationFactor?: number;
   readonly config?: Readonly<Record<string, string>>;
 }
 

@@ -48,13 +48,11 @@ export async function checkPeerCredentials(
       .map(async (peerId) => {
         const channel = await network.connect(peerId, HEARTBEAT_SERVICE);
         if (!('failed' in channel)) resolve(true);
-        else if (channel.failed === 'rejected') rejections.push(`node ${peerId}: ${channel.message}`);
+        else if (channel.failed === 'rejected') rejections.push(channel.message);
       });
     void Promise.all(probes).then(() => resolve(false));
   });
   network.setBrokerEpoch(undefined); // closes the probes
   if (isAccepted || rejections.length === 0) return;
-  throw new ClusterError(
-    `the running nodes reject this node (${rejections[0]}); check cluster.secret or the peer listener's certificates`,
-  );
+  throw new ClusterError(`the running nodes reject this node: ${rejections[0]}`);
 }

@@ -37,8 +37,8 @@ export class Registration {
   readonly #options: RegistrationOptions;
   readonly #reconciler: Reconciler;
   #fields: OwnFields;
-  /** The record that the first registration may replace. */
-  #predecessor: NodeRecord | undefined;
+  /** The revision at which this process may replace another's record. Every registration rewrites the record. */
+  #replaceableRevision: number | undefined;
   #backoffMs = 0;
   #retryAtMs = 0;
   #isClosed = false;
@@ -47,7 +47,7 @@ export class Registration {
     this.#context = context;
     this.#options = options;
     this.#fields = options.fields;
-    this.#predecessor = context.view.nodes.get(context.nodeId)?.value;
+    this.#replaceableRevision = context.view.nodes.get(context.nodeId)?.revision;
     this.#reconciler = new Reconciler(context, 'registration', () =>
       this.current === undefined ? this.#register() : this.#writeRecord(),
     );
@@ -62,6 +62,7 @@ export class Registration {
   verify(): void {
     const { nodeId, view } = this.#context;
     const problem = this.#options.checkMetadata();
+    if (view.live.has(nodeId)) this.#replaceableRevision = undefined;
     if (problem !== undefined) this.#halt(problem);
     else if (view.live.get(nodeId) !== this.current?.brokerEpoch)
       this.#end('the node was evicted or its lease expired');
@@ -98,7 +99,6 @@ export class Registration {
     } finally {
       if (this.current === undefined) void lease.revoke();
     }
-    this.#predecessor = undefined;
     log.info('node-registered', { nodeId, brokerEpoch: this.current.brokerEpoch });
     this.#options.onChange();
     this.verify();
@@ -135,11 +135,11 @@ export class Registration {
     if (problem !== undefined) return this.#halt(problem);
     if (stored !== undefined && !isSameNode(stored.value, this.#fields)) {
       // ISR memberships that another disk gained under this ID say nothing about this node's logs.
-      const mayReplace = !view.live.has(nodeId) && isSameNode(stored.value, this.#predecessor);
+      const mayReplace = !view.live.has(nodeId) && stored.revision === this.#replaceableRevision;
       if (!mayReplace) return this.#halt(duplicateIdMessage(nodeId, stored.value));
     }
     const value: NodeRecord = { ...this.#fields, draining: stored?.value.draining ?? false };
-    if (this.#isClosed || isDeepStrictEqual(stored?.value, value)) return;
+    if (this.#isClosed || (this.current !== undefined && isDeepStrictEqual(stored?.value, value))) return;
     await metadata.settle({
       if: [unchanged(nodeKey(nodeId), stored?.revision), unchanged(liveKey(nodeId), view.live.get(nodeId))],
       put: [{ key: nodeKey(nodeId), value }],
@@ -169,6 +169,6 @@ export class Registration {
   }
 }
 
-function isSameNode(left: OwnFields, right: OwnFields | undefined): boolean {
-  return left.diskId === right?.diskId && isDeepStrictEqual(left.peer, right.peer);
+function isSameNode(left: OwnFields, right: OwnFields): boolean {
+  return left.diskId === right.diskId && isDeepStrictEqual(left.peer, right.peer);
 }

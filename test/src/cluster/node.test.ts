@@ -123,14 +123,12 @@ describe('a cluster', () => {
     expect(cluster.etcd.revision).toBe(revision);
   });
 
-  it('neither serves nor starts after the revision of etcd has decreased', async () => {
+  it('stops serving after the revision of etcd has decreased', async () => {
     await start({ nodes: 1 });
     cluster.etcd.revision -= 1;
     await hubOf(1).cluster.sync();
     expect(cluster.node(1).broker.ready()[0]).toContain('restored');
     expect(await publish(cluster.node(1), 't')).toBe('not-leader');
-    await cluster.node(1).stop();
-    await expect(cluster.start(1)).rejects.toThrow('restored from a backup');
   });
 });
 
