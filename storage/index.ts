@@ -11,7 +11,7 @@ export type {
   TimestampedOffset,
 } from './base/log-types.ts';
 export { StorageError, type StorageErrorCode } from './errors.ts';
-export type { NodeIdentity } from './files/data-directory.ts';
+export { isMemberDirectory, type NodeIdentity } from './files/data-directory.ts';
 export { type FileSystem, nodeFileSystem, type OpenFile } from './files/file-system.ts';
 export { BatchCursor } from './format/batch-cursor.ts';
 export type { IndexDatabase } from './indexes/database.ts';

@@ -73,6 +73,12 @@ export async function loadNodeIdentity(
   return { clusterId, nodeId, diskId: random.uuid(), previousStopWasClean: true, isClusterMember: true };
 }
 
+/** For the offline tools. False if `node.json` is missing or unreadable. */
+export async function isMemberDirectory(fileSystem: FileSystem, directory: string): Promise<boolean> {
+  const identity = await readIdentity(fileSystem, join(directory, NODE_FILE)).catch(() => undefined);
+  return identity?.isClusterMember === true;
+}
+
 function membershipProblem(stored: NodeIdentity, clusterId: string | undefined): string | undefined {
   if (!stored.isClusterMember) {
     if (clusterId === undefined) return undefined;

@@ -5,6 +5,7 @@ import path from 'node:path';
 import {
   findTopicsOnDisk,
   type IndexDatabase,
+  isMemberDirectory,
   levelDatabaseExists,
   lockDirectory,
   type MetaStore,
@@ -31,6 +32,10 @@ export function rebuildMeta(
     if (kind !== 'data') {
       io.err(`polylog: ${directory} is not a data directory\n`);
       return EXIT.usage;
+    }
+    if (await isMemberDirectory(nodeFileSystem, directory)) {
+      io.err(`polylog: ${directory} belongs to a cluster member, whose metadata is in etcd\n`);
+      return EXIT.failed;
     }
     const lock = await lockDirectory(directory, 'tool');
     let index: IndexDatabase | undefined;

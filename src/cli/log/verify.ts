@@ -4,6 +4,7 @@ import {
   type DirectoryLock,
   type FileSystem,
   type IndexDatabase,
+  isMemberDirectory,
   lockDirectory,
   nodeFileSystem,
   StorageError,
@@ -93,6 +94,10 @@ async function openDatabases(
   let index: IndexDatabase | undefined;
   try {
     lock = await lockDirectory(dataDirectory, 'tool').catch(reportAs('io', dataDirectory));
+    if (await isMemberDirectory(nodeFileSystem, dataDirectory)) {
+      io.err("polylog: skipping the index check, because a cluster member's log IDs are in etcd\n");
+      return { ...noDatabases, lock };
+    }
     if (lock === undefined) return noDatabases;
     index = await openInspectedIndex(nodeFileSystem, dataDirectory).catch(reportAs('index', dataDirectory));
     const topics = await readStoredTopics(dataDirectory)
