@@ -18,6 +18,7 @@ import { kafkaSecurity } from './kafka-security.ts';
 import { kafkaToMqtt } from './kafka-to-mqtt.ts';
 import { logFiles } from './log-files.ts';
 import { mqttClients } from './mqtt-clients.ts';
+import { mqttDelivery } from './mqtt-differential/delivery.ts';
 import { fleetPatterns } from './mqtt-differential/fleet-patterns.ts';
 import { mqttDifferential } from './mqtt-differential/mqtt-differential.ts';
 import { mqttSecurity } from './mqtt-security.ts';
@@ -43,6 +44,7 @@ const cases: readonly InteropCase[] = [
   ...mqttSecurity,
   mqttSequences,
   ...mqttDifferential,
+  ...mqttDelivery,
   ...fleetPatterns,
   ...offsets,
   ...groupCases,

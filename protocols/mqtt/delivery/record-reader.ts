@@ -38,6 +38,8 @@ export class RecordReader implements Origin {
   /** The stamp in the last matched record's attributes; −1 until it is read. */
   #stamp = -1;
   #isUnread = false;
+  /** A view of the cursor's bytes, created on demand. */
+  #view: DataView | undefined;
 
   constructor(options: RecordReaderOptions) {
     this.#cursor = options.cursor;
@@ -79,6 +81,7 @@ export class RecordReader implements Origin {
 
   open(range: RecordRange): void {
     this.#nowMs = this.#clock.now();
+    if (range.bytes !== this.#cursor.bytes) this.#view = undefined;
     this.#cursor.reset(range);
     this.#isUnread = false;
     this.#lastMatch = undefined;
@@ -137,8 +140,12 @@ export class RecordReader implements Origin {
     const length = this.#lastAttributesEnd - this.#lastAttributesStart;
     if (headerCount > 0 || this.#cursor.attributesEnd - start !== length) return false;
     const lastStart = this.#lastAttributesStart;
-    for (let at = length - 1; at >= 0; at--) if (bytes[start + at] !== bytes[lastStart + at]) return false;
-    return true;
+    this.#view ??= new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+    const view = this.#view;
+    // Compare words, of which the first two may overlap. The attributes hold a topic, so they exceed one word.
+    for (let at = length - 4; at > 0; at -= 4)
+      if (view.getInt32(start + at, true) !== view.getInt32(lastStart + at, true)) return false;
+    return view.getInt32(start, true) === view.getInt32(lastStart, true);
   }
 
   /** Decodes the record into `message`. Returns false if it has expired (section 3.3.2.3.3). */

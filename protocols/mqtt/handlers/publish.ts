@@ -10,7 +10,7 @@ import type { ConnectedClient, HandlerResult, PacketHandler } from '../client.ts
 import { toHookClient } from '../client.ts';
 import { MqttError, protocolError } from '../errors.ts';
 import type { HookPublish } from '../hooks.ts';
-import { patchStamp, STAMP_ATTRIBUTE_BYTES, withStampAttribute } from '../order/stamp.ts';
+import { STAMP_ATTRIBUTE_BYTES, withStampAttribute } from '../order/stamp.ts';
 import { PACKET_TYPE } from '../packets/framing.ts';
 import { MessageProperties } from '../packets/message-properties.ts';
 import { PROPERTY_SCOPE } from '../packets/properties.ts';
@@ -224,9 +224,9 @@ function prepareRecord(client: ConnectedClient, route: Route, partition: Partiti
       : cachedAttributes(client, route);
   const { session, context } = client;
   if (!context.order.isEnabled) return;
-  const stamp = context.order.stampFor(partition, session.lastPublishedTo, client.receivedAtMs);
+  if (context.order.stamp(record.attributes, partition, session.lastPublishedTo))
+    record.attributesAreMutable = true;
   session.lastPublishedTo = partition;
-  if (patchStamp(record.attributes, stamp)) record.attributesAreMutable = true;
 }
 
 function publishAttributes(

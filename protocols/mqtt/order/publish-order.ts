@@ -3,10 +3,11 @@
 // with equal stamps in different partitions are independent. A dispatcher sends a record only when no other partition
 // has an undispatched record with a lower stamp.
 import type { AppendRejected, Clock, Partition, Published, Timer } from '../../port/index.ts';
+import { patchStamp } from './stamp.ts';
 import { StampedItem, StampHeap } from './stamp-heap.ts';
 
 /** Stamps follow the wall clock, so that they keep increasing after a restart. */
-const STAMPS_PER_MS = 1024;
+const STAMPS_PER_MS = 2048;
 /** Flushes remembered per partition. Forgetting one only makes the partition's lower bound less exact. */
 const FLUSHES_MAX = 8;
 /** A partition that delays others and makes no progress for this long is ignored until it does. */
@@ -54,6 +55,9 @@ export class PublishOrder {
   /** At most one listener per lagging session. */
   readonly #progressListeners = new Set<() => void>();
   #stamp: number;
+  /** Fast paths for consecutive publishes to one topic. */
+  #lastStamped: Uint8Array | undefined;
+  #lastAppended: OrderedPartition | undefined;
   #stallTimer: Timer | undefined;
 
   constructor(clock: Clock, isEnabled: boolean) {
@@ -62,16 +66,23 @@ export class PublishOrder {
     this.#stamp = isEnabled ? Math.floor(clock.now() * STAMPS_PER_MS) : 0;
   }
 
-  /** The stamp for a publish. `previous` is the partition of the publisher's last publish, if known. */
-  stampFor(partition: Partition, previous: Partition | undefined, nowMs: number): number {
-    if (partition !== previous) this.#stamp = Math.max(this.#stamp + 1, Math.floor(nowMs * STAMPS_PER_MS));
-    return this.#stamp;
+  /**
+   * Writes the stamp into a publish's attributes. Returns whether they changed.
+   * @param previous the partition of the publisher's last publish, if known
+   */
+  stamp(attributes: Uint8Array, partition: Partition, previous: Partition | undefined): boolean {
+    if (partition !== previous)
+      this.#stamp = Math.max(this.#stamp + 1, Math.floor(this.#clock.now() * STAMPS_PER_MS));
+    else if (attributes === this.#lastStamped) return false;
+    this.#lastStamped = attributes;
+    return patchStamp(attributes, this.#stamp);
   }
 
   /** Registers a record with the current stamp. Call synchronously after appending it. */
   noteAppended(partition: Partition, write: LogWrite): void {
     if (!this.isEnabled) return;
-    const ordered = this.#orderedPartition(partition);
+    if (this.#lastAppended?.partition !== partition) this.#lastAppended = this.#orderedPartition(partition);
+    const ordered = this.#lastAppended;
     const previousEnd = ordered.stampedEnd;
     ordered.stampedEnd = partition.logEndOffset;
     if (write !== ordered.lastWrite) this.#noteFlush(ordered, previousEnd, write);

@@ -3,7 +3,7 @@
 import { OVERFLOW_TOPIC } from '../../overflow-topic.ts';
 import type { AppendRejected, Hub, Partition, Principal, Published } from '../../port/index.ts';
 import type { PublishOrder } from '../order/publish-order.ts';
-import { patchStamp, withStampAttribute } from '../order/stamp.ts';
+import { withStampAttribute } from '../order/stamp.ts';
 import type { WillPacket } from '../packets/connect.ts';
 import type { Route, Routes } from '../publish/routes.ts';
 import { REASON, REASON_BY_ERROR } from '../reason-codes.ts';
@@ -90,7 +90,7 @@ function publishTo(
   const record = buildRecord(hub, author, message, route);
   if (order.isEnabled) {
     record.attributes = withStampAttribute(record.attributes);
-    patchStamp(record.attributes, order.stampFor(partition, undefined, record.timestampMs));
+    order.stamp(record.attributes, partition, undefined);
   }
   if (!message.retain || route.ignoresRetain) {
     const stored = hub.publish(partition, record.fill);

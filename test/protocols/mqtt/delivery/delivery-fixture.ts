@@ -7,7 +7,7 @@ import { Dispatchers } from '../../../../protocols/mqtt/delivery/dispatchers.ts'
 import { RecordReader } from '../../../../protocols/mqtt/delivery/record-reader.ts';
 import { NO_MAPPINGS } from '../../../../protocols/mqtt/mapping/mappings.ts';
 import { PublishOrder } from '../../../../protocols/mqtt/order/publish-order.ts';
-import { patchStamp, withStampAttribute } from '../../../../protocols/mqtt/order/stamp.ts';
+import { withStampAttribute } from '../../../../protocols/mqtt/order/stamp.ts';
 import type { Sink } from '../../../../protocols/mqtt/output/output.ts';
 import { FlushQueue, Output, OutputBuffers } from '../../../../protocols/mqtt/output/output.ts';
 import type { QoS } from '../../../../protocols/mqtt/packets/publish.ts';
@@ -255,7 +255,7 @@ export class DeliveryFixture {
     const previous = this.#lastPartitions.get(options.clientId);
     this.#lastPartitions.set(options.clientId, partition);
     record.attributes = withStampAttribute(record.attributes);
-    patchStamp(record.attributes, this.#order.stampFor(partition, previous, record.timestampMs));
+    this.#order.stamp(record.attributes, partition, previous);
     this.#order.noteAppended(partition, partition.publish(record.fill));
   }
 }
