@@ -2,11 +2,11 @@
 import { cpSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
+import { connectAsync } from 'mqtt';
 import { mapConcurrently } from '../../storage/base/concurrently.ts';
 import type { LogStore } from '../../storage/index.ts';
 import { STORE_DEFAULTS } from '../../storage/store-options.ts';
 import { startHubProcess } from '../helpers/hub-process.ts';
-import { rawMqtt } from '../helpers/raw-mqtt.ts';
 import { append, PARTITION, record } from '../helpers/store-fixture.ts';
 import { openBenchStore } from './bench-store.ts';
 import type { Probe } from './probe.ts';
@@ -91,13 +91,14 @@ async function recoverFullJournal(directory: string): Promise<Result> {
 async function measureWear(directory: string, config: string): Promise<Result> {
   const hub = await startHubProcess(directory, config, ['mqtt']);
   try {
-    const client = await rawMqtt(hub.mqttPort, 5);
-    client.send({ cmd: 'connect', protocolId: 'MQTT', protocolVersion: 5, clientId: 'sensor', keepalive: 0 });
-    await client.expect('connack');
+    const client = await connectAsync(`mqtt://127.0.0.1:${hub.mqttPort}`, {
+      clientId: 'sensor',
+      reconnectPeriod: 0,
+    });
     const writtenBytesAfter = async (messages: number): Promise<number> => {
       for (let index = 0; index < messages; index++) {
         const topic = `site/${index % WEAR_TOPICS}`;
-        client.send({ cmd: 'publish', topic, payload: 'x'.repeat(40), qos: 0, dup: false, retain: true });
+        client.publish(topic, 'x'.repeat(40), { retain: true });
         await delay(WEAR_INTERVAL_MS);
       }
       return Number(/^write_bytes: (\d+)/m.exec(readFileSync(`/proc/${hub.pid}/io`, 'utf8'))![1]);

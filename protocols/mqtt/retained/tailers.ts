@@ -9,7 +9,7 @@ import { RetainedTailer } from './tailer.ts';
 import type { SourcePartition } from './topic-index.ts';
 
 /** A checkpoint is written after this much time or this many bytes, whichever comes first. */
-const CHECKPOINT_INTERVAL_MS = 10_000;
+const CHECKPOINT_INTERVAL_MS = 60_000;
 const CHECKPOINT_BYTES = 256 * 1024 * 1024;
 
 export class RetainedTailers {

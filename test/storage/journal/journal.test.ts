@@ -138,6 +138,16 @@ describe('the journal', () => {
     expect(await machine.recover()).toEqual([`ab${large}`, `ab${large}`, `ab${large}c`]);
   });
 
+  it('is bypassed after a deferred flush, which the next durable commit includes', async () => {
+    const machine = await Machine.start();
+    await machine.checkpoint();
+    const defer = (value: string) =>
+      Promise.all(machine.logs.map((log) => append(log, [record(value)], { defersFlush: true }).committed));
+    await defer('c');
+    await Promise.all([defer('d'), machine.commit('e', machine.logs.slice(1))]);
+    expect(await machine.recover()).toEqual(['ab', 'abcde', 'abcde']);
+  });
+
   it('raises the format version until a clean stop empties it', async () => {
     const machine = await Machine.start();
     expect([machine.formatVersion, machine.journalFiles.length]).toEqual([3, 1]);

@@ -20,7 +20,13 @@ async function start(hub: FakeHub): Promise<MqttFrontEnd> {
 }
 
 /** Appends the record that a PUBLISH with RETAIN would produce. */
-function publish(hub: FakeHub, partition: Partition, topic: string, payload: string): Promise<unknown> {
+function publish(
+  hub: FakeHub,
+  partition: Partition,
+  topic: string,
+  payload: string,
+  qos: 0 | 1 = 1,
+): Promise<unknown> {
   const record = new PublishRecordWriter();
   record.key = Buffer.from(topic);
   record.timestampMs = hub.clock.now();
@@ -29,7 +35,7 @@ function publish(hub: FakeHub, partition: Partition, topic: string, payload: str
   record.attributes = encodeAttributes({
     topic: record.key,
     clientId: Buffer.from('device'),
-    qos: 1,
+    qos,
     retain: true,
     packetId: 0,
   });
@@ -154,9 +160,47 @@ it('positions are checkpointed periodically', async () => {
   await publish(hub, partition, 'plant/1', 'x');
   await eventually(() => first.retained.count === 1);
   const before = table.live.size;
-  hub.clock.advance(10_000);
+  hub.clock.advance(60_000);
   await eventually(() => table.live.size === before + 1);
 });
+
+it.each([
+  { levels: [0], isFlushRelaxed: false, call: 'writeDeferred' },
+  { levels: [1], isFlushRelaxed: false, call: 'write' },
+  { levels: [1, 0], isFlushRelaxed: false, call: 'write' },
+  { levels: [1], isFlushRelaxed: true, call: 'writeDeferred' },
+] as const)(
+  'QoS $levels, relaxed $isFlushRelaxed: the copy uses $call and is flushed before a checkpoint',
+  async ({ levels, isFlushRelaxed, call }) => {
+    const { hub, partition } = createFixture();
+    Object.assign(partition, { isFlushRelaxed });
+    const calls: string[] = [];
+    const openTable = hub.stateTable.bind(hub);
+    hub.stateTable = async (options) => {
+      const table = await openTable(options);
+      if (options.topic !== '__mqtt_retained') return table;
+      const traced =
+        (name: string): typeof table.write =>
+        (...args) => {
+          calls.push(name);
+          return table.write(...args);
+        };
+      return {
+        ...table,
+        write: traced('write'),
+        writeDeferred: traced('writeDeferred'),
+        flush: async () => void calls.push('flush'),
+      };
+    };
+    const { retained } = await start(hub);
+    calls.length = 0;
+    await Promise.all(levels.map((qos) => publish(hub, partition, 'plant/1', 'x', qos)));
+    await retained.settled();
+    hub.clock.advance(60_000);
+    await eventually(() => calls.length === 3);
+    expect(calls).toEqual([call, 'flush', 'write']);
+  },
+);
 
 it('records older than the table are not retained', async () => {
   const { hub, partition } = createFixture();
