@@ -85,7 +85,7 @@ export class FrontEnds {
       await frontEnd.open?.();
     }
     // Before any listener, so that a new bridge queues the first record.
-    if (config.mqtt.bridges !== undefined) await this.#openBridgeHost(hub, config);
+    if (config.mqtt.bridges?.length) await this.#openBridgeHost(hub, config);
     const admin = config.listeners.filter(({ protocol }) => protocol === ADMIN_PROTOCOL);
     for (const listener of config.listeners) {
       if (listener.protocol !== ADMIN_PROTOCOL) await this.#listen(listener, hub, config);
@@ -119,7 +119,7 @@ export class FrontEnds {
         openedNames.push(listener.name);
       }
       // With the running configuration, because bridges must not start before the reload is certain.
-      if (next.mqtt.bridges !== undefined) await this.#openBridgeHost(hub, running);
+      if (next.mqtt.bridges?.length) await this.#openBridgeHost(hub, running);
       return openedNames;
     } catch (error) {
       await this.close(openedNames);

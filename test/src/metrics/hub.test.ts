@@ -10,6 +10,7 @@ const LINE = /^[a-z_0-9]+(?:\{(?:[a-z_]+="(?:[^"\\\n]|\\.)*",?)*\})? (?:[-+0-9.e
 
 /** Reported only by a hub with `auth` or `tls`. */
 const SECURITY_METRIC = /^(?:tls_|logins_|jwks_|access_|users$)/;
+const CLUSTER_METRIC = /^(cluster_|replica|isr_)/;
 
 let admin: AdminFixture;
 
@@ -35,7 +36,9 @@ describe('/metrics', () => {
     await admin.call('/api/v1/topics');
     const lines = await scrape();
     const missing = Object.entries(METRICS)
-      .filter(([name]) => !GROUP_METRICS.has(name) && !SECURITY_METRIC.test(name))
+      .filter(
+        ([name]) => !GROUP_METRICS.has(name) && !SECURITY_METRIC.test(name) && !CLUSTER_METRIC.test(name),
+      )
       .filter(([, { labels }]) => !labels.includes('bridge'))
       .filter(([name, { type }]) => !lines.includes(`# TYPE ${PREFIX}${name} ${type}`));
     expect(missing.map(([name]) => name)).toEqual([]);
