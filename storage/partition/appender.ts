@@ -319,7 +319,8 @@ export class LogAppender {
   /** Adds a finished batch to the log. */
   #addFinishedBatch(writer: BatchWriter, defersFlush = false): WriteGroup {
     const { byteLength, baseOffset, recordCount } = writer;
-    const group = this.#flusher.join(defersFlush);
+    // A replica must hold every committed batch after a power failure, because it can still be elected.
+    const group = this.#flusher.join(defersFlush && this.#log.partition.replica === undefined);
     const segment = this.#segmentFor(group, baseOffset, this.#log.state.leaderEpoch, byteLength);
     // A chunk mirrors a single segment file, so the first batch after a roll needs a new chunk.
     if (writer.chunk.filledBytes > 0 && writer.chunk.segment !== segment) writer.moveToNextChunk();

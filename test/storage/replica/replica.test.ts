@@ -96,6 +96,13 @@ describe('appending copied batches', () => {
 });
 
 describe('a reopened replica', () => {
+  it('has a committed batch that asked to defer its flush', async () => {
+    const machine = new Machine();
+    await append((await machine.open(1)).log, [record('a')], { defersFlush: true }).committed;
+    machine.disk.crash('nothing', seededRandom(1));
+    expect((await machine.open(1)).log.logEndOffset).toBe(1);
+  });
+
   it('keeps a transaction unstable until its marker is committed', async () => {
     const machine = new Machine();
     const { store, log } = await machine.open(1);
