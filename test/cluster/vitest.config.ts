@@ -1,6 +1,13 @@
 // The cases of `npm run test:cluster`, which need etcd and the built hub.
 import { defineConfig } from 'vitest/config';
+import { CountReporter } from '../count-reporter.ts';
 
 export default defineConfig({
-  test: { include: ['test/cluster/*.cluster.ts'], testTimeout: 120_000, hookTimeout: 60_000, maxWorkers: 2 },
+  test: {
+    include: ['test/cluster/*.cluster.ts'],
+    reporters: ['default', new CountReporter()],
+    testTimeout: 180_000,
+    hookTimeout: 60_000,
+    maxWorkers: 2,
+  },
 });

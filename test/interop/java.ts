@@ -101,6 +101,9 @@ export const runJava = (
   options?: ChildOptions,
 ): Promise<Buffer> => run('java', programArguments(kafka, className, args), options);
 
+export const javaCommand = (className: string) =>
+  ['java', ...programArguments(kafka, className, [])] as const;
+
 export const startJava = (className: string, args: readonly string[], timeoutMs: number): Child =>
   new Child('java', programArguments(kafka, className, args), { timeoutMs });
 

@@ -37,6 +37,7 @@ export const python = (script: string, args: readonly string[]): Promise<Buffer>
   run(interpreterOf(msgpack.directory), [script, ...args]);
 export const pythonWithKafka = (script: string, args: readonly string[]): Promise<Buffer> =>
   run(interpreterOf(kafka.directory), [script, ...args]);
+export const kafkaPythonInterpreter = (): string => interpreterOf(kafka.directory);
 
 export const startPythonWithMqtt = (script: string, args: readonly string[], timeoutMs: number): Child =>
   new Child(interpreterOf(mqtt.directory), [script, ...args], { timeoutMs });

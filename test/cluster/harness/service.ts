@@ -1,17 +1,23 @@
 // A restartable child process whose output goes to a log file. All are killed when this process exits.
 import { type ChildProcess, spawn } from 'node:child_process';
-import { EventEmitter } from 'node:events';
+import { EventEmitter, on } from 'node:events';
 import { appendFileSync, closeSync, openSync, readFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 
 export type Command = readonly [program: string, ...args: string[]];
+
+const LOG_TIMEOUT_MS = 60_000;
 
 const running = new Set<ChildProcess>();
 process.once('exit', () => {
   for (const child of running) child.kill('SIGKILL');
 });
 
-export class Service extends EventEmitter<{ line: [line: string]; exit: [isExpected: boolean] }> {
+export class Service extends EventEmitter<{
+  line: [line: string];
+  errorLine: [line: string];
+  exit: [isExpected: boolean];
+}> {
   readonly logFile: string;
   /** Set when the process has exited by itself. */
   unexpectedExit: string | undefined;
@@ -35,19 +41,21 @@ export class Service extends EventEmitter<{ line: [line: string]; exit: [isExpec
     return readFileSync(this.logFile, 'utf8');
   }
 
-  /** Starts the process unless it is running. Each line of its standard output is also emitted. */
+  /** Starts the process unless it is running. Each line of its output is also emitted. */
   start(): this {
     if (this.#child !== undefined) return this;
     const [program, ...args] = this.#command;
     const log = openSync(this.logFile, 'a');
-    const child = spawn(program, args, { stdio: ['pipe', 'pipe', log] });
+    const child = spawn(program, args);
     this.#child = child;
     this.#isStopping = false;
     running.add(child);
     child.on('error', (error) => appendFileSync(log, `${error.message}\n`));
-    child.stdin!.on('error', () => {});
-    child.stdout!.on('data', (chunk) => appendFileSync(log, chunk));
-    createInterface(child.stdout!).on('line', (line) => this.emit('line', line));
+    child.stdin.on('error', () => {});
+    for (const output of [child.stdout, child.stderr])
+      output.on('data', (chunk) => appendFileSync(log, chunk));
+    createInterface(child.stdout).on('line', (line) => this.emit('line', line));
+    createInterface(child.stderr).on('line', (line) => this.emit('errorLine', line));
     this.#exited = new Promise((resolve) => {
       child.once('close', (code, signal) => {
         appendFileSync(log, `--- ${new Date().toISOString()} exited with ${signal ?? code}\n`);
@@ -62,19 +70,11 @@ export class Service extends EventEmitter<{ line: [line: string]; exit: [isExpec
     return this;
   }
 
-  /** Resolves with the next matching line of standard output. Rejects if the process exits first. */
-  nextLine(pattern: RegExp): Promise<string> {
-    return new Promise((resolve, reject) => {
-      const onLine = (line: string) => {
-        if (!pattern.test(line)) return;
-        this.off('line', onLine);
-        resolve(line);
-      };
-      this.on('line', onLine);
-      void this.#exited.then(() =>
-        reject(new Error(`exited before printing ${pattern}: ${this.unexpectedExit}`)),
-      );
-    });
+  /** Waits for the next matching line of standard error. Rejects if the process exits first. */
+  async logged(pattern: RegExp): Promise<void> {
+    const options = { close: ['exit'], signal: AbortSignal.timeout(LOG_TIMEOUT_MS) };
+    for await (const [line] of on(this, 'errorLine', options)) if (pattern.test(line)) return;
+    throw new Error(`exited before logging ${pattern}: ${this.unexpectedExit}`);
   }
 
   endInput(): void {

@@ -1,8 +1,8 @@
 // Transactional bank transfers; see bank.ts.
 //
-//	bank requests PORT NAME SECONDS   produces transfer requests to NAME-requests and prints their count
-//	bank worker PORT NAME NUMBER      turns each request into two legs in NAME-ledger, in one transaction with its offset
-//	bank reader PORT NAME             prints each committed leg until killed
+//	bank requests PORTS NAME SECONDS [RATE]   produces requests to NAME-requests, or until SIGTERM, and prints their count
+//	bank worker PORTS NAME NUMBER             turns each request into two legs in NAME-ledger, in one transaction with its offset
+//	bank reader PORTS NAME                    prints each committed leg until killed
 //
 // A leg is `TRANSFER SIDE ACCOUNT AMOUNT ATTEMPT`. The two legs of a transfer sum to zero and share an ATTEMPT.
 package main
@@ -12,7 +12,10 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"os/signal"
 	"strconv"
+	"strings"
+	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -29,33 +32,47 @@ const (
 var ctx = context.Background()
 
 func main() {
-	report.Expect(len(os.Args) >= 4, "arguments MODE PORT NAME")
-	address, name := "127.0.0.1:"+os.Args[2], os.Args[3]
+	report.Expect(len(os.Args) >= 4, "arguments MODE PORTS NAME")
+	var brokers []string
+	for _, port := range strings.Split(os.Args[2], ",") {
+		brokers = append(brokers, "127.0.0.1:"+port)
+	}
+	name := os.Args[3]
 	switch os.Args[1] {
 	case "requests":
 		seconds, err := strconv.Atoi(os.Args[4])
 		report.Check(err, "SECONDS")
-		request(address, name, time.Duration(seconds)*time.Second)
+		rate := requestsPerSecond
+		if len(os.Args) > 5 {
+			rate, err = strconv.Atoi(os.Args[5])
+			report.Check(err, "RATE")
+		}
+		request(brokers, name, time.Duration(seconds)*time.Second, time.Second/time.Duration(rate))
 	case "worker":
-		work(address, name, os.Args[4])
+		work(brokers, name, os.Args[4])
 	case "reader":
-		read(address, name)
+		read(brokers, name)
 	}
 }
 
-func client(address string, options ...kgo.Opt) *kgo.Client {
-	kafkaClient, err := kgo.NewClient(append(options, kgo.SeedBrokers(address), kgo.RetryBackoffFn(backoff))...)
+func client(brokers []string, options ...kgo.Opt) *kgo.Client {
+	kafkaClient, err := kgo.NewClient(append(options, kgo.SeedBrokers(brokers...), kgo.RetryBackoffFn(backoff), quickMetadata)...)
 	report.Check(err, "client")
 	return kafkaClient
 }
 
+// Find a new leader sooner than after the default 5 s.
+var quickMetadata = kgo.MetadataMinAge(250 * time.Millisecond)
+
 // Retry quickly: the broker is down for only a second or two.
 func backoff(int) time.Duration { return 100 * time.Millisecond }
 
-func request(address, name string, duration time.Duration) {
-	producer := client(address, kgo.DefaultProduceTopic(name+"-requests"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+func request(brokers []string, name string, duration, interval time.Duration) {
+	producer := client(brokers, kgo.DefaultProduceTopic(name+"-requests"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	running, stop := signal.NotifyContext(ctx, syscall.SIGTERM)
+	defer stop()
 	count := 0
-	for end := time.Now().Add(duration); time.Now().Before(end); time.Sleep(time.Second / requestsPerSecond) {
+	for end := time.Now().Add(duration); time.Now().Before(end) && running.Err() == nil; time.Sleep(interval) {
 		from, amount := rand.IntN(accounts), 1+rand.IntN(100)
 		to := (from + 1 + rand.IntN(accounts-1)) % accounts
 		value := fmt.Sprintf("%d %d %d %d", count, from, to, amount)
@@ -67,8 +84,8 @@ func request(address, name string, duration time.Duration) {
 	fmt.Printf("requested: %d\n", count)
 }
 
-func work(address, name, number string) {
-	session, err := kgo.NewGroupTransactSession(kgo.SeedBrokers(address), kgo.RetryBackoffFn(backoff),
+func work(brokers []string, name, number string) {
+	session, err := kgo.NewGroupTransactSession(kgo.SeedBrokers(brokers...), kgo.RetryBackoffFn(backoff), quickMetadata,
 		kgo.TransactionalID(name+"-"+number), kgo.ConsumerGroup(name), kgo.ConsumeTopics(name+"-requests"),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.RequireStableFetchOffsets(),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.RecordPartitioner(kgo.ManualPartitioner()),
@@ -109,8 +126,8 @@ func legsOf(request []byte, attempt string) []*kgo.Record {
 	return []*kgo.Record{leg("gives", from, -amount), leg("takes", to, amount)}
 }
 
-func read(address, name string) {
-	reader := client(address, kgo.ConsumeTopics(name+"-ledger"), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+func read(brokers []string, name string) {
+	reader := client(brokers, kgo.ConsumeTopics(name+"-ledger"), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	for {
 		reader.PollFetches(ctx).EachRecord(func(record *kgo.Record) { fmt.Printf("leg: %s\n", record.Value) })

@@ -1,0 +1,130 @@
+// Hub and etcd processes on loopback. All data and logs are in one temporary directory.
+import { equal, ok } from 'node:assert/strict';
+import { randomBytes } from 'node:crypto';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { EtcdCluster, requireEtcd } from './etcd-cluster.ts';
+import { HubNode, type HubOptions, type HubSettings } from './hub-node.ts';
+import { Links } from './proxy.ts';
+import { type Command, Service } from './service.ts';
+import { until } from './until.ts';
+
+export interface ClusterOptions extends HubSettings {
+  /** Defaults to 3, as does `etcdMembers`. */
+  readonly nodes?: number;
+  readonly etcdMembers?: number;
+  /** Enables `links`. Without proxies, nodes connect directly, with TLS and a shared secret. */
+  readonly isProxied?: boolean;
+}
+
+export class ProcessCluster {
+  readonly directory: string;
+  readonly etcd: EtcdCluster;
+  readonly hubs: HubNode[] = [];
+  readonly links = new Links();
+  readonly #options: ClusterOptions;
+  readonly #secret = randomBytes(32).toString('base64');
+  readonly #clients: Service[] = [];
+
+  private constructor(directory: string, etcd: EtcdCluster, options: ClusterOptions) {
+    this.directory = directory;
+    this.etcd = etcd;
+    this.#options = options;
+  }
+
+  /** Starts etcd, initializes the cluster, starts the hubs and waits until all replicas are in sync. */
+  static async start(options: ClusterOptions = {}): Promise<ProcessCluster> {
+    const { nodes = 3, etcdMembers = 3 } = options;
+    await requireEtcd();
+    const directory = mkdtempSync(join(tmpdir(), 'polylog-cluster-'));
+    const cluster = new ProcessCluster(
+      directory,
+      await EtcdCluster.start(directory, { members: etcdMembers }),
+      options,
+    );
+    try {
+      for (let nodeId = 1; nodeId <= nodes; nodeId++)
+        cluster.hubs.push(await cluster.createHub(`hub-${nodeId}`, { nodeId }));
+      const { code, stderr } = await cluster.hubs[0]!.command('cluster', 'init');
+      equal(code, 0, `${stderr}`);
+      await cluster.recover();
+      return cluster;
+    } catch (error) {
+      await cluster.stop({ keepFiles: true });
+      throw error;
+    }
+  }
+
+  /** The Kafka addresses, separated by commas. */
+  get bootstrap(): string {
+    return this.hubs.map((hub) => hub.address('kafka')).join();
+  }
+
+  /** Configures a hub without starting it. Add it to `hubs` to have it started, checked and stopped. */
+  createHub(name: string, overrides: Partial<HubOptions> & Pick<HubOptions, 'nodeId'>): Promise<HubNode> {
+    return HubNode.create({
+      ...this.#options,
+      directory: join(this.directory, name),
+      etcdPorts: this.etcd.members.map(({ port }) => port),
+      links: this.#options.isProxied ? this.links : undefined,
+      secret: this.#secret,
+      ...overrides,
+    });
+  }
+
+  /** Starts a program that logs to the cluster's directory and is killed with the cluster. */
+  startClient(name: string, command: Command): Service {
+    const client = new Service(command, join(this.directory, `${name}.log`));
+    this.#clients.push(client);
+    return client.start();
+  }
+
+  async createTopic(topic: string, partitions: number, config = {}): Promise<void> {
+    await this.hubs[0]!.request('POST', '/api/v1/topics', { topic, partitions, config });
+  }
+
+  controller(): Promise<HubNode> {
+    return until('there is a controller', async () => {
+      const { controller } = await this.hubs[0]!.status();
+      const hub = this.hubs.find(({ nodeId }) => nodeId === controller);
+      ok(hub);
+      return hub;
+    });
+  }
+
+  /** Ends all faults, then waits until every node is live and every partition has a leader and a full ISR. */
+  async recover(): Promise<void> {
+    this.assertNoCrash();
+    this.links.heal();
+    await Promise.all([this.etcd.recover(), ...this.hubs.map((hub) => hub.start())]);
+    const isHealthy = async (hub: HubNode) => {
+      const status = await hub.status();
+      const { current, nodes, partitions, offlinePartitions, underReplicatedPartitions } = status;
+      const live = nodes.filter(({ state }) => state === 'live');
+      const replicas = live.reduce((total, node) => total + node.inSyncReplicas, 0);
+      ok(current && live.length === this.hubs.length, JSON.stringify(status));
+      ok(offlinePartitions + underReplicatedPartitions === 0, JSON.stringify(status));
+      ok(replicas >= partitions * Math.min(3, live.length), JSON.stringify(status));
+      await hub.request('GET', '/health/ready');
+    };
+    await until('the cluster is healthy', async () => {
+      for (const hub of this.hubs) await isHealthy(hub);
+    }).finally(() => this.assertNoCrash());
+  }
+
+  assertNoCrash(): void {
+    for (const { process } of [...this.hubs, ...this.etcd.members])
+      ok(process.unexpectedExit === undefined, `a process exited by itself: ${process.unexpectedExit}`);
+  }
+
+  async stopClients(): Promise<void> {
+    await Promise.all(this.#clients.map((client) => client.stop()));
+  }
+
+  async stop({ keepFiles = false } = {}): Promise<void> {
+    await Promise.all([this.stopClients(), this.etcd.stop(), ...this.hubs.map((hub) => hub.stop())]);
+    if (keepFiles) process.stderr.write(`Logs and data are kept in ${this.directory}\n`);
+    else rmSync(this.directory, { recursive: true });
+  }
+}
