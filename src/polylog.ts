@@ -93,11 +93,6 @@ export async function startPolylog(options: PolylogOptions = {}): Promise<Polylo
   const loadOptions = { file: 'options', environment: {}, settings: [], workingDirectory, isEmbedded: true };
   const result = readConfig(stringify(withoutUndefined(config)), loadOptions);
   if (result.config === undefined) throw new PolylogConfigError(result.issues);
-  if (result.config.broker.cluster !== undefined) {
-    const source = { kind: 'file', file: loadOptions.file, line: undefined } as const;
-    const message = 'an embedded hub cannot join a cluster; run the node with `polylog start`';
-    throw new PolylogConfigError([{ source, key: 'cluster', message }]);
-  }
   for (const warning of result.config.warnings) {
     process.emitWarning(formatIssue(warning), { code: 'POLYLOG_CONFIG' });
   }

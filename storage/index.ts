@@ -26,6 +26,7 @@ export {
   type PartitionOptions,
 } from './log-store.ts';
 export type { PartitionLog } from './partition/partition-log.ts';
+export { sequenceAfter } from './producers/producer-state.ts';
 export {
   assertMetaKey,
   counterKeyOf,
@@ -42,4 +43,5 @@ export { type StateLog, type StateRecord, StateTable, type StateTableOptions } f
 export type { StoreCounters } from './store-counters.ts';
 export type { LogStoreOptions } from './store-options.ts';
 export type { BatchWriter } from './write/batch-writer.ts';
+export { copyBatch, DetachedBatch, type EncodedBatch } from './write/detached-batch.ts';
 export type { Append, WriteProgress } from './write/write-group.ts';

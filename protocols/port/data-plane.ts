@@ -37,7 +37,7 @@ export interface DataPlane {
    * Calls a method of {@link Peers} on the partition's leader. The call is repeated after a failure, a change of leader
    * or a reply of undefined, so the handler may run several times.
    * @param request called for each attempt
-   * @returns undefined after `timeoutMs`, or if the topic is deleted
+   * @returns undefined after `timeoutMs`, or at once if the topic is deleted or no live node can be elected
    */
   askLeader<Request, Reply>(
     partition: Partition,

@@ -257,7 +257,7 @@ export interface MessagePublished {
 
 export interface MessageNotPublished {
   /** `invalid`: the message breaks a protocol rule. `limit`: a quota is exhausted. */
-  readonly refused: 'invalid' | 'forbidden' | 'limit' | 'too-large' | 'storage';
+  readonly refused: 'invalid' | 'forbidden' | 'limit' | 'too-large' | 'storage' | 'unavailable';
   readonly message: string;
 }
 

@@ -6,6 +6,7 @@ import { createTopics, LocalHub } from '../hub/hub.ts';
 import { SECURITY_DISABLED } from '../security/disabled.ts';
 import { Controller } from './controller/controller.ts';
 import type { ClusterStore } from './etcd/cluster-store.ts';
+import { ClusterDataPlane } from './forwarding/data-plane.ts';
 import { collectHealth, countCatchingUp, countTransferable } from './health.ts';
 import { checkNodeIdIsFree, checkPeerCredentials } from './membership/admission.ts';
 import { Heartbeats } from './membership/heartbeats.ts';
@@ -79,6 +80,7 @@ class ClusterNode {
   #heartbeats!: Heartbeats;
   #registration!: Registration;
   #controller!: Controller;
+  #dataPlane: ClusterDataPlane | undefined;
   #onRegistrationOutcome = (): void => {};
   #hasCaughtUp = false;
   #closing = Promise.resolve();
@@ -134,6 +136,7 @@ class ClusterNode {
     sink.add('cluster_elections_total', this.#controller.elections);
     sink.add('cluster_evictions_total', this.#heartbeats.evictions);
     this.replicas.collect(sink);
+    this.#dataPlane?.collect(sink);
   }
 
   /** Asks the controller to move this node's leaderships before a shutdown, and waits a limited time for that. */
@@ -186,7 +189,7 @@ class ClusterNode {
     const { live, declared } = this.#settings;
     const security = (await openSecurity?.(this.config)) ?? SECURITY_DISABLED;
     const producerIds = new ProducerIds(metadata);
-    await producerIds.refill();
+    const forwardingIds = { initial: await producerIds.allocate(), allocate: () => producerIds.allocate() };
     // Subscribes before replication does, so that an ended registration takes effect before any record that came with it.
     this.#closeSteps.push(metadata.onChange(() => this.#registration.verify()));
     this.#controller = new Controller(context, this.#registration);
@@ -196,7 +199,11 @@ class ClusterNode {
     const mirror = new TopicMirror(context, store, this.replicas, live);
     this.#closeSteps.push(() => mirror.close());
     const topics = createTopics(new Catalog(context, mirror, live), declared, live, this.#parts);
+    const dataPlane = new ClusterDataPlane(context, this.#network, topics, forwardingIds);
+    this.#dataPlane = dataPlane;
+    this.#closeSteps.push(() => dataPlane.close());
     const cluster = createPortCluster(context, {
+      dataPlane,
       clusterId: store.identity.clusterId,
       peers: this.#network,
       topics,
@@ -255,6 +262,7 @@ class ClusterNode {
     this.#network.setBrokerEpoch(this.brokerEpoch);
     this.#heartbeats.update(this.brokerEpoch);
     this.replicas.onBrokerEpochChanged();
+    this.#dataPlane?.setBrokerEpoch(this.brokerEpoch);
     this.#controller.update();
     this.#onRegistrationOutcome();
     // A halted node must not act on the metadata, which could tell it to truncate or delete replicas.

@@ -56,10 +56,6 @@ function* singleReplicaRules(values: RawTable): Generator<RuleViolation> {
 function* memberListenerRules(listeners: Listeners): Generator<RuleViolation> {
   for (const { index, value } of listeners) {
     const { protocol, bind, advertised } = value;
-    if (protocol.startsWith('mqtt')) {
-      const message = `"${protocol}" is not supported in a cluster`;
-      yield { path: ['listener', index, 'protocol'], message, hint: 'remove this listener' };
-    }
     if ((protocol === 'peer' || protocol === 'kafka') && isWildcard(bind.host) && advertised === undefined) {
       yield {
         path: ['listener', index, 'advertised'],

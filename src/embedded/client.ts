@@ -16,7 +16,7 @@ import {
   publishOptionsSchema,
   subscribeOptionsSchema,
 } from './arguments.ts';
-import { Consumer, requireOpen } from './consumer.ts';
+import { Consumer, refreshTopic, requireOpen } from './consumer.ts';
 import { PolylogError, type PolylogErrorCode, parseArgument } from './errors.ts';
 import { Producer, parseRecords } from './producer.ts';
 import { Readers } from './readers.ts';
@@ -36,6 +36,7 @@ const MQTT_ERROR_CODES: Readonly<Record<MessageNotPublished['refused'], PolylogE
   invalid: 'invalid_request',
   forbidden: 'forbidden',
   limit: 'limit_reached',
+  unavailable: 'not_ready',
   'too-large': 'payload_too_large',
   storage: 'storage',
 };
@@ -89,7 +90,7 @@ export function createClient(hub: Hub, messaging: MessagingDirectory): PolylogCl
       checkOpen();
       checkTopicName(topic);
       const parsed = parseArgument('options', consumeOptionsSchema, options);
-      if (parsed.follow === false) existingTopic(topic);
+      if (parsed.follow === false && hub.cluster.dataPlane === undefined) existingTopic(topic);
       return readers.open(new Consumer(hub, topic, parsed), parsed.signal);
     },
 
@@ -136,6 +137,7 @@ export function createClient(hub: Hub, messaging: MessagingDirectory): PolylogCl
     async offsets(topic) {
       checkOpen();
       checkTopicName(topic);
+      if (hub.cluster.dataPlane !== undefined) await refreshTopic(hub, topic);
       const { partitions } = existingTopic(topic);
       partitions.forEach(requireOpen);
       return partitions.map((partition) => ({

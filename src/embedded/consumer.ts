@@ -1,13 +1,14 @@
 // Reads a topic on demand. Partitions are read round-robin and one read is held at a time, so memory use depends
 // neither on the consumer's lag nor on the number of partitions.
 import { setImmediate } from 'node:timers/promises';
-import type { Hub, Partition, RecordCursor, RecordRange } from '../../protocols/port/index.ts';
-import { rejectionError } from '../admin/topics/errors.ts';
+import type { Hub, Partition, RecordCursor, RecordRange, Timer } from '../../protocols/port/index.ts';
+import { rejectionError, requireCurrentTopic } from '../admin/topics/errors.ts';
 import { fromAdminError, PolylogError } from './errors.ts';
 import type { ConsumedRecord, ConsumeOptions } from './types.ts';
 
 /** The size of one read. A larger batch is read whole. */
 const READ_BYTES = 256 * 1024;
+const LEADER_RETRY_MS = 1000;
 
 interface Position {
   readonly partition: Partition;
@@ -16,6 +17,8 @@ interface Position {
   readonly endOffset: number;
   /** The requested start time. Cleared once a record at or after that time is found. */
   seekTimeMs: number | undefined;
+  /** Set while the partition has no leader. */
+  retryTimer?: Timer | undefined;
 }
 
 export class Consumer {
@@ -31,7 +34,7 @@ export class Consumer {
     this.#hub = hub;
     this.#topic = topic;
     this.#options = options;
-    this.#addPartitions(options.from);
+    if (hub.cluster.dataPlane === undefined || options.from === 'latest') this.#addPartitions(options.from);
   }
 
   close(): void {
@@ -41,6 +44,13 @@ export class Consumer {
 
   async *[Symbol.asyncIterator](): AsyncGenerator<ConsumedRecord, void> {
     const { from, follow = true } = this.#options;
+    const { dataPlane } = this.#hub.cluster;
+    if (dataPlane !== undefined) {
+      await (follow
+        ? dataPlane.refreshOffsets(this.#topic)
+        : refreshTopic(this.#hub, this.#topic, this.#options.partition));
+      if (from !== 'latest') this.#addPartitions(from);
+    }
     while (!this.#isClosed) {
       // A partition created after consume() was called holds only new records, so `latest` reads it from the start.
       if (follow) this.#addPartitions(from === 'latest' ? 'earliest' : from);
@@ -103,6 +113,14 @@ export class Consumer {
       result.release?.();
       return records;
     }
+    const followsCluster = this.#hub.cluster.dataPlane !== undefined && this.#options.follow !== false;
+    if (result.refused === 'not-leader' && followsCluster) {
+      position.retryTimer = this.#hub.clock.setTimer(LEADER_RETRY_MS, () => {
+        position.retryTimer = undefined;
+        this.#wake?.();
+      });
+      return [];
+    }
     if (result.refused !== 'offset-out-of-range' || offset >= partition.logStartOffset) {
       throw fromAdminError(rejectionError(result));
     }
@@ -125,14 +143,25 @@ export class Consumer {
   }
 }
 
+/** Throws if the topic does not exist, or a selected partition has no leader. */
+export async function refreshTopic(hub: Hub, topic: string, partition?: number): Promise<void> {
+  await requireCurrentTopic(hub, topic, partition).catch((error) => {
+    throw fromAdminError(error);
+  });
+}
+
 /** Throws if the partition could not be opened. Such a partition would otherwise appear empty. */
 export function requireOpen({ openError }: Partition): void {
   if (openError !== undefined) throw new PolylogError('storage', openError);
 }
 
 /** A deleted partition counts as readable, so that the read reports the deletion. */
-function isReadable({ partition, offset, endOffset }: Position): boolean {
-  return offset < endOffset && (partition.deleted || offset < partition.lastStableOffset);
+function isReadable({ partition, offset, endOffset, retryTimer }: Position): boolean {
+  return (
+    retryTimer === undefined &&
+    offset < endOffset &&
+    (partition.deleted || offset < partition.lastStableOffset)
+  );
 }
 
 function startOffset(partition: Partition, from: ConsumeOptions['from'] = 'earliest'): number {

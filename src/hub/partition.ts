@@ -26,6 +26,7 @@ import type {
 } from '../../protocols/port/index.ts';
 import { type Append, type PartitionLog, StorageError } from '../../storage/index.ts';
 import { AdvanceListeners } from './advance-listeners.ts';
+import type { LeaderProxy, PartitionOffsets } from './leader-proxy.ts';
 import type { Leadership } from './leadership.ts';
 import { BATCH_BYTES_MAX } from './limits.ts';
 import { toAppendRejection, toReadRejection } from './storage-errors.ts';
@@ -46,6 +47,8 @@ export class HubPartition implements Partition {
   readonly topic: string;
   readonly topicId: string;
   readonly partition: number;
+  /** Set in a cluster, until the topic is deleted. */
+  proxy: LeaderProxy | undefined = undefined;
   readonly #clock: Clock;
   readonly #isInternal: boolean;
   #log: PartitionLog | undefined;
@@ -97,7 +100,7 @@ export class HubPartition implements Partition {
   }
 
   get isReplicated(): boolean {
-    return this.#isReplicated;
+    return this.#isReplicated || this.proxy !== undefined;
   }
 
   /** Defined while this node leads a replicated partition. */
@@ -191,19 +194,35 @@ export class HubPartition implements Partition {
   }
 
   get logStartOffset(): number {
-    return this.#log?.logStartOffset ?? 0;
+    return this.#latest('logStartOffset', this.#log?.logStartOffset ?? 0);
   }
 
   get logEndOffset(): number {
-    return this.#log?.logEndOffset ?? 0;
+    return this.#latest('logEndOffset', this.#log?.logEndOffset ?? 0);
   }
 
   get highWatermark(): number {
-    return this.#log?.highWatermark ?? 0;
+    return this.#latest('highWatermark', this.#log?.highWatermark ?? 0);
   }
 
   get lastStableOffset(): number {
-    return this.#log === undefined ? 0 : lastStableOffsetOf(this.#log);
+    return this.#latest('lastStableOffset', this.#log === undefined ? 0 : lastStableOffsetOf(this.#log));
+  }
+
+  #latest(name: keyof PartitionOffsets, localOffset: number): number {
+    const leader = this.#remoteLeader;
+    return leader === undefined ? localOffset : Math.max(localOffset, leader.reported[name]);
+  }
+
+  get #remoteLeader(): LeaderProxy | undefined {
+    return this.#leadership === undefined ? this.proxy : undefined;
+  }
+
+  /** The leader, unless the local log has every record that is known to be committed. */
+  get #leaderIfAhead(): LeaderProxy | undefined {
+    const leader = this.#remoteLeader;
+    const isLevel = leader?.isInSync && (this.#log?.highWatermark ?? -1) >= leader.reported.highWatermark;
+    return isLevel ? undefined : leader;
   }
 
   get isFlushRelaxed(): boolean {
@@ -279,6 +298,7 @@ export class HubPartition implements Partition {
 
   /** See {@link Hub.publish}. */
   publish(fill: (writer: RecordWriter) => void): Promise<Published | AppendRejected> {
+    if (this.proxy !== undefined) return this.proxy.publish(fill);
     const log = this.#writableLog;
     if (log === undefined) return Promise.resolve(this.#unavailableRejection);
     const leadership = this.#leadership;
@@ -315,7 +335,29 @@ export class HubPartition implements Partition {
     return this.#log?.producers?.transactionStartOf(producerId, producerEpoch) ?? -1;
   }
 
-  async read(options: ReadOptions): Promise<ReadResult> {
+  read(options: ReadOptions): Promise<ReadResult> {
+    const leader = this.#remoteLeader;
+    return leader === undefined ? this.readLocal(options) : this.#readAsFollower(leader, options);
+  }
+
+  async #readAsFollower(leader: LeaderProxy, options: ReadOptions): Promise<ReadResult> {
+    const { offset, upTo } = options;
+    const log = this.#log;
+    if (
+      log !== undefined &&
+      leader.isInSync &&
+      offset >= this.logStartOffset &&
+      offset < visibleEndOffset(log, upTo)
+    ) {
+      const result = await this.readLocal(options);
+      if (result.refused === undefined) return result;
+    }
+    const end = upTo === 'lastStable' ? this.lastStableOffset : this.highWatermark;
+    return offset < end ? leader.read(options) : { bytes: NO_BYTES, start: 0, end: 0, nextOffset: offset };
+  }
+
+  /** Like {@link read}, but never asks another node. */
+  async readLocal(options: ReadOptions): Promise<ReadResult> {
     const log = this.#log;
     if (log === undefined) return this.#unavailableRejection;
     const { offset, maxBytes } = options;
@@ -342,6 +384,7 @@ export class HubPartition implements Partition {
   }
 
   async deleteRecords(beforeOffset: number): Promise<RecordsDeleted | ReadRejected> {
+    if (this.#remoteLeader !== undefined) return this.#remoteLeader.deleteRecords(beforeOffset);
     const log = this.#writableLog;
     if (log === undefined) return this.#unavailableRejection;
     const leadership = this.#leadership;
@@ -360,22 +403,26 @@ export class HubPartition implements Partition {
   }
 
   offsetForTime(timestampMs: number, upTo: Visibility): Promise<TimestampedOffset | undefined> {
+    if (this.#leaderIfAhead !== undefined) return this.#leaderIfAhead.offsetForTime(timestampMs, upTo);
     const log = this.#log;
     if (log === undefined) return Promise.reject(new Error(this.#unavailableRejection.message));
     return log.offsetForTime(timestampMs, visibleEndOffset(log, upTo));
   }
 
   offsetOfMaxTimestamp(upTo: Visibility): Promise<TimestampedOffset | undefined> {
+    if (this.#leaderIfAhead !== undefined) return this.#leaderIfAhead.offsetOfMaxTimestamp(upTo);
     const log = this.#log;
     if (log === undefined) return Promise.reject(new Error(this.#unavailableRejection.message));
     return log.offsetOfMaxTimestamp(visibleEndOffset(log, upTo));
   }
 
   async segments(): Promise<readonly SegmentView[]> {
+    if (this.#remoteLeader !== undefined) return this.#remoteLeader.segments();
     return (await this.#log?.reads.segments()) ?? [];
   }
 
   async positionOf(offset: number): Promise<BatchPosition | ReadRejected> {
+    if (this.#remoteLeader !== undefined) return this.#remoteLeader.positionOf(offset);
     const log = this.#log;
     if (log === undefined) return this.#unavailableRejection;
     try {

@@ -35,6 +35,7 @@ export class Tailer implements TailerHandle {
   #isClosed = false;
   #retryDelayMs = TAILER_RETRY_MIN_MS;
   #retryTimer: Timer | undefined;
+  #isWaitingForLeader = false;
 
   constructor(
     partition: HubPartition,
@@ -52,7 +53,7 @@ export class Tailer implements TailerHandle {
     this.#onClosed = context.onClosed;
     this.#visibility = options.visibility ?? 'lastStable';
     this.#offset = options.fromOffset ?? this.#endOffset;
-    this.#stopListening = partition.onAdvance(() => this.#wake());
+    this.#stopListening = partition.onAdvance(() => this.#onAdvance());
     this.#wake();
   }
 
@@ -62,6 +63,15 @@ export class Tailer implements TailerHandle {
     this.#stopListening();
     this.#retryTimer?.cancel();
     this.#onClosed(this);
+  }
+
+  #onAdvance(): void {
+    if (this.#isWaitingForLeader) {
+      this.#isWaitingForLeader = false;
+      this.#retryTimer?.cancel();
+      this.#retryTimer = undefined;
+    }
+    this.#wake();
   }
 
   #wake(): void {
@@ -152,6 +162,7 @@ export class Tailer implements TailerHandle {
     if (rejection === 'unknown-topic') this.close();
     this.#options.onError?.(rejection, message);
     if (this.#isClosed) return;
+    this.#isWaitingForLeader = rejection === 'not-leader' && this.#partition.isReplicated;
     this.#retryTimer = this.#clock.setTimer(this.#retryDelayMs, () => {
       this.#retryTimer = undefined;
       this.#wake();

@@ -49,6 +49,7 @@ export class BrokerError extends Error {
 }
 
 const ADMIN_PROTOCOL = 'http';
+const MQTT_STATE_TOPIC = '__mqtt_retained';
 
 /** How long a reload waits for a removed listener to drain. */
 const CLOSE_LISTENER_MS = 3_000;
@@ -56,6 +57,9 @@ const CLOSE_LISTENER_MS = 3_000;
 export class FrontEnds {
   readonly #options: FrontEndsOptions;
   readonly #openFrontEnds: OpenFrontEnd[] = [];
+  /** One creation per protocol, which a reload and a change in the cluster may request together. */
+  readonly #creations = new Map<FrontEndFactory, Promise<OpenFrontEnd>>();
+  #config!: BrokerConfig;
   #admin: AdminServer | undefined;
   #isStopping = false;
 
@@ -80,16 +84,18 @@ export class FrontEnds {
    * @param alwaysOpen protocols whose front ends are opened even without a listener
    */
   async start(hub: Hub, config: BrokerConfig, alwaysOpen: readonly string[] = []): Promise<void> {
+    this.#config = config;
     for (const protocol of alwaysOpen) {
       const { frontEnd } = await this.#create({ name: 'embedded', protocol }, hub, config);
       await frontEnd.open?.();
     }
     // Before any listener, so that a new bridge queues the first record.
-    if (config.mqtt.bridges?.length) await this.#openBridgeHost(hub, config);
+    if (config.mqtt.bridges?.length) await this.#openMqtt(hub, config);
     const admin = config.listeners.filter(({ protocol }) => protocol === ADMIN_PROTOCOL);
     for (const listener of config.listeners) {
       if (listener.protocol !== ADMIN_PROTOCOL) await this.#listen(listener, hub, config);
     }
+    if (hub.cluster.dataPlane !== undefined) await this.#joinMqttCluster(hub);
     if (admin.length > 0) this.#admin = await this.#options.startAdmin?.(admin);
   }
 
@@ -119,7 +125,7 @@ export class FrontEnds {
         openedNames.push(listener.name);
       }
       // With the running configuration, because bridges must not start before the reload is certain.
-      if (next.mqtt.bridges?.length) await this.#openBridgeHost(hub, running);
+      if (next.mqtt.bridges?.length) await this.#openMqtt(hub, running);
       return openedNames;
     } catch (error) {
       await this.close(openedNames);
@@ -129,6 +135,7 @@ export class FrontEnds {
 
   /** Applies new settings to the front ends and their remaining listeners. */
   change(next: BrokerConfig): void {
+    this.#config = next;
     for (const { reconfigure } of this.#openFrontEnds) reconfigure?.(next);
     for (const listener of next.listeners) {
       if (listener.protocol === ADMIN_PROTOCOL) this.#admin?.changeListener(listener);
@@ -152,8 +159,19 @@ export class FrontEnds {
     );
   }
 
-  /** Bridges run in the MQTT front end, even if it has no listener. */
-  async #openBridgeHost(hub: Hub, config: BrokerConfig): Promise<void> {
+  /** Once any node serves MQTT, every node must run the front end, because any may lead the partitions of its state. */
+  async #joinMqttCluster(hub: Hub): Promise<void> {
+    if (hub.topics.get(MQTT_STATE_TOPIC) !== undefined) return this.#openMqtt(hub, this.#config);
+    hub.topics.onChange(({ topic }) => {
+      if (topic.name !== MQTT_STATE_TOPIC || this.#isStopping) return;
+      this.#openMqtt(hub, this.#config).catch((error: unknown) =>
+        hub.log.warn('cluster-task-failed', { task: 'open the MQTT front end', reason: String(error) }),
+      );
+    });
+  }
+
+  /** Opens the MQTT front end even if it has no listener. */
+  async #openMqtt(hub: Hub, config: BrokerConfig): Promise<void> {
     if (this.#frontEndFor('mqtt') !== undefined) return;
     const { frontEnd } = await this.#create({ name: 'bridge', protocol: 'mqtt' }, hub, config);
     await frontEnd.open?.();
@@ -195,6 +213,14 @@ export class FrontEnds {
     const factory = this.#options.factories.find((candidate) => servesProtocol(candidate, protocol));
     if (factory === undefined)
       throw new BrokerError('protocol', `listener "${name}": unknown protocol "${protocol}"`);
+    const creation =
+      this.#creations.get(factory) ??
+      this.#instantiate(factory, hub, config).finally(() => this.#creations.delete(factory));
+    this.#creations.set(factory, creation);
+    return creation;
+  }
+
+  async #instantiate(factory: FrontEndFactory, hub: Hub, config: BrokerConfig): Promise<OpenFrontEnd> {
     const openFrontEnd = await factory.create(hub, config);
     await this.#closeIfStopping(openFrontEnd.frontEnd);
     this.#openFrontEnds.push(openFrontEnd);

@@ -111,6 +111,10 @@ export const METRICS = {
   ),
   cluster_elections_total: counter('Partition leaders that this node elected as the controller'),
   cluster_evictions_total: counter('Unreachable nodes that this node evicted'),
+  cluster_forward_queued_bytes: gauge('MQTT, HTTP and embedded writes that wait for their leaders'),
+  cluster_forward_retries_total: counter('Repeated attempts to forward writes to a leader'),
+  cluster_forward_failures_total: counter('Batches that this node could not commit through their leaders'),
+  cluster_remote_read_bytes_total: counter('Bytes read from leaders instead of a local replica'),
   cluster_etcd_silence_seconds: gauge('Time since the last response from etcd'),
 
   quota_throttles_total: counter('Requests and publishes that a quota delayed or rejected', 'quota'),

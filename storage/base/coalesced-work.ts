@@ -1,16 +1,16 @@
 // Coalesces concurrent requests for the same operation. Callers that arrive during a run share the next run.
 
-export class CoalescedWork {
-  readonly #work: () => Promise<void>;
-  #running: Promise<void> | undefined;
-  #next: Promise<void> | undefined;
+export class CoalescedWork<Result = void> {
+  readonly #work: () => Promise<Result>;
+  #running: Promise<Result> | undefined;
+  #next: Promise<Result> | undefined;
 
-  constructor(work: () => Promise<void>) {
+  constructor(work: () => Promise<Result>) {
     this.#work = work;
   }
 
   /** Requests a run. The promise settles with the outcome of a run that starts no earlier than this call. */
-  run(): Promise<void> {
+  run(): Promise<Result> {
     if (this.#running === undefined) return this.#next ?? this.#start();
     this.#next ??= this.#running.then(
       () => this.#start(),
@@ -19,7 +19,7 @@ export class CoalescedWork {
     return this.#next;
   }
 
-  #start(): Promise<void> {
+  #start(): Promise<Result> {
     this.#next = undefined;
     this.#running = this.#work().finally(() => {
       this.#running = undefined;

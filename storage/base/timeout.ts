@@ -16,6 +16,10 @@ export async function withDeadline<T>(
   });
 }
 
+export function delay(clock: Timers, delayMs: number): Promise<void> {
+  return new Promise((resolve) => clock.setTimer(delayMs, resolve));
+}
+
 const KEEP_ALIVE_TIMERS: Timers = {
   setTimer(delayMs, callback) {
     const handle = setTimeout(callback, delayMs);

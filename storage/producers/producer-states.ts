@@ -64,6 +64,10 @@ export class ProducerStates implements ProducerOwner {
     return this.#states.size;
   }
 
+  has(producerId: number): boolean {
+    return this.#states.has(producerId);
+  }
+
   /** In insertion order. */
   get all(): IterableIterator<ProducerState> {
     return this.#states.values();

@@ -1,5 +1,6 @@
 // Publishes messages from the admin API, with the validation, record format and durability of a QoS 1 publish.
 import type {
+  AppendRejection,
   MessageNotPublished,
   MessagePublished,
   MessagePublisher,
@@ -40,12 +41,12 @@ export function messagePublisher(context: Context): MessagePublisher {
         if (writeResult.refused !== undefined) {
           counters.publishesRefused++;
           return {
-            refused: writeResult.refused === 'too-large' ? 'too-large' : 'storage',
+            refused: ERROR_BY_REJECTION[writeResult.refused] ?? 'storage',
             message: writeResult.message,
           };
         }
         counters.publishesReceived++;
-        return position;
+        return { ...position, offset: (writeResult.baseOffset ?? 0) + position.offset };
       } catch (error) {
         if (error instanceof MqttError) return { refused: 'invalid', message: error.message };
         context.hub.log.error('mqtt-publish-failed', { topic: message.topic, error });
@@ -59,6 +60,14 @@ const ERROR_BY_REASON: Readonly<Record<number, MessageNotPublished['refused']>> 
   [REASON.TOPIC_NAME_INVALID]: 'invalid',
   [REASON.NOT_AUTHORIZED]: 'forbidden',
   [REASON.QUOTA_EXCEEDED]: 'limit',
+};
+
+const ERROR_BY_REJECTION: Readonly<Partial<Record<AppendRejection, MessageNotPublished['refused']>>> = {
+  'too-large': 'too-large',
+  'not-leader': 'unavailable',
+  'not-enough-replicas': 'unavailable',
+  'not-enough-replicas-after-append': 'unavailable',
+  timeout: 'unavailable',
 };
 
 interface PublisherLimits {

@@ -44,6 +44,8 @@ export class CatchUp implements Lag {
   readonly #cursors = new Map<LogSource, LagCursor>();
   /** The cursors being merged: all except those of unreadable partitions, which wait for `#retryTimer`. */
   readonly #merged = new StampHeap<LagCursor>();
+  /** Restored cursors that were ahead of their dispatchers. The session is live there, but must not store a lower one. */
+  #aheadOffsets: WeakMap<LogSource, number> | undefined;
   #query: BacklogQuery | undefined;
   /** True while in-flight messages are being resent. */
   #isPaused = false;
@@ -65,7 +67,10 @@ export class CatchUp implements Lag {
   }
 
   offsetOf(source: LogSource): number | undefined {
-    return this.#cursors.get(source)?.offset;
+    const offset = this.#cursors.get(source)?.offset;
+    if (offset !== undefined || this.#aheadOffsets === undefined) return offset;
+    const aheadOffset = this.#aheadOffsets.get(source) ?? 0;
+    return aheadOffset > source.position ? aheadOffset : undefined;
   }
 
   defers(source: LogSource, offset: number): boolean {
@@ -81,12 +86,16 @@ export class CatchUp implements Lag {
   }
 
   rewind(source: LogSource, offset: number): void {
+    this.#aheadOffsets?.delete(source);
     if (!this.#closed) this.#setCursor(source, offset).isReplay = true;
   }
 
   restoreCursor(source: LogSource, offset: number): void {
     this.#isPaused = true;
     this.#setCursor(source, offset).offlineEnd = source.position;
+    if (offset <= source.position) return;
+    this.#aheadOffsets ??= new WeakMap();
+    this.#aheadOffsets.set(source, offset);
   }
 
   /** Replaces any previous cursor, so that a read in flight for it is ignored. */

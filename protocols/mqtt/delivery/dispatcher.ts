@@ -126,15 +126,19 @@ export class Dispatcher implements LogSource {
    */
   startSubscriptions(subscriptions: readonly SessionSubscription[]): void {
     const start = this.readableEnd;
-    for (const { subscriber, starts } of subscriptions) {
-      const startsAhead = start > this.#position;
-      // A lagging session clears its own start offsets.
-      if (!startsAhead && subscriber.lag?.isLagging(this) !== true) return;
-      starts.set(this, start);
-      if (!startsAhead) continue;
-      this.#pendingStarts.set(starts, subscriber);
-      this.#lastBoundaryOffset = Math.max(this.#lastBoundaryOffset, start);
+    for (const subscription of subscriptions) {
+      if (start <= this.#position && subscription.subscriber.lag?.isLagging(this) !== true) return;
+      this.startAt(subscription, start);
     }
+  }
+
+  /** Excludes the records below `start` from a subscription. */
+  startAt({ subscriber, starts }: SessionSubscription, start: number): void {
+    starts.set(this, start);
+    // A lagging session clears its own start offsets.
+    if (start <= this.#position) return;
+    this.#pendingStarts.set(starts, subscriber);
+    this.#lastBoundaryOffset = Math.max(this.#lastBoundaryOffset, start);
   }
 
   /**

@@ -209,14 +209,17 @@ export class Dispatchers {
       this.#options.tree.set(restored);
     }
     const offsets = offsetsByPartition(cursors);
+    const isClustered = this.#options.hub.cluster.dataPlane !== undefined;
     for (const dispatcher of this.#dispatchers.values()) {
       const key = topicPartitionKey(dispatcher.partition);
-      // A crash may have truncated a log that is not flushed after every batch.
-      const cursor = Math.min(offsets.get(key) ?? 0, dispatcher.partition.logEndOffset);
+      // A crash may have truncated a log that is not flushed after every batch. In a cluster, this node may be behind.
+      const end = isClustered ? Number.POSITIVE_INFINITY : dispatcher.partition.logEndOffset;
+      const cursor = Math.min(offsets.get(key) ?? 0, end);
       session.lag?.restoreCursor(dispatcher, cursor);
       for (const [filter, starts] of startsByFilter) {
-        const start = starts.get(key);
-        if (start !== undefined) session.subscriptions.get(filter)?.starts.set(dispatcher, start);
+        // The session goes live at once if its cursor is ahead of the dispatcher, so the cursor becomes a start offset.
+        const start = Math.max(starts.get(key) ?? 0, cursor > dispatcher.position ? cursor : 0);
+        if (start > 0) dispatcher.startAt(session.subscriptions.get(filter)!, Math.min(start, end));
       }
     }
   }

@@ -25,6 +25,7 @@ import { authorizeAutoCreate, authorizePublish } from '../security/topic-access.
 /** Limits of the per-client cache of encoded attributes. */
 const CACHED_TOPICS_MAX = 256;
 const CACHED_TOPIC_BYTES_MAX = 256;
+const RECORD_FRAME_BYTES = 48;
 
 // Reused across packets, which is safe because handling is synchronous.
 const bounds: PublishBounds = publishBounds();
@@ -90,7 +91,12 @@ export const publishHandler: PacketHandler = {
     client.context.counters.publishesReceived++;
     client.context.counters.publishBytesReceived += payloadLength;
     if (bounds.qos === 2) client.session.durable?.recordQos2Append(bounds.packetId, partition, record.offset);
-    client.publishes.add(logWrite, bounds.qos, bounds.packetId, payloadLength);
+    // Backpressure must begin before the forwarding queue, which holds whole records, is full.
+    const isForwarded = client.context.hub.cluster.dataPlane !== undefined;
+    const heldBytes = isForwarded
+      ? end - start + record.attributes.length + RECORD_FRAME_BYTES
+      : payloadLength;
+    client.publishes.add(logWrite, bounds.qos, bounds.packetId, heldBytes);
     if (bounds.retain) client.publishes.markRetained();
     if (client.context.hooks.published !== undefined) callPublishedHook(client, route, logWrite);
     return undefined;

@@ -29,7 +29,7 @@ export const subscribeHandler: PacketHandler = {
     for (const request of packet.requests) checkRequest(request);
     // A message that this client has just retained must reach the subscription as retained, not as live.
     if (client.publishes.hasRetained) return client.publishes.settled();
-    const preparing = prepare(client, packet);
+    const preparing = refreshOffsets(client) ?? prepare(client, packet);
     if (preparing !== undefined) return preparing;
     const added: AddedFilters = { filters: new Set(), bytes: 0 };
     const codes = packet.requests.map((request) => decideSubackCode(client, request, added));
@@ -38,6 +38,7 @@ export const subscribeHandler: PacketHandler = {
     client.context.dispatchers.subscribe(subscriptions);
     joinGroups(client, packet, codes);
     preparationByClient.delete(client);
+    refreshedClients.delete(client);
     if (subscriptions.length > 0)
       session.durable?.recordSubscribed(subscriptions.map(({ filter }) => filter));
     session.sendDurably(buildSuback(session, packet.packetId, codes));
@@ -74,6 +75,15 @@ function withBridgeOptions(packet: ReplayablePacket): ReplayablePacket {
     retainAsPublished: true,
   }));
   return { ...packet, requests };
+}
+
+const refreshedClients = new WeakSet<ConnectedClient>();
+
+/** In a cluster, defers the packet until this node knows of every acknowledged message, so that none counts as new. */
+function refreshOffsets(client: ConnectedClient): undefined | Promise<void> {
+  const { dataPlane } = client.context.hub.cluster;
+  if (dataPlane === undefined || refreshedClients.has(client)) return undefined;
+  return dataPlane.refreshOffsets().then(() => void refreshedClients.add(client));
 }
 
 /** Results of the asynchronous work for the deferred packet. */

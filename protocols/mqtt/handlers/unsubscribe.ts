@@ -10,7 +10,9 @@ import { checkTopicFilter, isShared } from '../topic-filter.ts';
 export const unsubscribeHandler: PacketHandler = {
   type: PACKET_TYPE.UNSUBSCRIBE,
   name: 'UNSUBSCRIBE',
-  handle({ session, context }, _firstByte, bytes, start, end) {
+  handle({ session, context, publishes }, _firstByte, bytes, start, end) {
+    // The subscription ends after this client's earlier publishes, whose offsets a cluster knows only once they commit.
+    if (context.hub.cluster.dataPlane !== undefined && !publishes.isEmpty) return publishes.settled();
     const packet = readUnsubscribe(bytes, start, end, session.version);
     const filters = packet.filters.map((filter) => splitReplayFilter(filter).filter);
     for (const filter of filters) checkTopicFilter(filter);

@@ -44,6 +44,9 @@ export class UnstoredBytes {
   }
 }
 
+/** A message that may have been stored cannot be refused. Closing the connection makes the client send it again. */
+const OUTCOME_UNKNOWN = REASON.SERVER_BUSY;
+
 /** Initial capacity of the ring buffer. */
 const ENTRIES_MIN = 16;
 
@@ -139,6 +142,7 @@ export class PublishFlow {
     void logWrite.then((result) => {
       batch.reasonCode = result.refused === undefined ? REASON.SUCCESS : REASON_BY_ERROR[result.refused];
       batch.message = result.refused === undefined ? '' : result.message;
+      if (result.refused !== undefined && result.isUncertain) batch.reasonCode = OUTCOME_UNKNOWN;
       this.#acknowledgeCompleted();
     });
   }
@@ -206,7 +210,7 @@ export class PublishFlow {
       if (entry === 0) continue;
       if (entry >> 16 === 2) this.#noteReceived(entry & 0xffff, hasFailed);
       if (this.#closed || isFatal) continue;
-      if (hasFailed && this.#options.session.version < 5) {
+      if (hasFailed && (this.#options.session.version < 5 || reasonCode === OUTCOME_UNKNOWN)) {
         isFatal = true;
         this.#options.onFatalRejection(reasonCode, batch.message);
       } else if (hasFailed) {

@@ -36,6 +36,7 @@ interface DirectRejection {
 interface DirectlyPublished {
   readonly reasonCode?: undefined;
   readonly partition: Partition;
+  /** In a cluster, relative to the `baseOffset` of the write's result. */
   readonly offset: number;
   /** Resolves when the log write has succeeded or failed. Never rejects. */
   readonly logWritten: Promise<Published | AppendRejected>;

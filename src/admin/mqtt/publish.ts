@@ -64,13 +64,17 @@ const REJECTION_CODES: Readonly<Record<MessageNotPublished['refused'], ErrorCode
   invalid: 'invalid_request',
   forbidden: 'forbidden',
   limit: 'limit_reached',
+  unavailable: 'not_ready',
   'too-large': 'payload_too_large',
   storage: 'storage',
 };
 
 export function mqttPublishRoutes(server: HttpServer, target: AdminTarget): void {
   server.post('/api/v1/mqtt/publish', {
-    config: { role: 'user', errorCodes: ['not_found', 'limit_reached', 'quota_exceeded', 'storage'] },
+    config: {
+      role: 'user',
+      errorCodes: ['not_found', 'limit_reached', 'quota_exceeded', 'storage', 'not_ready'],
+    },
     bodyLimit: BODY_BYTES_MAX,
     schema: {
       operationId: 'publishMqttMessage',

@@ -9,7 +9,7 @@ import { count, errorResponses, offsetParam, partitionParam, topicParam } from '
 import type { AdminTarget } from '../http/target.ts';
 import { findRecord, readRangeAt } from '../records/get-route.ts';
 import { recordSchema } from '../records/json.ts';
-import { requirePartition, requireTopic } from '../topics/errors.ts';
+import { requireCurrentTopic, requirePartition } from '../topics/errors.ts';
 import { mappingItem, mappingSchema } from './mappings.ts';
 
 const formsSchema = z
@@ -55,7 +55,7 @@ export function recordFormsRoute(
     },
     handler: async ({ params, principal }, reply) => {
       requireAccess(hub.access, principal, 'read', 'topic', params.topic);
-      const topic = requireTopic(hub.topics, params.topic);
+      const topic = await requireCurrentTopic(hub, params.topic, params.partition);
       const partition = requirePartition(topic, params.partition);
       reply.raw.once('close', singleReads.acquire(principal));
       const range = await readRangeAt(partition, params.offset);

@@ -1,10 +1,11 @@
 // Appends records for the HTTP and embedded APIs. Each partition's records keep their order and form one atomic batch,
 // or several if they exceed `max.message.bytes`.
 import type {
-  Appended,
   AppendRejected,
+  DataPlane,
   Hub,
   Partition,
+  Published,
   RecordWriter,
   TopicView,
 } from '../../../protocols/port/index.ts';
@@ -42,7 +43,7 @@ export async function appendRecords(
   const outcomes = new Array<RecordOutcome>(inputs.length);
   const acknowledgements: Promise<void>[] = [];
   for (const [partition, records] of byPartition) {
-    const appender = new PartitionAppender(partition, topic, nowMs, outcomes);
+    const appender = new PartitionAppender(hub, partition, topic, nowMs, outcomes);
     acknowledgements.push(...appender.append(records));
   }
   await Promise.all(acknowledgements);
@@ -102,12 +103,14 @@ function groupByPartition(
 }
 
 class PartitionAppender {
+  readonly #dataPlane: DataPlane | undefined;
   readonly #partition: Partition;
   readonly #topic: TopicView;
   readonly #nowMs: number;
   readonly #outcomes: RecordOutcome[];
 
-  constructor(partition: Partition, topic: TopicView, nowMs: number, outcomes: RecordOutcome[]) {
+  constructor(hub: Hub, partition: Partition, topic: TopicView, nowMs: number, outcomes: RecordOutcome[]) {
+    this.#dataPlane = hub.cluster.dataPlane;
     this.#partition = partition;
     this.#topic = topic;
     this.#nowMs = nowMs;
@@ -125,38 +128,40 @@ class PartitionAppender {
         byteLength += records[end++]!.byteLength;
       const batch = records.slice(start, end);
       const appended = this.#appendBatch(batch, byteLength);
-      if (appended.refused !== undefined) {
+      if (!(appended instanceof Promise)) {
         this.#reject(records.slice(start), appended);
         break;
       }
-      acknowledgements.push(
-        appended.acknowledged.then((outcome) => this.#recordOutcomes(batch, appended, outcome)),
-      );
+      acknowledgements.push(appended.then((outcome) => this.#recordOutcomes(batch, outcome)));
       start = end;
     }
     return acknowledgements;
   }
 
-  #appendBatch(batch: readonly SizedRecord[], byteLengthHint: number): Appended | AppendRejected {
+  #appendBatch(
+    batch: readonly SizedRecord[],
+    byteLengthHint: number,
+  ): Promise<Published | AppendRejected> | AppendRejected {
     const logAppendTime = this.#topic.config.messageTimestampType === 'LogAppendTime';
-    return this.#partition.append({ acks: 'flushed', logAppendTime, byteLengthHint }, (writer) => {
+    const fill = (writer: RecordWriter): void => {
       for (const { input } of batch)
         writeRecord(writer, input, logAppendTime ? this.#nowMs : (input.timestampMs ?? this.#nowMs));
-    });
+    };
+    if (this.#dataPlane !== undefined)
+      return this.#dataPlane.append(this.#partition, { logAppendTime, byteLengthHint }, fill);
+    const appended = this.#partition.append({ acks: 'flushed', logAppendTime, byteLengthHint }, fill);
+    if (appended.refused !== undefined) return appended;
+    return appended.acknowledged.then((outcome) => (outcome.refused === undefined ? appended : outcome));
   }
 
-  #recordOutcomes(
-    batch: readonly SizedRecord[],
-    { baseOffset }: Appended,
-    outcome: AppendRejected | { refused?: undefined },
-  ): void {
+  #recordOutcomes(batch: readonly SizedRecord[], outcome: Published | AppendRejected): void {
     if (outcome.refused !== undefined) {
       this.#reject(batch, outcome);
       return;
     }
     const { partition } = this.#partition;
     for (const [offsetDelta, { index }] of batch.entries())
-      this.#outcomes[index] = { partition, offset: baseOffset + offsetDelta };
+      this.#outcomes[index] = { partition, offset: outcome.baseOffset! + offsetDelta };
   }
 
   #reject(records: readonly SizedRecord[], refused: AppendRejected): void {

@@ -7,7 +7,7 @@ import { type HttpServer, sendStream } from '../http/http-server.ts';
 import type { RequestLimits } from '../http/request-limits.ts';
 import { batchSchema, errorResponses, offsetParam, partitionParam, topicParam } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
-import { offsetRangeHint, rejectionError, requirePartition, requireTopic } from '../topics/errors.ts';
+import { offsetRangeHint, rejectionError, requireCurrentTopic, requirePartition } from '../topics/errors.ts';
 import { encodingQueries, recordJson, recordSchema } from './json.ts';
 
 const recordWithBatchSchema = z
@@ -48,7 +48,10 @@ export function recordRoute(server: HttpServer, { hub }: AdminTarget, { singleRe
     handler: async (request, reply) => {
       const { params, query, principal } = request;
       requireAccess(hub.access, principal, 'read', 'topic', params.topic);
-      const partition = requirePartition(requireTopic(hub.topics, params.topic), params.partition);
+      const partition = requirePartition(
+        await requireCurrentTopic(hub, params.topic, params.partition),
+        params.partition,
+      );
       reply.raw.once('close', singleReads.acquire(principal));
       const range = await readRangeAt(partition, params.offset);
       try {

@@ -13,7 +13,7 @@ import { type HttpServer, sendStream } from '../http/http-server.ts';
 import type { RequestLimits } from '../http/request-limits.ts';
 import { errorResponses, integerQuery, partitionsQuery, topicParam } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
-import { requirePartition, requireTopic, selectPartitions } from '../topics/errors.ts';
+import { requireCurrentTopic, requirePartition, selectPartitions } from '../topics/errors.ts';
 import { type PartitionSpan, readRecordCursor } from './cursor.ts';
 import { headerCondition, type RecordCondition, RecordFilter } from './filter.ts';
 import { encodingQueries } from './json.ts';
@@ -99,7 +99,7 @@ export function recordRoutes(
 ): void {
   const { hub } = target;
   server.get('/api/v1/topics/:topic/records', {
-    config: { role: 'user', errorCodes: ['not_found', 'too_many_requests', 'storage'] },
+    config: { role: 'user', errorCodes: ['not_found', 'too_many_requests', 'storage', 'not_ready'] },
     // HEAD would scan the log and discard the result.
     exposeHeadRoute: false,
     schema: {
@@ -119,7 +119,7 @@ export function recordRoutes(
     handler: async (request, reply) => {
       const { query, principal } = request;
       requireAccess(hub.access, principal, 'read', 'topic', request.params.topic);
-      const topic = requireTopic(hub.topics, request.params.topic);
+      const topic = await requireCurrentTopic(hub, request.params.topic, request.query.partition);
       const filter = createRecordFilter(query, topic.name, target);
       const bounds = parseBounds(query, hub.clock.now());
       const release = limits.reads.acquire(principal);

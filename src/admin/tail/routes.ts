@@ -22,7 +22,7 @@ import {
   visibleEndOffset,
 } from '../records/list-route.ts';
 import { POSITION_FORMS, resolveReadPosition } from '../records/position.ts';
-import { requireTopic, selectPartitions } from '../topics/errors.ts';
+import { requireCurrentTopic, selectPartitions } from '../topics/errors.ts';
 import { parseEventId, type TailPosition } from './position.ts';
 import { TailRateLimiter, type TailRates } from './rate-limit.ts';
 import { Tail } from './tail.ts';
@@ -72,7 +72,7 @@ export function tailRoute(
   });
 
   server.get('/api/v1/topics/:topic/tail', {
-    config: { role: 'user', errorCodes: ['not_found', 'too_many_requests', 'storage'] },
+    config: { role: 'user', errorCodes: ['not_found', 'too_many_requests', 'storage', 'not_ready'] },
     // A HEAD request would never end.
     exposeHeadRoute: false,
     schema: {
@@ -94,9 +94,9 @@ export function tailRoute(
     handler: async (request, reply) => {
       const { query, principal, headers } = request;
       requireAccess(hub.access, principal, 'read', 'topic', request.params.topic);
-      const topic = requireTopic(hub.topics, request.params.topic);
-      const filter = createRecordFilter(query, topic.name, target);
       reply.raw.once('close', limits.tails.acquire(principal));
+      const topic = await requireCurrentTopic(hub, request.params.topic, request.query.partition);
+      const filter = createRecordFilter(query, topic.name, target);
       const position = await startPosition(topic, query, headers['last-event-id']);
       const currentTopic = refreshTopic(topic, position, query.partition === undefined);
       const output = new PassThrough();

@@ -1,6 +1,7 @@
 // Looks up topics and partitions, and maps their errors to HTTP errors.
 import type {
   AppendRejected,
+  Hub,
   Partition,
   ReadRejected,
   TopicError,
@@ -44,6 +45,32 @@ export function requireTopic(topics: Topics, name: string): TopicView {
   const topic = topics.get(name);
   if (topic !== undefined) return topic;
   throw new AdminError('not_found', `topic "${name}" does not exist`, { field: 'topic' });
+}
+
+/**
+ * Like {@link requireTopic}, but in a cluster the topic's offsets include every write acknowledged on any node.
+ * @param selection the partitions that must be available, as for {@link selectPartitions}
+ * @throws AdminError not_found, not_ready
+ */
+export async function requireCurrentTopic(
+  hub: Hub,
+  name: string,
+  selection?: string | number,
+): Promise<TopicView> {
+  const stale = (await hub.cluster.dataPlane?.refreshOffsets(name)) ?? [];
+  const topic = requireTopic(hub.topics, name);
+  if (stale.length === 0) return topic;
+  const unavailable = selectPartitions(topic, selection?.toString()).find((partition) =>
+    stale.includes(partition),
+  );
+  if (unavailable === undefined) return topic;
+  throw new AdminError(
+    'not_ready',
+    `partition ${unavailable.partition} of topic "${name}" has no available leader`,
+    {
+      hint: 'retry, or select other partitions',
+    },
+  );
 }
 
 /** @throws AdminError not_found */

@@ -9,7 +9,7 @@ import type { HttpServer } from '../http/http-server.ts';
 import { count, errorResponses, milliseconds, partitionsQuery, topicParam } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { parseTimeQuery, TIME_FORMS, type TimeQuery } from '../http/time-query.ts';
-import { requireTopic, selectPartitions } from './errors.ts';
+import { requireCurrentTopic, selectPartitions } from './errors.ts';
 
 const QUERIES_DEFAULT = 'earliest,latest';
 const QUERIES_MAX = 16;
@@ -67,7 +67,7 @@ const offsetsSchema = z
 
 export function topicOffsetRoutes(server: HttpServer, { hub }: AdminTarget): void {
   server.get('/api/v1/topics/:topic/offsets', {
-    config: { role: 'user', errorCodes: ['not_found', 'storage'] },
+    config: { role: 'user', errorCodes: ['not_found', 'storage', 'not_ready'] },
     schema: {
       operationId: 'getTopicOffsets',
       summary: "Get each partition's start and end offsets, and look up offsets by time.",
@@ -88,7 +88,7 @@ export function topicOffsetRoutes(server: HttpServer, { hub }: AdminTarget): voi
     handler: async (request) => {
       const { params, query, principal } = request;
       requireAccess(hub.access, principal, 'describe', 'topic', params.topic);
-      const topic = requireTopic(hub.topics, params.topic);
+      const topic = await requireCurrentTopic(hub, params.topic, query.partition);
       const queries = parseQueries(query.at ?? QUERIES_DEFAULT, hub.clock.now());
       const partitions = selectPartitions(topic, query.partition);
       const results = await mapConcurrently(partitions, LOOKUP_CONCURRENCY, (partition) =>

@@ -17,7 +17,14 @@ import {
   topicParam,
 } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
-import { offsetRangeHint, rejectionError, requirePartition, requireTopic, topicError } from './errors.ts';
+import {
+  offsetRangeHint,
+  rejectionError,
+  requireCurrentTopic,
+  requirePartition,
+  requireTopic,
+  topicError,
+} from './errors.ts';
 import { entityTag, topicDetail, topicSchema } from './views.ts';
 
 const DELETIONS_MAX = 10_000;
@@ -135,7 +142,8 @@ export function topicPartitionRoutes(server: HttpServer, { hub }: AdminTarget): 
     },
     handler: async (request) => {
       requireAccess(access, request.principal, 'delete', 'topic', request.params.topic);
-      const topic = requireTopic(topics, request.params.topic);
+      const selection = request.body.partitions.map(({ partition }) => partition).join();
+      const topic = await requireCurrentTopic(hub, request.params.topic, selection);
       if (topic.internal)
         throw topicError({ error: 'internal-topic', message: `topic "${topic.name}" is internal` });
       const targets = request.body.partitions.map((entry, index) => ({

@@ -1,0 +1,12 @@
+// The services and counters that the parts of the data plane share.
+import type { Peers } from '../../../protocols/port/index.ts';
+import type { NodeContext } from '../metadata/context.ts';
+
+export interface ForwardingContext extends NodeContext {
+  readonly peers: Peers;
+  /** Undefined while the node is not registered. */
+  brokerEpoch: number | undefined;
+  isClosed: boolean;
+  lastRequestNumber: number;
+  readonly counters: { queuedBytes: number; retries: number; refusals: number; readBytes: number };
+}

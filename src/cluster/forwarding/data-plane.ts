@@ -1,0 +1,227 @@
+// Implements the port's `DataPlane`: gives every partition's handle a proxy for its leader, and keeps the proxies in step
+// with the metadata.
+import type {
+  AppendRejected,
+  DataPlane,
+  MetricSink,
+  Partition,
+  Peers,
+  RecordWriter,
+} from '../../../protocols/port/index.ts';
+import { Semaphore } from '../../../storage/base/semaphore.ts';
+import type { MetaChange } from '../../../storage/index.ts';
+import { AdvanceListeners } from '../../hub/advance-listeners.ts';
+import type { HubPartition } from '../../hub/partition.ts';
+import type { HubTopics } from '../../hub/topics/topics.ts';
+import type { NodeContext } from '../metadata/context.ts';
+import type { ForwardingContext } from './context.ts';
+import type { AtomicBatchOptions, ProducerIdSource } from './forwarder.ts';
+import { LeaderService } from './leader-service.ts';
+import { READS_PER_LEADER_MAX } from './limits.ts';
+import { METHOD, type OffsetReport, type OffsetsReply, type OffsetsRequest } from './messages.ts';
+import { OffsetFeed } from './offset-feed.ts';
+import { OffsetRefresh } from './offset-refresh.ts';
+import { OffsetSource } from './offset-source.ts';
+import { PartitionProxy, type ProxyServices } from './partition-proxy.ts';
+
+const EPOCH_ENDED: AppendRejected = {
+  refused: 'not-leader',
+  message: 'this node has left the cluster',
+  isUncertain: true,
+};
+
+export class ClusterDataPlane implements DataPlane {
+  readonly #context: ForwardingContext;
+  readonly #services: ProxyServices;
+  readonly #feed: OffsetFeed;
+  readonly #refresh: OffsetRefresh;
+  /** By the key of the partition's record. */
+  readonly #proxies = new Map<string, PartitionProxy>();
+  /** By node. */
+  readonly #sources = new Map<number, OffsetSource>();
+  readonly #readPermits = new Map<number, Semaphore>();
+  /** The latest report of each partition that the metadata cache has yet to list, until the cache reaches `revision`. */
+  readonly #earlyReports = new Map<string, { readonly report: OffsetReport; readonly revision: number }>();
+  readonly #epochListeners: AdvanceListeners;
+  readonly #stopSteps: readonly (() => void)[];
+  /** Unlike the cache's revision, this ignores other users of etcd, so every node reaches it through its watch. */
+  #lastChangeRevision: number;
+
+  constructor(node: NodeContext, peers: Peers, topics: HubTopics, producerIds: ProducerIdSource) {
+    const counters = { queuedBytes: 0, retries: 0, refusals: 0, readBytes: 0 };
+    const context = {
+      ...node,
+      peers,
+      counters,
+      brokerEpoch: undefined,
+      isClosed: false,
+      lastRequestNumber: 0,
+    };
+    this.#context = context;
+    this.#services = { producerIds, readPermitsOf: (nodeId) => this.#readPermitsOf(nodeId) };
+    this.#feed = new OffsetFeed(context);
+    this.#refresh = new OffsetRefresh(context, { topics, sources: this.#sources, proxyOf });
+    this.#epochListeners = new AdvanceListeners((error) =>
+      node.log.warn('cluster-task-failed', { task: 'broker epoch listener', reason: String(error) }),
+    );
+    this.#lastChangeRevision = node.metadata.cachedRevision;
+    for (const topic of topics.list()) for (const handle of topic.partitions) this.#add(handle);
+    this.#stopSteps = [
+      topics.onChange(({ kind, topic }) => {
+        for (const handle of topic.partitions as readonly HubPartition[]) {
+          if (kind === 'deleted') this.#remove(handle);
+          else if (handle.proxy === undefined) this.#add(handle);
+        }
+      }),
+      node.metadata.onChange((changes) => this.#onMetadataChanged(changes)),
+      peers.handle(METHOD.OFFSETS, (request: OffsetsRequest, { nodeId }) =>
+        this.#feed.answer(request, nodeId),
+      ),
+      ...new LeaderService(context, (key) => this.#proxies.get(key)?.route.handle).serve(),
+    ];
+  }
+
+  get brokerEpoch(): number | undefined {
+    return this.#context.brokerEpoch;
+  }
+
+  brokerEpochOf(nodeId: number): number | undefined {
+    return this.#context.view.live.get(nodeId);
+  }
+
+  onBrokerEpochChange(listener: () => void): () => void {
+    return this.#epochListeners.add(listener);
+  }
+
+  append(partition: Partition, options: AtomicBatchOptions, fill: (writer: RecordWriter) => void) {
+    return proxyOf(partition)?.write(fill, options) ?? deletedRejection(partition);
+  }
+
+  async commitTail(partition: Partition): Promise<number | undefined> {
+    // The caller may be reacting to a change that has yet to reach `#onMetadataChanged`.
+    await Promise.resolve();
+    return proxyOf(partition)?.commitTail(this.#lastChangeRevision);
+  }
+
+  refreshOffsets(topic?: string): Promise<readonly Partition[]> {
+    return this.#refresh.run(topic);
+  }
+
+  async askLeader<Request, Reply>(
+    partition: Partition,
+    method: string,
+    request: (leaderEpoch: number) => Request,
+    timeoutMs: number,
+  ): Promise<Reply | undefined> {
+    return proxyOf(partition)?.route.ask<Request, Reply>(method, request, timeoutMs);
+  }
+
+  /** Drops the pending writes: other nodes may already have resumed their clients' sessions without them. */
+  setBrokerEpoch(brokerEpoch: number | undefined): void {
+    if (brokerEpoch === this.brokerEpoch) return;
+    this.#context.brokerEpoch = brokerEpoch;
+    for (const { forwarder } of this.#proxies.values()) forwarder?.fail(EPOCH_ENDED);
+    this.#onBrokerEpochsChanged();
+  }
+
+  collect(sink: MetricSink): void {
+    const { queuedBytes, retries, refusals, readBytes } = this.#context.counters;
+    sink.add('cluster_forward_queued_bytes', queuedBytes);
+    sink.add('cluster_forward_retries_total', retries);
+    sink.add('cluster_forward_failures_total', refusals);
+    sink.add('cluster_remote_read_bytes_total', readBytes);
+  }
+
+  close(): void {
+    this.#context.isClosed = true;
+    this.setBrokerEpoch(undefined);
+    for (const stop of this.#stopSteps) stop();
+    for (const { route } of this.#proxies.values()) route.interrupt();
+    this.#feed.close();
+  }
+
+  #add(handle: HubPartition): void {
+    const proxy = new PartitionProxy(this.#context, handle, this.#services);
+    this.#proxies.set(proxy.route.key, proxy);
+    handle.proxy = proxy;
+    handle.onAdvance(() => this.#feed.note(proxy.route));
+  }
+
+  #remove(handle: HubPartition): void {
+    const { route, forwarder } = proxyOf(handle)!;
+    handle.proxy = undefined;
+    this.#proxies.delete(route.key);
+    this.#feed.remove(route);
+    route.interrupt();
+    forwarder?.fail(deletedRejection(handle));
+  }
+
+  #onMetadataChanged(changes: readonly MetaChange[]): void {
+    this.#lastChangeRevision = changes.at(-1)?.revision ?? this.#lastChangeRevision;
+    for (const { key } of changes) {
+      const proxy = this.#proxies.get(key);
+      if (proxy === undefined) continue;
+      updateRoute(proxy);
+      // A node that has left the ISR needs the offsets that it has missed.
+      this.#feed.note(proxy.route);
+    }
+    for (const [key, { report, revision }] of this.#earlyReports) {
+      const proxy = this.#proxies.get(key);
+      proxy?.applyReport(report);
+      if (proxy !== undefined || revision <= this.#context.metadata.cachedRevision)
+        this.#earlyReports.delete(key);
+    }
+    if (!changes.some(({ key }) => key.startsWith('live/'))) return;
+    for (const proxy of this.#proxies.values()) updateRoute(proxy);
+    this.#onBrokerEpochsChanged();
+  }
+
+  #onBrokerEpochsChanged(): void {
+    const context = this.#context;
+    const live = context.brokerEpoch === undefined ? new Map<number, number>() : context.view.live;
+    for (const [nodeId, source] of this.#sources) {
+      if (live.get(nodeId) === source.brokerEpoch) continue;
+      source.close();
+      this.#sources.delete(nodeId);
+    }
+    for (const [nodeId, brokerEpoch] of live) {
+      if (nodeId === context.nodeId || this.#sources.has(nodeId)) continue;
+      this.#sources.set(
+        nodeId,
+        new OffsetSource(context, nodeId, brokerEpoch, (reply) => this.#applyReports(reply)),
+      );
+    }
+    this.#epochListeners.notify();
+  }
+
+  #applyReports({ reports, revision }: OffsetsReply): void {
+    for (const report of reports) {
+      const proxy = this.#proxies.get(report.key);
+      if (proxy !== undefined) proxy.applyReport(report);
+      else if (
+        report.offsets !== undefined &&
+        report.leaderEpoch >= (this.#earlyReports.get(report.key)?.report.leaderEpoch ?? 0)
+      )
+        this.#earlyReports.set(report.key, { report, revision });
+    }
+  }
+
+  #readPermitsOf(nodeId: number): Semaphore {
+    const permits = this.#readPermits.get(nodeId) ?? new Semaphore(READS_PER_LEADER_MAX);
+    this.#readPermits.set(nodeId, permits);
+    return permits;
+  }
+}
+
+/** Undefined once the topic is deleted. */
+function proxyOf(partition: Partition): PartitionProxy | undefined {
+  return (partition as HubPartition).proxy as PartitionProxy | undefined;
+}
+
+function updateRoute({ route, forwarder }: PartitionProxy): void {
+  if (route.update()) forwarder?.onLeaderChanged();
+}
+
+function deletedRejection({ topic }: Partition): AppendRejected {
+  return { refused: 'unknown-topic', message: `topic "${topic}" was deleted` };
+}

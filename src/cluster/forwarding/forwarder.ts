@@ -1,0 +1,296 @@
+// Sends one partition's writes to its leader, which may be this node, as an idempotent producer. Replies are applied in
+// order, and a retry sends all unacknowledged batches again.
+import type {
+  AppendRejected,
+  AppendRejection,
+  PeerResult,
+  Published,
+  RecordWriter,
+  Timer,
+} from '../../../protocols/port/index.ts';
+import { DetachedBatch, StorageError, sequenceAfter } from '../../../storage/index.ts';
+import { toAppendRejection } from '../../hub/storage-errors.ts';
+import { NO_LEADER } from '../metadata/records.ts';
+import type { ForwardingContext } from './context.ts';
+import type { LeaderRoute } from './leader-route.ts';
+import {
+  BATCH_OVERHEAD_BYTES,
+  BATCHES_IN_FLIGHT_MAX,
+  FORWARD_TIMEOUT_MS,
+  PRODUCER_EPOCH_MAX,
+  QUEUED_BYTES_MAX,
+  retryDelayMs,
+} from './limits.ts';
+import { type AppendReply, type AppendRequest, METHOD } from './messages.ts';
+
+type Result = Published | AppendRejected;
+type Fill = (writer: RecordWriter) => void;
+
+export interface AtomicBatchOptions {
+  readonly logAppendTime: boolean;
+  readonly byteLengthHint: number;
+}
+
+/** The node's forwarders share its producer ID until one of them has used all epochs. */
+export interface ProducerIdSource {
+  readonly initial: number;
+  allocate(): Promise<number>;
+}
+
+interface QueuedBatch {
+  readonly records: DetachedBatch;
+  readonly logAppendTime: boolean;
+  readonly deadlineMs: number;
+  readonly result: Promise<Result>;
+  resolve(result: Result): void;
+  /** Assigned when the batch is first sent. */
+  baseSequence: number | undefined;
+  /** The requests that are not known to have appended nothing. */
+  possibleAppends: number;
+  /** The reply in the current attempt. */
+  reply: AppendReply | undefined;
+}
+
+const RETRIABLE: readonly AppendRejection[] = ['not-leader', 'timeout', 'gap'];
+
+export class Forwarder {
+  readonly #context: ForwardingContext;
+  readonly #route: LeaderRoute;
+  readonly #producerIds: ProducerIdSource;
+  readonly #onCommitted: (endOffset: number) => void;
+  /** Bounded by {@link QUEUED_BYTES_MAX}. The first `#sentCount` batches are in flight. */
+  readonly #queue: QueuedBatch[] = [];
+  #sentCount = 0;
+  #attempt = 0;
+  #failures = 0;
+  #producerId: number;
+  #producerEpoch = 0;
+  #nextSequence = 0;
+  #isAllocating = false;
+  #isSendDue = false;
+  #retryTimer: Timer | undefined;
+
+  constructor(
+    context: ForwardingContext,
+    route: LeaderRoute,
+    producerIds: ProducerIdSource,
+    onCommitted: (endOffset: number) => void,
+  ) {
+    this.#onCommitted = onCommitted;
+    this.#context = context;
+    this.#route = route;
+    this.#producerIds = producerIds;
+    this.#producerId = producerIds.initial;
+  }
+
+  /** Queues records. Without `atomic`, they join the batch of other recent writes. */
+  write(fill: Fill, atomic?: AtomicBatchOptions): Promise<Result> | AppendRejected {
+    const { counters } = this.#context;
+    const rejection = this.#checkWrite();
+    if (rejection !== undefined) {
+      counters.refusals++;
+      return rejection;
+    }
+    const last = this.#queue.at(-1);
+    try {
+      if (atomic !== undefined || !last?.records.hasRoom) return this.#enqueue(fill, atomic);
+      const { byteLength } = last.records;
+      last.records.add(fill);
+      counters.queuedBytes += last.records.byteLength - byteLength;
+      return last.result;
+    } catch (error) {
+      if (error instanceof StorageError) return toAppendRejection(error);
+      throw error;
+    }
+  }
+
+  onLeaderChanged(): void {
+    this.#failures = 0;
+    this.#endAttempt();
+    this.#sendSoon();
+  }
+
+  /** Fails every queued batch, so that none overtakes a failed one. */
+  fail(rejection: AppendRejected): void {
+    this.#endAttempt();
+    this.#failures = 0;
+    // The log may hold the failed batches. Under their epoch, it would take later ones for duplicates of them.
+    if (this.#queue[0]?.baseSequence !== undefined) {
+      this.#producerEpoch++;
+      this.#nextSequence = 0;
+    }
+    this.#context.counters.refusals += this.#queue.length;
+    const uncertain: AppendRejected = { ...rejection, isUncertain: true };
+    for (const batch of this.#queue.splice(0))
+      this.#complete(batch, batch.possibleAppends > 0 ? uncertain : rejection);
+  }
+
+  #checkWrite(): AppendRejected | undefined {
+    const { brokerEpoch, counters } = this.#context;
+    if (brokerEpoch === undefined)
+      return { refused: 'not-leader', message: 'this node is not registered in the cluster' };
+    if (this.#route.isOffline) return this.#noLeader();
+    if (counters.queuedBytes < QUEUED_BYTES_MAX) return undefined;
+    return {
+      refused: 'timeout',
+      message: `${QUEUED_BYTES_MAX} bytes are already waiting for their leaders; retry later`,
+    };
+  }
+
+  #enqueue(fill: Fill, atomic: AtomicBatchOptions | undefined): Promise<Result> {
+    const { clock, counters } = this.#context;
+    const records = new DetachedBatch(atomic?.byteLengthHint);
+    records.add(fill);
+    if (atomic !== undefined) records.finish();
+    let resolve!: QueuedBatch['resolve'];
+    const result = new Promise<Result>((settle) => {
+      resolve = settle;
+    });
+    this.#queue.push({
+      records,
+      logAppendTime: atomic?.logAppendTime ?? false,
+      deadlineMs: clock.monotonic() + FORWARD_TIMEOUT_MS,
+      result,
+      resolve,
+      baseSequence: undefined,
+      possibleAppends: 0,
+      reply: undefined,
+    });
+    counters.queuedBytes += records.byteLength + BATCH_OVERHEAD_BYTES;
+    this.#sendSoon();
+    return result;
+  }
+
+  #sendSoon(): void {
+    if (this.#isSendDue || this.#sentCount === this.#queue.length) return;
+    this.#isSendDue = true;
+    setImmediate(() => {
+      this.#isSendDue = false;
+      this.#sendQueued();
+    });
+  }
+
+  #sendQueued(): void {
+    if (this.#retryTimer !== undefined || this.#queue.length === 0) return;
+    if (this.#route.leader === NO_LEADER) this.#onRefused(this.#noLeader());
+    else if (this.#producerEpoch > PRODUCER_EPOCH_MAX) {
+      void this.#replaceProducerId();
+      this.#onRefused({
+        refused: 'timeout',
+        message: 'no producer ID is available; check that etcd is healthy',
+      });
+    } else {
+      while (this.#sentCount < Math.min(this.#queue.length, BATCHES_IN_FLIGHT_MAX))
+        this.#send(this.#queue[this.#sentCount++]!);
+    }
+  }
+
+  #send(batch: QueuedBatch): void {
+    const context = this.#context;
+    const { key, leader, leaderEpoch } = this.#route;
+    const { bytes, recordCount, isMarked } = batch.records.finish();
+    if (batch.baseSequence === undefined) {
+      batch.baseSequence = this.#nextSequence;
+      this.#nextSequence = sequenceAfter(this.#nextSequence, recordCount);
+    }
+    const request: AppendRequest = {
+      key,
+      leaderEpoch,
+      brokerEpoch: context.brokerEpoch!,
+      requestNumber: ++context.lastRequestNumber,
+      producerId: this.#producerId,
+      producerEpoch: this.#producerEpoch,
+      baseSequence: batch.baseSequence,
+      logAppendTime: batch.logAppendTime,
+      isPipelined: batch !== this.#queue[0],
+      bytes,
+      recordCount,
+      isMarked,
+    };
+    const attempt = this.#attempt;
+    const timeoutMs = Math.max(1, Math.ceil(batch.deadlineMs - context.clock.monotonic()));
+    batch.possibleAppends++;
+    void context.peers
+      .request<AppendRequest, AppendReply | undefined>(leader, METHOD.APPEND, request, timeoutMs)
+      .then((result) => {
+        const reply = this.#toReply(result);
+        if (reply.refused !== undefined && !reply.isUncertain) batch.possibleAppends--;
+        if (attempt !== this.#attempt) return;
+        batch.reply = reply;
+        this.#applyReplies();
+      });
+  }
+
+  #toReply(result: PeerResult<AppendReply | undefined>): AppendReply {
+    if (result.failed === undefined) return result.reply ?? this.#noLeader();
+    const message = `the leader of ${this.#route.handle.name} did not confirm the write: ${result.message}`;
+    return { refused: 'timeout', message, isUncertain: true };
+  }
+
+  #applyReplies(): void {
+    for (let batch = this.#queue[0]; batch?.reply !== undefined; batch = this.#queue[0]) {
+      const { reply } = batch;
+      if (reply.refused !== undefined) {
+        // The other replies tell which of the later batches certainly failed.
+        if (this.#queue.slice(0, this.#sentCount).every((sent) => sent.reply !== undefined))
+          this.#onRefused(reply);
+        return;
+      }
+      this.#queue.shift();
+      this.#sentCount--;
+      this.#failures = 0;
+      this.#onCommitted(reply.baseOffset + batch.records.finish().recordCount);
+      this.#complete(batch, reply);
+    }
+    this.#sendSoon();
+  }
+
+  /** A batch that may be in the log is retried after any error, to learn its outcome. */
+  #onRefused({ refused, message }: AppendRejected): void {
+    const { clock, counters } = this.#context;
+    const { deadlineMs, possibleAppends } = this.#queue[0]!;
+    const isRetriable = possibleAppends > 0 || RETRIABLE.includes(refused);
+    const delayMs = retryDelayMs(this.#failures++);
+    if (!isRetriable || this.#route.isOffline || clock.monotonic() + delayMs >= deadlineMs) {
+      // A Kafka client has used this node's producer ID, so take another.
+      if (refused === 'fenced-producer' || refused === 'invalid-transaction')
+        this.#producerEpoch = PRODUCER_EPOCH_MAX;
+      this.fail({ refused, message });
+      return;
+    }
+    counters.retries++;
+    this.#endAttempt();
+    this.#retryTimer = clock.setTimer(delayMs, () => {
+      this.#retryTimer = undefined;
+      this.#sendQueued();
+    });
+  }
+
+  #endAttempt(): void {
+    this.#attempt++;
+    for (const batch of this.#queue.slice(0, this.#sentCount)) batch.reply = undefined;
+    this.#sentCount = 0;
+    this.#retryTimer?.cancel();
+    this.#retryTimer = undefined;
+  }
+
+  #complete(batch: QueuedBatch, result: Result): void {
+    this.#context.counters.queuedBytes -= batch.records.byteLength + BATCH_OVERHEAD_BYTES;
+    batch.resolve(result);
+  }
+
+  /** The next attempt repeats a failed allocation. */
+  async #replaceProducerId(): Promise<void> {
+    if (this.#isAllocating) return;
+    this.#isAllocating = true;
+    const producerId = await this.#producerIds.allocate().catch(() => undefined);
+    this.#isAllocating = false;
+    if (producerId === undefined) return;
+    this.#producerId = producerId;
+    this.#producerEpoch = 0;
+  }
+
+  #noLeader(): AppendRejected {
+    return { refused: 'not-leader', message: `${this.#route.handle.name} has no available leader` };
+  }
+}

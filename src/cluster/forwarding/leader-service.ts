@@ -1,0 +1,135 @@
+// Serves other nodes' writes, reads and queries for the partitions that this node leads.
+import type { PeerIdentity } from '../../../protocols/port/index.ts';
+import { copyBatch } from '../../../storage/index.ts';
+import type { LeaderQuery } from '../../hub/leader-proxy.ts';
+import type { HubPartition } from '../../hub/partition.ts';
+import type { ForwardingContext } from './context.ts';
+import { FORWARD_TIMEOUT_MS, LEADER_TIMEOUT_MS, READ_BYTES_MAX } from './limits.ts';
+import {
+  type Addressed,
+  type AppendReply,
+  type AppendRequest,
+  type CommitTailRequest,
+  METHOD,
+  type Numbered,
+  type QueryRequest,
+  type ReadReply,
+  type ReadRequest,
+  type Reported,
+} from './messages.ts';
+import { reportOf } from './offset-feed.ts';
+
+const QUERIES: readonly LeaderQuery[] = [
+  'offsetForTime',
+  'offsetOfMaxTimestamp',
+  'segments',
+  'positionOf',
+  'deleteRecords',
+];
+
+export class LeaderService {
+  readonly #context: ForwardingContext;
+  readonly #find: (key: string) => HubPartition | undefined;
+  /** By node. */
+  readonly #latestRequests = new Map<number, Pick<Numbered, 'brokerEpoch' | 'requestNumber'>>();
+
+  constructor(context: ForwardingContext, find: (key: string) => HubPartition | undefined) {
+    this.#context = context;
+    this.#find = find;
+  }
+
+  /** Returns the functions that stop serving. */
+  serve(): (() => void)[] {
+    const { peers } = this.#context;
+    return [
+      peers.handle(METHOD.APPEND, (request: AppendRequest, from) => this.#append(request, from)),
+      peers.handle(METHOD.COMMIT_TAIL, (request: CommitTailRequest, from) => this.#commitTail(request, from)),
+      peers.handle(METHOD.READ, (request: ReadRequest) => this.#read(request)),
+      peers.handle(METHOD.QUERY, (request: QueryRequest) => this.#query(request)),
+    ];
+  }
+
+  #ledPartition({ key, leaderEpoch }: Addressed): HubPartition | undefined {
+    const handle = this.#find(key);
+    return handle?.isLeader && handle.leaderEpoch === leaderEpoch ? handle : undefined;
+  }
+
+  /** Refuses a request from an ended broker epoch, and one that was delayed on a connection that has been replaced. */
+  #admit({ brokerEpoch, requestNumber }: Numbered, { nodeId }: PeerIdentity): boolean {
+    if (this.#context.view.live.get(nodeId) !== brokerEpoch) return false;
+    const latest = this.#latestRequests.get(nodeId);
+    if (latest?.brokerEpoch === brokerEpoch && requestNumber < latest.requestNumber) return false;
+    this.#latestRequests.set(nodeId, { brokerEpoch, requestNumber });
+    return true;
+  }
+
+  async #append(request: AppendRequest, from: PeerIdentity): Promise<AppendReply | undefined> {
+    const handle = this.#ledPartition(request);
+    if (handle === undefined || !this.#admit(request, from)) return undefined;
+    const { producerId, producerEpoch, baseSequence, recordCount, logAppendTime } = request;
+    // A log accepts any sequence number from an unknown producer, so the batch could overtake a lost one.
+    if (request.isPipelined && !handle.log?.producers?.has(producerId)) return undefined;
+    const appended = handle.append(
+      {
+        acks: 'flushed',
+        timeoutMs: FORWARD_TIMEOUT_MS,
+        producerId,
+        producerEpoch,
+        baseSequence,
+        recordCount,
+        logAppendTime,
+        byteLengthHint: request.bytes.length,
+      },
+      (writer) => copyBatch(request, writer),
+    );
+    if (appended.refused !== undefined) return appended;
+    const result = await appended.acknowledged;
+    return result.refused === undefined
+      ? { baseOffset: appended.baseOffset }
+      : { ...result, isUncertain: true };
+  }
+
+  async #commitTail(request: CommitTailRequest, from: PeerIdentity): Promise<Reported<number> | undefined> {
+    const { metadata } = this.#context;
+    const isAdmitted = this.#admit(request, from);
+    if (metadata.cachedRevision < request.revision && !(await metadata.sync())) return undefined;
+    const handle = this.#ledPartition(request);
+    if (handle?.leadership === undefined || !isAdmitted) return undefined;
+    const { leadership, logEndOffset } = handle;
+    const [committed, isConfirmed] = await Promise.all([
+      leadership.whenCommitted(request, logEndOffset, LEADER_TIMEOUT_MS),
+      leadership.confirm(),
+    ]);
+    if (committed.refused !== undefined || !isConfirmed || handle.leadership !== leadership) return undefined;
+    return { result: logEndOffset, report: reportOf(request.key, handle) };
+  }
+
+  async #read(request: ReadRequest): Promise<ReadReply | undefined> {
+    const handle = this.#ledPartition(request);
+    if (handle === undefined) return undefined;
+    const { key, offset } = request;
+    const upTo = request.upTo === 'lastStable' ? 'lastStable' : 'highWatermark';
+    const range = await handle.readLocal({
+      offset,
+      maxBytes: Math.min(request.maxBytes, READ_BYTES_MAX),
+      upTo,
+    });
+    const report = reportOf(key, handle);
+    if (range.refused !== undefined)
+      return range.refused === 'not-leader' ? undefined : { result: range, report };
+    const { nextOffset, aborted } = range;
+    const bytes = Buffer.from(range.bytes.subarray(range.start, range.end));
+    range.release?.();
+    // The reader knows of records that a new leader has yet to commit again.
+    if (nextOffset === offset && !report.isEpochCommitted) return undefined;
+    return { result: { bytes, start: 0, end: bytes.length, nextOffset, aborted }, report };
+  }
+
+  async #query(request: QueryRequest): Promise<Reported<unknown> | undefined> {
+    if (!QUERIES.includes(request.query)) throw new Error('unknown partition query');
+    const handle = this.#ledPartition(request);
+    if (!handle?.isEpochCommitted) return undefined;
+    const result: unknown = await Reflect.apply(handle[request.query], handle, request.parameters);
+    return { result, report: reportOf(request.key, handle) };
+  }
+}

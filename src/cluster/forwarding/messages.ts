@@ -1,0 +1,88 @@
+// The requests that nodes send to a partition's leader. A node that does not lead replies with undefined.
+import type {
+  AppendRejected,
+  Published,
+  ReadOptions,
+  ReadRejected,
+  RecordRange,
+} from '../../../protocols/port/index.ts';
+import type { EncodedBatch } from '../../../storage/index.ts';
+import type { LeaderQuery, PartitionOffsets } from '../../hub/leader-proxy.ts';
+
+export const METHOD = {
+  APPEND: 'partition.append',
+  COMMIT_TAIL: 'partition.commit-tail',
+  READ: 'partition.read',
+  QUERY: 'partition.query',
+  OFFSETS: 'partition.offsets',
+} as const;
+
+export interface Addressed {
+  /** The key of the partition's record. */
+  readonly key: string;
+  readonly leaderEpoch: number;
+}
+
+export interface Numbered extends Addressed {
+  /** The sender's broker epoch when it made the request. */
+  readonly brokerEpoch: number;
+  /** Increases with each request of the sender. */
+  readonly requestNumber: number;
+}
+
+export interface AppendRequest extends Numbered, EncodedBatch {
+  readonly producerId: number;
+  readonly producerEpoch: number;
+  readonly baseSequence: number;
+  readonly logAppendTime: boolean;
+  /** Whether an earlier batch of this producer is still unacknowledged. */
+  readonly isPipelined: boolean;
+}
+
+export type AppendReply = (Published & { readonly baseOffset: number }) | AppendRejected;
+
+export interface CommitTailRequest extends Numbered {
+  /** The last change to the metadata that the sender has seen. */
+  readonly revision: number;
+}
+
+export interface OffsetReport extends Addressed {
+  /** Undefined if the node no longer leads. */
+  readonly offsets: PartitionOffsets | undefined;
+  readonly isEpochCommitted: boolean;
+}
+
+export interface ReadRequest extends Addressed, ReadOptions {}
+
+export interface QueryRequest extends Addressed {
+  readonly query: LeaderQuery;
+  readonly parameters: readonly unknown[];
+}
+
+export interface Reported<Result> {
+  readonly result: Result;
+  readonly report: OffsetReport;
+}
+
+export type ReadReply = Reported<
+  ReadRejected | (Omit<RecordRange, 'release'> & { readonly refused?: undefined })
+>;
+
+/** A position in one node's sequence of offset changes. */
+export interface FeedPosition {
+  readonly brokerEpoch: number;
+  readonly version: number;
+}
+
+export interface OffsetsRequest {
+  readonly after: FeedPosition;
+  /** Waits for a change, and omits the partitions that the sender has in sync. */
+  readonly isWatch: boolean;
+}
+
+export interface OffsetsReply {
+  readonly position: FeedPosition;
+  /** The metadata revision at which the reported partitions existed. */
+  readonly revision: number;
+  readonly reports: readonly OffsetReport[];
+}

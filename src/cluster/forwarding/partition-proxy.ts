@@ -1,0 +1,161 @@
+// One partition as reached through its leader: its reported offsets, reads, queries and writes.
+import type {
+  AppendRejected,
+  Partition,
+  Published,
+  ReadOptions,
+  ReadRejected,
+  ReadResult,
+  RecordWriter,
+  Visibility,
+} from '../../../protocols/port/index.ts';
+import type { Semaphore } from '../../../storage/base/semaphore.ts';
+import type { LeaderProxy, LeaderQuery } from '../../hub/leader-proxy.ts';
+import type { HubPartition } from '../../hub/partition.ts';
+import type { ForwardingContext } from './context.ts';
+import { type AtomicBatchOptions, Forwarder, type ProducerIdSource } from './forwarder.ts';
+import { LeaderRoute } from './leader-route.ts';
+import { LEADER_TIMEOUT_MS } from './limits.ts';
+import {
+  type CommitTailRequest,
+  METHOD,
+  type OffsetReport,
+  type QueryRequest,
+  type ReadReply,
+  type ReadRequest,
+  type Reported,
+} from './messages.ts';
+
+export interface ProxyServices {
+  readonly producerIds: ProducerIdSource;
+  readPermitsOf(nodeId: number): Semaphore;
+}
+
+type QueryResults = { [Query in LeaderQuery]: Awaited<ReturnType<Partition[Query]>> };
+
+const OFFSET_NAMES = ['logStartOffset', 'lastStableOffset', 'highWatermark', 'logEndOffset'] as const;
+
+export class PartitionProxy implements LeaderProxy {
+  readonly route: LeaderRoute;
+  readonly reported = { logStartOffset: 0, lastStableOffset: 0, highWatermark: 0, logEndOffset: 0 };
+  /** Created by the first write. */
+  forwarder: Forwarder | undefined;
+  readonly #context: ForwardingContext;
+  readonly #services: ProxyServices;
+  #reportedEpoch = -1;
+  /** The latest epoch whose leader has reported that all earlier records are committed. */
+  #committedEpoch = -1;
+
+  constructor(context: ForwardingContext, handle: HubPartition, services: ProxyServices) {
+    this.#context = context;
+    this.#services = services;
+    this.route = new LeaderRoute(context, handle);
+  }
+
+  get isInSync(): boolean {
+    return this.route.record?.isr.includes(this.#context.nodeId) === true;
+  }
+
+  /** Whether the reported offsets come from the latest leader, and include the records of all earlier ones. */
+  get isReportComplete(): boolean {
+    return this.#committedEpoch >= Math.max(this.route.leaderEpoch, this.#reportedEpoch);
+  }
+
+  /** Reports can arrive out of order. Offsets fall only if a later leader was elected with a loss of data. */
+  applyReport({ leaderEpoch, offsets, isEpochCommitted }: OffsetReport): void {
+    this.#reportedEpoch = Math.max(this.#reportedEpoch, leaderEpoch);
+    if (offsets === undefined || leaderEpoch < this.#committedEpoch) return;
+    const replaces = isEpochCommitted && leaderEpoch > this.#committedEpoch;
+    if (!replaces && OFFSET_NAMES.every((name) => offsets[name] <= this.reported[name])) return;
+    if (replaces) this.#committedEpoch = leaderEpoch;
+    for (const name of OFFSET_NAMES)
+      this.reported[name] = Math.max(replaces ? 0 : this.reported[name], offsets[name]);
+    this.route.handle.notifyAdvance();
+  }
+
+  publish(fill: (writer: RecordWriter) => void): Promise<Published | AppendRejected> {
+    return Promise.resolve(this.write(fill));
+  }
+
+  write(fill: (writer: RecordWriter) => void, atomic?: AtomicBatchOptions): ReturnType<Forwarder['write']> {
+    this.forwarder ??= new Forwarder(this.#context, this.route, this.#services.producerIds, (endOffset) => {
+      this.reported.logEndOffset = Math.max(this.reported.logEndOffset, endOffset);
+    });
+    return this.forwarder.write(fill, atomic);
+  }
+
+  async commitTail(revision: number): Promise<number | undefined> {
+    const context = this.#context;
+    const request = (leaderEpoch: number): CommitTailRequest => ({
+      key: this.route.key,
+      leaderEpoch,
+      brokerEpoch: context.brokerEpoch ?? -1,
+      requestNumber: ++context.lastRequestNumber,
+      revision,
+    });
+    return (await this.#ask<number>(METHOD.COMMIT_TAIL, request))?.result;
+  }
+
+  async read({ offset, maxBytes, upTo }: ReadOptions): Promise<ReadResult> {
+    const { key, leader } = this.route;
+    const request = (leaderEpoch: number): ReadRequest => ({ key, leaderEpoch, offset, maxBytes, upTo });
+    const reply = await this.#services
+      .readPermitsOf(leader)
+      .run(() => this.#ask<ReadReply['result']>(METHOD.READ, request));
+    if (reply === undefined) return this.#unavailable();
+    if (reply.result.refused === undefined) this.#context.counters.readBytes += reply.result.end;
+    return reply.result;
+  }
+
+  offsetForTime(timestampMs: number, upTo: Visibility) {
+    return this.#query('offsetForTime', timestampMs, upTo);
+  }
+
+  offsetOfMaxTimestamp(upTo: Visibility) {
+    return this.#query('offsetOfMaxTimestamp', upTo);
+  }
+
+  segments() {
+    return this.#query('segments');
+  }
+
+  positionOf(offset: number) {
+    return this.#query('positionOf', offset).catch(() => this.#unavailable());
+  }
+
+  deleteRecords(beforeOffset: number) {
+    return this.#query('deleteRecords', beforeOffset).catch(() => this.#unavailable());
+  }
+
+  /** Rejects if no leader answers. */
+  async #query<Query extends LeaderQuery>(
+    query: Query,
+    ...parameters: Parameters<Partition[Query]>
+  ): Promise<QueryResults[Query]> {
+    const request = (leaderEpoch: number): QueryRequest => ({
+      key: this.route.key,
+      leaderEpoch,
+      query,
+      parameters,
+    });
+    const reply = await this.#ask<QueryResults[Query]>(METHOD.QUERY, request);
+    if (reply === undefined) throw new Error(this.#unavailable().message);
+    return reply.result;
+  }
+
+  async #ask<Result>(
+    method: string,
+    request: (leaderEpoch: number) => object,
+  ): Promise<Reported<Result> | undefined> {
+    const reply = await this.route.ask<object, Reported<Result>>(method, request, LEADER_TIMEOUT_MS);
+    if (reply !== undefined) this.applyReport(reply.report);
+    return reply;
+  }
+
+  #unavailable(): ReadRejected {
+    const { deleted, name, topic } = this.route.handle;
+    return deleted
+      ? { refused: 'unknown-topic', message: `topic "${topic}" was deleted` }
+      : { refused: 'not-leader', message: `${name} has no available leader` };
+  }
+}

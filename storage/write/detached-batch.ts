@@ -1,0 +1,83 @@
+// Batches in the storage format that belong to no log yet, for sending to a partition's leader. Offsets start at 0.
+import { Chunk } from '../cache/tail-cache.ts';
+import { BatchCursor } from '../format/batch-cursor.ts';
+import { NO_OPTIONS } from '../format/batch-frame.ts';
+import { SHARED_BATCH_BYTES_MAX, SHARED_BATCH_RECORDS_MAX } from '../limits.ts';
+import { BatchWriter } from './batch-writer.ts';
+
+const INITIAL_BYTES = 1024;
+const NO_OWNER = { evict: () => {} };
+
+const allocate = (byteLength: number): Chunk => new Chunk(Buffer.allocUnsafe(byteLength), NO_OWNER);
+
+export interface EncodedBatch {
+  readonly bytes: Buffer;
+  readonly recordCount: number;
+  readonly isMarked: boolean;
+}
+
+export class DetachedBatch {
+  readonly #writer: BatchWriter;
+  #encoded: EncodedBatch | undefined;
+
+  constructor(byteLengthHint = 0) {
+    const chunk = allocate(Math.max(byteLengthHint, INITIAL_BYTES));
+    this.#writer = new BatchWriter(chunk, allocate);
+    this.#writer.begin(chunk, 0, 0, NO_OPTIONS);
+  }
+
+  get byteLength(): number {
+    return this.#writer.byteLength;
+  }
+
+  /** Whether the batch is unfinished and within the limits of a batch that publishers share. */
+  get hasRoom(): boolean {
+    const { byteLength, recordCount } = this.#writer;
+    return (
+      this.#encoded === undefined &&
+      byteLength < SHARED_BATCH_BYTES_MAX &&
+      recordCount < SHARED_BATCH_RECORDS_MAX
+    );
+  }
+
+  /** Adds records. If `fill` throws, the batch is unchanged. */
+  add(fill: (writer: BatchWriter) => void): void {
+    const writer = this.#writer;
+    const { recordCount, byteLength, maxTimestampMs } = writer;
+    try {
+      fill(writer);
+    } catch (error) {
+      writer.rewind(recordCount, byteLength, maxTimestampMs);
+      throw error;
+    } finally {
+      writer.unstage();
+    }
+  }
+
+  /** Idempotent. */
+  finish(): EncodedBatch {
+    if (this.#encoded !== undefined) return this.#encoded;
+    this.#writer.finish();
+    const { chunk, byteLength, recordCount, isMarked } = this.#writer;
+    this.#encoded = { bytes: chunk.bytes.subarray(0, byteLength), recordCount, isMarked };
+    return this.#encoded;
+  }
+}
+
+type RecordSink = Pick<BatchWriter, 'startRecord' | 'header' | 'endRecord' | 'isMarked' | 'lastingSource'>;
+
+/** Writes a batch's records at the writer's offsets. @throws StorageError corrupt */
+export function copyBatch({ bytes, recordCount, isMarked }: EncodedBatch, writer: RecordSink): void {
+  const cursor = new BatchCursor();
+  cursor.reset({ bytes, start: 0, end: bytes.length, nextOffset: recordCount });
+  cursor.nextBatch();
+  writer.isMarked = isMarked;
+  writer.lastingSource = bytes;
+  while (cursor.nextRecord()) {
+    writer.startRecord(cursor.timestampMs, bytes, cursor.keyStart, cursor.keyEnd, cursor.headerCount);
+    while (cursor.nextHeader())
+      writer.header(bytes, cursor.nameStart, cursor.nameEnd, cursor.itemStart, cursor.itemEnd);
+    const attributes = bytes.subarray(cursor.attributesStart, cursor.attributesEnd);
+    writer.endRecord(bytes, cursor.valueStart, cursor.valueEnd, attributes);
+  }
+}

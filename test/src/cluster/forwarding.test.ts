@@ -1,0 +1,233 @@
+import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
+import type { Hub, Partition, RecordWriter } from '../../../protocols/port/index.ts';
+import { METHOD } from '../../../src/cluster/forwarding/messages.ts';
+import { startCluster, type TestCluster } from '../../helpers/cluster.ts';
+
+let cluster: TestCluster;
+let topicCount = 0;
+beforeAll(async () => {
+  cluster = await startCluster({ nodes: 4 });
+});
+afterEach(() => vi.restoreAllMocks());
+afterAll(() => cluster.stop());
+
+const hubOf = (nodeId: number): Hub => cluster.node(nodeId).broker.hub;
+const handleOn = (nodeId: number, topic: string): Partition => hubOf(nodeId).topics.partition(topic, 0)!;
+
+/** Node 4 never has a replica. */
+async function createTopic(replicas = [1, 2, 3], config: Record<string, string> = {}): Promise<string> {
+  const name = `topic-${topicCount++}`;
+  const request = {
+    name,
+    partitions: 1,
+    replicationFactor: replicas.length,
+    assignments: [replicas],
+    config,
+  };
+  expect(await hubOf(4).topics.create(request)).not.toHaveProperty('error');
+  await cluster.settled();
+  return name;
+}
+
+const record = (text: string) => (writer: RecordWriter) => {
+  const value = Buffer.from(text);
+  writer.startRecord(1000, value, -1, -1, 0);
+  writer.endRecord(value, 0, value.length, null);
+};
+
+/** Writes one batch through a node. */
+const write = (topic: string, text: string, nodeId = 4) =>
+  hubOf(nodeId).cluster.dataPlane!.append(
+    handleOn(nodeId, topic),
+    { logAppendTime: false, byteLengthHint: 0 },
+    record(text),
+  );
+
+async function http(nodeId: number, path: string, body?: object) {
+  const post = {
+    method: 'POST',
+    headers: { 'content-type': 'application/json' },
+    body: JSON.stringify(body),
+  };
+  const response = await fetch(`${cluster.node(nodeId).adminUrl}/api/v1/topics/${path}`, body && post);
+  return { status: response.status, body: await response.json() };
+}
+
+function follow(nodeId: number, topic: string, fromOffset = 0): string[] {
+  const values: string[] = [];
+  const cursor = hubOf(nodeId).cursor();
+  hubOf(nodeId).follow(handleOn(nodeId, topic), {
+    fromOffset,
+    onRange(range) {
+      for (cursor.reset(range); cursor.nextBatch(); )
+        while (cursor.nextRecord())
+          values.push(cursor.bytes.toString('utf8', cursor.valueStart, cursor.valueEnd));
+    },
+  });
+  return values;
+}
+
+const eventually = (actual: () => unknown) => expect.poll(actual, { interval: 5, timeout: 15_000 });
+
+async function expectLog(topic: string, expected: readonly string[]): Promise<void> {
+  expect(await hubOf(4).cluster.dataPlane!.commitTail(handleOn(4, topic))).toBe(expected.length);
+  const values = follow(4, topic);
+  await eventually(() => values).toEqual(expected);
+}
+
+const LOST = { failed: 'unreachable', message: 'lost' } as const;
+type Send = () => Promise<unknown>;
+
+/** Passes node 4's next forwards, one each, through the given faults. */
+function interceptForwards(...faults: ((send: Send) => Promise<unknown>)[]): void {
+  const peers = hubOf(4).cluster.peers!;
+  const request = peers.request.bind(peers);
+  vi.spyOn(peers, 'request').mockImplementation((...parameters) => {
+    const fault = parameters[1] === METHOD.APPEND ? faults.shift() : undefined;
+    const send = () => request(...parameters);
+    return (fault?.(send) ?? send()) as ReturnType<typeof send>;
+  });
+}
+
+/** Has the effect of the forwarding timeout. */
+function giveUp(topic: string): void {
+  const { proxy } = handleOn(4, topic) as unknown as { proxy: { forwarder: { fail(reason: object): void } } };
+  proxy.forwarder.fail({ refused: 'timeout', message: 'gave up' });
+}
+
+describe('forwarding', () => {
+  it('shares a batch between concurrent publishes, without the record of a failed callback', async () => {
+    const topic = await createTopic();
+    const publish = (fill: (writer: RecordWriter) => void) => hubOf(4).publish(handleOn(4, topic), fill);
+    const large = 'x'.repeat(5000);
+    const first = publish(record('a'));
+    expect(() =>
+      publish((writer) => {
+        record('discarded')(writer);
+        throw new Error('failed');
+      }),
+    ).toThrow('failed');
+    expect(publish(record(large))).toBe(first);
+    expect(await first).toEqual({ baseOffset: 0 });
+    await expectLog(topic, ['a', large]);
+  });
+
+  it.each([
+    ['reply', (send: Send) => send().then(() => LOST)],
+    ['request', async () => LOST],
+  ])('appends once and in order after losing the first %s', async (_, fault) => {
+    const topic = await createTopic();
+    const values = [...'abcdefgh'];
+    interceptForwards(fault);
+    const results = await Promise.all(values.map((value) => write(topic, value)));
+    expect(results).toEqual(values.map((_, baseOffset) => ({ baseOffset })));
+    await expectLog(topic, values);
+  });
+
+  it('does not take a batch for a duplicate of one whose outcome was unknown', async () => {
+    const topic = await createTopic();
+    interceptForwards((send) => send().finally(() => giveUp(topic)));
+    expect(await write(topic, 'a')).toMatchObject({ refused: 'timeout', isUncertain: true });
+    expect(await write(topic, 'b')).toEqual({ baseOffset: 1 });
+    await expectLog(topic, ['a', 'b']);
+  });
+
+  it('refuses an abandoned batch that arrives after commitTail', async () => {
+    const topic = await createTopic();
+    let sendLate!: Send;
+    interceptForwards(async (send) => {
+      sendLate = send;
+      giveUp(topic);
+      return LOST;
+    });
+    await write(topic, 'late');
+    await expectLog(topic, []);
+    expect(await sendLate()).toEqual({ reply: undefined });
+    await expectLog(topic, []);
+  });
+
+  it('drops the writes of an evicted node, and its leader refuses them', async () => {
+    const topic = await createTopic();
+    const dataPlane = hubOf(4).cluster.dataPlane!;
+    const endedEpoch = dataPlane.brokerEpoch!;
+    let sendLate!: Send;
+    interceptForwards((send) => {
+      sendLate = send;
+      evict(4);
+      return new Promise(() => {});
+    });
+    expect(await write(topic, 'late')).toMatchObject({ refused: 'not-leader', isUncertain: true });
+    await eventually(() => dataPlane.brokerEpoch ?? 0).toBeGreaterThan(endedEpoch);
+    await cluster.settled();
+    expect(await sendLate()).toEqual({ reply: undefined });
+    await write(topic, 'next');
+    await expectLog(topic, ['next']);
+  });
+});
+
+function evict(nodeId: number): void {
+  const [, entry] = [...cluster.etcd.entries].find(([key]) => key.endsWith(`/live/${nodeId}`))!;
+  cluster.etcd.revokeLease(entry.leaseId!);
+}
+
+describe('remote reads', () => {
+  it.each([[[1]], [[1, 2, 3]]])(
+    'shows an HTTP write to replicas %j on every node at once',
+    async (replicas) => {
+      const topic = await createTopic(replicas);
+      for (const [offset, nodeId] of [1, 2, 3, 4].entries()) {
+        const value = `value-${offset}`;
+        const produced = await http(5 - nodeId, `${topic}/records`, { value, timestampMs: 1000 * nodeId });
+        expect(produced.status).toBeLessThan(300);
+        expect((await http(nodeId, `${topic}/records/0/${offset}`)).body).toMatchObject({
+          value: btoa(value),
+        });
+        expect((await http(nodeId, `${topic}/offsets`)).body).toMatchObject({
+          partitions: [{ highWatermark: offset + 1 }],
+        });
+        expect(await handleOn(nodeId, topic).offsetForTime(1000 * nodeId, 'lastStable')).toMatchObject({
+          offset,
+        });
+      }
+    },
+  );
+
+  it('waits at a cursor beyond the end, and withholds open and aborted transactions', async () => {
+    const topic = await createTopic();
+    const readers = [2, 4].map((nodeId) => follow(nodeId, topic, 1));
+    const producer = { producerId: 999_999, producerEpoch: 0 };
+    await write(topic, 'before');
+    handleOn(1, topic).append(
+      { ...producer, acks: 'flushed', transactional: true, baseSequence: 0, recordCount: 1 },
+      record('aborted'),
+    );
+    await write(topic, 'after');
+    await hubOf(4).cluster.dataPlane!.refreshOffsets(topic);
+    expect(handleOn(4, topic)).toMatchObject({ lastStableOffset: 1, highWatermark: 3 });
+    await handleOn(1, topic).endTransaction({ ...producer, outcome: 'abort', coordinatorEpoch: 0 });
+    await eventually(() => readers).toEqual([['after'], ['after']]);
+  });
+
+  it('continues through the loss of the leader, and answers 503 where it cannot', async () => {
+    const [topic, offline, strict] = [
+      await createTopic(),
+      await createTopic([1]),
+      await createTopic([2, 1], { 'min.insync.replicas': '2' }),
+    ];
+    const received = follow(4, topic);
+    const values = [...'abcdefghijkl'];
+    interceptForwards(async (send) => {
+      await send();
+      cluster.kill(1);
+      return LOST;
+    });
+    const results = await Promise.all(values.map((value) => write(topic, value)));
+    expect(results).toEqual(values.map((_, baseOffset) => ({ baseOffset })));
+    await eventually(() => received).toEqual(values);
+    await cluster.settled();
+    expect(await write(strict, 'a')).toEqual({ refused: 'not-enough-replicas', message: expect.any(String) });
+    expect((await http(4, `${strict}/records`, { value: 'a' })).status).toBe(503);
+    expect((await http(4, `${offline}/records`, { value: 'a' })).status).toBe(503);
+    expect((await http(4, `${offline}/offsets`)).status).toBe(503);
+  });
+});
