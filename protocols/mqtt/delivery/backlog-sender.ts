@@ -135,7 +135,7 @@ export class BacklogSender {
   #sheds(cursor: LagCursor, reader: RecordReader, topic: string): boolean {
     const lagMaxMs = this.#options.qos0LagMaxMs();
     // A Kafka producer can set any timestamp, so a message counts as no older than the lag itself.
-    const lagMs = reader.openedAtMs - Math.max(reader.timestampMs, cursor.sinceMs);
+    const lagMs = reader.nowMs - Math.max(reader.timestampMs, cursor.sinceMs);
     if (lagMaxMs === 0 || lagMs <= lagMaxMs || cursor.isReplay) {
       this.noteOnTime(cursor);
       return false;

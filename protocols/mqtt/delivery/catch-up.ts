@@ -1,6 +1,6 @@
 // Delivery to a lagging session. It merges the lagging partitions by order stamp, as fast as the client accepts
-// messages, and rejoins live delivery at the dispatchers' positions. It works in passes and holds only offsets between
-// them, so a stalled client uses no buffers and does not delay other clients.
+// messages, and rejoins live delivery at the dispatchers' positions. It works in passes, which end when the client is
+// blocked, so a stalled client soon holds only offsets and does not delay other clients.
 import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { Semaphore } from '../../../storage/base/semaphore.ts';
 import type { Timer } from '../../port/index.ts';
@@ -9,9 +9,11 @@ import type { Mappings } from '../mapping/mappings.ts';
 import { StampHeap } from '../order/stamp-heap.ts';
 import type { Session } from '../session/session.ts';
 import type { Lag, LogSource } from '../subscriptions/log-source.ts';
-import type { BacklogSenderOptions, OpenRange } from './backlog-sender.ts';
+import type { BacklogSenderOptions } from './backlog-sender.ts';
 import { BacklogSender, LagCursor } from './backlog-sender.ts';
 import { readCommitted } from './log-reads.ts';
+import type { KeptRangesBudget } from './open-ranges.ts';
+import { OpenRanges } from './open-ranges.ts';
 import type { ReaderPool } from './reader-pool.ts';
 
 /** Concurrent passes over all sessions, and the bytes read after which a pass ends. Together they bound memory. */
@@ -31,6 +33,7 @@ export interface LagLimits {
 export interface CatchUpOptions extends BacklogSenderOptions {
   readonly readers: ReaderPool;
   readonly passes: Semaphore;
+  readonly keptRanges: KeptRangesBudget;
   readonly backlog: BacklogIndex;
   readonly mappings: Mappings;
   readonly followBytesMax: number;
@@ -47,6 +50,8 @@ export class CatchUp implements Lag {
   /** Restored cursors that were ahead of their dispatchers. The session is live there, but must not store a lower one. */
   #aheadOffsets: WeakMap<LogSource, number> | undefined;
   #query: BacklogQuery | undefined;
+  /** Created by the first pass. */
+  #openRanges: OpenRanges | undefined;
   /** True while in-flight messages are being resent. */
   #isPaused = false;
   #isRunning = false;
@@ -159,6 +164,7 @@ export class CatchUp implements Lag {
     this.#retryTimer?.cancel();
     for (const cursor of this.#cursors.values()) this.#merged.delete(cursor);
     this.#cursors.clear();
+    if (!this.#isRunning) this.#openRanges?.closeAll();
   }
 
   /** Never rejects. */
@@ -169,13 +175,16 @@ export class CatchUp implements Lag {
         await this.#limits.apply(this.#session).catch((error: unknown) => this.#logReadError(error));
       await this.#pass();
     }
+    if (this.#merged.size === 0) this.#openRanges?.closeAll();
     this.#isRunning = false;
   }
 
   /** Sends until the session has caught up, has to wait, or has read {@link PASS_BYTES}. Never rejects. */
   async #pass(): Promise<void> {
-    const { passes, readers } = this.#options;
-    const openRanges = new Map<LagCursor, OpenRange>();
+    const { passes, readers, keptRanges, hub } = this.#options;
+    this.#openRanges ??= new OpenRanges(readers, keptRanges, hub.clock);
+    const openRanges = this.#openRanges;
+    openRanges.beginPass();
     await passes.acquire();
     try {
       await this.#merge(openRanges);
@@ -184,16 +193,16 @@ export class CatchUp implements Lag {
       this.#logReadError(error);
       this.#retryLater();
     } finally {
-      for (const { reader, range } of openRanges.values()) readers.close(reader, range);
+      openRanges.endPass();
       passes.release();
     }
   }
 
-  async #merge(openRanges: Map<LagCursor, OpenRange>): Promise<void> {
+  async #merge(openRanges: OpenRanges): Promise<void> {
     let bytesRead = 0;
     let yieldAtBytes = PASS_BYTES / 4;
     for (let cursor = this.#merged.first; cursor !== undefined; cursor = this.#merged.first) {
-      if (!openRanges.has(cursor)) {
+      if (openRanges.get(cursor) === undefined) {
         if (bytesRead >= yieldAtBytes) {
           await nextTurn();
           if (bytesRead >= PASS_BYTES) return;
@@ -209,8 +218,8 @@ export class CatchUp implements Lag {
   }
 
   /** Opens the cursor's next range, if it has one. Returns the number of bytes to charge to the pass. */
-  async #read(cursor: LagCursor, openRanges: Map<LagCursor, OpenRange>): Promise<number> {
-    const { mappings, followBytesMax, readers } = this.#options;
+  async #read(cursor: LagCursor, openRanges: OpenRanges): Promise<number> {
+    const { mappings, followBytesMax } = this.#options;
     if (!this.#seek(cursor)) return 0;
     const { source, offset } = cursor;
     const { partition } = source;
@@ -220,7 +229,7 @@ export class CatchUp implements Lag {
     const maxBytes = Math.min(followBytesMax, share, Math.max(1, nearby) * READ_BYTES_MIN);
     const range = await readCommitted(partition, offset, maxBytes, mappings);
     if (range.refused === undefined && range.nextOffset > offset) {
-      openRanges.set(cursor, { range, reader: readers.open(range) });
+      openRanges.open(cursor, range, this.#merged.size > 1);
       return Math.max(READ_BYTES_MIN, range.end - range.start);
     }
     if (range.refused === undefined) range.release?.();
@@ -233,8 +242,8 @@ export class CatchUp implements Lag {
   }
 
   /** Sends from the cursor's open range. Returns false if delivery has to wait for {@link resume}. */
-  #send(cursor: LagCursor, openRanges: Map<LagCursor, OpenRange>): boolean {
-    const { order, readers } = this.#options;
+  #send(cursor: LagCursor, openRanges: OpenRanges): boolean {
+    const { order } = this.#options;
     const open = openRanges.get(cursor);
     if (open === undefined || cursor.heapIndex < 0) return true;
     const stampMax = this.#merged.lowestStampExcept(cursor);
@@ -244,8 +253,7 @@ export class CatchUp implements Lag {
     this.#merged.set(cursor);
     if (result === 'blocked') return false;
     if (result === 'done') {
-      openRanges.delete(cursor);
-      readers.close(open.reader, open.range);
+      openRanges.close(cursor);
       if (cursor.offset >= cursor.source.position) this.#goLive(cursor);
     } else if (cursor.stamp <= stampMax) {
       // The earlier message has not been dispatched yet.

@@ -43,6 +43,7 @@ export class Dispatchers {
       ...options,
       readers: new ReaderPool(options.createReader),
       passes: new Semaphore(PASSES_MAX),
+      keptRanges: { usedBytes: 0 },
       backlog: this.backlog,
       onSettled: () => this.#stopIfIdle(),
     };

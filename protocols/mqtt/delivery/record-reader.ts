@@ -56,7 +56,8 @@ export class RecordReader implements Origin {
     return this.#cursor.timestampMs;
   }
 
-  get openedAtMs(): number {
+  /** The time at which reading began or last resumed. */
+  get nowMs(): number {
     return this.#nowMs;
   }
 
@@ -98,6 +99,7 @@ export class RecordReader implements Origin {
     const cursor = this.#cursor;
     if (this.#isUnread) {
       this.#isUnread = false;
+      this.#nowMs = this.#clock.now();
       if (cursor.offset >= fromOffset) return true;
     }
     for (;;) {

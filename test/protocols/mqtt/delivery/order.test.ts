@@ -118,6 +118,18 @@ describe('catch-up', () => {
     expect(client.payloads).toEqual(['a', 'b']);
   });
 
+  it('reads interleaved partitions once, however small the window', async () => {
+    const fixture = new DeliveryFixture();
+    const client = fixture.holdingClient('slow', '#', { inflightMax: 2, qos: 1 });
+    for (let round = 0; round < 20; round++) for (const topic of TOPICS) fixture.publish(topic, topic, topic);
+    await settle();
+    const { reads } = fixture.partition('a');
+    client.resumeAcknowledging();
+    await eventually(() => client.publishes.length === 80);
+    expect(client.payloads.join('')).toBe('abcd'.repeat(20));
+    expect(fixture.partition('a').reads).toBe(reads + 1);
+  });
+
   it('does not hold a publish behind a backlog of Kafka records', async () => {
     const fixture = new DeliveryFixture();
     const client = fixture.holdingClient('slow', '#', { inflightMax: 2, qos: 1 });
