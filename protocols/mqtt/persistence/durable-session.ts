@@ -8,7 +8,7 @@ import type { LogPosition } from '../state-records/log-positions.ts';
 import type { StoredReceived, StoredWill } from '../state-records/session-records.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
 import type { LogSource } from '../subscriptions/log-source.ts';
-import type { ReceivedPublishes } from './received-publishes.ts';
+import type { ReceivedState } from './received-publishes.ts';
 import type { SessionChanges } from './session-store.ts';
 import type { SubscriptionChunks } from './subscription-chunks.ts';
 
@@ -31,7 +31,7 @@ interface DurableSessionOptions {
   readonly expirySeconds: number;
   readonly will: StoredWill | undefined;
   readonly owner: Principal | undefined;
-  readonly received: ReceivedPublishes;
+  readonly received: ReceivedState;
   readonly cursors: CursorChanges;
   readonly subscriptions: SubscriptionChunks;
   /** Monotonic time in milliseconds. */
@@ -40,8 +40,6 @@ interface DurableSessionOptions {
   readonly inFlight: readonly StoredInFlight[];
   readonly live: LiveSessionState;
   write(changes: SessionChanges): Promise<undefined | AppendRejected>;
-  /** The offset at which the QoS 2 recovery scan of a partition would start. */
-  scanStart(position: LogPosition): number;
   /** Sends a packet that was held. */
   send(packet: Buffer): void;
   /** Called after held packets have been released. */
@@ -54,7 +52,7 @@ interface DurableSessionOptions {
 
 export class DurableSession implements SessionPersistence {
   readonly sessionNumber: number;
-  readonly received: ReceivedPublishes;
+  readonly received: ReceivedState;
   expirySeconds: number;
   will: StoredWill | undefined;
   readonly #options: DurableSessionOptions;
@@ -199,7 +197,7 @@ export class DurableSession implements SessionPersistence {
   }
 
   snapshotReceived(): StoredReceived {
-    return this.received.snapshot(this.#options.scanStart);
+    return this.received.snapshot();
   }
 
   /**

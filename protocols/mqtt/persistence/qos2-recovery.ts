@@ -327,7 +327,7 @@ function samePosition(left: LogPosition, right: LogPosition): boolean {
 }
 
 /** Returns undefined unless the record is a QoS 2 publish from a persistent session. */
-function readPublish(
+export function readPublish(
   cursor: RecordCursor,
 ): { readonly clientId: string; readonly sessionNumber: number; readonly packetId: number } | undefined {
   if (cursor.attributeCount === 0) return undefined;

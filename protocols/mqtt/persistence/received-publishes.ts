@@ -3,24 +3,38 @@ import type { Partition } from '../../port/index.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 import { topicPartitionKey } from '../state-records/log-positions.ts';
 import type { ReceivedPublish, StoredReceived } from '../state-records/session-records.ts';
+import type { ReceivedTracker } from '../session/session.ts';
+import type { Qos2Recovery } from './qos2-recovery.ts';
 
 type Publish = LogPosition & { isStored: boolean };
 
-export class ReceivedPublishes {
+/** The inbound QoS 2 state of a connected session. */
+export interface ReceivedState extends ReceivedTracker {
+  recordAppend(packetId: number, partition: Partition, offset: number): void;
+  release(packetId: number): void;
+  pendingAppends(): LogPosition[];
+  snapshot(): StoredReceived;
+}
+
+type Checkpoints = Pick<Qos2Recovery, 'ensureCheckpoint' | 'scanStart'>;
+
+export class ReceivedPublishes implements ReceivedState {
+  readonly #checkpoints: Checkpoints;
   readonly #publishes = new Map<number, Publish>();
   /** One past the last publish of this session, in each partition that it publishes to. */
   readonly #nextPositions = new Map<string, LogPosition>();
 
-  constructor(stored: StoredReceived) {
+  constructor(stored: StoredReceived, checkpoints: Checkpoints) {
+this.#checkpoints = checkpoints;
     for (const publish of stored.publishes)
       this.#publishes.set(publish.packetId, { ...publish, isStored: true });
     for (const position of stored.completeUpTo)
       this.#nextPositions.set(topicPartitionKey(position), position);
   }
 
-  packetIds(): IterableIterator<number> {
-    return this.#publishes.keys();
-  }
+  prepare(partition: Partition): undefined | Promise<void> {
+return this.#checkpoints.ensureCheckpoint(partition);
+}
 
   /** Records an append that is not yet durable. */
   recordAppend(packetId: number, { topicId, partition }: Partition, offset: number): void {
@@ -55,8 +69,8 @@ export class ReceivedPublishes {
     return [...this.#publishes.values()].filter(({ isStored }) => !isStored);
   }
 
-  /** @param scanStart the start of the recovery scan. Positions at or below it need not be stored. */
-  snapshot(scanStart: (position: LogPosition) => number): StoredReceived {
+  /** Positions at or below the start of the recovery scan need not be stored. */
+  snapshot(): StoredReceived {
     const completeUpTo = new Map(this.#nextPositions);
     const publishes: ReceivedPublish[] = [];
     for (const [packetId, publish] of this.#publishes) {
@@ -72,7 +86,7 @@ export class ReceivedPublishes {
         completeUpTo.set(key, { topicId, partition, offset });
     }
     for (const [key, position] of completeUpTo) {
-      const scanStartOffset = scanStart(position);
+      const scanStartOffset = this.#checkpoints.scanStart(position);
       if (position.offset <= scanStartOffset) completeUpTo.delete(key);
       if (scanStartOffset === Number.POSITIVE_INFINITY) this.#nextPositions.delete(key);
     }

@@ -65,6 +65,8 @@ export const EMPTY_RECORDS: Omit<StoredRecords, 'session'> = {
   received: NO_RECEIVED,
 };
 
+export type SessionTable = Pick<StateTable, 'partitionOf' | 'stateOf' | 'read' | 'write'>;
+
 export class SessionStore {
   readonly index: SessionIndex;
   readonly #log: Logger;
@@ -74,7 +76,7 @@ export class SessionStore {
   #groups: Map<string, GroupValues> | undefined = new Map();
   /** Will records by ID, kept until they are taken. */
   #loadedWills: Map<string, Buffer> | undefined = new Map();
-  #table: StateTable | undefined;
+  #table: SessionTable | undefined;
   readonly #indexer: BacklogIndexer | undefined;
   #backlogIndexOffset = -1;
 
@@ -101,10 +103,17 @@ export class SessionStore {
     const store = new SessionStore(hub.log, hub.clock.now(), indexer);
     store.#table = await hub.stateTable({
       topic: SESSIONS_TOPIC,
-      apply: (_partition, key, value, offset) => store.#apply(key, value, offset),
+      apply: (_partition, key, value, offset) => store.apply(key, value, offset),
     });
     store.index.removeOrphans();
     if (indexer !== undefined) await store.#openIndexer(indexer);
+    return store;
+  }
+
+  /** Creates a store on a table that the caller has opened. The caller passes the table's records to {@link apply}. */
+  static onTable(hub: Hub, table: SessionTable): SessionStore {
+    const store = new SessionStore(hub.log, hub.clock.now(), undefined);
+    store.#table = table;
     return store;
   }
 
@@ -125,24 +134,7 @@ export class SessionStore {
 
   /** Writes the changes as one atomic batch. Resolves once it is on disk, or with the failure. Never rejects. */
   async write(clientId: string, changes: SessionChanges): Promise<undefined | AppendRejected> {
-    const records: StateRecord[] = [];
-    const add = <Value>(
-      kind: RecordKind,
-      value: Value | null | undefined,
-      encode: (value: Value) => Buffer,
-    ): void => {
-      if (value === undefined) return;
-      records.push({ key: recordKey(kind, clientId), value: value === null ? null : encode(value) });
-    };
-    add(RECORD_KIND.SESSION, changes.session, encodeSession);
-    for (const [chunkNumber, subscriptions] of changes.subscriptions ?? []) {
-      const value = subscriptions.length === 0 ? null : encodeSubscriptions(subscriptions);
-      records.push({ key: subscriptionsKey(RECORD_KIND.SUBSCRIPTIONS, chunkNumber, clientId), value });
-    }
-    add(RECORD_KIND.CURSORS, changes.base, (base) => base.encode());
-    add(RECORD_KIND.DELIVERY, changes.delivery, encodeDelivery);
-    add(RECORD_KIND.RECEIVED, changes.received, encodeReceived);
-    return this.#openTable.write(this.#openTable.partitionOf(clientId), records);
+    return this.#openTable.write(this.#openTable.partitionOf(clientId), encodeChanges(clientId, changes));
   }
 
   remove(clientId: string): Promise<undefined | AppendRejected> {
@@ -187,6 +179,13 @@ export class SessionStore {
       overrides,
       received: receivedValue === undefined ? NO_RECEIVED : decodeReceived(receivedValue),
     };
+  }
+
+  /** Like {@link read}, for the session record alone. */
+  async readSession(clientId: string): Promise<StoredSession | undefined> {
+    const offset = this.index.get(clientId)?.sessionOffset ?? -1;
+    const value = await this.#readValue(this.#openTable.partitionOf(clientId), offset);
+    return value && decodeSession(value).session;
   }
 
   /** Like {@link read}, but first upgrades version 1 records. Call it before modifying a session. */
@@ -261,8 +260,8 @@ export class SessionStore {
   }
 
   /** `open` sets the table before it returns the store. */
-  get #openTable(): StateTable {
-    return this.#table as StateTable;
+  get #openTable(): SessionTable {
+    return this.#table as SessionTable;
   }
 
   async #readValue(partition: number, offset: number): Promise<Buffer | undefined> {
@@ -271,7 +270,7 @@ export class SessionStore {
     return record?.value ?? undefined;
   }
 
-  #apply(key: Buffer, value: Buffer | null, offset: number): void {
+  apply(key: Buffer, value: Buffer | null, offset: number): void {
     const id = idOfKey(key);
     switch (key[0]) {
       case RECORD_KIND.SESSION:
@@ -313,7 +312,28 @@ export class SessionStore {
   }
 }
 
-function topicFiltersOf(subscriptionsRecord: Buffer): string[] {
+export function encodeChanges(clientId: string, changes: SessionChanges): StateRecord[] {
+    const records: StateRecord[] = [];
+    const add = <Value>(
+      kind: RecordKind,
+      value: Value | null | undefined,
+      encode: (value: Value) => Buffer,
+    ): void => {
+      if (value === undefined) return;
+      records.push({ key: recordKey(kind, clientId), value: value === null ? null : encode(value) });
+    };
+    add(RECORD_KIND.SESSION, changes.session, encodeSession);
+    for (const [chunkNumber, subscriptions] of changes.subscriptions ?? []) {
+      const value = subscriptions.length === 0 ? null : encodeSubscriptions(subscriptions);
+      records.push({ key: subscriptionsKey(RECORD_KIND.SUBSCRIPTIONS, chunkNumber, clientId), value });
+    }
+    add(RECORD_KIND.CURSORS, changes.base, (base) => base.encode());
+    add(RECORD_KIND.DELIVERY, changes.delivery, encodeDelivery);
+    add(RECORD_KIND.RECEIVED, changes.received, encodeReceived);
+return records;
+}
+
+export function topicFiltersOf(subscriptionsRecord: Buffer): string[] {
   try {
     return decodeSubscriptions(subscriptionsRecord).map(({ filter }) =>
       isShared(filter) ? stripSharePrefix(filter) : filter,

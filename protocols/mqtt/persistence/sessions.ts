@@ -2,38 +2,29 @@
 // so a takeover sees the final state of the previous connection.
 import type { AppendRejected, Clock, Hub, Logger, Principal } from '../../port/index.ts';
 import type { BacklogIndexer } from '../delivery/backlog-indexer.ts';
-import type { Dispatchers } from '../delivery/dispatchers.ts';
 import type { PublishFlow } from '../publish/publish-flow.ts';
 import type { Session } from '../session/session.ts';
-import { CursorChanges } from '../state-records/cursor-changes.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
-import type { StoredSession, StoredWill } from '../state-records/session-records.ts';
+import { SESSION_NUMBER_LIMIT, type StoredSession, type StoredWill } from '../state-records/session-records.ts';
 import type { GroupRecords } from '../state-records/share-record.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
 import type { WillRecords } from '../state-records/will-record.ts';
 import { ConnectedSessions } from './connected-sessions.ts';
 import { DurableSession } from './durable-session.ts';
 import { Qos2Recovery } from './qos2-recovery.ts';
-import type { QueueLimits } from './queue-limits.ts';
 import { ReceivedPublishes } from './received-publishes.ts';
-import type { ResumptionOptions } from './resumption.ts';
-import { resendInFlight } from './resumption.ts';
+import { type RestoreOptions, restoreSession } from './restore-session.ts';
+import { OperationQueues } from './operation-queues.ts';
 import type { SessionSummary } from './session-index.ts';
-import type { StoredRecords } from './session-store.ts';
+import type { SessionChanges, StoredRecords } from './session-store.ts';
 import { EMPTY_RECORDS, SessionStore } from './session-store.ts';
 import { SessionTimers } from './session-timers.ts';
-import { SubscriptionChunks } from './subscription-chunks.ts';
 
-const SESSION_NUMBER_LIMIT = 2 ** 47;
 
-interface SessionsOptions {
-  readonly hub: Hub;
+export interface SessionsOptions extends RestoreOptions {
   /** Connected clients by client identifier. */
   readonly clients: ReadonlyMap<string, { readonly session: Session | undefined }>;
-  readonly dispatchers: Dispatchers;
   readonly indexer: BacklogIndexer;
-  readonly resumption: Omit<ResumptionOptions, 'sourceOf'>;
-  readonly queueLimits: QueueLimits;
   readonly sessionsMax: number;
   /** Resolves when the will has been stored or has failed. Never rejects. */
   publishWill(clientId: string, will: StoredWill): Promise<void>;
@@ -48,7 +39,7 @@ interface SessionSettings {
   readonly owner: Principal | undefined;
 }
 
-interface SessionContents {
+export interface SessionContents {
   readonly subscriptions: readonly StoredSubscription[];
   /** Partitions created since the last connection have no cursor. */
   readonly cursors: readonly LogPosition[];
@@ -56,6 +47,7 @@ interface SessionContents {
 }
 
 export class Sessions {
+  readonly isClustered = false;
   readonly qos2Recovery: Qos2Recovery;
   readonly #hub: Hub;
   readonly #clock: Clock;
@@ -63,8 +55,8 @@ export class Sessions {
   readonly #store: SessionStore;
   readonly #options: SessionsOptions;
   readonly #timers: SessionTimers;
-  /** The last queued operation per client ID. */
-  readonly #lastOperations = new Map<string, Promise<void>>();
+  /** Restores the timer afterwards, in case a CONNECT cancelled it and then failed. */
+  readonly #operations = new OperationQueues((clientId) => this.#setDeadline(clientId));
   /** The pending final write of each client's last connection. */
   readonly #finalWrites = new Map<string, Promise<void>>();
   readonly #connectedSessions: ConnectedSessions;
@@ -109,7 +101,7 @@ export class Sessions {
   hasNoState(clientId: string): boolean {
     return (
       !this.#store.index.has(clientId) &&
-      !this.#lastOperations.has(clientId) &&
+      !this.#operations.pending.has(clientId) &&
       !this.#finalWrites.has(clientId)
     );
   }
@@ -145,7 +137,7 @@ export class Sessions {
 
   /** Resolves when the client ID's pending operations have finished. */
   async settled(clientId: string): Promise<void> {
-    await this.#lastOperations.get(clientId);
+    await this.#operations.pending.get(clientId);
     await this.#finalWrites.get(clientId);
   }
 
@@ -163,19 +155,7 @@ export class Sessions {
 
   /** Runs `operation` after all earlier operations on the client ID. */
   exclusively(clientId: string, operation: () => Promise<void>): Promise<void> {
-    const previousOperation = this.#lastOperations.get(clientId) ?? Promise.resolve();
-    const result = previousOperation.then(operation);
-    // A failure reaches the caller through `result` and must not affect the next operation.
-    const cleanup = result
-      .catch(() => undefined)
-      .then(() => {
-        if (this.#lastOperations.get(clientId) !== cleanup) return;
-        this.#lastOperations.delete(clientId);
-        // Restore the timer, in case a CONNECT cancelled it and then failed.
-        this.#setDeadline(clientId);
-      });
-    this.#lastOperations.set(clientId, cleanup);
-    return result;
+    return this.#operations.run(clientId, operation);
   }
 
   /** Awaits the previous connection's final write and cancels the timer. Call within {@link exclusively}. */
@@ -279,52 +259,13 @@ export class Sessions {
 
   /** Restores stored state into a live session. Call directly after CONNACK. */
   attach(session: Session, stored: StoredRecords, onWriteError: (failure: AppendRejected) => void): void {
-    const { dispatchers } = this.#options;
-    const { delivery, received } = stored;
-    session.inFlight.restore(delivery.inFlight, delivery.lastPacketId);
-    session.lostToRetention = delivery.lostToRetention ?? 0;
-    dispatchers.restore(session, stored.subscriptions, delivery.cursors ?? []);
-    const durable = new DurableSession({
-      clientId: session.clientId,
-      sessionNumber: stored.session.sessionNumber,
-      expirySeconds: stored.session.expirySeconds,
-      will: stored.session.will,
-      owner: stored.session.owner,
-      received: new ReceivedPublishes(received),
-      cursors: new CursorChanges(dispatchers.cursorSources(session), stored.base, stored.overrides),
-      subscriptions: new SubscriptionChunks(stored.chunkByFilter),
-      inFlight: delivery.inFlight,
-      live: {
-        isSubscribed: () => session.subscriptions.size > 0,
-        subscriptions: (filters) => dispatchers.storedSubscriptions(session, filters),
-        awaited: () => session.inFlight.awaited(),
-        lastPacketId: () => session.inFlight.lastPacketId,
-        lostToRetention: () => session.lostToRetention,
-      },
-      now: () => this.#clock.monotonic(),
-      write: (changes) => this.#store.write(session.clientId, changes),
-      scanStart: (position) => this.qos2Recovery.scanStart(position),
-      send: (packet) => session.release(packet),
-      onWritten: () => session.onDrain(),
+    const storage = {
+      connectedSessions: this.#connectedSessions,
+      received: new ReceivedPublishes(stored.received, this.qos2Recovery),
+      write: (changes: SessionChanges) => this.#store.write(session.clientId, changes),
       onWriteError,
-      onDirty: (dirty) => this.#connectedSessions.markDirty(dirty),
-    });
-    session.durable = durable;
-    this.#connectedSessions.add(durable);
-    for (const { packetId } of received.publishes) session.received.set(packetId, 'stored');
-    void this.#catchUp(session, delivery.inFlight); // never rejects
-  }
-
-  async #catchUp(session: Session, inFlight: StoredRecords['delivery']['inFlight']): Promise<void> {
-    const { resumption, dispatchers } = this.#options;
-    try {
-      const sourceOf = dispatchers.sourceOf.bind(dispatchers);
-      await resendInFlight(session, inFlight, { ...resumption, sourceOf });
-      if (!session.closed) await this.#options.queueLimits.apply(session);
-    } catch (error) {
-      this.#log.error('mqtt-resumption-failed', { clientId: session.clientId, error });
-    }
-    if (!session.closed) session.lag?.start();
+    };
+    restoreSession(session, stored, storage, this.#options);
   }
 
   /**
@@ -364,8 +305,8 @@ export class Sessions {
   async close(): Promise<void> {
     this.#timers.close();
     this.#connectedSessions.close();
-    while (this.#finalWrites.size + this.#lastOperations.size > 0) {
-      await Promise.all([...this.#finalWrites.values(), ...this.#lastOperations.values()]);
+    while (this.#finalWrites.size + this.#operations.pending.size > 0) {
+      await Promise.all([...this.#finalWrites.values(), ...this.#operations.pending.values()]);
     }
     await Promise.all([this.qos2Recovery.close(), this.#options.indexer.close()]);
   }

@@ -83,12 +83,22 @@ export interface RetainedRequest {
   readonly identifier: number;
 }
 
+/** Follows a persistent session's inbound QoS 2 publishes into the log. */
+export interface ReceivedTracker {
+  /** In a cluster, the next record carries this number in place of the session number. */
+  readonly nextNumber?: number;
+  /** Call before each append. Returns a promise while a recovery scan would miss the record; call again afterwards. */
+  prepare(partition: Partition): undefined | Promise<unknown>;
+  stored(packetId: number): void;
+  refused(packetId: number): void;
+}
+
 /** Persists the changes of a session. Implemented and documented by `DurableSession`. */
 export interface SessionPersistence {
   readonly sessionNumber: number;
   expirySeconds: number;
   will: StoredWill | undefined;
-  readonly received: { stored(packetId: number): void; refused(packetId: number): void };
+  readonly received: ReceivedTracker;
   readonly isHolding: boolean;
   readonly heldBytes: number;
   hold(packet: Buffer): void;

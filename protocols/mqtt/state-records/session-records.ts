@@ -7,6 +7,7 @@
 //   c  cursor overrides and in-flight messages (delivery-record.ts)
 //   r  inbound QoS 2 publishes awaiting PUBREL, and the offsets up to which that list is complete
 //   w  the will of a connection without a persistent session (will-record.ts)
+//   o  in a cluster, the connection that holds the client ID (holder-record.ts)
 //   q  QoS 2 recovery checkpoints, keyed by topic ID (log-positions.ts)
 //   g, h  shared groups, keyed by filter (share-record.ts)
 //   x  the backlog index, with an empty ID (backlog/index-snapshot.ts)
@@ -31,6 +32,7 @@ export const RECORD_KIND = {
   RECEIVED: 0x72,
   QOS2_CHECKPOINT: 0x71,
   WILL: 0x77,
+  HOLDER: 0x6f,
   SHARED: 0x67,
   SHARED_CURSORS: 0x68,
   BACKLOG_INDEX: 0x78,
@@ -40,6 +42,9 @@ export type RecordKind = (typeof RECORD_KIND)[keyof typeof RECORD_KIND];
 /** Version 1 embeds the subscriptions and has no will principal. */
 const SESSION_VERSION = 2;
 const RECEIVED_VERSION = 1;
+/** Adds {@link StoredReceived.scan}. Only cluster members write it. */
+const RECEIVED_SCAN_VERSION = 2;
+export const SESSION_NUMBER_LIMIT = 2 ** 47;
 /** Session Expiry Interval of a session that never expires (section 3.1.2.11.2). */
 export const NEVER_EXPIRES = 0xffff_ffff;
 
@@ -70,6 +75,14 @@ export interface StoredReceived {
   /** Every publish of the session below these positions has been released or is listed in `publishes`. */
   readonly completeUpTo: readonly LogPosition[];
   readonly publishes: readonly ReceivedPublish[];
+  /** In a cluster, set while the logs may hold publishes that are missing from `publishes`. */
+  readonly scan?: PublishScan;
+}
+
+/** Selects the records from `starts` on whose publish number is at least `firstNumber`. */
+export interface PublishScan {
+  readonly firstNumber: number;
+  readonly starts: readonly LogPosition[];
 }
 
 export interface ReceivedPublish extends LogPosition {
@@ -189,7 +202,7 @@ function readPrincipal(parser: RecordParser): Principal | undefined {
 
 export function encodeReceived(received: StoredReceived): Buffer {
   const writer = new RecordWriter();
-  writer.byte(RECEIVED_VERSION);
+  writer.byte(received.scan === undefined ? RECEIVED_VERSION : RECEIVED_SCAN_VERSION);
   writePositions(writer, received.completeUpTo);
   writer.integer(received.publishes.length);
   for (const { packetId, topicId, partition, offset } of received.publishes) {
@@ -198,11 +211,15 @@ export function encodeReceived(received: StoredReceived): Buffer {
     writer.integer(partition);
     writer.integer(offset);
   }
+if (received.scan !== undefined) {
+writer.integer(received.scan.firstNumber);
+writePositions(writer, received.scan.starts);
+}
   return writer.finish();
 }
 
 export function decodeReceived(value: Buffer): StoredReceived {
-  const { parser } = openRecord(value, RECEIVED_VERSION);
+  const { parser } = openRecord(value, RECEIVED_SCAN_VERSION);
   const completeUpTo = readPositions(parser);
   const publishes = readList(parser, 5, () => ({
     packetId: parser.integer(),
@@ -210,5 +227,10 @@ export function decodeReceived(value: Buffer): StoredReceived {
     partition: parser.integer(),
     offset: parser.integer(),
   }));
-  return { completeUpTo, publishes };
+  if (!hasPublishScan(value)) return { completeUpTo, publishes };
+  return { completeUpTo, publishes, scan: { firstNumber: parser.integer(), starts: readPositions(parser) } };
+}
+
+export function hasPublishScan(receivedValue: Buffer): boolean {
+  return receivedValue[0] === RECEIVED_SCAN_VERSION;
 }

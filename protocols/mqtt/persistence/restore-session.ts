@@ -1,0 +1,77 @@
+// Restores stored state into a live session, and starts to persist its changes.
+import type { AppendRejected, Hub } from '../../port/index.ts';
+import type { Dispatchers } from '../delivery/dispatchers.ts';
+import type { Session } from '../session/session.ts';
+import { CursorChanges } from '../state-records/cursor-changes.ts';
+import type { ConnectedSessions } from './connected-sessions.ts';
+import { DurableSession } from './durable-session.ts';
+import type { QueueLimits } from './queue-limits.ts';
+import type { ReceivedState } from './received-publishes.ts';
+import { type ResumptionOptions, resendInFlight } from './resumption.ts';
+import type { SessionChanges, StoredRecords } from './session-store.ts';
+import { SubscriptionChunks } from './subscription-chunks.ts';
+
+export interface RestoreOptions {
+  readonly hub: Hub;
+  readonly dispatchers: Dispatchers;
+  readonly resumption: Omit<ResumptionOptions, 'sourceOf'>;
+  readonly queueLimits: QueueLimits;
+}
+
+interface SessionStorage {
+  readonly connectedSessions: ConnectedSessions;
+  readonly received: ReceivedState;
+  write(changes: SessionChanges): Promise<undefined | AppendRejected>;
+  onWriteError(failure: AppendRejected): void;
+}
+
+/** Call directly after CONNACK. */
+export function restoreSession(session: Session, stored: StoredRecords, storage: SessionStorage, options: RestoreOptions): DurableSession {
+    const { dispatchers } = options;
+    const { delivery, received } = stored;
+    session.inFlight.restore(delivery.inFlight, delivery.lastPacketId);
+    session.lostToRetention = delivery.lostToRetention ?? 0;
+    dispatchers.restore(session, stored.subscriptions, delivery.cursors ?? []);
+    const durable = new DurableSession({
+      clientId: session.clientId,
+      sessionNumber: stored.session.sessionNumber,
+      expirySeconds: stored.session.expirySeconds,
+      will: stored.session.will,
+      owner: stored.session.owner,
+      received: storage.received,
+      cursors: new CursorChanges(dispatchers.cursorSources(session), stored.base, stored.overrides),
+      subscriptions: new SubscriptionChunks(stored.chunkByFilter),
+      inFlight: delivery.inFlight,
+      live: {
+        isSubscribed: () => session.subscriptions.size > 0,
+        subscriptions: (filters) => dispatchers.storedSubscriptions(session, filters),
+        awaited: () => session.inFlight.awaited(),
+        lastPacketId: () => session.inFlight.lastPacketId,
+        lostToRetention: () => session.lostToRetention,
+      },
+      now: () => options.hub.clock.monotonic(),
+      write: storage.write,
+      send: (packet) => session.release(packet),
+      onWritten: () => session.onDrain(),
+onWriteError: storage.onWriteError,
+      onDirty: (dirty) => storage.connectedSessions.markDirty(dirty),
+    });
+    session.durable = durable;
+    storage.connectedSessions.add(durable);
+    for (const { packetId } of received.publishes) session.received.set(packetId, 'stored');
+    void catchUp(session, delivery.inFlight, options); // never rejects
+return durable;
+  }
+
+  async function catchUp(session: Session, inFlight: StoredRecords['delivery']['inFlight'], options: RestoreOptions): Promise<void> {
+    const { resumption, dispatchers } = options;
+    try {
+      const sourceOf = dispatchers.sourceOf.bind(dispatchers);
+      await resendInFlight(session, inFlight, { ...resumption, sourceOf });
+      if (!session.closed) await options.queueLimits.apply(session);
+    } catch (error) {
+      options.hub.log.error('mqtt-resumption-failed', { clientId: session.clientId, error });
+    }
+    if (!session.closed) session.lag?.start();
+  }
+

@@ -1,0 +1,180 @@
+// One connection's hold on its client ID, from CONNECT until the coordinator has committed its end. Requests are sent
+// one at a time and repeated until a coordinator answers, so the connection survives a failover.
+import type { AppendRejected, Partition, StateRecord } from '../../port/index.ts';
+import { MqttError, unavailableError } from '../errors.ts';
+import type { ConnectedSessions } from '../persistence/connected-sessions.ts';
+import type { DurableSession } from '../persistence/durable-session.ts';
+import { type RestoreOptions, restoreSession } from '../persistence/restore-session.ts';
+import { encodeChanges, type SessionChanges, type StoredRecords } from '../persistence/session-store.ts';
+import type { PublishFlow } from '../publish/publish-flow.ts';
+import { REASON } from '../reason-codes.ts';
+import type { Session } from '../session/session.ts';
+import { SESSION_NUMBER_LIMIT } from '../state-records/session-records.ts';
+import { type CoordinatorClient, REQUEST_TIMEOUT_MS } from './coordinator-client.ts';
+import type { ConnectFields, ConnectionRef, Ending, RevocationCause } from './messages.ts';
+import { NumberedPublishes, type PublishGate } from './numbered-publishes.ts';
+import { resolveTopics } from './publish-scanner.ts';
+
+/** After this many timeouts of one write, the client is disconnected so that it can try another node. */
+const WRITE_ROUNDS_MAX = 3;
+const FENCED: AppendRejected = { refused: 'fenced-epoch', message: 'The connection has lost its session' };
+
+export interface AttachedClient {
+  readonly isAwaitingConnect: boolean;
+  takeOver(): void;
+  fail(error: unknown): void;
+}
+
+export interface AttachmentHost {
+  readonly coordinator: CoordinatorClient;
+  readonly connectedSessions: ConnectedSessions;
+  readonly restore: RestoreOptions;
+  onRelease(attachment: Attachment, released: Promise<void>): void;
+}
+
+export class Attachment implements PublishGate {
+  readonly ref: ConnectionRef;
+  readonly partition: number;
+  readonly client: AttachedClient;
+  /** Both are set when the connection ends. */
+  ending: Ending | undefined;
+  released: Promise<void> | undefined;
+  readonly #host: AttachmentHost;
+  /** The broker epoch in the holder record; undefined until attached. */
+  #brokerEpoch: number | undefined;
+  #mayBeStored = false;
+  #sequence = 0;
+  #lastWrite: Promise<unknown> = Promise.resolve();
+  #persistent: { readonly session: Session; readonly durable: DurableSession; readonly received: NumberedPublishes } | undefined;
+
+  constructor(host: AttachmentHost, client: AttachedClient, clientId: string) {
+    this.#host = host;
+    this.client = client;
+    this.ref = { clientId, connectionId: host.coordinator.hub.random.uuid() };
+    this.partition = host.coordinator.partitionOf(clientId);
+  }
+
+  get isConnecting(): boolean {
+    return this.ending === undefined && this.#brokerEpoch === undefined && this.client.isAwaitingConnect;
+  }
+
+  /** Takes the client ID. Whatever the outcome, {@link release} must follow. @throws MqttError */
+  async attach(fields: ConnectFields, timeoutMs: number): Promise<{ readonly isResumed: boolean; readonly records: StoredRecords | undefined }> {
+    const { coordinator } = this.#host;
+    const request = coordinator.ask('attach', { ...fields, ...this.ref }, Math.min(timeoutMs, REQUEST_TIMEOUT_MS), () => {
+      this.#mayBeStored = true;
+    });
+    this.#lastWrite = request;
+    const reply = await request;
+    if (reply === undefined) throw unavailableError('The session is unavailable; its coordinator did not grant it in time');
+    if ('reasonCode' in reply) throw new MqttError('refused', reply.reasonCode, reply.message);
+    this.#brokerEpoch = reply.brokerEpoch;
+    const { isResumed, records } = reply;
+    if (records === undefined) return { isResumed, records };
+    const { cursors = [], inFlight } = records.delivery;
+    const starts = records.subscriptions.flatMap((subscription) => subscription.starts);
+    // A position in a topic that this node has not yet seen would be dropped, and the topic delivered again.
+    if (!(await resolveTopics(coordinator.hub, [...cursors, ...inFlight, ...starts])))
+      throw unavailableError('The cluster metadata is unavailable');
+    return { isResumed, records: { ...records, chunkByFilter: new Map(records.chunkByFilter) } };
+  }
+
+  /** Restores a persistent session. Call directly after CONNACK. */
+  restore(session: Session, records: StoredRecords): void {
+    const { connectedSessions, restore } = this.#host;
+    const received = new NumberedPublishes(records.received, restore.hub.random.below(SESSION_NUMBER_LIMIT), this);
+    const storage = {
+      connectedSessions,
+      received,
+      write: (changes: SessionChanges) => this.#write(encodeChanges(this.ref.clientId, changes)),
+      onWriteError: () => this.revoke('takeover'),
+    };
+    this.#persistent = { session, received, durable: restoreSession(session, records, storage, restore) };
+  }
+
+  isRegistered(): boolean {
+    return this.#brokerEpoch === this.#host.coordinator.hub.cluster.dataPlane.brokerEpoch;
+  }
+
+  async commitReceived(): Promise<boolean> {
+    return (await this.#persistent?.durable.writeReceived()) !== undefined;
+  }
+
+  /** Limits the part of the log that a QoS 2 recovery would scan. */
+  checkpoint(): void {
+    if (this.ending === undefined && this.#persistent?.received.closeIdlePartitions()) void this.commitReceived();
+  }
+
+  /** Registers this node's broker epoch, or closes the connection if it is no longer the holder. Never rejects. */
+  async verify(): Promise<void> {
+    await this.#lastWrite;
+    if (this.ending === undefined && this.#brokerEpoch !== undefined) await this.#write([]);
+  }
+
+  revoke(cause: RevocationCause): void {
+    const wasConnecting = this.client.isAwaitingConnect;
+    if (cause === 'takeover') this.client.takeOver();
+    else this.client.fail(new MqttError('administrative', REASON.ADMINISTRATIVE_ACTION, 'The session was ended by an administrator'));
+    if (wasConnecting) this.release(false);
+  }
+
+  /** Sends the final state to the coordinator, which publishes the will. Call before unregistering the session. */
+  release(keepsWill: boolean, publishes?: PublishFlow): void {
+    if (this.ending !== undefined) return;
+    this.ending = { keepsWill, expirySeconds: this.#persistent?.durable.expirySeconds };
+    this.released = this.#sendRelease(this.ending, this.#takeFinalChanges(), publishes);
+    this.#host.onRelease(this, this.released);
+  }
+
+  #takeFinalChanges(): SessionChanges {
+    if (this.#persistent === undefined) return {};
+    const { connectedSessions, restore } = this.#host;
+    const { session, durable } = this.#persistent;
+    connectedSessions.delete(durable);
+    // The coordinator writes the session record, with its own clock.
+    const { session: _record, ...changes } = durable.close(0);
+    restore.dispatchers.releaseDelivered(session);
+    return changes;
+  }
+
+  async #sendRelease(ending: Ending, changes: SessionChanges, publishes: PublishFlow | undefined): Promise<void> {
+    if (!this.#mayBeStored) return;
+    const { coordinator } = this.#host;
+    const received = this.#persistent?.received;
+    await Promise.all([publishes?.settled(), received && this.#lastWrite]);
+    await Promise.all([...(received?.close() ?? [])].map((partition) => this.#fencePublishes(partition)));
+    const records = received ? encodeChanges(this.ref.clientId, { ...changes, received: received.snapshot() }) : [];
+    await coordinator.repeat(() => coordinator.ask('release', { ...this.ref, ...ending, records }));
+  }
+
+  /** Afterwards an uncertain publish is either in the log, where the coordinator's scan finds it, or never will be. */
+  #fencePublishes(partition: Partition): Promise<unknown> {
+    const { coordinator } = this.#host;
+    return coordinator.repeat(async () => partition.deleted || coordinator.hub.cluster.dataPlane.commitTail(partition));
+  }
+
+  #write(records: readonly StateRecord[]): Promise<undefined | AppendRejected> {
+    const { coordinator } = this.#host;
+    const request = { ...this.ref, sequence: ++this.#sequence, records };
+    const attempt = (round: number) => {
+      if (round === WRITE_ROUNDS_MAX && records.length > 0) this.client.fail(lostContactError());
+      return coordinator.ask('write', request);
+    };
+    const write = this.#lastWrite.then(async () => {
+      const reply = await coordinator.repeat(attempt);
+      if (reply === undefined || reply === 'fenced') {
+        this.revoke('takeover');
+        return FENCED;
+      }
+      this.#brokerEpoch = reply.brokerEpoch;
+      return undefined;
+    });
+    this.#lastWrite = write;
+    return write;
+  }
+}
+
+/** Server unavailable (0x88) is valid only in CONNACK. */
+export function lostContactError(): MqttError {
+  return new MqttError('unavailable', REASON.SERVER_BUSY, 'This node cannot reach the session coordinator');
+}

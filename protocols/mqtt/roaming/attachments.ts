@@ -1,0 +1,164 @@
+// The connections of this node. Answers their coordinators, and verifies them after an eviction or a failover.
+import { withDeadline } from '../../../storage/base/timeout.ts';
+import type { Partition, Timer } from '../../port/index.ts';
+import { unavailableError } from '../errors.ts';
+import { ConnectedSessions } from '../persistence/connected-sessions.ts';
+import type { RestoreOptions } from '../persistence/restore-session.ts';
+import { type AttachedClient, Attachment, type AttachmentHost, lostContactError } from './attachment.ts';
+import { type CoordinatorClient, REQUEST_TIMEOUT_MS } from './coordinator-client.ts';
+import { type ClusterHub, type ConnectionStatus, type Ending, type HolderMethods, peerMethod, REVOCATION_WAIT_MS } from './messages.ts';
+
+const TICK_MS = 500;
+const TICKS_PER_CHECKPOINT = 20;
+/** Concurrent verifications per state partition. */
+const VERIFICATIONS_MAX = 128;
+/** CONNECT is refused while this many connections of its state partition wait to be released. */
+const RELEASES_MAX = 10_000;
+/** A share of the shutdown's 5 s. */
+const CLOSE_WAIT_MS = 700;
+
+interface PartitionWork {
+  /** Pending releases by client ID. */
+  readonly releases: Map<string, Promise<unknown>>;
+  releaseCount: number;
+  readonly unverified: Set<Attachment>;
+  verifierCount: number;
+}
+
+export class Attachments implements AttachmentHost {
+  readonly coordinator: CoordinatorClient;
+  readonly connectedSessions: ConnectedSessions;
+  readonly restore: RestoreOptions;
+  readonly #hub: ClusterHub;
+  readonly #byConnectionId = new Map<string, Attachment>();
+  readonly #work: readonly PartitionWork[];
+  readonly #stopListening: (() => void)[];
+  #timer: Timer | undefined;
+  #tickCount = 0;
+  #isolatedTicks = 0;
+
+  constructor(coordinator: CoordinatorClient, restore: RestoreOptions) {
+    const { hub, partitions } = coordinator;
+    this.coordinator = coordinator;
+    this.connectedSessions = new ConnectedSessions(hub.clock);
+    this.restore = restore;
+    this.#hub = hub;
+    this.#work = partitions.map(() => ({ releases: new Map(), releaseCount: 0, unverified: new Set(), verifierCount: 0 }));
+    this.#stopListening = [
+      this.#serve('status', ({ connectionId }) => this.#statusOf(connectionId)),
+      this.#serve('revoke', (request) => this.#revoke(request)),
+      this.#serve('verify', ({ partition }) => {
+        this.#verify((attachment) => attachment.partition === partition);
+        return true;
+      }),
+      hub.cluster.dataPlane.onBrokerEpochChange(() => {
+        if (hub.cluster.dataPlane.brokerEpoch !== undefined) this.#verify((attachment) => !attachment.isRegistered());
+      }),
+      ...partitions.map((partition) => this.#watchCoordinator(partition)),
+    ];
+  }
+
+  /** @throws MqttError */
+  add(client: AttachedClient, clientId: string): Attachment {
+    const attachment = new Attachment(this, client, clientId);
+    if (this.#isIsolated() || this.#work[attachment.partition]!.releaseCount >= RELEASES_MAX)
+      throw unavailableError('This node cannot reach the session coordinator');
+    this.#byConnectionId.set(attachment.ref.connectionId, attachment);
+    this.#timer ??= this.#hub.clock.setTimer(TICK_MS, () => this.#tick());
+    return attachment;
+  }
+
+  onRelease(attachment: Attachment, released: Promise<void>): void {
+    const { clientId, connectionId } = attachment.ref;
+    const work = this.#work[attachment.partition]!;
+    work.unverified.delete(attachment);
+    work.releaseCount++;
+    const done = Promise.all([work.releases.get(clientId), released]).then(() => {
+      work.releaseCount--;
+      if (work.releases.get(clientId) === done) work.releases.delete(clientId);
+      this.#byConnectionId.delete(connectionId);
+    });
+    work.releases.set(clientId, done);
+  }
+
+  /** Waits a limited time for the client's closed connections to be released. */
+  async settled(clientId: string): Promise<void> {
+    const release = this.#work[this.coordinator.partitionOf(clientId)]!.releases.get(clientId);
+    if (release !== undefined) await withDeadline(this.#hub.clock, REQUEST_TIMEOUT_MS, release);
+  }
+
+  /** Call after all clients have disconnected. The coordinators treat a connection that is not released as crashed. */
+  async close(): Promise<void> {
+    this.#timer?.cancel();
+    this.connectedSessions.close();
+    for (const attachment of this.#byConnectionId.values()) attachment.release(false);
+    const releases = this.#work.flatMap((work) => [...work.releases.values()]);
+    await withDeadline(this.#hub.clock, CLOSE_WAIT_MS, Promise.all(releases));
+    this.coordinator.close();
+    for (const stop of this.#stopListening.splice(0)) stop();
+  }
+
+  #serve<Name extends keyof HolderMethods>(name: Name, handler: (request: HolderMethods[Name][0]) => HolderMethods[Name][1] | Promise<HolderMethods[Name][1]>): () => void {
+    return this.#hub.cluster.peers.handle(peerMethod(name), handler);
+  }
+
+  #statusOf(connectionId: string): ConnectionStatus {
+    const attachment = this.#byConnectionId.get(connectionId);
+    if (attachment === undefined) return 'unknown';
+    return attachment.isConnecting ? 'connecting' : 'attached';
+  }
+
+  async #revoke({ connectionId, cause }: HolderMethods['revoke'][0]): Promise<Ending> {
+    const attachment = this.#byConnectionId.get(connectionId);
+    attachment?.revoke(cause);
+    if (attachment?.released) await withDeadline(this.#hub.clock, REVOCATION_WAIT_MS, attachment.released);
+    return attachment?.ending ?? { keepsWill: true };
+  }
+
+  /** A deposed coordinator may have fenced a connection without reaching this node. */
+  #watchCoordinator(handle: Partition): () => void {
+    let { leaderEpoch } = handle;
+    return handle.onAdvance(() => {
+      if (handle.leaderEpoch === leaderEpoch) return;
+      leaderEpoch = handle.leaderEpoch;
+      this.#verify(({ partition }) => partition === handle.partition);
+    });
+  }
+
+  #verify(isSelected: (attachment: Attachment) => boolean): void {
+    for (const attachment of this.#byConnectionId.values()) {
+      if (attachment.ending !== undefined || !isSelected(attachment)) continue;
+      const work = this.#work[attachment.partition]!;
+      work.unverified.add(attachment);
+      if (work.verifierCount < VERIFICATIONS_MAX) void runVerifier(work);
+    }
+  }
+
+  /** Whether the other nodes have had time to declare this node's clients disconnected. */
+  #isIsolated(): boolean {
+    const { cluster } = this.#hub;
+    return this.#isolatedTicks * TICK_MS > cluster.leaseTtlMs && cluster.isIsolated();
+  }
+
+  /** Isolation is counted in ticks, so that a pause of the process does not disconnect every client. */
+  #tick(): void {
+    const { clock, cluster } = this.#hub;
+    const attachments = this.#byConnectionId;
+    this.#isolatedTicks = attachments.size > 0 && cluster.isIsolated() ? this.#isolatedTicks + 1 : 0;
+    this.#timer = attachments.size === 0 ? undefined : clock.setTimer(TICK_MS, () => this.#tick());
+    if (this.#isIsolated()) {
+      const error = lostContactError();
+      for (const { client } of attachments.values()) if (!client.isAwaitingConnect) client.fail(error);
+    }
+    if (++this.#tickCount % TICKS_PER_CHECKPOINT === 0) for (const attachment of attachments.values()) attachment.checkpoint();
+  }
+}
+
+async function runVerifier(work: PartitionWork): Promise<void> {
+  work.verifierCount++;
+  for (const attachment of work.unverified) {
+    work.unverified.delete(attachment);
+    await attachment.verify();
+  }
+  work.verifierCount--;
+}

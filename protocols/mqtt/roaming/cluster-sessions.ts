@@ -1,0 +1,114 @@
+// Sessions in a cluster. A node has two roles: it holds the connections of its own clients (attachments.ts), and it
+// coordinates the client IDs of the state partitions that it leads (coordinators.ts). The synchronous queries cover
+// only the sessions that this node coordinates.
+import type { AppendRejected, Principal, StateTable, TailerHandle } from '../../port/index.ts';
+import type { BacklogIndexer } from '../delivery/backlog-indexer.ts';
+import type { SessionSummary } from '../persistence/session-index.ts';
+import type { SessionsOptions } from '../persistence/sessions.ts';
+import type { GroupRecords } from '../state-records/share-record.ts';
+import { Attachments } from './attachments.ts';
+import { CoordinatorClient } from './coordinator-client.ts';
+import { Coordinators, type PartitionListener } from './coordinators.ts';
+import { followFilters } from './filter-follower.ts';
+import type { ClusterHub, PeekedSession } from './messages.ts';
+import type { OfflineOptions } from './offline-sessions.ts';
+
+const NO_COORDINATOR: AppendRejected = { refused: 'not-leader', message: 'The session coordinator is unavailable' };
+
+export class ClusterSessions {
+  readonly isClustered = true;
+  readonly attachments: Attachments;
+  /** Group records belong to partitions; see {@link onPartition}. */
+  readonly groups: GroupRecords = { take: () => [], write: () => Promise.resolve(NO_COORDINATOR) };
+  readonly #coordinators: Coordinators;
+  readonly #client: CoordinatorClient;
+  readonly #indexer: BacklogIndexer;
+  readonly #followers: readonly TailerHandle[];
+
+  private constructor(hub: ClusterHub, coordinators: Coordinators, options: SessionsOptions) {
+    this.#coordinators = coordinators;
+    this.#client = new CoordinatorClient(hub, coordinators.table);
+    this.attachments = new Attachments(this.#client, options);
+    this.#indexer = options.indexer;
+    // Each node has its own index, so it is not stored.
+    this.#indexer.open(undefined, () => Promise.resolve());
+    this.#followers = this.#client.partitions.map((partition) => followFilters(hub, partition, this.#indexer));
+  }
+
+  static async open(options: SessionsOptions, tryPublishWill: OfflineOptions['tryPublishWill']): Promise<ClusterSessions> {
+    const hub = options.hub as ClusterHub;
+    const coordinators: Coordinators = new Coordinators({
+      hub,
+      counters: options.resumption.counters,
+      tryPublishWill,
+      onEnded: options.onEnded,
+      isFull: () => options.sessionsMax > 0 && countSessions(coordinators) >= options.sessionsMax,
+    });
+    await coordinators.open();
+    return new ClusterSessions(hub, coordinators, options);
+  }
+
+  get table(): StateTable {
+    return this.#coordinators.table;
+  }
+
+  /** Calls `listener` for the partitions that this node coordinates now, and on every later load and unload. */
+  onPartition(listener: PartitionListener): void {
+    this.#coordinators.onPartition(listener);
+  }
+
+  get count(): number {
+    return countSessions(this.#coordinators);
+  }
+
+  *clientIds(): Iterable<string> {
+    for (const { store } of this.#coordinators.states()) yield* store.index.clientIds();
+  }
+
+  ownerOf(clientId: string): Principal | undefined {
+    return this.#coordinators.stateOf(clientId)?.store.index.get(clientId)?.owner;
+  }
+
+  summaryOf(clientId: string): SessionSummary | undefined {
+    return this.#coordinators.stateOf(clientId)?.store.index.summaryOf(clientId);
+  }
+
+  /** Infinity if the session is connected or never expires. */
+  deadlineMs(clientId: string): number {
+    const state = this.#coordinators.stateOf(clientId);
+    if (state === undefined || state.holders.has(clientId)) return Number.POSITIVE_INFINITY;
+    return state.store.index.deadlineMs(clientId);
+  }
+
+  connectedNodeOf(clientId: string): number | undefined {
+    return this.#coordinators.stateOf(clientId)?.holders.get(clientId)?.nodeId;
+  }
+
+  /** Reads the stored state of any session in the cluster. Rejects if its coordinator is unavailable. */
+  async peek(clientId: string): Promise<PeekedSession | undefined> {
+    const reply = await this.#client.ask('peek', { clientId });
+    if (reply === undefined) throw new Error(NO_COORDINATOR.message);
+    return reply.session;
+  }
+
+  /** Disconnects and deletes any session in the cluster. Returns false if there is none. */
+  async terminate(clientId: string): Promise<boolean | AppendRejected> {
+    return (await this.#client.ask('terminate', { clientId }))?.existed ?? NO_COORDINATOR;
+  }
+
+  settled(clientId: string): Promise<void> {
+    return this.attachments.settled(clientId);
+  }
+
+  /** Call after all clients have disconnected. */
+  async close(): Promise<void> {
+    await this.attachments.close();
+    this.#coordinators.close();
+    for (const follower of this.#followers) follower.close();
+    await this.#indexer.close();
+  }
+}
+
+function countSessions(coordinators: Coordinators): number {
+  return coordinators.states().reduce((sum, { store }) => sum + store.index.size, 0);
+}

@@ -1,0 +1,252 @@
+// Decides which connection holds each client ID of one state partition. Operations on a client ID are serialised, and
+// each sees the committed result of the previous one. Methods may throw RetryLater.
+import type { PeerIdentity, StateRecord } from '../../port/index.ts';
+import { isBridgeClientId } from '../bridge-names.ts';
+import { MqttError } from '../errors.ts';
+import { OperationQueues } from '../persistence/operation-queues.ts';
+import { EMPTY_RECORDS, encodeChanges, type StoredRecords } from '../persistence/session-store.ts';
+import { TimerHeap } from '../persistence/timer-heap.ts';
+import { REASON } from '../reason-codes.ts';
+import { checkOwner, ownerToStore } from '../security/session-owner.ts';
+import { encodeHolder, type Holder } from '../state-records/holder-record.ts';
+import { RECORD_KIND, recordKey, SESSION_NUMBER_LIMIT } from '../state-records/session-records.ts';
+import { encodeWillRecord } from '../state-records/will-record.ts';
+import { HolderNodes } from './holder-nodes.ts';
+import type { Attached, AttachReply, AttachRequest, Ending, PeekedSession, ReleaseRequest, RevocationCause, SessionRef, WriteReply, WriteRequest } from './messages.ts';
+import { type OfflineOptions, OfflineSessions } from './offline-sessions.ts';
+import { type PartitionState, RetryLater } from './partition-state.ts';
+
+const RETRY_DELAY_MS = 1000;
+
+export interface CoordinatorOptions extends OfflineOptions {
+  isFull(): boolean;
+}
+
+export class Coordinator {
+  readonly state: PartitionState;
+  readonly #options: CoordinatorOptions;
+  readonly #offline: OfflineSessions;
+  readonly #nodes: HolderNodes;
+  readonly #operations = new OperationQueues((clientId) => this.#schedule(clientId));
+  readonly #timers: TimerHeap<string>;
+  /** When the holders on evicted nodes count as disconnected. */
+  readonly #graceEndsMs = new WeakMap<Holder, number>();
+  /** Client IDs whose timer ran without completing its work. */
+  readonly #retryAtMs = new Map<string, number>();
+
+  constructor(state: PartitionState, options: CoordinatorOptions) {
+    this.state = state;
+    this.#options = options;
+    this.#offline = new OfflineSessions(state, options);
+    this.#nodes = new HolderNodes(options.hub, state);
+    this.#timers = new TimerHeap(options.hub.clock, (clientId) => void this.#onTimer(clientId));
+    state.store.index.removeOrphans();
+    for (const clientId of state.clientIds()) this.#schedule(clientId);
+  }
+
+  onBrokerEpochChange(): void {
+    for (const clientId of this.state.holders.keys()) this.#schedule(clientId);
+  }
+
+  close(): void {
+    this.#timers.close();
+  }
+
+  async attach(request: AttachRequest, from: PeerIdentity): Promise<AttachReply> {
+    try {
+      return await this.#displacing(request.clientId, 'takeover', () => this.#tryAttach(request, from));
+    } catch (error) {
+      if (error instanceof MqttError) return { reasonCode: error.reasonCode, message: error.message };
+      throw error;
+    }
+  }
+
+  write({ clientId, connectionId, sequence, records }: WriteRequest, from: PeerIdentity): Promise<WriteReply> {
+    return this.#operations.run(clientId, async () => {
+      const holder = this.state.holders.get(clientId);
+      if (holder?.connectionId !== connectionId) return 'fenced';
+      if (sequence < holder.sequence) throw new RetryLater('A later write has overtaken this one');
+      holder.sequence = sequence;
+      const brokerEpoch = Math.max(holder.brokerEpoch, from.brokerEpoch);
+      if (brokerEpoch > holder.brokerEpoch)
+        await this.state.commit([...records, holderRecord(clientId, { ...holder, brokerEpoch })]);
+      else if (records.length > 0) await this.state.commit(records);
+      return { brokerEpoch };
+    });
+  }
+
+  async release(request: ReleaseRequest): Promise<true> {
+    const { clientId, connectionId, records } = request;
+    await this.#operations.run(clientId, async () => {
+      const holder = this.state.holders.get(clientId);
+      if (holder?.connectionId === connectionId) await this.#disconnect(clientId, holder, request, records);
+    });
+    return true;
+  }
+
+  async peek({ clientId }: SessionRef): Promise<{ session: PeekedSession | undefined }> {
+    const stored = await this.#operations.run(clientId, () => this.state.store.read(clientId));
+    if (stored === undefined) return { session: undefined };
+    const { cursors = [], lostToRetention = 0, inFlight } = stored.delivery;
+    const owner = this.state.store.index.get(clientId)?.owner;
+    return { session: { subscriptions: stored.subscriptions, cursors, lostToRetention, owner, inFlightCount: inFlight.length } };
+  }
+
+  terminate({ clientId }: SessionRef): Promise<{ existed: boolean }> {
+    let existed = false;
+    return this.#displacing(clientId, 'admin', async () => {
+      if (!this.state.store.index.has(clientId)) return { existed };
+      existed = true;
+      const holder = this.state.holders.get(clientId);
+      if (holder === undefined) await this.#offline.end(clientId);
+      return holder ?? { existed };
+    });
+  }
+
+  /** Logs an operation's failure, unless it is expected. */
+  report(clientId: string, error: unknown): void {
+    if (this.state.isLoaded && !(error instanceof RetryLater))
+      this.#options.hub.log.error('mqtt-session-unreadable', { clientId, error });
+  }
+
+  /** Runs an operation. If it returns the holder that prevents it, ends that connection and runs it again. */
+  async #displacing<Result extends object>(clientId: string, cause: RevocationCause, operation: () => Promise<Result | Holder>): Promise<Result> {
+    const outcome = await this.#operations.run(clientId, operation);
+    if (!isHolder(outcome)) return outcome;
+    // Waits outside the queue, through which the connection's last writes must pass.
+    const ending = await this.#nodes.revoke(outcome, cause);
+    return this.#operations.run(clientId, async () => {
+      const holder = this.state.holders.get(clientId);
+      if (holder?.connectionId === outcome.connectionId) await this.#fence(clientId, holder, ending);
+      const result = await operation();
+      if (isHolder(result)) throw new RetryLater('Another connection has taken the client ID');
+      return result;
+    });
+  }
+
+  async #tryAttach(request: AttachRequest, from: PeerIdentity): Promise<Attached | Holder> {
+    const { clientId, connectionId, principal } = request;
+    const { holders, store } = this.state;
+    // A request that arrives after its own release would leave a holder, and a will, that nothing removes.
+    if ((await this.#nodes.statusOf(from.nodeId, connectionId)) !== 'connecting')
+      throw new RetryLater('The client is no longer waiting');
+    const holder = holders.get(clientId);
+    if (holder?.connectionId === connectionId) return toAttached(holder, await store.read(clientId));
+    if (holder === undefined) await this.#offline.runDue(clientId);
+    checkOwner(this.#options.hub.access, principal, holder?.user);
+    checkOwner(this.#options.hub.access, principal, store.index.get(clientId)?.owner);
+    if (holder !== undefined) return holder;
+    const addsSession = request.expirySeconds > 0 && !store.index.has(clientId);
+    if (addsSession && this.#options.isFull() && !isBridgeClientId(clientId))
+      throw new MqttError('sessions', REASON.QUOTA_EXCEEDED, 'Persistent session limit reached');
+    if (request.clean) await this.#offline.end(clientId);
+    else await this.#offline.completeReceived(clientId);
+    return this.#connect(request, from, await store.readForUpdate(clientId));
+  }
+
+  /** Commits the holder together with its session or will. */
+  async #connect({ clientId, connectionId, principal, expirySeconds, will }: AttachRequest, { nodeId, brokerEpoch }: PeerIdentity, resumed: StoredRecords | undefined): Promise<Attached> {
+    const { access, random } = this.#options.hub;
+    const holder = { nodeId, brokerEpoch, connectionId, isResumed: resumed !== undefined, user: principal };
+    const records = [holderRecord(clientId, holder)];
+    if (expirySeconds === 0 && resumed === undefined) {
+      if (will) records.push({ key: recordKey(RECORD_KIND.WILL, connectionId), value: encodeWillRecord(clientId, will) });
+      await this.state.commit(records);
+      return toAttached(holder, undefined);
+    }
+    const session = {
+      sessionNumber: resumed?.session.sessionNumber ?? random.below(SESSION_NUMBER_LIMIT),
+      expirySeconds,
+      disconnectedAtMs: -1,
+      will,
+      owner: ownerToStore(access, principal, resumed?.session),
+    };
+    await this.state.commit([...records, ...encodeChanges(clientId, { session })]);
+    return toAttached(holder, { ...(resumed ?? EMPTY_RECORDS), session });
+  }
+
+  /** Ends a connection that its node has not released. `ending` is undefined if the node did not answer. */
+  async #fence(clientId: string, holder: Holder, ending: Ending | undefined): Promise<void> {
+    if (this.state.unscanned.has(clientId) && !(await this.#nodes.isEvicted(holder)))
+      throw new RetryLater('The previous connection may still append QoS 2 publishes');
+    await this.#disconnect(clientId, holder, ending ?? { keepsWill: true }, []);
+    if (ending === undefined) void this.#nodes.reportFenced(holder.nodeId);
+  }
+
+  /** Commits the end of a connection, which starts the will delay and the expiry interval. */
+  async #disconnect(clientId: string, { connectionId }: Holder, { keepsWill, expirySeconds }: Ending, finalRecords: readonly StateRecord[]): Promise<void> {
+    const records = [...finalRecords, holderRecord(clientId, undefined)];
+    const stored = await this.state.store.readSession(clientId);
+    if (stored !== undefined) {
+      const session = {
+        ...stored,
+        expirySeconds: expirySeconds ?? stored.expirySeconds,
+        disconnectedAtMs: this.#options.hub.clock.now(),
+        will: keepsWill ? stored.will : undefined,
+      };
+      records.push(...encodeChanges(clientId, { session }));
+    } else if (!keepsWill && this.state.wills.has(clientId)) {
+      records.push({ key: recordKey(RECORD_KIND.WILL, connectionId), value: null });
+    }
+    await this.state.commit(records);
+  }
+
+  #schedule(clientId: string): void {
+    const dueAtMs = this.#dueAtMs(clientId);
+    if (dueAtMs > this.#options.hub.clock.now()) this.#retryAtMs.delete(clientId);
+    this.#timers.set(clientId, Math.max(dueAtMs, this.#retryAtMs.get(clientId) ?? 0));
+  }
+
+  #dueAtMs(clientId: string): number {
+    const holder = this.state.holders.get(clientId);
+    if (holder === undefined) return this.#offline.dueAtMs(clientId);
+    if (!this.#nodes.seemsEvicted(holder)) {
+      this.#graceEndsMs.delete(holder);
+      return Number.POSITIVE_INFINITY;
+    }
+    const { clock, cluster } = this.#options.hub;
+    const graceEndsMs = this.#graceEndsMs.get(holder) ?? clock.now() + cluster.leaseTtlMs;
+    this.#graceEndsMs.set(holder, graceEndsMs);
+    return graceEndsMs;
+  }
+
+  /** Never rejects. */
+  #onTimer(clientId: string): Promise<void> {
+    const { clock } = this.#options.hub;
+    return this.#operations.run(clientId, async () => {
+      if (this.#dueAtMs(clientId) > clock.now()) return;
+      await this.#runDue(clientId).catch((error: unknown) => this.report(clientId, error));
+      this.#retryAtMs.set(clientId, clock.now() + RETRY_DELAY_MS);
+    });
+  }
+
+  async #runDue(clientId: string): Promise<void> {
+    const holder = this.state.holders.get(clientId);
+    if (holder !== undefined) {
+      if (!(await this.#isLost(holder))) return;
+      await this.#fence(clientId, holder, undefined);
+    }
+    await this.#offline.runDue(clientId);
+    // Scans now, because retention or compaction may remove the records before the client returns.
+    await this.#offline.completeReceived(clientId);
+  }
+
+  /** A node that has registered again may still have the connection, so only its own answer counts. */
+  async #isLost(holder: Holder): Promise<boolean> {
+    const { nodeId, connectionId } = holder;
+    if (!(await this.#nodes.isEvicted(holder))) return false;
+    return !this.#nodes.isLive(nodeId) || (await this.#nodes.statusOf(nodeId, connectionId)) === 'unknown';
+  }
+}
+
+function isHolder(outcome: object): outcome is Holder {
+  return 'connectionId' in outcome;
+}
+
+function holderRecord(clientId: string, holder: Holder | undefined): StateRecord {
+  return { key: recordKey(RECORD_KIND.HOLDER, clientId), value: holder ? encodeHolder(holder) : null };
+}
+
+function toAttached({ isResumed, brokerEpoch }: Holder, records: StoredRecords | undefined): Attached {
+  return { isResumed, brokerEpoch, records: records && { ...records, chunkByFilter: [...records.chunkByFilter] } };
+}

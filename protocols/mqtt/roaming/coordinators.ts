@@ -1,0 +1,112 @@
+// Runs a coordinator for each partition of `__mqtt_sessions` that this node leads, and routes requests to it.
+import type { PeerIdentity, StatePartitionState, StateTable } from '../../port/index.ts';
+import { SESSIONS_TOPIC } from '../state-records/session-records.ts';
+import type { GroupRecords } from '../state-records/share-record.ts';
+import { Coordinator, type CoordinatorOptions } from './coordinator.ts';
+import { type CoordinatorMethods, type CoordinatorRequest, peerMethod } from './messages.ts';
+import { PartitionState } from './partition-state.ts';
+import { PublishScanner } from './publish-scanner.ts';
+
+/** `records` is undefined when the partition is unloaded. */
+export type PartitionListener = (partition: number, records: GroupRecords | undefined) => void;
+
+type CoordinatorHandlers = {
+  [Name in keyof CoordinatorMethods]: (request: CoordinatorMethods[Name][0], from: PeerIdentity) => Promise<CoordinatorMethods[Name][1]>;
+};
+
+export class Coordinators {
+  /** Set by {@link open}. */
+  table!: StateTable;
+  readonly #options: CoordinatorOptions;
+  /** Loading and serving partitions. */
+  readonly #states = new Map<number, PartitionState>();
+  readonly #serving = new Map<number, Coordinator>();
+  readonly #listeners: PartitionListener[] = [];
+  #stopListening: (() => void)[] = [];
+  #isOpen = false;
+
+  constructor(options: Omit<CoordinatorOptions, 'scanner' | 'confirm'>) {
+    const confirm = (partition: number) => this.table.confirm(partition);
+    this.#options = { ...options, confirm, scanner: new PublishScanner(options.hub) };
+  }
+
+  async open(): Promise<void> {
+    const { hub } = this.#options;
+    this.table = await hub.stateTable({
+      topic: SESSIONS_TOPIC,
+      apply: (partition, key, value, offset) => this.#states.get(partition)?.apply(key, value, offset),
+      onState: (partition, state) => this.#onState(partition, state),
+    });
+    this.#isOpen = true;
+    for (const partition of this.#states.keys()) if (this.table.stateOf(partition) === 'serving') this.#start(partition);
+    this.#stopListening = [
+      ...(['attach', 'write', 'release', 'peek', 'terminate'] as const).map((name) => this.#serve(name)),
+      hub.cluster.dataPlane.onBrokerEpochChange(() => {
+        for (const coordinator of this.#serving.values()) coordinator.onBrokerEpochChange();
+      }),
+    ];
+  }
+
+  /** The serving partitions. */
+  states(): PartitionState[] {
+    return [...this.#serving.values()].map(({ state }) => state);
+  }
+
+  stateOf(clientId: string): PartitionState | undefined {
+    return this.#serving.get(this.table.partitionOf(clientId))?.state;
+  }
+
+  onPartition(listener: PartitionListener): void {
+    this.#listeners.push(listener);
+    for (const state of this.states()) listener(state.partition, groupRecordsOf(state));
+  }
+
+  close(): void {
+    this.#isOpen = false;
+    for (const stop of this.#stopListening.splice(0)) stop();
+    for (const partition of this.#states.keys()) this.#unload(partition);
+  }
+
+  #onState(partition: number, state: StatePartitionState): void {
+    if (state === 'gone') this.#unload(partition);
+    else if (state === 'loading') this.#states.set(partition, new PartitionState(this.#options.hub, partition, () => this.table));
+    else if (this.#isOpen) this.#start(partition);
+  }
+
+  #start(partition: number): void {
+    const state = this.#states.get(partition)!;
+    this.#serving.set(partition, new Coordinator(state, this.#options));
+    for (const listener of this.#listeners) listener(partition, groupRecordsOf(state));
+  }
+
+  #unload(partition: number): void {
+    const state = this.#states.get(partition);
+    if (state !== undefined) state.isLoaded = false;
+    this.#states.delete(partition);
+    this.#serving.get(partition)?.close();
+    if (this.#serving.delete(partition)) for (const listener of this.#listeners) listener(partition, undefined);
+  }
+
+  #serve<Name extends keyof CoordinatorMethods>(name: Name): () => void {
+    const handler = async ({ leaderEpoch, body }: CoordinatorRequest<CoordinatorMethods[Name][0]>, from: PeerIdentity) => {
+      const partition = this.table.partitionOf(body.clientId);
+      const coordinator = this.#serving.get(partition);
+      // Write sequences are not stored, so a delayed write must not be accepted in a later leader epoch.
+      if (coordinator === undefined || leaderEpoch !== this.table.epochOf(partition)) return undefined;
+      const handlers: CoordinatorHandlers = coordinator;
+      try {
+        const reply = await handlers[name](body, from);
+        // After an unload, the state may lack a write that commits under the next leader.
+        return coordinator.state.isLoaded ? reply : undefined;
+      } catch (error) {
+        coordinator.report(body.clientId, error);
+        return undefined;
+      }
+    };
+    return this.#options.hub.cluster.peers.handle(peerMethod(name), handler);
+  }
+}
+
+function groupRecordsOf({ store }: PartitionState): GroupRecords {
+  return { take: () => store.takeGroups(), write: (filter, changes) => store.writeGroup(filter, changes) };
+}

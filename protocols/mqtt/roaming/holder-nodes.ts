@@ -1,0 +1,75 @@
+// A coordinator's requests to the nodes that hold connections.
+import { delay } from '../../../storage/base/timeout.ts';
+import type { PeerIdentity } from '../../port/index.ts';
+import type { Holder } from '../state-records/holder-record.ts';
+import { type ClusterHub, type ConnectionStatus, type Ending, type HolderMethods, peerMethod, REVOCATION_WAIT_MS, type RevocationCause } from './messages.ts';
+import type { PartitionState } from './partition-state.ts';
+
+const TIMEOUT_MS = REVOCATION_WAIT_MS + 500;
+const RETRY_DELAY_MS = 200;
+
+export class HolderNodes {
+  readonly #hub: ClusterHub;
+  readonly #state: PartitionState;
+  /** Per node, the connections that were ended without its knowledge and not yet reported to it. */
+  readonly #unreportedCounts = new Map<number, number>();
+
+  constructor(hub: ClusterHub, state: PartitionState) {
+    this.#hub = hub;
+    this.#state = state;
+  }
+
+  /** According to the cached metadata, which may not have seen the broker epoch begin. */
+  seemsEvicted({ nodeId, brokerEpoch }: PeerIdentity): boolean {
+    return this.#hub.cluster.dataPlane.brokerEpochOf(nodeId) !== brokerEpoch;
+  }
+
+  async isEvicted(node: PeerIdentity): Promise<boolean> {
+    return this.seemsEvicted(node) && (await this.#hub.cluster.sync()) && this.seemsEvicted(node);
+  }
+
+  isLive(nodeId: number): boolean {
+    return this.#hub.cluster.dataPlane.brokerEpochOf(nodeId) !== undefined;
+  }
+
+  /** Returns undefined if the node does not answer. */
+  statusOf(nodeId: number, connectionId: string): Promise<ConnectionStatus | undefined> {
+    return this.#ask(nodeId, 'status', { connectionId });
+  }
+
+  /** Closes the connection and waits a limited time for its release. Returns undefined if the node does not answer. */
+  async revoke(holder: Holder, cause: RevocationCause): Promise<Ending | undefined> {
+    const { nodeId, connectionId } = holder;
+    const { clock } = this.#hub;
+    const deadlineMs = clock.monotonic() + REVOCATION_WAIT_MS;
+    while (this.#state.isLoaded && (this.isLive(nodeId) || !(await this.isEvicted(holder)))) {
+      const ending = await this.#ask(nodeId, 'revoke', { connectionId, cause });
+      if (ending !== undefined || clock.monotonic() >= deadlineMs) return ending;
+      await delay(clock, RETRY_DELAY_MS);
+    }
+    return undefined;
+  }
+
+  /**
+   * Tells a node, as soon as it answers, that it has lost a connection's session. The node checks by itself after its
+   * eviction or a change of coordinator. Never rejects.
+   */
+  async reportFenced(nodeId: number): Promise<void> {
+    const counts = this.#unreportedCounts;
+    counts.set(nodeId, (counts.get(nodeId) ?? 0) + 1);
+    if (counts.get(nodeId) !== 1) return;
+    while (this.#state.isLoaded && this.isLive(nodeId)) {
+      const count = counts.get(nodeId);
+      const isReported = await this.#ask(nodeId, 'verify', { partition: this.#state.partition });
+      if (isReported && counts.get(nodeId) === count) break;
+      await delay(this.#hub.clock, RETRY_DELAY_MS);
+    }
+    counts.delete(nodeId);
+  }
+
+  async #ask<Name extends keyof HolderMethods>(nodeId: number, name: Name, request: HolderMethods[Name][0]): Promise<HolderMethods[Name][1] | undefined> {
+    const { peers } = this.#hub.cluster;
+    const result = await peers.request<unknown, HolderMethods[Name][1]>(nodeId, peerMethod(name), request, TIMEOUT_MS);
+    return result.failed === undefined ? result.reply : undefined;
+  }
+}

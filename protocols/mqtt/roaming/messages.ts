@@ -1,0 +1,95 @@
+// Requests between a session's coordinator and the node with its connection. Every request may be repeated or arrive
+// late. A coordinator replies with undefined if the caller must try again.
+import type { Hub, Principal, StateRecord } from '../../port/index.ts';
+import type { StoredRecords } from '../persistence/session-store.ts';
+import type { SessionContents } from '../persistence/sessions.ts';
+import type { StoredWill } from '../state-records/session-records.ts';
+
+export interface ClusterHub extends Hub {
+  readonly cluster: Required<Hub['cluster']>;
+}
+
+export interface SessionRef {
+  readonly clientId: string;
+}
+
+export interface ConnectionRef extends SessionRef {
+  readonly connectionId: string;
+}
+
+export interface ConnectFields extends SessionRef {
+  readonly principal: Principal;
+  readonly clean: boolean;
+  readonly expirySeconds: number;
+  readonly will: StoredWill | undefined;
+}
+
+export interface AttachRequest extends ConnectFields, ConnectionRef {}
+
+export interface Attached {
+  readonly isResumed: boolean;
+  readonly brokerEpoch: number;
+  /** Undefined for a session that ends with its connection. */
+  readonly records:
+    | (Omit<StoredRecords, 'chunkByFilter'> & { readonly chunkByFilter: readonly [string, number][] })
+    | undefined;
+}
+
+export type AttachReply = Attached | { readonly reasonCode: number; readonly message: string };
+
+/** Also moves the connection to its node's current broker epoch. Without records, it does nothing else. */
+export interface WriteRequest extends ConnectionRef {
+  /** Increases with each write of the connection. */
+  readonly sequence: number;
+  readonly records: readonly StateRecord[];
+}
+
+export type WriteReply = { readonly brokerEpoch: number } | 'fenced';
+
+/** How a connection ended. */
+export interface Ending {
+  readonly keepsWill: boolean;
+  /** DISCONNECT can change the interval. */
+  readonly expirySeconds?: number | undefined;
+}
+
+/** Sent once none of the connection's QoS 2 publishes can still be appended. */
+export interface ReleaseRequest extends ConnectionRef, Ending {
+  readonly records: readonly StateRecord[];
+}
+
+export interface PeekedSession extends SessionContents {
+  readonly owner: Principal | undefined;
+  readonly inFlightCount: number;
+}
+
+/** Request and reply by method name. */
+export interface CoordinatorMethods {
+  attach: [AttachRequest, AttachReply];
+  write: [WriteRequest, WriteReply];
+  release: [ReleaseRequest, true];
+  peek: [SessionRef, { readonly session: PeekedSession | undefined }];
+  terminate: [SessionRef, { readonly existed: boolean }];
+}
+
+export interface CoordinatorRequest<Body> {
+  readonly leaderEpoch: number;
+  readonly body: Body;
+}
+
+export type RevocationCause = 'takeover' | 'admin';
+export type ConnectionStatus = 'connecting' | 'attached' | 'unknown';
+
+export interface HolderMethods {
+  status: [{ readonly connectionId: string }, ConnectionStatus];
+  /** Closes the connection, and replies when it has been released or {@link REVOCATION_WAIT_MS} has passed. */
+  revoke: [{ readonly connectionId: string; readonly cause: RevocationCause }, Ending];
+  /** Makes the node check which of its connections in a state partition are still holders. */
+  verify: [{ readonly partition: number }, true];
+}
+
+export const REVOCATION_WAIT_MS = 1000;
+
+export function peerMethod(name: keyof CoordinatorMethods | keyof HolderMethods): string {
+  return `mqtt.session.${name}`;
+}

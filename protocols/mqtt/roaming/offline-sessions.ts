@@ -1,0 +1,98 @@
+// The coordinator's duties for client IDs without a connection: wills, expiry and completing QoS 2 state. Each step
+// follows from committed records, so the next coordinator continues it. Methods may throw RetryLater.
+import type { MqttCounters } from '../counters.ts';
+import { encodeChanges, type SessionChanges } from '../persistence/session-store.ts';
+import { RECORD_KIND, recordKey, type StoredWill } from '../state-records/session-records.ts';
+import type { ClusterHub } from './messages.ts';
+import { type PartitionState, RetryLater } from './partition-state.ts';
+import type { PublishScanner } from './publish-scanner.ts';
+
+export interface OfflineOptions {
+  readonly hub: ClusterHub;
+  readonly counters: MqttCounters;
+  readonly scanner: PublishScanner;
+  confirm(partition: number): Promise<boolean>;
+  /** Returns false if the will was not stored for a reason that may pass. */
+  tryPublishWill(clientId: string, will: StoredWill): Promise<boolean>;
+  onEnded(clientId: string): void;
+}
+
+export class OfflineSessions {
+  readonly #state: PartitionState;
+  readonly #options: OfflineOptions;
+
+  constructor(state: PartitionState, options: OfflineOptions) {
+    this.#state = state;
+    this.#options = options;
+  }
+
+  /** When {@link runDue} or {@link completeReceived} next has work; Infinity if never. */
+  dueAtMs(clientId: string): number {
+    const { wills, unscanned } = this.#state;
+    if (wills.has(clientId) || unscanned.has(clientId)) return 0;
+    return Math.min(this.#expiresAtMs(clientId), this.#willDueAtMs(clientId));
+  }
+
+  /** Publishes the wills that are due, and ends the session if it has expired. */
+  async runDue(clientId: string): Promise<void> {
+    const { hub, counters } = this.#options;
+    for (const [recordId, offset] of this.#state.wills.get(clientId) ?? []) {
+      await this.#publish(clientId, await this.#state.readWill(offset));
+      await this.#state.commit([{ key: recordKey(RECORD_KIND.WILL, recordId), value: null }]);
+    }
+    const expiresAtMs = this.#expiresAtMs(clientId);
+    if (expiresAtMs <= hub.clock.now()) {
+      await this.end(clientId);
+      if (expiresAtMs === 0) return;
+      counters.sessionsExpired++;
+      hub.log.info('mqtt-session-expired', { clientId });
+    } else if (this.#willDueAtMs(clientId) <= hub.clock.now()) {
+      const session = (await this.#state.store.readForUpdate(clientId))?.session;
+      if (session === undefined) throw new RetryLater('The session record is missing');
+      await this.#publish(clientId, session.will);
+      await this.#commit(clientId, { session: { ...session, will: undefined } });
+    }
+  }
+
+  /** Publishes any delayed will [MQTT-3.1.3-9] and deletes the session. */
+  async end(clientId: string): Promise<void> {
+    const { store } = this.#state;
+    if (!store.index.has(clientId)) return;
+    await this.#publish(clientId, (await store.readSession(clientId))?.will);
+    await this.#commit(clientId, { session: null, ...store.removals(clientId) });
+    this.#options.onEnded(clientId);
+  }
+
+  /** Adds the QoS 2 publishes whose outcome the last connection did not store. Must precede a resumption. */
+  async completeReceived(clientId: string): Promise<void> {
+    if (!this.#state.unscanned.has(clientId)) return;
+    const received = (await this.#state.store.read(clientId))?.received;
+    if (received?.scan === undefined) return this.#commit(clientId, { received: null });
+    const found = await this.#options.scanner.find(clientId, received.scan);
+    const byPacketId = new Map([...received.publishes, ...found].map((publish) => [publish.packetId, publish]));
+    await this.#commit(clientId, { received: { completeUpTo: [], publishes: [...byPacketId.values()] } });
+  }
+
+  /** An interval of 0 is due whatever the difference between this node's clock and the previous coordinator's. */
+  #expiresAtMs(clientId: string): number {
+    const { index } = this.#state.store;
+    return index.get(clientId)?.expirySeconds === 0 ? 0 : index.deadlineMs(clientId);
+  }
+
+  #willDueAtMs(clientId: string): number {
+    const { index } = this.#state.store;
+    return index.get(clientId)?.willDelaySeconds === 0 ? 0 : index.willDeadlineMs(clientId);
+  }
+
+  async #publish(clientId: string, will: StoredWill | undefined): Promise<void> {
+    if (will === undefined) return;
+    const { confirm, tryPublishWill } = this.#options;
+    // The client may have returned through a newer coordinator.
+    const isCoordinator = (await confirm(this.#state.partition)) && this.#state.isLoaded;
+    if (!isCoordinator || !(await tryPublishWill(clientId, will))) throw new RetryLater('The will was not published');
+  }
+
+  #commit(clientId: string, changes: SessionChanges): Promise<void> {
+    return this.#state.commit(encodeChanges(clientId, changes));
+  }
+}

@@ -1,0 +1,105 @@
+// Finds the QoS 2 publishes that reached the log but not their session's state. Sessions that wait for the same
+// partition share one barrier and one pass.
+import { nextTurn } from '../../../storage/base/event-loop.ts';
+import type { Partition, RecordCursor } from '../../port/index.ts';
+import { readPublish } from '../persistence/qos2-recovery.ts';
+import type { LogPosition } from '../state-records/log-positions.ts';
+import type { PublishScan, ReceivedPublish } from '../state-records/session-records.ts';
+import type { ClusterHub } from './messages.ts';
+import { RetryLater } from './partition-state.ts';
+
+const READ_BYTES = 1024 * 1024;
+/** Far above the publishes of one connection between two state writes. Other numbers belong to other connections. */
+const NUMBER_RANGE = 2 ** 22;
+
+interface Search {
+  readonly firstNumber: number;
+  readonly found: ReceivedPublish[];
+}
+
+interface Pass {
+  readonly searchesByClient: Map<string, Search[]>;
+  fromOffset: number;
+  hasStarted: boolean;
+  readonly done: Promise<void>;
+}
+
+export class PublishScanner {
+  readonly #hub: ClusterHub;
+  /** The latest pass of each partition. At most one runs and one waits. */
+  readonly #passes = new Map<Partition, Pass>();
+
+  constructor(hub: ClusterHub) {
+    this.#hub = hub;
+  }
+
+  /** Call once the connection was released, or this node has seen its broker epoch end. @throws RetryLater */
+  async find(clientId: string, { firstNumber, starts }: PublishScan): Promise<ReceivedPublish[]> {
+    if (!(await resolveTopics(this.#hub, starts))) throw new RetryLater('The metadata is unavailable');
+    const search: Search = { firstNumber, found: [] };
+    const passes = starts.map((start) => {
+      const partition = partitionAt(this.#hub, start);
+      if (partition === undefined) return undefined;
+      const pass = this.#nextPass(partition);
+      pass.fromOffset = Math.min(pass.fromOffset, start.offset);
+      pass.searchesByClient.set(clientId, [...(pass.searchesByClient.get(clientId) ?? []), search]);
+      return pass.done;
+    });
+    await Promise.all(passes);
+    return search.found;
+  }
+
+  /** A pass that has started cannot be joined, because its barrier may precede the end of the caller's connection. */
+  #nextPass(partition: Partition): Pass {
+    const latest = this.#passes.get(partition);
+    if (latest?.hasStarted === false) return latest;
+    const run = () => this.#run(partition, pass);
+    const done = (latest?.done ?? nextTurn()).then(run, run).finally(() => {
+      if (this.#passes.get(partition) === pass) this.#passes.delete(partition);
+    });
+    const pass: Pass = { searchesByClient: new Map(), fromOffset: Number.POSITIVE_INFINITY, hasStarted: false, done };
+    this.#passes.set(partition, pass);
+    return pass;
+  }
+
+  async #run(partition: Partition, pass: Pass): Promise<void> {
+    pass.hasStarted = true;
+    const endOffset = await this.#hub.cluster.dataPlane.commitTail(partition);
+    if (endOffset === undefined) throw new RetryLater('The partition cannot commit');
+    const cursor = this.#hub.cursor();
+    let offset = Math.max(pass.fromOffset, partition.logStartOffset);
+    while (offset < endOffset) {
+      const range = await partition.read({ offset, maxBytes: READ_BYTES, upTo: 'highWatermark' });
+      if (range.refused !== undefined) throw new RetryLater(range.message);
+      cursor.reset(range);
+      collect(cursor, partition, pass);
+      range.release?.();
+      if (range.nextOffset <= offset) throw new RetryLater('The replica is behind');
+      offset = range.nextOffset;
+      await nextTurn();
+    }
+  }
+}
+
+function collect(cursor: RecordCursor, { topicId, partition }: Partition, pass: Pass): void {
+  while (cursor.nextBatch()) {
+    while (!cursor.batchIsControl && cursor.nextRecord()) {
+      const publish = readPublish(cursor);
+      if (publish === undefined) continue;
+      const { clientId, sessionNumber: number, packetId } = publish;
+      for (const { firstNumber, found } of pass.searchesByClient.get(clientId) ?? []) {
+        if (number >= firstNumber && number < firstNumber + NUMBER_RANGE)
+          found.push({ packetId, topicId, partition, offset: cursor.offset });
+      }
+    }
+  }
+}
+
+function partitionAt({ topics }: ClusterHub, { topicId, partition }: LogPosition): Partition | undefined {
+  return topics.getById(topicId)?.partitions[partition];
+}
+
+/** Returns true once each position's partition is either known to this node or known to be deleted. */
+export async function resolveTopics(hub: ClusterHub, positions: readonly LogPosition[]): Promise<boolean> {
+  return positions.every((position) => partitionAt(hub, position) !== undefined) || hub.cluster.sync();
+}

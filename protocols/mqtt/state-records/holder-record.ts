@@ -1,0 +1,38 @@
+// The connection that holds a client ID in a cluster. The record exists from before CONNACK until the connection ends.
+import type { PeerIdentity, Principal } from '../../port/index.ts';
+import { openRecord } from './log-positions.ts';
+import { RecordWriter } from './record-bytes.ts';
+
+const HOLDER_VERSION = 1;
+const FLAG = { RESUMED: 1, IN_PROCESS: 2 } as const;
+
+export interface Holder extends PeerIdentity {
+  /** Unique per connection. It is the fencing token of the session's writes, and the ID of the will record. */
+  readonly connectionId: string;
+  /** The Session Present flag, kept for a repeated request. */
+  readonly isResumed: boolean;
+  readonly user: Pick<Principal, 'name' | 'inProcess'>;
+}
+
+export function encodeHolder({ nodeId, brokerEpoch, connectionId, isResumed, user }: Holder): Buffer {
+  const writer = new RecordWriter();
+  writer.byte(HOLDER_VERSION);
+  writer.byte((isResumed ? FLAG.RESUMED : 0) | (user.inProcess ? FLAG.IN_PROCESS : 0));
+  writer.integer(nodeId);
+  writer.integer(brokerEpoch);
+  writer.string(connectionId);
+  writer.string(user.name);
+  return writer.finish();
+}
+
+export function decodeHolder(value: Buffer): Holder {
+  const { parser } = openRecord(value, HOLDER_VERSION);
+  const flags = parser.byte();
+  return {
+    nodeId: parser.integer(),
+    brokerEpoch: parser.integer(),
+    connectionId: parser.string(),
+    isResumed: (flags & FLAG.RESUMED) !== 0,
+    user: { name: parser.string(), inProcess: (flags & FLAG.IN_PROCESS) !== 0 },
+  };
+}
