@@ -13,6 +13,8 @@ import type { Sessions } from './persistence/sessions.ts';
 import type { PublishFlow, UnstoredBytes } from './publish/publish-flow.ts';
 import type { ClientRoutes, Route, Routes } from './publish/routes.ts';
 import type { RetainedMessages } from './retained/retained-messages.ts';
+import type { Attachment } from './roaming/attachment.ts';
+import type { ClusterSessions } from './roaming/cluster-sessions.ts';
 import type { Authentication } from './security/authentication.ts';
 import type { Session, SessionSubscription } from './session/session.ts';
 import type { SharedGroups } from './share/share-groups.ts';
@@ -38,7 +40,7 @@ export interface Context {
   readonly unstored: UnstoredBytes;
   /** Connected clients by client identifier. */
   readonly clients: Map<string, Client>;
-  readonly sessions: Sessions;
+  readonly sessions: Sessions | ClusterSessions;
   readonly shared: SharedGroups;
   readonly wills: Wills;
 }
@@ -77,6 +79,8 @@ export interface AcceptedConnection {
   readonly will: WillPacket | undefined;
   /** Set if the will is stored apart from a persistent session. */
   readonly releaseWill?: ReleaseWill | undefined;
+  /** Set in a cluster. */
+  readonly attachment?: Attachment | undefined;
   readonly isBridge: boolean;
   /** The idle timeout, which is 1.5 times the client's Keep Alive; 0 disables it. */
   readonly keepAliveMs: number;

@@ -479,9 +479,13 @@ export class Connection implements Client, AuthChannel {
     const { clients, dispatchers, sessions, wills } = this.context;
     // Another connection may have taken the identifier already.
     if (clients.get(session.clientId) === this) clients.delete(session.clientId);
-    const willWrite = wills.connectionEnded(session, this.#will);
-    this.#accepted?.releaseWill?.(willWrite);
-    sessions.detach(session, this.publishes, willWrite);
+    if (sessions.isClustered) {
+      this.#accepted?.attachment?.release(this.#will !== undefined, this.publishes);
+    } else {
+      const willWrite = wills.connectionEnded(session, this.#will);
+      this.#accepted?.releaseWill?.(willWrite);
+      sessions.detach(session, this.publishes, willWrite);
+    }
     session.close();
     if (session.durable !== undefined) session.retained?.suspend();
     dispatchers.removeSession(session);

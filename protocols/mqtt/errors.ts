@@ -26,3 +26,7 @@ export function protocolError(message: string): MqttError {
 export function notAuthorized(message: string): MqttError {
   return new MqttError('not-authorized', REASON.NOT_AUTHORIZED, message);
 }
+
+export function unavailableError(message: string): MqttError {
+  return new MqttError('unavailable', REASON.SERVER_UNAVAILABLE, message);
+}

@@ -29,7 +29,7 @@ import { DEFAULT_OPTIONS } from './options.ts';
 import { PublishOrder } from './order/publish-order.ts';
 import { FlushQueue, OutputBuffers } from './output/output.ts';
 import { QueueLimits } from './persistence/queue-limits.ts';
-import { Sessions } from './persistence/sessions.ts';
+import { Sessions, type SessionsOptions } from './persistence/sessions.ts';
 import { UnstoredBytes } from './publish/publish-flow.ts';
 import { Routes, reroute } from './publish/routes.ts';
 import { RetainedMessages } from './retained/retained-messages.ts';
@@ -297,7 +297,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       },
     });
     let shared: SharedGroups | undefined;
-    const sessions = await Sessions.open({
+    const sessions = await openSessions(wills, {
       onEnded: (clientId) => {
         shared?.removeClient(clientId);
         retained.pending.take(clientId);
@@ -325,7 +325,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
         return options.sharedGroupsMax;
       },
     });
-    await wills.recover(sessions.wills);
+    if (!sessions.isClustered) await wills.recover(sessions.wills);
     return {
       hub,
       options,
@@ -357,6 +357,14 @@ class ListeningFrontEnd implements MqttFrontEnd {
       wills,
     };
   }
+}
+
+async function openSessions(wills: Wills, options: SessionsOptions): Promise<Context['sessions']> {
+  if (options.hub.cluster.peers === undefined) return Sessions.open(options);
+  const { ClusterSessions } = await import('./roaming/cluster-sessions.ts');
+  return ClusterSessions.open(options, (clientId, will) =>
+    wills.tryPublish(storedWillAuthor(clientId, will), toWillPacket(will)),
+  );
 }
 
 const NOTHING_RETAINED: RetainedView = { count: 0, byteLength: 0, heldBytes: 0 };

@@ -42,7 +42,10 @@ export function collectGauges({ clients, sessions, retained, tree }: Context, si
     inflight += session?.inflightCount ?? 0;
   }
   sink.add('mqtt_sessions', clients.size, { state: 'connected' });
-  sink.add('mqtt_sessions', Math.max(0, sessions.count - persistentCount), { state: 'offline' });
+  const offlineCount = sessions.isClustered
+    ? sessions.offlineCount
+    : Math.max(0, sessions.count - persistentCount);
+  sink.add('mqtt_sessions', offlineCount, { state: 'offline' });
   sink.add('mqtt_subscriptions', tree.size);
   sink.add('mqtt_inflight', inflight);
   sink.add('mqtt_retained_messages', retained.count);

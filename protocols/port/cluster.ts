@@ -29,6 +29,10 @@ export interface Cluster {
    * is known not to exist. False if the metadata store is unreachable.
    */
   sync(): Promise<boolean>;
+  /** Undefined on a single node. */
+  readonly leaseTtlMs?: number;
+  /** Whether this node is unregistered, or has neither a valid lease nor contact with a majority of the nodes. */
+  isIsolated?(): boolean;
   /** The live nodes. */
   nodes(): readonly Node[];
   /** Every node that has joined, live or not. Undefined on a single node. */

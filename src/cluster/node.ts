@@ -207,6 +207,8 @@ class ClusterNode {
       clusterId: store.identity.clusterId,
       peers: this.#network,
       topics,
+      leaseTtlMs: this.config.cluster.leaseTtlMs,
+      isIsolated: () => this.#isIsolated(),
       allocateProducerId: () => producerIds.allocate(),
     });
     const reopener = { reopen: this.replicas.reopen.bind(this.replicas), close: () => {} };
@@ -278,6 +280,13 @@ class ClusterNode {
       clock.monotonic() < current.lease.heldUntilMs ||
       successors.every((id) => id === nodeId || this.#heartbeats.hears(id))
     );
+  }
+
+  #isIsolated(): boolean {
+    const { nodeId, view } = this.context;
+    const live = [...view.live.keys()];
+    const heard = live.filter((id) => id === nodeId || this.#heartbeats.hears(id));
+    return !this.#mayLead(heard.length * 2 > live.length ? heard : live);
   }
 
   #replicaHost(): ReplicaHost {

@@ -6,7 +6,8 @@ import type { NodeContext } from './metadata/context.ts';
 import { NO_LEADER } from './metadata/records.ts';
 import { hasLiveLeader, isDraining } from './metadata/view.ts';
 
-interface PortClusterParts extends Pick<Cluster, 'clusterId' | 'dataPlane' | 'allocateProducerId'> {
+interface PortClusterParts
+  extends Pick<Cluster, 'clusterId' | 'dataPlane' | 'leaseTtlMs' | 'isIsolated' | 'allocateProducerId'> {
   readonly peers: Peers;
   readonly topics: HubTopics;
 }

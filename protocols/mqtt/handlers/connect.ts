@@ -3,7 +3,7 @@
 import { isBridgeClientId, isBridgeStateTopic } from '../bridge-names.ts';
 import type { AcceptedConnection, Client, Context } from '../client.ts';
 import { toRetainedContext } from '../client.ts';
-import { MqttError, malformed, notAuthorized } from '../errors.ts';
+import { MqttError, malformed, notAuthorized, unavailableError } from '../errors.ts';
 import type { MqttOptions } from '../options.ts';
 import type { ConnackProperties } from '../packets/cold-packets.ts';
 import { encodeConnack } from '../packets/cold-packets.ts';
@@ -11,10 +11,13 @@ import type { ConnectPacket, ConnectProgress } from '../packets/connect.ts';
 import { readConnect, UnsupportedVersion } from '../packets/connect.ts';
 import { hasValidFlags, PACKET_TYPE } from '../packets/framing.ts';
 import type { StoredRecords } from '../persistence/session-store.ts';
+import type { Sessions } from '../persistence/sessions.ts';
 import { type PublishCallbacks, PublishFlow } from '../publish/publish-flow.ts';
 import { CONNACK_3, REASON, REASON_BY_ERROR } from '../reason-codes.ts';
 import { isReservedTopic } from '../records/record-mapping.ts';
 import { resumeRetained } from '../retained/retained-delivery.ts';
+import type { Attachment } from '../roaming/attachment.ts';
+import type { Attachments } from '../roaming/attachments.ts';
 import { type Identified, identify } from '../security/identify.ts';
 import { checkOwner, ownerToStore } from '../security/session-owner.ts';
 import { authorizePublish } from '../security/topic-access.ts';
@@ -144,13 +147,15 @@ function accept(
   checkWillAccess(connect);
   if (isBridgeClientId(clientId) && principal.inProcess !== true)
     throw badClientId('The client ID is reserved for a bridge of this server');
-  const storesWill = packet.will !== undefined && context.sessions.isServing(clientId);
-  if (connect.expirySeconds === 0 && !storesWill && context.sessions.hasNoState(clientId)) {
+  const { sessions } = context;
+  if (sessions.isClustered) return acceptInCluster(connect, sessions.attachments);
+  const storesWill = packet.will !== undefined && sessions.isServing(clientId);
+  if (connect.expirySeconds === 0 && !storesWill && sessions.hasNoState(clientId)) {
     takeOver(connect);
     if (checkConnack(connect)) completeConnect(connect, undefined, false);
     return undefined;
   }
-  return context.sessions.exclusively(clientId, () => acceptPersistent(connect));
+  return sessions.exclusively(clientId, () => acceptPersistent(connect, sessions));
 }
 
 interface ConnectAttempt extends Identified {
@@ -160,6 +165,7 @@ interface ConnectAttempt extends Identified {
   readonly clientId: string;
   readonly expirySeconds: number;
   readonly releaseWill?: ReleaseWill | undefined;
+  readonly attachment?: Attachment;
 }
 
 /** Throws if the client may not publish to its will topic. The check is repeated when the will is published. */
@@ -182,9 +188,9 @@ function takeOver({ client: { context }, clientId, principal }: ConnectAttempt):
 }
 
 /** Accepts a client that has or needs stored state: a persistent session or a will. */
-async function acceptPersistent(connect: ConnectAttempt): Promise<void> {
+async function acceptPersistent(connect: ConnectAttempt, sessions: Sessions): Promise<void> {
   const { client, packet, clientId, principal, expirySeconds } = connect;
-  const { hub, sessions } = client.context;
+  const { hub } = client.context;
   if (!sessions.isServing(clientId)) throw unavailableError('Session state is unavailable');
   takeOver(connect);
   await sessions.waitForDetach(clientId);
@@ -203,7 +209,7 @@ async function acceptPersistent(connect: ConnectAttempt): Promise<void> {
     throw unavailableError('The previous session could not be discarded');
   }
   if (!client.isAwaitingConnect) return;
-  if (expirySeconds === 0 && resumedRecords === undefined) return acceptTransient(connect);
+  if (expirySeconds === 0 && resumedRecords === undefined) return acceptTransient(connect, sessions);
   if (previousRecords === undefined && sessions.isFull && !isBridgeClientId(clientId)) {
     throw new MqttError('sessions', REASON.QUOTA_EXCEEDED, 'Persistent session limit reached');
   }
@@ -219,17 +225,34 @@ async function acceptPersistent(connect: ConnectAttempt): Promise<void> {
 }
 
 /** Accepts a client whose session ends with its connection. Only its will is stored. */
-async function acceptTransient(connect: ConnectAttempt): Promise<void> {
+async function acceptTransient(connect: ConnectAttempt, sessions: Sessions): Promise<void> {
   const { client, clientId } = connect;
-  const { sessions, wills } = client.context;
+  const { wills } = client.context;
   const will = toStoredWill(connect);
   const releaseWill = will && (await wills.store(sessions.wills, clientId, will));
   if (client.isAwaitingConnect) completeConnect({ ...connect, releaseWill }, undefined, false);
   else releaseWill?.();
 }
 
-function unavailableError(message: string): MqttError {
-  return new MqttError('unavailable', REASON.SERVER_UNAVAILABLE, message);
+/** Obtains the client ID from its coordinator, which applies the rules of {@link acceptPersistent}. */
+async function acceptInCluster(connect: ConnectAttempt, attachments: Attachments): Promise<void> {
+  const { client, packet, clientId, principal, expirySeconds } = connect;
+  const { clients, options, retained } = client.context;
+  if (!checkConnack(connect)) return;
+  const attachment = attachments.add(client, clientId);
+  try {
+    const fields = { clientId, principal, expirySeconds, clean: packet.clean, will: toStoredWill(connect) };
+    // Leaves time to send a refusal before the CONNECT timeout closes the connection.
+    const { records, isResumed } = await attachment.attach(fields, options.connectTimeoutMs / 2);
+    if (!client.isAwaitingConnect) return;
+    // This node may not have learned yet that an earlier connection was fenced.
+    clients.get(clientId)?.takeOver();
+    // The session may have been on another node since this progress was saved.
+    retained.pending.take(clientId);
+    completeConnect({ ...connect, attachment }, records, isResumed);
+  } finally {
+    if (client.session === undefined) attachment.release(false);
+  }
 }
 
 function toStoredWill({ packet, principal }: ConnectAttempt): StoredWill | undefined {
@@ -281,9 +304,12 @@ function completeConnect(
   const accepted = newSession(connect);
   client.accept(accepted);
   if (records === undefined) return;
-  client.context.sessions.attach(accepted.session, records, (rejection) =>
-    client.fail(new MqttError('unstorable', REASON_BY_ERROR[rejection.refused], rejection.message)),
-  );
+  const { sessions } = client.context;
+  if (sessions.isClustered) connect.attachment?.restore(accepted.session, records);
+  else
+    sessions.attach(accepted.session, records, (rejection) =>
+      client.fail(new MqttError('unstorable', REASON_BY_ERROR[rejection.refused], rejection.message)),
+    );
   client.context.shared.rejoin(accepted.session);
   resumeRetained(accepted.session, records.subscriptions, toRetainedContext(client.context));
 }
@@ -333,6 +359,7 @@ function newSession({
   clientId,
   principal,
   releaseWill,
+  attachment,
 }: ConnectAttempt): AcceptedConnection {
   const { context, listener, remoteAddress } = client;
   const hookClient = { clientId, listener, remoteAddress };
@@ -370,6 +397,7 @@ function newSession({
     publishes,
     will: packet.will,
     releaseWill,
+    attachment,
     isBridge: packet.isBridge,
     keepAliveMs: keepAliveSeconds * KEEP_ALIVE_MS_PER_SECOND,
     sessionExpiryRequested: packet.sessionExpirySeconds > 0,

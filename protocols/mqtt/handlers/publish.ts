@@ -68,7 +68,7 @@ export const publishHandler: PacketHandler = {
       );
     }
     if (bounds.qos === 2 && client.session.durable !== undefined) {
-      const checkpointWrite = client.context.sessions.qos2Recovery.ensureCheckpoint(partition);
+      const checkpointWrite = client.session.durable.received.prepare(partition);
       if (checkpointWrite !== undefined) return checkpointWrite;
     }
     const payloadLength = bounds.payloadEnd - bounds.payloadStart;
@@ -241,7 +241,7 @@ function publishAttributes(
   messageProperties?: Parameters<typeof encodeAttributes>[1],
 ): Uint8Array {
   const { qos, retain, packetId } = bounds;
-  const sessionNumber = session.durable?.sessionNumber;
+  const sessionNumber = session.durable?.received.nextNumber ?? session.durable?.sessionNumber;
   const publish = { topic: route.key, clientId: session.clientIdBytes, qos, retain, packetId, sessionNumber };
   const attributes = encodeAttributes(publish, messageProperties);
   return context.order.isEnabled ? withStampAttribute(attributes) : attributes;
@@ -249,7 +249,8 @@ function publishAttributes(
 
 /** Attributes of a publish without properties. They are cached, since only the packet ID and stamp vary. */
 function cachedAttributes(client: ConnectedClient, route: Route): Uint8Array {
-  if (route.key.length > CACHED_TOPIC_BYTES_MAX) return publishAttributes(client, route);
+  const isNumbered = bounds.qos === 2 && client.session.durable?.received.nextNumber !== undefined;
+  if (isNumbered || route.key.length > CACHED_TOPIC_BYTES_MAX) return publishAttributes(client, route);
   // Slots 0 to 2 are the QoS levels without RETAIN, and 3 to 5 those with it.
   const variant = bounds.qos + (bounds.retain ? 3 : 0);
   const variants = client.attributes.get(route) ?? addCacheEntry(client, route);

@@ -1,9 +1,9 @@
 // A client's QoS 2 publishes that await PUBREL, with their log positions. Used to detect duplicates after a crash.
 import type { Partition } from '../../port/index.ts';
+import type { ReceivedTracker } from '../session/session.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 import { topicPartitionKey } from '../state-records/log-positions.ts';
 import type { ReceivedPublish, StoredReceived } from '../state-records/session-records.ts';
-import type { ReceivedTracker } from '../session/session.ts';
 import type { Qos2Recovery } from './qos2-recovery.ts';
 
 type Publish = LogPosition & { isStored: boolean };
@@ -25,7 +25,7 @@ export class ReceivedPublishes implements ReceivedState {
   readonly #nextPositions = new Map<string, LogPosition>();
 
   constructor(stored: StoredReceived, checkpoints: Checkpoints) {
-this.#checkpoints = checkpoints;
+    this.#checkpoints = checkpoints;
     for (const publish of stored.publishes)
       this.#publishes.set(publish.packetId, { ...publish, isStored: true });
     for (const position of stored.completeUpTo)
@@ -33,8 +33,8 @@ this.#checkpoints = checkpoints;
   }
 
   prepare(partition: Partition): undefined | Promise<void> {
-return this.#checkpoints.ensureCheckpoint(partition);
-}
+    return this.#checkpoints.ensureCheckpoint(partition);
+  }
 
   /** Records an append that is not yet durable. */
   recordAppend(packetId: number, { topicId, partition }: Partition, offset: number): void {

@@ -26,52 +26,60 @@ interface SessionStorage {
 }
 
 /** Call directly after CONNACK. */
-export function restoreSession(session: Session, stored: StoredRecords, storage: SessionStorage, options: RestoreOptions): DurableSession {
-    const { dispatchers } = options;
-    const { delivery, received } = stored;
-    session.inFlight.restore(delivery.inFlight, delivery.lastPacketId);
-    session.lostToRetention = delivery.lostToRetention ?? 0;
-    dispatchers.restore(session, stored.subscriptions, delivery.cursors ?? []);
-    const durable = new DurableSession({
-      clientId: session.clientId,
-      sessionNumber: stored.session.sessionNumber,
-      expirySeconds: stored.session.expirySeconds,
-      will: stored.session.will,
-      owner: stored.session.owner,
-      received: storage.received,
-      cursors: new CursorChanges(dispatchers.cursorSources(session), stored.base, stored.overrides),
-      subscriptions: new SubscriptionChunks(stored.chunkByFilter),
-      inFlight: delivery.inFlight,
-      live: {
-        isSubscribed: () => session.subscriptions.size > 0,
-        subscriptions: (filters) => dispatchers.storedSubscriptions(session, filters),
-        awaited: () => session.inFlight.awaited(),
-        lastPacketId: () => session.inFlight.lastPacketId,
-        lostToRetention: () => session.lostToRetention,
-      },
-      now: () => options.hub.clock.monotonic(),
-      write: storage.write,
-      send: (packet) => session.release(packet),
-      onWritten: () => session.onDrain(),
-onWriteError: storage.onWriteError,
-      onDirty: (dirty) => storage.connectedSessions.markDirty(dirty),
-    });
-    session.durable = durable;
-    storage.connectedSessions.add(durable);
-    for (const { packetId } of received.publishes) session.received.set(packetId, 'stored');
-    void catchUp(session, delivery.inFlight, options); // never rejects
-return durable;
-  }
+export function restoreSession(
+  session: Session,
+  stored: StoredRecords,
+  storage: SessionStorage,
+  options: RestoreOptions,
+): DurableSession {
+  const { dispatchers } = options;
+  const { delivery, received } = stored;
+  session.inFlight.restore(delivery.inFlight, delivery.lastPacketId);
+  session.lostToRetention = delivery.lostToRetention ?? 0;
+  dispatchers.restore(session, stored.subscriptions, delivery.cursors ?? []);
+  const durable = new DurableSession({
+    clientId: session.clientId,
+    sessionNumber: stored.session.sessionNumber,
+    expirySeconds: stored.session.expirySeconds,
+    will: stored.session.will,
+    owner: stored.session.owner,
+    received: storage.received,
+    cursors: new CursorChanges(dispatchers.cursorSources(session), stored.base, stored.overrides),
+    subscriptions: new SubscriptionChunks(stored.chunkByFilter),
+    inFlight: delivery.inFlight,
+    live: {
+      isSubscribed: () => session.subscriptions.size > 0,
+      subscriptions: (filters) => dispatchers.storedSubscriptions(session, filters),
+      awaited: () => session.inFlight.awaited(),
+      lastPacketId: () => session.inFlight.lastPacketId,
+      lostToRetention: () => session.lostToRetention,
+    },
+    now: () => options.hub.clock.monotonic(),
+    write: storage.write,
+    send: (packet) => session.release(packet),
+    onWritten: () => session.onDrain(),
+    onWriteError: storage.onWriteError,
+    onDirty: (dirty) => storage.connectedSessions.markDirty(dirty),
+  });
+  session.durable = durable;
+  storage.connectedSessions.add(durable);
+  for (const { packetId } of received.publishes) session.received.set(packetId, 'stored');
+  void catchUp(session, delivery.inFlight, options); // never rejects
+  return durable;
+}
 
-  async function catchUp(session: Session, inFlight: StoredRecords['delivery']['inFlight'], options: RestoreOptions): Promise<void> {
-    const { resumption, dispatchers } = options;
-    try {
-      const sourceOf = dispatchers.sourceOf.bind(dispatchers);
-      await resendInFlight(session, inFlight, { ...resumption, sourceOf });
-      if (!session.closed) await options.queueLimits.apply(session);
-    } catch (error) {
-      options.hub.log.error('mqtt-resumption-failed', { clientId: session.clientId, error });
-    }
-    if (!session.closed) session.lag?.start();
+async function catchUp(
+  session: Session,
+  inFlight: StoredRecords['delivery']['inFlight'],
+  options: RestoreOptions,
+): Promise<void> {
+  const { resumption, dispatchers } = options;
+  try {
+    const sourceOf = dispatchers.sourceOf.bind(dispatchers);
+    await resendInFlight(session, inFlight, { ...resumption, sourceOf });
+    if (!session.closed) await options.queueLimits.apply(session);
+  } catch (error) {
+    options.hub.log.error('mqtt-resumption-failed', { clientId: session.clientId, error });
   }
-
+  if (!session.closed) session.lag?.start();
+}

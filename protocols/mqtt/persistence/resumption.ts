@@ -1,5 +1,6 @@
 // Resends a resumed session's in-flight messages in their original order (section 4.4), before catch-up starts.
-import type { Hub } from '../../port/index.ts';
+import { delay } from '../../../storage/base/timeout.ts';
+import type { Hub, Partition, ReadResult } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { RecordReader } from '../delivery/record-reader.ts';
 import type { Session } from '../session/session.ts';
@@ -18,6 +19,7 @@ export interface ResumptionOptions {
 
 /** A limit of one byte reads exactly one batch, because the first batch is always returned whole. */
 const READ_BYTES = 1;
+const RETRY_DELAY_MAX_MS = 500;
 
 /** Resolves when everything has been resent or the session has closed. Never rejects. */
 export async function resendInFlight(
@@ -46,7 +48,7 @@ async function resendPublish(
   const { topicId, partition, offset, packetId } = entry;
   const source = sourceOf(entry);
   const log = hub.topics.getById(topicId)?.partitions[partition];
-  const range = await log?.read({ offset, maxBytes: READ_BYTES, upTo: 'highWatermark' });
+  const range = log && (await readBatch(hub, session, log, offset));
   if (session.closed || session.inFlight.reactivate(packetId) === undefined) return;
   if (range === undefined || range.refused !== undefined || source === undefined) {
     dropUnavailableMessage(session, entry, counters, hub);
@@ -64,6 +66,20 @@ async function resendPublish(
     } else session.abandon(packetId);
   }
   range.release?.();
+}
+
+/** In a cluster, waits while this node is behind the one that sent the record, or cannot reach a replica. */
+async function readBatch(hub: Hub, session: Session, log: Partition, offset: number): Promise<ReadResult> {
+  for (let delayMs = 2; ; delayMs = Math.min(delayMs * 2, RETRY_DELAY_MAX_MS)) {
+    const range = await log.read({ offset, maxBytes: READ_BYTES, upTo: 'highWatermark' });
+    const isRemoved = log.deleted || offset < log.logStartOffset;
+    if (hub.cluster.peers === undefined || isRemoved || session.closed) return range;
+    if (range.refused === undefined) {
+      if (range.nextOffset > offset) return range;
+      range.release?.();
+    }
+    await delay(hub.clock, delayMs);
+  }
 }
 
 /** The record is no longer available, for example after retention or topic deletion. */

@@ -313,24 +313,24 @@ export class SessionStore {
 }
 
 export function encodeChanges(clientId: string, changes: SessionChanges): StateRecord[] {
-    const records: StateRecord[] = [];
-    const add = <Value>(
-      kind: RecordKind,
-      value: Value | null | undefined,
-      encode: (value: Value) => Buffer,
-    ): void => {
-      if (value === undefined) return;
-      records.push({ key: recordKey(kind, clientId), value: value === null ? null : encode(value) });
-    };
-    add(RECORD_KIND.SESSION, changes.session, encodeSession);
-    for (const [chunkNumber, subscriptions] of changes.subscriptions ?? []) {
-      const value = subscriptions.length === 0 ? null : encodeSubscriptions(subscriptions);
-      records.push({ key: subscriptionsKey(RECORD_KIND.SUBSCRIPTIONS, chunkNumber, clientId), value });
-    }
-    add(RECORD_KIND.CURSORS, changes.base, (base) => base.encode());
-    add(RECORD_KIND.DELIVERY, changes.delivery, encodeDelivery);
-    add(RECORD_KIND.RECEIVED, changes.received, encodeReceived);
-return records;
+  const records: StateRecord[] = [];
+  const add = <Value>(
+    kind: RecordKind,
+    value: Value | null | undefined,
+    encode: (value: Value) => Buffer,
+  ): void => {
+    if (value === undefined) return;
+    records.push({ key: recordKey(kind, clientId), value: value === null ? null : encode(value) });
+  };
+  add(RECORD_KIND.SESSION, changes.session, encodeSession);
+  for (const [chunkNumber, subscriptions] of changes.subscriptions ?? []) {
+    const value = subscriptions.length === 0 ? null : encodeSubscriptions(subscriptions);
+    records.push({ key: subscriptionsKey(RECORD_KIND.SUBSCRIPTIONS, chunkNumber, clientId), value });
+  }
+  add(RECORD_KIND.CURSORS, changes.base, (base) => base.encode());
+  add(RECORD_KIND.DELIVERY, changes.delivery, encodeDelivery);
+  add(RECORD_KIND.RECEIVED, changes.received, encodeReceived);
+  return records;
 }
 
 export function topicFiltersOf(subscriptionsRecord: Buffer): string[] {

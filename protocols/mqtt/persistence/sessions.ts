@@ -5,21 +5,24 @@ import type { BacklogIndexer } from '../delivery/backlog-indexer.ts';
 import type { PublishFlow } from '../publish/publish-flow.ts';
 import type { Session } from '../session/session.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
-import { SESSION_NUMBER_LIMIT, type StoredSession, type StoredWill } from '../state-records/session-records.ts';
+import {
+  SESSION_NUMBER_LIMIT,
+  type StoredSession,
+  type StoredWill,
+} from '../state-records/session-records.ts';
 import type { GroupRecords } from '../state-records/share-record.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
 import type { WillRecords } from '../state-records/will-record.ts';
 import { ConnectedSessions } from './connected-sessions.ts';
 import { DurableSession } from './durable-session.ts';
+import { OperationQueues } from './operation-queues.ts';
 import { Qos2Recovery } from './qos2-recovery.ts';
 import { ReceivedPublishes } from './received-publishes.ts';
 import { type RestoreOptions, restoreSession } from './restore-session.ts';
-import { OperationQueues } from './operation-queues.ts';
 import type { SessionSummary } from './session-index.ts';
 import type { SessionChanges, StoredRecords } from './session-store.ts';
 import { EMPTY_RECORDS, SessionStore } from './session-store.ts';
 import { SessionTimers } from './session-timers.ts';
-
 
 export interface SessionsOptions extends RestoreOptions {
   /** Connected clients by client identifier. */

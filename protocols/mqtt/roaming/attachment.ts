@@ -15,8 +15,8 @@ import type { ConnectFields, ConnectionRef, Ending, RevocationCause } from './me
 import { NumberedPublishes, type PublishGate } from './numbered-publishes.ts';
 import { resolveTopics } from './publish-scanner.ts';
 
-/** After this many timeouts of one write, the client is disconnected so that it can try another node. */
-const WRITE_ROUNDS_MAX = 3;
+/** If a write takes this long, the client is disconnected so that it can try another node. */
+const WRITE_STALL_MS = 15_000;
 const FENCED: AppendRejected = { refused: 'fenced-epoch', message: 'The connection has lost its session' };
 
 export interface AttachedClient {
@@ -45,7 +45,9 @@ export class Attachment implements PublishGate {
   #mayBeStored = false;
   #sequence = 0;
   #lastWrite: Promise<unknown> = Promise.resolve();
-  #persistent: { readonly session: Session; readonly durable: DurableSession; readonly received: NumberedPublishes } | undefined;
+  #persistent:
+    | { readonly session: Session; readonly durable: DurableSession; readonly received: NumberedPublishes }
+    | undefined;
 
   constructor(host: AttachmentHost, client: AttachedClient, clientId: string) {
     this.#host = host;
@@ -59,14 +61,23 @@ export class Attachment implements PublishGate {
   }
 
   /** Takes the client ID. Whatever the outcome, {@link release} must follow. @throws MqttError */
-  async attach(fields: ConnectFields, timeoutMs: number): Promise<{ readonly isResumed: boolean; readonly records: StoredRecords | undefined }> {
+  async attach(
+    fields: ConnectFields,
+    timeoutMs: number,
+  ): Promise<{ readonly isResumed: boolean; readonly records: StoredRecords | undefined }> {
     const { coordinator } = this.#host;
-    const request = coordinator.ask('attach', { ...fields, ...this.ref }, Math.min(timeoutMs, REQUEST_TIMEOUT_MS), () => {
-      this.#mayBeStored = true;
-    });
+    const request = coordinator.ask(
+      'attach',
+      { ...fields, ...this.ref },
+      Math.min(timeoutMs, REQUEST_TIMEOUT_MS),
+      () => {
+        this.#mayBeStored = true;
+      },
+    );
     this.#lastWrite = request;
     const reply = await request;
-    if (reply === undefined) throw unavailableError('The session is unavailable; its coordinator did not grant it in time');
+    if (reply === undefined)
+      throw unavailableError('The session is unavailable; its coordinator did not grant it in time');
     if ('reasonCode' in reply) throw new MqttError('refused', reply.reasonCode, reply.message);
     this.#brokerEpoch = reply.brokerEpoch;
     const { isResumed, records } = reply;
@@ -82,7 +93,11 @@ export class Attachment implements PublishGate {
   /** Restores a persistent session. Call directly after CONNACK. */
   restore(session: Session, records: StoredRecords): void {
     const { connectedSessions, restore } = this.#host;
-    const received = new NumberedPublishes(records.received, restore.hub.random.below(SESSION_NUMBER_LIMIT), this);
+    const received = new NumberedPublishes(
+      records.received,
+      restore.hub.random.below(SESSION_NUMBER_LIMIT),
+      this,
+    );
     const storage = {
       connectedSessions,
       received,
@@ -102,7 +117,8 @@ export class Attachment implements PublishGate {
 
   /** Limits the part of the log that a QoS 2 recovery would scan. */
   checkpoint(): void {
-    if (this.ending === undefined && this.#persistent?.received.closeIdlePartitions()) void this.commitReceived();
+    if (this.ending === undefined && this.#persistent?.received.closeIdlePartitions())
+      void this.commitReceived();
   }
 
   /** Registers this node's broker epoch, or closes the connection if it is no longer the holder. Never rejects. */
@@ -114,7 +130,14 @@ export class Attachment implements PublishGate {
   revoke(cause: RevocationCause): void {
     const wasConnecting = this.client.isAwaitingConnect;
     if (cause === 'takeover') this.client.takeOver();
-    else this.client.fail(new MqttError('administrative', REASON.ADMINISTRATIVE_ACTION, 'The session was ended by an administrator'));
+    else
+      this.client.fail(
+        new MqttError(
+          'administrative',
+          REASON.ADMINISTRATIVE_ACTION,
+          'The session was ended by an administrator',
+        ),
+      );
     if (wasConnecting) this.release(false);
   }
 
@@ -137,27 +160,37 @@ export class Attachment implements PublishGate {
     return changes;
   }
 
-  async #sendRelease(ending: Ending, changes: SessionChanges, publishes: PublishFlow | undefined): Promise<void> {
+  async #sendRelease(
+    ending: Ending,
+    changes: SessionChanges,
+    publishes: PublishFlow | undefined,
+  ): Promise<void> {
     if (!this.#mayBeStored) return;
     const { coordinator } = this.#host;
     const received = this.#persistent?.received;
     await Promise.all([publishes?.settled(), received && this.#lastWrite]);
     await Promise.all([...(received?.close() ?? [])].map((partition) => this.#fencePublishes(partition)));
-    const records = received ? encodeChanges(this.ref.clientId, { ...changes, received: received.snapshot() }) : [];
+    const records = received
+      ? encodeChanges(this.ref.clientId, { ...changes, received: received.snapshot() })
+      : [];
     await coordinator.repeat(() => coordinator.ask('release', { ...this.ref, ...ending, records }));
   }
 
   /** Afterwards an uncertain publish is either in the log, where the coordinator's scan finds it, or never will be. */
   #fencePublishes(partition: Partition): Promise<unknown> {
     const { coordinator } = this.#host;
-    return coordinator.repeat(async () => partition.deleted || coordinator.hub.cluster.dataPlane.commitTail(partition));
+    return coordinator.repeat(
+      async () => partition.deleted || coordinator.hub.cluster.dataPlane.commitTail(partition),
+    );
   }
 
   #write(records: readonly StateRecord[]): Promise<undefined | AppendRejected> {
     const { coordinator } = this.#host;
     const request = { ...this.ref, sequence: ++this.#sequence, records };
-    const attempt = (round: number) => {
-      if (round === WRITE_ROUNDS_MAX && records.length > 0) this.client.fail(lostContactError());
+    const { clock } = coordinator.hub;
+const stalledAtMs = clock.monotonic() + WRITE_STALL_MS;
+const attempt = () => {
+      if (clock.monotonic() >= stalledAtMs && this.ending === undefined) this.client.fail(lostContactError());
       return coordinator.ask('write', request);
     };
     const write = this.#lastWrite.then(async () => {

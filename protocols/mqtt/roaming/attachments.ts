@@ -6,7 +6,14 @@ import { ConnectedSessions } from '../persistence/connected-sessions.ts';
 import type { RestoreOptions } from '../persistence/restore-session.ts';
 import { type AttachedClient, Attachment, type AttachmentHost, lostContactError } from './attachment.ts';
 import { type CoordinatorClient, REQUEST_TIMEOUT_MS } from './coordinator-client.ts';
-import { type ClusterHub, type ConnectionStatus, type Ending, type HolderMethods, peerMethod, REVOCATION_WAIT_MS } from './messages.ts';
+import {
+  type ClusterHub,
+  type ConnectionStatus,
+  type Ending,
+  type HolderMethods,
+  peerMethod,
+  REVOCATION_WAIT_MS,
+} from './messages.ts';
 
 const TICK_MS = 500;
 const TICKS_PER_CHECKPOINT = 20;
@@ -43,7 +50,12 @@ export class Attachments implements AttachmentHost {
     this.connectedSessions = new ConnectedSessions(hub.clock);
     this.restore = restore;
     this.#hub = hub;
-    this.#work = partitions.map(() => ({ releases: new Map(), releaseCount: 0, unverified: new Set(), verifierCount: 0 }));
+    this.#work = partitions.map(() => ({
+      releases: new Map(),
+      releaseCount: 0,
+      unverified: new Set(),
+      verifierCount: 0,
+    }));
     this.#stopListening = [
       this.#serve('status', ({ connectionId }) => this.#statusOf(connectionId)),
       this.#serve('revoke', (request) => this.#revoke(request)),
@@ -52,7 +64,8 @@ export class Attachments implements AttachmentHost {
         return true;
       }),
       hub.cluster.dataPlane.onBrokerEpochChange(() => {
-        if (hub.cluster.dataPlane.brokerEpoch !== undefined) this.#verify((attachment) => !attachment.isRegistered());
+        if (hub.cluster.dataPlane.brokerEpoch !== undefined)
+          this.#verify((attachment) => !attachment.isRegistered());
       }),
       ...partitions.map((partition) => this.#watchCoordinator(partition)),
     ];
@@ -98,7 +111,10 @@ export class Attachments implements AttachmentHost {
     for (const stop of this.#stopListening.splice(0)) stop();
   }
 
-  #serve<Name extends keyof HolderMethods>(name: Name, handler: (request: HolderMethods[Name][0]) => HolderMethods[Name][1] | Promise<HolderMethods[Name][1]>): () => void {
+  #serve<Name extends keyof HolderMethods>(
+    name: Name,
+    handler: (request: HolderMethods[Name][0]) => HolderMethods[Name][1] | Promise<HolderMethods[Name][1]>,
+  ): () => void {
     return this.#hub.cluster.peers.handle(peerMethod(name), handler);
   }
 
@@ -150,7 +166,8 @@ export class Attachments implements AttachmentHost {
       const error = lostContactError();
       for (const { client } of attachments.values()) if (!client.isAwaitingConnect) client.fail(error);
     }
-    if (++this.#tickCount % TICKS_PER_CHECKPOINT === 0) for (const attachment of attachments.values()) attachment.checkpoint();
+    if (++this.#tickCount % TICKS_PER_CHECKPOINT === 0)
+      for (const attachment of attachments.values()) attachment.checkpoint();
   }
 }
 

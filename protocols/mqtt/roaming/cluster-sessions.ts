@@ -13,7 +13,10 @@ import { followFilters } from './filter-follower.ts';
 import type { ClusterHub, PeekedSession } from './messages.ts';
 import type { OfflineOptions } from './offline-sessions.ts';
 
-const NO_COORDINATOR: AppendRejected = { refused: 'not-leader', message: 'The session coordinator is unavailable' };
+const NO_COORDINATOR: AppendRejected = {
+  refused: 'not-leader',
+  message: 'The session coordinator is unavailable',
+};
 
 export class ClusterSessions {
   readonly isClustered = true;
@@ -32,10 +35,15 @@ export class ClusterSessions {
     this.#indexer = options.indexer;
     // Each node has its own index, so it is not stored.
     this.#indexer.open(undefined, () => Promise.resolve());
-    this.#followers = this.#client.partitions.map((partition) => followFilters(hub, partition, this.#indexer));
+    this.#followers = this.#client.partitions.map((partition) =>
+      followFilters(hub, partition, this.#indexer),
+    );
   }
 
-  static async open(options: SessionsOptions, tryPublishWill: OfflineOptions['tryPublishWill']): Promise<ClusterSessions> {
+  static async open(
+    options: SessionsOptions,
+    tryPublishWill: OfflineOptions['tryPublishWill'],
+  ): Promise<ClusterSessions> {
     const hub = options.hub as ClusterHub;
     const coordinators: Coordinators = new Coordinators({
       hub,
@@ -59,6 +67,13 @@ export class ClusterSessions {
 
   get count(): number {
     return countSessions(this.#coordinators);
+  }
+
+  get offlineCount(): number {
+    let { count } = this;
+    for (const { holders, store } of this.#coordinators.states())
+      for (const clientId of holders.keys()) if (store.index.has(clientId)) count--;
+    return count;
   }
 
   *clientIds(): Iterable<string> {

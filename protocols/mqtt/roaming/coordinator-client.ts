@@ -27,7 +27,12 @@ export class CoordinatorClient {
    * Returns undefined if no coordinator completed the request in time; it may still do so.
    * @param onSent called for each attempt
    */
-  ask<Name extends keyof CoordinatorMethods>(name: Name, body: CoordinatorMethods[Name][0], timeoutMs = REQUEST_TIMEOUT_MS, onSent?: () => void): Promise<CoordinatorMethods[Name][1] | undefined> {
+  ask<Name extends keyof CoordinatorMethods>(
+    name: Name,
+    body: CoordinatorMethods[Name][0],
+    timeoutMs = REQUEST_TIMEOUT_MS,
+    onSent?: () => void,
+  ): Promise<CoordinatorMethods[Name][1] | undefined> {
     const partition = this.partitions[this.partitionOf(body.clientId)]!;
     const request = (leaderEpoch: number) => {
       onSent?.();
@@ -37,9 +42,9 @@ export class CoordinatorClient {
   }
 
   /** Repeats `attempt` until it has a result. Returns undefined only after {@link close}. */
-  async repeat<Result>(attempt: (round: number) => Promise<Result | undefined>): Promise<Result | undefined> {
-    for (let round = 0; !this.#isClosed; round++) {
-      const result = await attempt(round);
+  async repeat<Result>(attempt: () => Promise<Result | undefined>): Promise<Result | undefined> {
+    while (!this.#isClosed) {
+      const result = await attempt();
       if (result !== undefined) return result;
       await delay(this.hub.clock, ROUND_DELAY_MS);
     }

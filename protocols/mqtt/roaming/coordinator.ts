@@ -2,7 +2,7 @@
 // each sees the committed result of the previous one. Methods may throw RetryLater.
 import type { PeerIdentity, StateRecord } from '../../port/index.ts';
 import { isBridgeClientId } from '../bridge-names.ts';
-import { MqttError } from '../errors.ts';
+import { MqttError, unavailableError } from '../errors.ts';
 import { OperationQueues } from '../persistence/operation-queues.ts';
 import { EMPTY_RECORDS, encodeChanges, type StoredRecords } from '../persistence/session-store.ts';
 import { TimerHeap } from '../persistence/timer-heap.ts';
@@ -12,7 +12,18 @@ import { encodeHolder, type Holder } from '../state-records/holder-record.ts';
 import { RECORD_KIND, recordKey, SESSION_NUMBER_LIMIT } from '../state-records/session-records.ts';
 import { encodeWillRecord } from '../state-records/will-record.ts';
 import { HolderNodes } from './holder-nodes.ts';
-import type { Attached, AttachReply, AttachRequest, Ending, PeekedSession, ReleaseRequest, RevocationCause, SessionRef, WriteReply, WriteRequest } from './messages.ts';
+import type {
+  Attached,
+  AttachReply,
+  AttachRequest,
+  Ending,
+  PeekedSession,
+  ReleaseRequest,
+  RevocationCause,
+  SessionRef,
+  WriteReply,
+  WriteRequest,
+} from './messages.ts';
 import { type OfflineOptions, OfflineSessions } from './offline-sessions.ts';
 import { type PartitionState, RetryLater } from './partition-state.ts';
 
@@ -61,7 +72,10 @@ export class Coordinator {
     }
   }
 
-  write({ clientId, connectionId, sequence, records }: WriteRequest, from: PeerIdentity): Promise<WriteReply> {
+  write(
+    { clientId, connectionId, sequence, records }: WriteRequest,
+    from: PeerIdentity,
+  ): Promise<WriteReply> {
     return this.#operations.run(clientId, async () => {
       const holder = this.state.holders.get(clientId);
       if (holder?.connectionId !== connectionId) return 'fenced';
@@ -89,12 +103,20 @@ export class Coordinator {
     if (stored === undefined) return { session: undefined };
     const { cursors = [], lostToRetention = 0, inFlight } = stored.delivery;
     const owner = this.state.store.index.get(clientId)?.owner;
-    return { session: { subscriptions: stored.subscriptions, cursors, lostToRetention, owner, inFlightCount: inFlight.length } };
+    return {
+      session: {
+        subscriptions: stored.subscriptions,
+        cursors,
+        lostToRetention,
+        owner,
+        inFlightCount: inFlight.length,
+      },
+    };
   }
 
   terminate({ clientId }: SessionRef): Promise<{ existed: boolean }> {
     let existed = false;
-    return this.#displacing(clientId, 'admin', async () => {
+    return this.#displacing<{ existed: boolean }>(clientId, 'admin', async () => {
       if (!this.state.store.index.has(clientId)) return { existed };
       existed = true;
       const holder = this.state.holders.get(clientId);
@@ -110,7 +132,11 @@ export class Coordinator {
   }
 
   /** Runs an operation. If it returns the holder that prevents it, ends that connection and runs it again. */
-  async #displacing<Result extends object>(clientId: string, cause: RevocationCause, operation: () => Promise<Result | Holder>): Promise<Result> {
+  async #displacing<Result extends object>(
+    clientId: string,
+    cause: RevocationCause,
+    operation: () => Promise<Result | Holder>,
+  ): Promise<Result> {
     const outcome = await this.#operations.run(clientId, operation);
     if (!isHolder(outcome)) return outcome;
     // Waits outside the queue, through which the connection's last writes must pass.
@@ -127,9 +153,10 @@ export class Coordinator {
   async #tryAttach(request: AttachRequest, from: PeerIdentity): Promise<Attached | Holder> {
     const { clientId, connectionId, principal } = request;
     const { holders, store } = this.state;
+    const status = await this.#nodes.statusOf(from.nodeId, connectionId);
+    if (status === undefined) throw new RetryLater("The client's node does not answer");
     // A request that arrives after its own release would leave a holder, and a will, that nothing removes.
-    if ((await this.#nodes.statusOf(from.nodeId, connectionId)) !== 'connecting')
-      throw new RetryLater('The client is no longer waiting');
+    if (status !== 'connecting') throw unavailableError('The client is no longer waiting');
     const holder = holders.get(clientId);
     if (holder?.connectionId === connectionId) return toAttached(holder, await store.read(clientId));
     if (holder === undefined) await this.#offline.runDue(clientId);
@@ -145,12 +172,20 @@ export class Coordinator {
   }
 
   /** Commits the holder together with its session or will. */
-  async #connect({ clientId, connectionId, principal, expirySeconds, will }: AttachRequest, { nodeId, brokerEpoch }: PeerIdentity, resumed: StoredRecords | undefined): Promise<Attached> {
+  async #connect(
+    { clientId, connectionId, principal, expirySeconds, will }: AttachRequest,
+    { nodeId, brokerEpoch }: PeerIdentity,
+    resumed: StoredRecords | undefined,
+  ): Promise<Attached> {
     const { access, random } = this.#options.hub;
     const holder = { nodeId, brokerEpoch, connectionId, isResumed: resumed !== undefined, user: principal };
     const records = [holderRecord(clientId, holder)];
     if (expirySeconds === 0 && resumed === undefined) {
-      if (will) records.push({ key: recordKey(RECORD_KIND.WILL, connectionId), value: encodeWillRecord(clientId, will) });
+      if (will)
+        records.push({
+          key: recordKey(RECORD_KIND.WILL, connectionId),
+          value: encodeWillRecord(clientId, will),
+        });
       await this.state.commit(records);
       return toAttached(holder, undefined);
     }
@@ -174,7 +209,12 @@ export class Coordinator {
   }
 
   /** Commits the end of a connection, which starts the will delay and the expiry interval. */
-  async #disconnect(clientId: string, { connectionId }: Holder, { keepsWill, expirySeconds }: Ending, finalRecords: readonly StateRecord[]): Promise<void> {
+  async #disconnect(
+    clientId: string,
+    { connectionId }: Holder,
+    { keepsWill, expirySeconds }: Ending,
+    finalRecords: readonly StateRecord[],
+  ): Promise<void> {
     const records = [...finalRecords, holderRecord(clientId, undefined)];
     const stored = await this.state.store.readSession(clientId);
     if (stored !== undefined) {
@@ -248,5 +288,9 @@ function holderRecord(clientId: string, holder: Holder | undefined): StateRecord
 }
 
 function toAttached({ isResumed, brokerEpoch }: Holder, records: StoredRecords | undefined): Attached {
-  return { isResumed, brokerEpoch, records: records && { ...records, chunkByFilter: [...records.chunkByFilter] } };
+  return {
+    isResumed,
+    brokerEpoch,
+    records: records && { ...records, chunkByFilter: [...records.chunkByFilter] },
+  };
 }

@@ -11,7 +11,10 @@ import { PublishScanner } from './publish-scanner.ts';
 export type PartitionListener = (partition: number, records: GroupRecords | undefined) => void;
 
 type CoordinatorHandlers = {
-  [Name in keyof CoordinatorMethods]: (request: CoordinatorMethods[Name][0], from: PeerIdentity) => Promise<CoordinatorMethods[Name][1]>;
+  [Name in keyof CoordinatorMethods]: (
+    request: CoordinatorMethods[Name][0],
+    from: PeerIdentity,
+  ) => Promise<CoordinatorMethods[Name][1]>;
 };
 
 export class Coordinators {
@@ -38,7 +41,8 @@ export class Coordinators {
       onState: (partition, state) => this.#onState(partition, state),
     });
     this.#isOpen = true;
-    for (const partition of this.#states.keys()) if (this.table.stateOf(partition) === 'serving') this.#start(partition);
+    for (const partition of this.#states.keys())
+      if (this.table.stateOf(partition) === 'serving') this.#start(partition);
     this.#stopListening = [
       ...(['attach', 'write', 'release', 'peek', 'terminate'] as const).map((name) => this.#serve(name)),
       hub.cluster.dataPlane.onBrokerEpochChange(() => {
@@ -69,7 +73,8 @@ export class Coordinators {
 
   #onState(partition: number, state: StatePartitionState): void {
     if (state === 'gone') this.#unload(partition);
-    else if (state === 'loading') this.#states.set(partition, new PartitionState(this.#options.hub, partition, () => this.table));
+    else if (state === 'loading')
+      this.#states.set(partition, new PartitionState(this.#options.hub, partition, () => this.table));
     else if (this.#isOpen) this.#start(partition);
   }
 
@@ -84,11 +89,15 @@ export class Coordinators {
     if (state !== undefined) state.isLoaded = false;
     this.#states.delete(partition);
     this.#serving.get(partition)?.close();
-    if (this.#serving.delete(partition)) for (const listener of this.#listeners) listener(partition, undefined);
+    if (this.#serving.delete(partition))
+      for (const listener of this.#listeners) listener(partition, undefined);
   }
 
   #serve<Name extends keyof CoordinatorMethods>(name: Name): () => void {
-    const handler = async ({ leaderEpoch, body }: CoordinatorRequest<CoordinatorMethods[Name][0]>, from: PeerIdentity) => {
+    const handler = async (
+      { leaderEpoch, body }: CoordinatorRequest<CoordinatorMethods[Name][0]>,
+      from: PeerIdentity,
+    ) => {
       const partition = this.table.partitionOf(body.clientId);
       const coordinator = this.#serving.get(partition);
       // Write sequences are not stored, so a delayed write must not be accepted in a later leader epoch.

@@ -16,7 +16,10 @@ export function followFilters(hub: Hub, partition: Partition, indexer: BacklogIn
   });
 }
 
-function watchFilters({ bytes, keyStart, keyEnd, valueStart, valueEnd }: RecordCursor, indexer: BacklogIndexer): void {
+function watchFilters(
+  { bytes, keyStart, keyEnd, valueStart, valueEnd }: RecordCursor,
+  indexer: BacklogIndexer,
+): void {
   if (keyStart < 0 || bytes[keyStart] !== RECORD_KIND.SUBSCRIPTIONS) return;
   const filters = valueStart < 0 ? [] : topicFiltersOf(bytes.subarray(valueStart, valueEnd));
   indexer.watch(bytes.toString('latin1', keyStart, keyEnd), filters);

@@ -2,7 +2,15 @@
 import { delay } from '../../../storage/base/timeout.ts';
 import type { PeerIdentity } from '../../port/index.ts';
 import type { Holder } from '../state-records/holder-record.ts';
-import { type ClusterHub, type ConnectionStatus, type Ending, type HolderMethods, peerMethod, REVOCATION_WAIT_MS, type RevocationCause } from './messages.ts';
+import {
+  type ClusterHub,
+  type ConnectionStatus,
+  type Ending,
+  type HolderMethods,
+  peerMethod,
+  REVOCATION_WAIT_MS,
+  type RevocationCause,
+} from './messages.ts';
 import type { PartitionState } from './partition-state.ts';
 
 const TIMEOUT_MS = REVOCATION_WAIT_MS + 500;
@@ -67,9 +75,18 @@ export class HolderNodes {
     counts.delete(nodeId);
   }
 
-  async #ask<Name extends keyof HolderMethods>(nodeId: number, name: Name, request: HolderMethods[Name][0]): Promise<HolderMethods[Name][1] | undefined> {
+  async #ask<Name extends keyof HolderMethods>(
+    nodeId: number,
+    name: Name,
+    request: HolderMethods[Name][0],
+  ): Promise<HolderMethods[Name][1] | undefined> {
     const { peers } = this.#hub.cluster;
-    const result = await peers.request<unknown, HolderMethods[Name][1]>(nodeId, peerMethod(name), request, TIMEOUT_MS);
+    const result = await peers.request<unknown, HolderMethods[Name][1]>(
+      nodeId,
+      peerMethod(name),
+      request,
+      TIMEOUT_MS,
+    );
     return result.failed === undefined ? result.reply : undefined;
   }
 }

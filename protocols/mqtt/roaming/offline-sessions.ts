@@ -1,5 +1,6 @@
 // The coordinator's duties for client IDs without a connection: wills, expiry and completing QoS 2 state. Each step
 // follows from committed records, so the next coordinator continues it. Methods may throw RetryLater.
+import type { StateRecord } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import { encodeChanges, type SessionChanges } from '../persistence/session-store.ts';
 import { RECORD_KIND, recordKey, type StoredWill } from '../state-records/session-records.ts';
@@ -20,6 +21,8 @@ export interface OfflineOptions {
 export class OfflineSessions {
   readonly #state: PartitionState;
   readonly #options: OfflineOptions;
+  /** The record offset of each will that was published but not yet deleted, so that a failing deletion does not repeat it. */
+  readonly #publishedOffsets = new Map<string, number>();
 
   constructor(state: PartitionState, options: OfflineOptions) {
     this.#state = state;
@@ -37,8 +40,8 @@ export class OfflineSessions {
   async runDue(clientId: string): Promise<void> {
     const { hub, counters } = this.#options;
     for (const [recordId, offset] of this.#state.wills.get(clientId) ?? []) {
-      await this.#publish(clientId, await this.#state.readWill(offset));
-      await this.#state.commit([{ key: recordKey(RECORD_KIND.WILL, recordId), value: null }]);
+      const deletion = [{ key: recordKey(RECORD_KIND.WILL, recordId), value: null }];
+      await this.#publishAndDelete(clientId, await this.#state.readWill(offset), offset, deletion);
     }
     const expiresAtMs = this.#expiresAtMs(clientId);
     if (expiresAtMs <= hub.clock.now()) {
@@ -49,8 +52,7 @@ export class OfflineSessions {
     } else if (this.#willDueAtMs(clientId) <= hub.clock.now()) {
       const session = (await this.#state.store.readForUpdate(clientId))?.session;
       if (session === undefined) throw new RetryLater('The session record is missing');
-      await this.#publish(clientId, session.will);
-      await this.#commit(clientId, { session: { ...session, will: undefined } });
+      await this.#publishSessionWill(clientId, session.will, { session: { ...session, will: undefined } });
     }
   }
 
@@ -58,8 +60,8 @@ export class OfflineSessions {
   async end(clientId: string): Promise<void> {
     const { store } = this.#state;
     if (!store.index.has(clientId)) return;
-    await this.#publish(clientId, (await store.readSession(clientId))?.will);
-    await this.#commit(clientId, { session: null, ...store.removals(clientId) });
+    const session = await store.readSession(clientId);
+    await this.#publishSessionWill(clientId, session?.will, { session: null, ...store.removals(clientId) });
     this.#options.onEnded(clientId);
   }
 
@@ -69,7 +71,9 @@ export class OfflineSessions {
     const received = (await this.#state.store.read(clientId))?.received;
     if (received?.scan === undefined) return this.#commit(clientId, { received: null });
     const found = await this.#options.scanner.find(clientId, received.scan);
-    const byPacketId = new Map([...received.publishes, ...found].map((publish) => [publish.packetId, publish]));
+    const byPacketId = new Map(
+      [...received.publishes, ...found].map((publish) => [publish.packetId, publish]),
+    );
     await this.#commit(clientId, { received: { completeUpTo: [], publishes: [...byPacketId.values()] } });
   }
 
@@ -84,12 +88,32 @@ export class OfflineSessions {
     return index.get(clientId)?.willDelaySeconds === 0 ? 0 : index.willDeadlineMs(clientId);
   }
 
-  async #publish(clientId: string, will: StoredWill | undefined): Promise<void> {
-    if (will === undefined) return;
-    const { confirm, tryPublishWill } = this.#options;
-    // The client may have returned through a newer coordinator.
-    const isCoordinator = (await confirm(this.#state.partition)) && this.#state.isLoaded;
-    if (!isCoordinator || !(await tryPublishWill(clientId, will))) throw new RetryLater('The will was not published');
+  #publishSessionWill(
+    clientId: string,
+    will: StoredWill | undefined,
+    deletion: SessionChanges,
+  ): Promise<void> {
+    const { sessionOffset } = this.#state.store.index.get(clientId)!;
+    return this.#publishAndDelete(clientId, will, sessionOffset, encodeChanges(clientId, deletion));
+  }
+
+  /** In this order, a failover can repeat the will but never lose it. */
+  async #publishAndDelete(
+    clientId: string,
+    will: StoredWill | undefined,
+    offset: number,
+    deletion: readonly StateRecord[],
+  ): Promise<void> {
+    if (will !== undefined && this.#publishedOffsets.get(clientId) !== offset) {
+      const { confirm, tryPublishWill } = this.#options;
+      // The client may have returned through a newer coordinator.
+      const isCoordinator = (await confirm(this.#state.partition)) && this.#state.isLoaded;
+      if (!isCoordinator || !(await tryPublishWill(clientId, will)))
+        throw new RetryLater('The will was not published');
+      this.#publishedOffsets.set(clientId, offset);
+    }
+    await this.#state.commit(deletion);
+    this.#publishedOffsets.delete(clientId);
   }
 
   #commit(clientId: string, changes: SessionChanges): Promise<void> {

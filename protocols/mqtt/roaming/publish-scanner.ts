@@ -57,7 +57,12 @@ export class PublishScanner {
     const done = (latest?.done ?? nextTurn()).then(run, run).finally(() => {
       if (this.#passes.get(partition) === pass) this.#passes.delete(partition);
     });
-    const pass: Pass = { searchesByClient: new Map(), fromOffset: Number.POSITIVE_INFINITY, hasStarted: false, done };
+    const pass: Pass = {
+      searchesByClient: new Map(),
+      fromOffset: Number.POSITIVE_INFINITY,
+      hasStarted: false,
+      done,
+    };
     this.#passes.set(partition, pass);
     return pass;
   }

@@ -8,7 +8,11 @@ import type { StoredSession } from '../state-records/session-records.ts';
  * @param owner undefined if there is no session, or if it was stored while security was disabled
  * @throws MqttError if the session belongs to another user.
  */
-export function checkOwner(access: Access, principal: Principal, owner: Principal | undefined): void {
+export function checkOwner(
+  access: Access,
+  principal: Principal,
+  owner: Pick<Principal, 'name' | 'inProcess'> | undefined,
+): void {
   if (!access.enforced || owner === undefined) return;
   if (owner.name === principal.name && owner.inProcess !== true) return;
   access.denied(principal, 'alter', 'mqtt', `$session/${principal.clientId}`);

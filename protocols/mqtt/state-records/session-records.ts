@@ -211,10 +211,10 @@ export function encodeReceived(received: StoredReceived): Buffer {
     writer.integer(partition);
     writer.integer(offset);
   }
-if (received.scan !== undefined) {
-writer.integer(received.scan.firstNumber);
-writePositions(writer, received.scan.starts);
-}
+  if (received.scan !== undefined) {
+    writer.integer(received.scan.firstNumber);
+    writePositions(writer, received.scan.starts);
+  }
   return writer.finish();
 }
 

@@ -94,21 +94,28 @@ export class Wills {
 
   /** Resolves when the will has been stored or has failed. Never rejects. */
   publish(author: Author, will: WillPacket): Promise<void> {
+    const willWrite = this.tryPublish(author, will).then(() => {
+      this.#pendingWrites.delete(willWrite);
+    });
+    this.#pendingWrites.add(willWrite);
+    return willWrite;
+  }
+
+  /** Returns false if the will was not stored for a reason that may pass. Never rejects. */
+  async tryPublish(author: Author, will: WillPacket): Promise<boolean> {
     const { hub, counters } = this.#context;
     const reportFailure = (details: object) => {
       counters.publishesRefused++;
       hub.log.warn('mqtt-will-refused', { clientId: author.clientId, ...details });
     };
-    const willWrite = publishWill(this.#context, author, will)
-      .then(
-        (reasonCode) => {
-          if (isFailure(reasonCode)) reportFailure({ reasonCode });
-        },
-        (error: unknown) => reportFailure({ error }),
-      )
-      .finally(() => this.#pendingWrites.delete(willWrite));
-    this.#pendingWrites.add(willWrite);
-    return willWrite;
+    try {
+      const { reasonCode, isRetriable } = await publishWill(this.#context, author, will);
+      if (isFailure(reasonCode)) reportFailure({ reasonCode });
+      return isRetriable !== true;
+    } catch (error) {
+      reportFailure({ error });
+      return true;
+    }
   }
 
   async settled(): Promise<void> {
@@ -116,16 +123,25 @@ export class Wills {
   }
 }
 
-/** Returns the outcome as a reason code. */
-async function publishWill(context: WillContext, author: Author, will: WillPacket): Promise<number> {
+interface WillOutcome {
+  readonly reasonCode: number;
+  readonly isRetriable?: boolean;
+}
+
+async function publishWill(context: WillContext, author: Author, will: WillPacket): Promise<WillOutcome> {
   const { topic, qos, retain } = will;
   const reasonCode = context.hooks.authorizePublish?.(
     { ...author, ...author.principal },
     { topic, qos, retain },
   );
-  if (reasonCode !== undefined) return reasonCode;
+  if (reasonCode !== undefined) return { reasonCode };
   const appendResult = await publishDirectly(context, author, will);
-  if (appendResult.reasonCode !== undefined) return appendResult.reasonCode;
-  const writeResult = await appendResult.logWritten;
-  return writeResult.refused === undefined ? REASON.SUCCESS : REASON_BY_ERROR[writeResult.refused];
+  if (appendResult.reasonCode !== undefined) {
+    // A limit on topics does not pass by itself.
+    const isLimit = appendResult.reasonCode === REASON.QUOTA_EXCEEDED;
+    return isLimit ? { reasonCode: appendResult.reasonCode } : appendResult;
+  }
+  const { refused } = await appendResult.logWritten;
+  if (refused === undefined) return { reasonCode: REASON.SUCCESS };
+  return { reasonCode: REASON_BY_ERROR[refused], isRetriable: refused !== 'too-large' };
 }

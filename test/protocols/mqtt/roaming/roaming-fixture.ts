@@ -1,0 +1,100 @@
+// MQTT clients of an in-process cluster, and faults in the requests between its nodes.
+import { onTestFinished, vi } from 'vitest';
+import type { PeerResult } from '../../../../protocols/port/index.ts';
+import { type ClusterOptions, startCluster, type TestCluster } from '../../../helpers/cluster.ts';
+import { rawMqtt } from '../../../helpers/raw-mqtt.ts';
+import { type Connected, connectPacket } from '../front-end-fixture.ts';
+import { message, PERSISTENT, publishPacket, subscribe } from '../persistence/sessions-fixture.ts';
+
+const MQTT_TOML = `
+[[listener]]
+name = "mqtt"
+protocol = "mqtt"
+bind = "127.0.0.1:0"
+
+[[topic]]
+name = "t"
+partitions = 1
+replication_factor = 3
+`;
+
+export const LOST: PeerResult<never> = { failed: 'unreachable', message: 'lost by the test' };
+
+export function willOn(topic: string, willDelayInterval = 0) {
+  return { will: { topic, payload: Buffer.from('will'), qos: 1, retain: false, properties: { willDelayInterval } } };
+}
+
+export class RoamingCluster {
+  readonly cluster: TestCluster;
+  #lastClientNumber = 0;
+
+  private constructor(cluster: TestCluster) {
+    this.cluster = cluster;
+  }
+
+  static async start(options: ClusterOptions = {}): Promise<RoamingCluster> {
+    const cluster = await startCluster({ ...options, toml: MQTT_TOML + (options.toml ?? '') });
+    await vi.waitUntil(() => cluster.nodes.every(({ broker }) => broker.hub.topics.get('t')), 10_000);
+    await cluster.settled();
+    return new RoamingCluster(cluster);
+  }
+
+  hub(nodeId: number) {
+    return this.cluster.node(nodeId).broker.hub;
+  }
+
+  /** A new client ID with a topic of its own, its coordinator and the other two nodes. */
+  newClient() {
+    const id = `client-${++this.#lastClientNumber}`;
+    const coordinator = this.hub(1).cluster.coordinatorOf('session', id);
+    const [first, second] = [1, 2, 3].filter((nodeId) => nodeId !== coordinator) as [number, number];
+    return { id, topic: `t/${id}`, coordinator, first, second };
+  }
+
+  async connect(nodeId: number, clientId: string, fields: object = PERSISTENT): Promise<Connected> {
+    const raw = await rawMqtt(this.cluster.node(nodeId).mqttPort, 5);
+    raw.send(connectPacket(5, { clientId, ...fields }));
+    return Object.assign(raw, { connack: await raw.expect('connack') });
+  }
+
+  async publish(nodeId: number, topic: string, payload: string, qos: 1 | 2 = 1): Promise<void> {
+    const publisher = await this.connect(nodeId, '', {});
+    publisher.send(publishPacket(topic, payload, { qos }));
+    await publisher.expect(qos === 1 ? 'puback' : 'pubrec');
+  }
+
+  /** Subscribes to a topic. `rest` returns the payloads that have been committed but not yet read. */
+  async watch(nodeId: number, topic: string) {
+    const client = await this.connect(nodeId, '', {});
+    await subscribe(client, topic, 0);
+    const next = async () => String((await message(client)).payload);
+    const rest = async () => {
+      await this.publish(nodeId, topic, 'end');
+      const payloads: string[] = [];
+      for (let payload = await next(); payload !== 'end'; payload = await next()) payloads.push(payload);
+      return payloads;
+    };
+    return { next, rest };
+  }
+
+  /** Replaces a node's requests for the matching methods, until the returned function is called. */
+  intercept(nodeId: number, methods: RegExp, replace: (send: () => Promise<PeerResult<unknown>>) => PeerResult<unknown> | Promise<PeerResult<unknown>>): () => void {
+    const peers = this.hub(nodeId).cluster.peers!;
+    const request = peers.request.bind(peers);
+    const spy = vi.spyOn(peers, 'request').mockImplementation(async (...call) => methods.test(call[1]) ? replace(() => request(...call)) : request(...call));
+    onTestFinished(() => spy.mockRestore());
+    return () => spy.mockRestore();
+  }
+
+  /** Ends a running node's broker epoch, and waits for its next one. */
+  async evict(nodeId: number): Promise<void> {
+    const { etcd } = this.cluster;
+    etcd.revokeLease(etcd.entries.get(`/polylog/test/live/${nodeId}`)!.leaseId!);
+    await this.cluster.settled();
+  }
+
+  async restart(nodeId: number): Promise<void> {
+    await this.cluster.start(nodeId);
+    await this.cluster.settled();
+  }
+}

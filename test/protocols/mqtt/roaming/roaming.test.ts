@@ -1,0 +1,225 @@
+import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
+import type { Connected } from '../front-end-fixture.ts';
+import { leave, message, PERSISTENT, ping, publishPacket, subscribe } from '../persistence/sessions-fixture.ts';
+import { LOST, RoamingCluster, willOn } from './roaming-fixture.ts';
+
+vi.setConfig({ testTimeout: 30_000, hookTimeout: 30_000 });
+
+let nodes: RoamingCluster;
+beforeAll(async () => {
+  nodes = await RoamingCluster.start();
+});
+afterAll(() => nodes.cluster.stop());
+
+const TAKEN_OVER = [{ cmd: 'disconnect', reasonCode: 0x8e }];
+const KINDS = [['clean', {}], ['persistent', PERSISTENT]] as const;
+
+async function publishQos2(client: Connected, topic: string, payload: string, messageId: number) {
+  client.send(publishPacket(topic, payload, { qos: 2, messageId }));
+  expect(await client.expect('pubrec')).toMatchObject({ messageId, reasonCode: 0 });
+}
+
+async function release(client: Connected, messageId: number) {
+  client.send({ cmd: 'pubrel', messageId });
+  expect(await client.expect('pubcomp')).toMatchObject({ messageId, reasonCode: 0 });
+}
+
+describe('a client ID in a cluster', () => {
+  it.each(KINDS)('is taken from a %s connection on another node, after its will', async (_, fields) => {
+    const { id, topic, coordinator, first, second } = nodes.newClient();
+    const watcher = await nodes.watch(coordinator, topic);
+    const previous = await nodes.connect(first, id, { ...fields, ...willOn(topic) });
+    const next = await nodes.connect(second, id, { ...fields, ...willOn(topic) });
+    await publishQos2(next, topic, 'online', 1);
+    expect(await previous.end()).toMatchObject(TAKEN_OVER);
+    await leave(next);
+    await nodes.connect(first, id, fields);
+    expect(await watcher.rest()).toEqual(['will', 'online']);
+  });
+
+  it('has one connection after simultaneous CONNECTs to every node', async () => {
+    const { id } = nodes.newClient();
+    const attempts = await Promise.allSettled([1, 2, 3, 1, 2, 3].map((node) => nodes.connect(node, id)));
+    const clients = attempts.flatMap((attempt) => (attempt.status === 'fulfilled' ? [attempt.value] : []));
+    const pings = await Promise.allSettled(clients.map(ping));
+    expect(pings.filter(({ status }) => status === 'fulfilled')).toHaveLength(1);
+  });
+
+  it('is granted once if the reply is lost, and not to a delayed copy of the request', async () => {
+    const { id, first, second } = nodes.newClient();
+    let repeat: (() => Promise<unknown>) | undefined;
+    const restore = nodes.intercept(first, /session.attach/, async (send) => {
+      repeat = send;
+      restore();
+      await send();
+      return LOST;
+    });
+    expect((await nodes.connect(first, id)).connack).toMatchObject({ reasonCode: 0, sessionPresent: false });
+    const next = await nodes.connect(second, id);
+    await repeat!();
+    await ping(next);
+  });
+
+  it('is taken from an unreachable node, whose later writes are refused', async () => {
+    const { id, topic, coordinator, first, second } = nodes.newClient();
+    const previous = await nodes.connect(first, id);
+    nodes.intercept(coordinator, /session.(revoke|verify)/, () => LOST);
+    expect((await nodes.connect(second, id)).connack.sessionPresent).toBe(true);
+    previous.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic, qos: 1 }] });
+    expect(await previous.end()).toMatchObject(TAKEN_OVER);
+  });
+
+  it('is not taken from an unreachable node that may still append its QoS 2 publishes', async () => {
+    const { id, topic, coordinator, first, second } = nodes.newClient();
+    const previous = await nodes.connect(first, id);
+    await publishQos2(previous, topic, 'one', 1);
+    nodes.intercept(coordinator, /session.revoke/, () => LOST);
+    expect((await nodes.connect(second, id)).connack.reasonCode).toBe(0x88);
+    await release(previous, 1);
+  });
+});
+
+describe('a persistent session in a cluster', () => {
+  it('moves with its subscriptions, in-flight messages and backlog', async () => {
+    const { id, topic, coordinator, first, second } = nodes.newClient();
+    const previous = await nodes.connect(first, id);
+    await subscribe(previous, topic, 2);
+    for (const [payload, qos] of [['done', 1], ['unacknowledged', 1], ['received', 2]] as const)
+      await nodes.publish(coordinator, topic, payload, qos);
+    for (let count = 0; count < 3; count++) await message(previous);
+    previous.send({ cmd: 'puback', messageId: 1 }, { cmd: 'pubrec', messageId: 3 });
+    await previous.expect('pubrel');
+    await leave(previous);
+    await nodes.publish(coordinator, topic, 'queued');
+    const next = await nodes.connect(second, id);
+    expect(next.connack.sessionPresent).toBe(true);
+    expect([await next.next(), await next.next(), await next.next()]).toMatchObject([
+      { messageId: 2, dup: true, payload: Buffer.from('unacknowledged') },
+      { messageId: 3, cmd: 'pubrel' },
+      { messageId: 4, dup: false, payload: Buffer.from('queued') },
+    ]);
+  });
+
+  it('ignores a delayed copy of an earlier write', async () => {
+    const { id, topic, first, second } = nodes.newClient();
+    const previous = await nodes.connect(first, id);
+    const writes: (() => Promise<unknown>)[] = [];
+    nodes.intercept(first, /session.write/, (send) => {
+      writes.push(send);
+      return send();
+    });
+    await subscribe(previous, 't/other', 1);
+    await subscribe(previous, topic, 1);
+    await writes[0]!();
+    const next = await nodes.connect(second, id);
+    next.send({ cmd: 'unsubscribe', messageId: 1, unsubscriptions: [topic] });
+    expect((await next.expect('unsuback')).granted).toEqual([0]);
+  });
+
+  it('cancels its delayed will by resuming, and publishes it when it is discarded', async () => {
+    const { id, topic, coordinator, first, second } = nodes.newClient();
+    const watcher = await nodes.watch(coordinator, topic);
+    for (const node of [first, second]) await nodes.connect(node, id, { ...PERSISTENT, ...willOn(topic, 600) });
+    expect(await watcher.rest()).toEqual([]);
+    await nodes.connect(first, id, {});
+    expect(await watcher.rest()).toEqual(['will']);
+    expect((await nodes.connect(second, id)).connack.sessionPresent).toBe(false);
+  });
+
+  it('is ended by an administrator on any node', async () => {
+    const { id, first, second } = nodes.newClient();
+    const client = await nodes.connect(first, id);
+    const url = `${nodes.cluster.node(second).adminUrl}/api/v1/mqtt/sessions/${id}`;
+    expect((await fetch(url, { method: 'DELETE' })).status).toBe(204);
+    expect(await client.end()).toMatchObject([{ reasonCode: 0x98 }]);
+    expect((await nodes.connect(first, id)).connack.sessionPresent).toBe(false);
+  });
+});
+
+describe('after the loss of a node', () => {
+  it('its clients resume without QoS 2 duplicates, and the wills of the others are published', async () => {
+    const { id, topic, coordinator, first, second } = nodes.newClient();
+    const watcher = await nodes.watch(coordinator, topic);
+    const wills = await nodes.watch(coordinator, `${topic}/will`);
+    for (const [kind, fields] of KINDS) await nodes.connect(first, `${id}-${kind}`, { ...fields, ...willOn(`${topic}/will`) });
+    const subscriber = await nodes.connect(first, `${id}-subscriber`);
+    await subscribe(subscriber, topic, 2);
+    const publisher = await nodes.connect(first, id);
+    await publishQos2(publisher, topic, 'released', 1);
+    await release(publisher, 1);
+    await message(subscriber);
+    subscriber.send({ cmd: 'pubrec', messageId: 1 });
+    await subscriber.expect('pubrel');
+    await publishQos2(publisher, topic, 'unreleased', 2);
+    await message(subscriber);
+    nodes.cluster.kill(first);
+
+    const resumed = await nodes.connect(second, id);
+    await publishQos2(resumed, topic, 'unreleased', 2);
+    await publishQos2(resumed, topic, 'reused', 1);
+    expect(await watcher.rest()).toEqual(['released', 'unreleased', 'reused']);
+    const next = await nodes.connect(second, `${id}-subscriber`);
+    expect([await next.next(), await next.next(), await next.next()]).toMatchObject([
+      { messageId: 1, cmd: 'pubrel' },
+      { messageId: 2, dup: true, payload: Buffer.from('unreleased') },
+      { messageId: 3, dup: false, payload: Buffer.from('reused') },
+    ]);
+    expect([await wills.next(), await wills.next(), ...(await wills.rest())]).toEqual(['will', 'will']);
+    await nodes.restart(first);
+  });
+
+  it('the clients that it coordinated stay connected, and its successor expires their sessions', async () => {
+    const { id, topic, coordinator, first, second } = nodes.newClient();
+    const watcher = await nodes.watch(second, topic);
+    const client = await nodes.connect(first, id, { properties: { sessionExpiryInterval: 1 }, ...willOn(topic, 600) });
+    nodes.cluster.kill(coordinator);
+    await publishQos2(client, topic, 'during', 1);
+    await release(client, 1);
+    expect(await watcher.rest()).toEqual(['during']);
+    client.socket.destroy();
+    expect(await watcher.next()).toBe('will');
+    expect((await nodes.connect(second, id)).connack.sessionPresent).toBe(false);
+    await nodes.restart(coordinator);
+  });
+});
+
+describe('a wrongly evicted node', () => {
+  it('keeps its idle clients, and a publish of unknown outcome is stored once', async () => {
+    const { id, topic, coordinator, first, second } = nodes.newClient();
+    const watcher = await nodes.watch(coordinator, topic);
+    const idle = await nodes.connect(first, `${id}-idle`, { ...PERSISTENT, ...willOn(topic) });
+    const publisher = await nodes.connect(first, id);
+    const restore = nodes.intercept(first, /append|forward/, (send) => send().then(() => LOST));
+    publisher.send(publishPacket(topic, 'uncertain', { qos: 2, messageId: 1 }));
+    expect(await watcher.next()).toBe('uncertain');
+    await nodes.evict(first);
+    restore();
+    expect(await publisher.end()).toMatchObject([{ cmd: 'disconnect' }]);
+    await publishQos2(await nodes.connect(second, id), topic, 'uncertain', 1);
+    await publishQos2(idle, topic, 'connected', 1);
+    expect(await watcher.rest()).toEqual(['connected']);
+  });
+});
+
+describe('an isolated node', () => {
+  it('disconnects its clients, refuses new ones and does not repeat their wills', async () => {
+    const { id, topic, coordinator, first, second } = nodes.newClient();
+    const watcher = await nodes.watch(coordinator, topic);
+    const client = await nodes.connect(first, id, willOn(topic));
+    const { network } = nodes.cluster;
+    const { etcd } = nodes.cluster.node(first);
+    etcd.link = 'refused';
+    for (const other of [coordinator, second]) {
+      network.block(first, other);
+      network.block(other, first);
+    }
+    expect(await watcher.next()).toBe('will');
+    expect(await client.end()).toMatchObject([{ reasonCode: 0x89 }]);
+    expect((await nodes.connect(first, id)).connack.reasonCode).toBe(0x88);
+    network.heal();
+    etcd.heal();
+    await nodes.cluster.settled();
+    expect((await nodes.connect(first, id)).connack.reasonCode).toBe(0);
+    expect(await watcher.rest()).toEqual([]);
+  });
+});
