@@ -208,7 +208,8 @@ export class PublishFlow {
     for (let remaining = batch.count; remaining > 0; remaining--) {
       const entry = this.#shift();
       if (entry === 0) continue;
-      if (entry >> 16 === 2) this.#noteReceived(entry & 0xffff, hasFailed);
+      // A publish of unknown outcome stays pending in its session until a scan of the log decides.
+      if (entry >> 16 === 2 && reasonCode !== OUTCOME_UNKNOWN) this.#noteReceived(entry & 0xffff, hasFailed);
       if (this.#closed || isFatal) continue;
       if (hasFailed && (this.#options.session.version < 5 || reasonCode === OUTCOME_UNKNOWN)) {
         isFatal = true;

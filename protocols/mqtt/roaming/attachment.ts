@@ -188,8 +188,8 @@ export class Attachment implements PublishGate {
     const { coordinator } = this.#host;
     const request = { ...this.ref, sequence: ++this.#sequence, records };
     const { clock } = coordinator.hub;
-const stalledAtMs = clock.monotonic() + WRITE_STALL_MS;
-const attempt = () => {
+    const stalledAtMs = clock.monotonic() + WRITE_STALL_MS;
+    const attempt = () => {
       if (clock.monotonic() >= stalledAtMs && this.ending === undefined) this.client.fail(lostContactError());
       return coordinator.ask('write', request);
     };

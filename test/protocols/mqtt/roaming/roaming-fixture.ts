@@ -21,7 +21,9 @@ replication_factor = 3
 export const LOST: PeerResult<never> = { failed: 'unreachable', message: 'lost by the test' };
 
 export function willOn(topic: string, willDelayInterval = 0) {
-  return { will: { topic, payload: Buffer.from('will'), qos: 1, retain: false, properties: { willDelayInterval } } };
+  return {
+    will: { topic, payload: Buffer.from('will'), qos: 1, retain: false, properties: { willDelayInterval } },
+  };
 }
 
 export class RoamingCluster {
@@ -78,10 +80,18 @@ export class RoamingCluster {
   }
 
   /** Replaces a node's requests for the matching methods, until the returned function is called. */
-  intercept(nodeId: number, methods: RegExp, replace: (send: () => Promise<PeerResult<unknown>>) => PeerResult<unknown> | Promise<PeerResult<unknown>>): () => void {
+  intercept(
+    nodeId: number,
+    methods: RegExp,
+    replace: (send: () => Promise<PeerResult<unknown>>) => PeerResult<unknown> | Promise<PeerResult<unknown>>,
+  ): () => void {
     const peers = this.hub(nodeId).cluster.peers!;
     const request = peers.request.bind(peers);
-    const spy = vi.spyOn(peers, 'request').mockImplementation(async (...call) => methods.test(call[1]) ? replace(() => request(...call)) : request(...call));
+    const spy = vi
+      .spyOn(peers, 'request')
+      .mockImplementation(async (...call) =>
+        methods.test(call[1]) ? replace(() => request(...call)) : request(...call),
+      );
     onTestFinished(() => spy.mockRestore());
     return () => spy.mockRestore();
   }

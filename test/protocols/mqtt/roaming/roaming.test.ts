@@ -1,6 +1,13 @@
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import type { Connected } from '../front-end-fixture.ts';
-import { leave, message, PERSISTENT, ping, publishPacket, subscribe } from '../persistence/sessions-fixture.ts';
+import {
+  leave,
+  message,
+  PERSISTENT,
+  ping,
+  publishPacket,
+  subscribe,
+} from '../persistence/sessions-fixture.ts';
 import { LOST, RoamingCluster, willOn } from './roaming-fixture.ts';
 
 vi.setConfig({ testTimeout: 30_000, hookTimeout: 30_000 });
@@ -12,7 +19,10 @@ beforeAll(async () => {
 afterAll(() => nodes.cluster.stop());
 
 const TAKEN_OVER = [{ cmd: 'disconnect', reasonCode: 0x8e }];
-const KINDS = [['clean', {}], ['persistent', PERSISTENT]] as const;
+const KINDS = [
+  ['clean', {}],
+  ['persistent', PERSISTENT],
+] as const;
 
 async function publishQos2(client: Connected, topic: string, payload: string, messageId: number) {
   client.send(publishPacket(topic, payload, { qos: 2, messageId }));
@@ -84,7 +94,11 @@ describe('a persistent session in a cluster', () => {
     const { id, topic, coordinator, first, second } = nodes.newClient();
     const previous = await nodes.connect(first, id);
     await subscribe(previous, topic, 2);
-    for (const [payload, qos] of [['done', 1], ['unacknowledged', 1], ['received', 2]] as const)
+    for (const [payload, qos] of [
+      ['done', 1],
+      ['unacknowledged', 1],
+      ['received', 2],
+    ] as const)
       await nodes.publish(coordinator, topic, payload, qos);
     for (let count = 0; count < 3; count++) await message(previous);
     previous.send({ cmd: 'puback', messageId: 1 }, { cmd: 'pubrec', messageId: 3 });
@@ -119,7 +133,8 @@ describe('a persistent session in a cluster', () => {
   it('cancels its delayed will by resuming, and publishes it when it is discarded', async () => {
     const { id, topic, coordinator, first, second } = nodes.newClient();
     const watcher = await nodes.watch(coordinator, topic);
-    for (const node of [first, second]) await nodes.connect(node, id, { ...PERSISTENT, ...willOn(topic, 600) });
+    for (const node of [first, second])
+      await nodes.connect(node, id, { ...PERSISTENT, ...willOn(topic, 600) });
     expect(await watcher.rest()).toEqual([]);
     await nodes.connect(first, id, {});
     expect(await watcher.rest()).toEqual(['will']);
@@ -141,7 +156,8 @@ describe('after the loss of a node', () => {
     const { id, topic, coordinator, first, second } = nodes.newClient();
     const watcher = await nodes.watch(coordinator, topic);
     const wills = await nodes.watch(coordinator, `${topic}/will`);
-    for (const [kind, fields] of KINDS) await nodes.connect(first, `${id}-${kind}`, { ...fields, ...willOn(`${topic}/will`) });
+    for (const [kind, fields] of KINDS)
+      await nodes.connect(first, `${id}-${kind}`, { ...fields, ...willOn(`${topic}/will`) });
     const subscriber = await nodes.connect(first, `${id}-subscriber`);
     await subscribe(subscriber, topic, 2);
     const publisher = await nodes.connect(first, id);
@@ -171,7 +187,10 @@ describe('after the loss of a node', () => {
   it('the clients that it coordinated stay connected, and its successor expires their sessions', async () => {
     const { id, topic, coordinator, first, second } = nodes.newClient();
     const watcher = await nodes.watch(second, topic);
-    const client = await nodes.connect(first, id, { properties: { sessionExpiryInterval: 1 }, ...willOn(topic, 600) });
+    const client = await nodes.connect(first, id, {
+      properties: { sessionExpiryInterval: 1 },
+      ...willOn(topic, 600),
+    });
     nodes.cluster.kill(coordinator);
     await publishQos2(client, topic, 'during', 1);
     await release(client, 1);
@@ -189,7 +208,7 @@ describe('a wrongly evicted node', () => {
     const watcher = await nodes.watch(coordinator, topic);
     const idle = await nodes.connect(first, `${id}-idle`, { ...PERSISTENT, ...willOn(topic) });
     const publisher = await nodes.connect(first, id);
-    const restore = nodes.intercept(first, /append|forward/, (send) => send().then(() => LOST));
+    const restore = nodes.intercept(first, /partition.append/, (send) => send().then(() => LOST));
     publisher.send(publishPacket(topic, 'uncertain', { qos: 2, messageId: 1 }));
     expect(await watcher.next()).toBe('uncertain');
     await nodes.evict(first);
