@@ -86,13 +86,16 @@ const RECORDS = /topics\/plain\/.*\.log$/;
 const OFFSETS = /topics\/__consumer_offsets\/.*\.log$/;
 const DONE = { texts: ['kept'], isStable: true, offset: 7 };
 
+/** Sends the marker to its segment, where the test's own fault is armed. */
+const JOURNAL_FAULT = { kind: 'open-fails', code: 'ENOSPC', files: /\.journal$/ } as const;
+
 it.each<[string, Fault]>([
   ['records', { kind: 'write-fails', code: 'ENOSPC', afterBytes: 10, files: RECORDS }],
   ['offsets', { kind: 'write-fails', code: 'ENOSPC', afterBytes: 10, files: OFFSETS }],
 ])('retries the marker for %s after ENOSPC', async (_title, fault) => {
   const scenario = new Scenario();
   await scenario.begin();
-  scenario.world.arm(fault);
+  scenario.world.arm(JOURNAL_FAULT, fault);
   expect(await scenario.commit()).toBe('NONE');
   await scenario.world.ticks(200);
   expect(scenario.state).toBe('prepare-commit');
@@ -115,7 +118,7 @@ it.each<[string, Fault]>([
 ])('writes the marker for %s on restart after a failed fdatasync', async (_title, fault) => {
   const scenario = new Scenario();
   await scenario.begin();
-  scenario.world.arm(fault);
+  scenario.world.arm(JOURNAL_FAULT, fault);
   expect(await scenario.commit()).toBe('NONE');
   await scenario.world.ticks(200);
   scenario.world.clock.advance(60_000);
