@@ -81,8 +81,8 @@ async function faultRounds(): Promise<void> {
 // Exiting kills the child processes.
 for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => process.exit(1));
 await requireEtcd();
-if (process.argv.length === 2) await cases();
-await faultRounds();
+// Both spend most of their time waiting, so they run together.
+await Promise.all([faultRounds(), process.argv.length === 2 && cases()]);
 process.stdout.write(`${totals.passed} passed, ${totals.failed} failed\n`, () =>
   process.exit(totals.failed === 0 ? 0 : 1),
 );

@@ -4,6 +4,7 @@ import { deepEqual } from 'node:assert/strict';
 import { appendFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { EVENTS, loggerForEvent } from '../../../src/logging/events.ts';
 import { type RandomSource, seededRandom } from '../../helpers/faulty-file-system.ts';
 import { type ClusterOptions, ProcessCluster } from '../harness/process-cluster.ts';
 import { until } from '../harness/until.ts';
@@ -73,6 +74,7 @@ export async function finishAndVerify(
   await cluster.stopClients();
   await cluster.recover();
   await Promise.all(cluster.hubs.map((hub) => hub.stop('SIGTERM')));
+  deepEqual(internalErrorsOf(cluster).slice(0, 5), []);
   const logs = await readIdenticalReplicas(cluster.hubs);
   return [
     ...workloads.map((workload) => workload.verify(logs)),
@@ -100,6 +102,14 @@ async function injectFaults(
     checkAll(workloads);
     if (round % ROUNDS_PER_PROGRESS_CHECK === 0) await awaitProgress(workloads);
   }
+}
+
+/** Log lines of the events that report a bug, which client retries can otherwise hide. */
+function internalErrorsOf({ hubs }: ProcessCluster): string[] {
+  return hubs
+    .flatMap((hub) => [...hub.process.log.matchAll(/^.*"event":"([^"]+)".*$/gm)])
+    .filter(([, event = '']) => EVENTS[loggerForEvent(event)][event]?.includes('internal error'))
+    .map(([line]) => line);
 }
 
 function checkAll(workloads: readonly Workload[]): void {
