@@ -6,6 +6,8 @@ import type { World } from './world.ts';
 /** Starts a fault, and returns the function that ends it, if it lasts. */
 export type Fault = (world: World, node: SimulatedNode) => (() => void) | undefined;
 
+const DISK_ERROR_EVENTS = ['log.failed', 'journal.failed', 'maintenance.failed', 'replica-failed'];
+
 const othersOf = (world: World, node: SimulatedNode): number[] =>
   world.nodes.filter((other) => other !== node).map(({ id }) => id);
 
@@ -59,6 +61,22 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     node.diskDelayMs = world.random.pick([30, 400]);
     return () => {
       node.diskDelayMs = 0.5;
+    };
+  },
+  /** A failed log is reopened only by a restart. */
+  'disk-error'({ random, expectedErrors }, node) {
+    const { actor } = node;
+    for (const event of DISK_ERROR_EVENTS) expectedErrors.add(event);
+    const code = random.pick(['EIO', 'ENOSPC']);
+    node.files.arm(
+      random.chance(0.5)
+        ? { kind: 'datasync-fails' }
+        : { kind: 'write-fails', code, afterBytes: random.below(100) },
+    );
+    return () => {
+      node.files.arm();
+      if (node.actor === actor) node.kill();
+      node.start();
     };
   },
   pause(_world, { actor }) {

@@ -16,6 +16,8 @@ export interface HistoryOptions {
   readonly workload?: string | undefined;
   /** Replaces the random workloads and faults. The seed still selects the delays and the store's options. */
   readonly schedule?: string | undefined;
+  /** Replaces the random choice of fault kinds. */
+  readonly faults?: readonly string[] | undefined;
   readonly rounds?: number | undefined;
 }
 
@@ -30,6 +32,7 @@ export async function runHistory(seed: number, options: HistoryOptions = {}): Pr
   const invariants = new Invariants(world);
   const schedule = options.schedule === undefined ? undefined : lookUp(SCHEDULES, options.schedule);
   if (options.workload !== undefined) lookUp(WORKLOADS, options.workload);
+  for (const kind of options.faults ?? []) lookUp(FAULTS, kind);
   const error = await world.scheduler
     .run(async () => {
       await world.start();
@@ -48,9 +51,9 @@ function lookUp<Value>(table: Readonly<Record<string, Value>>, name: string): Va
   throw new Error(`Unknown name "${name}". Use one of: ${Object.keys(table).join(', ')}.`);
 }
 
-async function runRandomly(world: World, { workload, rounds = ROUNDS }: HistoryOptions): Promise<void> {
+async function runRandomly(world: World, options: HistoryOptions): Promise<void> {
   const { random } = world;
-  const choose = (): string => workload ?? random.pick(Object.keys(WORKLOADS));
+  const choose = (): string => options.workload ?? random.pick(Object.keys(WORKLOADS));
   const running: RunningWorkload[] = [];
   for (const name of new Set(random.chance(0.3) ? [choose(), choose()] : [choose()])) {
     world.trace(`WORKLOAD ${name}`);
@@ -59,17 +62,22 @@ async function runRandomly(world: World, { workload, rounds = ROUNDS }: HistoryO
   await runRounds(
     world,
     running.flatMap(({ clients }) => clients),
-    rounds,
+    options,
   );
   await world.recovered();
   for (const { verify } of running) await world.finish('the verification', verify());
 }
 
 /** Each round starts the idle clients, so that its fault strikes while their requests are in flight. */
-async function runRounds(world: World, clients: RunningWorkload['clients'], rounds: number): Promise<void> {
+async function runRounds(
+  world: World,
+  clients: RunningWorkload['clients'],
+  { faults, rounds = ROUNDS }: HistoryOptions,
+): Promise<void> {
   const { random, clock } = world;
   // A few kinds per history repeat and combine more often than a choice from all of them would.
-  const kinds = Array.from({ length: FAULT_KINDS }, () => random.pick(Object.keys(FAULTS)));
+  const kinds = faults ?? Array.from({ length: FAULT_KINDS }, () => random.pick(Object.keys(FAULTS)));
+  const overlap = random.pick([0.4, 0.8]);
   const busyClients = new Map<unknown, Promise<unknown>>();
   const activeFaults = new Set<() => void>();
   for (let round = 0; round < rounds; round++) {
@@ -81,7 +89,8 @@ async function runRounds(world: World, clients: RunningWorkload['clients'], roun
           client().then(() => busyClients.delete(client), world.scheduler.fail),
         );
     await clock.sleep(random.between(0, random.pick([3, 15])));
-    if (random.chance(0.55 / 2 ** activeFaults.size)) startFault(world, random.pick(kinds), activeFaults);
+    if (random.chance(0.55 * overlap ** activeFaults.size))
+      startFault(world, random.pick(kinds), activeFaults);
     await waitForNextRound(world);
   }
   for (const end of activeFaults) end();

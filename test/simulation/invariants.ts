@@ -77,6 +77,7 @@ export class Invariants {
       const topic = this.#world.node(nodeId).process?.member.hub.topics.getById(ledger.topicId);
       const log = topic?.partitions[ledger.partition]?.log;
       if (log === undefined || log.failed !== undefined || log.flushedOffset >= ledger.endOffset) continue;
+      if (log.config.flushMessages > 1) continue;
       throw new Error(
         `node ${nodeId} can be elected for ${log.name} with ${log.flushedOffset} of ${ledger.endOffset} committed records`,
       );

@@ -17,3 +17,16 @@ export async function scanReplica(
     offset = range.nextOffset;
   }
 }
+
+/** The latest value of each key in one node's copy, without padding. */
+export async function readTable(replica: Partition): Promise<Map<string, string>> {
+  const table = new Map<string, string>();
+  await scanReplica(replica, 0, (cursor) => {
+    while (cursor.nextRecord()) {
+      const key = cursor.bytes.toString('utf8', cursor.keyStart, cursor.keyEnd);
+      if (cursor.valueStart < 0) table.delete(key);
+      else table.set(key, cursor.bytes.toString('utf8', cursor.valueStart, cursor.valueEnd).trim());
+    }
+  });
+  return table;
+}

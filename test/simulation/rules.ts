@@ -8,4 +8,288 @@ export interface SafetyRule extends HistoryOptions {
   readonly seed?: number;
 }
 
-export const RULES: Readonly<Record<string, SafetyRule>> = {};
+export const RULES: Readonly<Record<string, SafetyRule>> = {
+  // Commit
+  'commit-waits-for-isr': {
+    workload: 'producers',
+    edits: [
+      [
+        'src/cluster/replication/leader.ts',
+        'this.isSuccessor(follower.nodeId) || follower.joinWaitMs > 0',
+        'false',
+      ],
+    ],
+  },
+  'commit-waits-for-leader-flush': {
+    workload: 'producers',
+    faults: ['slow-disk'],
+    edits: [
+      [
+        'src/cluster/replication/leader.ts',
+        'let offset = log.replica!.storedOffset;',
+        'let offset = log.logEndOffset;',
+      ],
+    ],
+  },
+  'commit-waits-for-proposed-member': {
+    schedule: 'commit-during-expansion',
+    edits: [['src/cluster/replication/leader.ts', '|| this.#proposedIsr?.includes(nodeId)', '']],
+  },
+  'commit-needs-min-isr': {
+    schedule: 'sole-candidate',
+    edits: [['src/cluster/replication/leader.ts', 'if (!this.hasMinIsr) return;', '']],
+  },
+  'follower-acknowledges-after-flush': {
+    workload: 'producers',
+    faults: ['slow-disk'],
+    edits: [
+      ['src/cluster/replication/follower.ts', ': replica.storedOffset', ': log.logEndOffset'],
+      ['src/cluster/replication/follower.ts', 'if (data.barrier !== this.#latest?.barrier)', ''],
+    ],
+  },
+  'follower-flushes-markers': {
+    schedule: 'marker-with-relaxed-flush',
+    edits: [
+      ['src/cluster/replication/follower.ts', 'replica.hasUnflushedMarker ?', 'false ?'],
+      ['src/cluster/replication/follower.ts', 'if (replica.hasUnflushedMarker)', 'if (false)'],
+    ],
+  },
+  'duplicate-waits-for-commit': {
+    workload: 'producers',
+    faults: ['isolation', 'unnoticed-eviction'],
+    edits: [['src/hub/partition.ts', 'baseOffset + append.repeats.recordCount', '0']],
+  },
+  'log-start-is-replicated': {
+    workload: 'delete-records',
+    faults: ['isolation', 'power-loss'],
+    edits: [['src/cluster/replication/leader.ts', 'logStartOffset >= offset', 'true']],
+  },
+
+  // ISR changes
+  'join-reaches-high-watermark': {
+    workload: 'producers',
+    faults: ['crash'],
+    edits: [
+      [
+        'src/cluster/replication/leader.ts',
+        'Math.max(this.log.highWatermark, this.epochStartOffset)',
+        'this.epochStartOffset',
+      ],
+    ],
+  },
+  'join-reaches-epoch-start': {
+    schedule: 'join-below-epoch-start',
+    edits: [
+      [
+        'src/cluster/replication/leader.ts',
+        'Math.max(this.log.highWatermark, this.epochStartOffset)',
+        'this.log.highWatermark',
+      ],
+    ],
+  },
+  'join-is-fenced-by-data-loss': {
+    schedule: 'wipe-during-expansion',
+    edits: [
+      ['src/cluster/replication/leader.ts', 'next, guards)', 'next)'],
+      [
+        'src/cluster/replication/replica.ts',
+        'stored?.value.replicas.includes(nodeId) &&',
+        'stored && isCandidate(stored.value, nodeId) &&',
+      ],
+    ],
+  },
+  'isr-change-compares-revision': {
+    workload: 'producers',
+    faults: ['unnoticed-eviction'],
+    edits: [['src/cluster/replication/record-writer.ts', '[{ key, revision }, ...guards]', 'guards']],
+  },
+  'elr-is-cleared-by-expansion': {
+    schedule: 'shrinking-isr',
+    edits: [
+      ['src/cluster/replication/isr-changes.ts', 'isr.length >= record.minIsr ? [] : former', 'former'],
+    ],
+  },
+  'elr-is-cleared-by-lower-minimum': {
+    schedule: 'lowered-min-isr',
+    edits: [
+      ['src/cluster/controller/election.ts', 'record.isr.length >= minIsr ? [] : record.elr', 'record.elr'],
+    ],
+  },
+  'new-disk-leaves-isr': {
+    schedule: 'delayed-election',
+    edits: [['src/cluster/replication/local-log.ts', 'if (missing !== undefined) await', 'if (false) await']],
+  },
+  'reboot-leaves-isr': {
+    schedule: 'reboot-with-unflushed-records',
+    edits: [['src/cluster/replication/local-log.ts', 'hasRebooted ||', '']],
+  },
+
+  // Elections and fencing
+  'election-from-isr-or-elr': {
+    schedule: 'only-lagging-replica-lives',
+    edits: [['src/cluster/controller/election.ts', 'members.includes(nodeId) &&', '']],
+  },
+  'handover-within-isr': {
+    schedule: 'handover-to-lagging-replica',
+    edits: [['src/cluster/controller/election.ts', 'isr.includes(nodeId) && isAvailable', 'isAvailable']],
+  },
+  'election-raises-epoch': {
+    workload: 'producers',
+    faults: ['crash'],
+    edits: [['src/cluster/controller/election.ts', 'record.leaderEpoch + 1', 'record.leaderEpoch']],
+  },
+  'election-compares-revision': {
+    schedule: 'delayed-election',
+    edits: [['src/cluster/controller/plan.ts', '...partitionGuards,', '']],
+  },
+  'leader-needs-its-broker-epoch': {
+    schedule: 'leader-reboots-without-sent-batch',
+    edits: [['src/cluster/replication/replica.ts', '&& record.leaderBrokerEpoch === brokerEpoch', '']],
+  },
+  'epoch-is-led-once': {
+    schedule: 'leader-reopens-without-sent-batch',
+    edits: [['src/cluster/replication/replica.ts', '&& leaderEpoch > this.#lastLedEpoch', '']],
+  },
+  'follower-leaves-old-epoch': {
+    workload: 'producers',
+    faults: ['unnoticed-eviction'],
+    edits: [
+      ['src/cluster/replication/replica.ts', 'role.stop();', 'if (role instanceof Leader) role.stop();'],
+    ],
+  },
+  'self-fencing': {
+    schedule: 'self-fencing',
+    edits: [['src/cluster/replication/leader.ts', '!this.#context.host.mayLead(this.#successors)', 'false']],
+  },
+  'barrier-awaits-followers': {
+    schedule: 'deposed-group-coordinator',
+    edits: [['src/cluster/replication/leader.ts', 'follower.barrier >= barrier', 'true']],
+  },
+  'barrier-syncs-below-min-isr': {
+    schedule: 'deposed-below-min-isr',
+    edits: [['src/cluster/replication/leader.ts', '!(await this.#context.host.metadata.sync())', 'false']],
+  },
+
+  // Log matching
+  'divergence-compares-epochs': {
+    schedule: 'alternating-leaders',
+    edits: [
+      [
+        'src/cluster/replication/log-matching.ts',
+        'end.leaderEpoch === open.lastEpoch && logEndOffset <= end.endOffset',
+        'logEndOffset <= log.logEndOffset',
+      ],
+    ],
+  },
+  'truncation-takes-lower-epoch-end': {
+    schedule: 'alternating-leaders',
+    edits: [
+      [
+        'src/cluster/replication/log-matching.ts',
+        'log.replica!.endOfEpoch(leaderEpoch)?.endOffset ?? log.logStartOffset',
+        'log.logEndOffset',
+      ],
+    ],
+  },
+  'reset-after-purge': {
+    schedule: 'purged-tombstone',
+    edits: [['src/cluster/replication/log-matching.ts', '&& !missesPurged', '']],
+  },
+  'snapshot-only-committed-state': {
+    workload: 'producers',
+    faults: ['isolation'],
+    edits: [
+      [
+        'storage/partition/metadata-files.ts',
+        'producers.logEndOffset <= this.#source.manifest().highWatermark',
+        'true',
+      ],
+    ],
+  },
+
+  // Topics
+  'catalog-guard': {
+    schedule: 'concurrent-creation',
+    edits: [['src/cluster/topics/catalog.ts', '[unchanged(CATALOG_KEY, view.catalogRevision)]', '[]']],
+  },
+  'topic-id-never-returns': {
+    schedule: 'deletion-before-creation-reply',
+    edits: [['src/cluster/topics/catalog.ts', 'isLast && isRepeated && !isApplied()', 'false']],
+  },
+  'deletion-needs-tombstone': {
+    schedule: 'missing-topic-key',
+    edits: [
+      [
+        'src/cluster/topics/mirror.ts',
+        '() => removals',
+        '() => removals.then(() => this.#store.deleteTopic(topic.name, topic.topicId))',
+      ],
+    ],
+  },
+
+  // Kafka
+  'coordinator-loads-earlier-epochs': {
+    schedule: 'load-below-epoch-start',
+    edits: [['storage/state/state-table.ts', 'this.#nextOffset >= replicated.loadEndOffset', 'true']],
+  },
+  'offset-read-is-confirmed': {
+    schedule: 'deposed-group-coordinator',
+    edits: [['protocols/kafka/coordinator-state.ts', 'table.confirm(partition)', 'true']],
+  },
+  'empty-offset-marker-is-confirmed': {
+    schedule: 'deposed-group-coordinator',
+    edits: [['protocols/kafka/groups/transactional-offsets.ts', 'isClustered && isFirstChunk', 'false']],
+  },
+  'transaction-read-is-confirmed': {
+    schedule: 'deposed-transaction-coordinator',
+    edits: [['protocols/kafka/transactions/coordinator.ts', '(await table.confirm(partition))', 'true']],
+  },
+  'marker-invalidates-guard': {
+    schedule: 'marker-overtakes-verification',
+    edits: [['protocols/kafka/transactions/guards.ts', 'this.#markerCounts[slot] === markerCount', 'true']],
+  },
+  'election-invalidates-guard': {
+    schedule: 'election-overtakes-verification',
+    edits: [['protocols/kafka/transactions/guards.ts', 'leaderEpoch === epochs[index]', 'true']],
+  },
+  'markers-keep-their-order': {
+    schedule: 'late-marker',
+    edits: [['protocols/kafka/transactions/marker-router.ts', 'if (isOvertaken)', 'if (false)']],
+  },
+  'marker-names-leader-epoch': {
+    schedule: 'late-marker-after-election',
+    edits: [
+      [
+        'protocols/kafka/transactions/marker-router.ts',
+        'partition.leaderEpoch !== request.leaderEpoch',
+        'false',
+      ],
+    ],
+  },
+  'coordinator-knows-topic-id': {
+    schedule: 'recreated-topic',
+    edits: [
+      ['protocols/kafka/transactions/verifier.ts', 'this.#hub.topics.getById(topicId) !== undefined', 'true'],
+    ],
+  },
+  'cache-miss-syncs': {
+    schedule: 'stalled-watch',
+    edits: [['protocols/kafka/metadata-sync.ts', 'cluster.sync()', 'Promise.resolve(true)']],
+  },
+  'first-batch-is-not-overtaken': {
+    schedule: 'refused-first-batch',
+    edits: [['protocols/kafka/refused-first-batches.ts', 'return !isKnown;', 'return false;']],
+  },
+  'sequence-gap-is-confirmed': {
+    schedule: 'deposed-leader',
+    edits: [['protocols/kafka/handlers/produce.ts', 'isLeader ? rejection : UNCONFIRMED', 'rejection']],
+  },
+  'offset-reset-is-confirmed': {
+    schedule: 'deposed-leader',
+    edits: [['protocols/kafka/handlers/fetch.ts', '.filter(movesConsumer)', '.filter(() => false)']],
+  },
+  'end-offset-waits-for-epoch': {
+    schedule: 'shrinking-isr',
+    edits: [['protocols/kafka/handlers/list-offsets.ts', 'partition.isEpochCommitted ||', 'true ||']],
+  },
+};

@@ -10,6 +10,7 @@ const { values } = parseArgs({
     count: text,
     rounds: text,
     workload: text,
+    faults: text,
     schedule: text,
     without: text,
     trace: { type: 'boolean' },
@@ -31,6 +32,7 @@ async function runSeeds(label: string, rule?: SafetyRule): Promise<number> {
   const options = {
     workload: values.workload ?? rule?.workload,
     schedule: values.schedule ?? rule?.schedule,
+    faults: values.faults?.split(',') ?? rule?.faults,
     rounds: integerOption('rounds'),
   };
   const cpuAtStart = process.cpuUsage();

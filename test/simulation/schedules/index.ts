@@ -1,9 +1,14 @@
 // Targeted schedules, for interleavings that random histories rarely reach.
+
+import { CATALOG_SCHEDULES } from './catalog.ts';
 import { COORDINATOR_SCHEDULES } from './coordinators.ts';
+import { REPLICATION_SCHEDULES } from './replication.ts';
 import { RESPONSE_SCHEDULES } from './responses.ts';
 import type { Schedule } from './steps.ts';
 
 export const SCHEDULES: Readonly<Record<string, Schedule>> = {
+  ...REPLICATION_SCHEDULES,
+  ...CATALOG_SCHEDULES,
   ...RESPONSE_SCHEDULES,
   ...COORDINATOR_SCHEDULES,
 };

@@ -1,17 +1,21 @@
 // Replicas compact independently, and each must end with the latest value of every key and no deleted key.
 import assert from 'node:assert/strict';
 import { Producer } from '../producer.ts';
-import { scanReplica } from '../replica-scan.ts';
+import { readTable } from '../replica-scan.ts';
 import type { Workload } from './workload.ts';
 
-const CONFIG = { 'cleanup.policy': 'compact', 'delete.retention.ms': '0', 'min.cleanable.dirty.ratio': '0' };
+export const EAGER_COMPACTION = {
+  'cleanup.policy': 'compact',
+  'delete.retention.ms': '0',
+  'min.cleanable.dirty.ratio': '0',
+};
 /** Two records fill a segment. */
 const VALUE_BYTES = 350;
 
 export const compaction: Workload = async (world) => {
   const { random } = world;
   const producer = await new Producer(world).init();
-  const target = (await producer.client.createTopic('table', 1, CONFIG))[0]!;
+  const target = (await producer.client.createTopic('table', 1, EAGER_COMPACTION))[0]!;
   const expected = new Map<string, string>();
   let writeCount = 0;
 
@@ -28,15 +32,7 @@ export const compaction: Workload = async (world) => {
     clients: [write, async () => random.pick(world.nodes).maintain()],
     async verify() {
       for (const [nodeId, replica] of world.replicasOf(target)) {
-        const stored = new Map<string, string>();
-        await scanReplica(replica, 0, (cursor) => {
-          while (cursor.nextRecord()) {
-            const key = cursor.bytes.toString('utf8', cursor.keyStart, cursor.keyEnd);
-            if (cursor.valueStart < 0) stored.delete(key);
-            else stored.set(key, cursor.bytes.toString('utf8', cursor.valueStart, cursor.valueEnd).trim());
-          }
-        });
-        assert.deepEqual({ nodeId, table: stored }, { nodeId, table: expected });
+        assert.deepEqual({ nodeId, table: await readTable(replica) }, { nodeId, table: expected });
       }
     },
   };
