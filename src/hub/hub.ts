@@ -93,7 +93,7 @@ export async function openHub(options: HubOptions): Promise<LocalHub> {
   });
   const backend = new LocalTopicBackend(topicStore, new TopicRegistry(await topicStore.load(), log));
   const topics = createTopics(backend, declared, live, options);
-  const reopener = new PartitionReopener({ topics: backend, store, clock, log });
+  const reopener = new PartitionReopener({ topics, store, clock, log });
   for (const topic of options.declaredTopics) await declareTopic(topics, topic, log);
   const cluster = new SingleNodeCluster({
     clusterId: store.identity.clusterId,

@@ -1,5 +1,6 @@
 // The boundary between the validation of topic changes and their storage, on a single node or in a cluster.
 import type { TopicError } from '../../../protocols/port/index.ts';
+import type { HubPartition } from '../partition.ts';
 import type { TopicRecord } from './meta-records.ts';
 import type { TopicRegistry } from './registry.ts';
 import type { HubTopic } from './topic.ts';
@@ -25,6 +26,8 @@ export interface TopicBackend {
     partitions: number,
     assignments: Assignments,
   ): Promise<HubTopic | TopicError>;
+  /** Absent in a cluster, where replication reopens failed logs. */
+  reopen?(topicId: string, partitions: readonly HubPartition[]): Promise<void>;
   delete(topic: HubTopic): Promise<undefined | TopicError>;
   setConfig(topic: HubTopic, config: TopicRecord['config']): Promise<undefined | TopicError>;
   addPartitions(topic: HubTopic, count: number, assignments: Assignments): Promise<undefined | TopicError>;

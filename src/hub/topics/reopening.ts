@@ -5,10 +5,10 @@ import type { Clock, Logger, Timer } from '../../../protocols/port/index.ts';
 import { type LogStore, StorageError } from '../../../storage/index.ts';
 import { REOPENING_DELAY_MAX_MS, REOPENING_DELAY_MIN_MS, REOPENING_FREE_BYTES } from '../limits.ts';
 import type { HubPartition } from '../partition.ts';
-import type { LocalTopicBackend } from './local-backend.ts';
+import type { HubTopics } from './topics.ts';
 
 interface ReopeningOptions {
-  readonly topics: LocalTopicBackend;
+  readonly topics: HubTopics;
   readonly store: LogStore;
   readonly clock: Clock;
   readonly log: Logger;

@@ -226,6 +226,11 @@ export class HubTopics implements Topics {
     return describeTopicConfig(overrides, this.#options.defaultConfig);
   }
 
+  /** Reopens failed partitions on a single node. */
+  async reopen(topicId: string, partitions: readonly HubPartition[]): Promise<void> {
+    await this.#options.backend.reopen?.(topicId, partitions);
+  }
+
   onChange(listener: (change: TopicChange) => void): () => void {
     return this.#registry.onChange(listener);
   }
