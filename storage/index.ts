@@ -39,7 +39,15 @@ export {
   openMetaStore,
   type TransactResult,
 } from './state/meta-store.ts';
-export { type StateLog, type StateRecord, StateTable, type StateTableOptions } from './state/state-table.ts';
+export {
+  forEachStateRecord,
+  type StateLog,
+  type StateRecord,
+  StateTable,
+  type StateTableOptions,
+  stateRecordAt,
+  writeStateRecords,
+} from './state/state-table.ts';
 export type { StoreCounters } from './store-counters.ts';
 export type { LogStoreOptions } from './store-options.ts';
 export type { BatchWriter } from './write/batch-writer.ts';

@@ -22,6 +22,8 @@ export interface StateTable {
    * every acknowledged write. False if the partition is not serving or that cannot be confirmed. Never rejects.
    */
   confirm(partition: number): Promise<boolean>;
+  /** Only in a mirrored table: waits until the records below `endOffset` are applied. False if they cannot be read. */
+  whenApplied?(partition: number, endOffset: number): Promise<boolean>;
   /** Resolves after the records are flushed and applied. They form one batch, so all or none survive a crash. */
   write(partition: number, records: readonly StateRecord[]): Promise<undefined | AppendRejected>;
   /** Like {@link write}, but a power loss can lose the records until {@link flush}, or for a minute. */
@@ -50,6 +52,8 @@ export interface StateTable {
 
 export interface StateTableOptions {
   readonly topic: string;
+  /** In a cluster, every node applies and can read all partitions, and `onState` is not called. Only leaders write. */
+  readonly isMirrored?: boolean;
   apply(partition: number, key: Buffer, value: Buffer | null, offset: number, timestampMs: number): void;
   /** Called when a partition has been replayed (`serving`), or is unloaded and its state must be dropped (`gone`). */
   onState?(partition: number, state: StatePartitionState): void;

@@ -26,6 +26,7 @@ import { SECURITY_DISABLED } from '../security/disabled.ts';
 import { SingleNodeCluster } from './cluster.ts';
 import { BlockIdAllocator } from './id-allocator.ts';
 import { DEFAULT_REPLICATION_FACTOR, PRODUCER_ID_BLOCK } from './limits.ts';
+import { MirroredStateTable } from './mirrored-state.ts';
 import { partitionOfKey } from './murmur2.ts';
 import { HubPartition } from './partition.ts';
 import { type HubStateTable, openStateTable, STATE_TOPIC_CONFIG } from './state-tables.ts';
@@ -154,7 +155,7 @@ export class LocalHub implements Hub {
   readonly #store: LogStore;
   readonly #reopener: Reopener;
   readonly #tailers = new Set<Tailer>();
-  readonly #tables: HubStateTable[] = [];
+  readonly #tables: (HubStateTable | MirroredStateTable)[] = [];
 
   constructor(options: {
     readonly topics: HubTopics;
@@ -223,7 +224,10 @@ export class LocalHub implements Hub {
     const { statePartitions } = this.settings;
     const topic = await this.topics.ensureInternal(options.topic, statePartitions, STATE_TOPIC_CONFIG);
     if ('error' in topic) throw new Error(`state topic ${options.topic}: ${topic.message}`);
-    const table = await openStateTable(topic, options, this);
+    const table =
+      options.isMirrored && this.cluster.dataPlane !== undefined
+        ? new MirroredStateTable(topic, options, this)
+        : await openStateTable(topic, options, this);
     this.#tables.push(table);
     return table;
   }

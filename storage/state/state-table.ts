@@ -23,7 +23,7 @@ interface StoredStateRecord {
   readonly value: Buffer | null;
 }
 
-type OnStateRecord = (key: Buffer, value: Buffer | null, offset: number) => void;
+type OnStateRecord = (key: Buffer, value: Buffer | null, offset: number, timestampMs: number) => void;
 
 export interface StateLog {
   readonly logStartOffset: number;
@@ -194,7 +194,7 @@ class StatePartition {
     const timestampMs = this.#options.clock.now();
     let append: Append;
     try {
-      append = log.append({ defersFlush }, (writer) => writeRecords(writer, records, timestampMs));
+      append = log.append({ defersFlush }, (writer) => writeStateRecords(writer, records, timestampMs));
     } catch (error) {
       return Promise.resolve(toStorageError(error, `append to ${this.#name}`));
     }
@@ -205,7 +205,7 @@ class StatePartition {
     const log = this.#servingLog;
     if (offset < log.logStartOffset || offset >= log.highWatermark) return undefined;
     const range = await log.read(offset, SINGLE_BATCH_READ_BYTES, log.highWatermark);
-    const record = recordAt(range, offset);
+    const record = stateRecordAt(range, offset);
     range.release?.();
     return record;
   }
@@ -217,7 +217,7 @@ class StatePartition {
     const range = await log.read(offset, maxBytes, log.highWatermark);
     try {
       assert(range.nextOffset > offset, `read of ${this.#name} made no progress at ${offset}`);
-      forEachRecord(range, offset, onRecord);
+      forEachStateRecord(range, offset, onRecord);
     } finally {
       range.release?.();
     }
@@ -337,7 +337,7 @@ class StatePartition {
 }
 
 /** Uses its own cursor, because a read can happen while records are being applied. */
-function recordAt(range: RecordRange, offset: number): StoredStateRecord | undefined {
+export function stateRecordAt(range: RecordRange, offset: number): StoredStateRecord | undefined {
   const cursor = new BatchCursor();
   cursor.reset(range);
   while (cursor.nextBatch()) {
@@ -349,7 +349,7 @@ function recordAt(range: RecordRange, offset: number): StoredStateRecord | undef
   return undefined;
 }
 
-function forEachRecord(range: RecordRange, fromOffset: number, onRecord: OnStateRecord): void {
+export function forEachStateRecord(range: RecordRange, fromOffset: number, onRecord: OnStateRecord): void {
   const cursor = new BatchCursor();
   cursor.reset(range);
   while (cursor.nextBatch()) {
@@ -358,7 +358,7 @@ function forEachRecord(range: RecordRange, fromOffset: number, onRecord: OnState
       const { bytes, keyStart, keyEnd, valueStart, valueEnd, offset } = cursor;
       if (offset < fromOffset || keyStart < 0) continue;
       const value = valueStart < 0 ? null : bytes.subarray(valueStart, valueEnd);
-      onRecord(bytes.subarray(keyStart, keyEnd), value, offset);
+      onRecord(bytes.subarray(keyStart, keyEnd), value, offset, cursor.timestampMs);
     }
   }
 }
@@ -372,7 +372,11 @@ function copyRecord(cursor: BatchCursor): StoredStateRecord {
   };
 }
 
-function writeRecords(writer: BatchWriter, records: readonly StateRecord[], timestampMs: number): void {
+export function writeStateRecords(
+  writer: BatchWriter,
+  records: readonly StateRecord[],
+  timestampMs: number,
+): void {
   for (const { key, value } of records) {
     writer.startRecord(timestampMs, key, 0, key.length, 0);
     if (value === null) writer.endRecord(EMPTY, -1, -1, null);

@@ -160,6 +160,12 @@ export class TestCluster {
     void node.stop();
   }
 
+  /** Ends a running node's broker epoch. It registers again by itself. */
+  evict(nodeId: number): void {
+    const [, entry] = [...this.etcd.entries].find(([key]) => key.endsWith(`/live/${nodeId}`))!;
+    this.etcd.revokeLease(entry.leaseId!);
+  }
+
   /** Waits until exactly the running nodes are live and in sync, and each of their partitions has a serving leader. */
   async settled(): Promise<void> {
     await Promise.all(this.nodes.map(({ broker }) => broker.hub.cluster.sync()));

@@ -53,6 +53,11 @@ export class Dispatcher implements LogSource {
    */
   readonly #pendingStarts = new Map<SessionSubscription['starts'], Session>();
   #endedSubscriptions: { readonly subscription: SessionSubscription; readonly end: number }[] = [];
+  /** Subscriptions made while the partition had no leader, and so no known end, with its leader epoch at that time. */
+  readonly #leaderlessStarts = new Map<
+    SessionSubscription['starts'],
+    { subscriber: Session; leaderEpoch: number }
+  >();
   #closed = false;
   /** The stamp for which no other partition had an earlier record. */
   #admittedStamp = 0;
@@ -125,6 +130,11 @@ export class Dispatcher implements LogSource {
    * synchronously with their creation. A replaced subscription keeps its position [MQTT-3.8.4-3].
    */
   startSubscriptions(subscriptions: readonly SessionSubscription[]): void {
+    const { cluster } = this.#hub;
+    const { topic, partition, leaderEpoch } = this.partition;
+    if (cluster.dataPlane !== undefined && cluster.leaderOf(topic, partition) < 0)
+      for (const { starts, subscriber } of subscriptions)
+        this.#leaderlessStarts.set(starts, { subscriber, leaderEpoch });
     const start = this.readableEnd;
     for (const subscription of subscriptions) {
       if (start <= this.#position && subscription.subscriber.lag?.isLagging(this) !== true) return;
@@ -133,7 +143,7 @@ export class Dispatcher implements LogSource {
   }
 
   /** Excludes the records below `start` from a subscription. */
-  startAt({ subscriber, starts }: SessionSubscription, start: number): void {
+  startAt({ subscriber, starts }: Pick<SessionSubscription, 'subscriber' | 'starts'>, start: number): void {
     starts.set(this, start);
     // A lagging session clears its own start offsets.
     if (start <= this.#position) return;
@@ -146,6 +156,7 @@ export class Dispatcher implements LogSource {
    * UNSUBSCRIBE takes effect in that order.
    */
   end(subscriptions: readonly SessionSubscription[]): void {
+    for (const { starts } of subscriptions) this.#leaderlessStarts.delete(starts);
     const end = this.partition.logEndOffset;
     if (end <= this.#position) return;
     for (const subscription of subscriptions) {
@@ -159,6 +170,8 @@ export class Dispatcher implements LogSource {
 
   /** Drops references to a closed session, which would otherwise leak while the log is unreadable. */
   removeSession(session: Session): void {
+    for (const [starts, { subscriber }] of this.#leaderlessStarts)
+      if (subscriber === session) this.#leaderlessStarts.delete(starts);
     for (const [starts, subscriber] of this.#pendingStarts)
       if (subscriber === session) this.#pendingStarts.delete(starts);
     if (this.#endedSubscriptions.length === 0) return;
@@ -174,8 +187,23 @@ export class Dispatcher implements LogSource {
 
   /** Dispatches a range. Returns a promise if it had to wait before finishing. */
   #dispatch(range: RecordRange, reader: RecordReader, token: object): undefined | Promise<void> {
+    if (this.#leaderlessStarts.size > 0) this.#excludeEarlierEpochs(range);
     const wait = this.#sendRange(range, reader, token);
     return wait && this.#finishRange(wait, range, reader, token);
+  }
+
+  /** Starts the subscriptions that were made without a leader at the first record of a later leader. */
+  #excludeEarlierEpochs(range: RecordRange): void {
+    const endsByEpoch = new Map<number, number>();
+    const cursor = this.#hub.cursor();
+    for (cursor.reset(range); cursor.nextBatch(); )
+      endsByEpoch.set(cursor.batchLeaderEpoch, cursor.batchLastOffset + 1);
+    for (const [starts, { subscriber, leaderEpoch }] of this.#leaderlessStarts) {
+      for (const [epoch, end] of endsByEpoch) {
+        if (epoch > leaderEpoch) this.#leaderlessStarts.delete(starts);
+        else this.startAt({ subscriber, starts }, end);
+      }
+    }
   }
 
   async #finishRange(

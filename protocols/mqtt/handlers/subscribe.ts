@@ -81,9 +81,8 @@ const refreshedClients = new WeakSet<ConnectedClient>();
 
 /** In a cluster, defers the packet until this node knows of every acknowledged message, so that none counts as new. */
 function refreshOffsets(client: ConnectedClient): undefined | Promise<void> {
-  const { dataPlane } = client.context.hub.cluster;
-  if (dataPlane === undefined || refreshedClients.has(client)) return undefined;
-  return dataPlane.refreshOffsets().then(() => void refreshedClients.add(client));
+  if (refreshedClients.has(client)) return undefined;
+  return client.context.retained.prepareSubscription()?.then(() => void refreshedClients.add(client));
 }
 
 /** Results of the asynchronous work for the deferred packet. */

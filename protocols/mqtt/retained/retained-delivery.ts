@@ -88,7 +88,7 @@ export class RetainedDelivery implements RetainedSender {
   /** Returns false only if the filter certainly matches nothing. */
   #mayMatch({ filter }: RetainedRequest): boolean {
     const { retained } = this.#options;
-    if (retained.settled() !== undefined) return true;
+    if (!retained.isSettled) return true;
     return hasWildcard(filter) ? retained.count > 0 : retained.find(filter) !== undefined;
   }
 

@@ -16,6 +16,7 @@ import { MessageView } from '../records/message-view.ts';
 import type { Session } from '../session/session.ts';
 import type { RecordTopics } from '../subscriptions/record-topic.ts';
 import { levelCount } from '../topic-filter.ts';
+import { ClusterIndexing } from './cluster-indexing.ts';
 import { PendingRetained } from './pending-retained.ts';
 import { encodeRetained } from './retained-record.ts';
 import type { MatchedMessage, RetainedChange, StoredMessage } from './retained-table.ts';
@@ -23,7 +24,7 @@ import { RetainedTable } from './retained-table.ts';
 import type { RetainedSnapshot } from './snapshots.ts';
 import type { TableScan } from './table-scan.ts';
 import type { RetainedTailer } from './tailer.ts';
-import { RetainedTailers } from './tailers.ts';
+import { type ChangeRules, type RetainedIndexing, RetainedTailers } from './tailers.ts';
 import { TimeSlicer } from './time-slicer.ts';
 import type { RetainedTopic, TopicWalk } from './topic-index.ts';
 import { TopicIndex } from './topic-index.ts';
@@ -55,7 +56,7 @@ export class RetainedMessages {
   readonly #topics: RecordTopics<Session>;
   readonly #limits: RetainedLimits;
   readonly #table: RetainedTable;
-  readonly #tailers: RetainedTailers;
+  readonly #indexing: RetainedIndexing;
   /** Shared by all retained deliveries. */
   readonly slicer: TimeSlicer;
   readonly pending = new PendingRetained();
@@ -74,19 +75,25 @@ export class RetainedMessages {
     this.#topics = options.topics;
     this.#limits = options.limits;
     this.#table = table;
-    this.#tailers = new RetainedTailers(options.hub, table, {
+    const rules: ChangeRules = {
       nameOf: (kafkaTopic) => options.topics.nameOf(kafkaTopic),
       visibilityOf: (kafkaTopic) => options.topics.visibilityOf(kafkaTopic),
       retainedFrom: (topic) => table.index.find(topic)?.entry,
       changeOf: (cursor, tailer) => this.#toTableChange(cursor, tailer),
-    });
+    };
+    const { hub } = options;
+    const { dataPlane } = hub.cluster;
+    this.#indexing =
+      dataPlane === undefined
+        ? new RetainedTailers(hub, table, rules)
+        : new ClusterIndexing(hub, dataPlane, table, rules);
   }
 
   /** Loads the table and runs crash recovery. */
   static async open(options: RetainedOptions): Promise<RetainedMessages> {
     const table = await RetainedTable.open(options.hub, options.limits.retainedCacheBytesMax);
     const retained = new RetainedMessages(options, table);
-    await retained.#tailers.start();
+    await retained.#indexing.start();
     retained.#scheduleSweep();
     return retained;
   }
@@ -161,12 +168,12 @@ export class RetainedMessages {
     const topics: string[] = [];
     const retained = stored.then(async (result) => {
       if (this.#batch === batch) this.#batch = undefined;
-      const tailer = this.#tailers.forPartition(partition);
-      const isStored = result.refused === undefined;
       const tableResult =
-        isStored && tailer !== undefined ? await tailer.waitForOffset(batch.lastOffset) : result;
+        result.refused === undefined
+          ? await this.#indexing.waitForOffset(partition, (result.baseOffset ?? 0) + batch.lastOffset)
+          : result;
       for (const topic of topics) this.#releasePending(topic);
-      return tableResult;
+      return tableResult.refused === undefined ? result : tableResult;
     });
     const batch: PublishBatch = { stored, topics, lastOffset: -1, retained };
     this.#batch = batch;
@@ -175,12 +182,21 @@ export class RetainedMessages {
 
   /** Resolves when the index has caught up with the logs. Returns undefined if it already has. */
   settled(): Promise<unknown> | undefined {
-    return this.#tailers.settled();
+    return this.#indexing.settled();
+  }
+
+  get isSettled(): boolean {
+    return this.#indexing.isSettled;
+  }
+
+  /** In a cluster, waits until this node's offsets and index include every message acknowledged on any node. */
+  prepareSubscription(): Promise<void> | undefined {
+    return this.#indexing.prepare?.();
   }
 
   /** Opens a view of the messages that are readable in the log now. The caller must close it. */
   snapshot(): RetainedSnapshot {
-    return this.#table.snapshots.open(this.#tailers.backlog());
+    return this.#table.snapshots.open(this.#indexing.backlog());
   }
 
   /** Topics that match a filter, exact or with wildcards. */
@@ -214,8 +230,7 @@ export class RetainedMessages {
     const changes = topics
       .filter((topic) => this.#table.index.find(topic) !== undefined && !this.#table.isWriting(topic))
       .map((topic) => ({ topic, value: null }));
-    const failure = changes.length === 0 ? undefined : await this.#table.write(changes);
-    return failure ?? (await this.#tailers.checkpoint()) ?? changes.length;
+    return (await this.#indexing.delete(changes)) ?? changes.length;
   }
 
   /** Returns undefined if the message was removed. Rejects if the log cannot be read. */
@@ -226,7 +241,7 @@ export class RetainedMessages {
   async close(): Promise<void> {
     this.#closed = true;
     this.#sweepTimer?.cancel();
-    await this.#tailers.close();
+    await this.#indexing.close();
     this.#table.close();
   }
 
@@ -304,7 +319,7 @@ export class RetainedMessages {
     const changes: RetainedChange[] = [];
     for (const topic of this.#table.index.expired(this.#hub.clock.now())) {
       // A tombstone would land after the write in flight and delete the new message.
-      if (this.#table.isWriting(topic)) continue;
+      if (this.#table.isWriting(topic) || !this.#table.leads(topic)) continue;
       changes.push({ topic, value: null });
       if (changes.length === SWEEP_TOPICS_MAX) break;
     }

@@ -29,6 +29,9 @@ export interface RetainedChange {
   readonly defersFlush?: boolean;
 }
 
+/** Writes to a partition of the table that another node may lead. */
+export type TableWriter = StateTable['write'];
+
 export interface StoredMessage {
   readonly topic: Buffer;
   readonly message: RetainedMessage;
@@ -81,6 +84,7 @@ export class RetainedTable {
     });
     table.#table = await hub.stateTable({
       topic: RETAINED_TABLE,
+      isMirrored: true,
       apply: (partition, key, value, offset) => table.#apply(partition, key, value, offset),
       onState: (partition, state) => {
         if (state !== 'serving' && !table.#closed) table.#unloadPartition(partition);
@@ -114,20 +118,51 @@ export class RetainedTable {
   }
 
   /** Resolves when the changes are stored and indexed, or with the first failure. Never rejects. */
-  async write(changes: readonly RetainedChange[]): Promise<undefined | AppendRejected> {
-    for (const { topic } of changes)
-      this.#writesInFlight.set(topic, (this.#writesInFlight.get(topic) ?? 0) + 1);
-    const table = this.#openTable;
+  write(changes: readonly RetainedChange[], forward?: TableWriter): Promise<undefined | AppendRejected> {
     const defersFlush = changes.every((change) => change.defersFlush);
     const writes = [...this.#byPartition(changes)].flatMap(([partition, records]) =>
-      splitIntoBatches(records).map((batch) =>
-        defersFlush && table.writeDeferred
-          ? table.writeDeferred(partition, batch)
-          : table.write(partition, batch),
-      ),
+      forward === undefined
+        ? this.#writeBatches(partition, records, defersFlush)
+        : forward(partition, records),
     );
+    return this.#trackWrites(
+      changes.map(({ topic }) => topic),
+      writes,
+    );
+  }
+
+  /** Writes records that a node has forwarded. */
+  writeAsLeader(partition: number, records: readonly StateRecord[]): Promise<undefined | AppendRejected> {
+    const topics = records.map(({ key }) => key.toString('utf8'));
+    return this.#trackWrites(topics, this.#writeBatches(partition, records, false));
+  }
+
+  /** Whether all writes to the topic pass through this node. */
+  leads(topic: string): boolean {
+    return this.#openTable.stateOf(this.#openTable.partitionOf(topic)) === 'serving';
+  }
+
+  /** Only in a cluster; see {@link StateTable.whenApplied}. */
+  whenApplied(partition: number, endOffset: number): Promise<boolean> {
+    return this.#openTable.whenApplied!(partition, endOffset);
+  }
+
+  #writeBatches(partition: number, records: readonly StateRecord[], defersFlush: boolean) {
+    const table = this.#openTable;
+    return splitIntoBatches(records).map((batch) =>
+      defersFlush && table.writeDeferred
+        ? table.writeDeferred(partition, batch)
+        : table.write(partition, batch),
+    );
+  }
+
+  async #trackWrites(
+    topics: readonly string[],
+    writes: readonly Promise<undefined | AppendRejected>[],
+  ): Promise<undefined | AppendRejected> {
+    for (const topic of topics) this.#writesInFlight.set(topic, (this.#writesInFlight.get(topic) ?? 0) + 1);
     const failures = await Promise.all(writes);
-    for (const { topic } of changes) {
+    for (const topic of topics) {
       const remainingWrites = (this.#writesInFlight.get(topic) ?? 1) - 1;
       if (remainingWrites > 0) this.#writesInFlight.set(topic, remainingWrites);
       else this.#writesInFlight.delete(topic);
@@ -138,6 +173,7 @@ export class RetainedTable {
   /** Writes checkpoints or the initialisation marker; see retained-record.ts. */
   async writeInternal(
     records: readonly (StateRecord & { readonly partitionKey: string })[],
+    forward?: TableWriter,
   ): Promise<undefined | AppendRejected> {
     // A checkpoint must not become durable before the deferred changes that it covers.
     const flushFailure = await this.#openTable.flush?.();
@@ -148,7 +184,9 @@ export class RetainedTable {
       append(byPartition, partition, { key, value });
     }
     const failures = await Promise.all(
-      [...byPartition].map(([partition, batch]) => this.#openTable.write(partition, batch)),
+      [...byPartition].map(
+        ([partition, batch]) => forward?.(partition, batch) ?? this.#openTable.write(partition, batch),
+      ),
     );
     return failures.find((failure) => failure !== undefined);
   }

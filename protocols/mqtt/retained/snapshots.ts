@@ -1,6 +1,6 @@
 // Point-in-time views of the retained messages. A subscription receives the values as of its SUBSCRIBE and then the
 // later updates from the log, so it neither misses a busy topic nor sees an older value after a newer one.
-import type { RetainedTopic, SourcePartition } from './topic-index.ts';
+import type { RetainedEntry, RetainedTopic, SourcePartition } from './topic-index.ts';
 
 /** When this many replaced entries are kept, all are dropped, and open snapshots omit their topics. */
 const REPLACED_ENTRIES_MAX = 100_000;
@@ -16,8 +16,11 @@ export interface RetainedSnapshot {
 
 /** Records that are readable in the log but not yet indexed. */
 export interface IndexBacklog {
-  readonly endOffsets: ReadonlyMap<SourcePartition, number>;
-  readonly indexed: Promise<unknown>;
+  readonly endOffsets: Pick<ReadonlyMap<SourcePartition, number>, 'get'>;
+  readonly indexed: Promise<unknown> | undefined;
+  /** Entries after this version of the index count only if they are below `endOffsets`. Defaults to the current one. */
+  readonly version?: number | undefined;
+  isWithheld?(entry: RetainedEntry): boolean;
 }
 
 export class RetainedSnapshots {
@@ -35,15 +38,16 @@ export class RetainedSnapshots {
   }
 
   open(backlog?: IndexBacklog): RetainedSnapshot {
-    const openedAtVersion = this.#index.version;
-    this.#versionMax = openedAtVersion;
+    const openedAtVersion = backlog?.version ?? this.#index.version;
+    this.#versionMax = this.#index.version;
     this.#openCount++;
     let isOpen = true;
     const contains = ({ entry, version }: RetainedTopic) =>
       entry !== undefined &&
+      !backlog?.isWithheld?.(entry) &&
       (version <= openedAtVersion || entry.sourceOffset < (backlog?.endOffsets.get(entry.source) ?? 0));
     return {
-      ready: backlog && this.#awaitBacklog(backlog),
+      ready: backlog?.indexed && this.#awaitBacklog(backlog),
       stateOf: (topic) => {
         if (contains(topic)) return topic;
         return isOpen && topic.entry !== undefined

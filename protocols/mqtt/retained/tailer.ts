@@ -37,7 +37,11 @@ export interface RetainedTailerOptions {
   ): { readonly source: SourcePartition; readonly sourceOffset: number } | undefined;
   /** The table change for the cursor's current record, if any. */
   changeOf(cursor: RecordCursor, tailer: RetainedTailer): RetainedChange | undefined;
-  write(changes: readonly RetainedChange[]): Promise<undefined | AppendRejected>;
+  /** @param nextPosition the tailer's position after these changes; undefined during look-ahead */
+  write(
+    changes: readonly RetainedChange[],
+    nextPosition: number | undefined,
+  ): Promise<undefined | AppendRejected>;
   /** Called when there are new records to process. */
   onBehind(tailer: RetainedTailer): void;
   /** Called when the position has advanced by `bytes`. */
@@ -118,7 +122,7 @@ export class RetainedTailer {
   }
 
   /** Resolves when all currently readable records have been processed, or on failure. */
-  settled(): Promise<unknown> {
+  settled(): Promise<Published | AppendRejected> {
     return this.waitForOffset(this.#readableEndOffset - 1);
   }
 
@@ -250,10 +254,10 @@ export class RetainedTailer {
   /** Retries until the write succeeds. No further range is read in the meantime. */
   async #write(changes: readonly RetainedChange[], range: RecordRange, isLookAhead: boolean): Promise<void> {
     for (let delayMs = RETRY_DELAY_MIN_MS; ; delayMs = Math.min(delayMs * 2, RETRY_DELAY_MAX_MS)) {
-      const failure = await this.#options.write(changes);
+      const failure = await this.#options.write(changes, isLookAhead ? undefined : range.nextOffset);
       if (failure === undefined) break;
       if (this.#closed) return;
-      if (this.#failure === undefined) {
+      if (this.#failure === undefined && failure.refused !== 'fenced-epoch') {
         const { topic, partition } = this.partition;
         this.#options.hub.log.error('mqtt-retained-not-written', { topic, partition, ...failure });
       }

@@ -1,18 +1,39 @@
 // Runs a retained tailer for each partition. Their positions are checkpointed periodically and at shutdown, which
 // bounds the log that crash recovery reads again.
-import type { AppendRejected, Hub, Partition, Timer, TopicView } from '../../port/index.ts';
+import type { AppendRejected, Hub, Partition, Published, Timer, TopicView } from '../../port/index.ts';
 import { encodePosition, MARKER_KEY, MARKER_VALUE, positionKey } from './retained-record.ts';
-import type { RetainedTable } from './retained-table.ts';
+import type { RetainedChange, RetainedTable } from './retained-table.ts';
 import type { IndexBacklog } from './snapshots.ts';
 import type { RetainedTailerOptions } from './tailer.ts';
 import { RetainedTailer } from './tailer.ts';
 import type { SourcePartition } from './topic-index.ts';
 
 /** A checkpoint is written after this much time or this many bytes, whichever comes first. */
-const CHECKPOINT_INTERVAL_MS = 60_000;
-const CHECKPOINT_BYTES = 256 * 1024 * 1024;
+export const CHECKPOINT_INTERVAL_MS = 60_000;
+export const CHECKPOINT_BYTES = 256 * 1024 * 1024;
 
-export class RetainedTailers {
+export type ChangeRules = Pick<
+  RetainedTailerOptions,
+  'changeOf' | 'nameOf' | 'visibilityOf' | 'retainedFrom'
+>;
+
+/** Brings the logs' retained records into the index. No promise rejects. */
+export interface RetainedIndexing {
+  start(): Promise<void>;
+  /** Whether the index is known to have caught up with the logs. */
+  readonly isSettled: boolean;
+  settled(): Promise<unknown> | undefined;
+  /** See {@link RetainedMessages.prepareSubscription}. */
+  prepare?(): Promise<void>;
+  backlog(): IndexBacklog | undefined;
+  /** Resolves when the table reflects a committed record. */
+  waitForOffset(partition: Partition, offset: number): Promise<Published | AppendRejected>;
+  /** Writes tombstones that recovery will not undo. */
+  delete(changes: readonly RetainedChange[]): Promise<undefined | AppendRejected>;
+  close(): Promise<void>;
+}
+
+export class RetainedTailers implements RetainedIndexing {
   readonly #hub: Hub;
   readonly #table: RetainedTable;
   readonly #options: RetainedTailerOptions;
@@ -28,11 +49,7 @@ export class RetainedTailers {
   #stopListening: () => void = () => undefined;
   #closed = false;
 
-  constructor(
-    hub: Hub,
-    table: RetainedTable,
-    options: Pick<RetainedTailerOptions, 'changeOf' | 'nameOf' | 'visibilityOf' | 'retainedFrom'>,
-  ) {
+  constructor(hub: Hub, table: RetainedTable, options: ChangeRules) {
     this.#hub = hub;
     this.#table = table;
     this.#options = {
@@ -57,9 +74,12 @@ export class RetainedTailers {
     await this.settled();
   }
 
-  /** Returns the partition's tailer, or undefined if its topic was deleted. */
-  forPartition(partition: Partition): RetainedTailer | undefined {
-    return this.#tailers.get(partition);
+  waitForOffset(partition: Partition, offset: number): Promise<Published | AppendRejected> {
+    return this.#tailers.get(partition)?.waitForOffset(offset) ?? Promise.resolve({});
+  }
+
+  get isSettled(): boolean {
+    return this.settled() === undefined;
   }
 
   /** Resolves when all tailers have caught up. Returns undefined if they already have. */
@@ -78,8 +98,9 @@ export class RetainedTailers {
     return { endOffsets, indexed };
   }
 
-  /** Stores the current positions, so that recovery does not reapply earlier records. Never rejects. */
-  async checkpoint(): Promise<undefined | AppendRejected> {
+  async delete(changes: readonly RetainedChange[]): Promise<undefined | AppendRejected> {
+    const failure = await this.#table.write(changes);
+    if (failure !== undefined) return failure;
     while (this.#checkpointWrite !== undefined) await this.#checkpointWrite;
     return this.#checkpoint();
   }
@@ -179,7 +200,7 @@ export class RetainedTailers {
 }
 
 /** A topic's checkpoints share one state partition. */
-function checkpointRecord(source: SourcePartition, position: number | null) {
+export function checkpointRecord(source: SourcePartition, position: number | null) {
   return {
     partitionKey: source.topicId,
     key: positionKey(source),

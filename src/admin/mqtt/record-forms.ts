@@ -55,9 +55,9 @@ export function recordFormsRoute(
     },
     handler: async ({ params, principal }, reply) => {
       requireAccess(hub.access, principal, 'read', 'topic', params.topic);
+      reply.raw.once('close', singleReads.acquire(principal));
       const topic = await requireCurrentTopic(hub, params.topic, params.partition);
       const partition = requirePartition(topic, params.partition);
-      reply.raw.once('close', singleReads.acquire(principal));
       const range = await readRangeAt(partition, params.offset);
       try {
         const cursor = hub.cursor();

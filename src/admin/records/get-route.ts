@@ -48,11 +48,11 @@ export function recordRoute(server: HttpServer, { hub }: AdminTarget, { singleRe
     handler: async (request, reply) => {
       const { params, query, principal } = request;
       requireAccess(hub.access, principal, 'read', 'topic', params.topic);
+      reply.raw.once('close', singleReads.acquire(principal));
       const partition = requirePartition(
         await requireCurrentTopic(hub, params.topic, params.partition),
         params.partition,
       );
-      reply.raw.once('close', singleReads.acquire(principal));
       const range = await readRangeAt(partition, params.offset);
       try {
         const cursor = hub.cursor();

@@ -119,15 +119,15 @@ export function recordRoutes(
     handler: async (request, reply) => {
       const { query, principal } = request;
       requireAccess(hub.access, principal, 'read', 'topic', request.params.topic);
-      const topic = await requireCurrentTopic(hub, request.params.topic, request.query.partition);
-      const filter = createRecordFilter(query, topic.name, target);
-      const bounds = parseBounds(query, hub.clock.now());
       const release = limits.reads.acquire(principal);
       const budget: ReadBudget = { bytesLeft: SCANNED_BYTES_MAX, heldBytes: 0, isCancelled: false };
       reply.raw.once('close', () => {
         budget.isCancelled = true;
         release();
       });
+      const topic = await requireCurrentTopic(hub, request.params.topic, request.query.partition);
+      const filter = createRecordFilter(query, topic.name, target);
+      const bounds = parseBounds(query, hub.clock.now());
       const spans = await resolveSpans(topic, query, bounds);
       const bytesMax = scanBudget(query, topic, spans.length);
       budget.bytesLeft = bytesMax;

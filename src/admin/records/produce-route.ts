@@ -111,6 +111,7 @@ export function produceRoutes(server: HttpServer, { hub }: AdminTarget, { bodies
   /** Auto-creates the topic if the configuration allows it. */
   async function writableTopic(name: string, principal: Principal): Promise<TopicView> {
     requireAccess(hub.access, principal, 'write', 'topic', name);
+    if (hub.topics.get(name) === undefined) await hub.cluster.sync();
     const topic = hub.topics.get(name);
     if (topic?.internal === true)
       throw topicError({ error: 'internal-topic', message: `topic "${name}" is internal` });

@@ -153,7 +153,7 @@ describe('forwarding', () => {
     let sendLate!: Send;
     interceptForwards((send) => {
       sendLate = send;
-      evict(4);
+      cluster.evict(4);
       return new Promise(() => {});
     });
     expect(await write(topic, 'late')).toMatchObject({ refused: 'not-leader', isUncertain: true });
@@ -164,11 +164,6 @@ describe('forwarding', () => {
     await expectLog(topic, ['next']);
   });
 });
-
-function evict(nodeId: number): void {
-  const [, entry] = [...cluster.etcd.entries].find(([key]) => key.endsWith(`/live/${nodeId}`))!;
-  cluster.etcd.revokeLease(entry.leaseId!);
-}
 
 describe('remote reads', () => {
   it.each([[[1]], [[1, 2, 3]]])(

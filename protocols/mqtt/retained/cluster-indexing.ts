@@ -1,0 +1,198 @@
+// Keeps this node's retained index current in a cluster. A partition's leader copies its changes to the table, which
+// every node follows, so a reader waits first for those leaders and then for its own index.
+import { CoalescedWork } from '../../../storage/base/coalesced-work.ts';
+import { mapConcurrently } from '../../../storage/base/concurrently.ts';
+import { nextTurn } from '../../../storage/base/event-loop.ts';
+import type { AppendRejected, DataPlane, Hub, Partition, Published, TopicView } from '../../port/index.ts';
+import { ForwardedWrites } from './forwarded-writes.ts';
+import { LeaderTailers } from './leader-tailers.ts';
+import { RETAINED_TABLE, type RetainedChange, type RetainedTable } from './retained-table.ts';
+import type { IndexBacklog } from './snapshots.ts';
+import { type ChangeRules, checkpointRecord, type RetainedIndexing } from './tailers.ts';
+import type { SourcePartition } from './topic-index.ts';
+
+const WAIT_METHOD = 'mqtt.retained.wait';
+const PUBLISHER_TIMEOUT_MS = 15_000;
+const READER_TIMEOUT_MS = 5000;
+const CONCURRENT_WAITS_MAX = 256;
+
+interface WaitRequest extends SourcePartition {
+  readonly leaderEpoch: number;
+  /** The record to wait for. If undefined, all readable records. */
+  readonly offset: number | undefined;
+}
+
+type Result = Published | AppendRejected;
+
+export class ClusterIndexing implements RetainedIndexing {
+  readonly #hub: Hub;
+  readonly #dataPlane: DataPlane;
+  readonly #table: RetainedTable;
+  readonly #writes: ForwardedWrites;
+  readonly #tailers: LeaderTailers;
+  readonly #catchUps = new CoalescedWork(() => this.#catchUp());
+  /** The function that stops listening to each partition. */
+  readonly #watched = new Map<Partition, () => void>();
+  /** The partitions that have advanced since the index last included them. */
+  readonly #advanced = new Set<Partition>();
+  /** A copy of the high watermarks, which snapshots share until one changes. */
+  #endOffsets: ReadonlyMap<Partition, number> | undefined;
+  /** The table's partitions that the last catch-up could not confirm. Their messages may be stale, and are withheld. */
+  #unconfirmed: readonly number[] = [];
+  /** Set during the turn in which {@link prepare} resolves, to the index's version when it began. */
+  #prepared: { readonly version: number } | undefined;
+  #stopSteps: (() => void)[] = [];
+
+  constructor(hub: Hub, dataPlane: DataPlane, table: RetainedTable, rules: ChangeRules) {
+    this.#hub = hub;
+    this.#dataPlane = dataPlane;
+    this.#table = table;
+    this.#writes = new ForwardedWrites(hub, dataPlane, table);
+    this.#tailers = new LeaderTailers(hub, table, this.#writes, rules);
+  }
+
+  async start(): Promise<void> {
+    const { topics, cluster } = this.#hub;
+    this.#stopSteps = [
+      this.#writes.close,
+      topics.onChange(({ kind, topic }) => (kind === 'deleted' ? this.#unwatch(topic) : this.#watch(topic))),
+      cluster.peers!.handle(WAIT_METHOD, (request: WaitRequest) => this.#serve(request)),
+    ];
+    for (const topic of topics.list()) this.#watch(topic);
+    // Readers that start at the end of a partition need to know where that is.
+    await this.#dataPlane.refreshOffsets();
+  }
+
+  get isSettled(): boolean {
+    return this.#prepared !== undefined && this.#advanced.size === 0;
+  }
+
+  /** The record is committed, so it will be retained even if this fails. */
+  async waitForOffset(partition: Partition, offset: number): Promise<Result> {
+    const result = (await this.#askLeader(partition, offset, PUBLISHER_TIMEOUT_MS)) ?? {
+      refused: 'timeout',
+      message: 'The message was stored but is not retained yet',
+    };
+    return result.refused === undefined ? result : { ...result, isUncertain: true };
+  }
+
+  async settled(): Promise<void> {
+    await this.#dataPlane.refreshOffsets();
+    await this.#catchUps.run();
+  }
+
+  /**
+   * The index can get ahead of the offsets at which the subscription will start. An open snapshot keeps the values that
+   * are replaced meanwhile, so that the subscriber does not receive a newer value before older ones.
+   */
+  async prepare(): Promise<void> {
+    const prepared = { version: this.#table.index.version };
+    const indexed = this.settled();
+    const snapshot = this.#table.snapshots.open({ endOffsets: new Map(), indexed });
+    await indexed;
+    this.#prepared = prepared;
+    void nextTurn().then(() => {
+      snapshot.close();
+      if (this.#prepared === prepared) this.#prepared = undefined;
+    });
+  }
+
+  backlog(): IndexBacklog {
+    const { topics, cluster } = this.#hub;
+    this.#endOffsets ??= new Map(
+      [...this.#watched.keys()].map((partition) => [partition, partition.highWatermark]),
+    );
+    const endOffsets = this.#endOffsets;
+    const get = ({ topicId, partition }: SourcePartition): number | undefined => {
+      const handle = topics.getById(topicId)?.partitions[partition];
+      // No later value can follow from a deleted or offline partition.
+      const hasEnded = handle === undefined || cluster.leaderOf(handle.topic, partition) < 0;
+      return hasEnded ? Number.POSITIVE_INFINITY : endOffsets.get(handle);
+    };
+    return {
+      endOffsets: { get },
+      indexed: this.isSettled ? undefined : this.#catchUps.run(),
+      version: this.#prepared?.version,
+      isWithheld: ({ statePartition }) => this.#unconfirmed.includes(statePartition),
+    };
+  }
+
+  delete(changes: readonly RetainedChange[]): Promise<undefined | AppendRejected> {
+    return this.#table.write(changes, this.#writes.writerFor());
+  }
+
+  async close(): Promise<void> {
+    for (const stop of [...this.#stopSteps, ...this.#watched.values()]) stop();
+    this.#tailers.close();
+  }
+
+  #watch({ internal, partitions }: TopicView): void {
+    for (const partition of internal ? [] : partitions) {
+      if (this.#watched.has(partition)) continue;
+      let highWatermark = 0;
+      const update = (): void => {
+        this.#tailers.update(partition);
+        if (partition.highWatermark === highWatermark) return;
+        highWatermark = partition.highWatermark;
+        this.#advanced.add(partition);
+        this.#endOffsets = undefined;
+      };
+      this.#watched.set(partition, partition.onAdvance(update));
+      update();
+    }
+  }
+
+  #unwatch({ topicId, partitions }: TopicView): void {
+    for (const partition of partitions) {
+      this.#watched.get(partition)?.();
+      this.#watched.delete(partition);
+      this.#advanced.delete(partition);
+    }
+    const sources = [...this.#table.positions.keys()].filter((source) => source.topicId === topicId);
+    // This succeeds on the one node that leads the checkpoints' partition.
+    void this.#table.writeInternal(sources.map((source) => checkpointRecord(source, null)));
+  }
+
+  /** Indexes the changes below the high watermarks that this node knows. Those of an unavailable partition stay pending. */
+  async #catchUp(): Promise<void> {
+    const { clock, topics, log } = this.#hub;
+    const deadlineMs = clock.monotonic() + READER_TIMEOUT_MS;
+    const copiedEnds = new Map<Partition, number>();
+    await mapConcurrently([...this.#advanced], CONCURRENT_WAITS_MAX, async (partition) => {
+      const { highWatermark } = partition;
+      const result = await this.#askLeader(partition, undefined, deadlineMs - clock.monotonic());
+      if (result !== undefined && result.refused === undefined) copiedEnds.set(partition, highWatermark);
+    });
+    const stale = await this.#dataPlane.refreshOffsets(RETAINED_TABLE);
+    const unconfirmed: number[] = [];
+    for (const handle of topics.get(RETAINED_TABLE)!.partitions) {
+      if (stale.includes(handle) || !(await this.#table.whenApplied(handle.partition, handle.highWatermark)))
+        unconfirmed.push(handle.partition);
+    }
+    if (unconfirmed.length > this.#unconfirmed.length)
+      log.warn('mqtt-retained-withheld', { partitions: unconfirmed });
+    this.#unconfirmed = unconfirmed;
+    for (const [partition, end] of copiedEnds)
+      if (partition.highWatermark === end) this.#advanced.delete(partition);
+  }
+
+  #askLeader(handle: Partition, offset: number | undefined, timeoutMs: number): Promise<Result | undefined> {
+    const { topicId, partition } = handle;
+    return this.#dataPlane.askLeader<WaitRequest, Result>(
+      handle,
+      WAIT_METHOD,
+      (leaderEpoch) => ({ topicId, partition, leaderEpoch, offset }),
+      timeoutMs,
+    );
+  }
+
+  async #serve({ topicId, partition, leaderEpoch, offset }: WaitRequest): Promise<Result | undefined> {
+    const handle = this.#hub.topics.getById(topicId)?.partitions[partition];
+    const tailer = handle?.leaderEpoch === leaderEpoch ? this.#tailers.tailerOf(handle) : undefined;
+    if (tailer === undefined) return undefined;
+    const result = await (offset === undefined ? tailer.settled() : tailer.waitForOffset(offset));
+    const isDeposed =
+      result.refused === 'fenced-epoch' || this.#tailers.tailerOf(tailer.partition) !== tailer;
+    return isDeposed ? undefined : result;
+  }
+}

@@ -1,0 +1,111 @@
+// In a cluster, sends changes to the leaders of the retained table's partitions. Repeating a change is harmless, but a
+// late one would replace a newer value, so the leader refuses those.
+import { withDeadline } from '../../../storage/base/timeout.ts';
+import type {
+  AppendRejected,
+  DataPlane,
+  Hub,
+  Partition,
+  PeerIdentity,
+  StateRecord,
+} from '../../port/index.ts';
+import { RETAINED_TABLE, type RetainedTable, type TableWriter } from './retained-table.ts';
+
+const WRITE_METHOD = 'mqtt.retained.write';
+const WRITE_TIMEOUT_MS = 15_000;
+
+/** The partition whose records caused a change, and the epoch in which the sender leads it. */
+export type SourceLeadership = Pick<Partition, 'topicId' | 'partition' | 'leaderEpoch'>;
+
+interface RequestOrder {
+  readonly brokerEpoch: number;
+  /** Increases with each request of the sender. */
+  readonly requestNumber: number;
+}
+
+interface WriteRequest extends RequestOrder {
+  readonly partition: number;
+  readonly leaderEpoch: number;
+  readonly source: SourceLeadership | undefined;
+  readonly records: readonly StateRecord[];
+}
+
+/** An offset after the records, or the reason why they were not written. */
+type WriteReply = number | AppendRejected;
+
+const UNAVAILABLE: AppendRejected = {
+  refused: 'not-leader',
+  message: `${RETAINED_TABLE} has no available leader`,
+};
+
+export class ForwardedWrites {
+  readonly close: () => void;
+  readonly #hub: Hub;
+  readonly #dataPlane: DataPlane;
+  readonly #table: RetainedTable;
+  /** By node. */
+  readonly #latestRequests = new Map<number, RequestOrder>();
+  #lastRequestNumber = 0;
+
+  constructor(hub: Hub, dataPlane: DataPlane, table: RetainedTable) {
+    this.#hub = hub;
+    this.#dataPlane = dataPlane;
+    this.#table = table;
+    this.close = hub.cluster.peers!.handle(WRITE_METHOD, (request: WriteRequest, from) =>
+      this.#serve(request, from),
+    );
+  }
+
+  /** The returned writer resolves once this node's index has the records. */
+  writerFor(source?: SourceLeadership): TableWriter {
+    return async (partition, records) => {
+      const reply = await this.#dataPlane.askLeader<WriteRequest, WriteReply>(
+        this.#hub.topics.partition(RETAINED_TABLE, partition)!,
+        WRITE_METHOD,
+        (leaderEpoch) => ({
+          partition,
+          leaderEpoch,
+          source,
+          records,
+          brokerEpoch: this.#dataPlane.brokerEpoch ?? -1,
+          requestNumber: ++this.#lastRequestNumber,
+        }),
+        WRITE_TIMEOUT_MS,
+      );
+      if (typeof reply !== 'number') return reply ?? UNAVAILABLE;
+      const isApplied = await withDeadline(
+        this.#hub.clock,
+        WRITE_TIMEOUT_MS,
+        this.#table.whenApplied(partition, reply),
+      );
+      return isApplied === true ? undefined : UNAVAILABLE;
+    };
+  }
+
+  async #serve(request: WriteRequest, from: PeerIdentity): Promise<WriteReply | undefined> {
+    const { topics } = this.#hub;
+    const { partition, source, records } = request;
+    const handle = topics.partition(RETAINED_TABLE, partition);
+    if (handle?.leaderEpoch !== request.leaderEpoch || !this.#isLatest(request, from)) return undefined;
+    if (source !== undefined) {
+      const sourceEpoch = topics.getById(source.topicId)?.partitions[source.partition]?.leaderEpoch ?? -1;
+      if (sourceEpoch > source.leaderEpoch)
+        return { refused: 'fenced-epoch', message: 'The partition has a new leader' };
+      if (sourceEpoch < source.leaderEpoch) return undefined;
+    }
+    const failure = await this.#table.writeAsLeader(partition, records);
+    return failure?.refused === 'not-leader' ? undefined : (failure ?? handle.highWatermark);
+  }
+
+  /** A request on a replaced connection can arrive after its own retry. */
+  #isLatest({ brokerEpoch, requestNumber }: RequestOrder, { nodeId }: PeerIdentity): boolean {
+    const latest = this.#latestRequests.get(nodeId);
+    if (
+      latest !== undefined &&
+      (brokerEpoch - latest.brokerEpoch || requestNumber - latest.requestNumber) < 0
+    )
+      return false;
+    this.#latestRequests.set(nodeId, { brokerEpoch, requestNumber });
+    return true;
+  }
+}

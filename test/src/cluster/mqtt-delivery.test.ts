@@ -1,0 +1,205 @@
+import type { MqttClient } from 'mqtt';
+import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
+import { startCluster, type TestCluster } from '../../helpers/cluster.ts';
+import { mqttJsOn, Queue } from '../../helpers/mqtt-clients.ts';
+
+const MQTT_LISTENER = '[[listener]]\nname = "mqtt"\nprotocol = "mqtt"\nbind = "127.0.0.1:0"\n';
+
+let cluster: TestCluster;
+const clients: MqttClient[] = [];
+beforeAll(async () => {
+  cluster = await startCluster({ toml: MQTT_LISTENER });
+  // Node 4 has no replica of the retained table, and node 5 has no MQTT listener.
+  await Promise.all([cluster.start(4), startWithoutListener()]);
+  await cluster.settled();
+});
+afterEach(async () => {
+  vi.restoreAllMocks();
+  await Promise.all(clients.splice(0).map((client) => client.endAsync(true)));
+});
+afterAll(() => cluster.stop());
+
+const startWithoutListener = () => cluster.start(5, cluster.configOf(5, { toml: '' }));
+const hubOf = (nodeId: number) => cluster.node(nodeId).broker.hub;
+
+async function createTopic(name: string, replicas: number[]): Promise<void> {
+  const request = {
+    name,
+    partitions: 1,
+    replicationFactor: replicas.length,
+    assignments: [replicas],
+    config: {},
+  };
+  expect(await hubOf(4).topics.create(request)).not.toHaveProperty('error');
+}
+
+async function connect(nodeId: number) {
+  const client = await mqttJsOn(cluster.node(nodeId).mqttPort, 5);
+  clients.push(client);
+  const messages = new Queue<string>();
+  client.on('message', (_topic, payload, { retain }) =>
+    messages.push(`${retain ? 'retained ' : ''}${payload}`),
+  );
+  return {
+    client,
+    next: () => messages.next(),
+    publish: (topic: string, payload: string, retain = false) =>
+      client.publishAsync(topic, payload, { qos: 1, retain }),
+  };
+}
+
+async function subscribe(nodeId: number, filter: string) {
+  const connection = await connect(nodeId);
+  await connection.client.subscribeAsync(filter, { qos: 1 });
+  return connection;
+}
+
+/** The messages that a new subscription to `<topic>/#` receives before a marker published after it. */
+async function initialMessages(nodeId: number, topic: string): Promise<string[]> {
+  const { next, publish } = await subscribe(nodeId, `${topic}/#`);
+  await publish(`${topic}/a`, 'marker');
+  const messages = [];
+  for (let message = await next(); message !== 'marker'; message = await next()) messages.push(message);
+  return messages;
+}
+
+/** Holds a node's next request of a method. Resolves to a function that sends it. */
+function holdRequest(
+  nodeId: number,
+  method: string,
+  outcome: Promise<unknown>,
+): Promise<() => Promise<unknown>> {
+  const peers = hubOf(nodeId).cluster.peers!;
+  const request = peers.request.bind(peers);
+  return new Promise((resolve) => {
+    const spy = vi.spyOn(peers, 'request').mockImplementation((...parameters) => {
+      if (parameters[1] !== method) return request(...parameters);
+      spy.mockRestore();
+      resolve(() => request(...parameters));
+      return outcome as ReturnType<typeof request>;
+    });
+  });
+}
+
+describe('MQTT delivery in a cluster', () => {
+  it('delivers a new topic from its first message on every node, in order and with its properties', async () => {
+    const subscribers = await Promise.all([1, 2, 3, 4].map((nodeId) => subscribe(nodeId, 'fresh/#')));
+    const { client } = await connect(4);
+    const properties = { contentType: 'text/plain', userProperties: { unit: 'C' } };
+    const packet = new Promise((resolve) =>
+      subscribers[0]!.client.once('message', (...event) => resolve(event[2])),
+    );
+    const values = [...'abcdef'];
+    await Promise.all(values.map((value) => client.publishAsync('fresh/a', value, { qos: 1, properties })));
+    for (const { next } of subscribers) for (const value of values) expect(await next()).toBe(value);
+    expect(await packet).toMatchObject({ topic: 'fresh/a', properties });
+  });
+
+  it('starts a subscription after acknowledged messages of a topic that its node has not seen', async () => {
+    await subscribe(4, 'unrelated');
+    const publisher = await connect(1);
+    cluster.node(4).etcd.areWatchesStalled = true;
+    await hubOf(1).topics.create({
+      name: 'unseen',
+      partitions: 1,
+      replicationFactor: 1,
+      assignments: [[2]],
+      config: {},
+    });
+    await publisher.publish('unseen/a', 'old');
+    expect(await initialMessages(4, 'unseen')).toEqual([]);
+    cluster.node(4).etcd.heal();
+    expect(await (await subscribe(4, '$replay/earliest/unseen/#')).next()).toBe('old');
+  });
+
+  it('refuses publishes to an offline partition, and does not deliver its history when it returns', async () => {
+    await createTopic('offline', [5]);
+    const publisher = await connect(1);
+    await publisher.publish('offline/a', 'old');
+    await publisher.publish('offline/a', 'kept', true);
+    cluster.kill(5);
+    await cluster.node(4).stop();
+    await cluster.start(4);
+    await cluster.settled();
+    await expect(publisher.publish('offline/a', 'refused')).rejects.toMatchObject({ code: 0x83 });
+    const { next } = await subscribe(4, 'offline/#');
+    expect(await next()).toBe('retained kept');
+    await startWithoutListener();
+    await cluster.settled();
+    await publisher.publish('offline/a', 'new');
+    expect(await next()).toBe('new');
+  });
+});
+
+describe('retained messages in a cluster', () => {
+  it('gives every node the last acknowledged value', async () => {
+    await createTopic('state', [5]);
+    const { publish } = await connect(2);
+    for (const nodeId of [1, 2, 3, 4]) {
+      await publish('state/a', `${nodeId}`, true);
+      expect(await initialMessages(nodeId, 'state')).toEqual([`retained ${nodeId}`]);
+    }
+    await publish('state/a', '', true);
+    expect(await initialMessages(4, 'state')).toEqual([]);
+  });
+
+  it('continues without a gap or a repeat from the retained value of a busy topic', async () => {
+    await createTopic('busy', [1, 2, 3]);
+    const { publish } = await connect(2);
+    await publish('busy/a', '0', true);
+    let isPublishing = true;
+    const publishing = (async () => {
+      for (let value = 1; isPublishing; value++) await publish('busy/a', `${value}`, true);
+    })();
+    for (const nodeId of [1, 2, 3, 4]) {
+      const { next } = await subscribe(nodeId, 'busy/a');
+      const first = Number(/^retained (\d+)$/.exec(await next())![1]);
+      expect(await next()).toBe(`${first + 1}`);
+    }
+    isPublishing = false;
+    await publishing;
+  });
+
+  it('refuses a change that arrives after its retry', async () => {
+    await createTopic('delayed', [5]);
+    const { publish } = await connect(2);
+    const held = holdRequest(
+      5,
+      'mqtt.retained.write',
+      Promise.resolve({ failed: 'unreachable', message: '' }),
+    );
+    await publish('delayed/a', 'old', true);
+    await publish('delayed/a', 'new', true);
+    await (await held)();
+    expect(await initialMessages(4, 'delayed')).toEqual(['retained new']);
+  });
+
+  it("completes a deposed leader's change, refuses its late write, and keeps a deletion", async () => {
+    await createTopic('failover', [5, 2, 3]);
+    const { publish } = await connect(4);
+    await publish('failover/deleted', 'deleted', true);
+    expect(await cluster.node(4).broker.messaging!.retained.clear('failover/deleted')).toBe(1);
+    const held = holdRequest(5, 'mqtt.retained.write', new Promise(() => {}));
+    const interrupted = publish('failover/a', 'old', true);
+    const sendLate = await held;
+    cluster.evict(5);
+    await interrupted;
+    expect(await initialMessages(1, 'failover')).toEqual(['retained old']);
+    await publish('failover/a', 'new', true);
+    await cluster.settled();
+    await sendLate();
+    expect(await initialMessages(4, 'failover')).toEqual(['retained new']);
+  });
+
+  it('keeps its values when a leader of the table dies', async () => {
+    await createTopic('table', [5]);
+    const { publish } = await connect(4);
+    const names = [...'abcdef'];
+    await Promise.all(names.map((name) => publish(`table/${name}`, 'old', true)));
+    const updates = Promise.all(names.map((name) => publish(`table/${name}`, 'new', true)));
+    cluster.kill(cluster.leaderOf('__mqtt_retained').nodeId);
+    await updates;
+    await cluster.settled();
+    expect(await initialMessages(4, 'table')).toEqual(names.map(() => 'retained new'));
+  });
+});
