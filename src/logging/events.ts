@@ -70,6 +70,8 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'mqtt-resumption-failed': 'The in-flight messages of a resumed session could not be resent.',
     'mqtt-retained-not-sent': 'Retained messages could not be read for a subscription.',
     'mqtt-retained-not-written': 'Retained messages could not be stored. The write will be retried.',
+    'mqtt-retained-withheld':
+      'Partitions of the retained table have no available leader, so new subscriptions do not get their messages.',
     'mqtt-search-failed': 'The QoS 2 recovery scan of a log failed.',
     'mqtt-session-expired': 'The session of an offline client expired.',
     'mqtt-session-incomplete':

@@ -41,6 +41,8 @@ export class ClusterIndexing implements RetainedIndexing {
   #unconfirmed: readonly number[] = [];
   /** Set during the turn in which {@link prepare} resolves, to the index's version when it began. */
   #prepared: { readonly version: number } | undefined;
+  /** The partitions whose end the last refresh could not learn. */
+  #unavailable: ReadonlySet<Partition> = new Set();
   #stopSteps: (() => void)[] = [];
 
   constructor(hub: Hub, dataPlane: DataPlane, table: RetainedTable, rules: ChangeRules) {
@@ -77,7 +79,7 @@ export class ClusterIndexing implements RetainedIndexing {
   }
 
   async settled(): Promise<void> {
-    await this.#dataPlane.refreshOffsets();
+    this.#unavailable = new Set(await this.#dataPlane.refreshOffsets());
     await this.#catchUps.run();
   }
 
@@ -98,7 +100,8 @@ export class ClusterIndexing implements RetainedIndexing {
   }
 
   backlog(): IndexBacklog {
-    const { topics, cluster } = this.#hub;
+    const { topics } = this.#hub;
+    const unavailable = this.#unavailable;
     this.#endOffsets ??= new Map(
       [...this.#watched.keys()].map((partition) => [partition, partition.highWatermark]),
     );
@@ -106,7 +109,7 @@ export class ClusterIndexing implements RetainedIndexing {
     const get = ({ topicId, partition }: SourcePartition): number | undefined => {
       const handle = topics.getById(topicId)?.partitions[partition];
       // No later value can follow from a deleted or offline partition.
-      const hasEnded = handle === undefined || cluster.leaderOf(handle.topic, partition) < 0;
+      const hasEnded = handle === undefined || unavailable.has(handle);
       return hasEnded ? Number.POSITIVE_INFINITY : endOffsets.get(handle);
     };
     return {
