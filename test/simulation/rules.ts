@@ -196,8 +196,7 @@ export const RULES: Readonly<Record<string, SafetyRule>> = {
     edits: [['src/cluster/replication/log-matching.ts', '&& !missesPurged', '']],
   },
   'snapshot-only-committed-state': {
-    workload: 'producers',
-    faults: ['isolation'],
+    schedule: 'deletion-before-truncation',
     edits: [
       [
         'storage/partition/metadata-files.ts',

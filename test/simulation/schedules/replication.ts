@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { ERROR_CODES } from '../../../protocols/kafka/error-codes.ts';
 import { api } from '../../protocols/kafka/kafka-requests.ts';
-import { freezeCache } from '../faults.ts';
+import { cutFromPeers, freezeCache } from '../faults.ts';
 import { Producer } from '../producer.ts';
 import { readTable } from '../replica-scan.ts';
 import { EAGER_COMPACTION } from '../workloads/compaction.ts';
@@ -281,6 +281,28 @@ export const REPLICATION_SCHEDULES: Record<string, Schedule> = {
       elect(world, target, 3 - leader);
       await world.clock.sleep(SETTLE_MS);
     }
+    elect(world, target, world.random.pick([1, 2]));
+    await world.clock.sleep(SETTLE_MS);
     world.network.heal();
+  },
+
+  /** A leader deletes a producer's only batch while its tail is uncommitted, and then loses that tail. */
+  async 'deletion-before-truncation'(world) {
+    const { producer, client, target } = await setUp(world);
+    const other = await new Producer(world).init();
+    for (let count = 0; count < 2; count++) await other.send(target, { value: 'filler'.padEnd(900) });
+    const end = cutFromPeers(world, world.node(1));
+    await client.send(1, api.produce, 11, { ...other.nextRequest(target, RECORD), acks: 1 });
+    const topics = [{ name: target.topic, partitions: [{ partitionIndex: 0, offset: 2 }] }];
+    await client.send(1, api.deleteRecords, 2, { topics, timeoutMs: SETTLE_MS });
+    elect(world, target, 2);
+    await world.clock.sleep(SETTLE_MS);
+    end();
+    await world.recovered();
+    const known = world.replicasOf(target).get(1)!.producers();
+    assert(
+      known.some(({ producerId }) => producerId === producer.identity.producerId),
+      'producer state was lost',
+    );
   },
 };
