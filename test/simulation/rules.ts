@@ -191,6 +191,16 @@ export const RULES: Readonly<Record<string, SafetyRule>> = {
       ],
     ],
   },
+  'compaction-persists-high-watermark': {
+    schedule: 'restart-after-compaction',
+    edits: [
+      [
+        'storage/partition/partition-log.ts',
+        'beforePurging: async (offset) => {',
+        'beforePurging: async (offset) => { if (offset === 0) return;',
+      ],
+    ],
+  },
   'reset-after-purge': {
     schedule: 'purged-tombstone',
     edits: [['src/cluster/replication/log-matching.ts', '&& !missesPurged', '']],
@@ -242,6 +252,10 @@ export const RULES: Readonly<Record<string, SafetyRule>> = {
   'transaction-read-is-confirmed': {
     schedule: 'deposed-transaction-coordinator',
     edits: [['protocols/kafka/transactions/coordinator.ts', '(await table.confirm(partition))', 'true']],
+  },
+  'member-rejection-is-confirmed': {
+    schedule: 'deposed-group-coordinator',
+    edits: [['protocols/kafka/groups/coordinator.ts', 'MEMBERSHIP_ERRORS.has(code)', 'false']],
   },
   'marker-invalidates-guard': {
     schedule: 'marker-overtakes-verification',

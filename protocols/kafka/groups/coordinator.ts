@@ -56,6 +56,15 @@ export interface CoordinatorSettings extends GroupSettings {
 }
 
 const MEMBER_TIMER_PREFIX = 'member ';
+/** Errors after which a member gives up its partitions or its commit. */
+const MEMBERSHIP_ERRORS: ReadonlySet<ErrorCode> = new Set([
+  ERROR_CODES.UNKNOWN_MEMBER_ID,
+  ERROR_CODES.ILLEGAL_GENERATION,
+  ERROR_CODES.FENCED_INSTANCE_ID,
+  ERROR_CODES.FENCED_MEMBER_EPOCH,
+  ERROR_CODES.STALE_MEMBER_EPOCH,
+  ERROR_CODES.GROUP_ID_NOT_FOUND,
+]);
 
 export class GroupCoordinator {
   readonly #hub: Hub;
@@ -208,6 +217,13 @@ export class GroupCoordinator {
 
   availability(groupId: string): ErrorCode {
     return this.#isDraining ? ERROR_CODES.NOT_COORDINATOR : this.#store.availability(groupId);
+  }
+
+  /** Whether these results reject a member on the authority of a coordinator that may have been deposed. */
+  async isUnconfirmedRejection(groupId: string, codes: readonly ErrorCode[]): Promise<boolean> {
+    if (this.#hub.cluster.peers === undefined || !codes.some((code) => MEMBERSHIP_ERRORS.has(code)))
+      return false;
+    return !(await this.#store.table.confirm(this.#store.partitionOf(groupId)));
   }
 
   /** Returns undefined if the broker-wide or per-address group limit is reached. */

@@ -41,7 +41,12 @@ export const consumerGroupHeartbeat = defineApi({
       return { errorCode: ERROR_CODES.NONE, memberId, memberEpoch, heartbeatIntervalMs: 0 };
     }
     const result = await consumers.heartbeat(groupId, toHeartbeatRequest(request, call), call.principal);
-    if ('errorCode' in result) return failure(result);
+    if ('errorCode' in result) {
+      const isUnconfirmed = await call.kafka.groups.isUnconfirmedRejection(groupId, [result.errorCode]);
+      return failure(
+        isUnconfirmed ? groupFailure('NOT_COORDINATOR', 'The coordinator may have moved.') : result,
+      );
+    }
     return {
       errorCode: ERROR_CODES.NONE,
       memberId: result.memberId,

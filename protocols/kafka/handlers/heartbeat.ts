@@ -11,12 +11,17 @@ export const heartbeat = defineApi({
   max: 4,
   request: HeartbeatRequest,
   response: HeartbeatResponse,
-  handle(request, call): HeartbeatResponse {
+  handle(request, call): HeartbeatResponse | Promise<HeartbeatResponse> {
     const { groupId, memberId, groupInstanceId, generationId } = request;
     if (groupId === '') return { errorCode: ERROR_CODES.INVALID_GROUP_ID };
     if (!authorize(call, 'read', 'group', groupId))
       return { errorCode: ERROR_CODES.GROUP_AUTHORIZATION_FAILED };
     const identity = { memberId, groupInstanceId, generation: generationId };
-    return { errorCode: call.kafka.groups.heartbeat(groupId, identity) };
+    const { groups } = call.kafka;
+    const errorCode = groups.heartbeat(groupId, identity);
+    if (errorCode === ERROR_CODES.NONE) return { errorCode };
+    return groups
+      .isUnconfirmedRejection(groupId, [errorCode])
+      .then((isUnconfirmed) => ({ errorCode: isUnconfirmed ? ERROR_CODES.NOT_COORDINATOR : errorCode }));
   },
 });

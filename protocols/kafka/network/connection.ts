@@ -36,6 +36,8 @@ const READ_AHEAD_BYTES_MAX = 256 * 1024;
  * caused the revocation.
  */
 const REVOCATION_GRACE_MS = 500;
+/** Time that a drained client gets to close its side. Some clients never read from an idle connection. */
+const DRAIN_LINGER_MS = 500;
 const RAW_TOKEN_HEADER: RequestHeader = {
   apiKey: rawSaslToken.key,
   apiVersion: 0,
@@ -434,7 +436,7 @@ export class Connection {
     const isDone =
       this.#responseQueue.length === 0 && this.#nextRequest === undefined && !this.#isHandlerRunning;
     if (!isDone || this.#socket.writableEnded) return;
-    this.#socket.end();
+    this.#socket.end(() => this.#hub.clock.setTimer(DRAIN_LINGER_MS, () => this.#socket.destroy()));
     // Discard further input. Closing with unread bytes would reset the connection, and the client would lose the last
     // responses.
     this.#socket.removeAllListeners('data');

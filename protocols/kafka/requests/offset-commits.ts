@@ -11,6 +11,7 @@ interface CommittedPartition {
 }
 
 interface CommitRequest {
+  readonly groupId: string;
   readonly memberId: string;
   readonly groupInstanceId: string | null;
   readonly generationIdOrMemberEpoch: number;
@@ -42,6 +43,8 @@ export async function commitOffsets(
     .filter(({ name }) => !deniedTopics.has(name))
     .flatMap(({ name, partitions }) => partitions.map((partition) => toCommitItem(name, partition)));
   const codes = await commit(identity, items);
+  if (await call.kafka.groups.isUnconfirmedRejection(request.groupId, codes))
+    return rejectCommit(request, ERROR_CODES.NOT_COORDINATOR);
   let next = 0;
   return respond(request, (topic) =>
     deniedTopics.has(topic)

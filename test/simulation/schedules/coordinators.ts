@@ -83,9 +83,14 @@ export const COORDINATOR_SCHEDULES: Record<string, Schedule> = {
     const topics = [{ name: OFFSETS.topic, partitionIndexes: [0] }];
     const coordinatorEpoch = world.recordOf(TRANSACTIONS).leaderEpoch;
     const markers = [{ ...producer.identity, transactionResult: true, topics, coordinatorEpoch }];
-    const [written, fetched] = await Promise.all([
+    const [written, fetched, heartbeat] = await Promise.all([
       client.send(3, api.writeTxnMarkers, 1, { markers }),
       new KafkaClient(world).fetchOffset(3, producer.id, target),
+      new KafkaClient(world).send(3, api.heartbeat, 3, {
+        groupId: 'new',
+        memberId: 'member',
+        generationId: 1,
+      }),
     ]);
     assert.notEqual(
       written?.markers[0]?.topics[0]?.partitions[0]?.errorCode,
@@ -93,6 +98,7 @@ export const COORDINATOR_SCHEDULES: Record<string, Schedule> = {
       'a deposed coordinator accepted a marker',
     );
     assert.notEqual(fetched?.errorCode, 0, 'a deposed coordinator reported an offset');
+    assert.notEqual(heartbeat?.errorCode, ERROR_CODES.UNKNOWN_MEMBER_ID);
     end();
     await producer.end(true);
   },

@@ -1,6 +1,7 @@
 // Races in ISR changes, data loss and compaction. Most rely on the invariant that every candidate has all committed records.
 import assert from 'node:assert/strict';
 import { ERROR_CODES } from '../../../protocols/kafka/error-codes.ts';
+import { CHECKPOINT_INTERVAL_MS } from '../../../src/cluster/replication/limits.ts';
 import { api } from '../../protocols/kafka/kafka-requests.ts';
 import { cutFromPeers, freezeCache } from '../faults.ts';
 import { Producer } from '../producer.ts';
@@ -89,6 +90,20 @@ const loseSentBatch =
 export const REPLICATION_SCHEDULES: Record<string, Schedule> = {
   'leader-reboots-without-sent-batch': loseSentBatch('reboot'),
   'leader-reopens-without-sent-batch': loseSentBatch('write-error'),
+
+  /** The last checkpoint of the high watermark falls among batches that compaction has removed since. */
+  async 'restart-after-compaction'(world) {
+    const { producer, target } = await setUp(world, EAGER_COMPACTION);
+    await world.clock.sleep(CHECKPOINT_INTERVAL_MS);
+    for (let count = 0; count < 3; count++) await producer.send(target, { value: 'filler'.padEnd(900) });
+    world.node(1).maintain();
+    await world.clock.sleep(SETTLE_MS);
+    for (const node of world.nodes) node.kill();
+    world.node(1).start();
+    await world.until('node 1 serves', () => world.node(1).process !== undefined);
+    assert.deepEqual(await readTable(world.replicasOf(target).get(1)!), new Map([['key', 'filler']]));
+    for (const node of world.nodes) node.start();
+  },
 
   async 'only-lagging-replica-lives'(world) {
     const { producer, target, suspend } = await setUp(world);

@@ -1,5 +1,6 @@
 // A group of either protocol: its member survives coordinator changes, and no node reports an outdated offset.
 import assert from 'node:assert/strict';
+import { ERROR_CODES } from '../../../protocols/kafka/error-codes.ts';
 import { api } from '../../protocols/kafka/kafka-requests.ts';
 import { groupCoordinator, KafkaClient } from '../kafka-client.ts';
 import type { Workload } from './workload.ts';
@@ -96,7 +97,13 @@ async function joinClassic(client: KafkaClient): Promise<Member> {
         const joined = await client.send(nodeId, api.joinGroup, 3, { ...request, memberId });
         if (joined?.errorCode !== 0) return joined;
         this.epoch = joined.generationId;
-        return client.send(nodeId, api.syncGroup, 3, { ...identity, generationId: this.epoch, assignments });
+        const synced = await client.send(nodeId, api.syncGroup, 3, {
+          ...identity,
+          generationId: this.epoch,
+          assignments,
+        });
+        // A generation is stored only with its assignment, so a coordinator change in between restarts the rebalance.
+        return synced?.errorCode === ERROR_CODES.ILLEGAL_GENERATION ? undefined : synced;
       });
     },
   };
