@@ -16,7 +16,10 @@ export interface CompactedLog extends LogContext {
   isLatestProducerBatch(producerId: number, baseOffset: number): boolean;
   /** Durably invalidates any checkpoint that refers to byte positions in these segments. */
   invalidatePositions(segmentBases: readonly number[], newestBase: number): Promise<void>;
-  /** Durably records, for a replica, that tombstones and markers below `offset` are about to be removed. */
+  /**
+   * Durably records, for a replica, that tombstones and markers below `offset` are about to be removed. Also stores the
+   * high watermark: an older one could fall into a compaction gap, where reads make no progress.
+   */
   beforePurging(offset: number): Promise<void>;
   /** Runs `change` with exclusive access to the segment list and its files. */
   exclusively<Result>(change: () => Promise<Result>): Promise<Result>;

@@ -358,7 +358,7 @@ export class PartitionLog implements FlusherHost {
       invalidatePositions: (segmentBases, newestBase) =>
         this.#metadata.invalidatePositions(segmentBases, newestBase),
       beforePurging: async (offset) => {
-        if (this.replica === undefined || offset === 0) return;
+        if (this.replica === undefined) return;
         this.replica.purgedOffset = Math.max(this.replica.purgedOffset, offset);
         await this.#metadata.persistManifest();
       },
