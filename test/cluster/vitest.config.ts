@@ -8,6 +8,6 @@ export default defineConfig({
     reporters: ['default', new CountReporter()],
     testTimeout: 180_000,
     hookTimeout: 60_000,
-    maxWorkers: 1,
+    maxWorkers: 2,
   },
 });

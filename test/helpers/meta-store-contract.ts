@@ -211,6 +211,8 @@ export function describeClusterStore(title: string, open: Open<ClusterStore>): v
       await first.sync();
       await second.close();
       expect(await nextChange(first)).toMatchObject([{ key: 'abandoned', value: undefined }]);
+      // Otherwise its expiry would raise the revision during a later test.
+      await first.settle({ delete: ['renewed'] });
     });
   });
 }
