@@ -5,6 +5,8 @@ import { COPY_BYTES_MAX, copyBytes, LOOP_BYTES_MAX } from '../copy-bytes.ts';
 /** Buffer size classes. The two larger ones are pooled. */
 const BUFFER_BYTES = [1024, 16 * 1024, 64 * 1024] as const;
 const LARGE_CAPACITY = BUFFER_BYTES[2];
+/** A publisher often gets one 4-byte packet per write. Larger buffers would pile up until the next full collection. */
+const ACKNOWLEDGEMENT_BUFFER_BYTES = 32;
 
 /**
  * Size of the window: a scratch area at the end of a large buffer that holds a copy of part of the records being
@@ -21,6 +23,7 @@ export class OutputBuffers {
   readonly #largePool: Buffer[] = [];
 
   take(bytes: number): Buffer {
+    if (bytes <= ACKNOWLEDGEMENT_BUFFER_BYTES) return Buffer.allocUnsafe(ACKNOWLEDGEMENT_BUFFER_BYTES);
     if (bytes <= BUFFER_BYTES[0]) return Buffer.allocUnsafe(BUFFER_BYTES[0]);
     if (bytes <= BUFFER_BYTES[1]) return this.#mediumPool.pop() ?? Buffer.allocUnsafeSlow(BUFFER_BYTES[1]);
     if (bytes <= LARGE_CAPACITY) return this.#largePool.pop() ?? Buffer.allocUnsafeSlow(LARGE_BUFFER_BYTES);
