@@ -180,3 +180,6 @@ export const COMPACTION_ROUNDS_MAX = 64;
 /** Exponential backoff after a failed compaction. */
 export const COMPACTION_RETRY_MIN_MS = 60_000;
 export const COMPACTION_RETRY_MAX_MS = 3_600_000;
+
+/** Upper limit of `checkpointBytes` on a shared volume, where clients wait for the recovery scan at every failover. */
+export const VOLUME_CHECKPOINT_BYTES_MAX = 8 * 1024 * 1024;

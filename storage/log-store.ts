@@ -35,6 +35,7 @@ import {
   READ_AHEAD_BYTES_MAX,
   SCANS_MAX,
   TOPIC_DELETIONS_MAX,
+  VOLUME_CHECKPOINT_BYTES_MAX,
 } from './limits.ts';
 import type { LogConfig } from './log-config.ts';
 import { Maintenance } from './maintenance.ts';
@@ -42,7 +43,7 @@ import { type OpenPartition, OpenPartitions } from './open-partitions.ts';
 import { PartitionLog } from './partition/partition-log.ts';
 import { ProducerBudget } from './producers/budget.ts';
 import { DirectoryScans } from './recovery/directory-scans.ts';
-import { highestLeaderEpoch, type LogFailure, recoverLog } from './recovery/recovery.ts';
+import { highestLeaderEpoch, type LogFailure, recoverLog, scanLogDirectory } from './recovery/recovery.ts';
 import type { StoreContext } from './store-context.ts';
 import { newCounters, type StoreCounters } from './store-counters.ts';
 import { type LogStoreOptions, STORE_DEFAULTS } from './store-options.ts';
@@ -70,12 +71,14 @@ export interface PartitionOptions {
   readonly internal?: boolean;
   /** Opens the log as one of several replicas. Only the records below `highWatermark` are known to be committed. */
   readonly replica?: { readonly highWatermark: number };
+  /** On a shared volume, the path of the leader epoch's directory. */
+  readonly epochDirectory?: string;
 }
 
 /** @throws StorageError locked, data-directory, format, io */
 export async function openLogStore(options: LogStoreOptions): Promise<LogStore> {
-  const { directory, log } = options;
-  const rawFileSystem = options.fileSystem ?? nodeFileSystem;
+  const { directory, log, volume, fileSystem: localFileSystem = nodeFileSystem } = options;
+  const rawFileSystem = volume?.mountIn(localFileSystem) ?? localFileSystem;
   const fileSystem = withDescriptorLimit(rawFileSystem, METADATA_FILES_OPEN_MAX);
   await prepareDirectory(fileSystem, directory);
   const lock = options.index === undefined ? await lockDirectory(directory, 'hub') : undefined;
@@ -111,7 +114,7 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
     );
     const disk = new DiskSpace({
       fileSystem,
-      directory,
+      directory: volume?.directory ?? directory,
       clock: options.clock,
       log,
       reserveBytes: options.diskReserveBytes ?? STORE_DEFAULTS.diskReserveBytes,
@@ -134,6 +137,7 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
     };
     return new LogStore(directory, lock, identity, topics, maintenance, {
       fileSystem,
+      volume,
       disk,
       index,
       indexCache: new IndexCache(INDEX_CACHE_BYTES_MAX),
@@ -157,7 +161,8 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
         clock,
         counters,
         flushTimeoutMs,
-        journalBytes: options.journalBytes ?? STORE_DEFAULTS.journalBytes,
+        // A successor on another node could not read the journal.
+        journalBytes: volume ? 0 : (options.journalBytes ?? STORE_DEFAULTS.journalBytes),
         partitionsMin: options.journalPartitionsMin ?? STORE_DEFAULTS.journalPartitionsMin,
       }),
       producers: new ProducerBudget({
@@ -171,7 +176,10 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
       log,
       counters,
       indexIntervalBytes: options.indexIntervalBytes ?? STORE_DEFAULTS.indexIntervalBytes,
-      checkpointBytes: options.checkpointBytes ?? STORE_DEFAULTS.checkpointBytes,
+      checkpointBytes: Math.min(
+        options.checkpointBytes ?? STORE_DEFAULTS.checkpointBytes,
+        volume ? VOLUME_CHECKPOINT_BYTES_MAX : Number.POSITIVE_INFINITY,
+      ),
       flushTimeoutMs,
       concurrentFlushBytes: options.concurrentFlushBytes ?? STORE_DEFAULTS.concurrentFlushBytes,
       zeroFills: { inFlight: 0 },
@@ -247,7 +255,7 @@ export class LogStore {
     return new MetadataRevisionFile(this.#store.fileSystem, this.#directory);
   }
 
-  /** Only for storage/replica/. */
+  /** Only for a cluster's replicas. */
   get context(): StoreContext {
     return this.#store;
   }
@@ -304,9 +312,13 @@ export class LogStore {
    */
   async openPartition(options: PartitionOptions): Promise<PartitionLog> {
     if (this.#closing !== undefined) throw new StorageError('closed', 'the store is closed');
-    const directory = this.#topics.partitionDirectory(options.topic, options.partition);
+    const directory =
+      options.epochDirectory ?? this.#topics.partitionDirectory(options.topic, options.partition);
     assert(!this.#partitions.has(directory), `${directory} is not already open`);
-    const log = this.#open(directory, options).then(
+    const recovery = options.epochDirectory
+      ? this.#openOnVolume(directory, options)
+      : this.#open(directory, options);
+    const log = recovery.then(
       (opened) => {
         opening.opened = opened;
         return opened;
@@ -324,7 +336,7 @@ export class LogStore {
 
   /** Flushes and closes one partition, which may then be opened again. A healthy log leaves no journal entry. */
   async closePartition(log: PartitionLog): Promise<void> {
-    const directory = this.#topics.partitionDirectory(log.topic, log.partition);
+    const { directory } = log;
     const open = this.#partitions.get(directory);
     if (open === undefined || (await open.log) !== log) return;
     try {
@@ -332,8 +344,8 @@ export class LogStore {
       if (log.failed === undefined) await this.#store.journal.release(log);
     } finally {
       const { failure } = log;
-      // Its topic may have been deleted meanwhile.
-      if (this.#partitions.remove(open) && failure !== undefined) {
+      // Its topic may have been deleted meanwhile. An epoch directory is never opened again.
+      if (this.#partitions.remove(open) && failure !== undefined && !this.#store.volume) {
         this.#failures.set(directory, { ...failure, topicId: open.topicId });
       }
     }
@@ -383,7 +395,7 @@ export class LogStore {
     }
     try {
       await this.#deletions.run(() => this.#abandon(partitions));
-      await this.#topics.delete(topic, topicId);
+      await (this.#store.volume?.deleteTopic(topicId) ?? this.#topics.delete(topic, topicId));
       this.#store.journal.discardTopic(topicId);
       await this.#indexRemoval.remove([...logIds, ...partitions.map(({ logId }) => logId)]);
     } catch (error) {
@@ -427,6 +439,15 @@ export class LogStore {
     this.#failures.delete(directory);
     const log = new PartitionLog(this.#store, { ...options, directory }, recovered);
     return log;
+  }
+
+  async #openOnVolume(directory: string, options: PartitionOptions): Promise<PartitionLog> {
+    const { logId, leaderEpoch } = options;
+    // Other nodes may have truncated or compacted the segments since this node indexed them.
+    await this.#indexRemoval.remove([logId]);
+    const scan = await scanLogDirectory(this.#store, directory);
+    const recovered = await recoverLog(this.#store, directory, logId, scan, leaderEpoch, undefined);
+    return new PartitionLog(this.#store, { ...options, directory }, recovered);
   }
 
   async #abandon(partitions: readonly OpenPartition[]): Promise<void> {

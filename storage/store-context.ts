@@ -13,11 +13,13 @@ import type { IndexCache } from './indexes/row-cache.ts';
 import type { Journal } from './journal/journal.ts';
 import type { ProducerBudget } from './producers/budget.ts';
 import type { StoreCounters } from './store-counters.ts';
+import type { SharedVolume } from './volume/shared-volume.ts';
 import type { FlushScheduler } from './write/flush-scheduler.ts';
 import type { JournalWriter } from './write/journal-writer.ts';
 
 export interface StoreContext {
   readonly fileSystem: FileSystem;
+  readonly volume?: SharedVolume | undefined;
   readonly disk: DiskSpace;
   readonly files: OpenFiles;
   readonly cache: TailCache;

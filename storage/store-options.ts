@@ -2,6 +2,7 @@
 import type { Clock, Logger, Random } from './base/environment.ts';
 import type { FileSystem } from './files/file-system.ts';
 import type { IndexDatabase } from './indexes/database.ts';
+import type { SharedVolume } from './volume/shared-volume.ts';
 
 export interface LogStoreOptions {
   /** The data directory, which is created if missing. Its parent must exist. */
@@ -9,6 +10,8 @@ export interface LogStoreOptions {
   readonly nodeId: number;
   /** The cluster that the directory belongs to, or joins if it is empty. Absent for a single node. */
   readonly clusterId?: string;
+  /** Holds the logs in place of the data directory. Disables the journal, preallocation and relaxed flushing. */
+  readonly volume?: SharedVolume | undefined;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Logger;

@@ -10,7 +10,7 @@ import { describe, expect, it } from 'vitest';
 const LAYERS = {
   '': 'test src protocols storage',
   'storage/':
-    'inspect replica state compaction partition recovery read write journal producers indexes cache segments leveldb files format base',
+    'inspect replica volume state compaction partition recovery read write journal producers indexes cache segments leveldb files format base',
   'protocols/': 'kafka mqtt net port',
   'protocols/kafka/':
     'network handlers requests quotas security configs fetch groups transactions records messages wire',
@@ -18,7 +18,7 @@ const LAYERS = {
     'admin bridge handlers transports roaming system security share retained persistence delivery backlog order publish session state-records subscriptions output mapping records packets',
   'src/admin/':
     'dashboard monitoring openapi node mqtt transactions groups tail records topics security auth http',
-  'src/cluster/': 'topics forwarding replication controller membership metadata peers etcd',
+  'src/cluster/': 'topics forwarding volume replication controller membership metadata peers etcd',
   'src/cli/': 'bench log messages admin init server credentials terminal',
 };
 

@@ -9,7 +9,7 @@ import { hasLiveLeader, type MetadataView } from './metadata/view.ts';
 export function collectHealth({ nodeId, view, metadata, clock }: NodeContext, sink: MetricSink): void {
   const isInSync = ({ isr }: PartitionRecord, id: number) => isr.includes(id) && view.live.has(id);
   const counts: Record<string, (record: PartitionRecord) => boolean> = {
-    cluster_offline_partitions: (record) => !hasLiveLeader(view, record),
+    cluster_offline_partitions: (record) => !hasLiveLeader(view, record) || awaitsTakeover(view, record),
     cluster_under_replicated_partitions: (record) =>
       record.replicas.some((id) => !isInSync(record, id) && !record.adding.includes(id)),
     cluster_under_min_isr_partitions: (record) =>
@@ -26,6 +26,7 @@ export function collectHealth({ nodeId, view, metadata, clock }: NodeContext, si
 /** This node's replicas that have a leader to catch up with, excluding those that a reassignment is adding. */
 export function countCatchingUp({ nodeId, view }: NodeContext): number {
   return countPartitions(view, (record) => {
+    if (awaitsTakeover(view, record)) return record.leader === nodeId;
     const { replicas, isr, adding } = record;
     return (
       replicas.includes(nodeId) &&
@@ -42,6 +43,10 @@ export function countTransferable({ nodeId, view }: NodeContext): number {
     view,
     (record) => record.leader === nodeId && availableSuccessor(record, view) !== undefined,
   );
+}
+
+function awaitsTakeover(view: MetadataView, record: PartitionRecord): boolean {
+  return view.isSharedVolume && record.activeEpoch !== record.leaderEpoch;
 }
 
 function countPartitions(view: MetadataView, matches: (record: PartitionRecord) => boolean): number {

@@ -27,6 +27,8 @@ import { createReplicas } from './replication/replicas.ts';
 import { Catalog } from './topics/catalog.ts';
 import { declarationReconciler } from './topics/declarations.ts';
 import { TopicMirror } from './topics/mirror.ts';
+import { attachVolume } from './volume/attach.ts';
+import { VolumeReplicas } from './volume/volume-replicas.ts';
 
 /** The caller closes `metadata` and `store` after the node. */
 export interface ClusterNodeParts {
@@ -187,6 +189,8 @@ class ClusterNode {
     const { context } = this;
     const { store, metadata, clock, random, log, openSecurity } = this.#parts;
     const { live, declared } = this.#settings;
+    const { volume } = store.context;
+    if (volume) await attachVolume(context, store, volume);
     const security = (await openSecurity?.(this.config)) ?? SECURITY_DISABLED;
     const producerIds = new ProducerIds(metadata);
     const forwardingIds = { initial: await producerIds.allocate(), allocate: () => producerIds.allocate() };
@@ -194,7 +198,8 @@ class ClusterNode {
     this.#closeSteps.push(metadata.onChange(() => this.#registration.verify()));
     this.#controller = new Controller(context, this.#registration);
     this.#closeSteps.push(() => this.#controller.close());
-    this.replicas = createReplicas(this.#replicaHost());
+    const host = this.#replicaHost();
+    this.replicas = volume ? new VolumeReplicas(host, context.view, volume) : createReplicas(host);
     this.#closeSteps.push(() => this.replicas.close());
     const mirror = new TopicMirror(context, store, this.replicas, live);
     this.#closeSteps.push(() => mirror.close());

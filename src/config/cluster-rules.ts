@@ -67,6 +67,10 @@ function* memberListenerRules(listeners: Listeners): Generator<RuleViolation> {
 }
 
 function* settingRules(cluster: ValidatedCluster): Generator<RuleViolation> {
+  if (cluster.mode === 'shared-volume' && cluster.shared_dir === undefined)
+    yield { path: ['shared_dir'], message: 'is required with mode = "shared-volume"' };
+  if (cluster.mode !== 'shared-volume' && cluster.shared_dir !== undefined)
+    yield { path: ['shared_dir'], message: 'requires mode = "shared-volume"' };
   if (cluster.lease_ttl % 1000 !== 0)
     yield { path: ['lease_ttl'], message: 'must be a whole number of seconds' };
   if (cluster.suspect_after < 2 * cluster.heartbeat_interval)

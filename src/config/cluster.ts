@@ -8,7 +8,9 @@ import { address, DAY_MS, duration, GIB, size } from './value-kinds.ts';
 
 export interface ClusterConfig {
   readonly name: string;
-  readonly mode: 'replicated';
+  readonly mode: 'replicated' | 'shared-volume';
+  /** An absolute path; set exactly in the `shared-volume` mode. */
+  readonly sharedDirectory?: string;
   readonly leaseTtlMs: number;
   readonly heartbeatIntervalMs: number;
   readonly suspectAfterMs: number;
@@ -90,9 +92,15 @@ export const clusterSchema = z.strictObject({
       description:
         'Cluster name. Its metadata is stored in etcd under `/polylog/<name>/`. Without a `[cluster]` section, the hub is a single node.',
     }),
-  mode: z.enum(['replicated']).prefault('replicated').meta({
+  mode: z.enum(['replicated', 'shared-volume']).prefault('replicated').meta({
     restart: true,
-    description: '`replicated` keeps copies of each partition on the local disks of several nodes.',
+    description:
+      '`replicated` keeps copies of each partition on the local disks of several nodes. `shared-volume` keeps one copy in `shared_dir`.',
+  }),
+  shared_dir: z.string().min(1).optional().meta({
+    restart: true,
+    description: 'In the `shared-volume` mode, an existing directory on a volume that all nodes mount.',
+    form: 'path',
   }),
   lease_ttl: duration(1000, 600_000).prefault('3s').meta({
     restart: true,
@@ -134,6 +142,9 @@ export function resolveCluster(
   return {
     name: cluster.name,
     mode: cluster.mode,
+    ...(cluster.shared_dir && {
+      sharedDirectory: path.resolve(workingDirectory, expandHome(cluster.shared_dir)),
+    }),
     leaseTtlMs: cluster.lease_ttl,
     heartbeatIntervalMs: cluster.heartbeat_interval,
     suspectAfterMs: cluster.suspect_after,

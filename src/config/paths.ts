@@ -1,12 +1,40 @@
-// Checks that the data directory and the certificates are usable before startup, so that errors can cite their lines.
-import { access, constants, stat } from 'node:fs/promises';
+// Checks that the directories and the certificates are usable before startup, so that errors can cite their lines.
+import { access, constants, readFile, realpath, stat } from 'node:fs/promises';
 import path from 'node:path';
 import { certificateErrors } from './certificate-checks.ts';
 import type { LoadedConfig } from './load.ts';
+import { mountProblems } from './mounts.ts';
 import { type ConfigIssue, type Source, sourceOf } from './sources.ts';
 
 export async function checkPaths(config: LoadedConfig): Promise<ConfigIssue[]> {
-  return [...(await checkDataDirectory(config)), ...certificateErrors(config)];
+  return [
+    ...(await checkDataDirectory(config)),
+    ...(await checkSharedDirectory(config)),
+    ...certificateErrors(config),
+  ];
+}
+
+async function checkSharedDirectory({ broker, raw }: LoadedConfig): Promise<ConfigIssue[]> {
+  const directory = broker.cluster?.sharedDirectory;
+  if (directory === undefined) return [];
+  const key = ['cluster', 'shared_dir'];
+  const problems = await sharedDirectoryProblems(directory, broker.dataDirectory);
+  return problems.map((problem) => ({
+    source: sourceOf(raw, key),
+    key: key.join('.'),
+    message: `${directory} ${problem}`,
+  }));
+}
+
+async function sharedDirectoryProblems(directory: string, dataDirectory: string): Promise<string[]> {
+  if (path.join(dataDirectory, path.sep).startsWith(path.join(directory, path.sep)))
+    return ['contains server.data_dir, which must be on a local disk'];
+  const problem = await accessProblem(directory);
+  if (problem !== undefined)
+    return [problem === 'missing' ? 'does not exist; mount the volume and create it' : problem];
+  // Only Linux has this file.
+  const mountTable = await readFile('/proc/self/mounts', 'utf8').catch(() => '');
+  return mountProblems(await realpath(directory), mountTable);
 }
 
 async function checkDataDirectory(config: LoadedConfig): Promise<ConfigIssue[]> {

@@ -125,6 +125,16 @@ export class HubPartition implements Partition {
   assign(log: PartitionLog | undefined, leaderEpoch: number, leadership: Leadership | undefined): void {
     const isSame = log === this.#log && leaderEpoch === this.#leaderEpoch && leadership === this.#leadership;
     if (this.#isDeleted || (this.#isReplicated && isSame)) return;
+    if (log === undefined && this.#leadership !== undefined && this.proxy !== undefined) {
+      // Keep the offsets from falling until the next leader reports its own.
+      const { logStartOffset, lastStableOffset, highWatermark } = this;
+      Object.assign(this.proxy.reported, {
+        logStartOffset,
+        lastStableOffset,
+        highWatermark,
+        logEndOffset: highWatermark,
+      });
+    }
     const keepsOpenError = log === undefined && this.openError !== undefined;
     this.#isReplicated = true;
     this.#log = log;

@@ -2,6 +2,7 @@
 import { readFile } from 'node:fs/promises';
 import type { Clock, Logger } from '../../protocols/port/index.ts';
 import { openLogStore } from '../../storage/index.ts';
+import { SharedVolume } from '../../storage/volume/index.ts';
 import type { ClusterStore } from '../cluster/etcd/cluster-store.ts';
 import { type Etcd, EtcdError } from '../cluster/etcd/etcd.ts';
 import { openClusterStore } from '../cluster/etcd/etcd-store.ts';
@@ -45,7 +46,10 @@ export async function openClusterMember(
   const metadata = await connectMetadata(config.cluster, environment, options.etcd);
   onClose('etcd', () => metadata.close());
   const clusterId = readClusterId(metadata, config.cluster);
-  const store = await openLogStore({ directory, nodeId, clusterId, ...environment, ...storage });
+  const { sharedDirectory } = config.cluster;
+  const volume =
+    sharedDirectory === undefined ? undefined : new SharedVolume(sharedDirectory, environment.log);
+  const store = await openLogStore({ directory, nodeId, clusterId, volume, ...environment, ...storage });
   onClose('log store', () => store.close());
   const tcp = tcpTransport(config.cluster);
   let security!: RunningSecurity;

@@ -107,6 +107,7 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'declared-topic-pending':
       'A topic declaration cannot be applied yet, usually because too few nodes have joined.',
     'handover-incomplete': 'The node is stopping before all its leaderships have moved.',
+    'leader-resigned': 'The node gave up a partition because it could not use the shared volume.',
     'leaders-elected': 'The controller elected partition leaders.',
     'node-evicted': 'This node ended the registration of a node that no other node can reach.',
     'node-halted': 'The node stopped serving, because etcd was replaced or another node took its ID.',

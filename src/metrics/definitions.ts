@@ -73,6 +73,10 @@ export const METRICS = {
     'Local replicas that were truncated or reset to match their leader',
     'kind',
   ),
+  volume_takeovers_total: counter('Partitions that this node took over on the shared volume'),
+  volume_resignations_total: counter(
+    'Partitions that this node gave up because it could not use the shared volume',
+  ),
 
   topics: gauge('Topics, including internal topics'),
   partitions: gauge('Partitions of all topics'),

@@ -1,6 +1,7 @@
 // Tracks metadata and index writes that only close() waits for. Failures are just logged, since the data can be
 // rebuilt.
 import type { Logger } from '../base/environment.ts';
+import { errorCodeOf } from '../errors.ts';
 
 export class BackgroundWork {
   readonly #name: string;
@@ -15,9 +16,10 @@ export class BackgroundWork {
 
   add(operation: string, work: Promise<void>): void {
     const task = work
-      .catch((error: unknown) =>
-        this.#log.warn('log.background-failed', { log: this.#name, doing: operation, error }),
-      )
+      .catch((error: unknown) => {
+        if (errorCodeOf(error) !== 'closed')
+          this.#log.warn('log.background-failed', { log: this.#name, doing: operation, error });
+      })
       .finally(() => {
         this.#tasks?.delete(task);
         if (this.#tasks?.size === 0) this.#tasks = undefined;

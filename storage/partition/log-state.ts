@@ -69,7 +69,9 @@ export class LogState {
   flushFailed(error: StorageError, flushedOffset: number): void {
     const message = `${this.#name} is read-only until it is reopened: ${error.message}`;
     this.#failure = new StorageError('sticky', message, error);
-    this.#store.log.error('log.failed', { log: this.#name, flushedOffset, error });
+    // A revoked fence is part of a normal takeover.
+    if (error.code !== 'closed')
+      this.#store.log.error('log.failed', { log: this.#name, flushedOffset, error });
   }
 
   /** @param onFailed called unless the log had already failed */

@@ -118,6 +118,10 @@ export class PartitionLog implements FlusherHost {
     if (recovered.corrupt === undefined) this.#metadata.onOpened();
   }
 
+  get directory(): string {
+    return this.#context.directory;
+  }
+
   get leaderEpoch(): number {
     return this.#state.leaderEpoch;
   }

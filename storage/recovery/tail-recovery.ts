@@ -92,7 +92,8 @@ export async function recoverNewestSegment(
     if (byteSize < file.byteSize) await truncateTail(store, newest, handle, { position: byteSize, offset });
     // At most UNFLUSHED_LOG_BYTES_MAX, or one larger batch, was written after the last successful flush.
     const unflushedStart = Math.min(scan.position, byteSize - UNFLUSHED_LOG_BYTES_MAX);
-    await rewrite(store, path, handle, Math.max(start.position, unflushedStart), byteSize);
+    // Another epoch's segment is never written on a shared volume. Its manifest excludes a failed flush instead.
+    if (!store.volume) await rewrite(store, path, handle, Math.max(start.position, unflushedStart), byteSize);
     await handle.datasync();
     return { byteSize, endOffset: offset, corrupt: undefined };
   } finally {
@@ -131,6 +132,8 @@ async function confirmCheckpoint(
   const { position, offset } = startOfScan(file, checkpoint);
   if (position === 0) return offset === file.baseOffset;
   if (position > end) return false;
+  // A successor has no index. Its manifest lists the checkpoint together with the segment that it describes.
+  if (store.volume) return true;
   const segment = new Segment(directory, file.leaderEpoch, file.baseOffset);
   const entry = await new OffsetIndex(store.index, logId)
     .floor(segment, offset - 1)

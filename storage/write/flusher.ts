@@ -63,6 +63,8 @@ export interface FlusherHost {
 }
 
 interface FlusherContext extends ActiveFileContext {
+  /** Set on a shared volume, where every write is flushed. */
+  readonly volume?: object | undefined;
   readonly journal: Journal;
   readonly journalWriter: JournalWriter;
   readonly scheduler: FlushScheduler;
@@ -121,6 +123,7 @@ export class Flusher implements JournalClient {
   join(defersFlush = false): WriteGroup {
     if (this.#openGroup === undefined) {
       this.#openGroup = this.#trigger.newGroup(defersFlush);
+      if (this.#store.volume !== undefined) this.#openGroup.durable = true;
       this.#setCommitting(this.#openGroup.durable);
       this.#schedule();
     } else if (this.#firstWrite?.isJournaled === false) {

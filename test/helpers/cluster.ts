@@ -1,5 +1,5 @@
 // Runs a cluster in the test process: real stores, front ends and admin APIs over the in-memory etcd and peer network.
-import { mkdtemp, rm } from 'node:fs/promises';
+import { mkdir, mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
@@ -27,6 +27,9 @@ export interface ClusterOptions {
   /** Overrides, as for `--set`. */
   readonly settings?: readonly string[];
 }
+
+/** Selects the shared-volume mode. */
+export const SHARED_VOLUME_SETTINGS = ['cluster.mode=shared-volume', 'cluster.shared_dir=volume'];
 
 /** The etcd and peer addresses are never used. */
 const MEMBER_TOML = `
@@ -78,6 +81,7 @@ export function memberConfig(
 export async function startCluster(options: ClusterOptions = {}): Promise<TestCluster> {
   const cluster = new TestCluster(await mkdtemp(join(tmpdir(), 'polylog-cluster-')), options);
   const config = cluster.configOf(1);
+  if (config.cluster.sharedDirectory) await mkdir(config.cluster.sharedDirectory, { recursive: true });
   const metadata = await connectMetadata(
     config.cluster,
     { clock: SYSTEM_CLOCK, log: recordingLogger([]) },
@@ -183,6 +187,7 @@ export class TestCluster {
 
   *#problemsOf({ nodeId, broker }: TestNode): Generator<string> {
     const { cluster, topics } = broker.hub;
+    const isShared = this.#options.settings?.includes(SHARED_VOLUME_SETTINGS[0]!);
     yield* broker.ready();
     if (cluster.nodes().length !== this.#running.size)
       yield `node ${nodeId} sees ${cluster.nodes().length} nodes`;
@@ -192,9 +197,9 @@ export class TestCluster {
         const running = replicas.filter((id) => this.#running.has(id)).sort();
         const isr = cluster.inSyncReplicasOf(name, partition).toSorted();
         const leader = cluster.leaderOf(name, partition);
-        const isGrowing = internal && replicas.length < Math.min(3, this.#running.size);
+        const isGrowing = !isShared && internal && replicas.length < Math.min(3, this.#running.size);
         const isServed = running.includes(leader) && isLeader === (leader === nodeId);
-        if (running.length > 0 && (isGrowing || !isServed || isr.join() !== running.join()))
+        if ((isShared || running.length > 0) && (isGrowing || !isServed || isr.join() !== running.join()))
           yield `node ${nodeId}: ${name}-${partition} has leader ${leader}, ISR ${isr} and replicas ${replicas}`;
       }
     }

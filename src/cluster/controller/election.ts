@@ -17,29 +17,36 @@ export function electIfNeeded(record: PartitionRecord, membership: Membership): 
   return record.leader === NO_LEADER ? record : withLeader(record, NO_LEADER, membership);
 }
 
-/** The first in-sync replica that is live and not draining. */
+/** The first in-sync replica that is live and not draining. On a shared volume, every node is in sync. */
 export function availableSuccessor(
-  { replicas, isr }: PartitionRecord,
+  { replicas, isr, preferredLeader = replicas[0]! }: PartitionRecord,
   membership: Membership,
 ): number | undefined {
+  if (membership.isSharedVolume)
+    return [preferredLeader, ...membership.live.keys()].find((nodeId) => isAvailable(membership, nodeId));
   return replicas.find((nodeId) => isr.includes(nodeId) && isAvailable(membership, nodeId));
 }
 
 /** Returns leadership to the first replica, if it is in sync and available. */
 export function electPreferred(record: PartitionRecord, membership: Membership): PartitionRecord {
-  const preferred = record.replicas[0]!;
+  const preferred = record.preferredLeader ?? record.replicas[0]!;
   if (record.leader === preferred || availableSuccessor(record, membership) !== preferred) return record;
   return withLeader(record, preferred, membership);
 }
 
 /** Starts a new leader epoch. A winner from the ELR becomes the whole ISR, and the former ISR joins the ELR. */
-export function withLeader(record: PartitionRecord, leader: number, { live }: Membership): PartitionRecord {
+export function withLeader(
+  record: PartitionRecord,
+  leader: number,
+  { live, isSharedVolume }: Membership,
+): PartitionRecord {
   const elected = {
     ...record,
     leader,
     leaderEpoch: record.leaderEpoch + 1,
     leaderBrokerEpoch: live.get(leader) ?? 0,
   };
+  if (isSharedVolume && leader !== NO_LEADER) return { ...elected, replicas: [leader], isr: [leader] };
   if (leader === NO_LEADER || record.isr.includes(leader)) return elected;
   const elr = [...record.elr, ...record.isr].filter((nodeId) => nodeId !== leader);
   return withMinIsr({ ...elected, isr: [leader], elr }, record.minIsr);

@@ -14,6 +14,7 @@ import type { Metadata, Stored } from '../metadata/view.ts';
 import { electIfNeeded, electPreferred, withMinIsr } from './election.ts';
 import { minIsrOf } from './placement.ts';
 import { completeReassignment, grow } from './reassignment.ts';
+import { nextVolumeRecord } from './volume-election.ts';
 
 /** How long a partition's record must be unchanged before leadership returns to its preferred replica. */
 export const PREFERRED_LEADER_DELAY_MS = 30_000;
@@ -85,6 +86,7 @@ function nextRecord(
   minIsrFor: (replicas: number) => number,
   metadata: Metadata,
 ): PartitionRecord {
+  if (metadata.isSharedVolume) return nextVolumeRecord(record, logIds[partition]!, metadata);
   const elected = electIfNeeded(record, metadata);
   if (elected !== record) return elected;
   let next = completeReassignment(record, minIsrFor, metadata);

@@ -26,7 +26,7 @@ export class LeaderRoute {
 
   /** Whether no live node leads or could be elected, so that waiting for a leader is pointless. */
   get isOffline(): boolean {
-    if (this.leader !== NO_LEADER) return false;
+    if (this.leader !== NO_LEADER || this.#context.view.isSharedVolume) return false;
     const { isr = [], elr = [] } = this.record ?? {};
     return ![...isr, ...elr].some((nodeId) => this.#context.view.live.has(nodeId));
   }

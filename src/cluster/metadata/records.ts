@@ -25,6 +25,11 @@ export interface PartitionRecord {
   readonly removing: readonly number[];
   /** Former candidates that may have lost unflushed records. If no other is left, the longest log becomes the ISR. */
   readonly uncertain?: readonly UncertainReplica[];
+  /** Shared volume: the last leader epoch whose takeover was completed. */
+  readonly activeEpoch?: number;
+  /** Shared volume, where `replicas` holds only the latest leader. The controller chooses it unless `isPinned`. */
+  readonly preferredLeader?: number;
+  readonly isPinned?: boolean;
 }
 
 export interface UncertainReplica {

@@ -3,7 +3,14 @@ import type { Clock } from '../../../protocols/port/index.ts';
 import type { MetaChange } from '../../../storage/index.ts';
 import type { TopicRecord } from '../../hub/topics/meta-records.ts';
 import type { ClusterStore } from '../etcd/cluster-store.ts';
-import { CATALOG_KEY, CONTROLLER_KEY, type NodeRecord, type Tombstone } from './cluster-records.ts';
+import {
+  CATALOG_KEY,
+  CLUSTER_KEY,
+  type ClusterRecord,
+  CONTROLLER_KEY,
+  type NodeRecord,
+  type Tombstone,
+} from './cluster-records.ts';
 import type { PartitionRecord } from './records.ts';
 
 export interface Stored<Value> {
@@ -18,6 +25,8 @@ export interface Membership {
   readonly nodes: ReadonlyMap<number, Stored<NodeRecord>>;
   /** The broker epoch of each live node. */
   readonly live: ReadonlyMap<number, number>;
+  /** Whether any node can lead any partition. */
+  readonly isSharedVolume?: boolean;
 }
 
 export interface Metadata extends Membership {
@@ -52,11 +61,14 @@ export class MetadataView implements Metadata {
   readonly topics = new Map<string, Stored<TopicRecord>>();
   readonly partitions = new Map<string, Map<number, Stored<PartitionRecord>>>();
   readonly tombstones = new Map<string, Stored<Tombstone>>();
+  readonly isSharedVolume: boolean;
   readonly close: () => void;
   readonly #store: ClusterStore;
 
   constructor(store: ClusterStore, clock: Clock) {
     this.#store = store;
+    this.isSharedVolume =
+      (store.cached(CLUSTER_KEY)?.value as ClusterRecord | undefined)?.mode === 'shared-volume';
     const applyAll = (changes: readonly MetaChange[]): void => {
       const nowMs = clock.monotonic();
       for (const change of changes) this.#apply(change, nowMs);

@@ -14,6 +14,7 @@ import { collisionKeyOf } from '../../hub/topics/names.ts';
 import type { TopicRegistry } from '../../hub/topics/registry.ts';
 import type { HubTopic } from '../../hub/topics/topic.ts';
 import { minIsrOf, newPartition, placeReplicas } from '../controller/placement.ts';
+import { newVolumePartition } from '../controller/volume-election.ts';
 import {
   CATALOG_KEY,
   CATALOG_WRITE,
@@ -78,6 +79,8 @@ export class Catalog implements TopicBackend {
   }
 
   replicationFields(factor: number | undefined): Pick<TopicRecord, 'replication'> {
+    // Many applications ask for three replicas, so the request is not refused.
+    if (this.#context.view.isSharedVolume) return { replication: { factor: 1, grows: false } };
     return { replication: { factor: factor ?? DEFAULT_REPLICATION_FACTOR, grows: factor === undefined } };
   }
 
@@ -138,7 +141,10 @@ export class Catalog implements TopicBackend {
       // Log IDs are mostly consecutive across topics, so even single-partition topics are spread evenly.
       const replicas = assignments?.[index] ?? placeReplicas(view, logId, factor);
       const minIsr = minIsrOf(record, this.#settings.defaults.config, replicas.length);
-      return { key: partitionKey(topicId, first + index), value: newPartition(replicas, minIsr, view) };
+      const value = view.isSharedVolume
+        ? newVolumePartition(replicas[0]!, assignments !== undefined, view)
+        : newPartition(replicas, minIsr, view);
+      return { key: partitionKey(topicId, first + index), value };
     });
     const error = await this.#commit({
       name,

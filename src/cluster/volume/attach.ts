@@ -1,0 +1,46 @@
+// Checks at startup that the node has mounted the same volume as the rest of the cluster.
+import { join } from 'node:path';
+import type { LogStore } from '../../../storage/index.ts';
+import type { SharedVolume } from '../../../storage/volume/index.ts';
+import { ClusterError } from '../metadata/cluster-records.ts';
+import type { NodeContext } from '../metadata/context.ts';
+
+/** Holds the ID in the name of the volume's marker file. The first node to start writes both. */
+const VOLUME_KEY = 'volume';
+
+/** @throws ClusterError */
+export async function attachVolume(
+  context: NodeContext,
+  store: LogStore,
+  volume: SharedVolume,
+): Promise<void> {
+  if ((await store.topicsOnDisk()).length > 0)
+    throw new ClusterError(
+      `${join(store.directory, 'topics')} is not empty, but this cluster stores its topics on the shared volume; move that directory into ${volume.directory}`,
+    );
+  try {
+    if (context.metadata.cached(VOLUME_KEY) === undefined)
+      await markVolume(context, store.identity.clusterId, volume);
+    await volume.checkMarker(context.metadata.cached(VOLUME_KEY)!.value as string);
+    await volume.adoptTopics();
+  } catch (error) {
+    throw new ClusterError(`cannot use the shared volume: ${(error as Error).message}`, { cause: error });
+  }
+}
+
+async function markVolume(
+  { metadata, random }: NodeContext,
+  clusterId: string,
+  volume: SharedVolume,
+): Promise<void> {
+  const volumeId = random.uuid();
+  await volume.writeMarker(volumeId, clusterId);
+  await metadata.transact({
+    if: [{ key: VOLUME_KEY, absent: true }],
+    put: [{ key: VOLUME_KEY, value: volumeId }],
+  });
+  await metadata.sync();
+  const chosenId = metadata.cached(VOLUME_KEY)?.value;
+  if (chosenId === undefined) throw new ClusterError('etcd did not store its ID; check that etcd is healthy');
+  if (chosenId !== volumeId) await volume.removeMarker(volumeId);
+}

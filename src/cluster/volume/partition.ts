@@ -1,0 +1,80 @@
+// Applies one partition's record to this node: starts a term when it is elected, and resigns when the term fails.
+import type { Timer } from '../../../protocols/port/index.ts';
+import { StaleEpochError } from '../../../storage/volume/index.ts';
+import type { HubPartition } from '../../hub/partition.ts';
+import { NO_LEADER, partitionKey } from '../metadata/records.ts';
+import type { StoredRecord } from '../replication/record-writer.ts';
+import type { VolumeContext } from './context.ts';
+import { Term, type TermOwner } from './term.ts';
+
+/** Keeps the nodes from passing around, at full speed, a partition that none of them can open. */
+const RESIGNATION_INTERVAL_MS = 5000;
+
+export class VolumePartition implements TermOwner {
+  readonly key: string;
+  readonly handle: HubPartition;
+  readonly logOptions: TermOwner['logOptions'];
+  /** The latest term, which may have ended. An epoch has only one. */
+  term: Term | undefined;
+  readonly #context: VolumeContext;
+  #isResigning = false;
+  #resignationTimer: Timer | undefined;
+  #isStopped = false;
+
+  constructor(context: VolumeContext, handle: HubPartition, logOptions: TermOwner['logOptions']) {
+    this.key = partitionKey(handle.topicId, handle.partition);
+    this.handle = handle;
+    this.logOptions = logOptions;
+    this.#context = context;
+  }
+
+  get stored(): StoredRecord | undefined {
+    return this.#context.host.metadata.cached(this.key) as StoredRecord | undefined;
+  }
+
+  reconcile(): void {
+    if (this.#isStopped) return;
+    const { stored, term } = this;
+    const { nodeId, brokerEpoch } = this.#context.host;
+    const isElected = stored?.value.leader === nodeId && stored.value.leaderBrokerEpoch === brokerEpoch;
+    if (term !== undefined && term.leaderEpoch === stored?.value.leaderEpoch) {
+      if (!isElected) term.end(true);
+      else if (term.hasEnded && !this.#isResigning) void this.#resign(stored, term.error); // never rejects
+      return;
+    }
+    term?.end(false);
+    if (stored === undefined) return;
+    this.handle.assign(undefined, stored.value.leaderEpoch, undefined);
+    if (isElected) this.term = new Term(this.#context, this, stored.value, term?.closed);
+  }
+
+  onTermFailed(): void {
+    this.reconcile();
+  }
+
+  /** See {@link Term.end}. */
+  async stop(mayWrite: boolean): Promise<void> {
+    this.#isStopped = true;
+    this.#resignationTimer?.cancel();
+    this.term?.end(mayWrite);
+    await this.term?.closed;
+  }
+
+  async #resign(stored: StoredRecord, error: unknown): Promise<void> {
+    const { host, records, counters } = this.#context;
+    this.#isResigning = true;
+    // The next election must exceed every epoch on the volume.
+    const leaderEpoch = error instanceof StaleEpochError ? error.storedEpoch : stored.value.leaderEpoch;
+    const outcome = await records.replace(stored, { ...stored.value, leader: NO_LEADER, leaderEpoch });
+    if (outcome === 'unknown' || this.#isStopped) return;
+    // A refusal usually means that another node has taken over, which explains the error.
+    if (outcome === 'applied') {
+      counters.resignations++;
+      host.log.warn('leader-resigned', { partition: this.handle.name, error });
+    }
+    this.#resignationTimer = host.clock.setTimer(outcome === 'applied' ? RESIGNATION_INTERVAL_MS : 0, () => {
+      this.#isResigning = false;
+      this.reconcile();
+    });
+  }
+}

@@ -1,0 +1,141 @@
+// One leader epoch of a partition on this node: the takeover, the leadership and the closing of the log.
+import { withDeadline } from '../../../storage/base/timeout.ts';
+import { type PartitionLog, type PartitionOptions, StorageError } from '../../../storage/index.ts';
+import type { EpochDirectory } from '../../../storage/volume/index.ts';
+import type { HubPartition } from '../../hub/partition.ts';
+import type { PartitionRecord } from '../metadata/records.ts';
+import type { StoredRecord } from '../replication/record-writer.ts';
+import type { VolumeContext } from './context.ts';
+import { VolumeLeader } from './leader.ts';
+
+/** A node whose previous log of the partition is still open after this long is assumed to have a hung mount. */
+const PREVIOUS_CLOSE_MS = 1000;
+
+export interface TermOwner {
+  readonly handle: HubPartition;
+  readonly stored: StoredRecord | undefined;
+  logOptions(): Omit<PartitionOptions, 'leaderEpoch'>;
+  /** Called after the term has ended because of an error. */
+  onTermFailed(): void;
+}
+
+export class Term {
+  readonly leaderEpoch: number;
+  /** Resolves when the node leads or has given up. */
+  readonly started: Promise<void>;
+  /** Resolves when this term and all earlier ones have no I/O in flight. */
+  readonly closed: Promise<void>;
+  error: unknown;
+  readonly #context: VolumeContext;
+  readonly #owner: TermOwner;
+  #recovery: Promise<void> | undefined;
+  #directory: EpochDirectory | undefined;
+  #log: PartitionLog | undefined;
+  #leader: VolumeLeader | undefined;
+  #hasEnded = false;
+  #onEnded!: () => void;
+
+  constructor(
+    context: VolumeContext,
+    owner: TermOwner,
+    record: PartitionRecord,
+    previousClosed = Promise.resolve(),
+  ) {
+    this.leaderEpoch = record.leaderEpoch;
+    this.#context = context;
+    this.#owner = owner;
+    const ended = new Promise<void>((resolve) => {
+      this.#onEnded = resolve;
+    });
+    this.closed = Promise.all([ended, previousClosed]).then(() => this.#close());
+    const takeover = this.#takeOver(record, previousClosed).catch((error: unknown) => this.fail(error));
+    this.started = Promise.race([takeover, ended]);
+  }
+
+  get hasEnded(): boolean {
+    return this.#hasEnded;
+  }
+
+  /** @param mayWrite whether to write a final checkpoint, provided that the fence is still valid */
+  end(mayWrite: boolean): void {
+    if (!mayWrite || this.#leader === undefined) this.#directory?.markFenced();
+    if (this.#hasEnded) return;
+    this.#hasEnded = true;
+    this.#leader?.stop();
+    this.#owner.handle.assign(undefined, this.leaderEpoch, undefined);
+    this.#onEnded();
+  }
+
+  fail(error: unknown): void {
+    if (this.#hasEnded) return;
+    this.error = error;
+    this.end(false);
+    this.#owner.onTermFailed();
+  }
+
+  async #takeOver(record: PartitionRecord, previousClosed: Promise<void>): Promise<void> {
+    const { recoveries, counters } = this.#context;
+    const { handle } = this.#owner;
+    // The previous log could otherwise still write to the partition's index.
+    if ((await withDeadline(this.#context.host.clock, PREVIOUS_CLOSE_MS, previousClosed)) === 'deadline')
+      throw new StorageError('io', 'the log of an earlier epoch is still waiting for the shared volume');
+    await recoveries.run(() => this.#recoverInTime(record));
+    await this.#storeActiveEpoch();
+    if (this.#hasEnded) return;
+    const [directory, log] = [this.#directory!, this.#log!];
+    directory.activate();
+    log.setConfig(this.#owner.logOptions().config);
+    this.#leader = new VolumeLeader(this.#context, log, directory, {
+      onAdvance: () => handle.notifyAdvance(),
+      onFailed: (error) => this.fail(error),
+    });
+    counters.takeovers++;
+    handle.assign(log, this.leaderEpoch, this.#leader);
+  }
+
+  /** After a timeout, the queued recoveries fail at once instead of timing out in turn. */
+  async #recoverInTime(record: PartitionRecord): Promise<void> {
+    const { host, hungRecoveries } = this.#context;
+    if (this.#hasEnded) return;
+    if (hungRecoveries.size > 0)
+      throw new StorageError('io', 'an earlier takeover is still waiting for the shared volume');
+    const { flushTimeoutMs } = host.store.context;
+    const recovery: Promise<void> = this.#recover(record).finally(() => hungRecoveries.delete(recovery));
+    this.#recovery = recovery;
+    if ((await withDeadline(host.clock, flushTimeoutMs, recovery)) !== 'deadline') return;
+    hungRecoveries.add(recovery);
+    throw new StorageError('io', `the takeover timed out after ${flushTimeoutMs} ms`);
+  }
+
+  async #recover({ leaderEpoch, activeEpoch }: PartitionRecord): Promise<void> {
+    const { host, volume } = this.#context;
+    const options = { ...this.#owner.logOptions(), leaderEpoch };
+    this.#directory = await volume.takeOver({ ...options, activeEpoch });
+    if (this.#hasEnded) return;
+    this.#log = await host.store.openPartition({ ...options, epochDirectory: this.#directory.path });
+    await this.#directory.propose();
+  }
+
+  /** From this write on, a successor revokes this epoch's fence and starts from its manifest. */
+  async #storeActiveEpoch(): Promise<void> {
+    const activeEpoch = this.leaderEpoch;
+    while (!this.#hasEnded) {
+      const { stored } = this.#owner;
+      if (stored?.value.leaderEpoch !== activeEpoch) return this.end(false);
+      if (stored.value.activeEpoch === activeEpoch) return;
+      const outcome = await this.#context.records.replace(stored, { ...stored.value, activeEpoch });
+      if (outcome === 'unknown') this.end(false);
+    }
+  }
+
+  /** Errors are ignored: the only loss is the final checkpoint. */
+  async #close(): Promise<void> {
+    const { host, volume } = this.#context;
+    await this.#recovery?.catch(() => {});
+    if (this.#log !== undefined) await host.store.closePartition(this.#log).catch(() => {});
+    if (this.#directory !== undefined) await volume.release(this.#directory).catch(() => {});
+    this.#log = undefined;
+    this.#directory = undefined;
+    this.#leader = undefined;
+  }
+}
