@@ -119,6 +119,16 @@ export const RULES: Readonly<Record<string, SafetyRule>> = {
     schedule: 'delayed-election',
     edits: [['src/cluster/replication/local-log.ts', 'if (missing !== undefined) await', 'if (false) await']],
   },
+  'current-report-can-be-elected': {
+    schedule: 'disk-loss-after-creation',
+    edits: [
+      [
+        'src/cluster/replication/isr-changes.ts',
+        'if (!wasLastCandidate ||',
+        'if (!isReported || !wasLastCandidate ||',
+      ],
+    ],
+  },
   'reboot-leaves-isr': {
     schedule: 'reboot-with-unflushed-records',
     edits: [['src/cluster/replication/local-log.ts', 'hasRebooted ||', '']],
@@ -193,6 +203,7 @@ export const RULES: Readonly<Record<string, SafetyRule>> = {
   },
   'compaction-persists-high-watermark': {
     schedule: 'restart-after-compaction',
+    seed: 2,
     edits: [
       [
         'storage/partition/partition-log.ts',

@@ -1,5 +1,5 @@
 // The rules for choosing a partition's leader. Each function returns its argument if nothing changes.
-import { NO_LEADER, type PartitionRecord } from '../metadata/records.ts';
+import { NO_LEADER, outdateUncertain, type PartitionRecord } from '../metadata/records.ts';
 import { hasLiveLeader, isAvailable, isDraining, type Membership } from '../metadata/view.ts';
 
 /** Replaces a leader whose broker epoch has ended, or that has resigned or is draining. */
@@ -54,7 +54,7 @@ export function withLeader(
 
 /** With `minIsr` members in the ISR the high watermark can advance, so the ELR must be cleared in the same write. */
 export function withMinIsr(record: PartitionRecord, minIsr: number): PartitionRecord {
-  return { ...record, minIsr, elr: record.isr.length >= minIsr ? [] : record.elr };
+  return outdateUncertain({ ...record, minIsr, elr: record.isr.length >= minIsr ? [] : record.elr });
 }
 
 function bestCandidate(

@@ -53,13 +53,14 @@ export function newPartition(
 ): PartitionRecord {
   const available = replicas.filter((nodeId) => isAvailable(membership, nodeId));
   const leader = available[0] ?? NO_LEADER;
+  const isr = available.length > 0 ? available : replicas;
   return {
     leader,
     leaderEpoch: 0,
     leaderBrokerEpoch: membership.live.get(leader) ?? 0,
     replicas,
-    isr: available.length > 0 ? available : replicas,
-    elr: [],
+    isr,
+    elr: isr.length < minIsr ? replicas.filter((nodeId) => !isr.includes(nodeId)) : [],
     minIsr,
     adding: [],
     removing: [],

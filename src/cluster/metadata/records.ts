@@ -33,7 +33,15 @@ export interface PartitionRecord {
 }
 
 export interface UncertainReplica {
+  /** Set while nothing can have been committed since the replica left the ISR or ELR. */
+  readonly isCurrent?: true;
   readonly nodeId: number;
   readonly lastEpoch: number;
   readonly logEndOffset: number;
+}
+
+/** Clears `isCurrent` if the ISR is large enough to commit. Apply it wherever the ELR is cleared. */
+export function outdateUncertain(record: PartitionRecord): PartitionRecord {
+  if (record.uncertain === undefined || record.isr.length < record.minIsr) return record;
+  return { ...record, uncertain: record.uncertain.map(({ isCurrent: _, ...replica }) => replica) };
 }

@@ -1,5 +1,10 @@
 // The changes that replicas make to a partition's record, as pure functions.
-import { NO_LEADER, type PartitionRecord, type UncertainReplica } from '../metadata/records.ts';
+import {
+  NO_LEADER,
+  outdateUncertain,
+  type PartitionRecord,
+  type UncertainReplica,
+} from '../metadata/records.ts';
 
 /** Whether the node can be elected, and so must hold every committed record. */
 export function isCandidate(record: PartitionRecord, nodeId: number): boolean {
@@ -20,12 +25,12 @@ export function withIsr(
   const stillUncertain = uncertain.filter(
     ({ nodeId }) => !isr.includes(nodeId) && record.replicas.includes(nodeId),
   );
-  return {
+  return outdateUncertain({
     ...fields,
     isr,
     elr: isr.length >= record.minIsr ? [] : former,
     ...(stillUncertain.length === 0 ? {} : { uncertain: stillUncertain }),
-  };
+  });
 }
 
 /** Removes a node from the ISR and from leadership. @param isComplete whether it still has every record it acknowledged */
@@ -37,8 +42,8 @@ export function withoutMember(record: PartitionRecord, nodeId: number, isComplet
 
 /**
  * Removes a node that may have lost records.
- * @param remainder its log, if at most an unflushed tail was lost. Once every candidate has reported one, the longest
- *   log is the best that exists and becomes the ISR.
+ * @param remainder its log, if at most an unflushed tail was lost. Once no candidate is left, the longest reported
+ *   log becomes the ISR, unless records may have been committed after all of those reports.
  */
 export function afterDataLoss(
   record: PartitionRecord,
@@ -49,11 +54,14 @@ export function afterDataLoss(
   const isReported =
     remainder !== undefined &&
     (isCandidate(record, nodeId) || uncertain.length < (record.uncertain?.length ?? 0));
-  if (isReported) uncertain.push(remainder);
+  const isCurrent =
+    isCandidate(record, nodeId) ||
+    record.uncertain?.some((other) => other.nodeId === nodeId && other.isCurrent);
+  if (isReported) uncertain.push({ ...remainder, ...(isCurrent && { isCurrent }) });
   const next = withoutMember({ ...record, uncertain }, nodeId, false);
   const wasLastCandidate = isCandidate(record, nodeId) && next.isr.length + next.elr.length === 0;
-  if (!isReported || !wasLastCandidate) return next;
-  const [longest] = next.uncertain!.toSorted(
+  if (!wasLastCandidate || !next.uncertain?.some((replica) => replica.isCurrent)) return next;
+  const [longest] = next.uncertain.toSorted(
     (a, b) => b.lastEpoch - a.lastEpoch || b.logEndOffset - a.logEndOffset,
   );
   return withIsr(next, [longest!.nodeId], []);

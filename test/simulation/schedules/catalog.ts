@@ -39,6 +39,21 @@ export const CATALOG_SCHEDULES: Record<string, Schedule> = {
     assert.notEqual(topicIdOn(world, 2), deletedId, 'a deleted topic ID returned');
   },
 
+  /** The only node that has created a new partition loses its disk. Nothing was committed, so the others may lead. */
+  async 'disk-loss-after-creation'(world) {
+    const [creator, ...others] = world.nodes;
+    for (const node of others) {
+      node.kill();
+      world.evict(node.id);
+    }
+    await new KafkaClient(world).send(1, api.createTopics, 7, createTopicRequest(TOPIC, 1));
+    creator!.kill();
+    creator!.replaceDisk();
+    for (const node of others) node.start();
+    await world.clock.sleep(1_000);
+    creator!.start();
+  },
+
   async 'missing-topic-key'(world) {
     const producer = await new Producer(world).init();
     await producer.send((await producer.client.createTopic(TOPIC, 1))[0]!, { value: 'value' });
