@@ -102,7 +102,7 @@ export class Attachment implements PublishGate {
       connectedSessions,
       received,
       write: (changes: SessionChanges) => this.#write(encodeChanges(this.ref.clientId, changes)),
-      onWriteError: () => this.revoke('takeover'),
+      onWriteError: () => this.client.fail(lostContactError()),
     };
     this.#persistent = { session, received, durable: restoreSession(session, records, storage, restore) };
   }
@@ -195,8 +195,9 @@ export class Attachment implements PublishGate {
     };
     const write = this.#lastWrite.then(async () => {
       const reply = await coordinator.repeat(attempt);
-      if (reply === undefined || reply === 'fenced') {
-        this.revoke('takeover');
+      if (typeof reply !== 'object') {
+if (reply === 'taken-over') this.client.takeOver();
+else this.client.fail(lostContactError());
         return FENCED;
       }
       this.#brokerEpoch = reply.brokerEpoch;
@@ -209,5 +210,5 @@ export class Attachment implements PublishGate {
 
 /** Server unavailable (0x88) is valid only in CONNACK. */
 export function lostContactError(): MqttError {
-  return new MqttError('unavailable', REASON.SERVER_BUSY, 'This node cannot reach the session coordinator');
+  return new MqttError('unavailable', REASON.SERVER_BUSY, 'This node lost contact with the session coordinator');
 }

@@ -78,7 +78,7 @@ export class Coordinator {
   ): Promise<WriteReply> {
     return this.#operations.run(clientId, async () => {
       const holder = this.state.holders.get(clientId);
-      if (holder?.connectionId !== connectionId) return 'fenced';
+      if (holder?.connectionId !== connectionId) return holder === undefined ? 'ended' : 'taken-over';
       if (sequence < holder.sequence) throw new RetryLater('A later write has overtaken this one');
       holder.sequence = sequence;
       const brokerEpoch = Math.max(holder.brokerEpoch, from.brokerEpoch);

@@ -44,7 +44,8 @@ export interface WriteRequest extends ConnectionRef {
   readonly records: readonly StateRecord[];
 }
 
-export type WriteReply = { readonly brokerEpoch: number } | 'fenced';
+/** A fenced connection has been `taken-over` by another, or has `ended` without a successor. */
+export type WriteReply = { readonly brokerEpoch: number } | 'taken-over' | 'ended';
 
 /** How a connection ended. */
 export interface Ending {
