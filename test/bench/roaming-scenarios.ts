@@ -100,7 +100,11 @@ async function measureResumption([lost, ...survivors]: readonly HubNode[], count
   const startMs = performance.now();
   await lost!.stop('SIGKILL');
   await forAll(async (device, index) => ok(await device.connect(survivors[index % survivors.length]!)));
-  return { ms: performance.now() - startMs, records: count, brokerCpuSeconds: cpuSecondsOf(survivors) - cpuSeconds };
+  return {
+    ms: performance.now() - startMs,
+    records: count,
+    brokerCpuSeconds: cpuSecondsOf(survivors) - cpuSeconds,
+  };
 }
 
 export const roamingScenarios: readonly Probe[] = [

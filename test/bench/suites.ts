@@ -9,6 +9,7 @@ import { catchUpScenarios } from './mqtt-catch-up.ts';
 import { mqttScenarios } from './mqtt-scenarios.ts';
 import type { Scenario } from './probe.ts';
 import { productionScenarios } from './production-scenarios.ts';
+import { roamingScenarios } from './roaming-scenarios.ts';
 import { securityScenarios } from './security-scenarios.ts';
 import { startUpScenarios } from './start-up-scenarios.ts';
 import { storageScenarios } from './storage-scenarios.ts';
@@ -29,6 +30,7 @@ export const SUITES = {
   memory: { scenarios: memoryScenarios, hasBrokers: false },
   'start-up': { scenarios: startUpScenarios, hasBrokers: false },
   dashboard: { scenarios: dashboardScenarios, hasBrokers: false },
+  roaming: { scenarios: roamingScenarios, hasBrokers: false },
 } as const satisfies Readonly<Record<string, Suite>>;
 
 export type SuiteName = keyof typeof SUITES;

@@ -196,8 +196,8 @@ export class Attachment implements PublishGate {
     const write = this.#lastWrite.then(async () => {
       const reply = await coordinator.repeat(attempt);
       if (typeof reply !== 'object') {
-if (reply === 'taken-over') this.client.takeOver();
-else this.client.fail(lostContactError());
+        if (reply === 'taken-over') this.client.takeOver();
+        else this.client.fail(lostContactError());
         return FENCED;
       }
       this.#brokerEpoch = reply.brokerEpoch;
@@ -210,5 +210,9 @@ else this.client.fail(lostContactError());
 
 /** Server unavailable (0x88) is valid only in CONNACK. */
 export function lostContactError(): MqttError {
-  return new MqttError('unavailable', REASON.SERVER_BUSY, 'This node lost contact with the session coordinator');
+  return new MqttError(
+    'unavailable',
+    REASON.SERVER_BUSY,
+    'This node lost contact with the session coordinator',
+  );
 }
