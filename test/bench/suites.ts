@@ -2,6 +2,7 @@
 
 import { bridgeScenarios } from './bridge-scenarios.ts';
 import { dashboardScenarios } from './dashboard-scenarios.ts';
+import { forwardingScenarios } from './forwarding-scenarios.ts';
 import { journalScenarios } from './journal-scenarios.ts';
 import { kafkaScenarios } from './kafka-scenarios.ts';
 import { memoryScenarios } from './memory-scenarios.ts';
@@ -25,6 +26,7 @@ export const SUITES = {
   storage: { scenarios: [...storageScenarios, ...journalScenarios], hasBrokers: false },
   kafka: { scenarios: kafkaScenarios, hasBrokers: true },
   mqtt: { scenarios: [...mqttScenarios, ...catchUpScenarios], hasBrokers: true },
+  forwarding: { scenarios: forwardingScenarios, hasBrokers: false },
   bridge: { scenarios: bridgeScenarios, hasBrokers: true },
   security: { scenarios: securityScenarios, hasBrokers: false },
   memory: { scenarios: memoryScenarios, hasBrokers: false },

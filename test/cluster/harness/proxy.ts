@@ -9,6 +9,8 @@ import { LOOPBACK } from './ports.ts';
 export type Site = number | 'etcd';
 
 export class Links {
+  /** Bytes carried between hubs. */
+  peerBytes = 0;
   readonly #blocked = new Set<string>();
   readonly #held: (() => void)[] = [];
 
@@ -93,6 +95,7 @@ export class TcpProxy {
   #forward(source: net.Socket, sink: net.Socket, from: Site, to: Site): void {
     source.on('data', (chunk) => {
       source.pause();
+      if (this.route.to !== 'etcd') this.#links.peerBytes += chunk.length;
       this.#links.carry(from, to, () => sink.write(chunk, () => source.resume()));
     });
     source.once('close', () => this.#links.carry(from, to, () => sink.destroySoon()));

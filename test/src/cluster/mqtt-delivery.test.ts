@@ -1,5 +1,6 @@
-import type { MqttClient } from 'mqtt';
+import { connectAsync, type MqttClient } from 'mqtt';
 import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
+import { createClient } from '../../../src/embedded/client.ts';
 import { startCluster, type TestCluster } from '../../helpers/cluster.ts';
 import { mqttJsOn, Queue } from '../../helpers/mqtt-clients.ts';
 
@@ -110,6 +111,47 @@ describe('MQTT delivery in a cluster', () => {
     expect(await initialMessages(4, 'unseen')).toEqual([]);
     cluster.node(4).etcd.heal();
     expect(await (await subscribe(4, '$replay/earliest/unseen/#')).next()).toBe('old');
+  });
+
+  it('does not repeat messages to a session that resumes on a node that is behind', async () => {
+    await createTopic('behind', [5]);
+    const { publish } = await connect(1);
+    const messages = new Queue<string>();
+    const resume = async (nodeId: number) => {
+      const options = { clientId: 'roamer', clean: false, reconnectPeriod: 0 };
+      const client = await connectAsync(`mqtt://127.0.0.1:${cluster.node(nodeId).mqttPort}`, options);
+      clients.push(client);
+      return client.on('message', (_topic, payload) => messages.push(`${payload}`));
+    };
+    const first = await resume(1);
+    await first.subscribeAsync('behind/#', { qos: 1 });
+    const { proxy } = hubOf(4).topics.partition('behind', 0) as unknown as { proxy: { applyReport(): void } };
+    const stall = vi.spyOn(proxy, 'applyReport').mockReturnValue();
+    await publish('behind/a', 'seen');
+    expect(await messages.next()).toBe('seen');
+    await first.unsubscribeAsync('none');
+    await first.endAsync();
+    await resume(4);
+    stall.mockRestore();
+    await publish('behind/a', 'next');
+    expect(await messages.next()).toBe('next');
+  });
+
+  it('serves embedded clients and the HTTP tail on nodes without a replica', async () => {
+    await createTopic('embedded', [5]);
+    const embed = (nodeId: number) => createClient(hubOf(nodeId), cluster.node(nodeId).broker.messaging!);
+    const tail = await fetch(`${cluster.node(3).adminUrl}/api/v1/topics/embedded/tail`);
+    expect(await embed(1).produce('embedded', { value: 'a' })).toMatchObject([{ offset: 0 }]);
+    expect(await embed(2).publish('embedded/a', 'b', { retain: true })).toMatchObject({ offset: 1 });
+    const values = [];
+    for await (const { value } of embed(4).consume('embedded', { follow: false })) values.push(`${value}`);
+    expect(values).toEqual(['a', 'b']);
+    let events = '';
+    for await (const chunk of tail.body!) {
+      events += Buffer.from(chunk);
+      if (events.includes('"offset":1')) break;
+    }
+    expect(events).toContain('"offset":0');
   });
 
   it('refuses publishes to an offline partition, and does not deliver its history when it returns', async () => {
