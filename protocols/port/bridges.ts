@@ -28,6 +28,8 @@ export interface BridgeOptions {
 export interface BridgeView {
   readonly name: string;
   readonly url: string;
+  /** In a cluster, set by the node that runs the bridge. */
+  readonly nodeId?: number;
   /** `connecting` lasts until the first attempt has succeeded or failed. */
   readonly state: 'connecting' | 'connected' | 'disconnected';
   readonly sinceMs: number;
@@ -43,6 +45,6 @@ export interface BridgeView {
 }
 
 export interface MqttBridgeAdmin {
-  /** The bridges that run on this node, in name order. */
+  /** The bridges configured on this node, in name order. */
   list(): Promise<readonly BridgeView[]>;
 }

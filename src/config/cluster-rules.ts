@@ -24,8 +24,6 @@ export function* clusterRules(values: RawTable, listeners: Listeners): Generator
     yield { path: ['cluster'], message: 'requires a peer listener', hint };
   }
   for (const path of peerPaths.slice(1)) yield { path, message: 'only one listener may be "peer"' };
-  for (const path of pathsInTables(values, 'bridge', 'name'))
-    yield { path, message: 'bridges are not supported in a cluster', hint: 'remove this [[bridge]]' };
   yield* memberListenerRules(listeners);
   const cluster = clusterSchema.safeParse(values['cluster'], NO_JIT).data;
   if (cluster === undefined) return;

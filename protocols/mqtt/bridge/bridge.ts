@@ -60,10 +60,12 @@ export class Bridge {
 
   async view(): Promise<BridgeView> {
     await this.#sampleLag();
+    const { cluster } = this.#host.context.hub;
     const drops = [this.#incoming, this.#outgoing].flatMap(({ dropped }) => Object.values(dropped));
     return {
       name: this.options.name,
       url: this.options.url,
+      ...(cluster.peers && { nodeId: cluster.nodeId }),
       ...this.#status,
       session: this.#session.clientId,
       lag: this.#lag,

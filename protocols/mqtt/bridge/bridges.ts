@@ -1,23 +1,35 @@
-// The bridges that run on this node.
+// The configured bridges. In a cluster, each runs on the node that coordinates its local session.
 import { isDeepStrictEqual } from 'node:util';
-import type { BridgeOptions, BridgeView, MetricSink, MqttBridgeAdmin } from '../../port/index.ts';
+import type { BridgeOptions, BridgeView, MetricSink, MqttBridgeAdmin, Timer } from '../../port/index.ts';
+import { BRIDGE_CLIENT_ID_PREFIX } from '../bridge-names.ts';
 import { Bridge } from './bridge.ts';
 import type { BridgeHost } from './local-session.ts';
+
+/** Self-fencing raises no event, so ownership is also polled. */
+const OWNERSHIP_CHECK_INTERVAL_MS = 500;
 
 export class Bridges implements MqttBridgeAdmin {
   readonly #host: BridgeHost;
   readonly #running = new Map<string, Bridge>();
   /** Serialises changes, so that a bridge has stopped before its replacement uses the same sessions. */
   #lastChange = Promise.resolve();
+  #configured: readonly BridgeOptions[] = [];
+  #owned: readonly BridgeOptions[] = [];
+  #configuredAtMs = 0;
+  #ownershipTimer: Timer | undefined;
   #isClosed = false;
 
   constructor(host: BridgeHost) {
     this.#host = host;
+    const { sessions } = host.context;
+    if (sessions.isClustered) sessions.onPartition(() => this.#checkOwnership());
   }
 
   /** Runs exactly these bridges. Unchanged ones stay connected, and stopped ones keep their backlog. Never rejects. */
   run(wanted: readonly BridgeOptions[]): Promise<void> {
-    this.#lastChange = this.#lastChange.then(() => this.#apply(this.#isClosed ? [] : wanted));
+    this.#configured = this.#isClosed ? [] : wanted;
+    this.#configuredAtMs = this.#host.context.hub.clock.now();
+    this.#checkOwnership();
     return this.#lastChange;
   }
 
@@ -28,12 +40,50 @@ export class Bridges implements MqttBridgeAdmin {
 
   async list(): Promise<readonly BridgeView[]> {
     await this.#lastChange;
-    const views = await Promise.all([...this.#running.values()].map((bridge) => bridge.view()));
+    const views = await Promise.all(
+      this.#configured.map(
+        (options) => this.#running.get(options.name)?.view() ?? this.#standbyView(options),
+      ),
+    );
     return views.sort((left, right) => (left.name < right.name ? -1 : 1));
   }
 
   collect(sink: MetricSink): void {
     for (const bridge of this.#running.values()) bridge.collect(sink);
+  }
+
+  #checkOwnership(): void {
+    const { hub, sessions } = this.#host.context;
+    this.#ownershipTimer?.cancel();
+    if (sessions.isClustered && this.#configured.length > 0)
+      this.#ownershipTimer = hub.clock.setTimer(OWNERSHIP_CHECK_INTERVAL_MS, () => this.#checkOwnership());
+    const owned = this.#configured.filter(({ name }) => this.#owns(name));
+    if (isDeepStrictEqual(owned, this.#owned)) return;
+    this.#owned = owned;
+    this.#lastChange = this.#lastChange.then(() => this.#apply(this.#owned));
+  }
+
+  #owns(name: string): boolean {
+    const { hub, sessions } = this.#host.context;
+    if (!sessions.isClustered) return true;
+    const { table } = sessions;
+    const partition = table.partitionOf(BRIDGE_CLIENT_ID_PREFIX + name);
+    return (
+      table.stateOf(partition) === 'serving' &&
+      hub.topics.partition(table.topic, partition)?.isLeader === true
+    );
+  }
+
+  /** Shown if no node reports the bridge as running. */
+  #standbyView({ name, url }: BridgeOptions): BridgeView {
+    const session = BRIDGE_CLIENT_ID_PREFIX + name;
+    const owner = this.#host.context.hub.cluster.coordinatorOf('session', session);
+    const error =
+      owner < 0
+        ? 'The session has no coordinator'
+        : `Node ${owner} should run this bridge; check that it is available and has the same [[bridge]]`;
+    const counts = { lag: 0, sent: 0, received: 0, dropped: 0 };
+    return { name, url, session, state: 'disconnected', sinceMs: this.#configuredAtMs, error, ...counts };
   }
 
   async #apply(wanted: readonly BridgeOptions[]): Promise<void> {

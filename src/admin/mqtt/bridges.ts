@@ -10,6 +10,7 @@ const bridgeSchema = z
   .strictObject({
     name: z.string(),
     url: z.string(),
+    nodeId: z.int().optional().meta({ description: 'In a cluster, the node that runs the bridge.' }),
     state: z.enum(['connecting', 'connected', 'disconnected']),
     sinceMs: count.meta({ description: 'When the bridge entered this state.' }),
     error: z

@@ -1,0 +1,40 @@
+import { expect, it, onTestFinished } from 'vitest';
+import { rawMqtt } from '../../../helpers/raw-mqtt.ts';
+import { startSecureHub } from '../../../helpers/secure-hub.ts';
+import { connectPacket } from '../front-end-fixture.ts';
+import { message, publishPacket, subscribe } from '../persistence/sessions-fixture.ts';
+import { RoamingCluster } from './roaming-fixture.ts';
+
+it('runs a bridge on one node, and continues in both directions on another', async () => {
+  const remote = await startSecureHub('[[listener]]\nname = "mqtt"\nprotocol = "mqtt"\nbind = "127.0.0.1:0"');
+  onTestFinished(() => remote.stop());
+  const url = `mqtt://127.0.0.1:${remote.port('mqtt')}`;
+  const site = await RoamingCluster.start({
+    toml: `[[bridge]]\nname = "cloud"\nurl = "${url}"\nout = ["t/up"]\nin = ["t/down"]`,
+  });
+  onTestFinished(() => site.cluster.stop());
+  const running = async () => {
+    const views = await Promise.all(site.cluster.nodes.map(({ broker }) => broker.messaging!.bridges.list()));
+    return views.flat().filter(({ nodeId }) => nodeId !== undefined);
+  };
+  const owner = site.hub(1).cluster.coordinatorOf('session', '$bridge/cloud');
+  const survivor = (owner % 3) + 1;
+  await expect.poll(running, { timeout: 10_000 }).toMatchObject([{ nodeId: owner, state: 'connected' }]);
+
+  const raw = await rawMqtt(remote.port('mqtt'), 5);
+  raw.send(connectPacket(5, { clientId: 'cloud' }));
+  const cloud = Object.assign(raw, { connack: await raw.expect('connack') });
+  await subscribe(cloud, 't/up', 0);
+  const device = await site.watch(survivor, 't/down');
+  await site.publish(survivor, 't/up', 'before');
+  expect(String((await message(cloud)).payload)).toBe('before');
+
+  site.cluster.kill(owner);
+  cloud.send(publishPacket('t/down', 'command'));
+  await site.publish(survivor, 't/up', 'during');
+  expect(await device.next()).toBe('command');
+  await expect
+    .poll(() => cloud.received, { timeout: 10_000 })
+    .toContainEqual(expect.objectContaining({ payload: Buffer.from('during') }));
+  expect(await running()).toMatchObject([{ state: 'connected' }]);
+});
