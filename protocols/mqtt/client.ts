@@ -17,7 +17,7 @@ import type { Attachment } from './roaming/attachment.ts';
 import type { ClusterSessions } from './roaming/cluster-sessions.ts';
 import type { Authentication } from './security/authentication.ts';
 import type { Session, SessionSubscription } from './session/session.ts';
-import type { SharedGroups } from './share/share-groups.ts';
+import type { Shares } from './share/shares.ts';
 import type { SubscriptionTree } from './subscriptions/subscription-tree.ts';
 import type { SysTopics } from './system/sys-topics.ts';
 import type { ReleaseWill, Wills } from './system/will.ts';
@@ -41,7 +41,7 @@ export interface Context {
   /** Connected clients by client identifier. */
   readonly clients: Map<string, Client>;
   readonly sessions: Sessions | ClusterSessions;
-  readonly shared: SharedGroups;
+  readonly shared: Shares;
   readonly wills: Wills;
 }
 

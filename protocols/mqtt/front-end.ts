@@ -34,7 +34,8 @@ import { UnstoredBytes } from './publish/publish-flow.ts';
 import { Routes, reroute } from './publish/routes.ts';
 import { RetainedMessages } from './retained/retained-messages.ts';
 import type { Session, SessionSubscription } from './session/session.ts';
-import { SharedGroups } from './share/share-groups.ts';
+import { LocalShares } from './share/local-shares.ts';
+import type { Shares, SharesOptions } from './share/shares.ts';
 import { NEVER_EXPIRES } from './state-records/session-records.ts';
 import { MatchCache } from './subscriptions/deliveries.ts';
 import { RecordTopics } from './subscriptions/record-topic.ts';
@@ -296,7 +297,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
         return options.queueAgeMaxMs;
       },
     });
-    let shared: SharedGroups | undefined;
+    let shared: Shares | undefined;
     const sessions = await openSessions(wills, {
       onEnded: (clientId) => {
         shared?.removeClient(clientId);
@@ -313,17 +314,13 @@ class ListeningFrontEnd implements MqttFrontEnd {
         return options.sessionsMax;
       },
     });
-    shared = new SharedGroups({
+    shared = await openShares(sessions, {
       hub,
       dispatchers,
       counters,
       reader: catchUpReader,
-      records: sessions.groups,
-      ownerOf: (clientId) => sessions.ownerOf(clientId),
       queueLimits,
-      get groupsMax() {
-        return options.sharedGroupsMax;
-      },
+      groupsMax: () => options.sharedGroupsMax,
     });
     if (!sessions.isClustered) await wills.recover(sessions.wills);
     return {
@@ -365,6 +362,13 @@ async function openSessions(wills: Wills, options: SessionsOptions): Promise<Con
   return ClusterSessions.open(options, (clientId, will) =>
     wills.tryPublish(storedWillAuthor(clientId, will), toWillPacket(will)),
   );
+}
+
+async function openShares(sessions: Context['sessions'], options: SharesOptions): Promise<Shares> {
+  if (!sessions.isClustered)
+    return new LocalShares({ ...options, records: sessions.groups, ownerOf: (id) => sessions.ownerOf(id) });
+  const { ClusterShares } = await import('./lending/cluster-shares.ts');
+  return new ClusterShares(sessions, options);
 }
 
 const NOTHING_RETAINED: RetainedView = { count: 0, byteLength: 0, heldBytes: 0 };

@@ -25,17 +25,17 @@ export function createSubscriptionAdmin(context: Context): MqttSubscriptionAdmin
   /** Returns the subscriptions of connected clients that match a topic, by client ID. */
   function liveMatches(topic: string): Map<string, SubscriptionView[]> {
     const viewsByClient = new Map<string, SubscriptionView[]>();
-    for (const subscription of tree.match(topic)) {
-      const { subscriber } = subscription;
-      const members = subscriber instanceof SharedGroup ? subscriber.members() : [subscriber];
-      for (const session of members) {
-        const memberSubscription =
-          subscriber === session ? subscription : session.subscriptions.get(subscriber.clientId);
-        if (memberSubscription === undefined) continue;
-        const views = viewsByClient.get(session.clientId) ?? [];
-        views.push(subscriptionView(session.clientId, true, memberSubscription));
-        viewsByClient.set(session.clientId, views);
-      }
+    const matching = tree.match(topic).filter(({ subscriber }) => !(subscriber instanceof SharedGroup));
+    for (const { session } of clients.values()) {
+      if (session?.shared === undefined) continue;
+      for (const [filter, subscription] of session.subscriptions)
+        if (isShared(filter) && matchesFilter(stripSharePrefix(filter), topic)) matching.push(subscription);
+    }
+    for (const subscription of matching) {
+      const { clientId } = subscription.subscriber;
+      const views = viewsByClient.get(clientId) ?? [];
+      views.push(subscriptionView(clientId, true, subscription));
+      viewsByClient.set(clientId, views);
     }
     return viewsByClient;
   }

@@ -1,6 +1,7 @@
 // SUBSCRIBE (section 3.8). Unless it requests a replay, a subscription receives exactly the records that become
 // readable after this packet is handled.
-import type { AppendRejected, Partition } from '../../port/index.ts';
+
+import type { Partition } from '../../port/index.ts';
 import type { ConnectedClient, PacketHandler } from '../client.ts';
 import { toHookClient, toRetainedContext } from '../client.ts';
 import type { NewSubscription } from '../delivery/dispatchers.ts';
@@ -15,6 +16,7 @@ import type { ReplayStart } from '../replay.ts';
 import { parseReplayStart, replayOffsets, splitReplayFilter } from '../replay.ts';
 import { ensureRetainedDelivery } from '../retained/retained-delivery.ts';
 import type { RetainedRequest, Session } from '../session/session.ts';
+import type { JoinRefusal } from '../share/shares.ts';
 import { subscriptionBytesMax } from '../subscriptions/subscription-tree.ts';
 import { checkTopicFilter, isShared, levelCount, wildcardCount } from '../topic-filter.ts';
 
@@ -89,8 +91,8 @@ function refreshOffsets(client: ConnectedClient): undefined | Promise<void> {
 interface PreparationResult {
   /** The first offset per partition for each requested `from` value; undefined if the lookup failed. */
   readonly offsets: ReadonlyMap<string, ReadonlyMap<Partition, number> | undefined>;
-  /** Storage errors by shared filter. */
-  readonly refused: ReadonlyMap<string, AppendRejected>;
+  /** Refusals by shared filter. */
+  readonly refused: ReadonlyMap<string, JoinRefusal>;
 }
 const preparationByClient = new WeakMap<ConnectedClient, PreparationResult>();
 
@@ -99,7 +101,7 @@ function prepare(client: ConnectedClient, { requests }: ReplayablePacket): undef
   if (preparationByClient.has(client)) return undefined;
   const { hub, shared } = client.context;
   const starts = new Map<string, ReplayStart>();
-  const groupWrites: Promise<readonly [string, AppendRejected | undefined]>[] = [];
+  const groupWrites: Promise<readonly [string, JoinRefusal | undefined]>[] = [];
   for (const { filter, from } of requests) {
     if (!maySubscribe(client, filter)) continue;
     const isGroup = isShared(filter) && from === undefined && !shared.isFull(filter);
@@ -187,6 +189,7 @@ function checkAccess(client: ConnectedClient, { filter }: ReplayableRequest): nu
 
 function checkGroup(client: ConnectedClient, { filter }: ReplayableRequest): number {
   const rejection = preparationByClient.get(client)?.refused.get(filter);
+  if (rejection === 'full') return REASON.QUOTA_EXCEEDED;
   return rejection === undefined ? REASON.SUCCESS : REASON_BY_ERROR[rejection.refused];
 }
 

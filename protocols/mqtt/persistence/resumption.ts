@@ -48,7 +48,7 @@ async function resendPublish(
   const { topicId, partition, offset, packetId } = entry;
   const source = sourceOf(entry);
   const log = hub.topics.getById(topicId)?.partitions[partition];
-  const range = log && (await readBatch(hub, session, log, offset));
+  const range = log && (await readDelivered(hub, session, log, offset));
   if (session.closed || session.inFlight.reactivate(packetId) === undefined) return;
   if (range === undefined || range.refused !== undefined || source === undefined) {
     dropUnavailableMessage(session, entry, counters, hub);
@@ -69,9 +69,15 @@ async function resendPublish(
 }
 
 /** In a cluster, waits while this node is behind the one that sent the record, or cannot reach a replica. */
-async function readBatch(hub: Hub, session: Session, log: Partition, offset: number): Promise<ReadResult> {
+export async function readDelivered(
+  hub: Hub,
+  session: Pick<Session, 'closed'>,
+  log: Partition,
+  offset: number,
+  maxBytes = READ_BYTES,
+): Promise<ReadResult> {
   for (let delayMs = 2; ; delayMs = Math.min(delayMs * 2, RETRY_DELAY_MAX_MS)) {
-    const range = await log.read({ offset, maxBytes: READ_BYTES, upTo: 'highWatermark' });
+    const range = await log.read({ offset, maxBytes, upTo: 'highWatermark' });
     const isRemoved = log.deleted || offset < log.logStartOffset;
     if (hub.cluster.peers === undefined || isRemoved || session.closed) return range;
     if (range.refused === undefined) {

@@ -5,7 +5,6 @@ import type { AppendRejected, Principal, StateTable, TailerHandle } from '../../
 import type { BacklogIndexer } from '../delivery/backlog-indexer.ts';
 import type { SessionSummary } from '../persistence/session-index.ts';
 import type { SessionsOptions } from '../persistence/sessions.ts';
-import type { GroupRecords } from '../state-records/share-record.ts';
 import { Attachments } from './attachments.ts';
 import { CoordinatorClient } from './coordinator-client.ts';
 import { Coordinators, type PartitionListener } from './coordinators.ts';
@@ -21,8 +20,6 @@ const NO_COORDINATOR: AppendRejected = {
 export class ClusterSessions {
   readonly isClustered = true;
   readonly attachments: Attachments;
-  /** Group records belong to partitions; see {@link onPartition}. */
-  readonly groups: GroupRecords = { take: () => [], write: () => Promise.resolve(NO_COORDINATOR) };
   readonly #coordinators: Coordinators;
   readonly #client: CoordinatorClient;
   readonly #indexer: BacklogIndexer;

@@ -183,6 +183,10 @@ export class Session {
     return this.inFlight.size;
   }
 
+  get inflightMax(): number {
+    return this.#inflightMax;
+  }
+
   get closed(): boolean {
     return this.#closed;
   }

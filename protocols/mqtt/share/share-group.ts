@@ -3,18 +3,16 @@
 import type { Hub, Principal } from '../../port/index.ts';
 import type { Dispatchers } from '../delivery/dispatchers.ts';
 import type { RecordReader } from '../delivery/record-reader.ts';
-import type { QoS } from '../packets/publish.ts';
+import { readDelivered } from '../persistence/resumption.ts';
 import type { MessageView } from '../records/message-view.ts';
-import type { SessionOptions, SessionSubscription } from '../session/session.ts';
+import type { SessionOptions } from '../session/session.ts';
 import { Session } from '../session/session.ts';
 import type { CursorChanges } from '../state-records/cursor-changes.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
 import type { LogSource, Origin } from '../subscriptions/log-source.ts';
-import type { LeaseOwner, SharedMembership } from './share-membership.ts';
+import type { LeaseOwner } from './share-membership.ts';
 
-/** A limit of one byte reads exactly one batch, because the first batch is always returned whole. */
-const READ_BYTES = 1;
 /** New deliveries pause while more messages than this await redelivery. */
 const REDELIVERIES_MAX = 10_000;
 /** Limit on messages set aside because only offline members may read them. A further one blocks the group. */
@@ -30,21 +28,27 @@ interface SharedGroupOptions {
   /** Whether the rules let the principal use the share name. */
   mayJoin(principal: Principal): boolean;
   /** Whether a member with a persistent session that is not among `connected` may read the topic. */
-  hasOfflineReader(connected: readonly Session[], mqttTopic: string, kafkaTopic: string | undefined): boolean;
+  hasOfflineReader(
+    connected: readonly GroupMember[],
+    mqttTopic: string,
+    kafkaTopic: string | undefined,
+  ): boolean;
   /** Called when the group's cursors or unacknowledged messages change. */
   onDirty(group: SharedGroup): void;
 }
 
-interface Member {
-  readonly session: Session;
-  readonly membership: SharedMembership;
-  readonly delivery: Delivery<Session>;
+/** A connected client. In a cluster it can be on any node. */
+export interface GroupMember extends Pick<Session, 'clientId' | 'principal' | 'hasCapacity' | 'mayRead'> {
+  /** Returns false if the member cannot accept the message now. */
+  offer(message: MessageView, origin: Origin | undefined): boolean;
+  /** The messages that return to the group if the member leaves. */
+  leases(): LogPosition[];
 }
 
 export class SharedGroup extends Session implements LeaseOwner {
   readonly #options: SharedGroupOptions;
   cursorChanges: CursorChanges | undefined;
-  #members: Member[] = [];
+  #members: GroupMember[] = [];
   /** Round-robin index of the next member. */
   #nextMemberIndex = 0;
   /** Unacknowledged messages of departed members. */
@@ -67,17 +71,8 @@ export class SharedGroup extends Session implements LeaseOwner {
     return this.#members.length;
   }
 
-  members(): Session[] {
-    return this.#members.map(({ session }) => session);
-  }
-
-  /** Adds a member, or replaces its subscription options. */
-  join(session: Session, membership: SharedMembership, subscription: SessionSubscription): void {
-    const { qos, retainAsPublished, identifier } = subscription;
-    const identifiers = identifier > 0 ? [identifier] : [];
-    const delivery = { subscriber: session, qos, retainAsPublished, identifiers, noLocalOverride: undefined };
-    const otherMembers = this.#members.filter((member) => member.session !== session);
-    this.#members = [...otherMembers, { session, membership, delivery }];
+  join(member: GroupMember): void {
+    this.#members = [...this.#members.filter((other) => other !== member), member];
     this.readersChanged();
   }
 
@@ -88,11 +83,13 @@ export class SharedGroup extends Session implements LeaseOwner {
   }
 
   /** Removes a member and queues its unacknowledged messages for redelivery. */
-  leave(session: Session): void {
-    const member = this.#members.find((candidate) => candidate.session === session);
-    if (member === undefined) return;
-    this.#members = this.#members.filter((candidate) => candidate !== member);
-    for (const delivery of member.membership.revokeLeases(this)) this.#redeliveries.push(delivery);
+  leave(member: GroupMember): void {
+    this.#members = this.#members.filter((other) => other !== member);
+    this.requeue(member.leases());
+  }
+
+  requeue(positions: readonly LogPosition[]): void {
+    for (const position of positions) this.#redeliveries.push(position);
     this.#options.onDirty(this);
     void this.#redeliverAll(); // never rejects
   }
@@ -106,12 +103,11 @@ export class SharedGroup extends Session implements LeaseOwner {
 
   /** Positions of messages that are parked, awaiting redelivery or in flight at QoS 1. */
   unacknowledged(): LogPosition[] {
-    const positions = [...this.#parkedMessages, ...this.#redeliveries];
-    for (const { membership } of this.#members) {
-      for (const { group, position } of membership.leases.values())
-        if (group === this) positions.push(position);
-    }
-    return positions;
+    return [
+      ...this.#parkedMessages,
+      ...this.#redeliveries,
+      ...this.#members.flatMap((member) => member.leases()),
+    ];
   }
 
   onMemberCapacity(): void {
@@ -124,7 +120,7 @@ export class SharedGroup extends Session implements LeaseOwner {
   }
 
   override get hasCapacity(): boolean {
-    return this.#members.some(({ session }) => session.hasCapacity);
+    return this.#members.some((member) => member.hasCapacity);
   }
 
   override noteSkipped(source: LogSource): void {
@@ -140,12 +136,12 @@ export class SharedGroup extends Session implements LeaseOwner {
     this.#mqttTopic = mqttTopic;
     this.#kafkaTopic = kafkaTopic;
     this.#hasConnectedReader =
-      !this.#options.hub.access.enforced || this.#members.some(({ session }) => this.#isReader(session));
-    return this.#hasConnectedReader || this.#options.hasOfflineReader(this.members(), mqttTopic, kafkaTopic);
+      !this.#options.hub.access.enforced || this.#members.some((member) => this.#isReader(member));
+    return this.#hasConnectedReader || this.#options.hasOfflineReader(this.#members, mqttTopic, kafkaTopic);
   }
 
-  #isReader(session: Session): boolean {
-    return session.mayRead(this.#mqttTopic, this.#kafkaTopic) && this.#options.mayJoin(session.principal);
+  #isReader(member: GroupMember): boolean {
+    return member.mayRead(this.#mqttTopic, this.#kafkaTopic) && this.#options.mayJoin(member.principal);
   }
 
   /** Returns false if no member can accept the message now. */
@@ -157,7 +153,8 @@ export class SharedGroup extends Session implements LeaseOwner {
     const members = this.#members;
     for (let step = 0; step < members.length; step++) {
       const index = (this.#nextMemberIndex + step) % members.length;
-      if (!this.#deliverTo(members[index]!, message, origin)) continue;
+      const member = members[index]!;
+      if (!this.#isReader(member) || !member.offer(message, origin)) continue;
       this.#nextMemberIndex = index + 1;
       if (origin?.logSource !== undefined) this.cursorChanges?.markMoved(origin.logSource);
       this.#options.onDirty(this);
@@ -172,28 +169,6 @@ export class SharedGroup extends Session implements LeaseOwner {
     const { topicId, partition } = origin.source;
     this.#parkedMessages.push({ topicId, partition, offset: origin.sourceOffset });
     this.noteSkipped(origin.logSource);
-    return true;
-  }
-
-  #deliverTo(
-    { session, membership, delivery }: Member,
-    message: MessageView,
-    origin: Origin | undefined,
-  ): boolean {
-    const qos = Math.min(message.qos, delivery.qos) as QoS;
-    // Skip blocked members even at QoS 0. If all are blocked, the message waits in the log.
-    if (session.closed || !this.#isReader(session) || (qos === 0 && !session.hasCapacity)) return false;
-    const previousPacketId = session.inFlight.lastPacketId;
-    // A QoS 2 delivery stays with this client for the life of its session [MQTT-4.8.2-5].
-    if (!session.deliver(message, delivery, qos === 2 ? origin : undefined)) return false;
-    const packetId = session.inFlight.lastPacketId;
-    if (qos === 1 && packetId !== previousPacketId && origin !== undefined) {
-      const { topicId, partition } = origin.source;
-      membership.leases.set(packetId, {
-        group: this,
-        position: { topicId, partition, offset: origin.sourceOffset },
-      });
-    }
     return true;
   }
 
@@ -218,11 +193,7 @@ export class SharedGroup extends Session implements LeaseOwner {
   async #redeliverAt(position: LogPosition): Promise<boolean> {
     const { hub, dispatchers, reader } = this.#options;
     const source = dispatchers.sourceOf(position);
-    const range = await source?.partition.read({
-      offset: position.offset,
-      maxBytes: READ_BYTES,
-      upTo: 'highWatermark',
-    });
+    const range = source && (await readDelivered(hub, this, source.partition, position.offset));
     if (this.closed) return false;
     if (source === undefined || range === undefined || range.refused !== undefined) {
       // The record was removed by retention or topic deletion.

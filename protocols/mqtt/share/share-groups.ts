@@ -7,7 +7,6 @@ import type { LagLimits } from '../delivery/catch-up.ts';
 import type { Dispatchers } from '../delivery/dispatchers.ts';
 import type { RecordReader } from '../delivery/record-reader.ts';
 import { FlushQueue, Output, OutputBuffers } from '../output/output.ts';
-import type { Session, SessionSubscription } from '../session/session.ts';
 import type { CursorChange } from '../state-records/cursor-changes.ts';
 import { CursorChanges } from '../state-records/cursor-changes.ts';
 import type { StoredCursors } from '../state-records/delivery-record.ts';
@@ -15,13 +14,16 @@ import type { LogPosition } from '../state-records/log-positions.ts';
 import { decodePositions, encodePositions } from '../state-records/log-positions.ts';
 import type { GroupRecords } from '../state-records/share-record.ts';
 import { decodeGroup, encodeGroup } from '../state-records/share-record.ts';
-import { isShared, stripSharePrefix } from '../topic-filter.ts';
-import { SharedGroup } from './share-group.ts';
-import { SharedMembership } from './share-membership.ts';
+import { stripSharePrefix } from '../topic-filter.ts';
+import { type GroupMember, SharedGroup } from './share-group.ts';
 import { ShareNames } from './share-names.ts';
 
 /** Flush interval for group cursors. After a crash, messages since the last flush are redelivered. */
 const FLUSH_INTERVAL_MS = 1000;
+/** Shorter, because a coordinator also moves without a crash. */
+const CLUSTER_FLUSH_INTERVAL_MS = 100;
+/** In a cluster, how long a group waits for members that have lost their coordinator. */
+const REJOIN_WAIT_MS = 15_000;
 
 /** Interval for writing all cursors. Other flushes cover only partitions with deliveries. */
 const FULL_WRITE_INTERVAL_MS = 60_000;
@@ -29,13 +31,13 @@ const FULL_WRITE_INTERVAL_MS = 60_000;
 const UNKNOWN_BASE = '';
 const NO_CURSORS = encodePositions([]);
 
-interface SharedGroupsOptions {
+export interface SharedGroupsOptions {
   readonly hub: Hub;
   readonly dispatchers: Dispatchers;
   readonly counters: MqttCounters;
   readonly reader: RecordReader;
   readonly records: GroupRecords;
-  readonly groupsMax: number;
+  groupsMax(): number;
   readonly queueLimits: LagLimits;
   /** The owner of a persistent session, if it has one. */
   ownerOf(clientId: string): Principal | undefined;
@@ -52,6 +54,8 @@ interface GroupState {
   /** Client IDs of members with persistent sessions. */
   readonly memberIds: Set<string>;
   isStored: boolean;
+  /** Set while members that are not in `memberIds` may come back. */
+  rejoinTimer?: Timer | undefined;
 }
 
 export class SharedGroups {
@@ -62,11 +66,14 @@ export class SharedGroups {
   readonly #groups = new Map<string, SharedGroup>();
   readonly #writes = new Set<Promise<unknown>>();
   readonly #dirtyFilters = new Set<string>();
+  /** If so, every group is stored, because clean members outlive their coordinator too. */
+  readonly #isClustered: boolean;
   #timer: Timer | undefined;
   readonly #stopListening: () => void;
 
   constructor(options: SharedGroupsOptions) {
     this.#options = options;
+    this.#isClustered = options.hub.cluster.peers !== undefined;
     this.names = new ShareNames(options.hub);
     // A rule change can release a message that no connected member could read.
     this.#stopListening = options.hub.access.onChange(() => {
@@ -85,6 +92,7 @@ export class SharedGroups {
           memberIds: new Set(storedGroup.memberIds),
           isStored: true,
         });
+        if (this.#isClustered) this.awaitRejoin(filter);
       } catch (error) {
         options.hub.log.error('mqtt-shared-unreadable', { filter, error });
       }
@@ -93,75 +101,98 @@ export class SharedGroups {
 
   /** Whether creating this group would exceed the group limit. */
   isFull(filter: string): boolean {
-    return this.#states.size >= this.#options.groupsMax && !this.#states.has(filter);
+    return this.#states.size >= this.#options.groupsMax() && !this.#states.has(filter);
   }
 
-  /** Creates the group at the log end if needed. Returns a promise if a persistent member must be stored first. */
-  prepare(filter: string, session: Session): undefined | Promise<undefined | AppendRejected> {
+  get size(): number {
+    return this.#states.size;
+  }
+
+  has(filter: string): boolean {
+    return this.#states.has(filter);
+  }
+
+  /** The groups of which the client's persistent session is a member. */
+  filtersOf(clientId: string): string[] {
+    const filters: string[] = [];
+    for (const [filter, { memberIds }] of this.#states) if (memberIds.has(clientId)) filters.push(filter);
+    return filters;
+  }
+
+  persistentMemberIds(): Set<string> {
+    return new Set([...this.#states.values()].flatMap(({ memberIds }) => [...memberIds]));
+  }
+
+  /** Creates the group at the log end if needed. Returns a promise if it must be stored before SUBACK. */
+  prepare(
+    filter: string,
+    clientId: string,
+    isPersistent: boolean,
+  ): undefined | Promise<undefined | AppendRejected> {
     const state = this.#states.get(filter) ?? this.#create(filter);
-    if (session.durable === undefined || state.memberIds.has(session.clientId)) return undefined;
-    state.memberIds.add(session.clientId);
-    return this.#write(filter);
+    const isAdded = isPersistent && !state.memberIds.has(clientId);
+    if (isAdded) state.memberIds.add(clientId);
+    return isAdded || this.#isClustered ? this.#write(filter) : undefined;
   }
 
-  /** Call after {@link prepare}. */
-  join(session: Session, subscription: SessionSubscription): void {
-    const { filter } = subscription;
-    const group = this.#groups.get(filter) ?? this.#open(filter);
-    const membership = this.#ensureMembership(session);
-    membership.groups.set(filter, group);
-    group.join(session, membership, subscription);
+  /** Returns the active group, which a member must join at once. */
+  activate(filter: string): SharedGroup {
+    return this.#groups.get(filter) ?? this.#open(filter);
   }
 
-  /** Adds a resumed session to its groups again. */
-  rejoin(session: Session): void {
-    for (const subscription of session.subscriptions.values()) {
-      if (!isShared(subscription.filter)) continue;
-      void this.prepare(subscription.filter, session); // never rejects
-      this.join(session, subscription);
-    }
+  /** Removes a connected member. A persistent one remains an offline member. */
+  disconnect(filter: string, member: GroupMember): void {
+    this.#groups.get(filter)?.leave(member);
+    this.#releaseIfIdle(filter);
   }
 
-  /** Removes a member that has unsubscribed or whose subscription was rejected. */
-  leave(session: Session, filter: string): void {
+  /** Removes a member that has unsubscribed, was rejected or whose session has ended. */
+  remove(filter: string, clientId: string, member?: GroupMember): void {
     const state = this.#states.get(filter);
     if (state === undefined) return;
-    state.memberIds.delete(session.clientId);
-    session.shared?.groups.delete(filter);
-    this.#groups.get(filter)?.leave(session);
+    state.memberIds.delete(clientId);
+    if (member !== undefined) this.#groups.get(filter)?.leave(member);
     this.#releaseIfIdle(filter);
-    if (state.isStored && this.#states.has(filter)) this.#write(filter);
+    if (state.isStored) this.#write(filter);
+    // The group may hold messages that only this member could read.
+    this.readersChanged(filter);
   }
 
-  /** Removes an ended session from all groups. */
-  removeClient(clientId: string): void {
-    for (const [filter, state] of this.#states) {
-      if (!state.memberIds.delete(clientId)) continue;
+  readersChanged(filter: string): void {
+    this.#groups.get(filter)?.readersChanged();
+  }
+
+  /** Keeps the group, and the messages that no connected member may read, for {@link REJOIN_WAIT_MS}. */
+  awaitRejoin(filter: string): void {
+    const state = this.#states.get(filter);
+    if (state === undefined) return;
+    state.rejoinTimer?.cancel();
+    state.rejoinTimer = this.#options.hub.clock.setTimer(REJOIN_WAIT_MS, () => {
+      state.rejoinTimer = undefined;
       this.#releaseIfIdle(filter);
-      if (this.#states.has(filter)) this.#write(filter);
-      // The group may hold messages that only this member could read.
-      this.#groups.get(filter)?.readersChanged();
-    }
+      this.readersChanged(filter);
+    });
   }
 
   /** Flushes pending changes and closes the groups. */
   async close(): Promise<void> {
-    this.#stopListening();
     this.#timer?.cancel();
     this.#flushDirty();
     while (this.#writes.size > 0) await Promise.all(this.#writes);
-    for (const group of this.#groups.values()) group.close();
+    this.unload();
   }
 
-  #ensureMembership(session: Session): SharedMembership {
-    session.shared ??= new SharedMembership((membership) => {
-      for (const filter of membership.groups.keys()) {
-        this.#groups.get(filter)?.leave(session);
-        this.#releaseIfIdle(filter);
-      }
-    });
-    // Only this method assigns `session.shared`.
-    return session.shared as SharedMembership;
+  /** Drops all state without writing. */
+  unload(): void {
+    this.#stopListening();
+    this.#timer?.cancel();
+    for (const { rejoinTimer } of this.#states.values()) rejoinTimer?.cancel();
+    for (const group of this.#groups.values()) {
+      group.close();
+      this.#options.dispatchers.removeSession(group);
+    }
+    this.#states.clear();
+    this.#groups.clear();
   }
 
   #create(filter: string): GroupState {
@@ -232,12 +263,13 @@ export class SharedGroups {
   }
 
   #hasOfflineReader(
-    { memberIds }: GroupState,
+    { memberIds, rejoinTimer }: GroupState,
     mayJoin: (principal: Principal) => boolean,
-    connected: readonly Session[],
+    connected: readonly GroupMember[],
     mqttTopic: string,
     kafkaTopic: string | undefined,
   ): boolean {
+    if (rejoinTimer !== undefined) return true;
     const { hub, ownerOf } = this.#options;
     for (const clientId of memberIds) {
       const owner = ownerOf(clientId);
@@ -245,7 +277,7 @@ export class SharedGroups {
       const mayRead =
         owner === undefined ||
         (mayJoin(owner) && hub.access.allowsMqtt(owner, 'read', mqttTopic, kafkaTopic));
-      if (mayRead && !connected.some((session) => session.clientId === clientId)) return true;
+      if (mayRead && !connected.some((member) => member.clientId === clientId)) return true;
     }
     return false;
   }
@@ -257,23 +289,27 @@ export class SharedGroups {
     const group = this.#groups.get(filter);
     if (group !== undefined && group.memberCount > 0) return;
     this.#dirtyFilters.delete(filter);
+    const isKept = state.memberIds.size > 0 || state.rejoinTimer !== undefined;
     if (group !== undefined) {
-      if (state.memberIds.size > 0) this.#write(filter, true);
+      if (isKept) this.#write(filter, true);
       state.encodedCursors = encodePositions(group.cursors());
       group.close();
       this.#options.dispatchers.removeSession(group);
       this.#groups.delete(filter);
     }
-    if (state.memberIds.size > 0) return;
+    if (isKept) return;
     this.#states.delete(filter);
     if (state.isStored)
       this.#trackWrite(this.#options.records.write(filter, { group: null, cursors: null }), state);
   }
 
   #markDirty(filter: string): void {
-    if ((this.#states.get(filter)?.memberIds.size ?? 0) === 0) return;
+    if (!this.#isClustered && (this.#states.get(filter)?.memberIds.size ?? 0) === 0) return;
     this.#dirtyFilters.add(filter);
-    this.#timer ??= this.#options.hub.clock.setTimer(FLUSH_INTERVAL_MS, () => this.#flushDirty());
+    this.#timer ??= this.#options.hub.clock.setTimer(
+      this.#isClustered ? CLUSTER_FLUSH_INTERVAL_MS : FLUSH_INTERVAL_MS,
+      () => this.#flushDirty(),
+    );
   }
 
   #flushDirty(): void {
@@ -315,7 +351,7 @@ export class SharedGroups {
       this.#writes.delete(trackedWrite);
       if (failure === undefined) return undefined;
       // A stale cursor only causes redelivery.
-      log.error('mqtt-shared-not-stored', failure);
+      if (failure.refused !== 'not-leader') log.error('mqtt-shared-not-stored', failure);
       state.baseId = UNKNOWN_BASE;
       for (const group of this.#groups.values()) group.cursorChanges?.invalidateBase();
       return failure;

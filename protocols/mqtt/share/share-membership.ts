@@ -1,11 +1,16 @@
 // A connected client's shared groups, and the in-flight messages that return to those groups if it leaves.
-import type { SharedListener } from '../session/session.ts';
+import type { Session, SharedListener } from '../session/session.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 
-/** The shared group that redelivers a member's unacknowledged messages (leases) if it leaves; see share-group.ts. */
+/** Redelivers a member's unacknowledged messages (leases) if it leaves. */
 export interface LeaseOwner {
+  onAcknowledged(position: LogPosition): void;
+}
+
+/** One client's part in one group. */
+export interface Participation {
   onMemberCapacity(): void;
-  onAcknowledged(): void;
+  onDisconnect(): void;
 }
 
 interface Lease {
@@ -13,15 +18,15 @@ interface Lease {
   readonly position: LogPosition;
 }
 
-export class SharedMembership implements SharedListener {
-  readonly groups = new Map<string, LeaseOwner>();
-  /** Unacknowledged QoS 1 messages by packet ID. */
+export class SharedMembership<Group extends Participation> implements SharedListener {
+  readonly groups = new Map<string, Group>();
+  /** Unacknowledged messages by packet ID. */
   readonly leases = new Map<number, Lease>();
-  readonly #onLeft: (membership: SharedMembership) => void;
 
-  /** @param onLeft called on disconnect, to return the leases to their groups. */
-  constructor(onLeft: (membership: SharedMembership) => void) {
-    this.#onLeft = onLeft;
+  /** Only this method assigns `session.shared`, and a front end uses one type of participation. */
+  static of<Group extends Participation>(session: Session): SharedMembership<Group> {
+    session.shared ??= new SharedMembership();
+    return session.shared as SharedMembership<Group>;
   }
 
   /** Ends a lease on any acknowledgement, including a negative one [MQTT-4.8.2-6]. */
@@ -29,7 +34,7 @@ export class SharedMembership implements SharedListener {
     const lease = this.leases.get(packetId);
     if (lease === undefined) return;
     this.leases.delete(packetId);
-    lease.group.onAcknowledged();
+    lease.group.onAcknowledged(lease.position);
   }
 
   onCapacity(): void {
@@ -37,17 +42,13 @@ export class SharedMembership implements SharedListener {
   }
 
   onDisconnect(): void {
-    this.#onLeft(this);
+    for (const group of this.groups.values()) group.onDisconnect();
   }
 
-  /** Removes a group's leases and returns their positions. */
-  revokeLeases(group: LeaseOwner): LogPosition[] {
-    const positions: LogPosition[] = [];
-    for (const [packetId, lease] of this.leases) {
-      if (lease.group !== group) continue;
-      this.leases.delete(packetId);
-      positions.push(lease.position);
-    }
-    return positions;
+  /** Forgets a group and its leases. */
+  remove(filter: string): void {
+    const group: unknown = this.groups.get(filter);
+    this.groups.delete(filter);
+    for (const [packetId, lease] of this.leases) if (lease.group === group) this.leases.delete(packetId);
   }
 }

@@ -1,0 +1,151 @@
+// Shared subscriptions in a cluster. A group's coordinator owns its cursors and lends log positions to the members
+// (share-coordinator.ts); each member's node reads and sends the messages (member-link.ts). A node has both roles.
+import { withDeadline } from '../../../storage/base/timeout.ts';
+import type { PeerIdentity } from '../../port/index.ts';
+import type { ClusterSessions } from '../roaming/cluster-sessions.ts';
+import { REQUEST_TIMEOUT_MS } from '../roaming/coordinator-client.ts';
+import type { ClusterHub } from '../roaming/messages.ts';
+import type { Session, SessionSubscription } from '../session/session.ts';
+import { SharedMembership } from '../share/share-membership.ts';
+import { ShareNames } from '../share/share-names.ts';
+import type { JoinRefusal, Shares, SharesOptions } from '../share/shares.ts';
+import type { GroupRecords } from '../state-records/share-record.ts';
+import { isShared } from '../topic-filter.ts';
+import { MemberLink } from './member-link.ts';
+import { SESSIONS_ENDED_METHOD, type ShareMethods, type ShareRequest, shareMethod } from './messages.ts';
+import { ShareCoordinator } from './share-coordinator.ts';
+
+/** Memberships per node above which SUBSCRIBE is refused. Each keeps one peer request pending. */
+const LINKS_MAX = 5000;
+const CLOSE_WAIT_MS = 100;
+
+type Handlers = {
+  [Name in keyof ShareMethods]: (
+    request: ShareRequest<Name>,
+    from: PeerIdentity,
+  ) => Promise<ShareMethods[Name][1] | undefined>;
+};
+
+export class ClusterShares implements Shares {
+  readonly names: ShareNames;
+  readonly #hub: ClusterHub;
+  readonly #sessions: ClusterSessions;
+  readonly #options: SharesOptions;
+  readonly #coordinators = new Map<number, ShareCoordinator>();
+  /** Leave requests in progress, by filter. */
+  readonly #departures = new Map<string, Promise<void>>();
+  readonly #endedClientIds: string[] = [];
+  readonly #stopListening: (() => void)[];
+  #linkCount = 0;
+
+  constructor(sessions: ClusterSessions, options: SharesOptions) {
+    this.#hub = options.hub as ClusterHub;
+    this.#sessions = sessions;
+    this.#options = options;
+    this.names = new ShareNames(options.hub);
+    const { peers, dataPlane } = this.#hub.cluster;
+    sessions.onPartition((partition, records) => this.#onPartition(partition, records));
+    this.#stopListening = [
+      ...(['join', 'poll', 'settle', 'leave'] as const).map((name) => this.#serve(name)),
+      peers.handle(SESSIONS_ENDED_METHOD, (clientIds: string[]) => {
+        for (const coordinator of this.#coordinators.values()) coordinator.verify(clientIds);
+      }),
+      dataPlane.onBrokerEpochChange(() => {
+        for (const coordinator of this.#coordinators.values()) coordinator.expelEvicted();
+      }),
+    ];
+  }
+
+  /** Only the coordinator knows; see {@link prepare}. */
+  isFull(): boolean {
+    return false;
+  }
+
+  async prepare(filter: string, session: Session): Promise<undefined | JoinRefusal> {
+    if (this.#linkCount >= LINKS_MAX && !session.shared?.groups.has(filter)) return 'full';
+    return this.#ensureLink(session, filter).joined;
+  }
+
+  join(session: Session, { filter }: SessionSubscription): void {
+    this.#ensureLink(session, filter).start();
+  }
+
+  rejoin(session: Session): void {
+    for (const subscription of session.subscriptions.values())
+      if (isShared(subscription.filter)) this.join(session, subscription);
+  }
+
+  leave(session: Session, filter: string): void {
+    const { groups } = SharedMembership.of<MemberLink>(session);
+    groups.get(filter)?.close(true);
+    groups.delete(filter);
+  }
+
+  removeClient(clientId: string): void {
+    if (this.#endedClientIds.push(clientId) > 1) return;
+    queueMicrotask(() => {
+      const { cluster } = this.#hub;
+      const clientIds = this.#endedClientIds.splice(0);
+      for (const { nodeId } of cluster.nodes())
+        void cluster.peers.request(nodeId, SESSIONS_ENDED_METHOD, clientIds, REQUEST_TIMEOUT_MS);
+    });
+  }
+
+  /** The coordinators are unloaded when the sessions close. */
+  async close(): Promise<void> {
+    await withDeadline(this.#hub.clock, CLOSE_WAIT_MS, Promise.all(this.#departures.values()));
+    for (const stop of this.#stopListening.splice(0)) stop();
+  }
+
+  #ensureLink(session: Session, filter: string): MemberLink {
+    const { groups } = SharedMembership.of<MemberLink>(session);
+    const existing = groups.get(filter);
+    if (existing !== undefined) return existing;
+    const link = new MemberLink({
+      ...this.#options,
+      session,
+      filter,
+      sessions: this.#sessions,
+      mayJoin: this.names.createMembershipCheck(filter),
+      departures: this.#departures.get(filter),
+      onLeaving: (left) => this.#trackDeparture(filter, left),
+    });
+    this.#linkCount++;
+    groups.set(filter, link);
+    if (session.closed) link.onDisconnect();
+    return link;
+  }
+
+  #trackDeparture(filter: string, left: Promise<void>): void {
+    const departed = Promise.allSettled([this.#departures.get(filter), left]).then(() => {
+      this.#linkCount--;
+      if (this.#departures.get(filter) === departed) this.#departures.delete(filter);
+    });
+    this.#departures.set(filter, departed);
+  }
+
+  #onPartition(partition: number, records: GroupRecords | undefined): void {
+    this.#coordinators.get(partition)?.close();
+    this.#coordinators.delete(partition);
+    if (records === undefined) return;
+    // The limit covers all partitions of this node.
+    const groupsMax = () =>
+      [...this.#coordinators].reduce(
+        (remaining, [other, { groups }]) => remaining - (other === partition ? 0 : groups.size),
+        this.#options.groupsMax(),
+      );
+    this.#coordinators.set(
+      partition,
+      new ShareCoordinator(this.#sessions, { ...this.#options, records, groupsMax }),
+    );
+  }
+
+  #serve<Name extends keyof ShareMethods>(name: Name): () => void {
+    return this.#hub.cluster.peers.handle(shareMethod(name), (request: ShareRequest<Name>, from) => {
+      const handlers: Handlers | undefined = this.#coordinators.get(
+        this.#sessions.table.partitionOf(request.filter),
+      );
+      return handlers?.[name](request, from);
+    });
+  }
+}

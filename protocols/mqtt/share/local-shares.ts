@@ -1,0 +1,116 @@
+// Shared subscriptions on a single node, where a group sends directly to its members' sessions.
+import type { AppendRejected, Principal } from '../../port/index.ts';
+import type { MessageView } from '../records/message-view.ts';
+import type { Session, SessionSubscription } from '../session/session.ts';
+import type { LogPosition } from '../state-records/log-positions.ts';
+import type { Delivery } from '../subscriptions/deliveries.ts';
+import { type Origin, positionOfOrigin } from '../subscriptions/log-source.ts';
+import { isShared } from '../topic-filter.ts';
+import type { GroupMember, SharedGroup } from './share-group.ts';
+import { SharedGroups, type SharedGroupsOptions } from './share-groups.ts';
+import { type Participation, SharedMembership } from './share-membership.ts';
+import type { ShareNames } from './share-names.ts';
+import { BLOCKED, type Shares, sendToMember, toDelivery } from './shares.ts';
+
+export class LocalShares implements Shares {
+  readonly names: ShareNames;
+  readonly #groups: SharedGroups;
+
+  constructor(options: SharedGroupsOptions) {
+    this.#groups = new SharedGroups(options);
+    this.names = this.#groups.names;
+  }
+
+  isFull(filter: string): boolean {
+    return this.#groups.isFull(filter);
+  }
+
+  prepare(filter: string, { clientId, durable }: Session): undefined | Promise<undefined | AppendRejected> {
+    return this.#groups.prepare(filter, clientId, durable !== undefined);
+  }
+
+  join(session: Session, subscription: SessionSubscription): void {
+    const { groups } = SharedMembership.of<LocalMember>(session);
+    const member = groups.get(subscription.filter) ?? new LocalMember(this.#groups, subscription);
+    groups.set(subscription.filter, member);
+    member.delivery = toDelivery(subscription);
+    member.group.join(member);
+  }
+
+  rejoin(session: Session): void {
+    for (const subscription of session.subscriptions.values()) {
+      if (!isShared(subscription.filter)) continue;
+      void this.prepare(subscription.filter, session); // never rejects
+      this.join(session, subscription);
+    }
+  }
+
+  leave(session: Session, filter: string): void {
+    const membership = SharedMembership.of<LocalMember>(session);
+    this.#groups.remove(filter, session.clientId, membership.groups.get(filter));
+    membership.remove(filter);
+  }
+
+  removeClient(clientId: string): void {
+    for (const filter of this.#groups.filtersOf(clientId)) this.#groups.remove(filter, clientId);
+  }
+
+  close(): Promise<void> {
+    return this.#groups.close();
+  }
+}
+
+class LocalMember implements GroupMember, Participation {
+  readonly clientId: string;
+  readonly principal: Principal;
+  readonly group: SharedGroup;
+  delivery: Delivery<Session>;
+  readonly #groups: SharedGroups;
+  readonly #filter: string;
+  readonly #membership: SharedMembership<LocalMember>;
+
+  constructor(groups: SharedGroups, subscription: SessionSubscription) {
+    const { subscriber, filter } = subscription;
+    this.clientId = subscriber.clientId;
+    this.principal = subscriber.principal;
+    this.group = groups.activate(filter);
+    this.delivery = toDelivery(subscription);
+    this.#groups = groups;
+    this.#filter = filter;
+    this.#membership = SharedMembership.of(subscriber);
+  }
+
+  get hasCapacity(): boolean {
+    return this.delivery.subscriber.hasCapacity;
+  }
+
+  mayRead(mqttTopic: string, kafkaTopic: string | undefined): boolean {
+    return this.delivery.subscriber.mayRead(mqttTopic, kafkaTopic);
+  }
+
+  offer(message: MessageView, origin: Origin | undefined): boolean {
+    const packetId = sendToMember(message, this.delivery, origin);
+    if (packetId > 0 && origin !== undefined && Math.min(message.qos, this.delivery.qos) === 1)
+      this.#membership.leases.set(packetId, { group: this, position: positionOfOrigin(origin) });
+    return packetId !== BLOCKED;
+  }
+
+  leases(): LogPosition[] {
+    return [...this.#membership.leases.values()]
+      .filter(({ group }) => group === this)
+      .map(({ position }) => position);
+  }
+
+  onMemberCapacity(): void {
+    this.group.onMemberCapacity();
+  }
+
+  onAcknowledged(): void {
+    this.group.onAcknowledged();
+  }
+
+  onDisconnect(): void {
+    this.#groups.disconnect(this.#filter, this);
+    this.#membership.remove(this.#filter);
+  }
+}

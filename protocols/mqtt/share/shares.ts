@@ -1,0 +1,56 @@
+// Shared subscriptions as the packet handlers see them, on a single node (local-shares.ts) or in a cluster (lending/).
+import type { AppendRejected } from '../../port/index.ts';
+import type { MessageView } from '../records/message-view.ts';
+import type { Session, SessionSubscription } from '../session/session.ts';
+import type { Delivery } from '../subscriptions/deliveries.ts';
+import type { Origin } from '../subscriptions/log-source.ts';
+import type { SharedGroupsOptions } from './share-groups.ts';
+import type { ShareNames } from './share-names.ts';
+
+export type SharesOptions = Omit<SharedGroupsOptions, 'records' | 'ownerOf'>;
+export type JoinRefusal = AppendRejected | 'full';
+
+export interface Shares {
+  readonly names: ShareNames;
+  /** Whether creating this group is known to exceed the group limit. */
+  isFull(filter: string): boolean;
+  /** Creates the group if needed. Returns a promise if SUBACK must wait. Follow it with `join` or `leave`. */
+  prepare(filter: string, session: Session): undefined | Promise<undefined | JoinRefusal>;
+  /** Starts delivery, or replaces the subscription options. */
+  join(session: Session, subscription: SessionSubscription): void;
+  /** Adds a resumed session to its groups again. */
+  rejoin(session: Session): void;
+  /** Removes a member that has unsubscribed or whose subscription was rejected. */
+  leave(session: Session, filter: string): void;
+  /** Removes an ended session from all groups. */
+  removeClient(clientId: string): void;
+  close(): Promise<void>;
+}
+
+export function toDelivery({
+  subscriber,
+  qos,
+  retainAsPublished,
+  identifier,
+}: SessionSubscription): Delivery<Session> {
+  const identifiers = identifier > 0 ? [identifier] : [];
+  return { subscriber, qos, retainAsPublished, identifiers, noLocalOverride: undefined };
+}
+
+export const BLOCKED = -1;
+
+/** Returns the packet ID, 0 if no acknowledgement will follow, or {@link BLOCKED}. */
+export function sendToMember(
+  message: MessageView,
+  delivery: Delivery<Session>,
+  origin: Origin | undefined,
+): number {
+  const session = delivery.subscriber;
+  const qos = Math.min(message.qos, delivery.qos);
+  // Even at QoS 0, the message waits in the log or goes to another member.
+  if (session.closed || (qos === 0 && !session.hasCapacity)) return BLOCKED;
+  const previousCount = session.inFlight.size;
+  // A QoS 2 delivery stays with this client for the life of its session [MQTT-4.8.2-5].
+  if (!session.deliver(message, delivery, qos === 2 ? origin : undefined)) return BLOCKED;
+  return session.inFlight.size === previousCount ? 0 : session.inFlight.lastPacketId;
+}

@@ -1,0 +1,137 @@
+// Shared subscriptions whose members and coordinator are on different nodes.
+import { afterAll, beforeAll, expect, it, onTestFinished, vi } from 'vitest';
+import { Session } from '../../../../protocols/mqtt/session/session.ts';
+import type { Connected } from '../front-end-fixture.ts';
+import { leave, message, PERSISTENT, ping, subscribe } from '../persistence/sessions-fixture.ts';
+import { LOST, RoamingCluster } from './roaming-fixture.ts';
+
+let site: RoamingCluster;
+beforeAll(async () => {
+  site = await RoamingCluster.start();
+});
+afterAll(() => site.cluster.stop());
+
+function newGroup() {
+  const { id, topic } = site.newClient();
+  const filter = `$share/workers/${topic}`;
+  const coordinator = site.hub(1).cluster.coordinatorOf('session', filter);
+  const [first, second] = [1, 2, 3].filter((nodeId) => nodeId !== coordinator) as [number, number];
+  const join = async (nodeId: number, clientId = '', fields = {}, qos: 0 | 1 | 2 = 1) => {
+    const client = await site.connect(nodeId, clientId, fields);
+    await subscribe(client, filter, qos);
+    return client;
+  };
+  const publish = async (...payloads: string[]) => {
+    for (const payload of payloads) await site.publish(second, topic, payload);
+  };
+  return { id, topic, filter, coordinator, first, second, join, publish };
+}
+
+async function take(client: Connected, count = 1): Promise<string[]> {
+  const payloads: string[] = [];
+  while (payloads.length < count) {
+    const { payload, messageId, qos } = await message(client);
+    if (qos === 1) client.send({ cmd: 'puback', messageId: messageId! });
+    payloads.push(String(payload));
+  }
+  return payloads;
+}
+
+it.each([0, 1] as const)('gives each new message to one member at QoS %i', async (qos) => {
+  const { join, publish } = newGroup();
+  await publish('old');
+  const members = [await join(1, '', {}, qos), await join(2, '', {}, qos), await join(3, '', {}, qos)];
+  await publish(...'abcdef');
+  expect(await Promise.all(members.map((member) => take(member, 2)))).toEqual([
+    [...'ad'],
+    [...'be'],
+    [...'cf'],
+  ]);
+});
+
+it('lends no more than the Receive Maximum, and reassigns when the member leaves', async () => {
+  const { join, publish, first, second } = newGroup();
+  const stuck = await join(first, '', { properties: { receiveMaximum: 1 } });
+  const other = await join(second);
+  await publish(...'abcd');
+  expect(await take(other, 3)).toEqual([...'bcd']);
+  await message(stuck);
+  await leave(stuck);
+  expect(await take(other)).toEqual(['a']);
+});
+
+it('delivers once although replies are lost', async () => {
+  const { join, publish, first } = newGroup();
+  let replies = 0;
+  site.intercept(first, /mqtt-share\/(poll|settle)/, (send) =>
+    send().then((reply) => (replies++ % 2 ? reply : LOST)),
+  );
+  const member = await join(first, '', { properties: { receiveMaximum: 2 } });
+  await publish(...'abcde');
+  expect(await take(member, 5)).toEqual([...'abcde']);
+});
+
+it('keeps the backlog of a roaming member until its session ends', async () => {
+  const { id, join, publish, first, second } = newGroup();
+  await leave(await join(first, id, PERSISTENT));
+  await publish('a', 'b');
+  const resumed = await site.connect(second, id);
+  expect((await take(resumed, 2)).sort()).toEqual(['a', 'b']);
+  await leave(resumed);
+  await publish('discarded');
+  const clean = await join(first, id);
+  await publish('new');
+  expect(await take(clean)).toEqual(['new']);
+});
+
+it('keeps a QoS 2 message with the session that it was sent to', async () => {
+  const { id, topic, join, publish, first, second } = newGroup();
+  const member = await join(first, id, PERSISTENT, 2);
+  const other = await join(second);
+  await site.publish(first, topic, 'once', 2);
+  const { messageId } = await message(member);
+  await leave(member);
+  await publish('next');
+  expect(await take(other)).toEqual(['next']);
+  expect(await message(await site.connect(second, id))).toMatchObject({ messageId, dup: true, qos: 2 });
+  await ping(other);
+});
+
+it("returns a message that the member's own node forbids", async () => {
+  const { id, join, publish, first, second } = newGroup();
+  const denied = await join(first, id);
+  const other = await join(second);
+  const spy = vi.spyOn(Session.prototype, 'mayRead').mockImplementation(function (this: Session) {
+    return this.clientId !== id;
+  });
+  onTestFinished(() => spy.mockRestore());
+  await publish('secret');
+  expect(await take(other)).toEqual(['secret']);
+  await ping(denied);
+});
+
+it("keeps the only member's messages across a false eviction", async () => {
+  const { join, publish, first } = newGroup();
+  const member = await join(first);
+  await site.evict(first);
+  await publish('a');
+  expect(await take(member)).toEqual(['a']);
+});
+
+it.each(['first', 'coordinator'] as const)(
+  'loses nothing when the %s node dies with a member',
+  async (role) => {
+    const group = newGroup();
+    const lost = await group.join(group[role]);
+    const survivor = await group.join(group.second);
+    await group.publish('a', 'b');
+    await message(lost);
+    site.cluster.kill(group[role]);
+    await site.cluster.settled();
+    await group.publish('c');
+    const received = new Set<string>();
+    while (received.size < 3) received.add((await take(survivor))[0]!);
+    expect([...received].sort()).toEqual([...'abc']);
+    if (role === 'first') await site.restart(group.first);
+  },
+);
