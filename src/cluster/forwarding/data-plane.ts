@@ -23,6 +23,7 @@ import { OffsetFeed } from './offset-feed.ts';
 import { OffsetRefresh } from './offset-refresh.ts';
 import { OffsetSource } from './offset-source.ts';
 import { PartitionProxy, type ProxyServices } from './partition-proxy.ts';
+import { RangeCache } from './range-cache.ts';
 
 const EPOCH_ENDED: AppendRejected = {
   refused: 'not-leader',
@@ -58,7 +59,11 @@ export class ClusterDataPlane implements DataPlane {
       lastRequestNumber: 0,
     };
     this.#context = context;
-    this.#services = { producerIds, readPermitsOf: (nodeId) => this.#readPermitsOf(nodeId) };
+    this.#services = {
+      producerIds,
+      ranges: new RangeCache(node.clock),
+      readPermitsOf: (nodeId) => this.#readPermitsOf(nodeId),
+    };
     this.#feed = new OffsetFeed(context);
     this.#refresh = new OffsetRefresh(context, { topics, sources: this.#sources, proxyOf });
     this.#epochListeners = new AdvanceListeners((error) =>

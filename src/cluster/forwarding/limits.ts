@@ -4,7 +4,7 @@
 export const BATCHES_IN_FLIGHT_MAX = 5;
 /** Unacknowledged bytes on one node. The front ends apply backpressure below this; beyond it, writes are refused. */
 export const QUEUED_BYTES_MAX = 256 * 1024 * 1024;
-/** Memory that a queued batch uses in addition to its records. */
+/** Memory that a queued batch or cached range uses in addition to its records. */
 export const BATCH_OVERHEAD_BYTES = 1024;
 /** Outlasts a failover, and the removal of a lagging follower from the ISR. */
 export const FORWARD_TIMEOUT_MS = 15_000;
@@ -15,6 +15,9 @@ export const LEADER_TIMEOUT_MS = 5000;
 /** Concurrent reads from one node, and the size of each. A batch is never split. */
 export const READS_PER_LEADER_MAX = 32;
 export const READ_BYTES_MAX = 1024 * 1024;
+/** Limits of the cache of remote reads. The age bounds how long a record outlives its removal by compaction. */
+export const CACHED_BYTES_MAX = 16 * 1024 * 1024;
+export const CACHED_RANGE_AGE_MAX_MS = 2000;
 /** A watch without changes is answered after this time, which detects a dead connection. */
 export const WATCH_HOLD_MS = 10_000;
 /** How often a refresh that waits for a node checks whether it still leads. */

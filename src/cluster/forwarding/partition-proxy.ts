@@ -25,8 +25,10 @@ import {
   type ReadRequest,
   type Reported,
 } from './messages.ts';
+import type { RangeCache } from './range-cache.ts';
 
 export interface ProxyServices {
+  readonly ranges: RangeCache;
   readonly producerIds: ProducerIdSource;
   readPermitsOf(nodeId: number): Semaphore;
 }
@@ -96,14 +98,19 @@ export class PartitionProxy implements LeaderProxy {
     return (await this.#ask<number>(METHOD.COMMIT_TAIL, request))?.result;
   }
 
-  async read({ offset, maxBytes, upTo }: ReadOptions): Promise<ReadResult> {
+  async read(options: ReadOptions): Promise<ReadResult> {
+    const cached = this.#services.ranges.find(this.route, options);
+    if (cached !== undefined) return cached;
+    const { offset, maxBytes, upTo } = options;
     const { key, leader } = this.route;
     const request = (leaderEpoch: number): ReadRequest => ({ key, leaderEpoch, offset, maxBytes, upTo });
     const reply = await this.#services
       .readPermitsOf(leader)
       .run(() => this.#ask<ReadReply['result']>(METHOD.READ, request));
     if (reply === undefined) return this.#unavailable();
-    if (reply.result.refused === undefined) this.#context.counters.readBytes += reply.result.end;
+    if (reply.result.refused !== undefined) return reply.result;
+    this.#context.counters.readBytes += reply.result.end;
+    this.#services.ranges.add(this.route, options, reply.result);
     return reply.result;
   }
 

@@ -187,6 +187,22 @@ describe('remote reads', () => {
     },
   );
 
+  it('reads part of a recent range without asking the leader, until it is deleted', async () => {
+    const topic = await createTopic();
+    await Promise.all([...'abc'].map((value) => write(topic, value)));
+    await expectLog(topic, [...'abc']);
+    const options = { offset: 1, maxBytes: 1, upTo: 'lastStable' } as const;
+    const readOn = async (nodeId: number) => {
+      const range = await handleOn(nodeId, topic).read(options);
+      return range.refused ?? [range.nextOffset, range.bytes.toString('hex', range.start, range.end)];
+    };
+    const requests = vi.spyOn(hubOf(4).cluster.peers!, 'request');
+    expect(await readOn(4)).toEqual(await readOn(1));
+    expect(requests.mock.calls.map(([, method]) => method)).not.toContain(METHOD.READ);
+    expect(await handleOn(4, topic).deleteRecords(2)).toEqual({ logStartOffset: 2 });
+    expect(await readOn(4)).toBe('offset-out-of-range');
+  });
+
   it('waits at a cursor beyond the end, and withholds open and aborted transactions', async () => {
     const topic = await createTopic();
     const readers = [2, 4].map((nodeId) => follow(nodeId, topic, 1));

@@ -1,0 +1,77 @@
+// Keeps the ranges that were recently read from leaders. Lagging sessions read the same records shortly after live
+// delivery, and would otherwise each fetch them again.
+import type { Clock, ReadOptions, RecordRange, Visibility } from '../../../protocols/port/index.ts';
+import { LruList, type LruNode } from '../../../storage/base/lru-list.ts';
+import { BatchCursor } from '../../../storage/index.ts';
+import type { LeaderRoute } from './leader-route.ts';
+import { BATCH_OVERHEAD_BYTES, CACHED_BYTES_MAX, CACHED_RANGE_AGE_MAX_MS } from './limits.ts';
+
+interface CachedRange extends LruNode<CachedRange> {
+  readonly key: string;
+  readonly leaderEpoch: number;
+  readonly offset: number;
+  readonly upTo: Visibility;
+  readonly range: RecordRange;
+  readonly expiresAtMs: number;
+}
+
+export class RangeCache {
+  readonly #clock: Clock;
+  /** Both are in insertion order. */
+  readonly #all = new LruList<CachedRange>();
+  readonly #byPartition = new Map<string, CachedRange[]>();
+  #bytes = 0;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  add({ key, leaderEpoch }: LeaderRoute, { offset, upTo }: ReadOptions, received: RecordRange): void {
+    // The received bytes can be a small part of a socket's buffer.
+    const range = { ...received, bytes: Buffer.from(received.bytes) };
+    const expiresAtMs = this.#clock.monotonic() + CACHED_RANGE_AGE_MAX_MS;
+    const cached = { key, leaderEpoch, offset, upTo, range, expiresAtMs, older: undefined, newer: undefined };
+    const ranges = this.#byPartition.get(key) ?? [];
+    ranges.push(cached);
+    this.#byPartition.set(key, ranges);
+    this.#all.add(cached);
+    this.#bytes += range.end + BATCH_OVERHEAD_BYTES;
+    this.#evict();
+  }
+
+  find({ key, leaderEpoch, handle }: LeaderRoute, options: ReadOptions): RecordRange | undefined {
+    const { offset, upTo } = options;
+    this.#evict();
+    const cached = this.#byPartition
+      .get(key)
+      ?.findLast((entry) => offset < entry.range.nextOffset && offset >= entry.offset && entry.upTo === upTo);
+    return cached?.leaderEpoch === leaderEpoch && offset >= handle.logStartOffset
+      ? slice(cached.range, options)
+      : undefined;
+  }
+
+  #evict(): void {
+    const nowMs = this.#clock.monotonic();
+    for (const oldest of this.#all) {
+      if (this.#bytes <= CACHED_BYTES_MAX && oldest.expiresAtMs > nowMs) return;
+      const ranges = this.#byPartition.get(oldest.key)!;
+      ranges.shift();
+      if (ranges.length === 0) this.#byPartition.delete(oldest.key);
+      this.#all.remove(oldest);
+      this.#bytes -= oldest.range.end + BATCH_OVERHEAD_BYTES;
+    }
+  }
+}
+
+/** Selects whole batches from the one that contains the offset, as a log does. */
+function slice(range: RecordRange, { offset, maxBytes }: ReadOptions): RecordRange | undefined {
+  const cursor = new BatchCursor();
+  let start: number | undefined;
+  for (cursor.reset(range); cursor.nextBatch(); ) {
+    if (cursor.batchLastOffset < offset) continue;
+    if (start !== undefined && cursor.batchStart + cursor.batchByteLength - start > maxBytes)
+      return { ...range, start, end: cursor.batchStart, nextOffset: cursor.batchBaseOffset };
+    start ??= cursor.batchStart;
+  }
+  return start === undefined ? undefined : { ...range, start };
+}
