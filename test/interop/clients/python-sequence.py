@@ -28,7 +28,10 @@ def on_delivery(error, message):
     if error:
         report("failed", error)
     else:
-        report("acked producer", message.partition(), message.offset(), int(message.value()))
+        number, offset = int(message.value()), message.offset()
+        # librdkafka reports no offset for a batch that a later batch acknowledges implicitly. The consumers and the
+        # stored log still check its position.
+        report("acked producer", message.partition(), number // partitions if offset is None else offset, number)
 
 
 def produce():
