@@ -60,6 +60,7 @@ export const RULES: Readonly<Record<string, SafetyRule>> = {
     edits: [['src/hub/partition.ts', 'baseOffset + append.repeats.recordCount', '0']],
   },
   'log-start-is-replicated': {
+    seed: 42,
     workload: 'delete-records',
     faults: ['isolation', 'power-loss'],
     edits: [['src/cluster/replication/leader.ts', 'logStartOffset >= offset', 'true']],
@@ -67,6 +68,7 @@ export const RULES: Readonly<Record<string, SafetyRule>> = {
 
   // ISR changes
   'join-reaches-high-watermark': {
+    seed: 3,
     workload: 'producers',
     faults: ['crash'],
     edits: [
@@ -161,6 +163,7 @@ export const RULES: Readonly<Record<string, SafetyRule>> = {
     edits: [['src/cluster/replication/replica.ts', '&& leaderEpoch > this.#lastLedEpoch', '']],
   },
   'follower-leaves-old-epoch': {
+    seed: 3,
     workload: 'producers',
     faults: ['unnoticed-eviction'],
     edits: [
