@@ -9,7 +9,12 @@ const CREATE_TOPICS = { key: 19, version: 5 };
 const PRODUCE = { key: 0, version: 9 };
 const FETCH = { key: 1, version: 12 };
 
-export async function createTopic(kafkaPort: number, name: string, numPartitions: number): Promise<void> {
+export async function createTopic(
+  kafkaPort: number,
+  name: string,
+  numPartitions: number,
+  replicationFactor = 1,
+): Promise<void> {
   const client = await RequestClient.open(kafkaPort);
   const { key, version } = CREATE_TOPICS;
   const response = await client.call(
@@ -17,7 +22,7 @@ export async function createTopic(kafkaPort: number, name: string, numPartitions
     version,
     [createTopics.CreateTopicsRequest, createTopics.CreateTopicsResponse],
     {
-      topics: [{ name, numPartitions, replicationFactor: 1, assignments: [], configs: [] }],
+      topics: [{ name, numPartitions, replicationFactor, assignments: [], configs: [] }],
       timeoutMs: 60_000,
     },
   );

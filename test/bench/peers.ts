@@ -39,7 +39,7 @@ function kafka(name: string, settings: Readonly<Record<string, string | number>>
 /** Long enough for a whole suite. */
 const TIMEOUT_MS = 3_600_000;
 
-const JVM_OPTIONS = ['-Xms1g', '-Xmx1g', '-XX:+UseG1GC', '-XX:MaxGCPauseMillis=20'];
+export const JVM_OPTIONS = ['-Xms1g', '-Xmx1g', '-XX:+UseG1GC', '-XX:MaxGCPauseMillis=20'];
 
 /** Mosquitto without persistence. Its queues are unbounded so that it drops no messages. */
 const mosquitto: Peer = {

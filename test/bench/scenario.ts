@@ -27,6 +27,7 @@ export const METRICS = {
   megabytes: 'MB',
   cpuPercent: '% CPU',
   cpuMicrosecondsPerRecord: 'µs CPU/record',
+  evictions: 'evictions',
   kilobytes: 'kB',
   heapGrowthMiB: 'MiB heap growth',
 } as const;

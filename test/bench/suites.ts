@@ -1,6 +1,7 @@
 // The suites of `npm run bench`, in the order in which they are run.
 
 import { bridgeScenarios } from './bridge-scenarios.ts';
+import { clusterScenarios } from './cluster-scenarios.ts';
 import { dashboardScenarios } from './dashboard-scenarios.ts';
 import { forwardingScenarios } from './forwarding-scenarios.ts';
 import { journalScenarios } from './journal-scenarios.ts';
@@ -26,6 +27,7 @@ export const SUITES = {
   storage: { scenarios: [...storageScenarios, ...journalScenarios], hasBrokers: false },
   kafka: { scenarios: kafkaScenarios, hasBrokers: true },
   mqtt: { scenarios: [...mqttScenarios, ...catchUpScenarios], hasBrokers: true },
+  cluster: { scenarios: clusterScenarios, hasBrokers: false },
   forwarding: { scenarios: forwardingScenarios, hasBrokers: false },
   bridge: { scenarios: bridgeScenarios, hasBrokers: true },
   security: { scenarios: securityScenarios, hasBrokers: false },

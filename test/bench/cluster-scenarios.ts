@@ -1,0 +1,192 @@
+// Failover times and replicated throughput of three hubs with three etcd members, beside three Apache Kafka nodes.
+// Requires etcd on the PATH.
+import { ok } from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { ProcessCluster } from '../cluster/harness/process-cluster.ts';
+import {
+  brokersOf,
+  type ClusterBroker,
+  leaderOf,
+  startKafkaCluster,
+  writeEveryPartition,
+} from './broker-clusters.ts';
+import { createTopic } from './kafka-requests.ts';
+import type { Bench, Probe, Runner } from './probe.ts';
+import { peakResidentMiB } from './process-usage.ts';
+import type { PerformanceTarget, Result } from './scenario.ts';
+
+const KAFKA = 'kafka-page-cache';
+/** 300 MB. */
+const MEMORY_TARGET: PerformanceTarget = { metric: 'peakResidentMiB', atMost: 286 };
+const SATURATION_SECONDS = 600;
+const SATURATION_STEP_SECONDS = 30;
+
+type Brokers = readonly ClusterBroker[];
+type Fault = (leader: ClusterBroker) => unknown;
+
+const kill: Fault = (leader) => leader.stop();
+const pause: Fault = (leader) => process.kill(leader.pid, 'SIGSTOP');
+const peakOf = (brokers: Brokers): number => Math.max(...brokers.map(({ pid }) => peakResidentMiB(pid)));
+
+async function prepareTopic(
+  brokers: Brokers,
+  topic: string,
+  partitions: number,
+  replicas = 3,
+): Promise<void> {
+  await createTopic(brokers[0]!.kafkaPort, topic, partitions, replicas);
+  await writeEveryPartition(brokers, topic, partitions);
+}
+
+async function timeFailover(
+  brokers: Brokers,
+  topic: string,
+  partitions: number,
+  fault: Fault,
+): Promise<Result> {
+  const leader = await leaderOf(brokers, topic);
+  const survivors = brokers.filter((broker) => broker !== leader);
+  const startMs = performance.now();
+  await fault(leader);
+  await writeEveryPartition(survivors, topic, partitions);
+  return { ms: performance.now() - startMs, peakResidentMiB: peakOf(survivors) };
+}
+
+/** Measures Kafka once, before the hubs start, because both clusters together would compete for the processor. */
+async function measureKafka(
+  bench: Bench,
+  measure: (brokers: Brokers) => Promise<Result>,
+): Promise<Record<string, Runner>> {
+  if ((await bench.peers(KAFKA)).length === 0) return {};
+  const brokers = await startKafkaCluster();
+  try {
+    const result = await measure(brokers);
+    return { [KAFKA]: async () => result };
+  } finally {
+    await Promise.all(brokers.map((broker) => broker.stop()));
+  }
+}
+
+const failover = (name: string, partitions: number, fault: Fault, msMax: number): Probe => ({
+  name,
+  metric: 'ms',
+  targets: [{ metric: 'ms', atMost: msMax }, MEMORY_TARGET],
+  async open(bench) {
+    const peers = await measureKafka(bench, async (brokers) => {
+      await prepareTopic(brokers, 'failover', partitions);
+      return timeFailover(brokers, 'failover', partitions, fault);
+    });
+    // A new cluster for each round starts with evenly spread leaders.
+    const hub = () =>
+      withHubs(async (cluster) => {
+        await prepareTopic(brokersOf(cluster), 'failover', partitions);
+        await cluster.recover();
+        return timeFailover(brokersOf(cluster), 'failover', partitions, fault);
+      });
+    return { runners: { hub, ...peers }, close: async () => {} };
+  },
+});
+
+async function withHubs(measure: (cluster: ProcessCluster) => Promise<Result>): Promise<Result> {
+  const cluster = await ProcessCluster.start();
+  try {
+    return await measure(cluster);
+  } finally {
+    await cluster.stop();
+  }
+}
+
+async function killWithControllerAndEtcdLeader(cluster: ProcessCluster): Promise<Result> {
+  const brokers = brokersOf(cluster);
+  const controller = await cluster.controller();
+  const etcdLeader = await cluster.etcd.leader();
+  for (let index = 0; ; index++) {
+    const topic = `failover-${index}`;
+    await prepareTopic(brokers, topic, 1);
+    if ((await leaderOf(brokers, topic)).nodeId !== controller.nodeId) continue;
+    return timeFailover(brokers, topic, 1, (leader) =>
+      Promise.all([etcdLeader.process.stop(), leader.stop()]),
+    );
+  }
+}
+
+async function produce(bench: Bench, brokers: Brokers, topic: string, seconds = 3): Promise<Result> {
+  const args = `--size 100 --batch 100 --connections 4 --seconds ${seconds}`.split(' ');
+  const loadRun = { broker: await leaderOf(brokers, topic), topic, records: 1e9 };
+  return {
+    ...(await bench.generators.run({ generator: 'kafka-load', args }, loadRun)),
+    peakResidentMiB: peakOf(brokers),
+  };
+}
+
+/** Produces to three topics at once. They are replaced at intervals so that the disk does not fill. */
+async function saturate(bench: Bench, cluster: ProcessCluster): Promise<Result> {
+  const brokers = brokersOf(cluster);
+  let records = 0;
+  let seconds = 0;
+  for (; seconds < SATURATION_SECONDS * bench.scale; seconds += SATURATION_STEP_SECONDS) {
+    const topics = brokers.map(({ nodeId }) => `load-${seconds}-${nodeId}`);
+    for (const topic of topics) await prepareTopic(brokers, topic, 1);
+    const results = await Promise.all(
+      topics.map((topic) => produce(bench, brokers, topic, SATURATION_STEP_SECONDS)),
+    );
+    for (const result of results) records += result.records!;
+    for (const topic of topics) await cluster.hubs[0]!.request('DELETE', `/api/v1/topics/${topic}`);
+  }
+  let evictions = 0;
+  for (const hub of cluster.hubs) {
+    const log = readFileSync(join(cluster.directory, `hub-${hub.nodeId}.log`), 'utf8');
+    ok(log.includes('"node-registered"'), 'the log has no membership events');
+    evictions += log.split('"registration-lost"').length - 1;
+  }
+  return { recordsPerSecond: records / seconds, evictions, peakResidentMiB: peakOf(brokers) };
+}
+
+export const clusterScenarios: readonly Probe[] = [
+  failover('acknowledgements resume after the leader is killed', 1, kill, 1500),
+  failover('acknowledgements resume after the leader is paused', 1, pause, 3000),
+  {
+    name: "acknowledgements resume after the leader, the controller and etcd's leader die",
+    metric: 'ms',
+    targets: [{ metric: 'ms', atMost: 5000 }],
+    open: async () => ({
+      runners: { hub: () => withHubs(killWithControllerAndEtcdLeader) },
+      close: async () => {},
+    }),
+  },
+  failover('1,000 partitions acknowledge again after a node is killed', 1000, kill, 3000),
+  {
+    name: 'produce 100 B × 100 with three replicas',
+    metric: 'recordsPerSecond',
+    targets: [{ against: 'one replica', metric: 'recordsPerSecond', atLeast: 0.5 }, MEMORY_TARGET],
+    async open(bench) {
+      const peers = await measureKafka(bench, async (brokers) => {
+        await prepareTopic(brokers, 'three', 1);
+        await produce(bench, brokers, 'three', 15); // warms up the JVMs
+        return produce(bench, brokers, 'three');
+      });
+      const cluster = await ProcessCluster.start();
+      const brokers = brokersOf(cluster);
+      await prepareTopic(brokers, 'one', 1, 1);
+      await prepareTopic(brokers, 'three', 1);
+      const runners = {
+        hub: () => produce(bench, brokers, 'three'),
+        'one replica': () => produce(bench, brokers, 'one'),
+        ...peers,
+      };
+      return { runners, close: () => cluster.stop() };
+    },
+  },
+  {
+    name: 'ten minutes of saturating load',
+    metric: 'evictions',
+    targets: [{ metric: 'evictions', atMost: 0 }, MEMORY_TARGET],
+    isOnce: true,
+    isLong: true,
+    open: async (bench) => ({
+      runners: { hub: () => withHubs((cluster) => saturate(bench, cluster)) },
+      close: async () => {},
+    }),
+  },
+];
