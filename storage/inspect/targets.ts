@@ -11,16 +11,19 @@ import {
   topicOfDirectoryName,
 } from '../files/file-names.ts';
 import type { FileSystem } from '../files/file-system.ts';
+import { findVolumeRoot, viewVolume } from '../volume/offline-view.ts';
 import { findTopicsOnDisk } from './topics.ts';
 
 export interface InspectionTarget {
-  readonly kind: 'data' | 'topic' | 'partition' | 'file';
+  readonly kind: 'volume' | 'data' | 'topic' | 'partition' | 'file';
   /** Absolute path of the file or directory. */
   readonly path: string;
   /** The enclosing data directory, if any. */
   readonly dataDirectory: string | undefined;
   /** Sorted by topic and partition. Empty for a file. */
   readonly logs: readonly InspectedLog[];
+  /** Set on a shared volume, whose logs must be read through their manifests. */
+  readonly volumeView?: FileSystem;
 }
 
 /** A partition's directory. */
@@ -54,6 +57,8 @@ export async function findInspectionTarget(
   const absolutePath = resolve(path);
   try {
     const status = await fileSystem.stat(absolutePath);
+    const volumeRoot = status.isDirectory ? await findVolumeRoot(fileSystem, absolutePath) : undefined;
+    if (volumeRoot !== undefined) return await volumeTarget(fileSystem, volumeRoot, absolutePath, selection);
     const target = status.isDirectory
       ? await directoryTarget(fileSystem, absolutePath)
       : ({
@@ -68,6 +73,28 @@ export async function findInspectionTarget(
     if (errorCodeOf(error) === 'ENOENT') throw new StorageError('data-directory', `${path} does not exist`);
     throw toStorageError(error, `inspecting ${path}`);
   }
+}
+
+async function volumeTarget(
+  fileSystem: FileSystem,
+  root: string,
+  path: string,
+  selection: LogSelection | undefined,
+): Promise<InspectionTarget> {
+  const view = await viewVolume(fileSystem, root, path);
+  const logs = Array.from(view.partitions, ([directory, topic = basename(dirname(directory))]) => ({
+    directory,
+    topic,
+    partition: Number(basename(directory)),
+  }))
+    .filter(
+      ({ topic, partition }) =>
+        (selection?.topic ?? topic) === topic && (selection?.partition ?? partition) === partition,
+    )
+    .sort((a, b) => a.topic.localeCompare(b.topic, 'en') || a.partition - b.partition);
+  if (selection !== undefined && logs.length === 0)
+    throw new StorageError('data-directory', `${path} has no matching partition of topic ${selection.topic}`);
+  return { kind: 'volume', path, dataDirectory: undefined, logs, volumeView: view.fileSystem };
 }
 
 /** On a case-insensitive file system `topics/Plant` resolves to `topics/plant`, which is a different topic. */

@@ -203,7 +203,7 @@ export class FaultyFileSystem {
   }
 
   /** Returns one process's view. After a kill or crash, its operations have no effect and never settle. */
-  process(): FileSystem {
+  process(schedule = (step: () => void) => this.schedule(step)): FileSystem {
     const generation = this.#generation;
     // Every operation yields to the event loop, so a test can crash between any two.
     const alive = (): Promise<void> =>
@@ -213,13 +213,13 @@ export class FaultyFileSystem {
         this.#inFlight++;
         const tick = (): void => {
           if (generation !== this.#generation) return;
-          if (--ticks > 0) this.schedule(tick);
+          if (--ticks > 0) schedule(tick);
           else {
             this.#inFlight--;
             resolve();
           }
         };
-        this.schedule(tick);
+        schedule(tick);
       });
     const view = {
       open: (path: string, mode: OpenMode, synchronous = false) =>

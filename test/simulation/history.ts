@@ -2,6 +2,8 @@
 import { FAULTS } from './faults.ts';
 import { Invariants } from './invariants.ts';
 import { SCHEDULES } from './schedules/index.ts';
+import { VOLUME_SCHEDULES } from './schedules/volume.ts';
+import { FILE_OPERATION_PAUSE, VOLUME_FAULTS } from './volume-faults.ts';
 import { WORKLOADS } from './workloads/index.ts';
 import type { RunningWorkload } from './workloads/workload.ts';
 import { World } from './world.ts';
@@ -12,6 +14,7 @@ const FAULT_DURATIONS_MS = [10, 300, 2_000, 4_500];
 const ROUND_GAPS_MS = [20, 40, 150, 600, 1_600];
 
 export interface HistoryOptions {
+  readonly sharedVolume?: boolean | undefined;
   /** Replaces the random choice of workloads. */
   readonly workload?: string | undefined;
   /** Replaces the random workloads and faults. The seed still selects the delays and the store's options. */
@@ -29,10 +32,14 @@ export interface History {
 
 export async function runHistory(seed: number, options: HistoryOptions = {}): Promise<History> {
   const world = new World(seed);
+  if (options.sharedVolume) world.useSharedVolume();
   const invariants = new Invariants(world);
-  const schedule = options.schedule === undefined ? undefined : lookUp(SCHEDULES, options.schedule);
+  const schedule =
+    options.schedule === undefined
+      ? undefined
+      : lookUp(world.volume ? VOLUME_SCHEDULES : SCHEDULES, options.schedule);
   if (options.workload !== undefined) lookUp(WORKLOADS, options.workload);
-  for (const kind of options.faults ?? []) lookUp(FAULTS, kind);
+  for (const kind of options.faults ?? []) lookUp(faultsOf(world), kind);
   const error = await world.scheduler
     .run(async () => {
       await world.start();
@@ -45,6 +52,8 @@ export async function runHistory(seed: number, options: HistoryOptions = {}): Pr
     .catch((failure: unknown) => failure);
   return { error, trace: world.traceLines, eventCount: world.scheduler.eventCount };
 }
+
+const faultsOf = ({ volume }: World) => (volume ? VOLUME_FAULTS : FAULTS);
 
 function lookUp<Value>(table: Readonly<Record<string, Value>>, name: string): Value {
   if (Object.hasOwn(table, name)) return table[name]!;
@@ -76,7 +85,10 @@ async function runRounds(
 ): Promise<void> {
   const { random, clock } = world;
   // A few kinds per history repeat and combine more often than a choice from all of them would.
-  const kinds = faults ?? Array.from({ length: FAULT_KINDS }, () => random.pick(Object.keys(FAULTS)));
+  const kinds = faults ?? [
+    ...Array.from({ length: FAULT_KINDS }, () => random.pick(Object.keys(faultsOf(world)))),
+    ...(world.volume ? [FILE_OPERATION_PAUSE, FILE_OPERATION_PAUSE] : []),
+  ];
   const overlap = random.pick([0.4, 0.8]);
   const busyClients = new Map<unknown, Promise<unknown>>();
   const activeFaults = new Set<() => void>();
@@ -102,7 +114,7 @@ function startFault(world: World, kind: string, activeFaults: Set<() => void>): 
   const { leader } = [...world.records.values()].at(-1)!;
   const node = leader > 0 && random.chance(0.3) ? world.node(leader) : random.pick(world.nodes);
   world.trace(`FAULT ${kind} on node ${node.id}`);
-  const heal = FAULTS[kind]!(world, node);
+  const heal = faultsOf(world)[kind]!(world, node);
   if (heal === undefined) return;
   const end = (): void => {
     if (!activeFaults.delete(end)) return;

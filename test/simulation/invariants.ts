@@ -14,6 +14,8 @@ interface Ledger {
   endOffset: number;
   /** By base offset. */
   readonly fingerprints: Map<number, string>;
+  /** Shared volume: the log end at the start of each leader epoch, and the highest offset that its leader exposed. */
+  readonly epochs: Map<number, { readonly startOffset: number; endOffset: number }>;
 }
 
 export class Invariants {
@@ -65,14 +67,29 @@ export class Invariants {
       ledger.endOffset = replica.highWatermark;
       this.#checkCandidates(partitionKey(replica.topicId, replica.partition));
     }
+    if (this.#world.volume && replica.isLeader) this.#checkSuccession(ledger, replica);
     if (replica.highWatermark > fromOffset) await this.#compare(nodeId, topic, replica, fromOffset);
+  }
+
+  /** Every record that a leader ever commits, however late, is in the manifests of all its successors. */
+  #checkSuccession({ epochs }: Ledger, { topic, leaderEpoch, highWatermark }: Partition): void {
+    const own = epochs.get(leaderEpoch) ?? { startOffset: highWatermark, endOffset: 0 };
+    own.endOffset = highWatermark;
+    epochs.set(leaderEpoch, own);
+    for (const [epoch, other] of epochs) {
+      const [earlier, later] = epoch < leaderEpoch ? [other, own] : [own, other];
+      if (other !== own && earlier.endOffset > later.startOffset)
+        assert.fail(
+          `${topic} committed ${earlier.endOffset} records, but a successor took over ${later.startOffset}`,
+        );
+    }
   }
 
   /** Every registered member of the ISR and ELR has flushed all committed records. */
   #checkCandidates(key: string): void {
     const ledger = this.#ledgers.get(key);
     const record = this.#world.records.get(key);
-    if (ledger === undefined || record === undefined) return;
+    if (ledger === undefined || record === undefined || this.#world.volume) return;
     for (const nodeId of [...record.isr, ...record.elr]) {
       const topic = this.#world.node(nodeId).process?.member.hub.topics.getById(ledger.topicId);
       const log = topic?.partitions[ledger.partition]?.log;
@@ -102,7 +119,13 @@ export class Invariants {
 
   #ledgerOf({ topicId, partition }: Partition): Ledger {
     const key = partitionKey(topicId, partition);
-    const ledger = this.#ledgers.get(key) ?? { topicId, partition, endOffset: 0, fingerprints: new Map() };
+    const ledger = this.#ledgers.get(key) ?? {
+      topicId,
+      partition,
+      endOffset: 0,
+      fingerprints: new Map(),
+      epochs: new Map(),
+    };
     this.#ledgers.set(key, ledger);
     return ledger;
   }

@@ -5,11 +5,13 @@ import { openClusterStore } from '../../src/cluster/etcd/etcd-store.ts';
 import { readClusterId } from '../../src/cluster/metadata/initialize.ts';
 import { type ClusterNode, openClusterNode } from '../../src/cluster/node.ts';
 import { type LogStore, openLogStore } from '../../storage/index.ts';
+import { SharedVolume } from '../../storage/volume/index.ts';
 import { type CrashMode, FaultyFileSystem } from '../helpers/faulty-file-system.ts';
 import type { MemoryEtcdClient } from '../helpers/memory-etcd.ts';
 import { MemoryIndex } from '../helpers/store-fixture.ts';
 import { CLUSTER_NAME } from './config.ts';
 import { Actor } from './scheduler.ts';
+import { Mount, VOLUME_DIRECTORY } from './volume.ts';
 import type { World } from './world.ts';
 
 const RESTART_DELAY_MS = 700;
@@ -30,6 +32,7 @@ export class SimulatedNode {
   /** Set from the start of a process until it ends. */
   actor: Actor | undefined;
   etcd: MemoryEtcdClient | undefined;
+  mount: Mount | undefined;
   /** Set while the process serves clients. */
   process: NodeProcess | undefined;
   readonly #world: World;
@@ -134,7 +137,10 @@ export class SimulatedNode {
     const config = { ...world.config, nodeId: this.id };
     const environment = { clock: actor, random: world.random, log: world.loggerOf(`node ${this.id}`) };
     const metadata = await openClusterStore({ etcd, name: CLUSTER_NAME, ...environment });
+    this.mount = new Mount(actor, () => world.random.between(0, this.diskDelayMs));
+    const volumeFiles = world.volume?.fileSystemOf(this.mount, world.scheduler.fail);
     const store = await openLogStore({
+      volume: volumeFiles && new SharedVolume(VOLUME_DIRECTORY, environment.log, volumeFiles),
       directory: '/data',
       nodeId: this.id,
       clusterId: readClusterId(metadata, config.cluster),

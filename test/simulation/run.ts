@@ -14,6 +14,7 @@ const { values } = parseArgs({
     schedule: text,
     without: text,
     trace: { type: 'boolean' },
+    'shared-volume': { type: 'boolean' },
   },
 });
 
@@ -30,6 +31,7 @@ async function runSeeds(label: string, rule?: SafetyRule): Promise<number> {
   const first = integerOption('first') ?? rule?.seed ?? 1;
   const count = integerOption('count') ?? (values.trace ? 1 : 1_000);
   const options = {
+    sharedVolume: values['shared-volume'] ?? rule?.sharedVolume,
     workload: values.workload ?? rule?.workload,
     schedule: values.schedule ?? rule?.schedule,
     faults: values.faults?.split(',') ?? rule?.faults,

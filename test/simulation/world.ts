@@ -11,6 +11,7 @@ import type { TopicPartition } from './kafka-client.ts';
 import { type NodeProcess, SimulatedNode } from './node.ts';
 import { SeededRandom } from './random.ts';
 import { Scheduler } from './scheduler.ts';
+import { SimulatedVolume, VOLUME_DIRECTORY } from './volume.ts';
 
 const WAIT_MAX_MS = 60_000;
 
@@ -32,6 +33,8 @@ export class World {
   /** Any other event that is logged as an error fails the history. */
   readonly expectedErrors = new Set(['transaction-not-ended']);
   config = BASE_CONFIG;
+  /** Set in the shared-volume mode. */
+  volume: SimulatedVolume | undefined;
   storeOptions: Partial<LogStoreOptions>;
   /** The probability that a client loses a response. */
   clientReplyLoss = 0;
@@ -58,6 +61,20 @@ export class World {
     this.etcd.observers.add((events) => {
       for (const { key, value } of events) this.#onEtcdChange(key.slice(KEY_PREFIX.length), value);
     });
+  }
+
+  /** Call before {@link start}. */
+  useSharedVolume(): void {
+    this.volume = new SimulatedVolume(this.random, () => this.clock.now());
+    const cluster = {
+      ...this.config.cluster,
+      mode: 'shared-volume',
+      sharedDirectory: VOLUME_DIRECTORY,
+    } as const;
+    this.config = { ...this.config, cluster };
+    // Short enough for a hung or slow volume to trip the watchdog within a history.
+    this.storeOptions = { ...this.storeOptions, flushTimeoutMs: this.random.pick([1_500, 30_000]) };
+    this.expectedErrors.add('log.failed');
   }
 
   /** Initializes the cluster and starts all nodes. */

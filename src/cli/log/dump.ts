@@ -33,7 +33,10 @@ const ATTRIBUTES = ['transactional', 'control', 'append-time', 'aborts'] as cons
 export function dump(location: LogLocation, options: DumpOptions, io: CliIo): Promise<number> {
   return withLogTarget(location, io, async (target) => {
     const lines = new LineWriter(io, options.limit ?? Number.POSITIVE_INFINITY);
-    const { fileSystem, corruptBlocks } = await viewWithJournal(nodeFileSystem, target.dataDirectory);
+    const { fileSystem, corruptBlocks } = await viewWithJournal(
+      target.volumeView ?? nodeFileSystem,
+      target.dataDirectory,
+    );
     for (const { path, position } of corruptBlocks)
       io.err(`polylog: ${displayPath(path, io)} byte ${position}: corrupt journal block\n`);
     const files = await selectSegmentFiles(target, options);

@@ -21,6 +21,12 @@ export interface TruncateOptions {
 
 export function truncate(location: LogLocation, options: TruncateOptions, io: CliIo): Promise<number> {
   return withLogTarget(location, io, async ({ kind, dataDirectory, logs, path: targetPath }) => {
+    if (kind === 'volume') {
+      io.err(
+        `polylog: ${targetPath} is on a shared volume, whose logs only their leaders may change. Restore a damaged partition from a backup.\n`,
+      );
+      return EXIT.failed;
+    }
     const [log] = logs;
     if (kind !== 'partition' || log === undefined) {
       io.err(`polylog: ${targetPath} is not a partition. Give a partition directory or TOPIC:PARTITION.\n`);

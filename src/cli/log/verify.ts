@@ -51,7 +51,10 @@ export function verify(location: LogLocation, options: VerifyOptions, io: CliIo)
     const totals = emptyInspectionTotals();
     const { lock, index, topics } = await openDatabases(target, options, findings, io);
     try {
-      const { fileSystem, corruptBlocks } = await viewWithJournal(nodeFileSystem, target.dataDirectory);
+      const { fileSystem, corruptBlocks } = await viewWithJournal(
+        target.volumeView ?? nodeFileSystem,
+        target.dataDirectory,
+      );
       for (const block of corruptBlocks)
         findings.error('damaged', block, 'corrupt journal block; its records may be lost');
       await verifyTarget(target, { fileSystem, index, topics, progress }, findings, totals);

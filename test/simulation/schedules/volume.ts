@@ -1,0 +1,64 @@
+// Schedules for the shared-volume mode.
+import assert from 'node:assert/strict';
+import { freezeCache } from '../faults.ts';
+import type { TopicPartition } from '../kafka-client.ts';
+import { Producer } from '../producer.ts';
+import type { World } from '../world.ts';
+import { type Schedule, SETTLE_MS } from './steps.ts';
+
+async function arrange(world: World) {
+  const producer = await new Producer(world).init();
+  const target = (await producer.client.createTopic('subject', 1))[0]!;
+  await producer.send(target, { value: 'first' });
+  await world.recovered();
+  await world.clock.sleep(SETTLE_MS);
+  return { producer, target, leader: world.node(world.recordOf(target).leader) };
+}
+
+async function replaceLeader(world: World, target: TopicPartition): Promise<void> {
+  const { leader, leaderEpoch } = world.recordOf(target);
+  world.evict(leader);
+  await world.until('a successor is active', () => world.recordOf(target).activeEpoch! > leaderEpoch);
+  await world.clock.sleep(SETTLE_MS);
+}
+
+export const VOLUME_SCHEDULES: Readonly<Record<string, Schedule>> = {
+  /** The node stays registered, so only the watchdog can move the partition. */
+  async 'hung-volume'(world) {
+    const { producer, target, leader } = await arrange(world);
+    leader.mount!.hang();
+    assert.deepEqual(await producer.send(target, { value: 'second' }), [1]);
+    assert.notEqual(world.recordOf(target).leader, leader.id);
+    leader.mount!.heal();
+    await world.recovered();
+    assert.deepEqual(
+      (await producer.client.readAll(target)).map(({ value }) => value),
+      ['first', 'second'],
+    );
+  },
+
+  async 'barrier-after-takeover'(world) {
+    const { target, leader } = await arrange(world);
+    const handle = leader.process!.member.hub.topics.partition(target.topic, 0)!;
+    assert.equal(await handle.confirmLeadership(), true);
+    const thaw = freezeCache(leader);
+    await replaceLeader(world, target);
+    assert.equal(await handle.confirmLeadership(), false, 'a replaced leader passed a barrier');
+    thaw();
+  },
+
+  /** The retried batch must not count as a duplicate of bytes that never reached the disk. */
+  async 'failed-flush'(world) {
+    const { producer, target } = await arrange(world);
+    const { files } = world.volume!;
+    files.arm({ kind: 'datasync-fails' });
+    await producer.send(target, { value: 'second' });
+    for (const node of world.nodes) node.powerOff('nothing');
+    files.crash('nothing', world.random.next);
+    for (const node of world.nodes) node.start();
+    assert.deepEqual(
+      (await producer.client.readAll(target)).map(({ value }) => value),
+      ['first', 'second'],
+    );
+  },
+};
