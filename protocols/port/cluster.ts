@@ -39,6 +39,8 @@ export interface Cluster {
   members?(): readonly Member[];
   /** Node ID of the partition's leader, or -1 if it has none. */
   leaderOf(topic: string, partition: number): number;
+  /** Whether the elected leader has yet to open the log on a shared volume. */
+  awaitsTakeover?(topic: string, partition: number): boolean;
   replicasOf(topic: string, partition: number): readonly number[];
   inSyncReplicasOf(topic: string, partition: number): readonly number[];
   /** Replicas outside the in-sync set that can still be elected (KIP-966). */

@@ -45,7 +45,7 @@ export function countTransferable({ nodeId, view }: NodeContext): number {
   );
 }
 
-function awaitsTakeover(view: MetadataView, record: PartitionRecord): boolean {
+export function awaitsTakeover(view: MetadataView, record: PartitionRecord): boolean {
   return view.isSharedVolume && record.activeEpoch !== record.leaderEpoch;
 }
 

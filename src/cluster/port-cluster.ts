@@ -2,6 +2,7 @@
 import type { Cluster, Peers } from '../../protocols/port/index.ts';
 import { findCoordinator } from '../hub/cluster.ts';
 import type { HubTopics } from '../hub/topics/topics.ts';
+import { awaitsTakeover } from './health.ts';
 import type { NodeContext } from './metadata/context.ts';
 import { NO_LEADER } from './metadata/records.ts';
 import { hasLiveLeader, isDraining } from './metadata/view.ts';
@@ -38,6 +39,10 @@ export function createPortCluster(
     leaderOf: (topic, partition) => {
       const record = view.partition(topic, partition);
       return record !== undefined && hasLiveLeader(view, record) ? record.leader : NO_LEADER;
+    },
+    awaitsTakeover: (topic, partition) => {
+      const record = view.partition(topic, partition);
+      return record !== undefined && awaitsTakeover(view, record);
     },
     replicasOf: (topic, partition) => view.partition(topic, partition)?.replicas ?? [],
     inSyncReplicasOf: (topic, partition) => view.partition(topic, partition)?.isr ?? [],

@@ -35,6 +35,7 @@ const options = new Command('npm run test:cluster --')
   .option('--faults <names>', 'comma-separated faults', namesIn(FAULTS), Object.keys(FAULTS))
   .option('--workloads <names>', 'comma-separated workloads', namesIn(WORKLOADS), Object.keys(WORKLOADS))
   .option('--tls', 'connect the nodes directly with TLS, which excludes network faults', false)
+  .option('--shared-volume', 'keep one copy of each partition in a directory that all nodes use', false)
   .option('--keep', 'keep the logs and data after a success too', false)
   .parse()
   .opts<{
@@ -43,6 +44,7 @@ const options = new Command('npm run test:cluster --')
     faults: string[];
     workloads: string[];
     tls: boolean;
+    sharedVolume: boolean;
     keep: boolean;
   }>();
 
@@ -68,7 +70,7 @@ async function faultRounds(): Promise<void> {
       seed,
       faults,
       workloads,
-      cluster: { isProxied: !options.tls },
+      cluster: { isProxied: !options.tls, isSharedVolume: options.sharedVolume },
       keepFiles: options.keep,
     });
     totals.passed += 1;

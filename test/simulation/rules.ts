@@ -319,4 +319,78 @@ export const RULES: Readonly<Record<string, SafetyRule>> = {
     schedule: 'shrinking-isr',
     edits: [['protocols/kafka/handlers/list-offsets.ts', 'partition.isEpochCommitted ||', 'true ||']],
   },
+
+  // Shared volume
+  'volume-fence-after-flush': {
+    sharedVolume: true,
+    workload: 'producers',
+    faults: ['pause-at-file-operation'],
+    edits: [['storage/volume/epoch-directory.ts', 'await this.checkFence(); // after the flush', '']],
+  },
+  'volume-fence-after-manifest': {
+    sharedVolume: true,
+    workload: 'delete-records',
+    faults: ['pause-at-file-operation'],
+    edits: [['storage/volume/epoch-directory.ts', 'await this.checkFence(); // after the manifest', '']],
+  },
+  'volume-fence-before-deletion': {
+    sharedVolume: true,
+    workload: 'delete-records',
+    faults: ['pause-at-file-operation'],
+    edits: [['storage/volume/epoch-directory.ts', 'await this.checkFence(); // before each deletion', '']],
+  },
+  'volume-manifest-before-deletion': {
+    sharedVolume: true,
+    workload: 'delete-records',
+    faults: ['pause-at-file-operation'],
+    edits: [['storage/volume/epoch-directory.ts', 'await this.sync(); // before any deletion', '']],
+  },
+  'volume-revocation': {
+    sharedVolume: true,
+    workload: 'producers',
+    faults: ['pause-at-file-operation'],
+    edits: [
+      ['storage/volume/inheritance.ts', 'await revokeFence(fileSystem, directory, previousEpoch);', ''],
+    ],
+  },
+  'volume-revocation-comes-first': {
+    sharedVolume: true,
+    workload: 'producers',
+    faults: ['pause-at-file-operation', 'unnoticed-eviction'],
+    edits: [
+      ['storage/volume/inheritance.ts', 'await revokeFence(fileSystem, directory, previousEpoch);', ''],
+      [
+        'storage/volume/inheritance.ts',
+        'const kept =',
+        'await revokeFence(fileSystem, directory, previousEpoch); const kept =',
+      ],
+    ],
+  },
+  'volume-valid-lengths': {
+    sharedVolume: true,
+    workload: 'producers',
+    faults: ['pause-at-file-operation'],
+    edits: [['storage/volume/inheritance.ts', 'stored.bytes = Math.min(stored.bytes ?? size, size);', '']],
+  },
+  'volume-activation-before-serving': {
+    sharedVolume: true,
+    workload: 'producers',
+    faults: ['pause-at-file-operation', 'pause-successor'],
+    edits: [['src/cluster/volume/term.ts', 'await this.#storeActiveEpoch();', '']],
+  },
+  'volume-failed-flush-is-excluded': {
+    sharedVolume: true,
+    schedule: 'failed-flush',
+    edits: [['storage/volume/epoch-directory.ts', 'this.#limit(stored, position);', '']],
+  },
+  'volume-barrier-checks-fence': {
+    sharedVolume: true,
+    schedule: 'barrier-after-takeover',
+    edits: [['src/cluster/volume/leader.ts', 'this.#directory.checkFence()', 'Promise.resolve()']],
+  },
+  'volume-resignation': {
+    sharedVolume: true,
+    schedule: 'hung-volume',
+    edits: [['src/cluster/volume/partition.ts', 'term.hasEnded && !this.#isResigning', 'false']],
+  },
 };

@@ -97,7 +97,7 @@ async function clusterStatus({ cluster, topics, clock }: Hub): Promise<ClusterSt
     }
     counts.partitions++;
     if (inSyncCount < replicas.length) counts.underReplicatedPartitions++;
-    if (leader < 0) counts.offlinePartitions++;
+    if (leader < 0 || cluster.awaitsTakeover?.(topic, partition)) counts.offlinePartitions++;
   }
   const controller = cluster.controller() < 0 ? null : cluster.controller();
   return { clusterId: cluster.clusterId, nodeId: cluster.nodeId, controller, current, ...counts, nodes };

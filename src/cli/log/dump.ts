@@ -84,7 +84,7 @@ async function selectSegmentFiles(
   if (target.kind === 'file') return [{ file: target.path, isNewest: true }];
   const files: DumpedFile[] = [];
   for (const { directory } of target.logs) {
-    const segments = await listSegmentFiles(nodeFileSystem, directory);
+    const segments = await listSegmentFiles(target.volumeView ?? nodeFileSystem, directory);
     for (const [index, segment] of segments.entries()) {
       const next = segments[index + 1];
       if (next === undefined || next.baseOffset > from) {

@@ -136,7 +136,7 @@ async function verifyTarget(
   for (const log of target.logs) {
     const topicDirectory = path.dirname(log.directory);
     const storedTopic = context.topics?.get(log.topic ?? '');
-    if (topicDirectory !== lastTopicDirectory) {
+    if (topicDirectory !== lastTopicDirectory && target.kind !== 'volume') {
       lastTopicDirectory = topicDirectory;
       await checkTopicFile(nodeFileSystem, topicDirectory, storedTopic?.topicId, findings);
     }

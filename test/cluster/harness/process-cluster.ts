@@ -1,7 +1,7 @@
 // Hub and etcd processes on loopback. All data and logs are in one temporary directory.
 import { equal, ok } from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { EtcdCluster, requireEtcd } from './etcd-cluster.ts';
@@ -16,10 +16,13 @@ export interface ClusterOptions extends HubSettings {
   readonly etcdMembers?: number;
   /** Enables `links`. Without proxies, nodes connect directly, with TLS and a shared secret. */
   readonly isProxied?: boolean;
+  readonly isSharedVolume?: boolean;
 }
 
 export class ProcessCluster {
   readonly directory: string;
+  /** Set in the shared-volume mode. */
+  readonly volumeDirectory: string | undefined;
   readonly etcd: EtcdCluster;
   readonly hubs: HubNode[] = [];
   readonly links = new Links();
@@ -31,6 +34,13 @@ export class ProcessCluster {
     this.directory = directory;
     this.etcd = etcd;
     this.#options = options;
+    if (!options.isSharedVolume) return;
+    this.volumeDirectory = join(directory, 'volume');
+    mkdirSync(this.volumeDirectory);
+    this.#options = {
+      ...options,
+      cluster: { ...options.cluster, mode: 'shared-volume', shared_dir: this.volumeDirectory },
+    };
   }
 
   /** Starts etcd, initializes the cluster, starts the hubs and waits until all replicas are in sync. */
@@ -105,7 +115,10 @@ export class ProcessCluster {
       const replicas = live.reduce((total, node) => total + node.inSyncReplicas, 0);
       ok(current && live.length === this.hubs.length, JSON.stringify(status));
       ok(offlinePartitions + underReplicatedPartitions === 0, JSON.stringify(status));
-      ok(replicas >= partitions * Math.min(3, live.length), JSON.stringify(status));
+      ok(
+        replicas >= partitions * Math.min(this.volumeDirectory ? 1 : 3, live.length),
+        JSON.stringify(status),
+      );
       await hub.request('GET', '/health/ready');
     };
     await until('the cluster is healthy', async () => {

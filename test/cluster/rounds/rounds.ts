@@ -6,10 +6,11 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { EVENTS, loggerForEvent } from '../../../src/logging/events.ts';
 import { type RandomSource, seededRandom } from '../../helpers/faulty-file-system.ts';
+import type { HubNode } from '../harness/hub-node.ts';
 import { type ClusterOptions, ProcessCluster } from '../harness/process-cluster.ts';
 import { until } from '../harness/until.ts';
 import { FAULTS, type FaultContext } from './faults.ts';
-import { readIdenticalReplicas } from './stored-logs.ts';
+import { readIdenticalReplicas, readLogs } from './stored-logs.ts';
 import type { Workload, WorkloadFactory } from './workload.ts';
 
 const HOLD_MS_MAX = 1200;
@@ -75,10 +76,11 @@ export async function finishAndVerify(
   await cluster.recover();
   await Promise.all(cluster.hubs.map((hub) => hub.stop('SIGTERM')));
   deepEqual(internalErrorsOf(cluster).slice(0, 5), []);
-  const logs = await readIdenticalReplicas(cluster.hubs);
+  const { volumeDirectory } = cluster;
+  const logs = await (volumeDirectory ? readLogs(volumeDirectory) : readIdenticalReplicas(cluster.hubs));
   return [
     ...workloads.map((workload) => workload.verify(logs)),
-    `${logs.size} partitions are identical on all nodes`,
+    `${logs.size} partitions are ${volumeDirectory ? 'valid on the shared volume' : 'identical on all nodes'}`,
   ];
 }
 
@@ -93,6 +95,7 @@ async function injectFaults(
     if (upcoming.length === 0) upcoming.push(...shuffled(faults, random));
     const name = upcoming.pop()!;
     const hubs = shuffled(cluster.hubs, random) as unknown as FaultContext['hubs'];
+    if (cluster.volumeDirectory) await moveLeaderFirst(hubs as unknown as HubNode[]);
     report(cluster, `round ${round}/${rounds}: ${name}, node order ${hubs.map(({ nodeId }) => nodeId)}`);
     await FAULTS[name]!.inject({ cluster, hubs });
     await sleep(random() * HOLD_MS_MAX);
@@ -102,6 +105,15 @@ async function injectFaults(
     checkAll(workloads);
     if (round % ROUNDS_PER_PROGRESS_CHECK === 0) await awaitProgress(workloads);
   }
+}
+
+/** On a shared volume, a fault has no effect on a node that leads nothing. */
+async function moveLeaderFirst(hubs: HubNode[]): Promise<void> {
+  const { nodes } = await hubs[0]!.status();
+  const index = hubs.findIndex((hub) =>
+    nodes.some(({ nodeId, leaders }) => nodeId === hub.nodeId && leaders > 0),
+  );
+  hubs.unshift(...hubs.splice(index, 1));
 }
 
 /** Log lines of the events that report a bug, which client retries can otherwise hide. */

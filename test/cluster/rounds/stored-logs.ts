@@ -1,6 +1,6 @@
 // Reads the data directories of a stopped cluster and compares the replicas.
 import { deepEqual, equal, fail, ok } from 'node:assert/strict';
-import { nodeFileSystem } from '../../../storage/index.ts';
+import { type FileSystem, nodeFileSystem } from '../../../storage/index.ts';
 import { dumpFrames, findInspectionTarget, listSegmentFiles } from '../../../storage/inspect/index.ts';
 import { inspect } from '../../helpers/inspect.ts';
 import type { HubNode } from '../harness/hub-node.ts';
@@ -15,7 +15,7 @@ export interface StoredLog {
 export type StoredLogs = ReadonlyMap<string, StoredLog>;
 
 export async function readIdenticalReplicas(hubs: readonly HubNode[]): Promise<StoredLogs> {
-  const [first, ...others] = await Promise.all(hubs.map(readLogs));
+  const [first, ...others] = await Promise.all(hubs.map((hub) => readLogs(hub.dataDirectory)));
   ok(first?.size, 'no logs were found');
   for (const [index, logs] of others.entries()) {
     const nodes = `nodes ${hubs[0]!.nodeId} and ${hubs[index + 1]!.nodeId}`;
@@ -31,20 +31,21 @@ export async function readIdenticalReplicas(hubs: readonly HubNode[]): Promise<S
   return first;
 }
 
-async function readLogs({ dataDirectory }: HubNode): Promise<StoredLogs> {
+/** Verifies and reads a data directory or a shared volume. */
+export async function readLogs(dataDirectory: string): Promise<StoredLogs> {
   deepEqual((await inspect(dataDirectory)).errors, []);
   const logs = new Map<string, StoredLog>();
-  for (const { directory, topic, partition } of (await findInspectionTarget(nodeFileSystem, dataDirectory))
-    .logs)
-    logs.set(`${topic}:${partition}`, await readLog(directory));
+  const target = await findInspectionTarget(nodeFileSystem, dataDirectory);
+  for (const { directory, topic, partition } of target.logs)
+    logs.set(`${topic}:${partition}`, await readLog(target.volumeView ?? nodeFileSystem, directory));
   return logs;
 }
 
-async function readLog(directory: string): Promise<StoredLog> {
+async function readLog(fileSystem: FileSystem, directory: string): Promise<StoredLog> {
   const log: StoredLog = { batches: [], values: [] };
   const everything = { fromOffset: 0, toOffset: Number.POSITIVE_INFINITY };
-  for (const { path } of await listSegmentFiles(nodeFileSystem, directory)) {
-    for await (const frame of dumpFrames(nodeFileSystem, path, everything)) {
+  for (const { path } of await listSegmentFiles(fileSystem, directory)) {
+    for await (const frame of dumpFrames(fileSystem, path, everything)) {
       if (frame.kind === 'invalid') fail(`${path}: ${frame.reason}`);
       else if (frame.kind === 'record') log.values.push(`${frame.value}`);
       else
