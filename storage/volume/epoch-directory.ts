@@ -192,8 +192,8 @@ export class EpochDirectory {
     // A file's directory entry must be durable before the manifest that lists it.
     await fileSystem.syncDirectory(directory);
     this.#throwIfFenced();
-    await writeEpochManifest(fileSystem, directory, epoch, manifest);
-    await this.checkFence(); // after the manifest
+    // Check after a failure too: a successor may have deleted the temporary file.
+    await writeEpochManifest(fileSystem, directory, epoch, manifest).finally(() => this.checkFence());
     this.#committedChangeCount = changeCount;
   }
 

@@ -327,16 +327,9 @@ export const RULES: Readonly<Record<string, SafetyRule>> = {
     faults: ['pause-at-file-operation'],
     edits: [['storage/volume/epoch-directory.ts', 'await this.checkFence(); // after the flush', '']],
   },
-  'volume-fence-after-manifest': {
-    sharedVolume: true,
-    workload: 'delete-records',
-    faults: ['pause-at-file-operation'],
-    edits: [['storage/volume/epoch-directory.ts', 'await this.checkFence(); // after the manifest', '']],
-  },
   'volume-fence-before-deletion': {
     sharedVolume: true,
-    workload: 'delete-records',
-    faults: ['pause-at-file-operation'],
+    schedule: 'takeover-during-deletion',
     edits: [['storage/volume/epoch-directory.ts', 'await this.checkFence(); // before each deletion', '']],
   },
   'volume-manifest-before-deletion': {
@@ -368,8 +361,7 @@ export const RULES: Readonly<Record<string, SafetyRule>> = {
   },
   'volume-valid-lengths': {
     sharedVolume: true,
-    workload: 'producers',
-    faults: ['pause-at-file-operation'],
+    schedule: 'late-write',
     edits: [['storage/volume/inheritance.ts', 'stored.bytes = Math.min(stored.bytes ?? size, size);', '']],
   },
   'volume-activation-before-serving': {

@@ -81,7 +81,7 @@ export class SimulatedVolume {
     try {
       return this.files.bytesOf(fence).length > 0;
     } catch {
-      return false; // topic deletion removes fences too
+      return true;
     }
   }
 }

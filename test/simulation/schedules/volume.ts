@@ -1,5 +1,6 @@
 // Schedules for the shared-volume mode.
 import assert from 'node:assert/strict';
+import { api } from '../../protocols/kafka/kafka-requests.ts';
 import { freezeCache } from '../faults.ts';
 import type { TopicPartition } from '../kafka-client.ts';
 import { Producer } from '../producer.ts';
@@ -35,6 +36,41 @@ export const VOLUME_SCHEDULES: Readonly<Record<string, Schedule>> = {
       (await producer.client.readAll(target)).map(({ value }) => value),
       ['first', 'second'],
     );
+  },
+
+  /** A write that lands after one takeover must not appear at the next. */
+  async 'late-write'(world) {
+    const { producer, target, leader } = await arrange(world);
+    leader.mount!.hang();
+    void producer.client.send(
+      leader.id,
+      api.produce,
+      producer.produceVersion,
+      producer.nextRequest(target, { value: 'late' }),
+    );
+    await world.clock.sleep(SETTLE_MS);
+    await replaceLeader(world, target);
+    leader.mount!.heal();
+    await world.recovered();
+    await replaceLeader(world, target);
+    assert.deepEqual(await producer.client.readAll(target), [{ offset: 0, value: 'first' }]);
+  },
+
+  async 'takeover-during-deletion'(world) {
+    const { target, leader } = await arrange(world);
+    const mount = leader.mount!;
+    const thaw = freezeCache(leader);
+    mount.after(world.random.below(60), () => mount.hang());
+    const deletion = leader.process!.member.hub.topics.partition(target.topic, 0)!.deleteRecords(1);
+    await world.clock.sleep(SETTLE_MS);
+    await replaceLeader(world, target);
+    mount.heal();
+    const { refused } = await deletion;
+    await world.clock.sleep(SETTLE_MS);
+    thaw();
+    await world.recovered();
+    if (refused === undefined)
+      for (const { logStartOffset } of world.replicasOf(target).values()) assert.equal(logStartOffset, 1);
   },
 
   async 'barrier-after-takeover'(world) {

@@ -55,14 +55,13 @@ it('serves MQTT and HTTP on other nodes through a takeover, and deletes the file
   await publisher.publishAsync('plant/a', 'value-1', { qos: 1, retain: true });
   cluster.kill(1);
   await publisher.publishAsync('plant/a', 'value-2', { qos: 1 });
-  await http(3, 'POST', '/api/v1/topics/plant/records', { records: [{ value: 'value-3' }] });
+  await http(3, 'POST', '/api/v1/topics/plant/records', { value: 'value-3' });
   const values = ['value-1', 'value-2', 'value-3'];
   await eventually(() => received).toEqual(values);
   await cluster.start(1);
   await cluster.settled();
-  expect(
-    (await http(1, 'GET', '/api/v1/topics/plant/partitions/0/records?from=earliest')).match(/value-\d/g),
-  ).toEqual(values);
+  for (const [offset, value] of values.entries())
+    expect(await http(1, 'GET', `/api/v1/topics/plant/records/0/${offset}`)).toContain(btoa(value));
   expect(await http(cluster.leaderOf('plant').nodeId, 'GET', '/metrics')).toMatch(
     /volume_takeovers_total [1-9]/,
   );
