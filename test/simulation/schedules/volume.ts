@@ -57,11 +57,14 @@ export const VOLUME_SCHEDULES: Readonly<Record<string, Schedule>> = {
   },
 
   async 'takeover-during-deletion'(world) {
-    const { target, leader } = await arrange(world);
+    const { producer, target, leader } = await arrange(world);
+    // Each record fills a segment.
+    for (let count = 0; count < 8; count++) await producer.send(target, { value: 'x'.repeat(700) });
+    await world.clock.sleep(SETTLE_MS);
     const mount = leader.mount!;
     const thaw = freezeCache(leader);
-    mount.after(world.random.below(60), () => mount.hang());
-    const deletion = leader.process!.member.hub.topics.partition(target.topic, 0)!.deleteRecords(1);
+    mount.after(world.random.below(80), () => mount.hang());
+    const deletion = leader.process!.member.hub.topics.partition(target.topic, 0)!.deleteRecords(9);
     await world.clock.sleep(SETTLE_MS);
     await replaceLeader(world, target);
     mount.heal();
@@ -70,7 +73,7 @@ export const VOLUME_SCHEDULES: Readonly<Record<string, Schedule>> = {
     thaw();
     await world.recovered();
     if (refused === undefined)
-      for (const { logStartOffset } of world.replicasOf(target).values()) assert.equal(logStartOffset, 1);
+      for (const { logStartOffset } of world.replicasOf(target).values()) assert.equal(logStartOffset, 9);
   },
 
   async 'barrier-after-takeover'(world) {
