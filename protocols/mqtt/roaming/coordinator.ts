@@ -167,8 +167,7 @@ export class Coordinator {
     if (addsSession && this.#options.isFull() && !isBridgeClientId(clientId))
       throw new MqttError('sessions', REASON.QUOTA_EXCEEDED, 'Persistent session limit reached');
     if (request.clean) await this.#offline.end(clientId);
-    else await this.#offline.completeReceived(clientId);
-    return this.#connect(request, from, await store.readForUpdate(clientId));
+    return this.#connect(request, from, await this.#offline.readComplete(clientId));
   }
 
   /** Commits the holder together with its session or will. */
@@ -196,7 +195,8 @@ export class Coordinator {
       will,
       owner: ownerToStore(access, principal, resumed?.session),
     };
-    await this.state.commit([...records, ...encodeChanges(clientId, { session })]);
+    const scanned = resumed && this.state.unscanned.has(clientId) && { received: resumed.received };
+    await this.state.commit([...records, ...encodeChanges(clientId, { session, ...scanned })]);
     return toAttached(holder, { ...(resumed ?? EMPTY_RECORDS), session });
   }
 

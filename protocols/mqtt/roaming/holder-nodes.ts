@@ -21,6 +21,8 @@ export class HolderNodes {
   readonly #state: PartitionState;
   /** Per node, the connections that were ended without its knowledge and not yet reported to it. */
   readonly #unreportedCounts = new Map<number, number>();
+  /** Per node, a broker epoch known to have ended. Its sessions then share one read from etcd. */
+  readonly #endedEpochs = new Map<number, number>();
 
   constructor(hub: ClusterHub, state: PartitionState) {
     this.#hub = hub;
@@ -33,7 +35,11 @@ export class HolderNodes {
   }
 
   async isEvicted(node: PeerIdentity): Promise<boolean> {
-    return this.seemsEvicted(node) && (await this.#hub.cluster.sync()) && this.seemsEvicted(node);
+    const { nodeId, brokerEpoch } = node;
+    if (this.#endedEpochs.get(nodeId) === brokerEpoch) return true;
+    const hasEnded = this.seemsEvicted(node) && (await this.#hub.cluster.sync()) && this.seemsEvicted(node);
+    if (hasEnded) this.#endedEpochs.set(nodeId, brokerEpoch);
+    return hasEnded;
   }
 
   isLive(nodeId: number): boolean {

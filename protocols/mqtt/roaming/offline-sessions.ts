@@ -2,7 +2,7 @@
 // follows from committed records, so the next coordinator continues it. Methods may throw RetryLater.
 import type { StateRecord } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
-import { encodeChanges, type SessionChanges } from '../persistence/session-store.ts';
+import { encodeChanges, type SessionChanges, type StoredRecords } from '../persistence/session-store.ts';
 import { RECORD_KIND, recordKey, type StoredWill } from '../state-records/session-records.ts';
 import type { ClusterHub } from './messages.ts';
 import { type PartitionState, RetryLater } from './partition-state.ts';
@@ -65,16 +65,21 @@ export class OfflineSessions {
     this.#options.onEnded(clientId);
   }
 
-  /** Adds the QoS 2 publishes whose outcome the last connection did not store. Must precede a resumption. */
+  /** Reads a session, with the QoS 2 publishes whose outcome its last connection did not store. */
+  async readComplete(clientId: string): Promise<StoredRecords | undefined> {
+    const stored = await this.#state.store.readForUpdate(clientId);
+    if (stored?.received.scan === undefined) return stored;
+    const found = await this.#options.scanner.find(clientId, stored.received.scan);
+    const byPacketId = new Map(
+      [...stored.received.publishes, ...found].map((publish) => [publish.packetId, publish]),
+    );
+    return { ...stored, received: { completeUpTo: [], publishes: [...byPacketId.values()] } };
+  }
+
   async completeReceived(clientId: string): Promise<void> {
     if (!this.#state.unscanned.has(clientId)) return;
-    const received = (await this.#state.store.read(clientId))?.received;
-    if (received?.scan === undefined) return this.#commit(clientId, { received: null });
-    const found = await this.#options.scanner.find(clientId, received.scan);
-    const byPacketId = new Map(
-      [...received.publishes, ...found].map((publish) => [publish.packetId, publish]),
-    );
-    await this.#commit(clientId, { received: { completeUpTo: [], publishes: [...byPacketId.values()] } });
+    const received = (await this.readComplete(clientId))?.received ?? null;
+    await this.#state.commit(encodeChanges(clientId, { received }));
   }
 
   /** An interval of 0 is due whatever the difference between this node's clock and the previous coordinator's. */
@@ -114,9 +119,5 @@ export class OfflineSessions {
     }
     await this.#state.commit(deletion);
     this.#publishedOffsets.delete(clientId);
-  }
-
-  #commit(clientId: string, changes: SessionChanges): Promise<void> {
-    return this.#state.commit(encodeChanges(clientId, changes));
   }
 }

@@ -6,11 +6,14 @@ import { rawMqtt } from '../../../helpers/raw-mqtt.ts';
 import { type Connected, connectPacket } from '../front-end-fixture.ts';
 import { message, PERSISTENT, publishPacket, subscribe } from '../persistence/sessions-fixture.ts';
 
-const MQTT_TOML = `
+const mqttToml = (listenerKeys: string) => `
+anonymous = true
+
 [[listener]]
 name = "mqtt"
 protocol = "mqtt"
 bind = "127.0.0.1:0"
+${listenerKeys}
 
 [[topic]]
 name = "t"
@@ -34,8 +37,8 @@ export class RoamingCluster {
     this.cluster = cluster;
   }
 
-  static async start(options: ClusterOptions = {}): Promise<RoamingCluster> {
-    const cluster = await startCluster({ ...options, toml: MQTT_TOML + (options.toml ?? '') });
+  static async start(options: ClusterOptions = {}, listenerKeys = ''): Promise<RoamingCluster> {
+    const cluster = await startCluster({ ...options, toml: mqttToml(listenerKeys) + (options.toml ?? '') });
     await vi.waitUntil(() => cluster.nodes.every(({ broker }) => broker.hub.topics.get('t')), 10_000);
     await cluster.settled();
     return new RoamingCluster(cluster);
@@ -98,8 +101,7 @@ export class RoamingCluster {
 
   /** Ends a running node's broker epoch, and waits for its next one. */
   async evict(nodeId: number): Promise<void> {
-    const { etcd } = this.cluster;
-    etcd.revokeLease(etcd.entries.get(`/polylog/test/live/${nodeId}`)!.leaseId!);
+    this.cluster.evict(nodeId);
     await this.cluster.settled();
   }
 

@@ -1,4 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
+import { SessionStore } from '../../../../protocols/mqtt/persistence/session-store.ts';
 import type { Connected } from '../front-end-fixture.ts';
 import {
   leave,
@@ -8,13 +9,26 @@ import {
   publishPacket,
   subscribe,
 } from '../persistence/sessions-fixture.ts';
+import { passwordOf } from '../security/credentials.ts';
+import { credentials } from '../security/fixture.ts';
 import { LOST, RoamingCluster, willOn } from './roaming-fixture.ts';
 
 vi.setConfig({ testTimeout: 30_000, hookTimeout: 30_000 });
 
+const SECURITY_TOML = `
+[[user]]
+name = "alice"
+password = "${passwordOf('alice')}"
+
+[[access]]
+user = "ANONYMOUS"
+allow = ["read", "write"]
+mqtt = "t/#"
+`;
+
 let nodes: RoamingCluster;
 beforeAll(async () => {
-  nodes = await RoamingCluster.start();
+  nodes = await RoamingCluster.start({ toml: SECURITY_TOML }, 'auth = ["plain"]\nanonymous = true');
 });
 afterAll(() => nodes.cluster.stop());
 
@@ -45,6 +59,28 @@ describe('a client ID in a cluster', () => {
     await leave(next);
     await nodes.connect(first, id, fields);
     expect(await watcher.rest()).toEqual(['will', 'online']);
+  });
+
+  it('is not taken or discarded by another user', async () => {
+    const { id, first, second } = nodes.newClient();
+    const client = await nodes.connect(first, id, credentials('alice'));
+    expect((await nodes.connect(second, id)).connack.reasonCode).toBe(0x87);
+    await ping(client);
+    await leave(await nodes.connect(first, id, { ...PERSISTENT, ...credentials('alice') }));
+    expect((await nodes.connect(second, id, {})).connack.reasonCode).toBe(0x87);
+  });
+
+  it('keeps a will that could not be stored until it is', async () => {
+    const { id, topic, coordinator, first, second } = nodes.newClient();
+    const watcher = await nodes.watch(second, topic);
+    await nodes.connect(first, id, willOn(topic));
+    const publish = vi
+      .spyOn(nodes.hub(coordinator), 'publish')
+      .mockResolvedValueOnce({ refused: 'not-enough-replicas', message: 'refused by the test' });
+    await nodes.connect(second, id, {});
+    expect(publish).toHaveBeenCalledTimes(2);
+    publish.mockRestore();
+    expect(await watcher.rest()).toEqual(['will']);
   });
 
   it('has one connection after simultaneous CONNECTs to every node', async () => {
@@ -114,6 +150,38 @@ describe('a persistent session in a cluster', () => {
     ]);
   });
 
+  it('waits for an in-flight message that its new node cannot read yet', async () => {
+    const { id, topic, first, second } = nodes.newClient();
+    const previous = await nodes.connect(first, id);
+    await subscribe(previous, topic, 1);
+    await nodes.publish(first, topic, 'sent');
+    await message(previous);
+    const read = vi
+      .spyOn(nodes.hub(second).topics.get('t')!.partitions[0]!, 'read')
+      .mockResolvedValue({ refused: 'not-leader', message: 'refused by the test' });
+    const next = await nodes.connect(second, id);
+    read.mockRestore();
+    expect(await message(next)).toMatchObject({ messageId: 1, dup: true, payload: Buffer.from('sent') });
+  });
+
+  it('resumes from the records of a single node, and keeps its loss counter', async () => {
+    const { id, topic, coordinator, first, second } = nodes.newClient();
+    const hub = nodes.hub(coordinator);
+    const store = await SessionStore.open(hub);
+    await vi.waitUntil(() => store.isServing(id), 10_000);
+    const position = { topicId: hub.topics.get('t')!.topicId, partition: 0, offset: 0 };
+    await store.write(id, {
+      session: { sessionNumber: 1, expirySeconds: 600, disconnectedAtMs: hub.clock.now(), will: undefined },
+      delivery: { cursors: undefined, lastPacketId: 0, inFlight: [], lostToRetention: 7 },
+      received: { completeUpTo: [position], publishes: [{ packetId: 9, ...position }] },
+    });
+    const watcher = await nodes.watch(coordinator, topic);
+    await nodes.connect(first, id);
+    await publishQos2(await nodes.connect(second, id), topic, 'duplicate', 9);
+    expect(await watcher.rest()).toEqual([]);
+    expect((await store.read(id))?.delivery.lostToRetention).toBe(7);
+  });
+
   it('ignores a delayed copy of an earlier write', async () => {
     const { id, topic, first, second } = nodes.newClient();
     const previous = await nodes.connect(first, id);
@@ -144,8 +212,7 @@ describe('a persistent session in a cluster', () => {
   it('is ended by an administrator on any node', async () => {
     const { id, first, second } = nodes.newClient();
     const client = await nodes.connect(first, id);
-    const url = `${nodes.cluster.node(second).adminUrl}/api/v1/mqtt/sessions/${id}`;
-    expect((await fetch(url, { method: 'DELETE' })).status).toBe(204);
+    expect(await nodes.cluster.node(second).broker.messaging!.sessions.end(id)).toBe(true);
     expect(await client.end()).toMatchObject([{ reasonCode: 0x98 }]);
     expect((await nodes.connect(first, id)).connack.sessionPresent).toBe(false);
   });
