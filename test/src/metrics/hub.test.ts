@@ -10,7 +10,7 @@ const LINE = /^[a-z_0-9]+(?:\{(?:[a-z_]+="(?:[^"\\\n]|\\.)*",?)*\})? (?:[-+0-9.e
 
 /** Reported only by a hub with `auth` or `tls`. */
 const SECURITY_METRIC = /^(?:tls_|logins_|jwks_|access_|users$)/;
-const CLUSTER_METRIC = /^(cluster_|replica|isr_)/;
+const CLUSTER_METRIC = /^(cluster_|replica|isr_|volume_)/;
 
 let admin: AdminFixture;
 
