@@ -61,6 +61,8 @@ export interface Client {
   topicError: TopicError | undefined;
   /** True until CONNECT is accepted or the connection ends. */
   readonly isAwaitingConnect: boolean;
+  /** True if the client has closed its side and all its packets have been read. */
+  readonly isHalfClosed: boolean;
   /** Marks the client as connected. CONNACK has already been queued. */
   accept(accepted: AcceptedConnection): void;
   /** Rejects CONNECT: sends `connack`, if given, and closes. */

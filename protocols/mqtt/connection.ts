@@ -214,6 +214,10 @@ export class Connection implements Client, AuthChannel {
     return this.#state === 'awaiting-connect';
   }
 
+  get isHalfClosed(): boolean {
+    return this.#input.length === 0 && this.#socket.readableEnded;
+  }
+
   takeOver(): void {
     this.fail(
       new MqttError('taken-over', REASON.SESSION_TAKEN_OVER, 'Another connection uses the same client ID'),
@@ -271,7 +275,7 @@ export class Connection implements Client, AuthChannel {
   #watchPendingConnect(): void {
     const { length } = this.#input;
     if (length > this.context.options.connectBytesMax) this.#socket.pause();
-    else if (length === 0 && this.#socket.readableEnded && this.#verification !== undefined) {
+    else if (this.isHalfClosed && this.#verification !== undefined) {
       this.#closeSilently('the client closed the connection during authentication');
     }
   }

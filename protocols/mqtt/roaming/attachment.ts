@@ -21,6 +21,7 @@ const FENCED: AppendRejected = { refused: 'fenced-epoch', message: 'The connecti
 
 export interface AttachedClient {
   readonly isAwaitingConnect: boolean;
+  readonly isHalfClosed: boolean;
   takeOver(): void;
   fail(error: unknown): void;
 }

@@ -121,7 +121,8 @@ export class Attachments implements AttachmentHost {
   #statusOf(connectionId: string): ConnectionStatus {
     const attachment = this.#byConnectionId.get(connectionId);
     if (attachment === undefined) return 'unknown';
-    return attachment.isConnecting ? 'connecting' : 'attached';
+    if (!attachment.isConnecting) return 'attached';
+    return attachment.client.isHalfClosed ? 'half-closed' : 'connecting';
   }
 
   async #revoke({ connectionId, cause }: HolderMethods['revoke'][0]): Promise<Ending> {

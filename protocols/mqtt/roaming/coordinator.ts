@@ -156,9 +156,13 @@ export class Coordinator {
     const status = await this.#nodes.statusOf(from.nodeId, connectionId);
     if (status === undefined) throw new RetryLater("The client's node does not answer");
     // A request that arrives after its own release would leave a holder, and a will, that nothing removes.
-    if (status !== 'connecting') throw unavailableError('The client is no longer waiting');
+    if (status === 'attached' || status === 'unknown')
+      throw unavailableError('The client is no longer waiting');
     const holder = holders.get(clientId);
     if (holder?.connectionId === connectionId) return toAttached(holder, await store.read(clientId));
+    // The client has probably timed out and connected to another node.
+    if (holder !== undefined && status === 'half-closed')
+      throw unavailableError('The client has closed the connection');
     if (holder === undefined) await this.#offline.runDue(clientId);
     checkOwner(this.#options.hub.access, principal, holder?.user);
     checkOwner(this.#options.hub.access, principal, store.index.get(clientId)?.owner);

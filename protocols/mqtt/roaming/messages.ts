@@ -79,7 +79,8 @@ export interface CoordinatorRequest<Body> {
 }
 
 export type RevocationCause = 'takeover' | 'admin';
-export type ConnectionStatus = 'connecting' | 'attached' | 'unknown';
+/** `half-closed`: connecting, but the client has closed its side without sending anything after CONNECT. */
+export type ConnectionStatus = 'connecting' | 'half-closed' | 'attached' | 'unknown';
 
 export interface HolderMethods {
   status: [{ readonly connectionId: string }, ConnectionStatus];
