@@ -51,6 +51,8 @@ export interface MqttFrontEnd extends FrontEnd {
   reconfigure(options: Partial<MqttOptions>): void;
   changeListener(options: ListenerOptions): void;
   closeListener(name: string): Promise<void>;
+  /** Serves a connection that did not come from a listener. */
+  accept(incoming: IncomingStream): Promise<void>;
   readonly counters: Readonly<MqttCounters>;
   readonly retained: RetainedView;
 }
@@ -141,6 +143,10 @@ class ListeningFrontEnd implements MqttFrontEnd {
     await listener.tcp.bind();
     this.#listeners.push(listener);
     return listener.tcp.view;
+  }
+
+  async accept(incoming: IncomingStream): Promise<void> {
+    this.#serve(await this.#ensureOpen(), incoming);
   }
 
   reconfigure(options: Partial<MqttOptions>): void {

@@ -7,6 +7,7 @@ import { Child } from '../helpers/child.ts';
 import { requireEtcd } from './harness/etcd-cluster.ts';
 import { bankWorkload } from './rounds/bank-workload.ts';
 import { FAULTS } from './rounds/faults.ts';
+import { MQTT_WORKLOADS } from './rounds/mqtt-workloads.ts';
 import { runRounds } from './rounds/rounds.ts';
 import { javaWorkload, kafkajsWorkload, librdkafkaWorkload } from './rounds/sequence-workloads.ts';
 import type { WorkloadFactory } from './rounds/workload.ts';
@@ -16,6 +17,7 @@ const WORKLOADS: Readonly<Record<string, WorkloadFactory>> = {
   librdkafka: librdkafkaWorkload,
   kafkajs: kafkajsWorkload,
   bank: bankWorkload,
+  ...MQTT_WORKLOADS,
 };
 
 function integer(text: string): number {

@@ -13,6 +13,12 @@ etcd.endpoints = ["127.0.0.1:1"]
 [topics]
 state_partitions = 1
 
+[[mapping]]
+match = "transfers/{key}"
+topic = "ledger"
+key = "{key}"
+qos = 2
+
 [[listener]]
 name = "peer"
 protocol = "peer"

@@ -4,7 +4,7 @@ import { Invariants } from './invariants.ts';
 import { SCHEDULES } from './schedules/index.ts';
 import { VOLUME_SCHEDULES } from './schedules/volume.ts';
 import { FILE_OPERATION_PAUSE, VOLUME_FAULTS } from './volume-faults.ts';
-import { WORKLOADS } from './workloads/index.ts';
+import { chooseWorkloads, WORKLOADS } from './workloads/index.ts';
 import type { RunningWorkload } from './workloads/workload.ts';
 import { World } from './world.ts';
 
@@ -61,10 +61,8 @@ function lookUp<Value>(table: Readonly<Record<string, Value>>, name: string): Va
 }
 
 async function runRandomly(world: World, options: HistoryOptions): Promise<void> {
-  const { random } = world;
-  const choose = (): string => options.workload ?? random.pick(Object.keys(WORKLOADS));
   const running: RunningWorkload[] = [];
-  for (const name of new Set(random.chance(0.3) ? [choose(), choose()] : [choose()])) {
+  for (const name of options.workload === undefined ? chooseWorkloads(world.random) : [options.workload]) {
     world.trace(`WORKLOAD ${name}`);
     running.push(await world.finish(`the setup of ${name}`, WORKLOADS[name]!(world)));
   }

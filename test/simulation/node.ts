@@ -1,6 +1,7 @@
-// One simulated machine: its disk, and the process that runs the real store, cluster code, hub and Kafka coordinators.
+// One simulated machine: its disk, and the process that runs the real store, cluster code, hub and front ends.
 import type { KafkaContext } from '../../protocols/kafka/api.ts';
 import { KafkaFrontEnd, openKafkaContext } from '../../protocols/kafka/front-end.ts';
+import { createMqttFrontEnd, type MqttFrontEnd } from '../../protocols/mqtt/front-end.ts';
 import { openClusterStore } from '../../src/cluster/etcd/etcd-store.ts';
 import { readClusterId } from '../../src/cluster/metadata/initialize.ts';
 import { type ClusterNode, openClusterNode } from '../../src/cluster/node.ts';
@@ -9,7 +10,7 @@ import { SharedVolume } from '../../storage/volume/index.ts';
 import { type CrashMode, FaultyFileSystem } from '../helpers/faulty-file-system.ts';
 import type { MemoryEtcdClient } from '../helpers/memory-etcd.ts';
 import { MemoryIndex } from '../helpers/store-fixture.ts';
-import { CLUSTER_NAME } from './config.ts';
+import { BASE_CONFIG, CLUSTER_NAME } from './config.ts';
 import { Actor } from './scheduler.ts';
 import { Mount, VOLUME_DIRECTORY } from './volume.ts';
 import type { World } from './world.ts';
@@ -22,6 +23,7 @@ export interface NodeProcess {
   readonly store: LogStore;
   readonly member: ClusterNode;
   readonly kafka: KafkaContext;
+  mqtt?: MqttFrontEnd;
 }
 
 export class SimulatedNode {
@@ -38,6 +40,7 @@ export class SimulatedNode {
   readonly #world: World;
   #index!: MemoryIndex;
   #bootCount = 0;
+  #servesMqtt = false;
 
   constructor(world: World, id: number) {
     this.#world = world;
@@ -110,8 +113,8 @@ export class SimulatedNode {
       if (this.process !== process) return;
       this.process = undefined;
       const frontEnd = new KafkaFrontEnd(kafka);
-      await frontEnd.drain();
-      await frontEnd.close();
+      await Promise.all([frontEnd.drain(), process.mqtt?.drain()]);
+      await Promise.all([frontEnd.close(), process.mqtt?.close()]);
       await member.close();
       await member.context.metadata.close();
       await store
@@ -119,6 +122,12 @@ export class SimulatedNode {
         .catch((error: Error) => this.#world.trace(`node ${this.id} did not close: ${error.message}`));
       exit();
     });
+  }
+
+  /** Opens the MQTT front end in this process and all later ones. */
+  serveMqtt(): void {
+    this.#servesMqtt = true;
+    this.run(openMqtt);
   }
 
   /** Starts retention and compaction. */
@@ -158,6 +167,13 @@ export class SimulatedNode {
     });
     const process = { actor, store, member, kafka: { ...kafka, listeners: () => [] } };
     for (const extend of world.processHooks) await extend(process, this);
+    if (this.#servesMqtt) await openMqtt(process);
     this.process = process;
   }
+}
+
+async function openMqtt(process: NodeProcess): Promise<void> {
+  const mqtt = createMqttFrontEnd(process.member.hub, { ...BASE_CONFIG.mqtt, sysIntervalMs: 0 });
+  await mqtt.open?.();
+  process.mqtt = mqtt;
 }

@@ -26,6 +26,8 @@ export class ProcessCluster {
   readonly etcd: EtcdCluster;
   readonly hubs: HubNode[] = [];
   readonly links = new Links();
+  /** The `performance.now()` at which the last successful health check began. */
+  healthyAtMs = 0;
   readonly #options: ClusterOptions;
   readonly #secret = randomBytes(32).toString('base64');
   readonly #clients: Service[] = [];
@@ -122,7 +124,9 @@ export class ProcessCluster {
       await hub.request('GET', '/health/ready');
     };
     await until('the cluster is healthy', async () => {
+      const startedAtMs = performance.now();
       for (const hub of this.hubs) await isHealthy(hub);
+      this.healthyAtMs = startedAtMs;
     }).finally(() => this.assertNoCrash());
   }
 

@@ -1,9 +1,12 @@
 // Exactly-once bank transfers with franz-go; see test/interop/bank.ts. Workers abort one transaction in 20.
+// Kafka consumers and a roaming MQTT subscriber read the ledger.
 import { deepEqual, equal, ifError } from 'node:assert/strict';
 import { goProgram, prepareGo } from '../../interop/go-clients.ts';
 import { Ledger } from '../../interop/ledger.ts';
+import { startSubscriber } from '../../roaming/client.ts';
 import type { ProcessCluster } from '../harness/process-cluster.ts';
 import { until } from '../harness/until.ts';
+import { startRoaming } from './mqtt-workloads.ts';
 import type { Workload, WorkloadFactory } from './workload.ts';
 
 const PARTITIONS = [0, 1, 2];
@@ -16,6 +19,15 @@ export const bankWorkload: WorkloadFactory = async () => {
   return start;
 };
 
+function subscribe(cluster: ProcessCluster, ledger: Ledger): Promise<Workload> {
+  return startRoaming(cluster, 'bank-mqtt', async (environment) => {
+    const client = await startSubscriber(environment, 'auditor', ['bank-ledger/#', 2], (leg) =>
+      ledger.apply(leg, false),
+    );
+    return { clients: [client.roam], progress: () => ledger.transfers, verify: () => client.stop() };
+  });
+}
+
 async function start(cluster: ProcessCluster): Promise<Workload> {
   for (const topic of ['bank-requests', 'bank-ledger']) await cluster.createTopic(topic, PARTITIONS.length);
   const ports = cluster.hubs.map((hub) => hub.port('kafka')).join();
@@ -26,7 +38,9 @@ async function start(cluster: ProcessCluster): Promise<Workload> {
     run(name, 'reader').on('line', (line) => ledger.apply(line.slice('leg: '.length), false));
     return ledger;
   };
-  const ledgers = [read('reader')];
+  const mqttLedger = new Ledger();
+  const subscriber = await subscribe(cluster, mqttLedger);
+  const ledgers = [read('reader'), mqttLedger];
   let restarts = 0;
   for (let index = 0; index < WORKERS; index++) {
     const worker = run(`worker-${index}`, 'worker', index);
@@ -42,8 +56,9 @@ async function start(cluster: ProcessCluster): Promise<Workload> {
     requested = Number(line.slice('requested: '.length));
   });
   return {
-    progress: () => ({ 'bank transfers': ledgers[0]!.transfers }),
+    progress: () => ({ 'bank transfers': ledgers[0]!.transfers, ...subscriber.progress() }),
     check() {
+      subscriber.check();
       ifError(requests.unexpectedExit);
       for (const { violations } of ledgers) deepEqual(violations.slice(0, 5), []);
     },
@@ -52,6 +67,7 @@ async function start(cluster: ProcessCluster): Promise<Workload> {
       ledgers.push(read('rereader'));
       for (const ledger of ledgers)
         await until('all transfers are read', () => equal(ledger.transfers, requested));
+      await subscriber.finish();
     },
     verify(logs) {
       for (const ledger of ledgers) ledger.check('a read_committed consumer', requested);

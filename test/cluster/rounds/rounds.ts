@@ -27,6 +27,9 @@ state_partitions = 3
 group_initial_rebalance_delay = "0s"
 group_consumer_heartbeat_interval = "1s"
 transaction_abort_check_interval = "1s"
+[[mapping]]
+match = "bank-ledger/#"
+qos = 2
 `;
 
 export interface RoundOptions {
@@ -44,6 +47,7 @@ export async function runRounds(options: RoundOptions): Promise<void> {
   const starters = await Promise.all(options.workloads.map((prepare) => prepare()));
   const cluster = await ProcessCluster.start({
     ...options.cluster,
+    listeners: { mqtt: {}, ...options.cluster.listeners },
     toml: HUB_CONFIG + (options.cluster.toml ?? ''),
   });
   let keepFiles = true;

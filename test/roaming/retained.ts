@@ -1,0 +1,63 @@
+// One writer replaces and deletes a retained message. A new subscription never gets a version older than the last one
+// that was acknowledged before it. Writes use QoS 2, because a late QoS 1 duplicate may replace a newer value.
+import assert from 'node:assert/strict';
+import { RoamingClient } from './client.ts';
+import type { RoamingFactory } from './environment.ts';
+
+const TOPIC = 'status/device';
+
+export const retained: RoamingFactory = async (environment) => {
+  const { random } = environment;
+  let lastVersion = 0;
+  let acknowledged = { version: 0, isDeletion: true };
+  let versionAtSubscribe = 0;
+  let readVersion: number | undefined;
+  let readCount = 0;
+
+  await environment.createTopic('status', 1);
+  const writer = await new RoamingClient(environment, 'status-writer').connect();
+  const reader = new RoamingClient(environment, 'status-reader', {
+    isClean: true,
+    onConnect(session) {
+      versionAtSubscribe = acknowledged.version;
+      readVersion = undefined;
+      session.subscribe(TOPIC, 0).catch(environment.fail);
+    },
+    onMessage({ retain, payload }) {
+      if (!retain) return;
+      readVersion = Number(`${payload}`);
+      readCount++;
+      assert(
+        readVersion >= versionAtSubscribe,
+        `stale retained value: version ${readVersion} after ${versionAtSubscribe}`,
+      );
+    },
+  });
+
+  async function write(isDeletion: boolean): Promise<void> {
+    const version = ++lastVersion;
+    if (await writer.session.publish(TOPIC, isDeletion ? '' : `${version}`, 2, true))
+      acknowledged = { version, isDeletion };
+    else await environment.backOff(200);
+  }
+
+  return {
+    clients: [
+      async () => (random.chance(0.5) ? write(random.chance(0.2)) : undefined),
+      () => writer.roam(0.1),
+      () => reader.roam(readVersion === undefined && !acknowledged.isDeletion ? 0.1 : 0.6),
+    ],
+    progress: () => readCount,
+    async verify() {
+      while (acknowledged.isDeletion) await write(false);
+      for (const nodeId of environment.nodeIds) {
+        await reader.move('disconnect', nodeId);
+        await environment.until(() =>
+          readVersion === undefined ? `missing retained value on node ${nodeId}` : undefined,
+        );
+        assert.equal(readVersion, acknowledged.version, 'a refused value was retained');
+      }
+      await Promise.all([writer.stop(), reader.stop()]);
+    },
+  };
+};
