@@ -17,7 +17,7 @@ const LAYERS = {
   'protocols/mqtt/':
     'admin bridge handlers transports lending roaming system security share retained persistence delivery backlog order publish session state-records subscriptions output mapping records packets',
   'src/admin/':
-    'dashboard monitoring openapi node mqtt transactions groups tail records topics security auth http',
+    'dashboard cluster monitoring openapi node mqtt transactions groups tail records topics security auth http',
   'src/cluster/': 'topics forwarding volume replication controller membership metadata peers etcd',
   'src/cli/': 'bench log messages admin init server credentials terminal',
 };

@@ -1,5 +1,7 @@
 // Nodes, partition leaders and coordinators.
+
 import type { DataPlane } from './data-plane.ts';
+import type { Partition } from './partition.ts';
 import type { Peers } from './peers.ts';
 
 export interface Node {
@@ -45,6 +47,8 @@ export interface Cluster {
   inSyncReplicasOf(topic: string, partition: number): readonly number[];
   /** Replicas outside the in-sync set that can still be elected (KIP-966). */
   eligibleReplicasOf(topic: string, partition: number): readonly number[];
+  /** On a partition's leader, the offset that each follower has acknowledged, by node ID. */
+  followerOffsetsOf?(partition: Partition): ReadonlyMap<number, number> | undefined;
   controller(): number;
   coordinatorOf(kind: 'group' | 'transaction' | 'session', id: string): number;
   /** A node's advertised address on a listener. If undefined, use the address that the client connected to. */

@@ -93,4 +93,6 @@ export interface Hub extends Security {
 
   /** Opens an internal topic as a state table and replays it. Creates the topic if needed. */
   stateTable(options: StateTableOptions): Promise<StateTable>;
+  /** Whether this node leads a partition of a state table that it does not serve yet. */
+  isLoadingState?(): boolean;
 }

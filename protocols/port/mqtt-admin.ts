@@ -80,6 +80,8 @@ export interface MqttClientAdmin {
 }
 
 export interface ClientView {
+  /** Set in a cluster. */
+  readonly nodeId?: number;
   readonly clientId: string;
   readonly listener: string;
   readonly remoteAddress: string;
@@ -115,6 +117,8 @@ export interface MqttSessionAdmin {
   readonly count: number;
   ids(query: NameQuery): NamePage;
   get(clientId: string): SessionView | undefined;
+  /** On a client's coordinator in a cluster, the live node that has its connection. */
+  connectedNodeOf?(clientId: string): number | undefined;
   /** Reads an offline session's details from the log. Rejects if the read fails. */
   read(clientId: string): Promise<SessionDetail | undefined>;
   /** Disconnects the client and deletes its session. False if the session does not exist. */

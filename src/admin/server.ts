@@ -11,6 +11,7 @@ import { HttpAuthenticator } from './auth/authenticator.ts';
 import { checkAnonymousWrite, checkSameOrigin } from './auth/browser.ts';
 import { admitRequest, challenges } from './auth/guard.ts';
 import { authRoutes } from './auth/routes.ts';
+import type { ClusterRouter } from './cluster/router.ts';
 import { dashboardRoutes } from './dashboard/routes.ts';
 import { groupOffsetRoutes } from './groups/offset-routes.ts';
 import { groupRoutes } from './groups/routes.ts';
@@ -43,6 +44,7 @@ import { infoRoutes } from './node/info.ts';
 import type { LazyMetrics } from './node/lazy-metrics.ts';
 import { loggerRoutes } from './node/loggers.ts';
 import { metricsRoutes } from './node/metrics.ts';
+import { replicaRoutes } from './node/replicas.ts';
 import { openApiRoute } from './openapi/routes.ts';
 import { recordRoute } from './records/get-route.ts';
 import { recordRoutes } from './records/list-route.ts';
@@ -69,6 +71,8 @@ export interface HttpServerOptions {
   readonly history: History;
   readonly limits: RequestLimits;
   readonly operations?: ProcessControls;
+  /** Undefined on a single node. */
+  readonly router?: ClusterRouter | undefined;
 }
 
 /** The default body limit, which also applies to GET. */
@@ -110,6 +114,7 @@ export async function buildHttpServer(options: HttpServerOptions): Promise<HttpS
   addBodyParsers(server);
   measureRequests(server, options.counters);
   trackRoutes(server, routeMethods);
+  server.addHook('onRoute', (route) => options.router?.adopt(route));
   addRoutes(server, options, auth);
   dashboardRoutes(server);
   server.setNotFoundHandler({ preHandler: [] }, (request) => {
@@ -129,6 +134,7 @@ function addRoutes(server: HttpServer, options: HttpServerOptions, auth: HttpAut
   quotaRoutes(server, target);
   infoRoutes(server, target, version);
   clusterRoutes(server, target.hub);
+  replicaRoutes(server, target.hub);
   overviewRoutes(server, target, options.history);
   metricsRoutes(server, target, options.metrics);
   configRoutes(server, target, operations);

@@ -1,4 +1,4 @@
-// Opens and closes the admin API's listeners. The HTTP server is imported lazily, so a hub without an admin listener
+// Opens and closes the admin API's listeners. The HTTP server is imported lazily, so a single node without an admin listener
 // never loads it.
 
 import { lookup } from 'node:dns/promises';
@@ -40,7 +40,16 @@ export async function startAdmin(options: AdminOptions): Promise<AdminServer> {
   const counters = new HttpCounters(target.hub);
   const metrics = new LazyMetrics({ target, version, operations, counters });
   const history = new History(target, counters);
-  const sharedOptions = { ...options, counters, history, metrics, limits: createRequestLimits(target.hub) };
+  const { peers } = target.hub.cluster;
+  const router = peers && new (await import('./cluster/router.ts')).ClusterRouter(target, peers);
+  const sharedOptions = {
+    ...options,
+    router,
+    counters,
+    history,
+    metrics,
+    limits: createRequestLimits(target.hub),
+  };
   const admin: AdminServer = {
     listeners: () => openListeners.map(({ tcp }) => tcp.view),
     listen: async (listener) => void openListeners.push(await openListener(sharedOptions, listener)),
@@ -51,6 +60,7 @@ export async function startAdmin(options: AdminOptions): Promise<AdminServer> {
       if (index >= 0) await openListeners.splice(index, 1)[0]?.close();
     },
     close: async () => {
+      router?.close();
       history.close();
       await Promise.all(openListeners.splice(0).map((listener) => listener.close()));
       await metrics.close();
@@ -58,11 +68,21 @@ export async function startAdmin(options: AdminOptions): Promise<AdminServer> {
   };
   try {
     for (const listener of options.listeners) openListeners.push(await openListener(sharedOptions, listener));
+    if (router !== undefined && openListeners.length === 0) await registerRoutes(sharedOptions);
     return admin;
   } catch (error) {
     await admin.close();
     throw error;
   }
+}
+
+/** Gives the router its handlers on a cluster node without an admin listener. The server is never bound. */
+async function registerRoutes(options: Omit<HttpServerOptions, 'listener' | 'peers'>): Promise<void> {
+  const { buildHttpServer } = await import('./server.ts');
+  const unbound = { name: 'peer', protocol: 'http', host: '127.0.0.1', port: 0, connectionsMax: 0 };
+  const server = await buildHttpServer({ ...options, peers: new WeakMap(), listener: () => unbound });
+  await server.close();
+  options.history.start();
 }
 
 async function openListener(

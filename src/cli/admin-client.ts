@@ -73,13 +73,11 @@ export interface Request {
 export class AdminClient {
   readonly #baseUrl: URL;
   readonly #credentials: Credentials;
+  readonly #io: Pick<CliIo, 'err'>;
+  readonly #reportedNodes = new Set<unknown>();
 
-  constructor(
-    { admin }: AdminOptions,
-    credentials: Credentials,
-    { environment }: Pick<CliIo, 'environment'>,
-  ) {
-    const address = admin ?? environment['POLYLOG_ADMIN'] ?? DEFAULT_ADDRESS;
+  constructor({ admin }: AdminOptions, credentials: Credentials, io: Pick<CliIo, 'environment' | 'err'>) {
+    const address = admin ?? io.environment['POLYLOG_ADMIN'] ?? DEFAULT_ADDRESS;
     const url = parseAddress(address, credentials.tls ? 'https' : 'http');
     if (url === undefined || !/^https?:$/.test(url.protocol))
       throw new CommandError(
@@ -90,6 +88,7 @@ export class AdminClient {
     url.pathname = url.pathname.replace(/(?:\/api\/v1)?\/*$/, '/');
     this.#baseUrl = url;
     this.#credentials = credentials;
+    this.#io = io;
   }
 
   /** Returns the JSON response body without validating it. `path` must be URL-encoded. */
@@ -97,12 +96,22 @@ export class AdminClient {
     const response = await this.#send(method, path, request);
     const text = await readText(response).catch((error) => this.#throwInterrupted(error));
     try {
-      return (response.statusCode === 204 ? undefined : JSON.parse(text)) as Body;
+      const body = response.statusCode === 204 ? undefined : JSON.parse(text);
+      this.#warnOfUnavailable(body?.unavailableNodes ?? []);
+      return body as Body;
     } catch {
       throw new CommandError(
         `${this.#baseUrl.origin} did not answer with JSON. Check that it is the hub's admin API.`,
         EXIT.unreachable,
       );
+    }
+  }
+
+  #warnOfUnavailable(nodeIds: readonly unknown[]): void {
+    for (const nodeId of nodeIds) {
+      if (this.#reportedNodes.has(nodeId)) continue;
+      this.#reportedNodes.add(nodeId);
+      this.#io.err(`warning: node ${Number(nodeId)} did not respond, so the result may be incomplete.\n`);
     }
   }
 

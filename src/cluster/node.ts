@@ -213,6 +213,7 @@ class ClusterNode {
       peers: this.#network,
       topics,
       leaseTtlMs: this.config.cluster.leaseTtlMs,
+      followerOffsetsOf: this.replicas.followerOffsets.bind(this.replicas),
       isIsolated: () => this.#isIsolated(),
       allocateProducerId: () => producerIds.allocate(),
     });

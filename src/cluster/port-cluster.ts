@@ -8,7 +8,10 @@ import { NO_LEADER } from './metadata/records.ts';
 import { hasLiveLeader, isDraining } from './metadata/view.ts';
 
 interface PortClusterParts
-  extends Pick<Cluster, 'clusterId' | 'dataPlane' | 'leaseTtlMs' | 'isIsolated' | 'allocateProducerId'> {
+  extends Pick<
+    Cluster,
+    'clusterId' | 'dataPlane' | 'leaseTtlMs' | 'isIsolated' | 'followerOffsetsOf' | 'allocateProducerId'
+  > {
   readonly peers: Peers;
   readonly topics: HubTopics;
 }

@@ -232,6 +232,18 @@ export class LocalHub implements Hub {
     return table;
   }
 
+  isLoadingState(): boolean {
+    const { cluster } = this;
+    return this.#tables.some((table) =>
+      this.topics
+        .get(table.topic)
+        ?.partitions.some(
+          ({ topic, partition }) =>
+            cluster.leaderOf(topic, partition) === cluster.nodeId && table.stateOf(partition) !== 'serving',
+        ),
+    );
+  }
+
   /** Reopens a failed partition and returns whether it accepts appends. This is automatic after a full disk. */
   reopen(partition: Partition): Promise<boolean> {
     return this.#reopener.reopen(asHubPartition(partition));

@@ -96,7 +96,9 @@ export class FrontEnds {
       if (listener.protocol !== ADMIN_PROTOCOL) await this.#listen(listener, hub, config);
     }
     if (hub.cluster.dataPlane !== undefined) await this.#joinMqttCluster(hub);
-    if (admin.length > 0) this.#admin = await this.#options.startAdmin?.(admin);
+    // A cluster node also answers the admin requests of other nodes.
+    if (admin.length > 0 || hub.cluster.peers !== undefined)
+      this.#admin = await this.#options.startAdmin?.(admin);
   }
 
   /** Prevents further listeners from opening. A listener that is still opening is closed as soon as it is open. */

@@ -11,7 +11,8 @@ import { liveSubscriptions } from './subscriptions.ts';
 
 const VERSION_NAMES: Readonly<Record<Version, string>> = { 3: '3.1', 4: '3.1.1', 5: '5' };
 
-export function createClientAdmin({ clients, sessions }: Context): MqttClientAdmin {
+export function createClientAdmin({ hub, clients, sessions }: Context): MqttClientAdmin {
+  const node = hub.cluster.peers && { nodeId: hub.cluster.nodeId };
   return {
     get count() {
       return clients.size;
@@ -19,7 +20,7 @@ export function createClientAdmin({ clients, sessions }: Context): MqttClientAdm
     ids: (query) => pageOfNames(clients.keys(), query),
     get(clientId): ClientView | undefined {
       const client = clients.get(clientId);
-      return client?.session === undefined ? undefined : toClientView(client, client.session);
+      return client?.session === undefined ? undefined : { ...toClientView(client, client.session), ...node };
     },
     top(by, query): readonly ClientView[] {
       const matches = nameMatcher(query);
@@ -31,7 +32,9 @@ export function createClientAdmin({ clients, sessions }: Context): MqttClientAdm
         if (value > 0 && matches(session.clientId)) ranked.push({ client, session, value });
       }
       ranked.sort((left, right) => right.value - left.value);
-      return ranked.slice(0, query.limit).map(({ client, session }) => toClientView(client, session));
+      return ranked
+        .slice(0, query.limit)
+        .map(({ client, session }) => ({ ...toClientView(client, session), ...node }));
     },
     subscriptions(clientId): readonly SubscriptionView[] {
       const session = clients.get(clientId)?.session;

@@ -19,17 +19,34 @@ export function createSessionAdmin(context: Context): MqttSessionAdmin {
   const { clients, dispatchers, hub, sessions } = context;
 
   function getSessionView(clientId: string): SessionView | undefined {
+    const session = liveSession(context, clientId);
+    if (session?.durable !== undefined) {
+      return {
+        clientId,
+        connected: true,
+        expirySeconds: reportedExpirySeconds(session.durable.expirySeconds),
+        expiresAtMs: Number.POSITIVE_INFINITY,
+        subscriptions: session.subscriptions.size,
+        inflight: session.inflightCount,
+      };
+    }
     const summary = sessions.summaryOf(clientId);
     if (summary === undefined) return undefined;
-    const connectedSession = liveSession(context, clientId);
     return {
       clientId,
-      connected: connectedSession !== undefined,
-      expirySeconds: reportedExpirySeconds(connectedSession?.durable?.expirySeconds ?? summary.expirySeconds),
-      expiresAtMs: connectedSession === undefined ? sessions.deadlineMs(clientId) : Number.POSITIVE_INFINITY,
-      subscriptions: connectedSession?.subscriptions.size ?? summary.subscriptionCount,
-      inflight: connectedSession?.inflightCount ?? summary.inFlightCount,
+      connected: false,
+      expirySeconds: reportedExpirySeconds(summary.expirySeconds),
+      expiresAtMs: sessions.deadlineMs(clientId),
+      subscriptions: summary.subscriptionCount,
+      inflight: summary.inFlightCount,
     };
+  }
+
+  /** In a cluster: the sessions that this node coordinates, and those of its connections. */
+  function* clientIds(): Generator<string> {
+    yield* sessions.clientIds();
+    if (!sessions.isClustered) return;
+    for (const [clientId, { session }] of clients) if (session?.durable !== undefined) yield clientId;
   }
 
   async function read(clientId: string): Promise<SessionDetail | undefined> {
@@ -82,8 +99,12 @@ export function createSessionAdmin(context: Context): MqttSessionAdmin {
     get count() {
       return sessions.count;
     },
-    ids: (query) => pageOfNames(sessions.clientIds(), query),
+    ids: (query) => pageOfNames(clientIds(), query),
     get: getSessionView,
+    connectedNodeOf(clientId) {
+      const nodeId = sessions.isClustered ? sessions.connectedNodeOf(clientId) : undefined;
+      return hub.cluster.nodes().find((node) => node.nodeId === nodeId)?.nodeId;
+    },
     read,
     end: (clientId) =>
       sessions.terminate(clientId, () => {

@@ -92,7 +92,7 @@ export function groupOffsetRoutes(server: HttpServer, target: AdminTarget): void
   const { hub } = target;
 
   server.get('/api/v1/groups/:group/offsets', {
-    config: { role: 'user', errorCodes: ['not_found'] },
+    config: { role: 'user', errorCodes: ['not_found', 'not_ready'] },
     schema: {
       operationId: 'getGroupOffsets',
       summary: "Get a group's committed offsets, lag and partition owners.",
@@ -138,6 +138,7 @@ export function groupOffsetRoutes(server: HttpServer, target: AdminTarget): void
         throw new AdminError('invalid_request', `the group ID exceeds ${GROUP_ID_BYTES_MAX} bytes`, {
           field: 'group',
         });
+      const stale = new Set(await hub.cluster.dataPlane?.refreshOffsets());
       // Like kafka-consumer-groups, this can set offsets for a group that does not exist yet.
       const isNewGroup = target.groups.get(groupId) === undefined && hasSelection(request.body);
       if (!isNewGroup && requireGroup(target.groups, groupId).members.length > 0)
@@ -148,6 +149,10 @@ export function groupOffsetRoutes(server: HttpServer, target: AdminTarget): void
         requireAccess(hub.access, request.principal, 'read', 'topic', topic);
         return requireTopic(hub.topics, topic);
       });
+      // Offsets are clamped to the log, so a stale log end would rewind the group.
+      const unavailable = partitions.find((partition) => stale.has(partition));
+      if (unavailable !== undefined)
+        throw new AdminError('not_ready', `partition ${partitionKey(unavailable)} has no available leader`);
       const overrides = offsetOverrides(request.body);
       const items = await mapConcurrently(partitions, LOOKUP_CONCURRENCY, (partition) =>
         resetItem(

@@ -78,7 +78,7 @@ export function groupRoutes(server: HttpServer, target: AdminTarget): void {
   });
 
   server.get('/api/v1/groups/:group', {
-    config: { role: 'viewer', errorCodes: ['not_found'] },
+    config: { role: 'viewer', errorCodes: ['not_found', 'not_ready'] },
     schema: {
       operationId: 'getGroup',
       summary: 'Get a group with its members and assignments.',

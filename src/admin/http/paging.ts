@@ -1,8 +1,10 @@
 // Keyset pagination by name. The cursor encodes the last name of a page, so concurrent changes neither repeat nor skip
 // other items.
+
 import * as z from 'zod';
 import type { NamePage, NameQuery } from '../../../protocols/port/index.ts';
 import { AdminError } from './errors.ts';
+import { unavailableNodesSchema } from './nodes.ts';
 
 const PAGE_SIZE_DEFAULT = 50;
 const PAGE_SIZE_MAX = 1000;
@@ -44,6 +46,7 @@ export function pageSchema<Item extends z.ZodType>(item: Item, id: string, descr
     .strictObject({
       items: z.array(item),
       next: z.string().nullable().meta({ description: 'Cursor of the next page; null on the last one.' }),
+      unavailableNodes: unavailableNodesSchema,
     })
     .meta({ id, description });
 }

@@ -93,7 +93,7 @@ export function consumerRoutes(server: HttpServer, target: AdminTarget, history:
   });
 
   server.get('/api/v1/consumers/:protocol/:id', {
-    config: { role: 'viewer', errorCodes: ['not_found', 'storage'] },
+    config: { role: 'viewer', errorCodes: ['not_found', 'storage', 'not_ready'] },
     schema: {
       operationId: 'getConsumer',
       summary: 'Get a consumer group or MQTT subscriber with its lag over time.',

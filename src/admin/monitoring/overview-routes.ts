@@ -1,8 +1,10 @@
 // Routes that summarize the hub's current state and its last hour.
+
 import * as z from 'zod';
 import type { DiskSpace, Principal } from '../../../protocols/port/index.ts';
 import { requireAccess } from '../http/access.ts';
 import type { HttpServer } from '../http/http-server.ts';
+import { unavailableNodesSchema } from '../http/nodes.ts';
 import { pageSchema } from '../http/paging.ts';
 import { largest } from '../http/ranking.ts';
 import { count, errorResponses, integerQuery, milliseconds } from '../http/schemas.ts';
@@ -19,7 +21,7 @@ import {
 } from './history.ts';
 import { laggingConsumers, mayDescribe } from './lag.ts';
 
-const LISTED_MAX = 5;
+export const LISTED_MAX = 5;
 const LOW_DISK_RATIO = 0.1;
 const LONG_TRANSACTION_MS = 60_000;
 
@@ -39,6 +41,7 @@ const overviewSchema = z
     laggingConsumers: z
       .array(z.strictObject({ protocol: z.enum(['kafka', 'mqtt']), id: z.string(), lag: count }))
       .meta({ description: 'Consumer groups and connected MQTT clients.' }),
+    unavailableNodes: unavailableNodesSchema,
   })
   .meta({ id: 'Overview', description: "The hub's current state." });
 
@@ -50,6 +53,9 @@ const sampleSchema = z.strictObject({
   logBytes: count,
   worstLag: count,
 });
+
+export type Overview = z.output<typeof overviewSchema>;
+export type HistoryItem = z.output<typeof sampleSchema>;
 
 const historySchema = pageSchema(
   sampleSchema,

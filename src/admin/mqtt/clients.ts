@@ -18,6 +18,7 @@ import {
 const itemSchema = z
   .strictObject({
     clientId: z.string(),
+    nodeId: z.int().optional().meta({ description: 'In a cluster, the node with the connection.' }),
     listener: z.string(),
     remoteAddress: z.string(),
     protocolVersion: z.enum(['3.1', '3.1.1', '5']),
@@ -69,7 +70,7 @@ export function mqttClientRoutes(server: HttpServer, target: AdminTarget): void 
   });
 
   server.get('/api/v1/mqtt/clients/:client', {
-    config: { role: 'viewer', errorCodes: ['not_found'] },
+    config: { role: 'viewer', errorCodes: ['not_found', 'not_ready'] },
     schema: {
       operationId: 'getMqttClient',
       summary: 'Get a connected client and its subscriptions.',
@@ -87,7 +88,7 @@ export function mqttClientRoutes(server: HttpServer, target: AdminTarget): void 
   });
 
   server.delete('/api/v1/mqtt/clients/:client', {
-    config: { role: 'operator', errorCodes: ['not_found'] },
+    config: { role: 'operator', errorCodes: ['not_found', 'not_ready'] },
     schema: {
       operationId: 'disconnectMqttClient',
       summary: 'Disconnect a client with reason code 0x98. A persistent session is kept.',
@@ -114,6 +115,7 @@ function toClientItem(view: ClientView): z.output<typeof itemSchema> {
   const { cleanStart, expirySeconds, subscriptions, inflight, partitionsBehind, pendingBytes } = view;
   return {
     clientId,
+    nodeId: view.nodeId,
     listener,
     remoteAddress,
     protocolVersion: protocolVersion as '3.1' | '3.1.1' | '5',

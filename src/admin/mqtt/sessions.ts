@@ -63,7 +63,7 @@ export function mqttSessionRoutes(server: HttpServer, target: AdminTarget): void
   });
 
   server.get('/api/v1/mqtt/sessions/:client', {
-    config: { role: 'viewer', errorCodes: ['not_found', 'storage'] },
+    config: { role: 'viewer', errorCodes: ['not_found', 'storage', 'not_ready'] },
     schema: {
       operationId: 'getMqttSession',
       summary: 'Get a session with its subscriptions and lag.',

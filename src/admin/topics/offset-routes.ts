@@ -1,5 +1,6 @@
 // The route that returns partition offsets. A time query (KIP-79) costs one index lookup and one read per partition.
 // `latest` is the high watermark, and `max-timestamp` follows KIP-734.
+
 import * as z from 'zod';
 import type { Partition } from '../../../protocols/port/index.ts';
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
@@ -10,6 +11,7 @@ import { count, errorResponses, milliseconds, partitionsQuery, topicParam } from
 import type { AdminTarget } from '../http/target.ts';
 import { parseTimeQuery, TIME_FORMS, type TimeQuery } from '../http/time-query.ts';
 import { requireCurrentTopic, selectPartitions } from './errors.ts';
+import { collectLeaderReports, type LogSize } from './leader-reports.ts';
 
 const QUERIES_DEFAULT = 'earliest,latest';
 const QUERIES_MAX = 16;
@@ -94,11 +96,18 @@ export function topicOffsetRoutes(server: HttpServer, { hub }: AdminTarget): voi
       const results = await mapConcurrently(partitions, LOOKUP_CONCURRENCY, (partition) =>
         lookUpOffsets(partition, queries),
       );
+      const { cluster } = hub;
+      const isLocal =
+        cluster.peers === undefined ||
+        partitions.every(({ partition }) =>
+          cluster.inSyncReplicasOf(topic.name, partition).includes(cluster.nodeId),
+        );
+      const reports = isLocal ? undefined : await collectLeaderReports(hub, [topic]);
       return {
         topic: topic.name,
         topicId: topic.topicId,
         partitions: partitions.map((partition, index) => ({
-          ...partitionSummary(partition),
+          ...partitionSummary(partition, reports?.sizeOf(partition) ?? partition),
           at: results[index]!,
         })),
       };
@@ -128,7 +137,7 @@ function parseQueries(at: string, nowMs: number): TimeQuery[] {
   });
 }
 
-function partitionSummary(partition: Partition) {
+function partitionSummary(partition: Partition, size: LogSize) {
   return {
     partition: partition.partition,
     leaderEpoch: partition.leaderEpoch,
@@ -136,8 +145,8 @@ function partitionSummary(partition: Partition) {
     logEnd: partition.logEndOffset,
     highWatermark: partition.highWatermark,
     lastStable: partition.lastStableOffset,
-    bytes: partition.byteSize,
-    segments: partition.segmentCount,
+    bytes: size.byteSize,
+    segments: size.segmentCount,
   };
 }
 

@@ -126,7 +126,7 @@ export function topicPartitionRoutes(server: HttpServer, { hub }: AdminTarget): 
       if (error !== undefined) throw topicError(error, 'count');
       const topic = requireTopic(topics, name);
       reply.header('etag', entityTag(topic, topics));
-      return topicDetail(topic, topics);
+      return topicDetail(topic, hub);
     },
   });
 
@@ -159,7 +159,7 @@ export function topicPartitionRoutes(server: HttpServer, { hub }: AdminTarget): 
   });
 
   server.get('/api/v1/topics/:topic/partitions/:partition/segments', {
-    config: { role: 'viewer', errorCodes: ['not_found', 'storage'] },
+    config: { role: 'viewer', errorCodes: ['not_found', 'storage', 'not_ready'] },
     schema: {
       operationId: 'listSegments',
       summary: "List a partition's segments, oldest first.",

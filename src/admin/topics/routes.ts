@@ -5,11 +5,13 @@ import type { Principal, TopicConfigChange, TopicView } from '../../../protocols
 import { requireAccess } from '../http/access.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
+import { refreshView } from '../http/nodes.ts';
 import { nameQuery, pageQuery, pageSchema, paginate, sortQuery } from '../http/paging.ts';
 import { largest } from '../http/ranking.ts';
 import { booleanQuery, errorResponses, topicParam } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { requireTopic, topicError } from './errors.ts';
+import { collectLeaderReports } from './leader-reports.ts';
 import {
   entityTag,
   matchesEntityTag,
@@ -74,22 +76,22 @@ export function topicRoutes(server: HttpServer, { hub }: AdminTarget): void {
       }),
       response: { 200: topicPage, ...errorResponses },
     },
-    handler: (request) => {
+    handler: async (request) => {
+      await refreshView(hub);
       const { sort = 'name', internal = true } = request.query;
       const visibleTopics = topics
         .list()
         .filter((topic) => internal || !topic.internal)
         .filter(({ name }) => access.allows(request.principal, 'describe', 'topic', name));
-      if (sort !== 'name') {
-        const searchResults = paginate(visibleTopics, ({ name }) => name, {
-          ...request.query,
-          limit: visibleTopics.length,
-        });
-        const items = searchResults.items.map((topic) => topicItem(topic, topics));
-        return { items: largest(items, (item) => item[sort], nameQuery(request.query).limit), next: null };
-      }
-      const page = paginate(visibleTopics, ({ name }) => name, request.query);
-      return { items: page.items.map((topic) => topicItem(topic, topics)), next: page.next };
+      const paging = sort === 'name' ? request.query : { ...request.query, limit: visibleTopics.length };
+      const page = paginate(visibleTopics, ({ name }) => name, paging);
+      const reports = await collectLeaderReports(hub, page.items);
+      const items = page.items.map((topic) => topicItem(topic, topics, reports));
+      return {
+        items: sort === 'name' ? items : largest(items, (item) => item[sort], nameQuery(request.query).limit),
+        next: page.next,
+        ...reports.coverage,
+      };
     },
   });
 
@@ -127,8 +129,9 @@ export function topicRoutes(server: HttpServer, { hub }: AdminTarget): void {
       params,
       response: { 200: topicSchema, ...errorResponses },
     },
-    handler: (request, reply) => {
+    handler: async (request, reply) => {
       requireAccess(access, request.principal, 'describe', 'topic', request.params.topic);
+      await refreshView(hub, request.params.topic);
       return topicResponse(requireTopic(topics, request.params.topic), reply);
     },
   });
@@ -150,6 +153,7 @@ export function topicRoutes(server: HttpServer, { hub }: AdminTarget): void {
     handler: async (request, reply) => {
       const name = request.params.topic;
       requireAccess(access, request.principal, 'alter-configs', 'topic', name);
+      await refreshView(hub, name);
       const expected = requireTopic(topics, name);
       const tag = request.headers['if-match'];
       if (!matchesEntityTag(tag, entityTag(expected, topics))) throw staleTagError(name);
@@ -185,12 +189,12 @@ export function topicRoutes(server: HttpServer, { hub }: AdminTarget): void {
     },
   });
 
-  function topicResponse(
+  async function topicResponse(
     topic: TopicView,
     reply: { request: { principal: Principal }; header(name: string, value: string): unknown },
   ) {
     reply.header('etag', entityTag(topic, topics));
-    const detail = topicDetail(topic, topics);
+    const detail = await topicDetail(topic, hub);
     const showsConfig = access.allows(reply.request.principal, 'describe-configs', 'topic', topic.name);
     return showsConfig ? detail : { ...detail, config: [] };
   }

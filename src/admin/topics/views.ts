@@ -1,8 +1,11 @@
 // The JSON representations and ETags of topics.
+
 import { createHash } from 'node:crypto';
 import * as z from 'zod';
-import type { Topics, TopicView } from '../../../protocols/port/index.ts';
+import type { Hub, Topics, TopicView } from '../../../protocols/port/index.ts';
+import { unavailableNodesSchema } from '../http/nodes.ts';
 import { count } from '../http/schemas.ts';
+import { collectLeaderReports, type LeaderReports } from './leader-reports.ts';
 
 export const topicItemSchema = z
   .strictObject({
@@ -24,6 +27,7 @@ export const topicItemSchema = z
 export const topicSchema = z
   .strictObject({
     ...topicItemSchema.shape,
+    unavailableNodes: unavailableNodesSchema,
     config: z.array(
       z.strictObject({
         name: z.string(),
@@ -52,13 +56,18 @@ export const topicSchema = z
     ],
   });
 
-export function topicItem(topic: TopicView, topics: Topics): z.output<typeof topicItemSchema> {
+export function topicItem(
+  topic: TopicView,
+  topics: Topics,
+  reports?: LeaderReports,
+): z.output<typeof topicItemSchema> {
   let bytes = 0;
   let segments = 0;
   let records = 0;
   for (const partition of topic.partitions) {
-    bytes += partition.byteSize;
-    segments += partition.segmentCount;
+    const size = reports?.sizeOf(partition) ?? partition;
+    bytes += size.byteSize;
+    segments += size.segmentCount;
     records += Math.max(0, partition.highWatermark - partition.logStartOffset);
   }
   return {
@@ -74,7 +83,8 @@ export function topicItem(topic: TopicView, topics: Topics): z.output<typeof top
   };
 }
 
-export function topicDetail(topic: TopicView, topics: Topics): z.output<typeof topicSchema> {
+export async function topicDetail(topic: TopicView, hub: Hub): Promise<z.output<typeof topicSchema>> {
+  const { topics } = hub;
   const config = (topics.describeConfig(topic.name) ?? []).map(
     ({ name, value, source, hubValue, defaultValue }) => ({
       name,
@@ -83,7 +93,8 @@ export function topicDetail(topic: TopicView, topics: Topics): z.output<typeof t
       default: hubValue ?? defaultValue,
     }),
   );
-  return { ...topicItem(topic, topics), config };
+  const reports = await collectLeaderReports(hub, [topic]);
+  return { ...topicItem(topic, topics, reports), config, ...reports.coverage };
 }
 
 /** Hashes the topic ID, partition count and config overrides. */

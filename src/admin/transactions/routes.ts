@@ -84,7 +84,7 @@ export function transactionRoutes(server: HttpServer, target: AdminTarget): void
   });
 
   server.get('/api/v1/transactions/:transaction', {
-    config: { role: 'viewer', errorCodes: ['not_found'] },
+    config: { role: 'viewer', errorCodes: ['not_found', 'not_ready'] },
     schema: {
       operationId: 'getTransaction',
       summary: 'Get a transactional ID with its producer and open transaction.',

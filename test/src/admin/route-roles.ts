@@ -6,7 +6,7 @@ export const ROUTE_ROLES: Readonly<Record<string, string>> = {
   viewer: `getInfo getClusterStatus listListeners getMetrics getDetailedMetrics getConfig listLoggers getLogger listSegments
     getBatchPosition listGroups getGroup listTransactions getTransaction listMqttClients getMqttClient
     listMqttSessions getMqttSession listMqttSubscriptions listMqttBridges listMappings resolveMapping getOverview getHistory
-    listConsumers getConsumer listMqttTopics`,
+    listPartitionReplicas listConsumers getConsumer listMqttTopics`,
   operator: `setLogger createTopic alterTopic deleteTopic addPartitions deleteRecordsBefore deleteGroup
     deleteGroupOffsets abortTransaction disconnectMqttClient endMqttSession clearRetainedMessages`,
   admin: `checkConfig reloadConfig listUsers createUser getUser alterUser deleteUser listTokens createToken

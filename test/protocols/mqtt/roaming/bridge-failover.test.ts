@@ -21,6 +21,9 @@ it('runs a bridge on one node, and continues in both directions on another', asy
   const survivor = (owner % 3) + 1;
   await expect.poll(running, { timeout: 10_000 }).toMatchObject([{ nodeId: owner, state: 'connected' }]);
 
+  const response = await fetch(`${site.cluster.node(survivor).adminUrl}/api/v1/mqtt/bridges`);
+  expect(await response.json()).toMatchObject({ items: [{ nodeId: owner, state: 'connected' }] });
+
   const raw = await rawMqtt(remote.port('mqtt'), 5);
   raw.send(connectPacket(5, { clientId: 'cloud' }));
   const cloud = Object.assign(raw, { connack: await raw.expect('connack') });

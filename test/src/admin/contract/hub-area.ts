@@ -6,6 +6,10 @@ export const hubArea: Area = {
     'GET /health/live': { valid: ['/health/live'], invalid: [] },
     'GET /health/ready': { valid: ['/health/ready'], invalid: [] },
     'GET /api/v1/cluster': { valid: ['/api/v1/cluster'], invalid: [] },
+    'GET /api/v1/cluster/partitions': {
+      valid: ['/api/v1/cluster/partitions', '/api/v1/cluster/partitions?unhealthy=true'],
+      invalid: [],
+    },
     'GET /api/v1/info': { valid: ['/api/v1/info'], invalid: [] },
     'GET /api/v1/listeners': { valid: ['/api/v1/listeners'], invalid: [] },
     'GET /api/v1/openapi.json': { valid: ['/api/v1/openapi.json'], invalid: [] },

@@ -1,0 +1,59 @@
+// Adds up the overviews and histories of the nodes. The first reply is this node's.
+import type { NodeReply } from '../http/nodes.ts';
+import type { Page } from '../http/paging.ts';
+import { largest } from '../http/ranking.ts';
+import { type ByProtocol, byProtocol } from '../monitoring/history.ts';
+import { type HistoryItem, LISTED_MAX, type Overview } from '../monitoring/overview-routes.ts';
+
+/** Every node already has the topics, record counts and topic rates of the whole cluster. */
+export function mergeOverviews(replies: readonly NodeReply<Overview>[]): Overview {
+  const overviews = replies.map(({ reply }) => reply);
+  const disks = overviews.flatMap(({ disk }) => disk ?? []);
+  return {
+    ...overviews[0]!,
+    logBytes: sum(overviews, 'logBytes'),
+    disk:
+      disks.length === 0
+        ? null
+        : { totalBytes: sum(disks, 'totalBytes'), usableBytes: sum(disks, 'usableBytes') },
+    connections: sumByProtocol(overviews, 'connections'),
+    problems: replies.flatMap(({ nodeId, reply }) =>
+      reply.problems.map((problem) => `node ${nodeId}: ${problem}`),
+    ),
+    laggingConsumers: largest(
+      overviews.flatMap(({ laggingConsumers }) => laggingConsumers),
+      ({ lag }) => lag,
+      LISTED_MAX,
+    ),
+  };
+}
+
+/** Samples are aligned from the newest, so that the nodes' clocks need not agree. */
+export function mergeHistories(replies: readonly NodeReply<Page<HistoryItem>>[]): Page<HistoryItem> {
+  const histories = replies.map(({ reply }) => reply.items);
+  const [longest = []] = largest(histories, ({ length }) => length, 1);
+  const items = longest.map(({ atMs }, index) => {
+    const samples = histories.flatMap((history) => history.at(index - longest.length) ?? []);
+    return {
+      atMs,
+      appended: sumByProtocol(samples, 'appended'),
+      delivered: sumByProtocol(samples, 'delivered'),
+      connections: sumByProtocol(samples, 'connections'),
+      logBytes: sum(samples, 'logBytes'),
+      worstLag: Math.max(...samples.map(({ worstLag }) => worstLag)),
+    };
+  });
+  return { items, next: null };
+}
+
+function sum<Field extends string>(items: readonly Record<NoInfer<Field>, number>[], field: Field): number {
+  return items.reduce((total, item) => total + item[field], 0);
+}
+
+function sumByProtocol<Field extends string>(
+  items: readonly Record<NoInfer<Field>, ByProtocol>[],
+  field: Field,
+): ByProtocol {
+  const counts = items.map((item) => item[field]);
+  return byProtocol((protocol) => Number(sum(counts, protocol).toFixed(2)));
+}

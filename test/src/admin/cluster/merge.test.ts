@@ -1,0 +1,45 @@
+import { expect, it } from 'vitest';
+import { mergeHistories } from '../../../../src/admin/cluster/merge-overviews.ts';
+import { mergePages } from '../../../../src/admin/cluster/merge-pages.ts';
+import { paginate } from '../../../../src/admin/http/paging.ts';
+
+it.each([1, 2, 3, 20])(
+  'lists each item once with limit %i, although pages overlap and end early',
+  (limit) => {
+    const nodes = [[...'abcdk'], [...'bfgz'], [...'ehij'], []];
+    const listed: string[] = [];
+    let cursor: string | undefined;
+    do {
+      const pages = nodes.map((names, index) => {
+        const { items, next } = paginate(names, String, { cursor, limit: index === 0 ? 1 : limit });
+        return { items: items.filter((name) => name !== 'c'), next };
+      });
+      const page = mergePages(pages, limit, { keyOf: String });
+      expect(page.items.length).toBeLessThanOrEqual(limit);
+      listed.push(...page.items);
+      cursor = page.next ?? undefined;
+    } while (cursor !== undefined);
+    expect(listed.join('')).toBe('abdefghijkz');
+  },
+);
+
+it('adds the shorter history of a restarted node to the newest samples', () => {
+  const history = (nodeId: number, ...values: number[]) => {
+    const items = values.map((value) => {
+      const rates = { kafka: value, mqtt: 0, http: 0 };
+      return {
+        atMs: value,
+        appended: rates,
+        delivered: rates,
+        connections: rates,
+        logBytes: value,
+        worstLag: value,
+      };
+    });
+    return { nodeId, reply: { items, next: null } };
+  };
+  expect(mergeHistories([history(1, 10), history(2, 1, 2)]).items).toMatchObject([
+    { atMs: 1, appended: { kafka: 1 }, logBytes: 1, worstLag: 1 },
+    { atMs: 2, appended: { kafka: 12 }, logBytes: 12, worstLag: 10 },
+  ]);
+});
