@@ -8,12 +8,14 @@ import { PASSWORD, type Site } from './site.ts';
 /** Markup that is also a valid client ID, MQTT topic level and user name. */
 export const HTML = `"'><img class=injected src=x onerror=alert(1)>&amp;`;
 
+type ServedSite = Pick<Site, 'start' | 'close'> & { readonly hub: { readonly adminUrl: string } };
+
 export class Dashboard {
-  readonly #site: Site;
+  readonly #site: ServedSite;
   page!: Page;
 
   /** Registers the hooks that start and stop the hub and the browser. */
-  constructor(site: Site) {
+  constructor(site: ServedSite) {
     this.#site = site;
     const faults: string[] = [];
     let browser: Browser;

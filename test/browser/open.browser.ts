@@ -44,6 +44,7 @@ it('fits every screen into 360 px', async () => {
     ['consumers', {}, 'stuck'],
     ['mqtt', {}, 'series'],
     ['publish', {}, '{id}'],
+    ['cluster', {}, 'plant'],
     ['security', {}, 'Security is off'],
   ] as const) {
     await ui.open(screen, params);

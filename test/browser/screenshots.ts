@@ -11,6 +11,7 @@ const SCREENS = {
   clients: '#/mqtt?tab=clients',
   tree: '#/mqtt',
   publish: '#/publish',
+  cluster: '#/cluster',
   users: '#/security',
   rules: '#/security?tab=rules',
   tester: '#/security?tab=tester',

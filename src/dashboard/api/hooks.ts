@@ -1,5 +1,5 @@
 import { useEffect, useState } from 'preact/hooks';
-import { useStore } from '../state/store.ts';
+import { Store, useStore } from '../state/store.ts';
 import { ApiError, get, revision, session } from './client.ts';
 import type { Role } from './types.ts';
 
@@ -9,6 +9,22 @@ const ROLES: readonly (Role | null)[] = [null, 'viewer', 'operator', 'admin'];
 export interface Resource<T> {
   readonly data?: T | undefined;
   readonly error?: Error | undefined;
+}
+
+/** The cluster nodes that are missing from each response on screen. */
+const missingNodes = new Store<readonly (readonly number[])[]>([]);
+
+export function useUnavailableNodes(): number[] {
+  return [...new Set(useStore(missingNodes).flat())].sort((left, right) => left - right);
+}
+
+function useNodeNotice(response: unknown): void {
+  const nodes = (response as { unavailableNodes?: number[] } | undefined)?.unavailableNodes;
+  useEffect(() => {
+    if (nodes === undefined) return undefined;
+    missingNodes.set([...missingNodes.value, nodes]);
+    return () => missingNodes.set(missingNodes.value.filter((other) => other !== nodes));
+  }, [nodes?.join()]);
 }
 
 /** A refresh behind a dialog could move or remove the row that owns the dialog. */
@@ -43,6 +59,7 @@ export function useApi<T>(url: string, pollMs = POLL_MS): Resource<T> {
       clearTimeout(timer);
     };
   }, [url, pollMs, currentRevision]);
+  useNodeNotice(state.data);
   return state.url === url ? state : {};
 }
 

@@ -10,6 +10,7 @@ const TONES = { connecting: undefined, connected: 'good', disconnected: 'bad' } 
 interface Bridge {
   name: string;
   url: string;
+  nodeId?: number;
   state: keyof typeof TONES;
   sinceMs: number;
   error: string | null;
@@ -29,9 +30,10 @@ const COLUMNS: Column<Bridge>[] = [
   {
     title: 'State',
     class: 'fill',
-    cell: ({ state, error }) => (
+    cell: ({ state, nodeId, error }) => (
       <span title={error ?? undefined}>
-        <Badge tone={TONES[state]}>{state}</Badge> {error}
+        <Badge tone={TONES[state]}>{state}</Badge> {nodeId !== undefined && <Badge>node {nodeId}</Badge>}{' '}
+        {error}
       </span>
     ),
   },

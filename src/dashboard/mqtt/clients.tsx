@@ -10,6 +10,7 @@ import type { Column } from '../ui/table.tsx';
 
 interface Client {
   clientId: string;
+  nodeId?: number;
   remoteAddress: string;
   protocolVersion: string;
   connectedAtMs: number;
@@ -27,7 +28,12 @@ const COLUMNS: Column<Client>[] = [
     class: 'fill',
     cell: ({ clientId }) => <a href={link('consumers', { protocol: 'mqtt', id: clientId })}>{clientId}</a>,
   },
-  { title: 'Address', class: 'optional muted', cell: (client) => client.remoteAddress },
+  {
+    title: 'Address',
+    class: 'optional muted',
+    cell: ({ remoteAddress, nodeId }) =>
+      nodeId === undefined ? remoteAddress : `${remoteAddress} on node ${nodeId}`,
+  },
   { title: 'Version', class: 'optional muted', cell: (client) => client.protocolVersion },
   { title: 'Connected', class: 'optional muted', cell: (client) => formatTime(client.connectedAtMs) },
   { title: 'Filters', class: 'number optional', cell: (client) => formatCount(client.subscriptions) },

@@ -1,7 +1,9 @@
 // Chooses between the login form, the API reference and the screens.
+
 import type { ComponentChildren } from 'preact';
 import { useEffect, useErrorBoundary, useState } from 'preact/hooks';
 import { isReachable, loadSession, session } from '../api/client.ts';
+import { useUnavailableNodes } from '../api/hooks.ts';
 import { ApiReference } from '../reference/api-reference.tsx';
 import { Login } from '../security/login.tsx';
 import { useScreen } from '../state/route.ts';
@@ -52,10 +54,22 @@ function Shell() {
             Connection to the hub lost. Reconnecting…
           </div>
         )}
+        <UnavailableNodes />
         <Boundary key={id}>
           <Screen />
         </Boundary>
       </main>
+    </div>
+  );
+}
+
+function UnavailableNodes() {
+  const nodes = useUnavailableNodes();
+  if (nodes.length === 0) return null;
+  return (
+    <div class="notice warning" role="alert">
+      {nodes.length === 1 ? 'Node' : 'Nodes'} {nodes.join(', ')} did not respond, so this page may be
+      incomplete.
     </div>
   );
 }

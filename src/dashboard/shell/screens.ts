@@ -1,4 +1,5 @@
 import { useRole } from '../api/hooks.ts';
+import { Cluster } from '../cluster/cluster.tsx';
 import { Consumers } from '../consumers/consumers.tsx';
 import { Mqtt } from '../mqtt/mqtt.tsx';
 import { Overview } from '../overview/overview.tsx';
@@ -39,6 +40,13 @@ const SCREENS = [
     icon: 'M5 4a15 15 0 0 1 15 15M5 11a8 8 0 0 1 8 8m-8-1v1h1',
   },
   { id: 'publish', title: 'Publish', Screen: Publish, role: 'none', icon: 'M21 3 3 10l7 4 4 7zM10 14l5-5' },
+  {
+    id: 'cluster',
+    title: 'Cluster',
+    Screen: Cluster,
+    role: 'viewer',
+    icon: 'M4 4h16v6H4zm0 10h16v6H4zM7 7h1M7 17h1',
+  },
   {
     id: 'security',
     title: 'Security',
