@@ -3,7 +3,7 @@
 import { ok } from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { ProcessCluster } from '../cluster/harness/process-cluster.ts';
+import { type ClusterOptions, ProcessCluster } from '../cluster/harness/process-cluster.ts';
 import {
   brokersOf,
   type ClusterBroker,
@@ -88,8 +88,27 @@ const failover = (name: string, partitions: number, fault: Fault, msMax: number)
   },
 });
 
-async function withHubs(measure: (cluster: ProcessCluster) => Promise<Result>): Promise<Result> {
-  const cluster = await ProcessCluster.start();
+/** The first partition is filled for two seconds, so that its successor has a tail to scan. */
+const takeover = (name: string, partitions: number, fault: Fault): Probe => ({
+  name,
+  metric: 'ms',
+  targets: [{ metric: 'ms', atMost: 3000 }],
+  async open(bench) {
+    const measure = async (cluster: ProcessCluster): Promise<Result> => {
+      const brokers = brokersOf(cluster);
+      await prepareTopic(brokers, 'takeover', partitions, 1);
+      await produce(bench, brokers, 'takeover', 2);
+      return timeFailover(brokers, 'takeover', partitions, fault);
+    };
+    return { runners: { hub: () => withHubs(measure, { isSharedVolume: true }) }, close: async () => {} };
+  },
+});
+
+async function withHubs(
+  measure: (cluster: ProcessCluster) => Promise<Result>,
+  options?: ClusterOptions,
+): Promise<Result> {
+  const cluster = await ProcessCluster.start(options);
   try {
     return await measure(cluster);
   } finally {
@@ -156,6 +175,8 @@ export const clusterScenarios: readonly Probe[] = [
     }),
   },
   failover('1,000 partitions acknowledge again after a node is killed', 1000, kill, 3000),
+  takeover('shared volume: 30 partitions acknowledge again after a node is killed', 30, kill),
+  takeover('shared volume: 30 partitions acknowledge again after a node is paused', 30, pause),
   {
     name: 'produce 100 B × 100 with three replicas',
     metric: 'recordsPerSecond',
