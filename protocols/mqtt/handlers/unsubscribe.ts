@@ -1,18 +1,24 @@
 // UNSUBSCRIBE (section 3.10).
-import type { PacketHandler } from '../client.ts';
+import { delay } from '../../../storage/base/timeout.ts';
+import type { ConnectedClient, PacketHandler } from '../client.ts';
 import { encodeUnsuback } from '../packets/cold-packets.ts';
 import { PACKET_TYPE } from '../packets/framing.ts';
 import { readUnsubscribe } from '../packets/unsubscribe.ts';
 import { REASON } from '../reason-codes.ts';
 import { splitReplayFilter } from '../replay.ts';
+import type { Session } from '../session/session.ts';
 import { checkTopicFilter, isShared } from '../topic-filter.ts';
+
+const DELIVERY_WAIT_MS = 1000;
+const DELIVERY_CHECK_MS = 5;
 
 export const unsubscribeHandler: PacketHandler = {
   type: PACKET_TYPE.UNSUBSCRIBE,
   name: 'UNSUBSCRIBE',
-  handle({ session, context, publishes }, _firstByte, bytes, start, end) {
-    // The subscription ends after this client's earlier publishes, whose offsets a cluster knows only once they commit.
-    if (context.hub.cluster.dataPlane !== undefined && !publishes.isEmpty) return publishes.settled();
+  handle(client, _firstByte, bytes, start, end) {
+    const { session, context } = client;
+    if (context.hub.cluster.dataPlane !== undefined && !preparedClients.delete(client))
+      return prepareInCluster(client);
     const packet = readUnsubscribe(bytes, start, end, session.version);
     const filters = packet.filters.map((filter) => splitReplayFilter(filter).filter);
     for (const filter of filters) checkTopicFilter(filter);
@@ -25,3 +31,25 @@ export const unsubscribeHandler: PacketHandler = {
     return undefined;
   },
 };
+
+/** The clients whose deferred UNSUBSCRIBE can now be handled. */
+const preparedClients = new WeakSet<ConnectedClient>();
+
+async function prepareInCluster(client: ConnectedClient): Promise<void> {
+  const { clock } = client.context.hub;
+  // The subscription ends after this client's earlier publishes, whose offsets a cluster knows only once they commit.
+  await client.publishes.settled();
+  const deadlineMs = clock.monotonic() + DELIVERY_WAIT_MS;
+  while (isDeliveryDelayed(client.session) && clock.monotonic() < deadlineMs)
+    await delay(clock, DELIVERY_CHECK_MS);
+  preparedClients.add(client);
+}
+
+/**
+ * UNSUBSCRIBE discards a backlog. In a cluster even a fast client has one, while a new subscription waits for the
+ * retained index. A session without capacity cannot progress, because its acknowledgements are not read meanwhile.
+ */
+function isDeliveryDelayed({ closed, hasCapacity, retained, lag }: Session): boolean {
+  if (closed || !hasCapacity) return false;
+  return retained?.isSending === true || (lag?.laggingPartitions().length ?? 0) > 0;
+}
