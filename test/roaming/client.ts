@@ -38,9 +38,9 @@ export class RoamingClient {
     this.session = this.#newSession();
   }
 
-  /** Resolves once connected. Each attempt picks a random node, unless one is given. */
-  async connect(nodeId?: number): Promise<this> {
-    if (this.session.connection === undefined) this.#connecting ??= this.#connectWithRetries(nodeId);
+  /** Resolves once connected. Tries the given nodes in turn, or else random ones. */
+  async connect(...route: number[]): Promise<this> {
+    if (this.session.connection === undefined) this.#connecting ??= this.#connectWithRetries(route);
     await this.#connecting;
     return this;
   }
@@ -53,10 +53,10 @@ export class RoamingClient {
     await this.move(random.pick(DEPARTURES));
   };
 
-  async move(departure: Departure, nodeId?: number): Promise<void> {
+  async move(departure: Departure, ...route: number[]): Promise<void> {
     await this.#connecting;
     const previous = this.#leave(departure);
-    await this.connect(nodeId);
+    await this.connect(...route);
     if (previous !== undefined && !this.#options.isClean) probeOwnership(previous);
   }
 
@@ -84,12 +84,12 @@ export class RoamingClient {
     return connection;
   }
 
-  async #connectWithRetries(nodeId: number | undefined): Promise<void> {
+  async #connectWithRetries(route: readonly number[]): Promise<void> {
     const { random, nodeIds } = this.#environment;
-    for (let backoffMs = 30; ; backoffMs = Math.min(3 * backoffMs, 900)) {
-      await this.#attempt(nodeId ?? random.pick(nodeIds));
+    for (let attempt = 0; ; attempt++) {
+      await this.#attempt(route[attempt % route.length] ?? random.pick(nodeIds));
       if (this.session.connection !== undefined) break;
-      await this.#environment.backOff(backoffMs);
+      await this.#environment.backOff(Math.min(30 * 3 ** attempt, 900));
     }
     this.#connecting = undefined;
   }

@@ -2,11 +2,12 @@
 // that was acknowledged before it. Writes use QoS 2, because a late QoS 1 duplicate may replace a newer value.
 import assert from 'node:assert/strict';
 import { RoamingClient } from './client.ts';
-import type { RoamingFactory } from './environment.ts';
+import type { Environment } from './environment.ts';
+import type { ClientSession } from './session.ts';
 
 const TOPIC = 'status/device';
 
-export const retained: RoamingFactory = async (environment) => {
+export async function retained(environment: Environment) {
   const { random } = environment;
   let lastVersion = 0;
   let acknowledged = { version: 0, isDeletion: true };
@@ -18,11 +19,7 @@ export const retained: RoamingFactory = async (environment) => {
   const writer = await new RoamingClient(environment, 'status-writer').connect();
   const reader = new RoamingClient(environment, 'status-reader', {
     isClean: true,
-    onConnect(session) {
-      versionAtSubscribe = acknowledged.version;
-      readVersion = undefined;
-      session.subscribe(TOPIC, 0).catch(environment.fail);
-    },
+    onConnect: (session) => void subscribe(session).catch(environment.fail),
     onMessage({ retain, payload }) {
       if (!retain) return;
       readVersion = Number(`${payload}`);
@@ -34,6 +31,12 @@ export const retained: RoamingFactory = async (environment) => {
     },
   });
 
+  function subscribe(session: ClientSession): Promise<void> {
+    versionAtSubscribe = acknowledged.version;
+    readVersion = undefined;
+    return session.subscribe(TOPIC, 0);
+  }
+
   async function write(isDeletion: boolean): Promise<void> {
     const version = ++lastVersion;
     if (await writer.session.publish(TOPIC, isDeletion ? '' : `${version}`, 2, true))
@@ -42,6 +45,10 @@ export const retained: RoamingFactory = async (environment) => {
   }
 
   return {
+    writer,
+    reader,
+    write,
+    subscribe,
     clients: [
       async () => (random.chance(0.5) ? write(random.chance(0.2)) : undefined),
       () => writer.roam(0.1),
@@ -60,4 +67,4 @@ export const retained: RoamingFactory = async (environment) => {
       await Promise.all([writer.stop(), reader.stop()]);
     },
   };
-};
+}

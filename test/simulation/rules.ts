@@ -1,5 +1,6 @@
 // The safety rules, each with the source substitution that removes it and a history that then fails.
 import type { HistoryOptions } from './history.ts';
+import { MQTT_RULES } from './mqtt-rules.ts';
 
 export interface SafetyRule extends HistoryOptions {
   /** Each `text` must occur exactly once in its file, ignoring differences in white space. */
@@ -9,6 +10,7 @@ export interface SafetyRule extends HistoryOptions {
 }
 
 export const RULES: Readonly<Record<string, SafetyRule>> = {
+  ...MQTT_RULES,
   // Commit
   'commit-waits-for-isr': {
     workload: 'producers',

@@ -2,6 +2,7 @@
 
 import { CATALOG_SCHEDULES } from './catalog.ts';
 import { COORDINATOR_SCHEDULES } from './coordinators.ts';
+import { MQTT_SCHEDULES } from './mqtt.ts';
 import { REPLICATION_SCHEDULES } from './replication.ts';
 import { RESPONSE_SCHEDULES } from './responses.ts';
 import type { Schedule } from './steps.ts';
@@ -11,4 +12,5 @@ export const SCHEDULES: Readonly<Record<string, Schedule>> = {
   ...CATALOG_SCHEDULES,
   ...RESPONSE_SCHEDULES,
   ...COORDINATOR_SCHEDULES,
+  ...MQTT_SCHEDULES,
 };

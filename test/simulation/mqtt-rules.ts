@@ -1,0 +1,92 @@
+// The safety rules of MQTT in a cluster, grouped by the check that fails without them.
+
+const COORDINATOR = 'protocols/mqtt/roaming/coordinator.ts';
+
+export const MQTT_RULES = {
+  // Lost messages
+  'qos1-in-flight-is-stored': {
+    workload: 'mqtt-messages',
+    faults: ['connection-reset'],
+    edits: [
+      [
+        'protocols/mqtt/persistence/durable-session.ts',
+        'if (position !== undefined)',
+        "if (position !== undefined && awaited !== 'puback')",
+      ],
+    ],
+  },
+  'scan-skips-released-publishes': {
+    workload: 'mqtt-messages',
+    faults: ['crash'],
+    edits: [
+      ['protocols/mqtt/roaming/publish-scanner.ts', 'number >= firstNumber &&', ''],
+      [
+        'protocols/mqtt/roaming/publish-scanner.ts',
+        'Math.max(pass.fromOffset, partition.logStartOffset)',
+        'partition.logStartOffset',
+      ],
+    ],
+  },
+  'shared-leases-are-reassigned': {
+    workload: 'mqtt-shared',
+    faults: ['crash'],
+    edits: [['protocols/mqtt/share/share-group.ts', 'this.requeue(member.leases());', '']],
+  },
+  'unsubscribe-waits-for-delivery': {
+    schedule: 'early-unsubscribe',
+    edits: [['protocols/mqtt/handlers/unsubscribe.ts', 'isDeliveryDelayed(client.session)', 'false']],
+  },
+  // QoS 2 duplicates
+  'qos2-publishes-are-scanned': {
+    schedule: 'lost-pubrec',
+    edits: [['protocols/mqtt/roaming/offline-sessions.ts', ', ...found]', ']']],
+  },
+  'qos2-delivery-waits-for-commit': {
+    workload: 'mqtt-transactions',
+    faults: ['crash', 'isolation'],
+    edits: [
+      [
+        'protocols/mqtt/persistence/durable-session.ts',
+        'this.#heldPackets.push(packet); this.#heldBytes += packet.length;',
+        'this.#options.send(packet);',
+      ],
+    ],
+  },
+  'uncertain-publish-is-not-refused': {
+    workload: 'mqtt-messages',
+    faults: ['false-eviction'],
+    edits: [['protocols/mqtt/publish/publish-flow.ts', 'result.isUncertain', 'false']],
+  },
+  // Missing and false wills
+  'lost-connection-keeps-will': {
+    workload: 'mqtt-wills',
+    faults: ['crash'],
+    edits: [[COORDINATOR, 'ending ?? { keepsWill: true }', 'ending ?? { keepsWill: false }']],
+  },
+  'will-waits-after-eviction': {
+    workload: 'mqtt-wills',
+    faults: ['unnoticed-eviction'],
+    edits: [[COORDINATOR, 'clock.now() + cluster.leaseTtlMs', 'clock.now()']],
+  },
+  // Stale retained values
+  'unconfirmed-retained-is-withheld': {
+    schedule: 'isolated-retained-index',
+    edits: [
+      ['protocols/mqtt/retained/cluster-indexing.ts', 'this.#unconfirmed.includes(statePartition)', 'false'],
+    ],
+  },
+  // Aborted records
+  'delivery-skips-aborted-records': {
+    workload: 'mqtt-transactions',
+    edits: [['storage/format/batch-cursor.ts', 'new AbortedBatches(range.aborted)', 'undefined']],
+  },
+  // One owner per client ID
+  'session-write-needs-holder': {
+    schedule: 'unnoticed-takeover',
+    edits: [[COORDINATOR, 'if (holder?.connectionId !== connectionId)', 'if (holder === undefined)']],
+  },
+  'abandoned-connect-does-not-displace': {
+    schedule: 'abandoned-connect',
+    edits: [[COORDINATOR, "status === 'half-closed'", 'false']],
+  },
+} as const;

@@ -1,0 +1,125 @@
+// Faults of an MQTT client's node at critical moments. The checks are those of the roaming workloads.
+import { RoamingClient } from '../../roaming/client.ts';
+import { startMessages } from '../../roaming/messages.ts';
+import { retained } from '../../roaming/retained.ts';
+import { startMqtt } from '../mqtt-environment.ts';
+import type { World } from '../world.ts';
+import { deposeSilently, elect, type Schedule, SETTLE_MS } from './steps.ts';
+
+/** Longer than a subscription waits for the retained index. */
+const RETAINED_WAIT_MS = 16_000;
+
+/** Connects both clients to node 1. Node 2 coordinates the sessions and leads the topic. */
+async function arrangeClients(world: World) {
+  const environment = await startMqtt(world);
+  const workload = await startMessages(environment, 'readings', false);
+  await world.recovered();
+  const { topics } = world.node(1).process!.member.hub;
+  for (const topic of ['__mqtt_sessions', 'readings'])
+    for (const source of topics.get(topic)!.partitions) elect(world, source, 2);
+  await world.recovered();
+  const subscriber = workload.subscribers[0]!;
+  for (const client of [workload.publisher, subscriber]) await client.move('disconnect', 1);
+  await world.clock.sleep(SETTLE_MS);
+  return { ...workload, environment, subscriber };
+}
+
+/** Node 1 dies after it has answered a QoS 2 publish, and the client does not get the PUBREC. */
+const lostPubrec: Schedule = async (world) => {
+  const { publisher, publish, verify } = await arrangeClients(world);
+  publisher.session.connection!.onPacket = () => world.node(1).kill();
+  await publish(2);
+  world.node(1).start();
+  await verify();
+};
+
+/** Node 1 reads a CONNECT after its client has given up and connected to node 3. */
+const abandonedConnect: Schedule = async (world) => {
+  const { subscriber, verify } = await arrangeClients(world);
+  const actor = world.node(1).actor!;
+  await subscriber.move('disconnect', 3);
+  actor.pause();
+  await subscriber.move('disconnect', 1, 3);
+  actor.resume();
+  await world.recovered();
+  await world.clock.sleep(10 * SETTLE_MS);
+  await verify();
+};
+
+/** Node 1 does not learn that its connection was replaced, and tries to write the session. */
+const unnoticedTakeover: Schedule = async (world) => {
+  const { subscriber, verify } = await arrangeClients(world);
+  const peers = world.node(2).process!.member.hub.cluster.peers!;
+  const request = peers.request.bind(peers);
+  peers.request = async (...call) =>
+    call[0] === 1 && call[1].startsWith('mqtt') ? { failed: 'timeout', message: 'lost' } : request(...call);
+  await subscriber.move('abandon', 3);
+  await world.clock.sleep(SETTLE_MS);
+  peers.request = request;
+  await verify();
+};
+
+/** A client subscribes on node 1, whose index lacks the latest retained value and cannot catch up. */
+const isolatedRetainedIndex: Schedule = async (world) => {
+  const { writer, reader, write, subscribe, verify } = await retained(await startMqtt(world));
+  await writer.move('disconnect', 3);
+  await write(false);
+  await reader.move('disconnect', 1);
+  await world.clock.sleep(SETTLE_MS);
+  const heal = await deposeSilently(world, 1);
+  await write(false);
+  await subscribe(reader.session);
+  await world.clock.sleep(RETAINED_WAIT_MS);
+  heal();
+  await world.recovered();
+  await verify();
+};
+
+/** A client publishes and unsubscribes while its new subscription still waits for the retained index. */
+const earlyUnsubscribe: Schedule = async (world) => {
+  const { environment, publish, verify } = await arrangeClients(world);
+  const payloads: string[] = [];
+  const client = new RoamingClient(environment, 'echo', {
+    isClean: true,
+    onMessage: ({ payload }) => payloads.push(`${payload}`),
+  });
+  const { session } = await client.connect(1);
+  await publish(1, 'a');
+  const releaseFirst = holdRetainedWait(world);
+  const subscribed = session.subscribe('readings/echo', 1);
+  await world.clock.sleep(SETTLE_MS);
+  await publish(1, 'a');
+  await world.clock.sleep(SETTLE_MS);
+  releaseFirst();
+  const releaseSecond = holdRetainedWait(world);
+  await subscribed;
+  await session.publish('readings/echo', 'own', 1);
+  session.connection!.send({ cmd: 'unsubscribe', messageId: 1, unsubscriptions: ['readings/echo'] });
+  await world.clock.sleep(SETTLE_MS);
+  releaseSecond();
+  await world.until('the client receives its message', () => payloads.includes('own'));
+  await verify();
+};
+
+/** Holds back node 1's requests for pending retained changes, until the returned function is called. */
+function holdRetainedWait(world: World): () => void {
+  const peers = world.node(1).process!.member.hub.cluster.peers!;
+  const request = peers.request.bind(peers);
+  const held: (() => void)[] = [];
+  peers.request = async (...call) => {
+    if (call[1] === 'mqtt.retained.wait') await new Promise<void>((resolve) => held.push(resolve));
+    return request(...call);
+  };
+  return () => {
+    peers.request = request;
+    for (const release of held) release();
+  };
+}
+
+export const MQTT_SCHEDULES: Readonly<Record<string, Schedule>> = {
+  'isolated-retained-index': isolatedRetainedIndex,
+  'early-unsubscribe': earlyUnsubscribe,
+  'lost-pubrec': lostPubrec,
+  'abandoned-connect': abandonedConnect,
+  'unnoticed-takeover': unnoticedTakeover,
+};
