@@ -1,5 +1,6 @@
 // Nodes, partition leaders and coordinators.
 
+import type { ClusterOperations } from './cluster-operations.ts';
 import type { DataPlane } from './data-plane.ts';
 import type { Partition } from './partition.ts';
 import type { Peers } from './peers.ts';
@@ -24,6 +25,8 @@ export interface Cluster {
   readonly nodeId: number;
   /** Undefined on a single node. */
   readonly peers?: Peers;
+  /** Undefined on a single node. */
+  readonly operations?: ClusterOperations;
   /** Undefined on a single node. */
   readonly dataPlane?: DataPlane;
   /**

@@ -16,6 +16,7 @@ export type {
 export type * from './authentication.ts';
 export type * from './bridges.ts';
 export type * from './cluster.ts';
+export type * from './cluster-operations.ts';
 export type * from './data-plane.ts';
 export type * from './front-end.ts';
 export type * from './hub.ts';

@@ -45,6 +45,7 @@ import type { LazyMetrics } from './node/lazy-metrics.ts';
 import { loggerRoutes } from './node/loggers.ts';
 import { metricsRoutes } from './node/metrics.ts';
 import { replicaRoutes } from './node/replicas.ts';
+import { operationRoutes } from './node/operations.ts';
 import { openApiRoute } from './openapi/routes.ts';
 import { recordRoute } from './records/get-route.ts';
 import { recordRoutes } from './records/list-route.ts';
@@ -136,6 +137,7 @@ function addRoutes(server: HttpServer, options: HttpServerOptions, auth: HttpAut
   clusterRoutes(server, target.hub);
   replicaRoutes(server, target.hub);
   overviewRoutes(server, target, options.history);
+  operationRoutes(server, target.hub);
   metricsRoutes(server, target, options.metrics);
   configRoutes(server, target, operations);
   loggerRoutes(server, target, operations);

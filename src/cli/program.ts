@@ -8,6 +8,8 @@ import { addClusterCommands } from './admin/cluster.ts';
 import { addGroupCommands } from './admin/groups.ts';
 import { addHealthCommand } from './admin/health.ts';
 import { addMappingCommands } from './admin/mapping.ts';
+import { addNodeCommands } from './admin/nodes.ts';
+import { addPartitionCommands } from './admin/partitions.ts';
 import { addQuotaCommands } from './admin/quotas.ts';
 import { addReloadCommand } from './admin/reload.ts';
 import { addRetainedCommands } from './admin/retained.ts';
@@ -136,6 +138,8 @@ function buildProgram(io: CliIo, finish: (exitCode: number) => void): Command {
   addHealthCommand(cli);
   addReloadCommand(cli);
   addClusterCommands(cli, addConfigOptions);
+  addNodeCommands(cli);
+  addPartitionCommands(cli);
   addTopicCommands(cli);
   addOffsetsCommand(cli);
   addGroupCommands(cli);

@@ -12,7 +12,7 @@ import { checkNodeIdIsFree, checkPeerCredentials } from './membership/admission.
 import { Heartbeats } from './membership/heartbeats.ts';
 import { Registration } from './membership/registration.ts';
 import { RevisionFloor } from './membership/revision-floor.ts';
-import { ClusterError, FEATURE_LEVEL, type NodeRecord } from './metadata/cluster-records.ts';
+import { ClusterError, cachedMoveRate, FEATURE_LEVEL, type NodeRecord } from './metadata/cluster-records.ts';
 import { type NodeContext, waitForMetadata } from './metadata/context.ts';
 import type { MemberConfig } from './metadata/initialize.ts';
 import { ProducerIds } from './metadata/producer-ids.ts';
@@ -128,6 +128,10 @@ class ClusterNode {
   faults(): readonly string[] {
     if (this.brokerEpoch === undefined)
       return [this.#registration.problem ?? 'the node is not registered in etcd'];
+    if (this.hub.cluster.operations?.isDrained) {
+      this.#hasCaughtUp = false;
+      return ['the node is drained'];
+    }
     const count = this.#hasCaughtUp ? 0 : countCatchingUp(this.context);
     this.#hasCaughtUp = count === 0;
     return count === 0 ? [] : [`${count} replicas are catching up with their leaders`];
@@ -317,6 +321,9 @@ class ClusterNode {
       },
       get catchUpRateMax() {
         return settings.file.cluster.catchUpRateMax;
+      },
+      get moveRateMax() {
+        return cachedMoveRate(metadata);
       },
       mayLead: (successors) => this.#mayLead(successors),
       silenceMs: (id) => this.#heartbeats.silenceMs(id),

@@ -1,4 +1,5 @@
 // Implements the port's `Cluster` on the cached metadata.
+
 import type { Cluster, Peers } from '../../protocols/port/index.ts';
 import { findCoordinator } from '../hub/cluster.ts';
 import type { HubTopics } from '../hub/topics/topics.ts';
@@ -6,6 +7,7 @@ import { awaitsTakeover } from './health.ts';
 import type { NodeContext } from './metadata/context.ts';
 import { NO_LEADER } from './metadata/records.ts';
 import { hasLiveLeader, isDraining } from './metadata/view.ts';
+import { createOperations } from './operations/operations.ts';
 
 interface PortClusterParts
   extends Pick<
@@ -16,14 +18,13 @@ interface PortClusterParts
   readonly topics: HubTopics;
 }
 
-export function createPortCluster(
-  { nodeId, metadata, view }: NodeContext,
-  { topics, ...parts }: PortClusterParts,
-): Cluster {
+export function createPortCluster(context: NodeContext, { topics, ...parts }: PortClusterParts): Cluster {
+  const { nodeId, metadata, view } = context;
   const sortedNodes = () => [...view.nodes].sort(([a], [b]) => a - b);
   const cluster: Cluster = {
     ...parts,
     nodeId,
+    operations: createOperations(context, parts.peers, topics),
     sync: () => metadata.sync(),
     nodes: () =>
       sortedNodes().flatMap(([id, { value }]) =>

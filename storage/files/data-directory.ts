@@ -79,10 +79,33 @@ export async function isMemberDirectory(fileSystem: FileSystem, directory: strin
   return identity?.isClusterMember === true;
 }
 
+/** Undefined if there is no `node.json`. @throws StorageError format, io */
+export function readNodeIdentity(
+  fileSystem: FileSystem,
+  directory: string,
+): Promise<NodeIdentity | undefined> {
+  return readIdentity(fileSystem, join(directory, NODE_FILE));
+}
+
+/** Turns a single node's directory into a cluster member's, which cannot start alone. Requires the directory lock. */
+export function markAsMember(
+  fileSystem: FileSystem,
+  directory: string,
+  identity: NodeIdentity,
+): Promise<void> {
+  return writeIdentity(
+    fileSystem,
+    directory,
+    { ...identity, isClusterMember: true },
+    identity.previousStopWasClean,
+    CLUSTER_MEMBER_VERSION,
+  );
+}
+
 function membershipProblem(stored: NodeIdentity, clusterId: string | undefined): string | undefined {
   if (!stored.isClusterMember) {
     if (clusterId === undefined) return undefined;
-    return 'holds the data of a single node; remove [cluster], or join the cluster with an empty data directory';
+    return 'holds the data of a single node; convert it with `polylog cluster init --from`, remove [cluster], or join with an empty data directory';
   }
   if (clusterId === undefined)
     return `belongs to a member of cluster ${stored.clusterId} and cannot start alone; add [cluster] to the configuration`;

@@ -75,11 +75,11 @@ export async function writeWholeFile(
 }
 
 /** Returns undefined if the file is missing, and UNREADABLE for invalid JSON or a checksum mismatch. */
-export async function readJsonFile(fileSystem: FileSystem, path: string): Promise<unknown> {
+export async function readJsonFile(fileSystem: FileSystem, path: string, bytesMax = JSON_FILE_BYTES_MAX): Promise<unknown> {
   const file = await openIfExists(fileSystem, path);
   if (file === undefined) return undefined;
   try {
-    const bytes = await readToEnd(file);
+    const bytes = await readToEnd(file, bytesMax);
     const text = bytes?.toString('utf8');
     return text === undefined || isCorrupt(text) ? UNREADABLE : JSON.parse(text);
   } catch (error) {
@@ -122,8 +122,8 @@ export async function openIfExists(
 }
 
 /** Returns undefined if the file is too large. */
-async function readToEnd(file: OpenFile): Promise<Buffer | undefined> {
-  for (let size = INITIAL_READ_BYTES; size <= JSON_FILE_BYTES_MAX; size *= 16) {
+async function readToEnd(file: OpenFile, bytesMax: number): Promise<Buffer | undefined> {
+  for (let size = INITIAL_READ_BYTES; size <= bytesMax; size *= 16) {
     const bytes = Buffer.allocUnsafe(size);
     const count = await file.read(bytes, 0, size, 0);
     if (count < size) return bytes.subarray(0, count);

@@ -1,4 +1,7 @@
 // The storage API that only a cluster loads.
+
+export { markAsMember, readNodeIdentity } from '../files/data-directory.ts';
+export { MetadataRevisionFile, type SeenRevisions } from '../files/metadata-revision.ts';
 export type { LogReplica } from '../partition/log-replica.ts';
 export { ReplicaCheckpoint, type ReplicaCheckpointEntry } from './checkpoint.ts';
 export { deleteReplica, replicaExists, resetReplica, truncateReplica } from './truncation.ts';

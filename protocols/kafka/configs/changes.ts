@@ -1,10 +1,13 @@
-// Logic shared by AlterConfigs and IncrementalAlterConfigs. Only topic configs can be altered.
+// Logic shared by AlterConfigs and IncrementalAlterConfigs. Only topic configs and the reassignment throttle can be altered.
 
-import type { TopicConfigChange } from '../../port/index.ts';
+import type { ClusterOperations, TopicConfigChange } from '../../port/index.ts';
 import { authorize, authorizeCluster, type Call } from '../api.ts';
 import { ERROR_CODES, type ErrorCode, TOPIC_ERROR_CODES } from '../error-codes.ts';
 import { reportInternalError } from '../internal-errors.ts';
 import { checkBrokerResource, checkTopicResource, RESOURCE_TYPES, type ResourceError } from './resources.ts';
+
+/** The broker configs that Kafka's reassignment tool sets for `--throttle`. */
+const THROTTLE_CONFIGS = ['leader.replication.throttled.rate', 'follower.replication.throttled.rate'];
 
 interface Resource {
   readonly resourceType: number;
@@ -66,8 +69,10 @@ async function alterResource<R extends Resource>(
   if (names.size < resource.configs.length) return invalidRequestError('Error due to duplicate config keys.');
   const changes = options.changesOf(resource);
   if ('code' in changes) return changes;
-  if (resourceType !== RESOURCE_TYPES.topic) return checkReadOnly(changes);
   const { hub } = call.kafka;
+  if (resourceType === RESOURCE_TYPES.broker && hub.cluster.operations !== undefined)
+    return alterThrottle(hub.cluster.operations, changes, options.validateOnly);
+  if (resourceType !== RESOURCE_TYPES.topic) return checkReadOnly(changes);
   try {
     const error = await hub.topics.alterConfig(resourceName, changes, options);
     if (error === undefined) return undefined;
@@ -80,6 +85,29 @@ async function alterResource<R extends Resource>(
       message: 'Unexpected server error. See the broker log.',
     };
   }
+}
+
+/** The cluster has one rate limit for reassignments, which either config on any broker replaces. */
+async function alterThrottle(
+  operations: ClusterOperations,
+  changes: readonly TopicConfigChange[],
+  validateOnly: boolean,
+): Promise<ResourceError | undefined> {
+  const throttles = changes.filter(({ name }) => THROTTLE_CONFIGS.includes(name));
+  const rejection = checkReadOnly(changes.filter((change) => !throttles.includes(change)));
+  if (rejection !== undefined || throttles.length === 0) return rejection;
+  const rates: number[] = [];
+  for (const { name, operation, value } of throttles) {
+    if (operation === 'delete') continue;
+    if (operation !== 'set' || !/^[1-9]\d{0,18}$/.test(value))
+      return invalidRequestError(`${name} must be set to a positive integer.`);
+    rates.push(Number(value));
+  }
+  if (validateOnly) return undefined;
+  const refusal = await operations.setMoveRate(
+    rates.length === 0 ? 0 : Math.min(...rates, Number.MAX_SAFE_INTEGER),
+  );
+  return refusal && { code: ERROR_CODES.REQUEST_TIMED_OUT, message: refusal.message };
 }
 
 /** Checks that the resource exists and that the client may alter it. */

@@ -1,5 +1,6 @@
-// AlterPartitionReassignments (KIP-455). This node is the only replica, so the only valid reassignment is a no-op.
+// AlterPartitionReassignments (KIP-455). On a single node, the only valid reassignment is a no-op.
 
+import type { ClusterOperations, OperationRefusal } from '../../port/index.ts';
 import { authorizeCluster, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import {
@@ -11,6 +12,12 @@ import { exceedsPartitionLimit, TOO_MANY_PARTITIONS } from '../requests/partitio
 type PartitionRequest = AlterPartitionReassignmentsRequest['topics'][number]['partitions'][number];
 type PartitionResult = AlterPartitionReassignmentsResponse['responses'][number]['partitions'][number];
 
+const REFUSAL_CODES: Partial<Record<OperationRefusal['refused'], ErrorCode>> = {
+  'not-found': ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION,
+  'not-needed': ERROR_CODES.NO_REASSIGNMENT_IN_PROGRESS,
+  unconfirmed: ERROR_CODES.REQUEST_TIMED_OUT,
+};
+
 export const alterPartitionReassignments = defineApi({
   key: 45,
   name: 'AlterPartitionReassignments',
@@ -18,7 +25,7 @@ export const alterPartitionReassignments = defineApi({
   max: 0,
   request: AlterPartitionReassignmentsRequest,
   response: AlterPartitionReassignmentsResponse,
-  handle(request, call): AlterPartitionReassignmentsResponse {
+  handle(request, call): AlterPartitionReassignmentsResponse | Promise<AlterPartitionReassignmentsResponse> {
     if (exceedsPartitionLimit(request.topics.map(({ partitions }) => partitions.length)))
       return { errorCode: ERROR_CODES.INVALID_REQUEST, errorMessage: TOO_MANY_PARTITIONS, responses: [] };
     const denial = authorizeCluster(call, 'alter')
@@ -27,17 +34,47 @@ export const alterPartitionReassignments = defineApi({
           errorCode: ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED,
           errorMessage: 'Cluster authorization failed.',
         };
+    const { operations } = call.kafka.hub.cluster;
+    if (operations !== undefined && denial === undefined) return reassignInCluster(operations, request);
     const responses = request.topics.map(({ name, partitions }) => ({
       name,
       partitions: partitions.map((partition) =>
-        denial ? { partitionIndex: partition.partitionIndex, ...denial } : reassign(call, name, partition),
+        denial
+          ? { partitionIndex: partition.partitionIndex, ...denial }
+          : reassignAlone(call, name, partition),
       ),
     }));
     return { errorCode: ERROR_CODES.NONE, ...denial, responses };
   },
 });
 
-function reassign(
+async function reassignInCluster(
+  operations: ClusterOperations,
+  { topics }: AlterPartitionReassignmentsRequest,
+): Promise<AlterPartitionReassignmentsResponse> {
+  const results = await operations.move(
+    topics.flatMap(({ name, partitions }) =>
+      partitions.map(({ partitionIndex, replicas }) => ({
+        topic: name,
+        partition: partitionIndex,
+        replicas,
+      })),
+    ),
+  );
+  let index = 0;
+  const nextResult = ({ partitionIndex }: PartitionRequest): PartitionResult => {
+    const result = results[index++]!;
+    if (!('refused' in result)) return { partitionIndex, errorCode: ERROR_CODES.NONE };
+    const errorCode = REFUSAL_CODES[result.refused] ?? ERROR_CODES.INVALID_REPLICA_ASSIGNMENT;
+    return { partitionIndex, errorCode, errorMessage: result.message };
+  };
+  return {
+    errorCode: ERROR_CODES.NONE,
+    responses: topics.map(({ name, partitions }) => ({ name, partitions: partitions.map(nextResult) })),
+  };
+}
+
+function reassignAlone(
   call: Call,
   topic: string,
   { partitionIndex, replicas }: PartitionRequest,

@@ -1,6 +1,7 @@
-// ElectLeaders (KIP-183, KIP-460). A partition's only replica is either the leader or offline, so no election takes
-// place. A null topic list selects all topics and omits partitions that need no election.
+// ElectLeaders (KIP-183, KIP-460). A single node holds no elections.
+// A null topic list selects all topics and omits partitions that need no election.
 
+import type { ClusterOperations, OperationRefusal } from '../../port/index.ts';
 import { authorizeCluster, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { ElectLeadersRequest, ElectLeadersResponse } from '../messages/elect-leaders.ts';
@@ -9,11 +10,18 @@ import { exceedsPartitionLimit } from '../requests/partition-limit.ts';
 const PREFERRED = 0;
 const UNCLEAN = 1;
 
+const REFUSAL_CODES: Partial<Record<OperationRefusal['refused'], ErrorCode>> = {
+  'not-found': ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION,
+  'not-needed': ERROR_CODES.ELECTION_NOT_NEEDED,
+  invalid: ERROR_CODES.INVALID_REQUEST,
+  unconfirmed: ERROR_CODES.REQUEST_TIMED_OUT,
+};
+
 type TopicResult = ElectLeadersResponse['replicaElectionResults'][number];
 
 interface Outcome {
   readonly errorCode: ErrorCode;
-  readonly errorMessage: string;
+  readonly errorMessage: string | null;
 }
 
 export const electLeaders = defineApi({
@@ -23,7 +31,8 @@ export const electLeaders = defineApi({
   max: 2,
   request: ElectLeadersRequest,
   response: ElectLeadersResponse,
-  handle(request, call): ElectLeadersResponse {
+  needsSync: ({ topicPartitions }) => topicPartitions === null,
+  handle(request, call): ElectLeadersResponse | Promise<ElectLeadersResponse> {
     const { electionType, topicPartitions } = request;
     if (
       topicPartitions !== null &&
@@ -39,6 +48,8 @@ export const electLeaders = defineApi({
       // Version 0 has no top-level error code.
       return { ...(call.version >= 1 ? { errorCode: rejection.errorCode } : {}), replicaElectionResults };
     }
+    const { operations } = call.kafka.hub.cluster;
+    if (operations !== undefined) return electInCluster(call, operations, request);
     if (topicPartitions !== null) {
       const elect = (topic: string, partition: number) =>
         electionOutcome(call, topic, partition, electionType);
@@ -50,6 +61,41 @@ export const electLeaders = defineApi({
     return { replicaElectionResults: emptyResults };
   },
 });
+
+async function electInCluster(
+  call: Call,
+  operations: ClusterOperations,
+  { electionType, topicPartitions }: ElectLeadersRequest,
+): Promise<ElectLeadersResponse> {
+  const topics =
+    topicPartitions ??
+    call.kafka.hub.topics
+      .list()
+      .map(({ name, partitions }) => ({ topic: name, partitions: [...partitions.keys()] }));
+  const names = topics.flatMap(({ topic, partitions }) =>
+    partitions.map((partition) => ({ topic, partition })),
+  );
+  const results = await (electionType === PREFERRED
+    ? operations.electPreferred(names)
+    : operations.electUnclean(names));
+  let index = 0;
+  const topicResults = buildTopicResults(topics, () => {
+    const result = results[index++]!;
+    if (!('refused' in result)) return { errorCode: ERROR_CODES.NONE, errorMessage: null };
+    return {
+      errorCode: REFUSAL_CODES[result.refused] ?? noCandidateCode(electionType),
+      errorMessage: result.message,
+    };
+  });
+  return {
+    replicaElectionResults: topicResults.map(({ topic, partitionResult }) => ({
+      topic,
+      partitionResult: partitionResult.filter(
+        ({ errorCode }) => topicPartitions !== null || errorCode !== ERROR_CODES.ELECTION_NOT_NEEDED,
+      ),
+    })),
+  };
+}
 
 function checkRequest(call: Call, electionType: number): Outcome | undefined {
   if (electionType !== PREFERRED && electionType !== UNCLEAN) {
@@ -82,9 +128,14 @@ function electionOutcome(call: Call, topic: string, partition: number, electionT
   }
   if (cluster.leaderOf(topic, partition) >= 0)
     return { errorCode: ERROR_CODES.ELECTION_NOT_NEEDED, errorMessage: 'Leader election not needed.' };
-  const errorCode =
-    electionType === PREFERRED
-      ? ERROR_CODES.PREFERRED_LEADER_NOT_AVAILABLE
-      : ERROR_CODES.ELIGIBLE_LEADERS_NOT_AVAILABLE;
-  return { errorCode, errorMessage: `The only replica of ${topic}-${partition} is offline.` };
+  return {
+    errorCode: noCandidateCode(electionType),
+    errorMessage: `The only replica of ${topic}-${partition} is offline.`,
+  };
+}
+
+function noCandidateCode(electionType: number): ErrorCode {
+  return electionType === PREFERRED
+    ? ERROR_CODES.PREFERRED_LEADER_NOT_AVAILABLE
+    : ERROR_CODES.ELIGIBLE_LEADERS_NOT_AVAILABLE;
 }

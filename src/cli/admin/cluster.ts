@@ -1,10 +1,13 @@
 // `polylog cluster`.
 import type { Command } from 'commander';
 import type { ClusterStatus } from '../../admin/node/cluster.ts';
+import type { ClusterUpgrade } from '../../admin/node/operations.ts';
 import type { AdminOptions } from '../admin-client.ts';
-import type { ConfigOptions } from '../server/config-option.ts';
+import type { InitFlags, RecoverFlags } from '../server/cluster-offline.ts';
 import { addAdminCommand, addCommandGroup, adminAction, type CommandLine, print } from '../subcommands.ts';
 import { table } from '../terminal/table.ts';
+import { NODE_HEADINGS, nodeCells } from './nodes.ts';
+import { DRY_RUN, type OperationOptions, parseNodeIds } from './operation.ts';
 
 const EXAMPLES = `
 Examples:
@@ -15,20 +18,60 @@ Examples:
 const INIT_EXAMPLES = `
 Examples:
   polylog cluster init --config hub-1.toml
+  polylog cluster init --config hub-1.toml --from data
 
-Run it once, before the first node starts. An existing cluster is left unchanged.
+Run it before the first node starts, and again if it is interrupted. An existing cluster is left unchanged.
 Exit codes: 0 the cluster exists, 1 failure, 2 usage error.
 `;
 
+const RECOVER_EXAMPLES = `
+Examples:
+  polylog cluster recover --config hub-1.toml
+  polylog cluster recover --config hub-2.toml --without 3 --lose-data
+
+Stop all nodes, restore etcd, then run it on one node after another. The last run completes the recovery.
+Exit codes: 0 success, 1 failure, 2 usage error.
+`;
+
 export function addClusterCommands(cli: CommandLine, addConfigOptions: (command: Command) => Command): void {
-  const group = addCommandGroup(cli, 'cluster', 'create a cluster and show its status', EXAMPLES);
+  const group = addCommandGroup(cli, 'cluster', 'create, inspect, upgrade and recover a cluster', EXAMPLES);
   addConfigOptions(group.command('init'))
     .description('create the cluster in etcd and store its cluster-wide settings')
     .addHelpText('after', INIT_EXAMPLES)
-    .action(async (options: ConfigOptions) => {
-      const { initCluster } = await import('../server/cluster-init.ts');
-      cli.finish(await initCluster(options, cli.io));
+    .option('--from <directory>', "keep the contents of a stopped single node's data directory")
+    .option(...DRY_RUN)
+    .action(async (flags: InitFlags) => {
+      const { runInit } = await import('../server/cluster-offline.ts');
+      cli.finish(await runInit(flags, cli.io));
     });
+  addConfigOptions(group.command('recover'))
+    .description('repair the metadata after etcd was restored from a backup')
+    .addHelpText('after', RECOVER_EXAMPLES)
+    .option('--without <ids>', 'comma-separated nodes that are lost', parseNodeIds)
+    .option('--lose-data', 'accept the loss of records that only lost or damaged replicas had')
+    .option(...DRY_RUN)
+    .action(async (flags: RecoverFlags) => {
+      const { runRecover } = await import('../server/cluster-offline.ts');
+      cli.finish(await runRecover(flags, cli.io));
+    });
+  addAdminCommand(group, 'upgrade', 'enable the formats of a new release once all nodes run it', [
+    'cluster upgrade --dry-run',
+    'cluster upgrade',
+  ])
+    .option(...DRY_RUN)
+    .action(
+      adminAction(cli, async (admin, options: OperationOptions) => {
+        const { dryRun } = options;
+        const levels = await admin.request<ClusterUpgrade>('POST', '/api/v1/cluster:upgrade', {
+          body: { dryRun },
+        });
+        print(cli.io, options, levels, ({ from, to }) =>
+          from === to
+            ? `The cluster already has feature level ${to}.\n`
+            : `The feature level ${dryRun ? 'can be' : 'was'} raised from ${from} to ${to}.\n`,
+        );
+      }),
+    );
   addAdminCommand(group, 'status', 'show the nodes and the health of the partitions', [
     'cluster status',
     'cluster status --output json | jq .offlinePartitions',
@@ -41,21 +84,12 @@ export function addClusterCommands(cli: CommandLine, addConfigOptions: (command:
 }
 
 function formatStatus(status: ClusterStatus): string {
-  const rows = status.nodes.map((node) => [
-    node.nodeId,
-    node.state,
-    node.rack ?? '-',
-    node.peerAddress ?? '-',
-    node.leaders,
-    node.replicas,
-    node.inSyncReplicas,
-  ]);
   return [
     `cluster     ${status.clusterId}`,
     `controller  ${status.controller ?? 'none'}`,
     `partitions  ${status.partitions} (${status.underReplicatedPartitions} under-replicated, ${status.offlinePartitions} offline)`,
     ...(status.current ? [] : [`warning     node ${status.nodeId} cannot reach etcd, so this may be stale`]),
     '',
-    table(['NODE', 'STATE', 'RACK', 'PEER', 'LEADERS', 'REPLICAS', 'IN-SYNC'], rows),
+    table(NODE_HEADINGS, status.nodes.map(nodeCells)),
   ].join('\n');
 }

@@ -57,6 +57,20 @@ export function withMinIsr(record: PartitionRecord, minIsr: number): PartitionRe
   return outdateUncertain({ ...record, minIsr, elr: record.isr.length >= minIsr ? [] : record.elr });
 }
 
+/** Makes one replica's log the partition's history. The others truncate to it. */
+export function withSoleCandidate(
+  { uncertain: _, ...record }: PartitionRecord,
+  nodeId: number,
+): PartitionRecord {
+  return { ...record, isr: [nodeId], elr: [] };
+}
+
+export function longestLog<Log extends { readonly lastEpoch: number; readonly logEndOffset: number }>(
+  logs: readonly Log[],
+): Log | undefined {
+  return logs.toSorted((a, b) => b.lastEpoch - a.lastEpoch || b.logEndOffset - a.logEndOffset)[0];
+}
+
 function bestCandidate(
   { replicas }: PartitionRecord,
   members: readonly number[],

@@ -41,8 +41,13 @@ export function rotate(items: readonly number[], steps: number): number[] {
 
 /** `min.insync.replicas` for a partition with this many replicas, capped at that number. */
 export function minIsrOf(topic: TopicRecord, defaultConfig: ConfigValues, replicas: number): number {
-  const defaults = configDefaultsOf(topic, defaultConfig, replicas);
-  return Math.min(Number(valueInEffect('min.insync.replicas', topic.config, defaults)), replicas);
+  return Math.min(configuredMinIsr(topic, defaultConfig, replicas), replicas);
+}
+
+export function configuredMinIsr(topic: TopicRecord, defaultConfig: ConfigValues, replicas: number): number {
+  return Number(
+    valueInEffect('min.insync.replicas', topic.config, configDefaultsOf(topic, defaultConfig, replicas)),
+  );
 }
 
 /** The first record of a partition. Any replica may be in the ISR, because the log is empty. */

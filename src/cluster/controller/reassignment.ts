@@ -32,14 +32,16 @@ export function completeReassignment(
 ): PartitionRecord {
   const { adding, removing } = record;
   if (adding.length + removing.length === 0 || !hasLiveLeader(membership, record)) return record;
-  if (!adding.every((nodeId) => record.isr.includes(nodeId))) return record;
   const remains = (nodeId: number) => !removing.includes(nodeId);
+  if (!adding.filter(remains).every((nodeId) => record.isr.includes(nodeId))) return record;
   const replicas = record.replicas.filter(remains);
   const isr = record.isr.filter(remains);
   const minIsr = minIsrFor(replicas.length);
   if (isr.length < minIsr) return record;
-  const completed = withMinIsr({ ...record, replicas, isr, adding: [], removing: [] }, minIsr);
-  if (remains(record.leader)) return completed;
-  const successor = availableSuccessor(completed, membership);
+  const reports = record.uncertain && { uncertain: record.uncertain.filter(({ nodeId }) => remains(nodeId)) };
+  const completed = withMinIsr({ ...record, ...reports, replicas, isr, adding: [], removing: [] }, minIsr);
+  if (removing.length === 0) return completed;
+  // A dropped replica deletes its log. The new epoch voids its acknowledgements, in case it is added again.
+  const successor = remains(record.leader) ? record.leader : availableSuccessor(completed, membership);
   return successor === undefined ? record : withLeader(completed, successor, membership);
 }

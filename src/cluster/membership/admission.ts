@@ -6,7 +6,7 @@ import type { PeerNetwork } from '../peers/peer-network.ts';
 import { HEARTBEAT_SERVICE } from './heartbeats.ts';
 
 /** etcd rounds leases up and expires them periodically. */
-const LEASE_EXPIRY_MARGIN_MS = 2000;
+export const LEASE_EXPIRY_MARGIN_MS = 2000;
 /** Lower than any real broker epoch. */
 const UNREGISTERED_EPOCH = 0;
 

@@ -1,52 +1,153 @@
 // Detects an etcd that was restored from a backup or replaced. Its ISRs and counters are stale, so serving from it could
-// lose committed records.
+// lose committed records. Also keeps the copy of the layout from which `cluster recover` repairs it.
+import type { Timer } from '../../../protocols/port/index.ts';
 import type { LogStore } from '../../../storage/index.ts';
-import { CLUSTER_KEY, ClusterError, type ClusterRecord } from '../metadata/cluster-records.ts';
+import type { SeenRevisions } from '../../../storage/replica/index.ts';
+import type { ClusterStore } from '../etcd/cluster-store.ts';
+import {
+  CLUSTER_KEY,
+  ClusterError,
+  type ClusterRecord,
+  FEATURE_LEVEL,
+  markKey,
+  unchanged,
+} from '../metadata/cluster-records.ts';
 import type { NodeContext } from '../metadata/context.ts';
 import { Reconciler } from '../metadata/reconciler.ts';
+import { isLayoutKey, layoutRevisionOf } from './layout.ts';
+
+/** The copy and the mark follow a change of the layout after this delay, which grows for large layouts. */
+const COPY_DELAY_MS = 1000;
+const COPY_DELAY_PER_KEY_MS = 0.1;
+
+const cachedMark = (metadata: ClusterStore, nodeId: number) =>
+  Number(metadata.cached(markKey(nodeId))?.value ?? 0);
+
+/**
+ * Returns the evidence that etcd has lost writes, if there is any. After a restore, any client can advance etcd's
+ * revision and a new node can advance the layout's, but only this node writes its mark.
+ */
+export function findRollback(
+  metadata: ClusterStore,
+  nodeId: number,
+  seen: SeenRevisions,
+  layoutRevision = layoutRevisionOf(metadata.cachedList('')),
+): string | undefined {
+  const { cachedRevision } = metadata;
+  if (cachedRevision < seen.revision)
+    return `etcd is at revision ${cachedRevision}, but this node has seen revision ${seen.revision}`;
+  if (layoutRevision < seen.layoutRevision || cachedMark(metadata, nodeId) < seen.markedRevision)
+    return 'etcd lacks changes that this node has seen';
+  return undefined;
+}
 
 export class RevisionFloor {
   readonly #context: NodeContext;
-  readonly #clusterId: string;
+  readonly #store: LogStore;
   readonly #writer: Reconciler;
-  #revision: number;
+  readonly #copier: Reconciler;
+  readonly #marker: Reconciler;
+  readonly #unsubscribe: () => void;
+  #seen: SeenRevisions;
+  #layoutRevision: number;
+  #copyTimer: Timer | undefined;
+  #copyDelayMs = COPY_DELAY_MS;
   #problem: string | undefined;
 
-  private constructor(context: NodeContext, store: LogStore, revision: number) {
+  private constructor(context: NodeContext, store: LogStore, seen: SeenRevisions) {
+    const { metadata } = context;
     this.#context = context;
-    this.#clusterId = store.identity.clusterId;
-    this.#revision = revision;
+    this.#store = store;
+    this.#seen = seen;
+    this.#layoutRevision = layoutRevisionOf(metadata.cachedList(''));
     this.#writer = new Reconciler(context, 'persist revision', () =>
-      store.metadataRevision.write(this.#revision),
+      store.metadataRevision.write(this.#seen),
     );
+    this.#copier = new Reconciler(context, 'copy layout', () => this.#copyLayout());
+    this.#marker = new Reconciler(context, 'mark revision', () => this.#mark());
+    this.#unsubscribe = metadata.onChange((changes) => {
+      this.#layoutRevision = Math.max(this.#layoutRevision, layoutRevisionOf(changes));
+    });
   }
 
   /** @throws ClusterError if etcd is older than the data directory */
   static async open(context: NodeContext, store: LogStore): Promise<RevisionFloor> {
     const floor = new RevisionFloor(context, store, await store.metadataRevision.read());
-    const problem = floor.check();
-    if (problem !== undefined) throw new ClusterError(problem);
-    return floor;
+    const problem = floor.#findProblem();
+    if (problem === undefined) return floor;
+    await floor.close();
+    throw new ClusterError(problem);
   }
 
   /** Returns why the metadata must not be used, or raises the floor to its revision. A problem is permanent. */
   check(): string | undefined {
-    const { metadata } = this.#context;
-    const { cachedRevision } = metadata;
-    const cluster = metadata.cached(CLUSTER_KEY)?.value as ClusterRecord | undefined;
-    this.#problem ??= metadata.failure;
-    if (cluster?.id !== this.#clusterId) this.#problem ??= `etcd no longer holds cluster ${this.#clusterId}`;
-    if (cachedRevision < this.#revision)
-      this.#problem ??= `etcd is at revision ${cachedRevision}, but this node has seen revision ${this.#revision}; etcd was probably restored from a backup (see docs/cluster.md)`;
-    if (this.#problem === undefined && cachedRevision > this.#revision) {
-      this.#revision = cachedRevision;
-      this.#writer.request();
+    const { metadata, nodeId, clock } = this.#context;
+    this.#problem ??= this.#findProblem();
+    if (this.#problem !== undefined || metadata.cachedRevision === this.#seen.revision) return this.#problem;
+    if (this.#layoutRevision > this.#seen.layoutRevision) {
+      this.#copyTimer ??= clock.setTimer(this.#copyDelayMs, () => {
+        this.#copyTimer = undefined;
+        this.#copier.request();
+        this.#marker.request();
+      });
     }
-    return this.#problem;
+    this.#seen = {
+      revision: metadata.cachedRevision,
+      layoutRevision: this.#layoutRevision,
+      markedRevision: cachedMark(metadata, nodeId),
+    };
+    this.#writer.request();
+    return undefined;
   }
 
   async close(): Promise<void> {
-    await this.#writer.idle();
-    this.#writer.close();
+    this.#marker.close();
+    this.#copyTimer?.cancel();
+    if (this.#copyTimer !== undefined) this.#copier.request();
+    for (const reconciler of [this.#copier, this.#writer]) {
+      await reconciler.idle();
+      reconciler.close();
+    }
+    this.#unsubscribe();
+  }
+
+  #findProblem(): string | undefined {
+    const { metadata, nodeId } = this.#context;
+    const { clusterId } = this.#store.identity;
+    const cluster = metadata.cached(CLUSTER_KEY)?.value as ClusterRecord | undefined;
+    if (metadata.failure !== undefined) return metadata.failure;
+    if (cluster?.id !== clusterId) return `etcd no longer holds cluster ${clusterId}`;
+    if (cluster.featureLevel > FEATURE_LEVEL)
+      return `this release does not support feature level ${cluster.featureLevel}; upgrade Polylog`;
+    if (cluster.recovery !== undefined)
+      return 'the cluster is being recovered; run `polylog cluster recover` on every node first';
+    const evidence = findRollback(metadata, nodeId, this.#seen, this.#layoutRevision);
+    return (
+      evidence &&
+      `${evidence}; etcd was probably restored from a backup, so stop all nodes and run \`polylog cluster recover\` on each`
+    );
+  }
+
+  async #copyLayout(): Promise<void> {
+    const { metadata } = this.#context;
+    if ((this.#problem ?? this.#findProblem()) !== undefined) return;
+    const { generation = 0 } = metadata.cached(CLUSTER_KEY)!.value as ClusterRecord;
+    const entries = metadata
+      .cachedList('')
+      .flatMap(({ key, value }) => (isLayoutKey(key) ? [{ key, value }] : []));
+    this.#copyDelayMs = Math.max(COPY_DELAY_MS, Math.ceil(entries.length * COPY_DELAY_PER_KEY_MS));
+    await this.#store.metadataRevision.writeLayout({ generation, revision: this.#layoutRevision, entries });
+  }
+
+  async #mark(): Promise<void> {
+    const { metadata, nodeId } = this.#context;
+    const key = markKey(nodeId);
+    if (this.#problem !== undefined || cachedMark(metadata, nodeId) >= this.#layoutRevision) return;
+    // Not `settle`: a write that is repeated throughout an outage could reach a restored etcd.
+    const { outcome } = await metadata.transact({
+      if: [unchanged(key, metadata.cached(key)?.revision)],
+      put: [{ key, value: this.#layoutRevision }],
+    });
+    if (outcome !== 'applied') this.#marker.requestAfter(COPY_DELAY_MS);
   }
 }

@@ -1,6 +1,8 @@
 // The keys and JSON values in etcd that describe the cluster, its nodes and its deleted topics.
+
 import type { Endpoint } from '../../../protocols/port/index.ts';
 import type { MetaCondition } from '../../../storage/index.ts';
+import type { ClusterStore } from '../etcd/cluster-store.ts';
 
 export const CLUSTER_KEY = 'cluster';
 export const SETTINGS_KEY = 'settings';
@@ -10,6 +12,16 @@ export const CONTROLLER_KEY = 'controller';
 export const CATALOG_KEY = 'catalog';
 export const CATALOG_WRITE = { key: CATALOG_KEY, value: {} } as const;
 
+/** Holds the disk ID of the directory that `cluster init --from` is copying. */
+export const MIGRATION_KEY = 'migration';
+/** Holds the rate limit of reassignments, in bytes per second. */
+export const MOVE_RATE_KEY = 'move-rate';
+
+export const cachedMoveRate = (metadata: ClusterStore): number =>
+  Number(metadata.cached(MOVE_RATE_KEY)?.value ?? 0);
+
+/** Holds a revision that the node has seen. Only that node writes it. */
+export const markKey = (nodeId: number): string => `mark/${nodeId}`;
 export const nodeKey = (nodeId: number): string => `node/${nodeId}`;
 export const tombstoneKey = (topicId: string): string => `deleted/${topicId}`;
 
@@ -24,6 +36,18 @@ export interface ClusterRecord {
   readonly id: string;
   readonly mode: string;
   readonly featureLevel: number;
+  /** The number of completed recoveries. Revisions are comparable only within a generation. */
+  readonly generation?: number;
+  /** Present during `cluster recover`, when no node may serve. */
+  readonly recovery?: RecoveryState;
+}
+
+export interface RecoveryState {
+  /** The version of the newest layout that was imported completely. */
+  readonly imported: { readonly generation: number; readonly revision: number };
+  /** The nodes whose survey has begun, and those whose survey is stored. */
+  readonly started: readonly number[];
+  readonly surveyed: readonly number[];
 }
 
 export interface NodeRecord {

@@ -10,6 +10,7 @@ import {
   ClusterError,
   type ClusterRecord,
   FEATURE_LEVEL,
+  MIGRATION_KEY,
   SETTINGS_KEY,
 } from './cluster-records.ts';
 import { settingsOf } from './settings.ts';
@@ -23,22 +24,25 @@ export async function initializeCluster(
   metadata: ClusterStore,
   config: MemberConfig,
   random: Random,
+  dryRun = false,
 ): Promise<{ readonly clusterId: string; readonly isNew: boolean }> {
-  const { name, mode } = config.cluster;
+  const { name } = config.cluster;
   checkDefaults(config.topics);
-  const record: ClusterRecord = { id: random.uuid(), mode, featureLevel: FEATURE_LEVEL };
+  checkNoMigration(metadata, name);
+  const id = random.uuid();
   if (metadata.cached(CLUSTER_KEY) === undefined) {
     if (metadata.cachedList('').length > 0)
       throw new ClusterError(
         `etcd has keys under /polylog/${name}/ but no cluster record; choose another cluster.name`,
       );
+    const put = initialEntries(config, id);
+    if (dryRun) return { clusterId: id, isNew: true };
     await metadata.transact({
-      if: [{ key: CLUSTER_KEY, absent: true }],
-      put: [
-        { key: CLUSTER_KEY, value: record },
-        { key: SETTINGS_KEY, value: settingsOf(config) },
-        CATALOG_WRITE,
+      if: [
+        { key: CLUSTER_KEY, absent: true },
+        { key: MIGRATION_KEY, absent: true },
       ],
+      put,
     });
     if (!(await metadata.sync()) || metadata.cached(CLUSTER_KEY) === undefined)
       throw new ClusterError(
@@ -46,11 +50,12 @@ export async function initializeCluster(
       );
   }
   const clusterId = readClusterId(metadata, config.cluster);
-  return { clusterId, isNew: clusterId === record.id };
+  return { clusterId, isNew: clusterId === id };
 }
 
 /** @throws ClusterError if the cluster does not exist or this node cannot take part in it */
 export function readClusterId(metadata: ClusterStore, { name, mode }: ClusterConfig): string {
+  checkNoMigration(metadata, name);
   const record = metadata.cached(CLUSTER_KEY)?.value as ClusterRecord | undefined;
   if (record === undefined)
     throw new ClusterError(
@@ -63,4 +68,21 @@ export function readClusterId(metadata: ClusterStore, { name, mode }: ClusterCon
       `cluster "${name}" has feature level ${record.featureLevel}, but this release supports only ${FEATURE_LEVEL}; upgrade Polylog`,
     );
   return record.id;
+}
+
+/** The keys whose creation creates the cluster. */
+export function initialEntries(config: MemberConfig, id: string): { key: string; value: unknown }[] {
+  const record: ClusterRecord = { id, mode: config.cluster.mode, featureLevel: FEATURE_LEVEL };
+  return [
+    { key: CLUSTER_KEY, value: record },
+    { key: SETTINGS_KEY, value: settingsOf(config) },
+    CATALOG_WRITE,
+  ];
+}
+
+function checkNoMigration(metadata: ClusterStore, name: string): void {
+  if (metadata.cached(MIGRATION_KEY) === undefined) return;
+  throw new ClusterError(
+    `the migration to cluster "${name}" is unfinished; run \`polylog cluster init --from\` again`,
+  );
 }

@@ -93,10 +93,16 @@ export class LeaderStream implements FollowerStream {
     return joinWaitMs === 0 && !this.#leader.isSuccessor(nodeId);
   }
 
+  get #isMove(): boolean {
+    return this.#leader.record.adding.includes(this.#follower.nodeId);
+  }
+
   #allowedBytes(): number {
     const { windowBytes, catchUpRate } = this.#link;
     if (!this.#isCatchingUp) return windowBytes < WINDOW_BYTES ? READ_BYTES : 0;
-    return windowBytes < CATCH_UP_WINDOW_BYTES ? Math.min(READ_BYTES, catchUpRate.availableBytes) : 0;
+    return windowBytes < CATCH_UP_WINDOW_BYTES
+      ? Math.min(READ_BYTES, catchUpRate.availableBytes(this.#isMove))
+      : 0;
   }
 
   #hasNewOffsets(): boolean {
@@ -147,7 +153,7 @@ export class LeaderStream implements FollowerStream {
       this.sentOffset = range.nextOffset;
       this.#unacknowledged.push({ endOffset: range.nextOffset, byteLength });
       this.#link.windowBytes += byteLength;
-      if (this.#isCatchingUp) this.#link.catchUpRate.spend(byteLength);
+      if (this.#isCatchingUp) this.#link.catchUpRate.spend(byteLength, this.#isMove);
     }
     this.#link.send(this.#lastSent, range);
   }

@@ -21,6 +21,8 @@ export interface ReplicaHost {
   readonly replicaLagMaxMs: number;
   /** Bytes per second to followers outside the ISR; 0 for no limit. */
   readonly catchUpRateMax: number;
+  /** The part of that rate for replicas that a reassignment adds; 0 or absent for no limit. */
+  readonly moveRateMax?: number;
   /** Self-fencing: whether the node holds its lease, or has recently heard from all of these possible successors. */
   mayLead(successors: readonly number[]): boolean;
   /** Milliseconds since the node's last heartbeat arrived, not counting this node's own stalls. */

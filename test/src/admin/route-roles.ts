@@ -3,12 +3,13 @@ export const ROUTE_ROLES: Readonly<Record<string, string>> = {
   anyone: 'getLiveness getReadiness getSession logIn logOut',
   user: `getOpenApi listTopics getTopic getTopicOffsets readRecords getRecord tailRecords appendRecords
     getGroupOffsets resetGroupOffsets publishMqttMessage listRetainedMessages getRecordForms`,
-  viewer: `getInfo getClusterStatus listListeners getMetrics getDetailedMetrics getConfig listLoggers getLogger listSegments
+  viewer: `getReassignments getInfo getClusterStatus listListeners getMetrics getDetailedMetrics getConfig listLoggers getLogger listSegments
     getBatchPosition listGroups getGroup listTransactions getTransaction listMqttClients getMqttClient
     listMqttSessions getMqttSession listMqttSubscriptions listMqttBridges listMappings resolveMapping getOverview getHistory
     listPartitionReplicas listConsumers getConsumer listMqttTopics`,
   operator: `setLogger createTopic alterTopic deleteTopic addPartitions deleteRecordsBefore deleteGroup
     deleteGroupOffsets abortTransaction disconnectMqttClient endMqttSession clearRetainedMessages`,
   admin: `checkConfig reloadConfig listUsers createUser getUser alterUser deleteUser listTokens createToken
-    deleteToken listAccessRules addAccessRules deleteAccessRule testAccess listQuotas setQuota deleteQuota`,
+    deleteToken listAccessRules addAccessRules deleteAccessRule testAccess listQuotas setQuota deleteQuota
+    drainNode undrainNode removeNode upgradeCluster movePartitions rebalancePartitions electPreferredLeaders recoverPartition`,
 };

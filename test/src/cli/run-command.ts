@@ -9,12 +9,12 @@ import { type AdminFixture, openAdmin } from '../admin/admin-fixture.ts';
 export const openHub = (): Promise<AdminFixture> =>
   openAdmin({ toml: '[[listener]]\nname = "mqtt"\nprotocol = "mqtt"\nbind = "127.0.0.1:0"\n' });
 
-export const mqttPortOf = ({ broker }: AdminFixture): number =>
+export const mqttPortOf = ({ broker }: Pick<AdminFixture, 'broker'>): number =>
   broker.listeners().find(({ protocol }) => protocol === 'mqtt')!.port;
 
 /** @param command arguments separated by single spaces */
 export async function runCommand(
-  hub: AdminFixture,
+  hub: Pick<AdminFixture, 'broker' | 'url'>,
   command: string,
   input: string | Buffer = '',
   overrides: Partial<CliIo> = {},

@@ -1,5 +1,20 @@
 // Contract cases: health, node information and the OpenAPI document.
-import type { Area } from './area.ts';
+import type { Area, RouteCalls } from './area.ts';
+
+/** A single node refuses these requests. test/src/cluster/operations/ sends them to a cluster. */
+const CLUSTER_CHANGES = Object.entries({
+  ':upgrade': {},
+  '/nodes:drain': { nodeId: 1 },
+  '/nodes:undrain': { nodeId: 1 },
+  '/nodes:remove': { nodeId: 1 },
+  '/partitions:move': { moves: [] },
+  '/partitions:rebalance': {},
+  '/partitions:elect': {},
+  '/partitions:recover': { topic: 't', partition: 0 },
+}).map(([suffix, body]): [string, RouteCalls] => {
+  const call = { method: 'POST', path: `/api/v1/cluster${suffix}` };
+  return [`POST ${call.path}`, { valid: [{ ...call, body, status: 409 }], invalid: [{ ...call, body: { ...body, dryrun: true }, rejected: [400, 'invalid_request', 'dryrun'] }] }];
+});
 
 export const hubArea: Area = {
   routes: {
@@ -10,6 +25,8 @@ export const hubArea: Area = {
       valid: ['/api/v1/cluster/partitions', '/api/v1/cluster/partitions?unhealthy=true'],
       invalid: [],
     },
+    'GET /api/v1/cluster/reassignments': { valid: ['/api/v1/cluster/reassignments'], invalid: [] },
+    ...Object.fromEntries(CLUSTER_CHANGES),
     'GET /api/v1/info': { valid: ['/api/v1/info'], invalid: [] },
     'GET /api/v1/listeners': { valid: ['/api/v1/listeners'], invalid: [] },
     'GET /api/v1/openapi.json': { valid: ['/api/v1/openapi.json'], invalid: [] },

@@ -1,0 +1,118 @@
+// `polylog cluster init` and `polylog cluster recover`, which talk to etcd instead of a running node.
+import { resolve } from 'node:path';
+import type { Logger } from '../../../protocols/port/index.ts';
+import { nodeFileSystem } from '../../../storage/index.ts';
+import { readNodeIdentity } from '../../../storage/replica/index.ts';
+import { CLUSTER_KEY, ClusterError } from '../../cluster/metadata/cluster-records.ts';
+import { initializeCluster } from '../../cluster/metadata/initialize.ts';
+import { migrateToCluster } from '../../cluster/offline/migration.ts';
+import type { OfflineContext } from '../../cluster/offline/offline-context.ts';
+import { type RecoveryOptions, recoverCluster } from '../../cluster/offline/recovery.ts';
+import { loadConfig } from '../../config/load.ts';
+import { formatIssue } from '../../config/sources.ts';
+import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '../../hub/clock.ts';
+import { connectMetadata } from '../../lifecycle/cluster-member.ts';
+import { type CliIo, EXIT } from '../terminal/cli-io.ts';
+import { Progress } from '../terminal/progress.ts';
+import { type ConfigOptions, toLoadOptions } from './config-option.ts';
+
+const SILENT_LOGGER: Logger = { debug() {}, info() {}, warn() {}, error() {} };
+
+export type InitFlags = ConfigOptions & { readonly from?: string; readonly dryRun?: boolean };
+export type RecoverFlags = ConfigOptions & RecoveryOptions;
+
+export function runInit(flags: InitFlags, io: CliIo): Promise<number> {
+  const { from, dryRun } = flags;
+  return runOffline('create', flags, io, async (context) => {
+    const { metadata, config, random } = context;
+    const { name } = config.cluster;
+    if (from === undefined) await checkNothingToMigrate(context);
+    else if (resolve(io.workingDirectory, from) !== config.dataDirectory)
+      throw new ClusterError(
+        `--from must name server.data_dir (${config.dataDirectory}), because the directory is converted in place`,
+      );
+    const { clusterId, isNew } = await (from === undefined
+      ? initializeCluster(metadata, config, random, dryRun)
+      : migrateToCluster(context, dryRun));
+    if (!isNew) return `Cluster "${name}" already exists with id ${clusterId}. Nothing was changed.`;
+    if (dryRun) return `Cluster "${name}" can be created. Nothing was changed.`;
+    const created = `Created cluster "${name}" with id ${clusterId}. Start each node with \`polylog start\`.`;
+    if (from === undefined || config.cluster.sharedDirectory !== undefined) return created;
+    return `${created}\nExisting topics have one replica until you run \`polylog partitions rebalance --replication-factor 3\`.`;
+  });
+}
+
+/** An empty cluster would take the name, and the directory could not join it. */
+async function checkNothingToMigrate({
+  metadata,
+  fileSystem,
+  config: { dataDirectory },
+}: OfflineContext): Promise<void> {
+  if (metadata.cached(CLUSTER_KEY) !== undefined) return;
+  const identity = await readNodeIdentity(fileSystem, dataDirectory).catch(() => undefined);
+  if (identity === undefined || identity.isClusterMember) return;
+  throw new ClusterError(
+    `${dataDirectory} holds the data of a single node; keep it with --from, or choose an empty server.data_dir`,
+  );
+}
+
+export function runRecover(flags: RecoverFlags, io: CliIo): Promise<number> {
+  return runOffline('recover', flags, io, async (context) => {
+    const { nodeId } = context.config;
+    const result = await recoverCluster(context, flags);
+    if (result === undefined)
+      return `etcd has every change that node ${nodeId} has seen, so nothing was changed. If another node refuses to start, begin there.`;
+    const awaited = result.awaited.join(', ');
+    if (flags.dryRun)
+      return `The cluster needs recovery. Other nodes to survey: ${awaited || 'none'}. Nothing was changed.`;
+    return [
+      ...result.unknownTopics.map(
+        (name) => `Topic "${name}" has files on this node but no metadata, and will not be served.`,
+      ),
+      awaited === ''
+        ? 'The cluster is recovered. Start the nodes, then repeat any changes to users, access rules and quotas made since the backup.'
+        : `Surveyed node ${nodeId}. Run this command on the remaining nodes: ${awaited}.`,
+    ].join('\n');
+  });
+}
+
+async function runOffline(
+  verb: string,
+  flags: ConfigOptions,
+  io: CliIo,
+  run: (context: OfflineContext) => Promise<string>,
+): Promise<number> {
+  const { config, issues = [] } = await loadConfig(toLoadOptions(flags, io));
+  for (const issue of issues) io.err(`${formatIssue(issue)}\n`);
+  if (config === undefined) return EXIT.failed;
+  const { cluster } = config.broker;
+  if (cluster === undefined) {
+    io.err(`polylog: ${config.file} has no [cluster] section; see docs/cluster.md\n`);
+    return EXIT.failed;
+  }
+  const environment = {
+    clock: SYSTEM_CLOCK,
+    random: SYSTEM_RANDOM,
+    log: SILENT_LOGGER,
+    fileSystem: nodeFileSystem,
+  };
+  const progress = new Progress(io);
+  try {
+    const metadata = await connectMetadata(cluster, environment);
+    const summary = await run({
+      ...environment,
+      metadata,
+      config: { ...config.broker, cluster },
+      onProgress: (step, done, total) => progress.update(() => `${step}: ${done} of ${total}`),
+    }).finally(() => {
+      progress.end();
+      return metadata.close();
+    });
+    io.out(`${summary}\n`);
+    return EXIT.done;
+  } catch (error) {
+    if (!(error instanceof Error && 'code' in error)) throw error;
+    io.err(`polylog: cannot ${verb} the cluster: ${error.message}\n`);
+    return EXIT.failed;
+  }
+}

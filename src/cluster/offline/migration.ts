@@ -1,0 +1,182 @@
+// Creates a cluster from a single node's data directory. Each step can be repeated after an interruption:
+//
+//   1. Claim the empty etcd prefix for this disk.
+//   2. Mark the directory as a member's, after which its MetaStore can no longer change.
+//   3. Copy the MetaStore.
+//   4. Replace the claim with the cluster record, which lets nodes start.
+import { join } from 'node:path';
+import {
+  type LogStore,
+  levelDatabaseExists,
+  lockDirectory,
+  type MetaEntry,
+  type NodeIdentity,
+  openMetaStore,
+} from '../../../storage/index.ts';
+import { MetadataRevisionFile, markAsMember, readNodeIdentity } from '../../../storage/replica/index.ts';
+import { checkDefaults } from '../../hub/hub.ts';
+import { DEFAULT_REPLICATION_FACTOR } from '../../hub/limits.ts';
+import {
+  LEADERS_PREFIX,
+  leadersKeyOf,
+  readLeadersEntry,
+  readTopicEntry,
+  TOPIC_PREFIX,
+} from '../../hub/topics/meta-records.ts';
+import { newPartition } from '../controller/placement.ts';
+import {
+  CLUSTER_KEY,
+  ClusterError,
+  FEATURE_LEVEL,
+  MIGRATION_KEY,
+  type NodeRecord,
+  nodeKey,
+  type Tombstone,
+  tombstoneKey,
+  unchanged,
+} from '../metadata/cluster-records.ts';
+import { initialEntries, readClusterId } from '../metadata/initialize.ts';
+import { partitionKey } from '../metadata/records.ts';
+import { type Entry, ExclusiveWriter } from './exclusive-writer.ts';
+import { type OfflineContext, withStore } from './offline-context.ts';
+
+const NO_NODES = { nodes: new Map(), live: new Map() };
+
+/** @throws ClusterError, HubError or StorageError */
+export async function migrateToCluster(
+  context: OfflineContext,
+  dryRun = false,
+): Promise<{ readonly clusterId: string; readonly isNew: boolean }> {
+  const { config, metadata, fileSystem, onProgress } = context;
+  const directory = config.dataDirectory;
+  const { clusterId, diskId, isClusterMember } = await requireIdentity(context);
+  if (metadata.cached(CLUSTER_KEY) !== undefined) {
+    if (isClusterMember && readClusterId(metadata, config.cluster) === clusterId)
+      return { clusterId, isNew: false };
+    throw new ClusterError(
+      `cluster "${config.cluster.name}" already exists, and data cannot be merged into it; choose another cluster.name`,
+    );
+  }
+  checkDefaults(config.topics);
+  const finalEntries = [...initialEntries(config, clusterId), { key: MIGRATION_KEY, value: undefined }];
+  const writer = new ExclusiveWriter(metadata, MIGRATION_KEY, onProgress);
+  const lock = await lockDirectory(directory, 'hub');
+  let source: readonly MetaEntry[];
+  try {
+    const identity = await requireIdentity(context);
+    await checkSource(context, identity);
+    source = await readMetaStore(context);
+    if (dryRun) return { clusterId, isNew: true };
+    await writer.write([{ key: MIGRATION_KEY, value: diskId }], [unchanged(CLUSTER_KEY, undefined)]);
+    await markAsMember(fileSystem, directory, identity);
+  } finally {
+    await lock.close();
+  }
+  const entries = await withStore(context, clusterId, (store) => convert(context, store, source));
+  // The directory may have been restored from a backup since an earlier attempt.
+  const keys = new Set([MIGRATION_KEY, ...entries.map(({ key }) => key)]);
+  const leftovers = metadata.cachedList('').filter(({ key }) => !keys.has(key));
+  await writer.writeInBatches('copying metadata', [
+    ...entries,
+    ...leftovers.map(({ key }) => ({ key, value: undefined })),
+  ]);
+  await writer.write(finalEntries);
+  return { clusterId, isNew: true };
+}
+
+async function requireIdentity({
+  fileSystem,
+  config: { dataDirectory, nodeId },
+}: OfflineContext): Promise<NodeIdentity> {
+  const identity = await readNodeIdentity(fileSystem, dataDirectory);
+  if (identity === undefined)
+    throw new ClusterError(`${dataDirectory} is not a data directory: it has no node.json`);
+  if (identity.nodeId !== nodeId)
+    throw new ClusterError(
+      `${dataDirectory} belongs to node ${identity.nodeId}; set server.node_id to that ID`,
+    );
+  return identity;
+}
+
+async function checkSource(
+  { config, metadata, fileSystem }: OfflineContext,
+  identity: NodeIdentity,
+): Promise<void> {
+  const directory = config.dataDirectory;
+  if (metadata.cachedList('').length > 0 && metadata.cached(MIGRATION_KEY)?.value !== identity.diskId)
+    throw new ClusterError(
+      `etcd has other keys under /polylog/${config.cluster.name}/; choose another cluster.name`,
+    );
+  // Only a single node recovers its own QoS 2 state after a crash.
+  if (!identity.isClusterMember && !identity.previousStopWasClean)
+    throw new ClusterError(
+      `the node in ${directory} did not stop cleanly; start it once without [cluster] and stop it with SIGTERM`,
+    );
+  if ((await new MetadataRevisionFile(fileSystem, directory).read()).revision > 0)
+    throw new ClusterError(
+      `${directory} has already run in a cluster, so its meta/ is out of date; check cluster.name, or restore etcd and run \`polylog cluster recover\``,
+    );
+}
+
+async function readMetaStore({ config, fileSystem }: OfflineContext): Promise<readonly MetaEntry[]> {
+  const path = join(config.dataDirectory, 'meta');
+  if (!(await levelDatabaseExists(fileSystem, path)))
+    throw new ClusterError(`${path} is missing; restore it, or run \`polylog log rebuild-meta\``);
+  const store = await openMetaStore(path);
+  return store.list('').finally(() => store.close());
+}
+
+async function convert(
+  { config, onProgress }: OfflineContext,
+  store: LogStore,
+  source: readonly MetaEntry[],
+): Promise<Entry[]> {
+  const { nodeId, diskId } = store.identity;
+  const { host, port } = config.cluster.peer.advertised ?? config.cluster.peer;
+  // The disk ID keeps an empty directory with this node ID from being taken for the only replica.
+  const node: NodeRecord = {
+    diskId,
+    peer: { host, port },
+    endpoints: [],
+    featureLevel: FEATURE_LEVEL,
+    draining: false,
+    stopping: false,
+  };
+  const entries: Entry[] = [{ key: nodeKey(nodeId), value: node }];
+  const byKey = new Map(source.map((entry) => [entry.key, entry]));
+  for (const [index, entry] of source.entries()) {
+    onProgress?.('reading metadata', index, source.length);
+    if (!entry.key.startsWith(TOPIC_PREFIX)) {
+      if (!entry.key.startsWith(LEADERS_PREFIX)) entries.push(entry);
+      continue;
+    }
+    const { name, record } = readTopicEntry(entry);
+    const { topicId, logIds } = record;
+    if (record.state === 'deleting') {
+      entries.push({
+        key: tombstoneKey(topicId),
+        value: { name, logIds, nodes: [nodeId] } satisfies Tombstone,
+      });
+      continue;
+    }
+    const leadersEntry = byKey.get(leadersKeyOf(topicId));
+    const leaders = leadersEntry === undefined ? [] : readLeadersEntry(leadersEntry);
+    for (const partition of logIds.keys()) {
+      const leaderEpoch =
+        Math.max(
+          leaders[partition]?.leaderEpoch ?? 0,
+          await store.diskLeaderEpoch(name, topicId, partition),
+        ) + 1;
+      entries.push({
+        key: partitionKey(topicId, partition),
+        value: { ...newPartition([nodeId], 1, NO_NODES), leaderEpoch },
+      });
+    }
+    const grows = record.internal && config.cluster.sharedDirectory === undefined;
+    entries.push({
+      key: entry.key,
+      value: { ...record, replication: { factor: grows ? DEFAULT_REPLICATION_FACTOR : 1, grows } },
+    });
+  }
+  return entries;
+}

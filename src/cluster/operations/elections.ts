@@ -1,0 +1,82 @@
+// The elections that an operator can request.
+import type { Election, PartitionName, Peers } from '../../../protocols/port/index.ts';
+import type { HubTopics } from '../../hub/topics/topics.ts';
+import {
+  electIfNeeded,
+  electPreferred,
+  longestLog,
+  withLeader,
+  withSoleCandidate,
+} from '../controller/election.ts';
+import type { PartitionRecord } from '../metadata/records.ts';
+import { hasLiveLeader, type MetadataView } from '../metadata/view.ts';
+import { nameOf, type PartitionDecision, refuse } from './changes.ts';
+
+const LOG_END_METHOD = 'replica.log-end';
+const LOG_END_TIMEOUT_MS = 5000;
+
+type LogEndRequest = { readonly topicId: string; readonly partition: number };
+type LogEndReply = { readonly lastEpoch: number; readonly logEndOffset: number } | null;
+
+export function serveLogEnds(peers: Peers, topics: HubTopics): void {
+  peers.handle<LogEndRequest, LogEndReply>(LOG_END_METHOD, ({ topicId, partition }) => {
+    const log = topics.getById(topicId)?.partitions[partition]?.log;
+    if (log?.replica === undefined || log.failed !== undefined) return null;
+    return { lastEpoch: log.replica.lastEpoch, logEndOffset: log.logEndOffset };
+  });
+}
+
+export function decidePreferred(
+  view: MetadataView,
+  { topic, partition }: PartitionName,
+  record: PartitionRecord,
+): PartitionDecision<Election> {
+  const name = nameOf({ topic, partition });
+  const leader = record.preferredLeader ?? record.replicas[0]!;
+  const elected = electPreferred(record, view);
+  if (elected !== record) return { record: elected, result: { topic, partition, leader } };
+  if (record.leader === leader && hasLiveLeader(view, record))
+    return refuse('not-needed', `node ${leader} already leads ${name}`);
+  return refuse(
+    'no-candidate',
+    `node ${leader}, the preferred leader of ${name}, is down, draining or out of sync`,
+  );
+}
+
+export async function decideUnclean(
+  view: MetadataView,
+  peers: Peers,
+  { topic, partition }: PartitionName,
+  record: PartitionRecord,
+): Promise<PartitionDecision<Election>> {
+  const name = nameOf({ topic, partition });
+  if (view.isSharedVolume || hasLiveLeader(view, electIfNeeded(record, view)))
+    return refuse('not-needed', `${name} needs no recovery: a live node has all its committed records`);
+  const request = { topicId: view.topics.get(topic)!.value.topicId, partition };
+  const nodeIds = record.replicas.filter((nodeId) => view.live.has(nodeId));
+  const answers = await Promise.all(
+    nodeIds.map((nodeId) =>
+      peers.request<LogEndRequest, LogEndReply>(nodeId, LOG_END_METHOD, request, LOG_END_TIMEOUT_MS),
+    ),
+  );
+  const logs = [];
+  for (const [index, answer] of answers.entries()) {
+    const nodeId = nodeIds[index]!;
+    if (answer.failed !== undefined)
+      return refuse(
+        'no-candidate',
+        `node ${nodeId} may have the longest log of ${name}, but did not answer; try again, or stop it`,
+      );
+    if (answer.reply !== null) logs.push({ nodeId, ...answer.reply });
+  }
+  const winner = longestLog(logs);
+  if (winner === undefined)
+    return refuse(
+      'no-candidate',
+      `no replica of ${name} is usable; start one of its nodes (${record.replicas.join(', ')}), with an empty data directory if its disk is lost`,
+    );
+  return {
+    record: withLeader(withSoleCandidate(record, winner.nodeId), winner.nodeId, view),
+    result: { topic, partition, leader: winner.nodeId, logEnd: winner.logEndOffset },
+  };
+}

@@ -1,0 +1,181 @@
+// The commands that change a running cluster, through the CLI and the admin API.
+import { once } from 'node:events';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { SHARED_VOLUME_SETTINGS, startCluster, type TestCluster } from '../../../helpers/cluster.ts';
+import { connectMqtt } from '../../../release/application.ts';
+import { runCommand } from '../../cli/run-command.ts';
+import { createTopic, publish } from '../records.ts';
+import { MQTT_LISTENER } from './fixture.ts';
+
+let cluster: TestCluster;
+
+const hub = () => cluster.node(1).broker.hub;
+const run = (command: string, input?: string) =>
+  runCommand({ url: cluster.node(1).adminUrl, broker: cluster.node(1).broker }, command, input);
+
+async function succeed(command: string): Promise<string> {
+  const { exitCode, out, err } = await run(command);
+  expect({ exitCode, err }).toEqual({ exitCode: 0, err: '' });
+  return out;
+}
+
+async function expectRefusal(command: string, reason: string): Promise<void> {
+  const { exitCode, err } = await run(command);
+  expect(err).toContain(reason);
+  expect(exitCode).not.toBe(0);
+}
+
+/** Creates a topic for one test. */
+async function topicOn(name: string, replicas: number[], config = {}): Promise<void> {
+  await createTopic(cluster.node(1), name, {
+    assignments: [replicas],
+    replicationFactor: replicas.length,
+    config,
+  });
+  onTestFinished(async () => void (await hub().topics.delete(name)));
+  await cluster.settled();
+  expect(await publish(cluster.leaderOf(name), name)).toBe(1);
+}
+
+describe('a replicated cluster', () => {
+  beforeAll(async () => {
+    cluster = await startCluster({ toml: MQTT_LISTENER, settings: ['topics.state_partitions=1'] });
+  });
+  afterAll(() => cluster.stop());
+
+  it('moves a partition with its records, except in a dry run', async () => {
+    await topicOn('moved', [1]);
+    expect(await succeed('partitions move moved:0 --to 2,3 --rate 1KiB --dry-run')).toMatch(
+      /moved:0 +1 +2,3/,
+    );
+    expect([hub().cluster.replicasOf('moved', 0), hub().cluster.operations!.moveRate]).toEqual([[1], 0]);
+    await succeed('partitions move moved:0 --to 2,3');
+    expect(await publish(cluster.node(2), 'moved')).toBe(2);
+    expect(await succeed('partitions list --search moved')).toMatch(/moved:0 +2 +2,3 +2,3 +2 /);
+    await succeed('partitions move moved:0 --to 3,2');
+    expect(await succeed('partitions elect moved:0')).toBe('moved:0: leader 3\n');
+    expect(hub().cluster.leaderOf('moved', 0)).toBe(3);
+  });
+
+  it('holds a move at its rate limit, cancels it, and completes it once the limit is lifted', async () => {
+    await topicOn('slow', [1]);
+    await topicOn('first', [1]);
+    // One batch uses up the budget for over a minute of ticks.
+    await run('produce first', 'x'.repeat(1000));
+    await succeed('partitions move first:0 --to 2 --rate 1B --no-wait');
+    await vi.waitUntil(
+      () => cluster.node(2).broker.hub.topics.partition('first', 0)!.log?.logEndOffset,
+      10_000,
+    );
+    await succeed('partitions move slow:0 --to 3 --no-wait');
+    expect(await succeed('partitions list --search slow')).toMatch(/slow:0 +1 +3,1 +1 +1 +1 +3 +1/);
+    await succeed('partitions move slow:0 --cancel');
+    expect(hub().cluster.replicasOf('slow', 0)).toEqual([1]);
+    await succeed('partitions move slow:0 --to 3 --rate 0B');
+    expect(await publish(cluster.node(3), 'slow')).toBe(2);
+  });
+
+  it('keeps a lowered replication factor, also for new partitions', async () => {
+    await createTopic(cluster.node(1), 'shrunk');
+    await succeed('partitions rebalance shrunk --replication-factor 2');
+    await hub().topics.addPartitions('shrunk', 2);
+    expect([0, 1].map((partition) => hub().cluster.replicasOf('shrunk', partition).length)).toEqual([2, 2]);
+    await hub().topics.delete('shrunk');
+  });
+
+  it('refuses invalid and unsafe changes with the reason', async () => {
+    await topicOn('t', [1, 2], { 'min.insync.replicas': '2' });
+    for (const [command, reason] of [
+      ['partitions move t:0 --to 3', 'below its min.insync.replicas of 2'],
+      ['partitions move t:0 --to 1,9', 'node 9 is not in the cluster'],
+      ['partitions move t:0 --to 1,1', 'a node is listed more than once'],
+      ['partitions move t:0 t:0 --to 1,3', 't:0 is listed more than once'],
+      ['partitions move t:0 t:1 --to 1,3', 't:1 does not exist'],
+      ['partitions move t:0 --cancel', 'not being reassigned'],
+      ['partitions move t:0', '--to'],
+      ['partitions rebalance --exclude 3', 'needs 3 replicas'],
+      ['partitions recover t:0 --lose-data', 'needs no recovery'],
+      ['nodes drain 2', 't:0 would be below min.insync.replicas'],
+      ['nodes drain 9', 'not in the cluster'],
+      ['nodes remove 2', 'rebalance --exclude 2'],
+    ] as const)
+      await expectRefusal(command, reason);
+    await succeed('nodes drain 2 --force --dry-run');
+    expect(hub().cluster.replicasOf('t', 0)).toEqual([1, 2]);
+    expect(await succeed('nodes list')).not.toContain('draining');
+  });
+
+  it('drains a node of leaders, ISRs and MQTT clients until it is undrained', async () => {
+    const url = `mqtt://127.0.0.1:${cluster.node(3).mqttPort}`;
+    const disconnected = once((await connectMqtt(url, { protocolVersion: 5 })) as never, 'disconnect');
+    await succeed('nodes drain 3');
+    expect(await succeed('nodes list')).toMatch(/^3 +draining .* 0 +\d+ +0$/m);
+    expect(await disconnected).toMatchObject([{ reasonCode: 0x8b }]);
+    await expect(connectMqtt(url, { protocolVersion: 5 })).rejects.toMatchObject({ code: 0x88 });
+    expect(cluster.node(3).broker.ready()).toEqual(['the node is drained']);
+    await succeed('nodes undrain 3');
+    await cluster.settled();
+  });
+
+  it('accepts only one of two concurrent drains', async () => {
+    const results = await Promise.all(
+      [2, 3].map((id) => cluster.node(id).broker.hub.cluster.operations!.drain(id)),
+    );
+    expect(results.map((result) => result?.refused).sort()).toEqual(['unsafe', undefined]);
+    for (const id of [2, 3]) await succeed(`nodes undrain ${id}`);
+  });
+
+  it('elects an out-of-sync replica only with --lose-data, and truncates the other when it returns', async () => {
+    await topicOn('lossy', [2, 3]);
+    await cluster.node(3).stop();
+    expect(await publish(cluster.node(2), 'lossy')).toBe(2);
+    await cluster.node(2).stop();
+    await expectRefusal('partitions recover lossy:0 --lose-data', 'no replica of lossy:0 is usable');
+    await cluster.start(3);
+    await expectRefusal('partitions move lossy:0 --to 1,3', 'no leader to copy from');
+    await expectRefusal('partitions recover lossy:0', 'from offset 1 on');
+    expect(await succeed('partitions recover lossy:0 --lose-data')).toBe('lossy:0: leader 3, log end 1\n');
+    await cluster.start(2);
+    await cluster.settled();
+    expect(cluster.node(2).broker.hub.topics.partition('lossy', 0)!.logEndOffset).toBe(1);
+    expect(await publish(cluster.node(3), 'lossy')).toBe(2);
+  });
+
+  it('upgrades only when every node supports the level', async () => {
+    const lowerLevel = (from: string, to: string) => {
+      const value = JSON.stringify({
+        ...JSON.parse(cluster.etcd.entries.get(`/polylog/test/${from}`)!.value!),
+        featureLevel: 0,
+      });
+      cluster.etcd.transact({
+        compare: [],
+        put: [{ key: `/polylog/test/${to}`, value }],
+        delete: [],
+        leaseId: undefined,
+      });
+    };
+    lowerLevel('cluster', 'cluster');
+    lowerLevel('node/3', 'node/7');
+    await expectRefusal('cluster upgrade', 'do not support feature level 1: 7');
+    await succeed('nodes remove 7');
+    expect(await succeed('cluster upgrade')).toContain('from 0 to 1');
+    expect(await succeed('cluster upgrade')).toContain('already');
+  });
+});
+
+it('moves and drains on a shared volume', async () => {
+  cluster = await startCluster({
+    nodes: 2,
+    toml: MQTT_LISTENER,
+    settings: [...SHARED_VOLUME_SETTINGS, 'topics.state_partitions=1'],
+  });
+  onTestFinished(() => cluster.stop());
+  await topicOn('t', [1]);
+  await expectRefusal('partitions move t:0 --to 1,2', 'exactly one replica');
+  await succeed('partitions move t:0 --to 2');
+  expect(await publish(cluster.node(2), 't')).toBe(2);
+  await succeed('nodes drain 2');
+  await expectRefusal('nodes drain 1', 'last available node');
+  await expectRefusal('nodes remove 2', 'stop it first');
+  expect(await publish(cluster.node(1), 't')).toBe(3);
+});

@@ -1,0 +1,132 @@
+import { mkdirSync, mkdtempSync, readFileSync, renameSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, expect, it, vi } from 'vitest';
+import { startBroker } from '../../../../src/broker.ts';
+import { migrateToCluster } from '../../../../src/cluster/offline/migration.ts';
+import { SHARED_VOLUME_SETTINGS, TestCluster } from '../../../helpers/cluster.ts';
+import { recordingLogger } from '../../../helpers/hub.ts';
+import { kafkajsOn } from '../../../helpers/kafka-clients.ts';
+import { connectMqtt } from '../../../release/application.ts';
+import { type Shutdown, unpackFixture } from '../../../release/data-archive.ts';
+import { BILLING_OFFSETS, BINARY, COUNTER, MQTT5_SESSION } from '../../../release/sample-data.ts';
+import { runCommand } from '../../cli/run-command.ts';
+import { publish } from '../records.ts';
+import { INTERRUPTED, MQTT_LISTENER, offline } from './fixture.ts';
+
+let cluster: TestCluster;
+let directory: string;
+
+function prepare(shutdown: Shutdown = 'clean-stop', settings: string[] = []): void {
+  cluster = new TestCluster(mkdtempSync(join(tmpdir(), 'polylog-migration-')), {
+    toml: MQTT_LISTENER,
+    settings,
+  });
+  directory = cluster.configOf(1).dataDirectory;
+  const { writtenAtMs } = unpackFixture('6687b7e', shutdown, directory);
+  // Otherwise the fixture's transactions, offsets and sessions have expired.
+  const now = Date.now;
+  const ageMs = now() - writtenAtMs;
+  vi.spyOn(Date, 'now').mockImplementation(() => now() - ageMs);
+}
+
+async function cleanUp(): Promise<void> {
+  await cluster.stop();
+  vi.restoreAllMocks();
+}
+afterEach(cleanUp);
+
+const migrate = (interruptAt?: number) => offline(cluster, 1, migrateToCluster, interruptAt);
+const etcdContents = () => new Map(Array.from(cluster.etcd.entries, ([key, { value }]) => [key, value]));
+
+function startAlone() {
+  const { cluster: _, ...config } = cluster.configOf(1);
+  return startBroker(config, recordingLogger([]));
+}
+
+it("serves a release's data from new nodes after the original one stops", async () => {
+  prepare();
+  await migrate();
+  const first = await cluster.start(1);
+  const [second] = await Promise.all([cluster.start(2), cluster.start(3)]);
+  const run = (command: string) => runCommand({ url: second.adminUrl, broker: second.broker }, command);
+  const get = async (path: string) => (await fetch(`${second.adminUrl}/api/v1/${path}`)).json();
+  const orders = await get('topics/orders/records');
+  expect(await run('partitions rebalance --replication-factor 3')).toMatchObject({ exitCode: 0 });
+  await cluster.settled();
+  await first.stop();
+  await cluster.settled();
+
+  expect(await get('topics/orders/records')).toEqual(orders);
+  expect(await get('topics/counter/records?limit=1000')).toMatchObject({
+    items: COUNTER.map((value, offset) => ({ offset, value })),
+  });
+  expect(await get('topics/payments/offsets')).toMatchObject({
+    partitions: [{ lastStable: 6, highWatermark: 8 }],
+  });
+  expect(await publish(cluster.leaderOf('trimmed'), 'trimmed')).toBe(4);
+  const admin = kafkajsOn(second.kafkaPort).admin();
+  await admin.connect();
+  const offsets = (await admin.fetchOffsets({ groupId: 'billing' })).flatMap(({ partitions }) => partitions);
+  await admin.disconnect();
+  expect(offsets.sort((a, b) => a.partition - b.partition)).toEqual(BILLING_OFFSETS);
+
+  const connect = (options: object) => connectMqtt(`mqtt://127.0.0.1:${second.mqttPort}`, options);
+  for (const [options, payload] of [
+    [{ clientId: 'offline', clean: false }, 'first'],
+    [{ clientId: 'unacknowledged', clean: false }, 'unacknowledged'],
+    [MQTT5_SESSION, BINARY],
+    [{ ...MQTT5_SESSION, clientId: 'shared' }, BINARY],
+  ] as const) {
+    const client = await connect(options);
+    expect((await client.messages.next()).payload).toEqual(Buffer.from(payload));
+    await client.endAsync(true);
+  }
+  const client = await connect({ clientId: 'unreleased', clean: false });
+  const before = await get('topics/hub/offsets');
+  await client.publishAsync('hub/once', 'once', { qos: 2, dup: true });
+  expect(await get('topics/hub/offsets')).toEqual(before);
+  await client.subscribeAsync('hub/retained/#');
+  expect(await client.messages.next()).toMatchObject({ payload: Buffer.from('new'), retain: true });
+  await client.endAsync(true);
+});
+
+it('reaches the same result after an interruption at each step, and starts no node before that', async () => {
+  prepare();
+  await migrate();
+  const expected = etcdContents();
+  for (let point = 0; point < 6; point++) {
+    await cleanUp();
+    prepare();
+    await expect(migrate(point)).rejects.toBe(INTERRUPTED);
+    if (point < 5) await expect(cluster.start(1)).rejects.toThrow('polylog cluster init');
+    if (point > 1) await expect(startAlone()).rejects.toThrow('cannot start alone');
+    expect(await migrate()).toMatchObject({ isNew: point < 5 });
+    expect(etcdContents()).toEqual(expected);
+  }
+});
+
+it('changes nothing for a crashed node, a running node or a dry run', async () => {
+  prepare('killed');
+  await expect(migrate()).rejects.toThrow('did not stop cleanly');
+  const broker = await startAlone();
+  await expect(migrate()).rejects.toMatchObject({ code: 'locked' });
+  await broker.stop();
+  const identity = readFileSync(join(directory, 'node.json'));
+  await offline(cluster, 1, (context) => migrateToCluster(context, true));
+  expect([etcdContents().size, readFileSync(join(directory, 'node.json'))]).toEqual([0, identity]);
+});
+
+it('migrates to a shared volume, but never again from the outdated MetaStore', async () => {
+  prepare('clean-stop', SHARED_VOLUME_SETTINGS);
+  const volume = cluster.configOf(1).cluster.sharedDirectory!;
+  mkdirSync(volume);
+  renameSync(join(directory, 'topics'), join(volume, 'topics'));
+  await migrate();
+  const node = await cluster.start(1);
+  await cluster.settled();
+  expect(await publish(node, 'trimmed')).toBe(4);
+  await node.stop();
+  cluster.etcd.entries.clear();
+  await expect(migrate()).rejects.toThrow('already run in a cluster');
+});
