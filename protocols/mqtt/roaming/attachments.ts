@@ -1,7 +1,9 @@
 // The connections of this node. Answers their coordinators, and verifies them after an eviction or a failover.
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import type { Partition, Timer } from '../../port/index.ts';
-import { unavailableError } from '../errors.ts';
+import { isBridgeClientId } from '../bridge-names.ts';
+import { REASON } from '../reason-codes.ts';
+import { MqttError, unavailableError } from '../errors.ts';
 import { ConnectedSessions } from '../persistence/connected-sessions.ts';
 import type { RestoreOptions } from '../persistence/restore-session.ts';
 import { type AttachedClient, Attachment, type AttachmentHost, lostContactError } from './attachment.ts';
@@ -15,6 +17,7 @@ import {
   REVOCATION_WAIT_MS,
 } from './messages.ts';
 
+const DRAINED = 'This node is drained; connect to another';
 const TICK_MS = 500;
 const TICKS_PER_CHECKPOINT = 20;
 /** Concurrent verifications per state partition. */
@@ -73,6 +76,7 @@ export class Attachments implements AttachmentHost {
 
   /** @throws MqttError */
   add(client: AttachedClient, clientId: string): Attachment {
+    if (this.#hub.cluster.operations?.isDrained && !isBridgeClientId(clientId)) throw unavailableError(DRAINED);
     const attachment = new Attachment(this, client, clientId);
     if (this.#isIsolated() || this.#work[attachment.partition]!.releaseCount >= RELEASES_MAX)
       throw unavailableError('This node cannot reach the session coordinator');
@@ -166,6 +170,10 @@ export class Attachments implements AttachmentHost {
     if (this.#isIsolated()) {
       const error = lostContactError();
       for (const { client } of attachments.values()) if (!client.isAwaitingConnect) client.fail(error);
+    }
+    if (cluster.operations?.isDrained) {
+      const error = new MqttError('unavailable', REASON.SERVER_SHUTTING_DOWN, DRAINED);
+      for (const { client, ref } of attachments.values()) if (!client.isAwaitingConnect && !isBridgeClientId(ref.clientId)) client.fail(error);
     }
     if (++this.#tickCount % TICKS_PER_CHECKPOINT === 0)
       for (const attachment of attachments.values()) attachment.checkpoint();

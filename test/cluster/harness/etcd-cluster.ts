@@ -1,7 +1,8 @@
 // Real etcd members on loopback.
+import { rmSync } from 'node:fs';
 import { ok } from 'node:assert/strict';
 import { basename, join } from 'node:path';
-import { isInstalled } from '../../helpers/child.ts';
+import { isInstalled, run } from '../../helpers/child.ts';
 import { addressOf, freePort } from './ports.ts';
 import { Service } from './service.ts';
 import { until } from './until.ts';
@@ -11,6 +12,10 @@ export interface EtcdMember {
   readonly port: number;
   readonly metricsPort: number;
   readonly process: Service;
+  /** Runs `etcdctl` against this member, without TLS. */
+  control(...args: string[]): Promise<string>;
+  /** Replaces the stopped member's data. */
+  loadSnapshot(file: string): Promise<unknown>;
 }
 
 export interface EtcdOptions {
@@ -72,7 +77,14 @@ export class EtcdCluster {
       };
       const args = Object.entries(settings).map(([flag, value]) => `--${flag}=${value}`);
       const process = new Service(['etcd', ...args, ...flags], join(directory, `${name}.log`));
-      return { name, port, metricsPort, process };
+      const control = async (...command: string[]) => `${await run('etcdctl', [`--endpoints=${clientUrl}`, ...command])}`;
+      const loadSnapshot = async (file: string) => {
+        rmSync(settings['data-dir'], { recursive: true });
+        const command = ['snapshot', 'restore', file, ...args.filter((flag) => /^--(?:name|data-dir|initial-)/.test(flag))];
+        // Newer releases restore only with etcdutl.
+        return (await isInstalled('etcdutl')) ? run('etcdutl', command) : control(...command);
+      };
+      return { name, port, metricsPort, process, control, loadSnapshot };
     };
     const cluster = new EtcdCluster(plans.map(launch));
     await cluster.recover();
@@ -85,6 +97,12 @@ export class EtcdCluster {
     for (const member of this.members)
       await until(`${member.name} has a leader`, async () => ok(await isSet(member, 'has_leader')));
   }
+
+  async restore(snapshot: string): Promise<void> {
+ await this.stop();
+ for (const member of this.members) await member.loadSnapshot(snapshot);
+ await this.recover();
+ }
 
   leader(): Promise<EtcdMember> {
     const ifLeader = async (member: EtcdMember) => {

@@ -3,7 +3,7 @@ import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { stringify } from 'smol-toml';
 import type { ClusterStatus } from '../../../src/admin/node/cluster.ts';
-import { Child, type Finished } from '../../helpers/child.ts';
+import { Child, type Finished, run } from '../../helpers/child.ts';
 import { addressOf, freePort } from './ports.ts';
 import { type Links, type Route, TcpProxy } from './proxy.ts';
 import { Service } from './service.ts';
@@ -89,6 +89,11 @@ export class HubNode {
     await this.#openProxies();
     return new Child(process.execPath, [PROGRAM, ...args, '--config', this.configFile]).finished;
   }
+
+  /** Runs a `polylog` command against this hub's admin API. Throws if it fails. */
+  async admin(command: string): Promise<void> {
+ await run(process.execPath, [PROGRAM, ...command.split(' '), '--admin', this.address('http')]);
+ }
 
   /** Calls the admin API. Throws unless the status is 2xx. */
   async request<Body>(method: string, path: string, body?: object): Promise<Body> {

@@ -16,6 +16,8 @@ export interface ClusterOptions extends HubSettings {
   readonly etcdMembers?: number;
   /** Enables `links`. Without proxies, nodes connect directly, with TLS and a shared secret. */
   readonly isProxied?: boolean;
+  /** Replaces `cluster init` on the first hub. The caller then starts the hubs. */
+  readonly initialize?: (hub: HubNode) => Promise<void>;
   readonly isSharedVolume?: boolean;
 }
 
@@ -58,6 +60,7 @@ export class ProcessCluster {
     try {
       for (let nodeId = 1; nodeId <= nodes; nodeId++)
         cluster.hubs.push(await cluster.createHub(`hub-${nodeId}`, { nodeId }));
+      if (options.initialize) { await options.initialize(cluster.hubs[0]!); return cluster; }
       const { code, stderr } = await cluster.hubs[0]!.command('cluster', 'init');
       equal(code, 0, `${stderr}`);
       await cluster.recover();

@@ -18,7 +18,7 @@ const HOLD_MS_MAX = 1200;
 const ROUNDS_PER_PROGRESS_CHECK = 3;
 
 /** Compaction is local to each replica, so it is postponed to keep the replicas comparable. */
-const HUB_CONFIG = `
+export const HUB_CONFIG = `
 [storage]
 check_interval = "1d"
 [topics]

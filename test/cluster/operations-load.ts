@@ -1,0 +1,32 @@
+// A cluster under Kafka and MQTT load, for the tests of planned operations.
+import { ProcessCluster } from './harness/process-cluster.ts';
+import { MQTT_WORKLOADS } from './rounds/mqtt-workloads.ts';
+import { awaitProgress, finishAndVerify, HUB_CONFIG } from './rounds/rounds.ts';
+import { javaWorkload } from './rounds/sequence-workloads.ts';
+import type { Workload } from './rounds/workload.ts';
+
+/** Throws if a client fails or a message is lost. Returns the workloads' summaries. */
+export async function underLoad(operate: (cluster: ProcessCluster, workloads: readonly Workload[]) => Promise<void>): Promise<string[]> {
+  const starters = await Promise.all([javaWorkload(), MQTT_WORKLOADS['MQTTNAME']!()]);
+  const cluster = await ProcessCluster.start({ etcdMembers: 1, listeners: { mqtt: {} }, toml: HUB_CONFIG });
+  let keepFiles = true;
+  try {
+    const workloads = await Promise.all(starters.map((start) => start(cluster)));
+    await awaitProgress(workloads);
+    await operate(cluster, workloads);
+    await awaitProgress(workloads);
+    const summaries = await finishAndVerify(cluster, workloads);
+    keepFiles = false;
+    return summaries;
+  } finally {
+    await cluster.stop({ keepFiles });
+  }
+}
+
+/** Restarts every node, one at a time. */
+export async function rollingRestart(cluster: ProcessCluster): Promise<void> {
+  for (const hub of cluster.hubs) {
+    await hub.stop('SIGTERM');
+    await cluster.recover();
+  }
+}
