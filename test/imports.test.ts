@@ -18,7 +18,8 @@ const LAYERS = {
     'admin bridge handlers transports lending roaming system security share retained persistence delivery backlog order publish session state-records subscriptions output mapping records packets',
   'src/admin/':
     'dashboard cluster monitoring openapi node mqtt transactions groups tail records topics security auth http',
-  'src/cluster/': 'offline operations topics forwarding volume replication controller membership metadata peers etcd',
+  'src/cluster/':
+    'offline operations topics forwarding volume replication controller membership metadata peers etcd',
   'src/cli/': 'bench log messages admin init server credentials terminal',
 };
 

@@ -75,7 +75,11 @@ export async function writeWholeFile(
 }
 
 /** Returns undefined if the file is missing, and UNREADABLE for invalid JSON or a checksum mismatch. */
-export async function readJsonFile(fileSystem: FileSystem, path: string, bytesMax = JSON_FILE_BYTES_MAX): Promise<unknown> {
+export async function readJsonFile(
+  fileSystem: FileSystem,
+  path: string,
+  bytesMax = JSON_FILE_BYTES_MAX,
+): Promise<unknown> {
   const file = await openIfExists(fileSystem, path);
   if (file === undefined) return undefined;
   try {

@@ -6,8 +6,10 @@ import { javaWorkload } from './rounds/sequence-workloads.ts';
 import type { Workload } from './rounds/workload.ts';
 
 /** Throws if a client fails or a message is lost. Returns the workloads' summaries. */
-export async function underLoad(operate: (cluster: ProcessCluster, workloads: readonly Workload[]) => Promise<void>): Promise<string[]> {
-  const starters = await Promise.all([javaWorkload(), MQTT_WORKLOADS['MQTTNAME']!()]);
+export async function underLoad(
+  operate: (cluster: ProcessCluster, workloads: readonly Workload[]) => Promise<void>,
+): Promise<string[]> {
+  const starters = await Promise.all([javaWorkload(), MQTT_WORKLOADS['mqtt-messages']!()]);
   const cluster = await ProcessCluster.start({ etcdMembers: 1, listeners: { mqtt: {} }, toml: HUB_CONFIG });
   let keepFiles = true;
   try {

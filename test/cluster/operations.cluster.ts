@@ -13,7 +13,15 @@ const PASSWORD = 'correct horse battery';
 const cluster = await ProcessCluster.start({
   etcdMembers: 1,
   listeners: { kafka: { anonymous: true }, http: { auth: ['plain'] } },
-  toml: `[topics]\nstate_partitions = 1\n[[user]]\nname = "root"\npassword = "${PASSWORD}"\nrole = "admin"`,
+  toml: stringify({
+    topics: { state_partitions: 1 },
+    user: [{ name: 'root', password: PASSWORD, role: 'admin' }],
+    access: [{ topic: '*' }, { cluster: true }].map((resource) => ({
+      user: 'ANONYMOUS',
+      allow: ['all'],
+      ...resource,
+    })),
+  }),
   login: `root:${PASSWORD}`,
   initialize: migrate,
 });
@@ -28,7 +36,10 @@ afterAll(() => cluster.stop({ keepFiles }));
 async function migrate(hub: HubNode) {
   const text = readFileSync(hub.configFile, 'utf8');
   const { cluster: _, listener, ...alone } = parse(text);
-  writeFileSync(hub.configFile, stringify({ ...alone, listener: (listener as { name: string }[]).filter(({ name }) => name !== 'peer') }));
+  writeFileSync(
+    hub.configFile,
+    stringify({ ...alone, listener: (listener as { name: string }[]).filter(({ name }) => name !== 'peer') }),
+  );
   await hub.start();
   await hub.request('POST', '/api/v1/users', { name: 'ada', password: PASSWORD, role: 'viewer' });
   await hub.request('POST', '/api/v1/topics', { topic: 'orders', partitions: 1 });
@@ -46,12 +57,16 @@ async function succeed(hub: HubNode, ...args: string[]): Promise<string> {
 }
 
 function append(hub: HubNode, topic: string, value: string) {
-  return hub.request('POST', `/api/v1/topics/${topic}/records`, { records: [{ value }] });
+  return hub.request('POST', `/api/v1/topics/${topic}/records`, { value });
 }
 
 async function valuesOf(topic: string): Promise<string[]> {
-  const { items } = await one.request<{ items: { value: string }[] }>('GET', `/api/v1/topics/${topic}/records`);
-  return items.map(({ value }) => value);
+  const headers = { authorization: `Basic ${btoa(`root:${PASSWORD}`)}` };
+  const response = await fetch(`http://${one.address('http')}/api/v1/topics/${topic}/records`, { headers });
+  return (await response.text())
+    .trim()
+    .split('\n')
+    .map((line) => JSON.parse(line).value);
 }
 
 test("a migrated node's users and records reach the other nodes", async () => {
@@ -65,18 +80,26 @@ test("a migrated node's users and records reach the other nodes", async () => {
 
 test("Kafka's tools reassign with a throttle, list, cancel, verify and elect", async () => {
   expect(await prepareKafkaTools()).toBeUndefined();
-  const tool = async (name: string, ...args: string[]) => `${await kafkaTool(`org.apache.kafka.tools.${name}`, ['--bootstrap-server', cluster.bootstrap, ...args])}`;
+  const tool = async (name: string, ...args: string[]) =>
+    `${await kafkaTool(`org.apache.kafka.tools.${name}`, ['--bootstrap-server', cluster.bootstrap, ...args])}`;
   const reassign = (...args: string[]) => tool('reassign.ReassignPartitionsCommand', ...args);
   const file = join(cluster.directory, 'plan.json');
   const plan = ['--reassignment-json-file', file];
-  const state = () => one.request<{ rate: number; reassignments: [] }>('GET', '/api/v1/cluster/reassignments');
-  const moved = () => until('the move is complete', async () => expect((await state()).reassignments).toEqual([]));
+  const state = () =>
+    one.request<{ rate: number; reassignments: [] }>('GET', '/api/v1/cluster/reassignments');
+  const moved = () =>
+    until('the move is complete', async () => expect((await state()).reassignments).toEqual([]));
   await cluster.createTopic('moved', 1);
-  await one.request('POST', '/api/v1/cluster/partitions:move', { moves: [{ topic: 'moved', partition: 0, replicas: [1] }] });
+  await one.request('POST', '/api/v1/cluster/partitions:move', {
+    moves: [{ topic: 'moved', partition: 0, replicas: [1] }],
+  });
   await moved();
   const values = ['a', 'b', 'c'].map((letter) => letter.repeat(10_000));
   for (const value of values) await append(one, 'moved', value);
-  writeFileSync(file, JSON.stringify({ version: 1, partitions: [{ topic: 'moved', partition: 0, replicas: [2, 3, 1] }] }));
+  writeFileSync(
+    file,
+    JSON.stringify({ version: 1, partitions: [{ topic: 'moved', partition: 0, replicas: [2, 3, 1] }] }),
+  );
 
   await reassign(...plan, '--execute', '--throttle', '10');
   expect(await reassign('--list')).toContain('moved-0: replicas: 2,3,1. adding: 2,3.');
@@ -85,7 +108,9 @@ test("Kafka's tools reassign with a throttle, list, cancel, verify and elect", a
   await reassign(...plan, '--execute', '--throttle', '10000000');
   await moved();
   await tool('LeaderElectionCommand', '--election-type', 'preferred', '--all-topic-partitions');
-  expect(await one.request('GET', '/api/v1/cluster/partitions?search=moved')).toMatchObject({ items: [{ leader: 2 }] });
+  expect(await one.request('GET', '/api/v1/cluster/partitions?search=moved')).toMatchObject({
+    items: [{ leader: 2 }],
+  });
   expect(await reassign(...plan, '--verify')).toContain('moved-0 is completed');
   expect((await state()).rate).toBe(0);
   expect(await valuesOf('moved')).toEqual(values);
@@ -94,7 +119,8 @@ test("Kafka's tools reassign with a throttle, list, cancel, verify and elect", a
 test('after an etcd restore, nodes refuse to start until a recovery that loses nothing', async () => {
   const [etcd] = cluster.etcd.members;
   const snapshot = join(cluster.directory, 'etcd.snapshot');
-  const revision = async () => JSON.parse(await etcd!.control('get', 'other', '--write-out=json')).header.revision;
+  const revision = async () =>
+    JSON.parse(await etcd!.control('get', 'other', '--write-out=json')).header.revision;
   await etcd!.control('snapshot', 'save', snapshot);
   await cluster.createTopic('later', 1);
   // The snapshot has this node in every ISR.
@@ -104,7 +130,8 @@ test('after an etcd restore, nodes refuse to start until a recovery that loses n
   await three.stop('SIGKILL');
   const lastRevision = await revision();
   await cluster.etcd.restore(snapshot);
-  for (let next = await revision(); next <= lastRevision; next++) await etcd!.control('put', 'other', 'application');
+  for (let next = await revision(); next <= lastRevision; next++)
+    await etcd!.control('put', 'other', 'application');
 
   const { code, stdout, stderr } = await one.command('start');
   expect([code, `${stdout}${stderr}`]).toEqual([1, expect.stringContaining('etcd lacks changes')]);

@@ -18,7 +18,13 @@ ok(Number.isInteger(count) && count > 0, 'the number of rolling restarts must be
 /** Returns a function that reports the longest gap since its previous call. */
 async function startProbe(cluster: ProcessCluster) {
   await cluster.createTopic('probe', PARTITIONS);
-  const client = cluster.startClient('probe', [...javaCommand('SequenceProgram'), cluster.bootstrap, 'probe', `${PARTITIONS}`, `${SEND_INTERVAL_MS}`]);
+  const client = cluster.startClient('probe', [
+    ...javaCommand('SequenceProgram'),
+    cluster.bootstrap,
+    'probe',
+    `${PARTITIONS}`,
+    `${SEND_INTERVAL_MS}`,
+  ]);
   const history = new SequenceHistory();
   const ackedAtMs = new Map<string, number>();
   let gapMs = 0;
@@ -36,7 +42,9 @@ async function startProbe(cluster: ProcessCluster) {
     gapMs = Math.max(gapMs, nowMs - (ackedAtMs.get(partition) ?? nowMs));
     ackedAtMs.set(partition, nowMs);
   });
-  await until('the probe is warm', () => ok(Math.min(...history.positions('acked', 'producer')) > WARM_UP_RECORDS));
+  await until('the probe is warm', () =>
+    ok(Math.min(...history.positions('acked', 'producer')) > WARM_UP_RECORDS),
+  );
   takeGapMs();
   return takeGapMs;
 }
@@ -52,7 +60,11 @@ const summaries = await underLoad(async (cluster, workloads) => {
     gapsMs.push(takeGapMs());
     process.stdout.write(`rolling restart ${round}/${count}: longest produce gap ${gapsMs.at(-1)} ms\n`);
   }
-  for (const hub of cluster.hubs) equal(hub.process.log.match(/^.*"(?:stop|handover)-incomplete".*$/gm), null);
+  for (const hub of cluster.hubs)
+    equal(hub.process.log.match(/^.*"(?:stop|handover)-incomplete".*$/gm), null);
 });
 const longestMs = Math.max(...gapsMs);
-process.stdout.write(`${summaries.join('\n')}\nlongest produce gap: ${longestMs} ms (target: below ${GAP_TARGET_MS} ms)\n`, () => process.exit(longestMs < GAP_TARGET_MS ? 0 : 1));
+process.stdout.write(
+  `${summaries.join('\n')}\nlongest produce gap: ${longestMs} ms (target: below ${GAP_TARGET_MS} ms)\n`,
+  () => process.exit(longestMs < GAP_TARGET_MS ? 0 : 1),
+);

@@ -2,10 +2,10 @@
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import type { Partition, Timer } from '../../port/index.ts';
 import { isBridgeClientId } from '../bridge-names.ts';
-import { REASON } from '../reason-codes.ts';
 import { MqttError, unavailableError } from '../errors.ts';
 import { ConnectedSessions } from '../persistence/connected-sessions.ts';
 import type { RestoreOptions } from '../persistence/restore-session.ts';
+import { REASON } from '../reason-codes.ts';
 import { type AttachedClient, Attachment, type AttachmentHost, lostContactError } from './attachment.ts';
 import { type CoordinatorClient, REQUEST_TIMEOUT_MS } from './coordinator-client.ts';
 import {
@@ -76,7 +76,8 @@ export class Attachments implements AttachmentHost {
 
   /** @throws MqttError */
   add(client: AttachedClient, clientId: string): Attachment {
-    if (this.#hub.cluster.operations?.isDrained && !isBridgeClientId(clientId)) throw unavailableError(DRAINED);
+    if (this.#hub.cluster.operations?.isDrained && !isBridgeClientId(clientId))
+      throw unavailableError(DRAINED);
     const attachment = new Attachment(this, client, clientId);
     if (this.#isIsolated() || this.#work[attachment.partition]!.releaseCount >= RELEASES_MAX)
       throw unavailableError('This node cannot reach the session coordinator');
@@ -173,7 +174,8 @@ export class Attachments implements AttachmentHost {
     }
     if (cluster.operations?.isDrained) {
       const error = new MqttError('unavailable', REASON.SERVER_SHUTTING_DOWN, DRAINED);
-      for (const { client, ref } of attachments.values()) if (!client.isAwaitingConnect && !isBridgeClientId(ref.clientId)) client.fail(error);
+      for (const { client, ref } of attachments.values())
+        if (!client.isAwaitingConnect && !isBridgeClientId(ref.clientId)) client.fail(error);
     }
     if (++this.#tickCount % TICKS_PER_CHECKPOINT === 0)
       for (const attachment of attachments.values()) attachment.checkpoint();

@@ -1,6 +1,7 @@
 // Real etcd members on loopback.
-import { rmSync } from 'node:fs';
+
 import { ok } from 'node:assert/strict';
+import { rmSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { isInstalled, run } from '../../helpers/child.ts';
 import { addressOf, freePort } from './ports.ts';
@@ -77,10 +78,16 @@ export class EtcdCluster {
       };
       const args = Object.entries(settings).map(([flag, value]) => `--${flag}=${value}`);
       const process = new Service(['etcd', ...args, ...flags], join(directory, `${name}.log`));
-      const control = async (...command: string[]) => `${await run('etcdctl', [`--endpoints=${clientUrl}`, ...command])}`;
+      const control = async (...command: string[]) =>
+        `${await run('etcdctl', [`--endpoints=${clientUrl}`, ...command])}`;
       const loadSnapshot = async (file: string) => {
         rmSync(settings['data-dir'], { recursive: true });
-        const command = ['snapshot', 'restore', file, ...args.filter((flag) => /^--(?:name|data-dir|initial-)/.test(flag))];
+        const command = [
+          'snapshot',
+          'restore',
+          file,
+          ...args.filter((flag) => /^--(?:name|data-dir|initial-)/.test(flag)),
+        ];
         // Newer releases restore only with etcdutl.
         return (await isInstalled('etcdutl')) ? run('etcdutl', command) : control(...command);
       };
@@ -99,10 +106,10 @@ export class EtcdCluster {
   }
 
   async restore(snapshot: string): Promise<void> {
- await this.stop();
- for (const member of this.members) await member.loadSnapshot(snapshot);
- await this.recover();
- }
+    await this.stop();
+    for (const member of this.members) await member.loadSnapshot(snapshot);
+    await this.recover();
+  }
 
   leader(): Promise<EtcdMember> {
     const ifLeader = async (member: EtcdMember) => {

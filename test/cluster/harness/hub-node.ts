@@ -92,8 +92,8 @@ export class HubNode {
 
   /** Runs a `polylog` command against this hub's admin API. Throws if it fails. */
   async admin(command: string): Promise<void> {
- await run(process.execPath, [PROGRAM, ...command.split(' '), '--admin', this.address('http')]);
- }
+    await run(process.execPath, [PROGRAM, ...command.split(' '), '--admin', this.address('http')]);
+  }
 
   /** Calls the admin API. Throws unless the status is 2xx. */
   async request<Body>(method: string, path: string, body?: object): Promise<Body> {

@@ -60,7 +60,10 @@ export class ProcessCluster {
     try {
       for (let nodeId = 1; nodeId <= nodes; nodeId++)
         cluster.hubs.push(await cluster.createHub(`hub-${nodeId}`, { nodeId }));
-      if (options.initialize) { await options.initialize(cluster.hubs[0]!); return cluster; }
+      if (options.initialize) {
+        await options.initialize(cluster.hubs[0]!);
+        return cluster;
+      }
       const { code, stderr } = await cluster.hubs[0]!.command('cluster', 'init');
       equal(code, 0, `${stderr}`);
       await cluster.recover();

@@ -6,6 +6,7 @@ import { deleteRecords } from './delete-records.ts';
 import { groups } from './groups.ts';
 import { MQTT_WORKLOADS, subscribedTransactions } from './mqtt.ts';
 import { producers } from './producers.ts';
+import { reassignments } from './reassignments.ts';
 import { topics } from './topics.ts';
 import { transactions } from './transactions.ts';
 import type { Workload } from './workload.ts';
@@ -23,6 +24,7 @@ export const WORKLOADS: Readonly<Record<string, Workload>> = {
   ...KAFKA_WORKLOADS,
   ...MQTT_WORKLOADS,
   'mqtt-transactions': subscribedTransactions,
+  reassignments,
 };
 
 /** One MQTT workload, and one or two Kafka workloads. `mqtt-transactions` counts as both. */

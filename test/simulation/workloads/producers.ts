@@ -1,14 +1,22 @@
 // Pipelining idempotent producers and a reader: every record is stored once, in order, at its acknowledged offset.
+
 import assert from 'node:assert/strict';
 import type { FetchedRecord } from '../../crash/record-batches.ts';
 import { KafkaClient } from '../kafka-client.ts';
 import { Producer } from '../producer.ts';
+import type { World } from '../world.ts';
 import { createReader } from './reader.ts';
-import type { Workload } from './workload.ts';
+import type { RunningWorkload, Workload } from './workload.ts';
 
-export const producers: Workload = async (world) => {
+export const producers: Workload = (world) => producersOf(world, 'events');
+
+export async function producersOf(
+  world: World,
+  topic: string,
+  config: Record<string, string> = {},
+): Promise<RunningWorkload> {
   const client = new KafkaClient(world);
-  const target = (await client.createTopic('events', 1))[0]!;
+  const target = (await client.createTopic(topic, 1, config))[0]!;
   const acknowledged: FetchedRecord[] = [];
   const reader = createReader(world, target);
   let recordCount = 0;
@@ -36,4 +44,4 @@ export const producers: Workload = async (world) => {
       reader.verify(acknowledged);
     },
   };
-};
+}

@@ -178,7 +178,7 @@ for (const [route, { valid, invalid }] of Object.entries(ROUTES)) {
 
     it.each(calls)('$path', async ({ status = 200, type = 'application/json', ...call }) => {
       const response = await hub().call({ method, ...call });
-      expect([response.status, response.status < 400 ? undefined : response.body]).toEqual([
+      expect([response.status, response.status === status ? undefined : response.body]).toEqual([
         status,
         undefined,
       ]);

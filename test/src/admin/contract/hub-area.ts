@@ -13,7 +13,13 @@ const CLUSTER_CHANGES = Object.entries({
   '/partitions:recover': { topic: 't', partition: 0 },
 }).map(([suffix, body]): [string, RouteCalls] => {
   const call = { method: 'POST', path: `/api/v1/cluster${suffix}` };
-  return [`POST ${call.path}`, { valid: [{ ...call, body, status: 409 }], invalid: [{ ...call, body: { ...body, dryrun: true }, rejected: [400, 'invalid_request', 'dryrun'] }] }];
+  return [
+    `POST ${call.path}`,
+    {
+      valid: [{ ...call, body, status: 409 }],
+      invalid: [{ ...call, body: { ...body, dryrun: true }, rejected: [400, 'invalid_request', 'dryrun'] }],
+    },
+  ];
 });
 
 export const hubArea: Area = {

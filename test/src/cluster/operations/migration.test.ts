@@ -51,16 +51,19 @@ it("serves a release's data from new nodes after the original one stops", async 
   const [second] = await Promise.all([cluster.start(2), cluster.start(3)]);
   const run = (command: string) => runCommand({ url: second.adminUrl, broker: second.broker }, command);
   const get = async (path: string) => (await fetch(`${second.adminUrl}/api/v1/${path}`)).json();
-  const orders = await get('topics/orders/records');
+  const read = async (topic: string) =>
+    (await (await fetch(`${second.adminUrl}/api/v1/topics/${topic}/records?limit=1000`)).text())
+      .trim()
+      .split('\n')
+      .map((line) => JSON.parse(line));
+  const orders = await read('orders');
   expect(await run('partitions rebalance --replication-factor 3')).toMatchObject({ exitCode: 0 });
   await cluster.settled();
   await first.stop();
   await cluster.settled();
 
-  expect(await get('topics/orders/records')).toEqual(orders);
-  expect(await get('topics/counter/records?limit=1000')).toMatchObject({
-    items: COUNTER.map((value, offset) => ({ offset, value })),
-  });
+  expect(await read('orders')).toEqual(orders);
+  expect(await read('counter')).toMatchObject(COUNTER.map((value, offset) => ({ offset, value })));
   expect(await get('topics/payments/offsets')).toMatchObject({
     partitions: [{ lastStable: 6, highWatermark: 8 }],
   });
