@@ -15,6 +15,7 @@ const EXTERNAL = [
   'msgpackr-extract',
   'snappy',
   'mqtt',
+  'tar',
 ];
 
 /** Keeps classic-level's binding.js external: it locates the native addon relative to its own path. */

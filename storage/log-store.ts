@@ -255,7 +255,7 @@ export class LogStore {
     return new MetadataRevisionFile(this.#store.fileSystem, this.#directory);
   }
 
-  /** Only for a cluster's replicas. */
+  /** Only for a cluster's replicas and for snapshots. */
   get context(): StoreContext {
     return this.#store;
   }

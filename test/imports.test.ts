@@ -10,7 +10,7 @@ import { describe, expect, it } from 'vitest';
 const LAYERS = {
   '': 'test src protocols storage',
   'storage/':
-    'inspect replica volume state compaction partition recovery read write journal producers indexes cache segments leveldb files format base',
+    'backup inspect replica volume state compaction partition recovery read write journal producers indexes cache segments leveldb files format base',
   'protocols/': 'kafka mqtt net port',
   'protocols/kafka/':
     'network handlers requests quotas security configs fetch groups transactions records messages wire',
@@ -20,7 +20,7 @@ const LAYERS = {
     'dashboard cluster monitoring openapi node mqtt transactions groups tail records topics security auth http',
   'src/cluster/':
     'offline operations topics forwarding volume replication controller membership metadata peers etcd',
-  'src/cli/': 'bench log messages admin init server credentials terminal',
+  'src/cli/': 'backup bench log messages admin init server credentials terminal',
 };
 
 /** The only imports from `src/` into a protocol's folder, as [importer, imported] patterns. */

@@ -37,6 +37,7 @@ import { mqttRetainedRoutes } from './mqtt/retained.ts';
 import { mqttSessionRoutes } from './mqtt/sessions.ts';
 import { mqttSubscriptionRoutes } from './mqtt/subscriptions.ts';
 import { topicTreeRoute } from './mqtt/topic-tree.ts';
+import { backupRoute } from './node/backup.ts';
 import { clusterRoutes } from './node/cluster.ts';
 import { configRoutes } from './node/config.ts';
 import { healthRoutes } from './node/health.ts';
@@ -140,6 +141,7 @@ function addRoutes(server: HttpServer, options: HttpServerOptions, auth: HttpAut
   operationRoutes(server, target.hub);
   metricsRoutes(server, target, options.metrics);
   configRoutes(server, target, operations);
+  backupRoute(server, target, auth);
   loggerRoutes(server, target, operations);
   topicRoutes(server, target);
   topicOffsetRoutes(server, target);

@@ -21,6 +21,7 @@ export interface AdminOptions extends CredentialOptions {
 const DEFAULT_ADDRESS = '127.0.0.1:9640';
 const DEFAULT_URL = `http://${DEFAULT_ADDRESS}`;
 const TIMEOUT_MS = 60_000;
+const DOWNLOAD_IDLE_MS = 600_000;
 const PAGE_SIZE = 1_000;
 
 export function addAdminOptions(command: Command): Command {
@@ -131,6 +132,29 @@ export class AdminClient {
       this.#throwInterrupted(error);
     }
     if (partialLine !== '') yield partialLine;
+  }
+
+  /** Streams a binary response of any duration. Fails if the connection is idle for too long. */
+  async *download(
+    method: Method,
+    path: string,
+    signal: AbortSignal = new AbortController().signal,
+  ): AsyncGenerator<Buffer> {
+    const idle = new AbortController();
+    const timer = setTimeout(() => idle.abort(new Error('timed out')), DOWNLOAD_IDLE_MS);
+    try {
+      for await (const chunk of await this.#send(method, path, {
+        signal: AbortSignal.any([signal, idle.signal]),
+      })) {
+        timer.refresh();
+        yield chunk;
+      }
+    } catch (error) {
+      if (error instanceof CommandError) throw error;
+      this.#throwInterrupted(error);
+    } finally {
+      clearTimeout(timer);
+    }
   }
 
   async #send(

@@ -18,6 +18,7 @@ import { addOffsetsCommand, addTopicCommands } from './admin/topics.ts';
 import { addTransactionCommands } from './admin/transactions.ts';
 import { addUserCommands } from './admin/users.ts';
 import { outputOption } from './arguments.ts';
+import { addBackupCommands } from './backup/commands.ts';
 import { addBenchCommands } from './bench/command.ts';
 import { addCompletionCommand } from './completion.ts';
 import { addInitCommand } from './init/command.ts';
@@ -153,6 +154,7 @@ function buildProgram(io: CliIo, finish: (exitCode: number) => void): Command {
   addMqttClientCommands(cli);
   addUserCommands(cli);
   addAccessCommands(cli);
+  addBackupCommands(cli);
   addLogCommands(cli);
   addTransactionCommands(cli);
   addQuotaCommands(cli);

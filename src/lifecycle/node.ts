@@ -1,6 +1,7 @@
 // The part of a broker that differs between a single node and a cluster member: its stores, security services and hub.
 import type { Clock, ListenerView, Logger, MetricSink, Random } from '../../protocols/port/index.ts';
 import type { FileSystem, LogStore } from '../../storage/index.ts';
+import type { Backups } from '../backup/backups.ts';
 import type { BrokerConfig } from '../config/broker-config.ts';
 import type { LocalHub } from '../hub/hub.ts';
 import type { RunningSecurity } from '../security/security.ts';
@@ -19,6 +20,8 @@ export interface OpenNode {
   readonly store: LogStore;
   readonly hub: LocalHub;
   readonly security: RunningSecurity;
+  /** Undefined in a cluster. */
+  readonly backups?: Backups | undefined;
   /** The configuration in effect, if it can differ from the file. */
   readonly config?: BrokerConfig;
   /** Called once the listeners are open, and after each reload. */

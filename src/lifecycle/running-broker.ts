@@ -14,6 +14,7 @@ import type {
 } from '../../protocols/port/index.ts';
 import { settledWithin } from '../../storage/base/timeout.ts';
 import type { FileSystem, StoreCounters } from '../../storage/index.ts';
+import type { Backups } from '../backup/backups.ts';
 import type { BrokerConfig, ListenerConfig } from '../config/broker-config.ts';
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '../hub/clock.ts';
 import type { LocalHub } from '../hub/hub.ts';
@@ -30,6 +31,8 @@ export interface Broker {
   readonly startedAtMs: number;
   readonly recovery: Recovery;
   readonly storeCounters: Readonly<StoreCounters>;
+  /** Undefined in a cluster. */
+  readonly backups?: Backups | undefined;
   readonly groups: GroupAdmin;
   readonly transactions: TransactionAdmin;
   /** Undefined unless the MQTT front end is open. */
@@ -177,6 +180,10 @@ class RunningBroker implements Broker {
 
   get clusterId(): string {
     return this.#components.node.store.identity.clusterId;
+  }
+
+  get backups(): Backups | undefined {
+    return this.#components.node.backups;
   }
 
   get storeCounters(): StoreCounters {

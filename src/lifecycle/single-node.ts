@@ -10,6 +10,7 @@ import {
   openLogStore,
   openMetaStore,
 } from '../../storage/index.ts';
+import { Backups } from '../backup/backups.ts';
 import type { BrokerConfig } from '../config/broker-config.ts';
 import { openHub } from '../hub/hub.ts';
 import { checkForLostMeta } from '../hub/topics/topic-store.ts';
@@ -57,7 +58,10 @@ export async function openSingleNode(
     ...environment,
   });
   onClose('hub', async () => hub.close());
+  const backups = new Backups(hub, store, metaStore);
+  onClose('backup', () => backups.close());
   return {
+    backups,
     store,
     hub,
     security,

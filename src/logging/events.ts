@@ -97,6 +97,9 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'log-level-changed': 'A log level was changed, or a temporary level expired.',
   },
   hub: {
+    'backup-completed': 'A backup was sent completely.',
+    'backup-failed': 'A backup was refused or ended early.',
+    'backup-started': 'A snapshot was taken and is being sent to the named user.',
     'cluster-settings-differ':
       "The node's file differs from the cluster-wide settings, which take precedence.",
     'cluster-settings-not-applied':

@@ -143,6 +143,12 @@ async function readIdentity(fileSystem: FileSystem, path: string): Promise<NodeI
   }
   if (content === undefined) return undefined;
   const fields = asFields(content) ?? {};
+  if (fields['restoring'] === true) {
+    throw new StorageError(
+      'data-directory',
+      `${dirname(path)} holds an unfinished restore; empty it and run \`polylog restore\` again`,
+    );
+  }
   checkFormatVersion(fields['formatVersion'], path, LAYOUT_VERSION_MAX);
   const { clusterId, nodeId, diskId, cleanStop } = fields;
   if (

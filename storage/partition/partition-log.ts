@@ -222,6 +222,12 @@ export class PartitionLog implements FlusherHost {
     return this.#flusher.flush();
   }
 
+  /** Flushes all appended records in their segments, including journaled ones. An error sets `failed`. */
+  async flushSegments(): Promise<void> {
+    await this.#flusher.flush();
+    await this.#flusher.writeBack();
+  }
+
   /**
    * Appends exactly one record. Consecutive calls share a batch, which has no producer id.
    * @throws the same errors as `append`
@@ -377,7 +383,7 @@ export class PartitionLog implements FlusherHost {
     return this.#reads;
   }
 
-  // FlusherHost methods. Only the flusher calls these.
+  // FlusherHost methods. Only the flusher calls these, except that a snapshot also seals the shared batch.
 
   sealShared(): void {
     this.#appender.sealShared();

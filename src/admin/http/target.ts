@@ -8,6 +8,7 @@ import type {
   TransactionAdmin,
 } from '../../../protocols/port/index.ts';
 import type { StoreCounters } from '../../../storage/index.ts';
+import type { Backups } from '../../backup/backups.ts';
 import type { BrokerConfig } from '../../config/broker-config.ts';
 import type { Recovery } from '../../lifecycle/recovery.ts';
 
@@ -17,6 +18,8 @@ export interface AdminTarget {
   readonly recovery: Pick<Recovery, 'durationMs' | 'recoveredBytes'>;
   readonly storeCounters: Readonly<StoreCounters>;
   readonly startedAtMs: number;
+  /** Undefined in a cluster. */
+  readonly backups?: Backups | undefined;
   readonly groups: GroupAdmin;
   readonly transactions: TransactionAdmin;
   /** Undefined if the MQTT front end is not running. */

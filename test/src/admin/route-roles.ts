@@ -9,7 +9,7 @@ export const ROUTE_ROLES: Readonly<Record<string, string>> = {
     listPartitionReplicas listConsumers getConsumer listMqttTopics`,
   operator: `setLogger createTopic alterTopic deleteTopic addPartitions deleteRecordsBefore deleteGroup
     deleteGroupOffsets abortTransaction disconnectMqttClient endMqttSession clearRetainedMessages`,
-  admin: `checkConfig reloadConfig listUsers createUser getUser alterUser deleteUser listTokens createToken
+  admin: `createBackup checkConfig reloadConfig listUsers createUser getUser alterUser deleteUser listTokens createToken
     deleteToken listAccessRules addAccessRules deleteAccessRule testAccess listQuotas setQuota deleteQuota
     drainNode undrainNode removeNode upgradeCluster movePartitions rebalancePartitions electPreferredLeaders recoverPartition`,
 };

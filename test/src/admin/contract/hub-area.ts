@@ -24,6 +24,7 @@ const CLUSTER_CHANGES = Object.entries({
 
 export const hubArea: Area = {
   routes: {
+    'POST /api/v1/backup': { valid: [{ path: '/api/v1/backup', type: 'application/x-tar' }], invalid: [] },
     'GET /health/live': { valid: ['/health/live'], invalid: [] },
     'GET /health/ready': { valid: ['/health/ready'], invalid: [] },
     'GET /api/v1/cluster': { valid: ['/api/v1/cluster'], invalid: [] },

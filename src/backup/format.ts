@@ -1,0 +1,29 @@
+// The members of a backup archive. See docs/backup.md.
+import * as z from 'zod';
+
+export const BACKUP_VERSION = 1;
+/** The first member. */
+export const DESCRIPTION_FILE = 'backup.json';
+/** The last member, in the format of sha256sum. */
+export const CHECKSUMS_FILE = 'SHA256SUMS';
+export const DESCRIPTION_BYTES_MAX = 256 * 1024 * 1024;
+
+export const descriptionSchema = z.object({
+  formatVersion: z.literal(BACKUP_VERSION),
+  createdAt: z.iso.datetime(),
+  clusterId: z.string(),
+  nodeId: z.int(),
+  metadata: z.array(z.object({ key: z.string().regex(/^[!-~]{1,512}$/), value: z.unknown() })),
+});
+
+export type BackupDescription = z.infer<typeof descriptionSchema>;
+
+export class BackupError extends Error {
+  readonly code: 'damaged' | 'format' | 'busy';
+
+  constructor(code: BackupError['code'], message: string) {
+    super(code === 'damaged' ? `the backup is damaged: ${message}` : message);
+    this.name = 'BackupError';
+    this.code = code;
+  }
+}

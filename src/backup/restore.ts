@@ -1,0 +1,73 @@
+// Builds a data directory from a backup archive.
+import { randomUUID } from 'node:crypto';
+import path from 'node:path';
+import { RestoreTarget } from '../../storage/backup/index.ts';
+import { nodeFileSystem, openMetaStore } from '../../storage/index.ts';
+import { emptyInspectionTotals, type Finding, Findings, verifyLog } from '../../storage/inspect/index.ts';
+import { readArchive } from './archive.ts';
+import type { BackupDescription } from './format.ts';
+
+/** Running producers may hold IDs issued after the backup. Reusing one could drop new records as duplicates. */
+const SKIPPED_PRODUCER_IDS = 1_000_000_000;
+
+export interface RestoreOptions {
+  /** Called with the first error of each log that was corrupt before the backup. Throw to refuse the backup. */
+  onCorruptLog(finding: Finding): void;
+  onVerifying?(bytes: number): void;
+}
+
+/** On failure, removes what it has written. @throws BackupError, StorageError or a file system error */
+export async function restoreBackup(
+  input: AsyncIterable<Uint8Array>,
+  dataDirectory: string,
+  options: RestoreOptions,
+): Promise<BackupDescription> {
+  const directory = path.resolve(dataDirectory);
+  const target = await RestoreTarget.open(directory);
+  try {
+    const logDirectories = new Set<string>();
+    const description = await readArchive(input, (file) => {
+      if (file.path.endsWith('.log')) logDirectories.add(path.join(directory, path.dirname(file.path)));
+      return target.write(file);
+    });
+    await verifyLogs(logDirectories, options);
+    await writeMetadata(target.metaDirectory, description);
+    const { clusterId, nodeId } = description;
+    await target.commit({ clusterId, nodeId, diskId: randomUUID(), previousStopWasClean: false });
+    return description;
+  } catch (error) {
+    await target.discard();
+    throw error;
+  } finally {
+    await target.close();
+  }
+}
+
+async function verifyLogs(directories: Iterable<string>, options: RestoreOptions): Promise<void> {
+  const totals = emptyInspectionTotals();
+  const onRead = (bytes: number) => options.onVerifying?.(bytes);
+  for (const directory of directories) {
+    let firstError: Finding | undefined;
+    const findings = new Findings((finding) => {
+      if (finding.severity === 'error') firstError ??= finding;
+    });
+    // Any topic may have been compacted under an earlier configuration.
+    await verifyLog(
+      { fileSystem: nodeFileSystem, directory, index: undefined, compacts: true, onRead },
+      findings,
+      totals,
+    );
+    if (firstError !== undefined) options.onCorruptLog(firstError);
+  }
+}
+
+async function writeMetadata(directory: string, { metadata }: BackupDescription): Promise<void> {
+  const metaStore = await openMetaStore(directory);
+  try {
+    const result = await metaStore.transact({ put: metadata });
+    if (result.outcome === 'unknown') throw result.cause;
+    await metaStore.allocate('producer-id', SKIPPED_PRODUCER_IDS);
+  } finally {
+    await metaStore.close();
+  }
+}

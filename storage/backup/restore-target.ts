@@ -1,0 +1,117 @@
+// A data directory that is being restored. It is filled in place, because it may be a mount point. Until `commit`,
+// `node.json` holds a marker instead of an identity, which every release refuses to start on.
+import fs from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import { StorageError } from '../errors.ts';
+import { type NodeIdentity, prepareDirectory, writeIdentity } from '../files/data-directory.ts';
+import * as names from '../files/file-names.ts';
+import { nodeFileSystem } from '../files/file-system.ts';
+import { encodeJsonFile } from '../files/metadata-file.ts';
+import { TopicLayout } from '../files/topic-layout.ts';
+import { type DirectoryLock, lockDirectory } from '../leveldb/directory-lock.ts';
+import type { SnapshotFile } from './snapshot.ts';
+
+const LOG_PATH_PATTERN = /^topics\/(?!\.\.?\/)[\w.-]{1,249}(?:\+[1-9]\d{0,4})?\/(\d{1,10}\/)?([^/]+)$/;
+const PARTITION_FILES = [
+  names.MANIFEST_FILE,
+  names.CHECKPOINT_FILE,
+  names.LEADER_EPOCHS_FILE,
+  names.COMPACTION_CHECKPOINT_FILE,
+  names.PRODUCER_SNAPSHOT_FILE,
+];
+/** Entries that hold no data: one from a new file system, and the directory lock. */
+const IGNORED_ENTRIES = ['lost+found', 'lock'];
+
+/** Whether a snapshot can contain this path. No such path leaves the data directory. */
+export function isLogFilePath(path: string): boolean {
+  const [, partition, name = ''] = LOG_PATH_PATTERN.exec(path) ?? [];
+  if (partition === undefined) return name === names.TOPIC_FILE;
+  return PARTITION_FILES.includes(name) || names.parseSegmentFileName(name) !== undefined;
+}
+
+export class RestoreTarget {
+  readonly metaDirectory: string;
+  readonly #directory: string;
+  readonly #topicsDirectory: string;
+  readonly #lock: DirectoryLock | undefined;
+  readonly #createdDirectories = new Set<string>();
+
+  private constructor(directory: string, lock: DirectoryLock | undefined) {
+    this.metaDirectory = join(directory, 'meta');
+    this.#directory = directory;
+    this.#topicsDirectory = join(directory, names.TOPICS_DIRECTORY);
+    this.#lock = lock;
+  }
+
+  /** Creates, locks and marks the directory. @throws StorageError data-directory if it is not empty */
+  static async open(directory: string): Promise<RestoreTarget> {
+    await prepareDirectory(nodeFileSystem, directory);
+    if ((await fs.readdir(directory)).some((name) => !IGNORED_ENTRIES.includes(name)))
+      throw new StorageError(
+        'data-directory',
+        `${directory} is not empty; restore into a new or empty directory`,
+      );
+    const target = new RestoreTarget(directory, await lockDirectory(directory, 'hub'));
+    try {
+      const marker = encodeJsonFile({ restoring: true });
+      await fs.writeFile(join(directory, names.NODE_FILE), marker, { flag: 'wx', flush: true });
+      await nodeFileSystem.syncDirectory(directory);
+      await target.#makeDirectory(target.#topicsDirectory);
+      await target.#makeDirectory(target.metaDirectory);
+      return target;
+    } catch (error) {
+      await target.close();
+      throw error;
+    }
+  }
+
+  /** Writes a file whose path satisfies {@link isLogFilePath}. Never overwrites. */
+  async write({ path, chunks, mtimeMs }: SnapshotFile): Promise<void> {
+    const destination = join(this.#directory, path);
+    await this.#makeDirectory(dirname(destination));
+    const file = await fs.open(destination, 'wx');
+    try {
+      await fs.writeFile(file, chunks);
+      // Retention takes a segment's age from its modification time until it is indexed.
+      if (mtimeMs !== undefined) await file.utimes(new Date(mtimeMs), new Date(mtimeMs));
+      await file.sync();
+    } finally {
+      await file.close();
+    }
+  }
+
+  /** Makes the contents durable, and then the directory usable. */
+  async commit(identity: NodeIdentity): Promise<void> {
+    for (const directory of [...this.#createdDirectories, this.#directory])
+      await nodeFileSystem.syncDirectory(directory);
+    const layout = new TopicLayout(this.#topicsDirectory);
+    layout.load(await fs.readdir(this.#topicsDirectory));
+    await writeIdentity(
+      nodeFileSystem,
+      this.#directory,
+      identity,
+      identity.previousStopWasClean,
+      layout.version,
+    );
+  }
+
+  /** Removes the restored files, and the marker last. */
+  async discard(): Promise<void> {
+    await nodeFileSystem.removeTree(this.metaDirectory);
+    await nodeFileSystem.removeTree(this.#topicsDirectory);
+    await nodeFileSystem.syncDirectory(this.#directory);
+    await fs.unlink(join(this.#directory, names.NODE_FILE));
+  }
+
+  async close(): Promise<void> {
+    await this.#lock?.close();
+  }
+
+  /** Fails on an existing directory, so that a case-insensitive file system cannot merge two topics. */
+  async #makeDirectory(path: string): Promise<void> {
+    if (path === this.#directory || this.#createdDirectories.has(path)) return;
+    await this.#makeDirectory(dirname(path));
+    await fs.mkdir(path, 0o700);
+    this.#createdDirectories.add(path);
+  }
+}

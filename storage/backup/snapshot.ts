@@ -1,0 +1,167 @@
+// A point-in-time view of a running store. Appends never wait for it.
+//
+// 1. Lock each log's segment list. Retention, compaction and topic deletion wait for this lock before changing files.
+// 2. Without yielding, record the end of every log and the metadata. A crash just after flushing everything would leave
+//    the same state, so ordinary recovery makes transactions and state tables agree with the logs.
+// 3. Flush each log and its journaled bytes, hard-link its segments and unlock it. Flushed bytes never change in place.
+import { link } from 'node:fs/promises';
+import { basename, dirname, join } from 'node:path';
+import { assert } from '../base/assert.ts';
+import { StorageError, toStorageError } from '../errors.ts';
+import {
+  COMPACTION_CHECKPOINT_FILE,
+  DELETED_DIRECTORY,
+  TOPIC_FILE,
+  TOPICS_DIRECTORY,
+} from '../files/file-names.ts';
+import { encodeJsonFile, readWholeFile } from '../files/metadata-file.ts';
+import { FORMAT_VERSION } from '../format/frame.ts';
+import type { LogStore } from '../log-store.ts';
+import type { PartitionLog } from '../partition/partition-log.ts';
+import { cutLog, type LogCut } from './log-cut.ts';
+
+const READ_BYTES = 256 * 1024;
+const CHECKPOINT_BYTES_MAX = 1024 * 1024;
+
+export interface SnapshotFile {
+  /** Relative to the data directory, with forward slashes. */
+  readonly path: string;
+  readonly byteSize: number;
+  readonly mtimeMs?: number;
+  readonly chunks: AsyncIterable<Buffer> | Iterable<Buffer>;
+}
+
+export class StoreSnapshot {
+  readonly #store: LogStore;
+  /** Under `deleted/`, so that the next start removes the links after a crash. */
+  readonly #linkDirectory: string;
+  /** The logs that have not been read completely. */
+  readonly #cuts = new Set<LogCut>();
+
+  constructor(store: LogStore, uuid: string) {
+    this.#store = store;
+    this.#linkDirectory = join(store.directory, DELETED_DIRECTORY, `backup-${uuid}`);
+  }
+
+  /**
+   * Takes the snapshot and returns the result of `atCut`, which runs at the instant of the cut. Call {@link release}
+   * afterwards, even on failure.
+   * @param currentLogs lists all logs that can receive appends
+   * @throws StorageError
+   */
+  async take<Result>(
+    currentLogs: () => readonly PartitionLog[],
+    atCut: () => Promise<Result>,
+    signal: AbortSignal,
+  ): Promise<Result> {
+    const unlocks = new Map<PartitionLog, () => void>();
+    try {
+      await this.#store.context.fileSystem.mkdir(this.#linkDirectory);
+      // Read first, because a compaction checkpoint may be older than its segments but never newer.
+      const checkpoints = await this.#readCompactionCheckpoints(currentLogs());
+      let logs = currentLogs();
+      // Topics can be created while a lock is awaited.
+      for (; logs.some((log) => !unlocks.has(log)); logs = currentLogs()) {
+        for (const log of logs) if (!unlocks.has(log)) unlocks.set(log, await lockSegments(log));
+      }
+      for (const log of logs) this.#cuts.add(cutLog(log));
+      const result = await atCut();
+      for (const cut of this.#cuts) {
+        signal.throwIfAborted();
+        const checkpoint = checkpoints.get(cut.log);
+        if (checkpoint !== undefined) cut.metadataFiles.set(COMPACTION_CHECKPOINT_FILE, checkpoint);
+        await this.#linkSegments(cut);
+        unlocks.get(cut.log)?.();
+      }
+      return result;
+    } catch (error) {
+      throw toStorageError(error, 'taking a snapshot');
+    } finally {
+      for (const unlock of unlocks.values()) unlock();
+    }
+  }
+
+  /** Yields the files under `topics/`, once. Read each file before requesting the next. */
+  async *files(): AsyncGenerator<SnapshotFile> {
+    const { fileSystem } = this.#store.context;
+    for (const cut of this.#cuts) {
+      const { directory, topicId, partition } = cut.log;
+      const topicPath = `${TOPICS_DIRECTORY}/${basename(dirname(directory))}`;
+      if (partition === 0)
+        yield fileOf(
+          `${topicPath}/${TOPIC_FILE}`,
+          encodeJsonFile({ formatVersion: FORMAT_VERSION, topicId }),
+        );
+      for (const [name, content] of cut.metadataFiles)
+        yield fileOf(`${topicPath}/${partition}/${name}`, content);
+      for (const { segment, byteSize } of cut.segments) {
+        const linkPath = this.#linkPath(cut.log, segment.baseOffset);
+        const { mtimeMs } = await fileSystem.stat(linkPath);
+        const path = `${topicPath}/${partition}/${basename(segment.path)}`;
+        yield { path, byteSize, mtimeMs, chunks: this.#read(linkPath, byteSize) };
+        await fileSystem.unlink(linkPath);
+      }
+      this.#cuts.delete(cut);
+    }
+  }
+
+  release(): Promise<void> {
+    return this.#store.context.fileSystem.removeTree(this.#linkDirectory);
+  }
+
+  async #readCompactionCheckpoints(
+    logs: readonly PartitionLog[],
+  ): Promise<Map<PartitionLog, Buffer | undefined>> {
+    const checkpoints = new Map<PartitionLog, Buffer | undefined>();
+    for (const log of logs) {
+      const path = join(log.directory, COMPACTION_CHECKPOINT_FILE);
+      checkpoints.set(log, await readWholeFile(this.#store.context.fileSystem, path, CHECKPOINT_BYTES_MAX));
+    }
+    return checkpoints;
+  }
+
+  async #linkSegments({ log, segments }: LogCut): Promise<void> {
+    await log.flushSegments();
+    if (log.failed !== undefined) throw log.failed;
+    for (const { segment, byteSize } of segments) {
+      assert(segment.flushedBytes >= byteSize, `${segment.path} is flushed up to the cut`);
+      await link(segment.path, this.#linkPath(log, segment.baseOffset));
+    }
+  }
+
+  #linkPath({ topicId, partition }: PartitionLog, baseOffset: number): string {
+    return join(this.#linkDirectory, `${topicId}-${partition}-${baseOffset}`);
+  }
+
+  async *#read(path: string, byteSize: number): AsyncGenerator<Buffer> {
+    const file = await this.#store.context.fileSystem.open(path, 'read');
+    try {
+      for (let position = 0; position < byteSize; position += READ_BYTES) {
+        if (this.#store.isDiskSpaceLow && [...this.#cuts].some(holdsDeletedSegments))
+          throw new StorageError('disk-full', 'disk space is low, and the backup holds deleted segments');
+        const chunk = Buffer.allocUnsafe(Math.min(READ_BYTES, byteSize - position));
+        if ((await file.read(chunk, 0, chunk.length, position)) < chunk.length)
+          throw new StorageError('corrupt', `${path} is shorter than ${byteSize} bytes`);
+        yield chunk;
+      }
+    } finally {
+      await file.close();
+    }
+  }
+}
+
+export function fileOf(path: string, content: string | Buffer): SnapshotFile {
+  const bytes = typeof content === 'string' ? Buffer.from(content) : content;
+  return { path, byteSize: bytes.length, chunks: [bytes] };
+}
+
+/** Resolves to the function that releases the lock. */
+function lockSegments(log: PartitionLog): Promise<() => void> {
+  return new Promise((onLocked) => {
+    void log.compacted.exclusively(() => new Promise<void>((unlock) => onLocked(unlock)));
+  });
+}
+
+function holdsDeletedSegments({ log, segments }: LogCut): boolean {
+  return !log.compacted.state.isOpen || segments.some(({ segment }) => segment.isRemoved);
+}
