@@ -26,7 +26,11 @@ afterAll(() => cluster.stop({ keepFiles }));
 
 async function storedKeys(): Promise<string> {
   const endpoint = `--endpoints=${addressOf(cluster.etcd.members[0]!.port)}`;
-  return `${await run('etcdctl', [endpoint, 'get', '--prefix', '/polylog/'])}`;
+  // Running nodes update their marks in the background.
+  return `${await run('etcdctl', [endpoint, 'get', '--prefix', '/polylog/'])}`.replace(
+    /^.*\/mark\/\d+\n.*\n/gm,
+    '',
+  );
 }
 
 async function expectRefusal(hub: HubNode, reason: RegExp, ...flags: string[]): Promise<void> {

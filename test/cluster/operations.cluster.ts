@@ -66,6 +66,8 @@ async function valuesOf(topic: string): Promise<string[]> {
   return (await response.text())
     .trim()
     .split('\n')
+    .slice(0, -1) // the last line is a summary
+
     .map((line) => JSON.parse(line).value);
 }
 

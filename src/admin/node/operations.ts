@@ -36,6 +36,9 @@ const movesSchema = z
 const reassignmentsSchema = z
   .strictObject({
     rate,
+    current: z
+      .boolean()
+      .meta({ description: 'False if etcd is unreachable, so that the answer may be stale.' }),
     reassignments: z.array(
       z.strictObject({ ...name, replicas: nodeIds, adding: nodeIds, removing: nodeIds }),
     ),
@@ -104,7 +107,7 @@ function nodeRoutes(server: HttpServer, hub: Hub): void {
 
 function moveRoutes(server: HttpServer, hub: Hub): void {
   server.get('/api/v1/cluster/reassignments', {
-    config: { role: 'viewer', errorCodes: ['not_ready'] },
+    config: { role: 'viewer' },
     schema: describe(
       'getReassignments',
       'Get the reassignments in progress and their rate limit.',
@@ -113,8 +116,8 @@ function moveRoutes(server: HttpServer, hub: Hub): void {
     handler: async ({ principal }) => {
       const { operations, clusterId } = hub.cluster;
       requireAccess(hub.access, principal, 'describe', 'cluster', clusterId);
-      if (!(await hub.cluster.sync())) throw new AdminError('not_ready', 'etcd is unreachable');
-      return { rate: operations?.moveRate ?? 0, reassignments: operations?.reassignments() ?? [] };
+      const current = await hub.cluster.sync();
+      return { current, rate: operations?.moveRate ?? 0, reassignments: operations?.reassignments() ?? [] };
     },
   });
   const replicas = nodeIds

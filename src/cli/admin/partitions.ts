@@ -195,7 +195,9 @@ async function followMoves(
   if (options.dryRun || !options.wait || moves.length === 0) return;
   const targets = new Map(moves.map((move) => [nameOf(move), move.to.join()]));
   await waitWithProgress(io, async () => {
-    const pending = (await getReassignments(admin)).reassignments.filter((move) => targets.has(nameOf(move)));
+    const { current, reassignments } = await getReassignments(admin);
+    if (!current) return 'waiting for etcd';
+    const pending = reassignments.filter((move) => targets.has(nameOf(move)));
     if (pending.length === 0) return undefined;
     let lag = 0;
     if (io.progress !== undefined)

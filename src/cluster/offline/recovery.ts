@@ -31,7 +31,9 @@ const SURVEY_PREFIX = 'survey/';
 const LOGS_PER_KEY = 1000;
 /** Far more IDs than can have been issued since the newest copy of the layout. */
 const COUNTER_MARGINS = { 'producer-id': 1e9, 'log-id': 1e6 };
-const NOTHING_IMPORTED = { generation: 0, revision: 0 };
+
+/** A layout from before an earlier recovery is never imported. */
+const nothingImported = ({ generation = 0 }: ClusterRecord) => ({ generation, revision: 0 });
 
 export interface RecoveryOptions {
   readonly dryRun?: boolean | undefined;
@@ -84,7 +86,11 @@ class Recovery {
     this.#options = options;
     this.#writer = new ExclusiveWriter(context.metadata, CLUSTER_KEY, context.onProgress);
     this.#cluster = context.metadata.cached(CLUSTER_KEY)!.value as ClusterRecord;
-    this.#state = this.#cluster.recovery ?? { imported: NOTHING_IMPORTED, started: [], surveyed: [] };
+    this.#state = this.#cluster.recovery ?? {
+      imported: nothingImported(this.#cluster),
+      started: [],
+      surveyed: [],
+    };
   }
 
   async run(): Promise<RecoveryResult | undefined> {
@@ -147,7 +153,7 @@ class Recovery {
     const { entries, generation, revision } = copy;
     const { imported } = this.#state;
     if ((generation - imported.generation || revision - imported.revision) <= 0) return;
-    await this.#update({ imported: NOTHING_IMPORTED });
+    await this.#update({ imported: nothingImported(this.#cluster) });
     await this.#replace('restoring topics', isLayoutKey, entries);
     await this.#update({ imported: { generation, revision } });
   }
@@ -189,9 +195,9 @@ class Recovery {
       ...counters,
       ...leftOut,
     ]);
-    const { recovery: _, generation = 0, ...cluster } = this.#cluster;
+    const { recovery: _, ...cluster } = this.#cluster;
     await this.#writer.write([
-      { key: CLUSTER_KEY, value: { ...cluster, generation: Math.max(generation, imported.generation) + 1 } },
+      { key: CLUSTER_KEY, value: { ...cluster, generation: imported.generation + 1 } },
       // The backup's settings could have a shorter retention than the one in effect since.
       { key: SETTINGS_KEY, value: settingsOf(config) },
       CATALOG_WRITE,

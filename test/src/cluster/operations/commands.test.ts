@@ -1,7 +1,9 @@
 // The commands that change a running cluster, through the CLI and the admin API.
+
 import { once } from 'node:events';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { SHARED_VOLUME_SETTINGS, startCluster, type TestCluster } from '../../../helpers/cluster.ts';
+import { Queue } from '../../../helpers/mqtt-clients.ts';
 import { connectMqtt } from '../../../release/application.ts';
 import { runCommand } from '../../cli/run-command.ts';
 import { createTopic, publish } from '../records.ts';
@@ -71,7 +73,14 @@ describe('a replicated cluster', () => {
     expect(await succeed('partitions list --search slow')).toMatch(/slow:0 +1 +3,1 +1 +1 +1 +3 +1/);
     await succeed('partitions move slow:0 --cancel');
     expect(hub().cluster.replicasOf('slow', 0)).toEqual([1]);
-    await succeed('partitions move slow:0 --to 3 --rate 0B');
+    const shown = new Queue<string>();
+    const { adminUrl: url, broker } = cluster.node(1);
+    const moving = runCommand({ url, broker }, 'partitions move slow:0 --to 3', '', {
+      progress: (text) => shown.push(text),
+    });
+    expect(await shown.next()).toBe('0 of 1 partitions moved, 1 offsets behind');
+    await succeed('partitions move --rate 0B');
+    expect(await moving).toMatchObject({ exitCode: 0 });
     expect(await publish(cluster.node(3), 'slow')).toBe(2);
   });
 
@@ -113,7 +122,7 @@ describe('a replicated cluster', () => {
     expect(await disconnected).toMatchObject([{ reasonCode: 0x8b }]);
     await expect(connectMqtt(url, { protocolVersion: 5 })).rejects.toMatchObject({ code: 0x88 });
     expect(cluster.node(3).broker.ready()).toEqual(['the node is drained']);
-    await succeed('nodes undrain 3');
+    await succeed(`nodes undrain 3 --admin ${cluster.node(3).adminUrl}`);
     await cluster.settled();
   });
 

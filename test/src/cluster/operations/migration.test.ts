@@ -55,6 +55,8 @@ it("serves a release's data from new nodes after the original one stops", async 
     (await (await fetch(`${second.adminUrl}/api/v1/topics/${topic}/records?limit=1000`)).text())
       .trim()
       .split('\n')
+      .slice(0, -1) // the last line is a summary
+
       .map((line) => JSON.parse(line));
   const orders = await read('orders');
   expect(await run('partitions rebalance --replication-factor 3')).toMatchObject({ exitCode: 0 });
