@@ -9,6 +9,8 @@ export interface DataPlane {
   brokerEpochOf(nodeId: number): number | undefined;
   /** Calls `listener` after any node's broker epoch has begun or ended. Returns a function that unsubscribes. */
   onBrokerEpochChange(listener: () => void): () => void;
+  /** Whether only nodes may use this producer ID. A client's batch under it could make a forwarded one a duplicate. */
+  isReservedProducerId(producerId: number): boolean;
 
   /** Like {@link Hub.publish} for one atomic batch. A write that is refused at once returns no promise. */
   append(

@@ -169,7 +169,11 @@ export function framed(request: Buffer): Buffer {
 /** Encodes an uncompressed v2 RecordBatch without a producer ID. `crcFault` corrupts its checksum. */
 export function recordBatch(
   records: readonly PlainRecord[],
-  options: { readonly timestampsMs?: readonly number[]; readonly crcFault?: boolean } = {},
+  options: {
+    readonly timestampsMs?: readonly number[];
+    readonly crcFault?: boolean;
+    readonly producer?: { readonly id: number; readonly epoch: number; readonly sequence: number };
+  } = {},
 ): Buffer {
   const timestamps = records.map((_record, index) => options.timestampsMs?.[index] ?? 1_700_000_000_000);
   const first = timestamps[0] ?? 0;
@@ -178,7 +182,8 @@ export function recordBatch(
     .i32(records.length - 1)
     .i64(first)
     .i64(Math.max(...timestamps));
-  covered.i64(-1).i16(-1).i32(-1).i32(records.length);
+  const { id = -1, epoch = -1, sequence = -1 } = options.producer ?? {};
+  covered.i64(id).i16(epoch).i32(sequence).i32(records.length);
   records.forEach((record, index) => {
     const body = new Bytes()
       .i8(0)

@@ -35,7 +35,7 @@ import { recordsErrorCode } from '../internal-errors.ts';
 import { checkLeadership, leaderHint } from '../leadership.ts';
 import { ProduceRequest, ProduceResponse } from '../messages/produce.ts';
 import { COMPRESSION } from '../records/compression.ts';
-import { RecordsError } from '../records/errors.ts';
+import { invalidRecord, RecordsError } from '../records/errors.ts';
 import {
   ATTRIBUTES_AT,
   BASE_SEQUENCE_AT,
@@ -272,6 +272,8 @@ function processItem(state: ProduceState, item: ProduceItem): Promise<void> | un
     const batch = validateBatch(item.data.records, { batchBytesMax: config.maxMessageBytes });
     if (batch.compression === COMPRESSION.zstd && state.call.version < ZSTD_VERSION_MIN)
       throw new RecordsError('unsupported-compression', 'zstd requires Produce version 7 or later');
+    if (hub.cluster.dataPlane?.isReservedProducerId(batch.producerId))
+      throw invalidRecord(`Producer id ${batch.producerId} is reserved; request one with InitProducerId`);
     const checkedItem: CheckedItem = { state, item, config, partition, batch };
     const recordBytes = decompressBatch(batch, settings.decompressedBytesMax);
     if (recordBytes instanceof Promise || !needsNoVerification(checkedItem)) {

@@ -14,6 +14,7 @@ import { AdvanceListeners } from '../../hub/advance-listeners.ts';
 import type { HubPartition } from '../../hub/partition.ts';
 import type { HubTopics } from '../../hub/topics/topics.ts';
 import type { NodeContext } from '../metadata/context.ts';
+import { FORWARDING_ID_MIN } from '../metadata/producer-ids.ts';
 import type { ForwardingContext } from './context.ts';
 import type { AtomicBatchOptions, ProducerIdSource } from './forwarder.ts';
 import { LeaderService } from './leader-service.ts';
@@ -96,6 +97,10 @@ export class ClusterDataPlane implements DataPlane {
 
   onBrokerEpochChange(listener: () => void): () => void {
     return this.#epochListeners.add(listener);
+  }
+
+  isReservedProducerId(producerId: number): boolean {
+    return producerId >= FORWARDING_ID_MIN;
   }
 
   append(partition: Partition, options: AtomicBatchOptions, fill: (writer: RecordWriter) => void) {

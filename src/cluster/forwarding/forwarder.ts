@@ -10,6 +10,7 @@ import type {
 } from '../../../protocols/port/index.ts';
 import { DetachedBatch, StorageError, sequenceAfter } from '../../../storage/index.ts';
 import { toAppendRejection } from '../../hub/storage-errors.ts';
+import { FORWARDING_ID_MIN } from '../metadata/producer-ids.ts';
 import { NO_LEADER } from '../metadata/records.ts';
 import type { ForwardingContext } from './context.ts';
 import type { LeaderRoute } from './leader-route.ts';
@@ -80,7 +81,7 @@ export class Forwarder {
     this.#context = context;
     this.#route = route;
     this.#producerIds = producerIds;
-    this.#producerId = producerIds.initial;
+    this.#producerId = FORWARDING_ID_MIN + producerIds.initial;
   }
 
   /** Queues records. Without `atomic`, they join the batch of other recent writes. */
@@ -252,7 +253,7 @@ export class Forwarder {
     const isRetriable = possibleAppends > 0 || RETRIABLE.includes(refused);
     const delayMs = retryDelayMs(this.#failures++);
     if (!isRetriable || this.#route.isOffline || clock.monotonic() + delayMs >= deadlineMs) {
-      // A Kafka client has used this node's producer ID, so take another.
+      // A log from before the cluster existed can hold any producer ID, so take another.
       if (refused === 'fenced-producer' || refused === 'invalid-transaction')
         this.#producerEpoch = PRODUCER_EPOCH_MAX;
       this.fail({ refused, message });
@@ -286,7 +287,7 @@ export class Forwarder {
     const producerId = await this.#producerIds.allocate().catch(() => undefined);
     this.#isAllocating = false;
     if (producerId === undefined) return;
-    this.#producerId = producerId;
+    this.#producerId = FORWARDING_ID_MIN + producerId;
     this.#producerEpoch = 0;
   }
 

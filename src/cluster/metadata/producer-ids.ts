@@ -2,6 +2,9 @@
 import { PRODUCER_ID_BLOCK } from '../../hub/limits.ts';
 import type { ClusterStore } from '../etcd/cluster-store.ts';
 
+/** Nodes forward under an allocated ID plus this offset, which the counter never reaches. */
+export const FORWARDING_ID_MIN = 2 ** 52;
+
 export class ProducerIds {
   readonly #metadata: ClusterStore;
   /** At most two blocks. */

@@ -1,7 +1,14 @@
-import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
+import { afterAll, afterEach, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { ERROR_CODES } from '../../../protocols/kafka/error-codes.ts';
 import type { Hub, Partition, RecordWriter } from '../../../protocols/port/index.ts';
+import { QUEUED_BYTES_MAX } from '../../../src/cluster/forwarding/limits.ts';
 import { METHOD } from '../../../src/cluster/forwarding/messages.ts';
+import { DetachedBatch } from '../../../storage/write/detached-batch.ts';
 import { startCluster, type TestCluster } from '../../helpers/cluster.ts';
+import { recordBatch } from '../../helpers/raw-kafka.ts';
+import { KafkaSocket } from '../../protocols/kafka/kafka-fixture.ts';
+import { api, produceOf } from '../../protocols/kafka/kafka-requests.ts';
+import { metricOf } from './records.ts';
 
 let cluster: TestCluster;
 let topicCount = 0;
@@ -130,6 +137,43 @@ describe('forwarding', () => {
     expect(await write(topic, 'a')).toMatchObject({ refused: 'timeout', isUncertain: true });
     expect(await write(topic, 'b')).toEqual({ baseOffset: 1 });
     await expectLog(topic, ['a', 'b']);
+  });
+
+  it("refuses a Kafka client's batch or marker with the node's producer ID", async () => {
+    const topic = await createTopic();
+    await write(topic, 'a');
+    const { producerId } = handleOn(1, topic).producers()[0]!;
+    const client = await KafkaSocket.connect(cluster.node(1).kafkaPort);
+    onTestFinished(() => void client.socket.destroy());
+    const batch = recordBatch([{ key: null, value: Buffer.from('other'), headers: [] }], {
+      producer: { id: producerId, epoch: 0, sequence: 1 },
+    });
+    const { responses } = await client.request(api.produce, 8, produceOf(topic, batch));
+    await write(topic, 'b');
+    expect((await http(4, `${topic}/records/0/1`)).body).toMatchObject({ value: btoa('b') });
+    expect(responses[0]?.partitionResponses[0]?.errorCode).toBe(ERROR_CODES.INVALID_RECORD);
+    const topics = [{ name: topic, partitionIndexes: [0] }];
+    const { markers } = await client.request(api.writeTxnMarkers, 1, {
+      markers: [{ producerId, producerEpoch: 5, transactionResult: false, coordinatorEpoch: 0, topics }],
+    });
+    expect(markers[0]?.topics[0]?.partitions[0]?.errorCode).toBe(ERROR_CODES.INVALID_REQUEST);
+    await expectLog(topic, ['a', 'b']);
+  });
+
+  it("refuses writes to any partition while the node's queue is full", async () => {
+    const [topic, other] = [await createTopic(), await createTopic()];
+    const metric = (name: string) => metricOf(cluster.node(4), `cluster_forward_${name}`);
+    const failures = metric('failures_total');
+    vi.spyOn(DetachedBatch.prototype, 'byteLength', 'get').mockReturnValue(QUEUED_BYTES_MAX);
+    const queued = write(topic, 'large');
+    expect(metric('queued_bytes')).toBeGreaterThan(QUEUED_BYTES_MAX);
+    expect(write(other, 'refused')).toEqual({
+      refused: 'timeout',
+      message: expect.stringContaining('retry later'),
+    });
+    expect(await queued).toEqual({ baseOffset: 0 });
+    expect([metric('queued_bytes'), metric('failures_total')]).toEqual([0, failures + 1]);
+    expect(await write(other, 'accepted')).toEqual({ baseOffset: 0 });
   });
 
   it('refuses an abandoned batch that arrives after commitTail', async () => {

@@ -15,3 +15,15 @@ export async function publish({ broker: { hub } }: TestNode, topic: string): Pro
   });
   return result.refused ?? partition.highWatermark;
 }
+
+/** The sample of a metric that has this label value, or NaN. */
+export function metricOf({ broker }: TestNode, metric: string, labelValue = ''): number {
+  let sample = Number.NaN;
+  broker.collect({
+    add(name, value, labels = {}) {
+      if (name === metric && Object.values(labels).join() === labelValue) sample = value;
+    },
+    addHistogram() {},
+  });
+  return sample;
+}
