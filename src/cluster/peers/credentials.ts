@@ -7,6 +7,8 @@ import type { TlsOptions } from '../../../protocols/port/index.ts';
 export interface PeerCredentials {
   /** Appended to handshake errors. */
   readonly advice: string;
+  /** Identifies each accepted secret or certificate authority. */
+  readonly trusted: readonly string[];
   readonly serverOptions: ServerOptions;
   /** The options to try, in order. */
   readonly clientOptions: readonly ConnectionOptions[];
@@ -33,6 +35,7 @@ export function secretCredentials(clusterName: string, secrets: readonly string[
   const options = { ...COMMON_OPTIONS, ciphers: 'TLS_AES_128_GCM_SHA256', ca: [] };
   return {
     advice: 'check that cluster.secret and cluster.name are the same on all nodes',
+    trusted: keys.map(({ identity }) => identity),
     serverOptions: {
       ...options,
       pskCallback: (_, identity) => keys.find((key) => key.identity === identity)?.psk ?? null,
@@ -57,6 +60,7 @@ export function certificateCredentials(clusterName: string, files: TlsOptions): 
   const namesOf = (socket: TLSSocket) => socket.getPeerCertificate()?.subjectaltname?.split(', ') ?? [];
   return {
     advice: "check that tls.ca signed each node's certificate for both server and client use",
+    trusted: options.ca,
     // `problemWith` rejects unauthorized clients, so that they can be told why.
     serverOptions: { ...options, requestCert: true, rejectUnauthorized: false },
     clientOptions: [{ ...options, rejectUnauthorized: true, checkServerIdentity: skipHostCheck }],

@@ -37,9 +37,11 @@ export class FrameCodec {
     return this.#bufferedBytes;
   }
 
-  /** The payload is referenced, not copied. */
+  /** The payload is referenced, not copied. @throws Error if the message would make the receiver close the connection */
   encode(message: unknown, payload: readonly Buffer[] = []): Buffer[] {
     const packed = this.#packr.pack(message);
+    if (packed.length > CHANNEL_LIMITS.messageBytesMax)
+      throw new Error(`message length ${packed.length} exceeds ${CHANNEL_LIMITS.messageBytesMax}`);
     const header = Buffer.allocUnsafe(HEADER_BYTES);
     header.writeUInt32BE(packed.length, 0);
     header.writeUInt32BE(byteLengthOf(payload), 4);

@@ -18,7 +18,7 @@ type SocketError = NodeJS.ErrnoException & { readonly reason?: string };
 
 export interface TcpTransport extends PeerTransport {
   /**
-   * Applies new secrets or rereads the certificate files. Removing a secret closes all connections.
+   * Applies new secrets or rereads the certificate files. Removing a secret or an authority closes all connections.
    * @throws TlsFileError, and then changes nothing
    */
   reconfigure(config: TransportConfig): void;
@@ -51,8 +51,7 @@ class Transport implements TcpTransport {
     const credentials = credentialsOf(config);
     // Turning authentication on or off also changes the listener, which needs a restart.
     if (credentials === undefined || this.#credentials === undefined) return;
-    if (this.#config.peer.secrets.some((secret) => !config.peer.secrets.includes(secret)))
-      this.#closeSockets();
+    if (this.#credentials.trusted.some((entry) => !credentials.trusted.includes(entry))) this.#closeSockets();
     this.#config = config;
     this.#credentials = credentials;
     this.#tlsServer = undefined;

@@ -1,6 +1,7 @@
 // Peer connections over real sockets: plaintext, shared secrets and certificates.
 import { randomBytes } from 'node:crypto';
-import { afterAll, assert, expect, test } from 'vitest';
+import { afterAll, assert, expect, onTestFinished, test } from 'vitest';
+import { CHANNEL_LIMITS } from '../../../../src/cluster/peers/frames.ts';
 import { tcpTransport } from '../../../../src/cluster/peers/tcp-transport.ts';
 import type { PeerListenerConfig } from '../../../../src/config/cluster.ts';
 import { SYSTEM_CLOCK } from '../../../../src/hub/clock.ts';
@@ -114,4 +115,38 @@ test('a reload replaces the certificate', async () => {
   expect(await connectBothWays()).toMatchObject([{ failed: 'rejected' }, { failed: 'rejected' }]);
   transports[1].reconfigure(configOf(nodeTwo));
   expect(await connectBothWays()).toMatchObject(CONNECTED);
+});
+
+test('removing an authority closes the connections, but renewing a certificate does not', async () => {
+  const { one, transports } = await twoNodes(nodeOne, nodeTwo);
+  const channel = await one.connect(2, 'echo');
+  assert(!('failed' in channel));
+  const isEchoed = () =>
+    new Promise((resolve) => {
+      channel.listen(
+        () => resolve(true),
+        () => resolve(false),
+      );
+      channel.send('ping');
+    });
+  transports[1].reconfigure(configOf(await certificate('edge/node/2')));
+  expect(await isEchoed()).toBe(true);
+  transports[1].reconfigure(configOf({ tls: { ...nodeTwo.tls!, ca: untrusted.caFile } }));
+  expect(await isEchoed()).toBe(false);
+});
+
+test('an oversized request or reply fails without the other requests of its connection', async () => {
+  const limits = { ...CHANNEL_LIMITS };
+  Object.assign(CHANNEL_LIMITS, { messageBytesMax: 2000 });
+  onTestFinished(() => void Object.assign(CHANNEL_LIMITS, limits));
+  const { one, two } = await twoNodes({}, {});
+  two.handle('read', (bytes: number) => Buffer.alloc(bytes));
+  const tooLarge = { failed: 'handler', message: expect.stringContaining('exceeds') };
+  expect(
+    await Promise.all([
+      one.request(2, 'echo', Buffer.alloc(2000), 10_000),
+      one.request(2, 'read', 2000, 10_000),
+      one.request(2, 'read', 1, 10_000),
+    ]),
+  ).toEqual([tooLarge, tooLarge, { reply: Buffer.alloc(1) }]);
 });
