@@ -1,7 +1,7 @@
 import { rm } from 'node:fs/promises';
 import { afterEach, describe, expect, it } from 'vitest';
 import { type ClusterOptions, startCluster, type TestCluster } from '../../helpers/cluster.ts';
-import { createTopic, publish } from './records.ts';
+import { createTopic, metricOf, publish } from './records.ts';
 
 const POLL = { timeout: 15_000, interval: 10 };
 const FAST = ['cluster.heartbeat_interval=50ms', 'cluster.suspect_after=500ms', 'cluster.lease_ttl=2s'];
@@ -47,6 +47,29 @@ describe('a cluster', () => {
     expect(hubOf(1).topics.partition('t', 0)?.logEndOffset).toBe(2);
   });
 
+  it('reports replicated bytes, lag, ISR changes and resets', async () => {
+    await start();
+    const metric = (nodeId: number, name: string, label?: string) =>
+      metricOf(cluster.node(nodeId), name, label);
+    const partition = hubOf(1).topics.partition('t', 0)!;
+    const { byteSize } = partition;
+    expect(metric(1, 'replication_bytes_total', 'sent')).toBe(2 * byteSize);
+    expect(metric(2, 'replication_bytes_total', 'received')).toBe(byteSize);
+    expect(metric(1, 'replica_lag_max')).toBe(0);
+    await cluster.node(3).stop();
+    await cluster.settled();
+    await Promise.all([publish(cluster.node(1), 't'), publish(cluster.node(1), 't')]);
+    expect(metric(1, 'replica_lag_max')).toBe(2);
+    const led = metric(1, 'cluster_led_partitions');
+    expect(metric(1, 'isr_changes_total', 'shrink')).toBeGreaterThanOrEqual(led);
+    const expansions = metric(1, 'isr_changes_total', 'expand');
+    await partition.deleteRecords(3);
+    await cluster.start(3);
+    await cluster.settled();
+    await expect.poll(() => metric(1, 'isr_changes_total', 'expand'), POLL).toBe(expansions + led);
+    expect(['reset', 'diverged'].map((kind) => metric(3, 'replica_truncations_total', kind))).toEqual([1, 0]);
+  });
+
   it('evicts an isolated node, which evicts nobody and returns later', async () => {
     await start({ settings: FAST });
     for (const other of [2, 3]) {
@@ -63,7 +86,9 @@ describe('a cluster', () => {
   it('serves without etcd, until the leader stops hearing a possible successor', async () => {
     await start({ settings: FAST });
     cluster.etcd.setDown(true);
-    await expect.poll(() => etcdSilenceSeconds(1), POLL).toBeGreaterThan(2);
+    await expect
+      .poll(() => metricOf(cluster.node(1), 'cluster_etcd_silence_seconds'), POLL)
+      .toBeGreaterThan(2);
     expect(await publish(cluster.node(1), 't')).toBe(2);
     const producerIds = await Promise.all(
       [1, 2, 3].map((nodeId) => hubOf(nodeId).cluster.allocateProducerId()),
@@ -131,9 +156,3 @@ describe('a cluster', () => {
     expect(await publish(cluster.node(1), 't')).toBe('not-leader');
   });
 });
-
-function etcdSilenceSeconds(nodeId: number): number | undefined {
-  const samples = new Map<string, number>();
-  cluster.node(nodeId).broker.collect({ add: (name, value) => samples.set(name, value), addHistogram() {} });
-  return samples.get('cluster_etcd_silence_seconds');
-}
