@@ -2,6 +2,8 @@
 import { checkDefaults, declareTopic, type LiveSettings } from '../hub/hub.ts';
 import { DeclaredTopics } from '../hub/topics/declared-topics.ts';
 import type { HubTopics } from '../hub/topics/topics.ts';
+import { isSecured } from '../security/mode.ts';
+import { RULES_PREFIX, USERS_PREFIX } from '../security/service.ts';
 import { ClusterError } from './metadata/cluster-records.ts';
 import type { NodeContext } from './metadata/context.ts';
 import type { MemberConfig } from './metadata/initialize.ts';
@@ -29,6 +31,7 @@ export class NodeSettings {
     this.#context = context;
     this.#shared = shared;
     this.file = file;
+    this.#requireSecurity();
     this.live = { defaults: shared.topics, advertised: new Map() };
     this.declared = new DeclaredTopics(shared.declaredTopics);
     const sections = differingSections(shared, settingsOf(file));
@@ -37,6 +40,14 @@ export class NodeSettings {
 
   get effective(): MemberConfig {
     return { ...withSettings(this.file, this.#shared), cluster: this.file.cluster };
+  }
+
+  /** Defined if this node would let its clients bypass the cluster's users and access rules. */
+  get securityProblem(): string | undefined {
+    if (isSecured(this.file)) return undefined;
+    const isStored = (prefix: string) => this.#context.metadata.cachedList(prefix).length > 0;
+    if (!this.#shared.isSecured && ![USERS_PREFIX, RULES_PREFIX].some(isStored)) return undefined;
+    return 'the cluster has security on, but no listener of this node has "auth"; set it and restart the node';
   }
 
   /** Adopts the cached settings, and returns whether they changed. */
@@ -53,6 +64,7 @@ export class NodeSettings {
   /** Stores a reloaded file's cluster-wide settings, if they differ. @throws ClusterError or HubError */
   async publish(file: MemberConfig, topics: HubTopics): Promise<void> {
     const { metadata, log } = this.#context;
+    this.#requireSecurity();
     const next = settingsOf(file);
     const sections = differingSections(this.#shared, next);
     if (sections.length > 0) {
@@ -62,5 +74,10 @@ export class NodeSettings {
       log.info('cluster-settings-stored', { sections });
     }
     this.file = file;
+  }
+
+  #requireSecurity(): void {
+    const problem = this.securityProblem;
+    if (problem !== undefined) throw new ClusterError(problem);
   }
 }

@@ -8,7 +8,7 @@ import { Controller } from './controller/controller.ts';
 import type { ClusterStore } from './etcd/cluster-store.ts';
 import { ClusterDataPlane } from './forwarding/data-plane.ts';
 import { collectHealth, countCatchingUp, countTransferable } from './health.ts';
-import { checkNodeIdIsFree, checkPeerCredentials } from './membership/admission.ts';
+import { checkNodeIdIsFree, checkPeerCredentials, checkPeerEncryption } from './membership/admission.ts';
 import { Heartbeats } from './membership/heartbeats.ts';
 import { Registration } from './membership/registration.ts';
 import { RevisionFloor } from './membership/revision-floor.ts';
@@ -132,6 +132,8 @@ class ClusterNode {
       this.#hasCaughtUp = false;
       return ['the node is drained'];
     }
+    const { securityProblem } = this.#settings;
+    if (securityProblem !== undefined) return [securityProblem];
     const count = this.#hasCaughtUp ? 0 : countCatchingUp(this.context);
     this.#hasCaughtUp = count === 0;
     return count === 0 ? [] : [`${count} replicas are catching up with their leaders`];
@@ -180,6 +182,7 @@ class ClusterNode {
     this.#heartbeats = new Heartbeats(context, network, config.cluster);
     const fields = ownRecord(config, diskId, network.address);
     await checkNodeIdIsFree(context, fields, config.cluster.leaseTtlMs);
+    checkPeerEncryption(context, fields);
     await checkPeerCredentials(context, network);
     this.#registration = new Registration(context, {
       fields,
@@ -333,7 +336,7 @@ class ClusterNode {
 }
 
 function ownRecord(
-  { rack, listeners }: MemberConfig,
+  { rack, listeners, cluster }: MemberConfig,
   diskId: string,
   peer: Endpoint,
 ): Omit<NodeRecord, 'draining'> {
@@ -346,6 +349,7 @@ function ownRecord(
     diskId,
     ...(rack === undefined ? {} : { rack }),
     peer: { host: peer.host, port: peer.port },
+    ...((cluster.peer.tls !== undefined || cluster.peer.secrets.length > 0) && { hasPeerTls: true }),
     endpoints,
     featureLevel: FEATURE_LEVEL,
     stopping: false,

@@ -7,6 +7,7 @@ import type { ClusterStore } from '../cluster/etcd/cluster-store.ts';
 import { type Etcd, EtcdError } from '../cluster/etcd/etcd.ts';
 import { openClusterStore } from '../cluster/etcd/etcd-store.ts';
 import { ClusterError } from '../cluster/metadata/cluster-records.ts';
+import { checkTransactionLimit } from '../cluster/metadata/etcd-limits.ts';
 import { type MemberConfig, readClusterId } from '../cluster/metadata/initialize.ts';
 import { openClusterNode } from '../cluster/node.ts';
 import { tcpTransport } from '../cluster/peers/tcp-transport.ts';
@@ -46,6 +47,7 @@ export async function openClusterMember(
   const metadata = await connectMetadata(config.cluster, environment, options.etcd);
   onClose('etcd', () => metadata.close());
   const clusterId = readClusterId(metadata, config.cluster);
+  await checkTransactionLimit(metadata);
   const { sharedDirectory } = config.cluster;
   const volume =
     sharedDirectory === undefined ? undefined : new SharedVolume(sharedDirectory, environment.log);

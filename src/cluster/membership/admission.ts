@@ -56,3 +56,20 @@ export async function checkPeerCredentials(
   if (isAccepted || rejections.length === 0) return;
   throw new ClusterError(`the running nodes reject this node: ${rejections[0]}`);
 }
+
+/**
+ * A handshake between TLS and plaintext only breaks off, so the nodes would take each other for dead.
+ * @throws ClusterError if this node differs from every other live node
+ */
+export function checkPeerEncryption(
+  { nodeId, view }: NodeContext,
+  { hasPeerTls }: Pick<NodeRecord, 'hasPeerTls'>,
+): void {
+  const others = [...view.live.keys()].filter((id) => id !== nodeId);
+  if (others.length === 0 || others.some((id) => view.nodes.get(id)?.value.hasPeerTls === hasPeerTls)) return;
+  throw new ClusterError(
+    hasPeerTls
+      ? 'the running nodes use plaintext peer connections; stop all nodes before adding cluster.secret or tls'
+      : 'the running nodes authenticate their peers; set cluster.secret, or tls on the peer listener',
+  );
+}

@@ -54,6 +54,8 @@ export interface NodeRecord {
   readonly diskId: string;
   readonly rack?: string;
   readonly peer: Endpoint;
+  /** Absent if the peer listener is anonymous. */
+  readonly hasPeerTls?: true;
   /** Client addresses, by listener name. */
   readonly endpoints: readonly (Endpoint & { readonly listener: string })[];
   readonly featureLevel: number;

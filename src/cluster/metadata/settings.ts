@@ -2,12 +2,16 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { BrokerConfig } from '../../config/broker-config.ts';
 import type { DeclaredUser } from '../../config/users.ts';
+import { isSecured } from '../../security/mode.ts';
 import type { ClusterStore } from '../etcd/cluster-store.ts';
 import { ClusterError, SETTINGS_KEY, unchanged } from './cluster-records.ts';
 
 export interface ClusterSettings
   extends Required<Pick<BrokerConfig, 'topics' | 'declaredTopics' | 'access' | 'quotas'>> {
   readonly mappings: BrokerConfig['mqtt']['mappings'];
+  readonly copiedHeaders: BrokerConfig['mqtt']['copiedHeaders'];
+  /** Whether every node must have a listener with `auth`. */
+  readonly isSecured: boolean;
   /** Excludes users declared with a plaintext password, which must not reach etcd. */
   readonly users: readonly DeclaredUser[];
 }
@@ -19,7 +23,16 @@ const SETTINGS_BYTES_MAX = 1024 * 1024;
 export function settingsOf(config: BrokerConfig): ClusterSettings {
   const { topics, declaredTopics, access = [], quotas = [], mqtt, authentication } = config;
   const users = authentication.users.filter(({ password }) => password === undefined);
-  const json = JSON.stringify({ topics, declaredTopics, access, quotas, mappings: mqtt.mappings, users });
+  const json = JSON.stringify({
+    topics,
+    declaredTopics,
+    access,
+    quotas,
+    mappings: mqtt.mappings,
+    copiedHeaders: mqtt.copiedHeaders,
+    isSecured: isSecured(config),
+    users,
+  });
   if (Buffer.byteLength(json) <= SETTINGS_BYTES_MAX) return JSON.parse(json);
   throw new ClusterError(
     'the cluster-wide settings exceed 1 MiB; create some topics, users or rules at run time instead',
@@ -28,7 +41,7 @@ export function settingsOf(config: BrokerConfig): ClusterSettings {
 
 /** Replaces the cluster-wide parts of a node's configuration. */
 export function withSettings(config: BrokerConfig, settings: ClusterSettings): BrokerConfig {
-  const { topics, declaredTopics, access, quotas, mappings, users } = settings;
+  const { topics, declaredTopics, access, quotas, mappings, copiedHeaders, users } = settings;
   const sharedNames = new Set(users.map(({ name }) => name));
   const localUsers = config.authentication.users.filter(
     ({ name, password }) => password !== undefined && !sharedNames.has(name),
@@ -39,7 +52,7 @@ export function withSettings(config: BrokerConfig, settings: ClusterSettings): B
     declaredTopics,
     access,
     quotas,
-    mqtt: { ...config.mqtt, mappings },
+    mqtt: { ...config.mqtt, mappings, copiedHeaders },
     authentication: { ...config.authentication, users: [...users, ...localUsers] },
   };
 }
@@ -50,6 +63,8 @@ export function differingSections(left: ClusterSettings, right: ClusterSettings)
     topics: settings.topics,
     topic: settings.declaredTopics.map(({ origin: _, ...topic }) => topic),
     mapping: settings.mappings,
+    'mqtt.copied_headers': settings.copiedHeaders,
+    'listener.auth': settings.isSecured,
     user: settings.users,
     access: settings.access,
     quota: settings.quotas,

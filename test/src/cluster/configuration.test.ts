@@ -1,0 +1,74 @@
+// Nodes whose configuration does not fit the cluster.
+import { afterEach, expect, it, vi } from 'vitest';
+import { openAedesStore } from '../../../src/aedes/aedes-store.ts';
+import { EtcdError } from '../../../src/cluster/etcd/etcd.ts';
+import { startCluster, type TestCluster } from '../../helpers/cluster.ts';
+
+const SECURED = 'auth = ["plain"]\n[[user]]\nname = "local"\npassword = "plaintext-secret"\n';
+const NO_AUTH = 'no listener of this node has "auth"';
+let cluster: TestCluster;
+
+afterEach(() => cluster.stop());
+
+it('refuses a node without auth in a secured cluster', async () => {
+  cluster = await startCluster({ nodes: 1, toml: SECURED });
+  await expect(cluster.start(2, cluster.configOf(2, { toml: '' }))).rejects.toThrow(NO_AUTH);
+  expect(cluster.etcd.entries.has('/polylog/test/node/2')).toBe(false);
+});
+
+it.each(['a reload', 'a stored rule'])(
+  'makes a node without auth unready after %s, and refuses its reload',
+  async (cause) => {
+    cluster = await startCluster({ nodes: 1 });
+    const open = cluster.node(1).broker;
+    const config = cluster.configOf(2, { toml: SECURED });
+    const { broker } = await cluster.start(2, config);
+    await cluster.settled();
+    if (cause === 'a reload') await broker.reconfigure(config);
+    else
+      await broker.hub.rules.add({ name: 'test', listener: 'test', remoteAddress: '', inProcess: true }, [
+        { user: 'bob', effect: 'allow', operations: ['read'], kind: 'topic', name: 't', prefixed: false },
+      ]);
+    await open.hub.cluster.sync();
+    expect(open.ready().join()).toContain(NO_AUTH);
+    await expect(open.reconfigure(cluster.configOf(1))).rejects.toThrow(NO_AUTH);
+  },
+);
+
+it('refuses to mix plaintext and authenticated peers', async () => {
+  cluster = await startCluster({ nodes: 1 });
+  const config = cluster.configOf(2);
+  const peer = { ...config.cluster.peer, secrets: ['s'.repeat(32)] };
+  const withSecret = { ...config, cluster: { ...config.cluster, peer } };
+  await expect(cluster.start(2, withSecret)).rejects.toThrow('the running nodes use plaintext');
+  await cluster.node(1).stop();
+  await cluster.start(2, withSecret);
+  await expect(cluster.start(1)).rejects.toThrow('the running nodes authenticate');
+  expect(JSON.stringify([...cluster.etcd.entries])).not.toContain(peer.secrets[0]);
+});
+
+it("routes copied records by the cluster's setting", async () => {
+  cluster = await startCluster({ nodes: 1, settings: ['mqtt.copied_headers=ignore'] });
+  const { broker, logged } = await cluster.start(2, cluster.configOf(2, { settings: [] }));
+  expect(broker.config.mqtt.copiedHeaders).toBe('ignore');
+  expect(logged.join()).toContain('cluster-settings-differ');
+});
+
+it('refuses an etcd whose transactions are too small for a failover', async () => {
+  cluster = await startCluster({ nodes: 0 });
+  const transact = cluster.etcd.transact.bind(cluster.etcd);
+  vi.spyOn(cluster.etcd, 'transact').mockImplementation((transaction) => {
+    if (transaction.compare.length > 64) throw new EtcdError('invalid', 'too many operations in txn request');
+    return transact(transaction);
+  });
+  await expect(cluster.start(1)).rejects.toThrow('--max-txn-ops');
+});
+
+it('refuses aedes before it creates its state topic', async () => {
+  cluster = await startCluster({ nodes: 1 });
+  const { hub } = cluster.node(1).broker;
+  await expect(openAedesStore({ hub } as Parameters<typeof openAedesStore>[0])).rejects.toThrow(
+    'remove [cluster]',
+  );
+  expect(hub.topics.get('__aedes_state')).toBeUndefined();
+});
