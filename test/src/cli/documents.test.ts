@@ -69,11 +69,16 @@ afterAll(async () => {
   await admin.close();
 });
 
-/** These pages need a hub from `init --secure` and third-party tools, so their commands are checked against the help only. */
-const SECURITY_PAGES = ['docs/security.md', 'docs/access-control.md'];
-const runnable = documents.filter((file) => !SECURITY_PAGES.includes(file) && commandsOf(file).length > 0);
+/** These pages need a secured hub or third-party tools, or write files, so their commands are checked against the help only. */
+const HELP_ONLY_PAGES = [
+  'docs/security.md',
+  'docs/access-control.md',
+  'docs/backup.md',
+  'docs/cluster-deployment.md',
+];
+const runnable = documents.filter((file) => !HELP_ONLY_PAGES.includes(file) && commandsOf(file).length > 0);
 
-it.each(SECURITY_PAGES.flatMap(commandsOf).flatMap(({ line }) => /(?<=^|\| )polylog .*/.exec(line) ?? []))(
+it.each(HELP_ONLY_PAGES.flatMap(commandsOf).flatMap(({ line }) => /(?<=^|\| )polylog .*/.exec(line) ?? []))(
   '%s exists',
   (line) => expectCommandExists(line),
 );
