@@ -106,6 +106,23 @@ it.each(['5', '3.1.1'])(
   },
 );
 
+it('sends no string over which the remote broker may close the connection', async () => {
+  const remote = await scriptedBroker();
+  const edge = await startReloadable(LISTENER + bridgeTo(remote.port));
+  const device = await clientOf(edge);
+  await device.publish('plant/\uffff', 'skipped');
+  const userProperties = { 'stack\ttrace': ['one\ntwo', 'é\ufdd0'] };
+  await device.publish('plant/a', 'sent', {
+    properties: { contentType: 'a\u0085b', responseTopic: 'a\ufdd0', userProperties },
+  });
+  await remote.accept();
+  expect(((await remote.next()) as IPublishPacket).properties).toEqual({
+    contentType: 'a b',
+    userProperties: { 'stack trace': ['one two', 'é '], 'polylog.via': expect.any(String) },
+  });
+  remote.drop();
+});
+
 it('keeps its backlog, whatever the session limits, until the remote broker accepts or finally refuses it', async () => {
   const remote = await scriptedBroker();
   const edge = await startReloadable(

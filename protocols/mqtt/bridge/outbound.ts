@@ -7,6 +7,7 @@ import { REASON } from '../reason-codes.ts';
 import type { LocalClient } from '../system/local-client.ts';
 import { type Crossing, encodeWithoutPayload } from './crossing.ts';
 import { receiveOrThrow } from './local-session.ts';
+import { isPortableTopic, toPortableProperties } from './portable-strings.ts';
 
 const PAYLOAD_FORMAT_INVALID = 0x99;
 const PERMANENT_REFUSALS: readonly unknown[] = [
@@ -67,7 +68,9 @@ export class Outbound {
     const { bridge, crossing, remote, capabilities } = this.#options;
     const message = crossing.translate(packet);
     if (message === undefined) return;
-    const { topic, payload, properties = {} } = message;
+    const { topic, payload } = message;
+    if (!isPortableTopic(topic)) return crossing.refuse(packet, 'The topic contains a Unicode noncharacter');
+    const properties = toPortableProperties(message.properties ?? {});
     // MQTT.js enforces none of the capabilities in CONNACK.
     const bytesMax = Math.min(bridge.packetBytesMax, capabilities.maximumPacketSize ?? bridge.packetBytesMax);
     if (
