@@ -26,12 +26,14 @@ import type { TableScan } from './table-scan.ts';
 import type { RetainedTailer } from './tailer.ts';
 import { type ChangeRules, type RetainedIndexing, RetainedTailers } from './tailers.ts';
 import { TimeSlicer } from './time-slicer.ts';
-import type { RetainedTopic, TopicWalk } from './topic-index.ts';
+import type { RetainedEntry, RetainedTopic, TopicWalk } from './topic-index.ts';
 import { TopicIndex } from './topic-index.ts';
 
 /** Interval and batch size for deleting expired messages. */
 const SWEEP_INTERVAL_MS = 30_000;
 const SWEEP_TOPICS_MAX = 1000;
+/** Recovery compares the records of further topics only with the table. */
+const REPLAYED_TOPICS_MAX = 100_000;
 
 type RetainedLimits = Pick<MqttOptions, Extract<keyof MqttOptions, `retained${string}`>>;
 
@@ -65,6 +67,8 @@ export class RetainedMessages {
   readonly #pendingByTopic = new Map<string, number>();
   /** The most recent batch, which the next publish may join. */
   #batch: PublishBatch | undefined;
+  /** During recovery, each topic's latest change. The table shows neither a write in flight nor when it was cleared. */
+  #replayedChanges: Map<string, Pick<RetainedEntry, 'source' | 'timestampMs'>> | undefined = new Map();
   #sweepTimer: Timer | undefined;
   #closed = false;
 
@@ -94,6 +98,7 @@ export class RetainedMessages {
     const table = await RetainedTable.open(options.hub, options.limits.retainedCacheBytesMax);
     const retained = new RetainedMessages(options, table);
     await retained.#indexing.start();
+    retained.#replayedChanges = undefined;
     retained.#scheduleSweep();
     return retained;
   }
@@ -267,6 +272,7 @@ export class RetainedMessages {
     if (!message.retain || !match.delivers || match.ignoresRetain) return undefined;
     const { topic } = match;
     if (this.#isAlreadyApplied(topic, cursor, tailer)) return undefined;
+    this.#noteReplayed(topic, cursor, tailer);
     const defersFlush = message.qos === 0 || tailer.partition.isFlushRelaxed === true;
     // An empty payload clears the topic [MQTT-3.3.1-6], and so does an expired message.
     if (message.payloadStart === message.payloadEnd || message.remainingMs <= 0)
@@ -292,9 +298,18 @@ export class RetainedMessages {
     return { topic, value, defersFlush };
   }
 
+  #noteReplayed(topic: string, { timestampMs }: RecordCursor, { source }: RetainedTailer): void {
+    const changes = this.#replayedChanges;
+    if (changes !== undefined && (changes.size < REPLAYED_TOPICS_MAX || changes.has(topic)))
+      changes.set(topic, { source, timestampMs });
+  }
+
   /** Whether recovery should skip this record, because the table already has it or a later message for its topic. */
   #isAlreadyApplied(topic: string, cursor: RecordCursor, { source, recoveryEnd }: RetainedTailer): boolean {
     if (cursor.offset >= recoveryEnd) return false;
+    const replayed = this.#replayedChanges?.get(topic);
+    if (replayed !== undefined && replayed.source !== source && replayed.timestampMs > cursor.timestampMs)
+      return true;
     const entry = this.#table.index.find(topic)?.entry;
     if (entry === undefined) return false;
     return entry.source === source

@@ -78,6 +78,22 @@ describe('after a crash', () => {
     expect(payloadIn(fixture, 'plant/2', 5)).toBe('other');
   });
 
+  it.each([
+    ['mqtt-overflow', 'plant', 'new'],
+    ['plant', 'mqtt-overflow', 'new'],
+    ['mqtt-overflow', 'plant', ''],
+    ['plant', 'mqtt-overflow', ''],
+  ])('a name that moved from %s to %s keeps its last value "%s"', async (from, to, payload) => {
+    const fixture = createFixture();
+    const { hub } = fixture;
+    await (await start(hub)).close();
+    await publish(hub, hub.topics.getOrCreate(from).partitions[0]!, 'plant/1', 'old');
+    hub.clock.advance(1);
+    await publish(hub, hub.topics.getOrCreate(to).partitions[0]!, 'plant/1', payload);
+    await start(hub);
+    expect(payloadIn(fixture, 'plant/1', 3) ?? '').toBe(payload);
+  });
+
   it('existing entries are neither rewritten nor rolled back', async () => {
     const fixture = createFixture();
     const { hub, partition, table } = fixture;
