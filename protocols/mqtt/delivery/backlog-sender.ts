@@ -51,6 +51,8 @@ export interface BacklogSenderOptions {
 type SendResult = 'done' | 'preceded' | 'blocked';
 
 export class BacklogSender {
+  /** Set while retained messages wait for the offline queue. */
+  isQueueFirst = false;
   readonly #session: Session;
   readonly #options: BacklogSenderOptions;
   /** Set from the first late QoS 0 message until the partition of the latest one is on time again. */
@@ -129,7 +131,7 @@ export class BacklogSender {
         return true;
       }
     }
-    return reader.deliver(session, delivery);
+    return reader.deliver(session, delivery, this.isQueueFirst && reader.offset < cursor.offlineEnd);
   }
 
   #sheds(cursor: LagCursor, reader: RecordReader, topic: string): boolean {

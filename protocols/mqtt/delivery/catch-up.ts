@@ -58,6 +58,7 @@ export class CatchUp implements Lag {
   /** Whether another pass should follow the current one. */
   #isPassDue = false;
   #retryTimer: Timer | undefined;
+  #onQueueSent: (() => void) | undefined;
   #closed = false;
 
   constructor(session: Session, options: CatchUpOptions, limits?: LagLimits) {
@@ -153,14 +154,32 @@ export class CatchUp implements Lag {
     this.resume();
   }
 
+  sendQueueFirst(): Promise<void> | undefined {
+    if (![...this.#cursors.values()].some(({ offset, offlineEnd }) => offset < offlineEnd)) return undefined;
+    return new Promise((resolve) => {
+      this.#onQueueSent = resolve;
+      this.#sender.isQueueFirst = true;
+      this.resume();
+    });
+  }
+
+  #yieldToRetained(): void {
+    this.#sender.isQueueFirst = false;
+    this.#onQueueSent?.();
+    this.#onQueueSent = undefined;
+  }
+
   readonly resume = (): void => {
-    if (this.#isPaused || this.#merged.size === 0 || this.#session.retained?.isSending) return;
+    if (this.#merged.size === 0) this.#yieldToRetained();
+    if (this.#isPaused || this.#merged.size === 0) return;
+    if (this.#session.retained?.isSending && !this.#sender.isQueueFirst) return;
     this.#isPassDue = true;
     if (!this.#isRunning) void this.#run();
   };
 
   close(): void {
     this.#closed = true;
+    this.#yieldToRetained();
     this.#retryTimer?.cancel();
     for (const cursor of this.#cursors.values()) this.#merged.delete(cursor);
     this.#cursors.clear();
@@ -175,7 +194,10 @@ export class CatchUp implements Lag {
         await this.#limits.apply(this.#session).catch((error: unknown) => this.#logReadError(error));
       await this.#pass();
     }
-    if (this.#merged.size === 0) this.#openRanges?.closeAll();
+    if (this.#merged.size === 0) {
+      this.#openRanges?.closeAll();
+      this.#yieldToRetained();
+    }
     this.#isRunning = false;
   }
 
@@ -251,7 +273,10 @@ export class CatchUp implements Lag {
     if (this.#closed) return false;
     if (result !== 'preceded') this.#raiseStamp(cursor, stampMax);
     this.#merged.set(cursor);
-    if (result === 'blocked') return false;
+    if (result === 'blocked') {
+      if (cursor.offset >= cursor.offlineEnd) this.#yieldToRetained();
+      return false;
+    }
     if (result === 'done') {
       openRanges.close(cursor);
       if (cursor.offset >= cursor.source.position) this.#goLive(cursor);

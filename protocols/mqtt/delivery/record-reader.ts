@@ -164,13 +164,13 @@ export class RecordReader implements Origin {
   }
 
   /** Returns false if the session is blocked and the record must be retried. */
-  deliver(session: Session, delivery: Delivery<Session>): boolean {
+  deliver(session: Session, delivery: Delivery<Session>, precedesRetained = false): boolean {
     const message = this.message;
     let effectiveDelivery: Delivery<Session> | null | undefined = delivery;
     if (delivery.noLocalOverride !== undefined && message.isFrom(session.clientIdBytes))
       effectiveDelivery = delivery.noLocalOverride;
     if (effectiveDelivery === null) return true;
-    if (session.retained?.isSending) return false;
+    if (session.retained?.isSending && !precedesRetained) return false;
     if (session.version === 5) message.buildProperties(this.#cursor);
     return session.deliver(message, effectiveDelivery, this);
   }

@@ -145,13 +145,17 @@ export class RetainedDelivery implements RetainedSender {
   }
 
   async #openCursor(progress: RetainedFilterProgress): Promise<TopicWalk | TableScan> {
-    const { retained } = this.#options;
+    const { retained, session } = this.#options;
     const { filter } = progress.request;
     // Wait for the index to catch up: normal delivery skips records that predate the subscription.
     await progress.snapshot.ready;
+    // A queued message is older than the retained one, so it must not be the last that the client sees.
+    await session.lag?.sendQueueFirst();
     const useScan = await isScanCheaper(filter, retained, () => this.#isSubscribed(progress));
-    progress.cursor = useScan ? retained.scan() : retained.walk(filter);
-    return progress.cursor;
+    const cursor = useScan ? retained.scan() : retained.walk(filter);
+    // Without a cursor, the next connection starts the filter again, after the rest of its queue.
+    if (!session.closed) progress.cursor = cursor;
+    return cursor;
   }
 
   /** Reads the next batch. Its topics stay in `progress.unsent` until sent, in case the connection closes. */

@@ -25,6 +25,11 @@ export interface Lag {
   /** Restores an offline session's cursor. Nothing is sent until {@link start}. */
   restoreCursor(source: LogSource, offset: number): void;
   start(): void;
+  /**
+   * Lets the messages queued while the client was offline precede retained messages, and resolves when they have been
+   * sent. Returns undefined if there are none. Calls must not overlap.
+   */
+  sendQueueFirst(): Promise<void> | undefined;
   /** The lagging partitions and their next offsets, excluding replays. */
   laggingPartitions(): readonly (readonly [LogSource, number])[];
   /** Advances the cursor. Returns false if it is already there or a replay has started. */
