@@ -328,7 +328,10 @@ class ListeningFrontEnd implements MqttFrontEnd {
       queueLimits,
       groupsMax: () => options.sharedGroupsMax,
     });
-    if (!sessions.isClustered) await wills.recover(sessions.wills);
+    if (!sessions.isClustered) {
+      await order.continueFrom(sessions.stampCeiling);
+      await wills.recover(sessions.wills);
+    }
     return {
       hub,
       options,

@@ -3,11 +3,14 @@
 // with equal stamps in different partitions are independent. A dispatcher sends a record only when no other partition
 // has an undispatched record with a lower stamp.
 import type { AppendRejected, Clock, Partition, Published, Timer } from '../../port/index.ts';
+import type { StampCeilingRecord } from '../state-records/stamp-record.ts';
 import { patchStamp } from './stamp.ts';
 import { StampedItem, StampHeap } from './stamp-heap.ts';
 
-/** Stamps follow the wall clock, so that they keep increasing after a restart. */
+/** Stamps start at the wall clock or the stored ceiling, whichever is higher, so they keep increasing after a restart. */
 const STAMPS_PER_MS = 2048;
+/** Distance to a new ceiling. The ceiling is raised again when half of these stamps are used. */
+const RESERVED_STAMPS = 2 ** 28;
 /** Flushes remembered per partition. Forgetting one only makes the partition's lower bound less exact. */
 const FLUSHES_MAX = 8;
 /** A partition that delays others and makes no progress for this long is ignored until it does. */
@@ -55,6 +58,8 @@ export class PublishOrder {
   /** At most one listener per lagging session. */
   readonly #progressListeners = new Set<() => void>();
   #stamp: number;
+  #ceilingRecord: StampCeilingRecord | undefined;
+  #ceilingDueStamp = 0;
   /** Fast paths for consecutive publishes to one topic. */
   #lastStamped: Uint8Array | undefined;
   #lastAppended: OrderedPartition | undefined;
@@ -66,13 +71,27 @@ export class PublishOrder {
     this.#stamp = isEnabled ? Math.floor(clock.now() * STAMPS_PER_MS) : 0;
   }
 
+  /** Continues above the stamps of earlier processes, even if the clock was set back. Never rejects. */
+  async continueFrom(ceilingRecord: StampCeilingRecord): Promise<void> {
+    this.#ceilingRecord = ceilingRecord;
+    if (ceilingRecord.read() <= this.#stamp) return;
+    this.#stamp = ceilingRecord.read();
+    // The stamps are ahead of the clock, so only a durable ceiling keeps the next process from reusing them.
+    await this.#raiseCeiling(ceilingRecord);
+  }
+
+  async #raiseCeiling(ceilingRecord: StampCeilingRecord): Promise<void> {
+    this.#ceilingDueStamp = this.#stamp + RESERVED_STAMPS / 2;
+    const failure = await ceilingRecord.write(this.#stamp + RESERVED_STAMPS);
+    if (failure !== undefined) this.#ceilingDueStamp = 0;
+  }
+
   /**
    * Writes the stamp into a publish's attributes. Returns whether they changed.
    * @param previous the partition of the publisher's last publish, if known
    */
   stamp(attributes: Uint8Array, partition: Partition, previous: Partition | undefined): boolean {
-    if (partition !== previous)
-      this.#stamp = Math.max(this.#stamp + 1, Math.floor(this.#clock.now() * STAMPS_PER_MS));
+    if (partition !== previous) this.#stamp++;
     else if (attributes === this.#lastStamped) return false;
     this.#lastStamped = attributes;
     return patchStamp(attributes, this.#stamp);
@@ -89,6 +108,8 @@ export class PublishOrder {
   }
 
   #noteFlush(ordered: OrderedPartition, offset: number, write: LogWrite): void {
+    if (this.#stamp >= this.#ceilingDueStamp && this.#ceilingRecord?.isNeeded())
+      void this.#raiseCeiling(this.#ceilingRecord);
     ordered.lastWrite = write;
     ordered.pendingWrites++;
     if (ordered.flushes.push({ offset, stamp: this.#stamp }) > FLUSHES_MAX) ordered.flushes.shift();

@@ -18,6 +18,11 @@ import {
   SESSIONS_TOPIC,
 } from '../state-records/session-records.ts';
 import type { GroupChanges, GroupValues } from '../state-records/share-record.ts';
+import {
+  decodeStampCeiling,
+  encodeStampCeiling,
+  type StampCeilingRecord,
+} from '../state-records/stamp-record.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
 import {
   decodeSubscriptions,
@@ -79,6 +84,16 @@ export class SessionStore {
   #table: SessionTable | undefined;
   readonly #indexer: BacklogIndexer | undefined;
   #backlogIndexOffset = -1;
+  #stampCeiling = 0;
+
+  readonly stampCeiling: StampCeilingRecord = {
+    read: () => this.#stampCeiling,
+    isNeeded: () => this.index.size > 0,
+    write: (ceiling) =>
+      this.#openTable.write(this.#openTable.partitionOf(''), [
+        { key: recordKey(RECORD_KIND.STAMP_CEILING, ''), value: encodeStampCeiling(ceiling) },
+      ]),
+  };
 
   readonly wills: WillRecords = {
     take: () => {
@@ -282,6 +297,9 @@ export class SessionStore {
         return;
       case RECORD_KIND.BACKLOG_INDEX:
         this.#backlogIndexOffset = offset;
+        return;
+      case RECORD_KIND.STAMP_CEILING:
+        if (value !== null) this.#stampCeiling = decodeStampCeiling(value);
         return;
       case RECORD_KIND.CURSORS:
         this.index.applyCursors(id, value, offset);

@@ -11,6 +11,7 @@ import {
   type StoredWill,
 } from '../state-records/session-records.ts';
 import type { GroupRecords } from '../state-records/share-record.ts';
+import type { StampCeilingRecord } from '../state-records/stamp-record.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
 import type { WillRecords } from '../state-records/will-record.ts';
 import { ConnectedSessions } from './connected-sessions.ts';
@@ -197,6 +198,10 @@ export class Sessions {
   }
 
   /** Wills of connections without a persistent session. */
+  get stampCeiling(): StampCeilingRecord {
+    return this.#store.stampCeiling;
+  }
+
   get wills(): WillRecords {
     return this.#store.wills;
   }

@@ -11,6 +11,7 @@
 //   q  QoS 2 recovery checkpoints, keyed by topic ID (log-positions.ts)
 //   g, h  shared groups, keyed by filter (share-record.ts)
 //   x  the backlog index, with an empty ID (backlog/index-snapshot.ts)
+//   y  the stamp ceiling, with an empty ID (stamp-record.ts)
 
 import { pack, unpack } from 'msgpackr/pack';
 import type { Principal } from '../../port/index.ts';
@@ -36,6 +37,7 @@ export const RECORD_KIND = {
   SHARED: 0x67,
   SHARED_CURSORS: 0x68,
   BACKLOG_INDEX: 0x78,
+  STAMP_CEILING: 0x79,
 } as const;
 export type RecordKind = (typeof RECORD_KIND)[keyof typeof RECORD_KIND];
 

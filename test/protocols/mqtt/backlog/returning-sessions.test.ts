@@ -110,3 +110,40 @@ it("counts the session's own messages lost to retention, once, across reconnects
     expect(await lost()).toBe(2);
   }
 });
+
+it('keeps the order of its queue when the clock is set back across a restart', async () => {
+  const broker = await serveOfflineSession();
+  const publish = async (publisher: Connected, level: string) => {
+    publisher.send(publishPacket(`${level}/set`, level));
+    await publisher.expect('puback');
+  };
+  await publish(await broker.client(5), 'first');
+  vi.spyOn(broker.hub.clock, 'now').mockReturnValue(broker.hub.clock.now() - 60_000);
+  const reconnect = await crash(broker);
+  await publish(await reconnect('publisher'), 'second');
+  expect(await receive(await reconnect('device'), 2)).toEqual(['first', 'second']);
+});
+
+it('receives its queue, then the retained message of a repeated SUBSCRIBE, then live messages', async () => {
+  const broker = await serveOfflineSession();
+  const publisher = await broker.client(5);
+  const queued = ['1', '2', '3', '4'];
+  publisher.send(...queued.map((payload) => ({ ...publishPacket('t/set', payload), retain: true })), {
+    ...publishPacket('t/set', 'retained', { qos: 0 }),
+    retain: true,
+  });
+  for (const _payload of queued) await publisher.expect('puback');
+  await subscribe(publisher, 'unrelated', 0);
+  const properties = { ...PERSISTENT.properties, receiveMaximum: 1 };
+  const device = await broker.client(5, { clientId: 'device', clean: false, properties });
+  const packets = [await message(device)];
+  await subscribe(device, '+/set', 1);
+  publisher.send(publishPacket('other/set', 'live'));
+  await publisher.expect('puback');
+  while (packets.length < 6) {
+    const { messageId } = packets.at(-1)!;
+    if (messageId !== undefined) device.send({ cmd: 'puback', messageId });
+    packets.push(await message(device));
+  }
+  expect(packets.map(({ payload }) => String(payload))).toEqual([...queued, 'retained', 'live']);
+});
