@@ -170,7 +170,8 @@ export class DurableSession implements SessionPersistence {
 
   /** Writes pending changes, unless a write is already in flight. */
   async flush(): Promise<void> {
-    if (this.#isWriting || this.#closed) return;
+    const hasWork = this.#deliveryChanged || this.#receivedChanged || this.isHolding;
+    if (this.#isWriting || this.#closed || !hasWork) return;
     this.#isWriting = true;
     const heldCount = this.#heldPackets.length;
     const written = this.#options.write(this.#takeChanges());
@@ -187,6 +188,8 @@ export class DurableSession implements SessionPersistence {
     this.#sendHeldPackets(heldCount);
     this.#options.onWritten();
     if (this.isHolding) this.#schedule();
+    // The periodic flush skips a session that is writing.
+    else if (this.#deliveryChanged) this.#options.onDirty(this);
   }
 
   /** Writes the inbound QoS 2 state. Returns the positions of appends still pending, or undefined on failure. */
