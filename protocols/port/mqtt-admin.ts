@@ -34,7 +34,7 @@ export interface LocalSubscription {
 }
 
 export interface SubscriptionRejected {
-  readonly refused: 'invalid' | 'forbidden' | 'limit';
+  readonly refused: 'invalid' | 'forbidden' | 'limit' | 'unavailable';
   readonly message: string;
 }
 

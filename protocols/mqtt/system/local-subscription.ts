@@ -12,6 +12,8 @@ const ERROR_BY_REASON: Readonly<Record<number, SubscriptionRejected['refused']>>
   [REASON.NOT_AUTHORIZED]: 'forbidden',
   [REASON.SHARED_SUBSCRIPTIONS_NOT_SUPPORTED]: 'forbidden',
   [REASON.QUOTA_EXCEEDED]: 'limit',
+  [REASON.SERVER_UNAVAILABLE]: 'unavailable',
+  [REASON.SERVER_BUSY]: 'unavailable',
 };
 
 /** @param serve attaches the broker to its end of the stream */
@@ -36,10 +38,14 @@ export async function subscribeLocally(
   });
   let reply = await client.receive();
   if (reply?.cmd === 'connack' && reply.reasonCode === REASON.SUCCESS) reply = await client.receive();
-  const code = reply?.cmd === 'suback' ? Number(reply.granted[0]) : REASON.UNSPECIFIED_ERROR;
+  const closeCode = reply?.cmd === 'connack' || reply?.cmd === 'disconnect' ? reply.reasonCode : undefined;
+  const code = reply?.cmd === 'suback' ? Number(reply.granted[0]) : closeCode || REASON.UNSPECIFIED_ERROR;
   if (!isFailure(code)) return { messages: receiveMessages(client), close: () => client.close() };
   client.close();
-  return { refused: ERROR_BY_REASON[code] ?? 'invalid', message: failureReason(reply) };
+  // With a replay, this code can also mean an invalid start.
+  const isGroupUnavailable = code === REASON.IMPLEMENTATION_SPECIFIC_ERROR && from === undefined;
+  const refused = isGroupUnavailable ? 'unavailable' : (ERROR_BY_REASON[code] ?? 'invalid');
+  return { refused, message: failureReason(reply) };
 }
 
 async function* receiveMessages(client: LocalClient): LocalSubscription['messages'] {
