@@ -241,7 +241,8 @@ async function acceptInCluster(connect: ConnectAttempt, attachments: Attachments
   if (!checkConnack(connect)) return;
   const attachment = attachments.add(client, clientId);
   try {
-    const fields = { clientId, principal, expirySeconds, clean: packet.clean, will: toStoredWill(connect) };
+    const will = isWillDeniedByHook(connect) ? undefined : toStoredWill(connect);
+    const fields = { clientId, principal, expirySeconds, clean: packet.clean, will };
     // Leaves time to send a refusal before the CONNECT timeout closes the connection.
     const { records, isResumed } = await attachment.attach(fields, options.connectTimeoutMs / 2);
     if (!client.isAwaitingConnect) return;
@@ -253,6 +254,19 @@ async function acceptInCluster(connect: ConnectAttempt, attachments: Attachments
   } finally {
     if (client.session === undefined) attachment.release(false);
   }
+}
+
+/** The coordinator publishes the will, and may not have this node's hooks. */
+function isWillDeniedByHook({ client, packet: { will }, clientId }: ConnectAttempt): boolean {
+  if (will === undefined) return false;
+  const { context, listener, remoteAddress } = client;
+  const { topic, qos, retain } = will;
+  const reasonCode = context.hooks.authorizePublish?.(
+    { clientId, listener, remoteAddress },
+    { topic, qos, retain },
+  );
+  if (reasonCode !== undefined) context.hub.log.warn('mqtt-will-refused', { clientId, reasonCode });
+  return reasonCode !== undefined;
 }
 
 function toStoredWill({ packet, principal }: ConnectAttempt): StoredWill | undefined {

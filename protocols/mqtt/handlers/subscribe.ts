@@ -99,12 +99,13 @@ const preparationByClient = new WeakMap<ConnectedClient, PreparationResult>();
 /** Defers the packet to look up replay offsets and to store shared groups, which must be on disk before SUBACK. */
 function prepare(client: ConnectedClient, { requests }: ReplayablePacket): undefined | Promise<void> {
   if (preparationByClient.has(client)) return undefined;
-  const { hub, shared } = client.context;
+  const { hub, options, shared } = client.context;
   const starts = new Map<string, ReplayStart>();
   const groupWrites: Promise<readonly [string, JoinRefusal | undefined]>[] = [];
   for (const { filter, from } of requests) {
     if (!maySubscribe(client, filter)) continue;
-    const isGroup = isShared(filter) && from === undefined && !shared.isFull(filter);
+    const isGroup =
+      isShared(filter) && from === undefined && !exceedsLimits(filter, options) && !shared.isFull(filter);
     const groupWrite = isGroup ? shared.prepare(filter, client.session) : undefined;
     if (groupWrite !== undefined) groupWrites.push(groupWrite.then((refused) => [filter, refused] as const));
     const start = from === undefined ? undefined : parseReplayStart(from, client.receivedAtMs);

@@ -144,7 +144,8 @@ export class ShareCoordinator {
     const owner = this.#owners.get(clientId);
     // The subscription of a connected member may not be stored yet.
     const filters = this.groups.filtersOf(clientId).filter((filter) => !this.#isConnected(clientId, filter));
-    const stored = filters.length === 0 ? undefined : await this.#sessions.peek(clientId);
+    const stored =
+      filters.length === 0 ? undefined : await this.#sessions.peek(clientId, { isLinearizable: true });
     if (owner === undefined || this.#owners.get(clientId) !== owner) return;
     if (stored !== undefined) owner.principal = stored.owner;
     for (const filter of filters) {

@@ -77,15 +77,28 @@ export async function readDelivered(
   maxBytes = READ_BYTES,
 ): Promise<ReadResult> {
   for (let delayMs = 2; ; delayMs = Math.min(delayMs * 2, RETRY_DELAY_MAX_MS)) {
-    const range = await log.read({ offset, maxBytes, upTo: 'highWatermark' });
-    const isRemoved = log.deleted || offset < log.logStartOffset;
-    if (hub.cluster.peers === undefined || isRemoved || session.closed) return range;
-    if (range.refused === undefined) {
-      if (range.nextOffset > offset) return range;
-      range.release?.();
-    }
+    const range = await tryReadDelivered(hub, session, log, offset, maxBytes);
+    if (range !== 'unavailable') return range;
     await delay(hub.clock, delayMs);
   }
+}
+
+/** One attempt of {@link readDelivered}. */
+export async function tryReadDelivered(
+  hub: Hub,
+  session: Pick<Session, 'closed'>,
+  log: Partition,
+  offset: number,
+  maxBytes = READ_BYTES,
+): Promise<ReadResult | 'unavailable'> {
+  const range = await log.read({ offset, maxBytes, upTo: 'highWatermark' });
+  const isRemoved = log.deleted || offset < log.logStartOffset;
+  if (hub.cluster.peers === undefined || isRemoved || session.closed) return range;
+  if (range.refused === undefined) {
+    if (range.nextOffset > offset) return range;
+    range.release?.();
+  }
+  return 'unavailable';
 }
 
 /** The record is no longer available, for example after retention or topic deletion. */

@@ -30,16 +30,17 @@ export interface AttachmentHost {
   readonly coordinator: CoordinatorClient;
   readonly connectedSessions: ConnectedSessions;
   readonly restore: RestoreOptions;
-  onRelease(attachment: Attachment, released: Promise<void>): void;
+  readonly bySession: WeakMap<Session, Attachment>;
+  onRelease(attachment: Attachment, released: Promise<unknown>): void;
 }
 
 export class Attachment implements PublishGate {
   readonly ref: ConnectionRef;
   readonly partition: number;
   readonly client: AttachedClient;
-  /** Both are set when the connection ends. */
+  /** Both are set when the connection ends. `released` tells whether the final state is known to be committed. */
   ending: Ending | undefined;
-  released: Promise<void> | undefined;
+  released: Promise<boolean> | undefined;
   readonly #host: AttachmentHost;
   /** The broker epoch in the holder record; undefined until attached. */
   #brokerEpoch: number | undefined;
@@ -106,6 +107,16 @@ export class Attachment implements PublishGate {
       onWriteError: () => this.client.fail(lostContactError()),
     };
     this.#persistent = { session, received, durable: restoreSession(session, records, storage, restore) };
+    this.#host.bySession.set(session, this);
+  }
+
+  /** Resolves with whether a persistent session's changes so far are known to be committed. */
+  async commitChanges(): Promise<boolean> {
+    const { durable } = this.#persistent!;
+    await durable.pendingWrite;
+    void durable.flush(); // never rejects
+    const failure = await durable.pendingWrite;
+    return this.released ?? failure === undefined;
   }
 
   isRegistered(): boolean {
@@ -165,8 +176,8 @@ export class Attachment implements PublishGate {
     ending: Ending,
     changes: SessionChanges,
     publishes: PublishFlow | undefined,
-  ): Promise<void> {
-    if (!this.#mayBeStored) return;
+  ): Promise<boolean> {
+    if (!this.#mayBeStored) return false;
     const { coordinator } = this.#host;
     const received = this.#persistent?.received;
     await Promise.all([publishes?.settled(), received && this.#lastWrite]);
@@ -174,7 +185,8 @@ export class Attachment implements PublishGate {
     const records = received
       ? encodeChanges(this.ref.clientId, { ...changes, received: received.snapshot() })
       : [];
-    await coordinator.repeat(() => coordinator.ask('release', { ...this.ref, ...ending, records }));
+    const request = { ...this.ref, ...ending, records };
+    return (await coordinator.repeat(() => coordinator.ask('release', request))) === true;
   }
 
   /** Afterwards an uncertain publish is either in the log, where the coordinator's scan finds it, or never will be. */

@@ -97,8 +97,8 @@ export class ClusterSessions {
   }
 
   /** Reads the stored state of any session in the cluster. Rejects if its coordinator is unavailable. */
-  async peek(clientId: string): Promise<PeekedSession | undefined> {
-    const reply = await this.#client.ask('peek', { clientId });
+  async peek(clientId: string, { isLinearizable = false } = {}): Promise<PeekedSession | undefined> {
+    const reply = await this.#client.ask('peek', { clientId, isLinearizable });
     if (reply === undefined) throw new Error(NO_COORDINATOR.message);
     return reply.session;
   }

@@ -18,6 +18,7 @@ import type {
   AttachRequest,
   Ending,
   PeekedSession,
+  PeekRequest,
   ReleaseRequest,
   RevocationCause,
   SessionRef,
@@ -89,17 +90,20 @@ export class Coordinator {
     });
   }
 
-  async release(request: ReleaseRequest): Promise<true> {
+  release(request: ReleaseRequest): Promise<boolean> {
     const { clientId, connectionId, records } = request;
-    await this.#operations.run(clientId, async () => {
+    return this.#operations.run(clientId, async () => {
       const holder = this.state.holders.get(clientId);
-      if (holder?.connectionId === connectionId) await this.#disconnect(clientId, holder, request, records);
+      const isHeld = holder?.connectionId === connectionId;
+      if (isHeld) await this.#disconnect(clientId, holder, request, records);
+      return isHeld;
     });
-    return true;
   }
 
-  async peek({ clientId }: SessionRef): Promise<{ session: PeekedSession | undefined }> {
+  async peek({ clientId, isLinearizable }: PeekRequest): Promise<{ session: PeekedSession | undefined }> {
     const stored = await this.#operations.run(clientId, () => this.state.store.read(clientId));
+    if (isLinearizable && !(await this.#options.confirm(this.state.partition)))
+      throw new RetryLater('The coordinator may have moved');
     if (stored === undefined) return { session: undefined };
     const { cursors = [], lostToRetention = 0, inFlight } = stored.delivery;
     const owner = this.state.store.index.get(clientId)?.owner;
@@ -270,7 +274,7 @@ export class Coordinator {
       if (!(await this.#isLost(holder))) return;
       await this.#fence(clientId, holder, undefined);
     }
-    await this.#offline.runDue(clientId);
+    await this.#offline.runDue(clientId, 'timer');
     // Scans now, because retention or compaction may remove the records before the client returns.
     await this.#offline.completeReceived(clientId);
   }

@@ -59,6 +59,11 @@ export interface ReleaseRequest extends ConnectionRef, Ending {
   readonly records: readonly StateRecord[];
 }
 
+export interface PeekRequest extends SessionRef {
+  /** Costs a round trip to the followers. Without it, a deposed coordinator can answer. */
+  readonly isLinearizable: boolean;
+}
+
 export interface PeekedSession extends SessionContents {
   readonly owner: Principal | undefined;
   readonly inFlightCount: number;
@@ -68,8 +73,9 @@ export interface PeekedSession extends SessionContents {
 export interface CoordinatorMethods {
   attach: [AttachRequest, AttachReply];
   write: [WriteRequest, WriteReply];
-  release: [ReleaseRequest, true];
-  peek: [SessionRef, { readonly session: PeekedSession | undefined }];
+  /** False if the connection had already ended, so that the records were ignored. */
+  release: [ReleaseRequest, boolean];
+  peek: [PeekRequest, { readonly session: PeekedSession | undefined }];
   terminate: [SessionRef, { readonly existed: boolean }];
 }
 

@@ -8,6 +8,19 @@ import type { ClusterHub } from './messages.ts';
 import { type PartitionState, RetryLater } from './partition-state.ts';
 import type { PublishScanner } from './publish-scanner.ts';
 
+/** How long a will that cannot be stored may delay a request for its client ID, and how long it is kept otherwise. */
+const WILL_RETRY_MS = { request: 60_000, timer: 3_600_000 } as const;
+
+type Trigger = keyof typeof WILL_RETRY_MS;
+
+/** A due will, identified by the offset of its record. */
+interface WillAttempt {
+  readonly offset: number;
+  readonly startedAtMs: number;
+  /** Published or dropped, so that a failing deletion does not repeat it. */
+  isFinished: boolean;
+}
+
 export interface OfflineOptions {
   readonly hub: ClusterHub;
   readonly counters: MqttCounters;
@@ -21,8 +34,8 @@ export interface OfflineOptions {
 export class OfflineSessions {
   readonly #state: PartitionState;
   readonly #options: OfflineOptions;
-  /** The record offset of each will that was published but not yet deleted, so that a failing deletion does not repeat it. */
-  readonly #publishedOffsets = new Map<string, number>();
+  /** At most one per client ID with stored state. */
+  readonly #willAttempts = new Map<string, WillAttempt>();
 
   constructor(state: PartitionState, options: OfflineOptions) {
     this.#state = state;
@@ -37,31 +50,41 @@ export class OfflineSessions {
   }
 
   /** Publishes the wills that are due, and ends the session if it has expired. */
-  async runDue(clientId: string): Promise<void> {
+  async runDue(clientId: string, trigger: Trigger = 'request'): Promise<void> {
     const { hub, counters } = this.#options;
     for (const [recordId, offset] of this.#state.wills.get(clientId) ?? []) {
       const deletion = [{ key: recordKey(RECORD_KIND.WILL, recordId), value: null }];
-      await this.#publishAndDelete(clientId, await this.#state.readWill(offset), offset, deletion);
+      await this.#publishAndDelete(clientId, await this.#state.readWill(offset), offset, deletion, trigger);
     }
     const expiresAtMs = this.#expiresAtMs(clientId);
     if (expiresAtMs <= hub.clock.now()) {
-      await this.end(clientId);
+      await this.end(clientId, trigger);
       if (expiresAtMs === 0) return;
       counters.sessionsExpired++;
       hub.log.info('mqtt-session-expired', { clientId });
     } else if (this.#willDueAtMs(clientId) <= hub.clock.now()) {
       const session = (await this.#state.store.readForUpdate(clientId))?.session;
       if (session === undefined) throw new RetryLater('The session record is missing');
-      await this.#publishSessionWill(clientId, session.will, { session: { ...session, will: undefined } });
+      await this.#publishSessionWill(
+        clientId,
+        session.will,
+        { session: { ...session, will: undefined } },
+        trigger,
+      );
     }
   }
 
   /** Publishes any delayed will [MQTT-3.1.3-9] and deletes the session. */
-  async end(clientId: string): Promise<void> {
+  async end(clientId: string, trigger: Trigger = 'request'): Promise<void> {
     const { store } = this.#state;
     if (!store.index.has(clientId)) return;
     const session = await store.readSession(clientId);
-    await this.#publishSessionWill(clientId, session?.will, { session: null, ...store.removals(clientId) });
+    await this.#publishSessionWill(
+      clientId,
+      session?.will,
+      { session: null, ...store.removals(clientId) },
+      trigger,
+    );
     this.#options.onEnded(clientId);
   }
 
@@ -97,9 +120,10 @@ export class OfflineSessions {
     clientId: string,
     will: StoredWill | undefined,
     deletion: SessionChanges,
+    trigger: Trigger,
   ): Promise<void> {
     const { sessionOffset } = this.#state.store.index.get(clientId)!;
-    return this.#publishAndDelete(clientId, will, sessionOffset, encodeChanges(clientId, deletion));
+    return this.#publishAndDelete(clientId, will, sessionOffset, encodeChanges(clientId, deletion), trigger);
   }
 
   /** In this order, a failover can repeat the will but never lose it. */
@@ -108,16 +132,28 @@ export class OfflineSessions {
     will: StoredWill | undefined,
     offset: number,
     deletion: readonly StateRecord[],
+    trigger: Trigger,
   ): Promise<void> {
-    if (will !== undefined && this.#publishedOffsets.get(clientId) !== offset) {
-      const { confirm, tryPublishWill } = this.#options;
-      // The client may have returned through a newer coordinator.
-      const isCoordinator = (await confirm(this.#state.partition)) && this.#state.isLoaded;
-      if (!isCoordinator || !(await tryPublishWill(clientId, will)))
-        throw new RetryLater('The will was not published');
-      this.#publishedOffsets.set(clientId, offset);
-    }
+    if (will !== undefined) await this.#publish(clientId, will, offset, trigger);
     await this.#state.commit(deletion);
-    this.#publishedOffsets.delete(clientId);
+    this.#willAttempts.delete(clientId);
+  }
+
+  /** An overdue will is dropped, because publishing it later would report a connected client as lost. */
+  async #publish(clientId: string, will: StoredWill, offset: number, trigger: Trigger): Promise<void> {
+    const { hub, confirm, tryPublishWill } = this.#options;
+    let attempt = this.#willAttempts.get(clientId);
+    if (attempt?.offset === offset && attempt.isFinished) return;
+    // The client may have returned through a newer coordinator.
+    const isCoordinator = (await confirm(this.#state.partition)) && this.#state.isLoaded;
+    if (!isCoordinator) throw new RetryLater('The coordinator may have moved');
+    if (attempt?.offset !== offset) attempt = { offset, startedAtMs: hub.clock.now(), isFinished: false };
+    this.#willAttempts.set(clientId, attempt);
+    if (!(await tryPublishWill(clientId, will))) {
+      if (hub.clock.now() - attempt.startedAtMs < WILL_RETRY_MS[trigger])
+        throw new RetryLater('The will was not published');
+      hub.log.error('mqtt-will-refused', { clientId, topic: will.topic, dropped: true });
+    }
+    attempt.isFinished = true;
   }
 }

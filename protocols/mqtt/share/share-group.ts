@@ -3,7 +3,7 @@
 import type { Hub, Principal } from '../../port/index.ts';
 import type { Dispatchers } from '../delivery/dispatchers.ts';
 import type { RecordReader } from '../delivery/record-reader.ts';
-import { readDelivered } from '../persistence/resumption.ts';
+import { readDelivered, tryReadDelivered } from '../persistence/resumption.ts';
 import type { MessageView } from '../records/message-view.ts';
 import type { SessionOptions } from '../session/session.ts';
 import { Session } from '../session/session.ts';
@@ -55,6 +55,8 @@ export class SharedGroup extends Session implements LeaseOwner {
   readonly #redeliveries: LogPosition[];
   /** Messages that only offline members may read. They are set aside so that they do not block the other members. */
   readonly #parkedMessages: LogPosition[] = [];
+  /** Redeliveries that wait for an unavailable partition, so that they do not block the other partitions. */
+  readonly #postponed = new Map<LogSource, LogPosition[]>();
   #isRedelivering = false;
   /** The topics of the message being delivered, set by {@link mayRead}. */
   #mqttTopic = '';
@@ -105,6 +107,7 @@ export class SharedGroup extends Session implements LeaseOwner {
   unacknowledged(): LogPosition[] {
     return [
       ...this.#parkedMessages,
+      ...[...this.#postponed.values()].flat(),
       ...this.#redeliveries,
       ...this.#members.flatMap((member) => member.leases()),
     ];
@@ -193,8 +196,15 @@ export class SharedGroup extends Session implements LeaseOwner {
   async #redeliverAt(position: LogPosition): Promise<boolean> {
     const { hub, dispatchers, reader } = this.#options;
     const source = dispatchers.sourceOf(position);
-    const range = source && (await readDelivered(hub, this, source.partition, position.offset));
+    const postponed = source && this.#postponed.get(source);
+    postponed?.push(position);
+    if (postponed !== undefined) return true;
+    const range = source && (await tryReadDelivered(hub, this, source.partition, position.offset));
     if (this.closed) return false;
+    if (range === 'unavailable') {
+      void this.#postpone(source!, position);
+      return true;
+    }
     if (source === undefined || range === undefined || range.refused !== undefined) {
       // The record was removed by retention or topic deletion.
       hub.log.warn('mqtt-exchange-lost', { clientId: this.clientId, ...position });
@@ -209,6 +219,18 @@ export class SharedGroup extends Session implements LeaseOwner {
       return true;
     }
     return !reader.read(match) || reader.deliver(this, { ...MAX_QOS_DELIVERY, subscriber: this });
+  }
+
+  /** Never rejects: the redelivery repeats a failed read and reports it. */
+  async #postpone(source: LogSource, position: LogPosition): Promise<void> {
+    const positions = [position];
+    this.#postponed.set(source, positions);
+    const range = await readDelivered(this.#options.hub, this, source.partition, position.offset).catch(
+      () => undefined,
+    );
+    if (range?.refused === undefined) range?.release?.();
+    this.#postponed.delete(source);
+    if (!this.closed) this.requeue(positions);
   }
 }
 

@@ -1,5 +1,5 @@
 // MQTT clients of an in-process cluster, and faults in the requests between its nodes.
-import { onTestFinished, vi } from 'vitest';
+import { expect, onTestFinished, vi } from 'vitest';
 import type { PeerResult } from '../../../../protocols/port/index.ts';
 import { type ClusterOptions, startCluster, type TestCluster } from '../../../helpers/cluster.ts';
 import { rawMqtt } from '../../../helpers/raw-mqtt.ts';
@@ -65,7 +65,7 @@ export class RoamingCluster {
   async publish(nodeId: number, topic: string, payload: string, qos: 1 | 2 = 1): Promise<void> {
     const publisher = await this.connect(nodeId, '', {});
     publisher.send(publishPacket(topic, payload, { qos }));
-    await publisher.expect(qos === 1 ? 'puback' : 'pubrec');
+    expect(await publisher.expect(qos === 1 ? 'puback' : 'pubrec')).toMatchObject({ reasonCode: 0 });
   }
 
   /** Subscribes to a topic. `rest` returns the payloads that have been committed but not yet read. */

@@ -1,6 +1,9 @@
-import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { DurableSession } from '../../../../protocols/mqtt/persistence/durable-session.ts';
 import { SessionStore } from '../../../../protocols/mqtt/persistence/session-store.ts';
-import type { Connected } from '../front-end-fixture.ts';
+import { inProcessPrincipal } from '../../../../protocols/principals.ts';
+import { rawMqtt } from '../../../helpers/raw-mqtt.ts';
+import { type Connected, connectPacket } from '../front-end-fixture.ts';
 import {
   leave,
   message,
@@ -81,6 +84,23 @@ describe('a client ID in a cluster', () => {
     expect(publish).toHaveBeenCalledTimes(2);
     publish.mockRestore();
     expect(await watcher.rest()).toEqual(['will']);
+  });
+
+  it.each(KINDS)('is not blocked for long by the unstorable will of a %s connection', async (_, fields) => {
+    const { id, topic, coordinator, first, second } = nodes.newClient();
+    const watcher = await nodes.watch(second, topic);
+    await nodes.connect(first, id, { ...fields, ...willOn(topic) });
+    const hub = nodes.hub(coordinator);
+    onTestFinished(() => void vi.restoreAllMocks());
+    const publish = vi
+      .spyOn(hub, 'publish')
+      .mockResolvedValue({ refused: 'not-leader', message: 'refused by the test' });
+    vi.spyOn(hub.clock, 'now').mockImplementation(
+      () => Date.now() + (publish.mock.calls.length > 1 ? 60_000 : 0),
+    );
+    expect((await nodes.connect(second, id, fields)).connack.reasonCode).toBe(0);
+    vi.restoreAllMocks();
+    expect(await watcher.rest()).toEqual([]);
   });
 
   it('has one connection after simultaneous CONNECTs to every node', async () => {
@@ -198,6 +218,27 @@ describe('a persistent session in a cluster', () => {
     expect((await next.expect('unsuback')).granted).toEqual([0]);
   });
 
+  it('stores an acknowledgement that arrives during a slow write', async () => {
+    const { id, topic, coordinator, first, second } = nodes.newClient();
+    const client = await nodes.connect(first, id);
+    await subscribe(client, topic, 1);
+    await nodes.publish(second, topic, 'one');
+    await message(client);
+    const flush = vi.spyOn(DurableSession.prototype, 'flush');
+    onTestFinished(() => flush.mockRestore());
+    const restore = nodes.intercept(first, /session.write/, async (send) => {
+      restore();
+      const reply = await send();
+      flush.mockClear();
+      client.send({ cmd: 'puback', messageId: 1 });
+      await vi.waitUntil(() => flush.mock.calls.length > 0, 10_000);
+      return reply;
+    });
+    await subscribe(client, 't/other', 1);
+    const { sessions } = nodes.cluster.node(coordinator).broker.messaging!;
+    await vi.waitFor(() => expect(sessions.get(id)?.inflight).toBe(0), 10_000);
+  });
+
   it('cancels its delayed will by resuming, and publishes it when it is discarded', async () => {
     const { id, topic, coordinator, first, second } = nodes.newClient();
     const watcher = await nodes.watch(coordinator, topic);
@@ -269,6 +310,26 @@ describe('after the loss of a node', () => {
   });
 });
 
+describe('a write of unknown outcome', () => {
+  it.each([
+    [5, [{ cmd: 'disconnect', reasonCode: 0x89 }]],
+    [4, []],
+  ] as const)(
+    'closes a version %i connection without acknowledging later publishes',
+    async (version, packets) => {
+      const client = await rawMqtt(nodes.cluster.node(1).mqttPort, version);
+      client.send(connectPacket(version, { clientId: '' }));
+      await client.expect('connack');
+      const publish = vi
+        .spyOn(nodes.hub(1), 'publish')
+        .mockResolvedValueOnce({ refused: 'timeout', message: 'lost by the test', isUncertain: true });
+      onTestFinished(() => publish.mockRestore());
+      client.send(...[1, 2].map((messageId) => publishPacket('t/unknown', 'payload', { messageId })));
+      expect(await client.end()).toMatchObject(packets);
+    },
+  );
+});
+
 describe('a wrongly evicted node', () => {
   it('keeps its idle clients, and a publish of unknown outcome is stored once', async () => {
     const { id, topic, coordinator, first, second } = nodes.newClient();
@@ -302,6 +363,10 @@ describe('an isolated node', () => {
     expect(await watcher.next()).toBe('will');
     expect(await client.end()).toMatchObject([{ reasonCode: 0x89 }]);
     expect((await nodes.connect(first, id)).connack.reasonCode).toBe(0x88);
+    const { messaging } = nodes.cluster.node(first).broker;
+    expect(await messaging!.subscribe(inProcessPrincipal('test'), topic, undefined)).toMatchObject({
+      refused: 'unavailable',
+    });
     network.heal();
     etcd.heal();
     await nodes.cluster.settled();

@@ -1,6 +1,8 @@
 // Shared subscriptions whose members and coordinator are on different nodes.
 import { afterAll, beforeAll, expect, it, onTestFinished, vi } from 'vitest';
+import { SessionStore } from '../../../../protocols/mqtt/persistence/session-store.ts';
 import { Session } from '../../../../protocols/mqtt/session/session.ts';
+import { HubStateTable } from '../../../../src/hub/state-tables.ts';
 import type { Connected } from '../front-end-fixture.ts';
 import { leave, message, PERSISTENT, ping, subscribe } from '../persistence/sessions-fixture.ts';
 import { LOST, RoamingCluster } from './roaming-fixture.ts';
@@ -95,6 +97,68 @@ it('keeps a QoS 2 message with the session that it was sent to', async () => {
   expect(await take(other)).toEqual(['next']);
   expect(await message(await site.connect(second, id))).toMatchObject({ messageId, dup: true, qos: 2 });
   await ping(other);
+});
+
+it('reassigns a QoS 2 message that a displaced connection could not store', async () => {
+  const { id, topic, join, second } = newGroup();
+  const sessionCoordinator = site.hub(1).cluster.coordinatorOf('session', id);
+  const displaced = await join((sessionCoordinator % 3) + 1, id, PERSISTENT, 2);
+  site.intercept(sessionCoordinator, /session.(revoke|verify)/, () => LOST);
+  const resumed = await site.connect(sessionCoordinator, id);
+  await site.publish(second, topic, 'once', 2);
+  expect(await displaced.end()).toMatchObject([{ cmd: 'disconnect', reasonCode: 0x8e }]);
+  expect(await take(resumed)).toEqual(['once']);
+});
+
+it('keeps the backlog of a member that a deposed session coordinator does not know', async () => {
+  const { id, join, publish, first, second } = newGroup();
+  const member = await join(first, id, PERSISTENT);
+  onTestFinished(() => void vi.restoreAllMocks());
+  const read = vi.spyOn(SessionStore.prototype, 'read').mockResolvedValue(undefined);
+  vi.spyOn(HubStateTable.prototype, 'confirm').mockResolvedValue(false);
+  await leave(member);
+  await vi.waitUntil(() => read.mock.calls.some(([clientId]) => clientId === id), 10_000);
+  await publish('queued');
+  vi.restoreAllMocks();
+  expect(await take(await site.connect(second, id))).toEqual(['queued']);
+});
+
+it('delivers other partitions while a message to reassign is unreadable', async () => {
+  const filter = '$share/workers/+/unreadable';
+  const coordinator = site.hub(1).cluster.coordinatorOf('session', filter);
+  const join = async () => {
+    const client = await site.connect(coordinator, '', { properties: { receiveMaximum: 1 } });
+    await subscribe(client, filter, 1);
+    return client;
+  };
+  await site.publish(coordinator, 'u/unreadable', 'creates the topic');
+  const departing = await join();
+  await site.publish(coordinator, 't/unreadable', 'reassigned');
+  await message(departing);
+  const other = await join();
+  const read = vi
+    .spyOn(site.hub(coordinator).topics.partition('t', 0)!, 'read')
+    .mockResolvedValue({ refused: 'not-leader', message: 'refused by the test' });
+  onTestFinished(() => read.mockRestore());
+  await leave(departing);
+  await vi.waitUntil(() => read.mock.calls.length > 0, 10_000);
+  for (const payload of 'abc') await site.publish(coordinator, 'u/unreadable', payload);
+  expect(await take(other, 3)).toEqual([...'abc']);
+  read.mockRestore();
+  expect(await take(other)).toEqual(['reassigned']);
+});
+
+it('creates no group for a filter above the limits, which the access rules do not check', async () => {
+  const join = vi.fn((send) => send());
+  site.intercept(1, /mqtt-share\/join/, join);
+  const client = await site.connect(1, '', {});
+  client.send({
+    cmd: 'subscribe',
+    messageId: 1,
+    subscriptions: [{ topic: `$share/workers/${'+/'.repeat(500)}#`, qos: 1 }],
+  });
+  expect((await client.expect('suback')).granted).toEqual([0x8f]);
+  expect(join).not.toHaveBeenCalled();
 });
 
 it("returns a message that the member's own node forbids", async () => {
