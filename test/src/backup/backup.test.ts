@@ -10,20 +10,22 @@ import { Header } from 'tar';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { readArchive, writeArchive } from '../../../src/backup/archive.ts';
 import { restoreBackup } from '../../../src/backup/restore.ts';
+import { startBroker } from '../../../src/broker.ts';
 import { runCommandLine } from '../../../src/cli/program.ts';
 import { fileOf } from '../../../storage/backup/index.ts';
-import { startHub, type TestHub } from '../../helpers/hub.ts';
+import { recordingLogger, startHub, type TestHub } from '../../helpers/hub.ts';
 import { kafkajsOn } from '../../helpers/kafka-clients.ts';
 import { mqttJsOn, Queue } from '../../helpers/mqtt-clients.ts';
 import { basic, listenerToml, openSecuredAdmin, PASSWORD } from '../admin/secured-fixture.ts';
+import { validConfig } from '../config/fixtures.ts';
 
 const root = fs.mkdtempSync(join(tmpdir(), 'polylog-backup-'));
 afterAll(() => fs.rmSync(root, { recursive: true }));
 const newDirectory = () => fs.mkdtempSync(join(root, 'hub-'));
 const TOML = '[topics]\nstate_partitions = 1\npartitions = 1\n';
 
-async function start(directory: string, toml = ''): Promise<TestHub> {
-  const hub = await startHub(directory, TOML + toml);
+async function start(directory: string): Promise<TestHub> {
+  const hub = await startHub(directory, TOML);
   onTestFinished(() => hub.stop());
   return hub;
 }
@@ -136,8 +138,11 @@ it('restores users created at run time', async () => {
   expect(fs.readdirSync(directory)).toEqual([]);
   await succeed(directory, `${command} admin`, PASSWORD);
   await succeed(directory, 'restore hub.tar data');
-  const restored = await start(directory, listenerToml('secured', 'http', 'auth = ["plain"]'));
-  expect(restored.broker.hub.users.get('pump')?.role).toBe('viewer');
+  const listener = listenerToml('mqtt', 'mqtt', 'auth = ["plain"]');
+  const config = validConfig(`${listener}[server]\ndata_dir = "${directory}/data"\n${TOML}`);
+  const restored = await startBroker(config.broker, recordingLogger([]), {});
+  onTestFinished(() => restored.stop());
+  expect(restored.hub.users.get('pump')?.role).toBe('viewer');
 });
 
 it('runs one backup at a time, and releases it on a disconnect or a shutdown', async () => {
