@@ -74,6 +74,8 @@ class Program {
   #fixture: StoreFixture | undefined;
   /** A fault was injected in this process, so I/O errors are tolerated. */
   #faulty = false;
+  /** The disk's capacity was limited in this process, so the store may report low space. */
+  #wasDiskLimited = false;
   /** How the previous process stopped, which the next startup must detect. */
   #lastStop: 'clean' | 'clean, then power off' | 'interrupted' | 'crash' = 'clean';
   #pending: Promise<void>[] = [];
@@ -347,6 +349,7 @@ class Program {
     if (this.#oneIn(4)) return this.#hang();
     if (this.#oneIn(4)) {
       this.#faulty = true;
+      this.#wasDiskLimited = true;
       this.#files.capacityBytes = this.#files.usedBytes + this.#randomInt(2000);
       this.trace.push('the disk is nearly full');
       return;
@@ -398,7 +401,7 @@ class Program {
     tracked.config = { ...tracked.config, flushMessages: 1 };
     tracked.log!.setConfig(tracked.config);
     await this.#ticks(40);
-    if (tracked.log!.failed !== undefined) return;
+    if (tracked.log!.failed !== undefined || this.#isDiskLow()) return;
     const events = this.#fixture!.log;
     const journalFailures = events.named('journal.failed').length;
     this.#files.arm({
@@ -552,6 +555,7 @@ class Program {
   async #open(): Promise<void> {
     for (;;) {
       this.#faulty = false;
+      this.#wasDiskLimited = false;
       if (this.#oneIn(5)) {
         this.trace.push('interrupted startup');
         const opening = this.#openStore().then(() => this.#openLogs());
@@ -681,6 +685,14 @@ class Program {
     this.#files.capacityBytes = Number.POSITIVE_INFINITY;
   }
 
+  /** The state outlasts `#clearFaults`, until the store measures free space again. */
+  #isDiskLow(): boolean {
+    const { log } = this.#fixture!;
+    const isLow = log.named('disk-space-short').length > log.named('disk-space-back').length;
+    check(!isLow || this.#wasDiskLimited, () => 'low space was reported on an unlimited disk');
+    return isLow;
+  }
+
   /** Tracks a background task. A failure is thrown after the current step. */
   #inBackground(work: Promise<void>): void {
     const watched = work.catch((error: unknown) => {
@@ -719,7 +731,10 @@ class Program {
 
   #newLog(topic: string): TrackedLog {
     const logId = ++this.#logIds;
-    return new TrackedLog(topic, `${topic}-${logId}`, logId, this.#randomConfig(), () => this.#clock.now());
+    return new TrackedLog(topic, `${topic}-${logId}`, logId, this.#randomConfig(), {
+      now: () => this.#clock.now(),
+      isDiskLow: () => this.#isDiskLow(),
+    });
   }
 
   #randomConfig(): TrackedLog['config'] {

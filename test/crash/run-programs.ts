@@ -31,9 +31,18 @@ export function seedsOf(shard: number): readonly number[] {
   return seeds.filter((_, index) => index % SHARDS === shard);
 }
 
+/** Runs every seed, even after a failure, and reports each failing one with its trace. */
 export async function runPrograms(seeds: readonly number[]): Promise<void> {
   const eventCounts: EventCounts = new Map();
-  for (const seed of seeds) await runProgram(seed, eventCounts);
+  const failingSeeds: number[] = [];
+  for (const seed of seeds) {
+    await runProgram(seed, eventCounts).catch((error: unknown) => {
+      failingSeeds.push(seed);
+      // Printed at once, because a long run takes minutes.
+      console.error(error);
+    });
+  }
+  if (failingSeeds.length > 0) throw new Error(`failing seeds: ${failingSeeds.join(', ')}`);
   if (seeds.length < PROGRAMS_MIN) return;
   expect(REQUIRED_EVENTS.filter((event) => !eventCounts.has(event))).toEqual([]);
 }

@@ -1,6 +1,7 @@
 // Reference model of one log: every appended record by offset, with bounds on which records must survive and which may
 // have been deleted.
 
+import { throws } from 'node:assert/strict';
 import type { LogConfig } from '../../storage/log-config.ts';
 import type { PartitionLog } from '../../storage/partition/partition-log.ts';
 import type { Append, WriteProgress } from '../../storage/write/write-group.ts';
@@ -34,6 +35,12 @@ interface AppendedRecord extends TestRecord {
   readonly control?: boolean;
 }
 
+interface Environment {
+  now(): number;
+  /** Whether the store has reported low disk space, and must therefore reject appends. */
+  isDiskLow(): boolean;
+}
+
 export class TrackedLog {
   readonly topic: string;
   readonly topicId: string;
@@ -63,9 +70,11 @@ export class TrackedLog {
   log: PartitionLog | undefined;
 
   readonly #now: () => number;
+  readonly #isDiskLow: () => boolean;
 
-  constructor(topic: string, topicId: string, logId: number, config: LogConfig, now: () => number) {
-    this.#now = now;
+  constructor(topic: string, topicId: string, logId: number, config: LogConfig, environment: Environment) {
+    this.#now = environment.now;
+    this.#isDiskLow = environment.isDiskLow;
     this.topic = topic;
     this.topicId = topicId;
     this.logId = logId;
@@ -77,9 +86,14 @@ export class TrackedLog {
     const log = this.log!;
     const model = this.records;
     const appends: WriteProgress[] = [];
-    const { logEndOffset } = log;
+    check(log.logEndOffset === model.length, () => `append at unexpected offset ${log.logEndOffset}`);
     for (const batch of shared ? records.map((record) => [record]) : [records]) {
-      appends.push(shared ? log.join((writer) => write(writer, batch[0]!)) : append(log, batch));
+      const send = () => (shared ? log.join((writer) => write(writer, batch[0]!)) : append(log, batch));
+      if (this.#isDiskLow()) {
+        this.#expectDiskFull(send);
+        break;
+      }
+      appends.push(send());
       this.#noteEpoch();
       for (const record of batch) model.push({ ...record, appendedAtMs: this.#now() });
     }
@@ -87,11 +101,7 @@ export class TrackedLog {
       log.logEndOffset === model.length,
       () => `${this.topic}: unexpected log end offset ${log.logEndOffset}`,
     );
-    check(
-      logEndOffset === model.length - records.length,
-      () => `append at unexpected offset ${logEndOffset}`,
-    );
-    await this.#trackAcks(appends, model.length);
+    if (appends.length > 0) await this.#trackAcks(appends, model.length);
   }
 
   /** Sends a random valid, duplicate or invalid producer batch and checks the result. */
@@ -106,6 +116,7 @@ export class TrackedLog {
       control
         ? log.endTransaction({ ...options, aborts, coordinatorEpoch: 0 })
         : append(log, records, { ...options, recordCount });
+    if (this.#isDiskLow()) return this.#expectDiskFull(send);
     const label = () => `${this.topic} ${JSON.stringify(producer)}, expected ${JSON.stringify(expected)}`;
     if (expected === 'sequence-gap' || expected === 'fenced-producer') {
       const code = await codeOf(send);
@@ -135,6 +146,13 @@ export class TrackedLog {
       });
     }
     await this.#trackAcks([sent], model.length);
+  }
+
+  /** Checks that an append is rejected and adds nothing to the log. */
+  #expectDiskFull(send: () => unknown): void {
+    throws(send, { code: 'disk-full' });
+    const { logEndOffset } = this.log!;
+    check(logEndOffset === this.records.length, () => `a rejected append moved the end to ${logEndOffset}`);
   }
 
   #noteEpoch(): void {

@@ -413,7 +413,12 @@ export class FaultyFileSystem {
         inode.changes.push(change);
         if (fault !== undefined) throw systemError(fault.code, path);
         if (isFull) throw systemError('ENOSPC', path);
-        if (isSynchronous) await flush([change]);
+        if (!isSynchronous) return;
+        const earlierChanges = inode.changes.slice(0, -1);
+        await flush([change]);
+        inode.changes = inode.changes.flatMap((pending) =>
+          earlierChanges.includes(pending) ? excludeRange(pending, position, position + count) : [pending],
+        );
       },
       datasync: async () => {
         await alive();
@@ -432,6 +437,24 @@ export class FaultyFileSystem {
 
 /** A write, or the new file size after a truncate. */
 type Change = { readonly position: number; readonly bytes: Buffer } | number;
+
+/**
+ * Returns the parts of an unsynced change that remain after a later synchronous write from `start` to `end`. The page
+ * cache holds one version of each byte, so neither a sync nor a crash can put the older change over that write.
+ */
+function excludeRange(change: Change, start: number, end: number): Change[] {
+  if (start === end) return [change];
+  if (typeof change === 'number') {
+    if (change >= start) return [Math.max(change, end)];
+    return [{ position: change, bytes: Buffer.alloc(start - change) }, end];
+  }
+  const { position, bytes } = change;
+  if (position >= end || position + bytes.length <= start) return [change];
+  return [
+    { position, bytes: bytes.subarray(0, Math.max(0, start - position)) },
+    { position: end, bytes: bytes.subarray(end - position) },
+  ].filter((part) => part.bytes.length > 0);
+}
 
 /** An update to one directory entry. An undefined `inode` removes the entry. */
 interface EntryUpdate {

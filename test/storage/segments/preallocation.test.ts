@@ -424,7 +424,7 @@ describe('preallocated space', () => {
     expect(peak).toBe(2);
   });
 
-  it('that cannot be written is logged once, and appends continue', async () => {
+  it('that cannot be written is logged once, and later appends are durable', async () => {
     const files = newFiles();
     const { store, log: logged } = await openOn(files, 1000);
     const log = await store.openPartition(PARTITION);
@@ -434,6 +434,7 @@ describe('preallocated space', () => {
     expect(logged.named('log.no-room-ahead').length).toBe(1);
     await store.close();
     expect(sizeOf(files)).toBe(batchesEnd(files));
+    files.crash('nothing', seededRandom(1));
     const again = await (await openOn(files)).store.openPartition({ ...PARTITION, leaderEpoch: 2 });
     expect((await readAll(again)).length).toBe(22);
   });
