@@ -2,6 +2,7 @@
 
 import { once } from 'node:events';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
+import type { HubPartition } from '../../../../src/hub/partition.ts';
 import { SHARED_VOLUME_SETTINGS, startCluster, type TestCluster } from '../../../helpers/cluster.ts';
 import { Queue } from '../../../helpers/mqtt-clients.ts';
 import { connectMqtt } from '../../../release/application.ts';
@@ -66,7 +67,7 @@ describe('a replicated cluster', () => {
     await run('produce first', 'x'.repeat(1000));
     await succeed('partitions move first:0 --to 2 --rate 1B --no-wait');
     await vi.waitUntil(
-      () => cluster.node(2).broker.hub.topics.partition('first', 0)!.log?.logEndOffset,
+      () => (cluster.node(2).broker.hub.topics.partition('first', 0) as HubPartition).log?.logEndOffset,
       10_000,
     );
     await succeed('partitions move slow:0 --to 3 --no-wait');

@@ -62,7 +62,7 @@ it('keeps the records, topics and nodes that are newer than the backup, despite 
   expect([await append('old'), await append('new')]).toEqual([2, 2]);
   const recovered = cluster.node(1).broker.hub;
   expect(recovered.topics.get('deleted')).toBeUndefined();
-  expect(recovered.topics.get('new')!.record.config).toEqual({ 'retention.ms': '-1' });
+  expect(recovered.topics.get('new')).toMatchObject({ record: { config: { 'retention.ms': '-1' } } });
   expect(await recovered.cluster.allocateProducerId()).toBeGreaterThan(producerId);
 });
 
