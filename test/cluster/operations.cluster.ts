@@ -12,6 +12,8 @@ const PASSWORD = 'correct horse battery';
 
 const cluster = await ProcessCluster.start({
   etcdMembers: 1,
+  // A false eviction on a busy machine would make the cluster refuse these operations.
+  cluster: { suspect_after: '10s', lease_ttl: '5s' },
   listeners: { kafka: { anonymous: true }, http: { auth: ['plain'] } },
   toml: stringify({
     topics: { state_partitions: 1 },
