@@ -26,7 +26,8 @@ export const subscribeHandler: PacketHandler = {
   handle(client, _firstByte, bytes, start, end) {
     const { session } = client;
     const received = parseReplayRequests(readSubscribe(bytes, start, end, session.version));
-    const packet = client.isBridge ? withBridgeOptions(received) : received;
+    const limited = client.context.sessions.isClustered ? withoutSharedQos2(received) : received;
+    const packet = client.isBridge ? withBridgeOptions(limited) : limited;
     // Validate every filter first, so that an invalid packet has no partial effect.
     for (const request of packet.requests) checkRequest(request);
     // A message that this client has just retained must reach the subscription as retained, not as live.
@@ -76,6 +77,14 @@ function withBridgeOptions(packet: ReplayablePacket): ReplayablePacket {
     noLocal: !isShared(request.filter),
     retainAsPublished: true,
   }));
+  return { ...packet, requests };
+}
+
+/** In a cluster a group can lend a message twice, so it grants at most QoS 1 (section 3.8.4). */
+function withoutSharedQos2(packet: ReplayablePacket): ReplayablePacket {
+  const requests = packet.requests.map((request) =>
+    request.qos === 2 && isShared(request.filter) ? { ...request, qos: 1 as const } : request,
+  );
   return { ...packet, requests };
 }
 

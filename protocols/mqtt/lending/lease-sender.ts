@@ -28,8 +28,6 @@ export class LeaseSender implements LeaseOwner {
   /** IDs of leases to report to the coordinator. */
   readonly completed = new Set<number>();
   readonly returned = new Set<number>();
-  /** IDs of leases in flight at QoS 2, which stay with the session if the member leaves. */
-  readonly sentAtQos2 = new Set<number>();
   readonly #options: MemberOptions;
   readonly #onSettled: () => void;
   /** Unsent leases, bounded by the credit. Each partition has its own queue, so an offline one blocks no other. */
@@ -56,7 +54,6 @@ export class LeaseSender implements LeaseOwner {
 
   onAcknowledged(position: LogPosition): void {
     const { id } = position as Lease;
-    this.sentAtQos2.delete(id);
     this.completed.add(id);
     this.#onSettled();
   }
@@ -127,16 +124,15 @@ export class LeaseSender implements LeaseOwner {
       return;
     }
     const message = reader.readForResend(match, session.version === 5);
-    const delivery = toDelivery(session.subscriptions.get(filter)!);
+    const subscription = session.subscriptions.get(filter)!;
+    // A session that was stored by a single node can have QoS 2.
+    const delivery = toDelivery(subscription.qos === 2 ? { ...subscription, qos: 1 } : subscription);
     const isExpired = message.remainingMs <= 0;
     if (isExpired) counters.droppedExpired++;
     const packetId = isExpired ? 0 : sendToMember(message, delivery, reader);
     if (packetId === BLOCKED) this.#return(lease);
     else if (packetId === 0) this.onAcknowledged(lease);
-    else {
-      SharedMembership.of(session).leases.set(packetId, { group: this, position: lease });
-      if (Math.min(message.qos, delivery.qos) === 2) this.sentAtQos2.add(lease.id);
-    }
+    else SharedMembership.of(session).leases.set(packetId, { group: this, position: lease });
   }
 
   /** Delayed, because a coordinator that has not seen the same rule change lends the message again. */

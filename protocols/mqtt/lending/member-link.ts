@@ -1,7 +1,7 @@
 // Keeps one connected client in one shared group: joins, polls for leases, settles them, and joins again whenever the
 // coordinator no longer knows the member.
 import { nextTurn } from '../../../storage/base/event-loop.ts';
-import { delay, withDeadline } from '../../../storage/base/timeout.ts';
+import { delay } from '../../../storage/base/timeout.ts';
 import type { ClusterSessions } from '../roaming/cluster-sessions.ts';
 import { REQUEST_TIMEOUT_MS } from '../roaming/coordinator-client.ts';
 import type { Participation } from '../share/share-membership.ts';
@@ -131,16 +131,7 @@ export class MemberLink implements Participation {
     const { clientId } = this.#options.session;
     await this.joined;
     if (this.#registration === undefined) return;
-    const { sentAtQos2, completed } = this.#registration.sender;
-    if (sentAtQos2.size > 0 && (await this.#commitSession())) for (const id of sentAtQos2) completed.add(id);
     await this.#ask('leave', { ...settlementOf(this.#registration), clientId, isUnsubscribed });
-  }
-
-  /** A persistent session must have stored its QoS 2 messages before the group forgets them. A displaced one cannot. */
-  async #commitSession(): Promise<boolean> {
-    const { hub, sessions, session } = this.#options;
-    const committed = sessions.attachments.bySession.get(session)?.commitChanges();
-    return committed === undefined || (await withDeadline(hub.clock, REQUEST_TIMEOUT_MS, committed)) === true;
   }
 
   #ask<Name extends keyof ShareMethods>(

@@ -30,17 +30,16 @@ export interface AttachmentHost {
   readonly coordinator: CoordinatorClient;
   readonly connectedSessions: ConnectedSessions;
   readonly restore: RestoreOptions;
-  readonly bySession: WeakMap<Session, Attachment>;
-  onRelease(attachment: Attachment, released: Promise<unknown>): void;
+  onRelease(attachment: Attachment, released: Promise<void>): void;
 }
 
 export class Attachment implements PublishGate {
   readonly ref: ConnectionRef;
   readonly partition: number;
   readonly client: AttachedClient;
-  /** Both are set when the connection ends. `released` tells whether the final state is known to be committed. */
+  /** Both are set when the connection ends. */
   ending: Ending | undefined;
-  released: Promise<boolean> | undefined;
+  released: Promise<void> | undefined;
   readonly #host: AttachmentHost;
   /** The broker epoch in the holder record; undefined until attached. */
   #brokerEpoch: number | undefined;
@@ -107,16 +106,6 @@ export class Attachment implements PublishGate {
       onWriteError: () => this.client.fail(lostContactError()),
     };
     this.#persistent = { session, received, durable: restoreSession(session, records, storage, restore) };
-    this.#host.bySession.set(session, this);
-  }
-
-  /** Resolves with whether a persistent session's changes so far are known to be committed. */
-  async commitChanges(): Promise<boolean> {
-    const { durable } = this.#persistent!;
-    await durable.pendingWrite;
-    void durable.flush(); // never rejects
-    const failure = await durable.pendingWrite;
-    return this.released ?? failure === undefined;
   }
 
   isRegistered(): boolean {
@@ -176,8 +165,8 @@ export class Attachment implements PublishGate {
     ending: Ending,
     changes: SessionChanges,
     publishes: PublishFlow | undefined,
-  ): Promise<boolean> {
-    if (!this.#mayBeStored) return false;
+  ): Promise<void> {
+    if (!this.#mayBeStored) return;
     const { coordinator } = this.#host;
     const received = this.#persistent?.received;
     await Promise.all([publishes?.settled(), received && this.#lastWrite]);
@@ -185,8 +174,7 @@ export class Attachment implements PublishGate {
     const records = received
       ? encodeChanges(this.ref.clientId, { ...changes, received: received.snapshot() })
       : [];
-    const request = { ...this.ref, ...ending, records };
-    return (await coordinator.repeat(() => coordinator.ask('release', request))) === true;
+    await coordinator.repeat(() => coordinator.ask('release', { ...this.ref, ...ending, records }));
   }
 
   /** Afterwards an uncertain publish is either in the log, where the coordinator's scan finds it, or never will be. */

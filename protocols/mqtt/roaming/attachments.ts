@@ -6,7 +6,6 @@ import { MqttError, unavailableError } from '../errors.ts';
 import { ConnectedSessions } from '../persistence/connected-sessions.ts';
 import type { RestoreOptions } from '../persistence/restore-session.ts';
 import { REASON } from '../reason-codes.ts';
-import type { Session } from '../session/session.ts';
 import { type AttachedClient, Attachment, type AttachmentHost, lostContactError } from './attachment.ts';
 import { type CoordinatorClient, REQUEST_TIMEOUT_MS } from './coordinator-client.ts';
 import {
@@ -40,8 +39,6 @@ export class Attachments implements AttachmentHost {
   readonly coordinator: CoordinatorClient;
   readonly connectedSessions: ConnectedSessions;
   readonly restore: RestoreOptions;
-  /** Persistent sessions only. */
-  readonly bySession = new WeakMap<Session, Attachment>();
   readonly #hub: ClusterHub;
   readonly #byConnectionId = new Map<string, Attachment>();
   readonly #work: readonly PartitionWork[];
@@ -89,7 +86,7 @@ export class Attachments implements AttachmentHost {
     return attachment;
   }
 
-  onRelease(attachment: Attachment, released: Promise<unknown>): void {
+  onRelease(attachment: Attachment, released: Promise<void>): void {
     const { clientId, connectionId } = attachment.ref;
     const work = this.#work[attachment.partition]!;
     work.unverified.delete(attachment);

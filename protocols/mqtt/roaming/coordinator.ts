@@ -90,14 +90,13 @@ export class Coordinator {
     });
   }
 
-  release(request: ReleaseRequest): Promise<boolean> {
+  async release(request: ReleaseRequest): Promise<true> {
     const { clientId, connectionId, records } = request;
-    return this.#operations.run(clientId, async () => {
+    await this.#operations.run(clientId, async () => {
       const holder = this.state.holders.get(clientId);
-      const isHeld = holder?.connectionId === connectionId;
-      if (isHeld) await this.#disconnect(clientId, holder, request, records);
-      return isHeld;
+      if (holder?.connectionId === connectionId) await this.#disconnect(clientId, holder, request, records);
     });
+    return true;
   }
 
   async peek({ clientId, isLinearizable }: PeekRequest): Promise<{ session: PeekedSession | undefined }> {

@@ -73,8 +73,7 @@ export interface PeekedSession extends SessionContents {
 export interface CoordinatorMethods {
   attach: [AttachRequest, AttachReply];
   write: [WriteRequest, WriteReply];
-  /** False if the connection had already ended, so that the records were ignored. */
-  release: [ReleaseRequest, boolean];
+  release: [ReleaseRequest, true];
   peek: [PeekRequest, { readonly session: PeekedSession | undefined }];
   terminate: [SessionRef, { readonly existed: boolean }];
 }

@@ -86,28 +86,25 @@ it('keeps the backlog of a roaming member until its session ends', async () => {
   expect(await take(clean)).toEqual(['new']);
 });
 
-it('keeps a QoS 2 message with the session that it was sent to', async () => {
-  const { id, topic, join, publish, first, second } = newGroup();
-  const member = await join(first, id, PERSISTENT, 2);
-  const other = await join(second);
-  await site.publish(first, topic, 'once', 2);
-  const { messageId } = await message(member);
-  await leave(member);
-  await publish('next');
-  expect(await take(other)).toEqual(['next']);
-  expect(await message(await site.connect(second, id))).toMatchObject({ messageId, dup: true, qos: 2 });
-  await ping(other);
-});
-
-it('reassigns a QoS 2 message that a displaced connection could not store', async () => {
-  const { id, topic, join, second } = newGroup();
+it('grants QoS 1 for QoS 2, and reassigns the message of a displaced connection', async () => {
+  const { id, topic, filter, second } = newGroup();
   const sessionCoordinator = site.hub(1).cluster.coordinatorOf('session', id);
-  const displaced = await join((sessionCoordinator % 3) + 1, id, PERSISTENT, 2);
+  const displaced = await site.connect((sessionCoordinator % 3) + 1, id);
+  displaced.send({
+    cmd: 'subscribe',
+    messageId: 1,
+    subscriptions: [
+      { topic: filter, qos: 2 },
+      { topic: 't/other', qos: 2 },
+    ],
+  });
+  expect((await displaced.expect('suback')).granted).toEqual([1, 2]);
   site.intercept(sessionCoordinator, /session.(revoke|verify)/, () => LOST);
   const resumed = await site.connect(sessionCoordinator, id);
-  await site.publish(second, topic, 'once', 2);
-  expect(await displaced.end()).toMatchObject([{ cmd: 'disconnect', reasonCode: 0x8e }]);
-  expect(await take(resumed)).toEqual(['once']);
+  await site.publish(second, topic, 'kept', 2);
+  expect(await message(displaced)).toMatchObject({ qos: 1 });
+  await leave(displaced);
+  expect(await take(resumed)).toEqual(['kept']);
 });
 
 it('keeps the backlog of a member that a deposed session coordinator does not know', async () => {
