@@ -137,6 +137,12 @@ export class Dispatchers {
     return existed;
   }
 
+  /** The position at which a new subscription starts. Under read_committed, it precedes any open transaction. */
+  startPosition(handle: Partition): LogPosition {
+    const { topicId, partition } = handle;
+    return { topicId, partition, offset: readableEndOf(handle, this.#options.mappings) };
+  }
+
   /** Returns the session's next offset in each partition, omitting those at offset 0. */
   cursorPositions(session: Session): LogPosition[] {
     const positions: LogPosition[] = [];

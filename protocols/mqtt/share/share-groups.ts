@@ -1,6 +1,6 @@
 // Manages shared subscriptions (section 4.8.2). A group is active while a member is connected; otherwise only its
 // cursors are kept. It is deleted when its last member unsubscribes or that member's session ends.
-import type { AppendRejected, Hub, Partition, Principal, Timer } from '../../port/index.ts';
+import type { AppendRejected, Hub, Principal, Timer } from '../../port/index.ts';
 import { anonymousPrincipal } from '../../principals.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { LagLimits } from '../delivery/catch-up.ts';
@@ -199,7 +199,8 @@ export class SharedGroups {
     const cursors: LogPosition[] = [];
     for (const topic of this.#options.hub.topics.list()) {
       if (topic.internal) continue;
-      for (const partition of topic.partitions) cursors.push(endPosition(partition));
+      for (const partition of topic.partitions)
+        cursors.push(this.#options.dispatchers.startPosition(partition));
     }
     const state: GroupState = {
       encodedCursors: encodePositions(cursors),
@@ -363,10 +364,6 @@ export class SharedGroups {
 
 function takeChange(changes: CursorChanges, writeAll: boolean, nowMs: number): CursorChange {
   return changes.take(writeAll || changes.isOlderThan(nowMs, FULL_WRITE_INTERVAL_MS), nowMs);
-}
-
-function endPosition({ topicId, partition, highWatermark }: Partition): LogPosition {
-  return { topicId, partition, offset: highWatermark };
 }
 
 /** A group has no socket of its own. */
