@@ -44,15 +44,17 @@ export const publishHandler: PacketHandler = {
     const route =
       version === 5 && properties.topicAlias >= 0 ? resolveAlias(client, bytes) : resolveRoute(client, bytes);
     if (bounds.qos === 2 && isDuplicate(client)) return undefined;
-    const rejection = route.rejectionCode || (mayWrite(client, route) ? 0 : REASON.NOT_AUTHORIZED);
-    if (route.rejectionCode !== 0) client.context.counters.topicsRefused++;
-    if (rejection !== 0)
+    if (route.rejectionCode !== 0) {
+      client.context.counters.topicsRefused++;
       return reject(
         client,
         route,
-        rejection,
+        route.rejectionCode,
         `Topic "${route.key}" is reserved, too long or has no inbound mapping`,
       );
+    }
+    if (!mayWrite(client, route))
+      return reject(client, route, REASON.NOT_AUTHORIZED, `Not authorized to publish to "${route.key}"`);
     if (version === 5 && properties.userPropertyCount > 0 && hasTooManyProperties(client, route))
       return undefined;
     if (client.context.hooks.authorizePublish !== undefined && !isAuthorized(client, route)) return undefined;

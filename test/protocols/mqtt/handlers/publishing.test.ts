@@ -259,7 +259,10 @@ describe('a publish', () => {
     hub.denied.add('write secret');
     const device = await client(5);
     publish(device, 'secret/x', 'x', 1, 1);
-    expect(await device.expect('puback')).toMatchObject({ reasonCode: 0x87 });
+    expect(await device.expect('puback')).toMatchObject({
+      reasonCode: 0x87,
+      properties: { reasonString: 'Not authorized to publish to "secret/x"' },
+    });
   });
 });
 
