@@ -123,6 +123,13 @@ it('delivers a record produced under the key of a publish on the same MQTT topic
   expect(await next()).toBe('lead x');
 });
 
+it("warns about the first overflowing name, but not about a bridge's state", async () => {
+  const { mqtt, warnings } = await start('');
+  await mqtt.publishAsync('$SYS/broker/connection/edge/state', '1', RETAIN);
+  await mqtt.publishAsync('$aws/things/7', 'x', { qos: 1 });
+  expect(warnings('mqtt-topic-overflow')).toEqual([expect.stringContaining('$aws/#')]);
+});
+
 it('overflows at the topic limit, keyed by MQTT topic, and again after a restart', async () => {
   const directory = newDirectory();
   const config = '[topics]\nauto_create_limit = 2\n[[mapping]]\nmatch = "d/{id}"\nkey = "{id}"';

@@ -2,6 +2,7 @@
 
 import { OVERFLOW_TOPIC } from '../../overflow-topic.ts';
 import type { Hub, Partition, TopicError, TopicView } from '../../port/index.ts';
+import { isBridgeStateTopic } from '../bridge-names.ts';
 import { ByteKeyedCache, keyEquals } from '../byte-keyed-cache.ts';
 import { MqttError, malformed } from '../errors.ts';
 import type { MappedTopic, Mappings } from '../mapping/mappings.ts';
@@ -148,6 +149,8 @@ export class Routes {
   reportOverflow({ mqttTopic, kafkaTopic }: Route): void {
     const cause = this.#hub.topics.autoCreateObstacle(kafkaTopic) ?? 'name';
     if (this.#reportedOverflowCauses.has(cause)) return;
+    // Bridge states are expected there, and `$SYS/#` is not a valid rule.
+    if (isBridgeStateTopic(mqttTopic)) return;
     this.#reportedOverflowCauses.add(cause);
     const [firstLevel, ...otherLevels] = mqttTopic.split('/');
     const isPerDevice = cause === 'limit' && firstLevel !== '';
