@@ -69,6 +69,8 @@ export interface BrokerOptions {
 const DRAIN_MS = 2000;
 /** Time allowed for closing the remaining connections. */
 const CLOSE_MS = 500;
+/** In a cluster, the MQTT front end waits up to 800 ms for coordinators to release its clients. */
+const CLUSTER_FRONT_END_CLOSE_MS = 1000;
 /** Time allowed for the whole shutdown, including the final flush. Must stay below 5 s. */
 const STOP_MS = 4500;
 
@@ -336,9 +338,8 @@ class RunningBroker implements Broker {
     await Promise.all(
       frontEnds.map((frontEnd) => close(`drain ${frontEnd.protocol}`, DRAIN_MS, () => frontEnd.drain())),
     );
-    await Promise.all(
-      frontEnds.map((frontEnd) => close(frontEnd.protocol, CLOSE_MS, () => frontEnd.close())),
-    );
+    const closeMs = this.#config.cluster === undefined ? CLOSE_MS : CLUSTER_FRONT_END_CLOSE_MS;
+    await Promise.all(frontEnds.map((frontEnd) => close(frontEnd.protocol, closeMs, () => frontEnd.close())));
     // The admin API closes after the front ends, so health checks report "not ready" during the drain.
     const { admin } = this.#frontEnds;
     if (admin !== undefined) await close('admin', CLOSE_MS, () => admin.close());

@@ -1,5 +1,6 @@
 // The configured bridges. In a cluster, each runs on the node that coordinates its local session.
 import { isDeepStrictEqual } from 'node:util';
+import { withDeadline } from '../../../storage/base/timeout.ts';
 import type { BridgeOptions, BridgeView, MetricSink, MqttBridgeAdmin, Timer } from '../../port/index.ts';
 import { BRIDGE_CLIENT_ID_PREFIX } from '../bridge-names.ts';
 import { Bridge } from './bridge.ts';
@@ -7,6 +8,8 @@ import type { BridgeHost } from './local-session.ts';
 
 /** Self-fencing raises no event, so ownership is also polled. */
 const OWNERSHIP_CHECK_INTERVAL_MS = 500;
+/** Longer than a bridge's wait for acknowledgements, and well within the shutdown's limit for draining. */
+const CLUSTER_CLOSE_WAIT_MS = 800;
 
 export class Bridges implements MqttBridgeAdmin {
   readonly #host: BridgeHost;
@@ -17,7 +20,7 @@ export class Bridges implements MqttBridgeAdmin {
   #owned: readonly BridgeOptions[] = [];
   #configuredAtMs = 0;
   #ownershipTimer: Timer | undefined;
-  #isClosed = false;
+  #closing: Promise<unknown> | undefined;
 
   constructor(host: BridgeHost) {
     this.#host = host;
@@ -27,15 +30,20 @@ export class Bridges implements MqttBridgeAdmin {
 
   /** Runs exactly these bridges. Unchanged ones stay connected, and stopped ones keep their backlog. Never rejects. */
   run(wanted: readonly BridgeOptions[]): Promise<void> {
-    this.#configured = this.#isClosed ? [] : wanted;
+    this.#configured = this.#closing === undefined ? wanted : [];
     this.#configuredAtMs = this.#host.context.hub.clock.now();
     this.#checkOwnership();
     return this.#lastChange;
   }
 
-  close(): Promise<void> {
-    this.#isClosed = true;
-    return this.run([]);
+  /**
+   * In a cluster the wait is limited, because a session cannot be stored while its partition is below the minimum ISR.
+   * The next owner then resumes from the last stored position.
+   */
+  async close(): Promise<void> {
+    const { hub, sessions } = this.#host.context;
+    this.#closing ??= withDeadline(hub.clock, sessions.isClustered ? CLUSTER_CLOSE_WAIT_MS : 0, this.run([]));
+    await this.#closing;
   }
 
   async list(): Promise<readonly BridgeView[]> {

@@ -5,7 +5,7 @@ import { connectPacket } from '../front-end-fixture.ts';
 import { message, publishPacket, subscribe } from '../persistence/sessions-fixture.ts';
 import { RoamingCluster } from './roaming-fixture.ts';
 
-it('runs a bridge on one node, and continues in both directions on another', async () => {
+async function startBridgedCluster() {
   const remote = await startSecureHub('[[listener]]\nname = "mqtt"\nprotocol = "mqtt"\nbind = "127.0.0.1:0"');
   onTestFinished(() => remote.stop());
   const url = `mqtt://127.0.0.1:${remote.port('mqtt')}`;
@@ -20,7 +20,11 @@ it('runs a bridge on one node, and continues in both directions on another', asy
   const owner = site.hub(1).cluster.coordinatorOf('session', '$bridge/cloud');
   const survivor = (owner % 3) + 1;
   await expect.poll(running, { timeout: 10_000 }).toMatchObject([{ nodeId: owner, state: 'connected' }]);
+  return { remote, site, running, owner, survivor };
+}
 
+it('runs a bridge on one node, and continues in both directions on another', async () => {
+  const { remote, site, running, owner, survivor } = await startBridgedCluster();
   const response = await fetch(`${site.cluster.node(survivor).adminUrl}/api/v1/mqtt/bridges`);
   expect(await response.json()).toMatchObject({ items: [{ nodeId: owner, state: 'connected' }] });
 
@@ -40,4 +44,13 @@ it('runs a bridge on one node, and continues in both directions on another', asy
     .poll(() => cloud.received, { timeout: 10_000 })
     .toContainEqual(expect.objectContaining({ payload: Buffer.from('during') }));
   expect(await running()).toMatchObject([{ state: 'connected' }]);
+});
+
+it("stops the bridge's node cleanly when too few replicas remain to store its session", async () => {
+  const { site, owner, survivor } = await startBridgedCluster();
+  site.cluster.kill((survivor % 3) + 1);
+  await site.cluster.settled();
+  const node = site.cluster.node(owner);
+  await node.stop();
+  expect(node.logged.filter((line) => /stop-incomplete.*mqtt/.test(line))).toEqual([]);
 });
