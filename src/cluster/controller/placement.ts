@@ -7,8 +7,7 @@ import { isAvailable, type Membership } from '../metadata/view.ts';
 
 /**
  * Extends `existing` to `count` replicas, or to all nodes if there are fewer. Prefers available nodes, then the racks
- * with the fewest replicas. Consecutive positions rotate the leader and, after each full rotation, its followers, so
- * that the partitions of a failed node move to different successors.
+ * with the fewest replicas.
  */
 export function placeReplicas(
   membership: Membership,
@@ -21,11 +20,10 @@ export function placeReplicas(
   const replicas = [...existing];
   const inSameRack = (nodeId: number) => replicas.filter((other) => rackOf(other) === rackOf(nodeId)).length;
   for (const available of [true, false]) {
-    const ring = rotate(
+    const ordered = orderReplicas(
       all.filter((nodeId) => isAvailable(membership, nodeId) === available),
       position,
     );
-    const ordered = [...ring.slice(0, 1), ...rotate(ring.slice(1), Math.floor(position / ring.length))];
     const candidates = ordered.filter((nodeId) => !existing.includes(nodeId));
     while (replicas.length < count && candidates.length > 0) {
       const counts = candidates.map(inSameRack);
@@ -35,7 +33,16 @@ export function placeReplicas(
   return replicas;
 }
 
-export function rotate(items: readonly number[], steps: number): number[] {
+/**
+ * Consecutive positions rotate the leader and, after each full rotation, its followers, so that the partitions of a
+ * failed node move to different successors.
+ */
+export function orderReplicas(nodeIds: readonly number[], position: number): number[] {
+  const ring = rotate(nodeIds, position);
+  return [...ring.slice(0, 1), ...rotate(ring.slice(1), Math.floor(position / ring.length))];
+}
+
+function rotate(items: readonly number[], steps: number): number[] {
   return items.map((_, index) => items[(index + steps) % items.length]!);
 }
 

@@ -2,7 +2,7 @@
 import type { PartitionRecord } from '../metadata/records.ts';
 import { hasLiveLeader, isAvailable, type Membership } from '../metadata/view.ts';
 import { availableSuccessor, withLeader, withMinIsr } from './election.ts';
-import { placeReplicas, rotate } from './placement.ts';
+import { orderReplicas, placeReplicas } from './placement.ts';
 
 /** Starts to add available nodes to a partition that has fewer than `factor` replicas. */
 export function grow(
@@ -16,8 +16,8 @@ export function grow(
     .slice(record.replicas.length)
     .filter((nodeId) => isAvailable(membership, nodeId));
   if (added.length === 0) return record;
-  // Without the rotation, the cluster's first node would remain the preferred leader of every partition.
-  const replicas = rotate(
+  // Without reordering, the cluster's first node would remain the preferred leader of every partition.
+  const replicas = orderReplicas(
     [...record.replicas, ...added].sort((a, b) => a - b),
     position,
   );

@@ -63,7 +63,12 @@ export function planRebalance(
       `${nameOf(tooLarge)} needs ${tooLarge.size} replicas, but the number of usable nodes is ${nodeIds.length}; add a node or lower --replication-factor`,
     );
   spreadReplicas(metadata, nodeIds, all, selected);
-  spreadLeaders(all, selected);
+  spreadRank(0, all, selected);
+  // The partitions of a failed leader should move to different successors.
+  for (const leader of nodeIds) {
+    const hasSuccessor = ({ replicas }: Placement) => replicas[0] === leader && replicas.length > 1;
+    spreadRank(1, all.filter(hasSuccessor), selected.filter(hasSuccessor));
+  }
   return selected
     .filter(({ before, replicas }) => before.join() !== replicas.join())
     .map(({ topic, partition, replicas }) => ({ topic, partition, replicas }));
@@ -139,15 +144,16 @@ function spreadReplicas(
   });
 }
 
-function spreadLeaders(all: readonly Placement[], selected: readonly Placement[]): void {
+/** Evens out which nodes are at index `rank` of the replicas. Earlier indexes do not change. */
+function spreadRank(rank: number, all: readonly Placement[], selected: readonly Placement[]): void {
   const load = new Load();
-  for (const { topic, replicas, before } of all) load.add(topic, replicas[0] ?? before[0]!, 1);
+  for (const { topic, replicas, before } of all) load.add(topic, replicas[rank] ?? before[rank]!, 1);
   improveUntilStable(selected, ({ topic, replicas }) => {
-    const from = replicas[0]!;
-    const to = replicas.toSorted((left, right) => load.compare(topic, left, right))[0]!;
+    const from = replicas[rank]!;
+    const to = replicas.slice(rank).sort((left, right) => load.compare(topic, left, right))[0]!;
     if (load.compare(topic, from, to, 1) <= 0) return false;
     replicas[replicas.indexOf(to)] = from;
-    replicas[0] = to;
+    replicas[rank] = to;
     load.transfer(topic, from, to);
     return true;
   });

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { placeReplicas } from '../../../../src/cluster/controller/placement.ts';
 import { plan } from '../../../../src/cluster/controller/plan.ts';
+import { grow } from '../../../../src/cluster/controller/reassignment.ts';
 import type { PartitionRecord } from '../../../../src/cluster/metadata/records.ts';
 import type { Metadata } from '../../../../src/cluster/metadata/view.ts';
 import type { TopicRecord } from '../../../../src/hub/topics/meta-records.ts';
@@ -145,6 +146,14 @@ describe('placement', () => {
   it('uses each pair of leader and successor once in a full cycle', () => {
     const pairs = range(12).map((position) => placeReplicas(metadataOf({}), position, 2).join());
     expect(new Set(pairs).size).toBe(12);
+  });
+
+  it('varies the successor of partitions that grow as nodes join', () => {
+    const record = { ...HEALTHY, replicas: [1], isr: [1] };
+    const orders = range(6).map((position) =>
+      grow(record, 3, position, metadataOf({ racks: 'aaa' })).replicas.join(''),
+    );
+    expect(orders.sort()).toEqual(['123', '132', '213', '231', '312', '321']);
   });
 
   it.each(['aabbc', 'aaabc', 'abcabc'])('uses every rack of %s', (racks) => {

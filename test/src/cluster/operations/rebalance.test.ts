@@ -67,6 +67,11 @@ it('gives a new node its share of replicas and leaders, and takes them back', ()
   expect(countsOf('aaaa', rebalance('aaaa', grown, { exclude: [3] }).flat())).toEqual([12, 12, 12, 0]);
 });
 
+it('gives the partitions of each leader different successors', () => {
+  const orders = rebalance('aaa', Array(6).fill([0, 1, 2])).map((replicas) => replicas.join(''));
+  expect(orders.sort()).toEqual(['012', '021', '102', '120', '201', '210']);
+});
+
 it('spreads any assignment over racks and nodes, and then changes nothing more', () => {
   const random = seededRandom(1);
   const below = (limit: number) => Math.floor(random() * limit);
