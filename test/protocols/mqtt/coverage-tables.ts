@@ -70,7 +70,7 @@ const PROPERTIES: Record<keyof typeof PROPERTY, Description> = {
   WILL_DELAY_INTERVAL: { notes: 'Honoured across restarts' },
   REQUEST_RESPONSE_INFORMATION: { notes: '1 adds Response Information to CONNACK' },
   RESPONSE_INFORMATION: { sentIn: 'CONNACK', notes: '`response/<client identifier>`' },
-  SERVER_REFERENCE: { notes: 'Omitted: there is one node' },
+  SERVER_REFERENCE: { notes: 'Omitted: every node serves every client' },
   REASON_STRING: {
     sentIn: 'CONNACK, PUBACK, PUBREC, SUBACK, DISCONNECT',
     notes: 'Explains a rejection, if it fits in the packet',
