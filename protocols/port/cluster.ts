@@ -48,6 +48,8 @@ export interface Cluster {
   awaitsTakeover?(topic: string, partition: number): boolean;
   replicasOf(topic: string, partition: number): readonly number[];
   inSyncReplicasOf(topic: string, partition: number): readonly number[];
+  /** The number of in-sync replicas required to commit. Undefined on a single node. */
+  minIsrOf?(topic: string, partition: number): number;
   /** Replicas outside the in-sync set that can still be elected (KIP-966). */
   eligibleReplicasOf(topic: string, partition: number): readonly number[];
   /** On a partition's leader, the offset that each follower has acknowledged, by node ID. */

@@ -50,6 +50,7 @@ export function createPortCluster(context: NodeContext, { topics, ...parts }: Po
     },
     replicasOf: (topic, partition) => view.partition(topic, partition)?.replicas ?? [],
     inSyncReplicasOf: (topic, partition) => view.partition(topic, partition)?.isr ?? [],
+    minIsrOf: (topic, partition) => view.partition(topic, partition)?.minIsr ?? 1,
     eligibleReplicasOf: (topic, partition) => view.partition(topic, partition)?.elr ?? [],
     controller: () => view.controller?.nodeId ?? NO_LEADER,
     coordinatorOf: (kind, id) => findCoordinator(cluster, topics, kind, id),

@@ -9,6 +9,7 @@ import { initializeCluster, type MemberConfig } from '../../src/cluster/metadata
 import { readConfig } from '../../src/config/load.ts';
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '../../src/hub/clock.ts';
 import { connectMetadata } from '../../src/lifecycle/cluster-member.ts';
+import type { Clock } from '../../storage/index.ts';
 import { seededRandom } from './faulty-file-system.ts';
 import { recordingLogger, type TestHub } from './hub.ts';
 import { MemoryEtcd, type MemoryEtcdClient } from './memory-etcd.ts';
@@ -26,6 +27,8 @@ export interface ClusterOptions {
   readonly toml?: string;
   /** Overrides, as for `--set`. */
   readonly settings?: readonly string[];
+  /** Shared by the nodes, etcd and the network. Defaults to the system clock. */
+  readonly clock?: Clock;
 }
 
 /** Selects the shared-volume mode. */
@@ -84,7 +87,7 @@ export async function startCluster(options: ClusterOptions = {}): Promise<TestCl
   if (config.cluster.sharedDirectory) await mkdir(config.cluster.sharedDirectory, { recursive: true });
   const metadata = await connectMetadata(
     config.cluster,
-    { clock: SYSTEM_CLOCK, log: recordingLogger([]) },
+    { clock: cluster.clock, log: recordingLogger([]) },
     cluster.etcd.connect(),
   );
   await initializeCluster(metadata, config, SYSTEM_RANDOM).finally(() => metadata.close());
@@ -94,14 +97,18 @@ export async function startCluster(options: ClusterOptions = {}): Promise<TestCl
 }
 
 export class TestCluster {
-  readonly etcd = new MemoryEtcd({ clock: SYSTEM_CLOCK, random: seededRandom(1) });
-  readonly network = new MemoryNetwork({ clock: SYSTEM_CLOCK, random: seededRandom(1) });
+  readonly clock: Clock;
+  readonly etcd: MemoryEtcd;
+  readonly network: MemoryNetwork;
   readonly directory: string;
   readonly #options: ClusterOptions;
   readonly #running = new Map<number, TestNode>();
   readonly #stopping = new Map<number, Promise<void>>();
 
   constructor(directory: string, options: ClusterOptions) {
+    this.clock = options.clock ?? SYSTEM_CLOCK;
+    this.etcd = new MemoryEtcd({ clock: this.clock, random: seededRandom(1) });
+    this.network = new MemoryNetwork({ clock: this.clock, random: seededRandom(1) });
     this.directory = directory;
     this.#options = options;
   }
@@ -132,6 +139,7 @@ export class TestCluster {
     const log = recordingLogger(logged);
     const etcd = this.etcd.connect();
     const broker = await startBroker(config, log, {
+      clock: this.clock,
       cluster: { etcd, transport: this.network.transport(nodeId) },
       startAdmin: (target, listeners) => startAdmin({ target, listeners, version: 'test', log }),
     });

@@ -18,6 +18,7 @@ const statusSchema = z
       .meta({ description: 'False if etcd is unreachable, so that the answer may be stale.' }),
     partitions: count,
     underReplicatedPartitions: count,
+    underMinIsrPartitions: count.meta({ description: 'Partitions with too few in-sync replicas to commit.' }),
     offlinePartitions: count,
     nodes: z.array(
       z.strictObject({
@@ -42,6 +43,7 @@ const statusSchema = z
         current: true,
         partitions: 32,
         underReplicatedPartitions: 0,
+        underMinIsrPartitions: 0,
         offlinePartitions: 0,
         nodes: [
           {
@@ -65,7 +67,7 @@ export function clusterRoutes(server: HttpServer, hub: Hub): void {
     config: { role: 'viewer' },
     schema: {
       operationId: 'getClusterStatus',
-      summary: 'Get the nodes and the counts of under-replicated and offline partitions.',
+      summary: 'Get the nodes and the counts of unhealthy partitions.',
       tags: ['hub'],
       response: { 200: statusSchema, ...errorResponses },
     },
@@ -82,7 +84,12 @@ async function clusterStatus({ cluster, topics, clock }: Hub): Promise<ClusterSt
     const peerAddress = peer === undefined ? null : formatAddress(peer);
     return { nodeId, state, rack, peerAddress, leaders: 0, replicas: 0, inSyncReplicas: 0 };
   });
-  const counts = { partitions: 0, underReplicatedPartitions: 0, offlinePartitions: 0 };
+  const counts = {
+    partitions: 0,
+    underReplicatedPartitions: 0,
+    underMinIsrPartitions: 0,
+    offlinePartitions: 0,
+  };
   for (const { topic, partition } of topics.list().flatMap(({ partitions }) => partitions)) {
     const leader = cluster.leaderOf(topic, partition);
     const replicas = cluster.replicasOf(topic, partition);
@@ -97,6 +104,7 @@ async function clusterStatus({ cluster, topics, clock }: Hub): Promise<ClusterSt
     }
     counts.partitions++;
     if (inSyncCount < replicas.length) counts.underReplicatedPartitions++;
+    if (inSyncCount < (cluster.minIsrOf?.(topic, partition) ?? 1)) counts.underMinIsrPartitions++;
     if (leader < 0 || cluster.awaitsTakeover?.(topic, partition)) counts.offlinePartitions++;
   }
   const controller = cluster.controller() < 0 ? null : cluster.controller();

@@ -87,7 +87,7 @@ function formatStatus(status: ClusterStatus): string {
   return [
     `cluster     ${status.clusterId}`,
     `controller  ${status.controller ?? 'none'}`,
-    `partitions  ${status.partitions} (${status.underReplicatedPartitions} under-replicated, ${status.offlinePartitions} offline)`,
+    `partitions  ${status.partitions} (${status.underReplicatedPartitions} under-replicated, ${status.underMinIsrPartitions} below minimum ISR, ${status.offlinePartitions} offline)`,
     ...(status.current ? [] : [`warning     node ${status.nodeId} cannot reach etcd, so this may be stale`]),
     '',
     table(NODE_HEADINGS, status.nodes.map(nodeCells)),

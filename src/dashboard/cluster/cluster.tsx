@@ -24,6 +24,7 @@ interface Status {
   current: boolean;
   partitions: number;
   underReplicatedPartitions: number;
+  underMinIsrPartitions: number;
   offlinePartitions: number;
   nodes: ClusterNode[];
 }
@@ -80,6 +81,11 @@ function Nodes({ status }: { status: Status }) {
           label="Under-replicated"
           value={formatCount(status.underReplicatedPartitions)}
           note="A replica is out of sync"
+        />
+        <Stat
+          label="Below minimum ISR"
+          value={formatCount(status.underMinIsrPartitions)}
+          note="Cannot commit writes"
         />
         <Stat label="Offline" value={formatCount(status.offlinePartitions)} note="Without a leader" />
       </div>

@@ -1,15 +1,20 @@
 import { rm } from 'node:fs/promises';
 import { afterEach, describe, expect, it } from 'vitest';
+import { delay } from '../../../storage/base/timeout.ts';
 import { type ClusterOptions, startCluster, type TestCluster } from '../../helpers/cluster.ts';
+import { PacedClock } from '../../helpers/paced-clock.ts';
 import { createTopic, metricOf, publish } from './records.ts';
 
 const POLL = { timeout: 15_000, interval: 10 };
 const FAST = ['cluster.heartbeat_interval=50ms', 'cluster.suspect_after=500ms', 'cluster.lease_ttl=2s'];
 let cluster: TestCluster;
+let clock: PacedClock;
 
 /** Starts a cluster with the topic `t`, which has one record and is led by node 1. */
 async function start(options: ClusterOptions = {}): Promise<void> {
+  clock = new PacedClock();
   cluster = await startCluster({
+    clock,
     ...options,
     settings: ['topics.state_partitions=1', ...(options.settings ?? [])],
   });
@@ -22,7 +27,7 @@ const hubOf = (nodeId: number) => cluster.node(nodeId).broker.hub;
 const hasLogged = (nodeId: number, event: string) =>
   cluster.node(nodeId).logged.some((line) => line.includes(event));
 
-afterEach(() => cluster.stop());
+afterEach(() => cluster.stop().finally(() => clock.stop()));
 
 describe('a cluster', () => {
   it('replaces a killed leader, reports it, and copies the records to its new disk', async () => {
@@ -34,6 +39,7 @@ describe('a cluster', () => {
     const { adminUrl } = cluster.node(3);
     expect(await (await fetch(`${adminUrl}/api/v1/cluster`)).json()).toMatchObject({
       underReplicatedPartitions: 3,
+      underMinIsrPartitions: 0,
       offlinePartitions: 0,
       nodes: [{ state: 'down', leaders: 0 }, { state: 'live' }, { inSyncReplicas: 3 }],
     });
@@ -45,6 +51,18 @@ describe('a cluster', () => {
     await cluster.start(1);
     await cluster.settled();
     expect(hubOf(1).topics.partition('t', 0)?.logEndOffset).toBe(2);
+  });
+
+  it('reports the partitions below their minimum ISR when two nodes are down', async () => {
+    await start();
+    for (const nodeId of [2, 3]) {
+      cluster.kill(nodeId);
+      await cluster.settled();
+    }
+    expect(await (await fetch(`${cluster.node(1).adminUrl}/api/v1/cluster`)).json()).toMatchObject({
+      underMinIsrPartitions: 3,
+      offlinePartitions: 0,
+    });
   });
 
   it('reports replicated bytes, lag, ISR changes and resets', async () => {
@@ -141,6 +159,8 @@ describe('a cluster', () => {
 
   it('refuses a duplicate node ID without changing the metadata', async () => {
     await start({ nodes: 1, settings: FAST });
+    // The running node's last write is its mark, which follows a change of the layout after a delay.
+    await delay(clock, 1500);
     const { revision } = cluster.etcd;
     await expect(cluster.start(2, { ...cluster.configOf(2), nodeId: 1 })).rejects.toThrow(
       'node id 1 is in use',
