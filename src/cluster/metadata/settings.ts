@@ -62,7 +62,7 @@ export function differingSections(left: ClusterSettings, right: ClusterSettings)
   const sectionsOf = (settings: ClusterSettings): Record<string, unknown> => ({
     topics: settings.topics,
     topic: settings.declaredTopics.map(({ origin: _, ...topic }) => topic),
-    mapping: settings.mappings,
+    mapping: settings.mappings.map(({ declaredAt: _, ...rule }) => rule),
     'mqtt.copied_headers': settings.copiedHeaders,
     'listener.auth': settings.isSecured,
     user: settings.users,

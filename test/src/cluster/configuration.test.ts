@@ -2,6 +2,7 @@
 import { afterEach, expect, it, vi } from 'vitest';
 import { openAedesStore } from '../../../src/aedes/aedes-store.ts';
 import { EtcdError } from '../../../src/cluster/etcd/etcd.ts';
+import { differingSections, settingsOf } from '../../../src/cluster/metadata/settings.ts';
 import { startCluster, type TestCluster } from '../../helpers/cluster.ts';
 
 const SECURED = 'auth = ["plain"]\n[[user]]\nname = "local"\npassword = "plaintext-secret"\n';
@@ -71,4 +72,12 @@ it('refuses aedes before it creates its state topic', async () => {
     'remove [cluster]',
   );
   expect(hub.topics.get('__aedes_state')).toBeUndefined();
+});
+
+it('ignores where in its file each node declares a mapping', async () => {
+  cluster = await startCluster({ nodes: 1, toml: '[[mapping]]\nmatch = "a/#"\nqos = 1\n' });
+  const settings = settingsOf(cluster.configOf(1));
+  const changed = (change) => ({ ...settings, mappings: [{ ...settings.mappings[0], ...change }] });
+  expect(differingSections(settings, changed({ declaredAt: 'hub-2.toml:9' }))).toEqual([]);
+  expect(differingSections(settings, changed({ qos: 0 }))).toEqual(['mapping']);
 });
