@@ -73,6 +73,7 @@ describe('keys', () => {
       'server.rack',
       'cluster.name',
       'cluster.mode',
+      'cluster.shared_dir',
       'cluster.lease_ttl',
       'cluster.heartbeat_interval',
       'cluster.suspect_after',
