@@ -2,6 +2,7 @@
 // shutdowns and crashes, on a file system that loses unsynced writes. After every recovery, acknowledged records must
 // exist, records already read must be unchanged, and the log must be a prefix of the appended records.
 import { errorCodeOf } from '../../storage/errors.ts';
+import { parseSegmentFileName } from '../../storage/files/file-names.ts';
 import type { FileSystem } from '../../storage/files/file-system.ts';
 import { emptyInspectionTotals, Findings } from '../../storage/inspect/findings.ts';
 import { planTruncation, truncateLog } from '../../storage/inspect/truncate.ts';
@@ -283,7 +284,7 @@ class Program {
     this.trace.push('maintain');
     const logs = this.#logs.filter(({ log }) => log !== undefined && log.failed === undefined);
     const sizes = logs.map(({ log }) => log!.byteSize);
-    for (const tracked of logs) tracked.beforeMaintenance();
+    for (const tracked of logs) tracked.beforeMaintenance(this.#segmentOffsets(tracked));
     const generation = this.#generation;
     this.#maintaining = this.#fixture!.store.maintain().then(() => {
       if (generation !== this.#generation) return;
@@ -683,6 +684,15 @@ class Program {
   #clearFaults(): void {
     this.#files.arm();
     this.#files.capacityBytes = Number.POSITIVE_INFINITY;
+  }
+
+  #segmentOffsets({ topic }: TrackedLog): number[] {
+    const prefix = `${DIRECTORY}/topics/${topic}/0/`;
+    return this.#files
+      .paths()
+      .filter((path) => path.startsWith(prefix))
+      .flatMap((path) => parseSegmentFileName(path.slice(prefix.length))?.baseOffset ?? [])
+      .sort((a, b) => a - b);
   }
 
   /** The state outlasts `#clearFaults`, until the store measures free space again. */

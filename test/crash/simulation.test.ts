@@ -2,6 +2,7 @@
 import { describe, expect, it } from 'vitest';
 import { nextTurn } from '../../storage/base/event-loop.ts';
 import { DISK_CHECK_INTERVAL_MS } from '../../storage/limits.ts';
+import type { PartitionLog } from '../../storage/partition/partition-log.ts';
 import { FaultyFileSystem, seededRandom } from '../helpers/faulty-file-system.ts';
 import { logConfig, MemoryIndex, openStore, PARTITION, record } from '../helpers/store-fixture.ts';
 import { TrackedLog } from './tracked-log.ts';
@@ -84,4 +85,23 @@ it('the model requires appends to be rejected exactly while disk space is low', 
   await setCapacity(Number.POSITIVE_INFINITY);
   await expect(tracked.append([record('c')], false)).rejects.toThrow('Missing expected exception');
   await store.close();
+});
+
+it.each([
+  ['may expire with an expired segment', [0, 2], 2],
+  ['is retained in a segment of its own', [0, 1, 2], 1],
+  ['is retained in a segment with a recent timestamp', [0], 1],
+])('in the model, a new record without a timestamp %s', (_title, segmentOffsets, startOffsetMax) => {
+  const nowMs = 10_000;
+  const tracked = new TrackedLog('events', 'events-1', 1, logConfig({ retentionMs: 1000 }), {
+    now: () => nowMs,
+    isDiskLow: () => false,
+  });
+  tracked.log = { logStartOffset: 0, highWatermark: 3 } as PartitionLog;
+  tracked.records = [0, -1, nowMs].map((timestampMs) => ({
+    ...record('a', timestampMs),
+    appendedAtMs: nowMs,
+  }));
+  tracked.beforeMaintenance(segmentOffsets);
+  expect(tracked.startOffsetMax).toBe(startOffsetMax);
 });

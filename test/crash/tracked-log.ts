@@ -256,8 +256,11 @@ export class TrackedLog {
     }
   }
 
-  /** Records how much data the next maintenance run is allowed to remove. */
-  beforeMaintenance(): void {
+  /**
+   * Records how much data the next maintenance run is allowed to remove.
+   * @param segmentOffsets base offsets of the segment files, ascending
+   */
+  beforeMaintenance(segmentOffsets: readonly number[]): void {
     const nowMs = this.#now();
     const { retentionMs, retentionBytes, deletes, compacts, deleteRetentionMs } = this.config;
     if (compacts) {
@@ -267,10 +270,19 @@ export class TrackedLog {
     const log = this.log!;
     if (!deletes || (retentionMs === Number.POSITIVE_INFINITY && retentionBytes === Number.POSITIVE_INFINITY))
       return;
-    const isRetained = ({ timestampMs, appendedAtMs }: AppendedRecord): boolean =>
-      nowMs - appendedAtMs <= retentionMs && (timestampMs < 0 || nowMs - timestampMs <= retentionMs);
+    const hasExpiredTimestamp = ({ timestampMs }: AppendedRecord): boolean =>
+      timestampMs >= 0 && nowMs - timestampMs > retentionMs;
+    const isRetained = (record: AppendedRecord, offset: number): boolean => {
+      if (nowMs - record.appendedAtMs > retentionMs) return false;
+      if (record.timestampMs >= 0) return !hasExpiredTimestamp(record);
+      // A segment ages by its largest timestamp, so a record without one expires with the rest of its segment.
+      const start = segmentOffsets.findLast((baseOffset) => baseOffset <= offset) ?? offset;
+      const end = segmentOffsets.find((baseOffset) => baseOffset > offset) ?? log.highWatermark;
+      const timestamped = this.records.slice(start, end).filter(({ timestampMs }) => timestampMs >= 0);
+      return timestamped.length === 0 || !timestamped.every(hasExpiredTimestamp);
+    };
     const firstRetained = this.records.findIndex(
-      (entry, offset) => offset >= log.logStartOffset && isRetained(entry),
+      (entry, offset) => offset >= log.logStartOffset && isRetained(entry, offset),
     );
     const bound =
       retentionBytes === Number.POSITIVE_INFINITY && firstRetained >= 0 ? firstRetained : log.highWatermark;

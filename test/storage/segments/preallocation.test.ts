@@ -429,7 +429,7 @@ describe('preallocated space', () => {
     const { store, log: logged } = await openOn(files, 1000);
     const log = await store.openPartition(PARTITION);
     await appendEach(log, 2);
-    files.arm({ kind: 'write-fails', code: 'EIO', afterBytes: 10, after: 1 });
+    files.arm({ kind: 'write-fails', code: 'EIO', afterBytes: 200, after: 1 });
     await appendEach(log, 20);
     expect(logged.named('log.no-room-ahead').length).toBe(1);
     await store.close();
