@@ -424,10 +424,10 @@ describe('preallocated space', () => {
     expect(peak).toBe(2);
   });
 
-  it('that cannot be written is logged once, and later appends are durable', async () => {
+  it('that cannot be written is logged once, and later appends survive a roll and a crash', async () => {
     const files = newFiles();
     const { store, log: logged } = await openOn(files, 1000);
-    const log = await store.openPartition(PARTITION);
+    const log = await store.openPartition({ ...PARTITION, config: logConfig({ segmentBytes: 5000 }) });
     await appendEach(log, 2);
     files.arm({ kind: 'write-fails', code: 'EIO', afterBytes: 200, after: 1 });
     await appendEach(log, 20);
