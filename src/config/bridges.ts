@@ -58,14 +58,10 @@ export const bridgeSchema = z.strictObject({
     .optional()
     .meta({ description: 'Client ID on the remote broker. Unset: `polylog-<cluster ID>-<name>`.' }),
   user: text.optional().meta({ description: 'User name on the remote broker.' }),
-  password: z
-    .string()
-    .max(16_384)
-    .optional()
-    .meta({
-      secret: true,
-      description: 'Password or token of `user`. Take it from an environment variable.',
-    }),
+  password: z.string().max(16_384).optional().meta({
+    secret: true,
+    description: 'Password or token of `user`. Take it from an environment variable.',
+  }),
   insecure_auth: z
     .boolean()
     .prefault(false)
