@@ -14,6 +14,8 @@ const TOPIC = 'production';
 const MEMORY_TARGET: PerformanceTarget = { metric: 'peakResidentMiB', atMost: 238 };
 /** More than any broker takes within the time limit of a run. */
 const UNLIMITED_RECORDS = 10_000_000;
+/** On two cores, Kafka's throughput triples during its first 15 s of load. */
+const JVM_WARM_UP_ROUNDS = 6;
 
 interface Shape {
   readonly name: string;
@@ -100,9 +102,7 @@ function toProbe(shape: Shape): Probe {
         );
         if (partitions !== undefined) {
           for (const broker of brokers) await createTopic(broker.kafkaPort!, TOPIC, partitions);
-          // A new JVM needs more than the usual warm-up round.
-          for (const runner of Object.values(runners))
-            for (let round = 0; round < 2; round++) await runner({});
+          for (let round = 0; round < JVM_WARM_UP_ROUNDS; round++) await runners[peerName]?.({});
         }
         return { runners, close };
       } catch (error) {
