@@ -323,7 +323,8 @@ describe('state record codecs', () => {
     resumed.send(publishPacket('b', 'more', { qos: 0 }));
     expect((await message(resumed)).topic).toBe('b');
     const kinds = [...stateLogOf(broker).live.keys()].map((key) => key[0]);
-    expect(kinds.sort()).toEqual(['c', 'r', 's', 'u']);
+    // The publish also stored the ceiling of the order stamps, in a `y` record.
+    expect(kinds.sort()).toEqual(['c', 'r', 's', 'u', 'y']);
   });
 });
 

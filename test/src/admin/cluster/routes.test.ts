@@ -217,16 +217,18 @@ it('warns of a node that is down, and shows its replica lag', async () => {
   expect(exitCode).toBe(0);
 });
 
-it.each([
-  ['reaches a node without an admin listener', ['kafka', 'mqtt'], 200],
-  ['refuses to run a request on a node without security', [], 503],
-])('%s', async (_title, names: string[], status) => {
+it('reaches a node without an admin listener', async () => {
   const config = site.cluster.configOf(3);
   await site.cluster.start(3, {
     ...config,
-    listeners: config.listeners.filter(({ name }) => names.includes(name)),
+    listeners: config.listeners.filter(({ name }) => ['kafka', 'mqtt'].includes(name)),
   });
   await site.cluster.settled();
-  expect(await get(1, 'topics/single/partitions/0/segments')).toMatchObject({ status });
+  expect(await get(1, 'topics/single/partitions/0/segments')).toMatchObject({ status: 200 });
   site.cluster.kill(3);
+});
+
+it('refuses to start a node that would run requests without security', async () => {
+  const config = { ...site.cluster.configOf(3), listeners: [] };
+  await expect(site.cluster.start(3, config)).rejects.toThrow('no listener of this node has "auth"');
 });
