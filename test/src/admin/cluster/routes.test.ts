@@ -1,6 +1,7 @@
 // The admin API and the CLI answer for a whole secured cluster from any node.
 import { afterAll, beforeAll, expect, it, onTestFinished, vi } from 'vitest';
 import { runCommandLine } from '../../../../src/cli/program.ts';
+import { startCluster } from '../../../helpers/cluster.ts';
 import { kafkajsOn } from '../../../helpers/kafka-clients.ts';
 import {
   leave,
@@ -231,4 +232,22 @@ it('reaches a node without an admin listener', async () => {
 it('refuses to start a node that would run requests without security', async () => {
   const config = { ...site.cluster.configOf(3), listeners: [] };
   await expect(site.cluster.start(3, config)).rejects.toThrow('no listener of this node has "auth"');
+});
+
+it('refuses to run a request on a node without security', async () => {
+  const cluster = await startCluster({ nodes: 1 });
+  onTestFinished(() => cluster.stop());
+  await cluster
+    .node(1)
+    .broker.hub.topics.create({ name: 'single', partitions: 1, replicationFactor: 1, config: {} });
+  const secured = await cluster.start(
+    2,
+    cluster.configOf(2, { toml: TOML, settings: ['listener.http.auth=plain', 'listener.kafka.auth=plain'] }),
+  );
+  await cluster.settled();
+  const response = await fetch(`${secured.adminUrl}/api/v1/topics/single/partitions/0/segments`, {
+    headers: { authorization: `Basic ${btoa(`root:${PASSWORD}`)}` },
+  });
+  expect(response.status).toBe(503);
+  expect(await response.json()).toMatchObject({ error: { message: 'node 1 has security off' } });
 });
