@@ -56,10 +56,11 @@ async function describeTopics(request: MetadataRequest, call: Call): Promise<Top
   const { topics } = request;
   const isAllTopics = topics === null || (call.version === 0 && topics.length === 0);
   if (isAllTopics) {
+    const liveIds = brokerIds(call);
     return call.kafka.hub.topics
       .list()
       .filter(({ name }) => allows(call, 'describe', 'topic', name))
-      .map((topic) => withOperations(request, call, topicMetadata(call, topic)));
+      .map((topic) => withOperations(request, call, topicMetadata(call, topic, liveIds)));
   }
   // As in Kafka, names are ignored if any topic is requested by id.
   const requestedTopics = topics.some(hasId) ? topics.filter(hasId) : topics;
@@ -110,9 +111,8 @@ async function describeTopic(
   );
 }
 
-function topicMetadata(call: Call, topic: TopicView): TopicResult {
+function topicMetadata(call: Call, topic: TopicView, liveIds = brokerIds(call)): TopicResult {
   const { cluster } = call.kafka.hub;
-  const liveIds = brokerIds(call);
   return {
     errorCode: ERROR_CODES.NONE,
     name: topic.name,

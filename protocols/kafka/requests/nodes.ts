@@ -29,7 +29,7 @@ export function brokerIds(call: Call): ReadonlySet<number> {
   return new Set(brokers(call).map(({ nodeId }) => nodeId));
 }
 
-/** The node for admin requests. Any node forwards them, so this one stands in for an unreachable controller. */
+/** The node for admin requests. Any node serves them, so this one stands in for an unreachable controller. */
 export function controllerId(call: Call): number {
   const { cluster } = call.kafka.hub;
   const controller = cluster.controller();
