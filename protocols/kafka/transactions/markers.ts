@@ -112,8 +112,9 @@ export class MarkerWriter {
 
   /** Retries with backoff until success or a permanent error. False if the writer closes or `isWanted` fails first. */
   async retry(logFields: object, isWanted: () => boolean, attempt: Attempt): Promise<boolean> {
+    const backoffMaxMs = this.#hub.cluster.peers === undefined ? BACKOFF_MAX_MS : CLUSTER_BACKOFF_MAX_MS;
     let isReported = false;
-    for (let backoffMs = BACKOFF_MIN_MS; ; backoffMs = Math.min(2 * backoffMs, BACKOFF_MAX_MS)) {
+    for (let backoffMs = BACKOFF_MIN_MS; ; backoffMs = Math.min(2 * backoffMs, backoffMaxMs)) {
       if (!isWanted()) return false;
       const rejection = await attempt();
       if (rejection === ERROR_CODES.NONE) return true;
@@ -130,9 +131,7 @@ export class MarkerWriter {
         isReported = true;
         this.#hub.log.error('transaction-not-ended', { ...logFields, refused: rejection });
       }
-      await this.#backoff(
-        this.#hub.cluster.peers === undefined ? backoffMs : Math.min(backoffMs, CLUSTER_BACKOFF_MAX_MS),
-      );
+      await this.#backoff(backoffMs);
       if (this.#isClosed) return false;
     }
   }
