@@ -1,8 +1,6 @@
 // Failover times and replicated throughput of three hubs with three etcd members, beside three Apache Kafka nodes.
 // Requires etcd on the PATH.
 import { ok } from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { type ClusterOptions, ProcessCluster } from '../cluster/harness/process-cluster.ts';
 import {
   brokersOf,
@@ -155,7 +153,7 @@ async function saturate(bench: Bench, cluster: ProcessCluster): Promise<Result> 
   }
   let evictions = 0;
   for (const hub of cluster.hubs) {
-    const log = readFileSync(join(cluster.directory, `hub-${hub.nodeId}.log`), 'utf8');
+    const { log } = hub.process;
     ok(log.includes('"node-registered"'), 'the log has no membership events');
     evictions += log.split('"registration-lost"').length - 1;
   }

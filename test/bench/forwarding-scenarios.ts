@@ -6,7 +6,7 @@ import type { HubNode } from '../cluster/harness/hub-node.ts';
 import { ProcessCluster } from '../cluster/harness/process-cluster.ts';
 import { mqttJsOn } from '../helpers/mqtt-clients.ts';
 import type { Probe } from './probe.ts';
-import { processCpuSeconds } from './process-usage.ts';
+import { cpuSecondsOf } from './process-usage.ts';
 import type { Result } from './scenario.ts';
 import { percentile } from './statistics.ts';
 
@@ -32,8 +32,7 @@ async function measure({ hubs, links }: ProcessCluster, subscriberHubs: readonly
     );
     await subscriber.subscribeAsync('devices/#', { qos: 1 });
   }
-  const cpuSeconds = () => hubs.reduce((sum, hub) => sum + processCpuSeconds(hub.process.pid!), 0);
-  const before = { cpuSeconds: cpuSeconds(), peerBytes: links.peerBytes, ms: performance.now() };
+  const before = { cpuSeconds: cpuSecondsOf(hubs), peerBytes: links.peerBytes, ms: performance.now() };
   const acknowledgements: Promise<unknown>[] = [];
   for (let index = 0; index < MESSAGES; index++) {
     if (performance.now() < before.ms + index) await sleep(1);
@@ -52,7 +51,7 @@ async function measure({ hubs, links }: ProcessCluster, subscriberHubs: readonly
     }),
     ...(links.peerBytes > 0 && { kilobytes: (links.peerBytes - before.peerBytes) / MESSAGES / 1000 }),
     records: MESSAGES,
-    brokerCpuSeconds: cpuSeconds() - before.cpuSeconds,
+    brokerCpuSeconds: cpuSecondsOf(hubs) - before.cpuSeconds,
   };
 }
 

@@ -2,6 +2,7 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Child, isInstalled } from '../helpers/child.ts';
+import { startHubProcess } from '../helpers/hub-process.ts';
 import { freePort } from '../interop/dedicated-hub.ts';
 import { prepareKafkaBroker, startKafkaBroker } from '../interop/kafka-broker.ts';
 
@@ -21,6 +22,11 @@ export interface Peer {
   /** Returns the reason why the peer is unavailable, or undefined. */
   missing(): Promise<string | undefined>;
   start(directory: string): Promise<Broker>;
+}
+
+export async function startHub(directory: string): Promise<Broker> {
+  const { kafkaPort, mqttPort, pid, stop } = await startHubProcess(directory);
+  return { name: 'hub', kafkaPort, mqttPort, pid, stop: async () => void (await stop()) };
 }
 
 /** Single-node Apache Kafka 4.4 with the JVM options of its start script. */

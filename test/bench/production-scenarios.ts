@@ -2,9 +2,8 @@
 // row starts its own brokers, so that peak memory belongs to that row.
 import { join } from 'node:path';
 import { run } from '../helpers/child.ts';
-import { startHubProcess } from '../helpers/hub-process.ts';
 import { createTopic } from './kafka-requests.ts';
-import type { Broker } from './peers.ts';
+import { type Broker, startHub } from './peers.ts';
 import type { Bench, Probe, Runner } from './probe.ts';
 import { peakResidentMiB } from './process-usage.ts';
 import type { Generator, PerformanceTarget } from './scenario.ts';
@@ -88,10 +87,7 @@ function toProbe(shape: Shape): Probe {
     metric,
     targets,
     async open(bench) {
-      const { kafkaPort, mqttPort, pid, stop } = await startHubProcess(join(bench.directory, 'hub'));
-      const brokers: Broker[] = [
-        { name: 'hub', kafkaPort, mqttPort, pid, stop: async () => void (await stop()) },
-      ];
+      const brokers = [await startHub(join(bench.directory, 'hub'))];
       const close = async (): Promise<void> => {
         for (const broker of brokers) await broker.stop();
       };

@@ -8,7 +8,7 @@ import { Semaphore } from '../../storage/base/semaphore.ts';
 import type { HubNode } from '../cluster/harness/hub-node.ts';
 import { ProcessCluster } from '../cluster/harness/process-cluster.ts';
 import type { Probe, ProbeRun } from './probe.ts';
-import { processCpuSeconds } from './process-usage.ts';
+import { cpuSecondsOf } from './process-usage.ts';
 import type { Result } from './scenario.ts';
 import { percentile } from './statistics.ts';
 
@@ -67,10 +67,6 @@ async function onCluster(measure: (hubs: readonly HubNode[]) => Promise<Result>)
     return measure(cluster.hubs);
   };
   return { runners: { hub }, close: () => cluster.stop() };
-}
-
-function cpuSecondsOf(hubs: readonly HubNode[]): number {
-  return hubs.reduce((sum, hub) => sum + processCpuSeconds(hub.process.pid!), 0);
 }
 
 async function measureTakeovers(hubs: readonly HubNode[], count: number): Promise<Result> {

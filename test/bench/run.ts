@@ -3,12 +3,12 @@ import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
-import { startHubProcess, takeUnexpectedExits, temporaryDirectory } from '../helpers/hub-process.ts';
+import { takeUnexpectedExits, temporaryDirectory } from '../helpers/hub-process.ts';
 import { printComparison } from './compare.ts';
 import { Generators } from './generators.ts';
 import { runGuard } from './guard/guard.ts';
 import { describeMachine } from './machine.ts';
-import { type Broker, Peers } from './peers.ts';
+import { type Broker, Peers, startHub } from './peers.ts';
 import { type Bench, isProbe, type Scenario } from './probe.ts';
 import { printLine, printRow, printSummary, type Row, type Run } from './report.ts';
 import { measureScenario } from './rounds.ts';
@@ -170,9 +170,4 @@ async function measureRow(
     reportMissing(`${scenario.name}: FAILED: ${reasons.join('\n')}\n`);
     return undefined;
   }
-}
-
-async function startHub(directory: string): Promise<Broker> {
-  const { kafkaPort, mqttPort, pid, stop } = await startHubProcess(directory);
-  return { name: 'hub', kafkaPort, mqttPort, pid, stop: async () => void (await stop()) };
 }
