@@ -46,7 +46,7 @@ const HUNDRED_DEVICES = publish('100 devices, 100 first levels', '--publishers 1
 const FLEET = '--publishers 1000 --first-levels 1';
 
 const SHAPES: readonly Shape[] = [
-  { ...produce(1, 100, 100, 4), ratioMin: 1 },
+  { ...produce(1, 100, 100, 4), ratioMin: 1.3 },
   { ...produce(1, 100, 10, 16), ratioMin: 1 },
   { ...produce(12, 1000, 16, 4), ratioMin: 0.6 },
   { ...HUNDRED_PARTITIONS, ratioMin: 1 },
