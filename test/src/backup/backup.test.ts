@@ -11,12 +11,12 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'v
 import { readArchive, writeArchive } from '../../../src/backup/archive.ts';
 import { restoreBackup } from '../../../src/backup/restore.ts';
 import { startBroker } from '../../../src/broker.ts';
-import { runCommandLine } from '../../../src/cli/program.ts';
 import { fileOf } from '../../../storage/backup/index.ts';
 import { recordingLogger, startHub, type TestHub } from '../../helpers/hub.ts';
 import { kafkajsOn } from '../../helpers/kafka-clients.ts';
 import { mqttJsOn, Queue } from '../../helpers/mqtt-clients.ts';
 import { basic, listenerToml, openSecuredAdmin, PASSWORD } from '../admin/secured-fixture.ts';
+import { captureCommand } from '../cli/run-command.ts';
 import { validConfig } from '../config/fixtures.ts';
 
 const root = fs.mkdtempSync(join(tmpdir(), 'polylog-backup-'));
@@ -30,26 +30,13 @@ async function start(directory: string): Promise<TestHub> {
   return hub;
 }
 
-async function run(workingDirectory: string, command: string, input: string | Buffer = '') {
-  const chunks: Buffer[] = [];
-  let err = '';
-  const exitCode = await runCommandLine(command.split(' '), {
-    out: (text) => chunks.push(Buffer.from(text)),
-    write: async (data) => chunks.push(Buffer.from(data)) > 0,
-    err: (text) => {
-      err += text;
-    },
-    input: Readable.from([Buffer.from(input)]),
-    environment: {},
-    workingDirectory,
-  });
-  return { exitCode, out: Buffer.concat(chunks), err };
-}
+const run = (workingDirectory: string, command: string, input: string | Buffer = '') =>
+  captureCommand(command, input, { workingDirectory });
 
 async function succeed(...args: Parameters<typeof run>): Promise<Buffer> {
-  const { exitCode, out, err } = await run(...args);
+  const { exitCode, bytes, err } = await run(...args);
   expect(exitCode, err).toBe(0);
-  return out;
+  return bytes;
 }
 
 async function committedValues({ adminUrl }: TestHub, topic: string): Promise<number[]> {

@@ -19,6 +19,12 @@ export async function runCommand(
   input: string | Buffer = '',
   overrides: Partial<CliIo> = {},
 ) {
+  const environment = { POLYLOG_ADMIN: hub.url, POLYLOG_MQTT: `mqtt://127.0.0.1:${mqttPortOf(hub)}` };
+  return captureCommand(command, input, { environment, ...overrides });
+}
+
+/** Like {@link runCommand}, with an empty environment. */
+export async function captureCommand(command: string, input: string | Buffer, overrides: Partial<CliIo>) {
   const chunks: Buffer[] = [];
   let err = '';
   const exitCode = await runCommandLine(command.split(' '), {
@@ -28,7 +34,7 @@ export async function runCommand(
       err += text;
     },
     input: Readable.from([Buffer.from(input)]),
-    environment: { POLYLOG_ADMIN: hub.url, POLYLOG_MQTT: `mqtt://127.0.0.1:${mqttPortOf(hub)}` },
+    environment: {},
     workingDirectory: '/',
     ...overrides,
   });
