@@ -1,4 +1,5 @@
 // A virtual clock that jumps to its next timer whenever all promises have settled. For code that does no real I/O.
+import { delay } from '../../storage/base/timeout.ts';
 import type { Clock, Timer } from '../../storage/index.ts';
 
 export class FastForwardClock implements Clock {
@@ -23,7 +24,7 @@ export class FastForwardClock implements Clock {
   }
 
   elapse(delayMs: number): Promise<void> {
-    return new Promise((resolve) => this.setTimer(delayMs, resolve));
+    return delay(this, delayMs);
   }
 
   #fireNext(): void {

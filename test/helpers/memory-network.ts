@@ -3,6 +3,7 @@
 import type { Clock, Endpoint } from '../../protocols/port/index.ts';
 import type { ConnectFailure } from '../../src/cluster/peers/peer-network.ts';
 import type { PeerSocket, PeerTransport, SocketAcceptor } from '../../src/cluster/peers/transport.ts';
+import { delay } from '../../storage/base/timeout.ts';
 import { DelayLine, randomDelayMs, type SimulationOptions } from './delay-line.ts';
 
 export const memoryAddressOf = (nodeId: number): Endpoint => ({ host: 'memory', port: nodeId });
@@ -95,11 +96,10 @@ export class MemoryNetwork {
   }
 
   async #connect(host: Host, to: number, timeoutMs: number): Promise<PeerSocket | ConnectFailure> {
-    const sleep = (delayMs: number) => new Promise<void>((resolve) => host.clock.setTimer(delayMs, resolve));
-    await sleep(randomDelayMs(this.#options));
+    await delay(host.clock, randomDelayMs(this.#options));
     if (host.isStopped) return { failed: 'unavailable', message: 'the transport is closed' };
     if (this.#isBlocked(host.nodeId, to) || this.#isBlocked(to, host.nodeId)) {
-      await sleep(timeoutMs);
+      await delay(host.clock, timeoutMs);
       return { failed: 'timeout', message: 'connecting timed out' };
     }
     const target = this.#hosts.get(to);

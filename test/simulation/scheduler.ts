@@ -1,6 +1,7 @@
 // Virtual time. Events run one at a time, ordered by time and then by creation, and every microtask of an event runs
 // before the next event. The real event loop does not turn during a run, so nothing outside can change the order.
 import type { Clock, Timer } from '../../protocols/port/index.ts';
+import { delay } from '../../storage/base/timeout.ts';
 
 const START_TIME_MS = 1_764_000_000_000;
 const IMMEDIATE_DELAY_MS = 0.01;
@@ -55,7 +56,7 @@ export class Actor implements Clock {
   }
 
   sleep(delayMs: number): Promise<void> {
-    return new Promise((resolve) => this.setTimer(delayMs, resolve));
+    return delay(this, delayMs);
   }
 
   kill(): void {
