@@ -15,8 +15,6 @@ import {
 /** Two records fill a segment. */
 const VALUE_BYTES = 350;
 
-export type Leader = Awaited<ReturnType<typeof takeOver>>;
-
 /** Takes the partition over on a new node. Relaxed flushing is configured, and must have no effect. */
 export async function takeOver(
   fileSystem: FileSystem,
