@@ -132,9 +132,19 @@ const REASONS: Record<keyof typeof REASON, Description> = {
     notes:
       'Credentials are missing, expired or revoked, the client ID belongs to another user, or a rule or hook denied the operation',
   },
-  SERVER_UNAVAILABLE: { sentIn: 'CONNACK', notes: 'Session state cannot be read or written' },
-  SERVER_BUSY: { sentIn: 'CONNACK, DISCONNECT', notes: 'Too many pending or failed logins' },
-  SERVER_SHUTTING_DOWN: { sentIn: 'DISCONNECT', notes: 'The hub is stopping or the listener was removed' },
+  SERVER_UNAVAILABLE: {
+    sentIn: 'CONNACK',
+    notes: 'Session state cannot be read or written, or the node is drained',
+  },
+  SERVER_BUSY: {
+    sentIn: 'CONNACK, DISCONNECT',
+    notes:
+      'Too many pending or failed logins; in a cluster, also a publish or session that could not be committed',
+  },
+  SERVER_SHUTTING_DOWN: {
+    sentIn: 'DISCONNECT',
+    notes: 'The hub is stopping, the node is drained or the listener was removed',
+  },
   BAD_AUTHENTICATION_METHOD: {
     sentIn: 'CONNACK',
     notes: 'The listener does not use this method',
