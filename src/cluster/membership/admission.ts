@@ -10,13 +10,19 @@ export const LEASE_EXPIRY_MARGIN_MS = 2000;
 /** Lower than any real broker epoch. */
 const UNREGISTERED_EPOCH = 0;
 
+type DiskAndAddress = Pick<NodeRecord, 'diskId' | 'peer'>;
+
+export function isSameNode(left: DiskAndAddress, right: DiskAndAddress): boolean {
+  return left.diskId === right.diskId && isDeepStrictEqual(left.peer, right.peer);
+}
+
 /**
  * Waits for the lease of a crashed predecessor, unless it had the same disk and address, which this process now holds.
  * @throws ClusterError if another process keeps using this node's ID
  */
 export async function checkNodeIdIsFree(
   context: NodeContext,
-  { diskId, peer }: Pick<NodeRecord, 'diskId' | 'peer'>,
+  self: DiskAndAddress,
   leaseTtlMs: number,
 ): Promise<void> {
   const { nodeId, view } = context;
@@ -25,7 +31,7 @@ export async function checkNodeIdIsFree(
     if (view.nodes.size < NODES_MAX) return;
     throw new ClusterError(`the cluster already has the maximum of ${NODES_MAX} nodes`);
   }
-  if (holder.diskId === diskId && isDeepStrictEqual(holder.peer, peer)) return;
+  if (isSameNode(holder, self)) return;
   if (await waitForMetadata(context, () => !view.live.has(nodeId), leaseTtlMs + LEASE_EXPIRY_MARGIN_MS))
     return;
   throw new ClusterError(duplicateIdMessage(nodeId, holder));

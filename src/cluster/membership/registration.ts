@@ -11,7 +11,7 @@ import {
 import type { NodeContext } from '../metadata/context.ts';
 import { Reconciler } from '../metadata/reconciler.ts';
 import { liveKey } from '../metadata/records.ts';
-import { duplicateIdMessage } from './admission.ts';
+import { duplicateIdMessage, isSameNode } from './admission.ts';
 
 /** The delay before registering again doubles while registrations last less than the maximum. */
 const BACKOFF_MIN_MS = 100;
@@ -167,8 +167,4 @@ export class Registration {
     this.#context.log.error('node-halted', { reason: problem });
     void this.close();
   }
-}
-
-function isSameNode(left: OwnFields, right: OwnFields): boolean {
-  return left.diskId === right.diskId && isDeepStrictEqual(left.peer, right.peer);
 }
