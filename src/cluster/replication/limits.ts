@@ -25,7 +25,5 @@ export const RECONNECT_DELAY_MIN_MS = 25;
 export const RETRY_DELAY_MS = 1000;
 export const REOPEN_DELAY_MAX_MS = 30_000;
 
-/** etcd allows 128 conditions per transaction. The rest are for broker epochs. */
-export const RECORDS_PER_TRANSACTION_MAX = 100;
 /** Logs that are opened, truncated or deleted at once. */
 export const LOG_CHANGES_MAX = 32;

@@ -2,8 +2,8 @@
 import { CoalescedWork } from '../../../storage/base/coalesced-work.ts';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { ClusterStore } from '../etcd/cluster-store.ts';
+import { PARTITIONS_PER_TRANSACTION } from '../metadata/cluster-records.ts';
 import type { PartitionRecord } from '../metadata/records.ts';
-import { RECORDS_PER_TRANSACTION_MAX } from './limits.ts';
 
 export interface Guard {
   readonly key: string;
@@ -59,7 +59,7 @@ export class RecordWriter {
     }
     this.#queued.clear();
     const writing: Promise<void>[] = [];
-    while (changes.length > 0) writing.push(this.#write(changes.splice(0, RECORDS_PER_TRANSACTION_MAX)));
+    while (changes.length > 0) writing.push(this.#write(changes.splice(0, PARTITIONS_PER_TRANSACTION)));
     await Promise.all(writing);
   }
 
