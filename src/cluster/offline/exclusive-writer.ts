@@ -44,6 +44,13 @@ export class ExclusiveWriter {
     if (entries.some(({ key }) => key === this.#key)) this.#revision = result.revision;
   }
 
+  /** Writes `entries`, and deletes every other key that matches `isReplaced`. */
+  replace(step: string, isReplaced: (key: string) => boolean, entries: readonly Entry[]): Promise<void> {
+    const kept = new Set(entries.map(({ key }) => key));
+    const obsolete = this.#metadata.cachedList('').filter(({ key }) => isReplaced(key) && !kept.has(key));
+    return this.writeInBatches(step, [...entries, ...obsolete.map(({ key }) => ({ key, value: undefined }))]);
+  }
+
   async writeInBatches(step: string, entries: readonly Entry[]): Promise<void> {
     let start = 0;
     let bytes = 0;

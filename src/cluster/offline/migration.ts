@@ -74,12 +74,7 @@ export async function migrateToCluster(
   }
   const entries = await withStore(context, clusterId, (store) => convert(context, store, source));
   // The directory may have been restored from a backup since an earlier attempt.
-  const keys = new Set([MIGRATION_KEY, ...entries.map(({ key }) => key)]);
-  const leftovers = metadata.cachedList('').filter(({ key }) => !keys.has(key));
-  await writer.writeInBatches('copying metadata', [
-    ...entries,
-    ...leftovers.map(({ key }) => ({ key, value: undefined })),
-  ]);
+  await writer.replace('copying metadata', (key) => key !== MIGRATION_KEY, entries);
   await writer.write(finalEntries);
   return { clusterId, isNew: true };
 }

@@ -154,7 +154,7 @@ class Recovery {
     const { imported } = this.#state;
     if ((generation - imported.generation || revision - imported.revision) <= 0) return;
     await this.#update({ imported: nothingImported(this.#cluster) });
-    await this.#replace('restoring topics', isLayoutKey, entries);
+    await this.#writer.replace('restoring topics', isLayoutKey, entries);
     await this.#update({ imported: { generation, revision } });
   }
 
@@ -165,18 +165,7 @@ class Recovery {
     const entries: Entry[] = [];
     while (logs.length > 0)
       entries.push({ key: prefix + entries.length, value: logs.splice(0, LOGS_PER_KEY) });
-    await this.#replace('storing the survey', (key) => key.startsWith(prefix), entries);
-  }
-
-  #replace(step: string, isReplaced: (key: string) => boolean, entries: readonly Entry[]): Promise<void> {
-    const kept = new Set(entries.map(({ key }) => key));
-    const obsolete = this.#context.metadata
-      .cachedList('')
-      .filter(({ key }) => isReplaced(key) && !kept.has(key));
-    return this.#writer.writeInBatches(step, [
-      ...entries,
-      ...obsolete.map(({ key }) => ({ key, value: undefined })),
-    ]);
+    await this.#writer.replace('storing the survey', (key) => key.startsWith(prefix), entries);
   }
 
   async #finish(): Promise<void> {
@@ -202,7 +191,7 @@ class Recovery {
       { key: SETTINGS_KEY, value: settingsOf(config) },
       CATALOG_WRITE,
     ]);
-    await this.#replace('deleting the surveys', (key) => key.startsWith(SURVEY_PREFIX), []);
+    await this.#writer.replace('deleting the surveys', (key) => key.startsWith(SURVEY_PREFIX), []);
   }
 
   #recoverPartitions(): Entry[] {
