@@ -65,12 +65,6 @@ export function withSoleCandidate(
   return { ...record, isr: [nodeId], elr: [] };
 }
 
-export function longestLog<Log extends { readonly lastEpoch: number; readonly logEndOffset: number }>(
-  logs: readonly Log[],
-): Log | undefined {
-  return logs.toSorted((a, b) => b.lastEpoch - a.lastEpoch || b.logEndOffset - a.logEndOffset)[0];
-}
-
 function bestCandidate(
   { replicas }: PartitionRecord,
   members: readonly number[],

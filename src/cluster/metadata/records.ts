@@ -45,3 +45,9 @@ export function outdateUncertain(record: PartitionRecord): PartitionRecord {
   if (record.uncertain === undefined || record.isr.length < record.minIsr) return record;
   return { ...record, uncertain: record.uncertain.map(({ isCurrent: _, ...replica }) => replica) };
 }
+
+export function longestLog<Log extends { readonly lastEpoch: number; readonly logEndOffset: number }>(
+  logs: readonly Log[],
+): Log | undefined {
+  return logs.toSorted((a, b) => b.lastEpoch - a.lastEpoch || b.logEndOffset - a.logEndOffset)[0];
+}

@@ -1,14 +1,8 @@
 // The elections that an operator can request.
 import type { Election, PartitionName, Peers } from '../../../protocols/port/index.ts';
 import type { HubTopics } from '../../hub/topics/topics.ts';
-import {
-  electIfNeeded,
-  electPreferred,
-  longestLog,
-  withLeader,
-  withSoleCandidate,
-} from '../controller/election.ts';
-import type { PartitionRecord } from '../metadata/records.ts';
+import { electIfNeeded, electPreferred, withLeader, withSoleCandidate } from '../controller/election.ts';
+import { longestLog, type PartitionRecord } from '../metadata/records.ts';
 import { hasLiveLeader, type MetadataView } from '../metadata/view.ts';
 import { nameOf, type PartitionDecision, refuse } from './changes.ts';
 

@@ -1,5 +1,6 @@
 // The changes that replicas make to a partition's record, as pure functions.
 import {
+  longestLog,
   NO_LEADER,
   outdateUncertain,
   type PartitionRecord,
@@ -61,8 +62,5 @@ export function afterDataLoss(
   const next = withoutMember({ ...record, uncertain }, nodeId, false);
   const wasLastCandidate = isCandidate(record, nodeId) && next.isr.length + next.elr.length === 0;
   if (!wasLastCandidate || !next.uncertain?.some((replica) => replica.isCurrent)) return next;
-  const [longest] = next.uncertain.toSorted(
-    (a, b) => b.lastEpoch - a.lastEpoch || b.logEndOffset - a.logEndOffset,
-  );
-  return withIsr(next, [longest!.nodeId], []);
+  return withIsr(next, [longestLog(next.uncertain)!.nodeId], []);
 }
