@@ -2,6 +2,7 @@
 // local and remote, so an outage, a reload and a crash all recover in the same way.
 import { Socket } from 'node:net';
 import type { IConnackPacket, MqttClient } from 'mqtt';
+import { withDeadline } from '../../../storage/base/timeout.ts';
 import type { BridgeOptions, BridgeView, MetricSink, Timer } from '../../port/index.ts';
 import { Crossing } from './crossing.ts';
 import { Inbound } from './inbound.ts';
@@ -141,7 +142,10 @@ export class Bridge {
       context.hub.log.info('mqtt-bridge-connected', { bridge: name, url });
       await ended.finally(async () => {
         const acknowledged = Promise.all([inbound.stop(), outbound.stop()]);
-        if (this.#isStopped) await this.#withinGrace(acknowledged.then(() => remote.endAsync()));
+        if (this.#isStopped) {
+          const closed = acknowledged.then(() => remote.endAsync()).catch(() => undefined);
+          await withDeadline(context.hub.clock, STOP_GRACE_MS, closed);
+        }
         await this.#session.disconnect(local);
       });
     } finally {
@@ -161,16 +165,6 @@ export class Bridge {
       await subscribeRemotely(remote, this.#incoming.filters, this.options.qos);
     this.#isSubscribedRemotely = true;
     return connack;
-  }
-
-  #withinGrace(work: Promise<unknown>): Promise<void> {
-    return new Promise((resolve) => {
-      const timer = this.#host.context.hub.clock.setTimer(STOP_GRACE_MS, resolve);
-      void Promise.allSettled([work]).then(() => {
-        timer.cancel();
-        resolve();
-      });
-    });
   }
 
   /** Metrics are collected synchronously, but the position of an offline session is on disk. */
