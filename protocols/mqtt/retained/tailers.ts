@@ -38,7 +38,6 @@ export class RetainedTailers implements RetainedIndexing {
   readonly #table: RetainedTable;
   readonly #options: RetainedTailerOptions;
   readonly #tailers = new Map<Partition, RetainedTailer>();
-  readonly #bySource = new Map<SourcePartition, RetainedTailer>();
   /** Tailers that may have unprocessed records. */
   readonly #laggingTailers = new Set<RetainedTailer>();
   /** Tailers that have advanced since the last checkpoint. */
@@ -125,7 +124,6 @@ export class RetainedTailers implements RetainedIndexing {
       const fromOffset = Math.min(position, partition.highWatermark);
       const tailer = new RetainedTailer(partition, source, fromOffset, this.#options);
       this.#tailers.set(partition, tailer);
-      this.#bySource.set(source, tailer);
     }
   }
 
@@ -136,7 +134,6 @@ export class RetainedTailers implements RetainedIndexing {
       if (tailer === undefined) continue;
       tailer.close();
       this.#tailers.delete(partition);
-      this.#bySource.delete(tailer.source);
       this.#advancedTailers.delete(tailer);
       this.#laggingTailers.delete(tailer);
       if (this.#table.positions.has(tailer.source)) records.push(checkpointRecord(tailer.source, null));
@@ -161,9 +158,10 @@ export class RetainedTailers implements RetainedIndexing {
   }
 
   #removeStaleCheckpoints(): void {
+    const tailedSources = new Set([...this.#tailers.values()].map(({ source }) => source));
     const records = [];
     for (const source of this.#table.positions.keys()) {
-      if (!this.#bySource.has(source)) records.push(checkpointRecord(source, null));
+      if (!tailedSources.has(source)) records.push(checkpointRecord(source, null));
     }
     if (records.length > 0) void this.#table.writeInternal(records); // on failure, the next start cleans up
   }
