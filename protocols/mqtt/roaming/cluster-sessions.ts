@@ -1,7 +1,7 @@
 // Sessions in a cluster. A node has two roles: it holds the connections of its own clients (attachments.ts), and it
 // coordinates the client IDs of the state partitions that it leads (coordinators.ts). The synchronous queries cover
 // only the sessions that this node coordinates.
-import type { AppendRejected, Principal, StateTable, TailerHandle } from '../../port/index.ts';
+import type { AppendRejected, StateTable, TailerHandle } from '../../port/index.ts';
 import type { BacklogIndexer } from '../delivery/backlog-indexer.ts';
 import type { SessionSummary } from '../persistence/session-index.ts';
 import type { SessionsOptions } from '../persistence/sessions.ts';
@@ -75,10 +75,6 @@ export class ClusterSessions {
 
   *clientIds(): Iterable<string> {
     for (const { store } of this.#coordinators.states()) yield* store.index.clientIds();
-  }
-
-  ownerOf(clientId: string): Principal | undefined {
-    return this.#coordinators.stateOf(clientId)?.store.index.get(clientId)?.owner;
   }
 
   summaryOf(clientId: string): SessionSummary | undefined {

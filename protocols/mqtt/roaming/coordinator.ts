@@ -104,17 +104,9 @@ export class Coordinator {
     if (isLinearizable && !(await this.#options.confirm(this.state.partition)))
       throw new RetryLater('The coordinator may have moved');
     if (stored === undefined) return { session: undefined };
-    const { cursors = [], lostToRetention = 0, inFlight } = stored.delivery;
+    const { cursors = [], lostToRetention = 0 } = stored.delivery;
     const owner = this.state.store.index.get(clientId)?.owner;
-    return {
-      session: {
-        subscriptions: stored.subscriptions,
-        cursors,
-        lostToRetention,
-        owner,
-        inFlightCount: inFlight.length,
-      },
-    };
+    return { session: { subscriptions: stored.subscriptions, cursors, lostToRetention, owner } };
   }
 
   terminate({ clientId }: SessionRef): Promise<{ existed: boolean }> {

@@ -66,7 +66,6 @@ export interface PeekRequest extends SessionRef {
 
 export interface PeekedSession extends SessionContents {
   readonly owner: Principal | undefined;
-  readonly inFlightCount: number;
 }
 
 /** Request and reply by method name. */
