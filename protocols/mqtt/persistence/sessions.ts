@@ -197,11 +197,11 @@ export class Sessions {
     return undefined;
   }
 
-  /** Wills of connections without a persistent session. */
   get stampCeiling(): StampCeilingRecord {
     return this.#store.stampCeiling;
   }
 
+  /** Wills of connections without a persistent session. */
   get wills(): WillRecords {
     return this.#store.wills;
   }
