@@ -37,3 +37,16 @@ test('a failed write has an unknown outcome and advances no counter or revision'
   expect(await store.allocate('ids', 10)).toBe(0);
   expect(await store.revision()).toBe(1);
 });
+
+test('revisions start at 1, and the first of several conflicting transactions applies', async () => {
+  expect(await store.transact({ put: [{ key: 'a', value: 0 }] })).toEqual({
+    outcome: 'applied',
+    revision: 1,
+  });
+  const attempts = [1, 2, 3, 4].map((value) =>
+    store.transact({ if: [{ key: 'a', revision: 1 }], put: [{ key: 'a', value }] }),
+  );
+  const outcomes = (await Promise.all(attempts)).map((result) => result.outcome);
+  expect(outcomes).toEqual(['applied', 'refused', 'refused', 'refused']);
+  expect((await store.get('a'))?.value).toBe(1);
+});

@@ -114,10 +114,13 @@ describe('a client that does not read', () => {
     const fixture = new DeliveryFixture();
     const client = fixture.client('stalled');
     fixture.subscribe(client, '#', { qos: 0 });
+    const quick = fixture.client('quick');
+    fixture.subscribe(quick, '#', { qos: 0 });
     client.stalled = true;
     for (const index of numbers(500))
       fixture.publish('t', index.endsWith('50') ? 't/quiet' : 't/busy', index.padEnd(1000));
     await settle();
+    expect(quick.payloads).toHaveLength(500);
     fixture.hub.clock.advance(stallMs);
     fixture.publish('t', 't/busy', '500');
     client.stalled = false;
