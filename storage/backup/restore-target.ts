@@ -12,13 +12,6 @@ import { type DirectoryLock, lockDirectory } from '../leveldb/directory-lock.ts'
 import type { SnapshotFile } from './snapshot.ts';
 
 const LOG_PATH_PATTERN = /^topics\/(?!\.\.?\/)[\w.-]{1,249}(?:\+[1-9]\d{0,4})?\/(\d{1,10}\/)?([^/]+)$/;
-const PARTITION_FILES = [
-  names.MANIFEST_FILE,
-  names.CHECKPOINT_FILE,
-  names.LEADER_EPOCHS_FILE,
-  names.COMPACTION_CHECKPOINT_FILE,
-  names.PRODUCER_SNAPSHOT_FILE,
-];
 /** Entries that hold no data: one from a new file system, and the directory lock. */
 const IGNORED_ENTRIES = ['lost+found', 'lock'];
 
@@ -26,7 +19,7 @@ const IGNORED_ENTRIES = ['lost+found', 'lock'];
 export function isLogFilePath(path: string): boolean {
   const [, partition, name = ''] = LOG_PATH_PATTERN.exec(path) ?? [];
   if (partition === undefined) return name === names.TOPIC_FILE;
-  return PARTITION_FILES.includes(name) || names.parseSegmentFileName(name) !== undefined;
+  return names.PARTITION_METADATA_FILES.includes(name) || names.parseSegmentFileName(name) !== undefined;
 }
 
 export class RestoreTarget {

@@ -15,6 +15,14 @@ export const CHECKPOINT_FILE = 'recovery-checkpoint.json';
 export const LEADER_EPOCHS_FILE = 'leader-epochs.json';
 export const COMPACTION_CHECKPOINT_FILE = 'compaction-checkpoint.json';
 export const PRODUCER_SNAPSHOT_FILE = 'producer-state.snapshot';
+/** The files of a partition's directory other than its segments. */
+export const PARTITION_METADATA_FILES: readonly string[] = [
+  MANIFEST_FILE,
+  CHECKPOINT_FILE,
+  LEADER_EPOCHS_FILE,
+  COMPACTION_CHECKPOINT_FILE,
+  PRODUCER_SNAPSHOT_FILE,
+];
 
 const CLEANED_SUFFIX = '.cleaned';
 const SEGMENT_FILE_PATTERN = /^([0-9a-f]{8})-([0-9]{20})\.log$/;
