@@ -49,8 +49,7 @@ export async function loadNodeIdentity(
   random: Random,
   clusterId?: string,
 ): Promise<NodeIdentity> {
-  const path = join(directory, NODE_FILE);
-  const stored = await readIdentity(fileSystem, path);
+  const stored = await readNodeIdentity(fileSystem, directory);
   if (stored !== undefined && stored.nodeId !== nodeId) {
     throw new StorageError(
       'data-directory',
@@ -75,16 +74,8 @@ export async function loadNodeIdentity(
 
 /** For the offline tools. False if `node.json` is missing or unreadable. */
 export async function isMemberDirectory(fileSystem: FileSystem, directory: string): Promise<boolean> {
-  const identity = await readIdentity(fileSystem, join(directory, NODE_FILE)).catch(() => undefined);
+  const identity = await readNodeIdentity(fileSystem, directory).catch(() => undefined);
   return identity?.isClusterMember === true;
-}
-
-/** Undefined if there is no `node.json`. @throws StorageError format, io */
-export function readNodeIdentity(
-  fileSystem: FileSystem,
-  directory: string,
-): Promise<NodeIdentity | undefined> {
-  return readIdentity(fileSystem, join(directory, NODE_FILE));
 }
 
 /** Turns a single node's directory into a cluster member's, which cannot start alone. Requires the directory lock. */
@@ -134,7 +125,12 @@ export function writeIdentity(
   });
 }
 
-async function readIdentity(fileSystem: FileSystem, path: string): Promise<NodeIdentity | undefined> {
+/** Undefined if there is no `node.json`. @throws StorageError format, io */
+export async function readNodeIdentity(
+  fileSystem: FileSystem,
+  directory: string,
+): Promise<NodeIdentity | undefined> {
+  const path = join(directory, NODE_FILE);
   let content: unknown;
   try {
     content = await readJsonFile(fileSystem, path);
