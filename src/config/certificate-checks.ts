@@ -5,6 +5,7 @@ import { isIP } from 'node:net';
 import { readClientTlsFiles, readTlsFiles, TlsFileError } from '../../protocols/net/tls-files.ts';
 import type { LoadedConfig } from './load.ts';
 import { listenersInFileOrder } from './resolve.ts';
+import type { Path } from './schema-tree.ts';
 import { type ConfigIssue, dottedKey, sourceOf } from './sources.ts';
 import { DAY_MS } from './value-kinds.ts';
 
@@ -18,13 +19,7 @@ export function* certificateErrors(config: LoadedConfig): Generator<ConfigIssue>
       readClientTlsFiles(tls);
     } catch (error) {
       if (!(error instanceof TlsFileError)) throw error;
-      const path = ['bridge', index, 'tls', error.setting];
-      yield {
-        source: sourceOf(config.raw, path),
-        key: dottedKey(config.raw.values, path),
-        message: error.message,
-        hint: undefined,
-      };
+      yield issueAt(config, ['bridge', index], error.setting, error.message);
     }
   }
   for (const [index, { tls }] of listenersInFileOrder(config).entries()) {
@@ -32,7 +27,7 @@ export function* certificateErrors(config: LoadedConfig): Generator<ConfigIssue>
       if (tls !== undefined) readTlsFiles(tls);
     } catch (error) {
       if (!(error instanceof TlsFileError)) throw error;
-      yield issueAt(config, index, error.setting, error.message);
+      yield issueAt(config, ['listener', index], error.setting, error.message);
     }
   }
 }
@@ -43,7 +38,7 @@ export function* certificateWarnings(config: LoadedConfig, nowMs: number): Gener
     if (tls === undefined) continue;
     const { certificate, expiresAtMs } = readTlsFiles(tls);
     const warning = (problem: string, hint: string) =>
-      issueAt(config, index, 'cert', `${tls.cert} ${problem}`, hint);
+      issueAt(config, ['listener', index], 'cert', `${tls.cert} ${problem}`, hint);
     if (expiresAtMs < nowMs + EXPIRY_WARNING_MS)
       yield warning(
         `${expiresAtMs < nowMs ? 'expired' : 'expires'} at ${new Date(expiresAtMs).toISOString()}`,
@@ -58,7 +53,7 @@ export function* certificateWarnings(config: LoadedConfig, nowMs: number): Gener
     if (process.platform !== 'win32' && statSync(tls.key).mode & WORLD_READABLE)
       yield issueAt(
         config,
-        index,
+        ['listener', index],
         'key',
         `${tls.key} is readable by every user`,
         'restrict it with chmod 600',
@@ -87,11 +82,11 @@ export function tlsFileDigests(config: LoadedConfig): ReadonlyMap<string, string
 
 function issueAt(
   { raw }: LoadedConfig,
-  index: number,
+  table: Path,
   setting: string,
   message: string,
   hint?: string,
 ): ConfigIssue {
-  const path = ['listener', index, 'tls', setting];
+  const path = [...table, 'tls', setting];
   return { source: sourceOf(raw, path), key: dottedKey(raw.values, path), message, hint };
 }
