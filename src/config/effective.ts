@@ -1,7 +1,9 @@
 // Lists every effective configuration value with its key and source.
+import { mqttSchema, retainedSizeMax } from './mqtt-schema.ts';
 import { configSchema } from './schema.ts';
 import { type Path, type SchemaNode, schemaTree } from './schema-tree.ts';
 import { dottedKey, type RawConfig, type Source, sourceOf, valueAt } from './sources.ts';
+import { formatSize } from './units.ts';
 
 export interface EffectiveValue {
   /** Identifies array elements by index. */
@@ -20,6 +22,13 @@ export function effectiveValues(tree: RawConfig): EffectiveValue[] {
   return [...valuesUnder(tree, schemaTree(configSchema), [])];
 }
 
+/** A default that depends on another key, and so is not in the schema tree. */
+function derivedDefault({ values }: RawConfig, path: Path): unknown {
+  if (path.join('.') !== 'mqtt.retained_size_max') return undefined;
+  const packetSize = valueAt(values, ['mqtt', 'max_packet_size']);
+  return formatSize(retainedSizeMax(mqttSchema.parse({ max_packet_size: packetSize })));
+}
+
 function* valuesUnder(tree: RawConfig, node: SchemaNode, path: Path): Generator<EffectiveValue> {
   switch (node.kind) {
     case 'table':
@@ -34,7 +43,7 @@ function* valuesUnder(tree: RawConfig, node: SchemaNode, path: Path): Generator<
     }
     case 'value': {
       const raw = valueAt(tree.values, path);
-      const value = raw ?? node.default;
+      const value = raw ?? node.default ?? derivedDefault(tree, path);
       if (value === undefined) return;
       const source: Source = raw === undefined ? { kind: 'default' } : sourceOf(tree, path);
       const key = dottedKey(tree.values, path);

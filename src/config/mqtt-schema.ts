@@ -2,6 +2,13 @@
 import * as z from 'zod';
 import { DAY_MS, duration, MIB, size } from './value-kinds.ts';
 
+export function retainedSizeMax(mqtt: {
+  readonly max_packet_size: number;
+  readonly retained_size_max?: number | undefined;
+}): number {
+  return mqtt.retained_size_max ?? Math.max(mqtt.max_packet_size, MIB);
+}
+
 export const mqttSchema = z
   .strictObject({
     max_packet_size: size(1024, 256 * MIB)
@@ -102,4 +109,5 @@ export const mqttSchema = z
       description: 'Update interval of the $SYS/broker/ topics. "0s" disables them.',
     }),
   })
+  .overwrite((mqtt) => ({ ...mqtt, retained_size_max: retainedSizeMax(mqtt) }))
   .prefault({});

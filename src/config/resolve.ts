@@ -7,11 +7,11 @@ import type { BrokerConfig, DeclaredOrigin, DeclaredTopic, ListenerConfig } from
 import { resolveCluster } from './cluster.ts';
 import { resolveListenerSecurity } from './listener-security.ts';
 import { resolveMapping } from './mappings.ts';
+import { retainedSizeMax } from './mqtt-schema.ts';
 import { resolveQuota } from './quotas.ts';
 import type { ValidatedConfig, ValidatedListener, ValidatedTopic } from './schema.ts';
 import type { Path } from './schema-tree.ts';
 import { resolveAuthentication } from './users.ts';
-import { MIB } from './value-kinds.ts';
 
 export interface LogConfig {
   readonly level: 'debug' | 'info' | 'warn' | 'error';
@@ -116,7 +116,7 @@ export function resolveBroker(
       subscriptionsMax: mqtt.subscriptions_max,
       sharedGroupsMax: mqtt.shared_groups_max,
       retainedCountMax: mqtt.retained_count_max,
-      retainedSizeMax: mqtt.retained_size_max ?? Math.max(mqtt.max_packet_size, MIB),
+      retainedSizeMax: retainedSizeMax(mqtt),
       topicLevelsMax: mqtt.topic_levels_max,
       topicBytesMax: mqtt.topic_length_max,
       wildcardsMax: mqtt.wildcards_max,
