@@ -11,8 +11,8 @@ import { type Broker, JVM_OPTIONS } from './peers.ts';
 import { RequestClient } from './request-client.ts';
 
 /** The Java producer's default `retry.backoff.ms`. */
-const RETRY_BACKOFF_MS = 100;
-const FAILOVER_MS_MAX = 120_000;
+export const RETRY_BACKOFF_MS = 100;
+export const FAILOVER_MS_MAX = 120_000;
 
 /** `stop` kills the process. */
 export interface ClusterBroker extends Broker {
@@ -71,6 +71,30 @@ export async function leaderOf(brokers: readonly ClusterBroker[], topic: string)
   return leader;
 }
 
+/** Sends one record to each of these partitions that the node leads. Returns those that acknowledged it. */
+export async function writeLedPartitions(
+  client: RequestClient,
+  nodeId: number,
+  topic: string,
+  partitions: ReadonlySet<number>,
+): Promise<number[]> {
+  const records = batchOf(1, 0, 100);
+  const partitionData = (await describePartitions(client, topic))
+    .filter(({ leaderId, partitionIndex }) => leaderId === nodeId && partitions.has(partitionIndex))
+    .map(({ partitionIndex }) => ({ index: partitionIndex, records }));
+  if (partitionData.length === 0) return [];
+  const request = {
+    transactionalId: null,
+    acks: -1,
+    timeoutMs: 30_000,
+    topicData: [{ name: topic, partitionData }],
+  };
+  const { responses } = await client.call(0, 9, [ProduceRequest, ProduceResponse], request);
+  return responses[0]!.partitionResponses
+    .filter(({ errorCode }) => errorCode === 0)
+    .map(({ index }) => index);
+}
+
 /** Resolves once every partition has acknowledged a record with acks=all on one of these brokers. */
 export async function writeEveryPartition(
   brokers: readonly ClusterBroker[],
@@ -78,25 +102,12 @@ export async function writeEveryPartition(
   partitions: number,
 ): Promise<void> {
   const pending = new Set(Array.from({ length: partitions }, (_, index) => index));
-  const records = batchOf(1, 0, 100);
   const deadlineMs = performance.now() + FAILOVER_MS_MAX;
   const writeTo = async ({ nodeId, kafkaPort }: ClusterBroker): Promise<void> => {
     const client = await RequestClient.open(kafkaPort);
     while (pending.size > 0 && performance.now() < deadlineMs) {
-      const partitionData = (await describePartitions(client, topic))
-        .filter(({ leaderId, partitionIndex }) => leaderId === nodeId && pending.has(partitionIndex))
-        .map(({ partitionIndex }) => ({ index: partitionIndex, records }));
-      if (partitionData.length > 0) {
-        const request = {
-          transactionalId: null,
-          acks: -1,
-          timeoutMs: 30_000,
-          topicData: [{ name: topic, partitionData }],
-        };
-        const { responses } = await client.call(0, 9, [ProduceRequest, ProduceResponse], request);
-        for (const { index, errorCode } of responses[0]!.partitionResponses)
-          if (errorCode === 0) pending.delete(index);
-      }
+      for (const partition of await writeLedPartitions(client, nodeId, topic, pending))
+        pending.delete(partition);
       if (pending.size > 0) await sleep(RETRY_BACKOFF_MS);
     }
     client.close();

@@ -1,6 +1,7 @@
 // Failover times and replicated throughput of three hubs with three etcd members, beside three Apache Kafka nodes.
 // Requires etcd on the PATH.
 import { ok } from 'node:assert/strict';
+import type { HubNode } from '../cluster/harness/hub-node.ts';
 import { type ClusterOptions, ProcessCluster } from '../cluster/harness/process-cluster.ts';
 import {
   brokersOf,
@@ -13,10 +14,12 @@ import { createTopic } from './kafka-requests.ts';
 import type { Bench, Probe, Runner } from './probe.ts';
 import { peakResidentMiB } from './process-usage.ts';
 import type { PerformanceTarget, Result } from './scenario.ts';
+import { timeTakeover } from './takeover-client.ts';
 
 const KAFKA = 'kafka-page-cache';
 /** 300 MB. */
 const MEMORY_TARGET: PerformanceTarget = { metric: 'peakResidentMiB', atMost: 286 };
+const TAKEOVER_TOPIC = { topic: 'takeover', partitions: 30 };
 const SATURATION_SECONDS = 600;
 const SATURATION_STEP_SECONDS = 30;
 
@@ -87,18 +90,32 @@ const failover = (name: string, partitions: number, fault: Fault, msMax: number)
 });
 
 /** The first partition is filled for two seconds, so that its successor has a tail to scan. */
-const takeover = (name: string, partitions: number, fault: Fault): Probe => ({
-  name,
+const takeover = (
+  event: string,
+  fault: (hub: HubNode, cluster: ProcessCluster) => unknown,
+  { isProxied = false, movedMsMax = 3000 } = {},
+): Probe => ({
+  name: `shared volume: longest write gap in ${TAKEOVER_TOPIC.partitions} partitions when a node ${event}`,
   metric: 'ms',
-  targets: [{ metric: 'ms', atMost: 3000 }],
+  targets: [
+    { metric: 'ms', atMost: 3000 },
+    { metric: 'movedMs', atMost: movedMsMax },
+  ],
   async open(bench) {
     const measure = async (cluster: ProcessCluster): Promise<Result> => {
       const brokers = brokersOf(cluster);
-      await prepareTopic(brokers, 'takeover', partitions, 1);
-      await produce(bench, brokers, 'takeover', 2);
-      return timeFailover(brokers, 'takeover', partitions, fault);
+      const { topic, partitions } = TAKEOVER_TOPIC;
+      await prepareTopic(brokers, topic, partitions, 1);
+      await produce(bench, brokers, topic, 2);
+      const leader = await leaderOf(brokers, topic);
+      return timeTakeover(brokers, TAKEOVER_TOPIC, leader, () =>
+        fault(cluster.hubs[brokers.indexOf(leader)]!, cluster),
+      );
     };
-    return { runners: { hub: () => withHubs(measure, { isSharedVolume: true }) }, close: async () => {} };
+    return {
+      runners: { hub: () => withHubs(measure, { isSharedVolume: true, isProxied }) },
+      close: async () => {},
+    };
   },
 });
 
@@ -173,8 +190,14 @@ export const clusterScenarios: readonly Probe[] = [
     }),
   },
   failover('1,000 partitions acknowledge again after a node is killed', 1000, kill, 3000),
-  takeover('shared volume: 30 partitions acknowledge again after a node is killed', 30, kill),
-  takeover('shared volume: 30 partitions acknowledge again after a node is paused', 30, pause),
+  takeover('is killed', (hub) => hub.stop()),
+  takeover('is paused', (hub) => hub.process.pause()),
+  takeover('gets SIGTERM', (hub) => hub.stop('SIGTERM')),
+  // The node serves until its lease of 3 s expires, and only then does the takeover begin.
+  takeover('loses etcd', ({ nodeId }, { links }) => links.separate(nodeId, ['etcd']), {
+    isProxied: true,
+    movedMsMax: 6000,
+  }),
   {
     name: 'produce 100 B × 100 with three replicas',
     metric: 'recordsPerSecond',

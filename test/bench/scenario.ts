@@ -14,6 +14,7 @@ export const METRICS = {
   p99BeyondFlushMs: 'ms p99 above flush',
   ms: 'ms',
   cpuMs: 'ms CPU',
+  movedMs: 'ms until moved',
   moreMs: 'ms extra',
   readKiB: 'KiB read',
   writtenKiB: 'KiB written',

@@ -70,10 +70,8 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
 function failover(inject: Fault['inject']): Fault {
   return {
     async inject(context) {
-      const startMs = performance.now();
       await inject(context);
       await awaitFailover(context.cluster, context.hubs[0]);
-      process.stdout.write(`  taken over after ${Math.round(performance.now() - startMs)} ms\n`);
     },
   };
 }
