@@ -29,6 +29,13 @@ export const kafkajsWorkload: WorkloadFactory = async () => (cluster) =>
 
 const sum = (numbers: readonly number[]) => numbers.reduce((total, number) => total + number, 0);
 
+async function committedOffsets(cluster: ProcessCluster, groupId: string): Promise<number[]> {
+  const { partitions } = await cluster.hubs[0]!.request<{
+    partitions: { partition: number; committed: number }[];
+  }>('GET', `/api/v1/groups/${groupId}/offsets`);
+  return partitions.toSorted((a, b) => a.partition - b.partition).map(({ committed }) => committed);
+}
+
 async function start(
   cluster: ProcessCluster,
   topic: string,
@@ -63,9 +70,17 @@ async function start(
     },
     async finish() {
       client.endInput();
-      for (const [event, actor] of stages)
+      for (const [event, actor] of stages.filter(([event]) => event !== 'committed'))
         await until(`${topic} ${actor} has ${event} everything`, () =>
           equal(sum(history.positions(event, actor)), history.sent),
+        );
+      // Ask the coordinator: a commit that fails during a leader change can still take effect, and is then not repeated.
+      for (const group of groups)
+        await until(`${topic} ${group} has committed everything`, async () =>
+          deepEqual(
+            await committedOffsets(cluster, `${topic}-${group}`),
+            history.positions('acked', 'producer'),
+          ),
         );
     },
     verify(logs) {
