@@ -9,6 +9,12 @@ import { readProxyHeader } from './proxy-protocol.ts';
 import { invalidatesConnections } from './security-change.ts';
 import { TlsReloader } from './tls-reloader.ts';
 
+/**
+ * Connections waiting to be accepted; Linux lowers it to `net.core.somaxconn`. A reconnecting fleet overflows Node's
+ * default of 511, and each dropped handshake is repeated only after a second or more.
+ */
+const ACCEPT_BACKLOG = 65_535;
+
 const HANDSHAKE_TIMEOUT_MS = 10_000;
 /** Delay before connections invalidated by a reload are closed, so that the reload request gets its response. */
 const INVALIDATED_CLOSE_MS = 500;
@@ -102,7 +108,7 @@ export class Listener {
     const options = { noDelay: true, ...this.#handler.socketOptions };
     const server = createServer(options, (socket) => this.#accept(socket));
     await new Promise<void>((resolve, reject) =>
-      server.once('error', reject).listen(this.#port, host, resolve),
+      server.once('error', reject).listen(this.#port, host, ACCEPT_BACKLOG, resolve),
     );
     server.on('error', (error) => this.#handler.onError(error));
     this.#port = (server.address() as AddressInfo).port;
