@@ -1,10 +1,14 @@
 // Client IDs and topics with a special meaning for bridges.
+import type { Principal } from '../port/index.ts';
 
 /** Followed by a bridge's name, it is the client ID of that bridge's local session. */
 export const BRIDGE_CLIENT_ID_PREFIX = '$bridge/';
 
-export function isBridgeClientId(clientId: string): boolean {
-  return clientId.startsWith(BRIDGE_CLIENT_ID_PREFIX);
+export const BRIDGE_LISTENER = 'bridge';
+
+/** Whether a connection is the local session of one of this hub's bridges. Other clients may have the same ID prefix. */
+export function isLocalBridge({ inProcess, listener }: Principal): boolean {
+  return inProcess === true && listener === BRIDGE_LISTENER;
 }
 
 /** The topic on which a Mosquitto bridge retains "1" when it connects, and "0" as its will. */

@@ -107,8 +107,11 @@ export interface Topics {
   ): Promise<undefined | TopicError>;
   /** The effective value of every Kafka topic config, sorted by name. Undefined if the topic does not exist. */
   describeConfig(name: string): readonly TopicConfigEntry[] | undefined;
-  /** Like {@link describeConfig}, for a topic that would be created with these overrides. */
-  describeNewConfig(overrides: Readonly<Record<string, string>>): readonly TopicConfigEntry[];
+  /** Like {@link describeConfig}, for a topic that would be created with these values. A factor of -1 is the default. */
+  describeNewConfig(
+    overrides: Readonly<Record<string, string>>,
+    replicationFactor?: number,
+  ): readonly TopicConfigEntry[];
   /** Calls `listener` after each change. Returns a function that unsubscribes. */
   onChange(
     listener: (change: { readonly kind: TopicChangeKind; readonly topic: TopicView }) => void,

@@ -5,7 +5,7 @@ import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { mqttJsOn, Queue } from '../helpers/mqtt-clients.ts';
 import { RawKafka, recordBatch } from '../helpers/raw-kafka.ts';
 
-const OVERFLOW = 'mqtt-overflow';
+const OVERFLOW = '__mqtt_overflow';
 const RETAIN = { qos: 1, retain: true } as const;
 const IGNORE = '[mqtt]\ncopied_headers = "ignore"';
 

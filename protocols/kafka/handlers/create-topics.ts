@@ -134,7 +134,10 @@ function toTopicResult(
     numPartitions: outcome.partitions.length,
     replicationFactor: replicationFactorOf(call, topic),
     configs: call.kafka.hub.topics
-      .describeNewConfig(configOverrides(topic))
+      .describeNewConfig(
+        configOverrides(topic),
+        topic.assignments[0]?.brokerIds.length ?? topic.replicationFactor,
+      )
       .map(({ name, value, source }) => ({
         name,
         value,

@@ -3,7 +3,7 @@ import type { Duplex } from 'node:stream';
 import type { Packet } from 'mqtt-packet';
 import type { BridgeOptions, MqttSubscriberAdmin, Principal } from '../../port/index.ts';
 import { inProcessPrincipal } from '../../principals.ts';
-import { BRIDGE_CLIENT_ID_PREFIX } from '../bridge-names.ts';
+import { BRIDGE_CLIENT_ID_PREFIX, BRIDGE_LISTENER } from '../bridge-names.ts';
 import type { Context } from '../client.ts';
 import { isFailure } from '../reason-codes.ts';
 import { NEVER_EXPIRES } from '../state-records/session-records.ts';
@@ -22,7 +22,7 @@ const RETAIN_HANDLING = { SEND: 0, OMIT: 2 } as const;
 
 export class LocalSession {
   readonly clientId: string;
-  readonly principal = inProcessPrincipal('bridge');
+  readonly principal = inProcessPrincipal(BRIDGE_LISTENER);
   readonly #host: BridgeHost;
   readonly #filters: readonly string[];
   readonly #qos: 0 | 1;

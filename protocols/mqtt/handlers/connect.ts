@@ -1,6 +1,6 @@
 // CONNECT (section 3.1) and CONNACK. CONNACK waits until a persistent session or a will is on disk.
 
-import { isBridgeClientId, isBridgeStateTopic } from '../bridge-names.ts';
+import { BRIDGE_CLIENT_ID_PREFIX, isBridgeStateTopic, isLocalBridge } from '../bridge-names.ts';
 import type { AcceptedConnection, Client, Context } from '../client.ts';
 import { toRetainedContext } from '../client.ts';
 import { MqttError, malformed, notAuthorized, unavailableError } from '../errors.ts';
@@ -145,7 +145,8 @@ function accept(
     expirySeconds: negotiateExpirySeconds(packet, context.options),
   };
   checkWillAccess(connect);
-  if (isBridgeClientId(clientId) && principal.inProcess !== true)
+  const isReserved = context.options.bridges.some(({ name }) => clientId === BRIDGE_CLIENT_ID_PREFIX + name);
+  if (isReserved && !isLocalBridge(principal))
     throw badClientId('The client ID is reserved for a bridge of this server');
   const { sessions } = context;
   if (sessions.isClustered) return acceptInCluster(connect, sessions.attachments);
@@ -210,7 +211,7 @@ async function acceptPersistent(connect: ConnectAttempt, sessions: Sessions): Pr
   }
   if (!client.isAwaitingConnect) return;
   if (expirySeconds === 0 && resumedRecords === undefined) return acceptTransient(connect, sessions);
-  if (previousRecords === undefined && sessions.isFull && !isBridgeClientId(clientId)) {
+  if (previousRecords === undefined && sessions.isFull && !isLocalBridge(principal)) {
     throw new MqttError('sessions', REASON.QUOTA_EXCEEDED, 'Persistent session limit reached');
   }
   const owner = ownerToStore(hub.access, principal, resumedRecords?.session);
@@ -239,7 +240,7 @@ async function acceptInCluster(connect: ConnectAttempt, attachments: Attachments
   const { client, packet, clientId, principal, expirySeconds } = connect;
   const { clients, options, retained } = client.context;
   if (!checkConnack(connect)) return;
-  const attachment = attachments.add(client, clientId);
+  const attachment = attachments.add(client, clientId, principal);
   try {
     const will = isWillDeniedByHook(connect) ? undefined : toStoredWill(connect);
     const fields = { clientId, principal, expirySeconds, clean: packet.clean, will };

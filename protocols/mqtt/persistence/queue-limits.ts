@@ -1,7 +1,7 @@
 // Limits a session's backlog by age and count. The oldest messages are skipped, counted and reported to the client. The
 // limits apply when delivery resumes; until then the backlog exists only in the log and costs nothing.
 import type { Clock, Logger } from '../../port/index.ts';
-import { isBridgeClientId } from '../bridge-names.ts';
+import { isLocalBridge } from '../bridge-names.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { RecordReader } from '../delivery/record-reader.ts';
 import type { Session } from '../session/session.ts';
@@ -52,7 +52,7 @@ export class QueueLimits {
     const { countMax, ageMaxMs, clock } = this.#options;
     this.#checkedAtMs.set(session, clock.monotonic());
     // Only retention bounds the backlog of a bridge.
-    if (!hasUnsharedSubscription(session) || isBridgeClientId(session.clientId)) return;
+    if (!hasUnsharedSubscription(session) || isLocalBridge(session.principal)) return;
     if (ageMaxMs > 0) await this.#skipOld(session);
     if (countMax === 0 || session.closed) return;
     const backlogScan = this.#lastBacklogScan.then(() => this.#skipExcess(session));

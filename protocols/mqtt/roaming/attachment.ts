@@ -22,6 +22,7 @@ const FENCED: AppendRejected = { refused: 'fenced-epoch', message: 'The connecti
 export interface AttachedClient {
   readonly isAwaitingConnect: boolean;
   readonly isHalfClosed: boolean;
+  readonly session: Session | undefined;
   takeOver(): void;
   fail(error: unknown): void;
 }

@@ -1,7 +1,7 @@
 // The connections of this node. Answers their coordinators, and verifies them after an eviction or a failover.
 import { withDeadline } from '../../../storage/base/timeout.ts';
-import type { Partition, Timer } from '../../port/index.ts';
-import { isBridgeClientId } from '../bridge-names.ts';
+import type { Partition, Principal, Timer } from '../../port/index.ts';
+import { isLocalBridge } from '../bridge-names.ts';
 import { MqttError, unavailableError } from '../errors.ts';
 import { ConnectedSessions } from '../persistence/connected-sessions.ts';
 import type { RestoreOptions } from '../persistence/restore-session.ts';
@@ -75,9 +75,8 @@ export class Attachments implements AttachmentHost {
   }
 
   /** @throws MqttError */
-  add(client: AttachedClient, clientId: string): Attachment {
-    if (this.#hub.cluster.operations?.isDrained && !isBridgeClientId(clientId))
-      throw unavailableError(DRAINED);
+  add(client: AttachedClient, clientId: string, principal: Principal): Attachment {
+    if (this.#hub.cluster.operations?.isDrained && !isLocalBridge(principal)) throw unavailableError(DRAINED);
     const attachment = new Attachment(this, client, clientId);
     if (this.#isIsolated() || this.#work[attachment.partition]!.releaseCount >= RELEASES_MAX)
       throw unavailableError('This node cannot reach the session coordinator');
@@ -174,8 +173,8 @@ export class Attachments implements AttachmentHost {
     }
     if (cluster.operations?.isDrained) {
       const error = new MqttError('unavailable', REASON.SERVER_SHUTTING_DOWN, DRAINED);
-      for (const { client, ref } of attachments.values())
-        if (!client.isAwaitingConnect && !isBridgeClientId(ref.clientId)) client.fail(error);
+      for (const { client } of attachments.values())
+        if (client.session !== undefined && !isLocalBridge(client.session.principal)) client.fail(error);
     }
     if (++this.#tickCount % TICKS_PER_CHECKPOINT === 0)
       for (const attachment of attachments.values()) attachment.checkpoint();

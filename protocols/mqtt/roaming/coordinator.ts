@@ -1,7 +1,7 @@
 // Decides which connection holds each client ID of one state partition. Operations on a client ID are serialised, and
 // each sees the committed result of the previous one. Methods may throw RetryLater.
 import type { PeerIdentity, StateRecord } from '../../port/index.ts';
-import { isBridgeClientId } from '../bridge-names.ts';
+import { isLocalBridge } from '../bridge-names.ts';
 import { MqttError, unavailableError } from '../errors.ts';
 import { OperationQueues } from '../persistence/operation-queues.ts';
 import { EMPTY_RECORDS, encodeChanges, type StoredRecords } from '../persistence/session-store.ts';
@@ -163,7 +163,7 @@ export class Coordinator {
     checkOwner(this.#options.hub.access, principal, store.index.get(clientId)?.owner);
     if (holder !== undefined) return holder;
     const addsSession = request.expirySeconds > 0 && !store.index.has(clientId);
-    if (addsSession && this.#options.isFull() && !isBridgeClientId(clientId))
+    if (addsSession && this.#options.isFull() && !isLocalBridge(principal))
       throw new MqttError('sessions', REASON.QUOTA_EXCEEDED, 'Persistent session limit reached');
     if (request.clean) await this.#offline.end(clientId);
     return this.#connect(request, from, await this.#offline.readComplete(clientId));

@@ -83,7 +83,7 @@ const topicResultSchema = z
     topic: z
       .string()
       .nullable()
-      .meta({ description: '`mqtt-overflow` if the name cannot have its own topic.' }),
+      .meta({ description: '`__mqtt_overflow` if the name cannot have its own topic.' }),
     partition: count.nullable().meta({ description: 'Null while the topic does not exist.' }),
     key: z.string(),
     publishes: z.boolean().meta({ description: 'Whether clients may publish to the MQTT topic.' }),

@@ -1,4 +1,5 @@
 // Kafka's topic name rules, and the reserved names.
+import { OVERFLOW_TOPIC } from '../../../protocols/overflow-topic.ts';
 
 const NAME_LENGTH_MAX = 249;
 
@@ -28,10 +29,11 @@ export function illegalTopicName(name: string): string | undefined {
 }
 
 export function isReservedTopicName(name: string): boolean {
-  return RESERVED_NAMES.has(name) || name.startsWith(RESERVED_PREFIX);
+  return RESERVED_NAMES.has(name) || (name.startsWith(RESERVED_PREFIX) && name !== OVERFLOW_TOPIC);
 }
 
 /** Names with the same key collide. Kafka forbids `a.b` beside `a_b`, because metric names replace "." with "_". */
 export function collisionKeyOf(name: string): string {
-  return name.replaceAll('.', '_');
+  // No other key contains ".", so no topic can block the creation of the overflow topic.
+  return name === OVERFLOW_TOPIC ? '.overflow' : name.replaceAll('.', '_');
 }

@@ -52,7 +52,7 @@ export function reconfiguredTopic(
 
 /** The values of the configs that a topic does not override. */
 export function configDefaultsOf(
-  { internal, replication }: TopicRecord,
+  { internal, replication }: Pick<TopicRecord, 'internal' | 'replication'>,
   defaultConfig: Readonly<Record<string, string>>,
   replicas = replication?.factor ?? 1,
 ): Readonly<Record<string, string>> {

@@ -47,7 +47,7 @@ interface TopicsOptions extends HubTopicContext {
 
 type AlterOptions = NonNullable<Parameters<Topics['alterConfig']>[2]>;
 
-/** A create request that has passed the checks that need no lock. */
+/** A create request that has a valid name and partition count. */
 interface CreationPlan {
   readonly name: string;
   readonly partitions: number;
@@ -222,8 +222,15 @@ export class HubTopics implements Topics {
     return describeTopicConfig(record.config, configDefaultsOf(record, this.#options.defaultConfig));
   }
 
-  describeNewConfig(overrides: Readonly<Record<string, string>>): readonly TopicConfigEntry[] {
-    return describeTopicConfig(overrides, this.#options.defaultConfig);
+  describeNewConfig(
+    overrides: Readonly<Record<string, string>>,
+    replicationFactor = -1,
+  ): readonly TopicConfigEntry[] {
+    const { backend, defaults, defaultConfig } = this.#options;
+    const fields = backend.replicationFields(
+      replicationFactor === -1 ? defaults.replicationFactor : replicationFactor,
+    );
+    return describeTopicConfig(overrides, configDefaultsOf({ internal: false, ...fields }, defaultConfig));
   }
 
   /** Reopens failed partitions on a single node. */
@@ -268,15 +275,17 @@ export class HubTopics implements Topics {
     const replicationFactor =
       assignments?.[0]?.length ??
       (request.replicationFactor === -1 ? defaultFactor : request.replicationFactor);
-    const problem =
-      checkTopicConfig(config) ??
-      checkConfigConflicts(config, internal ? INTERNAL_DEFAULTS : this.#options.defaultConfig);
-    if (problem !== undefined) return { error: 'invalid-config', message: problem };
     return { name, partitions, config, internal, replicationFactor, assignments, validateOnly };
   }
 
-  /** The checks that require the topic's lock. */
-  #checkPlan({ name, partitions, replicationFactor = 1 }: CreationPlan): TopicError | undefined {
+  /** Runs under the topic's lock. The order of the checks decides which error a client sees. */
+  #checkPlan({
+    name,
+    partitions,
+    config,
+    internal,
+    replicationFactor = 1,
+  }: CreationPlan): TopicError | undefined {
     const { nodeCount } = this.#options.backend;
     if (!Number.isInteger(replicationFactor) || replicationFactor < 1 || replicationFactor > nodeCount) {
       const range =
@@ -286,6 +295,10 @@ export class HubTopics implements Topics {
       const message = `replication factor must be ${range}; got ${replicationFactor}`;
       return { error: 'invalid-replication-factor', message };
     }
+    const problem =
+      checkTopicConfig(config) ??
+      checkConfigConflicts(config, internal ? INTERNAL_DEFAULTS : this.#options.defaultConfig);
+    if (problem !== undefined) return { error: 'invalid-config', message: problem };
     if (this.#registry.get(name) !== undefined)
       return { error: 'exists', message: `topic "${name}" already exists` };
     const collidingName = this.#registry.collidingName(name);

@@ -105,11 +105,11 @@ export class Policy {
    * `__mqtt_` topics, because they hold messages of every MQTT topic.
    */
   overlappingDeny(query: Query, kafkaTopic: string): AccessRuleView | undefined {
-    if (kafkaTopic.startsWith('__mqtt_')) return this.#rules.scan(query, 'deny', 'mqtt', () => true);
     if (kafkaTopic === OVERFLOW_TOPIC)
       return this.#rules.scan(query, 'deny', 'mqtt', (filter) =>
         mayStore(kafkaTopic, filterPattern(filter), this.mappings.rules),
       );
+    if (kafkaTopic.startsWith('__mqtt_')) return this.#rules.scan(query, 'deny', 'mqtt', () => true);
     return this.#rules.overlappingDeny(query, kafkaTopic);
   }
 

@@ -124,7 +124,8 @@ const REASONS: Record<keyof typeof REASON, Description> = {
   UNSUPPORTED_PROTOCOL_VERSION: { sentIn: 'CONNACK', notes: 'Protocol level 5 with a name other than MQTT' },
   CLIENT_IDENTIFIER_NOT_VALID: {
     sentIn: 'CONNACK',
-    notes: 'Longer than 1,024 bytes, or starts with `$bridge/`; in MQTT 3, also empty with Clean Session 0',
+    notes:
+      'Longer than 1,024 bytes, or the session of a configured bridge; in MQTT 3, also empty with Clean Session 0',
   },
   BAD_USER_NAME_OR_PASSWORD: { sentIn: 'CONNACK', notes: 'Unknown user, wrong password or invalid token' },
   NOT_AUTHORIZED: {

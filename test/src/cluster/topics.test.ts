@@ -37,6 +37,14 @@ describe('topics in a cluster', () => {
     expect(await publish(cluster.node(3), 'moved')).toBe(1);
   });
 
+  it('are described before creation with the minimum ISR of their replication factor', () => {
+    const minIsrOf = (factor: number) =>
+      hubOf(1)
+        .topics.describeNewConfig({}, factor)
+        .find(({ name }) => name === 'min.insync.replicas')?.value;
+    expect([-1, 2, 3].map(minIsrOf)).toEqual(['2', '1', '2']);
+  });
+
   it('cannot have more replicas than there are nodes', async () => {
     expect(outcomeOf(await createTopic(cluster.node(1), 'wide', { replicationFactor: 4 }))).toBe(
       'invalid-replication-factor',

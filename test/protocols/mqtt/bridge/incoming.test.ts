@@ -41,7 +41,9 @@ it('keeps a bridge connected that may not publish its state', async () => {
   expect([frontEnd.retained.count, frontEnd.counters.publishesRefused]).toEqual([0, 1]);
 });
 
-it("refuses the client ID of the hub's own bridges", async () => {
-  const { client } = await serve();
-  expect((await client(5, { clientId: '$bridge/up' })).connack.reasonCode).toBe(0x85);
+it('treats a client ID that starts with $bridge/ like any other if no such bridge is configured', async () => {
+  const { client } = await serve({ sessionsMax: 1 });
+  const connect = async (clientId: string) =>
+    (await client(5, { clientId, properties: { sessionExpiryInterval: 60 } })).connack.reasonCode;
+  expect([await connect('$bridge/a'), await connect('$bridge/b')]).toEqual([0, 0x97]);
 });

@@ -75,7 +75,7 @@ describe('a publish', () => {
     const publisher = await client(5);
     publisher.send(message('x/..'));
     await publisher.expect('puback');
-    expect(hub.topics.partition('mqtt-overflow', 0)?.highWatermark).toBe(1);
+    expect(hub.topics.partition('__mqtt_overflow', 0)?.highWatermark).toBe(1);
   });
 });
 

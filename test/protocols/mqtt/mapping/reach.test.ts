@@ -35,7 +35,7 @@ describe('a filter', () => {
       fc.pre(naiveMatches(topicFilter, text));
       const mappings = new Mappings(RULES);
       const { rule, kafkaTopic } = mappings.map(text);
-      fc.pre(kafkaTopic !== 'mqtt-overflow' && rule?.rule.direction !== 'in');
+      fc.pre(kafkaTopic !== '__mqtt_overflow' && rule?.rule.direction !== 'in');
       // Two leading empty levels reach the same Kafka topics as one.
       fc.pre(!text.startsWith('//'));
       const index = rule === undefined ? -1 : mappings.rules.indexOf(rule);

@@ -89,12 +89,12 @@ describe('from MQTT to Kafka', () => {
       'a/1',
       ['a', '1'],
     ],
-    ['an illegal name', [mappingRule({ match: 'x/{a}', topic: '{a}' })], 'x/..', ['mqtt-overflow', 'x/..']],
+    ['an illegal name', [mappingRule({ match: 'x/{a}', topic: '{a}' })], 'x/..', ['__mqtt_overflow', 'x/..']],
     [
       'a reserved name',
       [mappingRule({ match: 'x/{a}', topic: '{a}' })],
       'x/__state',
-      ['mqtt-overflow', 'x/__state'],
+      ['__mqtt_overflow', 'x/__state'],
     ],
   ] as const)('%s', (_label, rules, mqttTopic, stored) => {
     expect(toKafka(rules, mqttTopic)).toEqual(stored);

@@ -79,10 +79,10 @@ describe('after a crash', () => {
   });
 
   it.each([
-    ['mqtt-overflow', 'plant', 'new'],
-    ['plant', 'mqtt-overflow', 'new'],
-    ['mqtt-overflow', 'plant', ''],
-    ['plant', 'mqtt-overflow', ''],
+    ['__mqtt_overflow', 'plant', 'new'],
+    ['plant', '__mqtt_overflow', 'new'],
+    ['__mqtt_overflow', 'plant', ''],
+    ['plant', '__mqtt_overflow', ''],
   ])('a name that moved from %s to %s keeps its last value "%s"', async (from, to, payload) => {
     const fixture = createFixture();
     const { hub } = fixture;

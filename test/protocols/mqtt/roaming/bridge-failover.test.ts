@@ -27,6 +27,7 @@ it('runs a bridge on one node, and continues in both directions on another', asy
   const { remote, site, running, owner, survivor } = await startBridgedCluster();
   const response = await fetch(`${site.cluster.node(survivor).adminUrl}/api/v1/mqtt/bridges`);
   expect(await response.json()).toMatchObject({ items: [{ nodeId: owner, state: 'connected' }] });
+  expect((await site.connect(survivor, '$bridge/cloud')).connack.reasonCode).toBe(0x85);
 
   const raw = await rawMqtt(remote.port('mqtt'), 5);
   raw.send(connectPacket(5, { clientId: 'cloud' }));

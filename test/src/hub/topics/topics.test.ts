@@ -49,6 +49,7 @@ describe('creating', () => {
     ['limit', request('t', { partitions: 101 })],
     ['invalid-replication-factor', request('t', { replicationFactor: 3 })],
     ['invalid-replication-factor', request('t', { replicationFactor: 0 })],
+    ['invalid-replication-factor', request('t', { replicationFactor: 3, config: { preallocate: 'maybe' } })],
     ['invalid-config', request('t', { config: { 'no.such.config': '1' } })],
     ['invalid-config', request('t', { config: { preallocate: 'maybe' } })],
     ['internal-topic', request('__consumer_offsets')],
@@ -460,4 +461,10 @@ test('startup logs a topic that has files but no metadata', async () => {
     }),
   );
   expect(second.log.events('error')).toEqual(['topic-unknown']);
+});
+
+test('a similar name does not block the overflow topic', async () => {
+  const { hub } = await openTestHub(temporaryDirectory());
+  for (const name of ['__mqtt.overflow', '__mqtt_overflow'])
+    expect(await hub.topics.ensure(name)).toMatchObject({ name, internal: false });
 });

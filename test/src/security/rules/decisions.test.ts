@@ -135,8 +135,13 @@ it('explains a decision with the rule behind it', () => {
 });
 
 describe('the overflow topic', () => {
-  const overflow = 'mqtt-overflow';
+  const overflow = '__mqtt_overflow';
   const everything = allow('all', 'topic', '*');
+
+  it("does not change access to a user's topic with a similar name", () => {
+    const access = accessOf([allow('read', 'topic', 'mqtt-', { prefixed: true })]);
+    expect(access.allows(ann, 'read', 'topic', 'mqtt-overflow')).toBe(true);
+  });
 
   it('applies the rules of the mapped topic to readers and to produced keys', () => {
     const access = accessOf([
@@ -158,7 +163,7 @@ describe('the overflow topic', () => {
   it.each([
     [true, [everything]],
     [true, [allow('read', 'topic', overflow), deny('read', 'mqtt', '$SYS/broker/uptime')]],
-    [false, [allow('read', 'topic', 'mqtt', { prefixed: true })]],
+    [false, [allow('read', 'topic', '__mqtt', { prefixed: true })]],
     [false, [everything, deny('read', 'topic', 'secret')]],
     [false, [everything, deny('read', 'mqtt', 'secret/a')]],
     [false, [everything, deny('read', 'mqtt', '$aws/#')]],
