@@ -135,6 +135,10 @@ function checkRecord(record: PartitionRecord, before: PartitionRecord | undefine
   const { leader, leaderEpoch, leaderBrokerEpoch, isr, elr, minIsr } = record;
   assert(!isr.some((nodeId) => elr.includes(nodeId)), 'the ISR and ELR overlap');
   assert(isr.length < minIsr || elr.length === 0, 'the ELR is not empty although the ISR can commit');
+  assert(
+    isr.length < minIsr || !record.uncertain?.some(({ isCurrent }) => isCurrent),
+    'a replica that lost data counts as current although the ISR can commit',
+  );
   if (before === undefined) return;
   assert(leaderEpoch >= before.leaderEpoch, 'the leader epoch decreased');
   const isSameLeader = leader === before.leader && leaderBrokerEpoch === before.leaderBrokerEpoch;

@@ -75,6 +75,20 @@ export const MQTT_RULES = {
       ['protocols/mqtt/retained/cluster-indexing.ts', 'this.#unconfirmed.includes(statePartition)', 'false'],
     ],
   },
+  'retained-read-catches-up': {
+    schedule: 'isolated-retained-index',
+    edits: [['protocols/mqtt/retained/cluster-indexing.ts', '() => this.#catchUp()', 'async () => {}']],
+  },
+  'retained-read-waits-for-leaders': {
+    schedule: 'pending-retained-change',
+    edits: [
+      [
+        'protocols/mqtt/retained/cluster-indexing.ts',
+        'mapConcurrently([...this.#advanced],',
+        'mapConcurrently([],',
+      ],
+    ],
+  },
   // Aborted records
   'delivery-skips-aborted-records': {
     workload: 'mqtt-transactions',

@@ -62,9 +62,7 @@ export const RULES: Readonly<Record<string, SafetyRule>> = {
     edits: [['src/hub/partition.ts', 'baseOffset + append.repeats.recordCount', '0']],
   },
   'log-start-is-replicated': {
-    seed: 42,
-    workload: 'delete-records',
-    faults: ['isolation', 'power-loss'],
+    schedule: 'election-after-deletion',
     edits: [['src/cluster/replication/leader.ts', 'logStartOffset >= offset', 'true']],
   },
 
@@ -137,8 +135,64 @@ export const RULES: Readonly<Record<string, SafetyRule>> = {
     schedule: 'reboot-with-unflushed-records',
     edits: [['src/cluster/replication/local-log.ts', 'hasRebooted ||', '']],
   },
+  'short-log-leaves-isr': {
+    schedule: 'short-log',
+    edits: [['src/cluster/replication/local-log.ts', 'log.logEndOffset < highWatermark', 'false']],
+  },
+  'corrupt-log-leaves-isr': {
+    schedule: 'corrupt-log',
+    edits: [['src/cluster/replication/local-log.ts', "if (log.failed !== undefined) return 'corrupt';", '']],
+  },
+  'missing-log-leaves-isr': {
+    schedule: 'missing-log',
+    edits: [
+      ['src/cluster/replication/local-log.ts', "highWatermark > 0 ? 'missing' : 'not-created'", 'undefined'],
+    ],
+  },
+  'loss-is-reported-before-registration': {
+    schedule: 'delayed-loss-report',
+    edits: [['src/cluster/node.ts', 'await mirror.recovered();', '']],
+  },
+  'loss-ends-previous-registration': {
+    schedule: 'reboot-during-expansion',
+    edits: [['src/cluster/replication/replica.ts', 'await this.#owner.endPreviousRegistration();', '']],
+  },
+  'commit-outdates-loss-report': {
+    schedule: 'reboot-with-unflushed-records',
+    edits: [['src/cluster/metadata/records.ts', 'record.isr.length < record.minIsr', 'true']],
+  },
+  'move-keeps-min-isr': {
+    schedule: 'move-to-lagging-replica',
+    edits: [['src/cluster/controller/reassignment.ts', 'isr.length < minIsr', 'false']],
+  },
 
   // Elections and fencing
+  'follower-needs-same-epoch': {
+    schedule: 'unnoticed-reelection',
+    edits: [['src/cluster/replication/leader.ts', '|| open.leaderEpoch !== this.leaderEpoch', '']],
+  },
+  'election-compares-broker-epoch': {
+    schedule: 'winner-evicted-during-election',
+    edits: [['src/cluster/controller/plan.ts', '...candidateGuards', '']],
+  },
+  'controller-guard': {
+    schedule: 'controller-evicted-during-change',
+    edits: [['src/cluster/controller/controller.ts', '[controllerGuard,', '[']],
+  },
+  'replaced-disk-cannot-register': {
+    schedule: 'replaced-machine-resumes',
+    edits: [['src/cluster/membership/registration.ts', '!mayReplace', 'view.live.has(nodeId)']],
+  },
+  'revision-floor': {
+    schedule: 'restored-etcd',
+    edits: [
+      [
+        'src/cluster/membership/revision-floor.ts',
+        'findRollback(metadata, nodeId, this.#seen, this.#layoutRevision)',
+        'undefined',
+      ],
+    ],
+  },
   'election-from-isr-or-elr': {
     schedule: 'only-lagging-replica-lives',
     edits: [['src/cluster/controller/election.ts', 'members.includes(nodeId) &&', '']],

@@ -1,7 +1,9 @@
 // Targeted schedules, for interleavings that random histories rarely reach.
 
 import { CATALOG_SCHEDULES } from './catalog.ts';
+import { CONTROLLER_SCHEDULES } from './controller.ts';
 import { COORDINATOR_SCHEDULES } from './coordinators.ts';
+import { DATA_LOSS_SCHEDULES } from './data-loss.ts';
 import { MQTT_SCHEDULES } from './mqtt.ts';
 import { REPLICATION_SCHEDULES } from './replication.ts';
 import { RESPONSE_SCHEDULES } from './responses.ts';
@@ -9,6 +11,8 @@ import type { Schedule } from './steps.ts';
 
 export const SCHEDULES: Readonly<Record<string, Schedule>> = {
   ...REPLICATION_SCHEDULES,
+  ...DATA_LOSS_SCHEDULES,
+  ...CONTROLLER_SCHEDULES,
   ...CATALOG_SCHEDULES,
   ...RESPONSE_SCHEDULES,
   ...COORDINATOR_SCHEDULES,

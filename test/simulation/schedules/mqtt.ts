@@ -1,4 +1,5 @@
 // Faults of an MQTT client's node at critical moments. The checks are those of the roaming workloads.
+import assert from 'node:assert/strict';
 import { RoamingClient } from '../../roaming/client.ts';
 import { startMessages } from '../../roaming/messages.ts';
 import { retained } from '../../roaming/retained.ts';
@@ -75,6 +76,31 @@ const isolatedRetainedIndex: Schedule = async (world) => {
   await verify();
 };
 
+/** A client subscribes after a retained message is committed, but before its leader has copied it to the table. */
+const pendingRetainedChange: Schedule = async (world) => {
+  const environment = await startMqtt(world);
+  await environment.createTopic('status', 1);
+  await world.recovered();
+  elect(world, { topic: 'status', partition: 0 }, 2);
+  elect(world, { topic: '__mqtt_retained', partition: 0 }, 3);
+  await world.recovered();
+  const payloads: string[] = [];
+  const writer = await new RoamingClient(environment, 'writer').connect(1);
+  const reader = await new RoamingClient(environment, 'reader', {
+    isClean: true,
+    onMessage: ({ payload }) => payloads.push(`${payload}`),
+  }).connect(1);
+  await writer.session.publish('status/device', 'old', 1, true);
+  const release = holdRequests(world, 2, 'mqtt.retained.write');
+  void writer.session.publish('status/device', 'new', 1, true);
+  await world.clock.sleep(SETTLE_MS);
+  void reader.session.subscribe('status/device', 0);
+  await world.clock.sleep(2 * SETTLE_MS);
+  release();
+  await world.until('the reader receives a message', () => payloads.length > 0);
+  assert.equal(payloads[0], 'new', 'stale retained value');
+};
+
 /** A client publishes and unsubscribes while its new subscription still waits for the retained index. */
 const earlyUnsubscribe: Schedule = async (world) => {
   const { environment, publish, verify } = await arrangeClients(world);
@@ -85,13 +111,13 @@ const earlyUnsubscribe: Schedule = async (world) => {
   });
   const { session } = await client.connect(1);
   await publish(1, 'a');
-  const releaseFirst = holdRetainedWait(world);
+  const releaseFirst = holdRequests(world, 1, 'mqtt.retained.wait');
   const subscribed = session.subscribe('readings/echo', 1);
   await world.clock.sleep(SETTLE_MS);
   await publish(1, 'a');
   await world.clock.sleep(SETTLE_MS);
   releaseFirst();
-  const releaseSecond = holdRetainedWait(world);
+  const releaseSecond = holdRequests(world, 1, 'mqtt.retained.wait');
   await subscribed;
   await session.publish('readings/echo', 'own', 1);
   session.connection!.send({ cmd: 'unsubscribe', messageId: 1, unsubscriptions: ['readings/echo'] });
@@ -101,13 +127,13 @@ const earlyUnsubscribe: Schedule = async (world) => {
   await verify();
 };
 
-/** Holds back node 1's requests for pending retained changes, until the returned function is called. */
-function holdRetainedWait(world: World): () => void {
-  const peers = world.node(1).process!.member.hub.cluster.peers!;
+/** Holds back a node's peer requests of one method, until the returned function is called. */
+function holdRequests(world: World, nodeId: number, method: string): () => void {
+  const peers = world.node(nodeId).process!.member.hub.cluster.peers!;
   const request = peers.request.bind(peers);
   const held: (() => void)[] = [];
   peers.request = async (...call) => {
-    if (call[1] === 'mqtt.retained.wait') await new Promise<void>((resolve) => held.push(resolve));
+    if (call[1] === method) await new Promise<void>((resolve) => held.push(resolve));
     return request(...call);
   };
   return () => {
@@ -118,6 +144,7 @@ function holdRetainedWait(world: World): () => void {
 
 export const MQTT_SCHEDULES: Readonly<Record<string, Schedule>> = {
   'isolated-retained-index': isolatedRetainedIndex,
+  'pending-retained-change': pendingRetainedChange,
   'early-unsubscribe': earlyUnsubscribe,
   'lost-pubrec': lostPubrec,
   'abandoned-connect': abandonedConnect,

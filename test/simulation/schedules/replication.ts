@@ -8,47 +8,16 @@ import { Producer } from '../producer.ts';
 import { readTable } from '../replica-scan.ts';
 import { EAGER_COMPACTION } from '../workloads/compaction.ts';
 import { TransactionalProducer } from '../workloads/transactional-producer.ts';
-import type { World } from '../world.ts';
-import { arrange, elect, OFFSETS, type Schedule, SETTLE_MS } from './steps.ts';
-
-const RECORD = { value: 'value' };
-const RELAXED_FLUSH = { 'flush.messages': '1000', 'flush.ms': '600000' };
-
-async function setUp(world: World, config: Record<string, string> = {}) {
-  const producer = await new Producer(world).init();
-  const { client } = producer;
-  const target = await arrange(world, client, config);
-  await producer.send(target, RECORD);
-  await world.recovered();
-  /** Pauses and evicts a node. Returns the function that resumes it. */
-  const suspend = async (nodeId: number): Promise<() => void> => {
-    const actor = world.node(nodeId).actor!;
-    actor.pause();
-    world.evict(nodeId);
-    await world.clock.sleep(SETTLE_MS);
-    return () => actor.resume();
-  };
-  /** Leaves the leader's transaction that adds node 3 to the ISR on its way to etcd. */
-  const holdExpansion = async (): Promise<void> => {
-    const resume = await suspend(3);
-    let isHeld = false;
-    world.node(1).etcd!.faultOf = () => {
-      isHeld = true;
-      return 'held';
-    };
-    resume();
-    await world.until('the leader proposes node 3', () => isHeld);
-  };
-  return { producer, client, target, suspend, holdExpansion };
-}
-
-function wipe(world: World, nodeId: number): void {
-  const node = world.node(nodeId);
-  node.kill();
-  node.replaceDisk();
-  world.evict(nodeId);
-  node.start();
-}
+import {
+  controllerOf,
+  holdWrites,
+  lowerMinIsrRequest,
+  RECORD,
+  RELAXED_FLUSH,
+  setUp,
+  wipe,
+} from './replica-steps.ts';
+import { elect, OFFSETS, type Schedule, SETTLE_MS } from './steps.ts';
 
 /** The leader loses a batch that its followers hold, returns before any election, and is sent another batch. */
 const loseSentBatch =
@@ -73,8 +42,7 @@ const loseSentBatch =
     if (cause === 'reboot') {
       leader.powerOff('nothing');
       leader.start();
-      leader.etcd!.faultOf = ({ put }) =>
-        put.some(({ key }) => key.includes('partition/')) ? 'held' : undefined;
+      holdWrites(leader, 'partition/');
       await world.until('node 1 serves', () => leader.process !== undefined);
     } else {
       leader.files.releaseHanging();
@@ -118,7 +86,7 @@ export const REPLICATION_SCHEDULES: Record<string, Schedule> = {
   /** An election reaches etcd after a wiped replica has left the ISR that the election repeats. */
   async 'delayed-election'(world) {
     const { target, suspend } = await setUp(world);
-    const controller = world.node(world.node(1).process!.member.hub.cluster.controller());
+    const controller = controllerOf(world);
     const [leader, wiped] = world.nodes.filter((node) => node !== controller);
     elect(world, target, leader!.id);
     await world.recovered();
@@ -207,10 +175,7 @@ export const REPLICATION_SCHEDULES: Record<string, Schedule> = {
   async 'lowered-min-isr'(world) {
     const { client, target, suspend } = await setUp(world);
     const resumes = [await suspend(2), await suspend(3)];
-    const resources = [
-      { resourceType: 2, resourceName: target.topic, configs: [{ name: 'min.insync.replicas', value: '1' }] },
-    ];
-    await client.send(1, api.alterConfigs, 2, { resources, validateOnly: false });
+    await client.send(1, api.alterConfigs, 2, lowerMinIsrRequest(target.topic));
     await world.until('the minimum is lowered', () => world.recordOf(target).minIsr === 1);
     for (const resume of resumes) resume();
   },
@@ -319,5 +284,17 @@ export const REPLICATION_SCHEDULES: Record<string, Schedule> = {
       known.some(({ producerId }) => producerId === producer.identity.producerId),
       'producer state was lost',
     );
+  },
+
+  async 'election-after-deletion'(world) {
+    const { client, target } = await setUp(world);
+    const end = cutFromPeers(world, world.node(1));
+    const topics = [{ name: target.topic, partitions: [{ partitionIndex: 0, offset: 1 }] }];
+    const response = await client.send(1, api.deleteRecords, 2, { topics, timeoutMs: SETTLE_MS });
+    elect(world, target, 2);
+    await world.clock.sleep(SETTLE_MS);
+    if (response?.topics[0]?.partitions[0]?.errorCode === 0)
+      assert.equal(world.replicasOf(target).get(2)!.logStartOffset, 1, 'a deleted record returned');
+    end();
   },
 };

@@ -117,6 +117,20 @@ describe('a reopened replica', () => {
     });
   });
 
+  it('does not regain the index rows of truncated batches in a power failure', async () => {
+    const machine = new Machine();
+    const { store, log } = await machine.open(1);
+    for (const value of ['a', 'b', 'c']) await append(log, [record(value)]).flushed;
+    await store.closePartition(log);
+    await machine.index.sync();
+    const sizeBefore = machine.index.size;
+    await truncateReplica(store, PARTITION, log, 1);
+    const rows = machine.index.rows();
+    expect(rows.length).toBeLessThan(sizeBefore);
+    machine.index.crash(() => 0);
+    expect(machine.index.rows()).toEqual(rows);
+  });
+
   it('keeps the producer state of deleted records through a truncation', async () => {
     const machine = new Machine();
     const { store, log } = await machine.open(1);
