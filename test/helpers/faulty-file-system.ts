@@ -9,6 +9,7 @@
 import type { FileStatus, FileSystem, OpenFile, OpenMode } from '../../storage/files/file-system.ts';
 
 const SECTOR_BYTES = 512;
+const NO_BYTES = Buffer.alloc(0);
 
 /** Uniform in [0, 1). */
 export type RandomSource = () => number;
@@ -283,8 +284,8 @@ export class FaultyFileSystem {
     if (replaced !== undefined && replaced.isDirectory !== inode.isDirectory) throw systemError('EISDIR', to);
     if (replaced !== undefined && replaced.entries.size > 0) throw systemError('ENOTEMPTY', to);
     this.#change([
-      { ...source, inode: undefined },
-      { ...target, inode },
+      { directory: source.directory, name: source.name, inode: undefined },
+      { directory: target.directory, name: target.name, inode },
     ]);
   }
 
@@ -499,7 +500,7 @@ class Content {
   #buffer: Buffer;
   length: number;
 
-  constructor(buffer: Buffer = Buffer.alloc(0)) {
+  constructor(buffer: Buffer = NO_BYTES) {
     this.#buffer = buffer;
     this.length = buffer.length;
   }

@@ -92,7 +92,8 @@ export class MemoryNetwork {
   }
 
   #isBlocked(from: number, to: number): boolean {
-    return this.#poweredOff.has(from) || this.#linkFaults.get(`${from}>${to}`) === 'blocked';
+    if (this.#poweredOff.has(from)) return true;
+    return this.#linkFaults.size > 0 && this.#linkFaults.get(`${from}>${to}`) === 'blocked';
   }
 
   async #connect(host: Host, to: number, timeoutMs: number): Promise<PeerSocket | ConnectFailure> {
@@ -153,7 +154,7 @@ class MemorySocket implements PeerSocket {
   /** Reads the chunks later, which exposes a sender that reuses them at once. */
   write(chunks: readonly Buffer[], onWritten: () => void): void {
     if (this.#openSockets.has(this) && this.#unsent.push({ chunks, onWritten }) === 1)
-      queueMicrotask(() => this.#flush());
+      void Promise.resolve().then(() => this.#flush());
   }
 
   close(): void {
@@ -172,7 +173,9 @@ class MemorySocket implements PeerSocket {
   #flush(): void {
     const writes = this.#unsent.splice(0);
     if (writes.length === 0) return;
-    const bytes = Buffer.concat(writes.flatMap(({ chunks }) => chunks));
+    const parts: Buffer[] = [];
+    for (const { chunks } of writes) parts.push(...chunks);
+    const bytes = Buffer.concat(parts);
     this.remote.#receive(() => this.remote.#onData(bytes));
     for (const { onWritten } of writes) onWritten();
   }

@@ -18,6 +18,9 @@ const { values } = parseArgs({
   },
 });
 
+// Stacks are printed only with --trace.
+if (!values.trace) Error.stackTraceLimit = 0;
+
 function integerOption(name: 'first' | 'count' | 'rounds'): number | undefined {
   const value = values[name];
   if (value === undefined) return undefined;
