@@ -3,6 +3,7 @@ import { existsSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import { RawKafka, recordBatch } from '../helpers/raw-kafka.ts';
 import { ProcessCluster } from './harness/process-cluster.ts';
+import { settleLeaders } from './harness/settle-leaders.ts';
 import { awaitProgress, finishAndVerify } from './rounds/rounds.ts';
 import { kafkajsWorkload } from './rounds/sequence-workloads.ts';
 
@@ -14,7 +15,8 @@ test('60 s without etcd fails no produce, and a node that starts meanwhile says 
   const workloads = [await (await kafkajsWorkload())(cluster)];
   await cluster.createTopic('unretried', 3);
   await awaitProgress(workloads);
-  await cluster.recover();
+  // An election that only some nodes learn of before the outage would stall its partition.
+  await settleLeaders(cluster);
 
   // A client library would hide errors by retrying, so each partition also gets plain requests on every node.
   const connections = await Promise.all(cluster.hubs.map((hub) => RawKafka.connect(hub.port('kafka'))));

@@ -1,10 +1,11 @@
 // Nodes that must not join a secured cluster, and its users and access rules.
 import { Kafka, logLevel } from 'kafkajs';
-import { afterAll, afterEach, expect, test } from 'vitest';
+import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import { run } from '../helpers/child.ts';
 import type { HubNode } from './harness/hub-node.ts';
 import { addressOf } from './harness/ports.ts';
 import { ProcessCluster } from './harness/process-cluster.ts';
+import { settleLeaders } from './harness/settle-leaders.ts';
 import { until } from './harness/until.ts';
 
 const PASSWORD = 'correct horse battery';
@@ -19,6 +20,7 @@ const cluster = await ProcessCluster.start({
 });
 const [one, two, three] = cluster.hubs as [HubNode, HubNode, HubNode];
 let keepFiles = false;
+beforeAll(() => settleLeaders(cluster));
 afterEach(({ task }) => {
   keepFiles ||= task.result?.state === 'fail';
 });

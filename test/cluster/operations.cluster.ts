@@ -6,7 +6,7 @@ import { afterAll, afterEach, expect, test } from 'vitest';
 import { kafkaTool, prepareKafkaTools } from '../interop/kafka-tools.ts';
 import type { HubNode } from './harness/hub-node.ts';
 import { ProcessCluster } from './harness/process-cluster.ts';
-import { until } from './harness/until.ts';
+import { awaitReassignments, settleLeaders } from './harness/settle-leaders.ts';
 
 const PASSWORD = 'correct horse battery';
 
@@ -76,7 +76,7 @@ async function valuesOf(topic: string): Promise<string[]> {
 test("a migrated node's users and records reach the other nodes", async () => {
   await Promise.all(cluster.hubs.map((hub) => hub.start()));
   await one.request('POST', '/api/v1/cluster/partitions:rebalance', { replicationFactor: 3 });
-  await cluster.recover();
+  await settleLeaders(cluster);
   const headers = { authorization: `Basic ${btoa(`ada:${PASSWORD}`)}` };
   expect((await fetch(`http://${three.address('http')}/api/v1/cluster`, { headers })).status).toBe(200);
   expect(await valuesOf('orders')).toEqual(['alone']);
@@ -89,15 +89,11 @@ test("Kafka's tools reassign with a throttle, list, cancel, verify and elect", a
   const reassign = (...args: string[]) => tool('reassign.ReassignPartitionsCommand', ...args);
   const file = join(cluster.directory, 'plan.json');
   const plan = ['--reassignment-json-file', file];
-  const state = () =>
-    one.request<{ rate: number; reassignments: [] }>('GET', '/api/v1/cluster/reassignments');
-  const moved = () =>
-    until('the move is complete', async () => expect((await state()).reassignments).toEqual([]));
   await cluster.createTopic('moved', 1);
   await one.request('POST', '/api/v1/cluster/partitions:move', {
     moves: [{ topic: 'moved', partition: 0, replicas: [1] }],
   });
-  await moved();
+  await awaitReassignments(cluster);
   const values = ['a', 'b', 'c'].map((letter) => letter.repeat(10_000));
   for (const value of values) await append(one, 'moved', value);
   writeFileSync(
@@ -108,15 +104,17 @@ test("Kafka's tools reassign with a throttle, list, cancel, verify and elect", a
   await reassign(...plan, '--execute', '--throttle', '10');
   expect(await reassign('--list')).toContain('moved-0: replicas: 2,3,1. adding: 2,3.');
   expect(await reassign(...plan, '--cancel')).toContain('Successfully cancelled');
-  await moved();
+  await awaitReassignments(cluster);
   await reassign(...plan, '--execute', '--throttle', '10000000');
-  await moved();
+  await awaitReassignments(cluster);
   await tool('LeaderElectionCommand', '--election-type', 'preferred', '--all-topic-partitions');
+  // The tool may have used another node. A status request brings this node's metadata up to date.
+  await one.status();
   expect(await one.request('GET', '/api/v1/cluster/partitions?search=moved')).toMatchObject({
     items: [{ leader: 2 }],
   });
   expect(await reassign(...plan, '--verify')).toContain('moved-0 is completed');
-  expect((await state()).rate).toBe(0);
+  expect(await one.request('GET', '/api/v1/cluster/reassignments')).toMatchObject({ rate: 0 });
   expect(await valuesOf('moved')).toEqual(values);
 });
 
