@@ -4,6 +4,8 @@ import { BaseSequencer, type TestSpecification } from 'vitest/node';
 
 /** Alternates single-core tests with tests that also load a second core through child processes or disk I/O. */
 const LONGEST: readonly string[] = [
+  'simulation/simulation.test.ts',
+  'protocols/mqtt/roaming/roaming.test.ts',
   'crash/storage-programs.test.ts',
   'crash/store-kill.test.ts',
   'crash/storage-programs-2.test.ts',
@@ -13,7 +15,6 @@ const LONGEST: readonly string[] = [
   'crash/transactions-2.test.ts',
   'src/cli/server/start.test.ts',
   'src/admin/contract.test.ts',
-  'protocols/kafka/clients.test.ts',
   'storage/inspect/inspection.test.ts',
   'fuzz/kafka-decoders.test.ts',
   'crash/mqtt-sessions.test.ts',

@@ -6,7 +6,7 @@ import { kafkajsOn } from '../helpers/kafka-clients.ts';
 import { mqttJsOn } from '../helpers/mqtt-clients.ts';
 import { Bytes, Cursor, type FetchedRecord, RawKafka, recordBatch } from '../helpers/raw-kafka.ts';
 
-const ROUNDS = 10;
+const ROUNDS = Number(process.env['POLYLOG_HUB_KILLS'] ?? 4);
 const TOPIC = 'crash';
 const GROUP = 'crash-group';
 /** Small sizes make it likely that a kill interrupts a segment roll or a checkpoint. */

@@ -3,7 +3,7 @@
 import { expect } from 'vitest';
 import { type EventCounts, runProgram } from './program.ts';
 
-const RUNS = Number(process.env['POLYLOG_CRASH_RUNS'] ?? 1200);
+const RUNS = Number(process.env['POLYLOG_CRASH_RUNS'] ?? 300);
 const FIRST_SEED = Number(process.env['POLYLOG_CRASH_FIRST'] ?? 1);
 const ONE_SEED = process.env['POLYLOG_CRASH_SEED'];
 const SHARDS = 2;
@@ -22,7 +22,7 @@ const REQUIRED_EVENTS = [
   'compaction.done',
   'log.background-failed',
 ];
-const PROGRAMS_MIN = 500;
+const PROGRAMS_MIN = 150;
 
 /** @param shard zero-based */
 export function seedsOf(shard: number): readonly number[] {

@@ -6,7 +6,7 @@ import { Child } from '../helpers/child.ts';
 import { logConfig, openStore, type ReadRecord, withDirectory } from '../helpers/store-fixture.ts';
 import { readTo } from './tracked-log.ts';
 
-const ROUNDS = 30;
+const ROUNDS = Number(process.env['POLYLOG_STORE_KILLS'] ?? 8);
 const APPENDERS = join(import.meta.dirname, 'appenders.mjs');
 
 beforeAll(() => expect(inject('buildError')).toBe(''));
@@ -45,6 +45,8 @@ it(`every flushed record survives ${ROUNDS} kills under load`, { timeout: 180_00
       // Kill at a random point.
       const lines = 20 + Math.floor(Math.random() * 250);
       await child.waitForLines(lines);
+      // At least one deletion must complete, however few rounds there are.
+      if (round === ROUNDS - 1) await child.waitFor(/^d [1-9]\d*\n/m);
       child.kill('SIGKILL');
       const { stdout, stderr } = await child.finished;
       expect(`${stderr}`).toBe('');

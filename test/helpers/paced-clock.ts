@@ -3,7 +3,7 @@
 import { setImmediate, setTimeout } from 'node:timers/promises';
 import type { Clock, Timer } from '../../storage/index.ts';
 
-const STEP_MS = 5;
+const FAST_STEP_MS = 15;
 
 interface PendingTimer {
   readonly dueMs: number;
@@ -15,8 +15,11 @@ export class PacedClock implements Clock {
   readonly #startedAtMs = Date.now();
   #elapsedMs = 0;
   #isStopped = false;
+  #stepMs: number;
 
-  constructor() {
+  /** @param stepMs the virtual time per real millisecond */
+  constructor(stepMs = 5) {
+    this.#stepMs = stepMs;
     void this.#run();
   }
 
@@ -34,6 +37,15 @@ export class PacedClock implements Clock {
     return { cancel: () => this.#timers.delete(timer) };
   }
 
+  /** Runs faster until the promise settles. For work that only waits for a timeout. */
+  async fastForward<Result>(waiting: Promise<Result>): Promise<Result> {
+    const stepMs = this.#stepMs;
+    this.#stepMs = FAST_STEP_MS;
+    return waiting.finally(() => {
+      this.#stepMs = stepMs;
+    });
+  }
+
   stop(): void {
     this.#isStopped = true;
   }
@@ -41,7 +53,7 @@ export class PacedClock implements Clock {
   async #run(): Promise<void> {
     while (!this.#isStopped) {
       await setTimeout(1);
-      const endMs = this.#elapsedMs + STEP_MS;
+      const endMs = this.#elapsedMs + this.#stepMs;
       for (let timer = this.#earliest(); timer && timer.dueMs <= endMs; timer = this.#earliest()) {
         this.#timers.delete(timer);
         this.#elapsedMs = timer.dueMs;

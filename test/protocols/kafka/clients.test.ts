@@ -14,7 +14,7 @@ import { Encoder } from '@toondepauw/node-zstd';
 import kafkajs, { type Consumer, type ConsumerRunConfig, type EachMessagePayload } from 'kafkajs';
 import { compressFrameSync } from 'lz4-napi';
 import { compress } from 'snappy';
-import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { kafkajsOn, npmKafkaClients, type PlainRecord } from '../../helpers/kafka-clients.ts';
 import { openKafka, openTestKafka, type TestKafka } from './kafka-fixture.ts';
 
@@ -80,6 +80,16 @@ async function produce(
   await producer.connect();
   await producer.send({ topic, compression, messages: values.map((value) => ({ value, partition })) });
   await producer.disconnect();
+}
+
+/** kafkajs resets offsets through a paused consumer, which sleeps for five seconds and cannot be configured. */
+function shortenKafkajsSleeps(): void {
+  const { setTimeout } = globalThis;
+  vi.stubGlobal('setTimeout', (callback: () => void, delayMs: number, ...args: []) => {
+    const isSleep = /kafkajs.src.utils.sleep/.test(new Error().stack!);
+    return setTimeout(callback, isSleep ? Math.min(delayMs, 50) : delayMs, ...args);
+  });
+  onTestFinished(() => void vi.unstubAllGlobals());
 }
 
 async function consume(groupId: string, topic: string, config: ConsumerRunConfig): Promise<Consumer> {
@@ -258,7 +268,7 @@ describe('kafkajs', () => {
     expect(await admin.fetchTopicOffsetsByTimestamp(topic, startMs + 21)).toEqual([
       { partition: 0, offset: '3' },
     ]);
-    // kafkajs sleeps for five seconds in each reset.
+    shortenKafkajsSleeps();
     await Promise.all([
       admin.setOffsets({ groupId, topic, partitions }),
       admin.resetOffsets({ groupId: 'resetting', topic, earliest: true }),

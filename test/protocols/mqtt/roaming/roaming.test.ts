@@ -2,6 +2,7 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'v
 import { DurableSession } from '../../../../protocols/mqtt/persistence/durable-session.ts';
 import { SessionStore } from '../../../../protocols/mqtt/persistence/session-store.ts';
 import { inProcessPrincipal } from '../../../../protocols/principals.ts';
+import { PacedClock } from '../../../helpers/paced-clock.ts';
 import { rawMqtt } from '../../../helpers/raw-mqtt.ts';
 import { type Connected, connectPacket } from '../front-end-fixture.ts';
 import {
@@ -29,11 +30,12 @@ allow = ["read", "write"]
 mqtt = "t/#"
 `;
 
+const clock = new PacedClock(2);
 let nodes: RoamingCluster;
 beforeAll(async () => {
-  nodes = await RoamingCluster.start({ toml: SECURITY_TOML }, 'auth = ["plain"]\nanonymous = true');
+  nodes = await RoamingCluster.start({ clock, toml: SECURITY_TOML }, 'auth = ["plain"]\nanonymous = true');
 });
-afterAll(() => nodes.cluster.stop());
+afterAll(() => nodes.cluster.stop().finally(() => clock.stop()));
 
 const TAKEN_OVER = [{ cmd: 'disconnect', reasonCode: 0x8e }];
 const KINDS = [
@@ -95,9 +97,8 @@ describe('a client ID in a cluster', () => {
     const publish = vi
       .spyOn(hub, 'publish')
       .mockResolvedValue({ refused: 'not-leader', message: 'refused by the test' });
-    vi.spyOn(hub.clock, 'now').mockImplementation(
-      () => Date.now() + (publish.mock.calls.length > 1 ? 60_000 : 0),
-    );
+    const now = clock.now.bind(clock);
+    vi.spyOn(clock, 'now').mockImplementation(() => now() + (publish.mock.calls.length > 1 ? 60_000 : 0));
     expect((await nodes.connect(second, id, fields)).connack.reasonCode).toBe(0);
     vi.restoreAllMocks();
     expect(await watcher.rest()).toEqual([]);
@@ -140,7 +141,7 @@ describe('a client ID in a cluster', () => {
     const previous = await nodes.connect(first, id);
     await publishQos2(previous, topic, 'one', 1);
     nodes.intercept(coordinator, /session.revoke/, () => LOST);
-    expect((await nodes.connect(second, id)).connack.reasonCode).toBe(0x88);
+    expect((await clock.fastForward(nodes.connect(second, id))).connack.reasonCode).toBe(0x88);
     await release(previous, 1);
   });
 });
@@ -361,8 +362,8 @@ describe('an isolated node', () => {
       network.block(other, first);
     }
     expect(await watcher.next()).toBe('will');
-    expect(await client.end()).toMatchObject([{ reasonCode: 0x89 }]);
-    expect((await nodes.connect(first, id)).connack.reasonCode).toBe(0x88);
+    expect(await clock.fastForward(client.end())).toMatchObject([{ reasonCode: 0x89 }]);
+    expect((await clock.fastForward(nodes.connect(first, id))).connack.reasonCode).toBe(0x88);
     const { messaging } = nodes.cluster.node(first).broker;
     expect(await messaging!.subscribe(inProcessPrincipal('test'), topic, undefined)).toMatchObject({
       refused: 'unavailable',
