@@ -46,7 +46,7 @@ export interface DirectoryScan {
 
 /** Rejects with ENOENT when the directory is missing. @throws StorageError format */
 export async function scanLogDirectory(
-  { fileSystem }: StoreContext,
+  { fileSystem }: Pick<StoreContext, 'fileSystem'>,
   directory: string,
 ): Promise<DirectoryScan> {
   const names = await fileSystem.readdir(directory);

@@ -2,6 +2,8 @@
 
 export { markAsMember, readNodeIdentity } from '../files/data-directory.ts';
 export { MetadataRevisionFile, type SeenRevisions } from '../files/metadata-revision.ts';
+export { readJournal } from '../journal/replay.ts';
 export type { LogReplica } from '../partition/log-replica.ts';
 export { ReplicaCheckpoint, type ReplicaCheckpointEntry } from './checkpoint.ts';
+export { StoredTopics } from './stored-topics.ts';
 export { deleteReplica, replicaExists, resetReplica, truncateReplica } from './truncation.ts';

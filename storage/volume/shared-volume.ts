@@ -69,6 +69,12 @@ export class SharedVolume {
     checkFormatVersion(fields['formatVersion'], path, VOLUME_FORMAT_VERSION);
   }
 
+  /** Whether a cluster has stored logs on the volume. */
+  async hasLogs(): Promise<boolean> {
+    if (!(await this.#fileSystem.readdir(this.directory)).includes(LOGS_DIRECTORY)) return false;
+    return (await this.#fileSystem.readdir(this.#logsDirectory)).length > 0;
+  }
+
   /** Adopts a single node's `topics/` that was moved onto the volume. Several nodes may do so at once. */
   async adoptTopics(): Promise<void> {
     const fileSystem = this.#fileSystem;
@@ -85,7 +91,8 @@ export class SharedVolume {
             `${source} has no valid ${TOPIC_FILE}; restore that file, or move the directory away`,
           );
       } catch (error) {
-        if (errorCodeOf(error) !== 'ENOENT') throw error;
+        // Another node was first, or the entry is a stray file.
+        if (!['ENOENT', 'ENOTDIR'].includes(errorCodeOf(error) ?? '')) throw error;
       }
     }
     await fileSystem.syncDirectory(this.#logsDirectory);

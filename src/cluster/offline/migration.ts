@@ -1,19 +1,27 @@
 // Creates a cluster from a single node's data directory. Each step can be repeated after an interruption:
 //
-//   1. Claim the empty etcd prefix for this disk.
-//   2. Mark the directory as a member's, after which its MetaStore can no longer change.
-//   3. Copy the MetaStore.
-//   4. Replace the claim with the cluster record, which lets nodes start.
+//   1. Check that every log is where the cluster will look for it, because a missing one would be served as empty.
+//   2. Claim the empty etcd prefix for this disk.
+//   3. Mark the directory as a member's, after which its MetaStore can no longer change.
+//   4. Flush and mark the shared volume, if there is one.
+//   5. Copy the MetaStore.
+//   6. Replace the claim with the cluster record, which lets nodes start.
 import { join } from 'node:path';
 import {
-  type LogStore,
   levelDatabaseExists,
   lockDirectory,
   type MetaEntry,
   type NodeIdentity,
   openMetaStore,
 } from '../../../storage/index.ts';
-import { MetadataRevisionFile, markAsMember, readNodeIdentity } from '../../../storage/replica/index.ts';
+import {
+  MetadataRevisionFile,
+  markAsMember,
+  readJournal,
+  readNodeIdentity,
+  StoredTopics,
+} from '../../../storage/replica/index.ts';
+import { SharedVolume } from '../../../storage/volume/index.ts';
 import { checkDefaults } from '../../hub/hub.ts';
 import { DEFAULT_REPLICATION_FACTOR } from '../../hub/limits.ts';
 import {
@@ -37,8 +45,9 @@ import {
 } from '../metadata/cluster-records.ts';
 import { initialEntries, readClusterId } from '../metadata/initialize.ts';
 import { partitionKey } from '../metadata/records.ts';
+import { VOLUME_KEY } from '../volume/attach.ts';
 import { type Entry, ExclusiveWriter } from './exclusive-writer.ts';
-import { type OfflineContext, withStore } from './offline-context.ts';
+import type { OfflineContext } from './offline-context.ts';
 
 const NO_NODES = { nodes: new Map(), live: new Map() };
 
@@ -47,7 +56,7 @@ export async function migrateToCluster(
   context: OfflineContext,
   dryRun = false,
 ): Promise<{ readonly clusterId: string; readonly isNew: boolean }> {
-  const { config, metadata, fileSystem, onProgress } = context;
+  const { config, metadata, fileSystem, log, onProgress } = context;
   const directory = config.dataDirectory;
   const { clusterId, diskId, isClusterMember } = await requireIdentity(context);
   if (metadata.cached(CLUSTER_KEY) !== undefined) {
@@ -60,23 +69,31 @@ export async function migrateToCluster(
   checkDefaults(config.topics);
   const finalEntries = [...initialEntries(config, clusterId), { key: MIGRATION_KEY, value: undefined }];
   const writer = new ExclusiveWriter(metadata, MIGRATION_KEY, onProgress);
+  const { sharedDirectory } = config.cluster;
+  const volume =
+    sharedDirectory === undefined ? undefined : new SharedVolume(sharedDirectory, log, fileSystem);
   const lock = await lockDirectory(directory, 'hub');
-  let source: readonly MetaEntry[];
   try {
     const identity = await requireIdentity(context);
     await checkSource(context, identity);
-    source = await readMetaStore(context);
+    const topics = await findTopics(context, volume);
+    const entries = await convert(context, identity, topics, await readMetaStore(context));
     if (dryRun) return { clusterId, isNew: true };
     await writer.write([{ key: MIGRATION_KEY, value: diskId }], [unchanged(CLUSTER_KEY, undefined)]);
     await markAsMember(fileSystem, directory, identity);
+    if (volume !== undefined) {
+      await topics.flush();
+      // Otherwise the first node to start would mark its own shared_dir, even if that is an empty mount point.
+      await volume.writeMarker(diskId, clusterId);
+      entries.push({ key: VOLUME_KEY, value: diskId });
+    }
+    // The directory may have been restored from a backup since an earlier attempt.
+    await writer.replace('copying metadata', (key) => key !== MIGRATION_KEY, entries);
+    await writer.write(finalEntries);
+    return { clusterId, isNew: true };
   } finally {
     await lock.close();
   }
-  const entries = await withStore(context, clusterId, (store) => convert(context, store, source));
-  // The directory may have been restored from a backup since an earlier attempt.
-  await writer.replace('copying metadata', (key) => key !== MIGRATION_KEY, entries);
-  await writer.write(finalEntries);
-  return { clusterId, isNew: true };
 }
 
 async function requireIdentity({
@@ -102,15 +119,37 @@ async function checkSource(
     throw new ClusterError(
       `etcd has other keys under /polylog/${config.cluster.name}/; choose another cluster.name`,
     );
-  // Only a single node recovers its own QoS 2 state after a crash.
-  if (!identity.isClusterMember && !identity.previousStopWasClean)
+  // Only a single node recovers its own QoS 2 state after a crash, and the journal is replayed only into local files.
+  if (
+    !identity.isClusterMember &&
+    (!identity.previousStopWasClean || (await readJournal(fileSystem, directory))?.patches.length)
+  )
     throw new ClusterError(
-      `the node in ${directory} did not stop cleanly; start it once without [cluster] and stop it with SIGTERM`,
+      `the node in ${directory} did not stop cleanly; with topics/ in that directory, start it once without [cluster] and stop it with SIGTERM`,
     );
   if ((await new MetadataRevisionFile(fileSystem, directory).read()).revision > 0)
     throw new ClusterError(
       `${directory} has already run in a cluster, so its meta/ is out of date; check cluster.name, or restore etcd and run \`polylog cluster recover\``,
     );
+}
+
+async function findTopics(
+  { config, fileSystem }: OfflineContext,
+  volume: SharedVolume | undefined,
+): Promise<StoredTopics> {
+  const local = await StoredTopics.open(fileSystem, config.dataDirectory);
+  if (volume === undefined) return local;
+  if (await volume.hasLogs())
+    throw new ClusterError(
+      `${volume.directory} already holds a cluster's logs; choose another cluster.shared_dir`,
+    );
+  const shared = await StoredTopics.open(fileSystem, volume.directory);
+  if (local.isEmpty) return shared;
+  throw new ClusterError(
+    shared.isEmpty
+      ? `${local.path} is not on the shared volume; move it to ${shared.path} and run the command again`
+      : `both ${local.path} and ${shared.path} hold topics; make sure that the second is complete, then move the first away`,
+  );
 }
 
 async function readMetaStore({ config, fileSystem }: OfflineContext): Promise<readonly MetaEntry[]> {
@@ -123,10 +162,10 @@ async function readMetaStore({ config, fileSystem }: OfflineContext): Promise<re
 
 async function convert(
   { config, onProgress }: OfflineContext,
-  store: LogStore,
+  { nodeId, diskId }: NodeIdentity,
+  topics: StoredTopics,
   source: readonly MetaEntry[],
 ): Promise<Entry[]> {
-  const { nodeId, diskId } = store.identity;
   const { host, port } = config.cluster.peer.advertised ?? config.cluster.peer;
   // The disk ID keeps an empty directory with this node ID from being taken for the only replica.
   const node: NodeRecord = {
@@ -157,11 +196,12 @@ async function convert(
     const leadersEntry = byKey.get(leadersKeyOf(topicId));
     const leaders = leadersEntry === undefined ? [] : readLeadersEntry(leadersEntry);
     for (const partition of logIds.keys()) {
-      const leaderEpoch =
-        Math.max(
-          leaders[partition]?.leaderEpoch ?? 0,
-          await store.diskLeaderEpoch(name, topicId, partition),
-        ) + 1;
+      const storedEpoch = await topics.leaderEpochOf(name, topicId, partition);
+      if (storedEpoch === undefined)
+        throw new ClusterError(
+          `${topics.path} lacks partition ${partition} of topic "${name}"; check cluster.mode, and put the node's complete topics/ at that path`,
+        );
+      const leaderEpoch = Math.max(leaders[partition]?.leaderEpoch ?? 0, storedEpoch) + 1;
       entries.push({
         key: partitionKey(topicId, partition),
         value: { ...newPartition([nodeId], 1, NO_NODES), leaderEpoch },

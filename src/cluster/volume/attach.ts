@@ -5,8 +5,8 @@ import type { SharedVolume } from '../../../storage/volume/index.ts';
 import { ClusterError } from '../metadata/cluster-records.ts';
 import type { NodeContext } from '../metadata/context.ts';
 
-/** Holds the ID in the name of the volume's marker file. The first node to start writes both. */
-const VOLUME_KEY = 'volume';
+/** Holds the ID in the name of the volume's marker file. A migration or the first node to start writes both. */
+export const VOLUME_KEY = 'volume';
 
 /** @throws ClusterError */
 export async function attachVolume(
@@ -16,7 +16,7 @@ export async function attachVolume(
 ): Promise<void> {
   if ((await store.topicsOnDisk()).length > 0)
     throw new ClusterError(
-      `${join(store.directory, 'topics')} is not empty, but this cluster stores its topics on the shared volume; move that directory into ${volume.directory}`,
+      `${join(store.directory, 'topics')} is not empty, but this cluster stores its topics on the shared volume; move that directory out of server.data_dir`,
     );
   try {
     if (context.metadata.cached(VOLUME_KEY) === undefined)

@@ -136,6 +136,15 @@ it.each([
   expect(files.paths()).toEqual(before);
 });
 
+it('opens a partition from a backup only after its manifest is given the active epoch', async () => {
+  const { files, lead } = newVolume();
+  await (await lead(1)).put('a1');
+  await expect(lead(10, 9)).rejects.toThrow('manifest-00000009.json is missing');
+  await files.process().rename(`${DIRECTORY}/manifest-00000001.json`, `${DIRECTORY}/manifest-00000009.json`);
+  await (await lead(11, 9)).put('b1');
+  expect(await (await lead(12, 11)).read()).toEqual(['a1', 'b1']);
+});
+
 it("adopts a single node's topics, from several nodes at once", async () => {
   const { files, lead } = newVolume();
   const { store } = await openStore({

@@ -1,9 +1,18 @@
-import { mkdirSync, mkdtempSync, readFileSync, renameSync } from 'node:fs';
+import {
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, expect, it, vi } from 'vitest';
 import { startBroker } from '../../../../src/broker.ts';
 import { migrateToCluster } from '../../../../src/cluster/offline/migration.ts';
+import { type FileSystem, nodeFileSystem } from '../../../../storage/index.ts';
 import { SHARED_VOLUME_SETTINGS, TestCluster } from '../../../helpers/cluster.ts';
 import { recordingLogger } from '../../../helpers/hub.ts';
 import { kafkajsOn } from '../../../helpers/kafka-clients.ts';
@@ -30,6 +39,15 @@ function prepare(shutdown: Shutdown = 'clean-stop', settings: string[] = []): vo
   vi.spyOn(Date, 'now').mockImplementation(() => now() - ageMs);
 }
 
+/** Returns the volume's directory. */
+function prepareVolume(): string {
+  prepare('clean-stop', SHARED_VOLUME_SETTINGS);
+  const volume = cluster.configOf(1).cluster.sharedDirectory!;
+  mkdirSync(volume);
+  renameSync(join(directory, 'topics'), join(volume, 'topics'));
+  return volume;
+}
+
 async function cleanUp(): Promise<void> {
   await cluster.stop();
   vi.restoreAllMocks();
@@ -44,57 +62,64 @@ function startAlone() {
   return startBroker(config, recordingLogger([]));
 }
 
-it("serves a release's data from new nodes after the original one stops", async () => {
-  prepare();
-  await migrate();
-  const first = await cluster.start(1);
-  const [second] = await Promise.all([cluster.start(2), cluster.start(3)]);
-  const run = (command: string) => runCommand({ url: second.adminUrl, broker: second.broker }, command);
-  const get = async (path: string) => (await fetch(`${second.adminUrl}/api/v1/${path}`)).json();
-  const read = async (topic: string) =>
-    (await (await fetch(`${second.adminUrl}/api/v1/topics/${topic}/records?limit=1000`)).text())
-      .trim()
-      .split('\n')
-      .slice(0, -1) // the last line is a summary
+it.each(['replicated', 'shared-volume'])(
+  "serves a release's data from new nodes after the original one stops (%s)",
+  async (mode) => {
+    if (mode === 'replicated') prepare();
+    else writeFileSync(join(prepareVolume(), 'topics/.DS_Store'), '');
+    await migrate();
+    const first = await cluster.start(1);
+    const [second] = await Promise.all([cluster.start(2), cluster.start(3)]);
+    const run = (command: string) => runCommand({ url: second.adminUrl, broker: second.broker }, command);
+    const get = async (path: string) => (await fetch(`${second.adminUrl}/api/v1/${path}`)).json();
+    const read = async (topic: string) =>
+      (await (await fetch(`${second.adminUrl}/api/v1/topics/${topic}/records?limit=1000`)).text())
+        .trim()
+        .split('\n')
+        .slice(0, -1) // the last line is a summary
 
-      .map((line) => JSON.parse(line));
-  const orders = await read('orders');
-  expect(await run('partitions rebalance --replication-factor 3')).toMatchObject({ exitCode: 0 });
-  await cluster.settled();
-  await first.stop();
-  await cluster.settled();
+        .map((line) => JSON.parse(line));
+    const orders = await read('orders');
+    if (mode === 'replicated')
+      expect(await run('partitions rebalance --replication-factor 3')).toMatchObject({ exitCode: 0 });
+    await cluster.settled();
+    await first.stop();
+    await cluster.settled();
 
-  expect(await read('orders')).toEqual(orders);
-  expect(await read('counter')).toMatchObject(COUNTER.map((value, offset) => ({ offset, value })));
-  expect(await get('topics/payments/offsets')).toMatchObject({
-    partitions: [{ lastStable: 6, highWatermark: 8 }],
-  });
-  expect(await publish(cluster.leaderOf('trimmed'), 'trimmed')).toBe(4);
-  const admin = kafkajsOn(second.kafkaPort).admin();
-  await admin.connect();
-  const offsets = (await admin.fetchOffsets({ groupId: 'billing' })).flatMap(({ partitions }) => partitions);
-  await admin.disconnect();
-  expect(offsets.sort((a, b) => a.partition - b.partition)).toEqual(BILLING_OFFSETS);
+    expect(await read('orders')).toEqual(orders);
+    expect(await read('counter')).toMatchObject(COUNTER.map((value, offset) => ({ offset, value })));
+    expect(await get('topics/payments/offsets')).toMatchObject({
+      partitions: [{ lastStable: 6, highWatermark: 8 }],
+    });
+    expect(await publish(cluster.leaderOf('trimmed'), 'trimmed')).toBe(4);
+    const admin = kafkajsOn(second.kafkaPort).admin();
+    await admin.connect();
+    const offsets = (await admin.fetchOffsets({ groupId: 'billing' })).flatMap(
+      ({ partitions }) => partitions,
+    );
+    await admin.disconnect();
+    expect(offsets.sort((a, b) => a.partition - b.partition)).toEqual(BILLING_OFFSETS);
 
-  const connect = (options: object) => connectMqtt(`mqtt://127.0.0.1:${second.mqttPort}`, options);
-  for (const [options, payload] of [
-    [{ clientId: 'offline', clean: false }, 'first'],
-    [{ clientId: 'unacknowledged', clean: false }, 'unacknowledged'],
-    [MQTT5_SESSION, BINARY],
-    [{ ...MQTT5_SESSION, clientId: 'shared' }, BINARY],
-  ] as const) {
-    const client = await connect(options);
-    expect((await client.messages.next()).payload).toEqual(Buffer.from(payload));
+    const connect = (options: object) => connectMqtt(`mqtt://127.0.0.1:${second.mqttPort}`, options);
+    for (const [options, payload] of [
+      [{ clientId: 'offline', clean: false }, 'first'],
+      [{ clientId: 'unacknowledged', clean: false }, 'unacknowledged'],
+      [MQTT5_SESSION, BINARY],
+      [{ ...MQTT5_SESSION, clientId: 'shared' }, BINARY],
+    ] as const) {
+      const client = await connect(options);
+      expect((await client.messages.next()).payload).toEqual(Buffer.from(payload));
+      await client.endAsync(true);
+    }
+    const client = await connect({ clientId: 'unreleased', clean: false });
+    const before = await get('topics/hub/offsets');
+    await client.publishAsync('hub/once', 'once', { qos: 2, dup: true });
+    expect(await get('topics/hub/offsets')).toEqual(before);
+    await client.subscribeAsync('hub/retained/#');
+    expect(await client.messages.next()).toMatchObject({ payload: Buffer.from('new'), retain: true });
     await client.endAsync(true);
-  }
-  const client = await connect({ clientId: 'unreleased', clean: false });
-  const before = await get('topics/hub/offsets');
-  await client.publishAsync('hub/once', 'once', { qos: 2, dup: true });
-  expect(await get('topics/hub/offsets')).toEqual(before);
-  await client.subscribeAsync('hub/retained/#');
-  expect(await client.messages.next()).toMatchObject({ payload: Buffer.from('new'), retain: true });
-  await client.endAsync(true);
-});
+  },
+);
 
 it('reaches the same result after an interruption at each step, and starts no node before that', async () => {
   prepare();
@@ -122,12 +147,50 @@ it('changes nothing for a crashed node, a running node or a dry run', async () =
   expect([etcdContents().size, readFileSync(join(directory, 'node.json'))]).toEqual([0, identity]);
 });
 
-it('migrates to a shared volume, but never again from the outdated MetaStore', async () => {
-  prepare('clean-stop', SHARED_VOLUME_SETTINGS);
-  const volume = cluster.configOf(1).cluster.sharedDirectory!;
-  mkdirSync(volume);
-  renameSync(join(directory, 'topics'), join(volume, 'topics'));
-  await migrate();
+it('changes nothing unless every log is where the cluster will look for it', async () => {
+  const volume = prepareVolume();
+  const [local, shared] = [join(directory, 'topics'), join(volume, 'topics')];
+  const identity = readFileSync(join(directory, 'node.json'));
+  const config = cluster.configOf(1, { settings: [] });
+  await expect(offline(cluster, 1, (context) => migrateToCluster({ ...context, config }))).rejects.toThrow(
+    `${local} lacks partition 0`,
+  );
+  rmSync(join(shared, 'orders/1'), { recursive: true });
+  await expect(migrate()).rejects.toThrow(`${shared} lacks partition 1 of topic "orders"`);
+  renameSync(shared, local);
+  await expect(migrate()).rejects.toThrow(`move it to ${shared}`);
+  mkdirSync(join(shared, 'orders'), { recursive: true });
+  await expect(migrate()).rejects.toThrow(`both ${local} and ${shared}`);
+  mkdirSync(join(volume, 'logs/earlier'), { recursive: true });
+  await expect(migrate()).rejects.toThrow("already holds a cluster's logs");
+  expect([etcdContents().size, readFileSync(join(directory, 'node.json'))]).toEqual([0, identity]);
+});
+
+it('flushes the moved logs, and admits no node that has not mounted them', async () => {
+  const topics = join(prepareVolume(), 'topics');
+  const unflushed = new Set(
+    readdirSync(topics, { recursive: true, encoding: 'utf8' }).map((name) => join(topics, name)),
+  );
+  const fileSystem: FileSystem = {
+    ...nodeFileSystem,
+    syncDirectory: async (path) => void unflushed.delete(path),
+    open: async (path, mode) =>
+      Object.assign(await nodeFileSystem.open(path, mode), {
+        datasync: async () => void unflushed.delete(path),
+      }),
+  };
+  await offline(cluster, 1, (context) => migrateToCluster({ ...context, fileSystem }));
+  mkdirSync(join(cluster.directory, 'unmounted'));
+  const settings = [...SHARED_VOLUME_SETTINGS, 'cluster.shared_dir=unmounted'];
+  await expect(cluster.start(2, cluster.configOf(2, { settings })).then(() => 'started')).rejects.toThrow(
+    'mount the volume',
+  );
+  expect([...unflushed]).toEqual([]);
+});
+
+it('resumes a migration to a shared volume, but never repeats it from the outdated MetaStore', async () => {
+  prepareVolume();
+  for (let point = 0; point < 6; point++) await expect(migrate(point)).rejects.toBe(INTERRUPTED);
   const node = await cluster.start(1);
   await cluster.settled();
   expect(await publish(node, 'trimmed')).toBe(4);
