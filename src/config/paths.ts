@@ -14,7 +14,7 @@ export async function checkPaths(config: LoadedConfig): Promise<ConfigIssue[]> {
   ];
 }
 
-async function checkSharedDirectory({ broker, raw }: LoadedConfig): Promise<ConfigIssue[]> {
+export async function checkSharedDirectory({ broker, raw }: LoadedConfig): Promise<ConfigIssue[]> {
   const directory = broker.cluster?.sharedDirectory;
   if (directory === undefined) return [];
   const key = ['cluster', 'shared_dir'];

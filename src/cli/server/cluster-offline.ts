@@ -9,6 +9,7 @@ import { migrateToCluster } from '../../cluster/offline/migration.ts';
 import type { OfflineContext } from '../../cluster/offline/offline-context.ts';
 import { type RecoveryOptions, recoverCluster } from '../../cluster/offline/recovery.ts';
 import { loadConfig } from '../../config/load.ts';
+import { checkSharedDirectory } from '../../config/paths.ts';
 import { formatIssue } from '../../config/sources.ts';
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '../../hub/clock.ts';
 import { connectMetadata } from '../../lifecycle/cluster-member.ts';
@@ -78,7 +79,7 @@ export function runRecover(flags: RecoverFlags, io: CliIo): Promise<number> {
 
 async function runOffline(
   verb: string,
-  flags: ConfigOptions,
+  flags: InitFlags,
   io: CliIo,
   run: (context: OfflineContext) => Promise<string>,
 ): Promise<number> {
@@ -90,6 +91,10 @@ async function runOffline(
     io.err(`polylog: ${config.file} has no [cluster] section; see docs/cluster.md\n`);
     return EXIT.failed;
   }
+  // Only a migration needs the volume to be mounted.
+  const volumeIssues = flags.from === undefined ? [] : await checkSharedDirectory(config);
+  for (const issue of volumeIssues) io.err(`${formatIssue(issue)}\n`);
+  if (volumeIssues.length > 0) return EXIT.failed;
   const environment = {
     clock: SYSTEM_CLOCK,
     random: SYSTEM_RANDOM,
