@@ -5,6 +5,7 @@ import { MetadataRequest, MetadataResponse } from '../../protocols/kafka/message
 import { ProduceRequest, ProduceResponse } from '../../protocols/kafka/messages/produce.ts';
 import { freePort } from '../cluster/harness/ports.ts';
 import type { ProcessCluster } from '../cluster/harness/process-cluster.ts';
+import { until } from '../cluster/harness/until.ts';
 import { startKafkaBroker } from '../interop/kafka-broker.ts';
 import { batchOf } from './kafka-batches.ts';
 import { type Broker, JVM_OPTIONS } from './peers.ts';
@@ -39,7 +40,7 @@ export async function startKafkaCluster(): Promise<ClusterBroker[]> {
     })),
   );
   const voters = nodes.map(({ nodeId, controllerPort }) => `${nodeId}@127.0.0.1:${controllerPort}`).join();
-  return Promise.all(
+  const starts = await Promise.allSettled(
     nodes.map(async ({ nodeId, kafkaPort, controllerPort }) => {
       const listener = `PLAINTEXT://127.0.0.1:${kafkaPort}`;
       const settings = {
@@ -53,11 +54,31 @@ export async function startKafkaCluster(): Promise<ClusterBroker[]> {
       return { name: 'kafka-page-cache', nodeId, kafkaPort, pid, stop };
     }),
   );
+  const brokers = starts.flatMap((start) => (start.status === 'fulfilled' ? [start.value] : []));
+  const failure = starts.find((start) => start.status === 'rejected');
+  if (failure === undefined) return brokers;
+  await Promise.all(brokers.map((broker) => broker.stop()));
+  throw failure.reason;
 }
 
 async function describePartitions(client: RequestClient, name: string) {
   const request = { topics: [{ name }], allowAutoTopicCreation: false };
   return (await client.call(3, 9, [MetadataRequest, MetadataResponse], request)).topics[0]!.partitions;
+}
+
+/** Waits until every broker reports a full ISR for every partition. */
+export async function waitUntilInSync(brokers: readonly ClusterBroker[], topic: string): Promise<void> {
+  for (const { kafkaPort } of brokers) {
+    const client = await RequestClient.open(kafkaPort);
+    await until(`all replicas of ${topic} are in sync`, async () => {
+      const partitions = await describePartitions(client, topic);
+      ok(partitions.length > 0, 'the topic is unknown');
+      ok(
+        partitions.every(({ isrNodes, replicaNodes }) => isrNodes.length === replicaNodes.length),
+        'an ISR is incomplete',
+      );
+    }).finally(() => client.close());
+  }
 }
 
 /** The leader of the topic's first partition. */

@@ -8,6 +8,7 @@ import {
   type ClusterBroker,
   leaderOf,
   startKafkaCluster,
+  waitUntilInSync,
   writeEveryPartition,
 } from './broker-clusters.ts';
 import { createTopic } from './kafka-requests.ts';
@@ -20,6 +21,7 @@ const KAFKA = 'kafka-page-cache';
 /** 300 MB. */
 const MEMORY_TARGET: PerformanceTarget = { metric: 'peakResidentMiB', atMost: 286 };
 const TAKEOVER_TOPIC = { topic: 'takeover', partitions: 30 };
+const WARM_UP_SECONDS = 15;
 const SATURATION_SECONDS = 600;
 const SATURATION_STEP_SECONDS = 30;
 
@@ -38,6 +40,7 @@ async function prepareTopic(
 ): Promise<void> {
   await createTopic(brokers[0]!.kafkaPort, topic, partitions, replicas);
   await writeEveryPartition(brokers, topic, partitions);
+  await waitUntilInSync(brokers, topic);
 }
 
 async function timeFailover(
@@ -60,31 +63,27 @@ async function measureKafka(
   measure: (brokers: Brokers) => Promise<Result>,
 ): Promise<Record<string, Runner>> {
   if ((await bench.peers(KAFKA)).length === 0) return {};
-  const brokers = await startKafkaCluster();
-  try {
-    const result = await measure(brokers);
-    return { [KAFKA]: async () => result };
-  } finally {
-    await Promise.all(brokers.map((broker) => broker.stop()));
-  }
+  const result = startKafkaCluster().then((brokers) =>
+    measure(brokers).finally(() => Promise.all(brokers.map((broker) => broker.stop()))),
+  );
+  // The runner reports a failure, and the hubs are still measured.
+  await result.catch(() => {});
+  return { [KAFKA]: () => result };
 }
 
 const failover = (name: string, partitions: number, fault: Fault, msMax: number): Probe => ({
   name,
   metric: 'ms',
+  skipsWarmUp: true,
   targets: [{ metric: 'ms', atMost: msMax }, MEMORY_TARGET],
   async open(bench) {
-    const peers = await measureKafka(bench, async (brokers) => {
+    const measure = async (brokers: Brokers): Promise<Result> => {
       await prepareTopic(brokers, 'failover', partitions);
       return timeFailover(brokers, 'failover', partitions, fault);
-    });
+    };
+    const peers = await measureKafka(bench, measure);
     // A new cluster for each round starts with evenly spread leaders.
-    const hub = () =>
-      withHubs(async (cluster) => {
-        await prepareTopic(brokersOf(cluster), 'failover', partitions);
-        await cluster.recover();
-        return timeFailover(brokersOf(cluster), 'failover', partitions, fault);
-      });
+    const hub = () => withHubs((cluster) => measure(brokersOf(cluster)));
     return { runners: { hub, ...peers }, close: async () => {} };
   },
 });
@@ -101,6 +100,7 @@ const takeover = (
     { metric: 'ms', atMost: 3000 },
     { metric: 'movedMs', atMost: movedMsMax },
   ],
+  skipsWarmUp: true,
   async open(bench) {
     const measure = async (cluster: ProcessCluster): Promise<Result> => {
       const brokers = brokersOf(cluster);
@@ -157,14 +157,14 @@ async function produce(bench: Bench, brokers: Brokers, topic: string, seconds = 
 /** Produces to three topics at once. They are replaced at intervals so that the disk does not fill. */
 async function saturate(bench: Bench, cluster: ProcessCluster): Promise<Result> {
   const brokers = brokersOf(cluster);
+  const totalSeconds = Math.ceil(SATURATION_SECONDS * bench.scale);
+  const stepSeconds = Math.min(SATURATION_STEP_SECONDS, totalSeconds);
   let records = 0;
   let seconds = 0;
-  for (; seconds < SATURATION_SECONDS * bench.scale; seconds += SATURATION_STEP_SECONDS) {
+  for (; seconds < totalSeconds; seconds += stepSeconds) {
     const topics = brokers.map(({ nodeId }) => `load-${seconds}-${nodeId}`);
     for (const topic of topics) await prepareTopic(brokers, topic, 1);
-    const results = await Promise.all(
-      topics.map((topic) => produce(bench, brokers, topic, SATURATION_STEP_SECONDS)),
-    );
+    const results = await Promise.all(topics.map((topic) => produce(bench, brokers, topic, stepSeconds)));
     for (const result of results) records += result.records!;
     for (const topic of topics) await cluster.hubs[0]!.request('DELETE', `/api/v1/topics/${topic}`);
   }
@@ -183,6 +183,7 @@ export const clusterScenarios: readonly Probe[] = [
   {
     name: "acknowledgements resume after the leader, the controller and etcd's leader die",
     metric: 'ms',
+    skipsWarmUp: true,
     targets: [{ metric: 'ms', atMost: 5000 }],
     open: async () => ({
       runners: { hub: () => withHubs(killWithControllerAndEtcdLeader) },
@@ -203,15 +204,23 @@ export const clusterScenarios: readonly Probe[] = [
     metric: 'recordsPerSecond',
     targets: [{ against: 'one replica', metric: 'recordsPerSecond', atLeast: 0.5 }, MEMORY_TARGET],
     async open(bench) {
+      const warmUp = async (brokers: Brokers, topic: string, replicas: number): Promise<void> => {
+        await prepareTopic(brokers, topic, 1, replicas);
+        await produce(bench, brokers, topic, Math.ceil(WARM_UP_SECONDS * bench.scale));
+      };
       const peers = await measureKafka(bench, async (brokers) => {
-        await prepareTopic(brokers, 'three', 1);
-        await produce(bench, brokers, 'three', 15); // warms up the JVMs
+        await warmUp(brokers, 'three', 3);
         return produce(bench, brokers, 'three');
       });
       const cluster = await ProcessCluster.start();
       const brokers = brokersOf(cluster);
-      await prepareTopic(brokers, 'one', 1, 1);
-      await prepareTopic(brokers, 'three', 1);
+      try {
+        await warmUp(brokers, 'three', 3);
+        await warmUp(brokers, 'one', 1);
+      } catch (error) {
+        await cluster.stop();
+        throw error;
+      }
       const runners = {
         hub: () => produce(bench, brokers, 'three'),
         'one replica': () => produce(bench, brokers, 'one'),

@@ -33,7 +33,8 @@ type Round = Partial<Record<string, Result>>;
 async function runRounds(scenario: Scenario, { runners }: ProbeRun, rounds: number): Promise<Round[]> {
   const failed = new Set<string>();
   const all: Round[] = [];
-  for (let round = scenario.isOnce === true ? rounds : 0; round <= rounds; round++) {
+  const firstRound = scenario.skipsWarmUp === true ? 1 : 0;
+  for (let round = scenario.isOnce === true ? rounds : firstRound; round <= rounds; round++) {
     const results: Round = {};
     for (const [name, runner] of Object.entries(runners)) {
       if (failed.has(name)) continue;

@@ -62,6 +62,8 @@ export interface Measurement {
   readonly targets: readonly PerformanceTarget[];
   /** Runs a single round without warm-up, to measure a fresh broker. */
   readonly isOnce?: boolean;
+  /** Set if every round starts new processes, which a warm-up round would not affect. */
+  readonly skipsWarmUp?: boolean;
   /** Takes minutes, so it runs only if `--only` selects it. */
   readonly isLong?: boolean;
 }
