@@ -291,7 +291,8 @@ static void poll_clients(int timeout_ms) {
 static long run_produce(void) {
   while (acknowledged < records) {
     send_more();
-    if (acks != 0) poll_clients(1000);
+    // At the time limit, send_more lowers `records`, and no response may be left to wait for.
+    if (acks != 0 && acknowledged < records) poll_clients(1000);
   }
   return acknowledged;
 }
