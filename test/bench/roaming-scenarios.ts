@@ -1,6 +1,5 @@
 // MQTT sessions that move between three hub processes. Requires etcd on the PATH.
 import { equal, ok } from 'node:assert/strict';
-import { on } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import mqttPacket, { type Packet } from 'mqtt-packet';
@@ -20,7 +19,7 @@ const ATTEMPTS_MAX = 20;
 class Device {
   readonly #clientId: string;
   #socket!: Socket;
-  #packets!: AsyncIterator<Packet[]>;
+  #onReply!: (reply?: Packet) => void;
 
   constructor(index: number) {
     this.#clientId = `device-${index}`;
@@ -29,12 +28,12 @@ class Device {
   /** Leaves the previous connection for the cluster to close. Returns the Session Present flag. */
   async connect(hub: HubNode): Promise<boolean> {
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
-      const parser = mqttPacket.parser();
-      this.#packets = on(parser, 'packet', { close: ['close'] });
-      this.#socket = connect({ host: '127.0.0.1', port: hub.port('mqtt'), noDelay: true })
+      const parser = mqttPacket.parser().on('packet', (packet) => this.#onReply(packet));
+      const socket: Socket = connect({ host: '127.0.0.1', port: hub.port('mqtt'), noDelay: true })
         .on('data', (bytes) => parser.parse(bytes))
         .on('error', () => undefined)
-        .on('close', () => parser.emit('close'));
+        .on('close', () => socket === this.#socket && this.#onReply());
+      this.#socket = socket;
       const reply = await this.#request({ cmd: 'connect', clientId: this.#clientId, clean: false });
       if (reply?.cmd === 'connack' && reply.returnCode === 0) return reply.sessionPresent;
       await sleep(RECONNECT_DELAY_MS);
@@ -54,8 +53,11 @@ class Device {
   }
 
   async #request(packet: Packet): Promise<Packet | undefined> {
+    if (this.#socket.destroyed) return undefined;
     this.#socket.write(mqttPacket.generate(packet));
-    return (await this.#packets.next()).value?.[0];
+    return new Promise((resolve) => {
+      this.#onReply = resolve;
+    });
   }
 }
 
