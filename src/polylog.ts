@@ -159,6 +159,7 @@ async function createPolylog(broker: Broker): Promise<Polylog> {
   if (messaging === undefined) throw new Error('the MQTT front end is not open');
   const { createClient } = await import('./embedded/client.ts');
   const client = createClient(broker.hub, messaging);
+  void broker.halted.then(() => client.close());
   return {
     ...client,
     hub: broker.hub,

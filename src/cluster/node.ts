@@ -46,6 +46,8 @@ export interface ClusterNodeParts {
   readonly openSecurity?: (config: MemberConfig) => Promise<Security>;
   /** Called after the cluster-wide part of {@link ClusterNode.config} has changed. */
   readonly onSettingsChanged?: () => void;
+  /** Called, possibly repeatedly, once the cluster has security on and this node does not. The owner must stop it. */
+  readonly onUnsecured?: (problem: string) => void;
 }
 
 const REGISTRATION_TIMEOUT_MS = 30_000;
@@ -132,8 +134,6 @@ class ClusterNode {
       this.#hasCaughtUp = false;
       return ['the node is drained'];
     }
-    const { securityProblem } = this.#settings;
-    if (securityProblem !== undefined) return [securityProblem];
     const count = this.#hasCaughtUp ? 0 : countCatchingUp(this.context);
     this.#hasCaughtUp = count === 0;
     return count === 0 ? [] : [`${count} replicas are catching up with their leaders`];
@@ -243,7 +243,7 @@ class ClusterNode {
   }
 
   async #register(): Promise<void> {
-    const { metadata, clock, onSettingsChanged } = this.#parts;
+    const { metadata, clock, onSettingsChanged, onUnsecured } = this.#parts;
     const registration = this.#registration;
     const declarations = declarationReconciler(this.context, this.hub.topics);
     const update = (): void => {
@@ -252,6 +252,8 @@ class ClusterNode {
       this.#heartbeats.update(this.brokerEpoch);
       this.#controller.update();
       if (this.#settings.refresh(this.hub.topics)) onSettingsChanged?.();
+      const { securityProblem } = this.#settings;
+      if (securityProblem !== undefined) onUnsecured?.(securityProblem);
       declarations.request();
     };
     this.#closeSteps.push(

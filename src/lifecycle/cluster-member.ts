@@ -9,7 +9,7 @@ import { openClusterStore } from '../cluster/etcd/etcd-store.ts';
 import { ClusterError } from '../cluster/metadata/cluster-records.ts';
 import { checkTransactionLimit } from '../cluster/metadata/etcd-limits.ts';
 import { type MemberConfig, readClusterId } from '../cluster/metadata/initialize.ts';
-import { openClusterNode } from '../cluster/node.ts';
+import { type ClusterNodeParts, openClusterNode } from '../cluster/node.ts';
 import { tcpTransport } from '../cluster/peers/tcp-transport.ts';
 import type { PeerTransport } from '../cluster/peers/transport.ts';
 import type { ClusterConfig } from '../config/cluster.ts';
@@ -41,7 +41,7 @@ export async function openClusterMember(
   config: MemberConfig,
   environment: NodeEnvironment,
   onClose: OnClose,
-  options: ClusterConnections & { readonly onSettingsChanged: () => void },
+  options: ClusterConnections & Required<Pick<ClusterNodeParts, 'onSettingsChanged' | 'onUnsecured'>>,
 ): Promise<OpenNode> {
   const { dataDirectory: directory, nodeId, storage } = config;
   const metadata = await connectMetadata(config.cluster, environment, options.etcd);
@@ -63,6 +63,7 @@ export async function openClusterMember(
     ...environment,
     bootId: await readBootId(),
     onSettingsChanged: options.onSettingsChanged,
+    onUnsecured: options.onUnsecured,
     openSecurity: async (effective) => {
       security = await openSecurity({ metaStore: metadata, ...environment }, effective);
       onClose('security', async () => security.close());

@@ -48,6 +48,8 @@ export interface Broker {
    * @throws HubError or BrokerError if nothing was changed, or PartlyAppliedError, which lists the changes made
    */
   reconfigure(next: BrokerConfig): Promise<void>;
+  /** Resolves with the reason if the broker begins to stop by itself. */
+  readonly halted: Promise<string>;
   /** Resolves within 5 s, even if a step hangs. Idempotent. */
   stop(): Promise<void>;
 }
@@ -125,6 +127,11 @@ class RunningBroker implements Broker {
   #settingsFaults: readonly string[] = [];
   #recovery: Recovery | undefined;
   #stopping: Promise<void> | undefined;
+  #haltReason: string | undefined;
+  #onHalted!: (reason: string) => void;
+  readonly halted = new Promise<string>((resolve) => {
+    this.#onHalted = resolve;
+  });
 
   constructor(
     config: BrokerConfig,
@@ -150,8 +157,10 @@ class RunningBroker implements Broker {
     return this.#serialize(async () => {
       await this.#openNode();
       const { node } = this.#components;
+      this.#requireNotHalted();
       await this.#frontEnds.start(node.hub, this.#config, this.#options.alwaysOpen);
       await node.onListening(this.listeners());
+      this.#requireNotHalted();
       this.#state = 'started';
       this.#log.info('started', { ...this.recovery, faults: node.hub.faults().length });
     });
@@ -227,7 +236,7 @@ class RunningBroker implements Broker {
   ready(): readonly string[] {
     return this.#state === 'started'
       ? [...this.#settingsFaults, ...this.#components.node.faults()]
-      : [`the hub is ${this.#state}`];
+      : [this.#haltReason ?? `the hub is ${this.#state}`];
   }
 
   get #components(): { readonly node: OpenNode; readonly recovery: Recovery } {
@@ -255,6 +264,7 @@ class RunningBroker implements Broker {
       this.#node = await openClusterMember({ ...this.#config, cluster }, environment, onClose, {
         ...this.#options.cluster,
         onSettingsChanged: () => void this.#serialize(() => this.#adoptClusterSettings()),
+        onUnsecured: (problem) => this.#halt(problem),
       });
     }
     const { store, hub, config = this.#config } = this.#node;
@@ -314,6 +324,20 @@ class RunningBroker implements Broker {
 
   #requireStarted(): void {
     if (this.#state !== 'started') throw new BrokerError('stopping', `the hub is ${this.#state}`);
+  }
+
+  #requireNotHalted(): void {
+    if (this.#haltReason !== undefined) throw new BrokerError('stopping', this.#haltReason);
+  }
+
+  /** Stops the broker, or fails its start. Unlike a normal shutdown, it serves no clients during the handover. */
+  #halt(reason: string): void {
+    if (this.#haltReason !== undefined) return;
+    this.#haltReason = reason;
+    this.#log.error('node-halted', { reason });
+    void this.#frontEnds.close(this.#frontEnds.listeners().map(({ name }) => name));
+    if (this.#state === 'started') void this.stop();
+    this.#onHalted(reason);
   }
 
   async #stop(): Promise<void> {

@@ -116,7 +116,8 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'reassignment-started': 'An operator started or cancelled reassignments.',
     'unclean-leader-elected': 'An operator elected a replica that may lack committed records.',
     'node-evicted': 'This node ended the registration of a node that no other node can reach.',
-    'node-halted': 'The node stopped serving, because etcd was replaced or another node took its ID.',
+    'node-halted':
+      'The node stopped serving, because etcd was replaced, another node took its ID, or it lacks `auth` in a secured cluster.',
     'node-registered': 'The node registered in etcd with a new broker epoch.',
     'registration-lost': 'The node lost its registration and its leaderships, and will register again.',
     'aedes-log-unreadable': 'A partition could not be read for an aedes broker.',

@@ -41,11 +41,15 @@ export async function start(flags: ConfigOptions, io: CliIo): Promise<number> {
   announceReady(config, broker, log, io);
   const systemd = createSystemdNotifier(io.environment, log);
   systemd.ready();
-  log.info('stopping', { signal: await firstSignal });
+  const cause = await Promise.race([
+    firstSignal.then((signal) => ({ signal })),
+    broker.halted.then((reason) => ({ reason })),
+  ]);
+  log.info('stopping', cause);
   systemd.stopping();
   await broker.stop();
   log.close();
-  return EXIT.done;
+  return 'signal' in cause ? EXIT.done : EXIT.failed;
 }
 
 async function openBroker(

@@ -10,6 +10,8 @@ export const LEASE_EXPIRY_MARGIN_MS = 2000;
 /** Lower than any real broker epoch. */
 const UNREGISTERED_EPOCH = 0;
 
+export const CLUSTER_FULL_MESSAGE = `the cluster already has the maximum of ${NODES_MAX} nodes`;
+
 type DiskAndAddress = Pick<NodeRecord, 'diskId' | 'peer'>;
 
 export function isSameNode(left: DiskAndAddress, right: DiskAndAddress): boolean {
@@ -29,7 +31,7 @@ export async function checkNodeIdIsFree(
   const holder = view.nodes.get(nodeId)?.value;
   if (holder === undefined) {
     if (view.nodes.size < NODES_MAX) return;
-    throw new ClusterError(`the cluster already has the maximum of ${NODES_MAX} nodes`);
+    throw new ClusterError(CLUSTER_FULL_MESSAGE);
   }
   if (isSameNode(holder, self)) return;
   if (await waitForMetadata(context, () => !view.live.has(nodeId), leaseTtlMs + LEASE_EXPIRY_MARGIN_MS))

@@ -2,8 +2,11 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Lease } from '../etcd/cluster-store.ts';
 import {
+  CATALOG_KEY,
+  CATALOG_WRITE,
   CONTROLLER_KEY,
   type LiveRecord,
+  NODES_MAX,
   type NodeRecord,
   nodeKey,
   unchanged,
@@ -11,7 +14,7 @@ import {
 import type { NodeContext } from '../metadata/context.ts';
 import { Reconciler } from '../metadata/reconciler.ts';
 import { liveKey } from '../metadata/records.ts';
-import { duplicateIdMessage, isSameNode } from './admission.ts';
+import { CLUSTER_FULL_MESSAGE, duplicateIdMessage, isSameNode } from './admission.ts';
 
 /** The delay before registering again doubles while registrations last less than the maximum. */
 const BACKOFF_MIN_MS = 100;
@@ -138,11 +141,18 @@ export class Registration {
       const mayReplace = !view.live.has(nodeId) && stored.revision === this.#replaceableRevision;
       if (!mayReplace) return this.#halt(duplicateIdMessage(nodeId, stored.value));
     }
+    const isJoining = stored === undefined;
+    if (isJoining && view.nodes.size >= NODES_MAX) return this.#halt(CLUSTER_FULL_MESSAGE);
     const value: NodeRecord = { ...this.#fields, draining: stored?.value.draining ?? false };
     if (this.#isClosed || (this.current !== undefined && isDeepStrictEqual(stored?.value, value))) return;
     await metadata.settle({
-      if: [unchanged(nodeKey(nodeId), stored?.revision), unchanged(liveKey(nodeId), view.live.get(nodeId))],
-      put: [{ key: nodeKey(nodeId), value }],
+      if: [
+        unchanged(nodeKey(nodeId), stored?.revision),
+        unchanged(liveKey(nodeId), view.live.get(nodeId)),
+        // Serializes joins, so that each counts the earlier ones.
+        ...(isJoining ? [unchanged(CATALOG_KEY, view.catalogRevision)] : []),
+      ],
+      put: [{ key: nodeKey(nodeId), value }, ...(isJoining ? [CATALOG_WRITE] : [])],
     });
   }
 

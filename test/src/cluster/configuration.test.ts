@@ -1,9 +1,14 @@
 // Nodes whose configuration does not fit the cluster.
+import { once } from 'node:events';
+import { connect } from 'node:net';
 import { afterEach, expect, it, vi } from 'vitest';
 import { openAedesStore } from '../../../src/aedes/aedes-store.ts';
 import { EtcdError } from '../../../src/cluster/etcd/etcd.ts';
+import { NODES_MAX } from '../../../src/cluster/metadata/cluster-records.ts';
 import { differingSections, settingsOf } from '../../../src/cluster/metadata/settings.ts';
+import { connectMetadata } from '../../../src/lifecycle/cluster-member.ts';
 import { startCluster, type TestCluster } from '../../helpers/cluster.ts';
+import { recordingLogger } from '../../helpers/hub.ts';
 
 const SECURED = 'auth = ["plain"]\n[[user]]\nname = "local"\npassword = "plaintext-secret"\n';
 const NO_AUTH = 'no listener of this node has "auth"';
@@ -18,10 +23,11 @@ it('refuses a node without auth in a secured cluster', async () => {
 });
 
 it.each(['a reload', 'a stored rule'])(
-  'makes a node without auth unready after %s, and refuses its reload',
+  'disconnects the clients of a node without auth after %s, and stops it',
   async (cause) => {
     cluster = await startCluster({ nodes: 1 });
-    const open = cluster.node(1).broker;
+    const { broker: open, kafkaPort, logged } = cluster.node(1);
+    const disconnected = once(connect(kafkaPort, '127.0.0.1').resume(), 'close');
     const config = cluster.configOf(2, { toml: SECURED });
     const { broker } = await cluster.start(2, config);
     await cluster.settled();
@@ -30,9 +36,13 @@ it.each(['a reload', 'a stored rule'])(
       await broker.hub.rules.add({ name: 'test', listener: 'test', remoteAddress: '', inProcess: true }, [
         { user: 'bob', effect: 'allow', operations: ['read'], kind: 'topic', name: 't', prefixed: false },
       ]);
-    await open.hub.cluster.sync();
+    expect(await open.halted).toContain(NO_AUTH);
+    expect(open.listeners()).toEqual([]);
     expect(open.ready().join()).toContain(NO_AUTH);
-    await expect(open.reconfigure(cluster.configOf(1))).rejects.toThrow(NO_AUTH);
+    await disconnected;
+    await expect(open.reconfigure(cluster.configOf(1))).rejects.toThrow('the hub is stopping');
+    await cluster.node(1).stop();
+    expect(logged.join()).not.toContain('stop-incomplete');
   },
 );
 
@@ -80,4 +90,23 @@ it('ignores where in its file each node declares a mapping', async () => {
   const changed = (change) => ({ ...settings, mappings: [{ ...settings.mappings[0], ...change }] });
   expect(differingSections(settings, changed({ declaredAt: 'hub-2.toml:9' }))).toEqual([]);
   expect(differingSections(settings, changed({ qos: 0 }))).toEqual(['mapping']);
+});
+
+it('admits one of two nodes that join together when there is room for one', async () => {
+  cluster = await startCluster({ nodes: 1 });
+  const environment = { clock: cluster.clock, log: recordingLogger([]) };
+  const metadata = await connectMetadata(cluster.configOf(1).cluster, environment, cluster.etcd.connect());
+  const { value } = metadata.cached('node/1')!;
+  const put = Array.from({ length: NODES_MAX - 2 }, (_, index) => ({ key: `node/${100 + index}`, value }));
+  await metadata.settle({ if: [], put });
+  await metadata.close();
+  const outcomes = await Promise.all(
+    [2, 3].map((id) =>
+      cluster.start(id).then(
+        () => 'joined',
+        ({ message }) => message,
+      ),
+    ),
+  );
+  expect(outcomes.sort()).toEqual(['joined', `the cluster already has the maximum of ${NODES_MAX} nodes`]);
 });
