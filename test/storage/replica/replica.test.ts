@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
+import { readCheckpoint } from '../../../storage/files/manifest.ts';
 import type { LogConfig, PartitionLog } from '../../../storage/index.ts';
 import { resetReplica, truncateReplica } from '../../../storage/replica/index.ts';
 import { FaultyFileSystem, seededRandom } from '../../helpers/faulty-file-system.ts';
@@ -176,7 +177,10 @@ describe('a power failure at any step', () => {
       machine.disk.crash(isDone ? 'nothing' : 'anything', random);
       machine.index.crash(random);
 
+      const directory = store.topicDirectories.partitionDirectory(PARTITION.topic, PARTITION.partition);
+      const checkpoint = await readCheckpoint(machine.disk.process(), directory);
       const recovered = (await machine.open(4)).log;
+      expect(checkpoint?.logEndOffset ?? 0).toBeLessThanOrEqual(recovered.logEndOffset);
       const kept = recovered.logEndOffset - recovered.logStartOffset;
       expect(valuesOf(await readAll(recovered))).toEqual(VALUES.slice(0, kept));
       if (isDone) expect(recovered.logEndOffset).toBe(offset);
