@@ -5,8 +5,7 @@ const COORDINATOR = 'protocols/mqtt/roaming/coordinator.ts';
 export const MQTT_RULES = {
   // Lost messages
   'qos1-in-flight-is-stored': {
-    workload: 'mqtt-messages',
-    faults: ['connection-reset'],
+    schedule: 'lost-delivery',
     edits: [
       [
         'protocols/mqtt/persistence/durable-session.ts',

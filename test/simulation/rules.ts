@@ -5,8 +5,6 @@ import { MQTT_RULES } from './mqtt-rules.ts';
 export interface SafetyRule extends HistoryOptions {
   /** Each `text` must occur exactly once in its file, ignoring differences in white space. */
   readonly edits: readonly (readonly [file: string, text: string, replacement: string])[];
-  /** The search for a failing history starts here. Any change to the code can move it to a later seed. */
-  readonly seed?: number;
 }
 
 export const RULES: Readonly<Record<string, SafetyRule>> = {
@@ -68,7 +66,6 @@ export const RULES: Readonly<Record<string, SafetyRule>> = {
 
   // ISR changes
   'join-reaches-high-watermark': {
-    seed: 3,
     workload: 'producers',
     faults: ['crash'],
     edits: [
@@ -219,7 +216,6 @@ export const RULES: Readonly<Record<string, SafetyRule>> = {
     edits: [['src/cluster/replication/replica.ts', '&& leaderEpoch > this.#lastLedEpoch', '']],
   },
   'follower-leaves-old-epoch': {
-    seed: 3,
     workload: 'producers',
     faults: ['unnoticed-eviction'],
     edits: [
@@ -262,7 +258,6 @@ export const RULES: Readonly<Record<string, SafetyRule>> = {
   },
   'compaction-persists-high-watermark': {
     schedule: 'restart-after-compaction',
-    seed: 2,
     edits: [
       [
         'storage/partition/partition-log.ts',

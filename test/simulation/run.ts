@@ -31,7 +31,7 @@ function integerOption(name: 'first' | 'count' | 'rounds'): number | undefined {
 /** Returns the number of failed histories. If a rule is removed, it stops at the first. */
 async function runSeeds(label: string, rule?: SafetyRule): Promise<number> {
   const runHistory = await loadSimulation(rule?.edits);
-  const first = integerOption('first') ?? rule?.seed ?? 1;
+  const first = integerOption('first') ?? 1;
   const count = integerOption('count') ?? (values.trace ? 1 : 1_000);
   const options = {
     sharedVolume: values['shared-volume'] ?? rule?.sharedVolume,

@@ -34,6 +34,16 @@ const lostPubrec: Schedule = async (world) => {
   await verify();
 };
 
+/** A subscriber moves to node 3 without having received the QoS 1 message that node 1 sent. */
+const lostDelivery: Schedule = async (world) => {
+  const { subscriber, publish, verify } = await arrangeClients(world);
+  subscriber.session.connection!.onPacket = () => {};
+  await publish(1);
+  await world.clock.sleep(SETTLE_MS);
+  await subscriber.move('disconnect', 3);
+  await verify();
+};
+
 /** Node 1 reads a CONNECT after its client has given up and connected to node 3. */
 const abandonedConnect: Schedule = async (world) => {
   const { subscriber, verify } = await arrangeClients(world);
@@ -146,6 +156,7 @@ export const MQTT_SCHEDULES: Readonly<Record<string, Schedule>> = {
   'isolated-retained-index': isolatedRetainedIndex,
   'pending-retained-change': pendingRetainedChange,
   'early-unsubscribe': earlyUnsubscribe,
+  'lost-delivery': lostDelivery,
   'lost-pubrec': lostPubrec,
   'abandoned-connect': abandonedConnect,
   'unnoticed-takeover': unnoticedTakeover,
