@@ -50,6 +50,8 @@ async function migrate(hub: HubNode) {
   writeFileSync(hub.configFile, text);
   expect(`${(await hub.command('cluster', 'init')).stderr}`).toContain('keep it with --from');
   await succeed(hub, 'cluster', 'init', '--from', hub.dataDirectory);
+  const inEmptyPrefix = await hub.command('cluster', 'init', '--set', 'cluster.name=other');
+  expect(`${inEmptyPrefix.stderr}`).toContain('restore etcd');
 }
 
 async function succeed(hub: HubNode, ...args: string[]): Promise<string> {

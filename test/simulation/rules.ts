@@ -160,7 +160,13 @@ export const RULES: Readonly<Record<string, SafetyRule>> = {
   },
   'move-keeps-min-isr': {
     schedule: 'move-to-lagging-replica',
-    edits: [['src/cluster/controller/reassignment.ts', 'isr.length < minIsr', 'false']],
+    edits: [
+      [
+        'src/cluster/controller/reassignment.ts',
+        'isr.filter((nodeId) => isAvailable(membership, nodeId)).length < minIsr',
+        'false',
+      ],
+    ],
   },
 
   // Elections and fencing

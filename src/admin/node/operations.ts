@@ -133,6 +133,10 @@ function moveRoutes(server: HttpServer, hub: Hub): void {
       ),
       body: z.strictObject({
         moves: z.array(z.strictObject({ ...name, replicas })),
+        skipCompleted: z
+          .boolean()
+          .optional()
+          .meta({ description: 'Skips partitions that have no reassignment to cancel.' }),
         rate: rate.optional(),
         dryRun,
       }),
@@ -166,12 +170,16 @@ function moveRoutes(server: HttpServer, hub: Hub): void {
 async function startMoves(
   operations: ClusterOperations,
   requests: readonly MoveRequest[],
-  options: DryRun & { readonly rate?: number | undefined },
+  options: DryRun & { readonly rate?: number | undefined; readonly skipCompleted?: boolean | undefined },
 ): Promise<PartitionMoves> {
-  const planned = (await operations.move(requests, { dryRun: true })).map(accepted);
+  const move = async (dryRun: boolean) =>
+    (await operations.move(requests, { dryRun }))
+      .filter((result) => !(options.skipCompleted && 'refused' in result && result.refused === 'not-needed'))
+      .map(accepted);
+  const planned = await move(true);
   if (options.dryRun) return { rate: options.rate ?? operations.moveRate, moves: planned };
   if (options.rate !== undefined) accepted(await operations.setMoveRate(options.rate));
-  return { rate: operations.moveRate, moves: (await operations.move(requests)).map(accepted) };
+  return { rate: operations.moveRate, moves: await move(false) };
 }
 
 function electionRoutes(server: HttpServer, hub: Hub): void {

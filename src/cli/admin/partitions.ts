@@ -130,8 +130,8 @@ function addMoves(cli: CommandLine, group: Command): void {
         const isComplete = named.length > 0 ? to !== undefined : to === undefined && rate !== undefined;
         if (!cancel && !isComplete)
           throw new CommandError('Name partitions and --to, or use --cancel or --rate.', EXIT.usage);
-        const partitions =
-          cancel && named.length === 0 ? (await getReassignments(admin)).reassignments : named;
+        const cancelsAll = cancel && named.length === 0;
+        const partitions = cancelsAll ? (await getReassignments(admin)).reassignments : named;
         const requests = partitions.map(({ topic, partition }) => ({
           topic,
           partition,
@@ -139,7 +139,12 @@ function addMoves(cli: CommandLine, group: Command): void {
         }));
         const started: PartitionMoves = { rate: 0, moves: [] };
         do {
-          const body = { moves: requests.splice(0, MOVES_PER_REQUEST), rate, dryRun };
+          const body = {
+            moves: requests.splice(0, MOVES_PER_REQUEST),
+            skipCompleted: cancelsAll,
+            rate,
+            dryRun,
+          };
           const response = await admin.request<PartitionMoves>('POST', `${PATH}:move`, { body });
           started.rate = response.rate;
           started.moves.push(...response.moves);
@@ -172,7 +177,11 @@ function addMoves(cli: CommandLine, group: Command): void {
           rate,
           dryRun,
         };
-        await followMoves(cli.io, admin, options, await admin.request('POST', `${PATH}:rebalance`, { body }));
+        const started = await admin.request<PartitionMoves>('POST', `${PATH}:rebalance`, { body });
+        // The plan relies on the moves in progress, such as those of an interrupted run.
+        const { reassignments } = await getReassignments(admin);
+        const inProgress = reassignments.filter(({ topic }) => body.topics?.includes(topic) ?? true);
+        await followMoves(cli.io, admin, options, started, inProgress);
       }),
     );
 }
@@ -182,6 +191,7 @@ async function followMoves(
   admin: AdminClient,
   options: OperationOptions,
   started: PartitionMoves,
+  inProgress: Reassignments['reassignments'] = [],
 ): Promise<void> {
   const { moves, rate } = started;
   const rows = moves.map((move) => [nameOf(move), move.from.join(), move.to.join()]);
@@ -192,8 +202,11 @@ async function followMoves(
       options.dryRun ? NOTHING_CHANGED : '',
     ].join(''),
   );
-  if (options.dryRun || !options.wait || moves.length === 0) return;
-  const targets = new Map(moves.map((move) => [nameOf(move), move.to.join()]));
+  const targets = new Map<string, string>();
+  for (const { replicas, removing, ...name } of inProgress)
+    targets.set(nameOf(name), replicas.filter((nodeId) => !removing.includes(nodeId)).join());
+  for (const move of moves) targets.set(nameOf(move), move.to.join());
+  if (options.dryRun || !options.wait || targets.size === 0) return;
   await waitWithProgress(io, async () => {
     const { current, reassignments } = await getReassignments(admin);
     if (!current) return 'waiting for etcd';
@@ -203,7 +216,7 @@ async function followMoves(
     if (io.progress !== undefined)
       for await (const item of admin.items<PartitionItem>(`${PATH}?unhealthy=true`))
         if (targets.has(nameOf(item))) lag += lagOf(item);
-    return `${moves.length - pending.length} of ${moves.length} partitions moved, ${lag} offsets behind`;
+    return `${targets.size - pending.length} of ${targets.size} partitions moved, ${lag} offsets behind`;
   });
   for await (const item of admin.items<PartitionItem>(PATH)) {
     const actual = item.replicas.map(({ nodeId }) => nodeId).join();

@@ -3,7 +3,7 @@ import { resolve } from 'node:path';
 import type { Logger } from '../../../protocols/port/index.ts';
 import { nodeFileSystem } from '../../../storage/index.ts';
 import { readNodeIdentity } from '../../../storage/replica/index.ts';
-import { CLUSTER_KEY, ClusterError } from '../../cluster/metadata/cluster-records.ts';
+import { ClusterError } from '../../cluster/metadata/cluster-records.ts';
 import { initializeCluster } from '../../cluster/metadata/initialize.ts';
 import { migrateToCluster } from '../../cluster/offline/migration.ts';
 import type { OfflineContext } from '../../cluster/offline/offline-context.ts';
@@ -19,7 +19,7 @@ import { type ConfigOptions, toLoadOptions } from './config-option.ts';
 
 const SILENT_LOGGER: Logger = { debug() {}, info() {}, warn() {}, error() {} };
 
-export type InitFlags = ConfigOptions & { readonly from?: string; readonly dryRun?: boolean };
+export type InitFlags = ConfigOptions & { readonly from?: string; readonly dryRun?: boolean | undefined };
 export type RecoverFlags = ConfigOptions & RecoveryOptions;
 
 export function runInit(flags: InitFlags, io: CliIo): Promise<number> {
@@ -27,7 +27,7 @@ export function runInit(flags: InitFlags, io: CliIo): Promise<number> {
   return runOffline('create', flags, io, async (context) => {
     const { metadata, config, random } = context;
     const { name } = config.cluster;
-    if (from === undefined) await checkNothingToMigrate(context);
+    if (from === undefined) await checkDirectoryIsUnused(context);
     else if (resolve(io.workingDirectory, from) !== config.dataDirectory)
       throw new ClusterError(
         `--from must name server.data_dir (${config.dataDirectory}), because the directory is converted in place`,
@@ -44,14 +44,19 @@ export function runInit(flags: InitFlags, io: CliIo): Promise<number> {
 }
 
 /** An empty cluster would take the name, and the directory could not join it. */
-async function checkNothingToMigrate({
+async function checkDirectoryIsUnused({
   metadata,
   fileSystem,
   config: { dataDirectory },
 }: OfflineContext): Promise<void> {
-  if (metadata.cached(CLUSTER_KEY) !== undefined) return;
+  // With any key in etcd, no cluster is created.
+  if (metadata.cachedList('').length > 0) return;
   const identity = await readNodeIdentity(fileSystem, dataDirectory).catch(() => undefined);
-  if (identity === undefined || identity.isClusterMember) return;
+  if (identity === undefined) return;
+  if (identity.isClusterMember)
+    throw new ClusterError(
+      `${dataDirectory} belongs to cluster ${identity.clusterId}, which etcd does not have; check cluster.name, restore etcd, or choose an empty server.data_dir`,
+    );
   throw new ClusterError(
     `${dataDirectory} holds the data of a single node; keep it with --from, or choose an empty server.data_dir`,
   );

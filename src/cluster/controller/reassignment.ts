@@ -37,7 +37,8 @@ export function completeReassignment(
   const replicas = record.replicas.filter(remains);
   const isr = record.isr.filter(remains);
   const minIsr = minIsrFor(replicas.length);
-  if (isr.length < minIsr) return record;
+  // A member that is down or draining is about to leave the ISR.
+  if (isr.filter((nodeId) => isAvailable(membership, nodeId)).length < minIsr) return record;
   const reports = record.uncertain && { uncertain: record.uncertain.filter(({ nodeId }) => remains(nodeId)) };
   const completed = withMinIsr({ ...record, ...reports, replicas, isr, adding: [], removing: [] }, minIsr);
   if (removing.length === 0) return completed;

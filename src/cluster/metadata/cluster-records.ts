@@ -8,6 +8,8 @@ export const CLUSTER_KEY = 'cluster';
 export const SETTINGS_KEY = 'settings';
 /** Holds the controller's node ID, under the same lease as its `live` key. */
 export const CONTROLLER_KEY = 'controller';
+/** Guards, and is rewritten by, every change that an operator makes. */
+export const OPERATION_KEY = 'operation';
 /** Guards, and is rewritten by, every change to the set of topics and partitions. */
 export const CATALOG_KEY = 'catalog';
 export const CATALOG_WRITE = { key: CATALOG_KEY, value: {} } as const;

@@ -1,7 +1,7 @@
 // Writes an operator's changes with compare-and-swap, and decides again after a conflict.
 import type { DryRun, OperationRefusal, PartitionName } from '../../../protocols/port/index.ts';
 import type { MetaTransaction } from '../../../storage/index.ts';
-import { PARTITIONS_PER_TRANSACTION, unchanged } from '../metadata/cluster-records.ts';
+import { OPERATION_KEY, PARTITIONS_PER_TRANSACTION, unchanged } from '../metadata/cluster-records.ts';
 import type { NodeContext } from '../metadata/context.ts';
 import { liveKey, type PartitionRecord, partitionKey } from '../metadata/records.ts';
 
@@ -28,7 +28,10 @@ export function someNames(partitions: readonly PartitionName[]): string {
 
 type Decision = MetaTransaction | OperationRefusal | undefined;
 
-/** @param decide reads the cache, and returns undefined if there is nothing to write */
+/**
+ * Changes are serialized across the cluster, because a move and a drain can each be safe only without the other.
+ * @param decide reads the cache, and returns undefined if there is nothing to write
+ */
 export async function change(
   { metadata }: NodeContext,
   { dryRun }: DryRun,
@@ -36,10 +39,15 @@ export async function change(
 ): Promise<OperationRefusal | undefined> {
   for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
     if (!(await metadata.sync())) return UNCONFIRMED;
+    const guard = unchanged(OPERATION_KEY, metadata.cached(OPERATION_KEY)?.revision);
     const decision = await decide();
     if (decision === undefined || 'refused' in decision) return decision;
     if (dryRun) return undefined;
-    const { outcome } = await metadata.transact(decision);
+    const { outcome } = await metadata.transact({
+      ...decision,
+      if: [guard, ...(decision.if ?? [])],
+      put: [{ key: OPERATION_KEY, value: {} }, ...(decision.put ?? [])],
+    });
     if (outcome === 'unknown') return UNCONFIRMED;
     if (outcome === 'refused') continue;
     await metadata.sync();

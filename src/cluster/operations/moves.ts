@@ -69,6 +69,13 @@ function decideMove(
   const { topic, partition, replicas } = request;
   const name = nameOf(request);
   if (replicas === null && !isMoving(record)) return refuse('not-needed', `${name} is not being reassigned`);
+  // Cancelling would fix the replication factor at its old value, even that of the state topics.
+  const isGrowing = context.view.topics.get(topic)!.value.replication?.grows && record.removing.length === 0;
+  if (replicas === null && isGrowing)
+    return refuse(
+      'not-needed',
+      `${name} is growing to its default replication factor; set its replicas to stop that`,
+    );
   const refusal =
     replicas && (checkNodes(context, record, replicas) ?? checkSafety(context, topic, record, replicas));
   if (refusal) return refuse(refusal.refused, `cannot move ${name}: ${refusal.message}`);

@@ -13,6 +13,7 @@ import type { NodeContext } from '../metadata/context.ts';
 import { liveKey } from '../metadata/records.ts';
 import { isAvailable, type MetadataView } from '../metadata/view.ts';
 import { refuse, someNames } from './changes.ts';
+import { targetOf } from './moves.ts';
 
 const unknownNode = (nodeId: number) => refuse('not-found', `node ${nodeId} is not in the cluster`);
 
@@ -22,16 +23,18 @@ const nodeGuards = ({ nodes }: MetadataView) =>
 export function checkDrain(view: MetadataView, nodeId: number): OperationRefusal | undefined {
   const countOthers = (nodeIds: readonly number[]) =>
     nodeIds.filter((id) => id !== nodeId && isAvailable(view, id)).length;
-  if (!view.live.has(nodeId)) return undefined;
   if (countOthers([...view.live.keys()]) === 0)
     return refuse(
       'unsafe',
       `node ${nodeId} is the last available node; start or undrain another, or use --force`,
     );
   if (view.isSharedVolume) return undefined;
-  const endangered = [...view.allPartitions()].filter(
-    ({ record }) => record.replicas.includes(nodeId) && countOthers(record.isr) < record.minIsr,
-  );
+  const endangered = [...view.allPartitions()].filter(({ record }) => {
+    const target = targetOf(record);
+    const isNeededNow = record.replicas.includes(nodeId) && countOthers(record.isr) < record.minIsr;
+    const isNeededAfterMove = target.includes(nodeId) && countOthers(target) < record.minIsr;
+    return isNeededNow || isNeededAfterMove;
+  });
   if (endangered.length === 0) return undefined;
   return refuse(
     'unsafe',
@@ -39,7 +42,7 @@ export function checkDrain(view: MetadataView, nodeId: number): OperationRefusal
   );
 }
 
-/** Guards every node's record, so that two concurrent drains cannot each rely on the other node. */
+/** Guards every node's record, so that the drain cannot rely on a node that has begun to stop. */
 export function setDraining(
   view: MetadataView,
   nodeId: number,

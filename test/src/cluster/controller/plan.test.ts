@@ -96,6 +96,16 @@ describe('the controller', () => {
     ['waits for added replicas', { record: moving }, undefined],
     ['waits until enough replicas remain in sync', { record: { ...moving, isr: [1, 4] } }, undefined],
     [
+      'keeps an old replica while a new one is down',
+      { down: [4], record: { ...moving, isr: [1, 3, 4] } },
+      undefined,
+    ],
+    [
+      'keeps an old replica while a new one drains',
+      { draining: [4], record: { ...moving, isr: [1, 3, 4] } },
+      undefined,
+    ],
+    [
       'completes a move',
       { record: { ...moving, isr: [1, 3, 4] } },
       { ...ledBy(3), replicas: [2, 3, 4], isr: [3, 4], adding: [], removing: [] },

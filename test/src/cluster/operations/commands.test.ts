@@ -80,9 +80,26 @@ describe('a replicated cluster', () => {
       progress: (text) => shown.push(text),
     });
     expect(await shown.next()).toBe('0 of 1 partitions moved, 1 offsets behind');
+    await expectRefusal('nodes drain 3', 'slow:0 would be below min.insync.replicas');
+    const shownAgain = new Queue<string>();
+    const repeated = runCommand({ url, broker }, 'partitions rebalance slow --exclude 1,2', '', {
+      progress: (text) => shownAgain.push(text),
+    });
+    expect(await Promise.race([shownAgain.next(), repeated])).toMatch('0 of 1 partitions moved');
     await succeed('partitions move --rate 0B');
+    expect((await repeated).out).toContain('All moves are complete.');
     expect(await moving).toMatchObject({ exitCode: 0 });
     expect(await publish(cluster.node(3), 'slow')).toBe(2);
+  });
+
+  it('skips a move that completes while all are being cancelled', async () => {
+    await topicOn('done', [1]);
+    const listed = vi.spyOn(hub().cluster.operations!, 'reassignments');
+    onTestFinished(() => listed.mockRestore());
+    listed.mockReturnValueOnce([
+      { topic: 'done', partition: 0, replicas: [1, 2], adding: [1], removing: [2] },
+    ]);
+    await succeed('partitions move --cancel');
   });
 
   it('keeps a lowered replication factor, also for new partitions', async () => {
@@ -135,12 +152,27 @@ describe('a replicated cluster', () => {
     for (const id of [2, 3]) await succeed(`nodes undrain ${id}`);
   });
 
+  it('accepts only one of a drain and a concurrent move onto the same node', async () => {
+    await topicOn('raced', [1, 2, 3], { 'min.insync.replicas': '2' });
+    const { etcd, broker } = cluster.node(2);
+    const transact = etcd.transact.bind(etcd);
+    const delayed = vi.spyOn(etcd, 'transact').mockImplementation(async (...args) => {
+      if (args[0].put.some(({ key }) => key.endsWith('/node/3'))) {
+        delayed.mockRestore();
+        await succeed('partitions move raced:0 --to 1,3');
+      }
+      return transact(...args);
+    });
+    expect(await broker.hub.cluster.operations!.drain(3)).toMatchObject({ refused: 'unsafe' });
+  });
+
   it('elects an out-of-sync replica only with --lose-data, and truncates the other when it returns', async () => {
     await topicOn('lossy', [2, 3]);
     await cluster.node(3).stop();
     expect(await publish(cluster.node(2), 'lossy')).toBe(2);
     await cluster.node(2).stop();
     await expectRefusal('partitions recover lossy:0 --lose-data', 'no replica of lossy:0 is usable');
+    await expectRefusal('nodes drain 2', 'would be below min.insync.replicas');
     await cluster.start(3);
     await expectRefusal('partitions move lossy:0 --to 1,3', 'no leader to copy from');
     await expectRefusal('partitions recover lossy:0', 'from offset 1 on');
@@ -171,6 +203,21 @@ describe('a replicated cluster', () => {
     expect(await succeed('cluster upgrade')).toContain('from 0 to 1');
     expect(await succeed('cluster upgrade')).toContain('already');
   });
+});
+
+it('does not cancel the growth of a topic to its default replication factor', async () => {
+  cluster = await startCluster({ nodes: 1, toml: MQTT_LISTENER, settings: ['topics.state_partitions=1'] });
+  onTestFinished(() => cluster.stop());
+  // The first batch uses up the budget, which holds the other topic back.
+  for (const name of ['a', 'b']) {
+    await createTopic(cluster.node(1), name);
+    await run(`produce ${name}`, 'x'.repeat(1000));
+  }
+  await succeed('partitions move --rate 1B');
+  await cluster.start(2);
+  await vi.waitUntil(() => hub().cluster.replicasOf('b', 0).length === 2, 10_000);
+  expect(await succeed('partitions move --cancel')).toContain('No new moves.');
+  expect(hub().cluster.operations!.reassignments()).not.toEqual([]);
 });
 
 it('moves and drains on a shared volume', async () => {
