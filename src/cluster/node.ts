@@ -147,12 +147,24 @@ class ClusterNode {
     this.#dataPlane?.collect(sink);
   }
 
-  /** Asks the controller to move this node's leaderships before a shutdown, and waits a limited time for that. */
-  async handOver(): Promise<void> {
-    if (this.brokerEpoch === undefined) return;
+  /**
+   * Asks the controller to move this node's leaderships before a shutdown, and waits a limited time for that.
+   * Returns true if there were any to move, and all have moved.
+   */
+  async handOver(): Promise<boolean> {
+    if (this.brokerEpoch === undefined) return false;
+    const hadLeaderships = countTransferable(this.context) > 0;
+    this.replicas.setHandingOver?.(true);
     void this.#registration.change({ stopping: true });
-    if (await waitForMetadata(this.context, () => countTransferable(this.context) === 0, HANDOVER_MS)) return;
+    const isDone = await waitForMetadata(
+      this.context,
+      () => countTransferable(this.context) === 0,
+      HANDOVER_MS,
+    );
+    this.replicas.setHandingOver?.(false);
+    if (isDone) return hadLeaderships;
     this.context.log.warn('handover-incomplete', { partitions: countTransferable(this.context) });
+    return false;
   }
 
   /** Idempotent. */

@@ -30,6 +30,6 @@ export interface OpenNode {
   /** Reasons why the node is not ready; empty if it is. */
   faults(): readonly string[];
   collect?(sink: MetricSink): void;
-  /** Moves leadership to other nodes before a shutdown. */
-  handOver?(): Promise<void>;
+  /** Moves leadership to other nodes before a shutdown. Returns true if it had any to move, and moved all. */
+  handOver?(): Promise<boolean>;
 }

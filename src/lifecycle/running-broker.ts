@@ -1,5 +1,6 @@
 // The broker's lifecycle. Opens the stores, the hub, the front ends and the admin API, in that order. A failed start
 // cleans up through the normal shutdown path.
+import { setTimeout as sleep } from 'node:timers/promises';
 import type {
   Clock,
   GroupAdmin,
@@ -67,6 +68,8 @@ export interface BrokerOptions {
   readonly cluster?: ClusterConnections;
 }
 
+/** Time for Kafka clients to learn the new leaders from responses. After a disconnect they would back off first. */
+const REDIRECT_MS = 300;
 /** Time allowed for graceful client disconnects. */
 const DRAIN_MS = 2000;
 /** Time allowed for closing the remaining connections. */
@@ -356,8 +359,12 @@ class RunningBroker implements Broker {
         outcome === 'deadline' ? { what: step, limitMs } : { what: step, error: outcome.error },
       );
     };
-    // Clients are still connected during the handover, so they learn the new leaders from this node.
-    await this.#node?.handOver?.();
+    const hasHandedOver = await this.#node?.handOver?.();
+    if (
+      hasHandedOver &&
+      this.listeners().some(({ protocol, connections }) => protocol === 'kafka' && connections > 0)
+    )
+      await sleep(REDIRECT_MS);
     const frontEnds = this.#frontEnds.all;
     await Promise.all(
       frontEnds.map((frontEnd) => close(`drain ${frontEnd.protocol}`, DRAIN_MS, () => frontEnd.drain())),

@@ -25,10 +25,11 @@ export async function underLoad(
   }
 }
 
-/** Restarts every node, one at a time. */
-export async function rollingRestart(cluster: ProcessCluster): Promise<void> {
+/** Restarts every node, one at a time. All clients must make progress after each. */
+export async function rollingRestart(cluster: ProcessCluster, workloads: readonly Workload[]): Promise<void> {
   for (const hub of cluster.hubs) {
     await hub.stop('SIGTERM');
     await cluster.recover();
+    await awaitProgress(workloads);
   }
 }

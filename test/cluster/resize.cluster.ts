@@ -25,6 +25,6 @@ test('growing to four nodes, shrinking back and a rolling restart lose nothing u
     await first.admin('nodes remove 4');
     expect((await first.status()).nodes.map(({ nodeId }) => nodeId)).toEqual([1, 2, 3]);
 
-    await rollingRestart(cluster);
+    await rollingRestart(cluster, workloads);
   });
 });

@@ -5,7 +5,6 @@ import { javaCommand } from '../interop/java.ts';
 import type { ProcessCluster } from './harness/process-cluster.ts';
 import { until } from './harness/until.ts';
 import { rollingRestart, underLoad } from './operations-load.ts';
-import { awaitProgress } from './rounds/rounds.ts';
 import { PARTITIONS, SequenceHistory } from './rounds/sequence-history.ts';
 
 const GAP_TARGET_MS = 500;
@@ -55,8 +54,7 @@ const gapsMs: number[] = [];
 const summaries = await underLoad(async (cluster, workloads) => {
   const takeGapMs = await startProbe(cluster);
   for (let round = 1; round <= count; round++) {
-    await rollingRestart(cluster);
-    await awaitProgress(workloads);
+    await rollingRestart(cluster, workloads);
     gapsMs.push(takeGapMs());
     process.stdout.write(`rolling restart ${round}/${count}: longest produce gap ${gapsMs.at(-1)} ms\n`);
   }

@@ -68,7 +68,7 @@ export class LeaderStream implements FollowerStream {
   pump(): 'idle' | 'more' | 'blocked' {
     if (this.#isClosed || !this.#canContinue()) return 'idle';
     const { log } = this.#leader;
-    const endOffset = log.replica!.sealedEndOffset;
+    const endOffset = this.#leader.sendableEndOffset;
     const isBehind = this.sentOffset < endOffset && !this.#isReading;
     const maxBytes = isBehind ? this.#allowedBytes() : 0;
     if (maxBytes <= 0) {

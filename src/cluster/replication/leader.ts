@@ -38,6 +38,8 @@ export class Leader implements Leadership {
   /** The other nodes that could be elected: the ISR, the ELR and proposed members. */
   #successors: readonly number[] = [];
   #nextBarrier: Promise<boolean> | undefined;
+  /** Set during a handover. Later batches are not sent. */
+  #handoverOffset: number | undefined;
   #isAwake = false;
   #isStopped = false;
 
@@ -63,6 +65,22 @@ export class Leader implements Leadership {
 
   get isFenced(): boolean {
     return !this.#context.host.mayLead(this.#successors);
+  }
+
+  get sendableEndOffset(): number {
+    return this.#handoverOffset ?? this.log.replica!.sealedEndOffset;
+  }
+
+  /**
+   * Withholds new batches during a handover. Followers learn of the election at different times, and one that received
+   * more than the successor would have to truncate its log before the new epoch could commit anything.
+   */
+  setHandingOver(isHandingOver: boolean): void {
+    const hasSuccessor = [...this.followers.values()].some(
+      (follower) => this.record.isr.includes(follower.nodeId) && this.#isHealthy(follower),
+    );
+    this.#handoverOffset = isHandingOver && hasSuccessor ? this.log.replica!.sealedEndOffset : undefined;
+    if (!isHandingOver) this.wake();
   }
 
   /** Applies a record of this epoch. Also called when the log fails or a node's health changes. */
@@ -102,6 +120,9 @@ export class Leader implements Leadership {
         message: `this node has lost contact with etcd and a replica of ${this.log.name}`,
       };
     }
+    // The batch would be acknowledged, withheld from the successor and then truncated.
+    if (!needsMinIsr && this.#handoverOffset !== undefined)
+      return { refused: 'not-leader', message: `this node is handing over ${this.log.name}` };
     return needsMinIsr && !this.hasMinIsr ? this.#belowMinIsr('not-enough-replicas') : undefined;
   }
 

@@ -42,6 +42,8 @@ export interface Replicas {
   /** Reopens a failed log. Returns whether it works now. */
   reopen(partition: HubPartition): Promise<boolean>;
   onBrokerEpochChanged(): void;
+  /** Brackets the handover before a shutdown. */
+  setHandingOver?(isHandingOver: boolean): void;
   /** The offset that each follower has acknowledged. Undefined unless this node leads the partition. */
   followerOffsets(partition: HubPartition): ReadonlyMap<number, number> | undefined;
   collect(sink: MetricSink): void;

@@ -96,6 +96,10 @@ class NodeReplicas implements Replicas, ReplicaOwner {
     this.#reconcileAll();
   }
 
+  setHandingOver(isHandingOver: boolean): void {
+    for (const replica of this.#replicas.values()) replica.leader?.setHandingOver(isHandingOver);
+  }
+
   followerOffsets(handle: HubPartition): ReadonlyMap<number, number> | undefined {
     const followers = this.#replicaOf(handle)?.leader?.followers;
     return (

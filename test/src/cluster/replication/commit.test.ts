@@ -31,6 +31,18 @@ describe('committing', () => {
     expect(set.etcd.revision).toBe(revision);
   });
 
+  it('withholds new batches during a handover, and commits them if it fails', async () => {
+    const set = await startReplicaSet();
+    const earlier = set.send(1, 'a');
+    set.node(1).replicas.setHandingOver!(true);
+    const withheld = set.send(1, 'b');
+    expect(await set.produce(1, 'c', { acks: 'written' })).toBe('not-leader');
+    await set.pass(100);
+    expect(NODE_IDS.map((id) => set.handle(id).log!.logEndOffset)).toEqual([2, 1, 1]);
+    set.node(1).replicas.setHandingOver!(false);
+    expect(await set.run(Promise.all([earlier, withheld]))).toEqual(['committed', 'committed']);
+  });
+
   it('times out a batch and its duplicate, and commits once the lagging follower is removed', async () => {
     const set = await startReplicaSet();
     set.network.block(1, 3);
