@@ -49,6 +49,9 @@ export const JOURNAL_CHECKPOINT_INTERVAL_MS = 60_000;
 /** Concurrent write-backs of a checkpoint, which leave one of libuv's four threads for the journal. */
 export const JOURNAL_WRITE_BACKS_MAX = 3;
 
+/** How long a checkpoint waits for its last write-backs before it copies their bytes to a new journal file instead. */
+export const JOURNAL_WRITE_BACK_WAIT_MS = 1000;
+
 /** Segments replayed concurrently at startup. */
 export const JOURNAL_REPLAYS_MAX = 16;
 

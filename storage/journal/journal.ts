@@ -6,11 +6,17 @@ import { join } from 'node:path';
 import { CoalescedWork } from '../base/coalesced-work.ts';
 import { mapConcurrently } from '../base/concurrently.ts';
 import type { Clock, Logger, Random, Timer } from '../base/environment.ts';
+import { withDeadline } from '../base/timeout.ts';
 import { StorageError, toStorageError } from '../errors.ts';
 import { JOURNAL_DIRECTORY, journalFileName } from '../files/file-names.ts';
 import type { FileSystem } from '../files/file-system.ts';
 import { makeDirectory } from '../files/metadata-file.ts';
-import { JOURNAL_CHECKPOINT_INTERVAL_MS, JOURNAL_REPLAYS_MAX, JOURNAL_WRITE_BACKS_MAX } from '../limits.ts';
+import {
+  JOURNAL_CHECKPOINT_INTERVAL_MS,
+  JOURNAL_REPLAYS_MAX,
+  JOURNAL_WRITE_BACK_WAIT_MS,
+  JOURNAL_WRITE_BACKS_MAX,
+} from '../limits.ts';
 import type { StoreCounters } from '../store-counters.ts';
 import { JournalFile } from './journal-file.ts';
 import { type BlockWriter, blockOfPatch, type PartitionId, type SegmentPatch } from './journal-format.ts';
@@ -33,6 +39,8 @@ interface JournalOptions {
 export interface DirtyLog {
   /** Resolves once those bytes are flushed, deleted or passed to {@link Journal.retain}. Never rejects. */
   writeBack(): Promise<unknown>;
+  /** Returns a copy of those bytes. */
+  toPatch(): SegmentPatch;
 }
 
 export class Journal {
@@ -240,9 +248,7 @@ export class Journal {
     this.#isCheckpointing = true;
     try {
       await this.commitInFlight;
-      // Start with the logs that were written back last, whose descriptors are still cached.
-      await mapConcurrently([...this.dirtyLogs].reverse(), JOURNAL_WRITE_BACKS_MAX, (log) => log.writeBack());
-      await this.#copyRetainedPatches();
+      await this.#carryOver(await this.#writeBack());
       await this.#remove(files);
       this.#options.counters.journalCheckpoints++;
     } catch (error) {
@@ -253,9 +259,24 @@ export class Journal {
     }
   }
 
-  /** Gives the bytes of failed logs a file of their own, so that they do not pin the other files. */
-  async #copyRetainedPatches(): Promise<void> {
-    const patches = [...this.#retainedPatches];
+  /** Flushes the dirty logs, and returns those that stalled. If they fill every slot the disk is slow, and it waits. */
+  async #writeBack(): Promise<DirtyLog[]> {
+    const pendingLogs = new Set(this.dirtyLogs);
+    // Start with the logs that were written back last, whose descriptors are still cached.
+    const done = mapConcurrently([...pendingLogs].reverse(), JOURNAL_WRITE_BACKS_MAX, async (log) => {
+      await log.writeBack();
+      pendingLogs.delete(log);
+    });
+    do await withDeadline(this.#options.clock, JOURNAL_WRITE_BACK_WAIT_MS, done);
+    while (pendingLogs.size >= JOURNAL_WRITE_BACKS_MAX);
+    return [...pendingLogs];
+  }
+
+  /** Gives the bytes of failed and stalled logs a file of their own, so that they do not pin the other files. */
+  async #carryOver(stalledLogs: readonly DirtyLog[]): Promise<void> {
+    const stalledPatches = stalledLogs.filter((log) => this.dirtyLogs.has(log)).map((log) => log.toPatch());
+    if (stalledPatches.length > 0) this.#startTimer();
+    const patches = [...this.#retainedPatches, ...stalledPatches];
     if (patches.length === 0) return;
     const file = this.#newFile();
     for (const { target } of patches) file.addTarget(target);

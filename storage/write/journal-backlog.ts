@@ -2,7 +2,8 @@
 // their readers, until the log's next direct write flushes them in the segment.
 import type { DirtyRange } from '../cache/tail-cache.ts';
 import type { DirtyLog, Journal } from '../journal/journal.ts';
-import { encodeTarget, type JournalTarget } from '../journal/journal-format.ts';
+import { encodeTarget, type JournalTarget, type SegmentPatch } from '../journal/journal-format.ts';
+import { mergeExtents } from '../journal/replay.ts';
 import type { Segment } from '../segments/segment.ts';
 import type { StoreCounters } from '../store-counters.ts';
 import { type InFlightWrite, LazyOutcome } from './write-group.ts';
@@ -65,14 +66,18 @@ export class JournalBacklog implements DirtyLog {
     return promise;
   }
 
-  /** Hands the bytes of a failed log to the journal, which restores them before the log reopens. */
-  retain(): void {
-    if (this.#byteLength === 0) return;
+  toPatch(): SegmentPatch {
     const extents = this.#ranges.map(({ chunk, start, end }) => ({
       position: chunk.filePosition + start,
       bytes: chunk.bytes.subarray(start, end),
     }));
-    this.#store.journal.retain({ target: this.target, extents });
+    return { target: this.target, extents: mergeExtents(extents) };
+  }
+
+  /** Hands the bytes of a failed log to the journal, which restores them before the log reopens. */
+  retain(): void {
+    if (this.#byteLength === 0) return;
+    this.#store.journal.retain(this.toPatch());
     this.clear();
   }
 

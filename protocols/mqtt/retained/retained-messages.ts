@@ -16,7 +16,6 @@ import { MessageView } from '../records/message-view.ts';
 import type { Session } from '../session/session.ts';
 import type { RecordTopics } from '../subscriptions/record-topic.ts';
 import { levelCount } from '../topic-filter.ts';
-import { ClusterIndexing } from './cluster-indexing.ts';
 import { PendingRetained } from './pending-retained.ts';
 import { encodeRetained } from './retained-record.ts';
 import type { MatchedMessage, RetainedChange, StoredMessage } from './retained-table.ts';
@@ -58,7 +57,8 @@ export class RetainedMessages {
   readonly #topics: RecordTopics<Session>;
   readonly #limits: RetainedLimits;
   readonly #table: RetainedTable;
-  readonly #indexing: RetainedIndexing;
+  /** Set by `open`. */
+  #indexing!: RetainedIndexing;
   /** Shared by all retained deliveries. */
   readonly slicer: TimeSlicer;
   readonly pending = new PendingRetained();
@@ -68,7 +68,7 @@ export class RetainedMessages {
   /** The most recent batch, which the next publish may join. */
   #batch: PublishBatch | undefined;
   /** During recovery, each topic's latest change. The table shows neither a write in flight nor when it was cleared. */
-  #replayedChanges: Map<string, Pick<RetainedEntry, 'source' | 'timestampMs'>> | undefined = new Map();
+  #replayedChanges: Map<string, Pick<RetainedEntry, 'source' | 'timestampMs'>> | undefined;
   #sweepTimer: Timer | undefined;
   #closed = false;
 
@@ -79,28 +79,37 @@ export class RetainedMessages {
     this.#topics = options.topics;
     this.#limits = options.limits;
     this.#table = table;
-    const rules: ChangeRules = {
-      nameOf: (kafkaTopic) => options.topics.nameOf(kafkaTopic),
-      visibilityOf: (kafkaTopic) => options.topics.visibilityOf(kafkaTopic),
-      retainedFrom: (topic) => table.index.find(topic)?.entry,
-      changeOf: (cursor, tailer) => this.#toTableChange(cursor, tailer),
-    };
-    const { hub } = options;
-    const { dataPlane } = hub.cluster;
-    this.#indexing =
-      dataPlane === undefined
-        ? new RetainedTailers(hub, table, rules)
-        : new ClusterIndexing(hub, dataPlane, table, rules);
   }
 
   /** Loads the table and runs crash recovery. */
   static async open(options: RetainedOptions): Promise<RetainedMessages> {
     const table = await RetainedTable.open(options.hub, options.limits.retainedCacheBytesMax);
     const retained = new RetainedMessages(options, table);
-    await retained.#indexing.start();
-    retained.#replayedChanges = undefined;
+    retained.#indexing = await retained.#createIndexing();
+    await retained.#recover(() => retained.#indexing.start());
     retained.#scheduleSweep();
     return retained;
+  }
+
+  async #createIndexing(): Promise<RetainedIndexing> {
+    const rules: ChangeRules = {
+      nameOf: (kafkaTopic) => this.#topics.nameOf(kafkaTopic),
+      visibilityOf: (kafkaTopic) => this.#topics.visibilityOf(kafkaTopic),
+      retainedFrom: (topic) => this.#table.index.find(topic)?.entry,
+      changeOf: (cursor, tailer) => this.#toTableChange(cursor, tailer),
+    };
+    const { dataPlane } = this.#hub.cluster;
+    if (dataPlane === undefined)
+      return new RetainedTailers(this.#hub, this.#table, rules, (replay) => void this.#recover(replay));
+    const { ClusterIndexing } = await import('./cluster-indexing.ts');
+    return new ClusterIndexing(this.#hub, dataPlane, this.#table, rules);
+  }
+
+  async #recover(replay: () => Promise<unknown> | undefined): Promise<void> {
+    const changes = new Map();
+    this.#replayedChanges = changes;
+    await replay();
+    if (this.#replayedChanges === changes) this.#replayedChanges = undefined;
   }
 
   get count(): number {

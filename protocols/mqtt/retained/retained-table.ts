@@ -58,6 +58,8 @@ export class RetainedTable {
   readonly snapshots = new RetainedSnapshots(this.index);
   /** For each source partition, the stored offset at which its `RetainedTailer` resumes after a restart. */
   readonly positions = new Map<SourcePartition, number>();
+  /** Called when a state partition is unloaded or loaded again. */
+  onPartitionState: ((partition: number, isServing: boolean) => void) | undefined;
   readonly #sources = new Map<string, SourcePartition>();
   readonly #cache: MessageCache;
   /** By state partition. */
@@ -88,6 +90,7 @@ export class RetainedTable {
       apply: (partition, key, value, offset) => table.#apply(partition, key, value, offset),
       onState: (partition, state) => {
         if (state !== 'serving' && !table.#closed) table.#unloadPartition(partition);
+        table.onPartitionState?.(partition, state === 'serving');
       },
     });
     return table;

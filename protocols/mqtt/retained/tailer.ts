@@ -141,13 +141,13 @@ export class RetainedTailer {
     return position < this.partition.lastStableOffset ? position : Math.max(position, this.#lookAheadOffset);
   }
 
-  close(): void {
+  close(failure = PARTITION_CLOSED): void {
     this.#closed = true;
     this.#stopListening();
     this.#tailer?.close();
     this.#lookAheadTailer?.close();
     this.#cancelRetryDelay?.();
-    this.#failWaiters(PARTITION_CLOSED);
+    this.#failWaiters(failure);
   }
 
   /** Starts reading on demand, so that an idle partition costs only a listener. */

@@ -12,6 +12,8 @@ import type { SourcePartition } from './topic-index.ts';
 export const CHECKPOINT_INTERVAL_MS = 60_000;
 export const CHECKPOINT_BYTES = 256 * 1024 * 1024;
 
+const RELOADING: AppendRejected = { refused: 'storage', message: 'The retained messages are being reloaded' };
+
 export type ChangeRules = Pick<
   RetainedTailerOptions,
   'changeOf' | 'nameOf' | 'visibilityOf' | 'retainedFrom'
@@ -33,6 +35,9 @@ export interface RetainedIndexing {
   close(): Promise<void>;
 }
 
+/** Runs a replay of records that the table may already reflect. */
+type Recover = (replay: () => Promise<unknown> | undefined) => void;
+
 export class RetainedTailers implements RetainedIndexing {
   readonly #hub: Hub;
   readonly #table: RetainedTable;
@@ -42,13 +47,17 @@ export class RetainedTailers implements RetainedIndexing {
   readonly #laggingTailers = new Set<RetainedTailer>();
   /** Tailers that have advanced since the last checkpoint. */
   readonly #advancedTailers = new Set<RetainedTailer>();
+  /** State partitions that are being loaded again, because a failed flush lost deferred changes. */
+  readonly #reloadingPartitions = new Set<number>();
+  readonly #recover: Recover;
   #bytesSinceCheckpoint = 0;
   #timer: Timer | undefined;
   #checkpointWrite: Promise<undefined | AppendRejected> | undefined;
   #stopListening: () => void = () => undefined;
   #closed = false;
 
-  constructor(hub: Hub, table: RetainedTable, options: ChangeRules) {
+  constructor(hub: Hub, table: RetainedTable, options: ChangeRules, recover: Recover) {
+    this.#recover = recover;
     this.#hub = hub;
     this.#table = table;
     this.#options = {
@@ -70,6 +79,7 @@ export class RetainedTailers implements RetainedIndexing {
     if (!this.#table.hasMarker) await this.#skipExistingRecords();
     for (const topic of this.#hub.topics.list()) this.#add(topic);
     this.#removeStaleCheckpoints();
+    this.#table.onPartitionState = (partition, isServing) => this.#onPartitionState(partition, isServing);
     await this.settled();
   }
 
@@ -113,6 +123,21 @@ export class RetainedTailers implements RetainedIndexing {
     for (const tailer of this.#tailers.values()) tailer.close();
     await this.#checkpointWrite;
     await this.#checkpoint();
+  }
+
+  #onPartitionState(partition: number, isServing: boolean): void {
+    if (isServing) this.#reloadingPartitions.delete(partition);
+    else this.#reloadingPartitions.add(partition);
+    if (this.#reloadingPartitions.size === 0 && !this.#closed) this.#recover(() => this.#rewind());
+  }
+
+  /** Restarts every tailer at its checkpoint, as after a crash. */
+  #rewind(): Promise<unknown> | undefined {
+    for (const tailer of this.#tailers.values()) tailer.close(RELOADING);
+    this.#tailers.clear();
+    this.#laggingTailers.clear();
+    for (const topic of this.#hub.topics.list()) this.#add(topic);
+    return this.settled();
   }
 
   #add(topic: TopicView): void {
@@ -183,7 +208,11 @@ export class RetainedTailers implements RetainedIndexing {
     this.#timer?.cancel();
     this.#timer = undefined;
     if (this.#advancedTailers.size === 0) return undefined;
-    const advancedTailers = [...this.#advancedTailers];
+    // Positions from before a rewind cover changes that were lost.
+    if (this.#reloadingPartitions.size > 0) return RELOADING;
+    const advancedTailers = [...this.#advancedTailers].filter(
+      (tailer) => this.#tailers.get(tailer.partition) === tailer,
+    );
     this.#advancedTailers.clear();
     this.#bytesSinceCheckpoint = 0;
     this.#checkpointWrite = this.#table.writeInternal(

@@ -14,7 +14,8 @@ const LIST_SCRIPTS = `process.on('exit', () => {
   session.disconnect();
   require('node:fs').writeFileSync('scripts.json', JSON.stringify(urls));
 });`;
-const CLUSTER_ONLY = /\/(src\/cluster|storage\/(replica|volume)|@grpc|protobufjs)\//;
+const CLUSTER_ONLY =
+  /\/(src\/cluster|storage\/(replica|volume)|@grpc|protobufjs)\/|\/retained\/cluster-indexing/;
 
 it('loads no cluster code or gRPC without [cluster]', async () => {
   const directory = temporaryDirectory();

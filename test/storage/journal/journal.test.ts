@@ -6,7 +6,7 @@ import {
   truncateLog,
   viewWithJournal,
 } from '../../../storage/inspect/index.ts';
-import { JOURNAL_CHECKPOINT_INTERVAL_MS } from '../../../storage/limits.ts';
+import { JOURNAL_CHECKPOINT_INTERVAL_MS, JOURNAL_WRITE_BACK_WAIT_MS } from '../../../storage/limits.ts';
 import type { PartitionLog } from '../../../storage/partition/partition-log.ts';
 import type { LogStoreOptions } from '../../../storage/store-options.ts';
 import { FaultyFileSystem, seededRandom } from '../../helpers/faulty-file-system.ts';
@@ -175,6 +175,28 @@ describe('the journal', () => {
     const expected = `ab${'c'.repeat(40)}`;
     expect(await machine.recover()).toEqual(['ab', expected, expected]);
   });
+
+  it.each(['stays hung', 'resumes'])(
+    'ends a checkpoint without a hung partition, which then %s',
+    async (event) => {
+      const machine = await Machine.start();
+      const [original] = machine.journalFiles;
+      machine.files.arm({ kind: 'write-hangs', files: FIRST_SEGMENTS });
+      const closed = machine.store.closePartition(machine.logs[1]!);
+      await machine.settle();
+      machine.fixture.clock.advance(JOURNAL_WRITE_BACK_WAIT_MS);
+      await machine.settle();
+      expect(machine.journalFiles).not.toContain(original);
+      await closed;
+      expect([machine.files.isHanging, machine.logs[0]!.failed]).toEqual([true, undefined]);
+      if (event === 'resumes') {
+        machine.files.releaseHanging();
+        await machine.checkpoint();
+        expect(machine.journalFiles).toEqual([]);
+      }
+      expect(await machine.recover()).toEqual(['ab', 'ab', 'ab']);
+    },
+  );
 
   it('acknowledges nothing after a failed flush, except what the segments then flush', async () => {
     const machine = await Machine.start();

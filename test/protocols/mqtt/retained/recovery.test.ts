@@ -4,15 +4,17 @@ import type { MqttFrontEnd } from '../../../../protocols/mqtt/front-end.ts';
 import { createMqttFrontEnd } from '../../../../protocols/mqtt/front-end.ts';
 import { PublishRecordWriter } from '../../../../protocols/mqtt/records/publish-record-writer.ts';
 import { encodeAttributes } from '../../../../protocols/mqtt/records/record-mapping.ts';
-import type { Partition } from '../../../../protocols/port/index.ts';
+import type { Hub, Partition } from '../../../../protocols/port/index.ts';
 import type { FakePartition } from '../../../helpers/fake-mqtt-hub.ts';
 import { FakeHub } from '../../../helpers/fake-mqtt-hub.ts';
 import type { FakeStateLog } from '../../../helpers/fake-state-table.ts';
+import { FaultyFileSystem } from '../../../helpers/faulty-file-system.ts';
+import { createPartition, openTestHub, temporaryDirectory } from '../../../src/hub/hub-fixture.ts';
 import { eventually } from '../front-end-fixture.ts';
 
 const FULL = { refused: 'disk-full', message: 'no room' } as const;
 
-async function start(hub: FakeHub): Promise<MqttFrontEnd> {
+async function start(hub: Hub): Promise<MqttFrontEnd> {
   const frontEnd = createMqttFrontEnd(hub);
   await frontEnd.listen({ name: 'mqtt', host: '127.0.0.1', port: 0, connectionsMax: 10 });
   onTestFinished(() => frontEnd.close());
@@ -21,7 +23,7 @@ async function start(hub: FakeHub): Promise<MqttFrontEnd> {
 
 /** Appends the record that a PUBLISH with RETAIN would produce. */
 function publish(
-  hub: FakeHub,
+  hub: Hub,
   partition: Partition,
   topic: string,
   payload: string,
@@ -270,4 +272,32 @@ it('batches without retained messages are not read', async () => {
   await frontEnd.close();
   await start(hub);
   expect(partition.reads).toBe(reads + 1);
+});
+
+it('copies a QoS 0 message again after a failed flush lost it from the table', async () => {
+  const directory = temporaryDirectory();
+  const files = new FaultyFileSystem([directory]);
+  const { hub } = await openTestHub(directory, { fileSystem: files.process() });
+  const partition = await createPartition(hub, 'plant');
+  const frontEnd = await start(hub);
+  await publish(hub, partition, 'plant/1', 'old');
+  await eventually(() => frontEnd.retained.count === 1);
+  const expectedBytes = frontEnd.retained.byteLength + 'newer'.length - 'old'.length;
+  await publish(hub, partition, 'plant/1', 'newer', 0);
+  await eventually(() => frontEnd.retained.byteLength === expectedBytes);
+
+  const state = hub.topics
+    .get('__mqtt_retained')!
+    .partitions.find(({ log }) => log!.flushedOffset < log!.highWatermark)!;
+  files.arm({ kind: 'datasync-fails' });
+  expect(await state.log!.flush()).toMatchObject({ code: 'io' });
+  // The kernel may drop the pages whose write-back failed.
+  const path = files
+    .paths()
+    .find((name) => name.includes(`retained/${state.partition}/`) && name.endsWith('.log'))!;
+  const bytes = files.bytesOf(path);
+  files.overwrite(path, bytes.fill(0, bytes.indexOf('newer')));
+  expect(await hub.reopen(state)).toBe(true);
+  await eventually(() => frontEnd.retained.byteLength === expectedBytes);
+  await frontEnd.close();
 });
