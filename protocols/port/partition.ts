@@ -133,6 +133,8 @@ export interface Partition {
   readonly markedEnd: number;
   /** Whether records are acknowledged before they are flushed (`flush.messages` above 1). */
   readonly isFlushRelaxed?: boolean;
+  /** True in a cluster. */
+  readonly isReplicated?: boolean;
   /** Increases whenever compaction rewrites the log. Cached records are stale once this or `leaderEpoch` changes. */
   readonly compactionCount: number;
   readonly deleted: boolean;

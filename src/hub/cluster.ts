@@ -8,7 +8,7 @@ import type { HubTopics } from './topics/topics.ts';
  * The coordinator of a group, transaction or session is the leader of the partition that its ID hashes to in these
  * topics.
  */
-const COORDINATION_TOPICS = {
+export const COORDINATION_TOPICS = {
   group: '__consumer_offsets',
   transaction: '__transaction_state',
   session: '__mqtt_sessions',

@@ -1,55 +1,14 @@
 // Bridges to and from a real Mosquitto.
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
-import { writeFileSync } from 'node:fs';
-import { userInfo } from 'node:os';
-import { join } from 'node:path';
 import { connect } from 'mqtt';
-import { Child, run } from '../helpers/child.ts';
-import { temporaryDirectory } from '../helpers/hub-process.ts';
+import { run } from '../helpers/child.ts';
 import { mqttJsOn, Queue } from '../helpers/mqtt-clients.ts';
 import type { InteropCase } from './case.ts';
-import { freePort, withDedicatedHub } from './dedicated-hub.ts';
+import { withDedicatedHub } from './dedicated-hub.ts';
+import { withMosquitto } from './mosquitto-broker.ts';
 
-interface Mosquitto {
-  readonly port: number;
-  start(): Promise<void>;
-  /** Uses SIGTERM, because Mosquitto keeps acknowledged messages only if it can save them on exit. */
-  stop(): Promise<void>;
-}
-
-async function withMosquitto<Result>(
-  settings: string,
-  use: (broker: Mosquitto) => Promise<Result>,
-): Promise<Result> {
-  const directory = temporaryDirectory();
-  const port = await freePort();
-  const file = join(directory.path, 'mosquitto.conf');
-  const storage = `user ${userInfo().username}\npersistence true\npersistence_location ${directory.path}/\nmax_queued_messages 1000000`;
-  writeFileSync(
-    file,
-    `${storage}\nlistener ${port} 127.0.0.1\nallow_anonymous true\nset_tcp_nodelay true\n${settings}\n`,
-  );
-  let child: Child | undefined;
-  const broker: Mosquitto = {
-    port,
-    async start() {
-      child = new Child('mosquitto', ['-c', file], { timeoutMs: 60_000 });
-      await child.waitFor(/ running/);
-    },
-    async stop() {
-      child?.kill('SIGTERM');
-      await child?.finished;
-    },
-  };
-  try {
-    await broker.start();
-    return await use(broker);
-  } finally {
-    await broker.stop();
-    directory.remove();
-  }
-}
+const DURABLE = 'persistence true\nmax_queued_messages 1000000';
 
 /** A persistent subscriber that reconnects. It reports each message as `payload` or `payload retained`. */
 async function observe(port: number, filter: string) {
@@ -128,7 +87,7 @@ const toMosquitto = (version: string): InteropCase => ({
   name: `mosquitto bridge from the hub (MQTT ${version}): no loss through an outage and SIGKILL of the hub`,
   needs: ['mosquitto', 'kcat'],
   run: () =>
-    withMosquitto('', (mosquitto) => {
+    withMosquitto(DURABLE, (mosquitto) => {
       const config = `[[bridge]]\nname = "up"\nurl = "mqtt://127.0.0.1:${mosquitto.port}"\nprotocol_version = "${version}"
 out = ["edge/#", "up/#"]\nin = ["edge/#", "down/#"]\nreconnect_delay_max = "200ms"\ninflight_max = 10\n`;
       return withDedicatedHub(config, async (hub) => {

@@ -38,11 +38,11 @@ export class PartitionIndex {
   }
 
   /** Discards the index if the log has lost indexed records, whose offsets are then reused. */
-  checkTruncation(isClustered = false): void {
+  checkTruncation(): void {
     const { partition, leaderEpoch } = this;
     const validEnd =
       // In a cluster, committed records outlive their leader.
-      isClustered || partition.leaderEpoch === leaderEpoch
+      partition.isReplicated || partition.leaderEpoch === leaderEpoch
         ? partition.logEndOffset
         : (partition.endOfEpoch(leaderEpoch)?.endOffset ?? partition.logStartOffset);
     this.leaderEpoch = partition.leaderEpoch;

@@ -188,7 +188,7 @@ export class BacklogIndexer {
     const { mappings } = this.#options;
     const { index } = followed;
     const { partition } = index;
-    index.checkTruncation(this.#options.hub.cluster.dataPlane !== undefined);
+    index.checkTruncation();
     if (index.position < partition.logStartOffset) index.restartAt(partition.logStartOffset);
     const { position, leaderEpoch } = index;
     if (position >= readableEndOf(partition, mappings)) return 0;

@@ -7,6 +7,7 @@ import type {
   SubscriptionView,
   TransactionView,
 } from '../../../protocols/port/index.ts';
+import { COORDINATION_TOPICS } from '../../hub/cluster.ts';
 import type { NodeReply } from '../http/nodes.ts';
 import { decodeCursor, encodeCursor, nameQuery, type Page, type PageQuery } from '../http/paging.ts';
 import { largest } from '../http/ranking.ts';
@@ -27,7 +28,7 @@ export interface OnAllNodes {
 }
 
 function coordinatorOf({ hub }: AdminTarget, kind: 'group' | 'transaction', id: string): number {
-  const stateTopic = kind === 'group' ? '__consumer_offsets' : '__transaction_state';
+  const stateTopic = COORDINATION_TOPICS[kind];
   return hub.topics.get(stateTopic) === undefined ? hub.cluster.nodeId : hub.cluster.coordinatorOf(kind, id);
 }
 

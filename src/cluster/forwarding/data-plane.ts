@@ -148,6 +148,7 @@ export class ClusterDataPlane implements DataPlane {
     for (const stop of this.#stopSteps) stop();
     for (const { route } of this.#proxies.values()) route.interrupt();
     this.#feed.close();
+    this.#services.ranges.close();
   }
 
   #add(handle: HubPartition): void {

@@ -1,6 +1,6 @@
 // Keeps the ranges that were recently read from leaders. Lagging sessions read the same records shortly after live
 // delivery, and would otherwise each fetch them again.
-import type { Clock, ReadOptions, RecordRange, Visibility } from '../../../protocols/port/index.ts';
+import type { Clock, ReadOptions, RecordRange, Timer, Visibility } from '../../../protocols/port/index.ts';
 import { LruList, type LruNode } from '../../../storage/base/lru-list.ts';
 import { BatchCursor } from '../../../storage/index.ts';
 import type { LeaderRoute } from './leader-route.ts';
@@ -21,9 +21,14 @@ export class RangeCache {
   readonly #all = new LruList<CachedRange>();
   readonly #byPartition = new Map<string, CachedRange[]>();
   #bytes = 0;
+  #sweepTimer: Timer | undefined;
 
   constructor(clock: Clock) {
     this.#clock = clock;
+  }
+
+  get bytes(): number {
+    return this.#bytes;
   }
 
   add({ key, leaderEpoch }: LeaderRoute, { offset, upTo }: ReadOptions, received: RecordRange): void {
@@ -36,7 +41,7 @@ export class RangeCache {
     this.#byPartition.set(key, ranges);
     this.#all.add(cached);
     this.#bytes += range.end + BATCH_OVERHEAD_BYTES;
-    this.#evict();
+    this.#sweep();
   }
 
   find({ key, leaderEpoch, handle }: LeaderRoute, options: ReadOptions): RecordRange | undefined {
@@ -48,6 +53,20 @@ export class RangeCache {
     return cached?.leaderEpoch === leaderEpoch && offset >= handle.logStartOffset
       ? slice(cached.range, options)
       : undefined;
+  }
+
+  close(): void {
+    this.#sweepTimer?.cancel();
+  }
+
+  /** Repeats until the cache is empty, so that an idle node frees it. */
+  #sweep(): void {
+    this.#evict();
+    if (this.#bytes === 0) return;
+    this.#sweepTimer ??= this.#clock.setTimer(CACHED_RANGE_AGE_MAX_MS, () => {
+      this.#sweepTimer = undefined;
+      this.#sweep();
+    });
   }
 
   #evict(): void {

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { connect, type IClientOptions, type MqttClient } from 'mqtt';
 import { Queue } from '../../helpers/mqtt-clients.ts';
 import { freshTopic, type InteropCase } from '../case.ts';
-import { withMosquitto } from './mqtt-differential.ts';
+import { withMosquitto } from '../mosquitto-broker.ts';
 
 interface Client {
   readonly mqtt: MqttClient;
@@ -93,7 +93,7 @@ export const mqttDelivery: readonly InteropCase[] = Object.entries(SCENARIOS).ma
   name: `delivery as in mosquitto: ${name}`,
   needs: ['mosquitto'],
   async run(hub) {
-    const expected = await withMosquitto((port) => runScenario(scenario, port));
+    const expected = await withMosquitto('', ({ port }) => runScenario(scenario, port));
     assert.deepEqual(expected, numbers(expected.length));
     assert.deepEqual(await runScenario(scenario, hub.mqttPort), expected);
   },

@@ -4,7 +4,7 @@ import type { MqttClient } from 'mqtt';
 import { mqttJsOn, Queue } from '../../helpers/mqtt-clients.ts';
 import type { InteropCase } from '../case.ts';
 import { withDedicatedHub } from '../dedicated-hub.ts';
-import { withMosquitto } from './mqtt-differential.ts';
+import { withMosquitto } from '../mosquitto-broker.ts';
 
 const RETAIN = { qos: 1, retain: true } as const;
 
@@ -29,7 +29,7 @@ function pattern(name: string, hubConfig: string, check: (clients: Clients) => P
     name: `fleet pattern matches mosquitto: ${name}`,
     needs: ['mosquitto'],
     async run() {
-      await withMosquitto(checkOn);
+      await withMosquitto('', ({ port }) => checkOn(port));
       await withDedicatedHub(hubConfig, (hub) => checkOn(hub.mqttPort));
     },
   };

@@ -1,13 +1,10 @@
 // Runs the same scenarios against mosquitto, aedes and the hub, and compares the packets that each client receives.
 // Unlisted differences and unused exceptions both fail.
-import { writeFileSync } from 'node:fs';
 import { createServer, type Server } from 'node:net';
-import { join } from 'node:path';
 import { Aedes } from 'aedes';
-import { Child } from '../../helpers/child.ts';
-import { temporaryDirectory } from '../../helpers/hub-process.ts';
 import type { InteropCase } from '../case.ts';
-import { freePort, withDedicatedHub } from '../dedicated-hub.ts';
+import { withDedicatedHub } from '../dedicated-hub.ts';
+import { withMosquitto } from '../mosquitto-broker.ts';
 import { type Difference, differences } from './comparison.ts';
 import { AEDES, allows, type Exception, MOSQUITTO } from './exceptions.ts';
 import { runScenario } from './runner.ts';
@@ -24,7 +21,7 @@ export const mqttDifferential: readonly InteropCase[] = [
     name: 'multi-client MQTT 3.1.1 and 5 scenarios match mosquitto',
     needs: ['mosquitto'],
     timeoutMs: RUN_MS,
-    run: () => withMosquitto((port) => compareAll(scenarios, port, MOSQUITTO)),
+    run: () => withMosquitto('', ({ port }) => compareAll(scenarios, port, MOSQUITTO)),
   },
   {
     name: 'multi-client MQTT 3.1.1 scenarios match aedes',
@@ -97,23 +94,6 @@ function checkDifferences(
     `${scenarioCount} scenarios, ${packetCount} packets and closes compared; ` +
     `${different} scenarios differ, covered by ${exceptions.length} exceptions`
   );
-}
-
-export async function withMosquitto<Result>(use: (port: number) => Promise<Result>): Promise<Result> {
-  const directory = temporaryDirectory();
-  const port = await freePort();
-  const config = join(directory.path, 'mosquitto.conf');
-  const settings = ['allow_anonymous true', 'persistence false', 'sys_interval 0', 'set_tcp_nodelay true'];
-  writeFileSync(config, `listener ${port} 127.0.0.1\n${settings.join('\n')}\n`);
-  const broker = new Child('mosquitto', ['-c', config], { timeoutMs: RUN_MS });
-  try {
-    await broker.waitFor(/running/);
-    return await use(port);
-  } finally {
-    broker.kill('SIGTERM');
-    await broker.finished;
-    directory.remove();
-  }
 }
 
 async function withAedes<Result>(use: (port: number) => Promise<Result>): Promise<Result> {

@@ -82,3 +82,9 @@ it.each([
   Object.assign(partition, { leaderEpoch: 1, endOfEpoch: () => ({ leaderEpoch: 0, endOffset }) });
   expect(next('old')).toBe(expected);
 });
+
+it('keeps the index through an election on a node without a replica', () => {
+  const { partition, next } = indexedLog();
+  Object.assign(partition, { isReplicated: true, leaderEpoch: 1, endOfEpoch: () => undefined });
+  expect(next('old')).toBe(7);
+});

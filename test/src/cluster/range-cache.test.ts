@@ -1,0 +1,23 @@
+import { expect, it } from 'vitest';
+import type { RecordRange } from '../../../protocols/port/index.ts';
+import type { LeaderRoute } from '../../../src/cluster/forwarding/leader-route.ts';
+import { BATCH_OVERHEAD_BYTES, CACHED_RANGE_AGE_MAX_MS } from '../../../src/cluster/forwarding/limits.ts';
+import { RangeCache } from '../../../src/cluster/forwarding/range-cache.ts';
+import { TestClock } from '../../helpers/store-fixture.ts';
+
+it('frees expired ranges without further reads', () => {
+  const clock = new TestClock();
+  const cache = new RangeCache(clock);
+  for (const offset of [0, 1]) {
+    const range = { bytes: Buffer.alloc(100), start: 0, end: 100, nextOffset: offset + 1 } as RecordRange;
+    cache.add(
+      { key: 't/0', leaderEpoch: 0 } as LeaderRoute,
+      { offset, maxBytes: 100, upTo: 'highWatermark' },
+      range,
+    );
+    clock.advance(CACHED_RANGE_AGE_MAX_MS / 2);
+  }
+  expect(cache.bytes).toBe(100 + BATCH_OVERHEAD_BYTES);
+  clock.advance(CACHED_RANGE_AGE_MAX_MS);
+  expect(cache.bytes).toBe(0);
+});
