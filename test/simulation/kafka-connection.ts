@@ -71,10 +71,13 @@ export class KafkaConnection {
         this.#previousHandler = handler;
         const outcome = await handler;
         if (outcome === undefined) return;
-        outcome.write(WRITER, 1, await outcome.deferred?.ready);
-        const reader = new WireReader(Buffer.from(WRITER.take().subarray(8)));
-        if (api.response.hasFlexibleHeader(version)) reader.skipTaggedFields();
-        const response = api.response.read(reader, version);
+        let response: StructValue<Res> | undefined;
+        // A handler can close the connection instead of responding.
+        if (outcome.write(WRITER, 1, await outcome.deferred?.ready) === undefined) {
+          const reader = new WireReader(Buffer.from(WRITER.take().subarray(8)));
+          if (api.response.hasFlexibleHeader(version)) reader.skipTaggedFields();
+          response = api.response.read(reader, version);
+        }
         timer.cancel();
         this.#actor.killListeners.delete(onKilled);
         const isLost = world.random.chance(world.clientReplyLoss);

@@ -1,9 +1,9 @@
 // FindCoordinator for groups and transactions, batched from version 4 (KIP-699). Share groups are not supported.
 
-import { authorize, type Call, defineApi } from '../api.ts';
+import { authorize, type Call, CLOSE_CONNECTION, defineApi, type Reply } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { FindCoordinatorRequest, FindCoordinatorResponse } from '../messages/find-coordinator.ts';
-import { brokers } from '../requests/nodes.ts';
+import { brokers, isIsolatedSelf } from '../requests/nodes.ts';
 
 const GROUP_KEY_TYPE = 0;
 const TRANSACTION_KEY_TYPE = 1;
@@ -18,11 +18,13 @@ export const findCoordinator = defineApi({
   max: 6,
   request: FindCoordinatorRequest,
   response: FindCoordinatorResponse,
-  handle(request, call): FindCoordinatorResponse {
-    const { keyType } = request;
-    if (call.version >= BATCHED_VERSION_MIN)
-      return { coordinators: request.coordinatorKeys.map((key) => authorizeAndLookUp(call, keyType, key)) };
-    const { key: _key, ...coordinator } = authorizeAndLookUp(call, keyType, request.key);
+  handle(request, call): Reply<FindCoordinatorResponse> {
+    const isBatched = call.version >= BATCHED_VERSION_MIN;
+    const keys = isBatched ? request.coordinatorKeys : [request.key];
+    const coordinators = keys.map((key) => authorizeAndLookUp(call, request.keyType, key));
+    if (coordinators.some(({ nodeId }) => isIsolatedSelf(call, nodeId))) return CLOSE_CONNECTION;
+    if (isBatched) return { coordinators };
+    const { key: _key, ...coordinator } = coordinators[0]!;
     return coordinator;
   },
 });

@@ -3,11 +3,19 @@
 // (KIP-1102).
 
 import type { TopicView } from '../../port/index.ts';
-import { allows, authorize, type Call, defineApi, hasClusterRule } from '../api.ts';
+import {
+  allows,
+  authorize,
+  type Call,
+  CLOSE_CONNECTION,
+  defineApi,
+  hasClusterRule,
+  type Reply,
+} from '../api.ts';
 import { ERROR_CODES, type ErrorCode, TOPIC_ERROR_CODES } from '../error-codes.ts';
 import { MetadataRequest, MetadataResponse } from '../messages/metadata.ts';
 import { clusterOperations, OPERATIONS_UNKNOWN, topicOperations } from '../requests/authorized-operations.ts';
-import { brokerIds, brokers, controllerId } from '../requests/nodes.ts';
+import { brokerIds, brokers, controllerId, isIsolatedSelf } from '../requests/nodes.ts';
 import { partitionMetadata } from '../requests/partition-metadata.ts';
 import { ZERO_UUID } from '../wire/reader.ts';
 
@@ -27,14 +35,17 @@ export const metadata = defineApi({
     (request.topics ?? []).some(
       (topic) => (hasId(topic) ? topics.getById(topic.topicId) : topics.get(topic.name ?? '')) === undefined,
     ),
-  async handle(request, call): Promise<MetadataResponse> {
+  async handle(request, call): Promise<Reply<MetadataResponse>> {
     const { cluster } = call.kafka.hub;
     if (!isValidRequest(request, call)) {
       const topics = (request.topics ?? []).map((topic) => failure(call, topic, ERROR_CODES.INVALID_REQUEST));
       return { brokers: [], topics, errorCode: ERROR_CODES.INVALID_REQUEST };
     }
+    const topics = await describeTopics(request, call);
+    if (isIsolatedSelf(call, cluster.nodeId) && topics.some((topic) => claimsLostLeadership(call, topic)))
+      return CLOSE_CONNECTION;
     return {
-      topics: await describeTopics(request, call),
+      topics,
       brokers: brokers(call),
       clusterId: cluster.clusterId,
       controllerId: controllerId(call),
@@ -44,6 +55,14 @@ export const metadata = defineApi({
     };
   },
 });
+
+/** An isolated node still leads the partitions that have no possible successor. */
+function claimsLostLeadership({ kafka: { hub } }: Call, { name, partitions }: TopicResult): boolean {
+  return partitions.some(
+    ({ leaderId, partitionIndex }) =>
+      leaderId === hub.cluster.nodeId && !hub.topics.partition(name ?? '', partitionIndex)?.isLeader,
+  );
+}
 
 /** Each topic needs a name or, from version 12, an id. */
 function isValidRequest({ topics }: MetadataRequest, call: Call): boolean {

@@ -29,6 +29,15 @@ export function brokerIds(call: Call): ReadonlySet<number> {
   return new Set(brokers(call).map(({ nodeId }) => nodeId));
 }
 
+/**
+ * Whether `nodeId` is this node, and may have been replaced without learning by whom. The handler must then close the
+ * connection instead of naming it: clients repeat a lookup on an open connection, and would never find the successor.
+ */
+export function isIsolatedSelf(call: Call, nodeId: number | undefined): boolean {
+  const { cluster } = call.kafka.hub;
+  return nodeId === cluster.nodeId && cluster.isIsolated?.() === true;
+}
+
 /** The node for admin requests. Any node serves them, so this one stands in for an unreachable controller. */
 export function controllerId(call: Call): number {
   const { cluster } = call.kafka.hub;

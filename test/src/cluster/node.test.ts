@@ -3,10 +3,12 @@ import { afterEach, describe, expect, it } from 'vitest';
 import { delay } from '../../../storage/base/timeout.ts';
 import { type ClusterOptions, startCluster, type TestCluster } from '../../helpers/cluster.ts';
 import { PacedClock } from '../../helpers/paced-clock.ts';
+import { api, Bytes, RawKafka } from '../../helpers/raw-kafka.ts';
 import { createTopic, metricOf, publish } from './records.ts';
 
 const POLL = { timeout: 15_000, interval: 10 };
 const FAST = ['cluster.heartbeat_interval=50ms', 'cluster.suspect_after=500ms', 'cluster.lease_ttl=2s'];
+const FIND_COORDINATOR = 10;
 let cluster: TestCluster;
 let clock: PacedClock;
 
@@ -116,6 +118,24 @@ describe('a cluster', () => {
     cluster.network.block(3, 1);
     await expect.poll(() => hubOf(1).topics.partition('t', 0)?.isLeader, POLL).toBe(false);
     cluster.etcd.setDown(false);
+  });
+
+  it('disconnects Kafka clients instead of naming itself after an eviction that it cannot see', async () => {
+    await start({ settings: FAST });
+    const node = cluster.leaderOf('__consumer_offsets');
+    const lookUp = async (apiKey: number, body: Bytes) => {
+      const client = await RawKafka.connect(node.kafkaPort);
+      return client.request(apiKey, 0, body.done()).finally(() => client.close());
+    };
+    await createTopic(node, 'sole', { assignments: [[node.nodeId]] });
+    await cluster.settled();
+    node.etcd.close();
+    await expect.poll(() => node.broker.hub.cluster.isIsolated!(), POLL).toBe(true);
+    await expect(lookUp(api.metadata, new Bytes().i32(1).string('__consumer_offsets'))).rejects.toThrow(
+      'closed',
+    );
+    await expect(lookUp(FIND_COORDINATOR, new Bytes().string('group'))).rejects.toThrow('closed');
+    expect(`${await lookUp(api.metadata, new Bytes().i32(1).string('sole'))}`).toContain('sole');
   });
 
   it('moves leadership before a stopping node deregisters', async () => {
