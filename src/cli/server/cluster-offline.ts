@@ -84,7 +84,7 @@ export function runRecover(flags: RecoverFlags, io: CliIo): Promise<number> {
 
 async function runOffline(
   verb: string,
-  flags: InitFlags,
+  flags: ConfigOptions & Pick<InitFlags, 'from'>,
   io: CliIo,
   run: (context: OfflineContext) => Promise<string>,
 ): Promise<number> {
