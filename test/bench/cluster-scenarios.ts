@@ -21,7 +21,9 @@ const KAFKA = 'kafka-page-cache';
 /** 300 MB. */
 const MEMORY_TARGET: PerformanceTarget = { metric: 'peakResidentMiB', atMost: 286 };
 const TAKEOVER_TOPIC = { topic: 'takeover', partitions: 30 };
-const WARM_UP_SECONDS = 15;
+const HUB_WARM_UP_SECONDS = 10;
+/** Three JVMs that share a machine compile slowly. */
+const KAFKA_WARM_UP_SECONDS = 60;
 const SATURATION_SECONDS = 600;
 const SATURATION_STEP_SECONDS = 30;
 
@@ -158,7 +160,7 @@ async function produce(bench: Bench, brokers: Brokers, topic: string, seconds = 
 async function saturate(bench: Bench, cluster: ProcessCluster): Promise<Result> {
   const brokers = brokersOf(cluster);
   const totalSeconds = Math.ceil(SATURATION_SECONDS * bench.scale);
-  const stepSeconds = Math.min(SATURATION_STEP_SECONDS, totalSeconds);
+  const stepSeconds = Math.min(SATURATION_STEP_SECONDS, Math.ceil(totalSeconds / 2));
   let records = 0;
   let seconds = 0;
   for (; seconds < totalSeconds; seconds += stepSeconds) {
@@ -206,7 +208,8 @@ export const clusterScenarios: readonly Probe[] = [
     async open(bench) {
       const warmUp = async (brokers: Brokers, topic: string, replicas: number): Promise<void> => {
         await prepareTopic(brokers, topic, 1, replicas);
-        await produce(bench, brokers, topic, Math.ceil(WARM_UP_SECONDS * bench.scale));
+        const seconds = brokers[0]!.name === KAFKA ? KAFKA_WARM_UP_SECONDS : HUB_WARM_UP_SECONDS;
+        await produce(bench, brokers, topic, Math.ceil(seconds * bench.scale));
       };
       const peers = await measureKafka(bench, async (brokers) => {
         await warmUp(brokers, 'three', 3);
