@@ -386,13 +386,12 @@ export const RULES: Readonly<Record<string, SafetyRule>> = {
   },
   'volume-fence-before-deletion': {
     sharedVolume: true,
-    schedule: 'takeover-during-deletion',
+    schedule: 'takeover-after-first-unlink',
     edits: [['storage/volume/epoch-directory.ts', 'await this.checkFence(); // before each deletion', '']],
   },
   'volume-manifest-before-deletion': {
     sharedVolume: true,
-    workload: 'delete-records',
-    faults: ['pause-at-file-operation'],
+    schedule: 'takeover-after-first-unlink',
     edits: [['storage/volume/epoch-directory.ts', 'await this.sync(); // before any deletion', '']],
   },
   'volume-revocation': {
@@ -405,8 +404,7 @@ export const RULES: Readonly<Record<string, SafetyRule>> = {
   },
   'volume-revocation-comes-first': {
     sharedVolume: true,
-    workload: 'producers',
-    faults: ['pause-at-file-operation', 'unnoticed-eviction'],
+    schedule: 'write-before-revocation',
     edits: [
       ['storage/volume/inheritance.ts', 'await revokeFence(fileSystem, directory, previousEpoch);', ''],
       [

@@ -12,6 +12,8 @@ export const VOLUME_DIRECTORY = '/volume';
 export class Mount {
   /** Called before each operation takes effect. */
   onOperation: (() => void) | undefined;
+  /** Called before a file is deleted or opened for writing. */
+  onChange: ((path: string, change: 'write' | 'unlink') => void) | undefined;
   #heldSteps: (() => void)[] | undefined;
   readonly #actor: Actor;
   readonly #delayMs: () => number;
@@ -44,6 +46,7 @@ export class Mount {
   heal(): void {
     const steps = this.#heldSteps ?? [];
     this.onOperation = undefined;
+    this.onChange = undefined;
     this.#heldSteps = undefined;
     steps.forEach(this.schedule);
   }
@@ -66,12 +69,14 @@ export class SimulatedVolume {
       ...fileSystem,
       open: (path, mode, synchronous) => {
         if (mode === 'create' && basename(path).startsWith('fence-')) fences.set(dirname(path), path);
+        if (mode !== 'read') mount.onChange?.(path, 'write');
         return fileSystem.open(path, mode, synchronous);
       },
       unlink: (path) => {
         const fence = fences.get(dirname(path));
         if (fence !== undefined && !path.endsWith('.new') && this.#isRevoked(fence))
           fail(new Error(`a fenced leader deletes ${path}`));
+        mount.onChange?.(path, 'unlink');
         return fileSystem.unlink(path);
       },
     };

@@ -4,6 +4,7 @@ import { api } from '../../protocols/kafka/kafka-requests.ts';
 import { freezeCache } from '../faults.ts';
 import type { TopicPartition } from '../kafka-client.ts';
 import { Producer } from '../producer.ts';
+import type { Mount } from '../volume.ts';
 import type { World } from '../world.ts';
 import { type Schedule, SETTLE_MS } from './steps.ts';
 
@@ -22,6 +23,28 @@ async function replaceLeader(world: World, target: TopicPartition): Promise<void
   await world.until('a successor is active', () => world.recordOf(target).activeEpoch! > leaderEpoch);
   await world.clock.sleep(SETTLE_MS);
 }
+
+const interruptDeletion =
+  (armHang: (mount: Mount, world: World) => void): Schedule =>
+  async (world) => {
+    const { producer, target, leader } = await arrange(world);
+    // Each record fills a segment.
+    for (let count = 0; count < 8; count++) await producer.send(target, { value: 'x'.repeat(700) });
+    await world.clock.sleep(SETTLE_MS);
+    const mount = leader.mount!;
+    const thaw = freezeCache(leader);
+    armHang(mount, world);
+    const deletion = leader.process!.member.hub.topics.partition(target.topic, 0)!.deleteRecords(9);
+    await world.clock.sleep(SETTLE_MS);
+    await replaceLeader(world, target);
+    mount.heal();
+    const { refused } = await deletion;
+    await world.clock.sleep(SETTLE_MS);
+    thaw();
+    await world.recovered();
+    if (refused === undefined)
+      for (const { logStartOffset } of world.replicasOf(target).values()) assert.equal(logStartOffset, 9);
+  };
 
 export const VOLUME_SCHEDULES: Readonly<Record<string, Schedule>> = {
   /** The node stays registered, so only the watchdog can move the partition. */
@@ -56,24 +79,33 @@ export const VOLUME_SCHEDULES: Readonly<Record<string, Schedule>> = {
     assert.deepEqual(await producer.client.readAll(target), [{ offset: 0, value: 'first' }]);
   },
 
-  async 'takeover-during-deletion'(world) {
+  'takeover-during-deletion': interruptDeletion((mount, { random }) =>
+    mount.after(random.below(80), () => mount.hang()),
+  ),
+
+  'takeover-after-first-unlink': interruptDeletion((mount) => {
+    mount.onChange = (path, change) => {
+      if (change !== 'unlink' || !path.endsWith('.log')) return;
+      mount.onChange = undefined;
+      mount.after(1, () => mount.hang());
+    };
+  }),
+
+  /** The replaced leader commits a record just before its successor revokes the fence. */
+  async 'write-before-revocation'(world) {
     const { producer, target, leader } = await arrange(world);
-    // Each record fills a segment.
-    for (let count = 0; count < 8; count++) await producer.send(target, { value: 'x'.repeat(700) });
-    await world.clock.sleep(SETTLE_MS);
-    const mount = leader.mount!;
+    const mounts = world.nodes.filter((node) => node !== leader).map(({ mount }) => mount!);
+    const { topicId } = world.replicasOf(target).get(leader.id)!;
+    for (const mount of mounts)
+      mount.onChange = (path) => path.includes(`${topicId}/0/fence-`) && mount.hang();
     const thaw = freezeCache(leader);
-    mount.after(world.random.below(80), () => mount.hang());
-    const deletion = leader.process!.member.hub.topics.partition(target.topic, 0)!.deleteRecords(9);
+    world.evict(leader.id);
     await world.clock.sleep(SETTLE_MS);
-    await replaceLeader(world, target);
-    mount.heal();
-    const { refused } = await deletion;
-    await world.clock.sleep(SETTLE_MS);
+    await producer.send(target, { value: 'second' });
+    for (const mount of mounts) mount.heal();
     thaw();
     await world.recovered();
-    if (refused === undefined)
-      for (const { logStartOffset } of world.replicasOf(target).values()) assert.equal(logStartOffset, 9);
+    assert.equal((await producer.client.readAll(target)).length, 2);
   },
 
   async 'barrier-after-takeover'(world) {
