@@ -309,14 +309,11 @@ export class HubPartition implements Partition {
   /** See {@link Hub.publish}. */
   publish(fill: (writer: RecordWriter) => void): Promise<Published | AppendRejected> {
     if (this.proxy !== undefined) return this.proxy.publish(fill);
-    const log = this.#writableLog;
+    // A local flush does not commit a replicated partition, which publishes only through its proxy.
+    const log = this.#isReplicated ? undefined : this.#writableLog;
     if (log === undefined) return Promise.resolve(this.#unavailableRejection);
-    const leadership = this.#leadership;
     try {
-      if (leadership === undefined) return this.#flushResults.of(log.join(fill).committed);
-      const rejection = leadership.checkAppend(true);
-      if (rejection !== undefined) return Promise.resolve(rejection);
-      return leadership.whenCommitted(log.join(fill).committed, log.logEndOffset);
+      return this.#flushResults.of(log.join(fill).committed);
     } catch (error) {
       return Promise.resolve(toRejectionOrThrow(error));
     }

@@ -2,8 +2,6 @@ import { describe, expect, it } from 'vitest';
 import { REPLICATION_SERVICE } from '../../../../src/cluster/replication/messages.ts';
 import { openStateTable } from '../../../../src/hub/state-tables.ts';
 import type { HubTopic } from '../../../../src/hub/topics/topic.ts';
-import type { BatchWriter } from '../../../../storage/index.ts';
-import { record, write } from '../../../helpers/store-fixture.ts';
 import { LAG_MAX_MS, NODE_IDS, type ReplicaSet, startReplicaSet } from './replica-set.ts';
 
 const PRODUCER = { producerId: 7, producerEpoch: 0, baseSequence: 0, recordCount: 1 };
@@ -13,14 +11,10 @@ function freezeMetadata(set: ReplicaSet, nodeId: number): void {
 }
 
 describe('committing', () => {
-  it('copies appends and shared batches to every replica, and then goes quiet', async () => {
+  it('copies appends to every replica, and then goes quiet', async () => {
     const set = await startReplicaSet();
     expect(await set.produce(1, 'a')).toBe('committed');
-    const publish = (value: string) =>
-      set.handle(1).publish((writer) => write(writer as BatchWriter, record(value)));
-    const published = publish('b');
-    expect(publish('c')).toBe(published);
-    expect(await set.run(published)).toEqual({});
+    for (const value of ['b', 'c']) expect(await set.produce(1, value)).toBe('committed');
     expect(NODE_IDS.map((id) => set.handle(id).log!.flushedOffset)).toEqual([3, 3, 3]);
     await set.inSync();
     for (const id of NODE_IDS) expect(await set.committedValues(id)).toEqual(['a', 'b', 'c']);
