@@ -9,7 +9,7 @@ import { packageVersion } from '../package-files.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { banner } from './banner.ts';
 import { type ConfigOptions, configFromOptions, toLoadOptions } from './config-option.ts';
-import { keepOldGenerationHeadroom } from './old-generation.ts';
+import { fixOldGenerationGrowth } from './old-generation.ts';
 import { listenForSignals } from './signals.ts';
 import { startupProblem } from './startup-error.ts';
 import { createSystemdNotifier } from './systemd.ts';
@@ -22,7 +22,7 @@ export async function start(flags: ConfigOptions, io: CliIo): Promise<number> {
   const log = await createLogger({ ...config.log, output: process.stderr });
   exitOnUncaughtError(log);
   limitYoungGeneration();
-  if (config.broker.cluster !== undefined) keepOldGenerationHeadroom();
+  fixOldGenerationGrowth();
   for (const warning of config.warnings) log.warn('config-warning', { problem: formatIssue(warning) });
   const firstSignal = listenForSignals({ source: process, exit: (code) => process.exit(code), log });
   const brokerRef: { broker?: Broker } = {};
