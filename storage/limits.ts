@@ -35,7 +35,7 @@ export const UNFLUSHED_LOG_BYTES_MAX = 16 * 1024 * 1024;
 export const DEFERRED_FLUSH_MS = 60_000;
 
 /** Commits of this size or more bypass the journal: writing them twice costs more than sharing a flush saves. */
-export const JOURNAL_COMMIT_BYTES_MAX = 16 * 1024;
+export const JOURNAL_COMMIT_BYTES_MAX = 128 * 1024;
 
 /** Maximum bytes per journal flush. */
 export const JOURNAL_BLOCK_BYTES_MAX = 1024 * 1024;

@@ -127,7 +127,7 @@ describe('the journal', () => {
 
   it('is bypassed by large commits and by a lone partition', async () => {
     const machine = await Machine.start();
-    const large = 'x'.repeat(70_000);
+    const large = 'x'.repeat(140_000);
     await machine.commit(large);
     await machine.commit('c', machine.logs.slice(2));
     expect(machine.store.counters).toMatchObject({
