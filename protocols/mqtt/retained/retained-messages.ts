@@ -25,6 +25,7 @@ import type { TableScan } from './table-scan.ts';
 import type { RetainedTailer } from './tailer.ts';
 import { type ChangeRules, type RetainedIndexing, RetainedTailers } from './tailers.ts';
 import { TimeSlicer } from './time-slicer.ts';
+import { TopicCounts } from './topic-counts.ts';
 import type { RetainedEntry, RetainedTopic, TopicWalk } from './topic-index.ts';
 import { TopicIndex } from './topic-index.ts';
 
@@ -64,7 +65,7 @@ export class RetainedMessages {
   readonly pending = new PendingRetained();
   readonly #message = new MessageView();
   /** Pending publishes by topic. They count towards the limits before they are indexed. */
-  readonly #pendingByTopic = new Map<string, number>();
+  readonly #pendingByTopic = new TopicCounts();
   /** The most recent batch, which the next publish may join. */
   #batch: PublishBatch | undefined;
   /** During recovery, each topic's latest change. The table shows neither a write in flight nor when it was cleared. */
@@ -171,7 +172,7 @@ export class RetainedMessages {
       writer.isMarked = true;
       fill(writer);
     });
-    this.#pendingByTopic.set(topic, (this.#pendingByTopic.get(topic) ?? 0) + 1);
+    this.#pendingByTopic.add(topic);
     const batch = this.#batch?.stored === stored ? this.#batch : this.#startBatch(partition, stored);
     batch.topics.push(topic);
     batch.lastOffset = offset;
@@ -186,7 +187,7 @@ export class RetainedMessages {
         result.refused === undefined
           ? await this.#indexing.waitForOffset(partition, (result.baseOffset ?? 0) + batch.lastOffset)
           : result;
-      for (const topic of topics) this.#releasePending(topic);
+      this.#pendingByTopic.remove(topics);
       return tableResult.refused === undefined ? result : tableResult;
     });
     const batch: PublishBatch = { stored, topics, lastOffset: -1, retained };
@@ -257,12 +258,6 @@ export class RetainedMessages {
     this.#sweepTimer?.cancel();
     await this.#indexing.close();
     this.#table.close();
-  }
-
-  #releasePending(topic: string): void {
-    const pendingCount = (this.#pendingByTopic.get(topic) ?? 1) - 1;
-    if (pendingCount > 0) this.#pendingByTopic.set(topic, pendingCount);
-    else this.#pendingByTopic.delete(topic);
   }
 
   #hasCapacityFor(topic: string): boolean {

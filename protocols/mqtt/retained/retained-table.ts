@@ -11,6 +11,7 @@ import {
 } from './retained-record.ts';
 import { RetainedSnapshots } from './snapshots.ts';
 import { TableScan } from './table-scan.ts';
+import { TopicCounts } from './topic-counts.ts';
 import type { RetainedEntry, RetainedTopic, SourcePartition } from './topic-index.ts';
 import { TopicIndex } from './topic-index.ts';
 
@@ -66,7 +67,7 @@ export class RetainedTable {
   readonly #logStats = new Map<number, LogStats>();
   readonly #clock: Clock;
   /** Writes in flight by topic. The index does not reflect them yet. */
-  readonly #writesInFlight = new Map<string, number>();
+  readonly #writesInFlight = new TopicCounts();
   #stopListening: () => void = () => undefined;
   #hasMarker = false;
   #closed = false;
@@ -163,13 +164,9 @@ export class RetainedTable {
     topics: readonly string[],
     writes: readonly Promise<undefined | AppendRejected>[],
   ): Promise<undefined | AppendRejected> {
-    for (const topic of topics) this.#writesInFlight.set(topic, (this.#writesInFlight.get(topic) ?? 0) + 1);
+    for (const topic of topics) this.#writesInFlight.add(topic);
     const failures = await Promise.all(writes);
-    for (const topic of topics) {
-      const remainingWrites = (this.#writesInFlight.get(topic) ?? 1) - 1;
-      if (remainingWrites > 0) this.#writesInFlight.set(topic, remainingWrites);
-      else this.#writesInFlight.delete(topic);
-    }
+    this.#writesInFlight.remove(topics);
     return failures.find((failure) => failure !== undefined);
   }
 
@@ -302,22 +299,25 @@ export class RetainedTable {
     const topic = key.toString('utf8');
     const deadlineMs = expiresAtMs(message);
     const previous = this.index.find(topic);
-    if (previous?.entry !== undefined) {
-      this.#cache.delete(previous.entry);
+    const replaced = previous?.entry;
+    if (previous !== undefined && replaced !== undefined) {
+      this.#cache.delete(replaced);
       this.snapshots.beforeReplace(previous);
     }
-    // An expired message is indexed, so that the sweep deletes it, but not cached.
     const { topicId, partition } = message.source;
+    const hasSameSource = replaced?.source.topicId === topicId && replaced.source.partition === partition;
     const entry: RetainedEntry = {
       statePartition,
       stateOffset,
-      source: this.internSource(topicId, partition),
+      source: hasSameSource ? replaced.source : this.internSource(topicId, partition),
       sourceOffset: message.sourceOffset,
       timestampMs: message.timestampMs,
       expiresAtMs: deadlineMs,
       byteLength: key.length + value.length,
     };
-    this.index.set(topic, entry);
+    if (previous === undefined) this.index.set(topic, entry);
+    else this.index.replace(previous, entry);
+    // An expired message is indexed, so that the sweep deletes it, but not cached.
     if (deadlineMs > this.#clock.now()) this.#cache.add(entry, { topic: key, message });
   }
 

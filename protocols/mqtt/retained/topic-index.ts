@@ -95,6 +95,12 @@ export class TopicIndex {
       }
       node = child;
     }
+    this.replace(node, entry);
+  }
+
+  /** Like {@link set}, for a topic that {@link find} has just returned. */
+  replace(topic: RetainedTopic, entry: RetainedEntry): void {
+    const node = topic as Node;
     if (node.entry === undefined) {
       this.#size++;
       this.#heldBytes += ENTRY_BYTES;

@@ -1,0 +1,15 @@
+import { expect, test } from 'vitest';
+import { TopicCounts } from '../../../../protocols/mqtt/retained/topic-counts.ts';
+
+test.each([3, 5000])('each of %i topics counts until its last operation ends', (length) => {
+  const counts = new TopicCounts();
+  const topics = Array.from({ length }, (_, index) => `device/${index}`);
+  const state = () => [counts.size, topics.filter((topic) => counts.has(topic)).length];
+  for (let round = 0; round < 2; round++) {
+    for (const topic of [...topics, ...topics]) counts.add(topic);
+    counts.remove(topics);
+    expect(state()).toEqual([length, length]);
+    counts.remove(topics);
+    expect(state()).toEqual([0, 0]);
+  }
+});
