@@ -2,6 +2,7 @@
 import type { ClusterStatus } from '../../admin/node/cluster.ts';
 import type { AdminClient, AdminOptions } from '../admin-client.ts';
 import { parseInteger } from '../arguments.ts';
+import { CommandError } from '../command-error.ts';
 import {
   addAdminCommand,
   addCommandGroup,
@@ -35,15 +36,14 @@ export const nodeCells = (node: NodeStatus) => [
   node.inSyncReplicas,
 ];
 
-const listNodes = async (admin: AdminClient) =>
-  (await admin.request<ClusterStatus>('GET', '/api/v1/cluster')).nodes;
+const getStatus = (admin: AdminClient) => admin.request<ClusterStatus>('GET', '/api/v1/cluster');
 
 export function addNodeCommands(cli: CommandLine): void {
   const { io } = cli;
   const group = addCommandGroup(cli, 'nodes', 'list, drain and remove the nodes of a cluster', EXAMPLES);
   addAdminCommand(group, 'list', 'list the nodes with their leaders and replicas', ['nodes list']).action(
     adminAction(cli, async (admin, options: AdminOptions) =>
-      printItems(io, options, await listNodes(admin), NODE_HEADINGS, nodeCells),
+      printItems(io, options, (await getStatus(admin)).nodes, NODE_HEADINGS, nodeCells),
     ),
   );
 
@@ -68,7 +68,9 @@ export function addNodeCommands(cli: CommandLine): void {
             const isPending = force || wait === false;
             if (describeRemaining !== undefined && !dryRun && !isPending) {
               await waitWithProgress(io, async () => {
-                const node = (await listNodes(admin)).find((other) => other.nodeId === nodeId);
+                const { current, nodes } = await getStatus(admin);
+                if (!current) return 'waiting for etcd';
+                const node = nodes.find((other) => other.nodeId === nodeId);
                 return node === undefined || node.state === 'down' ? undefined : describeRemaining(node);
               });
             }
@@ -82,10 +84,12 @@ export function addNodeCommands(cli: CommandLine): void {
     'drain',
     'drained',
     'move leadership and MQTT clients off a node',
-    ({ leaders, inSyncReplicas }) =>
-      leaders + inSyncReplicas === 0
+    ({ nodeId, state, leaders, inSyncReplicas }) => {
+      if (state === 'live') throw new CommandError(`Node ${nodeId} was undrained before the drain finished.`);
+      return leaders + inSyncReplicas === 0
         ? undefined
-        : `${leaders} leaders and ${inSyncReplicas} in-sync replicas remain`,
+        : `${leaders} leaders and ${inSyncReplicas} in-sync replicas remain`;
+    },
   )
     .option('--force', 'drain even if a partition falls below min.insync.replicas, and do not wait')
     .option(...NO_WAIT);
@@ -93,8 +97,12 @@ export function addNodeCommands(cli: CommandLine): void {
     'undrain',
     'returned to service',
     'return a drained node to service',
-    ({ replicas, inSyncReplicas }) =>
-      replicas === inSyncReplicas ? undefined : `${inSyncReplicas} of ${replicas} replicas are in sync`,
+    ({ nodeId, state, replicas, inSyncReplicas }) => {
+      if (state === 'draining') throw new CommandError(`Node ${nodeId} was drained again or is stopping.`);
+      return replicas === inSyncReplicas
+        ? undefined
+        : `${inSyncReplicas} of ${replicas} replicas are in sync`;
+    },
   ).option(...NO_WAIT);
   addChange('remove', 'removed', 'remove a stopped node that has no replicas');
 }

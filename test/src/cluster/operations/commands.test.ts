@@ -144,6 +144,20 @@ describe('a replicated cluster', () => {
     await cluster.settled();
   });
 
+  it.each([
+    ['drain', 'undrain', 'Node 3 was undrained'],
+    ['undrain', 'drain', 'Node 3 was drained again'],
+  ] as const)('stops waiting for a node to %s after a concurrent %s', async (verb, opposite, reason) => {
+    const operations = hub().cluster.operations!;
+    const reversed = vi.spyOn(operations, verb).mockImplementation(async () => {
+      reversed.mockRestore();
+      return (await operations[verb](3)) ?? operations[opposite](3);
+    });
+    await expectRefusal(`nodes ${verb} 3`, reason);
+    await succeed('nodes undrain 3');
+    await cluster.settled();
+  });
+
   it('accepts only one of two concurrent drains', async () => {
     const results = await Promise.all(
       [2, 3].map((id) => cluster.node(id).broker.hub.cluster.operations!.drain(id)),
