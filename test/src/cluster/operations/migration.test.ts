@@ -1,3 +1,4 @@
+import { randomUUID } from 'node:crypto';
 import {
   mkdirSync,
   mkdtempSync,
@@ -12,14 +13,16 @@ import { join } from 'node:path';
 import { afterEach, expect, it, vi } from 'vitest';
 import { startBroker } from '../../../../src/broker.ts';
 import { migrateToCluster } from '../../../../src/cluster/offline/migration.ts';
+import { journalFileName } from '../../../../storage/files/file-names.ts';
 import { type FileSystem, nodeFileSystem } from '../../../../storage/index.ts';
+import { blockOfPatch, checksumSeed } from '../../../../storage/journal/journal-format.ts';
 import { SHARED_VOLUME_SETTINGS, TestCluster } from '../../../helpers/cluster.ts';
 import { recordingLogger } from '../../../helpers/hub.ts';
 import { kafkajsOn } from '../../../helpers/kafka-clients.ts';
 import { connectMqtt } from '../../../release/application.ts';
 import { type Shutdown, unpackFixture } from '../../../release/data-archive.ts';
 import { BILLING_OFFSETS, BINARY, COUNTER, MQTT5_SESSION } from '../../../release/sample-data.ts';
-import { runCommand } from '../../cli/run-command.ts';
+import { captureCommand, closedAddress, runCommand } from '../../cli/run-command.ts';
 import { publish } from '../records.ts';
 import { INTERRUPTED, MQTT_LISTENER, offline } from './fixture.ts';
 
@@ -145,6 +148,43 @@ it('changes nothing for a crashed node, a running node or a dry run', async () =
   const identity = readFileSync(join(directory, 'node.json'));
   await offline(cluster, 1, (context) => migrateToCluster(context, true));
   expect([etcdContents().size, readFileSync(join(directory, 'node.json'))]).toEqual([0, identity]);
+});
+
+it('changes nothing until a journal that outlived a clean stop has been replayed', async () => {
+  prepare();
+  const name = journalFileName(1, randomUUID());
+  const block = blockOfPatch({
+    target: { topicDirectory: 'deleted', topicId: 'id', partition: 0, leaderEpoch: 0, baseOffset: 0 },
+    extents: [{ position: 0, bytes: Buffer.from('batch') }],
+  });
+  mkdirSync(join(directory, 'journal'));
+  writeFileSync(join(directory, 'journal', name), block.finish(checksumSeed(name)));
+  const identity = readFileSync(join(directory, 'node.json'));
+  await expect(migrate()).rejects.toThrow('start it once without [cluster]');
+  expect([etcdContents().size, readFileSync(join(directory, 'node.json'))]).toEqual([0, identity]);
+  await (await startAlone()).stop();
+  expect(await migrate()).toMatchObject({ isNew: true });
+});
+
+it.each([
+  ['unmounted', 'does not exist; mount the volume and create it'],
+  ['.', 'contains server.data_dir, which must be on a local disk'],
+])('refuses the shared directory "%s" before it contacts etcd', async (sharedDirectory, problem) => {
+  prepare();
+  const toml = `
+server.data_dir = "node-1"
+listener = [{ name = "peer", protocol = "peer", bind = "127.0.0.1:0", anonymous = true }]
+[cluster]
+name = "test"
+etcd.endpoints = ["${await closedAddress()}"]
+mode = "shared-volume"
+shared_dir = "${sharedDirectory}"
+`;
+  writeFileSync(join(cluster.directory, 'node.toml'), toml);
+  const { exitCode, err } = await captureCommand('cluster init --config node.toml --from node-1', '', {
+    workingDirectory: cluster.directory,
+  });
+  expect([exitCode, err.trim().split('\n')]).toEqual([1, [expect.stringContaining(problem)]]);
 });
 
 it('changes nothing unless every log is where the cluster will look for it', async () => {
