@@ -10,7 +10,8 @@ import type { HubNode } from '../harness/hub-node.ts';
 import { type ClusterOptions, ProcessCluster } from '../harness/process-cluster.ts';
 import { until } from '../harness/until.ts';
 import { FAULTS, type FaultContext } from './faults.ts';
-import { readIdenticalReplicas, readLogs } from './stored-logs.ts';
+import { awaitReplication, readIdenticalReplicas } from './replica-comparison.ts';
+import { readLogs } from './stored-logs.ts';
 import type { Workload, WorkloadFactory } from './workload.ts';
 
 const HOLD_MS_MAX = 1200;
@@ -78,10 +79,13 @@ export async function finishAndVerify(
   await Promise.all(workloads.map((workload) => workload.finish())).finally(() => checkAll(workloads));
   await cluster.stopClients();
   await cluster.recover();
+  const { volumeDirectory } = cluster;
+  const replicatedEnds = volumeDirectory ? new Map() : await awaitReplication(cluster);
   await Promise.all(cluster.hubs.map((hub) => hub.stop('SIGTERM')));
   deepEqual(internalErrorsOf(cluster).slice(0, 5), []);
-  const { volumeDirectory } = cluster;
-  const logs = await (volumeDirectory ? readLogs(volumeDirectory) : readIdenticalReplicas(cluster.hubs));
+  const logs = await (volumeDirectory
+    ? readLogs(volumeDirectory)
+    : readIdenticalReplicas(cluster, replicatedEnds));
   return [
     ...workloads.map((workload) => workload.verify(logs)),
     `${logs.size} partitions are ${volumeDirectory ? 'valid on the shared volume' : 'identical on all nodes'}`,

@@ -1,35 +1,17 @@
-// Reads the data directories of a stopped cluster and compares the replicas.
-import { deepEqual, equal, fail, ok } from 'node:assert/strict';
+// Reads the data directories of a stopped cluster.
+import { deepEqual, fail } from 'node:assert/strict';
 import { type FileSystem, nodeFileSystem } from '../../../storage/index.ts';
 import { dumpFrames, findInspectionTarget, listSegmentFiles } from '../../../storage/inspect/index.ts';
 import { inspect } from '../../helpers/inspect.ts';
-import type { HubNode } from '../harness/hub-node.ts';
 
 export interface StoredLog {
-  /** The offset, leader epoch, length and verified checksum of each batch. */
-  readonly batches: string[];
+  /** `summary` has the offset, leader epoch, length and verified checksum. */
+  readonly batches: { readonly endOffset: number; readonly summary: string }[];
   readonly values: string[];
 }
 
 /** By `topic:partition`. */
 export type StoredLogs = ReadonlyMap<string, StoredLog>;
-
-export async function readIdenticalReplicas(hubs: readonly HubNode[]): Promise<StoredLogs> {
-  const [first, ...others] = await Promise.all(hubs.map((hub) => readLogs(hub.dataDirectory)));
-  ok(first?.size, 'no logs were found');
-  for (const [index, logs] of others.entries()) {
-    const nodes = `nodes ${hubs[0]!.nodeId} and ${hubs[index + 1]!.nodeId}`;
-    for (const name of new Set([...first.keys(), ...logs.keys()])) {
-      const [left = [], right = []]: (string[] | undefined)[] = [
-        first.get(name)?.batches,
-        logs.get(name)?.batches,
-      ];
-      for (let at = 0; at < Math.max(left.length, right.length); at++)
-        equal(left[at], right[at], `${name} differs on ${nodes}: ${left[at]} and ${right[at]}`);
-    }
-  }
-  return first;
-}
 
 /** Verifies and reads a data directory or a shared volume. */
 export async function readLogs(dataDirectory: string): Promise<StoredLogs> {
@@ -49,9 +31,10 @@ async function readLog(fileSystem: FileSystem, directory: string): Promise<Store
       if (frame.kind === 'invalid') fail(`${path}: ${frame.reason}`);
       else if (frame.kind === 'record') log.values.push(`${frame.value}`);
       else
-        log.batches.push(
-          `offset ${frame.offset}, epoch ${frame.leaderEpoch}, ${frame.byteLength} bytes, CRC ${frame.checksum}`,
-        );
+        log.batches.push({
+          endOffset: Number(frame.offset) + frame.lastOffsetDelta + 1,
+          summary: `offset ${frame.offset}, epoch ${frame.leaderEpoch}, ${frame.byteLength} bytes, CRC ${frame.checksum}`,
+        });
     }
   }
   return log;
