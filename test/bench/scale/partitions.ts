@@ -161,7 +161,7 @@ export const partitionCount: Curve<PartitionsFixture> = {
     {
       name: 'append to all, round-robin',
       unit: 'record',
-      expectation: 'partitions do not share flushes, and files are reopened above the open-file limit',
+      expectation: 'write-backs get smaller, and files are reopened above the open-file limit',
       measure: (fixture) => fixture.hub.sample(() => appendRoundRobin(fixture, SPREAD_APPENDS)),
     },
     {
