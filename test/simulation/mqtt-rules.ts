@@ -78,6 +78,10 @@ export const MQTT_RULES = {
     schedule: 'isolated-retained-index',
     edits: [['protocols/mqtt/retained/cluster-indexing.ts', '() => this.#catchUp()', 'async () => {}']],
   },
+  'duplicate-waits-for-retained-table': {
+    schedule: 'repeated-retained-publish',
+    edits: [['protocols/mqtt/handlers/publish.ts', 'context.retained.confirmCopied(partition)', 'undefined']],
+  },
   'retained-read-waits-for-leaders': {
     schedule: 'pending-retained-change',
     edits: [

@@ -47,6 +47,9 @@ export class UnstoredBytes {
 /** A message that may have been stored cannot be refused. Closing the connection makes the client send it again. */
 const OUTCOME_UNKNOWN = REASON.SERVER_BUSY;
 
+/** Takes the place of the QoS in an entry that gets a PUBREC but leaves the session's state unchanged. */
+const QOS_2_DUPLICATE = 3;
+
 /** Initial capacity of the ring buffer. */
 const ENTRIES_MIN = 16;
 
@@ -150,15 +153,28 @@ export class PublishFlow {
   /** Rejects a publish without appending it. The acknowledgement still waits for earlier publishes. */
   reject(reasonCode: number, message: string, qos: QoS, packetId: number): void {
     this.#push(packEntry(qos, packetId));
+    this.#addCompleted(reasonCode, message);
+  }
+
+  #addCompleted(reasonCode: number, message: string): void {
     this.#batches.push({ logWrite: undefined, reasonCode, message, count: 1, bytes: 0 });
     this.#acknowledgeCompleted();
   }
 
-  /** Acknowledges a duplicate QoS 2 publish without storing it again [MQTT-4.3.3-10]. */
-  acknowledgeDuplicate(packetId: number): void {
+  /**
+   * Acknowledges a duplicate QoS 2 publish without storing it again [MQTT-4.3.3-10].
+   * @param confirm may return work that the acknowledgement must wait for. Its failures must be uncertain.
+   */
+  acknowledgeDuplicate(
+    packetId: number,
+    confirm?: () => Promise<Published | AppendRejected> | undefined,
+  ): void {
     const { session } = this.#options;
     if (session.received.get(packetId) !== 'stored') return;
-    session.acknowledge(ACKNOWLEDGEMENT.PUBREC, packetId, REASON.SUCCESS);
+    const confirmation = confirm?.();
+    this.#push(packEntry(QOS_2_DUPLICATE, packetId));
+    if (confirmation === undefined) this.#addCompleted(REASON.SUCCESS, '');
+    else this.#startBatch(confirmation, 0);
   }
 
   /** Stops acknowledging. Pending bytes stay counted until their writes finish. */
@@ -264,6 +280,6 @@ export class PublishFlow {
 }
 
 /** Packs QoS and packet ID. Returns 0 for QoS 0, which is not acknowledged. */
-function packEntry(qos: QoS, packetId: number): number {
+function packEntry(qos: QoS | typeof QOS_2_DUPLICATE, packetId: number): number {
   return qos === 0 ? 0 : (qos << 16) | packetId;
 }

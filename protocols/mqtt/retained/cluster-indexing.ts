@@ -70,12 +70,16 @@ export class ClusterIndexing implements RetainedIndexing {
   }
 
   /** The record is committed, so it will be retained even if this fails. */
-  async waitForOffset(partition: Partition, offset: number): Promise<Result> {
+  async waitForOffset(partition: Partition, offset: number | undefined): Promise<Result> {
     const result = (await this.#askLeader(partition, offset, PUBLISHER_TIMEOUT_MS)) ?? {
       refused: 'timeout',
       message: 'The message was stored but is not retained yet',
     };
     return result.refused === undefined ? result : { ...result, isUncertain: true };
+  }
+
+  confirmCopied(partition: Partition): Promise<Result> {
+    return this.waitForOffset(partition, undefined);
   }
 
   async settled(): Promise<void> {

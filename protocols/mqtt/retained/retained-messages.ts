@@ -195,6 +195,11 @@ export class RetainedMessages {
     return batch;
   }
 
+  /** In a cluster, waits until the table reflects all of a partition's committed records. Never rejects. */
+  confirmCopied(partition: Partition): Promise<Published | AppendRejected> | undefined {
+    return this.#indexing.confirmCopied?.(partition);
+  }
+
   /** Resolves when the index has caught up with the logs. Returns undefined if it already has. */
   settled(): Promise<unknown> | undefined {
     return this.#indexing.settled();

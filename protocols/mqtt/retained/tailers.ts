@@ -30,6 +30,8 @@ export interface RetainedIndexing {
   backlog(): IndexBacklog | undefined;
   /** Resolves when the table reflects a committed record. */
   waitForOffset(partition: Partition, offset: number): Promise<Published | AppendRejected>;
+  /** See {@link RetainedMessages.confirmCopied}. */
+  confirmCopied?(partition: Partition): Promise<Published | AppendRejected>;
   /** Writes tombstones that recovery will not undo. */
   delete(changes: readonly RetainedChange[]): Promise<undefined | AppendRejected>;
   close(): Promise<void>;

@@ -111,6 +111,26 @@ const pendingRetainedChange: Schedule = async (world) => {
   assert.equal(payloads[0], 'new', 'stale retained value');
 };
 
+/** A client repeats a retained QoS 2 publish that is committed, but that its leader cannot copy to the table yet. */
+const repeatedRetainedPublish: Schedule = async (world) => {
+  const { writer, reader, write, verify } = await retained(await startMqtt(world));
+  await world.recovered();
+  elect(world, { topic: 'status', partition: 0 }, 2);
+  elect(world, { topic: '__mqtt_retained', partition: 0 }, 3);
+  await world.recovered();
+  await write(false);
+  const release = holdRequests(world, 2, 'mqtt.retained.write');
+  const written = write(false);
+  await world.clock.sleep(SETTLE_MS);
+  await writer.move('abandon', 1);
+  await world.clock.sleep(SETTLE_MS);
+  await reader.move('disconnect', 1);
+  await world.clock.sleep(RETAINED_WAIT_MS);
+  release();
+  await written;
+  await verify();
+};
+
 /** A client publishes and unsubscribes while its new subscription still waits for the retained index. */
 const earlyUnsubscribe: Schedule = async (world) => {
   const { environment, publish, verify } = await arrangeClients(world);
@@ -155,6 +175,7 @@ function holdRequests(world: World, nodeId: number, method: string): () => void 
 export const MQTT_SCHEDULES: Readonly<Record<string, Schedule>> = {
   'isolated-retained-index': isolatedRetainedIndex,
   'pending-retained-change': pendingRetainedChange,
+  'repeated-retained-publish': repeatedRetainedPublish,
   'early-unsubscribe': earlyUnsubscribe,
   'lost-delivery': lostDelivery,
   'lost-pubrec': lostPubrec,
