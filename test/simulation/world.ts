@@ -123,6 +123,8 @@ export class World {
 
   /** The partition's copies on the serving nodes, by node ID. */
   replicasOf(source: TopicPartition): Map<number, Partition> {
+    // A deletion that timed out can reach etcd at any time, and before the nodes learn of it.
+    if (this.etcd.entries.get(`${KEY_PREFIX}topic/${source.topic}`)?.value === undefined) return new Map();
     return new Map(
       this.recordOf(source).replicas.flatMap((id) => {
         const replica = this.node(id).process?.member.hub.topics.partition(source.topic, source.partition);
