@@ -75,7 +75,8 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     );
     return () => {
       node.files.arm();
-      if (node.actor === actor) node.kill();
+      // A kill disarms the fault, but a fault armed while the node was down strikes a later process.
+      if (actor === undefined || node.actor === actor) node.kill();
       node.start();
     };
   },

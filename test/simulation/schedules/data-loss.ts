@@ -6,6 +6,7 @@ import { isCandidate } from '../../../src/cluster/replication/isr-changes.ts';
 import { CHECKPOINT_INTERVAL_MS } from '../../../src/cluster/replication/limits.ts';
 import type { FaultyFileSystem } from '../../helpers/faulty-file-system.ts';
 import { KEY_PREFIX } from '../config.ts';
+import { FAULTS } from '../faults.ts';
 import type { TopicPartition } from '../kafka-client.ts';
 import type { World } from '../world.ts';
 import { holdWrites, RECORD, RELAXED_FLUSH, setUp } from './replica-steps.ts';
@@ -57,6 +58,22 @@ const damageLog =
   };
 
 export const DATA_LOSS_SCHEDULES: Record<string, Schedule> = {
+  /** The disk fails while node 3 is down, so the error strikes its next process during the catch-up. */
+  async 'disk-error-while-down'(world) {
+    const node = world.node(3);
+    world.storeOptions = { ...world.storeOptions, journalBytes: 0 };
+    await setUp(world);
+    // With existing segments the error would strike while the log opens, which is retried.
+    const start = FAULTS['disk-loss']!(world, node)!;
+    const end = FAULTS['disk-error']!(world, node)!;
+    // The fault may have chosen a full disk, which needs no restart.
+    node.files.arm({ kind: 'write-fails', code: 'EIO', afterBytes: 0 });
+    start();
+    await world.until('the write fails', () => !node.files.isArmed);
+    await world.clock.sleep(SETTLE_MS);
+    end();
+    await world.recovered();
+  },
   'short-log': damageLog(CHECKPOINT_INTERVAL_MS + SETTLE_MS, (files, segments) =>
     files.overwrite(segments.at(-1)!, Buffer.alloc(0)),
   ),
