@@ -82,6 +82,10 @@ export const MQTT_RULES = {
     schedule: 'repeated-retained-publish',
     edits: [['protocols/mqtt/handlers/publish.ts', 'context.retained.confirmCopied(partition)', 'undefined']],
   },
+  'retained-read-confirms-leader': {
+    schedule: 'deposed-retained-leader',
+    edits: [['src/cluster/forwarding/offset-refresh.ts', 'isSynced || !topic.internal', 'true']],
+  },
   'retained-read-waits-for-leaders': {
     schedule: 'pending-retained-change',
     edits: [

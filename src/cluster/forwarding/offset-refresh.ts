@@ -1,7 +1,8 @@
 // Brings this node's view of topics and offsets up to date, so that a read sees every write acknowledged before it.
 //
 // After a linearizable read of the metadata, each such write belongs to a known leader epoch or an earlier one. A leader
-// that has committed its epoch's start has them all below its high watermark, so no barrier is needed.
+// that has committed its epoch's start has them all below its high watermark, so no barrier is needed. If that read fails,
+// a known leader may have been replaced: state topics then need the barrier, and other topics' offsets may lag.
 import type { Partition, Topics, TopicView } from '../../../protocols/port/index.ts';
 import { CoalescedWork } from '../../../storage/base/coalesced-work.ts';
 import { delay, withDeadline } from '../../../storage/base/timeout.ts';
@@ -37,22 +38,32 @@ export class OffsetRefresh {
 
   /** See {@link DataPlane.refreshOffsets}. */
   async run(name: string | undefined): Promise<readonly Partition[]> {
-    await this.#syncMetadata();
+    const isSynced = await this.#syncMetadata();
     if (name === undefined) return this.#ofAllTopics.run();
     const topic = this.#parts.topics.get(name);
     if (topic === undefined) return [];
     const refresh = this.#byTopic.get(topic) ?? new CoalescedWork(() => this.#refresh(topic.partitions));
     this.#byTopic.set(topic, refresh);
-    return refresh.run();
+    if (isSynced || !topic.internal) return refresh.run();
+    const confirmedEnds = await Promise.all(
+      topic.partitions.map((partition) => this.#parts.proxyOf(partition)?.commitTail(0)),
+    );
+    const stale = await refresh.run();
+    return topic.partitions.filter(
+      (partition, index) => confirmedEnds[index] === undefined || stale.includes(partition),
+    );
   }
 
-  /** While etcd is down, topics and leaders cannot change, and readers should not each wait for its timeout. */
-  async #syncMetadata(): Promise<void> {
+  /** Returns whether the metadata is current. While etcd is down, readers should not each wait for its timeout. */
+  async #syncMetadata(): Promise<boolean> {
     const { metadata, clock } = this.#context;
     const syncing = metadata.sync().then((isSynced) => {
       this.#isEtcdReachable = isSynced;
+      return isSynced;
     });
-    await (this.#isEtcdReachable ? syncing : withDeadline(clock, REFRESH_CHECK_MS, syncing));
+    return (
+      (await (this.#isEtcdReachable ? syncing : withDeadline(clock, REFRESH_CHECK_MS, syncing))) === true
+    );
   }
 
   async #refresh(partitions: readonly Partition[]): Promise<readonly Partition[]> {

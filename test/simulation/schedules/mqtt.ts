@@ -71,19 +71,35 @@ const unnoticedTakeover: Schedule = async (world) => {
 };
 
 /** A client subscribes on node 1, whose index lacks the latest retained value and cannot catch up. */
-const isolatedRetainedIndex: Schedule = async (world) => {
-  const { writer, reader, write, subscribe, verify } = await retained(await startMqtt(world));
-  await writer.move('disconnect', 3);
+const isolatedRetainedIndex =
+  (tableLeader: number): Schedule =>
+  async (world) => {
+    const { writer, reader, write, subscribe, verify } = await retained(await startMqtt(world));
+    await world.recovered();
+    elect(world, { topic: '__mqtt_retained', partition: 0 }, tableLeader);
+    await world.recovered();
+    await writer.move('disconnect', 3);
+    await write(false);
+    await reader.move('disconnect', 1);
+    await world.clock.sleep(SETTLE_MS);
+    const heal = await deposeSilently(world, 1);
+    await write(false);
+    await subscribe(reader.session);
+    await world.clock.sleep(RETAINED_WAIT_MS);
+    heal();
+    await world.recovered();
+    await verify();
+  };
+
+/** Every node serves retained messages while etcd is down. */
+const retainedWithoutEtcd: Schedule = async (world) => {
+  const { write, verify } = await retained(await startMqtt(world));
   await write(false);
-  await reader.move('disconnect', 1);
-  await world.clock.sleep(SETTLE_MS);
-  const heal = await deposeSilently(world, 1);
-  await write(false);
-  await subscribe(reader.session);
-  await world.clock.sleep(RETAINED_WAIT_MS);
-  heal();
   await world.recovered();
+  world.etcd.setDown(true);
+  await world.clock.sleep(RETAINED_WAIT_MS);
   await verify();
+  world.etcd.setDown(false);
 };
 
 /** A client subscribes after a retained message is committed, but before its leader has copied it to the table. */
@@ -173,7 +189,9 @@ function holdRequests(world: World, nodeId: number, method: string): () => void 
 }
 
 export const MQTT_SCHEDULES: Readonly<Record<string, Schedule>> = {
-  'isolated-retained-index': isolatedRetainedIndex,
+  'isolated-retained-index': isolatedRetainedIndex(2),
+  'deposed-retained-leader': isolatedRetainedIndex(1),
+  'retained-without-etcd': retainedWithoutEtcd,
   'pending-retained-change': pendingRetainedChange,
   'repeated-retained-publish': repeatedRetainedPublish,
   'early-unsubscribe': earlyUnsubscribe,
