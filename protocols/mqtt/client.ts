@@ -61,8 +61,13 @@ export interface Client {
   topicError: TopicError | undefined;
   /** True until CONNECT is accepted or the connection ends. */
   readonly isAwaitingConnect: boolean;
-  /** True if the client has closed its side and all its packets have been read. */
-  readonly isHalfClosed: boolean;
+  /**
+   * True if the client is known to have closed the socket before CONNACK, so it may since have opened a newer connection.
+   * False if a QoS 0 publish follows CONNECT, because such a client needs no response and will not repeat the message.
+   */
+  readonly isAbandoned: boolean;
+  /** Resolves when {@link isAbandoned} reflects all input that reached this host before the call. */
+  pollInput(): Promise<void>;
   /** Marks the client as connected. CONNACK has already been queued. */
   accept(accepted: AcceptedConnection): void;
   /** Rejects CONNECT: sends `connack`, if given, and closes. */

@@ -1,6 +1,7 @@
 // One client connection: frames input, dispatches packets, applies backpressure and closes. Bad input affects only this
 // connection.
 import type { Duplex } from 'node:stream';
+import { nextTurn } from '../../storage/base/event-loop.ts';
 import type { Timer, TopicError } from '../port/index.ts';
 import type {
   AcceptedConnection,
@@ -19,7 +20,7 @@ import { type FlushQueue, Output, type OutputBuffers } from './output/output.ts'
 import { type AuthPacket, readAuth } from './packets/auth.ts';
 import { encodeDisconnect } from './packets/cold-packets.ts';
 import type { WillPacket } from './packets/connect.ts';
-import { FRAME, findFrame, hasValidFlags, PACKET_TYPE } from './packets/framing.ts';
+import { containsQos0Publish, FRAME, findFrame, hasValidFlags, PACKET_TYPE } from './packets/framing.ts';
 import { InputBuffer } from './packets/input-buffer.ts';
 import type { PublishCallbacks, PublishFlow } from './publish/publish-flow.ts';
 import { PublishQuota } from './publish/quota.ts';
@@ -29,6 +30,7 @@ import { REASON } from './reason-codes.ts';
 import { type AuthChannel, Authentication, type TransportSecurity } from './security/authentication.ts';
 import type { Session } from './session/session.ts';
 import type { ConnectRejection } from './transports/rejection.ts';
+import { WebSocketStream } from './transports/websocket-stream.ts';
 
 interface ConnectionOptions {
   /** A TCP socket or a WebSocket stream. */
@@ -214,8 +216,16 @@ export class Connection implements Client, AuthChannel {
     return this.#state === 'awaiting-connect';
   }
 
-  get isHalfClosed(): boolean {
-    return this.#input.length === 0 && this.#socket.readableEnded;
+  get isAbandoned(): boolean {
+    const socket = this.#socket;
+    const isClosed =
+      socket.readableEnded || socket.destroyed || (socket instanceof WebSocketStream && socket.isClosing);
+    return isClosed && !containsQos0Publish(this.#input.bytes, this.#input.start, this.#input.end);
+  }
+
+  /** The first turn may end without polling. libuv stops at a short read, so data and EOF then take one poll each. */
+  async pollInput(): Promise<void> {
+    for (let turn = 0; turn < 3; turn++) await nextTurn();
   }
 
   takeOver(): void {
@@ -275,7 +285,7 @@ export class Connection implements Client, AuthChannel {
   #watchPendingConnect(): void {
     const { length } = this.#input;
     if (length > this.context.options.connectBytesMax) this.#socket.pause();
-    else if (this.isHalfClosed && this.#verification !== undefined) {
+    else if (length === 0 && this.#socket.readableEnded && this.#verification !== undefined) {
       this.#closeSilently('the client closed the connection during authentication');
     }
   }

@@ -30,3 +30,7 @@ export function notAuthorized(message: string): MqttError {
 export function unavailableError(message: string): MqttError {
   return new MqttError('unavailable', REASON.SERVER_UNAVAILABLE, message);
 }
+
+export function abandonedError(): MqttError {
+  return unavailableError('The client has closed the connection');
+}

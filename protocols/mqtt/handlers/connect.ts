@@ -3,7 +3,7 @@
 import { BRIDGE_CLIENT_ID_PREFIX, isBridgeStateTopic, isLocalBridge } from '../bridge-names.ts';
 import type { AcceptedConnection, Client, Context } from '../client.ts';
 import { toRetainedContext } from '../client.ts';
-import { MqttError, malformed, notAuthorized, unavailableError } from '../errors.ts';
+import { abandonedError, MqttError, malformed, notAuthorized, unavailableError } from '../errors.ts';
 import type { MqttOptions } from '../options.ts';
 import type { ConnackProperties } from '../packets/cold-packets.ts';
 import { encodeConnack } from '../packets/cold-packets.ts';
@@ -148,6 +148,8 @@ function accept(
   const isReserved = context.options.bridges.some(({ name }) => clientId === BRIDGE_CLIENT_ID_PREFIX + name);
   if (isReserved && !isLocalBridge(principal))
     throw badClientId('The client ID is reserved for a bridge of this server');
+  // The client may have connected again during a slow login or hook.
+  checkNotAbandoned(connect);
   const { sessions } = context;
   if (sessions.isClustered) return acceptInCluster(connect, sessions.attachments);
   const storesWill = packet.will !== undefined && sessions.isServing(clientId);
@@ -179,6 +181,11 @@ function checkWillAccess({ client, packet: { will }, principal }: ConnectAttempt
   if (!authorizePublish(hub, principal, routes.find(topic, 0, topic.length))) {
     throw notAuthorized('Not authorized to publish to the will topic');
   }
+}
+
+/** Throws if an abandoned CONNECT would displace a connection of this node. */
+function checkNotAbandoned({ client, clientId }: ConnectAttempt): void {
+  if (client.context.clients.has(clientId) && client.isAbandoned) throw abandonedError();
 }
 
 /** Disconnects the same user's previous connection with this client ID [MQTT-3.1.4-3]. */
@@ -246,8 +253,10 @@ async function acceptInCluster(connect: ConnectAttempt, attachments: Attachments
     const fields = { clientId, principal, expirySeconds, clean: packet.clean, will };
     // Leaves time to send a refusal before the CONNECT timeout closes the connection.
     const { records, isResumed } = await attachment.attach(fields, options.connectTimeoutMs / 2);
+    // A revocation can be lost, so either this connection or another of this node may have been fenced unnoticed.
+    if (clients.has(clientId)) await client.pollInput();
     if (!client.isAwaitingConnect) return;
-    // This node may not have learned yet that an earlier connection was fenced.
+    checkNotAbandoned(connect);
     clients.get(clientId)?.takeOver();
     // The session may have been on another node since this progress was saved.
     retained.pending.take(clientId);

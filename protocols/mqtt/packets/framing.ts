@@ -67,6 +67,14 @@ export function findFrame(
   return at + length <= end ? FRAME.COMPLETE : FRAME.NEED_MORE;
 }
 
+/** Whether one of the complete packets from `start` to `end` is a PUBLISH with QoS 0. */
+export function containsQos0Publish(bytes: Uint8Array, start: number, end: number): boolean {
+  const bounds = { bodyStart: 0, bodyEnd: 0 };
+  for (let at = start; findFrame(bytes, at, end, end - at, bounds) === FRAME.COMPLETE; at = bounds.bodyEnd)
+    if (bytes[at]! >> 4 === PACKET_TYPE.PUBLISH && (bytes[at]! & 0b0110) === 0) return true;
+  return false;
+}
+
 /**
  * Validates the fixed header flags [MQTT-2.1.3-1]; those of PUBLISH are checked by its decoder. MQTT 3.1 (version 3)
  * allows DUP on other packets and ignores unused bits (3.1 section 2.1).

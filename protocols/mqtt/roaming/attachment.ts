@@ -21,8 +21,9 @@ const FENCED: AppendRejected = { refused: 'fenced-epoch', message: 'The connecti
 
 export interface AttachedClient {
   readonly isAwaitingConnect: boolean;
-  readonly isHalfClosed: boolean;
+  readonly isAbandoned: boolean;
   readonly session: Session | undefined;
+  pollInput(): Promise<void>;
   takeOver(): void;
   fail(error: unknown): void;
 }

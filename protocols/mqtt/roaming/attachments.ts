@@ -60,7 +60,7 @@ export class Attachments implements AttachmentHost {
       verifierCount: 0,
     }));
     this.#stopListening = [
-      this.#serve('status', ({ connectionId }) => this.#statusOf(connectionId)),
+      this.#serve('status', (request) => this.#statusOf(request)),
       this.#serve('revoke', (request) => this.#revoke(request)),
       this.#serve('verify', ({ partition }) => {
         this.#verify((attachment) => attachment.partition === partition);
@@ -122,11 +122,12 @@ export class Attachments implements AttachmentHost {
     return this.#hub.cluster.peers.handle(peerMethod(name), handler);
   }
 
-  #statusOf(connectionId: string): ConnectionStatus {
+  async #statusOf({ connectionId, pollsInput }: HolderMethods['status'][0]): Promise<ConnectionStatus> {
+    if (pollsInput) await this.#byConnectionId.get(connectionId)?.client.pollInput();
     const attachment = this.#byConnectionId.get(connectionId);
     if (attachment === undefined) return 'unknown';
     if (!attachment.isConnecting) return 'attached';
-    return attachment.client.isHalfClosed ? 'half-closed' : 'connecting';
+    return attachment.client.isAbandoned ? 'half-closed' : 'connecting';
   }
 
   async #revoke({ connectionId, cause }: HolderMethods['revoke'][0]): Promise<Ending> {

@@ -2,7 +2,7 @@
 // each sees the committed result of the previous one. Methods may throw RetryLater.
 import type { PeerIdentity, StateRecord } from '../../port/index.ts';
 import { isLocalBridge } from '../bridge-names.ts';
-import { MqttError, unavailableError } from '../errors.ts';
+import { abandonedError, MqttError, unavailableError } from '../errors.ts';
 import { OperationQueues } from '../persistence/operation-queues.ts';
 import { EMPTY_RECORDS, encodeChanges, type StoredRecords } from '../persistence/session-store.ts';
 import { TimerHeap } from '../persistence/timer-heap.ts';
@@ -148,16 +148,16 @@ export class Coordinator {
   async #tryAttach(request: AttachRequest, from: PeerIdentity): Promise<Attached | Holder> {
     const { clientId, connectionId, principal } = request;
     const { holders, store } = this.state;
-    const status = await this.#nodes.statusOf(from.nodeId, connectionId);
+    // A client that is still waiting after the holder was committed cannot have opened the holder as its retry. Only
+    // that holder is revoked, so the answer stays valid however late it is used.
+    const holder = holders.get(clientId);
+    const status = await this.#nodes.statusOf(from.nodeId, connectionId, holder !== undefined);
     if (status === undefined) throw new RetryLater("The client's node does not answer");
     // A request that arrives after its own release would leave a holder, and a will, that nothing removes.
     if (status === 'attached' || status === 'unknown')
       throw unavailableError('The client is no longer waiting');
-    const holder = holders.get(clientId);
     if (holder?.connectionId === connectionId) return toAttached(holder, await store.read(clientId));
-    // The client has probably timed out and connected to another node.
-    if (holder !== undefined && status === 'half-closed')
-      throw unavailableError('The client has closed the connection');
+    if (holder !== undefined && status === 'half-closed') throw abandonedError();
     if (holder === undefined) await this.#offline.runDue(clientId);
     checkOwner(this.#options.hub.access, principal, holder?.user);
     checkOwner(this.#options.hub.access, principal, store.index.get(clientId)?.owner);

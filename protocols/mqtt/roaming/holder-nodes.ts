@@ -47,8 +47,8 @@ export class HolderNodes {
   }
 
   /** Returns undefined if the node does not answer. */
-  statusOf(nodeId: number, connectionId: string): Promise<ConnectionStatus | undefined> {
-    return this.#ask(nodeId, 'status', { connectionId });
+  statusOf(nodeId: number, connectionId: string, pollsInput = false): Promise<ConnectionStatus | undefined> {
+    return this.#ask(nodeId, 'status', { connectionId, pollsInput });
   }
 
   /** Closes the connection and waits a limited time for its release. Returns undefined if the node does not answer. */

@@ -83,11 +83,12 @@ export interface CoordinatorRequest<Body> {
 }
 
 export type RevocationCause = 'takeover' | 'admin';
-/** `half-closed`: connecting, but the client has closed its side without sending anything after CONNECT. */
+/** `half-closed`: connecting, but the client has abandoned the CONNECT. */
 export type ConnectionStatus = 'connecting' | 'half-closed' | 'attached' | 'unknown';
 
 export interface HolderMethods {
-  status: [{ readonly connectionId: string }, ConnectionStatus];
+  /** With `pollsInput`, the reply reflects a close that reached the node's host before the request. */
+  status: [{ readonly connectionId: string; readonly pollsInput: boolean }, ConnectionStatus];
   /** Closes the connection, and replies when it has been released or {@link REVOCATION_WAIT_MS} has passed. */
   revoke: [{ readonly connectionId: string; readonly cause: RevocationCause }, Ending];
   /** Makes the node check which of its connections in a state partition are still holders. */

@@ -27,6 +27,11 @@ export class WebSocketStream extends Duplex {
     this.on('end', () => this.destroy());
   }
 
+  /** True as soon as a Close frame or EOF is read. The stream ends only after the closing handshake. */
+  get isClosing(): boolean {
+    return this.#webSocket.readyState !== this.#webSocket.OPEN;
+  }
+
   #receive(data: RawData, isBinary: boolean): void {
     // [MQTT-6.0.0-1]
     if (!isBinary) {

@@ -135,7 +135,8 @@ const REASONS: Record<keyof typeof REASON, Description> = {
   },
   SERVER_UNAVAILABLE: {
     sentIn: 'CONNACK',
-    notes: 'Session state cannot be read or written, or the node is drained',
+    notes:
+      'Session state cannot be read or written, the node is drained, or the client has abandoned the CONNECT',
   },
   SERVER_BUSY: {
     sentIn: 'CONNACK, DISCONNECT',

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { guardHooks } from '../../../protocols/mqtt/guarded-hooks.ts';
 import type { HookClient, HookPublish, Hooks } from '../../../protocols/mqtt/hooks.ts';
 import { ALLOW_ALL } from '../../../protocols/mqtt/hooks.ts';
-import { eventually, serve } from './front-end-fixture.ts';
+import { connectPacket, eventually, serve } from './front-end-fixture.ts';
 
 const serveWith = (hooks: Hooks) => serve({}, 1000, {}, hooks);
 const message = (topic: string, qos: 0 | 1 | 2 = 1) =>
@@ -105,6 +105,22 @@ describe('CONNECT', () => {
     resolveHook(undefined);
     await eventually(() => frontEnd.listeners()[0]?.connections === 0);
     await eventually(() => hub.topics.partition('a', 0)?.highWatermark === 1);
+  });
+
+  it('does not displace a newer connection if its client gave up while a hook was pending', async () => {
+    const pending: ((verdict: undefined) => void)[] = [];
+    const { raw, client } = await serveWith({
+      preConnect: () => (pending.length > 0 ? undefined : new Promise((resolve) => pending.push(resolve))),
+    });
+    const abandoned = await raw(5);
+    abandoned.send(connectPacket(5, { clientId: 'c' }));
+    await eventually(() => pending.length > 0);
+    abandoned.socket.end();
+    const current = await client(5, { clientId: 'c' });
+    pending[0]!(undefined);
+    expect(await abandoned.end()).toMatchObject([{ cmd: 'connack', reasonCode: 0x88 }]);
+    current.send({ cmd: 'pingreq' });
+    await current.expect('pingresp');
   });
 
   it('is rejected if a hook throws, without affecting other clients', async () => {
