@@ -201,6 +201,29 @@ describe('idle partitions of a session', () => {
     expect(created.toSpliced(3, 1)).toEqual(Array(PARTITIONS - 1).fill(1));
   });
 
+  test('are not examined when another partition wakes the fetch', async () => {
+    const { name, all, next } = await openSession();
+    const producer = await kafka.connect();
+    const examined = new Set<number>();
+    for (const partition of all) {
+      const { logStartOffset } = partition;
+      // Reading a partition and reporting it both need its log start offset.
+      vi.spyOn(partition, 'logStartOffset', 'get').mockImplementation(() => {
+        examined.add(partition.partition);
+        return logStartOffset;
+      });
+    }
+    let moved = {};
+    for (const index of [3, 11, 17]) {
+      examined.clear();
+      const polled = next({ topic: name, offsets: moved }, { maxWaitMs: FOREVER_MS });
+      await put(producer, name, index);
+      expect(partitionsOf(await polled)).toEqual([index]);
+      expect(examined).toEqual(new Set([...Object.keys(moved).map(Number), index]));
+      moved = { [index]: 1 };
+    }
+  });
+
   test('drop their listener after an unobserved advance or when the session closes', async () => {
     const { name, client, sessionId, listeners, next } = await openSession();
     await put(client, name, 5);
