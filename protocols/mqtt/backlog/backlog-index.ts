@@ -8,7 +8,7 @@ import type { PartitionIndex } from './partition-index.ts';
 import type { WatchedFilter } from './watched-filters.ts';
 import { WatchedFilters } from './watched-filters.ts';
 
-/** Limits over all partitions, which take up to about 20 MB and 40 MB. See {@link BacklogIndex.enforceLimits}. */
+/** Limits over all partitions, which take up to about 4 MB and 40 MB. See {@link BacklogIndex.enforceLimits}. */
 const RUNS_MAX = 500_000;
 const RUN_LISTS_MAX = 250_000;
 

@@ -5,7 +5,7 @@
 import type { Topics } from '../../port/index.ts';
 import { openRecord, readList } from '../state-records/log-positions.ts';
 import type { RecordParser } from '../state-records/record-bytes.ts';
-import { RecordWriter } from '../state-records/record-bytes.ts';
+import { RecordUnreadable, RecordWriter } from '../state-records/record-bytes.ts';
 import { OffsetRuns, RUN_FIELDS } from './offset-runs.ts';
 import { PartitionIndex } from './partition-index.ts';
 import type { WatchedFilter, WatchedFilters } from './watched-filters.ts';
@@ -48,9 +48,10 @@ export function encodeSnapshot(
 /** A filter is identified by its generation, which is unique. */
 function writeRuns(writer: RecordWriter, byFilter: ReadonlyMap<WatchedFilter, OffsetRuns>): void {
   writer.integer(byFilter.size);
-  for (const [{ generation }, { values, size }] of byFilter) {
+  for (const [{ generation }, runs] of byFilter) {
+    const values = runs.unpack();
     writer.integer(generation);
-    writer.integer(size);
+    writer.integer(runs.size);
     for (let at = 0; at < values.length; at += RUN_FIELDS) {
       writer.integer(values[at]! - (at === 0 ? 0 : values[at - 2]!));
       writer.integer(values[at + 1]! - values[at]!);
@@ -106,6 +107,9 @@ function readRuns(parser: RecordParser): OffsetRuns {
     values[at] = parser.integer() + (at === 0 ? 0 : values[at - 2]!);
     values[at + 1] = values[at]! + parser.integer();
     values[at + 2] = parser.integer();
+    if (at > 0 && values[at] === values[at - 2])
+      throw new RecordUnreadable('Backlog index has two runs without a gap');
   }
+  if (values.length === 0) throw new RecordUnreadable('Backlog index has an empty list of runs');
   return new OffsetRuns(values);
 }

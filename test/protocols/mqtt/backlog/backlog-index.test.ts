@@ -38,6 +38,39 @@ it('keeps every offset and the total count when runs are merged', () => {
   );
 });
 
+it('finds and counts offsets at any distance, in any order of queries', () => {
+  const distance = fc.oneof(
+    fc.constantFrom(1, 2, 128, 129, 16_385, 2 ** 40),
+    fc.integer({ min: 1, max: 300 }),
+  );
+  const position = fc.tuple(fc.nat(), fc.integer({ min: -1, max: 1 }));
+  const steps = fc.array(fc.tuple(distance, position, position), { size: 'medium' });
+  fc.assert(
+    fc.property(fc.nat(2), steps, (first, generated) => {
+      const offsets = [first];
+      const runs = new OffsetRuns([first, first + 1, 1]);
+      const near = ([index, delta]: [number, number]) =>
+        Math.max(0, offsets[index % offsets.length]! + delta);
+      for (const [step, fromPosition, toPosition] of generated) {
+        offsets.push(offsets.at(-1)! + step);
+        runs.add(offsets.at(-1)!, 0);
+        const [from, to] = [near(fromPosition), near(toPosition)];
+        expect(runs.next(from)).toBe(offsets.find((offset) => offset >= from) ?? Number.POSITIVE_INFINITY);
+        expect(runs.count(from, to)).toBe(offsets.filter((offset) => offset >= from && offset < to).length);
+      }
+      expect(new OffsetRuns(runs.unpack()).unpack()).toEqual(runs.unpack());
+    }),
+  );
+});
+
+it('finds the later offsets after a search and a merge', () => {
+  const runs = new OffsetRuns([0, 1, 1]);
+  for (let offset = 1000; offset < 10_000; offset += 1000) runs.add(offset, 0);
+  expect(runs.next(5500)).toBe(6000);
+  runs.mergeBelow(3500);
+  expect([runs.next(6500), runs.next(500), runs.count(0, 10_000)]).toEqual([7000, 500, 10]);
+});
+
 /** Ten indexed records, of which offset 7 matches the filter `old`. */
 function indexedLog() {
   const hub = new FakeHub();
