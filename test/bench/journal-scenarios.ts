@@ -1,5 +1,6 @@
 // Recovery from a full journal, and the bytes that small retained messages write to flash storage.
-import { cpSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { execFileSync } from 'node:child_process';
+import { cpSync, mkdtempSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { connectAsync } from 'mqtt';
@@ -17,29 +18,39 @@ const PARTITIONS = Array.from({ length: 1000 }, (_, partition) => partition);
 const OPENS_MAX = 32;
 const WEAR_TOPICS = 20;
 const WEAR_INTERVAL_MS = 50;
-/** One minute, which includes every periodic flush. */
+/** One minute, which includes every periodic flush and journal checkpoint. */
 const WEAR_MESSAGES = 1200;
+/** Enough for the segment to reach the size at which it is preallocated. */
+const PREALLOCATION_WARM_UP_MESSAGES = 2000;
+const SECTOR_BYTES = 512;
+const RELAXED = '[storage]\nflush_messages = 100000\n';
 
 export const journalScenarios: readonly Probe[] = [
   probe('recovery from a full journal, 1,000 partitions', 'ms', 3000, recoverFullJournal),
   probe('flash wear per retained message, durable', 'writtenKiB', 4.5, (directory) =>
-    measureWear(directory, ''),
+    measureWear(directory, '', 'process'),
   ),
   probe('flash wear per retained message, relaxed', 'writtenKiB', 1, (directory) =>
-    measureWear(directory, '[storage]\nflush_messages = 100000\n'),
+    measureWear(directory, RELAXED, 'process'),
+  ),
+  probe('flash wear at the device in steady state, durable', 'writtenKiB', undefined, (directory) =>
+    measureWear(directory, '', 'device'),
+  ),
+  probe('flash wear at the device in steady state, relaxed', 'writtenKiB', undefined, (directory) =>
+    measureWear(directory, RELAXED, 'device'),
   ),
 ];
 
 function probe(
   name: string,
   metric: Probe['metric'],
-  atMost: number,
+  atMost: number | undefined,
   measure: (directory: string) => Promise<Result>,
 ): Probe {
   return {
     name,
     metric,
-    targets: [{ metric, atMost }],
+    targets: atMost === undefined ? [] : [{ metric, atMost }],
     isOnce: true,
     async open(bench) {
       const directory = mkdtempSync(join(bench.directory, 'journal-'));
@@ -87,25 +98,50 @@ async function recoverFullJournal(directory: string): Promise<Result> {
   return { ms };
 }
 
-/** Publishes 40-byte QoS 0 messages. Linux counts the pages that the hub dirties, but not file system metadata. */
-async function measureWear(directory: string, config: string): Promise<Result> {
+/**
+ * Publishes 40-byte QoS 0 messages.
+ * @param counter `process` counts the pages that the hub dirties in a new segment. It cannot measure a preallocated
+ *   one, where Linux may charge a whole 64 KiB folio for each page written. `device` counts every write to the disk,
+ *   including file system metadata, so nothing else may be using it.
+ */
+async function measureWear(
+  directory: string,
+  config: string,
+  counter: 'process' | 'device',
+): Promise<Result> {
   const hub = await startHubProcess(directory, config, ['mqtt']);
   try {
     const client = await connectAsync(`mqtt://127.0.0.1:${hub.mqttPort}`, {
       clientId: 'sensor',
       reconnectPeriod: 0,
     });
-    const writtenBytesAfter = async (messages: number): Promise<number> => {
+    const publish = async (messages: number, intervalMs: number): Promise<void> => {
       for (let index = 0; index < messages; index++) {
-        const topic = `site/${index % WEAR_TOPICS}`;
-        client.publish(topic, 'x'.repeat(40), { retain: true });
-        await delay(WEAR_INTERVAL_MS);
+        client.publish(`site/${index % WEAR_TOPICS}`, 'x'.repeat(40), { retain: true });
+        await delay(intervalMs);
       }
-      return Number(/^write_bytes: (\d+)/m.exec(readFileSync(`/proc/${hub.pid}/io`, 'utf8'))![1]);
     };
-    const warmUpBytes = await writtenBytesAfter(3 * WEAR_TOPICS);
-    return { writtenKiB: ((await writtenBytesAfter(WEAR_MESSAGES)) - warmUpBytes) / WEAR_MESSAGES / 1024 };
+    const writtenBytes = () =>
+      counter === 'process' ? dirtiedBytes(hub.pid) : deviceWrittenBytes(directory);
+    if (counter === 'device') await publish(PREALLOCATION_WARM_UP_MESSAGES, WEAR_INTERVAL_MS / 10);
+    await publish(3 * WEAR_TOPICS, WEAR_INTERVAL_MS);
+    const warmUpBytes = writtenBytes();
+    await publish(WEAR_MESSAGES, WEAR_INTERVAL_MS);
+    return { writtenKiB: (writtenBytes() - warmUpBytes) / WEAR_MESSAGES / 1024 };
   } finally {
     await hub.stop();
   }
+}
+
+function dirtiedBytes(pid: number): number {
+  return Number(/^write_bytes: (\d+)/m.exec(readFileSync(`/proc/${pid}/io`, 'utf8'))![1]);
+}
+
+/** Writes out all dirty pages first, so that they count where they were dirtied. */
+function deviceWrittenBytes(directory: string): number {
+  execFileSync('sync', ['--file-system', directory]);
+  const { dev } = statSync(directory);
+  const device = `${(dev >> 8) & 0xfff}:${(dev & 0xff) | ((dev >>> 12) & 0xfff00)}`;
+  const fields = readFileSync(`/sys/dev/block/${device}/stat`, 'utf8').trim().split(/\s+/);
+  return Number(fields[6]) * SECTOR_BYTES;
 }
