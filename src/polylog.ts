@@ -62,7 +62,7 @@ export interface Polylog extends PolylogClient {
   address(listener: string): string;
   /** Reasons why the hub is not ready; empty if it is. */
   ready(): readonly string[];
-  /** Disconnects clients gracefully and flushes all data. Resolves within 5 s. */
+  /** Disconnects clients gracefully and flushes all data. Resolves within 5 s, unless logs are still closing. */
   close(): Promise<void>;
 }
 

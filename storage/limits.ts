@@ -146,6 +146,9 @@ export const MAINTENANCE_SLICE_MS = 2;
 /** Maximum number of deleted topics whose logs are closed in one event-loop iteration. */
 export const TOPIC_DELETIONS_MAX = 8;
 
+/** Logs closed concurrently at shutdown. With no limit, thousands would advance in step and none finish until the end. */
+export const LOG_CLOSES_MAX = 32;
+
 /** Concurrent directory renames for topic deletion. */
 export const RENAMES_MAX = 2;
 

@@ -28,6 +28,7 @@ import { Journal } from './journal/journal.ts';
 import { type DirectoryLock, lockDirectory } from './leveldb/directory-lock.ts';
 import {
   INDEX_CACHE_BYTES_MAX,
+  LOG_CLOSES_MAX,
   METADATA_FILES_OPEN_MAX,
   METADATA_WRITES_MAX,
   OPEN_FILES_MAX,
@@ -197,6 +198,8 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
 
 export class LogStore {
   readonly identity: NodeIdentity;
+  /** Called whenever a log has closed, which lets a long shutdown be told from a hung one. */
+  onLogClosed: (() => void) | undefined = undefined;
   readonly #directory: string;
   readonly #lock: DirectoryLock | undefined;
   readonly #topics: TopicDirectories;
@@ -340,7 +343,7 @@ export class LogStore {
     const open = this.#partitions.get(directory);
     if (open === undefined || (await open.log) !== log) return;
     try {
-      await log.close();
+      await this.#closeLog(log);
       if (log.failed === undefined) await this.#store.journal.release(log);
     } finally {
       const { failure } = log;
@@ -461,12 +464,17 @@ export class LogStore {
     await nextTurn();
   }
 
+  #closeLog(log: PartitionLog): Promise<void> {
+    return log.close().finally(() => this.onLogClosed?.());
+  }
+
   async #close(): Promise<void> {
     const { fileSystem, index, files, journal, journalWriter } = this.#store;
     await this.#maintenance.stop();
     const openResults = await Promise.allSettled(this.#partitions.all().map(({ log }) => log));
     const logs = openResults.flatMap((result) => (result.status === 'fulfilled' ? result.value : []));
-    const closeResults = await Promise.allSettled(logs.map((log) => log.close()));
+    const closes = new Semaphore(LOG_CLOSES_MAX);
+    const closeResults = await Promise.allSettled(logs.map((log) => closes.run(() => this.#closeLog(log))));
     await journal.close();
     journalWriter.close();
     await this.#topics.settled();

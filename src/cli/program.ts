@@ -55,7 +55,8 @@ Examples:
   polylog start --set listener.kafka.bind=127.0.0.1:9192 --set server.data_dir=/tmp/hub
   POLYLOG__LOG__LEVEL=debug polylog start                override any setting; see docs/configuration.md
 
-SIGTERM and Ctrl-C stop the hub within 5 s. A second signal exits immediately, without losing acknowledged records.
+SIGTERM and Ctrl-C stop the hub within 5 s, or longer with thousands of partitions. A second signal exits immediately,
+without losing acknowledged records.
 SIGHUP reloads the configuration. Exit codes: 0 stopped, 1 could not start or failed, 2 usage error.
 `;
 

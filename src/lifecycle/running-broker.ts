@@ -51,7 +51,7 @@ export interface Broker {
   reconfigure(next: BrokerConfig): Promise<void>;
   /** Resolves with the reason if the broker begins to stop by itself. */
   readonly halted: Promise<string>;
-  /** Resolves within 5 s, even if a step hangs. Idempotent. */
+  /** Resolves within 5 s of the call or of the last log that closed, even if a step hangs. Idempotent. */
   stop(): Promise<void>;
 }
 
@@ -62,6 +62,8 @@ export interface BrokerOptions {
   readonly alwaysOpen?: readonly string[];
   /** Modules to preload while the stores wait for the disk. */
   readonly imports?: readonly (() => Promise<unknown>)[];
+  /** Called whenever a log closes during shutdown, which restarts the time limit. */
+  readonly onStopProgress?: () => void;
   readonly clock?: Clock;
   readonly random?: Random;
   readonly fileSystem?: FileSystem;
@@ -76,7 +78,7 @@ const DRAIN_MS = 2000;
 const CLOSE_MS = 500;
 /** In a cluster, the MQTT front end waits up to 800 ms for coordinators to release its clients. */
 const CLUSTER_FRONT_END_CLOSE_MS = 1000;
-/** Time allowed for the whole shutdown, including the final flush. Must stay below 5 s. */
+/** Time allowed for the shutdown, counted again from each log that closes. Must stay below 5 s. */
 const STOP_MS = 4500;
 
 const NO_TRANSACTIONS: TransactionAdmin = {
@@ -347,12 +349,19 @@ class RunningBroker implements Broker {
     const wasStarted = this.#state === 'started';
     this.#state = 'stopping';
     const beganAtMs = performance.now();
+    let progressAtMs = beganAtMs;
     this.#frontEnds.stopOpening();
     // A reload in progress may still open listeners that must be closed.
     await settledWithin(this.#reconfiguring, CLOSE_MS);
     const close = async (step: string, limitMs: number, work: () => Promise<void>): Promise<void> => {
-      const remainingMs = Math.max(0, STOP_MS - (performance.now() - beganAtMs));
-      const outcome = await settledWithin(work(), Math.min(limitMs, remainingMs));
+      const working = work();
+      let outcome: Awaited<ReturnType<typeof settledWithin>>;
+      let countedFromMs: number;
+      do {
+        countedFromMs = progressAtMs;
+        const remainingMs = Math.max(0, countedFromMs + STOP_MS - performance.now());
+        outcome = await settledWithin(working, Math.min(limitMs, remainingMs));
+      } while (outcome === 'deadline' && progressAtMs > countedFromMs);
       if (outcome === 'settled') return;
       this.#log.error(
         'stop-incomplete',
@@ -374,6 +383,12 @@ class RunningBroker implements Broker {
     // The admin API closes after the front ends, so health checks report "not ready" during the drain.
     const { admin } = this.#frontEnds;
     if (admin !== undefined) await close('admin', CLOSE_MS, () => admin.close());
+    if (this.#node !== undefined) {
+      this.#node.store.onLogClosed = () => {
+        progressAtMs = performance.now();
+        this.#options.onStopProgress?.();
+      };
+    }
     for (const { name, work } of this.#closeSteps.toReversed()) await close(name, STOP_MS, work);
     if (wasStarted) this.#log.info('stopped', { durationMs: Math.round(performance.now() - beganAtMs) });
   }

@@ -16,9 +16,16 @@ const STOP_TIMEOUT_MS = 4_800;
 /** Under npm, Ctrl-C arrives twice: from the terminal and from npm. A repeat within this window is ignored. */
 const DUPLICATE_WINDOW_MS = 1_000;
 
-/** Resolves with the first signal's name. */
-export function listenForSignals({ source, exit, log }: SignalOptions): Promise<string> {
-  return new Promise((resolve) => {
+interface Signals {
+  /** Resolves with the first signal's name. */
+  readonly first: Promise<string>;
+  /** Restarts the deadline of a shutdown that is making progress. */
+  extendDeadline(): void;
+}
+
+export function listenForSignals({ source, exit, log }: SignalOptions): Signals {
+  let deadline: NodeJS.Timeout | undefined;
+  const first = new Promise<string>((resolve) => {
     let firstSignal: { readonly signal: string; readonly atMs: number } | undefined;
     const onSignal = (signal: string) => {
       if (firstSignal !== undefined) {
@@ -29,7 +36,7 @@ export function listenForSignals({ source, exit, log }: SignalOptions): Promise<
         return;
       }
       firstSignal = { signal, atMs: performance.now() };
-      setTimeout(() => {
+      deadline = setTimeout(() => {
         log.fatal('stop-took-too-long', { afterMs: STOP_TIMEOUT_MS });
         exit(EXIT.failed);
       }, STOP_TIMEOUT_MS).unref();
@@ -38,4 +45,5 @@ export function listenForSignals({ source, exit, log }: SignalOptions): Promise<
     source.on('SIGTERM', onSignal);
     source.on('SIGINT', onSignal);
   });
+  return { first, extendDeadline: () => void deadline?.refresh() };
 }

@@ -24,7 +24,7 @@ export async function start(flags: ConfigOptions, io: CliIo): Promise<number> {
   limitYoungGeneration();
   fixOldGenerationGrowth();
   for (const warning of config.warnings) log.warn('config-warning', { problem: formatIssue(warning) });
-  const firstSignal = listenForSignals({ source: process, exit: (code) => process.exit(code), log });
+  const signals = listenForSignals({ source: process, exit: (code) => process.exit(code), log });
   const brokerRef: { broker?: Broker } = {};
   const configuration = new Configuration({
     loaded: config,
@@ -37,14 +37,14 @@ export async function start(flags: ConfigOptions, io: CliIo): Promise<number> {
     },
   });
   process.on('SIGHUP', () => void configuration.reload());
-  const broker = await openBroker(config, log, configuration, io);
+  const broker = await openBroker(config, log, configuration, io, signals.extendDeadline);
   if (!broker) return EXIT.failed;
   brokerRef.broker = broker;
   announceReady(config, broker, log, io);
   const systemd = createSystemdNotifier(io.environment, log);
   systemd.ready();
   const cause = await Promise.race([
-    firstSignal.then((signal) => ({ signal })),
+    signals.first.then((signal) => ({ signal })),
     broker.halted.then((reason) => ({ reason })),
   ]);
   log.info('stopping', cause);
@@ -59,6 +59,7 @@ async function openBroker(
   log: HubLogger,
   configuration: Configuration,
   io: CliIo,
+  onStopProgress: () => void,
 ): Promise<Broker | undefined> {
   const { startBroker } = await import('../../broker.ts');
   const version = packageVersion();
@@ -66,6 +67,7 @@ async function openBroker(
   try {
     return await startBroker(config.broker, log, {
       imports: config.broker.listeners.some(({ protocol }) => protocol === 'http') ? [importServer] : [],
+      onStopProgress,
       startAdmin: async (target, listeners) => {
         const { startAdmin } = await import('../../admin/start-admin.ts');
         return startAdmin({

@@ -4,8 +4,9 @@ import { afterEach, expect, test, vi } from 'vitest';
 import type { FrontEnd, ListenerOptions, ListenerView } from '../../../protocols/port/index.ts';
 import type { AdminServer, FrontEndFactory } from '../../../src/lifecycle/front-ends.ts';
 import { type Broker, type BrokerOptions, runBroker } from '../../../src/lifecycle/running-broker.ts';
+import { type FileSystem, nodeFileSystem } from '../../../storage/index.ts';
 import { configOf, listener } from '../broker-fixture.ts';
-import { temporaryDirectory } from '../hub/hub-fixture.ts';
+import { append, temporaryDirectory } from '../hub/hub-fixture.ts';
 import { TestLog } from '../hub/test-log.ts';
 
 afterEach(() => void vi.useRealTimers());
@@ -157,6 +158,60 @@ test('shutdown completes even if a front end hangs or fails', async () => {
     { what: 'a', limitMs: 500 },
   ]);
   await (await runBroker(configOf(config.dataDirectory, []), new TestLog(), [])).stop();
+});
+
+/** Stops a broker whose two partitions close only when the test allows it. */
+async function stopOnSlowDisk() {
+  const log = new TestLog();
+  const gates = [0, 1].map(() => ({ reached: signal(), opened: signal(), passed: signal() }));
+  let arrivals = 0;
+  let closedLogs = 0;
+  const fileSystem: FileSystem = {
+    ...nodeFileSystem,
+    async rename(from, to) {
+      const gate = to.endsWith('recovery-checkpoint.json') ? gates[arrivals++] : undefined;
+      gate?.reached.fire();
+      await gate?.opened.promise;
+      return nodeFileSystem.rename(from, to);
+    },
+  };
+  const onStopProgress = () => gates[closedLogs++]?.passed.fire();
+  const config = configOf(temporaryDirectory(), []);
+  const broker = await runBroker(config, log, [], { fileSystem, onStopProgress });
+  for (const partition of broker.hub.topics.get('declared')!.partitions) await append(partition, 'record');
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] });
+  const stopped = broker.stop();
+  await Promise.all(gates.map(({ reached }) => reached.promise));
+  return {
+    stopped,
+    closePartition(index: number): Promise<void> {
+      gates[index]!.opened.fire();
+      return gates[index]!.passed.promise;
+    },
+    incomplete: () =>
+      log.entries.filter(({ event }) => event === 'stop-incomplete').map(({ fields }) => fields),
+  };
+}
+
+test('shutdown continues past its time limit while logs keep closing', async () => {
+  const { stopped, closePartition, incomplete } = await stopOnSlowDisk();
+  for (const index of [0, 1]) {
+    await vi.advanceTimersByTimeAsync(4000);
+    await closePartition(index);
+  }
+  await stopped;
+  expect(incomplete()).toEqual([]);
+});
+
+test('shutdown gives up 4.5 s after the last log closed', async () => {
+  const { stopped, closePartition, incomplete } = await stopOnSlowDisk();
+  await vi.advanceTimersByTimeAsync(4000);
+  await closePartition(0);
+  await vi.advanceTimersByTimeAsync(4499);
+  expect(incomplete()).toEqual([]);
+  await vi.advanceTimersByTimeAsync(1);
+  await stopped;
+  expect(incomplete()).toEqual([{ what: 'log store', limitMs: 4500 }]);
 });
 
 test.each(['create', 'listen'] as const)(

@@ -20,8 +20,8 @@ describe('signals', () => {
     const exits: number[] = [];
     const events: string[] = [];
     const log = { fatal: (event: string) => void events.push(event) };
-    const first = listenForSignals({ source, exit: (code) => exits.push(code), log });
-    return { source, exits, events, first };
+    const signals = listenForSignals({ source, exit: (code) => exits.push(code), log });
+    return { source, exits, events, ...signals };
   }
 
   it('the first signal requests a shutdown', async () => {
@@ -54,6 +54,18 @@ describe('signals', () => {
     source.emit('SIGINT', 'SIGINT');
     vi.advanceTimersByTime(4_999);
     expect([exits, events]).toEqual([[1], ['stop-took-too-long']]);
+  });
+
+  it('a shutdown exits only when it has made no progress for 5 s', () => {
+    const { source, exits, extendDeadline } = listen();
+    source.emit('SIGTERM', 'SIGTERM');
+    for (let step = 0; step < 10; step++) {
+      vi.advanceTimersByTime(4_000);
+      extendDeadline();
+    }
+    expect(exits).toEqual([]);
+    vi.advanceTimersByTime(4_999);
+    expect(exits).toEqual([1]);
   });
 });
 
