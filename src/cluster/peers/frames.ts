@@ -6,6 +6,8 @@ import { Packr } from 'msgpackr/pack';
 const HEADER_BYTES = 8;
 const MIB = 1024 ** 2;
 const EMPTY = Buffer.alloc(0);
+/** Holds any ordinary replication frame. A larger input buffer is freed once it is mostly unused. */
+const RETAINED_BYTES_MAX = 4 * MIB;
 
 export interface FrameLimits {
   readonly messageBytesMax: number;
@@ -18,6 +20,7 @@ export const CHANNEL_LIMITS: FrameLimits = { messageBytesMax: 272 * MIB, payload
 
 export interface Frame {
   readonly message: unknown;
+  /** Valid until the next `push`. */
   readonly payload: Buffer;
 }
 
@@ -28,13 +31,13 @@ export function byteLengthOf(chunks: readonly Buffer[]): number {
 /** Encodes and decodes the frames of one connection. It allocates only for bytes that have arrived. */
 export class FrameCodec {
   readonly #packr = new Packr({ useRecords: false, variableMapSize: true });
-  readonly #chunks: Buffer[] = [];
-  #bufferedBytes = 0;
-  /** The header of an incomplete frame. */
-  #header: Buffer | undefined;
+  /** Unread input is `#input[#start, #end)`. Reusing the buffer spares a follower most of its garbage collection. */
+  #input: Buffer = EMPTY;
+  #start = 0;
+  #end = 0;
 
   get bufferedBytes(): number {
-    return this.#bufferedBytes;
+    return this.#end - this.#start;
   }
 
   /** The payload is referenced, not copied. @throws Error if the message would make the receiver close the connection */
@@ -48,24 +51,34 @@ export class FrameCodec {
     return [header, packed, ...payload];
   }
 
+  /** Copies the chunk. */
   push(chunk: Buffer): void {
-    this.#chunks.push(chunk);
-    this.#bufferedBytes += chunk.length;
+    const neededBytes = this.bufferedBytes + chunk.length;
+    if (neededBytes > this.#input.length) this.#moveInputTo(Buffer.allocUnsafeSlow(2 * neededBytes));
+    else if (this.#start > 0) this.#moveInputTo(this.#input);
+    this.#input.set(chunk, this.#end);
+    this.#end += chunk.length;
   }
 
   /** Returns the next frame if it is complete. @throws Error if it is malformed */
   next({ messageBytesMax, payloadBytesMax }: FrameLimits): Frame | undefined {
-    if (this.#header === undefined && this.#bufferedBytes < HEADER_BYTES) return undefined;
-    this.#header ??= this.#take(HEADER_BYTES);
-    const messageBytes = this.#header.readUInt32BE(0);
-    const payloadBytes = this.#header.readUInt32BE(4);
+    if (this.bufferedBytes < HEADER_BYTES) return undefined;
+    const input = this.#input;
+    const messageBytes = input.readUInt32BE(this.#start);
+    const payloadBytes = input.readUInt32BE(this.#start + 4);
     if (messageBytes === 0 || messageBytes > messageBytesMax)
       throw new Error(`malformed frame: message length ${messageBytes} is not from 1 to ${messageBytesMax}`);
     if (payloadBytes > payloadBytesMax)
       throw new Error(`malformed frame: payload length ${payloadBytes} exceeds ${payloadBytesMax}`);
-    if (this.#bufferedBytes < messageBytes + payloadBytes) return undefined;
-    this.#header = undefined;
-    return { message: this.#unpack(this.#take(messageBytes)), payload: this.#take(payloadBytes) };
+    if (this.bufferedBytes < HEADER_BYTES + messageBytes + payloadBytes) return undefined;
+    const messageStart = this.#start + HEADER_BYTES;
+    const payloadStart = messageStart + messageBytes;
+    this.#start = payloadStart + payloadBytes;
+    const payload = payloadBytes === 0 ? EMPTY : input.subarray(payloadStart, this.#start);
+    if (input.length > Math.max(RETAINED_BYTES_MAX, 4 * this.bufferedBytes))
+      this.#moveInputTo(Buffer.allocUnsafeSlow(this.bufferedBytes));
+    // Binary fields of the message are views of these bytes, and may be kept.
+    return { message: this.#unpack(Buffer.from(input.subarray(messageStart, payloadStart))), payload };
   }
 
   #unpack(bytes: Buffer): unknown {
@@ -77,15 +90,10 @@ export class FrameCodec {
     }
   }
 
-  /** Copies only if the bytes span several chunks. */
-  #take(length: number): Buffer {
-    if (length === 0) return EMPTY;
-    let count = 0;
-    let covered = 0;
-    while (covered < length) covered += this.#chunks[count++]!.length;
-    const parts = this.#chunks.splice(0, count);
-    if (covered > length) this.#chunks.unshift(parts.at(-1)!.subarray(length - covered));
-    this.#bufferedBytes -= length;
-    return count === 1 ? parts[0]!.subarray(0, length) : Buffer.concat(parts, length);
+  #moveInputTo(buffer: Buffer): void {
+    if (this.#end > this.#start) this.#input.copy(buffer, 0, this.#start, this.#end);
+    this.#input = buffer;
+    this.#end -= this.#start;
+    this.#start = 0;
   }
 }

@@ -9,7 +9,10 @@ export interface PeerChannel<Message> {
    * @param onSent called once `payload` may be reused, even if the channel has closed
    */
   send(message: Message, payload?: readonly Buffer[], onSent?: () => void): void;
-  /** Starts receiving. An exception in `onMessage` closes the channel. `onClose` is called once, asynchronously. */
+  /**
+   * Starts receiving. `payload` is valid only during the call. An exception in `onMessage` closes the channel. `onClose`
+   * is called once, asynchronously.
+   */
   listen(onMessage: (message: Message, payload: Buffer) => void, onClose: () => void): void;
   close(): void;
 }

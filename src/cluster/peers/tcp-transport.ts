@@ -12,6 +12,8 @@ import type { PeerSocket, PeerTransport, SocketAcceptor } from './transport.ts';
 
 const TLS_HANDSHAKE_TIMEOUT_MS = 5000;
 const TCP_KEEPALIVE_MS = 10_000;
+/** Shared by all outgoing connections, which is safe because each chunk is consumed synchronously. */
+const READ_BUFFER = Buffer.allocUnsafeSlow(256 * 1024);
 
 type TransportConfig = Pick<ClusterConfig, 'name' | 'peer'>;
 type SocketError = NodeJS.ErrnoException & { readonly reason?: string };
@@ -92,7 +94,13 @@ class Transport implements TcpTransport {
     options: tls.ConnectionOptions | undefined,
   ): Promise<PeerSocket | ConnectFailure> {
     const credentials = this.#credentials;
-    const socket = options ? tls.connect({ ...options, host, port }) : net.connect({ host, port });
+    // A follower receives all its records on this connection, so it must not allocate a buffer for each read.
+    const callback = (length: number): boolean => {
+      socket.emit('data', READ_BUFFER.subarray(0, length));
+      return true;
+    };
+    const target = { host, port, onread: { buffer: READ_BUFFER, callback } };
+    const socket: net.Socket = options ? tls.connect({ ...options, ...target }) : net.connect(target);
     this.#track(socket);
     return new Promise((resolve) => {
       const fail = (failure: ConnectFailure) => {

@@ -9,7 +9,7 @@ export interface PeerSocket {
   mayBeNode(nodeId: number): boolean;
   /** `onWritten` is called later, in write order, once the chunks may be reused. It may be omitted after a close. */
   write(chunks: readonly Buffer[], onWritten: () => void): void;
-  /** Starts receiving. The receiver may keep the chunks. */
+  /** Starts receiving. A chunk is valid only during the call. */
   listen(onData: (chunk: Buffer) => void, onClose: () => void): void;
   /** Closes at once. Bytes that are still queued may be lost. */
   close(): void;

@@ -37,13 +37,39 @@ test('frames have the documented layout and decode at any chunk size', () => {
     const frames: Frame[] = [];
     for (let at = 0; at < bytes.length; at += size) {
       codec.push(bytes.subarray(at, at + size));
-      for (let next = codec.next(CHANNEL_LIMITS); next; next = codec.next(CHANNEL_LIMITS)) frames.push(next);
+      for (let next = codec.next(CHANNEL_LIMITS); next; next = codec.next(CHANNEL_LIMITS))
+        frames.push({ ...next, payload: Buffer.from(next.payload) });
     }
     expect(frames).toEqual([
       { message: { a: 1 }, payload: hex('aabb') },
       { message: null, payload: hex('') },
     ]);
   }
+});
+
+test('a decoded message is unaffected by later input and by reuse of the chunk', () => {
+  const codec = new FrameCodec();
+  const decode = (message: unknown) => {
+    const chunk = frame(message);
+    codec.push(chunk);
+    chunk.fill(0);
+    return codec.next(CHANNEL_LIMITS)!.message;
+  };
+  expect([hex('aabb'), hex('ccdd')].map(decode)).toEqual([hex('aabb'), hex('ccdd')]);
+});
+
+test('the input buffer is reused for ordinary frames and freed after a very large one', () => {
+  const codec = new FrameCodec();
+  const receive = (bytes: number) => {
+    codec.push(frame(null, Buffer.alloc(bytes)));
+    return codec.next(CHANNEL_LIMITS)!.payload.buffer;
+  };
+  expect(receive(2 ** 20) === receive(2 ** 20)).toBe(true);
+  codec.push(Buffer.concat([frame(1, Buffer.alloc(2 ** 23)), frame(2, hex('aa'))]));
+  expect(codec.next(CHANNEL_LIMITS)!.payload.length).toBe(2 ** 23);
+  const next = codec.next(CHANNEL_LIMITS)!;
+  expect(next).toEqual({ message: 2, payload: hex('aa') });
+  expect(next.payload.buffer.byteLength).toBeLessThan(100);
 });
 
 test("remote and local requests carry their values and the caller's identity, and start in order", async () => {
