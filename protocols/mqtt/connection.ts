@@ -421,7 +421,7 @@ export class Connection implements Client, AuthChannel {
   readonly #publishCallbacks: PublishCallbacks = {
     onProgress: () => {
       if (this.#state === 'draining') this.#disconnectWhenAcknowledged();
-      else if (this.#state === 'connected') this.#read();
+      else if (this.#state === 'connected' && this.#isThrottled) this.#read();
     },
     onFatalRejection: (reasonCode: number, message: string) =>
       this.fail(new MqttError('refused', reasonCode, message)),

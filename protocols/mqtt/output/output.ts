@@ -6,6 +6,7 @@ import { COPY_BYTES_MAX, copyBytes, LOOP_BYTES_MAX } from '../copy-bytes.ts';
 const BUFFER_BYTES = [1024, 16 * 1024, 64 * 1024] as const;
 const LARGE_CAPACITY = BUFFER_BYTES[2];
 /** A publisher often gets one 4-byte packet per write. Larger buffers would pile up until the next full collection. */
+const ACKNOWLEDGEMENT_BYTES = 4;
 const ACKNOWLEDGEMENT_BUFFER_BYTES = 32;
 
 /**
@@ -23,11 +24,16 @@ export class OutputBuffers {
   readonly #largePool: Buffer[] = [];
 
   take(bytes: number): Buffer {
+    if (bytes === ACKNOWLEDGEMENT_BYTES) return Buffer.allocUnsafe(ACKNOWLEDGEMENT_BYTES);
     if (bytes <= ACKNOWLEDGEMENT_BUFFER_BYTES) return Buffer.allocUnsafe(ACKNOWLEDGEMENT_BUFFER_BYTES);
     if (bytes <= BUFFER_BYTES[0]) return Buffer.allocUnsafe(BUFFER_BYTES[0]);
     if (bytes <= BUFFER_BYTES[1]) return this.#mediumPool.pop() ?? Buffer.allocUnsafeSlow(BUFFER_BYTES[1]);
     if (bytes <= LARGE_CAPACITY) return this.#largePool.pop() ?? Buffer.allocUnsafeSlow(LARGE_BUFFER_BYTES);
     return Buffer.allocUnsafeSlow(bytes);
+  }
+
+  isPooled({ length }: Buffer): boolean {
+    return length === BUFFER_BYTES[1] || length === LARGE_BUFFER_BYTES;
   }
 
   /** Call only after the socket has finished writing the buffer. */
@@ -49,10 +55,18 @@ interface PayloadSlice {
   readonly rangeEnd: number;
 }
 
+type OnWritten = (error?: Error | null) => void;
+
+interface Chunk {
+  readonly bytes: Buffer;
+  /** Set only for a pooled buffer, because a callback costs the socket a tick. */
+  readonly onWritten: OnWritten | undefined;
+}
+
 /** The part of a socket that an output needs. */
 export interface Sink {
   readonly writableLength: number;
-  write(chunk: Buffer, onWritten: (error?: Error | null) => void): boolean;
+  write(chunk: Buffer, onWritten?: OnWritten): boolean;
   cork(): void;
   uncork(): void;
 }
@@ -101,12 +115,10 @@ export class Output {
   #windowStart = 0;
   #windowEnd = 0;
   /** Completed chunks that precede `bytes`. */
-  #chunks: Buffer[] = [];
+  #chunks: Chunk[] = [];
   #chunkBytes = 0;
   /** A packet encoded once for many clients, held by reference while it is the only pending output. */
   #sharedPacket: Buffer | undefined;
-  /** Pool buffers handed to the socket, in the order of its writes; undefined = not from the pool. */
-  readonly #buffersInSocket: (Buffer | undefined)[] = [];
 
   constructor(sink: Sink, buffers: OutputBuffers, queue: FlushQueue) {
     this.#sink = sink;
@@ -186,9 +198,8 @@ export class Output {
     if (this.#closed) return;
     if (this.#sharedPacket !== undefined) this.#copyShared(0);
     this.#finishChunk();
-    this.#chunks.push(bytes);
+    this.#chunks.push({ bytes, onWritten: undefined });
     this.#chunkBytes += bytes.length;
-    this.#buffersInSocket.push(undefined);
     if (this.#chunkBytes >= LARGE_CAPACITY) this.flush();
     else this.#enqueue();
   }
@@ -202,18 +213,21 @@ export class Output {
     const sharedPacket = this.#sharedPacket;
     if (sharedPacket !== undefined) {
       this.#sharedPacket = undefined;
-      this.#buffersInSocket.push(undefined);
-      this.#sink.write(sharedPacket, this.#onWritten);
+      this.#sink.write(sharedPacket);
       return;
     }
     this.#expectsLargeWrite = this.#writePosition + this.#chunkBytes > BUFFER_BYTES[1];
+    if (this.#chunkBytes === 0) {
+      const chunk = this.#takeChunk();
+      if (chunk !== undefined) this.#sink.write(chunk.bytes, chunk.onWritten);
+      return;
+    }
     this.#finishChunk();
     const chunks = this.#chunks;
-    if (chunks.length === 0) return;
     this.#chunks = [];
     this.#chunkBytes = 0;
     if (chunks.length > 1) this.#sink.cork();
-    for (const chunk of chunks) this.#sink.write(chunk, this.#onWritten);
+    for (const { bytes, onWritten } of chunks) this.#sink.write(bytes, onWritten);
     if (chunks.length > 1) this.#sink.uncork();
   }
 
@@ -244,7 +258,7 @@ export class Output {
       return;
     }
     const grown = this.#buffers.take(neededBytes);
-    this.bytes.copy(grown, 0, 0, this.#writePosition);
+    if (this.#writePosition > 0) this.bytes.copy(grown, 0, 0, this.#writePosition);
     this.#buffers.release(this.bytes);
     this.#setBuffer(grown);
   }
@@ -256,13 +270,23 @@ export class Output {
   }
 
   #finishChunk(): void {
-    if (this.#writePosition > 0) {
-      this.#chunks.push(this.bytes.subarray(0, this.#writePosition));
-      this.#chunkBytes += this.#writePosition;
-      this.#buffersInSocket.push(this.bytes);
-    }
+    const chunk = this.#takeChunk();
+    if (chunk === undefined) return;
+    this.#chunks.push(chunk);
+    this.#chunkBytes += chunk.bytes.length;
+  }
+
+  /** Detaches the current buffer. Returns undefined if it is empty. */
+  #takeChunk(): Chunk | undefined {
+    const { bytes } = this;
+    const length = this.#writePosition;
     this.#setBuffer(EMPTY);
     this.#writePosition = 0;
+    if (length === 0) return undefined;
+    return {
+      bytes: length === bytes.length ? bytes : bytes.subarray(0, length),
+      onWritten: this.#buffers.isPooled(bytes) ? this.#releaserOf(bytes) : undefined,
+    };
   }
 
   #copyShared(nextPacketBytes: number): void {
@@ -277,11 +301,12 @@ export class Output {
     this.#writePosition = sharedPacket.length;
   }
 
-  /** Writes complete in order. After an error the kernel may still hold the buffer, so it is not reused. */
-  #onWritten = (error?: Error | null): void => {
-    const buffer = this.#buffersInSocket.shift();
-    if (buffer && !error) this.#buffers.release(buffer);
-  };
+  /** After an error the kernel may still hold the buffer, so it is not reused. */
+  #releaserOf(buffer: Buffer): OnWritten {
+    return (error) => {
+      if (!error) this.#buffers.release(buffer);
+    };
+  }
 }
 
 const EMPTY = Buffer.alloc(0);

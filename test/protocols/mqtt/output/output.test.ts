@@ -13,7 +13,7 @@ class FakeSink implements Sink {
     return 0;
   }
 
-  write(chunk: Buffer, written: () => void): boolean {
+  write(chunk: Buffer, written?: () => void): boolean {
     // Not copied, so that premature buffer reuse is detected.
     this.writes.push(chunk);
     this.#callbacks.push(written);
@@ -29,7 +29,7 @@ class FakeSink implements Sink {
   }
 
   completeWrites(): void {
-    for (const written of this.#callbacks.splice(0)) written();
+    for (const written of this.#callbacks.splice(0)) written?.();
   }
 
   get text(): string {
