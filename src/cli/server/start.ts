@@ -9,10 +9,11 @@ import { packageVersion } from '../package-files.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { banner } from './banner.ts';
 import { type ConfigOptions, configFromOptions, toLoadOptions } from './config-option.ts';
-import { fixOldGenerationGrowth } from './old-generation.ts';
+import { limitOldGenerationGrowth } from './old-generation.ts';
 import { listenForSignals } from './signals.ts';
 import { startupProblem } from './startup-error.ts';
 import { createSystemdNotifier } from './systemd.ts';
+import { retainTickShape } from './tick-shape.ts';
 import { limitYoungGeneration } from './young-generation.ts';
 
 export async function start(flags: ConfigOptions, io: CliIo): Promise<number> {
@@ -22,7 +23,8 @@ export async function start(flags: ConfigOptions, io: CliIo): Promise<number> {
   const log = await createLogger({ ...config.log, output: process.stderr });
   exitOnUncaughtError(log);
   limitYoungGeneration();
-  fixOldGenerationGrowth();
+  limitOldGenerationGrowth();
+  retainTickShape();
   for (const warning of config.warnings) log.warn('config-warning', { problem: formatIssue(warning) });
   const signals = listenForSignals({ source: process, exit: (code) => process.exit(code), log });
   const brokerRef: { broker?: Broker } = {};
