@@ -10,15 +10,20 @@ import { deposeSilently, elect, type Schedule, SETTLE_MS } from './steps.ts';
 /** Longer than a subscription waits for the retained index. */
 const RETAINED_WAIT_MS = 16_000;
 
+/** Makes a node the leader of every partition of each topic. */
+async function electLeaders(world: World, leaderByTopic: Readonly<Record<string, number>>): Promise<void> {
+  await world.recovered();
+  const { topics } = world.node(1).process!.member.hub;
+  for (const [topic, leader] of Object.entries(leaderByTopic))
+    for (const source of topics.get(topic)!.partitions) elect(world, source, leader);
+  await world.recovered();
+}
+
 /** Connects both clients to node 1. Node 2 coordinates the sessions and leads the topic. */
 async function arrangeClients(world: World) {
   const environment = await startMqtt(world);
   const workload = await startMessages(environment, 'readings', false);
-  await world.recovered();
-  const { topics } = world.node(1).process!.member.hub;
-  for (const topic of ['__mqtt_sessions', 'readings'])
-    for (const source of topics.get(topic)!.partitions) elect(world, source, 2);
-  await world.recovered();
+  await electLeaders(world, { __mqtt_sessions: 2, readings: 2 });
   const subscriber = workload.subscribers[0]!;
   for (const client of [workload.publisher, subscriber]) await client.move('disconnect', 1);
   await world.clock.sleep(SETTLE_MS);
@@ -75,9 +80,7 @@ const isolatedRetainedIndex =
   (tableLeader: number): Schedule =>
   async (world) => {
     const { writer, reader, write, subscribe, verify } = await retained(await startMqtt(world));
-    await world.recovered();
-    elect(world, { topic: '__mqtt_retained', partition: 0 }, tableLeader);
-    await world.recovered();
+    await electLeaders(world, { __mqtt_retained: tableLeader });
     await writer.move('disconnect', 3);
     await write(false);
     await reader.move('disconnect', 1);
@@ -106,10 +109,7 @@ const retainedWithoutEtcd: Schedule = async (world) => {
 const pendingRetainedChange: Schedule = async (world) => {
   const environment = await startMqtt(world);
   await environment.createTopic('status', 1);
-  await world.recovered();
-  elect(world, { topic: 'status', partition: 0 }, 2);
-  elect(world, { topic: '__mqtt_retained', partition: 0 }, 3);
-  await world.recovered();
+  await electLeaders(world, { status: 2, __mqtt_retained: 3 });
   const payloads: string[] = [];
   const writer = await new RoamingClient(environment, 'writer').connect(1);
   const reader = await new RoamingClient(environment, 'reader', {
@@ -130,10 +130,7 @@ const pendingRetainedChange: Schedule = async (world) => {
 /** A client repeats a retained QoS 2 publish that is committed, but that its leader cannot copy to the table yet. */
 const repeatedRetainedPublish: Schedule = async (world) => {
   const { writer, reader, write, verify } = await retained(await startMqtt(world));
-  await world.recovered();
-  elect(world, { topic: 'status', partition: 0 }, 2);
-  elect(world, { topic: '__mqtt_retained', partition: 0 }, 3);
-  await world.recovered();
+  await electLeaders(world, { status: 2, __mqtt_retained: 3 });
   await write(false);
   const release = holdRequests(world, 2, 'mqtt.retained.write');
   const written = write(false);
