@@ -82,6 +82,22 @@ export const MQTT_RULES = {
     schedule: 'repeated-retained-publish',
     edits: [['protocols/mqtt/handlers/publish.ts', 'context.retained.confirmCopied(partition)', 'undefined']],
   },
+  'duplicate-confirms-leader': {
+    schedule: 'retained-duplicate-at-deposed-leader',
+    edits: [
+      [
+        'protocols/mqtt/retained/cluster-indexing.ts',
+        'await this.#dataPlane.commitTail(partition)',
+        'partition.highWatermark',
+      ],
+    ],
+  },
+  'replaced-stale-retained-is-withheld': {
+    schedule: 'late-retained-catch-up',
+    edits: [
+      ['protocols/mqtt/retained/cluster-indexing.ts', 'unconfirmedAtStart.includes(statePartition)', 'false'],
+    ],
+  },
   'retained-read-confirms-leader': {
     schedule: 'deposed-retained-leader',
     edits: [['src/cluster/forwarding/offset-refresh.ts', 'isSynced || !topic.internal', 'true']],

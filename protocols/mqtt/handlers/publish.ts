@@ -43,7 +43,7 @@ export const publishHandler: PacketHandler = {
       properties.read(bytes, bounds.propertiesStart, bounds.propertiesEnd, PROPERTY_SCOPE.PUBLISH);
     const route =
       version === 5 && properties.topicAlias >= 0 ? resolveAlias(client, bytes) : resolveRoute(client, bytes);
-    if (bounds.qos === 2 && isDuplicate(client, route)) return undefined;
+    if (bounds.qos === 2 && isDuplicate(client)) return undefined;
     if (route.rejectionCode !== 0) {
       client.context.counters.topicsRefused++;
       return reject(
@@ -168,10 +168,12 @@ function resolveAlias(client: ConnectedClient, bytes: Buffer): Route {
 }
 
 /** Detects QoS 2 duplicates by packet ID until PUBREL, regardless of the DUP flag [MQTT-4.3.3-10]. */
-function isDuplicate({ session, publishes, context }: ConnectedClient, route: Route): boolean {
+function isDuplicate({ session, publishes, context }: ConnectedClient): boolean {
   if (session.received.has(bounds.packetId)) {
     // The original is in the log, but may not have reached the retained table yet.
-    const partition = bounds.retain ? route.partition() : undefined;
+    const original = bounds.retain ? session.durable?.received.positionOf?.(bounds.packetId) : undefined;
+    const partition =
+      original && context.hub.topics.getById(original.topicId)?.partitions[original.partition];
     publishes.acknowledgeDuplicate(
       bounds.packetId,
       partition && (() => context.retained.confirmCopied(partition)),

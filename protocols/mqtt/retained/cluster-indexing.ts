@@ -24,6 +24,16 @@ interface WaitRequest extends SourcePartition {
 
 type Result = Published | AppendRejected;
 
+const NOT_RETAINED: AppendRejected = {
+  refused: 'timeout',
+  message: 'The message was stored but is not retained yet',
+  isUncertain: true,
+};
+const UNCONFIRMED: AppendRejected = {
+  refused: 'not-leader',
+  message: `A partition of ${RETAINED_TABLE} is unavailable`,
+};
+
 export class ClusterIndexing implements RetainedIndexing {
   readonly #hub: Hub;
   readonly #dataPlane: DataPlane;
@@ -70,16 +80,15 @@ export class ClusterIndexing implements RetainedIndexing {
   }
 
   /** The record is committed, so it will be retained even if this fails. */
-  async waitForOffset(partition: Partition, offset: number | undefined): Promise<Result> {
-    const result = (await this.#askLeader(partition, offset, PUBLISHER_TIMEOUT_MS)) ?? {
-      refused: 'timeout',
-      message: 'The message was stored but is not retained yet',
-    };
+  async waitForOffset(partition: Partition, offset: number): Promise<Result> {
+    const result = (await this.#askLeader(partition, offset, PUBLISHER_TIMEOUT_MS)) ?? NOT_RETAINED;
     return result.refused === undefined ? result : { ...result, isUncertain: true };
   }
 
-  confirmCopied(partition: Partition): Promise<Result> {
-    return this.waitForOffset(partition, undefined);
+  /** Without the barrier, a replaced leader that lacks the latest records could answer. */
+  async confirmCopied(partition: Partition): Promise<Result> {
+    const endOffset = await this.#dataPlane.commitTail(partition);
+    return endOffset === undefined ? NOT_RETAINED : this.waitForOffset(partition, endOffset - 1);
   }
 
   async settled(): Promise<void> {
@@ -106,6 +115,7 @@ export class ClusterIndexing implements RetainedIndexing {
   backlog(): IndexBacklog {
     const { topics } = this.#hub;
     const unavailable = this.#unavailable;
+    const unconfirmedAtStart = this.#unconfirmed;
     this.#endOffsets ??= new Map(
       [...this.#watched.keys()].map((partition) => [partition, partition.highWatermark]),
     );
@@ -121,10 +131,13 @@ export class ClusterIndexing implements RetainedIndexing {
       indexed: this.isSettled ? undefined : this.#catchUps.run(),
       version: this.#prepared?.version,
       isWithheld: ({ statePartition }) => this.#unconfirmed.includes(statePartition),
+      mayBeStale: ({ statePartition }) => unconfirmedAtStart.includes(statePartition),
     };
   }
 
-  delete(changes: readonly RetainedChange[]): Promise<undefined | AppendRejected> {
+  /** The caller selects the topics from the index, so it would miss some if the index is stale. */
+  async delete(changes: readonly RetainedChange[]): Promise<undefined | AppendRejected> {
+    if (this.#unconfirmed.length > 0) return UNCONFIRMED;
     return this.#table.write(changes, this.#writes.writerFor());
   }
 

@@ -21,6 +21,8 @@ export interface IndexBacklog {
   /** Entries after this version of the index count only if they are below `endOffsets`. Defaults to the current one. */
   readonly version?: number | undefined;
   isWithheld?(entry: RetainedEntry): boolean;
+  /** Whether an entry that has been replaced may have been outdated already when the snapshot was opened. */
+  mayBeStale?(entry: RetainedEntry): boolean;
 }
 
 export class RetainedSnapshots {
@@ -51,7 +53,9 @@ export class RetainedSnapshots {
       stateOf: (topic) => {
         if (contains(topic)) return topic;
         return isOpen && topic.entry !== undefined
-          ? this.#replaced.get(topic)?.findLast(contains)
+          ? this.#replaced
+              .get(topic)
+              ?.findLast((state) => contains(state) && !backlog?.mayBeStale?.(state.entry!))
           : undefined;
       },
       close: () => {

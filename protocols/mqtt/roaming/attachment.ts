@@ -88,7 +88,14 @@ export class Attachment implements PublishGate {
     const { cursors = [], inFlight } = records.delivery;
     const starts = records.subscriptions.flatMap((subscription) => subscription.starts);
     // A position in a topic that this node has not yet seen would be dropped, and the topic delivered again.
-    if (!(await resolveTopics(coordinator.hub, [...cursors, ...inFlight, ...starts])))
+    if (
+      !(await resolveTopics(coordinator.hub, [
+        ...cursors,
+        ...inFlight,
+        ...starts,
+        ...records.received.publishes,
+      ]))
+    )
       throw unavailableError('The cluster metadata is unavailable');
     return { isResumed, records: { ...records, chunkByFilter: new Map(records.chunkByFilter) } };
   }

@@ -61,6 +61,10 @@ export class NumberedPublishes implements ReceivedState {
     this.#pending.delete(packetId);
   }
 
+  positionOf(packetId: number): LogPosition | undefined {
+    return this.#stored.get(packetId);
+  }
+
   release(packetId: number): void {
     this.#pending.delete(packetId);
     this.#stored.delete(packetId);

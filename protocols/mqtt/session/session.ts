@@ -91,6 +91,8 @@ export interface ReceivedTracker {
   prepare(partition: Partition): undefined | Promise<unknown>;
   stored(packetId: number): void;
   refused(packetId: number): void;
+  /** In a cluster, the partition of a stored publish. Its topic may since map to another. */
+  positionOf?(packetId: number): Pick<Partition, 'topicId' | 'partition'> | undefined;
 }
 
 /** Persists the changes of a session. Implemented and documented by `DurableSession`. */

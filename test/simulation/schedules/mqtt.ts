@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { RoamingClient } from '../../roaming/client.ts';
 import { startMessages } from '../../roaming/messages.ts';
 import { retained } from '../../roaming/retained.ts';
+import { freezeCache } from '../faults.ts';
 import { startMqtt } from '../mqtt-environment.ts';
 import type { World } from '../world.ts';
 import { deposeSilently, elect, type Schedule, SETTLE_MS } from './steps.ts';
@@ -127,20 +128,60 @@ const pendingRetainedChange: Schedule = async (world) => {
   assert.equal(payloads[0], 'new', 'stale retained value');
 };
 
-/** A client repeats a retained QoS 2 publish that is committed, but that its leader cannot copy to the table yet. */
-const repeatedRetainedPublish: Schedule = async (world) => {
-  const { writer, reader, write, verify } = await retained(await startMqtt(world));
-  await electLeaders(world, { status: 2, __mqtt_retained: 3 });
+/**
+ * A client repeats a retained QoS 2 publish that is committed, but that its leader cannot copy to the table yet. The
+ * duplicate reaches node 1, which may have missed the election, or may map the topic to a partition added since.
+ */
+const repeatedRetainedPublish =
+  (complication?: 'missed-election' | 'added-partitions'): Schedule =>
+  async (world) => {
+    const { writer, reader, write, verify } = await retained(await startMqtt(world));
+    await electLeaders(world, { status: 1, __mqtt_retained: 3, __mqtt_sessions: 3 });
+    await writer.move('disconnect', 2);
+    await write(false);
+    const thaw = complication === 'missed-election' ? freezeCache(world.node(1)) : undefined;
+    elect(world, { topic: 'status', partition: 0 }, 2);
+    await write(false);
+    const release = holdRequests(world, 2, 'mqtt.retained.write');
+    const written = write(false);
+    await world.clock.sleep(SETTLE_MS);
+    if (complication === 'added-partitions')
+      world.node(3).run(({ member }) => member.hub.topics.addPartitions('status', 3));
+    await writer.move('abandon', 1);
+    await world.clock.sleep(SETTLE_MS);
+    await reader.move('disconnect', 3);
+    await world.clock.sleep(RETAINED_WAIT_MS);
+    thaw?.();
+    release();
+    await written;
+    await verify();
+  };
+
+/** Node 1 accepts a subscription with a stale index, and catches up before it sends the retained message. */
+const lateRetainedCatchUp: Schedule = async (world) => {
+  const environment = await startMqtt(world);
+  const { writer, reader, write, subscribe, verify } = await retained(environment);
+  await environment.createTopic('other', 1);
+  await electLeaders(world, { status: 1, other: 2, __mqtt_retained: 1, __mqtt_sessions: 2 });
+  await writer.move('disconnect', 3);
   await write(false);
-  const release = holdRequests(world, 2, 'mqtt.retained.write');
-  const written = write(false);
-  await world.clock.sleep(SETTLE_MS);
-  await writer.move('abandon', 1);
-  await world.clock.sleep(SETTLE_MS);
   await reader.move('disconnect', 1);
+  await world.clock.sleep(SETTLE_MS);
+  const thaw = freezeCache(world.node(1));
+  for (const topic of ['status', '__mqtt_retained']) elect(world, { topic, partition: 0 }, 2);
+  await write(false);
+  let isSubscribed = false;
+  void subscribe(reader.session).then(() => {
+    isSubscribed = true;
+    thaw();
+  });
+  // Records that arrive while SUBSCRIBE waits make the delivery catch up again.
+  while (!isSubscribed) {
+    await writer.session.publish('other/device', 'record', 1);
+    await world.clock.sleep(5 * SETTLE_MS);
+  }
   await world.clock.sleep(RETAINED_WAIT_MS);
-  release();
-  await written;
+  await world.recovered();
   await verify();
 };
 
@@ -190,7 +231,10 @@ export const MQTT_SCHEDULES: Readonly<Record<string, Schedule>> = {
   'deposed-retained-leader': isolatedRetainedIndex(1),
   'retained-without-etcd': retainedWithoutEtcd,
   'pending-retained-change': pendingRetainedChange,
-  'repeated-retained-publish': repeatedRetainedPublish,
+  'late-retained-catch-up': lateRetainedCatchUp,
+  'repeated-retained-publish': repeatedRetainedPublish(),
+  'retained-duplicate-at-deposed-leader': repeatedRetainedPublish('missed-election'),
+  'retained-duplicate-after-growth': repeatedRetainedPublish('added-partitions'),
   'early-unsubscribe': earlyUnsubscribe,
   'lost-delivery': lostDelivery,
   'lost-pubrec': lostPubrec,

@@ -233,6 +233,13 @@ describe('retained messages in a cluster', () => {
     expect(await initialMessages(4, 'failover')).toEqual(['retained new']);
   });
 
+  it('does not report a filter as cleared if its index may lack messages', async () => {
+    const { cluster: view, topics } = hubOf(4);
+    vi.spyOn(view.dataPlane!, 'refreshOffsets').mockResolvedValue(topics.get('__mqtt_retained')!.partitions);
+    const { retained } = cluster.node(4).broker.messaging!;
+    expect(await retained.clear('unseen/#')).toMatchObject({ refused: 'not-leader' });
+  });
+
   it('keeps its values when a leader of the table dies', async () => {
     await createTopic('table', [5]);
     const { publish } = await connect(4);
