@@ -1,4 +1,4 @@
-// One append-only journal file, and the segments that it may hold entries for.
+// One journal file, written sequentially from its start, and the segments that it may hold entries for.
 import { dirname, join } from 'node:path';
 import type { FileSystem, OpenFile } from '../files/file-system.ts';
 import { removeIfExists } from '../files/metadata-file.ts';
@@ -13,6 +13,9 @@ export class JournalFile {
   #handle: OpenFile | undefined;
   #isAppending = false;
   #isClosed = false;
+  /** False from the start of an append until it has succeeded. */
+  #isIntact = false;
+  #isRecycled = false;
   /** Includes the block being written. */
   byteSize = 0;
 
@@ -50,7 +53,9 @@ export class JournalFile {
     const position = this.byteSize;
     this.byteSize += block.length;
     this.#isAppending = true;
+    this.#isIntact = false;
     try {
+      if (this.#isRecycled) this.#handle ??= await this.#fileSystem.open(this.#path, 'write', true);
       if (this.#handle === undefined) {
         await prepareDirectory();
         this.#handle = await this.#fileSystem.open(this.#path, 'create', true);
@@ -60,10 +65,28 @@ export class JournalFile {
       if (this.#isClosed) throw new Error(`${this.#path} is closed`);
       await this.#handle.write(block, 0, block.length, position);
       if (!this.#handle.isSynchronous) await this.#handle.datasync();
+      this.#isIntact = true;
     } finally {
       this.#isAppending = false;
       if (this.#isClosed) await this.close();
     }
+  }
+
+  /** A failed write may still reach the disk, where it would overwrite the blocks of a successor. */
+  get isRecyclable(): boolean {
+    return this.#isIntact && !this.#isClosed;
+  }
+
+  /**
+   * Replaces {@link remove} by giving the disk space to a new file. The old blocks fail their checksums under its name.
+   * The successor must not be used before a sync of the directory.
+   */
+  async recycleAs(successor: JournalFile): Promise<void> {
+    // Otherwise the records of a busier period would stay in the file indefinitely.
+    await this.#handle!.truncate(this.byteSize);
+    await this.close();
+    await this.#fileSystem.rename(this.#path, successor.#path);
+    successor.#isRecycled = true;
   }
 
   /** A hung append keeps its descriptor until it returns. Never rejects: every acknowledged block is flushed. */

@@ -53,6 +53,10 @@ export class Journal {
   /** Every file that may exist on disk. */
   #files: JournalFile[] = [];
   #activeFile: JournalFile | undefined;
+  /** A recycled file that becomes active next. Flushing an overwrite is much cheaper, because no metadata changes. */
+  #spareFile: JournalFile | undefined;
+  /** Whether the next checkpoint recycles the active file. */
+  #isRecyclingDue = false;
   /** Acknowledged bytes that could not be written to their segments. They count against the journal's size. */
   readonly #retainedPatches = new Set<SegmentPatch>();
   #fileNumber = 0;
@@ -92,7 +96,8 @@ export class Journal {
   /** The file for the next block. */
   get activeFile(): JournalFile {
     if (this.#activeFile === undefined) {
-      this.#activeFile = this.#newFile();
+      this.#activeFile = this.#spareFile ?? this.#newFile();
+      this.#spareFile = undefined;
       this.#startTimer();
     }
     return this.#activeFile;
@@ -184,7 +189,9 @@ export class Journal {
 
   /** Starts a checkpoint unless one is running. */
   startCheckpoint(): void {
-    if (!this.#isCheckpointing && !this.#isClosed) void this.#tryCheckpoint();
+    if (this.#isCheckpointing || this.#isClosed) return;
+    this.#isRecyclingDue = true;
+    void this.#tryCheckpoint();
   }
 
   /** Empties the journal, apart from the entries of failed logs. All logs must be closed. Never rejects. */
@@ -228,6 +235,7 @@ export class Journal {
     if (this.#isClosed) return;
     this.#timer ??= this.#options.clock.setTimer(JOURNAL_CHECKPOINT_INTERVAL_MS, async () => {
       this.#timer = undefined;
+      this.#isRecyclingDue = true;
       if (await this.#tryCheckpoint()) this.#isSuspended = false;
     });
   }
@@ -242,14 +250,17 @@ export class Journal {
 
   /** Flushes all journaled bytes in their segments and removes the existing files. Commits continue in a new file. */
   async #checkpoint(): Promise<void> {
-    const files = [...this.#files];
+    const recycled = this.#isRecyclingDue && !this.#isClosed ? this.#activeFile : undefined;
+    this.#isRecyclingDue = false;
+    if (recycled === undefined) this.#spareFile = undefined;
+    const files = this.#files.filter((file) => file !== this.#spareFile);
     if (files.length === 0) return;
     this.#activeFile = undefined;
     this.#isCheckpointing = true;
     try {
       await this.commitInFlight;
       await this.#carryOver(await this.#writeBack());
-      await this.#remove(files);
+      await this.#remove(files, recycled);
       this.#options.counters.journalCheckpoints++;
     } catch (error) {
       this.suspend(error);
@@ -288,11 +299,16 @@ export class Journal {
     }
   }
 
-  async #remove(files: readonly JournalFile[]): Promise<void> {
+  /** @param recycled one of `files`, which becomes the spare file if one is needed */
+  async #remove(files: readonly JournalFile[], recycled?: JournalFile): Promise<void> {
     const { fileSystem } = this.#options;
-    for (const file of files) await file.remove();
+    const spare = recycled?.isRecyclable && this.#spareFile === undefined ? this.#newFile() : undefined;
+    for (const file of files) await (spare && file === recycled ? file.recycleAs(spare) : file.remove());
     // The directory is missing if its creation failed.
     await fileSystem.syncDirectory(this.#directory).catch(ignoreMissing);
     this.#files = this.#files.filter((file) => !files.includes(file));
+    this.#spareFile ??= spare;
+    // An idle journal's next checkpoint removes the spare file.
+    if (this.#spareFile !== undefined) this.#startTimer();
   }
 }

@@ -31,10 +31,13 @@ export async function readJournal(
   const corruptBlocks = [];
   for (const name of fileNames.sort()) {
     const path = join(directory, name);
-    // `log dump` takes no lock, so a running hub may have removed the file.
-    const bytes = await readFile(fileSystem, path).catch(ignoreMissing);
-    const position = bytes && decodeJournalFile(name, bytes, patches);
-    if (position !== undefined) corruptBlocks.push({ path, position });
+    // `log dump` takes no lock, so a running hub may remove the file, or overwrite a recycled one during the read.
+    const decode = async (): Promise<number | undefined> => {
+      const bytes = await readFile(fileSystem, path).catch(ignoreMissing);
+      return bytes && decodeJournalFile(name, bytes, patches);
+    };
+    const position = await decode();
+    if (position !== undefined && position === (await decode())) corruptBlocks.push({ path, position });
   }
   return { fileNames, patches: [...patches.values()], corruptBlocks };
 }

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
 import {
   emptyJournal,
@@ -6,6 +6,8 @@ import {
   truncateLog,
   viewWithJournal,
 } from '../../../storage/inspect/index.ts';
+import { JournalFile } from '../../../storage/journal/journal-file.ts';
+import { readJournal } from '../../../storage/journal/replay.ts';
 import { JOURNAL_CHECKPOINT_INTERVAL_MS, JOURNAL_WRITE_BACK_WAIT_MS } from '../../../storage/limits.ts';
 import type { PartitionLog } from '../../../storage/partition/partition-log.ts';
 import type { LogStoreOptions } from '../../../storage/store-options.ts';
@@ -165,6 +167,47 @@ describe('the journal', () => {
     expect(machine.journalFiles).toEqual([]);
   });
 
+  it('overwrites a checkpointed file, whose old blocks are neither replayed nor reported', async () => {
+    const machine = await Machine.start();
+    for (const value of 'cd') await machine.commit(value);
+    const oldBytes = Buffer.from(machine.files.bytesOf(machine.journalFiles[0]!));
+    await machine.checkpoint();
+    const recycled = machine.journalFiles;
+    expect(recycled.map((path) => machine.files.bytesOf(path))).toEqual([oldBytes]);
+    expect((await readJournal(machine.files.process(), '/data'))!.patches).toEqual([]);
+    await machine.commit('e');
+    expect(machine.journalFiles).toEqual(recycled);
+    expect(machine.files.bytesOf(recycled[0]!).length).toBe(oldBytes.length);
+    expect(await machine.recover()).toEqual(['abcde', 'abcde', 'abcde']);
+    expect(machine.fixture.log.named('journal.damaged')).toEqual([]);
+  });
+
+  it('frees the unused part of a recycled file, and all of it when idle', async () => {
+    const machine = await Machine.start();
+    const sizes = () => machine.journalFiles.map((path) => machine.files.bytesOf(path).length);
+    const blockSizes = sizes();
+    await machine.commit('c');
+    await machine.checkpoint();
+    await machine.commit('d');
+    await machine.checkpoint();
+    expect(sizes()).toEqual(blockSizes);
+    await machine.checkpoint();
+    expect(sizes()).toEqual([]);
+  });
+
+  it('does not recycle a file whose write in flight fails during the checkpoint', async () => {
+    const machine = await Machine.start({ flushTimeoutMs: 2 * JOURNAL_CHECKPOINT_INTERVAL_MS });
+    machine.files.arm({ kind: 'write-hangs', files: /\.journal$/ });
+    const committed = machine.commit('c');
+    await machine.checkpoint();
+    const { counters } = machine.store;
+    const renames = vi.spyOn(JournalFile.prototype, 'recycleAs');
+    await machine.checkpoint();
+    expect(await committed).toEqual(SUCCESS);
+    expect([counters.journalCheckpoints > 0, renames.mock.calls.length]).toEqual([true, 0]);
+    renames.mockRestore();
+  });
+
   it('stays within its size while a partition hangs, and the others continue', async () => {
     const machine = await Machine.start({ journalBytes: 4096 });
     machine.files.arm({ kind: 'write-hangs', files: FIRST_SEGMENTS });
@@ -270,6 +313,20 @@ describe('the journal', () => {
     machine.files.overwrite(path, machine.files.bytesOf(path).fill(0xff, position + 8, position + 12));
     expect(await machine.recover()).toEqual(['ab', 'ab', 'abd']);
     expect(machine.fixture.log.named('journal.damaged')).toMatchObject([{ fields: { path, position } }]);
+  });
+
+  it('does not report a block that was overwritten during the read', async () => {
+    const machine = await Machine.start();
+    await machine.commit('c');
+    const path = machine.journalFiles[0]!;
+    const written = Buffer.from(machine.files.bytesOf(path));
+    machine.files.overwrite(path, Buffer.from(written).fill(0xff, 4, 8));
+    const fileSystem = machine.files.process();
+    const open: typeof fileSystem.open = async (...parameters) => {
+      const file = await fileSystem.open(...parameters);
+      return { ...file, close: () => file.close().then(() => machine.files.overwrite(path, written)) };
+    };
+    expect((await readJournal({ ...fileSystem, open }, '/data'))!.corruptBlocks).toEqual([]);
   });
 
   it('is read by offline tools without changes, and emptied before a truncation', async () => {
