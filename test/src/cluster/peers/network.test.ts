@@ -64,7 +64,7 @@ test('the input buffer is reused for ordinary frames and freed after a very larg
     codec.push(frame(null, Buffer.alloc(bytes)));
     return codec.next(CHANNEL_LIMITS)!.payload.buffer;
   };
-  expect(receive(2 ** 20) === receive(2 ** 20)).toBe(true);
+  expect(new Set([2 ** 20, 2 ** 20].map(receive)).size).toBe(1);
   codec.push(Buffer.concat([frame(1, Buffer.alloc(2 ** 23)), frame(2, hex('aa'))]));
   expect(codec.next(CHANNEL_LIMITS)!.payload.length).toBe(2 ** 23);
   const next = codec.next(CHANNEL_LIMITS)!;
