@@ -25,10 +25,10 @@ export class SimulatedSocket extends EventEmitter {
     server.killListeners.add(this.end);
   }
 
-  write(chunk: Uint8Array, onWritten: () => void): boolean {
+  write(chunk: Uint8Array, onWritten?: () => void): boolean {
     const bytes = Buffer.from(chunk);
     if (!this.#isEnded) this.#network.setTimer(LATENCY_MS, () => this.#events.onData(bytes));
-    queueMicrotask(onWritten);
+    if (onWritten !== undefined) queueMicrotask(onWritten);
     return true;
   }
 
