@@ -4,7 +4,7 @@ import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 
 const HEADROOM_BYTES = 28 * 1024 * 1024;
 /** Keeps the cost of collections proportional to allocation when the heap is large. */
-const GROWTH_PERCENT_MIN = 30;
+const GROWTH_PERCENT_MIN = 50;
 
 /** Only a full collection finalizes an object. */
 const fullCollections = new FinalizationRegistry(updateGrowth);
