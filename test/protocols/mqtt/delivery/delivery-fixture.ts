@@ -115,7 +115,7 @@ export class FakeClient implements Sink {
     return this.#waitingBytes;
   }
 
-  write(chunk: Buffer, written: () => void): boolean {
+  write(chunk: Buffer, written = () => {}): boolean {
     if (this.#stalled) {
       this.#waiting.push({ chunk, written });
       this.#waitingBytes += chunk.length;
