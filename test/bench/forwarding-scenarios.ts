@@ -14,6 +14,8 @@ const MESSAGES = 5000;
 const PAYLOAD_BYTES = 1000;
 const PARTITIONS = 15;
 const DEVICES = 150;
+/** Until their code is optimized, the nodes need more than two cores for this load. */
+const WARM_UP_RUNS = 5;
 
 async function connect(hub: HubNode) {
   const client = await mqttJsOn(hub.port('mqtt'), 4);
@@ -66,12 +68,11 @@ export const forwardingScenarios: readonly Probe[] = [3, 5].flatMap((nodes): Pro
     name: `cross-node delivery at 1,000/s, ${nodes} nodes`,
     metric: 'p99Ms',
     targets: [{ metric: 'p99Ms', atMost: 10 }],
-    async open() {
+    async open({ scale }) {
       const cluster = await startCluster(nodes, false);
-      return {
-        runners: { hub: () => measure(cluster, cluster.hubs.slice(-1)) },
-        close: () => cluster.stop(),
-      };
+      const hub = () => measure(cluster, cluster.hubs.slice(-1));
+      for (let run = 0; run < Math.round(WARM_UP_RUNS * scale); run++) await hub();
+      return { runners: { hub }, close: () => cluster.stop() };
     },
   },
   {

@@ -97,14 +97,6 @@ export const kafkaScenarios: readonly LoadScenario[] = [
     baseline: { groupBytes: BATCH_BYTES + RECORD_BYTES, groupRecords: 1 },
   },
   {
-    name: 'fetch 100 B × 100, 1 connection',
-    prepare: FILL,
-    load: fetch(100, 100),
-    records: 1_000_000,
-    metric: 'recordsPerSecond',
-    targets: [faster('kafka-page-cache', 0.3)],
-  },
-  {
     // The records fit in the tail cache.
     name: 'fetch 100 B × 100, 10 connections, one partition',
     prepare: FILL,

@@ -22,6 +22,8 @@ interface Shape {
   readonly args: string;
   readonly partitions?: number;
   readonly records?: number;
+  /** Written once, before the rounds. */
+  readonly backlog?: Shape;
   /** Minimum throughput, relative to the peer. */
   readonly ratioMin?: number;
   /** The row with a tenth of the partitions or devices. CPU time per record may be at most twice as high here. */
@@ -41,12 +43,15 @@ const publish = (name: string, args: string): Shape => ({
   args: `--qos 1 --in-flight 1 ${args}`,
 });
 
+const BULK = produce(1, 100, 100, 4);
 const HUNDRED_PARTITIONS = produce(100, 100, 10, 16);
 const HUNDRED_DEVICES = publish('100 devices, 100 first levels', '--publishers 100 --first-levels 100');
 const FLEET = '--publishers 1000 --first-levels 1';
+const SPREAD_FLEET = publish('1,000 devices, 1,000 first levels', '--publishers 1000 --first-levels 1000');
+const RETAINED_FLEET = publish('1,000 devices, retained', `${FLEET} --retain 1`);
 
 const SHAPES: readonly Shape[] = [
-  { ...produce(1, 100, 100, 4), ratioMin: 1.3 },
+  { ...BULK, ratioMin: 1.3 },
   { ...produce(1, 100, 10, 16), ratioMin: 1 },
   { ...produce(12, 1000, 16, 4), ratioMin: 0.6 },
   { ...HUNDRED_PARTITIONS, ratioMin: 1 },
@@ -58,24 +63,48 @@ const SHAPES: readonly Shape[] = [
     partitions: 100,
     records: 500_000,
   },
-  { ...publish('1,000 devices, one first level', FLEET), ratioMin: 1.2 },
-  { ...publish('1,000 devices, retained', `${FLEET} --retain 1`), ratioMin: 0.8 },
-  HUNDRED_DEVICES,
   {
-    ...publish('1,000 devices, 1,000 first levels', '--publishers 1000 --first-levels 1000'),
-    ratioMin: 0.8,
-    scalesFrom: HUNDRED_DEVICES.name,
+    // Six times the size of the tail cache.
+    name: 'Kafka, backlog fetch, 1 connection',
+    generator: 'kafka-load',
+    args: '--mode fetch --size 100 --batch 100 --laps 4',
+    partitions: 1,
+    records: 2_000_000,
+    backlog: { ...BULK, args: `${BULK.args} --seconds 100`, records: 2_000_000 },
+    ratioMin: 0.3,
   },
+  { ...publish('1,000 devices, one first level', FLEET), ratioMin: 1.2 },
+  { ...RETAINED_FLEET, ratioMin: 0.8 },
+  HUNDRED_DEVICES,
+  { ...SPREAD_FLEET, ratioMin: 0.8, scalesFrom: HUNDRED_DEVICES.name },
   // The topologies of the Open MQTT Benchmark Suite's basic set, run at the highest rate instead of a fixed one.
   publish('1,000 point-to-point pairs', `${FLEET} --size 16 --subscribers 1000 --subscribe pairs`),
   publish('fan-out to 1,000', '--size 16 --subscribers 1000 --window 1'),
   publish('shared fan-in, 1,000 → 5', `${FLEET} --size 16 --subscribers 5 --subscribe shared`),
 ];
 
-export const productionScenarios: readonly Probe[] = SHAPES.map(toProbe);
+export const productionScenarios: readonly Probe[] = [
+  ...SHAPES.map(toProbe),
+  ...[SPREAD_FLEET, RETAINED_FLEET].map(toSustainedProbe),
+];
+
+/** The rounds of an MQTT row end before the tail cache is full and the heap has reached its steady size. */
+function toSustainedProbe(shape: Shape): Probe {
+  return {
+    name: `${shape.name}, for a minute`,
+    metric: 'peakResidentMiB',
+    targets: [MEMORY_TARGET],
+    isOnce: true,
+    async open(bench) {
+      const hub = await startHub(join(bench.directory, 'hub'));
+      const args = `${shape.args} --seconds ${Math.ceil(60 * bench.scale)}`;
+      return { runners: { hub: runnerOf({ ...shape, args }, hub, bench) }, close: hub.stop };
+    },
+  };
+}
 
 function toProbe(shape: Shape): Probe {
-  const { name, generator, partitions, ratioMin, scalesFrom } = shape;
+  const { name, generator, partitions, backlog, ratioMin, scalesFrom } = shape;
   const peerName = generator === 'mqtt-load' ? 'mosquitto' : 'kafka-page-cache';
   const metric = generator === 'mqtt-load' ? 'deliveredPerSecond' : 'recordsPerSecond';
   const targets = [MEMORY_TARGET];
@@ -98,6 +127,7 @@ function toProbe(shape: Shape): Probe {
         );
         if (partitions !== undefined) {
           for (const broker of brokers) await createTopic(broker.kafkaPort!, TOPIC, partitions);
+          if (backlog !== undefined) for (const broker of brokers) await runnerOf(backlog, broker, bench)({});
           for (let round = 0; round < JVM_WARM_UP_ROUNDS; round++) await runners[peerName]?.({});
         }
         return { runners, close };
