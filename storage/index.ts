@@ -10,6 +10,7 @@ export type {
   StatePartitionState,
   TimestampedOffset,
 } from './base/log-types.ts';
+export { selectRecords } from './compaction/select-records.ts';
 export { StorageError, type StorageErrorCode } from './errors.ts';
 export { isMemberDirectory, type NodeIdentity } from './files/data-directory.ts';
 export { type FileSystem, nodeFileSystem, type OpenFile } from './files/file-system.ts';

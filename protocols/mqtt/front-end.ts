@@ -19,6 +19,8 @@ import type { MqttCounters } from './counters.ts';
 import { newCounters } from './counters.ts';
 import { BacklogIndexer } from './delivery/backlog-indexer.ts';
 import { Dispatchers } from './delivery/dispatchers.ts';
+import { compileFilter } from './delivery/filter-definition.ts';
+import { NodeFilter } from './delivery/node-filter.ts';
 import { RecordReader } from './delivery/record-reader.ts';
 import type { Hooks } from './hooks.ts';
 import { ALLOW_ALL } from './hooks.ts';
@@ -260,7 +262,8 @@ class ListeningFrontEnd implements MqttFrontEnd {
     const tree = new SubscriptionTree<SessionSubscription>();
     const mappings = new Mappings(options.mappings, options.copiedHeaders);
     const matches = new MatchCache<Session>(tree, mappings);
-    const topics = new RecordTopics(matches, options.topicLevelsMax, mappings, hub.log);
+    const { topicLevelsMax } = options;
+    const topics = new RecordTopics(matches, topicLevelsMax, mappings, hub.log);
     const createReader = () => new RecordReader({ cursor: hub.cursor(), clock: hub.clock, topics, counters });
     const routes = new Routes(hub, options, mappings);
     mappings.onReplaced(() => {
@@ -269,7 +272,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     const retained = await RetainedMessages.open({ hub, counters, topics, limits: options });
     this.#retained = retained;
     const order = new PublishOrder(hub.clock, hub.cluster.peers === undefined);
-    const dispatchers = new Dispatchers({
+    const dispatchers: Dispatchers = new Dispatchers({
       hub,
       tree,
       order,
@@ -277,13 +280,24 @@ class ListeningFrontEnd implements MqttFrontEnd {
       counters,
       mappings,
       followBytesMax: options.followBytesMax,
+      filter: () => nodeFilter.current(),
       qos0LagMaxMs: () => options.qos0LagMaxMs,
     });
+    const nodeFilter = new NodeFilter({
+      clock: hub.clock,
+      tree,
+      stored: dispatchers.backlog.filters,
+      mappings,
+      topicLevelsMax,
+      drainingFilters: () => dispatchers.drainingFilters(),
+    });
+    hub.cluster.dataPlane?.serveReadFilters(compileFilter);
     const indexer = new BacklogIndexer({
       hub,
       index: dispatchers.backlog,
       reader: createReader(),
       mappings,
+      filter: nodeFilter.current,
       routing: () => JSON.stringify([options.mappings, options.copiedHeaders, options.topicLevelsMax]),
     });
     this.#indexer = indexer;

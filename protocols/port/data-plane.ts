@@ -1,6 +1,11 @@
 // Reaching partitions that other nodes lead. No promise rejects.
 import type { AppendRejected, Partition, Published } from './partition.ts';
-import type { RecordWriter } from './records.ts';
+import type { RecordCursor, RecordWriter } from './records.ts';
+
+/** Whether a reader needs the cursor's current record. */
+export type RecordTest = (record: RecordCursor) => boolean;
+/** Turns a filter's definition into a test for each topic. Returns undefined if it is too large or not understood. */
+export type FilterCompiler = (definition: string) => ((topic: string) => RecordTest) | undefined;
 
 export interface DataPlane {
   /** Undefined while this node is not registered. When it changes, all pending writes fail as uncertain. */
@@ -34,6 +39,9 @@ export interface DataPlane {
    * @returns the partitions that are offline or whose leader did not answer within a few seconds
    */
   refreshOffsets(topic?: string): Promise<readonly Partition[]>;
+
+  /** Makes this node apply the {@link ReadFilter}s of other nodes to the partitions that it leads. */
+  serveReadFilters(compile: FilterCompiler): void;
 
   /**
    * Calls a method of {@link Peers} on the partition's leader. The call is repeated after a failure, a change of leader

@@ -1,11 +1,18 @@
 // The services that the hub provides to a front end.
 
 import type { Random as BaseRandom, Clock, Logger } from '../../storage/base/environment.ts';
-import type { RecordRange } from '../../storage/base/log-types.ts';
 import type { Authenticator, UserAdmin } from './authentication.ts';
 import type { Cluster } from './cluster.ts';
 import type { Histogram } from './metrics.ts';
-import type { AppendRejected, Partition, Published, ReadRejection, TailerHandle } from './partition.ts';
+import type {
+  AppendRejected,
+  Partition,
+  Published,
+  ReadOptions,
+  ReadRange,
+  ReadRejection,
+  TailerHandle,
+} from './partition.ts';
 import type { Quotas } from './quotas.ts';
 import type { RecordCursor, RecordWriter } from './records.ts';
 import type { Access, RuleAdmin } from './security.ts';
@@ -85,7 +92,8 @@ export interface Hub extends Security {
       readonly maxBytes?: number;
       /** Upper bound of reads; 'lastStable' by default. Either way, cursors skip control and aborted batches. */
       readonly visibility?: 'lastStable' | 'highWatermark';
-      onRange(range: RecordRange): void | Promise<void>;
+      readonly filter?: ReadOptions['filter'];
+      onRange(range: ReadRange): void | Promise<void>;
       onSkip?(fromOffset: number, toOffset: number): void;
       onError?(rejection: ReadRejection, message: string): void;
     },

@@ -88,11 +88,27 @@ export interface ReadOptions {
   /** Limit in stored bytes. The first batch is returned whole even if it is larger. */
   readonly maxBytes: number;
   readonly upTo: Visibility;
+  /** Lets a leader on another node omit records. Not called for a local read. */
+  readonly filter?: (() => ReadFilter | undefined) | undefined;
+}
+
+/** Describes the records that a reader needs; see {@link DataPlane.serveReadFilters}. */
+export interface ReadFilter {
+  /** Equal IDs imply equal definitions. */
+  readonly id: string;
+  readonly definition: string;
+  /** Whether the reader may now need records that the definition excludes. */
+  isOutdated(): boolean;
+}
+
+export interface ReadRange extends RecordRange {
+  /** Set if records outside this filter, control batches and aborted transactions were omitted below `nextOffset`. */
+  readonly filteredBy?: ReadFilter | undefined;
 }
 
 export type ReadRejection = 'offset-out-of-range' | 'storage' | 'unknown-topic' | 'not-leader';
 
-export type ReadResult = (RecordRange & { readonly refused?: undefined }) | ReadRejected;
+export type ReadResult = (ReadRange & { readonly refused?: undefined }) | ReadRejected;
 
 export interface RecordsDeleted {
   readonly refused?: undefined;

@@ -120,7 +120,8 @@ export class Tailer implements TailerHandle {
   /** Converts unexpected errors to results, so that they cannot end the process. */
   async #read(maxBytes: number): Promise<ReadResult> {
     try {
-      return await this.#partition.read({ offset: this.#offset, maxBytes, upTo: this.#visibility });
+      const { filter } = this.#options;
+      return await this.#partition.read({ offset: this.#offset, maxBytes, upTo: this.#visibility, filter });
     } catch (error) {
       this.#log.error('follower-read-failed', {
         partition: this.#partition.name,

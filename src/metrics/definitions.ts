@@ -119,6 +119,9 @@ export const METRICS = {
   cluster_forward_retries_total: counter('Repeated attempts to forward writes to a leader'),
   cluster_forward_failures_total: counter('Batches that this node could not commit through their leaders'),
   cluster_remote_read_bytes_total: counter('Bytes read from leaders instead of a local replica'),
+  cluster_remote_read_omitted_bytes_total: counter(
+    "Bytes that this leader did not send because of another node's MQTT filters",
+  ),
   cluster_etcd_silence_seconds: gauge('Time since the last response from etcd'),
 
   quota_throttles_total: counter('Requests and publishes that a quota delayed or rejected', 'quota'),

@@ -119,12 +119,13 @@ export class KafkaClient {
     topic: string,
     count: number,
     config: Record<string, string> = {},
+    replicationFactor = 3,
   ): Promise<TopicPartition[]> {
     await this.call(
       'any',
       api.createTopics,
       7,
-      createTopicRequest(topic, count, config),
+      createTopicRequest(topic, count, config, replicationFactor),
       ({ topics }) => topics[0],
     );
     return Array.from({ length: count }, (_, partition) => ({ topic, partition }));
@@ -181,11 +182,12 @@ export function createTopicRequest(
   topic: string,
   numPartitions: number,
   config: Record<string, string> = {},
+  replicationFactor = 3,
 ) {
   const configs = Object.entries({ 'segment.bytes': '1024', ...config }).map(([name, value]) => ({
     name,
     value,
   }));
-  const topics = [{ name: topic, numPartitions, replicationFactor: 3, assignments: [], configs }];
+  const topics = [{ name: topic, numPartitions, replicationFactor, assignments: [], configs }];
   return { topics, timeoutMs: 1_000, validateOnly: false };
 }

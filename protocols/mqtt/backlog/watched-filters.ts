@@ -16,6 +16,12 @@ interface Shape {
   readonly filters: Map<number, WatchedFilter>;
 }
 
+/** A filter without its text. */
+export interface FilterHash {
+  readonly pattern: string;
+  readonly hash: number;
+}
+
 export interface WatchedFilter {
   readonly shape: Shape;
   /** Filters of one shape with equal hashes share an entry, which then matches the topics of both. */
@@ -42,16 +48,15 @@ export class WatchedFilters {
   set(owner: string, filters: readonly string[]): void {
     const previous = this.#byOwner.get(owner) ?? NO_FILTERS;
     // `slice` drops the array's spare capacity.
-    const watched = filters.flatMap((filter) => this.#acquire(filter) ?? []).slice();
+    const watched = filters.flatMap((filter) => this.add(hashFilter(filter)) ?? []).slice();
     if (watched.length === 0) this.#byOwner.delete(owner);
     else this.#byOwner.set(owner, watched);
     for (const filter of previous) this.#release(filter);
   }
 
   find(filter: string): WatchedFilter | undefined {
-    const levels = filter.split('/');
-    const pattern = patternOf(levels);
-    return this.findByHash(pattern, hashLiterals(pattern, levels));
+    const { pattern, hash } = hashFilter(filter);
+    return this.findByHash(pattern, hash);
   }
 
   findByHash(pattern: string, hash: number): WatchedFilter | undefined {
@@ -75,16 +80,14 @@ export class WatchedFilters {
     return matches;
   }
 
-  #acquire(filter: string): WatchedFilter | undefined {
-    const levels = filter.split('/');
-    const pattern = patternOf(levels);
-    const hash = hashLiterals(pattern, levels);
-    const watched = this.findByHash(pattern, hash) ?? this.#add(pattern, hash);
+  /** Adds a reference to a filter. Returns undefined if it exceeds the limits. */
+  add({ pattern, hash }: FilterHash): WatchedFilter | undefined {
+    const watched = this.findByHash(pattern, hash) ?? this.#create(pattern, hash);
     if (watched !== undefined) watched.references++;
     return watched;
   }
 
-  #add(pattern: string, hash: number): WatchedFilter | undefined {
+  #create(pattern: string, hash: number): WatchedFilter | undefined {
     const shapes = this.#shapes;
     if (this.size >= FILTERS_MAX || (shapes.size >= SHAPES_MAX && !shapes.has(pattern))) return undefined;
     const shape = shapes.get(pattern) ?? { pattern, filters: new Map() };
@@ -106,11 +109,16 @@ export class WatchedFilters {
   }
 }
 
-function patternOf(levels: readonly string[]): string {
-  return levels.map((level) => (level === '+' || level === '#' ? level : LITERAL)).join('');
+export function hashFilter(filter: string): FilterHash {
+  const levels = filter.split('/');
+  const pattern = levels.map((level) => (level === '+' || level === '#' ? level : LITERAL)).join('');
+  return { pattern, hash: hashLiterals(pattern, levels) };
 }
 
-/** A 52-bit hash of the levels that are literal in `pattern`. It is stored, so a change needs a new snapshot version. */
+/**
+ * A 52-bit hash of the levels that are literal in `pattern`. It is stored and sent to other nodes, so a change needs new
+ * versions of the snapshot and of the filter definition.
+ */
 function hashLiterals(pattern: string, levels: readonly string[]): number {
   let low = 0x811c9dc5 | 0;
   let high = 0;

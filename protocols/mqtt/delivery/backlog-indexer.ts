@@ -1,6 +1,6 @@
 // Builds and stores the backlog index. While any persistent subscription exists, it reads each new record once.
 import { nextTurn } from '../../../storage/base/event-loop.ts';
-import type { Hub, Partition, RecordRange, Timer, TopicView } from '../../port/index.ts';
+import type { Hub, Partition, ReadOptions, RecordRange, Timer, TopicView } from '../../port/index.ts';
 import type { BacklogIndex } from '../backlog/backlog-index.ts';
 import { encodeSnapshot, restoreSnapshot } from '../backlog/index-snapshot.ts';
 import { PartitionIndex } from '../backlog/partition-index.ts';
@@ -26,6 +26,8 @@ interface BacklogIndexerOptions {
   readonly index: BacklogIndex;
   readonly reader: RecordReader;
   readonly mappings: Mappings;
+  /** Must cover the index's filters at the time of the call. */
+  readonly filter?: ReadOptions['filter'];
   /** Describes every setting that determines a record's MQTT topic or QoS. A change invalidates the index. */
   routing(): string;
 }
@@ -185,18 +187,21 @@ export class BacklogIndexer {
 
   /** Returns the number of bytes indexed. */
   async #indexNextRange(followed: FollowedPartition): Promise<number> {
-    const { mappings } = this.#options;
+    const { mappings, filter, index: backlog } = this.#options;
     const { index } = followed;
     const { partition } = index;
     index.checkTruncation();
     if (index.position < partition.logStartOffset) index.restartAt(partition.logStartOffset);
     const { position, leaderEpoch } = index;
     if (position >= readableEndOf(partition, mappings)) return 0;
-    const range = await readCommitted(partition, position, READ_BYTES, mappings);
+    const { generation } = backlog.filters;
+    const range = await readCommitted(partition, position, READ_BYTES, mappings, filter);
     if (range.refused !== undefined) return 0;
     const bytes = range.end - range.start;
     const isCurrent = this.#followed.get(partition) === followed && partition.leaderEpoch === leaderEpoch;
     if (isCurrent && index.position === position && range.nextOffset > position) {
+      // A filtered range can lack the matches of a filter that was added during the read.
+      index.cover(range.filteredBy === undefined ? backlog.filters.generation : generation);
       this.#indexRange(followed, range);
       this.#due.add(followed);
       this.#unsavedBytes += bytes;
@@ -209,7 +214,6 @@ export class BacklogIndexer {
 
   #indexRange({ index, source }: FollowedPartition, range: RecordRange): void {
     const { reader, index: backlog } = this.#options;
-    index.cover(backlog.filters.generation);
     let lastMatch: unknown;
     let filters: readonly WatchedFilter[] = [];
     reader.open(range);

@@ -1,7 +1,7 @@
 // Reads each new record of one partition once and sends it to every matching live session. It never waits for a client:
 // a session that cannot keep up switches to catch-up.ts. It does wait for earlier publishes in other partitions.
 import { nextTurn } from '../../../storage/base/event-loop.ts';
-import type { Hub, Partition, RecordRange, TailerHandle } from '../../port/index.ts';
+import type { Hub, Partition, ReadOptions, ReadRange, RecordRange, TailerHandle } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { Mappings } from '../mapping/mappings.ts';
 import type { KafkaTopicName } from '../mapping/reverse-mapping.ts';
@@ -26,6 +26,7 @@ export interface DispatcherOptions {
   readonly counters: MqttCounters;
   readonly mappings: Mappings;
   readonly followBytesMax: number;
+  readonly filter?: ReadOptions['filter'];
   /** Called when all ended subscriptions have received their remaining records. */
   onSettled(): void;
 }
@@ -58,6 +59,8 @@ export class Dispatcher implements LogSource {
     SessionSubscription['starts'],
     { subscriber: Session; leaderEpoch: number }
   >();
+  /** Records below this offset are read again without a filter, so that a stream of new subscriptions cannot stall delivery. */
+  #unfilteredEnd = 0;
   #closed = false;
   /** The stamp for which no other partition had an earlier record. */
   #admittedStamp = 0;
@@ -97,6 +100,7 @@ export class Dispatcher implements LogSource {
       fromOffset: this.#position,
       maxBytes: this.#options.followBytesMax,
       visibility: this.#visibility,
+      filter: () => (this.#position < this.#unfilteredEnd ? undefined : this.#options.filter?.()),
       onRange: (range) => this.#dispatch(range, this.#options.readers.open(range), token),
       onSkip: (from, to) => this.#onRetentionSkip(from, to),
       onError: (refusal, message) => this.#onReadError(refusal, message),
@@ -185,9 +189,13 @@ export class Dispatcher implements LogSource {
     return this.#endedSubscriptions.length > 0;
   }
 
+  get drainingFilters(): string[] {
+    return this.#endedSubscriptions.map(({ subscription }) => subscription.filter);
+  }
+
   /** Dispatches a range. Returns a promise if it had to wait before finishing. */
-  #dispatch(range: RecordRange, reader: RecordReader, token: object): undefined | Promise<void> {
-    if (this.#leaderlessStarts.size > 0) this.#excludeEarlierEpochs(range);
+  #dispatch(range: ReadRange, reader: RecordReader, token: object): undefined | Promise<void> {
+    if (this.#leaderlessStarts.size > 0 && !range.filteredBy?.isOutdated()) this.#excludeEarlierEpochs(range);
     const wait = this.#sendRange(range, reader, token);
     return wait && this.#finishRange(wait, range, reader, token);
   }
@@ -217,8 +225,9 @@ export class Dispatcher implements LogSource {
   }
 
   /** Continues with a range. If it returns a promise, call it again when that resolves. */
-  #sendRange(range: RecordRange, reader: RecordReader, token: object): undefined | Promise<void> {
+  #sendRange(range: ReadRange, reader: RecordReader, token: object): undefined | Promise<void> {
     if (this.#closed || token !== this.#tailerToken) return undefined;
+    if (range.filteredBy?.isOutdated()) return this.#readAgain(range, reader);
     try {
       while (reader.next(this.#position)) {
         const wait = this.#steps < STEPS_PER_YIELD ? this.#sendRecord(reader) : this.#yield();
@@ -235,6 +244,14 @@ export class Dispatcher implements LogSource {
     }
     this.#endRange(range, reader);
     return undefined;
+  }
+
+  /** Drops the rest of a range that may lack records for a new subscription or mapping. */
+  #readAgain(range: RecordRange, reader: RecordReader): undefined {
+    this.#options.readers.close(reader, range);
+    this.#unfilteredEnd = range.nextOffset;
+    this.#tailer.close();
+    this.#tailer = this.#startTailer();
   }
 
   #yield(): Promise<void> {

@@ -63,6 +63,11 @@ export class Dispatchers {
     return this.#options.tree.heldBytes;
   }
 
+  /** The filters of ended subscriptions that still have records to receive. */
+  *drainingFilters(): Iterable<string> {
+    for (const dispatcher of this.#dispatchers.values()) yield* dispatcher.drainingFilters;
+  }
+
   createLag(session: Session, limits?: LagLimits): Lag {
     return new CatchUp(session, this.#options, limits);
   }

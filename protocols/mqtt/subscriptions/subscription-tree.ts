@@ -39,6 +39,7 @@ export class SubscriptionTree<Item extends Subscription<unknown>> {
   readonly #root: Node<Item> = newRoot();
   #size = 0;
   #version = 0;
+  #generation = 0;
   #heldBytes = 0;
   #steps = 0;
 
@@ -49,6 +50,11 @@ export class SubscriptionTree<Item extends Subscription<unknown>> {
   /** Incremented on every change. */
   get version(): number {
     return this.#version;
+  }
+
+  /** Incremented when a filter gets its first subscription. */
+  get generation(): number {
+    return this.#generation;
   }
 
   /** Estimated memory used by all subscriptions. */
@@ -73,6 +79,7 @@ export class SubscriptionTree<Item extends Subscription<unknown>> {
       }
       node = child;
     }
+    if (!node.subscriptions) this.#generation++;
     node.subscriptions ??= new Map();
     const previous = node.subscriptions.get(subscription.subscriber);
     node.subscriptions.set(subscription.subscriber, subscription);
@@ -99,6 +106,19 @@ export class SubscriptionTree<Item extends Subscription<unknown>> {
     this.#size--;
     this.#version++;
     return previous;
+  }
+
+  /** The distinct filters. */
+  *filters(): Iterable<string> {
+    const pending: Iterator<Node<Item>, undefined>[] = [[this.#root].values()];
+    while (pending.length > 0) {
+      const node = pending.at(-1)!.next().value;
+      if (!node) pending.pop();
+      else {
+        if (node.subscriptions) yield node.subscriptions.values().next().value!.filter;
+        pending.push((node.children ?? (node.child ? [node.child] : [])).values());
+      }
+    }
   }
 
   /** Returns all matching subscriptions, in no particular order. */

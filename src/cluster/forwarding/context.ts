@@ -8,5 +8,11 @@ export interface ForwardingContext extends NodeContext {
   brokerEpoch: number | undefined;
   isClosed: boolean;
   lastRequestNumber: number;
-  readonly counters: { queuedBytes: number; retries: number; refusals: number; readBytes: number };
+  readonly counters: {
+    queuedBytes: number;
+    retries: number;
+    refusals: number;
+    readBytes: number;
+    omittedBytes: number;
+  };
 }

@@ -3,6 +3,7 @@
 import type {
   AppendRejected,
   DataPlane,
+  FilterCompiler,
   MetricSink,
   Partition,
   Peers,
@@ -24,6 +25,7 @@ import { OffsetFeed } from './offset-feed.ts';
 import { OffsetRefresh } from './offset-refresh.ts';
 import { OffsetSource } from './offset-source.ts';
 import { PartitionProxy, type ProxyServices } from './partition-proxy.ts';
+import { PeerFilters } from './peer-filters.ts';
 import { RangeCache } from './range-cache.ts';
 
 const EPOCH_ENDED: AppendRejected = {
@@ -37,6 +39,7 @@ export class ClusterDataPlane implements DataPlane {
   readonly #services: ProxyServices;
   readonly #feed: OffsetFeed;
   readonly #refresh: OffsetRefresh;
+  readonly #peerFilters: PeerFilters;
   /** By the key of the partition's record. */
   readonly #proxies = new Map<string, PartitionProxy>();
   /** By node. */
@@ -50,7 +53,7 @@ export class ClusterDataPlane implements DataPlane {
   #lastChangeRevision: number;
 
   constructor(node: NodeContext, peers: Peers, topics: HubTopics, producerIds: ProducerIdSource) {
-    const counters = { queuedBytes: 0, retries: 0, refusals: 0, readBytes: 0 };
+    const counters = { queuedBytes: 0, retries: 0, refusals: 0, readBytes: 0, omittedBytes: 0 };
     const context = {
       ...node,
       peers,
@@ -63,9 +66,11 @@ export class ClusterDataPlane implements DataPlane {
     this.#services = {
       producerIds,
       ranges: new RangeCache(node.clock),
+      leadersWithoutFilter: new Set(),
       readPermitsOf: (nodeId) => this.#readPermitsOf(nodeId),
     };
     this.#feed = new OffsetFeed(context);
+    this.#peerFilters = new PeerFilters(context);
     this.#refresh = new OffsetRefresh(context, { topics, sources: this.#sources, proxyOf });
     this.#epochListeners = new AdvanceListeners((error) =>
       node.log.warn('cluster-task-failed', { task: 'broker epoch listener', reason: String(error) }),
@@ -83,7 +88,7 @@ export class ClusterDataPlane implements DataPlane {
       peers.handle(METHOD.OFFSETS, (request: OffsetsRequest, { nodeId }) =>
         this.#feed.answer(request, nodeId),
       ),
-      ...new LeaderService(context, (key) => this.#proxies.get(key)?.route.handle).serve(),
+      ...new LeaderService(context, this.#peerFilters, (key) => this.#proxies.get(key)?.route.handle).serve(),
     ];
   }
 
@@ -117,6 +122,10 @@ export class ClusterDataPlane implements DataPlane {
     return this.#refresh.run(topic);
   }
 
+  serveReadFilters(compile: FilterCompiler): void {
+    this.#peerFilters.compile = compile;
+  }
+
   async askLeader<Request, Reply>(
     partition: Partition,
     method: string,
@@ -135,11 +144,12 @@ export class ClusterDataPlane implements DataPlane {
   }
 
   collect(sink: MetricSink): void {
-    const { queuedBytes, retries, refusals, readBytes } = this.#context.counters;
+    const { queuedBytes, retries, refusals, readBytes, omittedBytes } = this.#context.counters;
     sink.add('cluster_forward_queued_bytes', queuedBytes);
     sink.add('cluster_forward_retries_total', retries);
     sink.add('cluster_forward_failures_total', refusals);
     sink.add('cluster_remote_read_bytes_total', readBytes);
+    sink.add('cluster_remote_read_omitted_bytes_total', omittedBytes);
   }
 
   close(): void {

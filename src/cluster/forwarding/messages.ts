@@ -52,7 +52,12 @@ export interface OffsetReport extends Addressed {
   readonly isEpochCommitted: boolean;
 }
 
-export interface ReadRequest extends Addressed, ReadOptions {}
+/** A leader may ignore the filter, as one of an earlier version does. */
+export interface ReadRequest extends Addressed, Omit<ReadOptions, 'filter'> {
+  readonly filterId?: string;
+  /** Sent only after a reply with `isFilterUnknown`. */
+  readonly filterDefinition?: string;
+}
 
 export interface QueryRequest extends Addressed {
   readonly query: LeaderQuery;
@@ -64,9 +69,14 @@ export interface Reported<Result> {
   readonly report: OffsetReport;
 }
 
-export type ReadReply = Reported<
-  ReadRejected | (Omit<RecordRange, 'release'> & { readonly refused?: undefined })
->;
+export interface RemoteRange extends Omit<RecordRange, 'release'> {
+  readonly refused?: undefined;
+  /** Set if the request's filter was applied. */
+  readonly isFiltered?: true;
+  readonly isFilterUnknown?: true;
+}
+
+export type ReadReply = Reported<ReadRejected | RemoteRange>;
 
 /** A position in one node's sequence of offset changes. */
 export interface FeedPosition {

@@ -30,6 +30,8 @@ import type { RangeCache } from './range-cache.ts';
 export interface ProxyServices {
   readonly ranges: RangeCache;
   readonly producerIds: ProducerIdSource;
+  /** The nodes that need the definition of this node's read filter. */
+  readonly leadersWithoutFilter: Set<number>;
   readPermitsOf(nodeId: number): Semaphore;
 }
 
@@ -99,19 +101,34 @@ export class PartitionProxy implements LeaderProxy {
   }
 
   async read(options: ReadOptions): Promise<ReadResult> {
-    const cached = this.#services.ranges.find(this.route, options);
+    const { ranges, leadersWithoutFilter } = this.#services;
+    // An in-sync replica asks the leader only while it waits for the high watermark.
+    const filter = this.isInSync ? undefined : options.filter?.();
+    const cached = ranges.find(this.route, options, filter);
     if (cached !== undefined) return cached;
     const { offset, maxBytes, upTo } = options;
     const { key, leader } = this.route;
-    const request = (leaderEpoch: number): ReadRequest => ({ key, leaderEpoch, offset, maxBytes, upTo });
+    const request = (leaderEpoch: number): ReadRequest => ({
+      key,
+      leaderEpoch,
+      offset,
+      maxBytes,
+      upTo,
+      ...(filter && { filterId: filter.id }),
+      ...(filter &&
+        leadersWithoutFilter.delete(this.route.leader) && { filterDefinition: filter.definition }),
+    });
     const reply = await this.#services
       .readPermitsOf(leader)
       .run(() => this.#ask<ReadReply['result']>(METHOD.READ, request));
     if (reply === undefined) return this.#unavailable();
-    if (reply.result.refused !== undefined) return reply.result;
-    this.#context.counters.readBytes += reply.result.end;
-    this.#services.ranges.add(this.route, options, reply.result);
-    return reply.result;
+    const { result } = reply;
+    if (result.refused !== undefined) return result;
+    if (result.isFilterUnknown) leadersWithoutFilter.add(this.route.leader);
+    this.#context.counters.readBytes += result.end;
+    const range = result.isFiltered ? { ...result, filteredBy: filter } : result;
+    ranges.add(this.route, options, range);
+    return range;
   }
 
   offsetForTime(timestampMs: number, upTo: Visibility) {

@@ -1,6 +1,13 @@
 // Keeps the ranges that were recently read from leaders. Lagging sessions read the same records shortly after live
 // delivery, and would otherwise each fetch them again.
-import type { Clock, ReadOptions, RecordRange, Timer, Visibility } from '../../../protocols/port/index.ts';
+import type {
+  Clock,
+  ReadFilter,
+  ReadOptions,
+  ReadRange,
+  Timer,
+  Visibility,
+} from '../../../protocols/port/index.ts';
 import { LruList, type LruNode } from '../../../storage/base/lru-list.ts';
 import { BatchCursor } from '../../../storage/index.ts';
 import type { LeaderRoute } from './leader-route.ts';
@@ -11,7 +18,7 @@ interface CachedRange extends LruNode<CachedRange> {
   readonly leaderEpoch: number;
   readonly offset: number;
   readonly upTo: Visibility;
-  readonly range: RecordRange;
+  readonly range: ReadRange;
   readonly expiresAtMs: number;
 }
 
@@ -31,7 +38,7 @@ export class RangeCache {
     return this.#bytes;
   }
 
-  add({ key, leaderEpoch }: LeaderRoute, { offset, upTo }: ReadOptions, received: RecordRange): void {
+  add({ key, leaderEpoch }: LeaderRoute, { offset, upTo }: ReadOptions, received: ReadRange): void {
     // The received bytes can be a small part of a socket's buffer.
     const range = { ...received, bytes: Buffer.from(received.bytes) };
     const expiresAtMs = this.#clock.monotonic() + CACHED_RANGE_AGE_MAX_MS;
@@ -44,12 +51,23 @@ export class RangeCache {
     this.#sweep();
   }
 
-  find({ key, leaderEpoch, handle }: LeaderRoute, options: ReadOptions): RecordRange | undefined {
+  /** A filtered range is returned only for the filter that it was read with. */
+  find(
+    { key, leaderEpoch, handle }: LeaderRoute,
+    options: ReadOptions,
+    filter?: ReadFilter,
+  ): ReadRange | undefined {
     const { offset, upTo } = options;
     this.#evict();
     const cached = this.#byPartition
       .get(key)
-      ?.findLast((entry) => offset < entry.range.nextOffset && offset >= entry.offset && entry.upTo === upTo);
+      ?.findLast(
+        (entry) =>
+          offset < entry.range.nextOffset &&
+          offset >= entry.offset &&
+          entry.upTo === upTo &&
+          (entry.range.filteredBy === undefined || entry.range.filteredBy === filter),
+      );
     return cached?.leaderEpoch === leaderEpoch && offset >= handle.logStartOffset
       ? slice(cached.range, options)
       : undefined;
@@ -83,7 +101,7 @@ export class RangeCache {
 }
 
 /** Selects whole batches from the one that contains the offset, as a log does. */
-function slice(range: RecordRange, { offset, maxBytes }: ReadOptions): RecordRange | undefined {
+function slice(range: ReadRange, { offset, maxBytes }: ReadOptions): ReadRange | undefined {
   const cursor = new BatchCursor();
   let start: number | undefined;
   for (cursor.reset(range); cursor.nextBatch(); ) {
@@ -92,5 +110,6 @@ function slice(range: RecordRange, { offset, maxBytes }: ReadOptions): RecordRan
       return { ...range, start, end: cursor.batchStart, nextOffset: cursor.batchBaseOffset };
     start ??= cursor.batchStart;
   }
-  return start === undefined ? undefined : { ...range, start };
+  if (start !== undefined) return { ...range, start };
+  return range.filteredBy && { ...range, start: range.end };
 }

@@ -3,6 +3,7 @@
 import type { SeededRandom } from '../random.ts';
 import { compaction } from './compaction.ts';
 import { deleteRecords } from './delete-records.ts';
+import { filteredReads } from './filtered-reads.ts';
 import { groups } from './groups.ts';
 import { MQTT_WORKLOADS, subscribedTransactions } from './mqtt.ts';
 import { producers } from './producers.ts';
@@ -25,12 +26,15 @@ export const WORKLOADS: Readonly<Record<string, Workload>> = {
   ...MQTT_WORKLOADS,
   'mqtt-transactions': subscribedTransactions,
   reassignments,
+  'mqtt-filters': filteredReads,
 };
 
 /** One MQTT workload, and one or two Kafka workloads. `mqtt-transactions` counts as both. */
 export function chooseWorkloads(random: SeededRandom): string[] {
   const choose = (): string => random.pick(Object.keys(KAFKA_WORKLOADS));
   const kafka = new Set(random.chance(0.3) ? [choose(), choose()] : [choose()]);
-  const mqtt = kafka.delete('transactions') ? 'mqtt-transactions' : random.pick(Object.keys(MQTT_WORKLOADS));
+  const mqtt = kafka.delete('transactions')
+    ? 'mqtt-transactions'
+    : random.pick([...Object.keys(MQTT_WORKLOADS), 'mqtt-filters']);
   return [mqtt, ...kafka];
 }
