@@ -24,7 +24,11 @@ async function connect(hub: HubNode) {
 }
 
 /** Publishes one QoS 1 message per millisecond through the first node. */
-async function measure({ hubs, links }: ProcessCluster, subscriberHubs: readonly HubNode[]): Promise<Result> {
+async function measure(
+  { hubs, links }: ProcessCluster,
+  subscriberHubs: readonly HubNode[],
+  isNarrow = false,
+): Promise<Result> {
   const latenciesMs: number[] = [];
   const publisher = await connect(hubs[0]!);
   const subscribers = await Promise.all(subscriberHubs.map(connect));
@@ -32,7 +36,7 @@ async function measure({ hubs, links }: ProcessCluster, subscriberHubs: readonly
     subscriber.on('message', (_topic, payload) =>
       latenciesMs.push(performance.now() - payload.readDoubleBE()),
     );
-    await subscriber.subscribeAsync('devices/#', { qos: 1 });
+    await subscriber.subscribeAsync(isNarrow ? 'devices/0' : 'devices/#', { qos: 1 });
   }
   const before = { cpuSeconds: cpuSecondsOf(hubs), peerBytes: links.peerBytes, ms: performance.now() };
   const acknowledgements: Promise<unknown>[] = [];
@@ -43,7 +47,8 @@ async function measure({ hubs, links }: ProcessCluster, subscriberHubs: readonly
     acknowledgements.push(publisher.publishAsync(`devices/${index % DEVICES}`, payload, { qos: 1 }));
   }
   await Promise.all(acknowledgements);
-  while (latenciesMs.length < MESSAGES * subscribers.length) await sleep(10);
+  const deliveries = isNarrow ? Math.ceil(MESSAGES / DEVICES) : MESSAGES;
+  while (latenciesMs.length < deliveries * subscribers.length) await sleep(10);
   await Promise.all([publisher, ...subscribers].map((client) => client.endAsync()));
   latenciesMs.sort((left, right) => left - right);
   return {
@@ -84,6 +89,7 @@ export const forwardingScenarios: readonly Probe[] = [3, 5].flatMap((nodes): Pro
       const cluster = await startCluster(nodes, true);
       const runners = {
         'no subscribers': () => measure(cluster, []),
+        'narrow subscriber on every node': () => measure(cluster, cluster.hubs, true),
         hub: () => measure(cluster, cluster.hubs),
       };
       return { runners, close: () => cluster.stop() };
