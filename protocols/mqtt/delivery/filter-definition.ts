@@ -1,6 +1,6 @@
 // A node's topic filters as sent to leaders. A definition includes the settings that determine a record's MQTT topic, so
 // a leader routes records as the reader does, even while their configurations differ.
-import type { FilterCompiler } from '../../port/index.ts';
+import type { FilterCompiler, RecordTest } from '../../port/index.ts';
 import { type FilterHash, WatchedFilters } from '../backlog/watched-filters.ts';
 import { type CopiedHeaders, Mappings } from '../mapping/mappings.ts';
 import type { MappingRule } from '../mapping/rule.ts';
@@ -13,6 +13,10 @@ const VERSION = 1;
 /** A node that exceeds these limits reads every record. */
 export const DEFINED_FILTERS_MAX = 10_000;
 const DEFINITION_LENGTH_MAX = 512 * 1024;
+/** A leader hashes each new MQTT topic once per pattern, and does not yield during a read. */
+const PATTERNS_MAX = 32;
+/** The tests by Kafka topic are cleared when there are this many. */
+const CACHED_TESTS_MAX = 4096;
 
 interface Definition {
   readonly version: number;
@@ -57,7 +61,7 @@ export const compileFilter: FilterCompiler = (definition) => {
 };
 
 function compile(definition: Definition): ReturnType<FilterCompiler> {
-  if (definition.version !== VERSION) return undefined;
+  if (definition.version !== VERSION || definition.hashesByPattern.length > PATTERNS_MAX) return undefined;
   const filters = new WatchedFilters();
   for (const [pattern, hashes] of definition.hashesByPattern)
     for (const hash of hashes)
@@ -66,8 +70,15 @@ function compile(definition: Definition): ReturnType<FilterCompiler> {
   const mappings = new Mappings(definition.rules, definition.copiedHeaders);
   const matches = new MatchCache(new SubscriptionTree(), mappings);
   const topics = new RecordTopics(matches, definition.topicLevelsMax, mappings);
+  // Reverse-mapped keys are cached per name object, so a new one for each read would map every key again.
+  const tests = new Map<string, RecordTest>();
   return (kafkaTopic) => {
+    const cached = tests.get(kafkaTopic);
+    if (cached !== undefined) return cached;
     const name = topics.nameOf(kafkaTopic);
-    return (record) => filters.match(topics.match(record, name).topic).length > 0;
+    const test: RecordTest = (record) => filters.match(topics.match(record, name).topic).length > 0;
+    if (tests.size >= CACHED_TESTS_MAX) tests.clear();
+    tests.set(kafkaTopic, test);
+    return test;
   };
 }

@@ -66,10 +66,17 @@ it('limits the number of topic filters, on the reader and on the leader', () => 
 });
 
 it('makes a leader refuse more wildcard shapes than it can match', () => {
-  const shapes = Array.from({ length: 257 }, (_, index) =>
+  const shapes = Array.from({ length: 33 }, (_, index) =>
     [...index.toString(2)].join('/').replaceAll('0', '+'),
   );
   expect(compileFilter(nodeWith(shapes).current()!.definition)).toBeUndefined();
+  expect(compileFilter(nodeWith(shapes.slice(1)).current()!.definition)).toBeDefined();
+});
+
+it('makes a leader reuse the reverse mapping of a topic between reads', () => {
+  const testOf = compileFilter(nodeWith(['a']).current()!.definition)!;
+  expect(testOf('first')).toBe(testOf('first'));
+  expect(testOf('second')).not.toBe(testOf('first'));
 });
 
 it('makes a dispatcher read the rest of a range again if its filter is outdated during a yield', async () => {
