@@ -63,7 +63,8 @@ export interface Client {
   readonly isAwaitingConnect: boolean;
   /**
    * True if the client is known to have closed the socket before CONNACK, so it may since have opened a newer connection.
-   * False if a QoS 0 publish follows CONNECT, because such a client needs no response and will not repeat the message.
+   * False if packets follow CONNECT, because a client that does not wait for responses may never repeat them. In a
+   * cluster, where a paused node can hold a CONNECT indefinitely, only a QoS 0 publish has this effect.
    */
   readonly isAbandoned: boolean;
   /** Resolves when {@link isAbandoned} reflects all input that reached this host before the call. */

@@ -220,7 +220,10 @@ export class Connection implements Client, AuthChannel {
     const socket = this.#socket;
     const isClosed =
       socket.readableEnded || socket.destroyed || (socket instanceof WebSocketStream && socket.isClosing);
-    return isClosed && !containsQos0Publish(this.#input.bytes, this.#input.start, this.#input.end);
+    // A paused WebSocket can be closing while packets wait in the stream.
+    if (!isClosed || socket.readableLength > 0) return false;
+    const { bytes, start, end } = this.#input;
+    return this.context.sessions.isClustered ? !containsQos0Publish(bytes, start, end) : start === end;
   }
 
   /** The first turn may end without polling. libuv stops at a short read, so data and EOF then take one poll each. */

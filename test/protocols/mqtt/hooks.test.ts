@@ -123,6 +123,27 @@ describe('CONNECT', () => {
     await current.expect('pingresp');
   });
 
+  it.each([0, 1, 2] as const)(
+    'takes over and stores a pipelined QoS %i publish if its client closed while a hook was pending',
+    async (qos) => {
+      const pending: ((verdict: undefined) => void)[] = [];
+      const { raw, client, hub } = await serveWith({
+        preConnect: () => (pending.length > 0 ? undefined : new Promise((resolve) => pending.push(resolve))),
+      });
+      const device = await raw(5);
+      device.send(connectPacket(5, { clientId: 'c' }));
+      device.send(message('a', qos));
+      device.send({ cmd: 'disconnect' });
+      await eventually(() => pending.length > 0);
+      device.socket.end();
+      const previous = await client(5, { clientId: 'c' });
+      pending[0]!(undefined);
+      expect((await device.expect('connack')).reasonCode).toBe(0);
+      expect(await previous.end()).toMatchObject([{ cmd: 'disconnect', reasonCode: 0x8e }]);
+      await eventually(() => hub.topics.partition('a', 0)?.highWatermark === 1);
+    },
+  );
+
   it('is rejected if a hook throws, without affecting other clients', async () => {
     let shouldThrow = true;
     const broker = await serveWith({
