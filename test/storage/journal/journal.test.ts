@@ -7,6 +7,7 @@ import {
   viewWithJournal,
 } from '../../../storage/inspect/index.ts';
 import { JournalFile } from '../../../storage/journal/journal-file.ts';
+import { decodeJournalFile } from '../../../storage/journal/journal-format.ts';
 import { readJournal } from '../../../storage/journal/replay.ts';
 import { JOURNAL_CHECKPOINT_INTERVAL_MS, JOURNAL_WRITE_BACK_WAIT_MS } from '../../../storage/limits.ts';
 import type { PartitionLog } from '../../../storage/partition/partition-log.ts';
@@ -313,6 +314,16 @@ describe('the journal', () => {
     machine.files.overwrite(path, machine.files.bytesOf(path).fill(0xff, position + 8, position + 12));
     expect(await machine.recover()).toEqual(['ab', 'ab', 'abd']);
     expect(machine.fixture.log.named('journal.damaged')).toMatchObject([{ fields: { path, position } }]);
+  });
+
+  it('bounds the search through old payloads that imitate block headers', () => {
+    const header = Buffer.from('PLJ1........');
+    header.writeUInt32BE(2 ** 15, 8);
+    const bytes = Buffer.alloc(2 ** 16, header);
+    // Each checksum of a long block takes one view.
+    const views = vi.spyOn(bytes, 'subarray');
+    expect(decodeJournalFile('recycled.journal', bytes, new Map())).toBeUndefined();
+    expect(views.mock.calls.length).toBeLessThan(100);
   });
 
   it('does not report a block that was overwritten during the read', async () => {
