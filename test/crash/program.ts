@@ -7,6 +7,7 @@ import type { FileSystem } from '../../storage/files/file-system.ts';
 import { emptyInspectionTotals, Findings } from '../../storage/inspect/findings.ts';
 import { planTruncation, truncateLog } from '../../storage/inspect/truncate.ts';
 import { verifyLog } from '../../storage/inspect/verify.ts';
+import { JOURNAL_CHECKPOINT_INTERVAL_MS } from '../../storage/limits.ts';
 import {
   type CrashMode,
   type Fault,
@@ -163,6 +164,7 @@ class Program {
     if (this.#compacting && this.#oneIn(5)) return this.#maintain();
     if (this.#journaling && this.#oneIn(3)) await this.#appendToAll();
     if (!this.#faulty && this.#journalFiles.length > 0 && this.#oneIn(6)) return this.#closeAndTruncate();
+    if (!this.#faulty && this.#journalFiles.length > 0 && this.#oneIn(3)) return this.#recycleJournal();
     const choice = this.#randomInt(100);
     if (choice < 27) await this.#append('background');
     else if (choice < 37) await this.#append('wait');
@@ -442,6 +444,26 @@ class Program {
     await this.#openLogs();
   }
 
+  /** Commits across periodic checkpoints, which recycle the journal's files, and may stop or fail during one. */
+  async #recycleJournal(): Promise<void> {
+    for (let checkpoints = 1 + this.#randomInt(3); checkpoints > 0 && !this.#faulty; checkpoints--) {
+      await this.#settle();
+      await this.#maintaining;
+      while (!this.#files.isIdle) await this.#ticks(1);
+      if (this.#oneIn(8)) {
+        const kinds = ['truncate-fails', 'rename-fails', 'directory-sync-fails'] as const;
+        this.#faulty = true;
+        this.#files.arm({ kind: kinds[this.#randomInt(kinds.length)]!, files: /journal/ });
+      }
+      this.trace.push(`periodic journal checkpoint${this.#faulty ? ' with a fault' : ''}`);
+      this.#clock.advance(JOURNAL_CHECKPOINT_INTERVAL_MS);
+      await this.#ticks(this.#randomInt(60));
+      if (this.#oneIn(8)) return this.#crash();
+      await this.#appendToAll();
+    }
+    if (this.#oneIn(2)) await this.#crash();
+  }
+
   /** Closes a log, which checkpoints the journal, and truncates it as a replica would. Replay must not undo that. */
   async #closeAndTruncate(): Promise<void> {
     await this.#settle();
@@ -584,7 +606,7 @@ class Program {
     this.#checkFormatVersion();
     this.#fixture = await openStore({
       directory: DIRECTORY,
-      fileSystem: this.#wrap(this.#files.process()),
+      fileSystem: this.#wrap(this.#countingRecycledFiles(this.#files.process())),
       index: this.#index,
       clock: this.#clock,
       random: { uuid: () => `uuid-${++this.#uuids}` },
@@ -618,6 +640,16 @@ class Program {
       check(epoch === 0, () => `deleted topic ${topicId} reappeared with epoch ${epoch}`);
     }
     if (stop === 'clean') this.#inBackground(this.#checkNoRecoveryScan());
+  }
+
+  #countingRecycledFiles(fileSystem: FileSystem): FileSystem {
+    const open: FileSystem['open'] = (path, mode, synchronous) => {
+      const event = 'recycled journal file';
+      if (mode === 'write' && path.endsWith('.journal'))
+        this.#eventCounts.set(event, (this.#eventCounts.get(event) ?? 0) + 1);
+      return fileSystem.open(path, mode, synchronous);
+    };
+    return { ...fileSystem, open };
   }
 
   get #journalFiles(): string[] {

@@ -17,6 +17,7 @@ const REQUIRED_EVENTS = [
   'journaled commit',
   'shared journal flush',
   'journal checkpoint',
+  'recycled journal file',
   'direct commit beside the journal',
   'topic.set-aside',
   'compaction.done',
