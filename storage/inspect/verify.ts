@@ -30,8 +30,8 @@ interface VerifyLogOptions {
   readonly directory: string;
   /** Undefined skips the index check. */
   readonly index: InspectedIndex | undefined;
-  /** Whether the topic is compacted, which makes offset gaps legal. */
-  readonly compacts: boolean;
+  /** Whether the topic is compacted, which makes offset gaps legal. Undefined if its config is unavailable. */
+  readonly compacts: boolean | undefined;
   /** Reports the cumulative segment bytes read, including those already in `totals`. */
   readonly onRead?: (bytes: number) => void;
 }
@@ -56,6 +56,7 @@ class LogCheck {
   readonly #findings: Findings;
   readonly #totals: InspectionTotals;
   readonly #transactions: TransactionCheck;
+  #compacts = false;
   #cleanedOffset = 0;
   #snapshot: ProducerSnapshotCheck | undefined;
   #wasCompacted = false;
@@ -76,7 +77,10 @@ class LogCheck {
     const files = await this.#listSegments(names);
     const segments = this.#skipBelowLogStart(files, manifest?.logStartOffset ?? 0);
     this.#cleanedOffset = await readCleanedOffset(fileSystem, directory, names, findings);
-    this.#wasCompacted = this.#options.compacts || this.#cleanedOffset > 0;
+    // A replica copies batches that its leader has compacted, but not the leader's compaction checkpoint.
+    const isReplica = manifest?.purgedOffset !== undefined;
+    this.#compacts = this.#options.compacts ?? isReplica;
+    this.#wasCompacted = this.#compacts || this.#cleanedOffset > 0;
     this.#snapshot = await checkProducerSnapshot(fileSystem, directory, names, findings);
     const startOffset = Math.max(manifest?.logStartOffset ?? 0, segments[0]?.baseOffset ?? 0);
     this.#transactions.startAt(startOffset);
@@ -202,7 +206,7 @@ class LogCheck {
     next: CheckedSegment | undefined,
   ): void {
     for (const { position, fromOffset, toOffset } of gaps) {
-      if (this.#options.compacts || hasCompactedBatches || toOffset <= this.#cleanedOffset) continue;
+      if (this.#compacts || hasCompactedBatches || toOffset <= this.#cleanedOffset) continue;
       const gap = `offsets ${fromOffset} to ${toOffset - 1} are missing from an uncompacted segment`;
       this.#findings.error('hole', { path, position, offset: fromOffset }, gap);
     }

@@ -155,7 +155,7 @@ async function verifyPartition(
     fileSystem,
     directory: log.directory,
     index: index !== undefined && logId !== undefined ? { database: index, logId } : undefined,
-    compacts: topics?.get(log.topic ?? '')?.compacts ?? false,
+    compacts: topics?.get(log.topic ?? '')?.compacts,
     onRead: (bytes: number) => progress.update(bytes),
   };
   await verifyLog(options, findings, totals);

@@ -1,7 +1,14 @@
 // Reads the data directories of a stopped cluster.
 import { deepEqual, fail } from 'node:assert/strict';
 import { type FileSystem, nodeFileSystem } from '../../../storage/index.ts';
-import { dumpFrames, findInspectionTarget, listSegmentFiles } from '../../../storage/inspect/index.ts';
+import {
+  dumpFrames,
+  emptyInspectionTotals,
+  Findings,
+  findInspectionTarget,
+  listSegmentFiles,
+  verifyLog,
+} from '../../../storage/inspect/index.ts';
 import { inspect } from '../../helpers/inspect.ts';
 
 export interface StoredLog {
@@ -18,8 +25,16 @@ export async function readLogs(dataDirectory: string): Promise<StoredLogs> {
   deepEqual((await inspect(dataDirectory)).errors, []);
   const logs = new Map<string, StoredLog>();
   const target = await findInspectionTarget(nodeFileSystem, dataDirectory);
-  for (const { directory, topic, partition } of target.logs)
-    logs.set(`${topic}:${partition}`, await readLog(target.volumeView ?? nodeFileSystem, directory));
+  const fileSystem = target.volumeView ?? nodeFileSystem;
+  const findings = new Findings(({ severity, path, message }) => {
+    if (severity === 'error') fail(`${path}: ${message}`);
+  });
+  for (const { directory, topic, partition } of target.logs) {
+    // `log verify` must assume that any replica is compacted. Here only the internal topics are.
+    const options = { fileSystem, directory, index: undefined, compacts: topic?.startsWith('__') ?? false };
+    await verifyLog(options, findings, emptyInspectionTotals());
+    logs.set(`${topic}:${partition}`, await readLog(fileSystem, directory));
+  }
   return logs;
 }
 

@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
 import { readCheckpoint } from '../../../storage/files/manifest.ts';
 import type { LogConfig, PartitionLog } from '../../../storage/index.ts';
+import { emptyInspectionTotals, Findings, verifyLog } from '../../../storage/inspect/index.ts';
 import { resetReplica, truncateReplica } from '../../../storage/replica/index.ts';
 import { FaultyFileSystem, seededRandom } from '../../helpers/faulty-file-system.ts';
 import {
@@ -74,6 +75,24 @@ describe('appending copied batches', () => {
     expect(valuesOf(await readAll(log, 2, 1))).toEqual(['3', '5', '7']);
     machine.disk.crash('nothing', seededRandom(1));
     expect(valuesOf(await readAll((await machine.open(1)).log))).toEqual(['1', '3', '5', '7']);
+  });
+
+  it('passes verification with copied gaps, unless the topic is known not to compact', async () => {
+    const { log: leader } = await new Machine().open(1);
+    const machine = new Machine();
+    const { store, log } = await machine.open(1);
+    for (const value of ['superseded', 'latest']) append(leader, [record(value)]);
+    log.replica!.append(await batchesOf(leader, 1), 0);
+    await store.close();
+    const verify = async (compacts: boolean | undefined) => {
+      const codes: string[] = [];
+      const directory = `/data/topics/${PARTITION.topic}/0`;
+      const options = { fileSystem: machine.disk.process(), directory, index: undefined, compacts };
+      await verifyLog(options, new Findings(({ code }) => codes.push(code)), emptyInspectionTotals());
+      return codes;
+    };
+    expect(await verify(undefined)).toEqual([]);
+    expect(await verify(false)).toEqual(['hole']);
   });
 
   it('appends nothing if any batch is damaged, repeated or from a later epoch', async () => {
