@@ -32,7 +32,7 @@ async function checkDataDirectory(config: LoadedConfig, hubPid: number | undefin
   const { dataDirectory, nodeId } = config.broker;
   const issues: ConfigIssue[] = [];
   if (hubPid !== undefined) {
-    const hint = 'stop it before starting another';
+    const hint = 'reload it to apply changes, or stop it before starting another';
     issues.push(
       issueAt(
         config,
@@ -91,13 +91,14 @@ async function freeBytes(directory: string): Promise<number | undefined> {
 }
 
 const BIND_REASONS: Readonly<Record<string, string>> = {
+  EADDRINUSE: 'address already in use',
   EADDRNOTAVAIL: 'address not available on this machine',
   EACCES: 'permission denied (ports below 1024 require privileges)',
   ENOTFOUND: 'host not found',
   EAI_AGAIN: 'temporary failure in name resolution',
 };
 
-/** Binds the port briefly, which is the only reliable test. */
+/** Binds the port briefly, which is the only reliable test. The running hub's ports are covered by its own warning. */
 async function checkPort(
   config: LoadedConfig,
   { host, port }: ListenerConfig,
@@ -108,10 +109,8 @@ async function checkPort(
   const problem = await probeListen({ host, port });
   if (problem === undefined) return [];
   const code = problem.code ?? problem.message;
-  const inUse = hubPorts.has(port)
-    ? 'address already in use by the hub running on this data directory'
-    : 'address already in use';
-  const reason = code === 'EADDRINUSE' ? inUse : (BIND_REASONS[code] ?? code);
+  if (code === 'EADDRINUSE' && hubPorts.has(port)) return [];
+  const reason = BIND_REASONS[code] ?? code;
   return [issueAt(config, ['listener', index, 'bind'], `${formatAddress({ host, port })}: ${reason}`)];
 }
 

@@ -5,7 +5,7 @@ import { jsonSchemaText } from '../../config/json-schema.ts';
 import { type LoadedConfig, loadConfig } from '../../config/load.ts';
 import { checkPaths } from '../../config/paths.ts';
 import { printConfig } from '../../config/print.ts';
-import { type ConfigIssue, formatIssue, formatSource } from '../../config/sources.ts';
+import { type ConfigIssue, formatIssue, formatSource, sourceOf } from '../../config/sources.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { type ConfigOptions, toLoadOptions } from './config-option.ts';
 
@@ -21,7 +21,7 @@ export async function check(options: CheckOptions, io: CliIo): Promise<number> {
     return EXIT.done;
   }
   const { config, issues } = await loadConfig(toLoadOptions(options, io));
-  const errors = issues ?? (await checkPaths(config));
+  const errors = issues ?? [...(await checkPaths(config)), ...(await checkJwksFile(config))];
   const warnings =
     errors.length > 0 || config === undefined ? [] : [...config.warnings, ...(await checkMachine(config))];
   if (options.print === true) printValues(config, errors, options, io);
@@ -29,6 +29,20 @@ export async function check(options: CheckOptions, io: CliIo): Promise<number> {
   if (errors.length > 0) return EXIT.failed;
   if (options.print !== true && options.output === 'table') io.out(formatSummary(config!, warnings.length));
   return EXIT.done;
+}
+
+/** A key file that does not load prevents startup. A `jwks_url` is not fetched, because the hub starts without it. */
+async function checkJwksFile({ broker, raw }: LoadedConfig): Promise<ConfigIssue[]> {
+  const jwks = broker.authentication.jwt?.jwks;
+  if (jwks === undefined || !('file' in jwks)) return [];
+  const { readJwks } = await import('../../security/users/jwks.ts');
+  const key = ['security', 'jwt', 'jwks_file'];
+  return readJwks(jwks, new AbortController().signal).then(
+    () => [],
+    ({ message }: Error) => [
+      { source: sourceOf(raw, key), key: key.join('.'), message: `cannot load ${jwks.file}: ${message}` },
+    ],
+  );
 }
 
 function printIssues(

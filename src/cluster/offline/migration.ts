@@ -123,10 +123,12 @@ async function checkSource(
   if (
     !identity.isClusterMember &&
     (!identity.previousStopWasClean || (await readJournal(fileSystem, directory))?.patches.length)
-  )
+  ) {
+    const moveBack = config.cluster.sharedDirectory === undefined ? '' : 'with topics/ in that directory, ';
     throw new ClusterError(
-      `the node in ${directory} did not stop cleanly; with topics/ in that directory, start it once without [cluster] and stop it with SIGTERM`,
+      `the node in ${directory} did not stop cleanly; ${moveBack}start it once without [cluster] and its peer listener, and stop it with SIGTERM`,
     );
+  }
   if ((await new MetadataRevisionFile(fileSystem, directory).read()).revision > 0)
     throw new ClusterError(
       `${directory} has already run in a cluster, so its meta/ is out of date; check cluster.name, or restore etcd and run \`polylog cluster recover\``,

@@ -51,25 +51,27 @@ it('warns about a non-local bind address', async () => {
   expect(warning).toContain('192.0.2.1:9092: address not available on this machine');
 });
 
-it.skipIf(process.platform !== 'linux')('detects a running hub and its ports (Linux only)', async () => {
-  const directory = temporaryDirectory();
-  const store = await openLogStore({
-    directory,
-    nodeId: 1,
-    clock: SYSTEM_CLOCK,
-    random: SYSTEM_RANDOM,
-    log: new TestLog(),
-  });
-  const port = await occupyPort();
-  expect(await lockHolder(path.join(directory, 'index', 'LOCK'))).toBe(process.pid);
-  expect(await listeningPorts(process.pid)).toContain(port);
-  expect(await warnings(directory, listener(`127.0.0.1:${port}`))).toEqual([
-    `polylog.toml:2: server.data_dir: ${directory} is in use by a running hub (process ${process.pid}) (stop it before starting another)`,
-    `polylog.toml:6: listener.kafka.bind: 127.0.0.1:${port}: address already in use by the hub running on this data directory`,
-  ]);
-  await store.close();
-  expect(await warnings(directory, listener('127.0.0.1:0'))).toEqual([]);
-});
+it.skipIf(process.platform !== 'linux')(
+  'warns once about a running hub, not per port (Linux only)',
+  async () => {
+    const directory = temporaryDirectory();
+    const store = await openLogStore({
+      directory,
+      nodeId: 1,
+      clock: SYSTEM_CLOCK,
+      random: SYSTEM_RANDOM,
+      log: new TestLog(),
+    });
+    const port = await occupyPort();
+    expect(await lockHolder(path.join(directory, 'index', 'LOCK'))).toBe(process.pid);
+    expect(await listeningPorts(process.pid)).toContain(port);
+    expect(await warnings(directory, listener(`127.0.0.1:${port}`))).toEqual([
+      `polylog.toml:2: server.data_dir: ${directory} is in use by a running hub (process ${process.pid}) (reload it to apply changes, or stop it before starting another)`,
+    ]);
+    await store.close();
+    expect(await warnings(directory, listener('127.0.0.1:0'))).toEqual([]);
+  },
+);
 
 it("warns about another node's data", async () => {
   const directory = temporaryDirectory();

@@ -40,6 +40,18 @@ async function check(text: string, ...argv: string[]) {
   return { exitCode, ...output, lines: output.out.trimEnd().split('\n') };
 }
 
+it.each([
+  ['absent.json', 'ENOENT'],
+  ['polylog.toml', 'the key set is not a JSON object'],
+])('fails if jwks_file is %s, which would prevent startup', async (file, reason) => {
+  const jwt = `[security.jwt]\nissuer = "i"\naudience = "a"\njwks_file = "${file}"\n`;
+  const { exitCode, err } = await check(`${jwt}${VALID}\nauth = ["jwt"]`);
+  expect(exitCode).toBe(1);
+  expect(err).toContain(
+    `polylog.toml:4: security.jwt.jwks_file: cannot load ${path.join(directory, file)}: ${reason}`,
+  );
+});
+
 it('warns about a port in use', async () => {
   expect(await check(LISTENER.replace(':9092', `:${port}`))).toMatchObject({
     exitCode: 0,

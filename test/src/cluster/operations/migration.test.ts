@@ -141,7 +141,7 @@ it('reaches the same result after an interruption at each step, and starts no no
 
 it('changes nothing for a crashed node, a running node or a dry run', async () => {
   prepare('killed');
-  await expect(migrate()).rejects.toThrow('did not stop cleanly');
+  await expect(migrate()).rejects.toThrow('did not stop cleanly; start it once without [cluster]');
   const broker = await startAlone();
   await expect(migrate()).rejects.toMatchObject({ code: 'locked' });
   await broker.stop();
