@@ -51,7 +51,7 @@ export const listenerSchema = z.strictObject({
   }),
   origins: z.array(z.string()).max(1000).optional().meta({
     description:
-      'MQTT over WebSocket: allowed browser origins, such as "https://example.com", or "*" for all. Unset: browsers are rejected.',
+      'MQTT over WebSocket: allowed browser origins, such as "https://example.com", or "*" for all. Unset: pages from other origins are rejected.',
     form: 'list of origins',
   }),
   hosts: z.array(z.string()).max(1000).optional().meta({
