@@ -10,7 +10,7 @@ import type { TransactionalOffsets } from './groups/transactional-offsets.ts';
 import { syncMetadata } from './metadata-sync.ts';
 import type { KafkaCounters, RequestTimings } from './metrics.ts';
 import type { Throttle } from './quotas/throttle.ts';
-import type { RefusedFirstBatches } from './refused-first-batches.ts';
+import type { RefusedBatches } from './refused-batches.ts';
 import { CLUSTER_NAME } from './security/acls.ts';
 import type { Authentication } from './security/authentication.ts';
 import type { KafkaSettings } from './settings.ts';
@@ -29,7 +29,7 @@ export interface KafkaContext extends FetchContext {
   readonly transactionalOffsets: TransactionalOffsets;
   readonly groupAdministration: GroupAdministration;
   readonly transactions: TransactionCoordinator;
-  readonly refusedFirstBatches: RefusedFirstBatches;
+  readonly refusedBatches: RefusedBatches;
   readonly fetchSessions: FetchSessions;
   readonly apis: readonly Api[];
   listeners(): readonly ListenerView[];

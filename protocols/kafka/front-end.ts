@@ -34,7 +34,7 @@ import { ApiIndex } from './network/api-index.ts';
 import { Connection } from './network/connection.ts';
 import { ConnectionMemory } from './network/connection-memory.ts';
 import { BatchEncoder } from './records/batch-encoder.ts';
-import { RefusedFirstBatches } from './refused-first-batches.ts';
+import { RefusedBatches } from './refused-batches.ts';
 import { changeSettings, type KafkaOptions, kafkaSettings } from './settings.ts';
 import { TransactionCoordinator } from './transactions/coordinator.ts';
 import { type TransactionStatistics, transactionStatistics } from './transactions/statistics.ts';
@@ -67,7 +67,7 @@ export async function openKafkaContext(
     transactionalOffsets,
     transactions,
     groupAdministration: new GroupAdministration(groups),
-    refusedFirstBatches: new RefusedFirstBatches(),
+    refusedBatches: new RefusedBatches(),
     fetchSessions: new FetchSessions(settings.fetchSessions, hub.clock, hub.random),
     apis: APIS,
     encoder: new BatchEncoder(),

@@ -362,7 +362,11 @@ export const RULES: Readonly<Record<string, SafetyRule>> = {
   },
   'first-batch-is-not-overtaken': {
     schedule: 'refused-first-batch',
-    edits: [['protocols/kafka/refused-first-batches.ts', 'return !isKnown;', 'return false;']],
+    edits: [['protocols/kafka/refused-batches.ts', 'return !isKnown;', 'return false;']],
+  },
+  'gap-after-refusal-is-retriable': {
+    schedule: 'gap-after-refusal',
+    edits: [['protocols/kafka/refused-batches.ts', 'nowMs - refusal.atMs < GAP_GRACE_MS', 'false']],
   },
   'sequence-gap-is-confirmed': {
     schedule: 'deposed-leader',

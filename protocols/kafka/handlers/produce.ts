@@ -73,6 +73,7 @@ const TRANSIENT_CODES: ReadonlySet<number> = new Set([
   ERROR_CODES.NOT_LEADER_OR_FOLLOWER,
   ERROR_CODES.NOT_ENOUGH_REPLICAS,
   ERROR_CODES.CONCURRENT_TRANSACTIONS,
+  ERROR_CODES.KAFKA_STORAGE_ERROR,
 ]);
 const UNCONFIRMED: AppendRejected = { refused: 'not-leader', message: 'This node may have been deposed.' };
 
@@ -333,8 +334,8 @@ function append(checkedItem: CheckedItem, recordBytes: Buffer): void {
   const { state, item, config, partition, batch } = checkedItem;
   item.result = checkRecordAccess(checkedItem, recordBytes);
   if (item.result !== undefined) return;
-  const { hub, refusedFirstBatches } = state.call.kafka;
-  if (batch.baseSequence > 0 && refusedFirstBatches.isMissing(partition, batch)) {
+  const { hub, refusedBatches } = state.call.kafka;
+  if (batch.baseSequence > 0 && refusedBatches.isFirstMissing(partition, batch)) {
     reject(checkedItem, { refused: 'gap', message: 'Expected sequence number 0.' });
     return;
   }
@@ -388,14 +389,31 @@ function partitionOf({ kafka }: Call, { topic, data }: ProduceItem): Partition |
   return topic === undefined ? undefined : kafka.hub.topics.partition(topic, data.index);
 }
 
-function rememberRefusedFirstBatches({ call, items }: ProduceState): void {
-  for (const item of items) {
-    if (item.result === undefined || !TRANSIENT_CODES.has(item.result.errorCode)) continue;
-    const { records } = item.data;
-    const partition = partitionOf(call, item);
-    if (partition !== undefined && hasHeader(records) && records.readInt32BE(BASE_SEQUENCE_AT) === 0)
-      call.kafka.refusedFirstBatches.add(partition, readProducer(records));
-  }
+function rememberRefusal(call: Call, item: ProduceItem, { errorCode }: PartitionResult): void {
+  const { hub, refusedBatches } = call.kafka;
+  if (hub.cluster.peers === undefined || !TRANSIENT_CODES.has(errorCode)) return;
+  const { records } = item.data;
+  const partition = partitionOf(call, item);
+  if (partition === undefined || !hasHeader(records)) return;
+  const baseSequence = records.readInt32BE(BASE_SEQUENCE_AT);
+  if (baseSequence >= 0)
+    refusedBatches.add(partition, readProducer(records), baseSequence, hub.clock.monotonic());
+}
+
+/** Every client retries NOT_ENOUGH_REPLICAS with the same sequence number, and takes the batch as not stored. */
+function withRetriableGap(call: Call, item: ProduceItem, result: PartitionResult): PartitionResult {
+  if (result.errorCode !== ERROR_CODES.OUT_OF_ORDER_SEQUENCE_NUMBER) return result;
+  const { hub, refusedBatches } = call.kafka;
+  const { records } = item.data;
+  const partition = partitionOf(call, item);
+  if (partition === undefined || !hasHeader(records)) return result;
+  return refusedBatches.explainsGap(partition, readProducer(records), hub.clock.monotonic())
+    ? failure(
+        item,
+        ERROR_CODES.NOT_ENOUGH_REPLICAS,
+        'An earlier batch was refused; retry the batches in order.',
+      )
+    : result;
 }
 
 /** Returns the index of `value`. */
@@ -446,7 +464,9 @@ function chargeQuota({ call, items, appendedRecords }: ProduceState): number {
  */
 function respondWhenAcknowledged(state: ProduceState): Outcome<ProduceResponse> {
   if (state.call.kafka.hub.quotas.active) state.throttleTimeMs = chargeQuota(state);
-  if (state.call.kafka.hub.cluster.peers !== undefined) rememberRefusedFirstBatches(state);
+  // The next request may be appended before this one is answered.
+  for (const item of state.items)
+    if (item.result !== undefined) rememberRefusal(state.call, item, item.result);
   const { acknowledgements, visibilityWaits, appendedBytes } = state;
   const [first] = acknowledgements;
   if (first === undefined) return respond(state, []);
@@ -461,9 +481,13 @@ function respond(
   state: ProduceState,
   acknowledgements: readonly Acknowledgement[],
 ): ProduceResponse | NoResponse {
-  const results = state.items.map((item) =>
-    withLeaderHint(state.call, item, buildPartitionResult(item, acknowledgements)),
-  );
+  const { call } = state;
+  const results = state.items.map((item) => {
+    const result = buildPartitionResult(item, acknowledgements);
+    if (result.errorCode === ERROR_CODES.NONE) return result;
+    if (item.result === undefined) rememberRefusal(call, item, result);
+    return withLeaderHint(call, item, withRetriableGap(call, item, result));
+  });
   if (state.request.acks === 0)
     return results.some(({ errorCode }) => errorCode !== ERROR_CODES.NONE) ? CLOSE_CONNECTION : NO_RESPONSE;
   let next = 0;
@@ -480,7 +504,7 @@ function respond(
 }
 
 function withLeaderHint(call: Call, item: ProduceItem, result: PartitionResult): PartitionResult {
-  if (result.errorCode === ERROR_CODES.NONE || call.version < LEADER_HINTS_SINCE_VERSION) return result;
+  if (call.version < LEADER_HINTS_SINCE_VERSION) return result;
   const partition = partitionOf(call, item);
   const currentLeader = partition && leaderHint(call.kafka.hub.cluster, partition, result.errorCode);
   return currentLeader === undefined ? result : { ...result, currentLeader };

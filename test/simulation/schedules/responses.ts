@@ -134,8 +134,26 @@ export const RESPONSE_SCHEDULES: Record<string, Schedule> = {
     assert.equal(await produce(2, first), 'NOT_LEADER_OR_FOLLOWER');
     elect(world, target, 2);
     await world.recovered();
-    assert.equal(await produce(2, second), 'OUT_OF_ORDER_SEQUENCE_NUMBER');
+    assert.equal(await produce(2, second), 'NOT_ENOUGH_REPLICAS');
     assert.deepEqual([await produce(2, first), await produce(2, second)], ['NONE', 'NONE']);
+  },
+
+  async 'gap-after-refusal'(world) {
+    const { target, nextRequest, produce } = await setUp(world);
+    assert.equal(await produce(1), 'NONE');
+    const [second, third, , fifth] = [nextRequest(), nextRequest(), nextRequest(), nextRequest()];
+    assert.equal(await produce(1, third), 'OUT_OF_ORDER_SEQUENCE_NUMBER');
+    assert.equal(await produce(2, second), 'NOT_LEADER_OR_FOLLOWER');
+    elect(world, target, 2);
+    await world.recovered();
+    assert.equal(await produce(2, third), 'NOT_ENOUGH_REPLICAS');
+    assert.deepEqual([await produce(2, second), await produce(2, third)], ['NONE', 'NONE']);
+    // Retries of a gap that is never filled do not extend the grace period.
+    for (let attempt = 0; attempt < 2; attempt++) {
+      assert.equal(await produce(2, fifth), 'NOT_ENOUGH_REPLICAS');
+      await world.clock.sleep(5_500);
+    }
+    assert.equal(await produce(2, fifth), 'OUT_OF_ORDER_SEQUENCE_NUMBER');
   },
 
   async assignments(world) {
