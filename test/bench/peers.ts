@@ -3,7 +3,7 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Child, isInstalled } from '../helpers/child.ts';
 import { startHubProcess } from '../helpers/hub-process.ts';
-import { freePort } from '../interop/dedicated-hub.ts';
+import { freePort } from '../helpers/ports.ts';
 import { prepareKafkaBroker, startKafkaBroker } from '../interop/kafka-broker.ts';
 
 export interface Broker {

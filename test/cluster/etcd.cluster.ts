@@ -9,8 +9,8 @@ import { run } from '../helpers/child.ts';
 import { recordingLogger } from '../helpers/hub.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { describeClusterStore, nextChange, put } from '../helpers/meta-store-contract.ts';
+import { addressOf, LOOPBACK } from '../helpers/ports.ts';
 import { EtcdCluster } from './harness/etcd-cluster.ts';
-import { addressOf, LOOPBACK } from './harness/ports.ts';
 
 const directory = temporaryDirectory();
 const certificates = await createCertificates(directory.path);

@@ -1,5 +1,5 @@
 // `npm run cluster`: runs etcd and three nodes on loopback until interrupted.
-import { addressOf } from './harness/ports.ts';
+import { addressOf } from '../helpers/ports.ts';
 import { ProcessCluster } from './harness/process-cluster.ts';
 
 let cluster: ProcessCluster | undefined;

@@ -2,8 +2,8 @@
 import { Kafka, logLevel } from 'kafkajs';
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import { run } from '../helpers/child.ts';
+import { addressOf } from '../helpers/ports.ts';
 import type { HubNode } from './harness/hub-node.ts';
-import { addressOf } from './harness/ports.ts';
 import { ProcessCluster } from './harness/process-cluster.ts';
 import { settleLeaders } from './harness/settle-leaders.ts';
 import { until } from './harness/until.ts';

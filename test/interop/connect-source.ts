@@ -3,11 +3,12 @@ import { equal, ok } from 'node:assert/strict';
 import { appendFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type Child, run } from '../helpers/child.ts';
+import { freePort } from '../helpers/ports.ts';
 import { RawKafka } from '../helpers/raw-kafka.ts';
 import { freshTopic, type InteropCase } from './case.ts';
 import { readValues } from './committed-view.ts';
 import { numberedLines, propertiesFile, workerProperties } from './connect.ts';
-import { type DedicatedHub, freePort, withDedicatedHub } from './dedicated-hub.ts';
+import { type DedicatedHub, withDedicatedHub } from './dedicated-hub.ts';
 import { startJava } from './java.ts';
 
 const DISTRIBUTED = 'org.apache.kafka.connect.cli.ConnectDistributed';

@@ -3,9 +3,10 @@ import { equal, ok } from 'node:assert/strict';
 import { appendFileSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Child } from '../helpers/child.ts';
+import { freePort } from '../helpers/ports.ts';
 import { RawKafka } from '../helpers/raw-kafka.ts';
 import { freshTopic, type InteropCase } from './case.ts';
-import { freePort, withDedicatedHub } from './dedicated-hub.ts';
+import { withDedicatedHub } from './dedicated-hub.ts';
 import { startJava } from './java.ts';
 
 const STANDALONE = 'org.apache.kafka.connect.cli.ConnectStandalone';

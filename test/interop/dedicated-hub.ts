@@ -1,7 +1,7 @@
 // A hub dedicated to one case. It keeps its ports across restarts, so clients can reconnect.
-import { createServer } from 'node:net';
 import { describeRunning } from '../helpers/child.ts';
 import { type HubProcess, startHubProcess, temporaryDirectory } from '../helpers/hub-process.ts';
+import { freePort } from '../helpers/ports.ts';
 
 export interface DedicatedHub {
   readonly kafkaPort: number;
@@ -52,23 +52,4 @@ export async function withDedicatedHub<Result>(
     await running.kill();
     directory.remove();
   }
-}
-
-/**
- * Picks a port below the ephemeral range, so that it is not reassigned while the hub is down and a reconnecting client
- * cannot self-connect.
- */
-export async function freePort(): Promise<number> {
-  for (;;) {
-    const port = 15_000 + Math.floor(Math.random() * 15_000);
-    if (await isFree(port)) return port;
-  }
-}
-
-function isFree(port: number): Promise<boolean> {
-  return new Promise((resolve) => {
-    const server = createServer();
-    server.once('error', () => resolve(false));
-    server.listen(port, '127.0.0.1', () => server.close(() => resolve(true)));
-  });
 }

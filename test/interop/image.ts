@@ -5,8 +5,8 @@ import { chmodSync, cpSync, existsSync, mkdirSync, readFileSync, statSync } from
 import { isAbsolute, join } from 'node:path';
 import { Child, run } from '../helpers/child.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
+import { freePort } from '../helpers/ports.ts';
 import type { InteropCase } from './case.ts';
-import { freePort } from './dedicated-hub.ts';
 
 const repository = join(import.meta.dirname, '..', '..');
 const STEP_MS = 300_000;

@@ -4,8 +4,8 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Child, run } from '../helpers/child.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
+import { freePort } from '../helpers/ports.ts';
 import type { InteropCase } from './case.ts';
-import { freePort } from './dedicated-hub.ts';
 
 const program = join(import.meta.dirname, '..', '..', 'dist', 'command', 'main.cjs');
 

@@ -4,7 +4,7 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Child, run } from '../helpers/child.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
-import { freePort } from './dedicated-hub.ts';
+import { freePort } from '../helpers/ports.ts';
 import { cacheDirectory, type JarSet, javaArguments, prepareJars } from './java.ts';
 
 const jars: JarSet = {

@@ -4,7 +4,7 @@ import { userInfo } from 'node:os';
 import { join } from 'node:path';
 import { Child } from '../helpers/child.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
-import { freePort } from './dedicated-hub.ts';
+import { freePort } from '../helpers/ports.ts';
 
 interface Mosquitto {
   readonly port: number;

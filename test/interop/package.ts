@@ -6,9 +6,9 @@ import { pathToFileURL } from 'node:url';
 import { Child, run } from '../helpers/child.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { npmMqttClients } from '../helpers/mqtt-clients.ts';
+import { freePort } from '../helpers/ports.ts';
 import { RawKafka, recordBatch } from '../helpers/raw-kafka.ts';
 import type { InteropCase } from './case.ts';
-import { freePort } from './dedicated-hub.ts';
 
 const repository = join(import.meta.dirname, '..', '..');
 /** The package holds the code twice: as the bundled command and as the modules that applications import. */

@@ -7,8 +7,8 @@ import { join } from 'node:path';
 import { stringify } from 'smol-toml';
 import { createCertificates } from '../helpers/certificates.ts';
 import { startHubProcess, temporaryDirectory } from '../helpers/hub-process.ts';
+import { freePort } from '../helpers/ports.ts';
 import { createTokenIssuer } from '../protocols/kafka/security/token-issuer.ts';
-import { freePort } from './dedicated-hub.ts';
 
 export const PASSWORD = 'correct-horse';
 

@@ -4,7 +4,7 @@ import { ok } from 'node:assert/strict';
 import { rmSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { isInstalled, run } from '../../helpers/child.ts';
-import { addressOf, freePort } from './ports.ts';
+import { addressOf, freePort } from '../../helpers/ports.ts';
 import { Service } from './service.ts';
 import { until } from './until.ts';
 

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { stringify } from 'smol-toml';
 import type { ClusterStatus } from '../../../src/admin/node/cluster.ts';
 import { Child, type Finished, run } from '../../helpers/child.ts';
-import { addressOf, freePort } from './ports.ts';
+import { addressOf, freePort } from '../../helpers/ports.ts';
 import { type Links, type Route, TcpProxy } from './proxy.ts';
 import { Service } from './service.ts';
 

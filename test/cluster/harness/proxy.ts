@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import net from 'node:net';
 import { FrameCodec, HANDSHAKE_LIMITS } from '../../../src/cluster/peers/frames.ts';
 import type { Hello } from '../../../src/cluster/peers/hello.ts';
-import { LOOPBACK } from './ports.ts';
+import { LOOPBACK } from '../../helpers/ports.ts';
 
 /** A hub's node ID, or all etcd members. */
 export type Site = number | 'etcd';

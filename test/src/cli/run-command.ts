@@ -1,6 +1,4 @@
 // Runs a command in this process and captures its output.
-import { once } from 'node:events';
-import { type AddressInfo, createServer } from 'node:net';
 import { Readable } from 'node:stream';
 import { runCommandLine } from '../../../src/cli/program.ts';
 import type { CliIo } from '../../../src/cli/terminal/cli-io.ts';
@@ -40,13 +38,4 @@ export async function captureCommand(command: string, input: string | Buffer, ov
   });
   const bytes = Buffer.concat(chunks);
   return { exitCode, bytes, out: bytes.toString(), err };
-}
-
-/** Returns the `host:port` of a listener that has just been closed. */
-export async function closedAddress(): Promise<string> {
-  const server = createServer().listen(0, '127.0.0.1');
-  await once(server, 'listening');
-  const { port } = server.address() as AddressInfo;
-  await once(server.close(), 'close');
-  return `127.0.0.1:${port}`;
 }

@@ -5,8 +5,8 @@ import path from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { runCommandLine } from '../../../../src/cli/program.ts';
 import { temporaryDirectory } from '../../../helpers/hub-process.ts';
+import { closedAddress } from '../../../helpers/ports.ts';
 import { type AdminFixture, openAdmin } from '../../admin/admin-fixture.ts';
-import { closedAddress } from '../run-command.ts';
 
 const unreachable = await closedAddress();
 

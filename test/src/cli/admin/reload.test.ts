@@ -2,8 +2,8 @@ import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { expect, it } from 'vitest';
 import { runCommandLine } from '../../../../src/cli/program.ts';
+import { closedAddress } from '../../../helpers/ports.ts';
 import { startReloadable } from '../../lifecycle/reloadable-hub.ts';
-import { closedAddress } from '../run-command.ts';
 
 const unreachable = await closedAddress();
 

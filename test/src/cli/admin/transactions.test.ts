@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { runCommandLine } from '../../../../src/cli/program.ts';
+import { closedAddress } from '../../../helpers/ports.ts';
 import { type FakeAdmin, NOW_MS, openFakeAdmin } from '../../admin/fake-target.ts';
-import { closedAddress } from '../run-command.ts';
 
 const unreachable = await closedAddress();
 

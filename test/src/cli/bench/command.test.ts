@@ -7,6 +7,7 @@ import { LoadGenerator, type Sender } from '../../../../src/cli/bench/load.ts';
 import { runCommandLine } from '../../../../src/cli/program.ts';
 import { type Polylog, startPolylog } from '../../../../src/polylog.ts';
 import { temporaryDirectory } from '../../../helpers/hub-process.ts';
+import { closedAddress } from '../../../helpers/ports.ts';
 import { recordBatch as otherBatch } from '../../../helpers/raw-kafka.ts';
 
 const directory = temporaryDirectory();
@@ -93,9 +94,7 @@ describe('failures', () => {
   });
 
   it('exits 3 when the hub is unreachable', async () => {
-    const server = await listening();
-    const address = `127.0.0.1:${portOfServer(server)}`;
-    await new Promise((resolve) => server.close(resolve));
+    const address = await closedAddress();
     expect(await run(['kafka', '--kafka', address])).toMatchObject({ exitCode: 3 });
     expect(await run(['bridge', '--url', `mqtt://${address}`])).toMatchObject({ exitCode: 3 });
   });

@@ -19,10 +19,11 @@ import { blockOfPatch, checksumSeed } from '../../../../storage/journal/journal-
 import { SHARED_VOLUME_SETTINGS, TestCluster } from '../../../helpers/cluster.ts';
 import { recordingLogger } from '../../../helpers/hub.ts';
 import { kafkajsOn } from '../../../helpers/kafka-clients.ts';
+import { closedAddress } from '../../../helpers/ports.ts';
 import { connectMqtt } from '../../../release/application.ts';
 import { type Shutdown, unpackFixture } from '../../../release/data-archive.ts';
 import { BILLING_OFFSETS, BINARY, COUNTER, MQTT5_SESSION } from '../../../release/sample-data.ts';
-import { captureCommand, closedAddress, runCommand } from '../../cli/run-command.ts';
+import { captureCommand, runCommand } from '../../cli/run-command.ts';
 import { publish } from '../records.ts';
 import { INTERRUPTED, MQTT_LISTENER, offline } from './fixture.ts';
 
