@@ -31,7 +31,7 @@ export class RecordReader implements Origin {
   #lastMatch: Match<Session> | undefined;
   #lastAttributesStart = 0;
   #lastAttributesEnd = 0;
-  /** The current record has the same attributes as the previous one. */
+  /** The current record has the same attributes as the previous one, apart from its packet ID. */
   #hasSameAttributes = false;
   #isLastMatchDecoded = false;
   #source: LogSource | undefined;
@@ -137,17 +137,27 @@ export class RecordReader implements Origin {
     return match;
   }
 
+  /** Ignores the packet ID of a QoS 2 publish, which differs in every record and does not affect delivery. */
   #hasLastAttributes(): boolean {
-    const { bytes, attributesStart: start, headerCount } = this.#cursor;
+    const { attributesStart, attributesEnd, headerCount } = this.#cursor;
     const length = this.#lastAttributesEnd - this.#lastAttributesStart;
-    if (headerCount > 0 || this.#cursor.attributesEnd - start !== length) return false;
+    if (headerCount > 0 || attributesEnd - attributesStart !== length) return false;
+    const packetIdAt = this.#isLastMatchDecoded ? this.message.packetIdAt : -1;
+    if (packetIdAt < 0) return this.#hasLastBytes(0, length);
+    return this.#hasLastBytes(packetIdAt + 2, length) && this.#hasLastBytes(0, packetIdAt);
+  }
+
+  /** Compares `[from, to)` of the current and the previous attributes. */
+  #hasLastBytes(from: number, to: number): boolean {
+    const { bytes, attributesStart: start } = this.#cursor;
     const lastStart = this.#lastAttributesStart;
     this.#view ??= new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
     const view = this.#view;
-    // Compare words, of which the first two may overlap. The attributes hold a topic, so they exceed one word.
-    for (let at = length - 4; at > 0; at -= 4)
-      if (view.getInt32(start + at, true) !== view.getInt32(lastStart + at, true)) return false;
-    return view.getInt32(start, true) === view.getInt32(lastStart, true);
+    let end = to;
+    for (; end - from >= 4; end -= 4)
+      if (view.getInt32(start + end - 4, true) !== view.getInt32(lastStart + end - 4, true)) return false;
+    for (let at = from; at < end; at++) if (bytes[start + at] !== bytes[lastStart + at]) return false;
+    return true;
   }
 
   /** Decodes the record into `message`. Returns false if it has expired (section 3.3.2.3.3). */

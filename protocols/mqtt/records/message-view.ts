@@ -35,6 +35,8 @@ export class MessageView implements PublishParts {
   rangeEnd = 0;
   /** Position of the Message Expiry Interval value in {@link properties}; −1 if absent. */
   expiryAt = -1;
+  /** Position of the publisher's two-byte packet ID within the record's attributes; −1 if absent. */
+  packetIdAt = -1;
   #sharedPacket3: Buffer | undefined;
   #sharedPacket5: Buffer | undefined;
 
@@ -127,6 +129,7 @@ export class MessageView implements PublishParts {
     this.#reusableAttributesAt = -1;
     this.isShared = false;
     this.expiryAt = -1;
+    this.packetIdAt = -1;
     this.#sharedPacket3 = undefined;
     this.#sharedPacket5 = undefined;
     this.#clientIdStart = -1;
@@ -225,6 +228,8 @@ export class MessageView implements PublishParts {
     } else if (nameIs(ATTRIBUTE_NAME.CLIENT_ID, bytes, nameStart, nameEnd)) {
       this.#clientIdStart = itemStart;
       this.#clientIdEnd = itemEnd;
+    } else if (nameIs(ATTRIBUTE_NAME.PACKET_ID, bytes, nameStart, nameEnd)) {
+      if (itemEnd - itemStart >= 2) this.packetIdAt = itemEnd - 2 - cursor.attributesStart;
     } else if (this.#isRetain(cursor)) {
       this.retain = parseDigit(bytes, itemStart, itemEnd, 1, 0) === 1;
     } else {
@@ -369,6 +374,7 @@ const ATTRIBUTE_NAME = {
   CORRELATION_DATA: Buffer.from(ATTRIBUTE.CORRELATION_DATA),
   PAYLOAD_FORMAT: Buffer.from(ATTRIBUTE.PAYLOAD_FORMAT),
   EXPIRY: Buffer.from(ATTRIBUTE.EXPIRY),
+  PACKET_ID: Buffer.from(ATTRIBUTE.PACKET_ID),
 } as const;
 
 /** Compares backwards, because attribute names share a prefix. */

@@ -4,6 +4,7 @@ import { describe, expect } from 'vitest';
 import { newCounters } from '../../../../protocols/mqtt/counters.ts';
 import { RecordReader } from '../../../../protocols/mqtt/delivery/record-reader.ts';
 import { NO_MAPPINGS } from '../../../../protocols/mqtt/mapping/mappings.ts';
+import { patchStamp, withStampAttribute } from '../../../../protocols/mqtt/order/stamp.ts';
 import { encodeAttributes } from '../../../../protocols/mqtt/records/record-mapping.ts';
 import type { Session, SessionSubscription } from '../../../../protocols/mqtt/session/session.ts';
 import { MatchCache } from '../../../../protocols/mqtt/subscriptions/deliveries.ts';
@@ -20,6 +21,12 @@ import { BatchWriter } from '../../../../storage/write/batch-writer.ts';
 const attributes = (topic: string, clientId: string, qos: 0 | 1 | 2, retain = false, packetId = 0) =>
   encodeAttributes({ topic: Buffer.from(topic), clientId: Buffer.from(clientId), qos, retain, packetId });
 
+function stamped(topic: string, clientId: string, packetId: number, stamp: number) {
+  const encoded = withStampAttribute(attributes(topic, clientId, 2, false, packetId));
+  patchStamp(encoded, stamp);
+  return { attributes: encoded, header: undefined };
+}
+
 /** Kafka records, MQTT records that differ only slightly, and a record with a 60 s expiry. */
 const SHAPES = [
   { attributes: null, header: undefined },
@@ -29,6 +36,12 @@ const SHAPES = [
   { attributes: attributes('a/b', 'one', 1), header: undefined },
   { attributes: attributes('a/c', 'one', 1, true), header: undefined },
   { attributes: attributes('a/c', 'one', 2, false, 7), header: undefined },
+  { attributes: attributes('a/c', 'one', 2, false, 264), header: undefined },
+  stamped('a/c', 'one', 7, 1),
+  stamped('a/c', 'one', 264, 1),
+  stamped('a/c', 'one', 8, 2),
+  stamped('a/b', 'one', 8, 1),
+  stamped('a/c', 'two', 8, 1),
   { attributes: attributes('a/b', 'one', 0), header: ['own', 'property'] },
   { attributes: Buffer.from('\x92\xabmqtt.expiry\xc4\x0260', 'latin1'), header: undefined },
 ] as const;
@@ -77,6 +90,7 @@ function decode(reader: RecordReader, isRead: boolean): unknown {
     retain,
     clientId?.toString(),
     expirySeconds,
+    reader.stamp,
     reader.message.topic.toString(),
   ];
 }
