@@ -2,7 +2,7 @@
 // tables ("slicing by 8", Kounavis and Berry).
 import { crc32c as nativeCrc32c } from '@node-rs/crc32';
 
-const POLYNOMIAL_REFLECTED = 0x82f63b78;
+export const POLYNOMIAL_REFLECTED = 0x82f63b78;
 /** Shortest input passed to the native implementation, which overtakes the lookup tables at about 350 bytes. */
 const NATIVE_BYTES_MIN = 320;
 

@@ -1,6 +1,7 @@
 // Encodes and decodes journal files (docs/storage-format.md). A file is a sequence of blocks, one per flush. Each entry
 // of a block holds bytes that belong at one position of one segment file.
 import { crc32c } from '../base/crc32c.ts';
+import { RangeChecksums } from '../base/range-checksums.ts';
 import { StorageError } from '../errors.ts';
 
 const BLOCK_MAGIC = Buffer.from('PLJ1');
@@ -11,11 +12,6 @@ export const BLOCK_HEADER_BYTES = 12;
 export const ENTRY_HEADER_BYTES = 10;
 /** Partition u32, leader epoch u32, base offset u64. */
 const TARGET_NUMBERS_BYTES = 16;
-/**
- * Checksum work allowed for invalid blocks, as a multiple of the file size. A recycled file's old blocks need one pass, but
- * payloads that imitate block headers would make the search quadratic.
- */
-const SEARCH_PASSES_MAX = 16;
 /** `<topic directory>/<topic id>`. The directory cannot lead out of `topics/`. */
 const TARGET_NAMES_PATTERN = /^(?!\.\.?\/)([A-Za-z0-9._+-]+)\/(.+)$/;
 
@@ -134,17 +130,17 @@ export function decodeJournalFile(
   const seed = checksumSeed(fileName);
   let corruptPosition: number | undefined;
   let validEnd = 0;
-  let searchBytesLeft = SEARCH_PASSES_MAX * bytes.length;
+  let ranges: RangeChecksums | undefined;
+  const checksumOf = (at: number, end: number): number => {
+    if (at === validEnd) return crc32c(bytes, undefined, at + BLOCK_LENGTH_AT, end, seed);
+    // Payloads can imitate the headers of long blocks, so reading each candidate would make the search quadratic.
+    ranges ??= new RangeChecksums(bytes);
+    return ranges.checksum(at + BLOCK_LENGTH_AT, end, seed);
+  };
   for (let at = 0; at >= 0 && at + BLOCK_HEADER_BYTES <= bytes.length; ) {
     const end = at + bytes.readUInt32BE(at + BLOCK_LENGTH_AT);
     const hasValidLength = end > at + BLOCK_HEADER_BYTES && end <= bytes.length;
-    const isValid =
-      hasValidLength &&
-      crc32c(bytes, undefined, at + BLOCK_LENGTH_AT, end, seed) ===
-        bytes.readUInt32BE(at + BLOCK_CHECKSUM_AT);
-    if (!isValid) {
-      if (hasValidLength) searchBytesLeft -= end - at;
-      if (searchBytesLeft < 0) break;
+    if (!hasValidLength || checksumOf(at, end) !== bytes.readUInt32BE(at + BLOCK_CHECKSUM_AT)) {
       at = bytes.indexOf(BLOCK_MAGIC, at + 1);
       continue;
     }

@@ -27,6 +27,8 @@ import {
 
 const FIRST_DIRECTORY = '/data/topics/events/0';
 const FIRST_SEGMENTS = /events\/0\/.*\.log$/;
+/** The header of a 16 KiB block. */
+const IMITATED_HEADER = 'PLJ1....\x00\x00\x40\x00';
 const SUCCESS = [undefined, undefined, undefined];
 
 /** A store with three partitions on a simulated disk. */
@@ -314,6 +316,28 @@ describe('the journal', () => {
     machine.files.overwrite(path, machine.files.bytesOf(path).fill(0xff, position + 8, position + 12));
     expect(await machine.recover()).toEqual(['ab', 'ab', 'abd']);
     expect(machine.fixture.log.named('journal.damaged')).toMatchObject([{ fields: { path, position } }]);
+  });
+
+  it('finds the blocks after a corrupt one whose payload imitates block headers', async () => {
+    const machine = await Machine.start();
+    const path = machine.journalFiles[0]!;
+    const position = machine.files.bytesOf(path).length;
+    await machine.commit(IMITATED_HEADER.repeat(2000), machine.logs.slice(0, 2));
+    await machine.commit('d');
+    machine.files.overwrite(path, machine.files.bytesOf(path).fill(0xff, position + 4, position + 8));
+    expect(await machine.recover()).toEqual(['ab', 'ab', 'abd']);
+    expect(machine.fixture.log.named('journal.damaged')).toMatchObject([{ fields: { path, position } }]);
+  });
+
+  it.each(['a torn write', 'a recycled file'])('does not report imitated headers in %s', async (place) => {
+    const machine = await Machine.start();
+    const path = machine.journalFiles[0]!;
+    await machine.commit(IMITATED_HEADER.repeat(2000));
+    if (place === 'a torn write') machine.files.overwrite(path, machine.files.bytesOf(path).subarray(0, -1));
+    else await machine.checkpoint();
+    expect(machine.files.bytesOf(machine.journalFiles[0]!).includes(IMITATED_HEADER)).toBe(true);
+    await machine.recover();
+    expect(machine.fixture.log.named('journal.damaged')).toEqual([]);
   });
 
   it('bounds the search through old payloads that imitate block headers', () => {
