@@ -190,8 +190,7 @@ export class Journal {
   /** Starts a checkpoint unless one is running. */
   startCheckpoint(): void {
     if (this.#isCheckpointing || this.#isClosed) return;
-    this.#isRecyclingDue = true;
-    void this.#tryCheckpoint();
+    void this.#tryRecyclingCheckpoint();
   }
 
   /** Empties the journal, apart from the entries of failed logs. All logs must be closed. Never rejects. */
@@ -235,9 +234,14 @@ export class Journal {
     if (this.#isClosed) return;
     this.#timer ??= this.#options.clock.setTimer(JOURNAL_CHECKPOINT_INTERVAL_MS, async () => {
       this.#timer = undefined;
-      this.#isRecyclingDue = true;
-      if (await this.#tryCheckpoint()) this.#isSuspended = false;
+      if (await this.#tryRecyclingCheckpoint()) this.#isSuspended = false;
     });
+  }
+
+  /** A routine checkpoint, which keeps the active file's disk space. Others free it, as a topic deletion should. */
+  #tryRecyclingCheckpoint(): Promise<boolean> {
+    this.#isRecyclingDue = true;
+    return this.#tryCheckpoint();
   }
 
   /** Returns whether the checkpoint succeeded. A failure is already logged. */
