@@ -143,6 +143,9 @@ export const CUT_ZEROS_MAX = 4096;
 /** Maintenance yields to the event loop after this long. */
 export const MAINTENANCE_SLICE_MS = 2;
 
+/** How long shutdown waits for maintenance to end before it starts to close the logs. */
+export const MAINTENANCE_STOP_WAIT_MS = 500;
+
 /** Maximum number of deleted topics whose logs are closed in one event-loop iteration. */
 export const TOPIC_DELETIONS_MAX = 8;
 

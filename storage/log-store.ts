@@ -3,6 +3,7 @@ import { dirname, join } from 'node:path';
 import { assert } from './base/assert.ts';
 import { nextTurn } from './base/event-loop.ts';
 import { Semaphore } from './base/semaphore.ts';
+import { withDeadline } from './base/timeout.ts';
 import { BufferPool } from './cache/buffer-pool.ts';
 import { ReadAheadBudget } from './cache/read-ahead.ts';
 import { TailCache } from './cache/tail-cache.ts';
@@ -29,6 +30,7 @@ import { type DirectoryLock, lockDirectory } from './leveldb/directory-lock.ts';
 import {
   INDEX_CACHE_BYTES_MAX,
   LOG_CLOSES_MAX,
+  MAINTENANCE_STOP_WAIT_MS,
   METADATA_FILES_OPEN_MAX,
   METADATA_WRITES_MAX,
   OPEN_FILES_MAX,
@@ -469,12 +471,19 @@ export class LogStore {
   }
 
   async #close(): Promise<void> {
-    const { fileSystem, index, files, journal, journalWriter } = this.#store;
-    await this.#maintenance.stop();
-    const openResults = await Promise.allSettled(this.#partitions.all().map(({ log }) => log));
-    const logs = openResults.flatMap((result) => (result.status === 'fulfilled' ? result.value : []));
+    const { fileSystem, index, files, journal, journalWriter, clock } = this.#store;
+    // A log that hangs in maintenance or recovery must not keep the others from flushing and closing.
+    const maintenanceStopped = this.#maintenance.stop();
+    await withDeadline(clock, MAINTENANCE_STOP_WAIT_MS, maintenanceStopped);
+    const partitions = this.#partitions.all();
     const closes = new Semaphore(LOG_CLOSES_MAX);
-    const closeResults = await Promise.allSettled(logs.map((log) => closes.run(() => this.#closeLog(log))));
+    const closeResults = await Promise.allSettled(
+      partitions.map(async ({ log }) => {
+        const opened = await log.catch(() => undefined);
+        if (opened !== undefined) await closes.run(() => this.#closeLog(opened));
+      }),
+    );
+    await maintenanceStopped;
     await journal.close();
     journalWriter.close();
     await this.#topics.settled();
@@ -482,7 +491,8 @@ export class LogStore {
     this.#store.disk.close();
     const failedClose = closeResults.find((result) => result.status === 'rejected');
     try {
-      const isCleanStop = failedClose === undefined && logs.every((log) => log.failed === undefined);
+      const isCleanStop =
+        failedClose === undefined && partitions.every(({ opened }) => opened?.failed === undefined);
       await writeIdentity(
         fileSystem,
         this.#directory,

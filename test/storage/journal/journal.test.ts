@@ -9,7 +9,11 @@ import {
 import { JournalFile } from '../../../storage/journal/journal-file.ts';
 import { decodeJournalFile } from '../../../storage/journal/journal-format.ts';
 import { readJournal } from '../../../storage/journal/replay.ts';
-import { JOURNAL_CHECKPOINT_INTERVAL_MS, JOURNAL_WRITE_BACK_WAIT_MS } from '../../../storage/limits.ts';
+import {
+  JOURNAL_CHECKPOINT_INTERVAL_MS,
+  JOURNAL_WRITE_BACK_WAIT_MS,
+  MAINTENANCE_STOP_WAIT_MS,
+} from '../../../storage/limits.ts';
 import type { PartitionLog } from '../../../storage/partition/partition-log.ts';
 import type { LogStoreOptions } from '../../../storage/store-options.ts';
 import { FaultyFileSystem, seededRandom } from '../../helpers/faulty-file-system.ts';
@@ -241,6 +245,54 @@ describe('the journal', () => {
         expect(machine.journalFiles).toEqual([]);
       }
       expect(await machine.recover()).toEqual(['ab', 'ab', 'ab']);
+    },
+  );
+
+  it('takes commits while three hung partitions delay a checkpoint until the flush timeout', async () => {
+    const flushTimeoutMs = 10 * JOURNAL_WRITE_BACK_WAIT_MS;
+    const machine = await Machine.start({ flushTimeoutMs });
+    const healthyLogs = [await machine.open(3), await machine.open(4)];
+    for (const value of 'ab') await machine.commit(value, healthyLogs);
+    const fault = { kind: 'write-hangs', files: /events\/[012]\/.*\.log$/ } as const;
+    machine.files.arm(fault, fault, fault);
+    await machine.checkpoint();
+    const { counters } = machine.store;
+    const { journalCommits } = counters;
+    expect(await machine.commit('c', healthyLogs)).toEqual([undefined, undefined]);
+    expect(counters).toMatchObject({ journalCommits: journalCommits + 2, journalCheckpoints: 0 });
+    machine.fixture.clock.advance(flushTimeoutMs);
+    await machine.settle();
+    expect(counters.journalCheckpoints).toBe(1);
+    expect(await machine.recover()).toEqual(['ab', 'ab', 'ab']);
+    expect(valuesOf(await readAll(await machine.open(3)))).toEqual(['a', 'b', 'c']);
+  });
+
+  it.each(['maintenance', 'opening'])(
+    'is written back by the other logs at a stop while one hangs in %s',
+    async (activity) => {
+      const machine = await Machine.start({ retentionBytes: 1 });
+      const { store, files } = machine;
+      // The size limit starts with the largest log.
+      await machine.commit('c', machine.logs.slice(0, 1));
+      await machine.commit('d');
+      const isOpening = activity === 'opening';
+      files.arm({ kind: 'write-hangs', files: isOpening ? /topic\.json/ : FIRST_SEGMENTS });
+      const hung = isOpening
+        ? store.openPartition({ ...PARTITION, topic: 'other', topicId: 'other', logId: 3 })
+        : store.maintain();
+      await machine.settle();
+      let closedLogs = 0;
+      store.onLogClosed = () => closedLogs++;
+      const closed = store.close();
+      await machine.settle();
+      machine.fixture.clock.advance(MAINTENANCE_STOP_WAIT_MS);
+      await machine.settle();
+      expect([files.isHanging, closedLogs]).toEqual([true, isOpening ? 3 : 2]);
+      files.releaseHanging();
+      await Promise.all([hung, closed]);
+      expect(JSON.parse(files.bytesOf('/data/node.json').toString()).cleanStop).toBe(true);
+      expect(machine.journalFiles).toEqual([]);
+      expect(await machine.recover()).toEqual(['abcd', 'abd', 'abd']);
     },
   );
 
