@@ -67,7 +67,7 @@ export async function openKafkaContext(
     transactionalOffsets,
     transactions,
     groupAdministration: new GroupAdministration(groups),
-    refusedBatches: new RefusedBatches(),
+    refusedBatches: new RefusedBatches(hub.clock),
     fetchSessions: new FetchSessions(settings.fetchSessions, hub.clock, hub.random),
     apis: APIS,
     encoder: new BatchEncoder(),

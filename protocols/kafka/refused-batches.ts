@@ -1,55 +1,76 @@
-// Remembers the producers that this node has refused with a retriable error, for example during an election. The refusal
-// can end between two pipelined batches, and the later batch then needs care:
+// Remembers the producers that this node has refused with a retriable error, for example during an election or on a full
+// disk. The refusal can end between two pipelined batches, and the later batch then needs care:
 //
 // - A log accepts any sequence number from a producer that it does not know, because producer state expires. A second
 //   batch could therefore overtake the first.
-// - librdkafka answers a sequence gap by starting a new producer epoch and resending every unacknowledged batch, which
-//   duplicates those that an earlier leader stored.
+// - If a gap follows an unacknowledged batch, librdkafka bumps its epoch and resends all unacknowledged batches, which
+//   duplicates any that were stored. A transactional producer must abort instead. See
+//   `rd_kafka_handle_idempotent_Produce_error`.
 
-import type { Partition } from '../port/index.ts';
+import type { Clock, Partition } from '../port/index.ts';
 
 /** The oldest entry is dropped at this limit. */
 const ENTRIES_MAX = 10_000;
 /** How long a refusal explains a sequence gap. Far above the time between two pipelined requests. */
 const GAP_GRACE_MS = 10_000;
+/** How long a refused first batch is awaited. Later, an unknown producer is more likely one whose state has expired. */
+const FIRST_BATCH_WAIT_MS = 600_000;
 
 interface Producer {
   readonly producerId: number;
   readonly producerEpoch: number;
 }
 
+interface ProducerBatch extends Producer {
+  readonly baseSequence: number;
+}
+
+/** A sequence gap, and the monotonic time at which the log found it. */
+export interface Gap {
+  readonly partition: Partition;
+  readonly producer: Producer;
+  readonly atMs: number;
+}
+
 interface Refusal {
   readonly atMs: number;
-  isFirstMissing: boolean;
+  /** When the first batch was last refused. Undefined once the log knows the producer. */
+  firstBatchAtMs: number | undefined;
 }
 
 export class RefusedBatches {
+  readonly #clock: Pick<Clock, 'monotonic'>;
   readonly #refusals = new Map<string, Refusal>();
 
-  add(partition: Partition, producer: Producer, baseSequence: number, nowMs: number): void {
-    const key = keyOf(partition, producer);
-    const isFirstMissing = baseSequence === 0 || this.#refusals.get(key)?.isFirstMissing === true;
-    this.#refusals.delete(key);
-    const [oldest] = this.#refusals.keys();
-    if (oldest !== undefined && this.#refusals.size >= ENTRIES_MAX) this.#refusals.delete(oldest);
-    this.#refusals.set(key, { atMs: nowMs, isFirstMissing });
+  constructor(clock: Pick<Clock, 'monotonic'>) {
+    this.#clock = clock;
   }
 
-  /** Whether the producer's first batch was refused here and has not reached the log since. */
+  add(partition: Partition, batch: ProducerBatch): void {
+    const key = keyOf(partition, batch);
+    const atMs = this.#clock.monotonic();
+    const firstBatchAtMs = batch.baseSequence === 0 ? atMs : this.#refusals.get(key)?.firstBatchAtMs;
+    this.#refusals.delete(key);
+    if (this.#refusals.size >= ENTRIES_MAX) this.#refusals.delete(this.#refusals.keys().next().value!);
+    this.#refusals.set(key, { atMs, firstBatchAtMs });
+  }
+
+  /** Whether the producer's first batch was recently refused here and has not reached the log since. */
   isFirstMissing(partition: Partition, producer: Producer): boolean {
     const refusal = this.#refusals.size === 0 ? undefined : this.#refusals.get(keyOf(partition, producer));
-    if (!refusal?.isFirstMissing) return false;
+    if (refusal?.firstBatchAtMs === undefined) return false;
+    if (this.#clock.monotonic() - refusal.firstBatchAtMs >= FIRST_BATCH_WAIT_MS) return false;
     const isKnown = partition
       .producers()
       .some(({ producerId, lastSequence }) => producerId === producer.producerId && lastSequence >= 0);
-    if (isKnown) refusal.isFirstMissing = false;
+    if (isKnown) refusal.firstBatchAtMs = undefined;
     return !isKnown;
   }
 
-  /** Whether a sequence gap is probably one that the producer's own retries will fill. */
-  explainsGap(partition: Partition, producer: Producer, nowMs: number): boolean {
-    const refusal = this.#refusals.get(keyOf(partition, producer));
-    return refusal !== undefined && nowMs - refusal.atMs < GAP_GRACE_MS;
+  /** Whether the producer's own retries will probably fill the gap. */
+  explains(gap: Gap): boolean {
+    const refusal = this.#refusals.get(keyOf(gap.partition, gap.producer));
+    return refusal !== undefined && gap.atMs - refusal.atMs < GAP_GRACE_MS;
   }
 }
 

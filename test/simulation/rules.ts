@@ -366,7 +366,7 @@ export const RULES: Readonly<Record<string, SafetyRule>> = {
   },
   'gap-after-refusal-is-retriable': {
     schedule: 'gap-after-refusal',
-    edits: [['protocols/kafka/refused-batches.ts', 'nowMs - refusal.atMs < GAP_GRACE_MS', 'false']],
+    edits: [['protocols/kafka/refused-batches.ts', 'gap.atMs - refusal.atMs < GAP_GRACE_MS', 'false']],
   },
   'sequence-gap-is-confirmed': {
     schedule: 'deposed-leader',

@@ -54,6 +54,7 @@ import {
   type WriteOptions,
   writeRecords,
 } from '../records/record-mapping.ts';
+import type { Gap } from '../refused-batches.ts';
 import { brokers } from '../requests/nodes.ts';
 import { findForbiddenTopic } from '../security/record-guard.ts';
 import { PRODUCE_VERSIONS, producerErrorCode } from '../transactions/verification.ts';
@@ -74,6 +75,7 @@ const TRANSIENT_CODES: ReadonlySet<number> = new Set([
   ERROR_CODES.NOT_ENOUGH_REPLICAS,
   ERROR_CODES.CONCURRENT_TRANSACTIONS,
   ERROR_CODES.KAFKA_STORAGE_ERROR,
+  ERROR_CODES.REQUEST_TIMED_OUT,
 ]);
 const UNCONFIRMED: AppendRejected = { refused: 'not-leader', message: 'This node may have been deposed.' };
 
@@ -90,6 +92,7 @@ interface ProduceItem {
   result: PartitionResult | undefined;
   appended: Appended | undefined;
   verified: Verified | undefined;
+  gap: Gap | undefined;
   logAppendTimeMs: number;
   /** Index into `ProduceState.acknowledgements`. */
   acknowledgementIndex: number;
@@ -245,6 +248,7 @@ function createItem(topic: string | undefined, data: PartitionData): ProduceItem
     result: undefined,
     appended: undefined,
     verified: undefined,
+    gap: undefined,
     logAppendTimeMs: -1,
     acknowledgementIndex: -1,
   };
@@ -371,8 +375,10 @@ function append(checkedItem: CheckedItem, recordBytes: Buffer): void {
 }
 
 /** A sequence gap can be fatal to a producer, and a deposed leader sees gaps where its successor has the batches. */
-function reject({ state, item, partition }: CheckedItem, rejection: AppendRejected): void {
-  if (rejection.refused !== 'gap' || state.call.kafka.hub.cluster.peers === undefined) {
+function reject({ state, item, partition, batch }: CheckedItem, rejection: AppendRejected): void {
+  const { clock, cluster } = state.call.kafka.hub;
+  if (rejection.refused === 'gap') item.gap = { partition, producer: batch, atMs: clock.monotonic() };
+  if (rejection.refused !== 'gap' || cluster.peers === undefined) {
     item.result = failure(item, APPEND_ERROR_CODES[rejection.refused], rejection.message);
     return;
   }
@@ -390,30 +396,20 @@ function partitionOf({ kafka }: Call, { topic, data }: ProduceItem): Partition |
 }
 
 function rememberRefusal(call: Call, item: ProduceItem, { errorCode }: PartitionResult): void {
-  const { hub, refusedBatches } = call.kafka;
-  if (hub.cluster.peers === undefined || !TRANSIENT_CODES.has(errorCode)) return;
+  if (!TRANSIENT_CODES.has(errorCode)) return;
   const { records } = item.data;
   const partition = partitionOf(call, item);
   if (partition === undefined || !hasHeader(records)) return;
   const baseSequence = records.readInt32BE(BASE_SEQUENCE_AT);
-  if (baseSequence >= 0)
-    refusedBatches.add(partition, readProducer(records), baseSequence, hub.clock.monotonic());
+  if (baseSequence >= 0) call.kafka.refusedBatches.add(partition, { ...readProducer(records), baseSequence });
 }
 
-/** Every client retries NOT_ENOUGH_REPLICAS with the same sequence number, and takes the batch as not stored. */
-function withRetriableGap(call: Call, item: ProduceItem, result: PartitionResult): PartitionResult {
-  if (result.errorCode !== ERROR_CODES.OUT_OF_ORDER_SEQUENCE_NUMBER) return result;
-  const { hub, refusedBatches } = call.kafka;
-  const { records } = item.data;
-  const partition = partitionOf(call, item);
-  if (partition === undefined || !hasHeader(records)) return result;
-  return refusedBatches.explainsGap(partition, readProducer(records), hub.clock.monotonic())
-    ? failure(
-        item,
-        ERROR_CODES.NOT_ENOUGH_REPLICAS,
-        'An earlier batch was refused; retry the batches in order.',
-      )
-    : result;
+/** NOT_ENOUGH_REPLICAS is retriable and means "not stored", so the producer keeps its epoch and sequence numbers. */
+function withRetriableGap({ kafka }: Call, item: ProduceItem, result: PartitionResult): PartitionResult {
+  const isGap = result.errorCode === ERROR_CODES.OUT_OF_ORDER_SEQUENCE_NUMBER;
+  if (!isGap || item.gap === undefined || !kafka.refusedBatches.explains(item.gap)) return result;
+  const message = 'An earlier batch was refused; retry the batches in order.';
+  return failure(item, ERROR_CODES.NOT_ENOUGH_REPLICAS, message);
 }
 
 /** Returns the index of `value`. */

@@ -3,8 +3,9 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { afterAll, beforeAll, describe, expect, inject, onTestFinished, test } from 'vitest';
+import { afterAll, beforeAll, describe, expect, inject, onTestFinished, test, vi } from 'vitest';
 import { ERROR_CODES } from '../../../../protocols/kafka/error-codes.ts';
+import { SYSTEM_CLOCK } from '../../../../src/hub/clock.ts';
 import { startHubProcess, temporaryDirectory } from '../../../helpers/hub-process.ts';
 import { KafkaSocket, openKafka, type TestKafka } from '../kafka-fixture.ts';
 import { api, fetchOf, produceOf } from '../kafka-requests.ts';
@@ -75,6 +76,52 @@ async function producerOn(
 
 const endOf = (from: TestKafka, { topic }: Producer): number | undefined =>
   from.hub.topics.partition(topic, 0)?.logEndOffset;
+
+describe('after a retriable refusal', () => {
+  const RETRY = `error ${ERROR_CODES.NOT_ENOUGH_REPLICAS}`;
+  const BUSY = { refused: 'timeout', message: 'too much unflushed data' } as const;
+
+  async function setUp() {
+    const time = { nowMs: 0 };
+    const node = await openKafka({ clock: { ...SYSTEM_CLOCK, monotonic: () => time.nowMs } });
+    onTestFinished(() => node.close());
+    const appendOf = ({ topic }: Producer) => vi.spyOn(node.hub.topics.partition(topic, 0)!, 'append');
+    const producer = await producerOn(node);
+    appendOf(producer).mockReturnValueOnce(BUSY);
+    expect(await producer.send(0)).toBe(`error ${ERROR_CODES.REQUEST_TIMED_OUT}`);
+    return { time, node, appendOf, producer };
+  }
+
+  test('the second batch does not overtake the first', async () => {
+    const { producer } = await setUp();
+    expect([await producer.send(1), await producer.send(0), await producer.send(1)]).toEqual([
+      RETRY,
+      'at 0',
+      'at 1',
+    ]);
+  });
+
+  test('a gap is retriable even if another partition delays the response', async () => {
+    const { time, node, appendOf, producer } = await setUp();
+    const slow = await producerOn(node);
+    appendOf(slow).mockImplementationOnce(() => {
+      time.nowMs += 30_000;
+      return BUSY;
+    });
+    const [gapped, delayed] = [producer, slow].map(({ topic }) =>
+      produceOf(topic, batchOf(producer.producerId, 1)),
+    );
+    const topicData = [...gapped!.topicData, ...delayed!.topicData];
+    const { responses } = await producer.client.request(api.produce, 9, { ...gapped!, topicData });
+    expect(responses[0]?.partitionResponses[0]?.errorCode).toBe(ERROR_CODES.NOT_ENOUGH_REPLICAS);
+  });
+
+  test('a producer that is unknown a day later may continue at any sequence', async () => {
+    const { time, producer } = await setUp();
+    time.nowMs += 24 * 3_600_000;
+    expect(await producer.send(1)).toBe('at 0');
+  });
+});
 
 describe('an idempotent producer', () => {
   test('a duplicate returns the original offset and is stored once', async () => {
