@@ -34,3 +34,8 @@ export function unavailableError(message: string): MqttError {
 export function abandonedError(): MqttError {
   return unavailableError('The client has closed the connection');
 }
+
+/** Whether a state table failed only because its partition is moving or reopening; see `StateTable.read`. */
+export function isStateClosed(error: unknown): boolean {
+  return error instanceof Error && 'code' in error && error.code === 'closed';
+}

@@ -33,7 +33,8 @@ export interface StateTable {
   /**
    * Reads the record at an offset passed to `apply`, so that large or rarely used values need not stay in memory.
    * Undefined if it was compacted away, in which case `apply` has seen a later offset for the key. Rejects if the log
-   * cannot be read or the partition is not serving.
+   * cannot be read. The error's `code` is `closed` if the partition is not serving or its leader is changing: the data
+   * is intact, and the read can be repeated. A takeover can close the log before `onState` reports it.
    */
   read(partition: number, offset: number): Promise<StateRecord | undefined>;
   /**

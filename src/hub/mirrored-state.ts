@@ -149,6 +149,7 @@ class PartitionMirror {
     // A new leader's high watermark can be below the applied offset. The proxy waits for it.
     const source = offset < handle.highWatermark ? handle : handle.proxy!;
     const range = await source.read({ offset, maxBytes, upTo: 'highWatermark' });
+    if (range.refused === 'not-leader') throw new StorageError('closed', range.message);
     if (range.refused !== undefined) throw new Error(range.message);
     try {
       return use(range);

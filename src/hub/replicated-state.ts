@@ -1,6 +1,6 @@
 // Keeps a partition of a state table loaded exactly while this node leads it.
 import type { Clock, Logger, Timer } from '../../protocols/port/index.ts';
-import type { PartitionLog, StateLog, StateTable } from '../../storage/index.ts';
+import type { PartitionLog, StateLog, StateTable, StorageError } from '../../storage/index.ts';
 import type { Leadership } from './leadership.ts';
 import type { HubPartition } from './partition.ts';
 
@@ -18,7 +18,8 @@ export function followLeadership(
   let reloadTimer: Timer | undefined;
   const load = (): void => {
     const stateLog = replicatedStateLog(handle.log!, (error) => {
-      log.error('state-not-loaded', { table: handle.name, error });
+      // On a shared volume, a takeover can close the log before this node learns of the election.
+      if (error.code !== 'closed') log.error('state-not-loaded', { table: handle.name, error });
       reloadTimer = clock.setTimer(RELOAD_DELAY_MS, load);
     });
     table.loadReplicated(partition, stateLog);
@@ -44,7 +45,7 @@ export function followLeadership(
 }
 
 /** Each load gets its own object, by which the table recognises reads that belong to an earlier one. */
-function replicatedStateLog(log: PartitionLog, onFailed: (error: Error) => void): StateLog {
+function replicatedStateLog(log: PartitionLog, onFailed: (error: StorageError) => void): StateLog {
   return {
     get logStartOffset() {
       return log.logStartOffset;

@@ -27,6 +27,14 @@ export const MQTT_RULES = {
       ],
     ],
   },
+  'retained-read-waits-for-leader': {
+    schedule: 'closed-retained-log',
+    edits: [['protocols/mqtt/retained/retained-delivery.ts', '!isStateClosed(error)', 'true']],
+  },
+  'retained-publish-waits-for-leader': {
+    schedule: 'closed-source-log',
+    edits: [['protocols/mqtt/retained/tailer.ts', "refusal === 'not-leader'", 'false']],
+  },
   'shared-leases-are-reassigned': {
     workload: 'mqtt-shared',
     faults: ['crash'],

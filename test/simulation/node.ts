@@ -127,7 +127,7 @@ export class SimulatedNode {
   /** Opens the MQTT front end in this process and all later ones. */
   serveMqtt(): void {
     this.#servesMqtt = true;
-    this.run(openMqtt);
+    this.run((process) => openMqtt(process, this.#world));
   }
 
   /** Starts retention and compaction. */
@@ -167,13 +167,17 @@ export class SimulatedNode {
     });
     const process = { actor, store, member, kafka: { ...kafka, listeners: () => [] } };
     for (const extend of world.processHooks) await extend(process, this);
-    if (this.#servesMqtt) await openMqtt(process);
+    if (this.#servesMqtt) await openMqtt(process, world);
     this.process = process;
   }
 }
 
-async function openMqtt(process: NodeProcess): Promise<void> {
-  const mqtt = createMqttFrontEnd(process.member.hub, { ...BASE_CONFIG.mqtt, sysIntervalMs: 0 });
+async function openMqtt(process: NodeProcess, { mqttOptions }: World): Promise<void> {
+  const mqtt = createMqttFrontEnd(process.member.hub, {
+    ...BASE_CONFIG.mqtt,
+    sysIntervalMs: 0,
+    ...mqttOptions,
+  });
   await mqtt.open?.();
   process.mqtt = mqtt;
 }

@@ -216,8 +216,9 @@ export class SessionStore {
         [chunkNumber, filters.flatMap((filter) => byFilter.get(filter) ?? [])] as const,
     );
     const failure = await this.write(clientId, { session, subscriptions: new Map(changedChunks) });
-    if (failure !== undefined) throw new Error(`Cannot upgrade session "${clientId}": ${failure.message}`);
-    return this.read(clientId);
+    if (failure === undefined) return this.read(clientId);
+    const code = failure.refused === 'not-leader' ? 'closed' : failure.refused;
+    throw Object.assign(new Error(`Cannot upgrade session "${clientId}": ${failure.message}`), { code });
   }
 
   #readChunks(

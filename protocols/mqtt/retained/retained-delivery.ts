@@ -1,7 +1,9 @@
 // Sends a client the retained messages that match its new subscriptions. It works in small time-sliced batches under
 // the client's flow control, so memory use does not depend on the number of matches.
+import { delay } from '../../../storage/base/timeout.ts';
 import type { Clock, Logger, Topics } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
+import { isStateClosed } from '../errors.ts';
 import type { Routes } from '../publish/routes.ts';
 import { MessageView } from '../records/message-view.ts';
 import type { RetainedRequest, RetainedSender, Session } from '../session/session.ts';
@@ -23,6 +25,9 @@ const SENDS_PER_TIME_CHECK = 8;
 /** Index nodes visited between checks of the time slice. */
 const STEPS_PER_TIME_CHECK = 64;
 const STEPS_PER_SLICE = 2000;
+/** How long a read waits for a partition of the table to get a leader. The client's other messages wait with it. */
+const LEADER_WAIT_MS = 15_000;
+const RETRY_DELAY_MS = 100;
 
 export interface RetainedDeliveryOptions {
   readonly session: Session;
@@ -128,20 +133,34 @@ export class RetainedDelivery implements RetainedSender {
   }
 
   async #sendMatches(progress: RetainedFilterProgress): Promise<void> {
-    const { retained } = this.#options;
-    const { slicer } = retained;
     progress.unsent = progress.unsent.filter(({ topic, version }) => topic.version === version);
     const cursor = progress.cursor ?? (await this.#openCursor(progress));
     while ((progress.unsent.length > 0 || !cursor.ended) && this.#isSubscribed(progress)) {
-      await slicer.begin();
-      let batch: readonly MatchedMessage[] = [];
-      try {
-        batch = await this.#readNext(cursor, progress);
-      } finally {
-        slicer.end();
-      }
+      const batch = await this.#readInSlice(cursor, progress);
       if (batch.length > 0) await this.#send(progress, batch);
     }
+  }
+
+  /** Repeats a read that a leader change interrupts. Other clients can use the slice between attempts. */
+  async #readInSlice(
+    cursor: TopicWalk | TableScan,
+    progress: RetainedFilterProgress,
+  ): Promise<readonly MatchedMessage[]> {
+    const { clock, retained } = this.#options;
+    let deadlineMs: number | undefined;
+    while (this.#isSubscribed(progress)) {
+      await retained.slicer.begin();
+      try {
+        return await this.#readNext(cursor, progress);
+      } catch (error) {
+        deadlineMs ??= clock.monotonic() + LEADER_WAIT_MS;
+        if (!isStateClosed(error) || clock.monotonic() >= deadlineMs) throw error;
+      } finally {
+        retained.slicer.end();
+      }
+      await delay(clock, RETRY_DELAY_MS);
+    }
+    return [];
   }
 
   async #openCursor(progress: RetainedFilterProgress): Promise<TopicWalk | TableScan> {

@@ -187,7 +187,11 @@ export class RetainedTailer {
       visibility,
       onRange: (range) => this.#serialize(() => this.#processRange(range, isLookAhead)),
       onSkip: (_from, to) => (isLookAhead ? undefined : this.#moveTo(to, 0)),
-      onError: (_code, message) => this.#failWaiters({ refused: 'storage', message }),
+      onError: (refusal, message) => {
+        // A takeover closes this tailer next, and the waiters then ask the new leader.
+        if (refusal === 'not-leader' && this.#options.hub.cluster.peers !== undefined) return;
+        this.#failWaiters({ refused: 'storage', message });
+      },
     });
   }
 

@@ -2,7 +2,7 @@
 // each sees the committed result of the previous one. Methods may throw RetryLater.
 import type { PeerIdentity, StateRecord } from '../../port/index.ts';
 import { isLocalBridge } from '../bridge-names.ts';
-import { abandonedError, MqttError, unavailableError } from '../errors.ts';
+import { abandonedError, isStateClosed, MqttError, unavailableError } from '../errors.ts';
 import { OperationQueues } from '../persistence/operation-queues.ts';
 import { EMPTY_RECORDS, encodeChanges, type StoredRecords } from '../persistence/session-store.ts';
 import { TimerHeap } from '../persistence/timer-heap.ts';
@@ -122,7 +122,7 @@ export class Coordinator {
 
   /** Logs an operation's failure, unless it is expected. */
   report(clientId: string, error: unknown): void {
-    if (this.state.isLoaded && !(error instanceof RetryLater))
+    if (this.state.isLoaded && !(error instanceof RetryLater) && !isStateClosed(error))
       this.#options.hub.log.error('mqtt-session-unreadable', { clientId, error });
   }
 

@@ -17,11 +17,6 @@ export interface ActiveHolder extends Holder {
 
 const UNLOADED = { refused: 'not-leader', message: 'The session coordinator has moved' } as const;
 
-/** On a shared volume, a read can find that a successor has taken over before this node learns of the election. */
-function retryIfClosed(error: Error & { readonly code?: string }): never {
-  throw error.code === 'closed' ? new RetryLater(error.message) : error;
-}
-
 export class PartitionState {
   readonly partition: number;
   readonly store: SessionStore;
@@ -40,7 +35,7 @@ export class PartitionState {
     this.#table = {
       partitionOf: () => partition,
       stateOf: () => (this.isLoaded ? 'serving' : 'gone'),
-      read: (_, offset) => table().read(partition, offset).catch(retryIfClosed),
+      read: (_, offset) => table().read(partition, offset),
       // An operation can outlive the leadership under which it read its state.
       write: (_, records) => (this.isLoaded ? table().write(partition, records) : Promise.resolve(UNLOADED)),
     };

@@ -1,5 +1,7 @@
 // Faults of an MQTT client's node at critical moments. The checks are those of the roaming workloads.
 import assert from 'node:assert/strict';
+import type { HubPartition } from '../../../src/hub/partition.ts';
+import { StorageError } from '../../../storage/index.ts';
 import { RoamingClient } from '../../roaming/client.ts';
 import { startMessages } from '../../roaming/messages.ts';
 import { retained } from '../../roaming/retained.ts';
@@ -211,6 +213,76 @@ const earlyUnsubscribe: Schedule = async (world) => {
   await verify();
 };
 
+/**
+ * Fails reads on the leader of a topic's partitions, as after a takeover of a shared volume that the node has yet to
+ * notice. The returned function elects the successor.
+ */
+function closeLogs(world: World, topic: string, nodeId: number): (successor: number) => Promise<void> {
+  const { partitions } = world.node(nodeId).process!.member.hub.topics.get(topic)!;
+  const logs = partitions.map((partition) => (partition as HubPartition).log!);
+  for (const log of logs) {
+    const [read, readCached] = [log.read.bind(log), log.readCached.bind(log)];
+    // Replication reads above the high watermark, and must go on so that writes commit.
+    log.readCached = (offset, ...rest) =>
+      offset < log.highWatermark ? undefined : readCached(offset, ...rest);
+    log.read = async (offset, ...rest) => {
+      if (offset < log.highWatermark) throw new StorageError('closed', 'the leader epoch has ended');
+      return read(offset, ...rest);
+    };
+  }
+  return async (successor) => {
+    await world.clock.sleep(20 * SETTLE_MS);
+    for (const source of partitions) elect(world, source, successor);
+    await world.clock.sleep(SETTLE_MS);
+    for (const log of logs) for (const name of ['read', 'readCached']) Reflect.deleteProperty(log, name);
+    await world.recovered();
+  };
+}
+
+const closedRetainedLog: Schedule = async (world) => {
+  world.mqttOptions = { retainedCacheBytesMax: 0 };
+  const environment = await startMqtt(world);
+  await environment.createTopic('status', 1);
+  await electLeaders(world, { __mqtt_retained: 1 });
+  const payloads: string[] = [];
+  const { session } = await new RoamingClient(environment, 'device', {
+    isClean: true,
+    onMessage: ({ payload }) => payloads.push(`${payload}`),
+  }).connect(1);
+  await session.publish('status/device', 'on', 1, true);
+  await world.clock.sleep(SETTLE_MS);
+  const replaceLeader = closeLogs(world, '__mqtt_retained', 1);
+  await Promise.all([session.subscribe('status/device', 0), replaceLeader(2)]);
+  await world.until('the client receives the retained message', () => payloads.includes('on'));
+};
+
+/** The leader has committed a retained publish, but cannot read it to copy it to the table. */
+const closedSourceLog: Schedule = async (world) => {
+  const environment = await startMqtt(world);
+  await environment.createTopic('status', 1);
+  await electLeaders(world, { status: 2 });
+  const { session } = await new RoamingClient(environment, 'device').connect(1);
+  const { connection } = session;
+  const packets: { readonly cmd: string; readonly reasonCode?: number }[] = [];
+  connection!.onPacket = (packet) => void packets.push(packet as (typeof packets)[number]);
+  const replaceLeader = closeLogs(world, 'status', 2);
+  const publish = { topic: 'status/device', payload: 'on', qos: 1, dup: false, retain: true } as const;
+  connection!.send({ cmd: 'publish', messageId: 1, ...publish });
+  await replaceLeader(3);
+  await world.until('the publish is answered', () => packets.length > 0);
+  assert.deepEqual([packets[0]?.cmd, packets[0]?.reasonCode ?? 0], ['puback', 0]);
+};
+
+/** The coordinator can neither read a stored session nor apply a new one. An error in its log fails the history. */
+const closedSessionLog: Schedule = async (world) => {
+  const { environment, subscriber, verify } = await arrangeClients(world);
+  let replaceLeader = closeLogs(world, '__mqtt_sessions', 2);
+  await Promise.all([subscriber.move('disconnect', 3), replaceLeader(3)]);
+  replaceLeader = closeLogs(world, '__mqtt_sessions', 3);
+  await Promise.all([new RoamingClient(environment, 'newcomer').connect(1), replaceLeader(2)]);
+  await verify();
+};
+
 /** Holds back a node's peer requests of one method, until the returned function is called. */
 function holdRequests(world: World, nodeId: number, method: string): () => void {
   const peers = world.node(nodeId).process!.member.hub.cluster.peers!;
@@ -235,6 +307,9 @@ export const MQTT_SCHEDULES: Readonly<Record<string, Schedule>> = {
   'repeated-retained-publish': repeatedRetainedPublish(),
   'retained-duplicate-at-deposed-leader': repeatedRetainedPublish('missed-election'),
   'retained-duplicate-after-growth': repeatedRetainedPublish('added-partitions'),
+  'closed-retained-log': closedRetainedLog,
+  'closed-source-log': closedSourceLog,
+  'closed-session-log': closedSessionLog,
   'early-unsubscribe': earlyUnsubscribe,
   'lost-delivery': lostDelivery,
   'lost-pubrec': lostPubrec,
