@@ -85,7 +85,7 @@ export function addUserCommands(cli: CommandLine): void {
     'users import /etc/mosquitto/passwd',
   ])
     .argument('<file>', 'the password file, or - for standard input')
-    .option('--dry-run', 'list the users without adding them')
+    .option('--dry-run', 'list the users that would be imported')
     .option('--overwrite', 'replace the passwords of existing users instead of skipping them')
     .action(
       adminAction(cli, (admin, options: ImportOptions, file: string) =>
@@ -168,25 +168,25 @@ async function importUsers(
   const { users, problems } = parseMosquittoPasswords(await readImportFile(file, io));
   rejectInvalidLines(file, problems);
   if (users.length === 0) throw new CommandError(`${file} contains no users.`);
-  if (options.dryRun) {
-    const names = users.map(({ name }) => ({ name }));
-    return printItems(io, options, names, ['USER'], ({ name }) => [name]);
-  }
   const sources = new Map<string, UserItem['source']>();
   for await (const { name, source } of admin.items<UserItem>(USERS_PATH)) sources.set(name, source);
-  let imported = 0;
-  await mapConcurrently(users, IMPORT_CONCURRENCY, async ({ line, name, passwordHash }) => {
+  const accepted = users.filter(({ line, name }) => {
     const source = sources.get(name);
-    if (source === undefined) {
-      await admin.request('POST', USERS_PATH, { body: { name, passwordHash } });
-    } else if (source === 'runtime' && options.overwrite) {
-      await admin.request('PATCH', userPath(name), { body: { passwordHash } });
-    } else {
-      const reason = source === 'file' ? 'is in the configuration file' : 'exists; see --overwrite';
-      return io.err(`${file}:${line}: skipped: user "${name}" ${reason}\n`);
-    }
+    if (source === undefined || (source === 'runtime' && options.overwrite)) return true;
+    const reason = source === 'file' ? 'is in the configuration file' : 'exists; see --overwrite';
+    io.err(`${file}:${line}: skipped: user "${name}" ${reason}\n`);
+    return false;
+  });
+  if (options.dryRun) {
+    const names = accepted.map(({ name }) => ({ name }));
+    return printItems(io, options, names, ['USER'], ({ name }) => [name]);
+  }
+  let imported = 0;
+  await mapConcurrently(accepted, IMPORT_CONCURRENCY, async ({ name, passwordHash }) => {
+    if (sources.has(name)) await admin.request('PATCH', userPath(name), { body: { passwordHash } });
+    else await admin.request('POST', USERS_PATH, { body: { name, passwordHash } });
     imported++;
-    io.progress?.(`${imported} of ${users.length}`);
+    io.progress?.(`${imported} of ${accepted.length}`);
   }).finally(() => io.progress?.(''));
   const skipped = users.length - imported;
   print(io, options, { imported, skipped }, () => `Users imported: ${imported}. Skipped: ${skipped}.\n`);

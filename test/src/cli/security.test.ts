@@ -147,6 +147,13 @@ it('imports Mosquitto passwords and rules', async () => {
   expect((await run('users import -', `${line('old')}broken`)).err).toMatch(/^-:2: .*Nothing was imported/s);
   await output('users import -', Buffer.from(`\ufeff${line('old')}`, 'utf16le'));
   expect((await run('users import -', line('new'))).out).toBe('Users imported: 0. Skipped: 1.\n');
+  const twoUsers = line('new') + line('new').replace('pump', 'valve');
+  const preview = await run('users import - --dry-run', twoUsers);
+  expect([preview.out, preview.err]).toEqual([
+    'USER\nvalve\n',
+    expect.stringContaining('skipped: user "pump"'),
+  ]);
+  expect(await output('users import - --dry-run --overwrite', twoUsers)).toBe('USER\npump\nvalve\n');
   await output('users import - --overwrite', line('new'));
   await output('access import -', 'user pump\ntopic deny plant/pump/secret\npattern write plant/%u/#\n');
   const pump = { POLYLOG_USER: 'pump', POLYLOG_PASSWORD: 'new' };
