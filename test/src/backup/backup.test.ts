@@ -209,10 +209,7 @@ describe('restore', () => {
     const directory = newDirectory();
     const { exitCode, err } = await run(directory, 'restore - data', await input());
     expect([exitCode, err]).toEqual([1, expect.stringContaining(message)]);
-    expect([fs.readdirSync(directory), fs.readdirSync(join(directory, 'data'))]).toEqual([
-      ['data'],
-      ['lock'],
-    ]);
+    expect([fs.readdirSync(directory), fs.readdirSync(join(directory, 'data'))]).toEqual([['data'], []]);
   });
 
   it('detects truncation at every block, and accepts any chunk size', async () => {
