@@ -189,15 +189,16 @@ function addMoves(cli: CommandLine, group: Command): void {
 async function followMoves(
   io: CliIo,
   admin: AdminClient,
-  options: OperationOptions,
+  options: MoveOptions,
   started: PartitionMoves,
   inProgress: Reassignments['reassignments'] = [],
 ): Promise<void> {
   const { moves, rate } = started;
   const rows = moves.map((move) => [nameOf(move), move.from.join(), move.to.join()]);
+  const noMoves = options.cancel ? 'No moves to cancel.\n' : 'No new moves.\n';
   print(io, options, started, () =>
     [
-      rows.length === 0 ? 'No new moves.\n' : table(['PARTITION', 'FROM', 'TO'], rows, io.columns),
+      rows.length === 0 ? noMoves : table(['PARTITION', 'FROM', 'TO'], rows, io.columns),
       `Rate limit: ${rate === 0 ? 'none' : `${formatByteCount(rate)}/s per node`}.\n`,
       options.dryRun ? NOTHING_CHANGED : '',
     ].join(''),

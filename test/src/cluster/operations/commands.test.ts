@@ -230,7 +230,7 @@ it('does not cancel the growth of a topic to its default replication factor', as
   await succeed('partitions move --rate 1B');
   await cluster.start(2);
   await vi.waitUntil(() => hub().cluster.replicasOf('b', 0).length === 2, 10_000);
-  expect(await succeed('partitions move --cancel')).toContain('No new moves.');
+  expect(await succeed('partitions move --cancel')).toContain('No moves to cancel.');
   expect(hub().cluster.operations!.reassignments()).not.toEqual([]);
 });
 
