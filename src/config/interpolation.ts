@@ -24,7 +24,7 @@ export function interpolate(
     // would delete the data.
     const keepDash = /retention\.(?:ms|bytes)$/.test(String(path.at(-1))) && /^\$\{\w+:-[12]\}$/.test(text);
     const result = isSecret(nodeAt(schema, path))
-      ? substitute(text, environment, tree.secretVariables, { keepDash })
+      ? substitute(text, environment, tree.secretVariables, { keepDash, holdsSecret: true })
       : substitute(text, publicEnvironment, tree.variables, { keepDash });
     for (const problem of result.problems) {
       issues.push({ source: sourceOf(tree, path), key: dottedKey(tree.values, path), ...problem });
@@ -43,7 +43,7 @@ export function substitute(
   text: string,
   environment: Environment,
   referencedNames: Set<string>,
-  { keepDash }: { readonly keepDash: boolean },
+  { keepDash, holdsSecret = false }: { readonly keepDash: boolean; readonly holdsSecret?: boolean },
 ) {
   const problems: { message: string; hint: string }[] = [];
   const replaced = text.replace(
@@ -64,7 +64,7 @@ export function substitute(
       if (value === undefined) {
         problems.push({
           message: `environment variable ${name} is not set`,
-          hint: `set it or write "\${${name}:default}"`,
+          hint: holdsSecret ? 'set it to the secret' : `set it or write "\${${name}:default}"`,
         });
       }
       return value ?? match;

@@ -361,6 +361,11 @@ describe('the environment', () => {
       ],
     ],
     [
+      'an unset secret',
+      `${LISTENER}[cluster]\nsecret = "\${PEER_SECRET}"\nname = "a"\netcd.endpoints = ["127.0.0.1:2379"]\n[[listener]]\nname = "peer"\nprotocol = "peer"\nbind = "127.0.0.1:7000"`,
+      ['polylog.toml:6: cluster.secret: environment variable PEER_SECRET is not set (set it to the secret)'],
+    ],
+    [
       'an unterminated variable',
       `${LISTENER}[server]\nrack = "\${oops"`,
       [
