@@ -1,13 +1,13 @@
 // Tests franz-go, sarama and kafka-go. The programs in clients/go are built into node_modules/.cache.
 import { createHash } from 'node:crypto';
-import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Child, isInstalled, run } from '../helpers/child.ts';
+import { cacheDirectory, ensureCached } from './cache.ts';
 import { freshTopic, type InteropCase } from './case.ts';
 import { COMMON_STEPS, checkClientProgram } from './client-program.ts';
 
 const sources = join(import.meta.dirname, 'clients', 'go');
-const cache = join(import.meta.dirname, '..', '..', 'node_modules', '.cache', 'polylog');
 
 const CONFIG_STEPS = ['described configs', 'altered configs'] as const;
 
@@ -24,17 +24,13 @@ const programs: readonly { client: string; extraSteps: readonly string[] }[] = [
 /** Builds the programs. Returns the reason if that is not possible. */
 export async function prepareGo(): Promise<string | undefined> {
   if (!(await isInstalled('go'))) return 'go is not installed';
-  const directory = builtDirectory();
-  if (existsSync(directory)) return undefined;
-  const partial = `${directory}.partial`;
-  rmSync(partial, { recursive: true, force: true });
-  mkdirSync(partial, { recursive: true });
-  const build = ['build', '-o', partial, './...'];
-  const built = new Child('go', build, { workingDirectory: sources, timeoutMs: 600_000 });
-  const { code, stdout, stderr } = await built.finished;
-  if (code !== 0) return `go build failed: ${`${stdout}${stderr}`.trim().split('\n').at(-1) ?? ''}`;
-  renameSync(partial, directory);
-  return undefined;
+  return ensureCached(builtDirectory(), async (partial) => {
+    const build = ['build', '-o', partial, './...'];
+    const built = new Child('go', build, { workingDirectory: sources, timeoutMs: 600_000 });
+    const { code, stdout, stderr } = await built.finished;
+    if (code === 0) return undefined;
+    return `go build failed: ${`${stdout}${stderr}`.trim().split('\n').at(-1) ?? ''}`;
+  });
 }
 
 /** Path of a built program. */
@@ -46,7 +42,7 @@ function builtDirectory(): string {
   for (const name of readdirSync(sources, { recursive: true, encoding: 'utf8' }).sort()) {
     if (/\.(go|mod|sum)$/.test(name)) hash.update(name).update(readFileSync(join(sources, name)));
   }
-  return join(cache, `go-${hash.digest('hex').slice(0, 16)}`);
+  return join(cacheDirectory, `go-${hash.digest('hex').slice(0, 16)}`);
 }
 
 export const goClients: readonly InteropCase[] = programs.map(({ client, extraSteps }) => ({

@@ -1,8 +1,9 @@
 // Fetches jars with Maven, compiles clients/java and clients/java-mqtt into node_modules/.cache, and starts JVMs.
 import { createHash } from 'node:crypto';
-import { existsSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { Child, type ChildOptions, isInstalled, run } from '../helpers/child.ts';
+import { cacheDirectory, ensureCached } from './cache.ts';
 
 /** The dependencies of a POM. */
 export interface JarSet {
@@ -10,8 +11,6 @@ export interface JarSet {
   /** Download directory. */
   readonly directory: string;
 }
-
-export const cacheDirectory = join(import.meta.dirname, '..', '..', 'node_modules', '.cache', 'polylog');
 
 /** A source directory and its dependencies. */
 interface Programs {
@@ -31,16 +30,13 @@ const mqtt = programsOf('java-mqtt', join(cacheDirectory, 'mqtt-java'));
 /** Fetches the jars unless cached. Returns the reason if they are unavailable. */
 export async function prepareJars({ pom, directory }: JarSet): Promise<string | undefined> {
   if (!(await isInstalled('java'))) return 'java is not installed (a JDK 17 is needed)';
-  if (existsSync(directory)) return undefined;
-  if (!(await isInstalled('mvn'))) return `mvn is not installed, and ${directory} holds no jars`;
-  const partial = `${directory}.partial`;
-  rmSync(partial, { recursive: true, force: true });
-  const copy = ['-q', '-B', '-f', pom, 'dependency:copy-dependencies', `-DoutputDirectory=${partial}`];
-  const { code, stdout, stderr } = await new Child('mvn', copy, { timeoutMs: 300_000 }).finished;
-  if (code !== 0)
+  return ensureCached(directory, async (partial) => {
+    if (!(await isInstalled('mvn'))) return `mvn is not installed, and ${directory} holds no jars`;
+    const copy = ['-q', '-B', '-f', pom, 'dependency:copy-dependencies', `-DoutputDirectory=${partial}`];
+    const { code, stdout, stderr } = await new Child('mvn', copy, { timeoutMs: 300_000 }).finished;
+    if (code === 0) return undefined;
     return `Maven could not fetch the jars: ${`${stdout}${stderr}`.trim().split('\n')[0] ?? ''}`;
-  renameSync(partial, directory);
-  return undefined;
+  });
 }
 
 /** Compiles clients/java. Returns the reason if a prerequisite is missing. */
@@ -52,17 +48,14 @@ async function preparePrograms(programs: Programs): Promise<string | undefined> 
   const problem = await prepareJars(programs.jars);
   if (problem !== undefined) return problem;
   if (!(await isInstalled('javac'))) return 'javac is not installed (a JDK 17 is needed)';
-  const directory = classDirectory(programs);
-  if (existsSync(directory)) return undefined;
-  const partial = `${directory}.partial`;
-  rmSync(partial, { recursive: true, force: true });
-  const classPath = join(programs.jars.directory, '*');
-  const files = javaFiles(programs).map((name) => join(programs.sources, name));
-  const compile = ['-Xlint:all,-processing,-classfile', '-cp', classPath, '-d', partial, ...files];
-  const { code, stdout, stderr } = await new Child('javac', compile, { timeoutMs: 120_000 }).finished;
-  if (code !== 0) throw new Error(`javac failed:\n${stdout}${stderr}`);
-  renameSync(partial, directory);
-  return undefined;
+  return ensureCached(classDirectory(programs), async (partial) => {
+    const classPath = join(programs.jars.directory, '*');
+    const files = javaFiles(programs).map((name) => join(programs.sources, name));
+    const compile = ['-Xlint:all,-processing,-classfile', '-cp', classPath, '-d', partial, ...files];
+    const { code, stdout, stderr } = await new Child('javac', compile, { timeoutMs: 120_000 }).finished;
+    if (code !== 0) throw new Error(`javac failed:\n${stdout}${stderr}`);
+    return undefined;
+  });
 }
 
 function javaFiles({ sources }: Programs): string[] {

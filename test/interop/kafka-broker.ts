@@ -5,7 +5,8 @@ import { join } from 'node:path';
 import { Child, run } from '../helpers/child.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { freePort } from '../helpers/ports.ts';
-import { cacheDirectory, type JarSet, javaArguments, prepareJars } from './java.ts';
+import { cacheDirectory } from './cache.ts';
+import { type JarSet, javaArguments, prepareJars } from './java.ts';
 
 const jars: JarSet = {
   pom: join(import.meta.dirname, 'kafka-broker', 'pom.xml'),

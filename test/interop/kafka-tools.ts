@@ -3,7 +3,8 @@
 import { join } from 'node:path';
 import { Child, type ChildOptions, run } from '../helpers/child.ts';
 import type { KafkaClient, PlainRecord } from '../helpers/kafka-clients.ts';
-import { cacheDirectory, type JarSet, javaArguments, prepareJars } from './java.ts';
+import { cacheDirectory } from './cache.ts';
+import { type JarSet, javaArguments, prepareJars } from './java.ts';
 
 const jars: JarSet = {
   pom: join(import.meta.dirname, 'kafka-tools', 'pom.xml'),

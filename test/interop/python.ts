@@ -1,18 +1,16 @@
 // Creates one Python virtual environment per package set under node_modules/.cache.
-import { existsSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { Child, isInstalled, run } from '../helpers/child.ts';
+import { cacheDirectory, ensureCached } from './cache.ts';
 
 interface Environment {
   readonly directory: string;
   readonly packages: readonly string[];
 }
 
-const cache = join(import.meta.dirname, '..', '..', 'node_modules', '.cache', 'polylog');
-
-const msgpack: Environment = { directory: join(cache, 'python'), packages: ['msgpack==1.2.4'] };
+const msgpack: Environment = { directory: join(cacheDirectory, 'python'), packages: ['msgpack==1.2.4'] };
 const kafka: Environment = {
-  directory: join(cache, 'python-kafka'),
+  directory: join(cacheDirectory, 'python-kafka'),
   packages: [
     'kafka-python==3.0.12',
     'confluent-kafka==2.16.1',
@@ -25,7 +23,7 @@ const kafka: Environment = {
   ],
 };
 
-const mqtt: Environment = { directory: join(cache, 'python-mqtt'), packages: ['paho-mqtt==2.2.0'] };
+const mqtt: Environment = { directory: join(cacheDirectory, 'python-mqtt'), packages: ['paho-mqtt==2.2.0'] };
 
 /** Returns the reason if Python is unavailable. */
 export const preparePython = (): Promise<string | undefined> => prepare(msgpack);
@@ -44,17 +42,14 @@ export const startPythonWithMqtt = (script: string, args: readonly string[], tim
 
 async function prepare({ directory, packages }: Environment): Promise<string | undefined> {
   if (!(await isInstalled('python3'))) return 'python3 is not installed';
-  if (existsSync(directory)) return undefined;
-  const partial = `${directory}.partial`;
-  rmSync(partial, { recursive: true, force: true });
-  const venv = await new Child('python3', ['-m', 'venv', partial]).finished;
-  if (venv.code !== 0) return `python3 -m venv failed: ${lastLine(venv.stdout, venv.stderr)}`;
-  const pip = ['-m', 'pip', 'install', '--quiet', '--disable-pip-version-check', ...packages];
-  const installed = await new Child(interpreterOf(partial), pip, { timeoutMs: 300_000 }).finished;
-  if (installed.code !== 0)
+  return ensureCached(directory, async (partial) => {
+    const venv = await new Child('python3', ['-m', 'venv', partial]).finished;
+    if (venv.code !== 0) return `python3 -m venv failed: ${lastLine(venv.stdout, venv.stderr)}`;
+    const pip = ['-m', 'pip', 'install', '--quiet', '--disable-pip-version-check', ...packages];
+    const installed = await new Child(interpreterOf(partial), pip, { timeoutMs: 300_000 }).finished;
+    if (installed.code === 0) return undefined;
     return `pip could not install ${packages.join(', ')}: ${lastLine(installed.stdout, installed.stderr)}`;
-  renameSync(partial, directory);
-  return undefined;
+  });
 }
 
 function interpreterOf(directory: string): string {
