@@ -80,7 +80,7 @@ export function memberConfig(
   return config.broker as MemberConfig;
 }
 
-/** Resolves when all nodes run and every replica is in sync. */
+/** Resolves when all nodes run, every replica is in sync, and the preferred leaders serve. */
 export async function startCluster(options: ClusterOptions = {}): Promise<TestCluster> {
   const cluster = new TestCluster(await mkdtemp(join(tmpdir(), 'polylog-cluster-')), options);
   const config = cluster.configOf(1);
@@ -93,6 +93,7 @@ export async function startCluster(options: ClusterOptions = {}): Promise<TestCl
   await initializeCluster(metadata, config, SYSTEM_RANDOM).finally(() => metadata.close());
   await Promise.all(Array.from({ length: options.nodes ?? 3 }, (_, index) => cluster.start(index + 1)));
   await cluster.settled();
+  if (cluster.nodes.length > 0) await cluster.electPreferred();
   return cluster;
 }
 
@@ -181,16 +182,33 @@ export class TestCluster {
   /** Waits until exactly the running nodes are live and in sync, and each of their partitions has a serving leader. */
   async settled(): Promise<void> {
     await Promise.all(this.nodes.map(({ broker }) => broker.hub.cluster.sync()));
-    for (const deadlineMs = performance.now() + 15_000; ; await setTimeout(10)) {
-      const problems = this.nodes.flatMap((node) => [...this.#problemsOf(node)]);
-      if (problems.length === 0) return;
-      if (performance.now() > deadlineMs) throw new Error(problems.join('\n'));
-    }
+    await this.#awaitNone((node) => [...this.#problemsOf(node)]);
+  }
+
+  /**
+   * Elects the preferred leaders and waits until they have loaded their state. The first leaders depend on the order in
+   * which the nodes registered, and the controller would otherwise replace them 30 s into a test.
+   */
+  async electPreferred(): Promise<void> {
+    const { cluster, topics } = this.nodes[0]!.broker.hub;
+    await cluster.operations!.electPreferred(topics.list().flatMap(({ partitions }) => partitions));
+    await this.settled();
+    await this.#awaitNone(({ nodeId, broker }) =>
+      broker.hub.isLoadingState?.() ? [`node ${nodeId} is loading its state`] : [],
+    );
   }
 
   async stop(): Promise<void> {
     await Promise.all([...this.#stopping.values(), ...this.nodes.map((node) => node.stop())]);
     await rm(this.directory, { recursive: true, force: true });
+  }
+
+  async #awaitNone(problemsOf: (node: TestNode) => string[]): Promise<void> {
+    for (const deadlineMs = performance.now() + 15_000; ; await setTimeout(10)) {
+      const problems = this.nodes.flatMap(problemsOf);
+      if (problems.length === 0) return;
+      if (performance.now() > deadlineMs) throw new Error(problems.join('\n'));
+    }
   }
 
   *#problemsOf({ nodeId, broker }: TestNode): Generator<string> {
