@@ -5,12 +5,12 @@ import { afterAll, expect, test } from 'vitest';
 import { type PolylogOptions, startPolylog } from '../../src/polylog.ts';
 import { rawMqtt } from '../helpers/raw-mqtt.ts';
 import type { HubNode } from './harness/hub-node.ts';
-import { ProcessCluster } from './harness/process-cluster.ts';
+import { NO_FALSE_EVICTIONS, ProcessCluster } from './harness/process-cluster.ts';
 
 const cluster = await ProcessCluster.start({
   nodes: 2,
   etcdMembers: 1,
-  cluster: { suspect_after: '10s', lease_ttl: '5s' },
+  cluster: NO_FALSE_EVICTIONS,
   listeners: { mqtt: {} },
   toml: '[topics]\nstate_partitions = 1',
 });

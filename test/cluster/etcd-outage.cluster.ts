@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import { RawKafka, recordBatch } from '../helpers/raw-kafka.ts';
-import { ProcessCluster } from './harness/process-cluster.ts';
+import { NO_FALSE_EVICTIONS, ProcessCluster } from './harness/process-cluster.ts';
 import { settleLeaders } from './harness/settle-leaders.ts';
 import { awaitProgress, finishAndVerify } from './rounds/rounds.ts';
 import { kafkajsWorkload } from './rounds/sequence-workloads.ts';
@@ -10,7 +10,10 @@ import { kafkajsWorkload } from './rounds/sequence-workloads.ts';
 const OUTAGE_MS = 60_000;
 
 test('60 s without etcd fails no produce, and a node that starts meanwhile says why it cannot', async (context) => {
-  const cluster = await ProcessCluster.start({ toml: '[kafka]\ngroup_initial_rebalance_delay = "0s"' });
+  const cluster = await ProcessCluster.start({
+    cluster: NO_FALSE_EVICTIONS,
+    toml: '[kafka]\ngroup_initial_rebalance_delay = "0s"',
+  });
   context.onTestFinished(({ task }) => cluster.stop({ keepFiles: task.result?.state === 'fail' }));
   const workloads = [await (await kafkajsWorkload())(cluster)];
   await cluster.createTopic('unretried', 3);

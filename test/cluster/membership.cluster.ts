@@ -4,7 +4,7 @@ import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import { run } from '../helpers/child.ts';
 import { addressOf } from '../helpers/ports.ts';
 import type { HubNode } from './harness/hub-node.ts';
-import { ProcessCluster } from './harness/process-cluster.ts';
+import { NO_FALSE_EVICTIONS, ProcessCluster } from './harness/process-cluster.ts';
 import { settleLeaders } from './harness/settle-leaders.ts';
 import { until } from './harness/until.ts';
 
@@ -12,8 +12,7 @@ const PASSWORD = 'correct horse battery';
 
 const cluster = await ProcessCluster.start({
   etcdMembers: 1,
-  // A false eviction on a busy machine would change the keys that these tests compare.
-  cluster: { suspect_after: '10s', lease_ttl: '5s' },
+  cluster: NO_FALSE_EVICTIONS,
   listeners: { kafka: { auth: ['scram-sha-256'] }, http: { auth: ['plain'] } },
   toml: `[topics]\nstate_partitions = 1\n[[user]]\nname = "root"\npassword = "${PASSWORD}"\nrole = "admin"`,
   login: `root:${PASSWORD}`,
@@ -59,6 +58,10 @@ test("another cluster's data directory is refused and changes no metadata", asyn
   await foreign.command('cluster', 'init');
   await foreign.start();
   await foreign.stop('SIGTERM');
+  // A stopping node waits only briefly for etcd to revoke its lease.
+  await until('the node has deregistered', async () =>
+    expect(await storedKeys()).not.toContain('/other/live/'),
+  );
   await expectRefusal(foreign, /belongs to/, '--set', 'cluster.name=local');
 });
 

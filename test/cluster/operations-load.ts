@@ -5,12 +5,21 @@ import { awaitProgress, finishAndVerify, HUB_CONFIG } from './rounds/rounds.ts';
 import { javaWorkload } from './rounds/sequence-workloads.ts';
 import type { Workload } from './rounds/workload.ts';
 
-/** Throws if a client fails or a message is lost. Returns the workloads' summaries. */
+/**
+ * Throws if a client fails or a message is lost. Returns the workloads' summaries.
+ * @param clusterKeys extra keys of `[cluster]`
+ */
 export async function underLoad(
   operate: (cluster: ProcessCluster, workloads: readonly Workload[]) => Promise<void>,
+  clusterKeys: object = {},
 ): Promise<string[]> {
   const starters = await Promise.all([javaWorkload(), MQTT_WORKLOADS['mqtt-messages']!()]);
-  const cluster = await ProcessCluster.start({ etcdMembers: 1, listeners: { mqtt: {} }, toml: HUB_CONFIG });
+  const cluster = await ProcessCluster.start({
+    etcdMembers: 1,
+    cluster: clusterKeys,
+    listeners: { mqtt: {} },
+    toml: HUB_CONFIG,
+  });
   let keepFiles = true;
   try {
     const workloads = await Promise.all(starters.map((start) => start(cluster)));

@@ -5,15 +5,15 @@ import { parse, stringify } from 'smol-toml';
 import { afterAll, afterEach, expect, test } from 'vitest';
 import { kafkaTool, prepareKafkaTools } from '../interop/kafka-tools.ts';
 import type { HubNode } from './harness/hub-node.ts';
-import { ProcessCluster } from './harness/process-cluster.ts';
+import { NO_FALSE_EVICTIONS, ProcessCluster } from './harness/process-cluster.ts';
 import { awaitReassignments, settleLeaders } from './harness/settle-leaders.ts';
+import { until } from './harness/until.ts';
 
 const PASSWORD = 'correct horse battery';
 
 const cluster = await ProcessCluster.start({
   etcdMembers: 1,
-  // A false eviction on a busy machine would make the cluster refuse these operations.
-  cluster: { suspect_after: '10s', lease_ttl: '5s' },
+  cluster: NO_FALSE_EVICTIONS,
   listeners: { kafka: { anonymous: true }, http: { auth: ['plain'] } },
   toml: stringify({
     topics: { state_partitions: 1 },
@@ -77,6 +77,10 @@ async function valuesOf(topic: string): Promise<string[]> {
 
 test("a migrated node's users and records reach the other nodes", async () => {
   await Promise.all(cluster.hubs.map((hub) => hub.start()));
+  // Nodes listen before the first election, and a partition without a leader cannot be moved.
+  await until('every partition has a leader', async () =>
+    expect(await one.status()).toMatchObject({ current: true, offlinePartitions: 0 }),
+  );
   await one.request('POST', '/api/v1/cluster/partitions:rebalance', { replicationFactor: 3 });
   await settleLeaders(cluster);
   const headers = { authorization: `Basic ${btoa(`ada:${PASSWORD}`)}` };

@@ -10,6 +10,12 @@ import { Links } from './proxy.ts';
 import { type Command, Service } from './service.ts';
 import { until } from './until.ts';
 
+/**
+ * `[cluster]` keys for tests whose assertions need a stable membership. With the defaults, a node that a busy machine
+ * stalls for 1.2 s is evicted. A node that exits is still detected at once.
+ */
+export const NO_FALSE_EVICTIONS = { suspect_after: '10s', lease_ttl: '5s' };
+
 export interface ClusterOptions extends HubSettings {
   /** Defaults to 3, as does `etcdMembers`. */
   readonly nodes?: number;
@@ -122,6 +128,8 @@ export class ProcessCluster {
       const live = nodes.filter(({ state }) => state === 'live');
       const replicas = live.reduce((total, node) => total + node.inSyncReplicas, 0);
       ok(current && live.length === this.hubs.length, JSON.stringify(status));
+      // A stopped node stays registered until it is evicted, if its deregistration timed out.
+      ok(!nodes.some(({ state }) => state === 'draining'), JSON.stringify(status));
       ok(offlinePartitions + underReplicatedPartitions === 0, JSON.stringify(status));
       ok(
         replicas >= partitions * Math.min(this.volumeDirectory ? 1 : 3, live.length),
