@@ -58,6 +58,9 @@ export const JOURNAL_REPLAYS_MAX = 16;
 /** Adjacent chunks are copied into one write up to this size, because each synchronous write costs a flush. */
 export const GATHERED_WRITE_BYTES_MAX = 512 * 1024;
 
+/** Copies held by gathered writes at one time: enough to keep libuv's threads busy. */
+export const GATHERED_WRITES_MAX = 32;
+
 /** Maximum preallocated space of one log and, below, of all logs together. */
 export const PREALLOCATED_LOG_BYTES_MAX = 512 * 1024;
 export const PREALLOCATED_BYTES_MAX = 256 * 1024 * 1024;

@@ -53,6 +53,7 @@ import { type LogStoreOptions, STORE_DEFAULTS } from './store-options.ts';
 import { limitTotalSize } from './total-retention.ts';
 import { FlushScheduler } from './write/flush-scheduler.ts';
 import { JournalWriter } from './write/journal-writer.ts';
+import { GatheredWrites } from './write/segment-writes.ts';
 
 /** Buffer memory and its limit, for one purpose. */
 export interface BufferUse {
@@ -147,6 +148,7 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
       files,
       cache,
       pool,
+      gatheredWrites: new GatheredWrites(pool),
       readAhead: new ReadAheadBudget({
         files,
         pool,

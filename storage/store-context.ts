@@ -16,6 +16,7 @@ import type { StoreCounters } from './store-counters.ts';
 import type { SharedVolume } from './volume/shared-volume.ts';
 import type { FlushScheduler } from './write/flush-scheduler.ts';
 import type { JournalWriter } from './write/journal-writer.ts';
+import type { GatheredWrites } from './write/segment-writes.ts';
 
 export interface StoreContext {
   readonly fileSystem: FileSystem;
@@ -24,6 +25,7 @@ export interface StoreContext {
   readonly files: OpenFiles;
   readonly cache: TailCache;
   readonly pool: BufferPool;
+  readonly gatheredWrites: GatheredWrites;
   readonly scheduler: FlushScheduler;
   readonly journal: Journal;
   readonly journalWriter: JournalWriter;

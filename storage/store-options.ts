@@ -55,7 +55,7 @@ export interface LogStoreOptions {
 
 export const STORE_DEFAULTS = {
   indexIntervalBytes: 4 * 1024,
-  tailCacheBytes: 48 * 1024 * 1024,
+  tailCacheBytes: 40 * 1024 * 1024,
   checkpointBytes: 64 * 1024 * 1024,
   flushTimeoutMs: 30_000,
   concurrentFlushBytes: 32 * 1024,

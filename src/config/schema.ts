@@ -170,7 +170,7 @@ export const configSchema = z.strictObject({
           description: 'Interval between retention and compaction checks.',
         }),
       tail_cache_size: size(MIB, 64 * GIB)
-        .prefault('48MiB')
+        .prefault('40MiB')
         .meta({
           restart: true,
           description:

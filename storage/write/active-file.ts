@@ -1,15 +1,14 @@
 // The segment file being written. Tracks its written, flushed and acknowledged sizes, and rolls back failed writes.
 
-import type { BufferPool } from '../cache/buffer-pool.ts';
 import { errorCodeOf } from '../errors.ts';
 import type { OpenFile } from '../files/file-system.ts';
 import { UNFLUSHED_LOG_BYTES_MAX } from '../limits.ts';
 import { type PreallocationContext, Preallocator } from '../segments/preallocation.ts';
 import type { Segment } from '../segments/segment.ts';
-import { gather, type SegmentWrite } from './segment-writes.ts';
+import type { GatheredWrites, SegmentWrite } from './segment-writes.ts';
 
 export interface ActiveFileContext extends PreallocationContext {
-  readonly pool: BufferPool;
+  readonly gatheredWrites: GatheredWrites;
 }
 
 export class ActiveFile {
@@ -73,23 +72,22 @@ export class ActiveFile {
 
   /** Writes a range and returns whether it is already durable. Call `onWritten` afterwards, in range order. */
   write(
-    { ranges, position, byteLength }: SegmentWrite,
+    part: SegmentWrite,
     synchronous: boolean | undefined,
     usesSecondDescriptor: boolean,
   ): Promise<boolean> {
-    const { pool } = this.#store;
+    const { ranges, position, byteLength } = part;
     const { chunk, start } = ranges[0]!;
     const write = async (file: OpenFile): Promise<boolean> => {
       const isSynchronous = file.isSynchronous === true;
-      const copy = ranges.length > 1 ? gather(ranges, pool.take(byteLength)) : undefined;
       try {
-        await file.write(copy ?? chunk.bytes, copy ? 0 : start, byteLength, position);
+        if (ranges.length === 1) await file.write(chunk.bytes, start, byteLength, position);
+        else await this.#store.gatheredWrites.write(file, part);
       } catch (error) {
         // With O_DSYNC, a failed write is indistinguishable from a failed flush.
         if (isSynchronous) this.#datasyncFailed = true;
         throw error;
       }
-      if (copy !== undefined) pool.release(copy);
       return isSynchronous;
     };
     // `begin` has set `#segment`.

@@ -1,6 +1,9 @@
 // Groups dirty ranges into writes to segment files.
+import { Semaphore } from '../base/semaphore.ts';
+import type { BufferPool } from '../cache/buffer-pool.ts';
 import type { DirtyRange } from '../cache/tail-cache.ts';
-import { GATHERED_WRITE_BYTES_MAX } from '../limits.ts';
+import type { OpenFile } from '../files/file-system.ts';
+import { GATHERED_WRITE_BYTES_MAX, GATHERED_WRITES_MAX } from '../limits.ts';
 import type { Segment } from '../segments/segment.ts';
 
 /** Adjacent ranges of one segment that share a system call. */
@@ -28,9 +31,22 @@ export function toSegmentWrites(ranges: readonly DirtyRange[]): SegmentWrite[] {
   return writes;
 }
 
-/** Copies the ranges to the start of `buffer` and returns it. */
-export function gather(ranges: readonly DirtyRange[], buffer: Buffer): Buffer {
-  let at = 0;
-  for (const { chunk, start, end } of ranges) at += chunk.bytes.copy(buffer, at, start, end);
-  return buffer;
+/** Writes several ranges from one copy. A full journal makes every log write at once, so the copies are limited. */
+export class GatheredWrites {
+  readonly #pool: BufferPool;
+  readonly #permits = new Semaphore(GATHERED_WRITES_MAX);
+
+  constructor(pool: BufferPool) {
+    this.#pool = pool;
+  }
+
+  write(file: OpenFile, { ranges, position, byteLength }: SegmentWrite): Promise<void> {
+    return this.#permits.run(async () => {
+      const copy = this.#pool.take(byteLength);
+      let at = 0;
+      for (const { chunk, start, end } of ranges) at += chunk.bytes.copy(copy, at, start, end);
+      await file.write(copy, 0, byteLength, position);
+      this.#pool.release(copy);
+    });
+  }
 }
