@@ -130,7 +130,7 @@ export class ClusterIndexing implements RetainedIndexing {
       endOffsets: { get },
       indexed: this.isSettled ? undefined : this.#catchUps.run(),
       version: this.#prepared?.version,
-      isWithheld: ({ statePartition }) => this.#unconfirmed.includes(statePartition),
+      isWithheld: (statePartition) => this.#unconfirmed.includes(statePartition),
       mayBeStale: ({ statePartition }) => unconfirmedAtStart.includes(statePartition),
     };
   }

@@ -193,10 +193,15 @@ export class RetainedDelivery implements RetainedSender {
     return this.#read(progress.unsent.slice(0, READ_BATCH_SIZE), progress.snapshot);
   }
 
-  #scanNext(
+  async #scanNext(
     scan: TableScan,
     { request: { filter }, snapshot }: RetainedFilterProgress,
   ): Promise<MatchedMessage[]> {
+    // A failed read of an unavailable partition would end the filter before the other partitions.
+    if (snapshot.isWithheld(scan.partition)) {
+      scan.moveTo(Number.POSITIVE_INFINITY);
+      return [];
+    }
     const nowMs = this.#options.clock.now();
     return this.#options.retained.scanNext(scan, (topic, name) => {
       const state = snapshot.stateOf(topic);

@@ -10,6 +10,8 @@ export interface RetainedSnapshot {
   readonly ready: Promise<unknown> | undefined;
   /** Returns the topic's state in this snapshot; undefined if it had no message or has been cleared since. */
   stateOf(topic: RetainedTopic): RetainedTopic | undefined;
+  /** Whether the snapshot omits every message of a partition of the table, because it is unavailable. */
+  isWithheld(statePartition: number): boolean;
   /** Releases replaced entries. The snapshot then contains only unchanged topics. Idempotent. */
   close(): void;
 }
@@ -20,7 +22,7 @@ export interface IndexBacklog {
   readonly indexed: Promise<unknown> | undefined;
   /** Entries after this version of the index count only if they are below `endOffsets`. Defaults to the current one. */
   readonly version?: number | undefined;
-  isWithheld?(entry: RetainedEntry): boolean;
+  isWithheld?(statePartition: number): boolean;
   /** Whether an entry that has been replaced may have been outdated already when the snapshot was opened. */
   mayBeStale?(entry: RetainedEntry): boolean;
 }
@@ -44,9 +46,10 @@ export class RetainedSnapshots {
     this.#versionMax = this.#index.version;
     this.#openCount++;
     let isOpen = true;
+    const isWithheld = (statePartition: number) => backlog?.isWithheld?.(statePartition) === true;
     const contains = ({ entry, version }: RetainedTopic) =>
       entry !== undefined &&
-      !backlog?.isWithheld?.(entry) &&
+      !isWithheld(entry.statePartition) &&
       (version <= openedAtVersion || entry.sourceOffset < (backlog?.endOffsets.get(entry.source) ?? 0));
     return {
       ready: backlog?.indexed && this.#awaitBacklog(backlog),
@@ -58,6 +61,7 @@ export class RetainedSnapshots {
               ?.findLast((state) => contains(state) && !backlog?.mayBeStale?.(state.entry!))
           : undefined;
       },
+      isWithheld,
       close: () => {
         if (isOpen && --this.#openCount === 0) this.#dropReplaced();
         isOpen = false;

@@ -1,6 +1,7 @@
 import { connectAsync, type MqttClient } from 'mqtt';
 import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
 import { createClient } from '../../../src/embedded/client.ts';
+import { partitionOfKey } from '../../../src/hub/murmur2.ts';
 import { startCluster, type TestCluster } from '../../helpers/cluster.ts';
 import { mqttJsOn, Queue } from '../../helpers/mqtt-clients.ts';
 
@@ -238,6 +239,23 @@ describe('retained messages in a cluster', () => {
     vi.spyOn(view.dataPlane!, 'refreshOffsets').mockResolvedValue(topics.get('__mqtt_retained')!.partitions);
     const { retained } = cluster.node(4).broker.messaging!;
     expect(await retained.clear('unseen/#')).toMatchObject({ refused: 'not-leader' });
+  });
+
+  it('sends the other partitions of a scanned table while one is unavailable', async () => {
+    // Larger than the cache, so that a wildcard filter scans the table.
+    const names = Array.from({ length: 20 }, (_, index) => `large/${index}`);
+    const { publish } = await connect(1);
+    for (const name of names) await publish(name, name.padEnd(500_000), true);
+    const { cluster: view, topics } = hubOf(4);
+    const { partitions } = topics.get('__mqtt_retained')!;
+    const available = names.filter((name) => partitionOfKey(Buffer.from(name), partitions.length) !== 0);
+    expect(await initialMessages(4, 'large')).toHaveLength(names.length);
+    vi.spyOn(view.dataPlane!, 'refreshOffsets').mockResolvedValue([partitions[0]!]);
+    vi.spyOn(partitions[0]!, 'read').mockResolvedValue({ refused: 'not-leader', message: 'offline' });
+    const received = (await initialMessages(4, 'large')).map((message) => message.trimEnd());
+    expect(received.sort()).toEqual(available.map((name) => `retained ${name}`).sort());
+    vi.restoreAllMocks();
+    expect(await cluster.node(1).broker.messaging!.retained.clear('large/#')).toBe(names.length);
   });
 
   it('keeps its values when a leader of the table dies', async () => {
