@@ -169,7 +169,13 @@ async function importUsers(
   rejectInvalidLines(file, problems);
   if (users.length === 0) throw new CommandError(`${file} contains no users.`);
   const sources = new Map<string, UserItem['source']>();
-  for await (const { name, source } of admin.items<UserItem>(USERS_PATH)) sources.set(name, source);
+  try {
+    for await (const { name, source } of admin.items<UserItem>(USERS_PATH)) sources.set(name, source);
+  } catch (error) {
+    // A dry run can check a file without a hub or a login.
+    if (!options.dryRun || !(error instanceof CommandError)) throw error;
+    io.err(`warning: the list may include users that already exist: ${error.message}\n`);
+  }
   const accepted = users.filter(({ line, name }) => {
     const source = sources.get(name);
     if (source === undefined || (source === 'runtime' && options.overwrite)) return true;

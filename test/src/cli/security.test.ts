@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { exportJWK, generateKeyPair, SignJWT } from 'jose';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { createCertificates } from '../../helpers/certificates.ts';
+import { closedAddress } from '../../helpers/ports.ts';
 import type { AdminFixture } from '../admin/admin-fixture.ts';
 import { addressOf, basic, listenerToml, openSecuredAdmin, PASSWORD } from '../admin/secured-fixture.ts';
 import { runCommand } from './run-command.ts';
@@ -154,6 +155,14 @@ it('imports Mosquitto passwords and rules', async () => {
     expect.stringContaining('skipped: user "pump"'),
   ]);
   expect(await output('users import - --dry-run --overwrite', twoUsers)).toBe('USER\npump\nvalve\n');
+  for (const variables of [{ POLYLOG_ADMIN: await closedAddress() }, {}]) {
+    expect(await run('users import - --dry-run', twoUsers, variables)).toMatchObject({
+      exitCode: 0,
+      out: 'USER\npump\nvalve\n',
+      err: expect.stringMatching(/^warning: /),
+    });
+    expect((await run('users import -', twoUsers, variables)).exitCode).not.toBe(0);
+  }
   await output('users import - --overwrite', line('new'));
   await output('access import -', 'user pump\ntopic deny plant/pump/secret\npattern write plant/%u/#\n');
   const pump = { POLYLOG_USER: 'pump', POLYLOG_PASSWORD: 'new' };
