@@ -1,6 +1,5 @@
 // Builds a data directory from a backup archive.
 import { randomUUID } from 'node:crypto';
-import fs from 'node:fs/promises';
 import path from 'node:path';
 import { RestoreTarget } from '../../storage/backup/index.ts';
 import { nodeFileSystem, openMetaStore } from '../../storage/index.ts';
@@ -38,8 +37,6 @@ export async function restoreBackup(
     return description;
   } catch (error) {
     await target.discard();
-    // Removed while the lock is held, so that it cannot belong to another process. A leftover is harmless.
-    await fs.rm(path.join(directory, 'lock'), { recursive: true }).catch(() => undefined);
     throw error;
   } finally {
     await target.close();

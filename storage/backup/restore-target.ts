@@ -8,12 +8,12 @@ import * as names from '../files/file-names.ts';
 import { nodeFileSystem } from '../files/file-system.ts';
 import { encodeJsonFile } from '../files/metadata-file.ts';
 import { TopicLayout } from '../files/topic-layout.ts';
-import { type DirectoryLock, lockDirectory } from '../leveldb/directory-lock.ts';
+import { type DirectoryLock, LOCK_DIRECTORY, lockDirectory } from '../leveldb/directory-lock.ts';
 import type { SnapshotFile } from './snapshot.ts';
 
 const LOG_PATH_PATTERN = /^topics\/(?!\.\.?\/)[\w.-]{1,249}(?:\+[1-9]\d{0,4})?\/(\d{1,10}\/)?([^/]+)$/;
 /** Entries that hold no data: one from a new file system, and the directory lock. */
-const IGNORED_ENTRIES = ['lost+found', 'lock'];
+const IGNORED_ENTRIES = ['lost+found', LOCK_DIRECTORY];
 
 /** Whether a snapshot can contain this path. No such path leaves the data directory. */
 export function isLogFilePath(path: string): boolean {
@@ -88,12 +88,14 @@ export class RestoreTarget {
     );
   }
 
-  /** Removes the restored files, and the marker last. */
+  /** Removes the restored files, then the marker and the lock's directory. */
   async discard(): Promise<void> {
     await nodeFileSystem.removeTree(this.metaDirectory);
     await nodeFileSystem.removeTree(this.#topicsDirectory);
     await nodeFileSystem.syncDirectory(this.#directory);
     await fs.unlink(join(this.#directory, names.NODE_FILE));
+    // The lock is still held, so its directory cannot belong to another process. A leftover is harmless.
+    await fs.rm(join(this.#directory, LOCK_DIRECTORY), { recursive: true }).catch(() => undefined);
   }
 
   async close(): Promise<void> {

@@ -17,7 +17,7 @@ import { nodeFileSystem } from '../files/file-system.ts';
 import { lockedError } from './errors.ts';
 import { LevelHandle } from './handle.ts';
 
-const LOCK_DIRECTORY = 'lock';
+export const LOCK_DIRECTORY = 'lock';
 /** From <sys/fcntl.h> on macOS and the BSDs; Node does not export it. */
 const O_EXLOCK = 0x20;
 /** Size of `sun_path`. Node versions differ in whether they pad a shorter abstract name. */
