@@ -55,9 +55,15 @@ export class RefusedBatches {
     this.#refusals.set(key, { atMs, firstBatchAtMs });
   }
 
+  /** Ends the wait for a first batch, so that the producer may continue even if the log evicts its state. */
+  onFirstAppended(partition: Partition, producer: Producer): void {
+    const refusal = this.#find(partition, producer);
+    if (refusal !== undefined) refusal.firstBatchAtMs = undefined;
+  }
+
   /** Whether the producer's first batch was recently refused here and has not reached the log since. */
   isFirstMissing(partition: Partition, producer: Producer): boolean {
-    const refusal = this.#refusals.size === 0 ? undefined : this.#refusals.get(keyOf(partition, producer));
+    const refusal = this.#find(partition, producer);
     if (refusal?.firstBatchAtMs === undefined) return false;
     if (this.#clock.monotonic() - refusal.firstBatchAtMs >= FIRST_BATCH_WAIT_MS) return false;
     const isKnown = partition
@@ -69,8 +75,12 @@ export class RefusedBatches {
 
   /** Whether the producer's own retries will probably fill the gap. */
   explains(gap: Gap): boolean {
-    const refusal = this.#refusals.get(keyOf(gap.partition, gap.producer));
+    const refusal = this.#find(gap.partition, gap.producer);
     return refusal !== undefined && gap.atMs - refusal.atMs < GAP_GRACE_MS;
+  }
+
+  #find(partition: Partition, producer: Producer): Refusal | undefined {
+    return this.#refusals.size === 0 ? undefined : this.#refusals.get(keyOf(partition, producer));
   }
 }
 

@@ -361,6 +361,7 @@ function append(checkedItem: CheckedItem, recordBytes: Buffer): void {
     reject(checkedItem, appended);
     return;
   }
+  if (batch.baseSequence === 0) refusedBatches.onFirstAppended(partition, batch);
   const { counters } = state.call.kafka;
   state.appendedBytes += recordBytes.length;
   if (appended.duplicate !== true) {

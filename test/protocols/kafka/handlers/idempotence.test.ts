@@ -121,6 +121,13 @@ describe('after a retriable refusal', () => {
     time.nowMs += 24 * 3_600_000;
     expect(await producer.send(1)).toBe('at 0');
   });
+
+  test('a producer whose state is dropped after its first batch was stored may continue', async () => {
+    const { node, producer } = await setUp();
+    expect(await producer.send(0)).toBe('at 0');
+    node.store.context.producers.expire(Number.POSITIVE_INFINITY);
+    expect(await producer.send(1)).toBe('at 1');
+  });
 });
 
 describe('an idempotent producer', () => {
