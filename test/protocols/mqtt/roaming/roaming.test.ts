@@ -2,6 +2,7 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'v
 import { DurableSession } from '../../../../protocols/mqtt/persistence/durable-session.ts';
 import { SessionStore } from '../../../../protocols/mqtt/persistence/session-store.ts';
 import { inProcessPrincipal } from '../../../../protocols/principals.ts';
+import { StorageError } from '../../../../storage/index.ts';
 import { PacedClock } from '../../../helpers/paced-clock.ts';
 import { rawMqtt } from '../../../helpers/raw-mqtt.ts';
 import { type Connected, connectPacket } from '../front-end-fixture.ts';
@@ -54,6 +55,23 @@ async function release(client: Connected, messageId: number) {
 }
 
 describe('a client ID in a cluster', () => {
+  it.each([
+    ['closed', 0],
+    ['corrupt', 1],
+  ] as const)('resumes after a read from a %s log, and logs %i errors', async (code, errorCount) => {
+    const { id, coordinator, first } = nodes.newClient();
+    await leave(await nodes.connect(first, id));
+    const read = vi.spyOn(SessionStore.prototype, 'read');
+    onTestFinished(() => read.mockRestore());
+    read.mockRejectedValueOnce(new StorageError(code, 'failed by the test'));
+    expect((await nodes.connect(first, id)).connack).toMatchObject({ sessionPresent: true });
+    expect(read.mock.settledResults[0]).toMatchObject({ type: 'rejected' });
+    const errors = nodes.cluster
+      .node(coordinator)
+      .logged.filter((line) => line.startsWith('error mqtt-session-unreadable') && line.includes(`"${id}"`));
+    expect(errors).toHaveLength(errorCount);
+  });
+
   it.each(KINDS)('is taken from a %s connection on another node, after its will', async (_, fields) => {
     const { id, topic, coordinator, first, second } = nodes.newClient();
     const watcher = await nodes.watch(coordinator, topic);
