@@ -16,6 +16,7 @@ import { ClusterError, cachedMoveRate, FEATURE_LEVEL, type NodeRecord } from './
 import { type NodeContext, waitForMetadata } from './metadata/context.ts';
 import type { MemberConfig } from './metadata/initialize.ts';
 import { ProducerIds } from './metadata/producer-ids.ts';
+import { retryAtStartup } from './metadata/startup-retry.ts';
 import { isDraining, MetadataView } from './metadata/view.ts';
 import { NodeSettings } from './node-settings.ts';
 import { openPeerNetwork } from './peers/network.ts';
@@ -42,7 +43,7 @@ export interface ClusterNodeParts {
   readonly log: Logger;
   /** Changes when the machine reboots. If absent, every unclean stop counts as a reboot. */
   readonly bootId?: string | undefined;
-  /** Called with the effective configuration once the node is admitted. Security is disabled by default. */
+  /** Called with the effective configuration once the node is admitted, and again if etcd was unavailable. Default: no security. */
   readonly openSecurity?: (config: MemberConfig) => Promise<Security>;
   /** Called after the cluster-wide part of {@link ClusterNode.config} has changed. */
   readonly onSettingsChanged?: () => void;
@@ -210,9 +211,16 @@ class ClusterNode {
     const { live, declared } = this.#settings;
     const { volume } = store.context;
     if (volume) await attachVolume(context, store, volume);
-    const security = (await openSecurity?.(this.config)) ?? SECURITY_DISABLED;
+    const security = openSecurity
+      ? await retryAtStartup(clock, 'load users, rules and quotas', () => openSecurity(this.config))
+      : SECURITY_DISABLED;
     const producerIds = new ProducerIds(metadata);
-    const forwardingIds = { initial: await producerIds.allocate(), allocate: () => producerIds.allocate() };
+    const allocate = () => producerIds.allocate();
+    // Each attempt reserves a new block, so a lost reply skips IDs but never reuses them.
+    const forwardingIds = {
+      initial: await retryAtStartup(clock, 'reserve producer IDs', allocate),
+      allocate,
+    };
     // Subscribes before replication does, so that an ended registration takes effect before any record that came with it.
     this.#closeSteps.push(metadata.onChange(() => this.#registration.verify()));
     this.#controller = new Controller(context, this.#registration);
@@ -234,7 +242,7 @@ class ClusterNode {
       leaseTtlMs: this.config.cluster.leaseTtlMs,
       followerOffsetsOf: this.replicas.followerOffsets.bind(this.replicas),
       isIsolated: () => this.#isIsolated(),
-      allocateProducerId: () => producerIds.allocate(),
+      allocateProducerId: allocate,
     });
     const reopener = { reopen: this.replicas.reopen.bind(this.replicas), close: () => {} };
     this.hub = new LocalHub({

@@ -19,6 +19,7 @@ import type {
   StateTableOptions,
   TailerHandle,
 } from '../../protocols/port/index.ts';
+import { delay } from '../../storage/base/timeout.ts';
 import { BatchCursor, Histogram, type LogStore, type MetaStore } from '../../storage/index.ts';
 import type { DeclaredTopic, TopicDefaults } from '../config/broker-config.ts';
 import { PartlyAppliedError } from '../config/partly-applied.ts';
@@ -37,8 +38,12 @@ import { DeclaredTopics } from './topics/declared-topics.ts';
 import { LocalTopicBackend } from './topics/local-backend.ts';
 import { TopicRegistry } from './topics/registry.ts';
 import { PartitionReopener } from './topics/reopening.ts';
+import type { HubTopic } from './topics/topic.ts';
 import { TopicStore } from './topics/topic-store.ts';
 import { HubTopics } from './topics/topics.ts';
+
+const STATE_TOPIC_TIMEOUT_MS = 10_000;
+const STATE_TOPIC_RETRY_MS = 400;
 
 export interface HubOptions {
   readonly store: LogStore;
@@ -221,15 +226,27 @@ export class LocalHub implements Hub {
   }
 
   async stateTable(options: StateTableOptions): Promise<StateTable> {
-    const { statePartitions } = this.settings;
-    const topic = await this.topics.ensureInternal(options.topic, statePartitions, STATE_TOPIC_CONFIG);
-    if ('error' in topic) throw new Error(`state topic ${options.topic}: ${topic.message}`);
+    const topic = await this.#ensureStateTopic(options.topic);
     const table =
       options.isMirrored && this.cluster.dataPlane !== undefined
         ? new MirroredStateTable(topic, options, this)
         : await openStateTable(topic, options, this);
     this.#tables.push(table);
     return table;
+  }
+
+  /** In a cluster, repeats a creation that an etcd election interrupts, because a failure would stop the node. */
+  async #ensureStateTopic(name: string): Promise<HubTopic> {
+    let deadlineMs: number | undefined;
+    for (;;) {
+      const topic = await this.topics.ensureInternal(name, this.settings.statePartitions, STATE_TOPIC_CONFIG);
+      if (!('error' in topic)) return topic;
+      deadlineMs ??= this.clock.monotonic() + STATE_TOPIC_TIMEOUT_MS;
+      const isRetriable = topic.error === 'unknown-outcome' && this.cluster.dataPlane !== undefined;
+      if (!isRetriable || this.clock.monotonic() >= deadlineMs)
+        throw new Error(`state topic ${name}: ${topic.message}`);
+      await delay(this.clock, STATE_TOPIC_RETRY_MS);
+    }
   }
 
   isLoadingState(): boolean {

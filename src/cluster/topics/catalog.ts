@@ -4,7 +4,7 @@ import type { TopicError } from '../../../protocols/port/index.ts';
 import { KeyedMutex } from '../../../storage/base/keyed-mutex.ts';
 import { Semaphore } from '../../../storage/base/semaphore.ts';
 import { withDeadline } from '../../../storage/base/timeout.ts';
-import type { MetaTransaction } from '../../../storage/index.ts';
+import { type MetaTransaction, StorageError } from '../../../storage/index.ts';
 import type { LiveSettings } from '../../hub/hub.ts';
 import { BlockIdAllocator } from '../../hub/id-allocator.ts';
 import { DEFAULT_REPLICATION_FACTOR, LOG_ID_BLOCK } from '../../hub/limits.ts';
@@ -135,7 +135,10 @@ export class Catalog implements TopicBackend {
     const { view } = this.#context;
     const { topicId } = record;
     const first = record.logIds.length;
-    const logIds = await this.#logIds.allocateMany(count);
+    const logIds = await this.#logIds.allocateMany(count).catch((error: unknown) => {
+      if (!(error instanceof StorageError) || error.code !== 'io') throw error;
+    });
+    if (logIds === undefined) return UNREACHABLE;
     const factor = record.replication?.factor ?? 1;
     const partitions = logIds.map((logId, index) => {
       // Log IDs are mostly consecutive across topics, so even single-partition topics are spread evenly.

@@ -4,6 +4,7 @@ import type { LogStore } from '../../../storage/index.ts';
 import type { SharedVolume } from '../../../storage/volume/index.ts';
 import { ClusterError } from '../metadata/cluster-records.ts';
 import type { NodeContext } from '../metadata/context.ts';
+import { retryAtStartup } from '../metadata/startup-retry.ts';
 
 /** Holds the ID in the name of the volume's marker file. A migration or the first node to start writes both. */
 export const VOLUME_KEY = 'volume';
@@ -29,18 +30,19 @@ export async function attachVolume(
 }
 
 async function markVolume(
-  { metadata, random }: NodeContext,
+  { metadata, clock, random }: NodeContext,
   clusterId: string,
   volume: SharedVolume,
 ): Promise<void> {
   const volumeId = random.uuid();
   await volume.writeMarker(volumeId, clusterId);
-  await metadata.transact({
-    if: [{ key: VOLUME_KEY, absent: true }],
-    put: [{ key: VOLUME_KEY, value: volumeId }],
+  const chosen = await retryAtStartup(clock, 'store its ID', async () => {
+    const result = await metadata.transact({
+      if: [{ key: VOLUME_KEY, absent: true }],
+      put: [{ key: VOLUME_KEY, value: volumeId }],
+    });
+    if (result.outcome === 'unknown') throw result.cause;
+    return metadata.get(VOLUME_KEY);
   });
-  await metadata.sync();
-  const chosenId = metadata.cached(VOLUME_KEY)?.value;
-  if (chosenId === undefined) throw new ClusterError('etcd did not store its ID; check that etcd is healthy');
-  if (chosenId !== volumeId) await volume.removeMarker(volumeId);
+  if (chosen?.value !== volumeId) await volume.removeMarker(volumeId);
 }
