@@ -149,7 +149,7 @@ export interface SessionDetail extends SessionView {
 }
 
 export interface MqttSubscriptionAdmin {
-  /** Sorted by client ID, then filter. Rejects if the log cannot be read. */
+  /** Sorted by client ID, then filter. Rejects as `StateTable.read` does. */
   find(query: SubscriptionQuery): Promise<SubscriptionPage>;
 }
 

@@ -5,6 +5,8 @@ import type {
   NamePage,
   NameQuery,
   Principal,
+  RetainedPage,
+  RetainedQuery,
   SubscriptionView,
 } from '../../../protocols/port/index.ts';
 import { requireAccess } from '../http/access.ts';
@@ -28,6 +30,15 @@ export function requireMessaging({ messaging }: AdminTarget): MessagingDirectory
   if (messaging !== undefined) return messaging;
   throw new AdminError('not_found', 'this hub has no MQTT listener', {
     hint: 'add a [[listener]] with protocol = "mqtt"',
+  });
+}
+
+/** @throws AdminError not_ready while a leader of the retained table is changing, otherwise storage */
+export function findRetained({ retained }: MessagingDirectory, query: RetainedQuery): Promise<RetainedPage> {
+  return retained.find(query).catch((cause: Error & { readonly code?: string }) => {
+    throw cause.code === 'closed'
+      ? new AdminError('not_ready', 'retained messages have no available leader', { hint: 'retry', cause })
+      : new AdminError('storage', 'retained messages cannot be read', { cause });
   });
 }
 

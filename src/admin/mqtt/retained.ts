@@ -7,7 +7,8 @@ import type { HttpServer } from '../http/http-server.ts';
 import { nameQuery, nextCursor, pageQuery, pageSchema } from '../http/paging.ts';
 import { booleanQuery, count, errorResponses, milliseconds } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
-import { finiteOrNull, requireMessaging } from './mqtt-admin.ts';
+import { rejectionError } from '../topics/errors.ts';
+import { findRetained, finiteOrNull, requireMessaging } from './mqtt-admin.ts';
 
 /** A page ends with the message that brings its payloads to this size. */
 const PAGE_BYTES_MAX = 4 * 1024 * 1024;
@@ -35,7 +36,7 @@ const retainedPage = pageSchema(itemSchema, 'RetainedMessagePage', 'A page of re
 
 export function mqttRetainedRoutes(server: HttpServer, target: AdminTarget): void {
   server.get('/api/v1/mqtt/retained', {
-    config: { role: 'user', errorCodes: ['not_found', 'storage'] },
+    config: { role: 'user', errorCodes: ['not_found', 'storage', 'not_ready'] },
     schema: {
       operationId: 'listRetainedMessages',
       summary: 'List retained messages by topic. A size limit can end a page before `limit`.',
@@ -50,13 +51,11 @@ export function mqttRetainedRoutes(server: HttpServer, target: AdminTarget): voi
       response: { 200: retainedPage, ...errorResponses },
     },
     handler: async (request) => {
-      const { retained } = requireMessaging(target);
+      const messaging = requireMessaging(target);
       const { filter = '#', valueEncoding, ...paging } = request.query;
-      checkFilter(retained, filter);
+      checkFilter(messaging.retained, filter);
       const query = { ...nameQuery(paging), filter, bytesMax: PAGE_BYTES_MAX, principal: request.principal };
-      const page = await retained.find(query).catch((error: unknown) => {
-        throw new AdminError('storage', 'retained messages cannot be read', { cause: error });
-      });
+      const page = await findRetained(messaging, query);
       const names = page.items.map(({ topic }) => topic);
       return {
         items: page.items.map((message) => toRetainedItem(message, valueEncoding)),
@@ -66,7 +65,7 @@ export function mqttRetainedRoutes(server: HttpServer, target: AdminTarget): voi
   });
 
   server.delete('/api/v1/mqtt/retained', {
-    config: { role: 'operator', errorCodes: ['not_found', 'storage'] },
+    config: { role: 'operator', errorCodes: ['not_found', 'storage', 'not_ready'] },
     schema: {
       operationId: 'clearRetainedMessages',
       summary: 'Clear retained messages. Their records stay in the log and subscribers are not notified.',
@@ -85,7 +84,8 @@ export function mqttRetainedRoutes(server: HttpServer, target: AdminTarget): voi
         return { cleared: await countTopics(retained.topics(filter, request.principal, 'write')) };
       const cleared = await retained.clear(filter, request.principal);
       if (typeof cleared === 'number') return { cleared };
-      throw new AdminError('storage', `failed to clear some retained messages: ${cleared.message}`);
+      const code = rejectionError(cleared).code === 'not_ready' ? 'not_ready' : 'storage';
+      throw new AdminError(code, `failed to clear some retained messages: ${cleared.message}`);
     },
   });
 }

@@ -8,7 +8,7 @@ import { pageQuery, paginate } from '../http/paging.ts';
 import { ConcurrencyLimit } from '../http/request-limits.ts';
 import { count, errorResponses, milliseconds } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
-import { requireMqttAdmin } from './mqtt-admin.ts';
+import { findRetained, requireMqttAdmin } from './mqtt-admin.ts';
 import { previewOf, readTopicLevel } from './topic-level.ts';
 
 const SCANS_MAX = 16;
@@ -51,7 +51,7 @@ const levelSchema = z
 export function topicTreeRoute(server: HttpServer, target: AdminTarget): void {
   const scans = new ConcurrencyLimit(target.hub, 'topic tree requests', SCANS_MAX);
   server.get('/api/v1/mqtt/topics', {
-    config: { role: 'viewer', errorCodes: ['not_found', 'too_many_requests'] },
+    config: { role: 'viewer', errorCodes: ['not_found', 'too_many_requests', 'storage', 'not_ready'] },
     schema: {
       operationId: 'listMqttTopics',
       summary: 'List one level of the tree of retained and recently published MQTT topics.',
@@ -78,7 +78,7 @@ export function topicTreeRoute(server: HttpServer, target: AdminTarget): void {
       const page = paginate(nodes, ({ topic }) => topic, query);
       const items = await mapConcurrently(page.items, READ_CONCURRENCY, async ({ isRetained, ...node }) => {
         const retainedPage = isRetained
-          ? await messaging.retained.find({ filter: node.topic, limit: 1, bytesMax: 1, principal })
+          ? await findRetained(messaging, { filter: node.topic, limit: 1, bytesMax: 1, principal })
           : undefined;
         const message = retainedPage?.items[0];
         return { ...node, retained: message === undefined ? null : previewOf(message.payload) };

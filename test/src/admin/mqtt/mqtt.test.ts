@@ -3,7 +3,9 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { connectAsync, type IClientOptions, type MqttClient } from 'mqtt';
-import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { RetainedMessages } from '../../../../protocols/mqtt/retained/retained-messages.ts';
+import { StorageError } from '../../../../storage/index.ts';
 import { startHub, type TestHub } from '../../../helpers/hub.ts';
 import { Queue } from '../../../helpers/mqtt-clients.ts';
 
@@ -318,6 +320,24 @@ describe('retained messages', () => {
     await later.subscribeAsync(['clear/#', 'keep/#']);
     expect(await messages.next()).toBe('keep/1');
   });
+
+  it.each([
+    ['closed', 'not-leader', 503, 'not_ready'],
+    ['io', 'storage', 500, 'storage'],
+  ] as const)(
+    'answers a read that fails with %s, or a clear refused with %s, with %i',
+    async (failure, refused, status, code) => {
+      const publisher = await client('failing');
+      await publisher.publishAsync('failing/a', 'x', { retain: true, qos: 1 });
+      onTestFinished(() => void vi.restoreAllMocks());
+      vi.spyOn(RetainedMessages.prototype, 'read').mockRejectedValue(new StorageError(failure, 'injected'));
+      vi.spyOn(RetainedMessages.prototype, 'delete').mockResolvedValue({ refused, message: 'injected' });
+      const expected = { status, body: { error: { code } } };
+      expect(await get('/mqtt/retained?filter=failing/a')).toMatchObject(expected);
+      expect(await get('/mqtt/topics?parent=failing')).toMatchObject(expected);
+      expect(await call('DELETE', '/mqtt/retained?filter=failing/a')).toMatchObject(expected);
+    },
+  );
 
   it('rejects a missing or invalid filter', async () => {
     expect(await call('DELETE', '/mqtt/retained')).toMatchObject(
