@@ -31,6 +31,10 @@ export const MQTT_RULES = {
     schedule: 'closed-retained-log',
     edits: [['protocols/mqtt/retained/retained-delivery.ts', '!isStateClosed(error)', 'true']],
   },
+  'retained-read-gives-up': {
+    schedule: 'leaderless-retained-log',
+    edits: [['protocols/mqtt/retained/retained-delivery.ts', 'clock.monotonic() >= deadlineMs', 'false']],
+  },
   'retained-publish-waits-for-leader': {
     schedule: 'closed-source-log',
     edits: [['protocols/mqtt/retained/tailer.ts', "refusal === 'not-leader'", 'false']],

@@ -12,6 +12,8 @@ import { deposeSilently, elect, type Schedule, SETTLE_MS } from './steps.ts';
 
 /** Longer than a subscription waits for the retained index. */
 const RETAINED_WAIT_MS = 16_000;
+/** How long a delivery waits for a new leader of the retained table. */
+const RETAINED_LEADER_WAIT_MS = 15_000;
 
 /** Makes a node the leader of every partition of each topic. */
 async function electLeaders(world: World, leaderByTopic: Readonly<Record<string, number>>): Promise<void> {
@@ -239,7 +241,8 @@ function closeLogs(world: World, topic: string, nodeId: number): (successor: num
   };
 }
 
-const closedRetainedLog: Schedule = async (world) => {
+/** Connects a client to node 1, which leads the retained table and has one message that it must read from the log. */
+async function arrangeRetained(world: World) {
   world.mqttOptions = { retainedCacheBytesMax: 0 };
   const environment = await startMqtt(world);
   await environment.createTopic('status', 1);
@@ -251,9 +254,32 @@ const closedRetainedLog: Schedule = async (world) => {
   }).connect(1);
   await session.publish('status/device', 'on', 1, true);
   await world.clock.sleep(SETTLE_MS);
+  return { session, payloads };
+}
+
+const closedRetainedLog: Schedule = async (world) => {
+  const { session, payloads } = await arrangeRetained(world);
   const replaceLeader = closeLogs(world, '__mqtt_retained', 1);
   await Promise.all([session.subscribe('status/device', 0), replaceLeader(2)]);
   await world.until('the client receives the retained message', () => payloads.includes('on'));
+};
+
+/** No successor is elected in time. The subscription gives up its retained message, and live delivery resumes. */
+const leaderlessRetainedLog: Schedule = async (world) => {
+  const { session, payloads } = await arrangeRetained(world);
+  const failures = () => world.traceLines.filter((line) => line.includes('mqtt-retained-not-sent')).length;
+  const replaceLeader = closeLogs(world, '__mqtt_retained', 1);
+  await session.subscribe('status/device', 0);
+  await session.publish('status/device', 'live', 1, false);
+  await world.clock.sleep(RETAINED_LEADER_WAIT_MS - 1000);
+  assert.deepEqual(payloads, []);
+  world.expectedErrors.add('mqtt-retained-not-sent');
+  await world.clock.sleep(2000);
+  assert.deepEqual([payloads, failures()], [['live'], 1]);
+  await replaceLeader(2);
+  assert.deepEqual(payloads, ['live']);
+  await session.subscribe('status/device', 0);
+  await world.until('a new subscription receives the retained message', () => payloads.includes('on'));
 };
 
 /** The leader has committed a retained publish, but cannot read it to copy it to the table. */
@@ -308,6 +334,7 @@ export const MQTT_SCHEDULES: Readonly<Record<string, Schedule>> = {
   'retained-duplicate-at-deposed-leader': repeatedRetainedPublish('missed-election'),
   'retained-duplicate-after-growth': repeatedRetainedPublish('added-partitions'),
   'closed-retained-log': closedRetainedLog,
+  'leaderless-retained-log': leaderlessRetainedLog,
   'closed-source-log': closedSourceLog,
   'closed-session-log': closedSessionLog,
   'early-unsubscribe': earlyUnsubscribe,
