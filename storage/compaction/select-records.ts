@@ -4,23 +4,31 @@ import { BatchCursor } from '../format/batch-cursor.ts';
 import { BATCH_FRAME_BYTES } from '../format/frame.ts';
 import { BatchCompactor } from './batch-compactor.ts';
 
+const BYTES_PER_STEP = 16 * 1024;
+
 /**
- * Copies the selected records in their batches, without control batches and aborted transactions.
+ * Copies the selected records in their batches, without control batches and aborted transactions. Yields after
+ * each 16 KiB of records, so that the caller can pause.
  * @returns undefined if the copy would exceed `bytesMax`
  * @throws StorageError corrupt
  */
-export function selectRecords(
+export function* selectRecords(
   range: RecordRange,
   isSelected: (record: BatchCursor) => boolean,
   bytesMax: number,
-): Buffer | undefined {
+): Generator<void, Buffer | undefined> {
   const cursor = new BatchCursor();
   const output = new BatchCompactor(Buffer.allocUnsafe(bytesMax + BATCH_FRAME_BYTES));
   const { bytes, start, end, nextOffset, aborted } = range;
+  let stepStart = start;
   for (cursor.reset({ bytes, start, end, nextOffset, aborted, committedOnly: true }); cursor.nextBatch(); ) {
     let byteLength = output.length + BATCH_FRAME_BYTES;
     output.begin(cursor);
     while (cursor.nextRecord()) {
+      if (cursor.recordStart - stepStart >= BYTES_PER_STEP) {
+        stepStart = cursor.recordStart;
+        yield;
+      }
       if (!isSelected(cursor)) continue;
       byteLength += cursor.recordEnd - cursor.recordStart;
       if (byteLength > bytesMax) return undefined;

@@ -13,7 +13,7 @@ const VERSION = 1;
 /** A node that exceeds these limits reads every record. */
 export const DEFINED_FILTERS_MAX = 10_000;
 const DEFINITION_LENGTH_MAX = 512 * 1024;
-/** A leader hashes each new MQTT topic once per pattern, and does not yield during a read. */
+/** A leader hashes each new MQTT topic once per pattern. */
 const PATTERNS_MAX = 32;
 /** The tests by Kafka topic are cleared when there are this many. */
 const CACHED_TESTS_MAX = 4096;

@@ -127,7 +127,7 @@ export class LeaderService {
       return range.refused === 'not-leader' ? undefined : { result: range, report };
     const { nextOffset, aborted } = range;
     const selected =
-      typeof filter === 'object' ? this.#filters.select(filter, handle.topic, range) : undefined;
+      typeof filter === 'object' ? await this.#filters.select(filter, handle.topic, range) : undefined;
     const bytes = selected ?? Buffer.from(range.bytes.subarray(range.start, range.end));
     range.release?.();
     // The reader knows of records that a new leader has yet to commit again.

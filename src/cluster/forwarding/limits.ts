@@ -17,6 +17,8 @@ export const READS_PER_LEADER_MAX = 32;
 export const READ_BYTES_MAX = 1024 * 1024;
 /** A range is sent whole if a filter selects more of it than this, because every reader can share a whole one. */
 export const FILTERED_FRACTION_MAX = 0.5;
+/** Filtering a read yields to the event loop after this time. */
+export const FILTER_SLICE_MS = 4;
 /** Limits of the cache of remote reads. The age bounds how long a record outlives its removal by compaction. */
 export const CACHED_BYTES_MAX = 16 * 1024 * 1024;
 export const CACHED_RANGE_AGE_MAX_MS = 2000;

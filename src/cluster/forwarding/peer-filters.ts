@@ -1,8 +1,9 @@
 // The read filters of other nodes, on a leader. Each node has at most one, so a new filter replaces its last.
-import type { FilterCompiler, RecordRange, RecordTest } from '../../../protocols/port/index.ts';
+import { setImmediate } from 'node:timers/promises';
+import type { Clock, FilterCompiler, RecordRange, RecordTest } from '../../../protocols/port/index.ts';
 import { selectRecords } from '../../../storage/index.ts';
 import type { ForwardingContext } from './context.ts';
-import { FILTERED_FRACTION_MAX } from './limits.ts';
+import { FILTER_SLICE_MS, FILTERED_FRACTION_MAX } from './limits.ts';
 import type { ReadRequest } from './messages.ts';
 
 export interface PeerFilter {
@@ -36,18 +37,31 @@ export class PeerFilters {
   }
 
   /** Returns the matching records, or undefined if the whole range should be sent. */
-  select({ testOf }: PeerFilter, topic: string, range: RecordRange): Buffer | undefined {
+  async select({ testOf }: PeerFilter, topic: string, range: RecordRange): Promise<Buffer | undefined> {
     const byteLength = range.end - range.start;
     if (testOf === undefined || byteLength === 0) return undefined;
-    const bytes = trySelect(range, testOf(topic), Math.floor(byteLength * FILTERED_FRACTION_MAX));
+    const bytesMax = Math.floor(byteLength * FILTERED_FRACTION_MAX);
+    const bytes = await trySelect(this.#context.clock, range, testOf(topic), bytesMax);
     if (bytes !== undefined) this.#context.counters.omittedBytes += byteLength - bytes.length;
     return bytes;
   }
 }
 
-function trySelect(range: RecordRange, test: RecordTest, bytesMax: number): Buffer | undefined {
+async function trySelect(
+  clock: Clock,
+  range: RecordRange,
+  test: RecordTest,
+  bytesMax: number,
+): Promise<Buffer | undefined> {
   try {
-    return selectRecords(range, test, bytesMax);
+    const selection = selectRecords(range, test, bytesMax);
+    for (let sliceStartMs = clock.monotonic(); ; ) {
+      const step = selection.next();
+      if (step.done) return step.value;
+      if (clock.monotonic() - sliceStartMs < FILTER_SLICE_MS) continue;
+      await setImmediate();
+      sliceStartMs = clock.monotonic();
+    }
   } catch {
     // The reader reports and skips a record that cannot be decoded. A failed read would block the partition.
     return undefined;

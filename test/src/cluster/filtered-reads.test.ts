@@ -1,8 +1,11 @@
 // MQTT delivery on a node without a replica. test/simulation/schedules/filtered-reads.ts has the races.
 import { afterAll, afterEach, beforeAll, expect, it, vi } from 'vitest';
 import type { Partition, RecordWriter } from '../../../protocols/port/index.ts';
+import type { ForwardingContext } from '../../../src/cluster/forwarding/context.ts';
 import { METHOD, type ReadRequest } from '../../../src/cluster/forwarding/messages.ts';
+import { PeerFilters } from '../../../src/cluster/forwarding/peer-filters.ts';
 import { partitionKey } from '../../../src/cluster/metadata/records.ts';
+import { TestClock } from '../../helpers/store-fixture.ts';
 import { message, subscribe } from '../../protocols/mqtt/persistence/sessions-fixture.ts';
 import { RoamingCluster } from '../../protocols/mqtt/roaming/roaming-fixture.ts';
 import { createTopic, metricOf } from './records.ts';
@@ -88,6 +91,30 @@ it('sends a node only the records of a batch that it needs, and still sends othe
     return range.refused ?? range.bytes.toString('latin1', range.start, range.end);
   };
   expect(await readOn(READER)).toEqual(await readOn(LEADER));
+});
+
+it('yields to the event loop within a batch only if filtering is slow, and selects the same records', async () => {
+  const partition = await createOnLeader('slow');
+  const batch = Array.from({ length: 50 }, (): KafkaRecord => ['slow/a', NOISE]);
+  await roaming.hub(LEADER).publish(partition, records(...batch));
+  const range = await partition.read({ offset: 0, maxBytes: 1, upTo: 'highWatermark' });
+  if (range.refused !== undefined) throw new Error(range.message);
+  const select = async (msPerRecord: number) => {
+    const clock = new TestClock();
+    const filters = new PeerFilters({ clock, counters: { omittedBytes: 0 } } as unknown as ForwardingContext);
+    let testedCount = 0;
+    const testOf = () => () => {
+      clock.advance(msPerRecord);
+      return ++testedCount % 10 === 0;
+    };
+    const testedAtYield = new Promise<number>((resolve) => setImmediate(() => resolve(testedCount)));
+    const bytes = await filters.select({ id: 'slow', testOf }, 'slow', range);
+    return { bytes, testedAtYield: await testedAtYield };
+  };
+  const [fast, slow] = [await select(0), await select(1)];
+  expect([fast.testedAtYield, slow.testedAtYield]).toEqual([50, 4]);
+  expect(fast.bytes!.length).toBeGreaterThan(5 * NOISE.length);
+  expect(slow.bytes!.equals(fast.bytes!)).toBe(true);
 });
 
 it('routes mapped keys, headers, copies and transactions as the leader does', async () => {
