@@ -1,6 +1,6 @@
 // The read filters of other nodes, on a leader. Each node has at most one, so a new filter replaces its last.
-import { setImmediate } from 'node:timers/promises';
 import type { Clock, FilterCompiler, RecordRange, RecordTest } from '../../../protocols/port/index.ts';
+import { nextTurn } from '../../../storage/base/event-loop.ts';
 import { selectRecords } from '../../../storage/index.ts';
 import type { ForwardingContext } from './context.ts';
 import { FILTER_SLICE_MS, FILTERED_FRACTION_MAX } from './limits.ts';
@@ -59,7 +59,7 @@ async function trySelect(
       const step = selection.next();
       if (step.done) return step.value;
       if (clock.monotonic() - sliceStartMs < FILTER_SLICE_MS) continue;
-      await setImmediate();
+      await nextTurn();
       sliceStartMs = clock.monotonic();
     }
   } catch {
