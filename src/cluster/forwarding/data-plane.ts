@@ -30,7 +30,7 @@ import { RangeCache } from './range-cache.ts';
 
 const EPOCH_ENDED: AppendRejected = {
   refused: 'not-leader',
-  message: 'this node has left the cluster',
+  message: 'this node has lost its registration in the cluster',
   isUncertain: true,
 };
 
