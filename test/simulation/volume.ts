@@ -54,6 +54,8 @@ export class Mount {
 
 export class SimulatedVolume {
   readonly files = new FaultyFileSystem([VOLUME_DIRECTORY]);
+  /** Directories whose removal has begun. */
+  readonly #deletedTopics = new Set<string>();
 
   constructor(random: SeededRandom, now: () => number) {
     this.files.random = random.next;
@@ -79,6 +81,10 @@ export class SimulatedVolume {
         mount.onChange?.(path, 'unlink');
         return fileSystem.unlink(path);
       },
+      removeTree: (path) => {
+        this.#deletedTopics.add(path);
+        return fileSystem.removeTree(path);
+      },
     };
   }
 
@@ -86,7 +92,9 @@ export class SimulatedVolume {
     try {
       return this.files.bytesOf(fence).length > 0;
     } catch {
-      return true;
+      // A successor revokes a fence before it removes it. A topic's deletion does not, so a fence check that had
+      // already opened the file passes. All files of that topic are garbage.
+      return !this.#deletedTopics.has(dirname(dirname(fence)));
     }
   }
 }
