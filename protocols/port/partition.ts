@@ -138,6 +138,8 @@ export interface Partition {
   readonly isLeader: boolean;
   /** Whether this node leads and has committed every record of earlier epochs. Until then its offsets may be stale. */
   readonly isEpochCommitted: boolean;
+  /** False until this process has led the partition or heard from a leader. Its offsets can be arbitrarily old until then. */
+  readonly hasKnownEnd: boolean;
   readonly logStartOffset: number;
   readonly logEndOffset: number;
   readonly highWatermark: number;

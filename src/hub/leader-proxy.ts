@@ -18,5 +18,7 @@ export interface LeaderProxy extends Pick<Partition, 'read' | LeaderQuery> {
   readonly reported: PartitionOffsets;
   /** Whether this node is in the ISR. Any other replica may hold keys whose tombstones the leader has purged. */
   readonly isInSync: boolean;
+  /** Whether any leader has reported its committed offsets. */
+  readonly hasCommittedReport: boolean;
   publish(fill: (writer: RecordWriter) => void): Promise<Published | AppendRejected>;
 }

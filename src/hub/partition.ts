@@ -59,6 +59,7 @@ export class HubPartition implements Partition {
   #leaderEpoch: number;
   #isReplicated = false;
   #leadership: Leadership | undefined;
+  #hasCommittedEpoch = false;
 
   readonly #advanceListeners: AdvanceListeners;
   readonly #writeResults = new SharedAppendResult();
@@ -121,10 +122,15 @@ export class HubPartition implements Partition {
     return this.#leadership !== undefined && this.highWatermark >= this.#leadership.epochStartOffset;
   }
 
+  get hasKnownEnd(): boolean {
+    return this.#hasCommittedEpoch || this.isEpochCommitted || this.proxy?.hasCommittedReport === true;
+  }
+
   /** Sets this node's role in a cluster, which never calls {@link open}. @param log the local replica, if any */
   assign(log: PartitionLog | undefined, leaderEpoch: number, leadership: Leadership | undefined): void {
     const isSame = log === this.#log && leaderEpoch === this.#leaderEpoch && leadership === this.#leadership;
     if (this.#isDeleted || (this.#isReplicated && isSame)) return;
+    this.#hasCommittedEpoch ||= this.isEpochCommitted;
     if (log === undefined && this.#leadership !== undefined && this.proxy !== undefined) {
       // Keep the offsets from falling until the next leader reports its own.
       const { logStartOffset, lastStableOffset, highWatermark } = this;

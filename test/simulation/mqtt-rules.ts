@@ -27,6 +27,10 @@ export const MQTT_RULES = {
       ],
     ],
   },
+  'subscription-starts-at-known-end': {
+    schedule: 'subscription-at-evicted-leader',
+    edits: [['protocols/mqtt/delivery/dispatcher.ts', '!hasKnownEnd &&', '']],
+  },
   'retained-read-waits-for-leader': {
     schedule: 'closed-retained-log',
     edits: [['protocols/mqtt/retained/retained-delivery.ts', '!isStateClosed(error)', 'true']],

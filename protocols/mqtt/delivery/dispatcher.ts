@@ -54,7 +54,10 @@ export class Dispatcher implements LogSource {
    */
   readonly #pendingStarts = new Map<SessionSubscription['starts'], Session>();
   #endedSubscriptions: { readonly subscription: SessionSubscription; readonly end: number }[] = [];
-  /** Subscriptions made while the partition had no leader, and so no known end, with its leader epoch at that time. */
+  /**
+   * Subscriptions made while the partition had no leader and no known end, with its leader epoch at that time. Any known
+   * end is a better start than the next epoch, because an evicted leader can still acknowledge messages.
+   */
   readonly #leaderlessStarts = new Map<
     SessionSubscription['starts'],
     { subscriber: Session; leaderEpoch: number }
@@ -135,8 +138,8 @@ export class Dispatcher implements LogSource {
    */
   startSubscriptions(subscriptions: readonly SessionSubscription[]): void {
     const { cluster } = this.#hub;
-    const { topic, partition, leaderEpoch } = this.partition;
-    if (cluster.dataPlane !== undefined && cluster.leaderOf(topic, partition) < 0)
+    const { topic, partition, leaderEpoch, hasKnownEnd } = this.partition;
+    if (cluster.dataPlane !== undefined && !hasKnownEnd && cluster.leaderOf(topic, partition) < 0)
       for (const { starts, subscriber } of subscriptions)
         this.#leaderlessStarts.set(starts, { subscriber, leaderEpoch });
     const start = this.readableEnd;

@@ -60,6 +60,10 @@ export class PartitionProxy implements LeaderProxy {
     return this.route.record?.isr.includes(this.#context.nodeId) === true;
   }
 
+  get hasCommittedReport(): boolean {
+    return this.#committedEpoch >= 0;
+  }
+
   /** Whether the reported offsets come from the latest leader, and include the records of all earlier ones. */
   get isReportComplete(): boolean {
     return this.#committedEpoch >= Math.max(this.route.leaderEpoch, this.#reportedEpoch);

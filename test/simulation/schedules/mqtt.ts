@@ -6,6 +6,7 @@ import { RoamingClient } from '../../roaming/client.ts';
 import { startMessages } from '../../roaming/messages.ts';
 import { retained } from '../../roaming/retained.ts';
 import { freezeCache } from '../faults.ts';
+import { KafkaClient } from '../kafka-client.ts';
 import { startMqtt } from '../mqtt-environment.ts';
 import type { World } from '../world.ts';
 import { deposeSilently, elect, type Schedule, SETTLE_MS } from './steps.ts';
@@ -309,6 +310,30 @@ const closedSessionLog: Schedule = async (world) => {
   await verify();
 };
 
+/** A client subscribes at node 1 after the only replica's node was evicted, but while it still acknowledges messages. */
+const subscriptionAtEvictedLeader: Schedule = async (world) => {
+  const environment = await startMqtt(world);
+  const [source] = await new KafkaClient(world).createTopic('status', 1, {}, 1);
+  await world.recovered();
+  const leader = world.recordOf(source!).leader;
+  const other = leader === 1 ? 2 : 1;
+  await electLeaders(world, { __mqtt_sessions: other, __mqtt_retained: other });
+  const payloads: string[] = [];
+  const onMessage = ({ payload }: { payload: string | Buffer }) => void payloads.push(`${payload}`);
+  const subscriber = await new RoamingClient(environment, 'screen', { onMessage }).connect(other);
+  const publisher = await new RoamingClient(environment, 'device', { isClean: true }).connect(leader);
+  assert(await publisher.session.publish('status/device', 'before', 1));
+  await world.clock.sleep(SETTLE_MS);
+  const thaw = freezeCache(world.node(leader));
+  world.evict(leader);
+  await world.clock.sleep(SETTLE_MS);
+  await subscriber.session.subscribe('status/device', 1);
+  assert(await publisher.session.publish('status/device', 'after', 1));
+  thaw();
+  await world.until('the subscriber receives a message', () => payloads.length > 0);
+  assert.deepEqual(payloads, ['after']);
+};
+
 /** Holds back a node's peer requests of one method, until the returned function is called. */
 function holdRequests(world: World, nodeId: number, method: string): () => void {
   const peers = world.node(nodeId).process!.member.hub.cluster.peers!;
@@ -337,6 +362,7 @@ export const MQTT_SCHEDULES: Readonly<Record<string, Schedule>> = {
   'leaderless-retained-log': leaderlessRetainedLog,
   'closed-source-log': closedSourceLog,
   'closed-session-log': closedSessionLog,
+  'subscription-at-evicted-leader': subscriptionAtEvictedLeader,
   'early-unsubscribe': earlyUnsubscribe,
   'lost-delivery': lostDelivery,
   'lost-pubrec': lostPubrec,
