@@ -310,7 +310,7 @@ const closedSessionLog: Schedule = async (world) => {
   await verify();
 };
 
-/** A client subscribes at node 1 after the only replica's node was evicted, but while it still acknowledges messages. */
+/** A client subscribes on another node after the leader was evicted, while that leader still acknowledges messages. */
 const subscriptionAtEvictedLeader: Schedule = async (world) => {
   const environment = await startMqtt(world);
   const [source] = await new KafkaClient(world).createTopic('status', 1, {}, 1);
