@@ -4,12 +4,15 @@
 import type { AccessRule, BridgeOptions, ListenerSecurity, Quota } from '../../protocols/port/index.ts';
 import type { ClusterConfig } from './cluster.ts';
 import type { MappingConfig } from './mappings.ts';
+import type { AvailableMemory } from './memory.ts';
 import type { AuthenticationConfig } from './users.ts';
 
 export interface BrokerConfig {
   readonly dataDirectory: string;
   readonly nodeId: number;
   readonly rack?: string;
+  /** Defaults to the detected memory. */
+  readonly memory?: AvailableMemory;
   /** Undefined on a single node. */
   readonly cluster?: ClusterConfig;
   /** In file order, without the peer listener. Names are unique. */

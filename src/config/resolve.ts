@@ -7,6 +7,7 @@ import type { BrokerConfig, DeclaredOrigin, DeclaredTopic, ListenerConfig } from
 import { resolveCluster } from './cluster.ts';
 import { resolveListenerSecurity } from './listener-security.ts';
 import { resolveMapping } from './mappings.ts';
+import { availableMemory } from './memory.ts';
 import { retainedSizeMax } from './mqtt-schema.ts';
 import { resolveQuota } from './quotas.ts';
 import type { ValidatedConfig, ValidatedListener, ValidatedTopic } from './schema.ts';
@@ -34,7 +35,9 @@ export function resolveBroker(
   const { server, storage, topics, kafka, mqtt, cluster } = config;
   const listeners = config.listener.map((listener) => resolveListener(listener, workingDirectory));
   const peer = listeners.find(({ protocol }) => protocol === 'peer');
+  const memory = availableMemory(server.memory_limit);
   return {
+    memory,
     dataDirectory: path.resolve(workingDirectory, server.data_dir),
     nodeId: server.node_id,
     ...(server.rack === undefined ? {} : { rack: server.rack }),

@@ -109,6 +109,13 @@ export const configSchema = z.strictObject({
         restart: true,
         description: 'Rack or zone reported to Kafka clients.',
       }),
+      memory_limit: size(128 * MIB, 64 * 1024 * GIB)
+        .optional()
+        .meta({
+          restart: true,
+          description:
+            'Memory that the hub may use, from which the [default limits](limits.md) are derived. Unset: the limit of its cgroup, or else the physical memory.',
+        }),
     })
     .prefault({}),
 

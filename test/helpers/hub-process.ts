@@ -67,7 +67,16 @@ export async function startHubProcess(
   mkdirSync(directory, { recursive: true });
   const config = join(directory, 'polylog.toml');
   writeFileSync(config, hubConfigText(join(directory, 'data'), extraToml, protocols, fixed));
-  const child = new Child(process.execPath, [program, 'start', '--config', config], {
+  return startConfiguredHub(directory, config);
+}
+
+/** Starts a hub whose file has JSON logs and its data in `<directory>/data`. Ports are those of `kafka`, `mqtt` and `http`. */
+export async function startConfiguredHub(
+  directory: string,
+  config: string,
+  nodeOptions: readonly string[] = [],
+): Promise<HubProcess> {
+  const child = new Child(process.execPath, [...nodeOptions, program, 'start', '--config', config], {
     workingDirectory: directory,
     // Allows for half-hour benchmarks.
     timeoutMs: 3_600_000,

@@ -1,0 +1,9 @@
+import { onTestFinished } from 'vitest';
+import { LimitedHub } from './limited-hub.ts';
+
+/** Starts a hub that stops when the current test ends. */
+export async function startLimitedHub(extraToml = ''): Promise<LimitedHub> {
+  const hub = await LimitedHub.start(extraToml);
+  onTestFinished(() => hub.stop());
+  return hub;
+}

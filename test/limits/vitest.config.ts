@@ -1,0 +1,14 @@
+// `npm run test:limits`: a greedy user against each limit of the built hub.
+import { defineConfig } from 'vitest/config';
+import { CountReporter } from '../count-reporter.ts';
+
+export default defineConfig({
+  test: {
+    include: ['test/limits/*.limits.ts'],
+    globalSetup: ['test/build-once.ts'],
+    reporters: ['default', new CountReporter()],
+    testTimeout: 120_000,
+    hookTimeout: 60_000,
+    maxWorkers: 1,
+  },
+});
