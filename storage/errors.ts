@@ -15,6 +15,7 @@
  * - `fenced-producer`, `fenced-coordinator`: the log has seen a higher producer or coordinator epoch.
  * - `sequence-gap`: an out-of-order sequence number.
  * - `old-duplicate`: a duplicate batch whose offset is no longer cached.
+ * - `reused-sequence`: a sequence number from before the producer's last transaction marker.
  * - `invalid-transaction`: the batch is not part of the producer's open transaction.
  * - `record-too-large`: the batch would exceed BATCH_BYTES_MAX.
  */
@@ -36,6 +37,7 @@ export type StorageErrorCode =
   | 'fenced-coordinator'
   | 'sequence-gap'
   | 'old-duplicate'
+  | 'reused-sequence'
   | 'invalid-transaction'
   | 'record-too-large';
 

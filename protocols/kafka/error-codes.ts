@@ -173,6 +173,8 @@ export const APPEND_ERROR_CODES = {
   'fenced-coordinator': ERROR_CODES.TRANSACTION_COORDINATOR_FENCED,
   duplicate: ERROR_CODES.DUPLICATE_SEQUENCE_NUMBER,
   gap: ERROR_CODES.OUT_OF_ORDER_SEQUENCE_NUMBER,
+  // Clients abort and bump their epoch. OUT_OF_ORDER_SEQUENCE_NUMBER would be fatal to librdkafka.
+  'reused-sequence': ERROR_CODES.UNKNOWN_PRODUCER_ID,
   'invalid-transaction': ERROR_CODES.INVALID_TXN_STATE,
   'too-large': ERROR_CODES.MESSAGE_TOO_LARGE,
   'unknown-topic': ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION,

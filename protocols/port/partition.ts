@@ -22,6 +22,7 @@ export interface BatchOptions extends BaseBatchOptions {
  * - `fenced-producer`, `fenced-coordinator`: the log has seen a higher producer or coordinator epoch.
  * - `gap`: the sequence number is out of order.
  * - `duplicate`: a retry so old that its offset is unknown. For recent retries see {@link Appended.duplicate}.
+ * - `reused-sequence`: the sequence number is from before the producer's last transaction marker.
  * - `invalid-transaction`: the batch is not part of the producer's open transaction.
  */
 export type AppendRejection =
@@ -37,6 +38,7 @@ export type AppendRejection =
   | 'fenced-coordinator'
   | 'duplicate'
   | 'gap'
+  | 'reused-sequence'
   | 'invalid-transaction'
   | 'too-large'
   | 'unknown-topic';

@@ -31,6 +31,7 @@ const REJECTIONS: Readonly<Record<StorageErrorCode, Rejections>> = {
   'fenced-producer': { append: 'fenced-producer', read: 'storage' },
   'fenced-coordinator': { append: 'fenced-coordinator', read: 'storage' },
   'sequence-gap': { append: 'gap', read: 'storage' },
+  'reused-sequence': { append: 'reused-sequence', read: 'storage' },
   'old-duplicate': { append: 'duplicate', read: 'storage' },
   'invalid-transaction': { append: 'invalid-transaction', read: 'storage' },
   'record-too-large': { append: 'too-large', read: 'storage' },

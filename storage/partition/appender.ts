@@ -147,7 +147,7 @@ export class LogAppender {
 
   /**
    * Appends one batch, unless it is a duplicate. If `fill` throws, nothing is appended.
-   * @throws StorageError fenced-producer, sequence-gap, old-duplicate, invalid-transaction, busy
+   * @throws StorageError fenced-producer, sequence-gap, old-duplicate, reused-sequence, invalid-transaction, busy
    */
   append(options: BatchOptions, fill: (writer: BatchWriter) => void): Append {
     assert(!this.#isInFillCallback, 'fill does not append recursively');

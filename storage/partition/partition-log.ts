@@ -204,7 +204,7 @@ export class PartitionLog implements FlusherHost {
   /**
    * Appends one batch. `fill` runs synchronously; if it throws, nothing is appended.
    * @throws StorageError fenced-epoch, unknown-epoch, sticky, busy, disk-full, corrupt, closed, deleted, fenced-producer,
-   *   sequence-gap, old-duplicate, invalid-transaction (before `fill` is called), record-too-large
+   *   sequence-gap, old-duplicate, reused-sequence, invalid-transaction (before `fill` is called), record-too-large
    */
   append(options: BatchOptions, fill: (writer: BatchWriter) => void): Append {
     this.#state.checkAppend(options.leaderEpoch);

@@ -94,6 +94,17 @@ export class ProducerState {
     return isOld ? 'old-duplicate' : 'gap';
   }
 
+  /**
+   * Whether the sequence number is used already, and not known to belong to a batch at or after `offset`. Only cached
+   * batches have known offsets.
+   */
+  mayPrecede(baseSequence: number, offset: number): boolean {
+    const sequencesBehind = sequenceDistance(baseSequence, this.#lastSequence);
+    const laterBatches = this.batches.filter(({ baseOffset }) => baseOffset >= offset);
+    const laterRecords = laterBatches.reduce((sum, { recordCount }) => sum + recordCount, 0);
+    return sequencesBehind >= laterRecords && sequencesBehind < this.#sequenceCount;
+  }
+
   findDuplicate(baseSequence: number, recordCount: number): StoredBatch | undefined {
     const at = this.#findCachedBatch(baseSequence, recordCount);
     return at < 0 ? undefined : this.#batchAt(at);

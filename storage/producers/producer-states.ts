@@ -100,7 +100,7 @@ export class ProducerStates implements ProducerOwner {
 
   /**
    * Returns the original batch for a duplicate, or undefined if the batch may be appended.
-   * @throws StorageError fenced-producer, sequence-gap, old-duplicate, invalid-transaction, busy
+   * @throws StorageError fenced-producer, sequence-gap, old-duplicate, reused-sequence, invalid-transaction, busy
    */
   validate(options: BatchOptions): StoredBatch | undefined {
     const { producerId = -1, producerEpoch = -1, baseSequence = -1, recordCount = 0 } = options;
@@ -118,8 +118,22 @@ export class ProducerStates implements ProducerOwner {
       if (options.transactional === true || !this.#openTransactions.has(producerId)) return undefined;
       throw this.#rejection(state, 'in-transaction', options);
     }
+    if (producerEpoch === state.epoch && this.#isFromEndedTransaction(state, options))
+      throw this.#rejection(state, 'reused', options);
     if (status === 'duplicate') return state.findDuplicate(baseSequence, recordCount);
     throw this.#rejection(state, status, options);
+  }
+
+  /**
+   * A client that aborts with a batch unanswered can give its sequence numbers to new records without bumping its epoch.
+   * Those cannot be told from a late retry, so they are neither acknowledged as a duplicate nor stored.
+   */
+  #isFromEndedTransaction(state: ProducerState, { baseSequence = -1, transactional }: BatchOptions): boolean {
+    const transactionStart = this.#openTransactions.get(state.producerId);
+    // A version 1 snapshot does not record the last marker.
+    if (transactional === true && transactionStart === undefined)
+      return state.mayPrecede(baseSequence, Number.POSITIVE_INFINITY);
+    return state.controlOffset >= 0 && state.mayPrecede(baseSequence, state.controlOffset);
   }
 
   /**
@@ -242,7 +256,7 @@ export class ProducerStates implements ProducerOwner {
 
   #rejection(
     state: ProducerState,
-    status: 'fenced' | 'gap' | 'old-duplicate' | 'in-transaction',
+    status: 'fenced' | 'gap' | 'old-duplicate' | 'reused' | 'in-transaction',
     options: BatchOptions,
   ): StorageError {
     const { producerId, producerEpoch, baseSequence } = options;
@@ -257,6 +271,11 @@ export class ProducerStates implements ProducerOwner {
         );
       case 'old-duplicate':
         return new StorageError('old-duplicate', `${prefix}: duplicate sequence number ${baseSequence}`);
+      case 'reused':
+        return new StorageError(
+          'reused-sequence',
+          `${prefix}: sequence number ${baseSequence} was used before the last transaction marker; abort the transaction and bump the producer epoch`,
+        );
       case 'in-transaction': {
         const firstOffset = this.transactionStartOf(state.producerId);
         return new StorageError(

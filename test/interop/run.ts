@@ -30,6 +30,7 @@ import { missingPrograms } from './programs.ts';
 import { pythonClients } from './python-clients.ts';
 import { readmeTryIt } from './readme.ts';
 import { restarts } from './restarts.ts';
+import { reusedSequenceCase } from './reused-sequence.ts';
 import { streamsCases, streamsExactlyOnce } from './streams.ts';
 import { supervisionCases } from './supervision.ts';
 import { topicTools } from './topic-tools.ts';
@@ -61,6 +62,7 @@ const cases: readonly InteropCase[] = [
   ...streamsCases,
   ...connectCases,
   ...transactionCases,
+  reusedSequenceCase,
   ...restarts,
   ...bridges,
   streamsExactlyOnce,

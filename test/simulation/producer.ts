@@ -42,6 +42,11 @@ export class Producer {
     this.#sequences.clear();
   }
 
+  /** Gives the last sequence number to the next record, as librdkafka does when it aborts with a batch unanswered. */
+  rewind(target: TopicPartition): void {
+    this.#sequences.set(target, this.#sequences.get(target)! - 1);
+  }
+
   /** Pipelines up to five records, retries until all are acknowledged, and returns their offsets. */
   async send(target: TopicPartition, ...records: ProducedRecord[]): Promise<number[]> {
     const requests = records.map((record) => this.nextRequest(target, record));

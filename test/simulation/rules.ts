@@ -340,6 +340,12 @@ export const RULES: Readonly<Record<string, SafetyRule>> = {
     schedule: 'late-marker',
     edits: [['protocols/kafka/transactions/marker-router.ts', 'if (isOvertaken)', 'if (false)']],
   },
+  'marker-ends-deduplication': {
+    schedule: 'reused-sequence',
+    edits: [
+      ['storage/producers/producer-states.ts', 'this.#isFromEndedTransaction(state, options)', 'false'],
+    ],
+  },
   'marker-names-leader-epoch': {
     schedule: 'late-marker-after-election',
     edits: [

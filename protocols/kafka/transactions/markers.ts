@@ -35,6 +35,7 @@ const ACTION_BY_REJECTION: Readonly<Record<AppendRejected['refused'], FailureAct
   // Not expected for a marker, and a retry would fail in the same way.
   duplicate: 'abandon',
   gap: 'abandon',
+  'reused-sequence': 'abandon',
   'invalid-transaction': 'abandon',
   'too-large': 'abandon',
 };

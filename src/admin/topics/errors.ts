@@ -106,6 +106,7 @@ const REJECTION_CODES: Readonly<Record<AppendRejected['refused'] | ReadRejected[
   'fenced-coordinator': 'conflict',
   duplicate: 'conflict',
   gap: 'conflict',
+  'reused-sequence': 'conflict',
   'invalid-transaction': 'conflict',
   'too-large': 'payload_too_large',
   'unknown-topic': 'not_found',

@@ -60,11 +60,37 @@ const delayMarker =
     assert.deepEqual(await client.readAll(target), [{ offset: 0, value: 'committed' }]);
   };
 
+/** A stored batch is aborted, and the next transaction gives its sequence number to another record, on a former follower. */
+async function reuseSequence(world: World): Promise<void> {
+  const { client, target, producer } = await beginTransaction(world);
+  await producer.send(target, { value: 'aborted' });
+  await producer.end(false);
+  await producer.add([target]);
+  elect(world, target, 3);
+  await world.recovered();
+  producer.rewind(target);
+  const request = producer.nextRequest(target, { value: 'committed' });
+  const response = await client.send(world.recordOf(target).leader, api.produce, 11, request);
+  const { errorCode } = response!.responses[0]!.partitionResponses[0]!;
+  if (errorCode !== ERROR_CODES.NONE) {
+    assert.equal(errorCode, ERROR_CODES.UNKNOWN_PRODUCER_ID);
+    await producer.end(false);
+    await producer.init();
+    await producer.add([target]);
+    await producer.send(target, { value: 'committed' });
+  }
+  await producer.end(true);
+  await world.clock.sleep(SETTLE_MS);
+  const values = (await client.readAll(target)).map(({ value }) => value);
+  assert.deepEqual(values, ['committed']);
+}
+
 export const COORDINATOR_SCHEDULES: Record<string, Schedule> = {
   'marker-overtakes-verification': overtakeVerification(1),
   'election-overtakes-verification': overtakeVerification(3),
   'late-marker': delayMarker(1),
   'late-marker-after-election': delayMarker(3),
+  'reused-sequence': reuseSequence,
 
   async 'deposed-transaction-coordinator'(world) {
     const { client, producer } = await beginTransaction(world);

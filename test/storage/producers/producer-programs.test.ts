@@ -244,6 +244,9 @@ function expectedResult(history: readonly Batch[], epoch: number, sequence: numb
   const position = (sequence - first.sequence + SEQUENCE_COUNT) % SEQUENCE_COUNT;
   if (position === total) return 'next';
   const recent = positions.slice(-5);
+  const marker = history.findLast((batch) => batch.sequence < 0);
+  const firstAfterMarker = recent.find(({ offset }) => marker !== undefined && offset > marker.offset);
+  if (marker !== undefined && position < (firstAfterMarker?.position ?? total)) return 'reused-sequence';
   const duplicate = recent.find((batch) => batch.position === position && batch.count === count);
   if (duplicate !== undefined) return `again ${duplicate.offset}`;
   return position + count <= recent[0]!.position ? 'old-duplicate' : 'sequence-gap';
