@@ -3,7 +3,8 @@ groups:
   - name: polylog
     rules:
       - alert: PolylogDown
-        expr: up{job="polylog"} == 0
+        # Matches a target of any job that has served Polylog's metrics within a week. The job "polylog" needs no history.
+        expr: (up == 0 and on (job, instance) max_over_time(polylog_build_info[7d])) or up{job="polylog"} == 0
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -90,7 +91,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The certificate of listener {{ $labels.listener }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          description: "Replace the certificate and key files. If they are already replaced, look for tls-certificate-refused in the log."
+          description: "Replace the certificate and key files; a peer listener also needs polylog reload. If they are already replaced, look for tls-certificate-refused in the log."
       - alert: PolylogPartitionsOffline
         expr: max by (job) (polylog_cluster_offline_partitions) > 0
         for: 1m
@@ -110,6 +111,12 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} partitions of {{ $labels.job }} are under-replicated"
+      - alert: PolylogEtcdOutOfSpace
+        expr: max by (job) (polylog_cluster_etcd_out_of_space) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "The etcd of {{ $labels.job }} is out of space and refuses writes"
+          description: "Do not restart any node. Compact and defragment etcd, then run etcdctl alarm disarm."
       - alert: PolylogEtcdUnreachable
         expr: polylog_cluster_etcd_silence_seconds > 10
         for: 1m

@@ -18,6 +18,8 @@ export interface Endpoint {
 export interface Member extends Node {
   readonly state: 'live' | 'draining' | 'down';
   readonly peer: Endpoint;
+  /** The release that the node last ran. Undefined before 0.3.0. */
+  readonly version?: string | undefined;
 }
 
 export interface Cluster {
@@ -38,6 +40,10 @@ export interface Cluster {
   readonly leaseTtlMs?: number;
   /** Whether this node is unregistered, or has neither a valid lease nor contact with a majority of the nodes. */
   isIsolated?(): boolean;
+  /** Whether etcd refuses writes because it has reached its quota. Undefined on a single node. */
+  isMetadataFull?(): boolean;
+  /** Whether partitions are copied between nodes. False on a shared volume, and undefined on a single node. */
+  readonly isReplicated?: boolean;
   /** The live nodes. */
   nodes(): readonly Node[];
   /** Every node that has joined, live or not. Undefined on a single node. */

@@ -135,7 +135,7 @@ function addRoutes(server: HttpServer, options: HttpServerOptions, auth: HttpAut
   ruleRoutes(server, target);
   quotaRoutes(server, target);
   infoRoutes(server, target, version);
-  clusterRoutes(server, target.hub);
+  clusterRoutes(server, target.hub, version);
   replicaRoutes(server, target.hub);
   overviewRoutes(server, target, options.history);
   operationRoutes(server, target.hub);

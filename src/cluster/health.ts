@@ -20,6 +20,7 @@ export function collectHealth({ nodeId, view, metadata, clock }: NodeContext, si
   sink.add('cluster_nodes', view.live.size, { state: 'live' });
   sink.add('cluster_nodes', view.nodes.size - view.live.size, { state: 'down' });
   sink.add('cluster_controller', view.controller?.nodeId === nodeId ? 1 : 0);
+  sink.add('cluster_etcd_out_of_space', metadata.isOutOfSpace ? 1 : 0);
   sink.add('cluster_etcd_silence_seconds', (clock.monotonic() - metadata.lastContactMs) / 1000);
 }
 

@@ -41,6 +41,8 @@ export interface ClusterNodeParts {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Logger;
+  /** The release, for `cluster status`. */
+  readonly version?: string;
   /** Changes when the machine reboots. If absent, every unclean stop counts as a reboot. */
   readonly bootId?: string | undefined;
   /** Called with the effective configuration once the node is admitted, and again if etcd was unavailable. Default: no security. */
@@ -179,7 +181,7 @@ class ClusterNode {
   /** Makes the checks that can refuse the node, without changing logs or metadata. */
   async #admit(): Promise<void> {
     const { context } = this;
-    const { config, store, transport, clock, log } = this.#parts;
+    const { config, store, transport, clock, log, version } = this.#parts;
     const floor = await RevisionFloor.open(context, store);
     this.#closeSteps.push(() => floor.close());
     const { clusterId, nodeId, diskId } = store.identity;
@@ -193,7 +195,7 @@ class ClusterNode {
     this.#closeSteps.push(() => network.close());
     this.#network = network;
     this.#heartbeats = new Heartbeats(context, network, config.cluster);
-    const fields = ownRecord(config, diskId, network.address);
+    const fields = { ...ownRecord(config, diskId, network.address), ...(version && { version }) };
     await checkNodeIdIsFree(context, fields, config.cluster.leaseTtlMs);
     checkPeerEncryption(context, fields);
     await checkPeerCredentials(context, network);

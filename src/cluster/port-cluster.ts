@@ -26,6 +26,8 @@ export function createPortCluster(context: NodeContext, { topics, ...parts }: Po
     nodeId,
     operations: createOperations(context, parts.peers, topics),
     sync: () => metadata.sync(),
+    isMetadataFull: () => metadata.isOutOfSpace,
+    isReplicated: !view.isSharedVolume,
     nodes: () =>
       sortedNodes().flatMap(([id, { value }]) =>
         view.live.has(id) ? [{ nodeId: id, rack: value.rack }] : [],
@@ -37,6 +39,7 @@ export function createPortCluster(context: NodeContext, { topics, ...parts }: Po
           nodeId: id,
           rack: value.rack,
           peer: value.peer,
+          version: value.version,
           state: view.live.has(id) ? liveState : 'down',
         };
       }),

@@ -3,6 +3,7 @@ import { readFile } from 'node:fs/promises';
 import type { Clock, Logger } from '../../protocols/port/index.ts';
 import { openLogStore } from '../../storage/index.ts';
 import { SharedVolume } from '../../storage/volume/index.ts';
+import { packageVersion } from '../cli/package-files.ts';
 import type { ClusterStore } from '../cluster/etcd/cluster-store.ts';
 import { type Etcd, EtcdError } from '../cluster/etcd/etcd.ts';
 import { openClusterStore } from '../cluster/etcd/etcd-store.ts';
@@ -61,6 +62,7 @@ export async function openClusterMember(
     metadata,
     transport: options.transport ?? tcp,
     ...environment,
+    version: packageVersion(),
     bootId: await readBootId(),
     onSettingsChanged: options.onSettingsChanged,
     onUnsecured: options.onUnsecured,
@@ -93,7 +95,12 @@ export async function openClusterMember(
       });
     },
     faults: () => [...node.faults(), ...node.hub.faults()],
-    collect: (sink) => node.collect(sink),
+    collect: (sink) => {
+      node.collect(sink);
+      const listener = node.config.cluster.peer.name;
+      if (tcp.certificateExpiresAtMs !== undefined)
+        sink.add('tls_certificate_expiry_timestamp_seconds', tcp.certificateExpiresAtMs / 1000, { listener });
+    },
     handOver: () => node.handOver(),
   };
 }

@@ -131,8 +131,10 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'disk-epoch-unknown': 'The leader epoch of a partition could not be read from disk.',
     'etcd-available': 'etcd responds again.',
     'etcd-change-not-applied': 'Applying a metadata change failed with an internal error.',
+    'etcd-out-of-space': 'etcd has raised its NOSPACE alarm and refuses writes.',
     'etcd-revision-regressed':
       'etcd was restored or replaced while this node ran. The node no longer uses it.',
+    'etcd-space-available': 'etcd accepts writes again after its NOSPACE alarm.',
     'etcd-unavailable': 'etcd cannot be read. The node continues with cached metadata.',
     'etcd-value-malformed': "A key under the cluster's etcd prefix does not contain JSON.",
     'etcd-write-delayed': 'A metadata change has failed repeatedly and is still being retried.',

@@ -122,6 +122,7 @@ export const METRICS = {
   cluster_remote_read_omitted_bytes_total: counter(
     "Bytes that this leader did not send because of another node's MQTT filters",
   ),
+  cluster_etcd_out_of_space: gauge('1 while etcd refuses writes with its NOSPACE alarm, otherwise 0'),
   cluster_etcd_silence_seconds: gauge('Time since the last response from etcd'),
 
   quota_throttles_total: counter('Requests and publishes that a quota delayed or rejected', 'quota'),

@@ -1,5 +1,6 @@
 // The dashboard of a three-node cluster, which runs in the test process.
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
+import { packageVersion } from '../../src/cli/package-files.ts';
 import { startCluster, type TestCluster } from '../helpers/cluster.ts';
 import { Dashboard } from './dashboard.ts';
 
@@ -34,6 +35,8 @@ it('shows the nodes, leaders and in-sync replicas', async () => {
   await ui.open('cluster');
   await ui.sees('3 of 3', ui.card('Live nodes'));
   await ui.sees('live controller', ui.card('Nodes'));
+  await ui.sees(packageVersion(), ui.card('Nodes'));
+  await ui.sees('1 topic has one replica (scratch)');
   await ui.seesColumn(3, ['2', '3'], ui.card('Replicas'));
   await ui.seesColumn(4, ['2 1 3', '3'], ui.card('Replicas'));
 });
@@ -59,4 +62,10 @@ it('clears the notice when the node returns', async () => {
   await ui.click('Unhealthy');
   await ui.sees('Every replica is in sync');
   await ui.page.getByRole('alert').waitFor({ state: 'detached' });
+});
+
+it('warns that etcd is out of space', async () => {
+  cluster.etcd.isOutOfSpace = true;
+  await vi.waitUntil(() => cluster.node(1).broker.hub.cluster.isMetadataFull!(), 15_000);
+  await ui.sees('etcd is out of space');
 });

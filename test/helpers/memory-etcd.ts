@@ -28,6 +28,8 @@ export class MemoryEtcd {
   readonly observers = new Set<(events: readonly EtcdEntry[]) => void>();
   revision = 1;
   compactedRevision = 0;
+  /** The NOSPACE alarm: puts and new leases are refused. */
+  isOutOfSpace = false;
   readonly #events: EtcdEntry[] = [];
   readonly #leases = new Map<string, { readonly ttlMs: number; timer?: Timer }>();
   readonly #clients: MemoryEtcdClient[] = [];
@@ -99,6 +101,7 @@ export class MemoryEtcd {
       throw new EtcdError('invalid', 'duplicate key given in txn request');
     if (put.reduce((bytes, { key, value }) => bytes + key.length + value.length, 0) > REQUEST_BYTES_MAX)
       throw new EtcdError('invalid', 'request is too large');
+    if (put.length > 0) this.#checkSpace();
     const failed = compare.find(({ key, revision }) => (this.entries.get(key)?.revision ?? 0) !== revision);
     if (failed === undefined) {
       if (leaseId !== undefined && put.length > 0) this.#lease(leaseId);
@@ -108,6 +111,7 @@ export class MemoryEtcd {
   }
 
   grantLease(ttlSeconds: number): string {
+    this.#checkSpace();
     const leaseId = String(++this.#lastLeaseId);
     this.#leases.set(leaseId, { ttlMs: ttlSeconds * 1000 });
     this.keepAlive(leaseId);
@@ -128,6 +132,10 @@ export class MemoryEtcd {
       [],
       leased.map(({ key }) => key),
     );
+  }
+
+  #checkSpace(): void {
+    if (this.isOutOfSpace) throw new EtcdError('no-space', 'database space exceeded');
   }
 
   #lease(leaseId: string) {

@@ -21,6 +21,14 @@ const alertRules: InteropCase = {
   },
 };
 
+const alertFiring: InteropCase = {
+  name: 'promtool test rules: PolylogDown fires under any job name, and only for Polylog',
+  needs: ['promtool'],
+  async run() {
+    await run('promtool', ['test', 'rules', join(import.meta.dirname, 'alerts.test.yml')]);
+  },
+};
+
 /** prom-client's default metrics, some of which violate promtool's naming rules. */
 const DEFAULT_METRICS = /^(?:nodejs_|process_)/;
 
@@ -101,4 +109,4 @@ const notified: InteropCase = {
   },
 };
 
-export const supervisionCases: readonly InteropCase[] = [alertRules, metrics, unit, notified];
+export const supervisionCases: readonly InteropCase[] = [alertRules, alertFiring, metrics, unit, notified];

@@ -9,7 +9,7 @@ x-container: &container
 
 x-etcd: &etcd
   <<: *container
-  image: gcr.io/etcd-development/etcd:v3.5.21
+  image: gcr.io/etcd-development/etcd:v3.5.28
   command:
     - etcd
     - --data-dir=/var/lib/etcd/data

@@ -59,7 +59,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: etcd
-          image: gcr.io/etcd-development/etcd:v3.5.21
+          image: gcr.io/etcd-development/etcd:v3.5.28
           command:
             - etcd
             - --name=$(POD_NAME)

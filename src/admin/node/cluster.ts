@@ -1,12 +1,13 @@
 // The route that summarizes the nodes and partitions of the cluster.
 import * as z from 'zod';
-import type { Hub } from '../../../protocols/port/index.ts';
+import type { Hub, Principal } from '../../../protocols/port/index.ts';
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import { formatAddress } from '../../config/address.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { count, errorResponses } from '../http/schemas.ts';
 
 const SYNC_TIMEOUT_MS = 2000;
+const TOPIC_NAMES_MAX = 100;
 
 const statusSchema = z
   .strictObject({
@@ -16,14 +17,24 @@ const statusSchema = z
     current: z
       .boolean()
       .meta({ description: 'False if etcd is unreachable, so that the answer may be stale.' }),
+    etcdOutOfSpace: z
+      .boolean()
+      .meta({ description: 'True while etcd refuses writes with its NOSPACE alarm.' }),
     partitions: count,
     underReplicatedPartitions: count,
     underMinIsrPartitions: count.meta({ description: 'Partitions with too few in-sync replicas to commit.' }),
     offlinePartitions: count,
+    singleReplicaTopics: count.meta({
+      description: 'Topics with a partition that has one replica. 0 on a single node and on a shared volume.',
+    }),
+    singleReplicaTopicNames: z.array(z.string()).meta({
+      description: `The first ${TOPIC_NAMES_MAX} of them that the caller may describe.`,
+    }),
     nodes: z.array(
       z.strictObject({
         nodeId: z.int(),
         state: z.enum(['live', 'draining', 'down']),
+        version: z.string().nullable().meta({ description: 'The release last run. Null before 0.3.0.' }),
         rack: z.string().nullable(),
         peerAddress: z.string().nullable(),
         leaders: count,
@@ -41,14 +52,18 @@ const statusSchema = z
         nodeId: 1,
         controller: 1,
         current: true,
+        etcdOutOfSpace: false,
         partitions: 32,
         underReplicatedPartitions: 0,
         underMinIsrPartitions: 0,
         offlinePartitions: 0,
+        singleReplicaTopics: 1,
+        singleReplicaTopicNames: ['orders'],
         nodes: [
           {
             nodeId: 1,
             state: 'live',
+            version: '0.3.0',
             rack: null,
             peerAddress: 'hub-1:9641',
             leaders: 32,
@@ -62,7 +77,7 @@ const statusSchema = z
 
 export type ClusterStatus = z.infer<typeof statusSchema>;
 
-export function clusterRoutes(server: HttpServer, hub: Hub): void {
+export function clusterRoutes(server: HttpServer, hub: Hub, version: string): void {
   server.get('/api/v1/cluster', {
     config: { role: 'viewer' },
     schema: {
@@ -71,18 +86,21 @@ export function clusterRoutes(server: HttpServer, hub: Hub): void {
       tags: ['hub'],
       response: { 200: statusSchema, ...errorResponses },
     },
-    handler: () => clusterStatus(hub),
+    handler: ({ principal }) => clusterStatus(hub, principal, version),
   });
 }
 
-async function clusterStatus({ cluster, topics, clock }: Hub): Promise<ClusterStatus> {
+async function clusterStatus(hub: Hub, principal: Principal, ownVersion: string): Promise<ClusterStatus> {
+  const { cluster, topics, clock } = hub;
   const current = (await withDeadline(clock, SYNC_TIMEOUT_MS, cluster.sync())) === true;
   const members =
     cluster.members?.() ??
-    cluster.nodes().map((node) => ({ ...node, state: 'live' as const, peer: undefined }));
-  const nodes = members.map(({ nodeId, state, rack = null, peer }) => {
+    cluster
+      .nodes()
+      .map((node) => ({ ...node, state: 'live' as const, peer: undefined, version: ownVersion }));
+  const nodes = members.map(({ nodeId, state, version = null, rack = null, peer }) => {
     const peerAddress = peer === undefined ? null : formatAddress(peer);
-    return { nodeId, state, rack, peerAddress, leaders: 0, replicas: 0, inSyncReplicas: 0 };
+    return { nodeId, state, version, rack, peerAddress, leaders: 0, replicas: 0, inSyncReplicas: 0 };
   });
   const counts = {
     partitions: 0,
@@ -90,6 +108,7 @@ async function clusterStatus({ cluster, topics, clock }: Hub): Promise<ClusterSt
     underMinIsrPartitions: 0,
     offlinePartitions: 0,
   };
+  const singleReplicaTopics = new Set<string>();
   for (const { topic, partition } of topics.list().flatMap(({ partitions }) => partitions)) {
     const leader = cluster.leaderOf(topic, partition);
     const replicas = cluster.replicasOf(topic, partition);
@@ -103,10 +122,24 @@ async function clusterStatus({ cluster, topics, clock }: Hub): Promise<ClusterSt
       inSyncCount++;
     }
     counts.partitions++;
+    if (cluster.isReplicated && replicas.length === 1) singleReplicaTopics.add(topic);
     if (inSyncCount < replicas.length) counts.underReplicatedPartitions++;
     if (inSyncCount < (cluster.minIsrOf?.(topic, partition) ?? 1)) counts.underMinIsrPartitions++;
     if (leader < 0 || cluster.awaitsTakeover?.(topic, partition)) counts.offlinePartitions++;
   }
   const controller = cluster.controller() < 0 ? null : cluster.controller();
-  return { clusterId: cluster.clusterId, nodeId: cluster.nodeId, controller, current, ...counts, nodes };
+  return {
+    clusterId: cluster.clusterId,
+    nodeId: cluster.nodeId,
+    controller,
+    current,
+    etcdOutOfSpace: cluster.isMetadataFull?.() ?? false,
+    ...counts,
+    singleReplicaTopics: singleReplicaTopics.size,
+    singleReplicaTopicNames: [...singleReplicaTopics]
+      .filter((name) => hub.access.allows(principal, 'describe', 'topic', name))
+      .sort()
+      .slice(0, TOPIC_NAMES_MAX),
+    nodes,
+  };
 }

@@ -33,6 +33,10 @@ Stop all nodes, restore etcd, then run it on one node after another. The last ru
 Exit codes: 0 success, 1 failure, 2 usage error.
 `;
 
+const OUT_OF_SPACE =
+  'etcd is out of space (NOSPACE alarm), so do not restart any node; see "Free space in etcd" in docs/cluster-operations.md';
+const TOPIC_NAMES_MAX = 10;
+
 export function addClusterCommands(cli: CommandLine, addConfigOptions: (command: Command) => Command): void {
   const group = addCommandGroup(cli, 'cluster', 'create, inspect, upgrade and recover a cluster', EXAMPLES);
   addConfigOptions(group.command('init'))
@@ -89,7 +93,18 @@ function formatStatus(status: ClusterStatus): string {
     `controller  ${status.controller ?? 'none'}`,
     `partitions  ${status.partitions} (${status.underReplicatedPartitions} under-replicated, ${status.underMinIsrPartitions} below minimum ISR, ${status.offlinePartitions} offline)`,
     ...(status.current ? [] : [`warning     node ${status.nodeId} cannot reach etcd, so this may be stale`]),
+    ...(status.etcdOutOfSpace ? [`warning     ${OUT_OF_SPACE}`] : []),
+    ...(status.singleReplicaTopics > 0 ? [`warning     ${describeSingleReplicas(status)}`] : []),
     '',
     table(NODE_HEADINGS, status.nodes.map(nodeCells)),
   ].join('\n');
+}
+
+function describeSingleReplicas({
+  singleReplicaTopics: count,
+  singleReplicaTopicNames,
+}: ClusterStatus): string {
+  const names = singleReplicaTopicNames.slice(0, TOPIC_NAMES_MAX);
+  const list = names.length === 0 ? '' : ` (${names.join(', ')}${names.length < count ? ', …' : ''})`;
+  return `${count} ${count === 1 ? 'topic has' : 'topics have'} one replica${list}; add more with \`polylog partitions rebalance --replication-factor 3\``;
 }

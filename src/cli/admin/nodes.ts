@@ -24,7 +24,7 @@ Examples:
 To add a node, start it with an empty data directory and run \`polylog partitions rebalance\`.
 `;
 
-export const NODE_HEADINGS = ['NODE', 'STATE', 'RACK', 'PEER', 'LEADERS', 'REPLICAS', 'IN-SYNC'];
+export const NODE_HEADINGS = ['NODE', 'STATE', 'RACK', 'PEER', 'LEADERS', 'REPLICAS', 'IN-SYNC', 'VERSION'];
 
 export const nodeCells = (node: NodeStatus) => [
   node.nodeId,
@@ -34,6 +34,7 @@ export const nodeCells = (node: NodeStatus) => [
   node.leaders,
   node.replicas,
   node.inSyncReplicas,
+  node.version ?? '<0.3.0',
 ];
 
 const getStatus = (admin: AdminClient) => admin.request<ClusterStatus>('GET', '/api/v1/cluster');

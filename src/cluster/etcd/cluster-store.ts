@@ -43,6 +43,8 @@ export interface ClusterStore extends MetaStore {
   sync(): Promise<boolean>;
   /** Monotonic time of the last response from etcd. */
   readonly lastContactMs: number;
+  /** Whether etcd refused writes with its NOSPACE alarm at the last periodic check. */
+  readonly isOutOfSpace: boolean;
   /** Why the store is permanently unusable: etcd's revision has decreased. Setting it calls the change listeners. */
   readonly failure?: string | undefined;
 }

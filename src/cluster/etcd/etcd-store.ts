@@ -13,10 +13,17 @@ import {
   type TransactResult,
 } from '../../../storage/index.ts';
 import type { ClusterStore, Lease, LeasedTransaction } from './cluster-store.ts';
-import { type Etcd, EtcdError, type EtcdTransaction, type EtcdTransactionResult } from './etcd.ts';
+import {
+  type Etcd,
+  EtcdError,
+  type EtcdTransaction,
+  type EtcdTransactionResult,
+  NO_REVISION,
+} from './etcd.ts';
 import { grantLease } from './lease.ts';
 import { PrefixMirror } from './mirror.ts';
 import { EtcdSession } from './session.ts';
+import { SpaceAlarm } from './space-alarm.ts';
 
 const OPEN_TIMEOUT_MS = 10_000;
 const SYNC_TIMEOUT_MS = 3000;
@@ -54,19 +61,23 @@ export async function openClusterStore({
     await session.sleep(RETRY_DELAY_MAX_MS);
   }
   void mirror.monitor();
-  return new EtcdStore(session, mirror, prefix);
+  const alarm = new SpaceAlarm(session, prefix);
+  void alarm.monitor();
+  return new EtcdStore(session, mirror, alarm, prefix);
 }
 
 class EtcdStore implements ClusterStore {
   readonly #session: EtcdSession;
   readonly #mirror: PrefixMirror;
+  readonly #alarm: SpaceAlarm;
   readonly #prefix: string;
   /** Allocations run in order, so that they conflict only with those of other nodes. */
   #allocations: Promise<unknown> = Promise.resolve();
 
-  constructor(session: EtcdSession, mirror: PrefixMirror, prefix: string) {
+  constructor(session: EtcdSession, mirror: PrefixMirror, alarm: SpaceAlarm, prefix: string) {
     this.#session = session;
     this.#mirror = mirror;
+    this.#alarm = alarm;
     this.#prefix = prefix;
   }
 
@@ -76,6 +87,10 @@ class EtcdStore implements ClusterStore {
 
   get failure(): string | undefined {
     return this.#session.isClosed ? undefined : this.#session.permanentError?.message;
+  }
+
+  get isOutOfSpace(): boolean {
+    return this.#alarm.isRaised;
   }
 
   get lastContactMs(): number {
@@ -197,7 +212,7 @@ class EtcdStore implements ClusterStore {
       compare: (transaction.if ?? []).map((condition) => ({
         key: fullKey(condition.key),
         // In etcd, revision 0 matches an absent key. In a MetaStore it matches nothing.
-        revision: 'absent' in condition ? 0 : condition.revision || -1,
+        revision: 'absent' in condition ? 0 : condition.revision || NO_REVISION,
       })),
       put: (transaction.put ?? []).map(({ key, value }) => ({
         key: fullKey(key),

@@ -2,6 +2,8 @@
 
 /** etcd's default limit on the comparisons, and on the writes, of one transaction. */
 export const TRANSACTION_OPERATIONS_MAX = 128;
+/** A comparison with this revision always fails. */
+export const NO_REVISION = -1;
 
 /**
  * - `unavailable`: no definite answer. A write may have applied, or may still apply.
@@ -9,8 +11,15 @@ export const TRANSACTION_OPERATIONS_MAX = 128;
  * - `invalid`: the request can never succeed, for example because it is too large.
  * - `compacted`: the requested revision is no longer stored.
  * - `lease-not-found`: the lease has ended, and the request changed nothing.
+ * - `no-space`: the database has reached its quota. The write that first exceeds it may have applied.
  */
-export type EtcdErrorCode = 'unavailable' | 'denied' | 'invalid' | 'compacted' | 'lease-not-found';
+export type EtcdErrorCode =
+  | 'unavailable'
+  | 'denied'
+  | 'invalid'
+  | 'compacted'
+  | 'lease-not-found'
+  | 'no-space';
 
 export class EtcdError extends Error {
   override readonly name = 'EtcdError';

@@ -19,6 +19,7 @@ const CALL_TIMEOUT_MS = 1500;
 const LOGIN_TIMEOUT_MS = 5000;
 /** etcd rejects a request with one of these messages before applying it. Their status codes vary between releases. */
 const STALE_TOKEN = /invalid auth token|revision (?:of auth store|in header) is old|user name is empty/;
+const NO_SPACE_ADVICE = '; see "Free space in etcd" in docs/cluster-operations.md';
 
 const CHANNEL_OPTIONS = {
   'grpc.enable_channelz': 0,
@@ -123,7 +124,11 @@ export class EtcdMember {
               /^No connection established\. Last error: (?:Error: )?|\s*\. Resolution note:.*$/gs,
               '',
             );
-      throw new EtcdError(classify(code, details), `etcd at ${this.#address}: ${reason}`);
+      const kind = classify(code, details);
+      throw new EtcdError(
+        kind,
+        `etcd at ${this.#address}: ${reason}${kind === 'no-space' ? NO_SPACE_ADVICE : ''}`,
+      );
     }
   }
 
@@ -138,6 +143,7 @@ export class EtcdMember {
 
 function classify(code: status, details: string): EtcdErrorCode {
   if (details.includes('lease not found')) return 'lease-not-found';
+  if (details.includes('database space exceeded')) return 'no-space';
   if (details.includes('has been compacted')) return 'compacted';
   if (
     code === status.PERMISSION_DENIED ||

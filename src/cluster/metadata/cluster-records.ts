@@ -61,6 +61,8 @@ export interface NodeRecord {
   /** Client addresses, by listener name. */
   readonly endpoints: readonly (Endpoint & { readonly listener: string })[];
   readonly featureLevel: number;
+  /** The release that the node last ran. Absent before 0.3.0. */
+  readonly version?: string;
   /** Set by an operator, and kept across restarts. */
   readonly draining: boolean;
   /** Set during a graceful shutdown, and cleared by the next start. */

@@ -10,7 +10,7 @@ const RETRY_DELAY_MS = 400;
 /**
  * Repeats a step while etcd gives no definite answer. The writes of a failed attempt may apply, even after a later one.
  * @param action completes "cannot ..." in the error
- * @throws ClusterError if etcd stays unavailable for 10 s
+ * @throws ClusterError if etcd stays unavailable for 10 s, or is out of space
  */
 export async function retryAtStartup<Result>(
   clock: Clock,
@@ -23,7 +23,9 @@ export async function retryAtStartup<Result>(
       return await step();
     } catch (error) {
       const cause = error instanceof StorageError && error.code === 'io' ? error.cause : undefined;
-      if (!(cause instanceof EtcdError) || cause.code !== 'unavailable') throw error;
+      if (!(cause instanceof EtcdError)) throw error;
+      if (cause.code === 'no-space') throw new ClusterError(`cannot ${action}: ${cause.message}`, { cause });
+      if (cause.code !== 'unavailable') throw error;
       deadlineMs ??= clock.monotonic() + TIMEOUT_MS;
       if (clock.monotonic() >= deadlineMs)
         throw new ClusterError(`cannot ${action}: ${cause.message}; check that etcd is healthy`, { cause });

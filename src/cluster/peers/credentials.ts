@@ -9,6 +9,8 @@ export interface PeerCredentials {
   readonly advice: string;
   /** Identifies each accepted secret or certificate authority. */
   readonly trusted: readonly string[];
+  /** The earliest expiry in this node's certificate chain. */
+  readonly expiresAtMs?: number;
   readonly serverOptions: ServerOptions;
   /** The options to try, in order. */
   readonly clientOptions: readonly ConnectionOptions[];
@@ -54,13 +56,15 @@ export function secretCredentials(clusterName: string, secrets: readonly string[
 
 /** @throws TlsFileError */
 export function certificateCredentials(clusterName: string, files: TlsOptions): PeerCredentials {
-  const options = { ...COMMON_OPTIONS, ...readTlsFiles(files).pem };
+  const { pem, expiresAtMs } = readTlsFiles(files);
+  const options = { ...COMMON_OPTIONS, ...pem };
   const nodePrefix = `URI:polylog://${clusterName}/node/`;
   // Node quotes a name that contains a comma and escapes the comma, so splitting is safe.
   const namesOf = (socket: TLSSocket) => socket.getPeerCertificate()?.subjectaltname?.split(', ') ?? [];
   return {
     advice: "check that tls.ca signed each node's certificate for both server and client use",
     trusted: options.ca,
+    expiresAtMs,
     // `problemWith` rejects unauthorized clients, so that they can be told why.
     serverOptions: { ...options, requestCert: true, rejectUnauthorized: false },
     clientOptions: [{ ...options, rejectUnauthorized: true, checkServerIdentity: skipHostCheck }],

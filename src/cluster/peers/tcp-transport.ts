@@ -19,6 +19,8 @@ type TransportConfig = Pick<ClusterConfig, 'name' | 'peer'>;
 type SocketError = NodeJS.ErrnoException & { readonly reason?: string };
 
 export interface TcpTransport extends PeerTransport {
+  /** The earliest expiry in the certificate chain in use, if there is one. */
+  readonly certificateExpiresAtMs: number | undefined;
   /**
    * Applies new secrets or rereads the certificate files. Removing a secret or an authority closes all connections.
    * @throws TlsFileError, and then changes nothing
@@ -47,6 +49,10 @@ class Transport implements TcpTransport {
   constructor(config: TransportConfig) {
     this.#config = config;
     this.#credentials = credentialsOf(config);
+  }
+
+  get certificateExpiresAtMs(): number | undefined {
+    return this.#credentials?.expiresAtMs;
   }
 
   reconfigure(config: TransportConfig): void {

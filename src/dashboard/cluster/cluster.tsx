@@ -7,10 +7,12 @@ import { type Column, Table } from '../ui/table.tsx';
 import { Replicas } from './replicas.tsx';
 
 const TONES = { live: 'good', draining: undefined, down: 'bad' } as const;
+const TOPIC_NAMES_MAX = 10;
 
 interface ClusterNode {
   nodeId: number;
   state: keyof typeof TONES;
+  version: string | null;
   rack: string | null;
   peerAddress: string | null;
   leaders: number;
@@ -22,10 +24,13 @@ interface Status {
   nodeId: number;
   controller: number | null;
   current: boolean;
+  etcdOutOfSpace: boolean;
   partitions: number;
   underReplicatedPartitions: number;
   underMinIsrPartitions: number;
   offlinePartitions: number;
+  singleReplicaTopics: number;
+  singleReplicaTopicNames: string[];
   nodes: ClusterNode[];
 }
 
@@ -54,6 +59,7 @@ function Nodes({ status }: { status: Status }) {
         </>
       ),
     },
+    { title: 'Version', class: 'optional muted', cell: (node) => node.version ?? 'before 0.3.0' },
     { title: 'Rack', class: 'optional muted', cell: (node) => node.rack ?? '–' },
     { title: 'Peer address', class: 'optional muted', cell: (node) => node.peerAddress ?? '–' },
     { title: 'Leaders', class: 'number', cell: (node) => formatCount(node.leaders) },
@@ -70,6 +76,13 @@ function Nodes({ status }: { status: Status }) {
           Node {status.nodeId} cannot reach etcd, so this page may be out of date.
         </div>
       )}
+      {status.etcdOutOfSpace && (
+        <div class="notice warning" role="alert">
+          etcd is out of space and refuses writes, so no leader can be elected. Do not restart any node.
+          Compact and defragment etcd, then run <code>etcdctl alarm disarm</code>.
+        </div>
+      )}
+      {status.singleReplicaTopics > 0 && <SingleReplicas status={status} />}
       <div class="stats">
         <Stat
           label="Live nodes"
@@ -93,5 +106,17 @@ function Nodes({ status }: { status: Status }) {
         <Table rows={status.nodes} columns={columns} />
       </Card>
     </>
+  );
+}
+
+function SingleReplicas({ status }: { status: Status }) {
+  const count = status.singleReplicaTopics;
+  const names = status.singleReplicaTopicNames.slice(0, TOPIC_NAMES_MAX);
+  return (
+    <div class="notice warning" role="status">
+      {formatCount(count)} {count === 1 ? 'topic has' : 'topics have'} one replica
+      {names.length > 0 && ` (${names.join(', ')}${names.length < count ? ', …' : ''})`}. One lost disk would
+      lose records.
+    </div>
   );
 }

@@ -2,6 +2,7 @@
 
 import { once } from 'node:events';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { packageVersion } from '../../../../src/cli/package-files.ts';
 import type { HubPartition } from '../../../../src/hub/partition.ts';
 import { SHARED_VOLUME_SETTINGS, startCluster, type TestCluster } from '../../../helpers/cluster.ts';
 import { Queue } from '../../../helpers/mqtt-clients.ts';
@@ -45,6 +46,15 @@ describe('a replicated cluster', () => {
     cluster = await startCluster({ toml: MQTT_LISTENER, settings: ['topics.state_partitions=1'] });
   });
   afterAll(() => cluster.stop());
+
+  it('shows the versions of the nodes and the topics with one replica', async () => {
+    await topicOn('copied', [1, 2]);
+    expect(await succeed('cluster status')).not.toContain('warning');
+    await topicOn('alone', [2]);
+    const status = await succeed('cluster status');
+    expect(status).toContain('1 topic has one replica (alone)');
+    expect(status.split('\n').filter((line) => line.endsWith(` ${packageVersion()}`))).toHaveLength(3);
+  });
 
   it('moves a partition with its records, except in a dry run', async () => {
     await topicOn('moved', [1]);
@@ -136,7 +146,7 @@ describe('a replicated cluster', () => {
     const url = `mqtt://127.0.0.1:${cluster.node(3).mqttPort}`;
     const disconnected = once((await connectMqtt(url, { protocolVersion: 5 })) as never, 'disconnect');
     await succeed('nodes drain 3');
-    expect(await succeed('nodes list')).toMatch(/^3 +draining .* 0 +\d+ +0$/m);
+    expect(await succeed('nodes list')).toMatch(/^3 +draining .* 0 +\d+ +0 +\S+$/m);
     expect(await disconnected).toMatchObject([{ reasonCode: 0x8b }]);
     await expect(connectMqtt(url, { protocolVersion: 5 })).rejects.toMatchObject({ code: 0x88 });
     expect(cluster.node(3).broker.ready()).toEqual(['the node is drained']);

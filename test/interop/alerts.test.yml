@@ -1,0 +1,18 @@
+# Input for `promtool test rules`.
+rule_files: [../../config/deploy/alerts.yml]
+tests:
+  - interval: 1m
+    input_series:
+      - { series: 'up{job="pods",instance="hub"}', values: "1 1 0+0x60" }
+      - { series: 'polylog_build_info{job="pods",instance="hub",version="0.3.0"}', values: "1 1 stale" }
+      - { series: 'up{job="pods",instance="other-program"}', values: "1 1 0+0x60" }
+      - { series: 'up{job="polylog",instance="never-up"}', values: "0+0x62" }
+      - { series: 'polylog_cluster_etcd_out_of_space{job="edge",instance="one"}', values: "0 1+0x61" }
+      - { series: 'polylog_cluster_etcd_out_of_space{job="edge",instance="two"}', values: "0 1+0x61" }
+    promql_expr_test:
+      - expr: count by (alertname, job, instance) (ALERTS{alertstate="firing"})
+        eval_time: 1h
+        exp_samples:
+          - { labels: '{alertname="PolylogDown",job="pods",instance="hub"}', value: 1 }
+          - { labels: '{alertname="PolylogDown",job="polylog",instance="never-up"}', value: 1 }
+          - { labels: '{alertname="PolylogEtcdOutOfSpace",job="edge"}', value: 1 }
