@@ -1,5 +1,5 @@
 // A cluster under Kafka and MQTT load, for the tests of planned operations.
-import { ProcessCluster } from './harness/process-cluster.ts';
+import { type ClusterOptions, ProcessCluster } from './harness/process-cluster.ts';
 import { MQTT_WORKLOADS } from './rounds/mqtt-workloads.ts';
 import { awaitProgress, finishAndVerify, HUB_CONFIG } from './rounds/rounds.ts';
 import { javaWorkload } from './rounds/sequence-workloads.ts';
@@ -12,6 +12,7 @@ import type { Workload } from './rounds/workload.ts';
 export async function underLoad(
   operate: (cluster: ProcessCluster, workloads: readonly Workload[]) => Promise<void>,
   clusterKeys: object = {},
+  options: Pick<ClusterOptions, 'program' | 'isSharedVolume'> = {},
 ): Promise<string[]> {
   const starters = await Promise.all([javaWorkload(), MQTT_WORKLOADS['mqtt-messages']!()]);
   const cluster = await ProcessCluster.start({
@@ -19,6 +20,7 @@ export async function underLoad(
     cluster: clusterKeys,
     listeners: { mqtt: {} },
     toml: HUB_CONFIG,
+    ...options,
   });
   let keepFiles = true;
   try {

@@ -13,11 +13,11 @@ interface Archive {
   readonly entries: Record<string, string | null>;
 }
 
-const archivePath = (release: string, shutdown: Shutdown): string =>
-  join(import.meta.dirname, '..', 'fixtures', `release-${release}`, `${shutdown}.json.gz`);
+const archivePath = (release: string, name: string): string =>
+  join(import.meta.dirname, '..', 'fixtures', `release-${release}`, `${name}.json.gz`);
 
 /** Refuses to overwrite a fixture. Omits LevelDB's diagnostic logs, which may contain absolute paths. */
-export function packFixture(release: string, shutdown: Shutdown, directory: string): void {
+export function packFixture(release: string, fixture: string, directory: string): void {
   const archive: Archive = { writtenAtMs: Date.now(), entries: {} };
   for (const name of readdirSync(directory, { recursive: true, encoding: 'utf8' }).sort()) {
     if (['LOG', 'LOG.old'].includes(basename(name))) continue;
@@ -26,21 +26,17 @@ export function packFixture(release: string, shutdown: Shutdown, directory: stri
     if (content?.includes(directory)) throw new Error(`${name} contains the path of the data directory.`);
     archive.entries[name] = content?.toString('base64') ?? null;
   }
-  const path = archivePath(release, shutdown);
+  const path = archivePath(release, fixture);
   mkdirSync(dirname(path), { recursive: true });
   writeFileSync(path, gzipSync(JSON.stringify(archive)), { flag: 'wx' });
 }
 
 /** Extracts a fixture into `directory`. Timeouts and retention periods in it count from `writtenAtMs`. */
-export function unpackFixture(
-  release: string,
-  shutdown: Shutdown,
-  directory: string,
-): { writtenAtMs: number } {
-  const archive: Archive = JSON.parse(gunzipSync(readFileSync(archivePath(release, shutdown))).toString());
+export function unpackFixture(release: string, fixture: string, directory: string): { writtenAtMs: number } {
+  const archive: Archive = JSON.parse(gunzipSync(readFileSync(archivePath(release, fixture))).toString());
   mkdirSync(directory, { recursive: true });
   for (const [name, content] of Object.entries(archive.entries)) {
-    if (content === null) mkdirSync(join(directory, name));
+    if (content === null) mkdirSync(join(directory, name), { recursive: true });
     else writeFileSync(join(directory, name), content, 'base64');
   }
   return { writtenAtMs: archive.writtenAtMs };

@@ -65,14 +65,16 @@ const summary = ({ topic, payload, qos, retain }: IPublishPacket): string =>
 
 // A second start reads what the first one migrated.
 describe.each([
-  { shutdown: 'killed', starts: 1 },
-  { shutdown: 'clean-stop', starts: 2 },
-] as const)('data of release 6687b7e: $shutdown, start $starts', ({ shutdown, starts }) => {
+  { release: '6687b7e', shutdown: 'killed', starts: 1 },
+  { release: '6687b7e', shutdown: 'clean-stop', starts: 2 },
+  { release: 'a0536218', shutdown: 'killed', starts: 1 },
+  { release: 'a0536218', shutdown: 'clean-stop', starts: 2 },
+] as const)('data of release $release: $shutdown, start $starts', ({ release, shutdown, starts }) => {
   let directory: ReturnType<typeof temporaryDirectory>;
 
   beforeAll(async () => {
     directory = temporaryDirectory();
-    const { writtenAtMs } = unpackFixture('6687b7e', shutdown, directory.path);
+    const { writtenAtMs } = unpackFixture(release, shutdown, directory.path);
     // Run the clock from when the fixture was written; otherwise its transactions, offsets and sessions expire.
     const now = Date.now;
     const ageMs = now() - writtenAtMs;

@@ -8,8 +8,7 @@ import { buildGraph, missingNames } from './name-graph.ts';
 import { memberEdges } from './runtime-members.ts';
 import { collectSurface, type Surface, snapshotPath } from './surface.ts';
 
-describe('the public surface of release 6687b7e', () => {
-  const released: Surface = JSON.parse(readFileSync(snapshotPath('6687b7e'), 'utf8'));
+describe('the public surface', () => {
   let current: Surface;
 
   beforeAll(async () => {
@@ -17,8 +16,12 @@ describe('the public surface of release 6687b7e', () => {
     current = await collectSurface({ polylog, aedes });
   });
 
-  it.each(Object.entries(released))('keeps its %s', (section, graph) => {
-    expect(missingNames(graph, current[section] ?? {})).toEqual([]);
+  describe.each(['6687b7e', 'a0536218'])('of release %s', (release) => {
+    const released: Surface = JSON.parse(readFileSync(snapshotPath(release), 'utf8'));
+
+    it.each(Object.entries(released))('keeps its %s', (section, graph) => {
+      expect(missingNames(graph, current[section] ?? {})).toEqual([]);
+    });
   });
 });
 

@@ -6,7 +6,7 @@ import type { ClusterStatus } from '../../../src/admin/node/cluster.ts';
 import { Child, type Finished, run } from '../../helpers/child.ts';
 import { addressOf, freePort } from '../../helpers/ports.ts';
 import { type Links, type Route, TcpProxy } from './proxy.ts';
-import { Service } from './service.ts';
+import { type Command, Service } from './service.ts';
 
 const PROGRAM = join(import.meta.dirname, '../../../dist/command/main.cjs');
 
@@ -19,6 +19,8 @@ export interface HubSettings {
   readonly toml?: string;
   /** `user:password` for admin requests. */
   readonly login?: string;
+  /** The `polylog` script of another release. */
+  readonly program?: string;
 }
 
 export interface HubOptions extends HubSettings {
@@ -38,16 +40,15 @@ export class HubNode {
   readonly proxies: TcpProxy[] = [];
   readonly #options: HubOptions;
   readonly #ports = new Map<string, number>();
+  #program: string;
 
   private constructor(options: HubOptions) {
     this.#options = options;
     this.nodeId = options.nodeId;
     this.configFile = join(options.directory, 'polylog.toml');
     this.dataDirectory = join(options.directory, 'data');
-    this.process = new Service(
-      [process.execPath, PROGRAM, 'start', '--config', this.configFile],
-      `${options.directory}.log`,
-    );
+    this.#program = options.program ?? PROGRAM;
+    this.process = new Service(this.#startCommand(), `${options.directory}.log`);
   }
 
   /** Writes the configuration without starting the hub. */
@@ -78,6 +79,12 @@ export class HubNode {
     for (const proxy of this.proxies) proxy.close();
   }
 
+  /** Makes later starts and commands use this checkout instead of `program`. */
+  upgrade(): void {
+    this.#program = PROGRAM;
+    this.process.command = this.#startCommand();
+  }
+
   /** Kills the hub and deletes its data. */
   async wipe(): Promise<void> {
     await this.stop();
@@ -87,12 +94,12 @@ export class HubNode {
   /** Runs a `polylog` command with this hub's configuration file. */
   async command(...args: string[]): Promise<Finished> {
     await this.#openProxies();
-    return new Child(process.execPath, [PROGRAM, ...args, '--config', this.configFile]).finished;
+    return new Child(process.execPath, [this.#program, ...args, '--config', this.configFile]).finished;
   }
 
   /** Runs a `polylog` command against this hub's admin API. Throws if it fails. */
   async admin(command: string): Promise<void> {
-    await run(process.execPath, [PROGRAM, ...command.split(' '), '--admin', this.address('http')]);
+    await run(process.execPath, [this.#program, ...command.split(' '), '--admin', this.address('http')]);
   }
 
   /** Calls the admin API. Throws unless the status is 2xx. */
@@ -114,6 +121,10 @@ export class HubNode {
 
   status(): Promise<ClusterStatus> {
     return this.request('GET', '/api/v1/cluster');
+  }
+
+  #startCommand(): Command {
+    return [process.execPath, this.#program, 'start', '--config', this.configFile];
   }
 
   async #openProxies(): Promise<void> {

@@ -21,14 +21,15 @@ export class Service extends EventEmitter<{
   readonly logFile: string;
   /** Set when the process has exited by itself. */
   unexpectedExit: string | undefined;
-  readonly #command: Command;
+  /** Used by the next start. */
+  command: Command;
   #child: ChildProcess | undefined;
   #exited: Promise<void> = Promise.resolve();
   #isStopping = false;
 
   constructor(command: Command, logFile: string) {
     super();
-    this.#command = command;
+    this.command = command;
     this.logFile = logFile;
   }
 
@@ -44,7 +45,7 @@ export class Service extends EventEmitter<{
   /** Starts the process unless it is running. Each line of its output is also emitted. */
   start(): this {
     if (this.#child !== undefined) return this;
-    const [program, ...args] = this.#command;
+    const [program, ...args] = this.command;
     const log = openSync(this.logFile, 'a');
     const child = spawn(program, args);
     this.#child = child;
