@@ -141,6 +141,10 @@ export class FaultyFileSystem {
     this.#hanging = [];
   }
 
+  has(path: string): boolean {
+    return this.#find(path) !== undefined;
+  }
+
   /** A copy of a file's bytes. */
   bytesOf(path: string): Buffer {
     return Buffer.from(this.#get(path).content.bytes);

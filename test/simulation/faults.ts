@@ -43,6 +43,18 @@ function losePower({ random }: World, node: SimulatedNode): () => void {
   return () => node.start();
 }
 
+/** Starts two other faults at the same moment, on different nodes. */
+export const twoAtOnce =
+  (faults: Readonly<Record<string, Fault>>): Fault =>
+  (world, node) => {
+    const ends = [node, world.node(world.random.pick(othersOf(world, node)))].flatMap((target) => {
+      const kind = world.random.pick(Object.keys(faults));
+      world.trace(`FAULT ${kind} on node ${target.id}`);
+      return faults[kind]!(world, target) ?? [];
+    });
+    return endAll(...ends);
+  };
+
 export const FAULTS: Readonly<Record<string, Fault>> = {
   crash(_world, node) {
     node.kill();

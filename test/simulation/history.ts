@@ -1,5 +1,6 @@
 // One history: a random choice of workloads under a random choice of faults, or a targeted schedule.
-import { FAULTS } from './faults.ts';
+import { DAMAGE_FAULTS } from './damage-faults.ts';
+import { FAULTS, twoAtOnce } from './faults.ts';
 import { Invariants } from './invariants.ts';
 import { SCHEDULES } from './schedules/index.ts';
 import { VOLUME_SCHEDULES } from './schedules/volume.ts';
@@ -11,6 +12,8 @@ import { World } from './world.ts';
 const ROUNDS = 14;
 const FAULT_KINDS = 4;
 const FAULT_DURATIONS_MS = [10, 300, 2_000, 4_500];
+/** Later faults could keep the intact copies away for longer than an election waits for them. */
+const FAULTS_AFTER_DAMAGE_MS = 5_000;
 const ROUND_GAPS_MS = [20, 40, 150, 600, 1_600];
 
 export interface HistoryOptions {
@@ -53,7 +56,9 @@ export async function runHistory(seed: number, options: HistoryOptions = {}): Pr
   return { error, trace: world.traceLines, eventCount: world.scheduler.eventCount };
 }
 
-const faultsOf = ({ volume }: World) => (volume ? VOLUME_FAULTS : FAULTS);
+const SINGLE_FAULTS = { ...FAULTS, ...DAMAGE_FAULTS };
+const REPLICATION_FAULTS: typeof FAULTS = { ...SINGLE_FAULTS, 'two-at-once': twoAtOnce(SINGLE_FAULTS) };
+const faultsOf = ({ volume }: World) => (volume ? VOLUME_FAULTS : REPLICATION_FAULTS);
 
 function lookUp<Value>(table: Readonly<Record<string, Value>>, name: string): Value {
   if (Object.hasOwn(table, name)) return table[name]!;
@@ -84,7 +89,9 @@ async function runRounds(
   const { random, clock } = world;
   // A few kinds per history repeat and combine more often than a choice from all of them would.
   const kinds = faults ?? [
-    ...Array.from({ length: FAULT_KINDS }, () => random.pick(Object.keys(faultsOf(world)))),
+    ...Array.from({ length: FAULT_KINDS }, () =>
+      random.pick(Object.keys(world.volume ? VOLUME_FAULTS : FAULTS)),
+    ),
     ...(world.volume ? [FILE_OPERATION_PAUSE, FILE_OPERATION_PAUSE] : []),
   ];
   const overlap = random.pick([0.4, 0.8]);
@@ -99,7 +106,8 @@ async function runRounds(
           client().then(() => busyClients.delete(client), world.scheduler.fail),
         );
     await clock.sleep(random.between(0, random.pick([3, 15])));
-    if (random.chance(0.55 * overlap ** activeFaults.size))
+    const mayStrike = world.scheduler.nowMs < world.damagedAtMs + FAULTS_AFTER_DAMAGE_MS;
+    if (mayStrike && random.chance(0.55 * overlap ** activeFaults.size))
       startFault(world, random.pick(kinds), activeFaults);
     await waitForNextRound(world);
   }

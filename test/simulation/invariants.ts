@@ -2,7 +2,14 @@
 import assert from 'node:assert/strict';
 import type { Partition, TopicView } from '../../protocols/port/index.ts';
 import { NO_LEADER, type PartitionRecord, partitionKey } from '../../src/cluster/metadata/records.ts';
-import { BATCH_CHECKSUM_AT } from '../../storage/format/frame.ts';
+import {
+  BATCH_CHECKSUM_AT,
+  BATCH_LEADER_EPOCH_AT,
+  batchBaseOffsetAt,
+  batchLastOffsetAt,
+  viewOf,
+} from '../../storage/format/frame.ts';
+import { KEY_PREFIX } from './config.ts';
 import type { NodeProcess } from './node.ts';
 import { scanReplica } from './replica-scan.ts';
 import type { World } from './world.ts';
@@ -11,6 +18,8 @@ import type { World } from './world.ts';
 interface Ledger {
   readonly topicId: string;
   readonly partition: number;
+  /** The highest log start offset of any replica. */
+  startOffset: number;
   endOffset: number;
   /** By base offset. */
   readonly fingerprints: Map<number, string>;
@@ -29,6 +38,7 @@ export class Invariants {
       checkRecord(record, before);
       this.#checkCandidates(key);
     });
+    world.onDeletion = (nodeId, path, batches) => this.#checkDeletion(nodeId, path, batches);
   }
 
   /** Compares every replica with the ledger from its start. The cluster must have recovered. */
@@ -63,6 +73,7 @@ export class Invariants {
 
   async #onAdvance(nodeId: number, topic: TopicView, replica: Partition, fromOffset: number): Promise<void> {
     const ledger = this.#ledgerOf(replica);
+    ledger.startOffset = Math.max(ledger.startOffset, replica.logStartOffset);
     if (replica.highWatermark > ledger.endOffset) {
       ledger.endOffset = replica.highWatermark;
       this.#checkCandidates(partitionKey(replica.topicId, replica.partition));
@@ -101,13 +112,45 @@ export class Invariants {
     }
   }
 
+  /**
+   * The last intact copy of a committed batch is deleted only by retention, by compaction or with its topic. The
+   * fingerprints of a compacted topic have no checksum, so its batches never match here.
+   */
+  #checkDeletion(nodeId: number, path: string, batches: readonly Buffer[]): void {
+    const world = this.#world;
+    const [, topic, partition] = /^\/data\/topics\/([^/]+)\/(\d+)\//.exec(path) ?? [];
+    const topicRecord = world.etcd.entries.get(`${KEY_PREFIX}topic/${topic}`)?.value;
+    if (topicRecord === undefined) return;
+    const ledger = this.#ledgers.get(partitionKey(JSON.parse(topicRecord).topicId, Number(partition)));
+    if (ledger === undefined) return;
+    for (const { logStartOffset } of world
+      .replicasOf({ topic: topic!, partition: ledger.partition })
+      .values())
+      ledger.startOffset = Math.max(ledger.startOffset, logStartOffset);
+    let copies: Buffer[] | undefined;
+    for (const batch of batches) {
+      const view = viewOf(batch);
+      const offset = batchBaseOffsetAt(view, 0);
+      const isCommitted = ledger.fingerprints.get(offset) === fingerprintOf(batch, 0, false);
+      if (!isCommitted || batchLastOffsetAt(view, 0) < ledger.startOffset) continue;
+      copies ??= world.nodes.flatMap(({ files }) =>
+        [...files.image().values()].flatMap((bytes) => bytes ?? []),
+      );
+      if (!copies.some((bytes) => bytes.includes(batch)))
+        world.scheduler.fail(
+          new Error(
+            `node ${nodeId} deleted the last intact copy of offset ${offset} of ${topic}-${partition}`,
+          ),
+        );
+    }
+  }
+
   /** A committed batch is the same on every replica and never changes, except that compaction rewrites its content. */
   #compare(nodeId: number, topic: TopicView, replica: Partition, fromOffset: number): Promise<void> {
     const { fingerprints } = this.#ledgerOf(replica);
     const isCompacted = topic.config.cleanupPolicy.includes('compact');
-    return scanReplica(replica, fromOffset, ({ bytes, batchStart, batchBaseOffset, batchLeaderEpoch }) => {
-      const checksum = isCompacted ? 0 : bytes.readUInt32BE(batchStart + BATCH_CHECKSUM_AT);
-      const actual = `epoch ${batchLeaderEpoch}, checksum ${checksum}`;
+    return scanReplica(replica, fromOffset, ({ bytes, batchStart, batchBaseOffset }) => {
+      const actual = fingerprintOf(bytes, batchStart, isCompacted);
       const expected = fingerprints.get(batchBaseOffset) ?? actual;
       fingerprints.set(batchBaseOffset, expected);
       if (actual !== expected)
@@ -122,6 +165,7 @@ export class Invariants {
     const ledger = this.#ledgers.get(key) ?? {
       topicId,
       partition,
+      startOffset: 0,
       endOffset: 0,
       fingerprints: new Map(),
       epochs: new Map(),
@@ -129,6 +173,11 @@ export class Invariants {
     this.#ledgers.set(key, ledger);
     return ledger;
   }
+}
+
+function fingerprintOf(bytes: Buffer, batchStart: number, isCompacted: boolean): string {
+  const checksum = isCompacted ? 0 : bytes.readUInt32BE(batchStart + BATCH_CHECKSUM_AT);
+  return `epoch ${bytes.readUInt32BE(batchStart + BATCH_LEADER_EPOCH_AT)}, checksum ${checksum}`;
 }
 
 function checkRecord(record: PartitionRecord, before: PartitionRecord | undefined): void {

@@ -11,6 +11,7 @@ import { type CrashMode, FaultyFileSystem } from '../helpers/faulty-file-system.
 import type { MemoryEtcdClient } from '../helpers/memory-etcd.ts';
 import { MemoryIndex } from '../helpers/store-fixture.ts';
 import { BASE_CONFIG, CLUSTER_NAME } from './config.ts';
+import { observeDeletions } from './deletions.ts';
 import { Actor } from './scheduler.ts';
 import { Mount, VOLUME_DIRECTORY } from './volume.ts';
 import type { World } from './world.ts';
@@ -87,15 +88,24 @@ export class SimulatedNode {
   }
 
   /** The node must be stopped. */
-  replaceDisk(): void {
+  replaceDisk(files = new FaultyFileSystem(['/'])): void {
     const { random, scheduler, clock } = this.#world;
     this.#index = new MemoryIndex();
-    this.files = new FaultyFileSystem(['/']);
+    this.files = files;
     this.files.random = random.next;
     this.files.now = () => clock.now();
     this.files.hasSynchronousFiles = random.chance(0.7);
     this.files.schedule = (complete) =>
       (this.actor ?? scheduler.current).setTimer(random.between(0, this.diskDelayMs), complete);
+  }
+
+  /** Returns the function that puts the disk back into its present state. The node must be stopped by then. */
+  snapshotDisk(): () => void {
+    const [image, rows] = [this.files.image(), this.#index.rows()];
+    return () => {
+      this.replaceDisk(FaultyFileSystem.of(image));
+      this.#index.restore(rows);
+    };
   }
 
   /** Shuts down gracefully and starts again. */
@@ -154,7 +164,9 @@ export class SimulatedNode {
       nodeId: this.id,
       clusterId: readClusterId(metadata, config.cluster),
       ...environment,
-      fileSystem: this.files.process(),
+      fileSystem: observeDeletions(this.files, this.files.process(), (path, batches) =>
+        world.onDeletion(this.id, path, batches),
+      ),
       index: this.#index,
       ...world.storeOptions,
     });

@@ -42,6 +42,10 @@ export class World {
   clientReplyLoss = 0;
   /** Two acknowledged copies survive the loss of one disk, but not of two. */
   hasLostDisk = false;
+  /** When an outage damaged a disk. */
+  damagedAtMs = Number.POSITIVE_INFINITY;
+  /** Called when a node has removed batches from a file. */
+  onDeletion: (nodeId: number, path: string, batches: readonly Buffer[]) => void = () => {};
   readonly #backoffs: (() => void)[] = [];
 
   constructor(seed: number) {

@@ -1,0 +1,105 @@
+// Faults that destroy flushed data. A history has at most one, and it always leaves an intact copy of every committed record.
+import { dirname } from 'node:path';
+import type { Fault } from './faults.ts';
+import type { SimulatedNode } from './node.ts';
+import type { World } from './world.ts';
+
+const DAMAGE_EVENTS = [
+  'log.damaged',
+  'log.failed',
+  'log.records-missing',
+  'maintenance.failed',
+  'replica-failed',
+  'replica-truncation-refused',
+];
+/** A few batches. */
+const NEWEST_BYTES = 400;
+
+/** Returns false if the history has had its damage. */
+function beginDamage(world: World): boolean {
+  if (world.hasLostDisk) return false;
+  world.hasLostDisk = true;
+  for (const event of DAMAGE_EVENTS) world.expectedErrors.add(event);
+  return true;
+}
+
+/** The paths of each partition's non-empty segments, in offset order. */
+export function segmentsOf({ files }: SimulatedNode): string[][] {
+  const partitions = new Map<string, string[]>();
+  for (const path of files.paths())
+    if (path.endsWith('.log') && files.bytesOf(path).length > 0)
+      partitions.set(dirname(path), [...(partitions.get(dirname(path)) ?? []), path]);
+  return [...partitions.values()];
+}
+
+/** @param lastBytes limits the choice to the end of the file */
+export function flipBit(world: World, node: SimulatedNode, path: string, lastBytes = Infinity): void {
+  const bytes = node.files.bytesOf(path);
+  const position = bytes.length - 1 - world.random.below(Math.min(bytes.length, lastBytes));
+  bytes[position]! ^= 1 << world.random.below(8);
+  node.files.overwrite(path, bytes);
+  world.trace(`FLIP byte ${position} of ${bytes.length} in ${path} on node ${node.id}`);
+}
+
+function flipNewestRecords(world: World, node: SimulatedNode): void {
+  for (const segments of segmentsOf(node))
+    if (world.random.chance(0.7)) flipBit(world, node, segments.at(-1)!, NEWEST_BYTES);
+}
+
+function flipClosedSegments(world: World, node: SimulatedNode): void {
+  for (const segments of segmentsOf(node))
+    if (segments.length > 1) flipBit(world, node, world.random.pick(segments.slice(0, -1)));
+}
+
+/** Damages nodes during a power failure, usually of the whole cluster. They return first. */
+function damageInOutage(
+  world: World,
+  damaged: readonly SimulatedNode[],
+  damage: (world: World, node: SimulatedNode) => void,
+): undefined {
+  const { random, clock } = world;
+  const stopped = random.chance(0.75) ? world.nodes : damaged;
+  // The leases have expired after a long outage, but not if etcd restarted too.
+  const isLong = random.chance(0.7);
+  for (const node of stopped) {
+    node.powerOff(random.pick(['nothing', 'anything']));
+    if (isLong) world.evict(node.id);
+  }
+  world.damagedAtMs = world.scheduler.nowMs;
+  for (const node of damaged) damage(world, node);
+  for (const node of stopped)
+    clock.setTimer(damaged.includes(node) ? 0 : random.between(0, random.pick([100, 3_000])), () =>
+      node.start(),
+    );
+}
+
+/** Damages two nodes, provided that the third has every committed record. */
+const onTwoNodes =
+  (damage: (world: World, node: SimulatedNode) => void): Fault =>
+  (world, spared) => {
+    const isComplete = [...world.records.values()].every(({ isr }) => isr.includes(spared.id));
+    if (!isComplete || !beginDamage(world)) return undefined;
+    return damageInOutage(
+      world,
+      world.nodes.filter((node) => node !== spared),
+      damage,
+    );
+  };
+
+export const DAMAGE_FAULTS: Readonly<Record<string, Fault>> = {
+  'flipped-tail': (world, node) =>
+    beginDamage(world) ? damageInOutage(world, [node], flipNewestRecords) : undefined,
+  'flipped-segment'(world, node) {
+    if (!beginDamage(world)) return undefined;
+    if (world.random.chance(0.5)) return damageInOutage(world, [node], flipClosedSegments);
+    return void flipClosedSegments(world, node);
+  },
+  'two-flipped-tails': onTwoNodes(flipNewestRecords),
+  'two-flipped-segments': onTwoNodes(flipClosedSegments),
+  /** When the fault ends, the node returns with the disk that it had when the fault began. */
+  'stale-disk'(world, node) {
+    if (!beginDamage(world)) return undefined;
+    const restore = node.snapshotDisk();
+    return () => damageInOutage(world, [node], restore);
+  },
+};
