@@ -154,9 +154,12 @@ export class Connection implements Client, AuthChannel {
     });
   }
 
+  extendConnectDeadline(): void {
+    if (this.isAwaitingConnect) this.#setConnectDeadline(VERIFICATION_TIMEOUT_MS);
+  }
+
   beginVerification(): AbortSignal {
-    if (!this.isAwaitingConnect) return AbortSignal.abort();
-    this.#setConnectDeadline(VERIFICATION_TIMEOUT_MS);
+    if (this.#state === 'ending' || this.#state === 'closed') return AbortSignal.abort();
     this.#verification = new AbortController();
     return this.#verification.signal;
   }
@@ -286,9 +289,10 @@ export class Connection implements Client, AuthChannel {
 
   /** Keeps reading while CONNECT is processed, to notice a client that gives up, but bounds the buffered input. */
   #watchPendingConnect(): void {
-    const { length } = this.#input;
+    const { bytes, start, length } = this.#input;
+    const hasNoWork = length === 0 || bytes[start] === PACKET_TYPE.DISCONNECT << 4;
     if (length > this.context.options.connectBytesMax) this.#socket.pause();
-    else if (length === 0 && this.#socket.readableEnded && this.#verification !== undefined) {
+    else if (hasNoWork && this.#socket.readableEnded && this.#verification !== undefined) {
       this.#closeSilently('the client closed the connection during authentication');
     }
   }

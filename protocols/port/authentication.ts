@@ -3,7 +3,7 @@ import type { Principal, Role, SecurityError } from './security.ts';
 
 export type ScramMechanism = 'scram-sha-256' | 'scram-sha-512';
 export type AuthMechanism = ScramMechanism | 'plain' | 'jwt' | 'mtls';
-export type Origin = Pick<Principal, 'listener' | 'remoteAddress'>;
+export type Origin = Pick<Principal, 'listener' | 'remoteAddress' | 'clientId'>;
 
 export interface Login {
   readonly failed?: undefined;
@@ -37,7 +37,7 @@ export interface Authenticator {
     signal?: AbortSignal,
   ): Promise<Login | LoginFailure>;
   scram(origin: Origin, mechanism: ScramMechanism, signal?: AbortSignal): ScramExchange;
-  jwt(origin: Origin, token: string): Promise<Login | LoginFailure>;
+  jwt(origin: Origin, token: string, signal?: AbortSignal): Promise<Login | LoginFailure>;
   apiToken(origin: Origin, token: string): Promise<Login | LoginFailure>;
   /** @param name from a client certificate that the network layer has verified */
   certificate(origin: Origin, name: string): Login | LoginFailure;

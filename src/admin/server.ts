@@ -18,6 +18,7 @@ import { groupRoutes } from './groups/routes.ts';
 import { decodeBody } from './http/body-text.ts';
 import { type HttpCounters, measureRequests } from './http/counters.ts';
 import { AdminError, errorBody, parserError, toAdminError } from './http/errors.ts';
+import { clientAddress } from './http/forwarded-for.ts';
 import { isHostAllowed } from './http/host-allowlist.ts';
 import { compileWithZod, type HttpServer } from './http/http-server.ts';
 import { closeQueuedResponses } from './http/pipelining.ts';
@@ -180,7 +181,12 @@ function guardEveryRequest(
   server.addHook('onRequest', async (request, reply) => {
     const listener = options.listener();
     const peer = options.peers.get(request.socket)!;
-    request.principal = anonymousPrincipal(listener.name, peer.remoteAddress);
+    const address = clientAddress(
+      peer.remoteAddress,
+      request.headers['x-forwarded-for'],
+      listener.forwardingProxies,
+    );
+    request.principal = anonymousPrincipal(listener.name, address);
     request.certificateName = peer.certificateName;
     reply.header('cache-control', 'no-store').header('x-content-type-options', 'nosniff');
     checkBodySize(request, reply);

@@ -44,6 +44,8 @@ export interface ListenerConfig extends ListenerSecurity {
   readonly connectionsMax: number;
   /** Addresses and CIDR ranges of trusted proxies. Enables the PROXY protocol. */
   readonly proxyTrusted?: readonly string[];
+  /** HTTP: addresses and CIDR ranges of the proxies whose X-Forwarded-For header is trusted. */
+  readonly forwardingProxies?: readonly string[];
   /** New connections per second; 0 = unlimited. */
   readonly connectRateMax?: number;
   readonly origins?: readonly string[];

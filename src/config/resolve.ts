@@ -164,7 +164,9 @@ function resolveListener(listener: ValidatedListener, workingDirectory: string):
     connectionsMax: listener.limits.connections,
     connectRateMax:
       listener.limits.connect_rate ?? (listener.protocol.startsWith('mqtt') ? DEFAULT_CONNECT_RATE : 0),
-    ...(listener.proxy_trusted === undefined ? {} : { proxyTrusted: listener.proxy_trusted }),
+    ...(listener.proxy_trusted === undefined
+      ? {}
+      : { [listener.protocol === 'http' ? 'forwardingProxies' : 'proxyTrusted']: listener.proxy_trusted }),
     ...(listener.origins === undefined ? {} : { origins: listener.origins }),
     ...(listener.hosts === undefined ? {} : { hosts: listener.hosts }),
     ...resolveListenerSecurity(listener, workingDirectory),

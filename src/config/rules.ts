@@ -131,8 +131,8 @@ function* proxyRules(
 ): Generator<RuleViolation> {
   if (proxy_trusted !== undefined) {
     const keyPath = [...path, 'proxy_trusted'];
-    if (protocol !== 'mqtt' && protocol !== 'mqtt-ws') {
-      yield { path: keyPath, message: `does not apply to ${protocol}`, hint: 'MQTT listeners only' };
+    if (protocol !== 'mqtt' && protocol !== 'mqtt-ws' && protocol !== 'http') {
+      yield { path: keyPath, message: `does not apply to ${protocol}`, hint: 'MQTT and HTTP listeners only' };
     }
     for (const text of proxy_trusted) {
       if (!isNetwork(text))

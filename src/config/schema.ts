@@ -46,7 +46,7 @@ export const listenerSchema = z.strictObject({
   ...listenerSecuritySchema.shape,
   proxy_trusted: z.array(z.string()).max(1000).optional().meta({
     description:
-      'MQTT: addresses or CIDR ranges of trusted proxies, which must send a PROXY protocol v1 or v2 header. Connections from other addresses are closed.',
+      'Addresses or CIDR ranges of trusted proxies. MQTT: they must send a PROXY protocol v1 or v2 header, and connections from other addresses are closed. HTTP: their `X-Forwarded-For` header gives the client address.',
     form: 'list of addresses',
   }),
   origins: z.array(z.string()).max(1000).optional().meta({

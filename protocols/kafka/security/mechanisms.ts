@@ -36,7 +36,7 @@ export function startExchange(
       );
     case 'jwt':
       // A bad token fails immediately. Some clients mistake the error challenge of RFC 7628 §3.2.2 for success.
-      return singleStep(parseOAuthBearer, ({ token }) => authenticator.jwt(origin, token));
+      return singleStep(parseOAuthBearer, ({ token }) => authenticator.jwt(origin, token, signal));
     default:
       return authenticator.scram(origin, mechanism, signal);
   }

@@ -5,8 +5,10 @@ import type {
   ListenerSecurity,
   Login,
   LoginFailure,
+  Origin,
   Principal,
   ScramExchange,
+  ScramMechanism,
   Timer,
 } from '../../port/index.ts';
 import { MqttError, notAuthorized, protocolError } from '../errors.ts';
@@ -37,7 +39,9 @@ export interface AuthChannel {
   sendAuth(packet: Buffer): void;
   /** Reads the next AUTH packet before CONNACK. Never settles if the connection closes first. */
   receiveAuth(): Promise<AuthPacket>;
-  /** Extends the CONNECT deadline for a queued password check. The signal aborts when the connection ends. */
+  /** Extends the CONNECT deadline for a queued password check. */
+  extendConnectDeadline(): void;
+  /** The signal aborts when the connection ends. */
   beginVerification(): AbortSignal;
   discardWill(): void;
   fail(error: unknown): void;
@@ -51,6 +55,7 @@ export class Authentication {
   #mechanism: AuthMechanism | undefined;
   /** The Authentication Method of CONNECT. */
   #method = '';
+  #clientId = '';
   #packetBytesMax = 0;
   #login: Login | undefined;
   #reauthentication: ScramExchange | 'verifying' | undefined;
@@ -80,6 +85,7 @@ export class Authentication {
     const hasCertificate = this.#transport.certificateName !== undefined;
     this.#mechanism = selectMechanism(this.#transport.settings, packet, hasCertificate);
     this.#method = packet.authenticationMethod ?? '';
+    this.#clientId = packet.clientId;
     this.#packetBytesMax = packet.packetBytesMax;
     return this.#mechanism !== undefined;
   }
@@ -93,17 +99,24 @@ export class Authentication {
     const { authenticator } = this.#hub;
     const origin = this.#origin();
     const mechanism = this.#mechanism;
-    if (isScram(mechanism)) return this.#exchange(authenticator.scram(origin, mechanism), authenticationData);
+    if (isScram(mechanism)) return this.#exchange(this.#startScram(mechanism), authenticationData);
     if (mechanism === 'plain') {
+      this.#channel.extendConnectDeadline();
       this.#setLogin(
         await authenticator.password(origin, userName, password, this.#channel.beginVerification()),
       );
     } else if (mechanism === 'jwt') {
-      this.#setLogin(await authenticator.jwt(origin, password.toString('utf8')));
+      this.#setLogin(
+        await authenticator.jwt(origin, password.toString('utf8'), this.#channel.beginVerification()),
+      );
     } else if (mechanism === 'mtls') {
       this.#setLogin(authenticator.certificate(origin, this.#transport.certificateName ?? ''));
     }
     return undefined;
+  }
+
+  #startScram(mechanism: ScramMechanism): ScramExchange {
+    return this.#hub.authenticator.scram(this.#origin(), mechanism, this.#channel.beginVerification());
   }
 
   async #exchange(exchange: ScramExchange, message: Buffer): Promise<Buffer> {
@@ -133,7 +146,7 @@ export class Authentication {
     const pending = this.#reauthentication;
     if (pending === 'verifying') throw protocolError('AUTH before the response to the previous AUTH');
     this.#checkAuth(packet, pending === undefined ? AUTH_REASON.RE_AUTHENTICATE : AUTH_REASON.CONTINUE);
-    const exchange = pending ?? this.#hub.authenticator.scram(this.#origin(), mechanism);
+    const exchange = pending ?? this.#startScram(mechanism);
     this.#reauthenticationStep(exchange, packet.data ?? EMPTY).catch((error: unknown) =>
       this.#channel.fail(error),
     );
@@ -216,8 +229,9 @@ export class Authentication {
     this.#channel.sendAuth(packet);
   }
 
-  #origin(): Pick<Principal, 'listener' | 'remoteAddress'> {
-    return { listener: this.#channel.listener, remoteAddress: this.#channel.remoteAddress };
+  #origin(): Origin {
+    const { listener, remoteAddress } = this.#channel;
+    return { listener, remoteAddress, clientId: this.#clientId };
   }
 }
 

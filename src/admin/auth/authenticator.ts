@@ -1,4 +1,5 @@
 // Identifies the caller of a request by its Authorization header, session cookie or client certificate, in that order.
+import { setMaxListeners } from 'node:events';
 import type { Socket } from 'node:net';
 import { fastifyCookie } from '@fastify/cookie';
 import type { FastifyRequest } from 'fastify';
@@ -20,6 +21,7 @@ export class HttpAuthenticator {
   readonly #sessions: Sessions;
   /** Caches each connection's last login, to avoid hashing the password and auditing a login on every request. */
   readonly #lastLogins = new WeakMap<Socket, { readonly key: string; readonly login: Login }>();
+  readonly #closeSignals = new WeakMap<Socket, AbortSignal>();
 
   /** @param listener returns the current configuration, which a reload can change */
   constructor(hub: Hub, listener: () => ListenerConfig) {
@@ -83,10 +85,12 @@ export class HttpAuthenticator {
   }
 
   async #reuseLogin(
-    { socket }: FastifyRequest,
-    key: string,
+    { socket, principal }: FastifyRequest,
+    credential: string,
     verify: () => Promise<Login | LoginFailure>,
   ): Promise<Caller> {
+    // A proxy sends the requests of many clients over one connection.
+    const key = `${principal.remoteAddress} ${credential}`;
     const lastLogin = this.#lastLogins.get(socket);
     if (lastLogin?.key === key && lastLogin.login.isValid()) return { login: lastLogin.login };
     const login = requireLogin(await verify());
@@ -98,10 +102,28 @@ export class HttpAuthenticator {
     const { authenticator } = this.#hub;
     const origin = this.#origin(request);
     if (credentials.kind === 'password')
-      return authenticator.password(origin, credentials.user, credentials.password);
+      return authenticator.password(
+        origin,
+        credentials.user,
+        credentials.password,
+        this.#closeSignal(request),
+      );
     return credentials.kind === 'jwt'
-      ? authenticator.jwt(origin, credentials.token)
+      ? authenticator.jwt(origin, credentials.token, this.#closeSignal(request))
       : authenticator.apiToken(origin, credentials.token);
+  }
+
+  /** Aborts when the request's connection closes. */
+  #closeSignal({ socket }: FastifyRequest): AbortSignal {
+    if (socket.destroyed) return AbortSignal.abort();
+    const existing = this.#closeSignals.get(socket);
+    if (existing !== undefined) return existing;
+    const controller = new AbortController();
+    // Pipelined requests share the signal.
+    setMaxListeners(0, controller.signal);
+    socket.once('close', () => controller.abort());
+    this.#closeSignals.set(socket, controller.signal);
+    return controller.signal;
   }
 
   #origin({ principal: { listener, remoteAddress } }: FastifyRequest): Origin {

@@ -1,6 +1,6 @@
 // Verifies logins for all protocols. Every attempt ends in `#accept`, `#reject` or `#busy`. All three count it, and the
 // first two also write to the audit log.
-import { createHmac, randomBytes } from 'node:crypto';
+import { createHmac, randomBytes, randomUUID } from 'node:crypto';
 import type {
   Authenticator,
   AuthMechanism,
@@ -45,6 +45,7 @@ export class HubAuthenticator implements Authenticator {
   readonly #parts: AuthenticatorParts;
   readonly #counts = new Map<Mechanism, Counts>();
   readonly #fingerprintKey = randomBytes(32);
+  readonly #credentialIds = new WeakMap<Credential, string>();
   #jwtsPending = 0;
 
   constructor(parts: AuthenticatorParts) {
@@ -61,11 +62,13 @@ export class HubAuthenticator implements Authenticator {
       return this.#reject(origin, 'plain', 'malformed');
     // The caller's buffer may be reused while the attempt is queued.
     const candidate = Buffer.from(password);
+    const digest = createHmac('sha256', this.#fingerprintKey).update(candidate).digest('base64');
     const matched = await this.#parts.queue.attempt({
       address: origin.remoteAddress,
       user,
+      clientId: origin.clientId,
       signal,
-      fingerprint: () => createHmac('sha256', this.#fingerprintKey).update(candidate).digest('base64'),
+      fingerprint: () => `${digest}${this.#credentialId(user)}`,
       verify: async () => {
         const credential = this.#credentialsOf(user)[0] ?? this.#parts.factory.decoy(user, 'scram-sha-256');
         return (await verifyPassword(candidate, await credential.hash())) ? credential : undefined;
@@ -89,7 +92,7 @@ export class HubAuthenticator implements Authenticator {
     };
   }
 
-  async jwt(origin: Origin, token: string): Promise<Login | LoginFailure> {
+  async jwt(origin: Origin, token: string, signal?: AbortSignal): Promise<Login | LoginFailure> {
     const { jwtKeys, queue, clock } = this.#parts;
     if (jwtKeys.config === undefined) return this.#reject(origin, 'jwt', 'not-configured');
     if (this.#jwtsPending >= JWTS_PENDING_MAX) return this.#busy('jwt');
@@ -99,9 +102,10 @@ export class HubAuthenticator implements Authenticator {
       if (keys === undefined) return this.#reject(origin, 'jwt', 'malformed');
       if (jwtKeys.keys.size === 0) return this.#busy('jwt');
       // Web Crypto verifies signatures on the thread pool.
-      const result = await queue.hash(origin.remoteAddress, () =>
-        verifyJwt(token, keys, jwtKeys, clock.now()),
+      const result = await queue.hash(origin.remoteAddress, async () =>
+        signal?.aborted ? undefined : verifyJwt(token, keys, jwtKeys, clock.now()),
       );
+      if (result === undefined) return this.#busy('jwt');
       if (typeof result === 'string') return this.#reject(origin, 'jwt', result);
       const isNotDeleted = this.#untilDeleted(result.user);
       return this.#accept(
@@ -169,6 +173,7 @@ export class HubAuthenticator implements Authenticator {
     const reply = await this.#parts.queue.attempt({
       address: origin.remoteAddress,
       user,
+      clientId: origin.clientId,
       signal,
       verify: async () => verifyClientFinal(message, challenge, await credential.hash()),
     });
@@ -176,6 +181,15 @@ export class HubAuthenticator implements Authenticator {
     if (reply === undefined) return this.#rejectPassword(origin, mechanism, user);
     const login = this.#accept(origin, mechanism, user, () => this.#credentialsOf(user).includes(credential));
     return login.failed === undefined ? { reply, login } : login;
+  }
+
+  /** Identifies the credential that password logins are checked against. */
+  #credentialId(user: string): string {
+    const [credential] = this.#credentialsOf(user);
+    if (credential === undefined) return '';
+    const id = this.#credentialIds.get(credential) ?? randomUUID();
+    this.#credentialIds.set(credential, id);
+    return id;
   }
 
   #credentialsOf(user: string): readonly Credential[] {

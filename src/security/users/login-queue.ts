@@ -6,10 +6,17 @@
 // 2. One per address, so that a flood from one address does not queue ahead of others. The check also waits here while the
 //    address is over its budget of wrong passwords, which limits guessing across many names.
 // 3. A global one that limits the number of hashing threads.
+//
+// Devices with an outdated password share the first semaphore with the rest of their fleet, so they are kept out of it:
+// - A password that has failed before is not a new guess. It is rejected without a check, and delays only its own reply.
+// - SCRAM hides the password, so clients whose last login failed enter the queue one at a time. Other clients then wait
+//   for at most one backoff.
+import { createHash } from 'node:crypto';
 import { availableParallelism } from 'node:os';
 import type { Clock } from '../../../protocols/port/index.ts';
 import { Semaphore } from '../../../storage/base/semaphore.ts';
 import { type Budget, Budgets } from '../quotas/budgets.ts';
+import { FailureCounts } from './failure-counts.ts';
 import { KeyedSemaphore } from './keyed-semaphore.ts';
 
 const PENDING_MAX = 50_000;
@@ -19,15 +26,15 @@ const WAIT_MAX_MS = 30_000;
 const BACKOFF_MIN_MS = 100;
 const FAILURES_BEFORE_DOUBLING = 3;
 const GUESSES_PER_ADDRESS_PER_SECOND = 20;
-const FAILURE_MEMORY_MS = 600_000;
-/** The oldest record is dropped when this many exist. */
-const FAILURE_RECORDS_MAX = 50_000;
 
 export interface Attempt<Result> {
   readonly address: string;
   readonly user: string;
+  /** Chosen by the client, so it affects only the order of checks and never their rate. */
+  readonly clientId?: string | undefined;
   /**
-   * Returns a digest of the password, used to recognize repeats. Unset for SCRAM, which does not reveal the password.
+   * Returns a digest of the password and the credential that `verify` would use now. Unset for SCRAM, which does not
+   * reveal the password.
    */
   readonly fingerprint?: () => string;
   readonly signal?: AbortSignal | undefined;
@@ -35,22 +42,15 @@ export interface Attempt<Result> {
   readonly verify: () => Promise<Result | undefined>;
 }
 
-interface Failures {
-  readonly count: number;
-  readonly atMs: number;
-  readonly fingerprint: string | undefined;
-}
-
-/** `backoff` is set after a wrong password. */
 interface Outcome<Result> {
   readonly result: Result | undefined | 'busy';
-  readonly backoff?: Promise<void>;
-  /**
-   * Whether the wrong password equals the previous wrong one. A repeat is not a new guess, so it does not delay other
-   * clients with the same address and user name.
-   */
-  readonly isRepeat?: boolean;
+  /** Set after a wrong password. */
+  readonly replyAtMs?: number;
+  /** Whether the password was checked and wrong. The account's next check then also waits until `replyAtMs`. */
+  readonly isGuess?: boolean;
 }
+
+const BUSY = { result: 'busy' } as const;
 
 /** Leaves at least half of libuv's thread pool for disk flushes. */
 export function hashingThreads(): number {
@@ -64,7 +64,10 @@ export class LoginQueue {
   readonly #accounts = new KeyedSemaphore(1);
   readonly #addresses: KeyedSemaphore;
   readonly #threads: Semaphore;
-  readonly #failures = new Map<string, Failures>();
+  readonly #retries = new KeyedSemaphore(1);
+  readonly #failedAccounts = new FailureCounts();
+  readonly #failedPasswords = new FailureCounts();
+  readonly #failedClients = new FailureCounts();
   readonly #guesses = new Budgets();
   readonly #pendingByAddress = new Map<string, number>();
   #pending = 0;
@@ -88,7 +91,9 @@ export class LoginQueue {
     if (this.#pending >= PENDING_MAX || fromAddress >= PENDING_PER_ADDRESS_MAX) return 'busy';
     this.#countPending(address, 1);
     try {
-      return await this.#verifyInTurn(attempt);
+      const { result, replyAtMs = 0 } = await this.#schedule(attempt);
+      await this.#waitUntil(replyAtMs);
+      return result;
     } finally {
       this.#countPending(address, -1);
     }
@@ -104,79 +109,81 @@ export class LoginQueue {
     this.#isClosed = true;
   }
 
-  async #verifyInTurn<Result>(attempt: Attempt<Result>): Promise<Result | undefined | 'busy'> {
-    const { address, user, signal } = attempt;
-    const account = `${address} ${user}`;
-    const deadlineMs = this.#clock.monotonic() + WAIT_MAX_MS;
-    if (!(await this.#accounts.acquire(account, signal))) return 'busy';
-    let outcome: Outcome<Result>;
+  async #schedule<Result>(attempt: Attempt<Result>): Promise<Outcome<Result>> {
+    const repeat = this.#rejectRepeat(attempt);
+    if (repeat !== undefined) return repeat;
+    const nowMs = this.#clock.monotonic();
+    const inTurn = () => this.#verifyInTurn(attempt, nowMs + WAIT_MAX_MS);
+    if (this.#failedClients.get(clientKey(attempt), nowMs) === 0) return inTurn();
+    const account = accountKey(attempt);
+    if (!(await this.#retries.acquire(account, attempt.signal))) return BUSY;
+    return inTurn().finally(() => this.#retries.release(account));
+  }
+
+  async #verifyInTurn<Result>(attempt: Attempt<Result>, deadlineMs: number): Promise<Outcome<Result>> {
+    const account = accountKey(attempt);
+    if (!(await this.#accounts.acquire(account, attempt.signal))) return BUSY;
     try {
-      outcome = await this.#paced(address, () => this.#verify(attempt, account, deadlineMs));
-      if (!outcome.isRepeat) await outcome.backoff;
+      const outcome = this.#rejectRepeat(attempt) ?? (await this.#verifyPaced(attempt, deadlineMs));
+      // An abort must not end this wait, or a guesser would disconnect instead of waiting for the reply.
+      if (outcome.isGuess) await this.#waitUntil(outcome.replyAtMs ?? 0);
+      return outcome;
     } finally {
       this.#accounts.release(account);
     }
-    await outcome.backoff;
-    return outcome.result;
   }
 
   /**
    * Runs a password check once the address is within its rate limit for wrong passwords. The semaphore key differs from
    * that of {@link hash}, so that wrong passwords do not delay the address's JWT logins.
    */
-  async #paced<Result>(address: string, work: () => Promise<Result>): Promise<Result> {
-    const key = `password ${address}`;
-    await this.#addresses.acquire(key);
+  async #verifyPaced<Result>(attempt: Attempt<Result>, deadlineMs: number): Promise<Outcome<Result>> {
+    const key = `password ${attempt.address}`;
+    if (!(await this.#addresses.acquire(key, attempt.signal))) return BUSY;
     const nowMs = this.#clock.monotonic();
-    await this.#waitUntil(nowMs + this.#guessBudget(address).delayMs(nowMs));
-    return this.#threads.run(work).finally(() => this.#addresses.release(key));
+    await this.#waitUntil(nowMs + this.#guessBudget(attempt.address).delayMs(nowMs));
+    return this.#threads
+      .run(() => this.#verify(attempt, deadlineMs))
+      .finally(() => this.#addresses.release(key));
   }
 
-  async #verify<Result>(
-    { address, signal, verify, fingerprint }: Attempt<Result>,
-    account: string,
-    deadlineMs: number,
-  ): Promise<Outcome<Result>> {
+  async #verify<Result>(attempt: Attempt<Result>, deadlineMs: number): Promise<Outcome<Result>> {
     const startedAtMs = this.#clock.monotonic();
-    if (this.#isClosed || signal?.aborted || startedAtMs > deadlineMs) return { result: 'busy' };
-    const result = await verify();
+    if (this.#isClosed || attempt.signal?.aborted || startedAtMs > deadlineMs) return BUSY;
+    // The credential can change during the check.
+    const password = passwordKey(attempt);
+    const result = await attempt.verify();
     if (result !== undefined) {
-      this.#resetBackoff(account);
+      this.#failedAccounts.delete(accountKey(attempt));
+      this.#failedClients.delete(clientKey(attempt));
       return { result };
     }
-    const { delayMs, isRepeat } = this.#recordFailure(account, fingerprint?.());
-    if (!isRepeat && delayMs > 0) this.#guessBudget(address).charge(1, this.#clock.monotonic());
-    return { result, isRepeat, backoff: this.#waitUntil(startedAtMs + delayMs) };
+    const nowMs = this.#clock.monotonic();
+    if (password !== undefined) this.#failedPasswords.add(password, nowMs);
+    this.#failedClients.add(clientKey(attempt), nowMs);
+    const delayMs = this.#backoffMs(this.#failedAccounts.add(accountKey(attempt), nowMs));
+    if (delayMs > 0) this.#guessBudget(attempt.address).charge(1, nowMs);
+    return { result, isGuess: true, replyAtMs: startedAtMs + delayMs };
+  }
+
+  /** Returns undefined unless the attempt's password has recently failed against the current credential. */
+  #rejectRepeat(attempt: Attempt<unknown>): Outcome<never> | undefined {
+    const password = passwordKey(attempt);
+    const nowMs = this.#clock.monotonic();
+    if (password === undefined || this.#failedPasswords.get(password, nowMs) === 0) return undefined;
+    const delayMs = this.#backoffMs(this.#failedPasswords.add(password, nowMs));
+    return { result: undefined, replyAtMs: nowMs + delayMs };
   }
 
   #guessBudget(address: string): Budget {
     return this.#guesses.get(address, 'guesses', GUESSES_PER_ADDRESS_PER_SECOND, this.#clock.monotonic());
   }
 
-  /**
-   * Resets the failure count after a successful login. The fingerprint is kept, because another device on the same
-   * account may still be retrying an outdated password.
-   */
-  #resetBackoff(account: string): void {
-    const last = this.#failures.get(account);
-    if (last !== undefined) this.#failures.set(account, { ...last, count: 0 });
-  }
-
-  #recordFailure(account: string, fingerprint: string | undefined): { delayMs: number; isRepeat: boolean } {
-    const atMs = this.#clock.monotonic();
-    const last = this.#failures.get(account);
-    const count = last !== undefined && atMs - last.atMs < FAILURE_MEMORY_MS ? last.count + 1 : 1;
-    this.#failures.delete(account);
-    if (this.#failures.size >= FAILURE_RECORDS_MAX)
-      this.#failures.delete(this.#failures.keys().next().value!);
-    this.#failures.set(account, { count, atMs, fingerprint });
-    return {
-      delayMs: Math.min(
-        this.backoffMaxMs,
-        BACKOFF_MIN_MS * 2 ** Math.max(0, count - FAILURES_BEFORE_DOUBLING),
-      ),
-      isRepeat: fingerprint !== undefined && fingerprint === last?.fingerprint,
-    };
+  #backoffMs(failures: number): number {
+    return Math.min(
+      this.backoffMaxMs,
+      BACKOFF_MIN_MS * 2 ** Math.max(0, failures - FAILURES_BEFORE_DOUBLING),
+    );
   }
 
   async #waitUntil(atMs: number): Promise<void> {
@@ -190,4 +197,19 @@ export class LoginQueue {
     if (count === 0) this.#pendingByAddress.delete(address);
     else this.#pendingByAddress.set(address, count);
   }
+}
+
+function accountKey({ address, user }: Attempt<unknown>): string {
+  return `${address} ${user}`;
+}
+
+function passwordKey(attempt: Attempt<unknown>): string | undefined {
+  return attempt.fingerprint && `${attempt.fingerprint()} ${accountKey(attempt)}`;
+}
+
+/** A digest, because a client ID can have 65,535 bytes. */
+function clientKey(attempt: Attempt<unknown>): string {
+  return createHash('sha256')
+    .update(`${accountKey(attempt)}\0${attempt.clientId ?? ''}`)
+    .digest('base64');
 }

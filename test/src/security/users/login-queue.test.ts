@@ -38,14 +38,63 @@ test('delays neither other users at the address nor the user at other addresses'
   expect(await attempt({ address: 'office' })).toBe('ok');
 });
 
-test('delays a shared user name only once for devices that repeat an outdated password', async () => {
+test('delays a shared user name only once for each outdated password', async () => {
   const { attempt, advance } = setUp();
-  const right = Array.from({ length: 20 }, () => {
-    void attempt({ ...WRONG, fingerprint: () => 'old' });
+  const retryFleet = () => {
+    for (let device = 0; device < 20; device++)
+      void attempt({ ...WRONG, fingerprint: () => `old ${device % 2}` });
     return attempt();
-  });
+  };
+  const first = retryFleet();
   await advance(100);
-  expect(new Set(await Promise.all(right))).toEqual(new Set(['ok']));
+  await advance(100);
+  expect(await first).toBe('ok');
+  expect(await retryFleet()).toBe('ok');
+});
+
+test('slows the replies to a repeated password without checking it again', async () => {
+  const { clock, queue, attempt, advance } = setUp();
+  const startMs = clock.now();
+  let checks = 0;
+  const repeats = Array.from({ length: 5 }, () =>
+    attempt({ fingerprint: () => 'old', verify: async () => void checks++ }).then(
+      () => clock.now() - startMs,
+    ),
+  );
+  while (queue.pending > 0) await advance(100).then(() => settle());
+  expect([await Promise.all(repeats), checks]).toEqual([[100, 200, 200, 300, 500], 1]);
+});
+
+test('admits a client after one backoff while clients that failed before retry, at the same guessing rate', async () => {
+  const { queue, attempt, advance } = setUp();
+  let checks = 0;
+  const retryFleet = () => {
+    for (let device = 0; device < 20; device++)
+      void attempt({ clientId: `stale ${device}`, verify: async () => void checks++ });
+  };
+  retryFleet();
+  while (queue.pending > 0) await advance(800);
+  retryFleet();
+  await settle();
+  const right = attempt({ clientId: 'current' });
+  expect(checks).toBe(21);
+  await advance(800);
+  expect(await right).toBe('ok');
+});
+
+test('keeps the backoff of a guess whose client has disconnected', async () => {
+  const { attempt, advance } = setUp();
+  const abort = new AbortController();
+  void attempt({ ...WRONG, signal: abort.signal });
+  await settle();
+  abort.abort();
+  let checks = 0;
+  const next = attempt({ clientId: 'other', verify: async () => ++checks });
+  await advance(99);
+  await settle();
+  expect(checks).toBe(0);
+  await advance(1);
+  expect(await next).toBe(1);
 });
 
 test('paces wrong passwords for many names from one address, but not their repeats', async () => {
@@ -64,7 +113,7 @@ test('paces wrong passwords for many names from one address, but not their repea
   while (queue.pending > 0) await advance(1000);
   tryNames();
   expect(await attempt()).toBe('ok');
-  expect(verified).toBe(200);
+  expect(verified).toBe(100);
 });
 
 test('keeps to the thread limit and lets another address pass a backlog', async () => {
