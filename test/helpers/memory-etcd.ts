@@ -171,6 +171,8 @@ export class MemoryEtcdClient implements Etcd {
   areWatchesStalled = false;
   /** Reads time out. Together with stalled watches, this freezes the cache while writes and leases work. */
   areReadsLost = false;
+  /** While set, reads return etcd's state at this revision, as some releases can after a pause. */
+  staleRevision: number | undefined;
   readonly #server: MemoryEtcd;
   readonly #clock: Clock;
   readonly #watchEnders = new Set<() => void>();
@@ -189,6 +191,7 @@ export class MemoryEtcdClient implements Etcd {
     this.faultOf = undefined;
     this.areWatchesStalled = false;
     this.areReadsLost = false;
+    this.staleRevision = undefined;
     this.releaseHeld();
   }
 
@@ -201,7 +204,12 @@ export class MemoryEtcdClient implements Etcd {
   }
 
   range(request: RangeRequest): Promise<RangeResult> {
-    return this.#call(() => this.#server.range(request), this.areReadsLost ? 'lost-request' : undefined);
+    const revision = request.atRevision === undefined ? this.staleRevision : undefined;
+    const read = () =>
+      revision === undefined
+        ? this.#server.range(request)
+        : { ...this.#server.range({ ...request, atRevision: revision }), revision };
+    return this.#call(read, this.areReadsLost ? 'lost-request' : undefined);
   }
 
   transact(transaction: EtcdTransaction): Promise<EtcdTransactionResult> {

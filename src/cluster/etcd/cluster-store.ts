@@ -41,6 +41,8 @@ export interface ClusterStore extends MetaStore {
   onChange(listener: (changes: readonly MetaChange[]) => void): () => void;
   /** Waits until the cache includes every transaction that completed before the call. False if etcd is unreachable. */
   sync(): Promise<boolean>;
+  /** Like `sync`, but immune to stale reads. It reloads every key, so use it only before concluding that etcd has lost writes. */
+  confirm(): Promise<boolean>;
   /** Monotonic time of the last response from etcd. */
   readonly lastContactMs: number;
   /** Whether etcd refused writes with its NOSPACE alarm at the last periodic check. */

@@ -113,6 +113,10 @@ class EtcdStore implements ClusterStore {
     return (await withDeadline(this.#session.clock, SYNC_TIMEOUT_MS, this.#mirror.sync())) === undefined;
   }
 
+  async confirm(): Promise<boolean> {
+    return (await this.#mirror.confirm()) === undefined;
+  }
+
   async revision(): Promise<number> {
     this.#unwrap(await this.#mirror.sync());
     return this.cachedRevision;
@@ -148,15 +152,17 @@ class EtcdStore implements ClusterStore {
 
   async transact(transaction: LeasedTransaction): Promise<TransactResult> {
     const request = this.#encode(transaction);
-    return this.#outcomeOf(await this.#session.call((etcd) => etcd.transact(request)));
+    return this.#outcomeOf(await this.#write(request));
   }
 
   async settle(transaction: LeasedTransaction): Promise<TransactResult> {
     const request = this.#encode(transaction);
-    const result = await this.#retry(() => this.#session.call((etcd) => etcd.transact(request)));
+    const result = await this.#retry(() => this.#write(request));
     if (result instanceof EtcdError && result.code === 'invalid') throw result;
     const failure = await this.#retry(() =>
-      result instanceof EtcdError ? this.#mirror.sync() : this.#mirror.reach(result.revision),
+      result instanceof EtcdError
+        ? this.#mirror.sync()
+        : this.#mirror.reach(result.revision, result.failedKey === undefined && request.put.length > 0),
     );
     return this.#outcomeOf(failure ?? result);
   }
@@ -175,6 +181,14 @@ class EtcdStore implements ClusterStore {
   async close(): Promise<void> {
     this.#session.close();
     this.#mirror.close();
+  }
+
+  async #write(request: EtcdTransaction): Promise<EtcdTransactionResult | EtcdError> {
+    while (this.#mirror.isInDoubt) {
+      const failure = await this.#mirror.sync();
+      if (failure !== undefined) return failure;
+    }
+    return this.#session.call((etcd) => etcd.transact(request));
   }
 
   async #increase(key: string, count: number): Promise<number> {

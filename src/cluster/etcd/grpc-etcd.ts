@@ -27,7 +27,7 @@ import {
 export function connectEtcd({ endpoints, tls, login }: EtcdConfig, clock: Clock): Etcd {
   const context = tls && loadTlsFiles(tls);
   return new GrpcEtcd(
-    endpoints.map((address) => new EtcdMember(address, context, login)),
+    endpoints.map((address) => new EtcdMember(address, context, login, clock)),
     clock,
   );
 }

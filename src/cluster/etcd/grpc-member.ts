@@ -1,16 +1,10 @@
 // The gRPC connection to one etcd member, with its authentication token.
-import { isIP } from 'node:net';
-import { checkServerIdentity, type SecureContext } from 'node:tls';
-import {
-  Client,
-  type ClientDuplexStream,
-  credentials,
-  Metadata,
-  type ServiceError,
-  status,
-} from '@grpc/grpc-js';
+import type { SecureContext } from 'node:tls';
+import { type ClientDuplexStream, Metadata, type ServiceError, status } from '@grpc/grpc-js';
+import type { Clock } from '../../../storage/index.ts';
 import { type Address, formatAddress } from '../../config/address.ts';
 import type { EtcdConfig } from '../../config/cluster.ts';
+import { Channel } from './channel.ts';
 import { EtcdError, type EtcdErrorCode } from './etcd.ts';
 import { type Method, methodDefinition, type Responses } from './grpc-schema.ts';
 
@@ -21,42 +15,21 @@ const LOGIN_TIMEOUT_MS = 5000;
 const STALE_TOKEN = /invalid auth token|revision (?:of auth store|in header) is old|user name is empty/;
 const NO_SPACE_ADVICE = '; see "Free space in etcd" in docs/cluster-operations.md';
 
-const CHANNEL_OPTIONS = {
-  'grpc.enable_channelz': 0,
-  'grpc.enable_http_proxy': 0,
-  'grpc.enable_retries': 0,
-  'grpc.service_config_disable_resolution': 1,
-  'grpc.use_local_subchannel_pool': 1,
-  'grpc.dns_min_time_between_resolutions_ms': 1000,
-  'grpc.initial_reconnect_backoff_ms': 100,
-  'grpc.max_reconnect_backoff_ms': 1000,
-  // By default, etcd closes connections that ping more often than every 5 s.
-  'grpc.keepalive_time_ms': 10_000,
-  'grpc.keepalive_timeout_ms': 5000,
-  'grpc.max_receive_message_length': 64 * 1024 ** 2,
-};
-
 export class EtcdMember {
   readonly #address: string;
-  readonly #client: Client;
+  readonly #openChannel: () => Channel;
   readonly #login: EtcdConfig['login'];
+  #channel: Channel;
+  #isClosed = false;
   /** Undefined before a login; empty if etcd has authentication disabled. */
   #token: string | undefined;
   #loggingIn: Promise<void> | undefined;
 
-  constructor(address: Address, tls: SecureContext | undefined, login: EtcdConfig['login']) {
+  constructor(address: Address, tls: SecureContext | undefined, login: EtcdConfig['login'], clock: Clock) {
     this.#address = formatAddress(address);
     this.#login = login;
-    const security = tls
-      ? credentials.createFromSecureContext(tls, {
-          checkServerIdentity: (_, certificate) => checkServerIdentity(address.host, certificate),
-        })
-      : credentials.createInsecure();
-    this.#client = new Client(`dns:${this.#address}`, security, {
-      ...CHANNEL_OPTIONS,
-      // grpc-js always sends a TLS server name, which must not be an IP address (RFC 6066 §3).
-      ...(tls && isIP(address.host) !== 0 && { 'grpc.ssl_target_name_override': 'etcd' }),
-    });
+    this.#openChannel = () => new Channel(address, tls, clock);
+    this.#channel = this.#openChannel();
   }
 
   /** Sends one request, and repeats it only if etcd rejected the token. */
@@ -79,11 +52,17 @@ export class EtcdMember {
   /** Uses the token of the last call. etcd cancels the watch if it is missing or stale. */
   openWatchStream(): ClientDuplexStream<object, Responses['Watch']> {
     const { path, requestSerialize, responseDeserialize } = methodDefinition('Watch');
-    return this.#client.makeBidiStreamRequest(path, requestSerialize, responseDeserialize, this.#metadata());
+    return this.#channel.client.makeBidiStreamRequest(
+      path,
+      requestSerialize,
+      responseDeserialize,
+      this.#metadata(),
+    );
   }
 
   close(): void {
-    this.#client.close();
+    this.#isClosed = true;
+    this.#channel.client.close();
   }
 
   async #logIn({ user, password }: NonNullable<EtcdConfig['login']>): Promise<void> {
@@ -103,16 +82,25 @@ export class EtcdMember {
     timeoutMs: number,
   ): Promise<Responses[Name]> {
     const { path, requestSerialize, responseDeserialize } = methodDefinition(method);
+    if (this.#channel.isUnresponsive && !this.#isClosed) {
+      this.#channel.abandon();
+      this.#channel = this.#openChannel();
+    }
+    const channel = this.#channel;
     try {
       return await new Promise((resolve, reject) => {
-        this.#client.makeUnaryRequest(
+        channel.client.makeUnaryRequest(
           path,
           requestSerialize,
           responseDeserialize,
           request,
           this.#metadata(),
           { deadline: Date.now() + timeoutMs },
-          (error, response) => (error ? reject(error) : resolve(response!)),
+          (error, response) => {
+            channel.onCallEnded(error?.code ?? status.OK);
+            if (error) reject(error);
+            else resolve(response!);
+          },
         );
       });
     } catch (error) {

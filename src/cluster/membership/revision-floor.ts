@@ -20,6 +20,8 @@ import { isLayoutKey, layoutRevisionOf } from './layout.ts';
 const COPY_DELAY_MS = 1000;
 const COPY_DELAY_PER_KEY_MS = 0.1;
 
+export const UNCONFIRMED_MESSAGE = 'etcd did not confirm its revision; check its health, and try again';
+
 const cachedMark = (metadata: ClusterStore, nodeId: number) =>
   Number(metadata.cached(markKey(nodeId))?.value ?? 0);
 
@@ -73,7 +75,10 @@ export class RevisionFloor {
   /** @throws ClusterError if etcd is older than the data directory */
   static async open(context: NodeContext, store: LogStore): Promise<RevisionFloor> {
     const floor = new RevisionFloor(context, store, await store.metadataRevision.read());
-    const problem = floor.#findProblem();
+    if (floor.#findProblem() === undefined) return floor;
+    const problem = (await context.metadata.confirm())
+      ? floor.#findProblem()
+      : (context.metadata.failure ?? UNCONFIRMED_MESSAGE);
     if (problem === undefined) return floor;
     await floor.close();
     throw new ClusterError(problem);

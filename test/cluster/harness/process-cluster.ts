@@ -20,6 +20,7 @@ export interface ClusterOptions extends HubSettings {
   /** Defaults to 3, as does `etcdMembers`. */
   readonly nodes?: number;
   readonly etcdMembers?: number;
+  readonly etcdFlags?: readonly string[];
   /** Enables `links`. Without proxies, nodes connect directly, with TLS and a shared secret. */
   readonly isProxied?: boolean;
   /** Replaces `cluster init` on the first hub. The caller then starts the hubs. */
@@ -60,7 +61,7 @@ export class ProcessCluster {
     const directory = mkdtempSync(join(tmpdir(), 'polylog-cluster-'));
     const cluster = new ProcessCluster(
       directory,
-      await EtcdCluster.start(directory, { members: etcdMembers }),
+      await EtcdCluster.start(directory, { members: etcdMembers, flags: options.etcdFlags ?? [] }),
       options,
     );
     try {

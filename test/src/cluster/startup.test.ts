@@ -51,3 +51,27 @@ it.each([
 ])('gives up if etcd never answers a write of %s', async (key, message) => {
   await expect(start(key, () => 'lost-request')).rejects.toThrow(message);
 });
+
+it('does not take a stale first read for a restored etcd', async () => {
+  const node = await start('none', () => undefined);
+  const staleRevision = cluster.etcd.revision - 2;
+  await clock.fastForward(node.stop());
+  const client = Object.assign(cluster.etcd.connect(), { staleRevision });
+  vi.spyOn(cluster.etcd, 'connect').mockReturnValueOnce(client);
+  client.faultOf = ({ delete: deleted }) => {
+    if (deleted.length > 0) client.heal();
+    return undefined;
+  };
+  client.areWatchesStalled = true;
+  expect((await clock.fastForward(cluster.start(1))).broker.hub.cluster.nodes()).toHaveLength(1);
+});
+
+it('fails at once if etcd is out of space', async () => {
+  clock = new PacedClock();
+  cluster = await startCluster({ nodes: 0, clock });
+  cluster.etcd.isOutOfSpace = true;
+  await expect(cluster.start(1)).rejects.toMatchObject({
+    code: 'cluster',
+    message: expect.stringContaining('space exceeded'),
+  });
+});

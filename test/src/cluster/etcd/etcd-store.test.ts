@@ -95,6 +95,78 @@ test('a store that sees the revision decrease never writes again', async () => {
   await expect(put(store, 'a', 2)).rejects.toThrow('restored or replaced');
 });
 
+const writeElsewhere = () =>
+  server.transact({ compare: [], put: [{ key: '/other', value: '' }], delete: [], leaseId: undefined });
+
+test.each(['working', 'stalled', 'broken'])(
+  'stale reads neither stop a store nor hide a write, with a %s watch',
+  async (watch) => {
+    const [{ etcd, store }, other] = [await join(), await join()];
+    etcd.staleRevision = server.revision;
+    await store.settle({ put: [{ key: 'a', value: 1 }] });
+    etcd.areWatchesStalled = watch !== 'working';
+    if (watch === 'broken') etcd.breakWatches();
+    await put(other.store, 'a', 2);
+    expect([await store.sync(), store.cached('a')?.value]).toEqual([true, 2]);
+    expect(await store.settle({ put: [{ key: 'b', value: 1 }] })).toMatchObject({ outcome: 'applied' });
+    expect([store.cached('b')?.value, store.failure]).toEqual([1, undefined]);
+  },
+);
+
+test('a restore is detected, without a write, although its revision rises before the confirmation', async () => {
+  const { etcd, store } = await join();
+  await put(store, 'a', 1);
+  const backup = server.entries.get('/polylog/test/a')!;
+  await store.settle({ put: [{ key: 'a', value: 2 }] });
+  server.entries.set(backup.key, backup);
+  server.revision -= 1;
+  etcd.faultOf = vi.fn().mockReturnValueOnce('lost-request');
+  expect([await store.sync(), store.failure]).toEqual([false, undefined]);
+  writeElsewhere();
+  await expect(put(store, 'b', 1)).rejects.toThrow('restored or replaced');
+  expect(server.entries.has('/polylog/test/b')).toBe(false);
+});
+
+test('other writers cause one scan of the prefix, and few writes while the store is idle', async () => {
+  const { etcd, store } = await join();
+  await store.settle({ put: [{ key: 'a', value: 1 }] });
+  const [reads, onChange] = [vi.spyOn(etcd, 'range'), vi.fn()];
+  store.onChange(onChange);
+  for (let round = 0; round < 10; round++) {
+    const { revision } = writeElsewhere();
+    expect(await store.revision()).toBeGreaterThanOrEqual(revision);
+  }
+  const { revision } = server;
+  for (let second = 0; second < 20; second++) {
+    writeElsewhere();
+    await clock.elapse(1000);
+  }
+  expect(server.revision - revision - 20).toBeLessThanOrEqual(4);
+  expect(reads.mock.calls.filter(([{ limit }]) => limit > 1)).toHaveLength(1);
+  expect([store.cachedList('').length, onChange.mock.calls]).toEqual([1, []]);
+});
+
+test('without other writers, a sync writes nothing', async () => {
+  const [{ store }, other] = [await join(), await join()];
+  for (let value = 0; value < 10; value++) await Promise.all([put(other.store, 'a', value), store.sync()]);
+  await clock.elapse(20_000);
+  expect([...server.entries.keys()]).toEqual(['/polylog/test/a']);
+});
+
+test('the NOSPACE alarm is reported while it lasts, and syncs still succeed', async () => {
+  const { store } = await join();
+  server.isOutOfSpace = true;
+  for (let round = 0; round < 2; round++) {
+    server.revision++;
+    expect(await store.sync()).toBe(true);
+  }
+  await clock.elapse(6000);
+  expect(store.isOutOfSpace).toBe(true);
+  server.isOutOfSpace = false;
+  await clock.elapse(6000);
+  expect(store.isOutOfSpace).toBe(false);
+});
+
 test('a StoredMap with a stalled watch deletes an entry that another node has just added', async () => {
   const [stale, other] = [await join(), await join()];
   const map = await openNumberMap(stale.store);
@@ -121,6 +193,10 @@ test.each([1, 2, 3])(
       for (const { key, value } of changes) notified.set(key, value);
     });
     const model = new Map<string, unknown>();
+    server.observers.add(([event]) => {
+      const isBarrier = event!.key === '/polylog/test/';
+      if (isBarrier) snapshots.set(event!.revision, describe(model));
+    });
     const syncs: Promise<boolean>[] = [];
     etcd.faultRate = 0.03;
     for (let step = 0; step < 500; step++) {
