@@ -1,9 +1,12 @@
 // The composition root: registers the protocol front ends and starts a broker. The front ends are large, so to shorten
 // startup they are imported while the stores wait for disk I/O.
+
 import { guardHooks } from '../protocols/mqtt/guarded-hooks.ts';
 import type { Hooks } from '../protocols/mqtt/hooks.ts';
+import { memoryLimits } from '../protocols/mqtt/limits/memory-limits.ts';
 import type { Logger } from '../protocols/port/index.ts';
 import type { BrokerConfig } from './config/broker-config.ts';
+import { availableMemory } from './config/memory.ts';
 import type { FrontEndFactory } from './lifecycle/front-ends.ts';
 import { type Broker, type BrokerOptions, runBroker } from './lifecycle/running-broker.ts';
 
@@ -24,8 +27,9 @@ const frontEnds = ({ mqttHooks = {} }: StartOptions): readonly FrontEndFactory[]
     transports: ['mqtt-ws'],
     create: async (hub, config) => {
       const hooks = guardHooks(mqttHooks, hub.log);
-      const frontEnd = (await importMqtt()).createMqttFrontEnd(hub, config.mqtt, hooks);
-      return { frontEnd, reconfigure: ({ mqtt }) => frontEnd.reconfigure(mqtt) };
+      const limits = memoryLimits(config.memory ?? availableMemory());
+      const frontEnd = (await importMqtt()).createMqttFrontEnd(hub, { ...limits, ...config.mqtt }, hooks);
+      return { frontEnd, reconfigure: ({ mqtt }) => frontEnd.reconfigure({ ...limits, ...mqtt }) };
     },
   },
 ];

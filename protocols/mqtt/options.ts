@@ -1,10 +1,11 @@
 // Limits and timeouts of the MQTT front end. Most come from the `[mqtt]` configuration section.
 
 import type { BridgeOptions } from '../port/index.ts';
+import { type MemoryLimits, memoryLimits } from './limits/memory-limits.ts';
 import type { CopiedHeaders } from './mapping/mappings.ts';
 import type { MappingRule } from './mapping/rule.ts';
 
-export interface MqttOptions {
+export interface MqttOptions extends MemoryLimits {
   /** Mapping rules in priority order, already validated by mapping/conflicts.ts. */
   readonly mappings: readonly MappingRule[];
   readonly bridges: readonly BridgeOptions[];
@@ -32,13 +33,9 @@ export interface MqttOptions {
   readonly topicAliasMaximum: number;
   readonly subscriptionsMax: number;
   readonly sharedGroupsMax: number;
-  /** Limit on the estimated memory of all subscriptions. */
-  readonly subscriptionBytesTotalMax: number;
   readonly retainedCountMax: number;
   /** Maximum bytes of payload and properties per retained message. */
   readonly retainedSizeMax: number;
-  /** Limit on the estimated memory of the retained message index. */
-  readonly retainedIndexBytesMax: number;
   /** Size of the LRU cache of retained messages. */
   readonly retainedCacheBytesMax: number;
   /** Maximum number of levels in a topic name or filter. */
@@ -60,9 +57,8 @@ export interface MqttOptions {
   readonly connectBytesMax: number;
   readonly connectTimeoutMs: number;
   readonly clientIdBytesMax: number;
-  /** Payload bytes awaiting storage, per connection and in total, above which reading pauses. */
+  /** Packet bytes awaiting storage, per connection, above which reading pauses. */
   readonly unstoredBytesMax: number;
-  readonly unstoredBytesTotalMax: number;
   /** Pending output above which message delivery to a client pauses. */
   readonly outputBytesMax: number;
   /** Pending output above which reading from a client pauses. Bounds unread responses. */
@@ -74,6 +70,7 @@ export interface MqttOptions {
 }
 
 export const DEFAULT_OPTIONS: MqttOptions = {
+  ...memoryLimits({ totalBytes: 8 * 1024 ** 3, heapBytes: 4 * 1024 ** 3 }),
   mappings: [],
   bridges: [],
   copiedHeaders: 'follow',
@@ -89,10 +86,8 @@ export const DEFAULT_OPTIONS: MqttOptions = {
   sharedGroupsMax: 1000,
   topicAliasMaximum: 32,
   subscriptionsMax: 10_000,
-  subscriptionBytesTotalMax: 512 * 1024 * 1024,
   retainedCountMax: 1_000_000,
   retainedSizeMax: 1024 * 1024,
-  retainedIndexBytesMax: 1024 * 1024 * 1024,
   retainedCacheBytesMax: 16 * 1024 * 1024,
   topicLevelsMax: 128,
   topicBytesMax: 65_535,
@@ -106,7 +101,6 @@ export const DEFAULT_OPTIONS: MqttOptions = {
   connectTimeoutMs: 10_000,
   clientIdBytesMax: 1024,
   unstoredBytesMax: 4 * 1024 * 1024,
-  unstoredBytesTotalMax: 128 * 1024 * 1024,
   outputBytesMax: 1024 * 1024,
   unreadBytesMax: 2 * 1024 * 1024,
   followBytesMax: 256 * 1024,

@@ -1,4 +1,5 @@
 // Quotas: rate limits per user and client id, shared by every protocol.
+import type { FairShare } from '../../storage/base/fair-share.ts';
 import type { Principal, SecurityError } from './security.ts';
 
 /** The byte rates are Kafka's (KIP-13). The message rate counts records and MQTT publishes. */
@@ -13,8 +14,13 @@ export interface QuotaEntity {
   readonly clientId?: string | undefined;
 }
 
+/** Limits on what one user holds at a time. */
+export type CapKey = 'connections_max' | 'sessions_max' | 'subscriptions_max' | 'retained_bytes_max';
+
 export interface Quota extends QuotaEntity {
   readonly rates: QuotaRates;
+  /** Only in a quota of the configuration file that has no client ID. */
+  readonly caps?: { readonly [Key in CapKey]?: number | undefined };
 }
 
 export interface QuotaView extends Quota {
@@ -39,6 +45,10 @@ export interface Quotas {
   /** False while no quota exists. Hot paths then skip metering. */
   readonly active: boolean;
   meter(principal: Principal, clientId: string): QuotaMeter;
+  /** Infinity if the user has no such cap. */
+  cap(principal: Principal, key: CapKey): number;
+  /** This node's connections by user name, over all listeners. */
+  readonly connections: Pick<FairShare, 'heldBy' | 'take' | 'release'>;
   list(): readonly QuotaView[];
   /**
    * Changes some rates of an entity. Removing its last rate deletes the entity. The change is stored and in effect when

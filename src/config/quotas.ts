@@ -1,6 +1,6 @@
 // The `[[quota]]` tables: schema, cross-field rules and conversion.
 import * as z from 'zod';
-import type { Quota } from '../../protocols/port/index.ts';
+import type { CapKey, Quota } from '../../protocols/port/index.ts';
 import {
   entityId,
   NAME_LENGTH_MAX,
@@ -13,6 +13,17 @@ import { GIB, size } from './value-kinds.ts';
 
 const name = z.string().min(1).max(NAME_LENGTH_MAX);
 const byteRate = size(1, 1024 * GIB);
+
+const count = z.int().min(0).optional();
+
+const caps = {
+  connections_max: count.meta({ description: "The user's connections to each node, over all protocols." }),
+  sessions_max: count.meta({ description: "The user's persistent MQTT sessions, connected or offline." }),
+  subscriptions_max: count.meta({ description: "The MQTT subscriptions of all the user's sessions." }),
+  retained_bytes_max: size(0, 1024 * 1024 * GIB)
+    .optional()
+    .meta({ description: 'Stored size of the retained messages that the user published over MQTT.' }),
+} satisfies Record<CapKey, unknown>;
 
 export const quotaSchema = z.strictObject({
   user: name
@@ -30,14 +41,17 @@ export const quotaSchema = z.strictObject({
     .min(1)
     .optional()
     .meta({ description: 'Messages written per second over Kafka, MQTT and HTTP together.' }),
+  ...caps,
 });
 
 export const quotasSchema = z.array(quotaSchema).max(QUOTAS_MAX).prefault([]);
 
 type ValidatedQuota = z.output<typeof quotaSchema>;
 
-export function resolveQuota({ user, client_id: clientId, ...rates }: ValidatedQuota): Quota {
-  return { user, clientId, rates };
+export function resolveQuota({ user, client_id: clientId, ...limits }: ValidatedQuota): Quota {
+  const select = (isCap: boolean) => Object.entries(limits).filter(([key]) => key in caps === isCap);
+  const quota = { user, clientId, rates: Object.fromEntries(select(false)) };
+  return select(true).length === 0 ? quota : { ...quota, caps: Object.fromEntries(select(true)) };
 }
 
 export function* quotaRules(
@@ -57,8 +71,18 @@ export function* quotaRules(
     else if (seen.has(entityId(quota)))
       yield { path, message: 'has the same user and client_id as an earlier quota', hint: 'merge the two' };
     seen.add(entityId(quota));
-    if (QUOTA_KEYS.every((key) => quota.rates[key] === undefined))
-      yield { path, message: 'has no rate', hint: `set one of ${QUOTA_KEYS.join(', ')}` };
+    if (quota.caps === undefined && QUOTA_KEYS.every((key) => quota.rates[key] === undefined))
+      yield {
+        path,
+        message: 'has no rate',
+        hint: `set one of ${[...QUOTA_KEYS, ...Object.keys(caps)].join(', ')}`,
+      };
+    if (quota.caps !== undefined && quota.clientId !== undefined)
+      yield {
+        path: [...path, 'client_id'],
+        message: `cannot be combined with ${Object.keys(quota.caps).join(', ')}, because caps apply to a whole user`,
+        hint: 'move the caps to a quota that has only a user',
+      };
     if (!isSecured && needsAuthentication(quota))
       yield {
         path: [...path, 'user'],

@@ -1,6 +1,8 @@
 // Security services for a hub whose listeners have no `auth`. Everything is allowed, and users and rules cannot be
 // stored, because they would not be enforced.
+
 import type { LoginFailure, Security, SecurityError } from '../../protocols/port/index.ts';
+import { FairShare } from '../../storage/base/fair-share.ts';
 import { UNLIMITED } from './quotas/meter.ts';
 
 const DISABLED: SecurityError = {
@@ -48,5 +50,12 @@ export const SECURITY_DISABLED: Security = {
     explain: () => ({ allowed: true, reason: DISABLED.message }),
   },
   // Quotas do not need `auth`, so openSecurity always replaces these.
-  quotas: { active: false, meter: () => UNLIMITED, list: () => [], alter: rejectChange },
+  quotas: {
+    active: false,
+    meter: () => UNLIMITED,
+    cap: () => Number.POSITIVE_INFINITY,
+    connections: new FairShare(Number.POSITIVE_INFINITY),
+    list: () => [],
+    alter: rejectChange,
+  },
 };

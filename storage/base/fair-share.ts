@@ -35,11 +35,12 @@ export class FairShare {
 
   /** Why `owner` cannot have `amount` more units, or undefined if it can. An amount of zero or less always fits. */
   refusal(owner: string | undefined, amount = 1): 'full' | 'reserved' | undefined {
-    if (amount <= 0) return undefined;
-    const free = this.limit - this.#total;
-    if (amount > free) return 'full';
-    if (owner === undefined || free - amount >= Math.floor(this.limit * RESERVED_FRACTION)) return undefined;
-    return this.heldBy(owner) + amount <= Math.ceil(free / 2) ? undefined : 'reserved';
+    return shareRefusal(
+      this.limit,
+      this.#total,
+      owner === undefined ? undefined : this.heldBy(owner),
+      amount,
+    );
   }
 
   /** Takes the units unless there is a {@link refusal}. */
@@ -65,4 +66,18 @@ export class FairShare {
     else this.#held.set(owner, held);
     this.#total += amount;
   }
+}
+
+/** The rule of {@link FairShare}, for counts that are kept elsewhere. `held` is undefined if the reserve does not apply. */
+export function shareRefusal(
+  limit: number,
+  total: number,
+  held: number | undefined,
+  amount: number,
+): 'full' | 'reserved' | undefined {
+  if (amount <= 0) return undefined;
+  const free = limit - total;
+  if (amount > free) return 'full';
+  if (held === undefined || free - amount >= Math.floor(limit * RESERVED_FRACTION)) return undefined;
+  return held + amount <= Math.ceil(free / 2) ? undefined : 'reserved';
 }

@@ -20,6 +20,7 @@ import type { Route } from '../publish/routes.ts';
 import { REASON, REASON_BY_ERROR } from '../reason-codes.ts';
 import { PublishRecordWriter } from '../records/publish-record-writer.ts';
 import { encodeAttributes, patchPacketId } from '../records/record-mapping.ts';
+import type { RetainedPublish } from '../retained/retained-messages.ts';
 import { authorizeAutoCreate, authorizePublish } from '../security/topic-access.ts';
 
 /** Limits of the per-client cache of encoded attributes. */
@@ -77,14 +78,17 @@ export const publishHandler: PacketHandler = {
     bounds.retain = bounds.retain && !route.ignoresRetain;
     let logWrite: Promise<Published | AppendRejected>;
     if (bounds.retain) {
-      const topic = route.mqttTopic;
-      const { retained } = client.context;
-      const retainedLength = payloadLength + bounds.propertiesEnd - bounds.propertiesStart;
-      const retainRejection = retained.checkLimits(topic, retainedLength, payloadLength === 0);
-      if (retainRejection !== 0)
-        return reject(client, route, retainRejection, `Retained message limit exceeded for "${topic}"`);
       prepareRecord(client, route, partition, bytes);
-      logWrite = retained.publish(topic, partition, record.fill);
+      const appended = client.context.retained.append(
+        toRetainedPublish(client, route),
+        partition,
+        record.fill,
+      );
+      if (typeof appended === 'string') {
+        const message = `Retained message limit exceeded for "${route.mqttTopic}": ${appended}`;
+        return reject(client, route, REASON.QUOTA_EXCEEDED, message);
+      }
+      logWrite = appended.retained;
     } else {
       prepareRecord(client, route, partition, bytes);
       logWrite = client.context.hub.publish(partition, record.fill);
@@ -104,6 +108,16 @@ export const publishHandler: PacketHandler = {
     return undefined;
   },
 };
+
+function toRetainedPublish({ session }: ConnectedClient, route: Route): RetainedPublish {
+  return {
+    topic: route.mqttTopic,
+    principal: session.principal,
+    clientIdBytes: session.clientIdBytes.length,
+    propertyBytes: bounds.propertiesEnd - bounds.propertiesStart,
+    payloadBytes: bounds.payloadEnd - bounds.payloadStart,
+  };
+}
 
 function hasTooManyProperties(client: ConnectedClient, route: Route): boolean {
   const { options, counters } = client.context;
@@ -251,7 +265,8 @@ function publishAttributes(
 ): Uint8Array {
   const { qos, retain, packetId } = bounds;
   const sessionNumber = session.durable?.received.nextNumber ?? session.durable?.sessionNumber;
-  const publish = { topic: route.key, clientId: session.clientIdBytes, qos, retain, packetId, sessionNumber };
+  const { clientIdBytes: clientId, owner } = session;
+  const publish = { topic: route.key, clientId, qos, retain, owner, packetId, sessionNumber };
   const attributes = encodeAttributes(publish, messageProperties);
   return context.order.isEnabled ? withStampAttribute(attributes) : attributes;
 }

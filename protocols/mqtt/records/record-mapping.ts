@@ -2,7 +2,10 @@
 // See message-view.ts for the inverse.
 
 import { createHash } from 'node:crypto';
+import type { Owner } from '../../owners.ts';
+import type { RecordCursor } from '../../port/index.ts';
 import { isBridgeStateTopic } from '../bridge-names.ts';
+import { keyEquals } from '../byte-keyed-cache.ts';
 import type { MessageProperties } from '../packets/message-properties.ts';
 import { isSystemTopic } from '../topic-filter.ts';
 
@@ -64,6 +67,8 @@ export const ATTRIBUTE = {
   EXPIRY: 'mqtt.expiry',
   /** A QoS 2 publish's two-byte packet ID, after a six-byte session number if persistent. Never shown as a header. */
   PACKET_ID: '_mqtt.packet-id',
+  /** The user who published a retained message, on a hub with logins. Never shown as a header. */
+  USER: '_mqtt.user',
 } as const;
 
 /** Reserved for the hub's headers. User properties with this prefix are dropped. */
@@ -83,6 +88,8 @@ interface PublishAttributes {
   readonly clientId: Uint8Array;
   readonly qos: 0 | 1 | 2;
   readonly retain: boolean;
+  /** Stored only with `retain`. */
+  readonly owner?: Owner;
   /** Stored only at QoS 2; 0 if absent. */
   readonly packetId: number;
   /** Set for persistent sessions. */
@@ -100,12 +107,23 @@ export function encodeAttributes(
     [ATTRIBUTE.QOS, DIGITS[publish.qos]!],
   ];
   if (publish.retain) pairs.push([ATTRIBUTE.RETAIN, DIGITS[1]!]);
+  if (publish.retain && publish.owner !== undefined) pairs.push([ATTRIBUTE.USER, Buffer.from(publish.owner)]);
   if (properties) pushProperties(pairs, properties.bytes, properties.values);
   const keepsPacketId = publish.qos === 2 && publish.packetId > 0;
   if (keepsPacketId) pairs.push([ATTRIBUTE.PACKET_ID, packetIdBytes(publish.sessionNumber)]);
   const encoded = encodePairs(pairs);
   if (keepsPacketId) patchPacketId(encoded, publish.packetId);
   return encoded;
+}
+
+const USER_NAME = Buffer.from(ATTRIBUTE.USER);
+
+/** The {@link ATTRIBUTE.USER} of the cursor's record. Only the hub writes attributes, so no client can forge it. */
+export function readUser(cursor: RecordCursor): Owner {
+  for (cursor.rewindAttributes(); cursor.nextAttribute(); )
+    if (keyEquals(USER_NAME, cursor.bytes, cursor.nameStart, cursor.nameEnd))
+      return cursor.bytes.toString('utf8', cursor.itemStart, cursor.itemEnd);
+  return undefined;
 }
 
 function packetIdBytes(sessionNumber: number | undefined): Buffer {

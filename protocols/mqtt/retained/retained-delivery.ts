@@ -28,6 +28,8 @@ const STEPS_PER_SLICE = 2000;
 /** How long a read waits for a partition of the table to get a leader. The client's other messages wait with it. */
 const LEADER_WAIT_MS = 15_000;
 const RETRY_DELAY_MS = 100;
+/** Queued requests that are always kept, although they repeat a filter. */
+const QUEUE_SLACK = 64;
 
 export interface RetainedDeliveryOptions {
   readonly session: Session;
@@ -43,6 +45,8 @@ export class RetainedDelivery implements RetainedSender {
   readonly #options: RetainedDeliveryOptions;
   /** Queue of filters. The first is in progress. */
   #filterQueue: RetainedFilterProgress[] = [];
+  /** The QoS 1 and 2 filters in the queue. Built on demand, and dropped when the queue changes. */
+  #pendingFilters: ReadonlySet<string> | undefined;
   readonly #message = new MessageView();
   #sendLoop: Promise<void> | undefined;
 
@@ -60,7 +64,21 @@ export class RetainedDelivery implements RetainedSender {
       const snapshot = this.#options.retained.snapshot();
       this.#filterQueue.push({ request, cursor: undefined, snapshot, unsent: [] });
     }
+    if (this.#filterQueue.length > QUEUE_SLACK + 2 * this.#options.session.subscriptions.size)
+      this.#compactQueue();
+    this.#pendingFilters = undefined;
     this.#start();
+  }
+
+  /** Keeps the request in progress and the latest one of each subscription, which bounds the queue of a stalled client. */
+  #compactQueue(): void {
+    const latest = new Map(this.#filterQueue.map((progress) => [progress.request.filter, progress]));
+    this.#filterQueue = this.#filterQueue.filter((progress, index) => {
+      const isKept =
+        index === 0 || (latest.get(progress.request.filter) === progress && this.#isSubscribed(progress));
+      if (!isKept) progress.snapshot.close();
+      return isKept;
+    });
   }
 
   /** Resumes the previous connection's work, ahead of any new filters. */
@@ -70,13 +88,17 @@ export class RetainedDelivery implements RetainedSender {
         if (filterProgress.cursor === undefined) filterProgress.snapshot = this.#options.retained.snapshot();
       }
       this.#filterQueue = [...progress, ...this.#filterQueue];
+      this.#pendingFilters = undefined;
       this.#onLoopEnded();
     });
   }
 
   /** Whether a QoS 1 or 2 subscription still has retained messages to send. */
   isPending(filter: string): boolean {
-    return this.#filterQueue.some(({ request }) => request.filter === filter && request.qos > 0);
+    this.#pendingFilters ??= new Set(
+      this.#filterQueue.flatMap(({ request }) => (request.qos > 0 ? [request.filter] : [])),
+    );
+    return this.#pendingFilters.has(filter);
   }
 
   suspend(): void {
@@ -126,6 +148,7 @@ export class RetainedDelivery implements RetainedSender {
       }
       if (session.closed) return;
       this.#filterQueue.shift();
+      this.#pendingFilters = undefined;
       progress.snapshot.close();
       const { filter, qos } = progress.request;
       if (qos > 0 && session.subscriptions.has(filter)) session.durable?.retainedSent(filter);
@@ -149,7 +172,7 @@ export class RetainedDelivery implements RetainedSender {
     const { clock, retained } = this.#options;
     let deadlineMs: number | undefined;
     while (this.#isSubscribed(progress)) {
-      await retained.slicer.begin();
+      await retained.slicer.begin(this.#options.session.owner);
       try {
         return await this.#readNext(cursor, progress);
       } catch (error) {
@@ -170,7 +193,7 @@ export class RetainedDelivery implements RetainedSender {
     await progress.snapshot.ready;
     // A queued message is older than the retained one, so it must not be the last that the client sees.
     await session.lag?.sendQueueFirst();
-    const useScan = await isScanCheaper(filter, retained, () => this.#isSubscribed(progress));
+    const useScan = await isScanCheaper(filter, retained, () => this.#isSubscribed(progress), session.owner);
     const cursor = useScan ? retained.scan() : retained.walk(filter);
     // Without a cursor, the next connection starts the filter again, after the rest of its queue.
     if (!session.closed) progress.cursor = cursor;
@@ -261,7 +284,7 @@ export class RetainedDelivery implements RetainedSender {
         else if (session.hasCapacity && this.#deliver(stored, state.entry!, progress.request)) sentCount++;
         else await session.waitForCapacity();
         if (sentCount % SENDS_PER_TIME_CHECK !== 0 || !slicer.isSliceExpired) continue;
-        await slicer.begin();
+        await slicer.begin(session.owner);
         slicer.end();
       }
     } finally {

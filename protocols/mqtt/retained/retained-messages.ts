@@ -1,9 +1,11 @@
 // Retained messages (section 3.3.1.3). They are kept in a separate state table, independent of log retention, until
 // they are replaced, cleared or expired.
+import { ownerOf } from '../../owners.ts';
 import type {
   AppendRejected,
   Hub,
   Partition,
+  Principal,
   Published,
   RecordCursor,
   RecordWriter,
@@ -11,15 +13,15 @@ import type {
 } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { MqttOptions } from '../options.ts';
-import { REASON } from '../reason-codes.ts';
 import { MessageView } from '../records/message-view.ts';
+import { readUser } from '../records/record-mapping.ts';
 import type { Session } from '../session/session.ts';
 import type { RecordTopics } from '../subscriptions/record-topic.ts';
-import { levelCount } from '../topic-filter.ts';
 import { PendingRetained } from './pending-retained.ts';
-import { encodeRetained } from './retained-record.ts';
+import { encodeRetained, retainedLength } from './retained-record.ts';
 import type { MatchedMessage, RetainedChange, StoredMessage } from './retained-table.ts';
 import { RetainedTable } from './retained-table.ts';
+import { indexBytesOf, type RetainedCharge } from './retained-usage.ts';
 import type { RetainedSnapshot } from './snapshots.ts';
 import type { TableScan } from './table-scan.ts';
 import type { RetainedTailer } from './tailer.ts';
@@ -27,7 +29,6 @@ import { type ChangeRules, type RetainedIndexing, RetainedTailers } from './tail
 import { TimeSlicer } from './time-slicer.ts';
 import { TopicCounts } from './topic-counts.ts';
 import type { RetainedEntry, RetainedTopic, TopicWalk } from './topic-index.ts';
-import { TopicIndex } from './topic-index.ts';
 
 /** Interval and batch size for deleting expired messages. */
 const SWEEP_INTERVAL_MS = 30_000;
@@ -44,10 +45,20 @@ interface RetainedOptions {
   readonly limits: RetainedLimits;
 }
 
+export interface RetainedPublish {
+  readonly topic: string;
+  readonly principal: Principal;
+  readonly clientIdBytes: number;
+  readonly propertyBytes: number;
+  readonly payloadBytes: number;
+}
+
 /** Publishes that share a flush, and therefore a promise. */
 interface PublishBatch {
   readonly stored: Promise<Published | AppendRejected>;
   readonly topics: string[];
+  /** Held until the table has the messages. */
+  readonly charges: RetainedCharge[];
   lastOffset: number;
   readonly retained: Promise<Published | AppendRejected>;
 }
@@ -84,7 +95,8 @@ export class RetainedMessages {
 
   /** Loads the table and runs crash recovery. */
   static async open(options: RetainedOptions): Promise<RetainedMessages> {
-    const table = await RetainedTable.open(options.hub, options.limits.retainedCacheBytesMax);
+    const { retainedCacheBytesMax, retainedCacheCountMax } = options.limits;
+    const table = await RetainedTable.open(options.hub, retainedCacheBytesMax, retainedCacheCountMax);
     const retained = new RetainedMessages(options, table);
     retained.#indexing = await retained.#createIndexing();
     await retained.#recover(() => retained.#indexing.start());
@@ -137,50 +149,67 @@ export class RetainedMessages {
     return this.#table.index.heldBytes;
   }
 
-  /** Returns a reason code if a message of `byteLength` (payload and properties) would exceed a limit, else 0. */
-  checkLimits(topic: string, byteLength: number, isEmpty: boolean): number {
-    if (isEmpty) return 0;
-    const { retainedSizeMax } = this.#limits;
-    if (byteLength > retainedSizeMax) return REASON.QUOTA_EXCEEDED;
-    return this.#hasCapacityFor(topic) ? 0 : REASON.QUOTA_EXCEEDED;
-  }
-
   /**
-   * Appends a retained publish. Resolves when both the log and the table have it, or with the failure. Call
-   * synchronously after {@link checkLimits}. Never rejects, but propagates exceptions from `fill`.
+   * Appends a retained publish, or returns the limit that it would exceed. `stored` resolves when the log has the message,
+   * and `retained` when the table has it too. Neither rejects, but exceptions from `fill` are propagated.
    */
-  publish(
-    topic: string,
-    partition: Partition,
-    fill: (writer: RecordWriter) => void,
-  ): Promise<Published | AppendRejected> {
-    return this.append(topic, partition, fill).retained;
-  }
-
-  /** Like {@link publish}, but also returns `stored`, which resolves without waiting for the table. */
   append(
-    topic: string,
+    publish: RetainedPublish,
     partition: Partition,
     fill: (writer: RecordWriter) => void,
-  ): {
-    readonly stored: Promise<Published | AppendRejected>;
-    readonly retained: Promise<Published | AppendRejected>;
-  } {
+  ): Pick<PublishBatch, 'stored' | 'retained'> | string {
+    const charge = this.#admit(publish, partition);
+    if (typeof charge === 'string') return charge;
     let offset = -1;
     const stored = this.#hub.publish(partition, (writer) => {
       offset = writer.nextOffset;
       writer.isMarked = true;
       fill(writer);
     });
-    this.#pendingByTopic.add(topic);
+    this.#pendingByTopic.add(publish.topic);
     const batch = this.#batch?.stored === stored ? this.#batch : this.#startBatch(partition, stored);
-    batch.topics.push(topic);
+    batch.topics.push(publish.topic);
     batch.lastOffset = offset;
-    return { stored, retained: batch.retained };
+    if (charge !== undefined) {
+      this.#table.index.usage.add(charge);
+      batch.charges.push(charge);
+    }
+    return batch;
+  }
+
+  /** Returns what the publish adds to its user's usage, if anything, or the limit that it would exceed. */
+  #admit(
+    { topic, principal, clientIdBytes, propertyBytes, payloadBytes }: RetainedPublish,
+    { topicId }: Partition,
+  ): RetainedCharge | string | undefined {
+    if (payloadBytes === 0) return undefined;
+    if (propertyBytes + payloadBytes > this.#limits.retainedSizeMax) return 'mqtt.retained_size_max';
+    const { index } = this.#table;
+    const owner = ownerOf(this.#hub.access, principal);
+    const capBytes = this.#hub.quotas.cap(principal, 'retained_bytes_max');
+    let storedBytes = 0;
+    if (capBytes < Number.POSITIVE_INFINITY) {
+      const entry = index.find(topic)?.entry;
+      const bytes =
+        Buffer.byteLength(topic) +
+        topicId.length +
+        retainedLength(clientIdBytes, propertyBytes, payloadBytes);
+      storedBytes = Math.max(
+        0,
+        bytes - (entry !== undefined && entry.owner === owner ? entry.byteLength : 0),
+      );
+      if (storedBytes > 0 && index.usage.storedBytes.heldBy(owner) + storedBytes > capBytes)
+        return "the user's retained_bytes_max";
+    }
+    if (this.#isKnown(topic))
+      return storedBytes === 0 ? undefined : { owner, count: 0, indexBytes: 0, storedBytes };
+    const charge = { owner, count: 1, indexBytes: indexBytesOf(topic), storedBytes };
+    return index.usage.refusal(charge, this.#limits, owner === undefined) ?? charge;
   }
 
   #startBatch(partition: Partition, stored: Promise<Published | AppendRejected>): PublishBatch {
     const topics: string[] = [];
+    const charges: RetainedCharge[] = [];
     const retained = stored.then(async (result) => {
       if (this.#batch === batch) this.#batch = undefined;
       const tableResult =
@@ -188,9 +217,10 @@ export class RetainedMessages {
           ? await this.#indexing.waitForOffset(partition, (result.baseOffset ?? 0) + batch.lastOffset)
           : result;
       this.#pendingByTopic.remove(topics);
+      for (const charge of charges) this.#table.index.usage.add(charge, -1);
       return tableResult.refused === undefined ? result : tableResult;
     });
-    const batch: PublishBatch = { stored, topics, lastOffset: -1, retained };
+    const batch: PublishBatch = { stored, topics, charges, lastOffset: -1, retained };
     this.#batch = batch;
     return batch;
   }
@@ -265,12 +295,16 @@ export class RetainedMessages {
     this.#table.close();
   }
 
-  #hasCapacityFor(topic: string): boolean {
-    if (this.#pendingByTopic.has(topic) || this.#table.hasMessageOrWrite(topic)) return true;
-    const { retainedCountMax, retainedIndexBytesMax } = this.#limits;
-    const { index } = this.#table;
-    const bytes = index.heldBytes + TopicIndex.bytesMax(topic, levelCount(topic));
-    return index.size + this.#pendingByTopic.size < retainedCountMax && bytes <= retainedIndexBytesMax;
+  #isKnown(topic: string): boolean {
+    return this.#pendingByTopic.has(topic) || this.#table.hasMessageOrWrite(topic);
+  }
+
+  /** The node of an MQTT publisher has checked its user's share. Other records name no user, and share one. */
+  #hasRoomFor(topic: string, isFromMqtt: boolean): boolean {
+    if (this.#isKnown(topic)) return true;
+    const charge = { owner: undefined, count: 1, indexBytes: indexBytesOf(topic), storedBytes: 0 };
+    const mayUseReserve = isFromMqtt || !this.#hub.access.enforced;
+    return this.#table.index.usage.refusal(charge, this.#limits, mayUseReserve) === undefined;
   }
 
   /** Returns the table change for the cursor's current record, if any. */
@@ -290,7 +324,10 @@ export class RetainedMessages {
     const properties = message.properties.subarray(0, message.propertiesLength);
     if (message.expiryAt >= 0) properties.writeUInt32BE(message.expirySeconds, message.expiryAt);
     const payload = message.payload.subarray(message.payloadStart, message.payloadEnd);
-    if (this.checkLimits(topic, properties.length + payload.length, false) !== 0) {
+    const { clientId } = message;
+    const owner = this.#hub.access.enforced ? readUser(cursor) : undefined;
+    const isTooLarge = properties.length + payload.length > this.#limits.retainedSizeMax;
+    if (isTooLarge || !this.#hasRoomFor(topic, clientId !== undefined)) {
       this.#reportNotRetained(topic);
       return undefined;
     }
@@ -300,11 +337,11 @@ export class RetainedMessages {
       timestampMs: cursor.timestampMs,
       source: tailer.source,
       sourceOffset: cursor.offset,
-      clientId: message.clientId,
+      clientId,
       properties,
       payload,
     });
-    return { topic, value, defersFlush };
+    return { topic, value, owner, defersFlush };
   }
 
   #noteReplayed(topic: string, { timestampMs }: RecordCursor, { source }: RetainedTailer): void {

@@ -14,7 +14,10 @@
 // Internal keys start with a zero byte, which an MQTT string cannot contain:
 //
 //   00 'p' topic ID 00 partition u32   tailer checkpoint: version u8, offset u48
+//   00 'o' MQTT topic                  the user who published its message: version u8, name. In the topic's partition
 //   00 'm'                             initialisation marker: version u8
+import type { Owner } from '../../owners.ts';
+import type { StateRecord } from '../../port/index.ts';
 import type { QoS } from '../packets/publish.ts';
 import type { StoredParts } from '../records/message-view.ts';
 import type { SourcePartition } from './topic-index.ts';
@@ -24,6 +27,7 @@ const NO_EXPIRY = 255;
 const NO_CLIENT = 0xffff;
 const INTERNAL_KEY = 0x00;
 const POSITION_KEY = 0x70;
+const OWNER_KEY = 0x6f;
 
 /** Total size of a value's fixed-width fields and length prefixes. */
 const FIXED_BYTES = 3 + 6 + 1 + 4 + 6 + 2 + 4;
@@ -114,6 +118,26 @@ export const MARKER_VALUE = Buffer.from([VERSION]);
 
 export function isInternalKey(key: Buffer): boolean {
   return key[0] === INTERNAL_KEY;
+}
+
+/** The record that names a topic's owner, or that deletes the name. Release 0.2.0 ignores it. */
+export function ownerRecord(topic: string, owner: Owner): StateRecord {
+  return {
+    key: Buffer.from(`${String.fromCharCode(INTERNAL_KEY, OWNER_KEY)}${topic}`),
+    value: owner === undefined ? null : Buffer.from(`${String.fromCharCode(VERSION)}${owner}`),
+  };
+}
+
+/** Returns undefined if the record is not an owner record. */
+export function decodeOwner({
+  key,
+  value,
+}: StateRecord): { readonly topic: string; readonly owner: Owner } | undefined {
+  if (key[1] !== OWNER_KEY) return undefined;
+  return {
+    topic: key.toString('utf8', 2),
+    owner: value?.[0] === VERSION ? value.toString('utf8', 1) : undefined,
+  };
 }
 
 export function positionKey({ topicId, partition }: SourcePartition): Buffer {

@@ -1,12 +1,15 @@
 // The state table of retained messages, with its in-memory index and message cache.
+import type { Owner } from '../../owners.ts';
 import type { AppendRejected, Clock, Hub, StateRecord, StateTable } from '../../port/index.ts';
 import {
+  decodeOwner,
   decodePosition,
   decodePositionKey,
   decodeRetained,
   expiresAtMs,
   isInternalKey,
   MARKER_KEY,
+  ownerRecord,
   type RetainedMessage,
 } from './retained-record.ts';
 import { RetainedSnapshots } from './snapshots.ts';
@@ -26,6 +29,7 @@ const SCAN_BYTES = 32 * 1024;
 export interface RetainedChange {
   readonly topic: string;
   readonly value: Buffer | null;
+  readonly owner?: Owner;
   /** Set if no acknowledgement promises that the change is durable. Recovery copies it from the log again. */
   readonly defersFlush?: boolean;
 }
@@ -68,18 +72,25 @@ export class RetainedTable {
   readonly #clock: Clock;
   /** Writes in flight by topic. The index does not reflect them yet. */
   readonly #writesInFlight = new TopicCounts();
+  /** Owners of topics without a message. An owner record precedes the message, by any distance after compaction. */
+  readonly #earlyOwners = new Map<string, Owner>();
   #stopListening: () => void = () => undefined;
   #hasMarker = false;
+  #hasOwners = false;
   #closed = false;
   #table: StateTable | undefined;
 
-  private constructor(clock: Clock, cacheBytesMax: number) {
+  private constructor(clock: Clock, cacheBytesMax: number, cacheCountMax: number) {
     this.#clock = clock;
-    this.#cache = new MessageCache(cacheBytesMax);
+    this.#cache = new MessageCache(cacheBytesMax, cacheCountMax);
   }
 
-  static async open(hub: Hub, cacheBytesMax: number): Promise<RetainedTable> {
-    const table = new RetainedTable(hub.clock, cacheBytesMax);
+  static async open(
+    hub: Hub,
+    cacheBytesMax: number,
+    cacheCountMax = Number.POSITIVE_INFINITY,
+  ): Promise<RetainedTable> {
+    const table = new RetainedTable(hub.clock, cacheBytesMax, cacheCountMax);
     table.#stopListening = hub.topics.onChange(({ kind, topic }) => {
       if (kind !== 'deleted') return;
       for (const { topicId, partition } of topic.partitions)
@@ -225,7 +236,7 @@ export class RetainedTable {
 
   /** Whether all messages fit in the cache. */
   get isCached(): boolean {
-    return this.index.retainedBytes <= this.#cache.guaranteedBytes;
+    return this.#cache.fits(this.index.size, this.index.retainedBytes);
   }
 
   /**
@@ -272,8 +283,14 @@ export class RetainedTable {
 
   #byPartition(changes: readonly RetainedChange[]): Map<number, StateRecord[]> {
     const byPartition = new Map<number, StateRecord[]>();
-    for (const { topic, value } of changes) {
-      append(byPartition, this.#openTable.partitionOf(topic), { key: Buffer.from(topic), value });
+    for (const { topic, value, owner } of changes) {
+      const partition = this.#openTable.partitionOf(topic);
+      if (this.#hasOwners || owner !== undefined) {
+        const storedOwner = this.index.find(topic)?.entry?.owner ?? this.#earlyOwners.get(topic);
+        if (owner !== storedOwner || this.isWriting(topic))
+          append(byPartition, partition, ownerRecord(topic, owner));
+      }
+      append(byPartition, partition, { key: Buffer.from(topic), value });
     }
     return byPartition;
   }
@@ -314,7 +331,9 @@ export class RetainedTable {
       timestampMs: message.timestampMs,
       expiresAtMs: deadlineMs,
       byteLength: key.length + value.length,
+      owner: replaced === undefined ? this.#earlyOwners.get(topic) : replaced.owner,
     };
+    if (replaced === undefined) this.#earlyOwners.delete(topic);
     if (previous === undefined) this.index.set(topic, entry);
     else this.index.replace(previous, entry);
     // An expired message is indexed, so that the sweep deletes it, but not cached.
@@ -334,6 +353,11 @@ export class RetainedTable {
       this.#hasMarker = value !== null;
       return;
     }
+    const ownership = decodeOwner({ key, value });
+    if (ownership !== undefined) {
+      this.#applyOwner(ownership.topic, ownership.owner);
+      return;
+    }
     const decoded = decodePositionKey(key);
     if (decoded === undefined) return;
     const source = this.internSource(decoded.topicId, decoded.partition);
@@ -344,6 +368,16 @@ export class RetainedTable {
     }
     this.positions.delete(source);
     this.#sources.delete(sourceKey(source));
+  }
+
+  #applyOwner(name: string, owner: Owner): void {
+    this.#hasOwners = true;
+    const topic = this.index.find(name);
+    if (topic !== undefined) {
+      this.#cache.delete(topic.entry!);
+      this.index.setOwner(topic, owner);
+    } else if (owner === undefined) this.#earlyOwners.delete(name);
+    else this.#earlyOwners.set(name, owner);
   }
 
   #unloadPartition(statePartition: number): void {
@@ -360,18 +394,20 @@ export class RetainedTable {
  */
 class MessageCache {
   readonly #generationBytes: number;
+  readonly #generationCount: number;
   #young = new Map<RetainedEntry, StoredMessage>();
   #youngBytes = 0;
   /** Discarded as a whole when the young generation fills. */
   #old = new Map<RetainedEntry, StoredMessage>();
 
-  constructor(bytesMax: number) {
+  constructor(bytesMax: number, countMax: number) {
     this.#generationBytes = bytesMax / 2;
+    this.#generationCount = countMax / 2;
   }
 
-  /** A working set of this size is never evicted. */
-  get guaranteedBytes(): number {
-    return this.#generationBytes;
+  /** Whether a working set of this size is never evicted. */
+  fits(count: number, bytes: number): boolean {
+    return count <= this.#generationCount && bytes <= this.#generationBytes;
   }
 
   get(entry: RetainedEntry): StoredMessage | undefined {
@@ -385,7 +421,7 @@ class MessageCache {
   add(entry: RetainedEntry, message: StoredMessage): void {
     this.delete(entry);
     if (entry.byteLength > this.#generationBytes) return;
-    if (this.#youngBytes + entry.byteLength > this.#generationBytes) {
+    if (!this.fits(this.#young.size + 1, this.#youngBytes + entry.byteLength)) {
       this.#old = this.#young;
       this.#young = new Map();
       this.#youngBytes = 0;

@@ -1,4 +1,5 @@
 // Chooses between an index walk with random reads and a sequential table scan. The choice affects only speed.
+import type { Owner } from '../../owners.ts';
 import type { TimeSlicer } from './time-slicer.ts';
 import type { TopicWalk } from './topic-index.ts';
 
@@ -23,6 +24,7 @@ export async function isScanCheaper(
   filter: string,
   inputs: ScanInputs,
   shouldContinue: () => boolean,
+  owner?: Owner,
 ): Promise<boolean> {
   const { count, logRatio, isCached, slicer } = inputs;
   if (!hasWildcard(filter) || isCached || logRatio > RECORDS_PER_READ) return false;
@@ -30,7 +32,7 @@ export async function isScanCheaper(
   const walk = inputs.walk(filter);
   let matches = 0;
   while (!walk.ended && shouldContinue()) {
-    await slicer.begin();
+    await slicer.begin(owner);
     try {
       for (const end = walk.steps + STEPS_PER_SLICE; walk.steps < end && !walk.ended; ) {
         if (walk.next(end - walk.steps) !== undefined) matches++;

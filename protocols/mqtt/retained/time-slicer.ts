@@ -1,5 +1,7 @@
 // Splits long-running work into time slices, starting at most one per event-loop iteration across all callers. However
-// many clients fetch retained messages, other traffic waits for only one slice.
+// many clients fetch retained messages, other traffic waits for only one slice. Users take turns.
+import { FairQueue } from '../../../storage/base/fair-queue.ts';
+import type { Owner } from '../../owners.ts';
 import type { Clock } from '../../port/index.ts';
 
 const SLICE_MS = 4;
@@ -8,7 +10,7 @@ const ACTIVE_SLICES_MAX = 2;
 
 export class TimeSlicer {
   readonly #clock: Clock;
-  readonly #waiters: (() => void)[] = [];
+  readonly #waiters = new FairQueue<() => void>();
   #activeSlices = 0;
   #startedMs = 0;
   #isScheduled = false;
@@ -18,9 +20,9 @@ export class TimeSlicer {
   }
 
   /** Resolves when the caller's slice starts. The caller must then call {@link end}. */
-  begin(): Promise<void> {
+  begin(owner?: Owner): Promise<void> {
     return new Promise((resolve) => {
-      this.#waiters.push(resolve);
+      this.#waiters.add(owner, resolve);
       this.#schedule();
     });
   }
@@ -36,7 +38,7 @@ export class TimeSlicer {
   }
 
   #schedule(): void {
-    if (this.#isScheduled || this.#waiters.length === 0 || this.#activeSlices >= ACTIVE_SLICES_MAX) return;
+    if (this.#isScheduled || this.#waiters.isEmpty || this.#activeSlices >= ACTIVE_SLICES_MAX) return;
     this.#isScheduled = true;
     setImmediate(() => {
       this.#isScheduled = false;

@@ -1,5 +1,9 @@
-// A trie of the topics with a retained message. It stores locations, not payloads. Filter walks are resumable, so a
+// A radix tree of the topics with a retained message. It stores locations, not payloads. Every node has an entry or
+// several children, so a topic costs at most two nodes, however many levels it has. Filter walks are resumable, so a
 // filter that matches a million topics does not block the event loop.
+import type { Owner } from '../../owners.ts';
+import { detached } from '../limits/strings.ts';
+import { indexBytesOf, RetainedUsage } from './retained-usage.ts';
 
 /** The topic-partition that a retained message was published to. */
 export interface SourcePartition {
@@ -18,6 +22,8 @@ export interface RetainedEntry {
   /** Milliseconds since the epoch; infinite without an expiry. */
   readonly expiresAtMs: number;
   readonly byteLength: number;
+  /** The user who published the message, if known. */
+  readonly owner?: Owner;
 }
 
 /** The read-only view of a trie node. */
@@ -28,31 +34,30 @@ export interface RetainedTopic {
 }
 
 class Node implements RetainedTopic {
-  readonly parent: Node | undefined;
-  readonly level: string;
+  parent: Node | undefined;
+  /** The whole topic name up to this node. */
+  readonly name: string;
+  /** The position in a descendant's name of the first level below this node. */
+  readonly childrenStart: number;
   entry: RetainedEntry | undefined = undefined;
   version = 0;
-  /** The only child, which avoids a Map for most nodes. */
-  child: Node | undefined = undefined;
-  /** Replaces `child` once there are several children. */
+  /** By their first level below this node. A removed branch keeps them, for the walks that are at it. */
   children: Map<string, Node> | undefined = undefined;
 
-  constructor(parent: Node | undefined, level: string) {
+  constructor(parent: Node | undefined, name: string) {
     this.parent = parent;
-    this.level = level;
+    this.name = name;
+    this.childrenStart = parent === undefined ? 0 : name.length + 1;
   }
 }
 
-/** Measured approximate memory per node and per entry. */
-const NODE_BYTES = 160;
-const ENTRY_BYTES = 96;
-
 export class TopicIndex {
+  /** Includes the publishes that have been admitted but are not indexed yet. */
+  readonly usage = new RetainedUsage();
   readonly #root = new Node(undefined, '');
   readonly #expiringNodes = new Set<Node>();
   #size = 0;
   #version = 0;
-  #heldBytes = 0;
   #retainedBytes = 0;
 
   get size(): number {
@@ -66,7 +71,7 @@ export class TopicIndex {
 
   /** Estimated memory used by the index. */
   get heldBytes(): number {
-    return this.#heldBytes;
+    return this.usage.indexBytes.total;
   }
 
   /** Total stored size of the messages. */
@@ -75,57 +80,57 @@ export class TopicIndex {
   }
 
   find(topic: string): RetainedTopic | undefined {
-    const node = this.#findNode(topic);
-    return node?.entry === undefined ? undefined : node;
+    let node: Node | undefined = this.#root;
+    do node = node.children?.get(levelAt(topic, node.childrenStart));
+    while (node !== undefined && node.name.length < topic.length);
+    return node?.entry !== undefined && node.name === topic ? node : undefined;
   }
 
-  /** Upper bound on the memory needed to add a topic. */
-  static bytesMax(topic: string, levels: number): number {
-    return ENTRY_BYTES + NODE_BYTES * levels + topic.length;
-  }
-
+  /** `topic` is kept, so it should not be a substring of a longer string. */
   set(topic: string, entry: RetainedEntry): void {
     let node = this.#root;
-    for (const level of topic.split('/')) {
-      let child = childOf(node, level);
-      if (child === undefined) {
-        child = new Node(node, level);
-        addChild(node, child);
-        this.#heldBytes += NODE_BYTES + level.length;
-      }
-      node = child;
-    }
+    do node = childToward(node, topic);
+    while (node.name.length < topic.length);
     this.replace(node, entry);
   }
 
   /** Like {@link set}, for a topic that {@link find} has just returned. */
   replace(topic: RetainedTopic, entry: RetainedEntry): void {
     const node = topic as Node;
-    if (node.entry === undefined) {
-      this.#size++;
-      this.#heldBytes += ENTRY_BYTES;
-    } else {
-      this.#retainedBytes -= node.entry.byteLength;
+    const previous = node.entry;
+    if (
+      previous === undefined ||
+      previous.owner !== entry.owner ||
+      previous.byteLength !== entry.byteLength
+    ) {
+      if (previous !== undefined) this.#count(node, previous, -1);
+      this.#count(node, entry, 1);
     }
     node.entry = entry;
     node.version = ++this.#version;
-    this.#retainedBytes += entry.byteLength;
     if (entry.expiresAtMs === Number.POSITIVE_INFINITY) this.#expiringNodes.delete(node);
     else this.#expiringNodes.add(node);
   }
 
+  /** Attributes a topic's message to another user. The version stays, because the message is the same. */
+  setOwner(topic: RetainedTopic, owner: Owner): void {
+    const node = topic as Node;
+    this.#count(node, node.entry!, -1);
+    node.entry = { ...node.entry!, owner };
+    this.#count(node, node.entry, 1);
+  }
+
   /** Returns the removed entry. */
   delete(topic: string): RetainedEntry | undefined {
-    const node = this.#findNode(topic);
-    return node === undefined ? undefined : this.#clear(node);
+    const node = this.find(topic);
+    return node === undefined ? undefined : this.#clear(node as Node);
   }
 
   /** Removes all entries stored in one state partition. */
   deletePartition(statePartition: number): void {
     // One walk per first level, because `#` alone omits topics that start with `$`.
-    const firstLevels = childrenOf(this.#root);
-    for (let next = firstLevels.next(); next.done !== true; next = firstLevels.next()) {
-      const walk = this.walk(`${next.value.level}/#`);
+    for (const level of this.#root.children?.keys() ?? []) {
+      const walk = this.walk(`${level}/#`);
       for (let topic = walk.next(); topic !== undefined; topic = walk.next()) {
         if (topic.entry?.statePartition === statePartition) this.#clear(topic as Node);
       }
@@ -134,38 +139,31 @@ export class TopicIndex {
 
   *expired(nowMs: number): Generator<string> {
     for (const node of this.#expiringNodes) {
-      if (node.entry !== undefined && node.entry.expiresAtMs <= nowMs) yield buildTopicName(node);
+      if (node.entry !== undefined && node.entry.expiresAtMs <= nowMs) yield node.name;
     }
   }
 
   nameOf(topic: RetainedTopic): string {
-    return buildTopicName(topic as Node);
+    return (topic as Node).name;
   }
 
   walk(filter: string): TopicWalk {
     return new TopicWalk(this.#root, filter.split('/'));
   }
 
-  #findNode(topic: string): Node | undefined {
-    let node: Node | undefined = this.#root;
-    for (let start = 0; node !== undefined; ) {
-      const end = topic.indexOf('/', start);
-      node = childOf(node, end < 0 ? topic.slice(start) : topic.slice(start, end));
-      if (end < 0) return node;
-      start = end + 1;
-    }
-    return undefined;
+  #count({ name }: Node, { owner, byteLength }: RetainedEntry, sign: 1 | -1): void {
+    this.#size += sign;
+    this.#retainedBytes += sign * byteLength;
+    this.usage.add({ owner, count: 1, indexBytes: indexBytesOf(name), storedBytes: byteLength }, sign);
   }
 
-  #clear(node: Node): RetainedEntry | undefined {
-    const { entry } = node;
-    if (entry === undefined) return undefined;
+  #clear(node: Node): RetainedEntry {
+    const entry = node.entry!;
     node.entry = undefined;
     node.version = ++this.#version;
     this.#expiringNodes.delete(node);
-    this.#size--;
-    this.#retainedBytes -= entry.byteLength;
-    this.#heldBytes -= ENTRY_BYTES + prune(node);
+    this.#count(node, entry, -1);
+    prune(node);
     return entry;
   }
 }
@@ -225,72 +223,86 @@ export class TopicWalk {
     const level = this.#levels[depth];
     if (depth === UNDER_HASH || level === '+' || level === '#') return this.#stepWildcard(frame, level);
     this.#stack.pop();
-    const child = childOf(node, level!);
-    if (child !== undefined) this.#push(child, depth + 1);
+    const child = node.children?.get(level!);
+    if (child !== undefined) this.#enter(node, child, depth);
     return undefined;
   }
 
   #stepWildcard(frame: Frame, level: string | undefined): Node | undefined {
     const { node, depth } = frame;
     const isFirst = frame.unvisitedChildren === undefined;
-    frame.unvisitedChildren ??= childrenOf(node);
+    frame.unvisitedChildren ??= (node.children ?? NO_CHILDREN).values();
     const next = frame.unvisitedChildren.next();
     if (next.done === true) this.#stack.pop();
     // A leading wildcard does not match topics that start with `$` [MQTT-4.7.2-1].
-    else if (node.parent !== undefined || !next.value.level.startsWith('$')) {
-      this.#push(next.value, level === '+' && depth !== UNDER_HASH ? depth + 1 : UNDER_HASH);
-    }
+    else if (node.parent !== undefined || !next.value.name.startsWith('$'))
+      this.#enter(node, next.value, depth);
     // `a/#` matches `a` itself (section 4.7.1.2) and all of its descendants.
     return isFirst && level !== '+' ? node : undefined;
   }
 
-  #push(node: Node, depth: number): void {
-    this.#stack.push({ node, depth, unvisitedChildren: undefined });
+  /** Pushes the child if the levels between it and its parent match the filter from `fromDepth` on. */
+  #enter(parent: Node, child: Node, fromDepth: number): void {
+    const { name } = child;
+    let depth = fromDepth;
+    for (let start = parent.childrenStart; depth !== UNDER_HASH && start <= name.length; ) {
+      const level = this.#levels[depth];
+      const end = levelEnd(name, start);
+      if (level === '#') depth = UNDER_HASH;
+      else if (level === '+' || (level?.length === end - start && name.startsWith(level, start))) depth++;
+      else return;
+      start = end + 1;
+    }
+    this.#stack.push({ node: child, depth, unvisitedChildren: undefined });
   }
 }
 
-function buildTopicName(node: Node): string {
-  const levels: string[] = [];
-  for (let ancestor: Node = node; ancestor.parent !== undefined; ancestor = ancestor.parent)
-    levels.push(ancestor.level);
-  return levels.reverse().join('/');
+const NO_CHILDREN: ReadonlyMap<string, Node> = new Map();
+
+function levelEnd(topic: string, start: number): number {
+  const end = topic.indexOf('/', start);
+  return end < 0 ? topic.length : end;
 }
 
-function childOf(node: Node, level: string): Node | undefined {
-  if (node.children !== undefined) return node.children.get(level);
-  return node.child?.level === level ? node.child : undefined;
+function levelAt(topic: string, start: number): string {
+  return topic.slice(start, levelEnd(topic, start));
 }
 
-function childrenOf(node: Node): Iterator<Node> {
-  if (node.children !== undefined) return node.children.values();
-  return (node.child === undefined ? [] : [node.child]).values();
-}
-
-function addChild(node: Node, child: Node): void {
-  if (node.children !== undefined) {
-    node.children.set(child.level, child);
-  } else if (node.child !== undefined) {
-    node.children = new Map([
-      [node.child.level, node.child],
-      [child.level, child],
-    ]);
-    node.child = undefined;
-  } else {
-    node.child = child;
+/** Returns the child whose name is `topic` or a prefix of it. Adds a leaf or a branch if there is none. */
+function childToward(parent: Node, topic: string): Node {
+  const child = parent.children?.get(levelAt(topic, parent.childrenStart));
+  if (child === undefined) return attach(parent, new Node(parent, topic));
+  const { name } = child;
+  let sharedEnd = levelEnd(topic, parent.childrenStart);
+  while (sharedEnd < name.length && sharedEnd < topic.length) {
+    const level = levelAt(topic, sharedEnd + 1);
+    if (level !== levelAt(name, sharedEnd + 1)) break;
+    sharedEnd += 1 + level.length;
   }
+  if (sharedEnd === name.length) return child;
+  const branch = attach(parent, new Node(parent, detached(topic.slice(0, sharedEnd))));
+  attach(branch, child);
+  return branch;
 }
 
-/** Removes empty nodes from the leaf up. Returns the estimated bytes freed. */
-function prune(leaf: Node): number {
-  let bytes = 0;
-  let node = leaf;
-  while (node.parent && node.entry === undefined && !node.child && !node.children) {
-    const { parent } = node;
-    parent.child = undefined;
-    parent.children?.delete(node.level);
-    if (parent.children?.size === 0) parent.children = undefined;
-    bytes += NODE_BYTES + node.level.length;
-    node = parent;
+/** A node that replaces a child takes its place in the iteration order, so that no walk visits a topic twice. */
+function attach(parent: Node, child: Node): Node {
+  child.parent = parent;
+  parent.children ??= new Map();
+  parent.children.set(detached(levelAt(child.name, parent.childrenStart)), child);
+  return child;
+}
+
+/** Removes a node without an entry, unless it has several children. */
+function prune(node: Node): void {
+  const { parent, children } = node;
+  if (parent === undefined || node.entry !== undefined || (children?.size ?? 0) > 1) return;
+  const [onlyChild] = children?.values() ?? [];
+  if (onlyChild !== undefined) {
+    attach(parent, onlyChild);
+    return;
   }
-  return bytes;
+  parent.children?.delete(levelAt(node.name, parent.childrenStart));
+  if (parent.children?.size === 0) parent.children = undefined;
+  prune(parent);
 }

@@ -1,5 +1,6 @@
 // The state of a connected client: subscriptions, outbound in-flight messages and inbound QoS 2 packet IDs. Each
 // connection has its own Session; a persistent one is restored from disk and saved through `durable`.
+import { type Owner, ownerOf } from '../../owners.ts';
 import type { Access, Clock, Logger, Partition, Principal, Timer } from '../../port/index.ts';
 import { COPY_BYTES_MAX } from '../copy-bytes.ts';
 import type { MqttCounters } from '../counters.ts';
@@ -127,6 +128,8 @@ export class Session {
   readonly clientIdBytes: Buffer;
   readonly version: Version;
   readonly principal: Principal;
+  /** The user whose share of the hub's limits this session uses. */
+  readonly owner: Owner;
   readonly connectInfo: ConnectInfo | undefined;
   readonly packetBytesMax: number;
   readonly subscriptions = new Map<string, SessionSubscription>();
@@ -168,6 +171,7 @@ export class Session {
     this.clientIdBytes = Buffer.from(options.clientId);
     this.version = options.version;
     this.principal = options.principal;
+    this.owner = ownerOf(options.access, options.principal);
     this.connectInfo = options.connectInfo;
     this.#access = options.access;
     this.#log = options.log;

@@ -1,6 +1,7 @@
 // Publishes a will or an admin API message, with the same routing, access rules and limits as a client's PUBLISH.
 
 import { OVERFLOW_TOPIC } from '../../overflow-topic.ts';
+import { ownerOf } from '../../owners.ts';
 import type { AppendRejected, Hub, Partition, Principal, Published } from '../../port/index.ts';
 import type { PublishOrder } from '../order/publish-order.ts';
 import { withStampAttribute } from '../order/stamp.ts';
@@ -98,9 +99,16 @@ function publishTo(
     order.noteAppended(partition, stored);
     return { partition, offset: record.offset, logWritten: stored, allWritten: stored };
   }
-  const reasonCode = retained.checkLimits(message.topic, bytes.length + payload.length, payload.length === 0);
-  if (reasonCode !== 0) return rejection(reasonCode, 'Retained message limit exceeded');
-  const appended = retained.append(message.topic, partition, record.fill);
+  const publish = {
+    topic: message.topic,
+    principal: author.principal,
+    clientIdBytes: Buffer.byteLength(author.clientId),
+    propertyBytes: bytes.length,
+    payloadBytes: payload.length,
+  };
+  const appended = retained.append(publish, partition, record.fill);
+  if (typeof appended === 'string')
+    return rejection(REASON.QUOTA_EXCEEDED, `Retained message limit exceeded: ${appended}`);
   order.noteAppended(partition, appended.stored);
   return { partition, offset: record.offset, logWritten: appended.stored, allWritten: appended.retained };
 }
@@ -149,6 +157,7 @@ function buildRecord(hub: Hub, author: Author, message: WillPacket, route: Route
       clientId: Buffer.from(author.clientId),
       qos: message.qos,
       retain: message.retain && !route.ignoresRetain,
+      owner: ownerOf(hub.access, author.principal),
       packetId: 0,
     },
     { bytes: message.bytes, values: message.properties },

@@ -38,6 +38,9 @@ const quotaSchema = z
     user: z.string().nullable(),
     clientId: z.string().nullable(),
     ...ratesSchema.shape,
+    caps: z.record(z.string(), z.int().optional()).optional().meta({
+      description: 'Caps from the configuration file, by key, such as `connections_max`.',
+    }),
     source: sourceSchema,
   })
   .meta({ id: 'Quota', description: 'The rates of a user, a client ID or both. Null means not set.' });
@@ -107,13 +110,14 @@ export function quotaRoutes(server: HttpServer, { hub }: AdminTarget): void {
   }
 }
 
-function quotaItem({ user, clientId, rates, source }: QuotaView): QuotaItem {
+function quotaItem({ user, clientId, rates, caps, source }: QuotaView): QuotaItem {
   return {
     user: user ?? null,
     clientId: clientId ?? null,
     producerByteRate: rates.producer_byte_rate ?? null,
     consumerByteRate: rates.consumer_byte_rate ?? null,
     producerMessageRate: rates.producer_message_rate ?? null,
+    ...(caps && { caps }),
     source,
   };
 }

@@ -11,7 +11,7 @@ export const QUOTA_KEYS = [
 /** Maximum number of quotas, counted separately for the configuration file and for those created at run time. */
 export const QUOTAS_MAX = 10_000;
 export const NAME_LENGTH_MAX = 256;
-const DEFAULT_NAME = '*';
+export const DEFAULT_NAME = '*';
 
 export function entityId({ user, clientId }: QuotaEntity): string {
   return JSON.stringify([user ?? null, clientId ?? null]);

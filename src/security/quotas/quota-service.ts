@@ -1,7 +1,9 @@
 // Manages the quotas from the configuration file and the MetaStore. Client ID quotas apply even if no listener has
 // `auth`.
+
 import * as z from 'zod';
 import type {
+  CapKey,
   Clock,
   MetricSink,
   Principal,
@@ -13,6 +15,7 @@ import type {
   QuotaView,
   SecurityError,
 } from '../../../protocols/port/index.ts';
+import { FairShare } from '../../../storage/base/fair-share.ts';
 import type { BrokerConfig } from '../../config/broker-config.ts';
 import type { Audit } from '../audit.ts';
 import type { SecurityContext, SecurityService } from '../service.ts';
@@ -21,6 +24,7 @@ import { Budgets } from './budgets.ts';
 import {
   checkChanges,
   checkEntity,
+  DEFAULT_NAME,
   entityId,
   needsAuthentication,
   QUOTA_KEYS,
@@ -44,6 +48,7 @@ export class QuotaService implements Quotas, SecurityService, MeterSource {
   active = false;
   version = 0;
   readonly clock: Clock;
+  readonly connections = new FairShare(Number.POSITIVE_INFINITY);
   readonly usage = {
     producer_byte_rate: noUsage(),
     consumer_byte_rate: noUsage(),
@@ -54,6 +59,7 @@ export class QuotaService implements Quotas, SecurityService, MeterSource {
   readonly #isSecured: boolean;
   /** Quotas from the configuration file, by entity ID. Each overrides a stored quota for the same entity. */
   #declared: ReadonlyMap<string, Quota> = new Map();
+  #capsByUser: ReadonlyMap<string | undefined, Quota['caps']> = new Map();
 
   private constructor({ clock, audit }: SecurityContext, stored: StoredMap<Quota>, isSecured: boolean) {
     this.clock = clock;
@@ -82,6 +88,15 @@ export class QuotaService implements Quotas, SecurityService, MeterSource {
 
   meter(principal: Principal, clientId: string): QuotaMeter {
     return principal.inProcess === true ? UNLIMITED : new Meter(this, principal.name, clientId);
+  }
+
+  cap({ name, inProcess }: Principal, key: CapKey): number {
+    if (this.#capsByUser.size === 0 || inProcess === true) return Number.POSITIVE_INFINITY;
+    return (
+      this.#capsByUser.get(name)?.[key] ??
+      this.#capsByUser.get(DEFAULT_NAME)?.[key] ??
+      Number.POSITIVE_INFINITY
+    );
   }
 
   find(id: string): Quota | undefined {
@@ -115,6 +130,7 @@ export class QuotaService implements Quotas, SecurityService, MeterSource {
   prepare({ quotas = [] }: QuotaConfig): () => void {
     return () => {
       this.#declared = new Map(quotas.map((quota) => [entityId(quota), quota]));
+      this.#capsByUser = new Map(quotas.flatMap(({ user, caps }) => (caps ? [[user, caps]] : [])));
       this.#changed();
     };
   }

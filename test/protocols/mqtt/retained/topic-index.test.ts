@@ -74,13 +74,13 @@ describe('TopicIndex', () => {
     );
   });
 
-  it('visits one node per level for a filter without wildcards', () => {
+  it('visits only the branches and the leaf for a filter without wildcards', () => {
     const index = new TopicIndex();
     for (let number = 0; number < 5000; number++) index.set(`plant/${number}/temp`, entry(number));
     const walk = index.walk('plant/4711/temp');
     expect(walk.next()?.entry?.stateOffset).toBe(4711);
     expect(walk.next()).toBeUndefined();
-    expect(walk.steps).toBe(4);
+    expect(walk.steps).toBe(3);
   });
 
   it('pauses a walk at its step budget', () => {
@@ -103,6 +103,42 @@ describe('TopicIndex', () => {
     for (let topic = walk.next(); topic !== undefined; topic = walk.next())
       rest.push(topic.entry!.stateOffset);
     expect(rest.sort()).toEqual([1, 3, 5, 7, 9].filter((number) => number !== first));
+  });
+
+  it('returns each unchanged topic once, although branches are split and merged during the walk', () => {
+    const names = topicName.filter((name) => name !== '');
+    fc.assert(
+      fc.property(
+        fc.uniqueArray(names, { maxLength: 15 }),
+        fc.array(names, { minLength: 40, maxLength: 80 }),
+        filterName,
+        (stable, toggled, filter) => {
+          const index = new TopicIndex();
+          for (const [offset, topic] of stable.entries()) index.set(topic, entry(offset));
+          const changes = toggled.filter((topic) => !stable.includes(topic));
+          for (const topic of changes) index.set(topic, entry(-1));
+          const walk = index.walk(filter);
+          const found: string[] = [];
+          while (!walk.ended) {
+            const topic = walk.next(1);
+            if (topic !== undefined && topic.entry!.stateOffset >= 0) found.push(index.nameOf(topic));
+            for (const name of changes.splice(0, 4)) if (!index.delete(name)) index.set(name, entry(-1));
+          }
+          expect(found.sort()).toEqual(stable.filter((topic) => naiveMatches(filter, topic)).sort());
+        },
+      ),
+    );
+  });
+
+  it('keeps one node for a deep topic, also after its neighbours are gone', () => {
+    const index = new TopicIndex();
+    const prefix = (depth: number) => 'a/'.repeat(depth);
+    index.set(`${prefix(127)}a`, entry(1));
+    for (let depth = 1; depth < 127; depth++) index.set(`${prefix(depth)}b`, entry(2));
+    for (let depth = 1; depth < 127; depth++) index.delete(`${prefix(depth)}b`);
+    const walk = index.walk('#');
+    expect(walk.next()?.entry?.stateOffset).toBe(1);
+    expect(walk.steps).toBe(2);
   });
 
   it('lists expired topics', () => {

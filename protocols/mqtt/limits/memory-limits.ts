@@ -1,0 +1,29 @@
+// Derives the memory limits of the MQTT front end from the memory of the process.
+
+const MIB = 1024 * 1024;
+
+export interface MemoryLimits {
+  /** Limit on the estimated memory of the retained message index. */
+  readonly retainedIndexBytesMax: number;
+  /** Number of messages in the cache of retained messages. */
+  readonly retainedCacheCountMax: number;
+  /** Limit on the estimated memory of the subscriptions of connected clients. */
+  readonly subscriptionBytesTotalMax: number;
+  /** Packet bytes awaiting storage, over all connections, above which reading pauses. */
+  readonly unstoredBytesTotalMax: number;
+}
+
+export function memoryLimits(memory: {
+  readonly totalBytes: number;
+  readonly heapBytes: number;
+}): MemoryLimits {
+  const ofHeap = (divisor: number) => Math.floor(memory.heapBytes / divisor);
+  const ofTotal = (divisor: number) => Math.floor(memory.totalBytes / divisor);
+  return {
+    retainedIndexBytesMax: ofHeap(4),
+    // A cached message takes about 512 bytes of heap, which makes this a thirty-second.
+    retainedCacheCountMax: ofHeap(32 * 512),
+    subscriptionBytesTotalMax: ofHeap(6),
+    unstoredBytesTotalMax: Math.min(ofTotal(16), 128 * MIB),
+  };
+}
