@@ -44,7 +44,7 @@ import { RecordTopics } from './subscriptions/record-topic.ts';
 import { SubscriptionTree } from './subscriptions/subscription-tree.ts';
 import { subscribeLocally } from './system/local-subscription.ts';
 import { SysTopics } from './system/sys-topics.ts';
-import { storedWillAuthor, toWillPacket, Wills } from './system/will.ts';
+import { Wills } from './system/will.ts';
 import type { IncomingStream } from './transports/listener.ts';
 import { MqttListener } from './transports/listener.ts';
 
@@ -237,7 +237,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     context?.sys.close();
     await context?.shared.close();
     await context?.sessions.close();
-    await context?.wills.settled();
+    await context?.wills.close();
     context?.dispatchers.close();
     await context?.retained.close();
   }
@@ -323,7 +323,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
         shared?.removeClient(clientId);
         retained.pending.take(clientId);
       },
-      publishWill: (clientId, will) => wills.publish(storedWillAuthor(clientId, will), toWillPacket(will)),
+      publishWill: (clientId, will) => wills.publish(clientId, will),
       hub,
       clients,
       dispatchers,
@@ -382,9 +382,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
 async function openSessions(wills: Wills, options: SessionsOptions): Promise<Context['sessions']> {
   if (options.hub.cluster.peers === undefined) return Sessions.open(options);
   const { ClusterSessions } = await import('./roaming/cluster-sessions.ts');
-  return ClusterSessions.open(options, (clientId, will) =>
-    wills.tryPublish(storedWillAuthor(clientId, will), toWillPacket(will)),
-  );
+  return ClusterSessions.open(options, (clientId, will) => wills.tryPublish(clientId, will));
 }
 
 async function openShares(sessions: Context['sessions'], options: SharesOptions): Promise<Shares> {

@@ -27,6 +27,6 @@ test('abandoned CONNECTs in a paused node displace no connection', async (contex
   paused.process.resume();
 
   const replies = await Promise.all(abandoned.map((client) => client.end()));
-  expect(replies.flat()).toMatchObject(CLIENT_IDS.map(() => ({ cmd: 'connack', reasonCode: 0x88 })));
+  expect(replies.flat()).toEqual([]);
   await Promise.all(current.map(ping));
 });

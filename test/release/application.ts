@@ -66,7 +66,10 @@ export async function connectMqtt(url: string, options: IClientOptions = {}) {
   // Not 'message': that event waits for PUBREL at QoS 2, which hides the order on the wire.
   client.on('packetreceive', (packet) => packet.cmd === 'publish' && messages.push(packet));
   const { sessionPresent } = await new Promise<IConnackPacket>((resolve, reject) =>
-    client.once('connect', resolve).on('error', reject),
+    client
+      .once('connect', resolve)
+      .on('error', reject)
+      .once('close', () => reject(new Error('The connection closed before CONNACK'))),
   );
   return Object.assign(client, { messages, sessionPresent });
 }

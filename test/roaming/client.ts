@@ -113,6 +113,7 @@ export class RoamingClient {
         assert(connack.cmd === 'connack');
         timer.cancel();
         resolve();
+        // Release 0.2.0 reports a temporary refusal with this code.
         if (connack.reasonCode !== REASON.SERVER_UNAVAILABLE) this.#onAccepted(connection, connack);
       };
       connection.closed

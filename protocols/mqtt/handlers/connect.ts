@@ -24,7 +24,7 @@ import { authorizePublish } from '../security/topic-access.ts';
 import { Session } from '../session/session.ts';
 import type { StoredWill } from '../state-records/session-records.ts';
 import { NEVER_EXPIRES } from '../state-records/session-records.ts';
-import type { ReleaseWill } from '../system/will.ts';
+import { type ReleaseWill, toStoredWill } from '../system/will.ts';
 import { connectRejectionError } from '../transports/rejection.ts';
 
 /** Milliseconds of idle timeout per second of Keep Alive: the timeout is 1.5 times as long [MQTT-3.1.2-22]. */
@@ -41,7 +41,8 @@ export function handleConnect(
   const progress: ConnectProgress = { version: undefined, packetBytesMax: Number.MAX_SAFE_INTEGER };
   const reject = (error: unknown): void => {
     if (!(error instanceof MqttError)) throw error;
-    client.reject(encodeRejection(error, progress), error.message);
+    const isSilent = isTemporary(error) && client.authentication.principal?.inProcess !== true;
+    client.reject(isSilent ? undefined : encodeRejection(error, progress), error.message);
   };
   try {
     const packet = readConnect(bytes, start, end, progress);
@@ -58,6 +59,20 @@ export function handleConnect(
     return undefined;
   }
 }
+
+/**
+ * Some clients, such as MQTT.js by default, never reconnect after a failing CONNACK, but do after a lost connection.
+ * A reason code that a hook chose is always sent.
+ */
+function isTemporary({ code, reasonCode }: MqttError): boolean {
+  return code !== 'policy' && TEMPORARY_REASONS.includes(reasonCode);
+}
+
+const TEMPORARY_REASONS: readonly number[] = [
+  REASON.SERVER_UNAVAILABLE,
+  REASON.SERVER_BUSY,
+  REASON.CONNECTION_RATE_EXCEEDED,
+];
 
 /** Encodes the CONNACK for an error. Returns undefined if there is none: MQTT 3 has no return code for most errors. */
 function encodeRejection(error: MqttError, { version, packetBytesMax }: ConnectProgress): Buffer | undefined {
@@ -155,8 +170,10 @@ function accept(
   const storesWill = packet.will !== undefined && sessions.isServing(clientId);
   if (connect.expirySeconds === 0 && !storesWill && sessions.hasNoState(clientId)) {
     takeOver(connect);
-    if (checkConnack(connect)) completeConnect(connect, undefined, false);
-    return undefined;
+    if (!context.wills.isDue(clientId)) {
+      if (checkConnack(connect)) completeConnect(connect, undefined, false);
+      return undefined;
+    }
   }
   return sessions.exclusively(clientId, () => acceptPersistent(connect, sessions));
 }
@@ -198,7 +215,7 @@ function takeOver({ client: { context }, clientId, principal }: ConnectAttempt):
 /** Accepts a client that has or needs stored state: a persistent session or a will. */
 async function acceptPersistent(connect: ConnectAttempt, sessions: Sessions): Promise<void> {
   const { client, packet, clientId, principal, expirySeconds } = connect;
-  const { hub } = client.context;
+  const { hub, wills } = client.context;
   if (!sessions.isServing(clientId)) throw unavailableError('Session state is unavailable');
   takeOver(connect);
   await sessions.waitForDetach(clientId);
@@ -216,6 +233,10 @@ async function acceptPersistent(connect: ConnectAttempt, sessions: Sessions): Pr
   ) {
     throw unavailableError('The previous session could not be discarded');
   }
+  if (wills.isDue(clientId) && !(await wills.publishDue(clientId)))
+    throw unavailableError('The will of the previous connection could not be stored');
+  if (packet.will !== undefined && wills.isFullFor(principal))
+    throw unavailableError('Too many wills of this user are waiting to be stored');
   if (!client.isAwaitingConnect) return;
   if (expirySeconds === 0 && resumedRecords === undefined) return acceptTransient(connect, sessions);
   if (previousRecords === undefined && sessions.isFull && !isLocalBridge(principal)) {
@@ -224,7 +245,7 @@ async function acceptPersistent(connect: ConnectAttempt, sessions: Sessions): Pr
   const owner = ownerToStore(hub.access, principal, resumedRecords?.session);
   const records = await sessions.begin(
     clientId,
-    { expirySeconds, will: toStoredWill(connect), owner },
+    { expirySeconds, will: willOf(connect), owner },
     resumedRecords,
   );
   if ('refused' in records) throw unavailableError(records.message);
@@ -236,7 +257,7 @@ async function acceptPersistent(connect: ConnectAttempt, sessions: Sessions): Pr
 async function acceptTransient(connect: ConnectAttempt, sessions: Sessions): Promise<void> {
   const { client, clientId } = connect;
   const { wills } = client.context;
-  const will = toStoredWill(connect);
+  const will = willOf(connect);
   const releaseWill = will && (await wills.store(sessions.wills, clientId, will));
   if (client.isAwaitingConnect) completeConnect({ ...connect, releaseWill }, undefined, false);
   else releaseWill?.();
@@ -249,7 +270,7 @@ async function acceptInCluster(connect: ConnectAttempt, attachments: Attachments
   if (!checkConnack(connect)) return;
   const attachment = attachments.add(client, clientId, principal);
   try {
-    const will = isWillDeniedByHook(connect) ? undefined : toStoredWill(connect);
+    const will = isWillDeniedByHook(connect) ? undefined : willOf(connect);
     const fields = { clientId, principal, expirySeconds, clean: packet.clean, will };
     // Leaves time to send a refusal before the CONNECT timeout closes the connection.
     const { records, isResumed } = await attachment.attach(fields, options.connectTimeoutMs / 2);
@@ -279,19 +300,8 @@ function isWillDeniedByHook({ client, packet: { will }, clientId }: ConnectAttem
   return reasonCode !== undefined;
 }
 
-function toStoredWill({ packet, principal }: ConnectAttempt): StoredWill | undefined {
-  const { will } = packet;
-  if (will === undefined) return undefined;
-  const { topic, payload, qos, retain, bytes } = will;
-  return {
-    topic,
-    payload,
-    qos,
-    retain,
-    properties: bytes,
-    delaySeconds: Math.max(will.properties.willDelaySeconds, 0),
-    principal,
-  };
+function willOf({ packet: { will }, principal }: ConnectAttempt): StoredWill | undefined {
+  return will && toStoredWill(will, principal);
 }
 
 /** Encodes the CONNACK for an accepted client. Session Present is never set for MQTT 3.1, which lacks the flag. */

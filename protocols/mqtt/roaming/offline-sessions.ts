@@ -4,14 +4,10 @@ import type { StateRecord } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import { encodeChanges, type SessionChanges, type StoredRecords } from '../persistence/session-store.ts';
 import { RECORD_KIND, recordKey, type StoredWill } from '../state-records/session-records.ts';
+import { WILL_RETRY_MS, type WillTrigger } from '../system/will-retries.ts';
 import type { ClusterHub } from './messages.ts';
 import { type PartitionState, RetryLater } from './partition-state.ts';
 import type { PublishScanner } from './publish-scanner.ts';
-
-/** How long a will that cannot be stored may delay a request for its client ID, and how long it is kept otherwise. */
-const WILL_RETRY_MS = { request: 60_000, timer: 3_600_000 } as const;
-
-type Trigger = keyof typeof WILL_RETRY_MS;
 
 /** A due will, identified by the offset of its record. */
 interface WillAttempt {
@@ -50,7 +46,7 @@ export class OfflineSessions {
   }
 
   /** Publishes the wills that are due, and ends the session if it has expired. */
-  async runDue(clientId: string, trigger: Trigger = 'request'): Promise<void> {
+  async runDue(clientId: string, trigger: WillTrigger = 'request'): Promise<void> {
     const { hub, counters } = this.#options;
     for (const [recordId, offset] of this.#state.wills.get(clientId) ?? []) {
       const deletion = [{ key: recordKey(RECORD_KIND.WILL, recordId), value: null }];
@@ -75,7 +71,7 @@ export class OfflineSessions {
   }
 
   /** Publishes any delayed will [MQTT-3.1.3-9] and deletes the session. */
-  async end(clientId: string, trigger: Trigger = 'request'): Promise<void> {
+  async end(clientId: string, trigger: WillTrigger = 'request'): Promise<void> {
     const { store } = this.#state;
     if (!store.index.has(clientId)) return;
     const session = await store.readSession(clientId);
@@ -120,7 +116,7 @@ export class OfflineSessions {
     clientId: string,
     will: StoredWill | undefined,
     deletion: SessionChanges,
-    trigger: Trigger,
+    trigger: WillTrigger,
   ): Promise<void> {
     const { sessionOffset } = this.#state.store.index.get(clientId)!;
     return this.#publishAndDelete(clientId, will, sessionOffset, encodeChanges(clientId, deletion), trigger);
@@ -132,7 +128,7 @@ export class OfflineSessions {
     will: StoredWill | undefined,
     offset: number,
     deletion: readonly StateRecord[],
-    trigger: Trigger,
+    trigger: WillTrigger,
   ): Promise<void> {
     if (will !== undefined) await this.#publish(clientId, will, offset, trigger);
     await this.#state.commit(deletion);
@@ -140,7 +136,7 @@ export class OfflineSessions {
   }
 
   /** An overdue will is dropped, because publishing it later would report a connected client as lost. */
-  async #publish(clientId: string, will: StoredWill, offset: number, trigger: Trigger): Promise<void> {
+  async #publish(clientId: string, will: StoredWill, offset: number, trigger: WillTrigger): Promise<void> {
     const { hub, confirm, tryPublishWill } = this.#options;
     let attempt = this.#willAttempts.get(clientId);
     if (attempt?.offset === offset && attempt.isFinished) return;

@@ -1,5 +1,6 @@
 // Publishes wills (section 3.1.2.5) when a connection closes without a normal DISCONNECT. A delayed will is due when
 // its delay elapses or its session ends (section 3.1.3.2.2); persistence/sessions.ts schedules those.
+import type { Principal } from '../../port/index.ts';
 import { anonymousPrincipal } from '../../principals.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { Hooks } from '../hooks.ts';
@@ -12,6 +13,7 @@ import type { StoredWill } from '../state-records/session-records.ts';
 import { decodeWillRecord, encodeWillRecord, type WillRecords } from '../state-records/will-record.ts';
 import type { Author, DirectPublishContext } from './direct-publish.ts';
 import { publishDirectly } from './direct-publish.ts';
+import { WillRetries } from './will-retries.ts';
 
 interface WillContext extends DirectPublishContext {
   readonly counters: MqttCounters;
@@ -19,14 +21,17 @@ interface WillContext extends DirectPublishContext {
 }
 
 /** Version 1 session records store no principal, so their wills are anonymous. */
-export function storedWillAuthor(
-  clientId: string,
-  { principal = anonymousPrincipal('', '') }: StoredWill,
-): Author {
+function storedWillAuthor(clientId: string, { principal = anonymousPrincipal('', '') }: StoredWill): Author {
   return { clientId, principal: { ...principal, clientId } };
 }
 
-export function toWillPacket({ topic, payload, qos, retain, properties: bytes }: StoredWill): WillPacket {
+export function toStoredWill(will: WillPacket, principal: Principal): StoredWill {
+  const { topic, payload, qos, retain, bytes } = will;
+  const delaySeconds = Math.max(will.properties.willDelaySeconds, 0);
+  return { topic, payload, qos, retain, properties: bytes, delaySeconds, principal };
+}
+
+function toWillPacket({ topic, payload, qos, retain, properties: bytes }: StoredWill): WillPacket {
   const properties = new MessageProperties();
   properties.read(bytes, 0, bytes.length, PROPERTY_SCOPE.WILL);
   return { topic, payload, qos, retain, bytes, properties };
@@ -39,18 +44,30 @@ export type ReleaseWill = (published?: Promise<void>) => void;
 export class Wills {
   readonly #context: WillContext;
   readonly #pendingWrites = new Set<Promise<void>>();
+  /** The latest will of each client ID that is being published for the first time. */
+  readonly #firstAttempts = new Map<string, Promise<void>>();
+  readonly #retries: WillRetries;
+  #records: WillRecords | undefined;
 
   constructor(context: WillContext) {
     this.#context = context;
+    this.#retries = new WillRetries({
+      hub: context.hub,
+      tryPublish: async (clientId, will) => !(await this.#append(clientId, will)).isRetriable,
+      write: async (clientId, recordId, will) =>
+        this.#records !== undefined &&
+        (await this.#records.write(clientId, recordId, will && encodeWillRecord(clientId, will))) ===
+          undefined,
+    });
   }
 
   /** Publishes the wills that a crash left. Call before accepting clients, whose messages must follow their old wills. */
   async recover(records: WillRecords): Promise<void> {
+    this.#records = records;
     for (const [recordId, value] of records.take()) {
       try {
         const { clientId, will } = decodeWillRecord(value);
-        const published = this.publish(storedWillAuthor(clientId, will), toWillPacket(will));
-        this.#release(records, clientId, recordId, published);
+        this.#release(records, clientId, recordId, this.publish(clientId, will));
       } catch (error) {
         this.#context.hub.log.error('mqtt-session-unreadable', { error });
       }
@@ -89,46 +106,73 @@ export class Wills {
     const delaySeconds = Math.min(will?.properties.willDelaySeconds ?? 0, durable?.expirySeconds ?? 0);
     if (will !== undefined && delaySeconds > 0) return undefined;
     if (durable !== undefined) durable.will = undefined;
-    return will && this.publish(session, will);
+    return will && this.publish(session.clientId, toStoredWill(will, session.principal));
   }
 
-  /** Resolves when the will has been stored or has failed. Never rejects. */
-  publish(author: Author, will: WillPacket): Promise<void> {
-    const willWrite = this.tryPublish(author, will).then(() => {
-      this.#pendingWrites.delete(willWrite);
+  /** Resolves when the will is in the log, is refused for good or waits for a retry. Never rejects. */
+  publish(clientId: string, will: StoredWill): Promise<void> {
+    const attempt = this.tryPublish(clientId, will).then(async (isFinished) => {
+      if (!isFinished) await this.#retries.add(clientId, will);
+      this.#pendingWrites.delete(attempt);
+      if (this.#firstAttempts.get(clientId) === attempt) this.#firstAttempts.delete(clientId);
     });
-    this.#pendingWrites.add(willWrite);
-    return willWrite;
+    this.#pendingWrites.add(attempt);
+    this.#firstAttempts.set(clientId, attempt);
+    return attempt;
   }
 
   /** Returns false if the will was not stored for a reason that may pass. Never rejects. */
-  async tryPublish(author: Author, will: WillPacket): Promise<boolean> {
+  async tryPublish(clientId: string, will: StoredWill): Promise<boolean> {
     const { hub, counters } = this.#context;
-    const reportFailure = (details: object) => {
+    const { isRetriable, ...details } = await this.#append(clientId, will);
+    if (isFailure(details.reasonCode)) {
       counters.publishesRefused++;
-      hub.log.warn('mqtt-will-refused', { clientId: author.clientId, ...details });
-    };
-    try {
-      const { reasonCode, isRetriable } = await publishWill(this.#context, author, will);
-      if (isFailure(reasonCode)) reportFailure({ reasonCode });
-      return isRetriable !== true;
-    } catch (error) {
-      reportFailure({ error });
-      return true;
+      hub.log.warn('mqtt-will-refused', { clientId, ...details });
     }
+    return !isRetriable;
+  }
+
+  #append(clientId: string, will: StoredWill): Promise<WillOutcome> {
+    return publishWill(this.#context, clientId, will).catch((error: unknown) => ({
+      reasonCode: REASON.UNSPECIFIED_ERROR,
+      error,
+    }));
+  }
+
+  /** Whether a will of the client ID is due but not yet in the log. */
+  isDue(clientId: string): boolean {
+    return this.#firstAttempts.has(clientId) || this.#retries.has(clientId);
+  }
+
+  /** Publishes the client ID's due wills, which must precede its next CONNACK. Returns false if one still waits. */
+  async publishDue(clientId: string): Promise<boolean> {
+    await this.#firstAttempts.get(clientId);
+    return this.#retries.retry(clientId, 'request');
+  }
+
+  /** Whether too many of the user's wills wait for a retry to accept another. */
+  isFullFor({ name }: Principal): boolean {
+    return this.#retries.isFullFor(name);
   }
 
   async settled(): Promise<void> {
     await Promise.all(this.#pendingWrites);
+  }
+
+  async close(): Promise<void> {
+    await Promise.all([this.#retries.close(), this.settled()]);
   }
 }
 
 interface WillOutcome {
   readonly reasonCode: number;
   readonly isRetriable?: boolean;
+  readonly error?: unknown;
 }
 
-async function publishWill(context: WillContext, author: Author, will: WillPacket): Promise<WillOutcome> {
+async function publishWill(context: WillContext, clientId: string, stored: StoredWill): Promise<WillOutcome> {
+  const author = storedWillAuthor(clientId, stored);
+  const will = toWillPacket(stored);
   const { topic, qos, retain } = will;
   const reasonCode = context.hooks.authorizePublish?.(
     { ...author, ...author.principal },
@@ -139,7 +183,10 @@ async function publishWill(context: WillContext, author: Author, will: WillPacke
   if (appendResult.reasonCode !== undefined) {
     // A limit on topics does not pass by itself.
     const isLimit = appendResult.reasonCode === REASON.QUOTA_EXCEEDED;
-    return isLimit ? { reasonCode: appendResult.reasonCode } : appendResult;
+    return {
+      reasonCode: appendResult.reasonCode,
+      isRetriable: !isLimit && appendResult.isRetriable === true,
+    };
   }
   const { refused } = await appendResult.logWritten;
   if (refused === undefined) return { reasonCode: REASON.SUCCESS };

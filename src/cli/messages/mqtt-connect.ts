@@ -56,7 +56,7 @@ export async function connectMqtt(
       /^(?:mqtt|ws):$/.test(address.protocol) && (code === undefined || code === 'ECONNRESET');
     const hint = mayNeedTls ? ` If it has TLS, use ${address.protocol.replace(':', 's://')} and --ca.` : '';
     throw new CommandError(
-      `${origin} cannot be reached: ${describeConnectionError(error)}. Check that it is the hub's MQTT listener.${hint}`,
+      `${origin} cannot be reached: ${describeConnectionError(error)}. Check that it is the hub's MQTT listener; a busy hub closes the connection and logs the reason.${hint}`,
       EXIT.unreachable,
     );
   }

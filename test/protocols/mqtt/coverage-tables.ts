@@ -135,13 +135,11 @@ const REASONS: Record<keyof typeof REASON, Description> = {
   },
   SERVER_UNAVAILABLE: {
     sentIn: 'CONNACK',
-    notes:
-      'Session state cannot be read or written, the node is drained, or the client has abandoned the CONNECT',
+    notes: 'Only if a hook chooses it; see [Temporary refusals](#temporary-refusals)',
   },
   SERVER_BUSY: {
-    sentIn: 'CONNACK, DISCONNECT',
-    notes:
-      'Too many pending or failed logins; in a cluster, also a publish or session that could not be committed',
+    sentIn: 'DISCONNECT',
+    notes: 'In a cluster, a publish or session that could not be committed',
   },
   SERVER_SHUTTING_DOWN: {
     sentIn: 'DISCONNECT',
@@ -186,7 +184,7 @@ const REASONS: Record<keyof typeof REASON, Description> = {
   },
   CONNECTION_RATE_EXCEEDED: {
     sentIn: 'CONNACK',
-    notes: 'A sustained rate above `[[listener]].limits.connect_rate`',
+    notes: 'Only if a hook chooses it',
   },
 };
 

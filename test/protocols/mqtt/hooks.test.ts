@@ -118,7 +118,7 @@ describe('CONNECT', () => {
     abandoned.socket.end();
     const current = await client(5, { clientId: 'c' });
     pending[0]!(undefined);
-    expect(await abandoned.end()).toMatchObject([{ cmd: 'connack', reasonCode: 0x88 }]);
+    expect(await abandoned.end()).toEqual([]);
     current.send({ cmd: 'pingreq' });
     await current.expect('pingresp');
   });

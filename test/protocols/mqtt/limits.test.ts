@@ -132,21 +132,16 @@ describe('a connection', () => {
     expect(frontEnd.counters.connectRateRefused).toBe(0);
   });
 
-  it.each([
-    [5, { reasonCode: 0x9f }],
-    [4, { returnCode: 3 }],
-  ] as const)(
-    'is rejected if the connect rate queue is full (protocol level %i)',
-    async (version, connack) => {
+  it.each([5, 4] as const)(
+    'is closed without a CONNACK if the connect rate queue is full (protocol level %i)',
+    async (version) => {
       const { frontEnd, raw, client } = await serve({}, 1000, { connectRateMax: 2 });
       // A burst of two, plus a queue of five seconds at two per second.
       for (let count = 0; count < 12; count++) {
         await raw(version);
         await eventually(() => frontEnd.listeners()[0]?.connections === count + 1);
       }
-      const late = await client(version);
-      expect(late.connack).toMatchObject(connack);
-      await late.end();
+      await expect(client(version)).rejects.toThrow('the connection ended');
       expect(frontEnd.counters.connectRateRefused).toBe(1);
     },
   );

@@ -130,7 +130,7 @@ describe('inbound QoS 2', () => {
     const log = stateLogOf(broker);
     log.rejection = { refused: 'disk-full', message: 'the disk is full' };
     const connect = await crash(broker);
-    expect((await connect('p')).connack).toMatchObject({ reasonCode: 0x88 });
+    await expect(connect('p')).rejects.toThrow('the connection ended');
     expect((await connect('other', { clean: true })).connack).toMatchObject({ reasonCode: 0 });
     log.rejection = undefined;
     const resumed = await connect('p');

@@ -141,7 +141,7 @@ describe('an abandoned CONNECT', () => {
     abandoned.socket.end();
     const current = await nodes.connect(first, id);
     deliverGrant();
-    expect(await abandoned.end()).toMatchObject([{ cmd: 'connack', reasonCode: 0x88 }]);
+    expect(await abandoned.end()).toEqual([]);
     await ping(current);
   });
 });

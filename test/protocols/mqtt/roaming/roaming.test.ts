@@ -159,7 +159,7 @@ describe('a client ID in a cluster', () => {
     const previous = await nodes.connect(first, id);
     await publishQos2(previous, topic, 'one', 1);
     nodes.intercept(coordinator, /session.revoke/, () => LOST);
-    expect((await clock.fastForward(nodes.connect(second, id))).connack.reasonCode).toBe(0x88);
+    await expect(clock.fastForward(nodes.connect(second, id))).rejects.toThrow('the connection ended');
     await release(previous, 1);
   });
 });
@@ -381,7 +381,7 @@ describe('an isolated node', () => {
     }
     expect(await watcher.next()).toBe('will');
     expect(await clock.fastForward(client.end())).toMatchObject([{ reasonCode: 0x89 }]);
-    expect((await clock.fastForward(nodes.connect(first, id))).connack.reasonCode).toBe(0x88);
+    await expect(clock.fastForward(nodes.connect(first, id))).rejects.toThrow('the connection ended');
     const { messaging } = nodes.cluster.node(first).broker;
     expect(await messaging!.subscribe(inProcessPrincipal('test'), topic, undefined)).toMatchObject({
       refused: 'unavailable',

@@ -1,5 +1,7 @@
 // Deadlines, expiry and hooks, with a scripted authenticator and a manual clock.
+
 import { once } from 'node:events';
+import { connectAsync } from 'mqtt';
 import { expect, it } from 'vitest';
 import type { Hooks } from '../../../../protocols/mqtt/hooks.ts';
 import type { Authenticator } from '../../../../protocols/port/index.ts';
@@ -49,10 +51,17 @@ it('applies the CONNECT deadline to an unfinished SCRAM exchange', async () => {
   expect(frontEnd.counters.connectTimeouts).toBe(1);
 });
 
-it('reports a full login queue as a busy server', async () => {
-  const { client } = await serveWith({ password: async () => ({ failed: 'busy' }) });
-  expect((await client(5, credentials('alice'))).connack.reasonCode).toBe(0x89);
-  expect((await client(4, credentials('alice'))).connack.returnCode).toBe(3);
+it('lets MQTT.js with default options reconnect after a full login queue', async () => {
+  const principal = { name: 'alice', listener: 'mqtt', remoteAddress: '127.0.0.1' };
+  const outcomes = [{ failed: 'busy' }, { failed: 'busy' }, { principal, isValid: () => true }];
+  const { port } = await serveWith({ password: async () => outcomes.shift() });
+  const client = await connectAsync(`mqtt://127.0.0.1:${port}`, {
+    username: 'alice',
+    password: 'secret',
+    reconnectPeriod: 1,
+  });
+  await client.endAsync();
+  expect(outcomes).toEqual([]);
 });
 
 async function queuedLogin() {

@@ -263,3 +263,61 @@ describe('the will of a clean session', () => {
     expect(hub.published).toBe(2);
   });
 });
+
+describe.each([
+  ['a clean session', { clean: true, expirySeconds: 0 }],
+  ['a persistent session', { delaySeconds: 0 }],
+  ['a session with a will delay', { delaySeconds: 10 }],
+])('a will of %s whose append is refused', (_name, options) => {
+  async function withRefusedWill() {
+    const broker = await TestBroker.started();
+    const partition = broker.hub.topics.partition('wills', 0)!;
+    const device = await broker.device(options);
+    partition.rejection = { refused: 'storage', message: 'the disk is full' };
+    await broker.dropConnection(device);
+    await broker.advanceSeconds(10);
+    const freeSpace = () => {
+      partition.rejection = undefined;
+    };
+    return { broker, freeSpace };
+  }
+
+  it('is published once when appends succeed again', async () => {
+    const { broker, freeSpace } = await withRefusedWill();
+    await broker.advanceSeconds(3000);
+    freeSpace();
+    await broker.advanceSeconds(2);
+    expect(broker.published).toBe(1);
+    await broker.start();
+    await broker.advanceSeconds(1000);
+    expect(broker.published).toBe(1);
+  });
+
+  it('is published after a restart', async () => {
+    const { broker, freeSpace } = await withRefusedWill();
+    await broker.frontEnd.close();
+    await broker.start();
+    await broker.frontEnd.close();
+    freeSpace();
+    await broker.start();
+    expect(broker.published).toBe(1);
+  });
+
+  it("precedes its client's next CONNACK", async () => {
+    const { broker, freeSpace } = await withRefusedWill();
+    await expect(broker.device({ ...options, withWill: false })).rejects.toThrow();
+    freeSpace();
+    await broker.device({ ...options, withWill: false });
+    expect(broker.published).toBe(1);
+  });
+
+  it('is dropped if its client returns after a minute', async () => {
+    const { broker, freeSpace } = await withRefusedWill();
+    await broker.advanceSeconds(60);
+    await broker.device({ ...options, withWill: false });
+    freeSpace();
+    await broker.advanceSeconds(10);
+    await broker.start();
+    expect(broker.published).toBe(0);
+  });
+});

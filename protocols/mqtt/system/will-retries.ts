@@ -1,0 +1,123 @@
+// Retries the wills that a single node could not append, for example on a full disk. In a cluster, the session's
+// coordinator does this.
+import type { Hub, Timer } from '../../port/index.ts';
+import type { StoredWill } from '../state-records/session-records.ts';
+
+/** How long a will that cannot be stored may delay a request for its client ID, and how long it is kept otherwise. */
+export const WILL_RETRY_MS = { request: 60_000, timer: 3_600_000 } as const;
+
+export type WillTrigger = keyof typeof WILL_RETRY_MS;
+
+const RETRY_INTERVAL_MS = 2000;
+/** A user with this many bytes of waiting wills cannot connect with another will. */
+const USER_BYTES_MAX = 8 * 1024 * 1024;
+const ENTRY_BYTES = 512;
+
+interface WaitingWill {
+  readonly will: StoredWill;
+  readonly sinceMs: number;
+  readonly recordId: string;
+  isStored: boolean;
+  /** The attempt in progress. */
+  attempt?: Promise<void> | undefined;
+}
+
+interface RetryOptions {
+  readonly hub: Hub;
+  /** Returns false if the will was not stored for a reason that may pass. Never rejects. */
+  tryPublish(clientId: string, will: StoredWill): Promise<boolean>;
+  /** Stores the will for the next start, or deletes it. Returns false on failure. Never rejects. */
+  write(clientId: string, recordId: string, will: StoredWill | null): Promise<boolean>;
+}
+
+export class WillRetries {
+  readonly #options: RetryOptions;
+  /** In the order in which they became due. A client ID has several only after a restart. */
+  readonly #waiting = new Map<string, WaitingWill[]>();
+  readonly #bytesByUser = new Map<string | undefined, number>();
+  #timer: Timer | undefined;
+  #round: Promise<void> | undefined;
+  #closed = false;
+
+  constructor(options: RetryOptions) {
+    this.#options = options;
+  }
+
+  has(clientId: string): boolean {
+    return this.#waiting.has(clientId);
+  }
+
+  isFullFor(user: string): boolean {
+    return (this.#bytesByUser.get(user) ?? 0) >= USER_BYTES_MAX;
+  }
+
+  /** Resolves when the will has a record of its own, so that the caller can delete its copy. */
+  async add(clientId: string, will: StoredWill): Promise<void> {
+    const { hub } = this.#options;
+    const entry = { will, sinceMs: hub.clock.monotonic(), recordId: hub.random.uuid(), isStored: false };
+    await this.#store(clientId, entry);
+    this.#waiting.set(clientId, [...(this.#waiting.get(clientId) ?? []), entry]);
+    this.#count(will, 1);
+    this.#schedule();
+  }
+
+  /** Tries the client ID's wills now. Returns false if one still waits. */
+  async retry(clientId: string, trigger: WillTrigger): Promise<boolean> {
+    for (let entry = this.#first(clientId); entry !== undefined; entry = this.#first(clientId)) {
+      const waiting = entry;
+      entry.attempt ??= this.#attempt(clientId, entry, trigger).finally(() => {
+        waiting.attempt = undefined;
+      });
+      await entry.attempt;
+      if (this.#first(clientId) === entry) return false;
+    }
+    return true;
+  }
+
+  /** The next start publishes the wills that still wait. */
+  async close(): Promise<void> {
+    this.#closed = true;
+    this.#timer?.cancel();
+    await this.#round;
+  }
+
+  #first(clientId: string): WaitingWill | undefined {
+    return this.#waiting.get(clientId)?.[0];
+  }
+
+  /** An overdue will is dropped, because publishing it later would report a connected client as lost. */
+  async #attempt(clientId: string, entry: WaitingWill, trigger: WillTrigger): Promise<void> {
+    const { hub, tryPublish, write } = this.#options;
+    if (!(await tryPublish(clientId, entry.will))) {
+      if (hub.clock.monotonic() - entry.sinceMs < WILL_RETRY_MS[trigger]) return this.#store(clientId, entry);
+      hub.log.error('mqtt-will-refused', { clientId, topic: entry.will.topic, dropped: true });
+    }
+    if (entry.isStored) await write(clientId, entry.recordId, null);
+    const entries = this.#waiting.get(clientId)!;
+    entries.shift();
+    if (entries.length === 0) this.#waiting.delete(clientId);
+    this.#count(entry.will, -1);
+  }
+
+  async #store(clientId: string, entry: WaitingWill): Promise<void> {
+    entry.isStored ||= await this.#options.write(clientId, entry.recordId, entry.will);
+  }
+
+  #count({ principal, topic, payload, properties }: StoredWill, sign: 1 | -1): void {
+    const bytes = ENTRY_BYTES + topic.length + payload.length + properties.length;
+    const total = (this.#bytesByUser.get(principal?.name) ?? 0) + sign * bytes;
+    if (total === 0) this.#bytesByUser.delete(principal?.name);
+    else this.#bytesByUser.set(principal?.name, total);
+  }
+
+  #schedule(): void {
+    if (this.#closed || this.#timer !== undefined || this.#waiting.size === 0) return;
+    this.#timer = this.#options.hub.clock.setTimer(RETRY_INTERVAL_MS, () => {
+      const retries = [...this.#waiting.keys()].map((clientId) => this.retry(clientId, 'timer'));
+      this.#round = Promise.all(retries).then(() => {
+        this.#timer = undefined;
+        this.#schedule();
+      });
+    });
+  }
+}
