@@ -37,7 +37,8 @@ export interface DeclaredUser {
 export interface JwtConfig {
   readonly issuer: string;
   readonly audience: string;
-  readonly jwks: { readonly url: string } | { readonly file: string };
+  readonly audienceClaim: string;
+  readonly jwks: { readonly url: string; readonly ca?: string } | { readonly file: string };
   readonly userClaim: string;
   readonly clockToleranceMs: number;
   readonly refreshIntervalMs: number;
@@ -78,7 +79,11 @@ export const usersSchema = z.array(userSchema).max(USERS_MAX).prefault([]);
 
 const jwtSchema = z.strictObject({
   issuer: z.string().min(1).meta({ description: 'Required value of the `iss` claim.' }),
-  audience: z.string().min(1).meta({ description: 'Value that the `aud` claim must contain.' }),
+  audience: z.string().min(1).meta({ description: 'Value that `audience_claim` must be or contain.' }),
+  audience_claim: z.string().min(1).optional().meta({
+    description:
+      'Claim that holds the audience, such as `client_id` in access tokens of Amazon Cognito. Unset: `aud`.',
+  }),
   jwks_url: z
     .string()
     .refine(isTrustworthyUrl, 'must be an https URL without credentials; http is allowed only on loopback')
@@ -86,6 +91,10 @@ const jwtSchema = z.strictObject({
     .meta({
       description: 'URL of the JSON Web Key Set that verifies tokens. Redirects are not followed.',
     }),
+  jwks_ca: z.string().min(1).optional().meta({
+    description: 'PEM file with the certificate authorities to trust for `jwks_url`. Unset: the public ones.',
+    form: 'path',
+  }),
   jwks_file: z
     .string()
     .min(1)
@@ -167,6 +176,8 @@ function* jwtRules(values: RawTable): Generator<RuleViolation> {
   if (isTable(jwt) && (jwt['jwks_url'] === undefined) === (jwt['jwks_file'] === undefined)) {
     yield { path: ['security', 'jwt'], message: 'must have exactly one of jwks_url and jwks_file' };
   }
+  if (isTable(jwt) && jwt['jwks_ca'] !== undefined && !/^https:/i.test(String(jwt['jwks_url'])))
+    yield { path: ['security', 'jwt', 'jwks_ca'], message: 'has no effect without an https jwks_url' };
   for (const [index, { auth }] of asTables(values['listener']).entries()) {
     if (jwt !== undefined || !Array.isArray(auth) || !auth.includes('jwt')) continue;
     yield {
@@ -187,6 +198,7 @@ export function resolveAuthentication(
   workingDirectory: string,
 ): AuthenticationConfig {
   const { jwt } = security;
+  const absolute = (file: string) => path.resolve(workingDirectory, expandHome(file));
   return {
     users: users.map(({ name, role, password, password_hash }) => ({
       name,
@@ -199,11 +211,12 @@ export function resolveAuthentication(
     jwt: jwt && {
       issuer: jwt.issuer,
       audience: jwt.audience,
+      audienceClaim: jwt.audience_claim ?? 'aud',
       // jwtRules requires one of the two.
       jwks:
         jwt.jwks_url === undefined
-          ? { file: path.resolve(workingDirectory, expandHome(jwt.jwks_file!)) }
-          : { url: jwt.jwks_url },
+          ? { file: absolute(jwt.jwks_file!) }
+          : { url: jwt.jwks_url, ...(jwt.jwks_ca && { ca: absolute(jwt.jwks_ca) }) },
       userClaim: jwt.user_claim ?? 'sub',
       clockToleranceMs: jwt.clock_tolerance ?? 30_000,
       refreshIntervalMs: jwt.jwks_refresh_interval ?? 300_000,

@@ -31,18 +31,20 @@ export async function check(options: CheckOptions, io: CliIo): Promise<number> {
   return EXIT.done;
 }
 
-/** A key file that does not load prevents startup. A `jwks_url` is not fetched, because the hub starts without it. */
+/** A key or CA file that does not load prevents startup. A `jwks_url` is not fetched, because the hub starts without it. */
 async function checkJwksFile({ broker, raw }: LoadedConfig): Promise<ConfigIssue[]> {
   const jwks = broker.authentication.jwt?.jwks;
-  if (jwks === undefined || !('file' in jwks)) return [];
-  const { readJwks } = await import('../../security/users/jwks.ts');
-  const key = ['security', 'jwt', 'jwks_file'];
-  return readJwks(jwks, new AbortController().signal).then(
-    () => [],
-    ({ message }: Error) => [
-      { source: sourceOf(raw, key), key: key.join('.'), message: `cannot load ${jwks.file}: ${message}` },
-    ],
-  );
+  if (jwks === undefined) return [];
+  const { readJwks, readJwksCa } = await import('../../security/users/jwks.ts');
+  try {
+    if ('file' in jwks) await readJwks(jwks, new AbortController().signal);
+    else readJwksCa(jwks);
+    return [];
+  } catch (error) {
+    const key = ['security', 'jwt', 'file' in jwks ? 'jwks_file' : 'jwks_ca'];
+    const message = `${'file' in jwks ? `cannot load ${jwks.file}: ` : ''}${(error as Error).message}`;
+    return [{ source: sourceOf(raw, key), key: key.join('.'), message }];
+  }
 }
 
 function printIssues(

@@ -1,7 +1,10 @@
 // Reads and validates a JSON Web Key Set (RFC 7517) from a file or URL. Errors never quote its content.
 import { createPublicKey } from 'node:crypto';
 import { createReadStream } from 'node:fs';
+import { get as httpGet, type IncomingMessage } from 'node:http';
+import { get as httpsGet } from 'node:https';
 import type { JWK } from 'jose';
+import { readClientTlsFiles } from '../../../protocols/net/tls-files.ts';
 import type { JwtConfig } from '../../config/users.ts';
 
 const BYTES_MAX = 1024 ** 2;
@@ -16,17 +19,29 @@ export async function readJwks(source: JwtConfig['jwks'], signal: AbortSignal): 
     FETCH_TIMEOUT_MS,
   );
   try {
-    // A redirect could lead from HTTPS to HTTP.
-    const response = await fetch(source.url, {
-      redirect: 'manual',
+    const url = new URL(source.url);
+    const options = {
+      ...readJwksCa(source),
+      headers: { accept: 'application/json, */*', 'user-agent': 'polylog', connection: 'close' },
       signal: AbortSignal.any([signal, timeout.signal]),
+    };
+    const response = await new Promise<IncomingMessage>((resolve, reject) => {
+      (url.protocol === 'https:' ? httpsGet : httpGet)(url, options, resolve).on('error', reject);
     });
-    if (response.status === 200 && response.body !== null) return parseJwks(await readText(response.body));
-    await response.body?.cancel();
-    throw new Error(`HTTP status ${response.status}`);
+    if (response.statusCode === 200) return parseJwks(await readText(response));
+    // That includes redirects, which could lead from HTTPS to HTTP.
+    response.destroy();
+    throw new Error(`HTTP status ${response.statusCode}`);
+  } catch (error) {
+    throw timeout.signal.reason ?? error;
   } finally {
     clearTimeout(timer);
   }
+}
+
+/** Returns the TLS options for `jwks_ca`. @throws TlsFileError */
+export function readJwksCa(source: JwtConfig['jwks']): { readonly ca?: string[] } {
+  return readClientTlsFiles({ cert: undefined, key: undefined, ca: 'url' in source ? source.ca : undefined });
 }
 
 /** Keys of unknown types are ignored (RFC 7517 §5). */

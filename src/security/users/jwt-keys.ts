@@ -4,7 +4,7 @@ import type { createLocalJWKSet } from 'jose';
 import type { Timer } from '../../../protocols/port/index.ts';
 import type { JwtConfig } from '../../config/users.ts';
 import { SecurityConfigError, type SecurityContext } from '../service.ts';
-import { readJwks } from './jwks.ts';
+import { readJwks, readJwksCa } from './jwks.ts';
 
 /** Minimum interval between key set refreshes triggered by tokens with an unknown key. */
 const REFRESH_COOLDOWN_MS = 10_000;
@@ -48,6 +48,11 @@ export class JwtKeys {
    * provider prevents neither startup nor a reload.
    */
   async prepare(next: JwtConfig | undefined): Promise<() => void> {
+    try {
+      if (next !== undefined) readJwksCa(next.jwks);
+    } catch (error) {
+      throw new SecurityConfigError(`security.jwt.jwks_ca: ${reasonOf(error)}`);
+    }
     let keys: KeySet | undefined;
     if (next === undefined) keys = new Map();
     else if ('file' in next.jwks || !isDeepStrictEqual(next.jwks, (this.#config ?? next).jwks)) {
@@ -120,8 +125,8 @@ async function loadKeys({ jwks }: JwtConfig, signal: AbortSignal): Promise<KeySe
   return keys;
 }
 
-/** `fetch` reports the actual error as the cause. */
+/** A failure to connect to any of a host's addresses has a code but no message. */
 function reasonOf(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
-  return (error.cause instanceof Error && error.cause.message) || error.message;
+  return error.message || String((error as NodeJS.ErrnoException).code);
 }

@@ -46,11 +46,12 @@ export async function verifyJwt(
       const { payload } = await jwtVerify(token, key.resolve, {
         algorithms: ALGORITHMS,
         issuer: config.issuer,
-        audience: config.audience,
         requiredClaims: ['exp'],
         currentDate: new Date(nowMs),
         clockTolerance: config.clockToleranceMs / 1000,
       });
+      if (![payload[config.audienceClaim]].flat().includes(config.audience))
+        return `claim-${config.audienceClaim}`;
       const user = payload[config.userClaim];
       if (typeof user !== 'string') return `claim-${config.userClaim}`;
       // The tolerance is for `nbf` only: a login must not outlive its token.
@@ -72,6 +73,7 @@ function acceptsSameClaims(before: JwtConfig, after: JwtConfig | undefined): boo
   return (
     before.issuer === after?.issuer &&
     before.audience === after.audience &&
+    before.audienceClaim === after.audienceClaim &&
     before.userClaim === after.userClaim
   );
 }

@@ -2,6 +2,7 @@
 import { once } from 'node:events';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
+import { createServer as createTlsServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -11,6 +12,7 @@ import { readConfig } from '../../../../src/config/load.ts';
 import { Audit } from '../../../../src/security/audit.ts';
 import { openUsers } from '../../../../src/security/users/user-service.ts';
 import { openMetaStore } from '../../../../storage/index.ts';
+import { createCertificates } from '../../../helpers/certificates.ts';
 import { recordingLogger } from '../../../helpers/hub.ts';
 import { TEST_ACTOR } from '../../../helpers/secure-hub.ts';
 import { TestClock } from '../../../helpers/store-fixture.ts';
@@ -81,6 +83,27 @@ test('rejects a JWT with wrong claims, a wrong key or no signature', async () =>
   }
   expect(logged.join()).not.toContain('eyJ');
   expect(accepted(await logIn(first.sign({ aud: ['x', 'hub'], nbf: now + 30 }))).principal.name).toBe('pump');
+});
+
+test('takes the audience from another claim', async () => {
+  const { logIn } = await open(`${FROM_FILE}, audience_claim = "client_id"`);
+  accepted(await logIn(first.sign({ aud: undefined, client_id: 'hub', token_use: 'access' })));
+  for (const client_id of [undefined, 'hub2', { hub: true }])
+    expect(await logIn(first.sign({ client_id }))).toEqual(REJECTED);
+});
+
+test('trusts a private CA for the key set only if jwks_ca names it', async () => {
+  const { server: identity } = await createCertificates(directory);
+  const server = createTlsServer(identity, (_, response) => response.end(first.jwks)).listen(0, '127.0.0.1');
+  onTestFinished(() => void server.close());
+  await once(server, 'listening');
+  const url = `jwks_url = "https://127.0.0.1:${(server.address() as AddressInfo).port}/"`;
+  const { logIn, prepare } = await open(`${url}, jwks_ca = "ca.pem"`);
+  accepted(await logIn(first.sign()));
+  await expect(prepare(configWith(url))).rejects.toThrow(/cannot load the keys: .*certificate/);
+  await expect(open(`${url}, jwks_ca = "absent.pem"`)).rejects.toThrow(
+    /jwks_ca: .*absent.pem does not exist/,
+  );
 });
 
 test('JWTs and API tokens expire', async () => {
