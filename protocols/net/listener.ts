@@ -5,8 +5,11 @@ import type { Clock, ListenerOptions, ListenerSecurity, ListenerView, Logger, Ti
 import type { AddressCounts } from './address-counts.ts';
 import { type AddressList, addressList, plainAddress } from './address-list.ts';
 import { ConnectRateLimiter } from './admission.ts';
+import { CertifiedConnections } from './certified-connections.ts';
+import type { Invalidity } from './client-trust.ts';
 import { readProxyHeader } from './proxy-protocol.ts';
 import { invalidatesConnections } from './security-change.ts';
+import type { ClientIdentity } from './tls-acceptor.ts';
 import { TlsReloader } from './tls-reloader.ts';
 
 /**
@@ -18,6 +21,8 @@ const ACCEPT_BACKLOG = 65_535;
 const HANDSHAKE_TIMEOUT_MS = 10_000;
 /** Delay before connections invalidated by a reload are closed, so that the reload request gets its response. */
 const INVALIDATED_CLOSE_MS = 500;
+const NAMELESS_CERTIFICATE =
+  'the client certificate gives no user name: it has several common names, or lacks the field of tls.client_name';
 
 export type ExceededLimit = 'address-limit' | 'connect-rate';
 export type DropReason =
@@ -51,6 +56,8 @@ export interface ListenerHandler {
   onConnection(socket: Socket, peer: Peer): void;
   /** Called when the listener closes a socket instead of handing it over. The listener logs `tls-handshake` itself. */
   onDropped(reason: DropReason, remoteAddress: string, detail?: string): void;
+  /** Lets the protocol tell the client why. The listener destroys the socket shortly afterwards. */
+  onCertificateInvalid?(socket: Socket, invalidity: Invalidity): void;
   onError(error: Error): void;
 }
 
@@ -62,6 +69,7 @@ export class Listener {
   readonly #rateLimiter: ConnectRateLimiter;
   readonly #servers: Server[] = [];
   readonly #tls: TlsReloader;
+  readonly #certified = new CertifiedConnections();
   /** Maps each TCP socket to the TLS socket that wraps it, or else to itself. */
   readonly #sockets = new Map<Socket, Socket>();
   /** The subset of `#sockets` not yet handed to the protocol. */
@@ -78,7 +86,9 @@ export class Listener {
     this.#port = options.port;
     this.#handler = handler;
     this.#rateLimiter = new ConnectRateLimiter(handler.clock);
-    this.#tls = new TlsReloader(options.name, handler.clock, handler.log);
+    this.#tls = new TlsReloader(options.name, handler.clock, handler.log, () =>
+      this.#closeInvalidCertificates(),
+    );
     this.#security = options;
     this.#setLimits(options);
   }
@@ -93,6 +103,7 @@ export class Listener {
       port: this.#port,
       connections: this.#sockets.size,
       ...(files && { certificateExpiresAtMs: files.expiresAtMs }),
+      ...(files && Number.isFinite(files.crlExpiresAtMs) && { crlExpiresAtMs: files.crlExpiresAtMs }),
     };
   }
 
@@ -135,6 +146,21 @@ export class Listener {
     clock.setTimer(INVALIDATED_CLOSE_MS, () => {
       for (const socket of sockets) socket.destroy();
     });
+  }
+
+  #closeInvalidCertificates(): void {
+    const { clock, log } = this.#handler;
+    const invalid = this.#certified.takeInvalid(this.#tls.acceptor?.trust, clock.now());
+    for (const [{ socket, remoteAddress, name }, reason] of invalid) {
+      log.warn('tls-client-certificate-invalid', {
+        listener: this.name,
+        remoteAddress,
+        subject: name,
+        reason,
+      });
+      this.#handler.onCertificateInvalid?.(socket, reason);
+      clock.setTimer(INVALIDATED_CLOSE_MS, () => socket.destroy());
+    }
   }
 
   #setLimits({ connectionsMax, connectRateMax = 0, proxyTrusted }: ListenerOptions): void {
@@ -249,13 +275,31 @@ export class Listener {
     tcp.allowHalfOpen = false;
     acceptor.accept(tcp, {
       onFailed,
-      onSecure: (socket, certificateName) => {
+      onSecure: (socket, identity) => {
         deadline.cancel();
         if (tcp.destroyed) return;
+        const { client, name } = identity;
+        // The files may have changed during the handshake.
+        const current = client && this.#tls.acceptor?.trust?.recheck(client, this.#handler.clock.now());
+        if (typeof current === 'string') return onFailed(`client certificate rejected: it is ${current}`);
+        if (client !== undefined) this.#certified.add({ socket, remoteAddress, name, client });
+        this.#logUnusableCertificate(identity, remoteAddress);
         socket.allowHalfOpen = allowHalfOpen;
         this.#sockets.set(tcp, socket);
-        this.#handOver(tcp, socket, { ...peer, certificateName });
+        this.#handOver(tcp, socket, { ...peer, certificateName: name });
       },
+    });
+  }
+
+  /** The protocol sees only a client without a certificate, so it cannot report the cause. */
+  #logUnusableCertificate({ client, name, rejection }: ClientIdentity, remoteAddress: string): void {
+    const isNameless = client !== undefined && name === undefined && this.#security.auth?.includes('mtls');
+    const problem = isNameless ? { reason: NAMELESS_CERTIFICATE } : rejection;
+    if (problem === undefined) return;
+    this.#handler.log.warn('tls-client-certificate-rejected', {
+      listener: this.name,
+      remoteAddress,
+      ...problem,
     });
   }
 

@@ -8,6 +8,8 @@ export function invalidatesConnections(before: ListenerSecurity, after: Listener
     (before.auth ?? []).some((mechanism) => !after.auth?.includes(mechanism)) ||
     (before.tls === undefined && after.tls !== undefined) ||
     (before.tls?.clientAuth !== 'require' && after.tls?.clientAuth === 'require') ||
+    (before.tls?.minVersion !== 'TLSv1.3' && after.tls?.minVersion === 'TLSv1.3') ||
+    (after.tls?.ciphers !== undefined && before.tls?.ciphers !== after.tls.ciphers) ||
     before.tls?.clientName !== after.tls?.clientName
   );
 }

@@ -1,14 +1,26 @@
 // Performs server-side TLS handshakes with one fixed set of certificates. Each acceptor has its own session ticket keys,
-// so a session cannot be resumed after the CA or `clientAuth` has changed.
+// so a session cannot be resumed after the CA, a revocation list or an option has changed.
 import { constants } from 'node:crypto';
 import type { Socket } from 'node:net';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
 import type { Clock, TlsOptions } from '../port/index.ts';
 import { certificateName } from './certificate-name.ts';
+import { ClientTrust, type VerifiedClient } from './client-trust.ts';
+import { certificateFailure, handshakeFailure } from './tls-errors.ts';
 import type { TlsFiles } from './tls-files.ts';
 
+const SUBJECT_LENGTH_MAX = 256;
+
+/** The result of a client's certificate. All fields are absent if it presented none. */
+export interface ClientIdentity {
+  readonly client?: VerifiedClient;
+  readonly name?: string | undefined;
+  /** Why the certificate was not accepted. The client can still use another login mechanism. */
+  readonly rejection?: { readonly reason: string; readonly subject: string | undefined };
+}
+
 export interface HandshakeHandler {
-  onSecure(socket: TLSSocket, certificateName: string | undefined): void;
+  onSecure(socket: TLSSocket, identity: ClientIdentity): void;
   /** Not called for a client that only disconnects, such as a TCP health check. */
   onFailed(reason: string): void;
 }
@@ -16,6 +28,8 @@ export interface HandshakeHandler {
 export class TlsAcceptor {
   readonly options: TlsOptions;
   readonly files: TlsFiles;
+  /** Undefined if clients are not asked for a certificate. */
+  readonly trust: ClientTrust | undefined;
   readonly #clock: Clock;
   /** Never listens. Node verifies client certificates only for sockets that a tls.Server has created. */
   readonly #server: Server;
@@ -24,10 +38,12 @@ export class TlsAcceptor {
   constructor(options: TlsOptions, files: TlsFiles, clock: Clock) {
     this.options = options;
     this.files = files;
+    this.trust = options.clientAuth === 'none' ? undefined : new ClientTrust(files.authorities, files.crls);
     this.#clock = clock;
     this.#server = createServer({
       ...files.pem,
-      minVersion: 'TLSv1.2',
+      minVersion: options.minVersion ?? 'TLSv1.2',
+      ...(options.ciphers !== undefined && { ciphers: options.ciphers }),
       secureOptions: constants.SSL_OP_NO_RENEGOTIATION,
       requestCert: options.clientAuth !== 'none',
       rejectUnauthorized: options.clientAuth === 'require',
@@ -45,22 +61,36 @@ export class TlsAcceptor {
     // Unlike a TCP socket, a TLS socket stays open after an error such as a corrupt record.
     socket.on('error', () => socket.destroy());
     const handler = this.#takeHandler(socket);
-    const certificate = socket.authorized ? socket.getPeerCertificate() : undefined;
-    // A resumed session is `authorized` even if it has no certificate, or one that has expired since.
-    const isVerified = certificate !== undefined && Date.parse(certificate.valid_to) > this.#clock.now();
-    if (isVerified) handler?.onSecure(socket, certificateName(certificate, this.options.clientName));
-    else if (this.options.clientAuth !== 'require') handler?.onSecure(socket, undefined);
-    else handler?.onFailed('client certificate rejected: CERT_HAS_EXPIRED');
+    const identity = this.#identify(socket);
+    if (identity.client !== undefined || this.options.clientAuth !== 'require')
+      handler?.onSecure(socket, identity);
+    else handler?.onFailed(identity.rejection?.reason ?? 'the client sent no certificate');
   }
 
-  #onError(error: Error & { code?: string; reason?: string }, socket: TLSSocket): void {
+  #identify(socket: TLSSocket): ClientIdentity {
+    const certificate = this.trust && socket.getPeerCertificate(true);
+    // A resumed session is `authorized` even if it has no certificate, or one that has expired since.
+    if (certificate?.raw === undefined) return {};
+    let code = socket.authorized ? 'CERT_HAS_EXPIRED' : String(socket.authorizationError);
+    try {
+      const client = socket.authorized ? this.trust?.track(certificate, this.#clock.now()) : undefined;
+      if (client !== undefined)
+        return { client, name: certificateName(certificate, this.options.clientName) };
+    } catch {
+      // OpenSSL accepts some encodings that are not DER.
+      code = 'MALFORMED_CERTIFICATE';
+    }
+    const subject = certificate.subject?.CN?.toString().slice(0, SUBJECT_LENGTH_MAX);
+    return { rejection: { reason: certificateFailure(code), subject } };
+  }
+
+  #onError(error: Error & { code?: string }, socket: TLSSocket): void {
     const handler = this.#takeHandler(socket);
     const { authorizationError } = socket;
     socket.destroy();
-    if (authorizationError) handler?.onFailed(`client certificate rejected: ${authorizationError}`);
-    else if (error.code === 'ERR_SSL_WRONG_VERSION_NUMBER' || error.code === 'ERR_SSL_HTTP_REQUEST')
-      handler?.onFailed('the client does not use TLS');
-    else if (error.code !== 'ECONNRESET') handler?.onFailed(error.reason ?? error.message);
+    if (authorizationError) handler?.onFailed(certificateFailure(String(authorizationError)));
+    else if (error.code !== 'ECONNRESET')
+      handler?.onFailed(handshakeFailure(error, this.options, this.files));
   }
 
   #takeHandler(socket: TLSSocket): HandshakeHandler | undefined {

@@ -3,10 +3,12 @@ import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import { readFileSync, statSync } from 'node:fs';
 import { createSecureContext } from 'node:tls';
 import type { TlsOptions } from '../port/index.ts';
+import { type Crl, parseCrl } from './crl.ts';
 
-const FILE_BYTES_MAX = 1024 ** 2;
+const FILE_MIB_MAX = 1;
+const CRL_MIB_MAX = 8;
 
-type Setting = 'cert' | 'key' | 'ca';
+type Setting = 'cert' | 'key' | 'ca' | 'crl';
 
 export class TlsFileError extends Error {
   override readonly name = 'TlsFileError';
@@ -20,14 +22,23 @@ export class TlsFileError extends Error {
 
 export interface TlsFiles {
   /** Normalized PEM text, in the form of `tls.createSecureContext` options. */
-  readonly pem: { readonly cert: string; readonly key: string; readonly ca: string[] };
+  readonly pem: {
+    readonly cert: string;
+    readonly key: string;
+    readonly ca: string[];
+    readonly crl?: string[];
+  };
   readonly certificate: X509Certificate;
+  readonly authorities: readonly X509Certificate[];
+  readonly crls: readonly Crl[];
+  /** The earliest next update in `crls`; Infinity if there is none. */
+  readonly crlExpiresAtMs: number;
   /** The earliest expiry in the certificate chain. */
   readonly expiresAtMs: number;
 }
 
 /** @throws TlsFileError, whose message never quotes a file's content */
-export function readTlsFiles({ cert, key, ca }: Pick<TlsOptions, Setting>): TlsFiles {
+export function readTlsFiles({ cert, key, ca, crl }: Pick<TlsOptions, Setting>): TlsFiles {
   const certificates = readPemFile('cert', cert, parseCertificates);
   const privateKey = readPemFile('key', key, parsePrivateKey);
   const certificate = certificates.find((candidate) => candidate.checkPrivateKey(privateKey));
@@ -35,18 +46,29 @@ export function readTlsFiles({ cert, key, ca }: Pick<TlsOptions, Setting>): TlsF
     throw new TlsFileError('key', key, `is not the private key of the certificate in ${cert}`);
   // Some authorities deliver the chain root first, but TLS sends the server's certificate first.
   const chain = [certificate, ...certificates.filter((other) => other !== certificate)];
+  const authorities = ca === undefined ? [] : readPemFile('ca', ca, parseCertificates);
+  const crls = crl === undefined ? [] : readPemFile('crl', crl, parseCrls);
   const pem = {
     cert: chain.join(''),
     key: privateKey.export({ type: 'pkcs8', format: 'pem' }).toString(),
     // Without a list, Node would trust its public root certificates.
-    ca: ca === undefined ? [] : readPemFile('ca', ca, parseCertificates).map(String),
+    ca: authorities.map(String),
+    // Node reads only the first list of each string.
+    ...(crl !== undefined && { crl: crls.map(({ pem }) => pem) }),
   };
   try {
     createSecureContext(pem);
   } catch (error) {
     throw new TlsFileError('cert', cert, `cannot be used for TLS: ${(error as Error).message}`);
   }
-  return { pem, certificate, expiresAtMs: Math.min(...chain.map(({ validTo }) => Date.parse(validTo))) };
+  return {
+    pem,
+    certificate,
+    authorities,
+    crls,
+    crlExpiresAtMs: Math.min(...crls.map(({ expiresAtMs }) => expiresAtMs)),
+    expiresAtMs: Math.min(...chain.map(({ validTo }) => Date.parse(validTo))),
+  };
 }
 
 /** Returns `tls.connect` options. Without `ca`, Node trusts its public root certificates. Throws TlsFileError. */
@@ -54,7 +76,7 @@ export function readClientTlsFiles({
   cert,
   key,
   ca,
-}: Readonly<Record<Setting, string | undefined>>): Partial<TlsFiles['pem']> {
+}: Readonly<Record<Exclude<Setting, 'crl'>, string | undefined>>): Partial<TlsFiles['pem']> {
   const identity = cert !== undefined && key !== undefined && readTlsFiles({ cert, key }).pem;
   return {
     ...(identity && { cert: identity.cert, key: identity.key }),
@@ -67,13 +89,15 @@ const READ_PROBLEMS: Readonly<Record<string, string>> = {
   EACCES: 'is not readable by this user',
 };
 
-function readPemFile<T>(setting: Setting, file: string, parse: (text: string) => T): T {
+function readPemFile<T>(setting: Setting, file: string, parse: (text: string, bytes: Buffer) => T): T {
   try {
     const status = statSync(file);
     if (!status.isFile()) throw new Error('is not a regular file');
-    if (status.size > FILE_BYTES_MAX) throw new Error('is larger than 1 MiB');
+    const mibMax = setting === 'crl' ? CRL_MIB_MAX : FILE_MIB_MAX;
+    if (status.size > mibMax * 1024 ** 2) throw new Error(`is larger than ${mibMax} MiB`);
+    const bytes = readFileSync(file);
     // PEM is ASCII, so removing NUL bytes also decodes the UTF-16 that PowerShell writes.
-    return parse(readFileSync(file, 'latin1').replaceAll('\0', ''));
+    return parse(bytes.toString('latin1').replaceAll('\0', ''), bytes);
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
     const problem = code === undefined ? message : (READ_PROBLEMS[code] ?? `cannot be read: ${message}`);
@@ -86,6 +110,19 @@ function parseCertificates(text: string): X509Certificate[] {
   if (blocks.length === 0)
     throw new Error('contains no PEM certificate; convert DER or PKCS #12 files with openssl');
   return blocks.map((block) => new X509Certificate(block));
+}
+
+/** Also accepts DER, in which certificate authorities publish their lists. */
+function parseCrls(text: string, bytes: Buffer): (Crl & { readonly pem: string })[] {
+  const blocks = pemBlocks(text, 'X509 CRL');
+  if (blocks.length === 0) blocks.push(pemBlock('X509 CRL', bytes.toString('base64')));
+  const crls = blocks.map((pem) => ({ ...parseCrl(Buffer.from(pem.split('-----')[2]!, 'base64')), pem }));
+  try {
+    createSecureContext({ crl: blocks });
+  } catch {
+    throw new Error('contains a corrupt certificate revocation list');
+  }
+  return crls;
 }
 
 function parsePrivateKey(text: string): KeyObject {
@@ -103,7 +140,10 @@ function pemBlocks(text: string, kind: string): string[] {
   return [...blocks].flatMap(([, label = '', body = '', end]) => {
     if (!label.endsWith(kind)) return [];
     if (end === undefined) throw new Error(`is truncated: END ${label} is missing`);
-    const lines = body.replace(/\\[rn]|[^A-Za-z0-9+/=]/g, '').replace(/.{1,64}/g, '$&\n');
-    return [`-----BEGIN ${label}-----\n${lines}${end}\n`];
+    return [pemBlock(label, body.replace(/\\[rn]|[^A-Za-z0-9+/=]/g, ''))];
   });
+}
+
+function pemBlock(label: string, base64: string): string {
+  return `-----BEGIN ${label}-----\n${base64.replace(/.{1,64}/g, '$&\n')}-----END ${label}-----\n`;
 }

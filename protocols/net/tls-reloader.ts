@@ -1,4 +1,4 @@
-// Keeps a listener's TLS acceptor in step with its certificate files. Established connections are not affected.
+// Keeps a listener's TLS acceptor in step with its certificate files.
 import { stat } from 'node:fs/promises';
 import { isDeepStrictEqual } from 'node:util';
 import type { Clock, Logger, Timer, TlsOptions } from '../port/index.ts';
@@ -12,16 +12,20 @@ export class TlsReloader {
   readonly #listener: string;
   readonly #clock: Clock;
   readonly #log: Logger;
+  readonly #onChecked: () => void;
   #options: TlsOptions | undefined;
   #acceptor: TlsAcceptor | undefined;
   #timer: Timer | undefined;
   #fileVersions = '';
   #error: Error | undefined;
+  #isCrlExpired = false;
 
-  constructor(listener: string, clock: Clock, log: Logger) {
+  /** @param onChecked called after each look at the files, whether or not they have changed */
+  constructor(listener: string, clock: Clock, log: Logger, onChecked: () => void) {
     this.#listener = listener;
     this.#clock = clock;
     this.#log = log;
+    this.#onChecked = onChecked;
   }
 
   /** Undefined without TLS, or if no valid files have been read for the current options. */
@@ -37,7 +41,7 @@ export class TlsReloader {
     this.#options = options;
     if (options === undefined) return undefined;
     this.#load(options);
-    this.#schedulePoll(options);
+    this.#finishCheck(options);
     return this.#error;
   }
 
@@ -46,13 +50,23 @@ export class TlsReloader {
     this.#timer = undefined;
   }
 
+  #finishCheck(options: TlsOptions): void {
+    const isCrlExpired =
+      this.#acceptor !== undefined && this.#acceptor.files.crlExpiresAtMs <= this.#clock.now();
+    if (isCrlExpired && !this.#isCrlExpired) this.#log.error('tls-crl-expired', { listener: this.#listener });
+    this.#isCrlExpired = isCrlExpired;
+    this.#schedulePoll(options);
+    this.#onChecked();
+  }
+
   #schedulePoll(options: TlsOptions): void {
     const timer = this.#clock.setTimer(TLS_POLL_MS, async () => {
-      const versions = (await Promise.all([options.cert, options.key, options.ca].map(fileVersion))).join();
+      const { cert, key, ca, crl } = options;
+      const versions = (await Promise.all([cert, key, ca, crl].map(fileVersion))).join();
       if (this.#timer !== timer) return;
       if (versions !== this.#fileVersions || this.#error !== undefined) this.#load(options);
       this.#fileVersions = versions;
-      this.#schedulePoll(options);
+      this.#finishCheck(options);
     });
     this.#timer = timer;
   }

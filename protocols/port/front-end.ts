@@ -10,6 +10,11 @@ export interface TlsOptions {
   readonly cert: string;
   readonly key: string;
   readonly ca?: string;
+  readonly crl?: string;
+  /** Defaults to TLS 1.2. */
+  readonly minVersion?: 'TLSv1.2' | 'TLSv1.3';
+  /** An OpenSSL cipher list. Defaults to Node's. */
+  readonly ciphers?: string;
   readonly clientAuth: 'none' | 'request' | 'require';
   /** The certificate field that names the client. Defaults to the first of these that is present. */
   readonly clientName?: 'cn' | 'san-dns' | 'san-uri' | 'san-email';
@@ -47,6 +52,8 @@ export interface ListenerView {
   readonly connections: number;
   /** Set on TLS listeners. */
   readonly certificateExpiresAtMs?: number;
+  /** The earliest next update of the listener's revocation lists. */
+  readonly crlExpiresAtMs?: number;
 }
 
 export interface FrontEnd {

@@ -2,7 +2,14 @@
 import { createHash } from 'node:crypto';
 import { statSync } from 'node:fs';
 import { isIP } from 'node:net';
-import { readClientTlsFiles, readTlsFiles, TlsFileError } from '../../protocols/net/tls-files.ts';
+import { chainToRoot } from '../../protocols/net/client-trust.ts';
+import { certificateId } from '../../protocols/net/crl.ts';
+import {
+  readClientTlsFiles,
+  readTlsFiles,
+  TlsFileError,
+  type TlsFiles,
+} from '../../protocols/net/tls-files.ts';
 import type { LoadedConfig } from './load.ts';
 import { listenersInFileOrder } from './resolve.ts';
 import type { Path } from './schema-tree.ts';
@@ -36,7 +43,10 @@ export function* certificateErrors(config: LoadedConfig): Generator<ConfigIssue>
 export function* certificateWarnings(config: LoadedConfig, nowMs: number): Generator<ConfigIssue> {
   for (const [index, { tls, advertised, protocol }] of listenersInFileOrder(config).entries()) {
     if (tls === undefined) continue;
-    const { certificate, expiresAtMs } = readTlsFiles(tls);
+    const files = readTlsFiles(tls);
+    const { certificate, expiresAtMs } = files;
+    for (const [setting, problem, hint] of clientTrustProblems(files, nowMs))
+      yield issueAt(config, ['listener', index], setting, `${tls[setting]} ${problem}`, hint);
     const warning = (problem: string, hint: string) =>
       issueAt(config, ['listener', index], 'cert', `${tls.cert} ${problem}`, hint);
     if (expiresAtMs < nowMs + EXPIRY_WARNING_MS)
@@ -59,6 +69,34 @@ export function* certificateWarnings(config: LoadedConfig, nowMs: number): Gener
         'restrict it with chmod 600',
       );
   }
+}
+
+/** Reports what would make OpenSSL reject valid client certificates. */
+function* clientTrustProblems(
+  { authorities, crls, crlExpiresAtMs }: TlsFiles,
+  nowMs: number,
+): Generator<[setting: 'ca' | 'crl', problem: string, hint: string]> {
+  for (const authority of authorities) {
+    const name = JSON.stringify((authority.subject ?? '').replaceAll('\n', ', '));
+    if (chainToRoot((first) => first === authority, authorities) === undefined)
+      yield [
+        'ca',
+        `lacks the root certificate of ${name}, whose clients are rejected`,
+        'append its issuers up to the root',
+      ];
+    if (crls.length > 0 && !crls.some(({ issuer }) => issuer === certificateId(authority).subject))
+      yield [
+        'crl',
+        `has no list from ${name}, whose clients are rejected`,
+        'append one, even if it is empty',
+      ];
+  }
+  if (crlExpiresAtMs <= nowMs)
+    yield [
+      'crl',
+      `expired at ${new Date(crlExpiresAtMs).toISOString()}, so clients are rejected`,
+      'replace it',
+    ];
 }
 
 /** Digests of the listeners' valid PEM files, by dotted key such as `listener.mqtt.tls.cert`. */

@@ -102,7 +102,8 @@ function* peerSecurityRules(
 ): Generator<RuleViolation> {
   const { tls, anonymous, bind } = listener;
   const hint = 'nodes authenticate with cluster.secret, or with tls.cert, tls.key and tls.ca';
-  for (const path of [['auth'], ['insecure_auth'], ['tls', 'client_auth'], ['tls', 'client_name']]) {
+  const tlsKeys = ['client_auth', 'client_name', 'crl', 'min_version', 'ciphers'];
+  for (const path of [['auth'], ['insecure_auth'], ...tlsKeys.map((key) => ['tls', key])]) {
     if (valueAt(listener, path) !== undefined) yield { path, message: 'does not apply to peer', hint };
   }
   if (tls !== undefined) {

@@ -1,5 +1,6 @@
 // A listener's security settings: their schema, cross-field rules and resolved form.
 import path from 'node:path';
+import { createSecureContext } from 'node:tls';
 import * as z from 'zod';
 import type { AuthMechanism, ListenerSecurity } from '../../protocols/port/index.ts';
 import { type Address, formatAddress, isLoopback } from './address.ts';
@@ -34,6 +35,16 @@ export const listenerSecuritySchema = z.strictObject({
       ),
       key: pemFile('PEM file with the unencrypted private key of `cert`.'),
       ca: pemFile('PEM file with the certificate authorities that sign client certificates.'),
+      crl: pemFile(
+        'PEM or DER file with a certificate revocation list from every CA in the chains of client certificates.',
+      ),
+      min_version: z.enum(['TLSv1.2', 'TLSv1.3']).optional().meta({
+        description: 'Oldest protocol version to accept. Unset: `TLSv1.2`.',
+      }),
+      ciphers: z.string().min(1).max(8192).optional().meta({
+        description:
+          'OpenSSL cipher list, separated by colons. Names that start with `TLS_` restrict TLS 1.3, and the others TLS 1.2. Unset: the defaults of Node.js.',
+      }),
       client_auth: z.enum(['none', 'request', 'require']).optional().meta({
         description:
           'Whether clients may or must present a certificate signed by `ca`. Unset: `request` if `auth` has `mtls`, otherwise `none`.',
@@ -60,6 +71,9 @@ export function resolveListenerSecurity(settings: Settings, workingDirectory: st
         cert: absolute(tls.cert),
         key: absolute(tls.key),
         ...(tls.ca && { ca: absolute(tls.ca) }),
+        ...(tls.crl && { crl: absolute(tls.crl) }),
+        ...(tls.min_version && { minVersion: tls.min_version }),
+        ...(tls.ciphers && { ciphers: tls.ciphers }),
         clientAuth: effectiveClientAuth(settings),
         ...(tls.client_name && { clientName: tls.client_name }),
       },
@@ -132,6 +146,28 @@ function* tlsRules(listener: Listener): Generator<RuleViolation> {
     const message = 'has no effect, because clients are not asked for a certificate';
     yield violation('ca', message, 'add "mtls" to auth, or set tls.client_auth');
   }
+  if (tls.crl !== undefined && effectiveClientAuth(listener) === 'none') {
+    const message = 'has no effect, because clients are not asked for a certificate';
+    yield violation('crl', message, 'add "mtls" to auth, or set tls.client_auth');
+  }
+  const unknownCipher = tls.ciphers && findUnknownCipher(tls.ciphers);
+  if (unknownCipher !== undefined) {
+    const hint = 'use the names that "openssl ciphers" prints, such as ECDHE-RSA-AES128-GCM-SHA256';
+    yield violation('ciphers', `"${unknownCipher}" selects no cipher`, hint);
+  }
   if (tls.client_name !== undefined && !hasMtls)
     yield violation('client_name', 'has no effect without "mtls"', 'add "mtls" to auth, or remove this key');
+}
+
+/** OpenSSL skips a misspelt name if the list has a valid one, so each name is also tried alone. */
+function findUnknownCipher(list: string): string | undefined {
+  const names = list.split(/[:, ]/).filter((name) => /^\w/.test(name));
+  return [...names, list].find((ciphers) => {
+    try {
+      createSecureContext({ ciphers });
+      return false;
+    } catch {
+      return true;
+    }
+  });
 }

@@ -17,7 +17,8 @@ export function disableUnconfiguredMechanisms(tree: RawConfig): ConfigIssue[] {
     if (!auth.some((mechanism) => PASSWORD_MECHANISMS.includes(mechanism))) continue;
     const missing = new Map<string, string>();
     if (valueAt(tree.values, ['security', 'jwt']) === undefined) missing.set('jwt', '[security.jwt]');
-    if (tls && (tls.ca ?? tls.client_auth ?? tls.client_name) === undefined) missing.set('mtls', 'tls.ca');
+    if (tls && (tls.ca ?? tls.crl ?? tls.client_auth ?? tls.client_name) === undefined)
+      missing.set('mtls', 'tls.ca');
     const path = ['listener', index, 'auth'];
     for (const [mechanism, setting] of missing) {
       if (!auth.includes(mechanism)) continue;

@@ -182,6 +182,12 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'tls-certificate-refused':
       "A listener's certificate files are invalid. Any previous certificate stays in use.",
     'tls-certificate-reloaded': 'A listener uses changed certificate files for new connections.',
+    'tls-client-certificate-invalid':
+      'A connection was closed because its client certificate expired, was revoked or lost its authority.',
+    'tls-client-certificate-rejected':
+      'A client certificate failed verification or gives no user name. The client can still use another mechanism.',
+    'tls-crl-expired':
+      'A list in `tls.crl` is past its next update, so the certificates of its CA are rejected.',
     'tls-handshake-failed': 'A TLS handshake failed or timed out.',
     'topic-config-without-effect':
       'A topic config was stored but has no effect. Logged once per config name.',

@@ -30,6 +30,7 @@ export const METRICS = {
     'Unix time of the earliest expiry in the certificate chain',
     'listener',
   ),
+  tls_crl_expiry_timestamp_seconds: gauge('Unix time of the earliest next update in `tls.crl`', 'listener'),
 
   logins_total: counter('Logins that were accepted, rejected or not verified (busy)', 'mechanism', 'result'),
   logins_pending: gauge('Logins that are queued, being verified or delayed by backoff'),

@@ -33,10 +33,12 @@ export async function collectHub(target: MetricsTarget, version: string, sink: M
   const faultCount = target.ready().length;
   sink.add('ready', faultCount === 0 ? 1 : 0);
   sink.add('faults', faultCount);
-  for (const { protocol, name, connections, certificateExpiresAtMs } of target.listeners()) {
+  for (const { protocol, name, connections, certificateExpiresAtMs, crlExpiresAtMs } of target.listeners()) {
     sink.add('connections', connections, { protocol, listener: name });
     if (certificateExpiresAtMs !== undefined)
       sink.add('tls_certificate_expiry_timestamp_seconds', certificateExpiresAtMs / 1000, { listener: name });
+    if (crlExpiresAtMs !== undefined)
+      sink.add('tls_crl_expiry_timestamp_seconds', crlExpiresAtMs / 1000, { listener: name });
   }
   collectStore(target, sink);
   collectLogs(hub.topics, sink);

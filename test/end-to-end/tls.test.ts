@@ -3,8 +3,10 @@ import { randomBytes, X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { chmodSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { get } from 'node:https';
+import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
+import { connect, createServer } from 'node:tls';
 import { Kafka, logLevel } from 'kafkajs';
 import { connectAsync } from 'mqtt';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
@@ -19,6 +21,7 @@ import type { Broker } from '../../src/lifecycle/running-broker.ts';
 import { createCertificates } from '../helpers/certificates.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { Queue } from '../helpers/mqtt-clients.ts';
+import { certify, revocationList } from '../helpers/pki.ts';
 
 const directory = temporaryDirectory();
 const pathOf = (name: string) => join(directory.path, name);
@@ -138,6 +141,24 @@ describe('polylog init', () => {
     );
   });
 
+  test('--rsa serves a client that offers only ECDHE-RSA', async () => {
+    await polylog('init', '--secure', '--rsa', 'rsa');
+    const server = createServer({ cert: read('rsa/hub.pem'), key: read('rsa/hub.key') }).listen(
+      0,
+      '127.0.0.1',
+    );
+    await once(server, 'listening');
+    const socket = connect((server.address() as AddressInfo).port, '127.0.0.1', {
+      ca: read('rsa/ca.pem'),
+      maxVersion: 'TLSv1.2',
+      ciphers: 'ECDHE-RSA-AES128-GCM-SHA256',
+    });
+    onTestFinished(() => void socket.destroy().once('close', () => server.close()));
+    await once(socket, 'secureConnect');
+    expect(new X509Certificate(read('rsa/ca.pem')).publicKey.asymmetricKeyType).toBe('rsa');
+    expect((await polylog('init', '--rsa', 'other')).code).toBe(2);
+  });
+
   test('--host opens the listeners and names the certificate', async () => {
     const target = `a "b" \${c}`;
     await polylog('init', '--secure', '--host', 'Hub.Example, 192.0.2.7', target);
@@ -170,6 +191,15 @@ describe('listener settings', () => {
     ['tls.ca: is missing', listener(`${TLS}auth = ["plain", "mtls"]\ntls.client_auth = "require"`)],
     ['would disable "mtls"', listener(`${TLS}tls.client_auth = "none"\nauth = ["mtls"]`)],
     ['tls.ca: has no effect', listener(`${TLS}tls.ca = "ca.pem"\nauth = ["plain"]`)],
+    ['tls.crl: has no effect', listener(`${TLS}tls.crl = "crl.pem"\nauth = ["plain"]`)],
+    [
+      '"AES128-GCM" selects no cipher',
+      listener(`${TLS}tls.ciphers = "HIGH:AES128-GCM:!MD5"\nauth = ["plain"]`),
+    ],
+    [
+      '"TLS_NONE" selects no cipher',
+      listener(`${TLS}tls.ciphers = "TLS_AES_128_GCM_SHA256:TLS_NONE"\nauth = ["plain"]`),
+    ],
     ['tls.key: is missing', listener('tls.cert = "hub.pem"\nauth = ["plain"]')],
     ['http.auth: is missing', listener('auth = ["scram-sha-256"]') + listener('', 'http', '127.0.0.1')],
   ])('reports %s', (message, toml) => {
@@ -187,6 +217,26 @@ describe('listener settings', () => {
 
   test('insecure_auth allows plain without TLS', () => {
     expect(parse(listener('auth = ["plain"]\ninsecure_auth = true')).issues).toBeUndefined();
+  });
+
+  test('check reports a CA without its root, and missing or expired revocation lists', async () => {
+    const root = await certify('root');
+    const plant = await certify('plant', { issuer: root, isAuthority: true });
+    const toml = listener(`${TLS}tls.ca = "clients.pem"\ntls.crl = "crl.pem"\nauth = ["mtls"]`);
+    const warningsWith = (ca: string, crl: string) => {
+      writeFileSync(pathOf('clients.pem'), ca);
+      writeFileSync(pathOf('crl.pem'), crl);
+      return [...certificateWarnings(parse(toml).config!, Date.now())].map(formatIssue);
+    };
+    const plantList = await revocationList(plant);
+    expect(warningsWith(plant.cert + root.cert, plantList + (await revocationList(root)))).toEqual([]);
+    expect(warningsWith(plant.cert, plantList)).toEqual([
+      expect.stringMatching(/tls.ca: .* lacks the root certificate of "CN=plant"/),
+    ]);
+    expect(warningsWith(plant.cert + root.cert, await revocationList(plant, [], Date.now() - 1000))).toEqual([
+      expect.stringMatching(/tls.crl: .* has no list from "CN=root"/),
+      expect.stringMatching(/tls.crl: .* expired at/),
+    ]);
   });
 
   test('check reports a wrong key, expiry, an uncovered host and an exposed key', async () => {

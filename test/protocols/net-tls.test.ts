@@ -12,6 +12,7 @@ import { readTlsFiles, TlsFileError } from '../../protocols/net/tls-files.ts';
 import { TLS_POLL_MS } from '../../protocols/net/tls-reloader.ts';
 import type { ListenerOptions, TlsOptions } from '../../protocols/port/index.ts';
 import { createCertificates, type TestCertificates } from '../helpers/certificates.ts';
+import { certify, type Entity, revocationList } from '../helpers/pki.ts';
 
 let directory: string;
 let certificates: TestCertificates;
@@ -99,6 +100,23 @@ describe('handshake', () => {
       'tls-handshake-failed the client does not use TLS',
     ]);
     await connections(2);
+  });
+
+  test('applies the minimum version and the cipher list', async () => {
+    const modern = await listen({ minVersion: 'TLSv1.3' });
+    expect((await modern.connect({ maxVersion: 'TLSv1.2' })).peer).toBeUndefined();
+    expect((await modern.connect()).socket.getProtocol()).toBe('TLSv1.3');
+    const ciphers = 'ECDHE-ECDSA-CHACHA20-POLY1305';
+    const { connect } = await listen({ ciphers });
+    expect((await connect({ maxVersion: 'TLSv1.2' })).socket.getCipher().name).toBe(ciphers);
+    expect((await connect()).socket.getProtocol()).toBe('TLSv1.3');
+  });
+
+  test('names the remedy for a client that offers only RSA', async () => {
+    const { connect, logged, connections } = await listen();
+    await connect({ maxVersion: 'TLSv1.2', ciphers: 'ECDHE-RSA-AES128-GCM-SHA256' });
+    await connections(0);
+    expect(logged).toEqual([expect.stringMatching(/no shared cipher.*init --secure --rsa/)]);
   });
 
   test('follows a PROXY header that arrives together with the ClientHello', async () => {
@@ -193,6 +211,113 @@ describe('client certificates', () => {
     clock.now = Date.now;
     listener.change({ ...options, tls: { ...options.tls!, ca: foreign.caFile } });
     expect(await nameIn(session)).toBeUndefined();
+  });
+});
+
+describe('validity of client certificates', async () => {
+  const HOUR_MS = 3_600_000;
+  const root = await certify('root');
+  const plant = await certify('plant', {
+    issuer: root,
+    isAuthority: true,
+    expiresAtMs: Date.now() + 2 * HOUR_MS,
+  });
+  const office = await certify('office', { issuer: root });
+  const pump = await certify('pump', { issuer: plant });
+  const valve = await certify('valve', { issuer: plant, expiresAtMs: Date.now() + HOUR_MS });
+  const lists = async (byRoot: Entity[], byPlant: Entity[]) =>
+    (await revocationList(root, byRoot)) + (await revocationList(plant, byPlant));
+
+  /** Only the clients have the intermediate certificate. */
+  async function listenWith(caText: string, crlText: string | Buffer) {
+    const place = await mkdtemp(join(directory, 'trust-'));
+    const files = { ca: join(place, 'ca.pem'), crl: join(place, 'crl.pem') };
+    await Promise.all([writeFile(files.ca, caText), writeFile(files.crl, crlText)]);
+    const running = await listen(files, { auth: ['mtls'] });
+    const logIn = ({ cert, key }: Entity) => running.connect({ cert: cert + plant.cert, key });
+    /** Returns what the next look at the files logs about connections. */
+    const poll = async () => {
+      running.logged.length = 0;
+      await running.fire(TLS_POLL_MS);
+      await running.fire(500);
+      return running.logged.filter((line) => line !== 'tls-certificate-reloaded');
+    };
+    return { ...running, files, logIn, poll };
+  }
+
+  test('a revocation closes full and resumed connections, and rejects both afterwards', async () => {
+    const { logIn, connect, connections, files, poll, logged } = await listenWith(
+      root.cert,
+      await lists([], []),
+    );
+    const session = await (await logIn(pump)).session;
+    const resumed = await connect({ session });
+    expect([resumed.socket.isSessionReused(), resumed.peer?.certificateName]).toEqual([true, 'pump']);
+    const { socket } = await logIn(valve);
+    await writeFile(files.crl, await lists([], [pump]));
+    expect(await poll()).toEqual(Array(2).fill('tls-client-certificate-invalid revoked'));
+    await connections(1);
+    await expectEcho(socket);
+    expect((await connect({ session })).peer).toEqual({ remoteAddress: '127.0.0.1' });
+    expect((await logIn(pump)).peer).toEqual({ remoteAddress: '127.0.0.1' });
+    expect(logged.at(-1)).toMatch(/^tls-client-certificate-rejected .*CERT_REVOKED/);
+  });
+
+  test('a connection outlives the renewal of its CA, but not its revocation or removal', async () => {
+    const { logIn, connections, files, poll } = await listenWith(root.cert, await lists([], []));
+    await logIn(pump);
+    const { socket } = await logIn(office);
+    await writeFile(files.ca, (await certify('root', { keys: root.keys })).cert);
+    expect(await poll()).toEqual([]);
+    await writeFile(files.crl, await lists([plant], []));
+    expect(await poll()).toEqual(['tls-client-certificate-invalid untrusted']);
+    await connections(1);
+    await expectEcho(socket);
+    await writeFile(files.ca, (await certify('root')).cert);
+    expect(await poll()).toEqual(['tls-client-certificate-invalid untrusted']);
+    await connections(0);
+  });
+
+  test('a connection ends when its certificate or an issuer expires, but not with the list', async () => {
+    const { logIn, connections, clock, poll } = await listenWith(root.cert, await lists([], []));
+    for (const client of [valve, pump, office]) await logIn(client);
+    for (const hours of [1, 2]) {
+      clock.now = () => Date.now() + hours * HOUR_MS;
+      expect(await poll()).toEqual(['tls-client-certificate-invalid expired']);
+      await connections(3 - hours);
+    }
+    clock.now = () => Date.now() + 25 * HOUR_MS;
+    expect([await poll(), await poll()]).toEqual([['tls-crl-expired'], []]);
+  });
+
+  test('a self-signed certificate in tls.ca is its own authority', async () => {
+    const device = await certify('device', { isAuthority: false });
+    const ca = join(directory, 'pinned.pem');
+    await writeFile(ca, root.cert + device.cert);
+    const { connect } = await listen({ ca });
+    expect((await connect({ cert: device.cert, key: device.key })).peer?.certificateName).toBe('device');
+  });
+
+  test('reads a DER list, and keeps it while the file is corrupt', async () => {
+    const der = Buffer.from((await revocationList(root, [office])).split('-----')[2]!, 'base64');
+    const { logIn, files, poll, logged } = await listenWith(root.cert, der);
+    for (let length = 0; length < der.length; length += 7) {
+      await writeFile(files.crl, der.subarray(0, length));
+      expect(() => readTlsFiles({ ...certificates.server.files, ...files })).toThrow('revocation list');
+    }
+    expect(await poll()).toEqual([expect.stringContaining('tls-certificate-refused')]);
+    await logIn(office);
+    expect(logged.at(-1)).toContain('CERT_REVOKED');
+    await logIn(pump);
+    expect(logged.at(-1)).toContain('has no list in tls.crl');
+  });
+
+  test('logs that tls.ca lacks the root', async () => {
+    const ca = join(directory, 'rootless.pem');
+    await writeFile(ca, plant.cert);
+    const { connect, logged } = await listen({ ca });
+    await connect({ cert: pump.cert, key: pump.key });
+    expect(logged).toEqual([expect.stringContaining('but not the root certificate')]);
   });
 });
 

@@ -174,13 +174,17 @@ export class Authentication {
   /** Disconnects the client if its login has expired or has been revoked. */
   revalidate(): void {
     if (this.#login === undefined || this.#closed) return;
-    if (this.#hub.clock.now() >= (this.#login.expiresAtMs ?? Number.POSITIVE_INFINITY)) {
-      this.#channel.fail(notAuthorized('The credentials have expired'));
-    } else if (!this.#login.isValid()) {
-      // The will would be one more publish with the revoked credentials.
-      this.#channel.discardWill();
-      this.#channel.fail(notAuthorized('Access has been revoked'));
-    }
+    if (this.#hub.clock.now() >= (this.#login.expiresAtMs ?? Number.POSITIVE_INFINITY)) this.end('expired');
+    else if (!this.#login.isValid()) this.end('revoked');
+  }
+
+  /** Disconnects the client because its credentials are no longer valid. */
+  end(cause: 'expired' | 'revoked'): void {
+    // The will would be one more publish with the revoked credentials.
+    if (cause === 'revoked') this.#channel.discardWill();
+    this.#channel.fail(
+      notAuthorized(cause === 'expired' ? 'The credentials have expired' : 'Access has been revoked'),
+    );
   }
 
   close(): void {

@@ -7,7 +7,7 @@ import { type DropReason, Listener, type Peer } from '../../net/listener.ts';
 import type { Clock, ListenerOptions, Logger, Timer } from '../../port/index.ts';
 import { countConnection, type MqttCounters } from '../counters.ts';
 import type { MqttOptions } from '../options.ts';
-import type { TransportSecurity } from '../security/authentication.ts';
+import type { Authentication, TransportSecurity } from '../security/authentication.ts';
 import type { ConnectRejection } from './rejection.ts';
 import { type WebSocketUpgrade, webSocketUpgrade } from './websocket-server.ts';
 import { WebSocketStream } from './websocket-stream.ts';
@@ -30,6 +30,7 @@ export interface IncomingStream {
 
 interface ConnectState {
   readonly isAwaitingConnect: boolean;
+  readonly authentication: Pick<Authentication, 'end'>;
 }
 
 interface ListenerContext {
@@ -49,6 +50,8 @@ export class MqttListener {
   #upgrade: WebSocketUpgrade | undefined;
   /** Sockets whose WebSocket handshake is in progress. */
   readonly #pendingUpgrades = new Map<Duplex, { readonly peer: Peer; readonly deadline: Timer }>();
+  /** The connections of clients with a certificate, by their TLS socket. */
+  readonly #certified = new WeakMap<Socket, ConnectState>();
 
   constructor(options: ListenerOptions, context: ListenerContext) {
     this.#options = options;
@@ -63,6 +66,8 @@ export class MqttListener {
       onAccepted: () => context.counters.socketsOpened++,
       onConnection: (socket, peer) => this.#onConnection(socket, peer),
       onDropped: (reason, address, detail) => this.#onDropped(reason, address, detail),
+      onCertificateInvalid: (socket, invalidity) =>
+        this.#certified.get(socket)?.authentication.end(invalidity === 'expired' ? 'expired' : 'revoked'),
       onError: (error) => context.log.error('mqtt-listener-failed', { listener: options.name, error }),
     });
     this.optionsChanged();
@@ -98,7 +103,7 @@ export class MqttListener {
 
   #onConnection(socket: Socket, peer: Peer): void {
     if (this.#upgrade === undefined) {
-      this.#serve(socket, peer, false);
+      this.#serve(socket, socket, peer);
       return;
     }
     // Node enforces `headersTimeout` only on a listening HTTP server, and the upgrade server never listens.
@@ -128,20 +133,21 @@ export class MqttListener {
   }
 
   #serve(
+    socket: Socket,
     stream: Duplex,
     { remoteAddress, exceededLimit, certificateName }: Peer,
-    isWebSocket: boolean,
   ): ConnectState | undefined {
     const listener = this.tcp.name;
     const connection = this.#context.serve({
       stream,
-      isWebSocket,
+      isWebSocket: stream !== socket,
       listener,
       remoteAddress,
       rejection: exceededLimit,
       security: { settings: this.#options, certificateName },
     });
     if (connection === undefined) stream.destroy();
+    else if (certificateName !== undefined) this.#certified.set(socket, connection);
     return connection;
   }
 
@@ -152,7 +158,7 @@ export class MqttListener {
     handshake.deadline.cancel();
     const { unreadBytesMax, connectBytesMax } = this.#context.options;
     const stream = new WebSocketStream(webSocket, { unreadBytesMax });
-    const connection = this.#serve(stream, handshake.peer, true);
+    const connection = this.#serve(socket, stream, handshake.peer);
     if (connection === undefined) return;
     if (socket.isPaused()) socket.resume();
     // `ws` buffers a whole message before the packet length is visible, so enforce the CONNECT limit on raw bytes.

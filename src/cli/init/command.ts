@@ -26,10 +26,13 @@ export function addInitCommand({ program, io, finish }: CommandLine): void {
       'with --secure: accept remote clients under this name or IP address (repeatable)',
       addHosts,
     )
+    .option('--rsa', 'with --secure: use RSA keys instead of ECDSA, for devices such as the ESP8266')
     .addHelpText('after', EXAMPLES)
     .action(async (directory: string, options: InitOptions, command) => {
-      if (options.host !== undefined && options.secure !== true)
-        command.error('error: --host requires --secure');
+      for (const name of ['host', 'rsa'] as const) {
+        if (options[name] !== undefined && options.secure !== true)
+          command.error(`error: --${name} requires --secure`);
+      }
       const { init } = await import('./init.ts');
       finish(await init(directory, options, io));
     });

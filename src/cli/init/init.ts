@@ -8,13 +8,14 @@ import { type NewFile, type Setup, secureSetup } from './secure-setup.ts';
 
 export interface InitOptions {
   readonly secure?: boolean;
+  readonly rsa?: boolean;
   readonly host?: readonly string[];
 }
 
 export async function init(target: string, options: InitOptions, io: CliIo): Promise<number> {
   const directory = path.resolve(io.workingDirectory, expandHome(target));
   const { files, instructions } = options.secure
-    ? await secureSetup(directory, options.host ?? [])
+    ? await secureSetup(directory, options.host ?? [], options.rsa ? 'rsa' : 'ecdsa')
     : await localSetup();
   try {
     await writeAll(directory, files);

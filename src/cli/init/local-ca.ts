@@ -1,10 +1,19 @@
-// A minimal certificate authority with ECDSA P-256 keys.
+// A minimal certificate authority with ECDSA P-256 or RSA keys.
 import 'reflect-metadata';
 import { KeyObject, webcrypto } from 'node:crypto';
 import { isIP } from 'node:net';
 import * as x509 from '@peculiar/x509';
 
-const ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' };
+const ALGORITHMS = {
+  ecdsa: { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' },
+  // Larger keys need more memory than some microcontrollers have.
+  rsa: {
+    name: 'RSASSA-PKCS1-v1_5',
+    modulusLength: 2048,
+    publicExponent: new Uint8Array([1, 0, 1]),
+    hash: 'SHA-256',
+  },
+};
 const DAY_MS = 86_400_000;
 const CA_VALIDITY_DAYS = 3650;
 /** Apple's platforms reject server certificates that are valid for more than 825 days. */
@@ -16,6 +25,7 @@ export interface KeyPair {
   readonly key: string;
 }
 
+export type KeyType = keyof typeof ALGORITHMS;
 type Usage = 'serverAuth' | 'clientAuth';
 
 export interface CertificateRequest {
@@ -34,10 +44,15 @@ export function serverRequest(hosts: readonly string[]): CertificateRequest {
   return { usage: 'serverAuth', subject: [{ CN: ['Polylog'] }], altNames };
 }
 
-export async function createLocalCa(nowMs: number): Promise<LocalCa> {
+export async function createLocalCa(nowMs: number, keyType: KeyType = 'ecdsa'): Promise<LocalCa> {
+  const algorithm = ALGORITHMS[keyType];
+  const generateKeys = () => webcrypto.subtle.generateKey(algorithm, true, ['sign', 'verify']);
+  // Cipher suites with RSA key exchange encrypt to the certificate's key.
+  const keyUsage =
+    x509.KeyUsageFlags.digitalSignature | (keyType === 'rsa' ? x509.KeyUsageFlags.keyEncipherment : 0);
   const caKeys = await generateKeys();
   // Backdated for clients whose clocks are behind.
-  const commonFields = { signingAlgorithm: ALGORITHM, notBefore: new Date(nowMs - DAY_MS) };
+  const commonFields = { signingAlgorithm: algorithm, notBefore: new Date(nowMs - DAY_MS) };
   const keyId = await x509.SubjectKeyIdentifierExtension.create(caKeys.publicKey);
   const ca = await x509.X509CertificateGenerator.createSelfSigned({
     ...commonFields,
@@ -63,7 +78,7 @@ export async function createLocalCa(nowMs: number): Promise<LocalCa> {
         notAfter: new Date(expiresAtMs),
         extensions: [
           new x509.BasicConstraintsExtension(false, undefined, true),
-          new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, true),
+          new x509.KeyUsagesExtension(keyUsage, true),
           new x509.ExtendedKeyUsageExtension([usage].flat().map((name) => x509.ExtendedKeyUsage[name])),
           new x509.AuthorityKeyIdentifierExtension(keyId.keyId),
           await x509.SubjectKeyIdentifierExtension.create(keys.publicKey),
@@ -73,10 +88,6 @@ export async function createLocalCa(nowMs: number): Promise<LocalCa> {
       return toPem(certificate, keys);
     },
   };
-}
-
-function generateKeys(): Promise<webcrypto.CryptoKeyPair> {
-  return webcrypto.subtle.generateKey(ALGORITHM, true, ['sign', 'verify']);
 }
 
 function toPem(certificate: x509.X509Certificate, { privateKey }: webcrypto.CryptoKeyPair): KeyPair {

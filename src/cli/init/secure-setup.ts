@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import path from 'node:path';
 import { formatAddress, isLoopback } from '../../config/address.ts';
 import { hashPassword } from '../../security/users/hashing.ts';
-import { createLocalCa, serverRequest } from './local-ca.ts';
+import { createLocalCa, type KeyType, serverRequest } from './local-ca.ts';
 
 export interface NewFile {
   readonly name: string;
@@ -22,9 +22,13 @@ const LOOPBACK_NAMES = ['localhost', '127.0.0.1', '::1'];
 const PASSWORD_BYTES = 16;
 
 /** @param hosts names under which remote clients reach the hub; without any, it listens on loopback */
-export async function secureSetup(directory: string, hosts: readonly string[]): Promise<Setup> {
+export async function secureSetup(
+  directory: string,
+  hosts: readonly string[],
+  keyType: KeyType,
+): Promise<Setup> {
   const names = [...new Set([...hosts, ...LOOPBACK_NAMES])];
-  const ca = await createLocalCa(Date.now());
+  const ca = await createLocalCa(Date.now(), keyType);
   const hubKeyPair = await ca.issue(serverRequest(names));
   const password = randomBytes(PASSWORD_BYTES).toString('hex');
   const remoteHosts = hosts.filter((host) => !isLoopback(host));

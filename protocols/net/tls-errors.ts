@@ -1,0 +1,46 @@
+// Explains failed handshakes and rejected client certificates for the log.
+import type { TlsOptions } from '../port/index.ts';
+import type { TlsFiles } from './tls-files.ts';
+
+const UNKNOWN_ISSUER = 'its issuer is not in tls.ca, or the client did not send an intermediate certificate';
+
+/** By the names that Node gives to OpenSSL's verification errors. */
+const CERTIFICATE_CAUSES: Readonly<Record<string, string>> = {
+  UNABLE_TO_GET_ISSUER_CERT: 'tls.ca has its issuer, but not the root certificate',
+  UNABLE_TO_GET_ISSUER_CERT_LOCALLY: UNKNOWN_ISSUER,
+  UNABLE_TO_VERIFY_LEAF_SIGNATURE: UNKNOWN_ISSUER,
+  SELF_SIGNED_CERT_IN_CHAIN: 'its root certificate is not in tls.ca',
+  DEPTH_ZERO_SELF_SIGNED_CERT: 'it is self-signed and not in tls.ca',
+  CERT_HAS_EXPIRED: 'it or one of its issuers has expired',
+  CERT_NOT_YET_VALID: 'it or one of its issuers is not valid yet; check the system clock',
+  INVALID_PURPOSE: 'its key usage does not permit client authentication',
+  CERT_REVOKED: 'tls.crl revokes it or one of its issuers',
+  // Only the last error is reported, and OpenSSL checks revocation after it has failed to build the chain.
+  UNABLE_TO_GET_CRL: 'its issuer is not in tls.ca, or has no list in tls.crl, which needs one from every CA',
+  CRL_SIGNATURE_FAILURE:
+    'tls.ca lacks the root certificate, or a list in tls.crl was signed with another key',
+  CRL_HAS_EXPIRED: 'a list in tls.crl is past its next update; replace it',
+};
+
+export function certificateFailure(code: string): string {
+  const cause = CERTIFICATE_CAUSES[code];
+  return `client certificate rejected: ${code}${cause === undefined ? '' : ` (${cause})`}`;
+}
+
+export function handshakeFailure(
+  error: Error & { code?: string; reason?: string },
+  { ciphers }: TlsOptions,
+  { certificate }: TlsFiles,
+): string {
+  const { code, reason = error.message } = error;
+  if (code === 'ERR_SSL_WRONG_VERSION_NUMBER' || code === 'ERR_SSL_HTTP_REQUEST')
+    return 'the client does not use TLS';
+  if (code !== 'ERR_SSL_NO_SHARED_CIPHER' && code !== 'ERR_SSL_NO_SHARED_SIGNATURE_ALGORITHMS') return reason;
+  const remedies = [reason];
+  if (certificate.publicKey.asymmetricKeyType !== 'rsa')
+    remedies.push(
+      'a client that supports only RSA needs an RSA certificate, as from "polylog init --secure --rsa"',
+    );
+  if (ciphers !== undefined) remedies.push('check that tls.ciphers has a cipher that the client offers');
+  return remedies.join('; ');
+}
