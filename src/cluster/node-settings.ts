@@ -3,7 +3,6 @@ import { checkDefaults, declareTopic, type LiveSettings } from '../hub/hub.ts';
 import { DeclaredTopics } from '../hub/topics/declared-topics.ts';
 import type { HubTopics } from '../hub/topics/topics.ts';
 import { isSecured } from '../security/mode.ts';
-import { RULES_PREFIX, USERS_PREFIX } from '../security/service.ts';
 import { ClusterError } from './metadata/cluster-records.ts';
 import type { NodeContext } from './metadata/context.ts';
 import type { MemberConfig } from './metadata/initialize.ts';
@@ -11,6 +10,7 @@ import {
   type ClusterSettings,
   cachedSettings,
   differingSections,
+  hasSecurity,
   settingsOf,
   storeSettings,
   withSettings,
@@ -45,8 +45,7 @@ export class NodeSettings {
   /** Defined if this node would let its clients bypass the cluster's users and access rules. */
   get securityProblem(): string | undefined {
     if (isSecured(this.file)) return undefined;
-    const isStored = (prefix: string) => this.#context.metadata.cachedList(prefix).length > 0;
-    if (!this.#shared.isSecured && ![USERS_PREFIX, RULES_PREFIX].some(isStored)) return undefined;
+    if (!this.#shared.isSecured && !hasSecurity(this.#context.metadata)) return undefined;
     return 'the cluster has security on, but no listener of this node has "auth"; set it and restart the node';
   }
 

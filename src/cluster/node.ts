@@ -182,7 +182,7 @@ class ClusterNode {
   async #admit(): Promise<void> {
     const { context } = this;
     const { config, store, transport, clock, log, version } = this.#parts;
-    const floor = await RevisionFloor.open(context, store);
+    const floor = await RevisionFloor.open(context, store, config.cluster.name);
     this.#closeSteps.push(() => floor.close());
     const { clusterId, nodeId, diskId } = store.identity;
     const addressOf = (id: number) => context.view.nodes.get(id)?.value.peer;

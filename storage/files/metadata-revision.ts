@@ -19,6 +19,20 @@ export interface LayoutCopy {
   readonly generation: number;
   readonly revision: number;
   readonly entries: readonly { readonly key: string; readonly value: unknown }[];
+  /** Absent in the copies of 0.2.0. */
+  readonly supplement?: LayoutSupplement;
+}
+
+/** The rest of what a recovery needs if etcd has no snapshot. */
+export interface LayoutSupplement {
+  /** etcd's revision at the time of the copy. */
+  readonly revision: number;
+  readonly name: string;
+  readonly mode: string;
+  readonly featureLevel: number;
+  readonly isSecured: boolean;
+  readonly brokerEpochs: readonly number[];
+  readonly entries: LayoutCopy['entries'];
 }
 
 export class MetadataRevisionFile {
@@ -57,9 +71,11 @@ export class MetadataRevisionFile {
   async readLayout(): Promise<LayoutCopy | undefined> {
     const content = await readJsonFile(this.#fileSystem, this.#layoutPath, LAYOUT_BYTES_MAX);
     if (content === undefined) return undefined;
-    const { generation, revision, entries } = asFields(content) ?? {};
-    if (isOffset(generation) && isOffset(revision) && Array.isArray(entries))
-      return { generation, revision, entries };
+    const { generation, revision, entries, supplement } = asFields(content) ?? {};
+    if (isOffset(generation) && isOffset(revision) && Array.isArray(entries)) {
+      if (supplement === undefined) return { generation, revision, entries };
+      if (isSupplement(supplement)) return { generation, revision, entries, supplement };
+    }
     throw new StorageError('format', `${this.#layoutPath} is corrupt; remove it to use another node's copy`);
   }
 
@@ -67,4 +83,14 @@ export class MetadataRevisionFile {
   writeLayout(copy: LayoutCopy): Promise<void> {
     return writeJsonFile(this.#fileSystem, this.#layoutPath, { ...copy });
   }
+}
+
+function isSupplement(value: unknown): value is LayoutSupplement {
+  const { revision, name, mode, featureLevel, isSecured, brokerEpochs, entries } = asFields(value) ?? {};
+  return (
+    [revision, featureLevel].every(isOffset) &&
+    [name, mode].every((text) => typeof text === 'string') &&
+    typeof isSecured === 'boolean' &&
+    [brokerEpochs, entries].every(Array.isArray)
+  );
 }

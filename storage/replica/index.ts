@@ -1,7 +1,7 @@
 // The storage API that only a cluster loads.
 
 export { markAsMember, readNodeIdentity } from '../files/data-directory.ts';
-export { MetadataRevisionFile, type SeenRevisions } from '../files/metadata-revision.ts';
+export { type LayoutCopy, MetadataRevisionFile, type SeenRevisions } from '../files/metadata-revision.ts';
 export { readJournal } from '../journal/replay.ts';
 export type { LogReplica } from '../partition/log-replica.ts';
 export { ReplicaCheckpoint, type ReplicaCheckpointEntry } from './checkpoint.ts';

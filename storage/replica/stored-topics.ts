@@ -35,6 +35,20 @@ export class StoredTopics {
     return this.#names.length === 0;
   }
 
+  /** Lists the partition directories of every topic that has a valid ID. */
+  async partitions(): Promise<{ topicId: string; partition: number }[]> {
+    const found = [];
+    for (const name of this.#names) {
+      const directory = join(this.path, name);
+      if (!(await this.#fileSystem.stat(directory)).isDirectory) continue;
+      const topicId = await readTopicId(this.#fileSystem, directory);
+      if (topicId === undefined) continue;
+      for (const entry of await this.#fileSystem.readdir(directory))
+        if (/^\d+$/.test(entry)) found.push({ topicId, partition: Number(entry) });
+    }
+    return found;
+  }
+
   /** The highest leader epoch in a log's files. Undefined if the log is missing. */
   async leaderEpochOf(topic: string, topicId: string, partition: number): Promise<number | undefined> {
     const fileSystem = this.#fileSystem;

@@ -61,6 +61,16 @@ export class MemoryEtcd {
     } else for (const leaseId of this.#leases.keys()) this.keepAlive(leaseId);
   }
 
+  /** Replaces the server with an empty one. */
+  erase(): void {
+    for (const lease of this.#leases.values()) lease.timer?.cancel();
+    this.#leases.clear();
+    this.entries.clear();
+    this.#events.length = 0;
+    this.revision = 1;
+    this.compactedRevision = 0;
+  }
+
   /** Makes earlier revisions unreadable. A watch that is behind ends when it next tries to deliver. */
   compact(): void {
     this.compactedRevision = this.revision;

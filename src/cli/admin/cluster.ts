@@ -29,7 +29,7 @@ Examples:
   polylog cluster recover --config hub-1.toml
   polylog cluster recover --config hub-2.toml --without 3 --lose-data
 
-Stop all nodes, restore etcd, then run it on one node after another. The last run completes the recovery.
+Stop all nodes, restore etcd or start an empty one, then run it on one node after another. The last run completes the recovery.
 Exit codes: 0 success, 1 failure, 2 usage error.
 `;
 
@@ -49,7 +49,7 @@ export function addClusterCommands(cli: CommandLine, addConfigOptions: (command:
       cli.finish(await runInit(flags, cli.io));
     });
   addConfigOptions(group.command('recover'))
-    .description('repair the metadata after etcd was restored from a backup')
+    .description('repair the metadata after etcd was restored from a backup, or rebuild it if etcd is empty')
     .addHelpText('after', RECOVER_EXAMPLES)
     .option('--without <ids>', 'comma-separated nodes that are lost', parseNodeIds)
     .option('--lose-data', 'accept the loss of records that only lost or damaged replicas had')

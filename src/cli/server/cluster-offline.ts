@@ -7,7 +7,7 @@ import { ClusterError } from '../../cluster/metadata/cluster-records.ts';
 import { initializeCluster } from '../../cluster/metadata/initialize.ts';
 import { migrateToCluster } from '../../cluster/offline/migration.ts';
 import type { OfflineContext } from '../../cluster/offline/offline-context.ts';
-import { type RecoveryOptions, recoverCluster } from '../../cluster/offline/recovery.ts';
+import { type RecoveryOptions, type RecoveryResult, recoverCluster } from '../../cluster/offline/recovery.ts';
 import { loadConfig } from '../../config/load.ts';
 import { checkSharedDirectory } from '../../config/paths.ts';
 import { formatIssue } from '../../config/sources.ts';
@@ -55,7 +55,7 @@ async function checkDirectoryIsUnused({
   if (identity === undefined) return;
   if (identity.isClusterMember)
     throw new ClusterError(
-      `${dataDirectory} belongs to cluster ${identity.clusterId}, which etcd does not have; check cluster.name, restore etcd, or choose an empty server.data_dir`,
+      `${dataDirectory} belongs to cluster ${identity.clusterId}, which etcd does not have; check cluster.name, restore etcd or rebuild it with \`polylog cluster recover\`, or choose an empty server.data_dir`,
     );
   throw new ClusterError(
     `${dataDirectory} holds the data of a single node; keep it with --from, or choose an empty server.data_dir`,
@@ -73,13 +73,21 @@ export function runRecover(flags: RecoverFlags, io: CliIo): Promise<number> {
       return `The cluster needs recovery. Other nodes to survey: ${awaited || 'none'}. Nothing was changed.`;
     return [
       ...result.unknownTopics.map(
-        (name) => `Topic "${name}" has files on this node but no metadata, and will not be served.`,
+        (name) =>
+          `Topic "${name}" has files on this node but no metadata, and will not be served${awaited && " unless another node's copy has it"}.`,
       ),
       awaited === ''
-        ? 'The cluster is recovered. Start the nodes, then repeat any changes to users, access rules and quotas made since the backup.'
+        ? describeCompletion(result)
         : `Surveyed node ${nodeId}. Run this command on the remaining nodes: ${awaited}.`,
     ].join('\n');
   });
+}
+
+function describeCompletion({ losses }: RecoveryResult): string {
+  if (losses === undefined)
+    return 'The cluster is recovered. Start the nodes, then repeat any changes to users, access rules and quotas made since the backup.';
+  const list = losses.map((loss) => `  - ${loss}\n`).join('');
+  return `The cluster is recovered from the data directories. Not restored:\n${list}Start the nodes.`;
 }
 
 async function runOffline(

@@ -4,6 +4,8 @@ import type { Lease } from '../etcd/cluster-store.ts';
 import {
   CATALOG_KEY,
   CATALOG_WRITE,
+  CLUSTER_KEY,
+  type ClusterRecord,
   CONTROLLER_KEY,
   type LiveRecord,
   NODES_MAX,
@@ -128,7 +130,9 @@ export class Registration {
       lease,
     });
     const entry = metadata.cached(liveKey(nodeId));
-    return entry !== undefined && (entry.value as LiveRecord).lease === lease.id ? entry.revision : undefined;
+    if (entry === undefined || (entry.value as LiveRecord).lease !== lease.id) return undefined;
+    const cluster = metadata.cached(CLUSTER_KEY)?.value as ClusterRecord | undefined;
+    return cluster?.retiredBrokerEpochs?.includes(entry.revision) ? undefined : entry.revision;
   }
 
   async #writeRecord(): Promise<void> {

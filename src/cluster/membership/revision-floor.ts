@@ -3,6 +3,7 @@
 import type { Timer } from '../../../protocols/port/index.ts';
 import type { LogStore } from '../../../storage/index.ts';
 import type { SeenRevisions } from '../../../storage/replica/index.ts';
+import { USERS_PREFIX } from '../../security/service.ts';
 import type { ClusterStore } from '../etcd/cluster-store.ts';
 import {
   CLUSTER_KEY,
@@ -14,7 +15,7 @@ import {
 } from '../metadata/cluster-records.ts';
 import type { NodeContext } from '../metadata/context.ts';
 import { Reconciler } from '../metadata/reconciler.ts';
-import { isLayoutKey, layoutRevisionOf } from './layout.ts';
+import { copyLayout, isSupplementKey, layoutRevisionOf } from './layout.ts';
 
 /** The copy and the mark follow a change of the layout after this delay, which grows for large layouts. */
 const COPY_DELAY_MS = 1000;
@@ -46,6 +47,7 @@ export function findRollback(
 export class RevisionFloor {
   readonly #context: NodeContext;
   readonly #store: LogStore;
+  readonly #clusterName: string;
   readonly #writer: Reconciler;
   readonly #copier: Reconciler;
   readonly #marker: Reconciler;
@@ -55,11 +57,13 @@ export class RevisionFloor {
   #copyTimer: Timer | undefined;
   #copyDelayMs = COPY_DELAY_MS;
   #problem: string | undefined;
+  #isClosed = false;
 
-  private constructor(context: NodeContext, store: LogStore, seen: SeenRevisions) {
+  private constructor(context: NodeContext, store: LogStore, clusterName: string, seen: SeenRevisions) {
     const { metadata } = context;
     this.#context = context;
     this.#store = store;
+    this.#clusterName = clusterName;
     this.#seen = seen;
     this.#layoutRevision = layoutRevisionOf(metadata.cachedList(''));
     this.#writer = new Reconciler(context, 'persist revision', () =>
@@ -69,33 +73,30 @@ export class RevisionFloor {
     this.#marker = new Reconciler(context, 'mark revision', () => this.#mark());
     this.#unsubscribe = metadata.onChange((changes) => {
       this.#layoutRevision = Math.max(this.#layoutRevision, layoutRevisionOf(changes));
+      // The first user also turns security on.
+      if (changes.some(({ key }) => isSupplementKey(key) || key.startsWith(USERS_PREFIX)))
+        this.#scheduleCopy();
     });
   }
 
   /** @throws ClusterError if etcd is older than the data directory */
-  static async open(context: NodeContext, store: LogStore): Promise<RevisionFloor> {
-    const floor = new RevisionFloor(context, store, await store.metadataRevision.read());
-    if (floor.#findProblem() === undefined) return floor;
-    const problem = (await context.metadata.confirm())
-      ? floor.#findProblem()
-      : (context.metadata.failure ?? UNCONFIRMED_MESSAGE);
-    if (problem === undefined) return floor;
-    await floor.close();
-    throw new ClusterError(problem);
+  static async open(context: NodeContext, store: LogStore, clusterName: string): Promise<RevisionFloor> {
+    const floor = new RevisionFloor(context, store, clusterName, await store.metadataRevision.read());
+    try {
+      await floor.#admit();
+      return floor;
+    } catch (error) {
+      await floor.close();
+      throw error;
+    }
   }
 
   /** Returns why the metadata must not be used, or raises the floor to its revision. A problem is permanent. */
   check(): string | undefined {
-    const { metadata, nodeId, clock } = this.#context;
+    const { metadata, nodeId } = this.#context;
     this.#problem ??= this.#findProblem();
     if (this.#problem !== undefined || metadata.cachedRevision === this.#seen.revision) return this.#problem;
-    if (this.#layoutRevision > this.#seen.layoutRevision) {
-      this.#copyTimer ??= clock.setTimer(this.#copyDelayMs, () => {
-        this.#copyTimer = undefined;
-        this.#copier.request();
-        this.#marker.request();
-      });
-    }
+    if (this.#layoutRevision > this.#seen.layoutRevision) this.#scheduleCopy();
     this.#seen = {
       revision: metadata.cachedRevision,
       layoutRevision: this.#layoutRevision,
@@ -106,6 +107,7 @@ export class RevisionFloor {
   }
 
   async close(): Promise<void> {
+    this.#isClosed = true;
     this.#marker.close();
     this.#copyTimer?.cancel();
     if (this.#copyTimer !== undefined) this.#copier.request();
@@ -114,6 +116,28 @@ export class RevisionFloor {
       reconciler.close();
     }
     this.#unsubscribe();
+  }
+
+  async #admit(): Promise<void> {
+    const { metadata } = this.#context;
+    if (this.#findProblem() !== undefined) {
+      const problem = (await metadata.confirm())
+        ? this.#findProblem()
+        : (metadata.failure ?? UNCONFIRMED_MESSAGE);
+      if (problem !== undefined) throw new ClusterError(problem);
+    }
+    // A second recovery from the previous copy would raise the counters to the same values, and IDs would be reused.
+    const { generation = 0 } = metadata.cached(CLUSTER_KEY)!.value as ClusterRecord;
+    if (generation > 0 && this.#seen.markedRevision === 0) await this.#copyLayout();
+  }
+
+  #scheduleCopy(): void {
+    if (this.#isClosed) return;
+    this.#copyTimer ??= this.#context.clock.setTimer(this.#copyDelayMs, () => {
+      this.#copyTimer = undefined;
+      this.#copier.request();
+      this.#marker.request();
+    });
   }
 
   #findProblem(): string | undefined {
@@ -134,14 +158,11 @@ export class RevisionFloor {
   }
 
   async #copyLayout(): Promise<void> {
-    const { metadata } = this.#context;
     if ((this.#problem ?? this.#findProblem()) !== undefined) return;
-    const { generation = 0 } = metadata.cached(CLUSTER_KEY)!.value as ClusterRecord;
-    const entries = metadata
-      .cachedList('')
-      .flatMap(({ key, value }) => (isLayoutKey(key) ? [{ key, value }] : []));
-    this.#copyDelayMs = Math.max(COPY_DELAY_MS, Math.ceil(entries.length * COPY_DELAY_PER_KEY_MS));
-    await this.#store.metadataRevision.writeLayout({ generation, revision: this.#layoutRevision, entries });
+    const copy = copyLayout(this.#context, this.#clusterName, this.#layoutRevision);
+    const keyCount = copy.entries.length + copy.supplement!.entries.length;
+    this.#copyDelayMs = Math.max(COPY_DELAY_MS, Math.ceil(keyCount * COPY_DELAY_PER_KEY_MS));
+    await this.#store.metadataRevision.writeLayout(copy);
   }
 
   async #mark(): Promise<void> {

@@ -16,6 +16,8 @@ export const CATALOG_WRITE = { key: CATALOG_KEY, value: {} } as const;
 
 /** Holds the disk ID of the directory that `cluster init --from` is copying. */
 export const MIGRATION_KEY = 'migration';
+/** Holds the ID in the name of the volume's marker file. A migration or the first node to start writes both. */
+export const VOLUME_KEY = 'volume';
 /** Holds the rate limit of reassignments, in bytes per second. */
 export const MOVE_RATE_KEY = 'move-rate';
 
@@ -40,13 +42,27 @@ export interface ClusterRecord {
   readonly featureLevel: number;
   /** The number of completed recoveries. Revisions are comparable only within a generation. */
   readonly generation?: number;
+  /** Broker epochs from before the last recovery. MQTT sessions may still name them, so no node may get one again. */
+  readonly retiredBrokerEpochs?: readonly number[];
   /** Present during `cluster recover`, when no node may serve. */
   readonly recovery?: RecoveryState;
 }
 
+export interface CopyVersion {
+  readonly generation: number;
+  readonly revision: number;
+}
+
 export interface RecoveryState {
   /** The version of the newest layout that was imported completely. */
-  readonly imported: { readonly generation: number; readonly revision: number };
+  readonly imported: CopyVersion;
+  /** Likewise for the supplement. Present only if etcd had no snapshot. */
+  readonly supplement?: CopyVersion;
+  /** Set once a run has seen evidence that the cluster had security on. */
+  readonly isSecured?: boolean;
+  /** The broker epochs and the highest feature level in the copies read so far. */
+  readonly brokerEpochs?: readonly number[];
+  readonly featureLevel?: number;
   /** The nodes whose survey has begun, and those whose survey is stored. */
   readonly started: readonly number[];
   readonly surveyed: readonly number[];

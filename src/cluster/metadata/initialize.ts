@@ -31,10 +31,7 @@ export async function initializeCluster(
   checkNoMigration(metadata, name);
   const id = random.uuid();
   if (metadata.cached(CLUSTER_KEY) === undefined) {
-    if (metadata.cachedList('').length > 0)
-      throw new ClusterError(
-        `etcd has keys under /polylog/${name}/ but no cluster record; choose another cluster.name`,
-      );
+    checkPrefixIsEmpty(metadata, name);
     const put = initialEntries(config, id);
     if (dryRun) return { clusterId: id, isNew: true };
     await metadata.transact({
@@ -54,20 +51,35 @@ export async function initializeCluster(
 }
 
 /** @throws ClusterError if the cluster does not exist or this node cannot take part in it */
-export function readClusterId(metadata: ClusterStore, { name, mode }: ClusterConfig): string {
+export function readClusterId(metadata: ClusterStore, config: ClusterConfig): string {
+  const { name } = config;
   checkNoMigration(metadata, name);
   const record = metadata.cached(CLUSTER_KEY)?.value as ClusterRecord | undefined;
   if (record === undefined)
     throw new ClusterError(
-      `cluster "${name}" does not exist in etcd; check cluster.name, or create it with \`polylog cluster init\``,
+      `cluster "${name}" does not exist in etcd; check cluster.name, or create it with \`polylog cluster init\`; if etcd lost its data, run \`polylog cluster recover\``,
     );
+  checkClusterRecord(record, config);
+  return record.id;
+}
+
+/** @throws ClusterError if this node cannot take part in the cluster */
+export function checkClusterRecord(record: ClusterRecord, { name, mode }: ClusterConfig): void {
   if (record.mode !== mode)
     throw new ClusterError(`cluster "${name}" has the mode "${record.mode}", but cluster.mode is "${mode}"`);
   if (record.featureLevel > FEATURE_LEVEL)
     throw new ClusterError(
       `cluster "${name}" has feature level ${record.featureLevel}, but this release supports only ${FEATURE_LEVEL}; upgrade Polylog`,
     );
-  return record.id;
+}
+
+/** @throws ClusterError */
+export function checkPrefixIsEmpty(metadata: ClusterStore, name: string): void {
+  checkNoMigration(metadata, name);
+  if (metadata.cachedList('').length === 0) return;
+  throw new ClusterError(
+    `etcd has keys under /polylog/${name}/ but no cluster record; choose another cluster.name`,
+  );
 }
 
 /** The keys whose creation creates the cluster. */

@@ -3,6 +3,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { BrokerConfig } from '../../config/broker-config.ts';
 import type { DeclaredUser } from '../../config/users.ts';
 import { isSecured } from '../../security/mode.ts';
+import { RULES_PREFIX, USERS_PREFIX } from '../../security/service.ts';
 import type { ClusterStore } from '../etcd/cluster-store.ts';
 import { ClusterError, SETTINGS_KEY, unchanged } from './cluster-records.ts';
 
@@ -77,6 +78,12 @@ export function differingSections(left: ClusterSettings, right: ClusterSettings)
 
 export function cachedSettings(metadata: ClusterStore): ClusterSettings | undefined {
   return metadata.cached(SETTINGS_KEY)?.value as ClusterSettings | undefined;
+}
+
+/** Whether the cluster has security on, so that every node needs a listener with `auth`. */
+export function hasSecurity(metadata: ClusterStore): boolean {
+  const isStored = (prefix: string) => metadata.cachedList(prefix).length > 0;
+  return cachedSettings(metadata)?.isSecured === true || [USERS_PREFIX, RULES_PREFIX].some(isStored);
 }
 
 /** Resolves once the cache has the new settings. @throws ClusterError */

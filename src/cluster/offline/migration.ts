@@ -42,10 +42,10 @@ import {
   type Tombstone,
   tombstoneKey,
   unchanged,
+  VOLUME_KEY,
 } from '../metadata/cluster-records.ts';
 import { initialEntries, readClusterId } from '../metadata/initialize.ts';
 import { partitionKey } from '../metadata/records.ts';
-import { VOLUME_KEY } from '../volume/attach.ts';
 import { type Entry, ExclusiveWriter } from './exclusive-writer.ts';
 import type { OfflineContext } from './offline-context.ts';
 
@@ -131,7 +131,7 @@ async function checkSource(
   }
   if ((await new MetadataRevisionFile(fileSystem, directory).read()).revision > 0)
     throw new ClusterError(
-      `${directory} has already run in a cluster, so its meta/ is out of date; check cluster.name, or restore etcd and run \`polylog cluster recover\``,
+      `${directory} has already run in a cluster, so its meta/ is out of date; check cluster.name, or run \`polylog cluster recover\``,
     );
 }
 

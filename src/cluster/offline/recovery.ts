@@ -1,13 +1,14 @@
-// Repairs the metadata after etcd was restored from a backup. It runs once on each stopped node, and can be repeated:
+// Repairs the metadata after etcd was restored from a backup or lost. It runs once on each stopped node, and can be repeated:
 //
-//   1. The first run marks the cluster record, which keeps nodes from starting.
+//   1. The first run marks the cluster record, or creates it marked, which keeps nodes from starting.
 //   2. Each run imports its node's copy of the layout if that is the newest so far, and stores a survey of its logs.
 //   3. The last run chooses the leaders, raises epochs and counters, and removes the mark.
 import { counterKeyOf, type LogStore } from '../../../storage/index.ts';
-import { readNodeIdentity } from '../../../storage/replica/index.ts';
+import { type LayoutCopy, readNodeIdentity, StoredTopics } from '../../../storage/replica/index.ts';
+import { isSecured } from '../../security/mode.ts';
 import { LEASE_EXPIRY_MARGIN_MS } from '../membership/admission.ts';
-import { isLayoutKey, layoutRevisionOf } from '../membership/layout.ts';
-import { findRollback } from '../membership/revision-floor.ts';
+import { isLayoutKey, isSupplementKey, layoutRevisionOf } from '../membership/layout.ts';
+import { findRollback, UNCONFIRMED_MESSAGE } from '../membership/revision-floor.ts';
 import {
   CATALOG_WRITE,
   CLUSTER_KEY,
@@ -18,17 +19,27 @@ import {
   SETTINGS_KEY,
 } from '../metadata/cluster-records.ts';
 import { waitForMetadata } from '../metadata/context.ts';
-import { readClusterId } from '../metadata/initialize.ts';
+import { checkClusterRecord, readClusterId } from '../metadata/initialize.ts';
 import { partitionKey } from '../metadata/records.ts';
-import { settingsOf } from '../metadata/settings.ts';
+import { cachedSettings, hasSecurity, settingsOf } from '../metadata/settings.ts';
 import { MetadataView } from '../metadata/view.ts';
 import { someNames } from '../operations/changes.ts';
 import { type Entry, ExclusiveWriter } from './exclusive-writer.ts';
 import { type OfflineContext, withStore } from './offline-context.ts';
+import {
+  describeLosses,
+  hasCurrentSupplement,
+  isNewer,
+  NO_COPY,
+  partitionsIn,
+  rebuiltClusterRecord,
+} from './rebuild.ts';
 import { recoverPartition, type SurveyedLog, surveyLogs } from './survey.ts';
 
 const SURVEY_PREFIX = 'survey/';
-const LOGS_PER_KEY = 1000;
+/** Lists the partitions that had files on a node but no metadata when it was surveyed. */
+const UNSURVEYED_PREFIX = `${SURVEY_PREFIX}unknown/`;
+const ITEMS_PER_KEY = 1000;
 /** Far more IDs than can have been issued since the newest copy of the layout. */
 const COUNTER_MARGINS = { 'producer-id': 1e9, 'log-id': 1e6 };
 
@@ -47,6 +58,8 @@ export interface RecoveryResult {
   readonly awaited: readonly number[];
   /** Topics that have files on this node but no metadata. */
   readonly unknownTopics: readonly string[];
+  /** What could not be restored. Present once a recovery without a snapshot is complete. */
+  readonly losses?: readonly string[];
 }
 
 /** Returns undefined if this node finds nothing to recover. @throws ClusterError or StorageError */
@@ -55,37 +68,50 @@ export async function recoverCluster(
   options: RecoveryOptions = {},
 ): Promise<RecoveryResult | undefined> {
   const { config, metadata, clock, fileSystem } = context;
-  const clusterId = readClusterId(metadata, config.cluster);
+  if (!(await metadata.confirm())) throw new ClusterError(UNCONFIRMED_MESSAGE);
+  const identity = await readNodeIdentity(fileSystem, config.dataDirectory);
+  const isLost = identity?.isClusterMember && metadata.cached(CLUSTER_KEY) === undefined;
   if (options.without?.length && !options.loseData)
     throw new ClusterError(
       'a node that is left out may hold the only copy of some records; add --lose-data to accept that',
     );
-  if ((await readNodeIdentity(fileSystem, config.dataDirectory)) === undefined)
+  if (identity === undefined)
     throw new ClusterError(
       `${config.dataDirectory} holds no data; if this node's disk is lost, use --without ${config.nodeId} on another node`,
     );
+  const clusterId = isLost ? identity.clusterId : readClusterId(metadata, config.cluster);
   const view = new MetadataView(metadata, clock);
-  return withStore(context, clusterId, (store) => new Recovery(context, view, store, options).run()).finally(
-    view.close,
-  );
+  return withStore(context, clusterId, async (store) =>
+    new Recovery(context, view, store, await store.metadataRevision.readLayout(), options).run(),
+  ).finally(view.close);
 }
 
 class Recovery {
   readonly #context: OfflineContext;
   readonly #view: MetadataView;
   readonly #store: LogStore;
+  readonly #copy: LayoutCopy | undefined;
   readonly #options: RecoveryOptions;
   readonly #writer: ExclusiveWriter;
   readonly #cluster: ClusterRecord;
   #state: RecoveryState;
 
-  constructor(context: OfflineContext, view: MetadataView, store: LogStore, options: RecoveryOptions) {
+  constructor(
+    context: OfflineContext,
+    view: MetadataView,
+    store: LogStore,
+    copy: LayoutCopy | undefined,
+    options: RecoveryOptions,
+  ) {
     this.#context = context;
     this.#view = view;
     this.#store = store;
+    this.#copy = copy;
     this.#options = options;
     this.#writer = new ExclusiveWriter(context.metadata, CLUSTER_KEY, context.onProgress);
-    this.#cluster = context.metadata.cached(CLUSTER_KEY)!.value as ClusterRecord;
+    this.#cluster =
+      (context.metadata.cached(CLUSTER_KEY)?.value as ClusterRecord | undefined) ??
+      rebuiltClusterRecord(context, store.identity.clusterId, copy);
     this.#state = this.#cluster.recovery ?? {
       imported: nothingImported(this.#cluster),
       started: [],
@@ -102,14 +128,17 @@ class Recovery {
       findRollback(metadata, nodeId, await file.read()) === undefined
     )
       return undefined;
+    const evidence = this.#checkEvidence();
     await this.#checkNodesAreStopped();
     if (this.#options.dryRun)
       return { awaited: this.#awaited().filter((id) => id !== nodeId), unknownTopics: [] };
     await this.#update({
+      ...evidence,
       started: [...new Set([...this.#state.started, nodeId])],
       surveyed: this.#state.surveyed.filter((id) => id !== nodeId),
     });
     await this.#importLayout();
+    await this.#importSupplement();
     await this.#storeSurvey();
     await file.write({
       revision: metadata.cachedRevision,
@@ -121,7 +150,27 @@ class Recovery {
     if (awaited.length === 0) await this.#finish();
     return {
       awaited,
+      ...(awaited.length === 0 && this.#state.supplement && { losses: describeLosses(this.#state) }),
       unknownTopics: (await this.#store.topicsOnDisk()).filter((name) => !this.#view.topics.has(name)),
+    };
+  }
+
+  /** Adds what this node knows about the cluster to what etcd and earlier runs know. */
+  #checkEvidence(): Partial<RecoveryState> {
+    const { config, metadata } = this.#context;
+    const supplement = this.#copy?.supplement;
+    if (!isSecured(config) && (this.#state.isSecured || supplement?.isSecured || hasSecurity(metadata)))
+      throw new ClusterError(
+        'the cluster had security on, but no listener in this file has "auth"; use the file that the node runs with',
+      );
+    const { featureLevel: knownLevel = this.#cluster.featureLevel, brokerEpochs = [] } = this.#state;
+    const featureLevel = Math.max(knownLevel, supplement?.featureLevel ?? 0);
+    checkClusterRecord({ ...this.#cluster, featureLevel }, config.cluster);
+    const leaders = partitionsIn(this.#copy).map(({ leaderBrokerEpoch }) => leaderBrokerEpoch);
+    return {
+      isSecured: isSecured(config),
+      featureLevel,
+      brokerEpochs: [...new Set([...brokerEpochs, ...leaders, ...(supplement?.brokerEpochs ?? [])])],
     };
   }
 
@@ -135,42 +184,81 @@ class Recovery {
     );
   }
 
+  /** A node is surveyed again if a later run has imported a partition that it holds. */
   #awaited(): number[] {
+    const { metadata } = this.#context;
     const { started, surveyed } = this.#state;
-    return [...new Set([...this.#view.nodes.keys(), ...started])]
-      .filter((id) => !surveyed.includes(id) && !this.#options.without?.includes(id))
+    const isSurveyed = (id: number) =>
+      surveyed.includes(id) &&
+      !this.#readItems<string>(UNSURVEYED_PREFIX, id).some((key) => metadata.cached(key) !== undefined);
+    // A dry run has not imported the copy.
+    const copied = this.#options.dryRun ? (this.#copy?.entries ?? []) : [];
+    const copiedIds = copied.flatMap(({ key }) =>
+      key.startsWith('node/') ? [Number(key.split('/')[1])] : [],
+    );
+    return [...new Set([...this.#view.nodes.keys(), ...copiedIds, ...started])]
+      .filter((id) => !isSurveyed(id) && !this.#options.without?.includes(id))
       .sort((a, b) => a - b);
   }
 
   #update(fields: Partial<RecoveryState>): Promise<void> {
+    const { metadata, config } = this.#context;
     this.#state = { ...this.#state, ...fields };
-    return this.#writer.write([{ key: CLUSTER_KEY, value: { ...this.#cluster, recovery: this.#state } }]);
+    // Without settings, a starting node would not get far enough to report the recovery.
+    const settings = cachedSettings(metadata) ? [] : [{ key: SETTINGS_KEY, value: settingsOf(config) }];
+    return this.#writer.write([
+      { key: CLUSTER_KEY, value: { ...this.#cluster, recovery: this.#state } },
+      ...settings,
+    ]);
   }
 
   async #importLayout(): Promise<void> {
-    const copy = await this.#store.metadataRevision.readLayout();
-    if (copy === undefined) return;
-    const { entries, generation, revision } = copy;
-    const { imported } = this.#state;
-    if ((generation - imported.generation || revision - imported.revision) <= 0) return;
+    if (this.#copy === undefined || !isNewer(this.#copy, this.#state.imported)) return;
+    const { entries, generation, revision } = this.#copy;
     await this.#update({ imported: nothingImported(this.#cluster) });
     await this.#writer.replace('restoring topics', isLayoutKey, entries);
     await this.#update({ imported: { generation, revision } });
   }
 
+  async #importSupplement(): Promise<void> {
+    if (this.#copy?.supplement === undefined || this.#state.supplement === undefined) return;
+    const { entries, revision } = this.#copy.supplement;
+    const version = { generation: this.#copy.generation, revision };
+    if (!isNewer(version, this.#state.supplement)) return;
+    await this.#update({ supplement: NO_COPY });
+    await this.#writer.replace('restoring settings', isSupplementKey, entries);
+    await this.#update({ supplement: version });
+  }
+
   async #storeSurvey(): Promise<void> {
-    const { config, onProgress } = this.#context;
-    const prefix = `${SURVEY_PREFIX}${config.nodeId}/`;
-    const logs = await surveyLogs(this.#store, this.#view, onProgress);
+    const { config, metadata, fileSystem, onProgress } = this.#context;
+    await this.#storeItems(SURVEY_PREFIX, await surveyLogs(this.#store, this.#view, onProgress));
+    const stored = await (await StoredTopics.open(fileSystem, config.dataDirectory)).partitions();
+    const keys = stored.map(({ topicId, partition }) => partitionKey(topicId, partition));
+    await this.#storeItems(
+      UNSURVEYED_PREFIX,
+      keys.filter((key) => metadata.cached(key) === undefined),
+    );
+  }
+
+  /** Replaces this node's list under the prefix. Empties `items`. */
+  #storeItems(listPrefix: string, items: unknown[]): Promise<void> {
+    const prefix = `${listPrefix}${this.#context.config.nodeId}/`;
     const entries: Entry[] = [];
-    while (logs.length > 0)
-      entries.push({ key: prefix + entries.length, value: logs.splice(0, LOGS_PER_KEY) });
-    await this.#writer.replace('storing the survey', (key) => key.startsWith(prefix), entries);
+    while (items.length > 0)
+      entries.push({ key: prefix + entries.length, value: items.splice(0, ITEMS_PER_KEY) });
+    return this.#writer.replace('storing the survey', (key) => key.startsWith(prefix), entries);
+  }
+
+  #readItems<Item>(listPrefix: string, nodeId: number): Item[] {
+    return this.#context.metadata
+      .cachedList(`${listPrefix}${nodeId}/`)
+      .flatMap(({ value }) => value as Item[]);
   }
 
   async #finish(): Promise<void> {
     const { metadata, config, random } = this.#context;
-    const { surveyed, imported } = this.#state;
+    const { surveyed, imported, featureLevel, brokerEpochs } = this.#state;
     const counters = Object.entries(COUNTER_MARGINS).map(([counter, margin]) => {
       const key = counterKeyOf(counter);
       return { key, value: Number(metadata.cached(key)?.value ?? 0) + margin };
@@ -185,10 +273,15 @@ class Recovery {
       ...leftOut,
     ]);
     const { recovery: _, ...cluster } = this.#cluster;
+    // A snapshot's settings could have a shorter retention than the one in effect since.
+    const settings = hasCurrentSupplement(this.#state) ? cachedSettings(metadata)! : settingsOf(config);
+    const generation = imported.generation + 1;
     await this.#writer.write([
-      { key: CLUSTER_KEY, value: { ...cluster, generation: imported.generation + 1 } },
-      // The backup's settings could have a shorter retention than the one in effect since.
-      { key: SETTINGS_KEY, value: settingsOf(config) },
+      {
+        key: CLUSTER_KEY,
+        value: { ...cluster, featureLevel, generation, retiredBrokerEpochs: brokerEpochs },
+      },
+      { key: SETTINGS_KEY, value: { ...settings, isSecured: isSecured(config) } },
       CATALOG_WRITE,
     ]);
     await this.#writer.replace('deleting the surveys', (key) => key.startsWith(SURVEY_PREFIX), []);
@@ -196,10 +289,7 @@ class Recovery {
 
   #recoverPartitions(): Entry[] {
     const logsByKey = new Map<string, SurveyedLog[]>();
-    const surveys = this.#state.surveyed.flatMap((id) =>
-      this.#context.metadata.cachedList(`${SURVEY_PREFIX}${id}/`),
-    );
-    for (const log of surveys.flatMap(({ value }) => value as SurveyedLog[]))
+    for (const log of this.#state.surveyed.flatMap((id) => this.#readItems<SurveyedLog>(SURVEY_PREFIX, id)))
       logsByKey.set(log.key, [...(logsByKey.get(log.key) ?? []), log]);
     const partitions = [...this.#view.allPartitions()].map(({ topic, partition, record }) => {
       const key = partitionKey(this.#view.topics.get(topic)!.value.topicId, partition);

@@ -11,6 +11,7 @@ import type { OnProgress } from './exclusive-writer.ts';
 
 /** Skips epochs that only clients or lost nodes have seen. */
 const EPOCH_MARGIN = 1000;
+const DAMAGED = { lastEpoch: -1, logEndOffset: 0, isDamaged: true } as const;
 
 export interface SurveyedLog {
   /** The key of the partition's record. */
@@ -20,9 +21,12 @@ export interface SurveyedLog {
   readonly leaderEpoch: number;
   readonly lastEpoch: number;
   readonly logEndOffset: number;
+  /** The records below this offset were committed, even if this log has lost them. */
+  readonly highWatermark?: number;
+  /** Set if the log is missing, corrupt or shorter than its high watermark. */
+  readonly isDamaged?: true;
 }
 
-/** Omits logs that are corrupt or shorter than their checkpoint. */
 export async function surveyLogs(
   store: LogStore,
   { topics }: Metadata,
@@ -42,30 +46,31 @@ export async function surveyLogs(
   let started = 0;
   await mapConcurrently(names, PARTITION_OPEN_CONCURRENCY, async (name) => {
     onProgress?.('reading logs', started++, names.length);
-    if (!(await replicaExists(store, name))) return;
     const { topic, topicId, partition, logId } = name;
     const highWatermark = checkpoint.get(logId)?.highWatermark ?? 0;
+    const exists = await replicaExists(store, name);
+    if (!exists && highWatermark === 0) return;
+    const known = { key: partitionKey(topicId, partition), nodeId: store.identity.nodeId, highWatermark };
+    let leaderEpoch = 0;
+    let ends: Pick<SurveyedLog, 'lastEpoch' | 'logEndOffset'> | undefined;
     try {
-      const leaderEpoch = await store.diskLeaderEpoch(topic, topicId, partition);
-      const log = await store.openPartition({
-        ...name,
-        leaderEpoch,
-        config: DEFAULT_LOG_CONFIG,
-        replica: { highWatermark },
-      });
-      const { logEndOffset, failed, replica } = log;
-      if (failed === undefined && logEndOffset >= highWatermark)
-        logs.push({
-          key: partitionKey(topicId, partition),
-          nodeId: store.identity.nodeId,
+      if (exists) {
+        leaderEpoch = await store.diskLeaderEpoch(topic, topicId, partition);
+        const log = await store.openPartition({
+          ...name,
           leaderEpoch,
-          lastEpoch: replica!.lastEpoch,
-          logEndOffset,
+          config: DEFAULT_LOG_CONFIG,
+          replica: { highWatermark },
         });
-      await store.closePartition(log);
+        const { logEndOffset, failed, replica } = log;
+        if (failed === undefined && logEndOffset >= highWatermark)
+          ends = { lastEpoch: replica!.lastEpoch, logEndOffset };
+        await store.closePartition(log);
+      }
     } catch (error) {
       if (!(error instanceof StorageError && error.code === 'corrupt')) throw error;
     }
+    logs.push({ ...known, leaderEpoch, ...(ends ?? DAMAGED) });
   });
   return logs;
 }
@@ -73,12 +78,16 @@ export async function surveyLogs(
 /** The record has no leader; the controller elects its only candidate. */
 export function recoverPartition(
   record: PartitionRecord,
-  logs: readonly SurveyedLog[],
+  surveyed: readonly SurveyedLog[],
 ): { record: PartitionRecord; mayLoseData: boolean } {
-  const leaderEpoch = Math.max(record.leaderEpoch, ...logs.map((log) => log.leaderEpoch)) + EPOCH_MARGIN;
+  const leaderEpoch = Math.max(record.leaderEpoch, ...surveyed.map((log) => log.leaderEpoch)) + EPOCH_MARGIN;
   const offline = { ...record, leader: NO_LEADER, leaderBrokerEpoch: 0, leaderEpoch };
+  // The ISR is not enough: it can be stale, and so can a member's disk.
+  const committedOffset = Math.max(0, ...surveyed.map(({ highWatermark = 0 }) => highWatermark));
+  const logs = surveyed.filter(({ isDamaged }) => !isDamaged);
+  const complete = logs.filter(({ logEndOffset }) => logEndOffset >= committedOffset);
   // A deposed leader's uncommitted tail can have a higher epoch than the records that were committed in its place.
-  const current = logs.filter(
+  const current = complete.filter(
     ({ nodeId, lastEpoch }) => isCandidate(record, nodeId) || lastEpoch >= record.leaderEpoch,
   );
   const winner = longestLog(current) ?? longestLog(logs);
@@ -88,6 +97,6 @@ export function recoverPartition(
       { ...offline, replicas: [...new Set([...record.replicas, winner.nodeId])] },
       winner.nodeId,
     ),
-    mayLoseData: !logs.some(({ nodeId }) => isCandidate(record, nodeId)),
+    mayLoseData: current.length === 0 || !logs.some(({ nodeId }) => isCandidate(record, nodeId)),
   };
 }

@@ -2,12 +2,9 @@
 import { join } from 'node:path';
 import type { LogStore } from '../../../storage/index.ts';
 import type { SharedVolume } from '../../../storage/volume/index.ts';
-import { ClusterError } from '../metadata/cluster-records.ts';
+import { ClusterError, VOLUME_KEY } from '../metadata/cluster-records.ts';
 import type { NodeContext } from '../metadata/context.ts';
 import { retryAtStartup } from '../metadata/startup-retry.ts';
-
-/** Holds the ID in the name of the volume's marker file. A migration or the first node to start writes both. */
-export const VOLUME_KEY = 'volume';
 
 /** @throws ClusterError */
 export async function attachVolume(
