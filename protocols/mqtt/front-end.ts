@@ -259,9 +259,9 @@ class ListeningFrontEnd implements MqttFrontEnd {
   /** Loads retained messages and persistent sessions. */
   async #openContext(hub: Hub, options: MqttOptions): Promise<Context> {
     const { counters } = this;
-    const tree = new SubscriptionTree<SessionSubscription>();
+    const tree = new SubscriptionTree<SessionSubscription>(({ owner }) => owner);
     const mappings = new Mappings(options.mappings, options.copiedHeaders);
-    const matches = new MatchCache<Session>(tree, mappings);
+    const matches = new MatchCache<Session>(tree, mappings, options.cachedMatchesMax);
     const { topicLevelsMax } = options;
     const topics = new RecordTopics(matches, topicLevelsMax, mappings, hub.log);
     const createReader = () => new RecordReader({ cursor: hub.cursor(), clock: hub.clock, topics, counters });

@@ -47,6 +47,7 @@ export function collectGauges({ clients, sessions, retained, tree }: Context, si
     : Math.max(0, sessions.count - persistentCount);
   sink.add('mqtt_sessions', offlineCount, { state: 'offline' });
   sink.add('mqtt_subscriptions', tree.size);
+  sink.add('mqtt_deferred_subscriptions', tree.deferredCount);
   sink.add('mqtt_inflight', inflight);
   sink.add('mqtt_retained_messages', retained.count);
   sink.add('mqtt_retained_bytes', retained.byteLength);

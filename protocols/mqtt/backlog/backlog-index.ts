@@ -5,12 +5,14 @@ import type { QoS } from '../packets/publish.ts';
 import { isShared } from '../topic-filter.ts';
 import type { OffsetRuns } from './offset-runs.ts';
 import type { PartitionIndex } from './partition-index.ts';
-import type { WatchedFilter } from './watched-filters.ts';
-import { WatchedFilters } from './watched-filters.ts';
+import type { FilterHash, WatchedFilter } from './watched-filters.ts';
+import { hashFilter, WatchedFilters } from './watched-filters.ts';
 
 /** Limits over all partitions, which take up to about 4 MB and 40 MB. See {@link BacklogIndex.enforceLimits}. */
 const RUNS_MAX = 500_000;
 const RUN_LISTS_MAX = 250_000;
+/** A longer filter is hashed only once, because a session makes a new query whenever it starts to lag. */
+const REHASHED_LENGTH_MAX = 64;
 
 export interface QueriedSubscription {
   readonly filter: string;
@@ -20,14 +22,22 @@ export interface QueriedSubscription {
 export class BacklogIndex {
   readonly filters = new WatchedFilters();
   readonly partitions = new Map<Partition, PartitionIndex>();
+  readonly #hashes = new WeakMap<QueriedSubscription, FilterHash>();
 
   /** The result is valid until a subscription is added or replaced. */
   query(subscriptions: Iterable<QueriedSubscription>): BacklogQuery {
     // The backlog of a shared subscription belongs to its group.
     const terms = [...subscriptions]
       .filter(({ filter }) => !isShared(filter))
-      .map(({ filter, qos }) => ({ filter: this.filters.find(filter), qos }));
+      .map((subscription) => ({ filter: this.#find(subscription), qos: subscription.qos }));
     return new BacklogQuery(this.partitions, terms);
+  }
+
+  #find(subscription: QueriedSubscription): WatchedFilter | undefined {
+    if (this.filters.size === 0) return undefined;
+    const hashed = this.#hashes.get(subscription) ?? hashFilter(subscription.filter);
+    if (subscription.filter.length > REHASHED_LENGTH_MAX) this.#hashes.set(subscription, hashed);
+    return this.filters.findByHash(hashed.pattern, hashed.hash);
   }
 
   /** Discards the partitions with the most lists, then merges runs in the longest lists, as far as necessary. */

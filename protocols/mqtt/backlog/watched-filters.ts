@@ -4,6 +4,8 @@
 /** Filters beyond these limits are not indexed, so their sessions scan the log. */
 const FILTERS_MAX = 500_000;
 const SHAPES_MAX = 256;
+/** Half of the shapes are reserved for filters of up to this many levels. */
+const USUAL_LEVELS_MAX = 8;
 /** The match cache is cleared when it is full. */
 const CACHED_TOPICS_MAX = 16_384;
 const CACHED_TOPIC_LENGTH_MAX = 256;
@@ -36,6 +38,8 @@ export class WatchedFilters {
   /** Increases with every new filter. */
   generation = 0;
   size = 0;
+  /** Cumulative matching work, in the steps of limits/work-turns.ts. */
+  steps = 0;
   readonly #shapes = new Map<string, Shape>();
   readonly #byOwner = new Map<string, readonly WatchedFilter[]>();
   readonly #byTopic = new Map<string, readonly WatchedFilter[]>();
@@ -67,6 +71,7 @@ export class WatchedFilters {
     const cached = this.#byTopic.get(topic);
     if (cached !== undefined) return cached;
     const levels = topic.split('/');
+    this.steps += this.#shapes.size * (1 + (topic.length >> 3));
     let matches = NO_FILTERS;
     for (const { pattern, filters } of this.#shapes.values()) {
       const fits = pattern.endsWith('#')
@@ -89,7 +94,8 @@ export class WatchedFilters {
 
   #create(pattern: string, hash: number): WatchedFilter | undefined {
     const shapes = this.#shapes;
-    if (this.size >= FILTERS_MAX || (shapes.size >= SHAPES_MAX && !shapes.has(pattern))) return undefined;
+    const shapesMax = pattern.length > USUAL_LEVELS_MAX ? SHAPES_MAX / 2 : SHAPES_MAX;
+    if (this.size >= FILTERS_MAX || (shapes.size >= shapesMax && !shapes.has(pattern))) return undefined;
     const shape = shapes.get(pattern) ?? { pattern, filters: new Map() };
     const watched = { shape, hash, generation: ++this.generation, references: 0 };
     shapes.set(pattern, shape);

@@ -1,10 +1,12 @@
 // Builds and stores the backlog index. While any persistent subscription exists, it reads each new record once.
+
 import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { Hub, Partition, ReadOptions, RecordRange, Timer, TopicView } from '../../port/index.ts';
 import type { BacklogIndex } from '../backlog/backlog-index.ts';
 import { encodeSnapshot, restoreSnapshot } from '../backlog/index-snapshot.ts';
 import { PartitionIndex } from '../backlog/partition-index.ts';
 import type { WatchedFilter } from '../backlog/watched-filters.ts';
+import { STEPS_PER_TURN } from '../limits/work-turns.ts';
 import type { Mappings } from '../mapping/mappings.ts';
 import type { LogSource } from '../subscriptions/log-source.ts';
 import { readableEndOf, readCommitted } from './log-reads.ts';
@@ -202,8 +204,8 @@ export class BacklogIndexer {
     if (isCurrent && index.position === position && range.nextOffset > position) {
       // A filtered range can lack the matches of a filter that was added during the read.
       index.cover(range.filteredBy === undefined ? backlog.filters.generation : generation);
-      this.#indexRange(followed, range);
-      this.#due.add(followed);
+      await this.#indexRange(followed, range);
+      if (this.#followed.get(partition) === followed) this.#due.add(followed);
       this.#unsavedBytes += bytes;
       if (this.#unsavedBytes >= this.#snapshotDueBytes && this.#snapshotWrite === undefined)
         this.#saveSnapshot();
@@ -212,12 +214,23 @@ export class BacklogIndexer {
     return bytes;
   }
 
-  #indexRange({ index, source }: FollowedPartition, range: RecordRange): void {
+  async #indexRange(followed: FollowedPartition, range: RecordRange): Promise<void> {
+    const { index, source } = followed;
+    const { partition, leaderEpoch } = index;
     const { reader, index: backlog } = this.#options;
     let lastMatch: unknown;
     let filters: readonly WatchedFilter[] = [];
     reader.open(range);
+    let yieldAtSteps = backlog.filters.steps + STEPS_PER_TURN;
     while (reader.next(index.position)) {
+      if (backlog.filters.steps >= yieldAtSteps) {
+        const { offset } = reader;
+        index.position = offset;
+        await nextTurn();
+        const isCurrent = this.#followed.get(partition) === followed && partition.leaderEpoch === leaderEpoch;
+        if (!isCurrent || index.position !== offset) return;
+        yieldAtSteps = backlog.filters.steps + STEPS_PER_TURN;
+      }
       const match = reader.match(source);
       if (match !== lastMatch) filters = backlog.filters.match(match.topic);
       lastMatch = match;

@@ -1,13 +1,15 @@
 // Sends the records of one range to a lagging session; catch-up.ts chooses the ranges.
+
 import type { Hub, RecordRange } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
+import type { WorkTurns } from '../limits/work-turns.ts';
 import type { PublishOrder } from '../order/publish-order.ts';
 import { StampedItem } from '../order/stamp-heap.ts';
-import type { Session } from '../session/session.ts';
+import type { Session, SessionSubscription } from '../session/session.ts';
 import type { Delivery, Match } from '../subscriptions/deliveries.ts';
-import { findDelivery, mergeSubscriptions } from '../subscriptions/deliveries.ts';
+import { findDelivery, scanSteps, scanSubscriptions } from '../subscriptions/deliveries.ts';
 import type { LogSource } from '../subscriptions/log-source.ts';
-import { hasStarted, matchesFilter } from '../subscriptions/session-subscription.ts';
+import { hasStarted } from '../subscriptions/session-subscription.ts';
 import { LoadShedding } from './load-shedding.ts';
 import type { RecordReader } from './record-reader.ts';
 
@@ -43,12 +45,19 @@ export interface BacklogSenderOptions {
   readonly hub: Hub;
   readonly counters: MqttCounters;
   readonly order: PublishOrder;
+  readonly turns: WorkTurns;
   /** 0 = no limit. */
   qos0LagMaxMs(): number;
 }
 
-/** `preceded`: another partition may have an earlier message. `blocked`: the client cannot take more. */
-type SendResult = 'done' | 'preceded' | 'blocked';
+/**
+ * `preceded`: another partition may have an earlier message. `blocked`: the client cannot take more. `costly`: matching
+ * the next record must wait for the user's turn.
+ */
+type SendResult = 'done' | 'preceded' | 'blocked' | 'costly';
+
+/** Matching steps are taken from a turn in portions of at least this size. */
+const STEPS_MIN = 5000;
 
 export class BacklogSender {
   /** Set while retained messages wait for the offline queue. */
@@ -58,15 +67,32 @@ export class BacklogSender {
   /** Set from the first late QoS 0 message until the partition of the latest one is on time again. */
   #shedding: LoadShedding | undefined;
   #lateCursor: LagCursor | undefined;
+  /** Matching steps that have been taken from a turn and not used yet. */
+  #creditSteps = 0;
+  #wantedSteps = 0;
+  /** The highest offset at which a subscription starts in the partition being sent; −1 until it is needed. */
+  #lastStart = -1;
 
   constructor(session: Session, options: BacklogSenderOptions) {
     this.#session = session;
     this.#options = options;
   }
 
+  /** Whether {@link send} returned `costly`, and {@link waitForTurn} has not been called since. */
+  get needsTurn(): boolean {
+    return this.#wantedSteps > 0;
+  }
+
+  async waitForTurn(): Promise<void> {
+    await this.#options.turns.take(this.#session.owner, this.#wantedSteps);
+    this.#creditSteps = this.#wantedSteps;
+    this.#wantedSteps = 0;
+  }
+
   /** Sends the messages below the dispatcher's position with stamps up to `stampMax`, and advances the cursor. */
   send(cursor: LagCursor, { range, reader }: OpenRange, stampMax: number): SendResult {
     const end = cursor.source.position;
+    this.#lastStart = -1;
     try {
       while (reader.next(cursor.offset) && reader.offset < end) {
         const result = this.#sendRecord(cursor, reader, stampMax);
@@ -97,6 +123,7 @@ export class BacklogSender {
     try {
       const match = reader.match(source);
       const delivery = this.#resolveDelivery(match, source, reader.offset);
+      if (delivery === 'costly') return delivery;
       if (!delivery) return 'done';
       const stamp = order.isEnabled ? reader.stamp : 0;
       if (stamp > 0) {
@@ -152,28 +179,42 @@ export class BacklogSender {
     this.#options.hub.log.error('mqtt-delivery-failed', { topic, partition, offset, error });
   }
 
-  #resolveDelivery(match: Match<Session>, source: LogSource, offset: number): Delivery<Session> | undefined {
-    const mergedDelivery = findDelivery(match, this.#session);
-    if (!mergedDelivery) return undefined;
-    return this.#predatesSubscription(source, offset)
-      ? this.#deliveryAt(match, source, offset)
-      : mergedDelivery;
+  #resolveDelivery(
+    match: Match<Session>,
+    source: LogSource,
+    offset: number,
+  ): Delivery<Session> | 'costly' | undefined {
+    const session = this.#session;
+    if (match.deferred?.has(session) !== true) {
+      const delivery = findDelivery(match, session);
+      if (!delivery || !this.#predatesSubscription(source, offset)) return delivery;
+    }
+    if (!this.#tryPay(scanSteps(session, match.topic))) return 'costly';
+    return scanSubscriptions<Session, SessionSubscription>(session, match.topic, (subscription) =>
+      hasStarted(subscription, source, offset),
+    );
   }
 
   /** Whether any subscription starts after this offset. */
   #predatesSubscription(source: LogSource, offset: number): boolean {
-    for (const subscription of this.#session.subscriptions.values()) {
-      if (!hasStarted(subscription, source, offset)) return true;
+    if (this.#lastStart < 0) {
+      this.#lastStart = 0;
+      for (const { starts } of this.#session.subscriptions.values())
+        this.#lastStart = Math.max(this.#lastStart, starts.get(source) ?? 0);
     }
-    return false;
+    return offset < this.#lastStart;
   }
 
-  /** Slow path: considers only the subscriptions that had started at this offset. */
-  #deliveryAt(match: Match<Session>, source: LogSource, offset: number): Delivery<Session> | undefined {
-    const startedSubscriptions = [...this.#session.subscriptions.values()].filter(
-      (subscription) =>
-        hasStarted(subscription, source, offset) && matchesFilter(subscription.filter, match.topic),
-    );
-    return mergeSubscriptions(startedSubscriptions)[0];
+  #tryPay(steps: number): boolean {
+    if (this.#creditSteps < steps) {
+      const portion = Math.max(steps, STEPS_MIN);
+      if (!this.#options.turns.tryTake(portion)) {
+        this.#wantedSteps = portion;
+        return false;
+      }
+      this.#creditSteps = portion;
+    }
+    this.#creditSteps -= steps;
+    return true;
   }
 }

@@ -2,7 +2,6 @@
 // messages, and rejoins live delivery at the dispatchers' positions. It works in passes, which end when the client is
 // blocked, so a stalled client soon holds only offsets and does not delay other clients.
 import { nextTurn } from '../../../storage/base/event-loop.ts';
-import type { Semaphore } from '../../../storage/base/semaphore.ts';
 import type { Timer } from '../../port/index.ts';
 import type { BacklogIndex, BacklogQuery } from '../backlog/backlog-index.ts';
 import type { Mappings } from '../mapping/mappings.ts';
@@ -14,13 +13,16 @@ import { BacklogSender, LagCursor } from './backlog-sender.ts';
 import { readCommitted } from './log-reads.ts';
 import type { KeptRangesBudget } from './open-ranges.ts';
 import { OpenRanges } from './open-ranges.ts';
+import type { Passes } from './passes.ts';
 import type { ReaderPool } from './reader-pool.ts';
 
-/** Concurrent passes over all sessions, and the bytes read after which a pass ends. Together they bound memory. */
-export const PASSES_MAX = 16;
+/** A pass ends after reading this much. */
 const PASS_BYTES = 4 * 1024 * 1024;
 const READ_BYTES_MIN = 2048;
 const RETRY_MS = 1000;
+/** The work of one read, in the steps of limits/work-turns.ts. */
+const STEPS_PER_READ = 100;
+const BYTES_PER_STEP = 32;
 
 /** Limits a session's backlog; see persistence/queue-limits.ts. */
 export interface LagLimits {
@@ -32,7 +34,7 @@ export interface LagLimits {
 
 export interface CatchUpOptions extends BacklogSenderOptions {
   readonly readers: ReaderPool;
-  readonly passes: Semaphore;
+  readonly passes: Passes;
   readonly keptRanges: KeptRangesBudget;
   readonly backlog: BacklogIndex;
   readonly mappings: Mappings;
@@ -193,6 +195,8 @@ export class CatchUp implements Lag {
       if (this.#limits?.isDue(this.#session))
         await this.#limits.apply(this.#session).catch((error: unknown) => this.#logReadError(error));
       await this.#pass();
+      // Waits outside the pass, which another session can use meanwhile.
+      if (this.#sender.needsTurn) await this.#sender.waitForTurn();
     }
     if (this.#merged.size === 0) {
       this.#openRanges?.closeAll();
@@ -207,7 +211,7 @@ export class CatchUp implements Lag {
     this.#openRanges ??= new OpenRanges(readers, keptRanges, hub.clock);
     const openRanges = this.#openRanges;
     openRanges.beginPass();
-    await passes.acquire();
+    await passes.acquire(this.#session.owner);
     try {
       await this.#merge(openRanges);
     } catch (error) {
@@ -231,10 +235,17 @@ export class CatchUp implements Lag {
           yieldAtBytes = bytesRead + PASS_BYTES / 4;
           continue;
         }
-        bytesRead += await this.#read(cursor, openRanges);
+        const bytes = await this.#read(cursor, openRanges);
+        bytesRead += bytes;
+        const { owner, subscriptions } = this.#session;
+        const turn = this.#options.turns.take(
+          owner,
+          STEPS_PER_READ + 4 * subscriptions.size + bytes / BYTES_PER_STEP,
+        );
+        if (turn !== undefined) await turn;
       }
       if (this.#send(cursor, openRanges)) continue;
-      this.#isPassDue = false;
+      this.#isPassDue = this.#sender.needsTurn;
       return;
     }
   }
@@ -271,8 +282,9 @@ export class CatchUp implements Lag {
     const stampMax = this.#merged.lowestStampExcept(cursor);
     const result = this.#sender.send(cursor, open, stampMax);
     if (this.#closed) return false;
-    if (result !== 'preceded') this.#raiseStamp(cursor, stampMax);
+    if (result === 'done' || result === 'blocked') this.#raiseStamp(cursor, stampMax);
     this.#merged.set(cursor);
+    if (result === 'costly') return false;
     if (result === 'blocked') {
       if (cursor.offset >= cursor.offlineEnd) this.#yieldToRetained();
       return false;

@@ -10,7 +10,7 @@ import type { Session, SessionSubscription } from '../session/session.ts';
 import type { Delivery, Match } from '../subscriptions/deliveries.ts';
 import { mergeSubscriptions } from '../subscriptions/deliveries.ts';
 import type { LogSource } from '../subscriptions/log-source.ts';
-import { hasStarted, matchesFilter } from '../subscriptions/session-subscription.ts';
+import { hasStarted, matchesLevels } from '../subscriptions/session-subscription.ts';
 import type { SubscriptionTree } from '../subscriptions/subscription-tree.ts';
 import type { ReaderPool } from './reader-pool.ts';
 import type { RecordReader } from './record-reader.ts';
@@ -302,19 +302,31 @@ export class Dispatcher implements LogSource {
     const deliveries =
       offset < this.#lastBoundaryOffset ? this.#deliveriesAt(match, offset) : match.deliveries;
     this.#steps += this.#tree.steps - initialSteps;
-    if (deliveries.length === 0) return undefined;
+    const { deferred } = match;
+    if (deliveries.length === 0 && deferred === undefined) return undefined;
     const { stamp } = reader;
     if (stamp !== this.#admittedStamp && stamp > 0) {
       const turn = this.#order.admit(this.#ordered, stamp);
       if (turn !== undefined) return turn;
       this.#admittedStamp = stamp;
     }
-    if (!reader.read(match)) return undefined;
+    if (deferred !== undefined) this.#handToCatchUp(deferred, offset);
+    if (deliveries.length === 0 || !reader.read(match)) return undefined;
     this.#steps += deliveries.length;
     reader.message.isShared = deliveries.length > 1;
     for (let index = 0; index < deliveries.length; index++)
       this.#sendTo(reader, deliveries[index]!, match.topic, offset);
     return undefined;
+  }
+
+  /** Sessions with deferred filters match the record themselves. Call before sending it, so that they get it only once. */
+  #handToCatchUp(sessions: ReadonlySet<Session>, offset: number): void {
+    this.#steps += sessions.size;
+    for (const { lag } of sessions) {
+      if (lag === undefined || lag.defers(this, offset)) continue;
+      lag.begin(this, offset);
+      lag.resume();
+    }
   }
 
   #sendTo(reader: RecordReader, delivery: Delivery<Session>, topic: string, offset: number): void {
@@ -326,13 +338,17 @@ export class Dispatcher implements LogSource {
   /** Slow path for records that precede a subscription's start or end offset. */
   #deliveriesAt({ topic, delivers }: Match<Session>, offset: number): readonly Delivery<Session>[] {
     if (!delivers) return [];
+    this.#steps += this.#endedSubscriptions.length;
+    const levels = topic.split('/');
     const startedSubscriptions = this.#tree
-      .match(topic)
-      .filter((subscription) => hasStarted(subscription, this, offset));
+      .find(topic)
+      .subscriptions.filter((subscription) => hasStarted(subscription, this, offset));
     const endedSubscriptions = this.#endedSubscriptions
       .filter(
         ({ subscription, end }) =>
-          offset < end && hasStarted(subscription, this, offset) && matchesFilter(subscription.filter, topic),
+          offset < end &&
+          hasStarted(subscription, this, offset) &&
+          matchesLevels(subscription.filter, levels),
       )
       .map(({ subscription }) => subscription);
     return mergeSubscriptions([...startedSubscriptions, ...endedSubscriptions]);

@@ -1,8 +1,8 @@
 // Runs one dispatcher per partition while at least one subscription exists.
 
-import { Semaphore } from '../../../storage/base/semaphore.ts';
 import type { Partition, TopicView } from '../../port/index.ts';
 import { BacklogIndex } from '../backlog/backlog-index.ts';
+import { WorkTurns } from '../limits/work-turns.ts';
 import type { Session, SessionSubscription } from '../session/session.ts';
 import type { CursorSources } from '../state-records/cursor-changes.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
@@ -11,10 +11,11 @@ import { PositionSnapshots, toLogPosition } from '../state-records/position-snap
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
 import type { Lag, LogSource } from '../subscriptions/log-source.ts';
 import type { CatchUpOptions, LagLimits } from './catch-up.ts';
-import { CatchUp, PASSES_MAX } from './catch-up.ts';
+import { CatchUp } from './catch-up.ts';
 import type { DispatcherOptions } from './dispatcher.ts';
 import { Dispatcher } from './dispatcher.ts';
 import { readableEndOf } from './log-reads.ts';
+import { Passes } from './passes.ts';
 import { ReaderPool } from './reader-pool.ts';
 import type { RecordReader } from './record-reader.ts';
 
@@ -31,6 +32,7 @@ interface DispatchersOptions extends Omit<DispatcherOptions, 'onSettled' | 'read
 
 export class Dispatchers {
   readonly backlog = new BacklogIndex();
+  readonly turns = new WorkTurns();
   readonly #options: DispatcherOptions & CatchUpOptions;
   readonly #dispatchers = new Map<Partition, Dispatcher>();
   readonly #snapshots: PositionSnapshots;
@@ -42,7 +44,8 @@ export class Dispatchers {
     this.#options = {
       ...options,
       readers: new ReaderPool(options.createReader),
-      passes: new Semaphore(PASSES_MAX),
+      passes: new Passes(),
+      turns: this.turns,
       keptRanges: { usedBytes: 0 },
       backlog: this.backlog,
       onSettled: () => this.#stopIfIdle(),
@@ -56,11 +59,6 @@ export class Dispatchers {
       if (kind === 'deleted') this.#stopTopic(topic);
       else if (this.#running) this.#startNewPartitions(topic);
     });
-  }
-
-  /** Estimated memory used by all subscriptions. */
-  get heldBytes(): number {
-    return this.#options.tree.heldBytes;
   }
 
   /** The filters of ended subscriptions that still have records to receive. */
@@ -89,37 +87,40 @@ export class Dispatchers {
     if (requests.length === 0) return;
     if (!this.#running) this.#start();
     const newSubscriptions: SessionSubscription[] = [];
-    const replays: [SessionSubscription, ReadonlyMap<Partition, number>][] = [];
+    const replays = new Map<SessionSubscription, ReadonlyMap<Partition, number>>();
     for (const { from, ...request } of requests) {
       const { subscriptions } = request.subscriber;
       const previous = from === undefined ? subscriptions.get(request.filter) : undefined;
       const subscription = { ...request, starts: previous?.starts ?? new Map() };
-      if (from !== undefined) replays.push([subscription, from]);
+      if (from !== undefined) replays.set(subscription, from);
       else if (!previous) newSubscriptions.push(subscription);
       subscriptions.set(subscription.filter, subscription);
       this.#options.tree.set(subscription);
       request.subscriber.lag?.subscriptionsChanged();
     }
     for (const dispatcher of this.#dispatchers.values()) dispatcher.startSubscriptions(newSubscriptions);
-    for (const [subscription, from] of replays) this.#replay(subscription, from);
+    if (replays.size > 0) this.#replay(requests[0]!.subscriber, replays);
   }
 
-  /** Rewinds the session for one subscription. Its other subscriptions get start offsets, so they see no duplicates. */
-  #replay(subscription: SessionSubscription, from: ReadonlyMap<Partition, number>): void {
-    const { subscriber: session, starts } = subscription;
+  /** Rewinds the session for some subscriptions. Its other subscriptions get start offsets, so they see no duplicates. */
+  #replay(session: Session, replays: ReadonlyMap<SessionSubscription, ReadonlyMap<Partition, number>>): void {
     for (const dispatcher of this.#dispatchers.values()) {
-      const start = from.get(dispatcher.partition);
-      if (start === undefined || start >= dispatcher.readableEnd) {
-        dispatcher.startSubscriptions([subscription]);
-        continue;
-      }
       const cursor = sessionCursor(session, dispatcher);
-      for (const other of session.subscriptions.values()) {
-        const isEarlier = other !== subscription && (other.starts.get(dispatcher) ?? 0) < cursor;
-        if (isEarlier) other.starts.set(dispatcher, cursor);
+      const rewound = new Map<SessionSubscription['starts'], number>();
+      for (const [subscription, from] of replays) {
+        const start = from.get(dispatcher.partition);
+        if (start === undefined || start >= dispatcher.readableEnd)
+          dispatcher.startSubscriptions([subscription]);
+        else rewound.set(subscription.starts, start);
       }
-      starts.set(dispatcher, start);
-      session.lag?.rewind(dispatcher, Math.min(start, cursor));
+      if (rewound.size === 0) continue;
+      let first = cursor;
+      for (const { starts } of session.subscriptions.values()) {
+        const start = rewound.get(starts) ?? Math.max(starts.get(dispatcher) ?? 0, cursor);
+        starts.set(dispatcher, start);
+        first = Math.min(first, start);
+      }
+      session.lag?.rewind(dispatcher, first);
     }
     session.lag?.resume();
   }
@@ -131,8 +132,9 @@ export class Dispatchers {
       const subscription = session.subscriptions.get(filter);
       if (subscription === undefined) return false;
       session.subscriptions.delete(filter);
+      // A deferred filter is served from the session's backlog, which UNSUBSCRIBE discards.
+      if (!this.#options.tree.isDeferred(subscription)) endedSubscriptions.push(subscription);
       this.#options.tree.delete(filter, session);
-      endedSubscriptions.push(subscription);
       session.lag?.subscriptionsChanged();
       return true;
     });

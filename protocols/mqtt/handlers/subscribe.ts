@@ -6,6 +6,7 @@ import type { ConnectedClient, PacketHandler } from '../client.ts';
 import { toHookClient, toRetainedContext } from '../client.ts';
 import type { NewSubscription } from '../delivery/dispatchers.ts';
 import { protocolError } from '../errors.ts';
+import { awaitTurn } from '../limits/packet-turns.ts';
 import type { MqttOptions } from '../options.ts';
 import { encodeSuback } from '../packets/cold-packets.ts';
 import { PACKET_TYPE } from '../packets/framing.ts';
@@ -24,6 +25,8 @@ export const subscribeHandler: PacketHandler = {
   type: PACKET_TYPE.SUBSCRIBE,
   name: 'SUBSCRIBE',
   handle(client, _firstByte, bytes, start, end) {
+    const turn = awaitTurn(client, end - start);
+    if (turn !== undefined) return turn;
     const { session } = client;
     const received = parseReplayRequests(readSubscribe(bytes, start, end, session.version));
     const limited = client.context.sessions.isClustered ? withoutSharedQos2(received) : received;
@@ -280,7 +283,7 @@ function checkLimits(
   if (session.subscriptions.has(filter) || added.filters.has(filter)) return REASON.SUCCESS;
   if (session.subscriptions.size + added.filters.size >= subscriptionsMax) return REASON.QUOTA_EXCEEDED;
   const bytes = added.bytes + subscriptionBytesMax(filter);
-  if (context.dispatchers.heldBytes + bytes > subscriptionBytesTotalMax) return REASON.QUOTA_EXCEEDED;
+  if (context.tree.heldBytes + bytes > subscriptionBytesTotalMax) return REASON.QUOTA_EXCEEDED;
   added.bytes = bytes;
   added.filters.add(filter);
   return REASON.SUCCESS;

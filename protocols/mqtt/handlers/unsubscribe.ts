@@ -1,6 +1,8 @@
 // UNSUBSCRIBE (section 3.10).
+
 import { delay } from '../../../storage/base/timeout.ts';
 import type { ConnectedClient, PacketHandler } from '../client.ts';
+import { awaitTurn } from '../limits/packet-turns.ts';
 import { encodeUnsuback } from '../packets/cold-packets.ts';
 import { PACKET_TYPE } from '../packets/framing.ts';
 import { readUnsubscribe } from '../packets/unsubscribe.ts';
@@ -16,6 +18,8 @@ export const unsubscribeHandler: PacketHandler = {
   type: PACKET_TYPE.UNSUBSCRIBE,
   name: 'UNSUBSCRIBE',
   handle(client, _firstByte, bytes, start, end) {
+    const turn = awaitTurn(client, end - start);
+    if (turn !== undefined) return turn;
     const { session, context } = client;
     if (context.hub.cluster.dataPlane !== undefined && !preparedClients.delete(client))
       return prepareInCluster(client);

@@ -1,11 +1,13 @@
 // Limits a session's backlog by age and count. The oldest messages are skipped, counted and reported to the client. The
 // limits apply when delivery resumes; until then the backlog exists only in the log and costs nothing.
+import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { Clock, Logger } from '../../port/index.ts';
 import { isLocalBridge } from '../bridge-names.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { RecordReader } from '../delivery/record-reader.ts';
+import { STEPS_PER_TURN } from '../limits/work-turns.ts';
 import type { Session } from '../session/session.ts';
-import { findDelivery } from '../subscriptions/deliveries.ts';
+import { findDelivery, scanSteps, scanSubscriptions } from '../subscriptions/deliveries.ts';
 import type { LogSource } from '../subscriptions/log-source.ts';
 import { isShared } from '../topic-filter.ts';
 
@@ -107,9 +109,17 @@ export class QueueLimits {
       const range = await source.partition.read({ offset, maxBytes: READ_BYTES, upTo: 'lastStable' });
       if (range.refused !== undefined || range.nextOffset <= offset) break;
       reader.open(range);
+      let steps = 0;
+      let { nextOffset } = range;
       while (reader.next(offset) && reader.offset < end) {
+        if (steps >= STEPS_PER_TURN) {
+          nextOffset = reader.offset;
+          break;
+        }
         const match = reader.match(source);
-        const delivery = findDelivery(match, session);
+        const isDeferred = match.deferred?.has(session) === true;
+        if (isDeferred) steps += scanSteps(session, match.topic);
+        const delivery = isDeferred ? scanSubscriptions(session, match.topic) : findDelivery(match, session);
         if (
           delivery === undefined ||
           delivery.qos === 0 ||
@@ -124,7 +134,8 @@ export class QueueLimits {
         });
       }
       range.release?.();
-      offset = range.nextOffset;
+      offset = nextOffset;
+      if (steps >= STEPS_PER_TURN) await nextTurn();
       if (queuedMessages.length > countMax * 2) queuedMessages = queuedMessages.slice(-countMax);
     }
     return queuedMessages;

@@ -14,7 +14,7 @@ import { SubscriptionChunks } from './subscription-chunks.ts';
 export interface RestoreOptions {
   readonly hub: Hub;
   readonly dispatchers: Dispatchers;
-  readonly resumption: Omit<ResumptionOptions, 'sourceOf'>;
+  readonly resumption: Omit<ResumptionOptions, 'sourceOf' | 'turns'>;
   readonly queueLimits: QueueLimits;
 }
 
@@ -76,7 +76,7 @@ async function catchUp(
   const { resumption, dispatchers } = options;
   try {
     const sourceOf = dispatchers.sourceOf.bind(dispatchers);
-    await resendInFlight(session, inFlight, { ...resumption, sourceOf });
+    await resendInFlight(session, inFlight, { ...resumption, sourceOf, turns: dispatchers.turns });
     if (!session.closed) await options.queueLimits.apply(session);
   } catch (error) {
     options.hub.log.error('mqtt-resumption-failed', { clientId: session.clientId, error });

@@ -1,16 +1,22 @@
 // Resends a resumed session's in-flight messages in their original order (section 4.4), before catch-up starts.
+
 import { delay } from '../../../storage/base/timeout.ts';
 import type { Hub, Partition, ReadResult } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { RecordReader } from '../delivery/record-reader.ts';
+import type { WorkTurns } from '../limits/work-turns.ts';
 import type { Session } from '../session/session.ts';
 import type { StoredInFlight } from '../state-records/delivery-record.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
-import { findDelivery } from '../subscriptions/deliveries.ts';
+import { findDelivery, scanSubscriptions } from '../subscriptions/deliveries.ts';
 import type { LogSource } from '../subscriptions/log-source.ts';
 
+/** Allows for testing each filter of a session that has deferred ones. */
+const STEPS_PER_SUBSCRIPTION = 16;
+
 export interface ResumptionOptions {
+  readonly turns: WorkTurns;
   readonly hub: Hub;
   readonly reader: RecordReader;
   readonly counters: MqttCounters;
@@ -33,6 +39,8 @@ export async function resendInFlight(
       if (session.inFlight.reactivate(packetId) === 'pubcomp') session.resendPubrel(packetId);
       continue;
     }
+    const turn = options.turns.take(session.owner, STEPS_PER_SUBSCRIPTION * session.subscriptions.size);
+    if (turn !== undefined) await turn;
     while (!session.canResend && !session.closed) await session.waitForCapacity();
     if (session.closed) return;
     await resendPublish(session, entry, options);
@@ -60,7 +68,10 @@ async function resendPublish(
   } else {
     const match = reader.match(source);
     if (session.mayRead(match.topic, source.partition.topic)) {
-      const delivery = findDelivery(match, session) ?? { ...WITHOUT_SUBSCRIPTION, subscriber: session };
+      const matched = match.deferred?.has(session)
+        ? scanSubscriptions(session, match.topic)
+        : findDelivery(match, session);
+      const delivery = matched ?? { ...WITHOUT_SUBSCRIPTION, subscriber: session };
       const message = reader.readForResend(match, session.version === 5);
       session.redeliver(message, packetId, entry.retain, delivery);
     } else session.abandon(packetId);

@@ -4,6 +4,7 @@ import { ByteKeyedCache } from '../byte-keyed-cache.ts';
 import type { Mappings } from '../mapping/mappings.ts';
 import { NO_MAPPINGS } from '../mapping/mappings.ts';
 import type { QoS } from '../packets/publish.ts';
+import { matchesLevels } from './session-subscription.ts';
 import type { Subscription, SubscriptionTree } from './subscription-tree.ts';
 
 export interface Delivery<Subscriber> {
@@ -28,6 +29,8 @@ export interface Match<Subscriber> {
   /** The topic name with its two-byte length prefix. */
   readonly encodedTopic: Buffer;
   readonly deliveries: readonly Delivery<Subscriber>[];
+  /** Subscribers with a deferred filter that may match. For them, `deliveries` is incomplete; see {@link scanSubscriptions}. */
+  readonly deferred: ReadonlySet<Subscriber> | undefined;
   /** False if the mapping rule has `direction = "in"`. */
   readonly delivers: boolean;
   /** True if the mapping rule has `retain = "ignore"`, or the record's copied headers are ignored. */
@@ -44,16 +47,28 @@ export interface Match<Subscriber> {
 export const DEFAULT_QOS = 1;
 const CACHE_SLOTS = 16_384;
 const CACHED_TOPIC_BYTES_MAX = 512;
-/** The cache is cleared after this many deliveries have been added. */
-const CACHED_DELIVERIES_MAX = 1_000_000;
+/** Outdated matches keep closed sessions alive, so the cache is cleared after this many subscription changes. */
+const CHANGES_PER_CLEAR = 10_000;
+/** A subscriber with more filters that match one topic has them deferred. */
+const OVERLAPS_MAX = 8;
+
+type MatchedTree<Subscriber> = Pick<SubscriptionTree<Subscription<Subscriber>>, 'find' | 'defer' | 'version'>;
 
 export class MatchCache<Subscriber> {
-  readonly #tree: SubscriptionTree<Subscription<Subscriber>>;
+  readonly #tree: MatchedTree<Subscriber>;
   readonly #cache = new ByteKeyedCache<Match<Subscriber>>(CACHE_SLOTS, CACHED_TOPIC_BYTES_MAX);
   readonly #mappings: Mappings;
-  #cachedDeliveries = 0;
+  readonly #cachedSubscriptionsMax: number;
+  #cachedSubscriptions = 0;
+  #clearedAtVersion = 0;
 
-  constructor(tree: SubscriptionTree<Subscription<Subscriber>>, mappings: Mappings = NO_MAPPINGS) {
+  /** @param cachedSubscriptionsMax the cache is cleared when its matches have this many subscriptions in total */
+  constructor(
+    tree: MatchedTree<Subscriber>,
+    mappings: Mappings = NO_MAPPINGS,
+    cachedSubscriptionsMax = 1_000_000,
+  ) {
+    this.#cachedSubscriptionsMax = cachedSubscriptionsMax;
     this.#tree = tree;
     this.#mappings = mappings;
     mappings.onReplaced(() => this.#clearCache());
@@ -79,34 +94,72 @@ export class MatchCache<Subscriber> {
     const topic = key.toString('utf8');
     const rule = this.#mappings.findRule(topic);
     const delivers = rule?.direction !== 'in';
+    const { subscriptions, deferred } = delivers
+      ? this.#tree.find(topic)
+      : { subscriptions: [], deferred: [] };
     const match: Match<Subscriber> = {
       key,
       seed: 0,
       topic,
       encodedTopic,
-      deliveries: delivers ? mergeSubscriptions(this.#tree.match(topic)) : [],
+      deliveries: mergeSubscriptions(subscriptions),
+      deferred:
+        deferred.length === 0
+          ? undefined
+          : new Set(deferred.flatMap((bySubscriber) => [...bySubscriber.keys()])),
       delivers,
       ignoresRetain: rule?.retain === 'ignore',
       defaultQos: rule?.qos ?? DEFAULT_QOS,
       version: this.#tree.version,
       bySubscriber: undefined,
     };
-    this.#addToCache(match);
+    this.#addToCache(match, 1 + subscriptions.length + (match.deferred?.size ?? 0));
+    if (subscriptions.length >= match.deliveries.length + OVERLAPS_MAX) this.#deferOverlaps(subscriptions);
     return match;
   }
 
-  #addToCache(match: Match<Subscriber>): void {
-    this.#cachedDeliveries += 1 + match.deliveries.length;
-    if (this.#cachedDeliveries > CACHED_DELIVERIES_MAX) this.#clearCache();
+  #deferOverlaps(subscriptions: readonly Subscription<Subscriber>[]): void {
+    for (const overlapping of groupBySubscriber(subscriptions).values())
+      if (overlapping.length > OVERLAPS_MAX)
+        for (const subscription of overlapping) this.#tree.defer(subscription);
+  }
+
+  #addToCache(match: Match<Subscriber>, subscriptionCount: number): void {
+    this.#cachedSubscriptions += subscriptionCount;
+    const isStale = match.version - this.#clearedAtVersion > CHANGES_PER_CLEAR;
+    if (isStale || this.#cachedSubscriptions > this.#cachedSubscriptionsMax) this.#clearCache();
     this.#cache.set(match);
   }
 
   #clearCache(): void {
     this.#cache.clear();
-    this.#cachedDeliveries = 0;
+    this.#cachedSubscriptions = 0;
+    this.#clearedAtVersion = this.#tree.version;
   }
 }
 
+interface SubscriberFilters<Item> {
+  readonly subscriptions: ReadonlyMap<string, Item>;
+}
+
+/** Finds a subscriber's delivery by testing each of its filters. It costs {@link scanSteps}. */
+export function scanSubscriptions<Subscriber, Item extends Subscription<Subscriber>>(
+  { subscriptions }: Subscriber & SubscriberFilters<Item>,
+  topic: string,
+  isIncluded: (subscription: Item) => boolean = () => true,
+): Delivery<Subscriber> | undefined {
+  const levels = topic.split('/');
+  const matching: Item[] = [];
+  for (const subscription of subscriptions.values())
+    if (matchesLevels(subscription.filter, levels) && isIncluded(subscription)) matching.push(subscription);
+  return mergeSubscriptions<Subscriber>(matching)[0];
+}
+
+export function scanSteps({ subscriptions }: SubscriberFilters<unknown>, topic: string): number {
+  return subscriptions.size * (1 + (topic.length >> 3));
+}
+
+/** Ignores deferred filters. */
 export function findDelivery<Subscriber>(
   match: Match<Subscriber>,
   subscriber: Subscriber,
@@ -120,13 +173,7 @@ export function mergeSubscriptions<Subscriber>(
   subscriptions: readonly Subscription<Subscriber>[],
 ): Delivery<Subscriber>[] {
   if (subscriptions.length === 0) return [];
-  const bySubscriber = new Map<Subscriber, Subscription<Subscriber>[]>();
-  for (const subscription of subscriptions) {
-    const subscriberMatches = bySubscriber.get(subscription.subscriber);
-    if (subscriberMatches) subscriberMatches.push(subscription);
-    else bySubscriber.set(subscription.subscriber, [subscription]);
-  }
-  return [...bySubscriber].map(([subscriber, matching]) => {
+  return [...groupBySubscriber(subscriptions)].map(([subscriber, matching]) => {
     const allowingLocal = matching.filter((subscription) => !subscription.noLocal);
     const delivery = mergeIntoDelivery(subscriber, matching);
     if (allowingLocal.length === matching.length) return delivery;
@@ -135,6 +182,18 @@ export function mergeSubscriptions<Subscriber>(
       noLocalOverride: allowingLocal.length === 0 ? null : mergeIntoDelivery(subscriber, allowingLocal),
     };
   });
+}
+
+function groupBySubscriber<Subscriber>(
+  subscriptions: readonly Subscription<Subscriber>[],
+): Map<Subscriber, Subscription<Subscriber>[]> {
+  const bySubscriber = new Map<Subscriber, Subscription<Subscriber>[]>();
+  for (const subscription of subscriptions) {
+    const subscriberMatches = bySubscriber.get(subscription.subscriber);
+    if (subscriberMatches) subscriberMatches.push(subscription);
+    else bySubscriber.set(subscription.subscriber, [subscription]);
+  }
+  return bySubscriber;
 }
 
 function mergeIntoDelivery<Subscriber>(

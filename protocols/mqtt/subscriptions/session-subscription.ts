@@ -13,14 +13,22 @@ export function hasStarted(
 
 /** Topic matching as defined in section 4.7. */
 export function matchesFilter(filter: string, topic: string): boolean {
-  const filterLevels = filter.split('/');
-  const topicLevels = topic.split('/');
+  return matchesLevels(filter, topic.split('/'));
+}
+
+/** Like {@link matchesFilter}, for a topic that is tested against many filters. */
+export function matchesLevels(filter: string, topicLevels: readonly string[]): boolean {
   // [MQTT-4.7.2-1]
-  if (topic.startsWith('$') && (filterLevels[0] === '+' || filterLevels[0] === '#')) return false;
-  for (let depth = 0; depth < filterLevels.length; depth++) {
-    const level = filterLevels[depth];
-    if (level === '#') return true;
-    if (depth >= topicLevels.length || (level !== '+' && level !== topicLevels[depth])) return false;
+  if (topicLevels[0]!.startsWith('$') && (filter[0] === '+' || filter[0] === '#')) return false;
+  let at = 0;
+  for (const level of topicLevels) {
+    if (at > filter.length) return false;
+    if (filter[at] === '#') return true;
+    if (filter[at] === '+') at++;
+    else if (filter.startsWith(level, at)) at += level.length;
+    else return false;
+    if (at < filter.length && filter[at] !== '/') return false;
+    at++;
   }
-  return filterLevels.length === topicLevels.length;
+  return at > filter.length || filter[at] === '#';
 }

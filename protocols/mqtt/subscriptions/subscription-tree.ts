@@ -1,8 +1,16 @@
 // A trie of all subscriptions, keyed by filter level (section 4.7). `+` and `#` are stored as ordinary levels. Memory
 // use and matching steps are counted, because clients control both.
+//
+// A filter that would make matching slow for everyone is **deferred**: it is kept at the node of its literal prefix, and
+// a topic below that node only names the subscriber, who then tests its filters in its own turns.
 
+import { FairShare } from '../../../storage/base/fair-share.ts';
+import type { Owner } from '../../owners.ts';
+import { detached, stringBytes } from '../limits/strings.ts';
 import type { QoS } from '../packets/publish.ts';
 import { levelCount } from '../topic-filter.ts';
+import { FilterShapes } from './filter-shapes.ts';
+import { matchesLevels } from './session-subscription.ts';
 
 export interface Subscription<Subscriber> {
   readonly subscriber: Subscriber;
@@ -23,25 +31,56 @@ interface Node<Item> {
   children: Map<string, Node<Item>> | undefined;
   /** Subscriptions whose filter ends here, one per subscriber [MQTT-3.8.4-3]; never empty. */
   subscriptions: Map<unknown, Item> | undefined;
+  /** Deferred subscriptions whose first wildcard follows this node, by subscriber and filter; never empty. */
+  deferred: Map<unknown, Map<string, Item>> | undefined;
 }
 
 /** Measured approximate memory per node. */
 const NODE_BYTES = 128;
 /** Approximate memory per subscription, including session state but not the filter text. */
-const SUBSCRIPTION_BYTES = 512;
+const SUBSCRIPTION_BYTES = 640;
+/** A node copies its level from a longer filter, because it can outlive that subscription. */
+const SHARED_FILTER_LENGTH_MAX = 256;
 
 /** Upper bound on how much a filter adds to {@link SubscriptionTree.heldBytes}. */
 export function subscriptionBytesMax(filter: string): number {
-  return SUBSCRIPTION_BYTES + filter.length + NODE_BYTES * levelCount(filter);
+  const levels = levelCount(filter);
+  const copies = levels > 1 && filter.length > SHARED_FILTER_LENGTH_MAX ? 2 : 1;
+  return SUBSCRIPTION_BYTES + copies * stringBytes(filter) + NODE_BYTES * levels;
+}
+
+/** The memory of a subscription apart from its nodes, which it may share with others. */
+function ownBytes(filter: string): number {
+  return subscriptionBytesMax(filter) - NODE_BYTES * levelCount(filter);
+}
+
+export interface TreeMatch<Item extends Subscription<unknown>> {
+  /** The matching subscriptions that are not deferred, in no particular order. */
+  readonly subscriptions: Item[];
+  /** The deferred subscriptions that may match, by subscriber. */
+  readonly deferred: Map<Item['subscriber'], ReadonlyMap<string, Item>>[];
 }
 
 export class SubscriptionTree<Item extends Subscription<unknown>> {
-  readonly #root: Node<Item> = newRoot();
+  /** The sum of {@link subscriptionBytesMax} by user. */
+  readonly bytesByOwner = new FairShare(Number.POSITIVE_INFINITY);
+  readonly #root: Node<Item> = newNode(undefined, '');
+  readonly #shapes = new FilterShapes();
+  readonly #ownerOf: (subscriber: Item['subscriber']) => Owner;
   #size = 0;
+  #deferredCount = 0;
   #version = 0;
   #generation = 0;
   #heldBytes = 0;
   #steps = 0;
+
+  constructor(ownerOf: (subscriber: Item['subscriber']) => Owner = () => undefined) {
+    this.#ownerOf = ownerOf;
+  }
+
+  get deferredCount(): number {
+    return this.#deferredCount;
+  }
 
   get size(): number {
     return this.#size;
@@ -69,46 +108,53 @@ export class SubscriptionTree<Item extends Subscription<unknown>> {
 
   /** Adds a subscription. Returns the one it replaces, if any. */
   set(subscription: Item): Item | undefined {
-    let node = this.#root;
-    for (const level of subscription.filter.split('/')) {
-      let child = childOf(node, level);
-      if (!child) {
-        child = { parent: node, level, child: undefined, children: undefined, subscriptions: undefined };
-        addChild(node, child);
-        this.#heldBytes += NODE_BYTES;
-      }
-      node = child;
+    const { filter, subscriber } = subscription;
+    const levels = filter.split('/');
+    this.#version++;
+    const deferred = this.#deferredOf(levels, subscriber);
+    const subscriptions = this.#find(levels)?.subscriptions;
+    const previous = deferred?.get(filter) ?? subscriptions?.get(subscriber);
+    if (previous !== undefined) {
+      if (deferred?.has(filter)) deferred.set(filter, subscription);
+      else subscriptions?.set(subscriber, subscription);
+      return previous;
     }
+    this.#count(subscription, 1);
+    if (!this.#shapes.tryAdd(levels, this.#ownerOf(subscriber))) {
+      this.#addDeferred(subscription, levels);
+      return undefined;
+    }
+    const node = this.#ensure(levels, filter);
     if (!node.subscriptions) this.#generation++;
     node.subscriptions ??= new Map();
-    const previous = node.subscriptions.get(subscription.subscriber);
-    node.subscriptions.set(subscription.subscriber, subscription);
-    if (!previous) {
-      this.#size++;
-      this.#heldBytes += SUBSCRIPTION_BYTES + subscription.filter.length;
-    }
-    this.#version++;
-    return previous;
+    node.subscriptions.set(subscriber, subscription);
+    return undefined;
   }
 
   /** Returns the removed subscription, if any. */
   delete(filter: string, subscriber: Item['subscriber']): Item | undefined {
-    let node: Node<Item> | undefined = this.#root;
-    for (const level of filter.split('/')) {
-      node = childOf(node, level);
-      if (!node) return undefined;
-    }
-    const previous = node.subscriptions?.get(subscriber);
-    if (!previous || !node.subscriptions) return undefined;
-    node.subscriptions.delete(subscriber);
-    if (node.subscriptions.size === 0) node.subscriptions = undefined;
-    this.#heldBytes -= SUBSCRIPTION_BYTES + filter.length + NODE_BYTES * prune(node);
-    this.#size--;
+    const levels = filter.split('/');
+    const previous = this.#removeDeferred(levels, filter, subscriber) ?? this.#remove(levels, subscriber);
+    if (previous === undefined) return undefined;
+    this.#count(previous, -1);
     this.#version++;
     return previous;
   }
 
-  /** The distinct filters. */
+  isDeferred({ filter, subscriber }: Item): boolean {
+    return this.#deferredCount > 0 && this.#deferredOf(filter.split('/'), subscriber)?.has(filter) === true;
+  }
+
+  /** Defers a subscription that {@link find} has returned, if it has a wildcard. */
+  defer(subscription: Item): void {
+    const levels = subscription.filter.split('/');
+    if (!levels.some(isWildcard)) return;
+    this.#remove(levels, subscription.subscriber);
+    this.#addDeferred(subscription, levels);
+    this.#version++;
+  }
+
+  /** Filters that together match every topic with a subscriber. A deferred filter is widened to its prefix and `#`. */
   *filters(): Iterable<string> {
     const pending: Iterator<Node<Item>, undefined>[] = [[this.#root].values()];
     while (pending.length > 0) {
@@ -116,17 +162,30 @@ export class SubscriptionTree<Item extends Subscription<unknown>> {
       if (!node) pending.pop();
       else {
         if (node.subscriptions) yield node.subscriptions.values().next().value!.filter;
+        const deferred = node.deferred?.values().next().value?.keys().next().value;
+        if (deferred !== undefined) yield [...literalPrefix(deferred.split('/')), '#'].join('/');
         pending.push((node.children ?? (node.child ? [node.child] : [])).values());
       }
     }
   }
 
-  /** Returns all matching subscriptions, in no particular order. */
+  /** Returns all matching subscriptions, in no particular order. Unlike {@link find}, its cost has no small bound. */
   match(topic: string): Item[] {
-    const matches: Item[] = [];
+    const { subscriptions, deferred } = this.find(topic);
+    const levels = topic.split('/');
+    for (const bySubscriber of deferred)
+      for (const byFilter of bySubscriber.values())
+        for (const item of byFilter.values())
+          if (matchesLevels(item.filter, levels)) subscriptions.push(item);
+    return subscriptions;
+  }
+
+  find(topic: string): TreeMatch<Item> {
+    const subscriptions: Item[] = [];
+    const deferred: TreeMatch<Item>['deferred'] = [];
     const collect = (node: Node<Item> | undefined) => {
       if (node?.subscriptions)
-        for (const subscription of node.subscriptions.values()) matches.push(subscription);
+        for (const subscription of node.subscriptions.values()) subscriptions.push(subscription);
     };
     const levels = topic.split('/');
     // A leading wildcard does not match topics that start with `$` [MQTT-4.7.2-1].
@@ -143,6 +202,7 @@ export class SubscriptionTree<Item extends Subscription<unknown>> {
         const plus = childOf(node, '+');
         if (plus) next.push(plus);
         collect(childOf(node, '#'));
+        if (node.deferred) deferred.push(node.deferred);
       }
       nodes = next;
     }
@@ -150,14 +210,102 @@ export class SubscriptionTree<Item extends Subscription<unknown>> {
       collect(node);
       // `a/#` matches `a` too (section 4.7.1.2).
       collect(childOf(node, '#'));
+      if (node.deferred) deferred.push(node.deferred);
     }
-    this.#steps += nodes.length + matches.length;
-    return matches;
+    this.#steps += nodes.length + subscriptions.length;
+    return { subscriptions, deferred };
+  }
+
+  #count({ filter, subscriber }: Item, sign: 1 | -1): void {
+    this.#size += sign;
+    this.#heldBytes += sign * ownBytes(filter);
+    this.bytesByOwner.take(this.#ownerOf(subscriber), sign * subscriptionBytesMax(filter));
+  }
+
+  #find(levels: readonly string[]): Node<Item> | undefined {
+    let node: Node<Item> | undefined = this.#root;
+    for (let depth = 0; node !== undefined && depth < levels.length; depth++)
+      node = childOf(node, levels[depth]!);
+    return node;
+  }
+
+  #ensure(levels: readonly string[], filter: string): Node<Item> {
+    let node = this.#root;
+    for (const level of levels) {
+      let child = childOf(node, level);
+      if (!child) {
+        const isPinning = filter.length > SHARED_FILTER_LENGTH_MAX && level.length < filter.length;
+        child = newNode(node, isPinning ? detached(level) : level);
+        addChild(node, child);
+        this.#heldBytes += NODE_BYTES;
+      }
+      node = child;
+    }
+    return node;
+  }
+
+  #remove(levels: readonly string[], subscriber: Item['subscriber']): Item | undefined {
+    const node = this.#find(levels);
+    const previous = node?.subscriptions?.get(subscriber);
+    if (!previous || !node?.subscriptions) return undefined;
+    node.subscriptions.delete(subscriber);
+    if (node.subscriptions.size === 0) node.subscriptions = undefined;
+    this.#heldBytes -= NODE_BYTES * prune(node);
+    this.#shapes.remove(levels);
+    return previous;
+  }
+
+  #deferredOf(levels: readonly string[], subscriber: Item['subscriber']): Map<string, Item> | undefined {
+    return this.#deferredCount === 0
+      ? undefined
+      : this.#find(literalPrefix(levels))?.deferred?.get(subscriber);
+  }
+
+  #addDeferred(subscription: Item, levels: readonly string[]): void {
+    const { filter, subscriber } = subscription;
+    const node = this.#ensure(literalPrefix(levels), filter);
+    if (!node.deferred) this.#generation++;
+    node.deferred ??= new Map();
+    node.deferred.set(subscriber, (node.deferred.get(subscriber) ?? new Map()).set(filter, subscription));
+    this.#deferredCount++;
+  }
+
+  #removeDeferred(
+    levels: readonly string[],
+    filter: string,
+    subscriber: Item['subscriber'],
+  ): Item | undefined {
+    const byFilter = this.#deferredOf(levels, subscriber);
+    const previous = byFilter?.get(filter);
+    if (!previous || !byFilter) return undefined;
+    const node = this.#find(literalPrefix(levels))!;
+    byFilter.delete(filter);
+    if (byFilter.size === 0) node.deferred?.delete(subscriber);
+    if (node.deferred?.size === 0) node.deferred = undefined;
+    this.#heldBytes -= NODE_BYTES * prune(node);
+    this.#deferredCount--;
+    return previous;
   }
 }
 
-function newRoot<Item>(): Node<Item> {
-  return { parent: undefined, level: '', child: undefined, children: undefined, subscriptions: undefined };
+function isWildcard(level: string): boolean {
+  return level === '+' || level === '#';
+}
+
+function literalPrefix(levels: readonly string[]): readonly string[] {
+  const end = levels.findIndex(isWildcard);
+  return end < 0 ? levels : levels.slice(0, end);
+}
+
+function newNode<Item>(parent: Node<Item> | undefined, level: string): Node<Item> {
+  return {
+    parent,
+    level,
+    child: undefined,
+    children: undefined,
+    subscriptions: undefined,
+    deferred: undefined,
+  };
 }
 
 function childOf<Item>(node: Node<Item>, level: string): Node<Item> | undefined {
@@ -183,7 +331,7 @@ function addChild<Item>(node: Node<Item>, child: Node<Item>): void {
 function prune<Item>(leaf: Node<Item>): number {
   let removedCount = 0;
   let node = leaf;
-  while (node.parent && !node.subscriptions && !node.child && !node.children) {
+  while (node.parent && !node.subscriptions && !node.deferred && !node.child && !node.children) {
     const { parent } = node;
     parent.child = undefined;
     parent.children?.delete(node.level);
