@@ -49,6 +49,7 @@ data:
 
     [mqtt]
     copied_headers = "ignore"
+    denied_action = "drop"
 
     [log]
     format = "json"

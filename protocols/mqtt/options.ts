@@ -10,6 +10,8 @@ export interface MqttOptions extends MemoryLimits {
   readonly mappings: readonly MappingRule[];
   readonly bridges: readonly BridgeOptions[];
   readonly copiedHeaders: CopiedHeaders;
+  /** Applies to forbidden wills, and to forbidden publishes in MQTT 3, which has no negative acknowledgement. */
+  readonly deniedAction: 'disconnect' | 'drop';
   /** Largest accepted packet, including the fixed header. Advertised in CONNACK (section 3.2.2.3.6). */
   readonly packetBytesMax: number;
   /**
@@ -74,6 +76,7 @@ export const DEFAULT_OPTIONS: MqttOptions = {
   mappings: [],
   bridges: [],
   copiedHeaders: 'follow',
+  deniedAction: 'disconnect',
   packetBytesMax: 1024 * 1024,
   keepaliveMaxSeconds: 0,
   receiveMaximum: 1024,

@@ -59,6 +59,15 @@ export interface Access {
 export interface RecordGuard {
   /** False if only records with an `mqtt.topic` header need the check. */
   readonly checksKeys: boolean;
+  /**
+   * Whether the record is a copy that delivery ignores and whose header names a forbidden MQTT topic. It must then be
+   * checked as if it had no `mqtt.topic` header, and be stored with the attributes `CONFINED_COPY`.
+   */
+  confines(
+    topicHeaders: readonly Buffer[],
+    hasClientIdHeader: boolean,
+    responseTopic: Buffer | undefined,
+  ): boolean;
   /** Returns the forbidden MQTT topic, or undefined if the record is allowed. */
   forbiddenTopic(
     key: Buffer | null,

@@ -125,6 +125,7 @@ export interface KafkaConfig {
 
 export interface MqttConfig {
   readonly copiedHeaders: 'follow' | 'ignore';
+  readonly deniedAction: 'disconnect' | 'drop';
   readonly packetBytesMax: number;
   readonly connectTimeoutMs: number;
   /** 0 = unlimited. */

@@ -21,6 +21,10 @@ export const mqttSchema = z
       description:
         'Routing of an MQTT message that was copied to another Kafka topic with its headers. "follow": to its original MQTT topic again. "ignore" (recommended): as a non-retained record of the new topic.',
     }),
+    denied_action: z.enum(['disconnect', 'drop']).prefault('disconnect').meta({
+      description:
+        'Handling of a forbidden MQTT 3 publish, and of a forbidden will in any version. "disconnect": closes the connection or refuses the CONNECT. "drop" (recommended): accepts it, discards the message and audits the denial, as Mosquitto does.',
+    }),
     connect_timeout: duration(100, DAY_MS).prefault('10s').meta({
       description: 'Time allowed for a new connection to send CONNECT.',
     }),

@@ -103,6 +103,7 @@ export function resolveBroker(
     mqtt: {
       packetBytesMax: Math.min(mqtt.max_packet_size, MQTT_PACKET_BYTES_MAX),
       copiedHeaders: mqtt.copied_headers,
+      deniedAction: mqtt.denied_action,
       connectTimeoutMs: mqtt.connect_timeout,
       keepaliveMaxSeconds: Math.ceil(mqtt.keepalive_max / 1000),
       receiveMaximum: mqtt.receive_maximum,

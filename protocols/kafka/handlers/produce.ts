@@ -56,7 +56,7 @@ import {
 } from '../records/record-mapping.ts';
 import type { Gap } from '../refused-batches.ts';
 import { brokers } from '../requests/nodes.ts';
-import { findForbiddenTopic } from '../security/record-guard.ts';
+import { applyGuard, type GuardVerdict } from '../security/record-guard.ts';
 import { PRODUCE_VERSIONS, producerErrorCode } from '../transactions/verification.ts';
 import { type Verified, verifiedCode } from '../transactions/verifier.ts';
 
@@ -317,15 +317,15 @@ function checkItem(
 function checkRecordAccess(
   { state: { call }, item, partition, batch }: CheckedItem,
   recordBytes: Buffer,
-): PartitionResult | undefined {
+): PartitionResult | GuardVerdict | undefined {
   const { access } = call.kafka.hub;
   if (!access.enforced) return undefined;
   const code = ERROR_CODES.TOPIC_AUTHORIZATION_FAILED;
   if (!authorize(call, 'write', 'topic', partition.topic)) return failure(item, code, null);
   const guard = access.recordGuard(call.principal, partition.topic);
-  const forbiddenTopic = guard && findForbiddenTopic(guard, batch, recordBytes);
-  if (forbiddenTopic === undefined) return undefined;
-  access.denied(call.principal, 'write', 'mqtt', forbiddenTopic);
+  const verdict = guard && applyGuard(guard, batch, recordBytes);
+  if (verdict?.forbiddenTopic === undefined) return verdict;
+  access.denied(call.principal, 'write', 'mqtt', verdict.forbiddenTopic);
   return failure(
     item,
     code,
@@ -336,8 +336,11 @@ function checkRecordAccess(
 /** Throws RecordsError, and appends nothing, if a record is invalid. */
 function append(checkedItem: CheckedItem, recordBytes: Buffer): void {
   const { state, item, config, partition, batch } = checkedItem;
-  item.result = checkRecordAccess(checkedItem, recordBytes);
-  if (item.result !== undefined) return;
+  const verdict = checkRecordAccess(checkedItem, recordBytes);
+  if (verdict !== undefined && 'errorCode' in verdict) {
+    item.result = verdict;
+    return;
+  }
   const { hub, refusedBatches } = state.call.kafka;
   if (batch.baseSequence > 0 && refusedBatches.isFirstMissing(partition, batch)) {
     reject(checkedItem, { refused: 'gap', message: 'Expected sequence number 0.' });
@@ -351,6 +354,7 @@ function append(checkedItem: CheckedItem, recordBytes: Buffer): void {
     earliestTimestampMs: nowMs - config.messageTimestampBeforeMaxMs,
     latestTimestampMs: nowMs + config.messageTimestampAfterMaxMs,
     requireKeys: config.cleanupPolicy.startsWith('compact'),
+    confinedIndexes: verdict?.confinedIndexes,
   };
   let options = toBatchOptions(batch, recordBytes, state.acks ?? 'flushed', isLogAppendTime);
   if (hub.cluster.peers !== undefined) options = withReplication(options, state.request);

@@ -3,6 +3,7 @@
 // Produce: validateBatch → decompressBatch (may go to the thread pool) → writeRecords inside `Partition.append`.
 // Fetch: encodeBatches, from a range of stored batches to uncompressed v2 batches.
 
+import { CONFINED_COPY } from '../../confined-copy.ts';
 import type { Acks, BatchOptions, RecordCursor, RecordRange, RecordWriter } from '../../port/index.ts';
 import type { BatchEncoder } from './batch-encoder.ts';
 import { COMPRESSION, decompress } from './compression.ts';
@@ -106,6 +107,8 @@ export interface WriteOptions {
   readonly latestTimestampMs?: number;
   /** Set for compacted topics. */
   readonly requireKeys?: boolean;
+  /** Indexes of the records that get the attributes {@link CONFINED_COPY}. */
+  readonly confinedIndexes?: ReadonlySet<number> | undefined;
 }
 
 /** Validates and writes a batch's records inside `Partition.append`. A RecordsError cancels the whole append. */
@@ -119,7 +122,7 @@ export function writeRecords(
   const logAppendTimeMs = options.logAppendTimeMs ?? -1;
   const earliestTimestampMs = options.earliestTimestampMs ?? Number.NEGATIVE_INFINITY;
   const latestTimestampMs = options.latestTimestampMs ?? Number.MAX_SAFE_INTEGER;
-  const requireKeys = options.requireKeys ?? false;
+  const { requireKeys = false, confinedIndexes } = options;
   // As in Kafka, a producer's LogAppendTime flag is an error on a LogAppendTime topic and is otherwise ignored.
   const hasIllegalTimestampType = batch.isLogAppendTime && logAppendTimeMs >= 0;
   const reader = resetRecordReader(batch, section);
@@ -165,8 +168,9 @@ export function writeRecords(
         );
       }
     }
-    if (valueStart < 0) writer.endRecord(source, -1, -1, null);
-    else writer.endRecord(source, valueStart + sourceBase, reader.valueEnd + sourceBase, null);
+    const attributes = confinedIndexes?.has(index) ? CONFINED_COPY : null;
+    if (valueStart < 0) writer.endRecord(source, -1, -1, attributes);
+    else writer.endRecord(source, valueStart + sourceBase, reader.valueEnd + sourceBase, attributes);
   }
   if (timestampErrors.length > 0)
     throw new RecordsError('invalid-timestamp', 'One or more records have an invalid timestamp', {

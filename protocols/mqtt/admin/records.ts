@@ -1,4 +1,5 @@
 // Admin API view of a record as an MQTT message. It decodes with the delivery code, so the two cannot disagree.
+import { isConfinedCopy } from '../../confined-copy.ts';
 import type {
   MessageProperties,
   MqttMappingAdmin,
@@ -15,6 +16,8 @@ import { matchesFilter } from '../subscriptions/session-subscription.ts';
 export function createRecordReader({ hub }: Context, mappings: MqttMappingAdmin): MqttRecordReader {
   function resolveMapping(cursor: RecordCursor, kafkaTopic: string) {
     const key = cursor.keyStart < 0 ? null : cursor.bytes.subarray(cursor.keyStart, cursor.keyEnd);
+    if (isConfinedCopy(cursor))
+      return { ...mappings.ofRecord(kafkaTopic, key, undefined), ignoresRetain: true };
     const { topic, looksCopied } = readStoredTopic(cursor);
     return mappings.ofRecord(kafkaTopic, key, topic, looksCopied);
   }

@@ -150,7 +150,7 @@ function accept(
 ): undefined | Promise<void> {
   const { context } = client;
   const clientId = packet.clientId === '' ? `auto-${context.hub.random.uuid()}` : packet.clientId;
-  const connect: ConnectAttempt = {
+  const connect = withoutForbiddenWill({
     client,
     callbacks,
     packet,
@@ -158,8 +158,7 @@ function accept(
     principal: { ...principal, clientId },
     authenticationData,
     expirySeconds: negotiateExpirySeconds(packet, context.options),
-  };
-  checkWillAccess(connect);
+  });
   const isReserved = context.options.bridges.some(({ name }) => clientId === BRIDGE_CLIENT_ID_PREFIX + name);
   if (isReserved && !isLocalBridge(principal))
     throw badClientId('The client ID is reserved for a bridge of this server');
@@ -167,7 +166,7 @@ function accept(
   checkNotAbandoned(connect);
   const { sessions } = context;
   if (sessions.isClustered) return acceptInCluster(connect, sessions.attachments);
-  const storesWill = packet.will !== undefined && sessions.isServing(clientId);
+  const storesWill = connect.packet.will !== undefined && sessions.isServing(clientId);
   if (connect.expirySeconds === 0 && !storesWill && sessions.hasNoState(clientId)) {
     takeOver(connect);
     if (!context.wills.isDue(clientId)) {
@@ -188,16 +187,17 @@ interface ConnectAttempt extends Identified {
   readonly attachment?: Attachment;
 }
 
-/** Throws if the client may not publish to its will topic. The check is repeated when the will is published. */
-function checkWillAccess({ client, packet: { will }, principal }: ConnectAttempt): void {
-  const { hub, routes } = client.context;
-  if (will === undefined || !hub.access.enforced) return;
-  // A bridge sets this will by default, and must be able to connect without access to it.
-  if (isBridgeStateTopic(will.topic)) return;
-  const topic = Buffer.from(will.topic);
-  if (!authorizePublish(hub, principal, routes.find(topic, 0, topic.length))) {
+/** Discards a will that the client may not publish, or throws. The check is repeated when the will is published. */
+function withoutForbiddenWill(connect: ConnectAttempt): ConnectAttempt {
+  const { client, packet, principal } = connect;
+  const { hub, routes, options } = client.context;
+  if (packet.will === undefined || !hub.access.enforced) return connect;
+  const topic = Buffer.from(packet.will.topic);
+  if (authorizePublish(hub, principal, routes.find(topic, 0, topic.length))) return connect;
+  // A bridge sets its state as a will by default, and must be able to connect without access to it.
+  if (options.deniedAction === 'disconnect' && !isBridgeStateTopic(packet.will.topic))
     throw notAuthorized('Not authorized to publish to the will topic');
-  }
+  return { ...connect, packet: { ...packet, will: undefined } };
 }
 
 /** Throws if an abandoned CONNECT would displace a connection of this node. */

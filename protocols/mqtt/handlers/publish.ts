@@ -209,13 +209,19 @@ function mayWrite({ session, context }: ConnectedClient, route: Route): boolean 
 }
 
 function reject(client: ConnectedClient, route: Route, reasonCode: number, message: string): undefined {
-  if (client.session.version < 5 && bounds.qos === 1 && isBridgeStateTopic(route.mqttTopic)) {
-    // Closing the connection would lock the bridge out, so its state is dropped like a QoS 0 message and acknowledged.
+  if (client.session.version < 5 && bounds.qos > 0 && isDropped(client, route, reasonCode)) {
+    // Rejected like a QoS 0 message, and then acknowledged.
     client.publishes.reject(reasonCode, message, 0, 0);
-    client.publishes.reject(REASON.SUCCESS, '', bounds.qos, bounds.packetId);
+    client.publishes.acknowledgeDropped(bounds.qos, bounds.packetId);
     return;
   }
   client.publishes.reject(reasonCode, message, bounds.qos, bounds.packetId);
+}
+
+/** A client that is disconnected resends the message, and never gets past it. That includes a bridge's state. */
+function isDropped({ context }: ConnectedClient, route: Route, reasonCode: number): boolean {
+  if (reasonCode === REASON.NOT_AUTHORIZED && context.options.deniedAction === 'drop') return true;
+  return bounds.qos === 1 && isBridgeStateTopic(route.mqttTopic);
 }
 
 /** Creates the topic. The packet is handled again once creation has succeeded or failed. */

@@ -156,6 +156,12 @@ export class PublishFlow {
     this.#addCompleted(reasonCode, message);
   }
 
+  /** Acknowledges a publish that is not stored. At QoS 2 it leaves no state, because a repetition does no harm. */
+  acknowledgeDropped(qos: QoS, packetId: number): void {
+    this.#push(packEntry(qos === 2 ? QOS_2_DUPLICATE : qos, packetId));
+    this.#addCompleted(REASON.SUCCESS, '');
+  }
+
   #addCompleted(reasonCode: number, message: string): void {
     this.#batches.push({ logWrite: undefined, reasonCode, message, count: 1, bytes: 0 });
     this.#acknowledgeCompleted();

@@ -1,5 +1,6 @@
 // Determines a record's MQTT topic and subscribers. In order of precedence: the topic it was published to, the
 // last `mqtt.topic` header, a reverse mapping rule, a key that maps to the Kafka topic, and the Kafka topic name.
+import { isConfinedCopy } from '../../confined-copy.ts';
 import type { Logger, RecordCursor, RecordMapping } from '../../port/index.ts';
 import type { Mappings } from '../mapping/mappings.ts';
 import { NO_MAPPINGS } from '../mapping/mappings.ts';
@@ -71,6 +72,7 @@ export class RecordTopics<Subscriber> {
   }
 
   #fromHeaders(cursor: RecordCursor, name: KafkaTopicName): Match<Subscriber> | undefined {
+    if (isConfinedCopy(cursor)) return this.#withoutRetain(this.#withoutHeaders(cursor, name));
     const { topicStart, topicEnd, looksCopied } = this.#headers.read(cursor);
     const match = topicEnd < 0 ? undefined : this.#validateAndMatch(cursor.bytes, topicStart, topicEnd);
     if (match === undefined || !looksCopied || this.#mappings.belongsTo(match.topic, name.text)) return match;

@@ -1,5 +1,6 @@
 // Appends records for the HTTP and embedded APIs. Each partition's records keep their order and form one atomic batch,
 // or several if they exceed `max.message.bytes`.
+import { CONFINED_COPY } from '../../../protocols/confined-copy.ts';
 import type {
   AppendRejected,
   DataPlane,
@@ -178,7 +179,7 @@ function writeRecord(writer: RecordWriter, input: RecordInput, timestampMs: numb
     if (isNull) writer.header(bytes, 0, nameEnd, -1, -1);
     else writer.header(bytes, 0, nameEnd, nameEnd, bytes.length);
   }
-  writer.endRecord(value ?? EMPTY, ...byteRange(value), null);
+  writer.endRecord(value ?? EMPTY, ...byteRange(value), input.isConfined ? CONFINED_COPY : null);
 }
 
 function byteRange(bytes: Buffer | null): [start: number, end: number] {

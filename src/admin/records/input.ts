@@ -80,6 +80,8 @@ export interface RecordInput {
   /** The record was read from a topic (it has `topic` and `offset`), so `partition` refers to that topic. */
   readonly isCopy: boolean;
   readonly timestampMs: number | undefined;
+  /** Set by the access check; see `RecordGuard.confines`. */
+  isConfined?: boolean;
 }
 
 /** Parses one record, or one per line. @throws AdminError naming the invalid record and field */

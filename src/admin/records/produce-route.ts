@@ -14,6 +14,7 @@ import { parseRecordBody, type RecordInput, recordInputSchema } from './input.ts
 
 const BODY_BYTES_MAX = 16 * 1024 * 1024;
 const TOPIC_HEADER = Buffer.from('mqtt.topic');
+const RESPONSE_TOPIC_HEADER = Buffer.from('mqtt.response-topic');
 const CLIENT_ID_HEADER = Buffer.from('mqtt.client-id');
 const NDJSON = 'application/x-ndjson';
 
@@ -91,18 +92,24 @@ export function produceRoutes(server: HttpServer, { hub }: AdminTarget, { bodies
     },
   });
 
-  /** @throws AdminError if a key or header routes a record to an MQTT topic that the caller may not publish to */
+  /**
+   * Also marks the confined copies.
+   * @throws AdminError if a key or header routes a record to an MQTT topic that the caller may not publish to
+   */
   function checkMqttTopics(principal: Principal, topic: TopicView, records: readonly RecordInput[]): void {
     const guard = hub.access.recordGuard(principal, topic.name);
     if (guard === undefined) return;
-    for (const { key, headers } of records) {
+    for (const record of records) {
+      const { key, headers } = record;
       // A null value counts as an empty one, because it overrides earlier headers.
       const valuesOf = (name: Buffer) =>
         headers
           .filter(({ bytes, nameEnd }) => name.equals(bytes.subarray(0, nameEnd)))
           .map(({ bytes, nameEnd }) => bytes.subarray(nameEnd));
       const hasClientId = valuesOf(CLIENT_ID_HEADER).length > 0;
-      const forbiddenTopic = guard.forbiddenTopic(key, valuesOf(TOPIC_HEADER), hasClientId);
+      const topicHeaders = valuesOf(TOPIC_HEADER);
+      record.isConfined = guard.confines(topicHeaders, hasClientId, valuesOf(RESPONSE_TOPIC_HEADER).at(-1));
+      const forbiddenTopic = guard.forbiddenTopic(key, record.isConfined ? [] : topicHeaders, hasClientId);
       if (forbiddenTopic !== undefined)
         throw auditDenial(hub.access, principal, 'write', 'mqtt', forbiddenTopic);
     }

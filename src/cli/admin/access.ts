@@ -33,6 +33,8 @@ interface ImportOptions extends AdminOptions {
 }
 
 const RULES_PATH = '/api/v1/access/rules';
+const DENIED_ACTION_ADVICE =
+  'set mqtt.denied_action = "drop" so that, as in Mosquitto, a forbidden publish or will does not disconnect its client';
 const RULES_PER_REQUEST = 500;
 const RULE_HEADINGS = ['USER', 'EFFECT', 'OPERATIONS', 'KIND', 'NAME', 'FROM'];
 const HEADINGS = ['ID', ...RULE_HEADINGS, 'SOURCE'];
@@ -184,6 +186,7 @@ async function importRules(
   rejectInvalidLines(file, errors);
   if (rules.length === 0) throw new CommandError(`${file} contains no rules.`);
   for (const { line, message } of warnings) io.err(`${file}:${line}: warning: ${message}\n`);
+  io.err(`${file}: note: ${DENIED_ACTION_ADVICE}\n`);
   if (options.dryRun) return printItems(io, options, rules, RULE_HEADINGS, ruleCells);
   // Deny rules go first, so that an interrupted import never grants more than the file does.
   const orderedRules = ['deny', 'allow'].flatMap((effect) => rules.filter((rule) => rule.effect === effect));

@@ -90,6 +90,7 @@ auth = ["plain"]
 
 [mqtt]
 copied_headers = "ignore"
+denied_action = "drop"
 
 [[user]]
 name = "admin"

@@ -39,6 +39,13 @@ export function createRecordGuard(options: GuardOptions): RecordGuard {
 
   return {
     checksKeys,
+    confines: ([header, ...others], hasClientId, responseTopic) =>
+      header !== undefined &&
+      others.length === 0 &&
+      hasClientId &&
+      responseTopic?.equals(header) !== true &&
+      isIgnoredCopy(mappings, kafkaTopic, header, topicLevelsMax) &&
+      isForbidden(header.toString('utf8')),
     forbiddenTopic(key, topicHeaders, hasClientId = false) {
       // Check even the headers that delivery ignores. The record outlives `mqtt.copied_headers` and the mapping rules,
       // and Kafka consumers may trust any of its headers.

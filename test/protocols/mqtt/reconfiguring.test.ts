@@ -65,6 +65,16 @@ type Key = Exclude<keyof MqttOptions, 'mappings'>;
 const EFFECTS: Readonly<
   Partial<Record<Key, readonly [number | string, (broker: Serving) => Promise<void>]>>
 > = {
+  deniedAction: [
+    'drop',
+    async (broker) => {
+      Object.defineProperty(broker.hub.access, 'enforced', { value: true });
+      Object.assign(broker.hub.access, { allowsMqtt: () => false });
+      const client = await broker.client(4);
+      client.send(message('t'));
+      await client.expect('puback');
+    },
+  ],
   copiedHeaders: [
     'ignore',
     async (broker) => {
