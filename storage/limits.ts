@@ -140,6 +140,10 @@ export const BATCH_INITIAL_BYTES = 1024;
 /** `.cut` files (copies of truncated tails) kept per partition. */
 export const CUT_FILES_MAX = 3;
 
+/** Truncations of a replica whose records are kept, and for how long. */
+export const REPLICA_CUTS_MAX = 10;
+export const REPLICA_CUT_AGE_MAX_MS = 7 * 24 * 3_600_000;
+
 /** Trailing zeros kept in a `.cut` file, since a batch may end in zeros. */
 export const CUT_ZEROS_MAX = 4096;
 

@@ -2,7 +2,7 @@
 import type { MetricSink } from '../../protocols/port/index.ts';
 import { availableSuccessor } from './controller/election.ts';
 import type { NodeContext } from './metadata/context.ts';
-import type { PartitionRecord } from './metadata/records.ts';
+import { divergedReplicas, type PartitionRecord, unverifiedLogOf } from './metadata/records.ts';
 import { hasLiveLeader, type MetadataView } from './metadata/view.ts';
 
 /** Every node reports the counts of the whole cluster, so they remain available without a controller. */
@@ -14,6 +14,7 @@ export function collectHealth({ nodeId, view, metadata, clock }: NodeContext, si
       record.replicas.some((id) => !isInSync(record, id) && !record.adding.includes(id)),
     cluster_under_min_isr_partitions: (record) =>
       record.isr.filter((id) => view.live.has(id)).length < record.minIsr,
+    cluster_diverged_partitions: (record) => divergedReplicas(record).length > 0,
     cluster_led_partitions: (record) => record.leader === nodeId && hasLiveLeader(view, record),
   };
   for (const [name, matches] of Object.entries(counts)) sink.add(name, countPartitions(view, matches));
@@ -29,9 +30,12 @@ export function countCatchingUp({ nodeId, view }: NodeContext): number {
   return countPartitions(view, (record) => {
     if (awaitsTakeover(view, record)) return record.leader === nodeId;
     const { replicas, isr, adding } = record;
+    const awaitsMatch =
+      unverifiedLogOf(record, nodeId) !== undefined && unverifiedLogOf(record, record.leader) === undefined;
     return (
       replicas.includes(nodeId) &&
-      !isr.includes(nodeId) &&
+      (!isr.includes(nodeId) || awaitsMatch) &&
+      !record.diverged?.includes(nodeId) &&
       !adding.includes(nodeId) &&
       hasLiveLeader(view, record)
     );

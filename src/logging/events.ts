@@ -161,12 +161,16 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     ready: 'The hub is ready. Replaces the startup banner when the log format is JSON.',
     'repeats-left-out': 'Repeats of an event were suppressed. Gives their count and the last occurrence.',
     'isr-changed': 'The leader changed the in-sync replicas of a partition.',
+    'replica-ahead-of-leader':
+      'A replica has a longer log than a leader that has restarted, and forces a new election.',
     'replica-checkpoint-failed': 'The high watermarks could not be stored. The next checkpoint retries.',
     'replica-deleted': 'A replica was deleted because it was assigned to other nodes.',
     'replica-failed': 'A replica could not be opened, truncated or deleted, and will be retried.',
     'replica-incomplete': 'A replica may have lost records. It cannot be elected until it has caught up.',
     'replica-reset': 'A replica is corrupt or too far behind, and is copied from the leader again.',
-    'replica-truncated': 'Records that the leader does not have were removed from a replica.',
+    'replica-truncated': 'Records that the leader does not have were moved from a replica to `.cut` files.',
+    'replica-truncation-refused':
+      'A leader lacks committed records. This replica keeps them and does not follow it.',
     'replica-withdrawn':
       'A replica gave up its leadership or left the in-sync replicas after a storage failure.',
     'replication-failed': 'A partition could not be copied to a follower, which will retry.',

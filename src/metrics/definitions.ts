@@ -115,6 +115,9 @@ export const METRICS = {
   cluster_under_min_isr_partitions: gauge(
     'Partitions of the cluster with too few in-sync replicas to commit',
   ),
+  cluster_diverged_partitions: gauge(
+    'Partitions of the cluster with a replica that holds committed records which a leader lacked',
+  ),
   cluster_elections_total: counter('Partition leaders that this node elected as the controller'),
   cluster_evictions_total: counter('Unreachable nodes that this node evicted'),
   cluster_forward_queued_bytes: gauge('MQTT, HTTP and embedded writes that wait for their leaders'),

@@ -27,6 +27,7 @@ export const PARTITION_METADATA_FILES: readonly string[] = [
 const CLEANED_SUFFIX = '.cleaned';
 const SEGMENT_FILE_PATTERN = /^([0-9a-f]{8})-([0-9]{20})\.log$/;
 const CUT_FILE_PATTERN = /^([0-9a-f]{8}-[0-9]{20}\.log)\.([0-9]{1,16})\.cut$/;
+const REPLICA_CUT_FILE_PATTERN = /^[0-9a-f]{8}-[0-9]{20}\.log\.at-([0-9]{1,16})\.cut$/;
 
 interface SegmentName {
   readonly leaderEpoch: number;
@@ -68,6 +69,17 @@ export function isCleanedFileName(name: string): boolean {
 /** The file that preserves the bytes truncated from a segment at `position`. */
 export function cutFileName(segmentName: string, position: number): string {
   return `${segmentName}.${position}.cut`;
+}
+
+/** The file that preserves batches which a replica removed to match its leader. `segmentName` names the first of them. */
+export function replicaCutFileName(segmentName: string, timeMs: number): string {
+  return `${segmentName}.at-${Math.floor(timeMs)}.cut`;
+}
+
+/** The time in a name from {@link replicaCutFileName}, or undefined for other names. */
+export function replicaCutTimeOf(name: string): number | undefined {
+  const match = REPLICA_CUT_FILE_PATTERN.exec(name);
+  return match === null ? undefined : Number(match[1]);
 }
 
 export function parseCutFileName(name: string): (SegmentName & { readonly position: number }) | undefined {

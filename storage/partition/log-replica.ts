@@ -12,6 +12,7 @@ import {
   viewOf,
 } from '../format/frame.ts';
 import { isControlAt } from '../producers/batch-header.ts';
+import type { RecoveredLog } from '../recovery/recovery.ts';
 import { endOfEpoch } from '../segments/leader-epochs.ts';
 import type { Segment } from '../segments/segment.ts';
 import type { LogAppender } from './appender.ts';
@@ -29,6 +30,8 @@ export class LogReplica {
   purgedOffset: number;
   /** Records below this offset are flushed, or written if `flushMessages` is above 1. */
   storedOffset: number;
+  /** Whether recovery removed invalid bytes from the end of the log. */
+  readonly hasCutTail: boolean;
   readonly #log: LogContext;
   readonly #appender: LogAppender;
   readonly #clock: Clock;
@@ -36,11 +39,12 @@ export class LogReplica {
   /** There is at most one, because changes of the log start offset are serialised. */
   #commitWaiter: { readonly offset: number; finish(): void } | undefined;
 
-  constructor(log: LogContext, appender: LogAppender, clock: Clock, purgedOffset: number) {
+  constructor(log: LogContext, appender: LogAppender, clock: Clock, recovered: RecoveredLog) {
     this.#log = log;
     this.#appender = appender;
     this.#clock = clock;
-    this.purgedOffset = purgedOffset;
+    this.purgedOffset = recovered.manifest?.purgedOffset ?? 0;
+    this.hasCutTail = recovered.hasCutTail === true;
     this.storedOffset = appender.logEndOffset;
   }
 

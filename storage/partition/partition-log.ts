@@ -98,9 +98,7 @@ export class PartitionLog implements FlusherHost {
       clampLogConfig(options.config),
       recovered,
     );
-    this.replica =
-      options.replica &&
-      new LogReplica(this.#context, this.#appender, store.clock, recovered.manifest?.purgedOffset ?? 0);
+    this.replica = options.replica && new LogReplica(this.#context, this.#appender, store.clock, recovered);
     this.#metadata = new LogMetadataFiles(store, options.directory, this.#context.background, recovered, {
       replica: this.replica,
       manifest: () => this.#manifest,

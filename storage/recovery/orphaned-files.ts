@@ -2,9 +2,9 @@
 // space.
 import { join } from 'node:path';
 import { errorCodeOf } from '../errors.ts';
-import { isCleanedFileName, parseCutFileName } from '../files/file-names.ts';
+import { isCleanedFileName, parseCutFileName, replicaCutTimeOf } from '../files/file-names.ts';
 import type { Manifest } from '../files/manifest.ts';
-import { CUT_FILES_MAX } from '../limits.ts';
+import { CUT_FILES_MAX, REPLICA_CUT_AGE_MAX_MS, REPLICA_CUTS_MAX } from '../limits.ts';
 import type { Segment } from '../segments/segment.ts';
 import type { StoreContext } from '../store-context.ts';
 
@@ -50,7 +50,7 @@ export async function removeCleanedFiles(
  * Keeps only the newest few `.cut` files, for diagnosis. @param baseOffset files from segments below this are deleted
  */
 export async function removeOldCutFiles(
-  { fileSystem, log }: StoreContext,
+  { fileSystem, log, clock }: StoreContext,
   directory: string,
   names: readonly string[],
   baseOffset: number,
@@ -63,13 +63,19 @@ export async function removeOldCutFiles(
   cutFiles.sort(
     (a, b) => b.leaderEpoch - a.leaderEpoch || b.baseOffset - a.baseOffset || b.position - a.position,
   );
-  for (const [index, cutFile] of cutFiles.entries()) {
-    if (index < CUT_FILES_MAX && cutFile.baseOffset >= baseOffset) continue;
-    const { name } = cutFile;
+  const oldTails = cutFiles.filter((file, index) => index >= CUT_FILES_MAX || file.baseOffset < baseOffset);
+  for (const name of [...oldTails.map(({ name }) => name), ...oldReplicaCuts(names, clock.now())]) {
     try {
       await fileSystem.unlink(join(directory, name));
     } catch (error) {
       log.warn('log.cut-not-removed', { directory, name, error });
     }
   }
+}
+
+/** The files of one truncation share their time, and are kept or removed together. */
+function oldReplicaCuts(names: readonly string[], nowMs: number): string[] {
+  const times = [...new Set(names.flatMap((name) => replicaCutTimeOf(name) ?? []))].sort((a, b) => b - a);
+  const keptFromMs = Math.max(times[REPLICA_CUTS_MAX - 1] ?? 0, nowMs - REPLICA_CUT_AGE_MAX_MS);
+  return names.filter((name) => (replicaCutTimeOf(name) ?? keptFromMs) < keptFromMs);
 }

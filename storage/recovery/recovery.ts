@@ -20,6 +20,8 @@ export interface RecoveredLog {
   readonly checkpointAtEnd: boolean;
   /** Set if flushed data is corrupt. The log then ends before the corruption and is read-only. */
   readonly corrupt: StorageError | undefined;
+  /** See {@link TailResult.isCut}. */
+  readonly hasCutTail?: boolean | undefined;
   readonly producers: ProducerStates | undefined;
   /** Whether producer state was replayed from segments, which makes an early checkpoint worthwhile. */
   readonly producersRebuilt: boolean;
@@ -167,6 +169,7 @@ export async function recoverLog(
     manifest,
     checkpointAtEnd,
     corrupt: tailResult?.corrupt,
+    hasCutTail: tailResult?.isCut,
     producers: await producers.finish(logEndOffset),
     producersRebuilt: producers.isRebuilt,
   };

@@ -30,6 +30,8 @@ export interface TailResult {
   readonly byteSize: number;
   readonly endOffset: number;
   readonly corrupt: StorageError | undefined;
+  /** Whether invalid bytes were removed. A torn write cannot be told from damage to the newest records. */
+  readonly isCut?: boolean;
 }
 
 interface BatchBoundary {
@@ -89,13 +91,14 @@ export async function recoverNewestSegment(
       store.log.error('log.damaged', { path, position: byteSize, offset });
       return { byteSize, endOffset: offset, corrupt: new StorageError('corrupt', message) };
     }
-    if (byteSize < file.byteSize) await truncateTail(store, newest, handle, { position: byteSize, offset });
+    const hadData =
+      byteSize < file.byteSize && (await truncateTail(store, newest, handle, { position: byteSize, offset }));
     // At most UNFLUSHED_LOG_BYTES_MAX, or one larger batch, was written after the last successful flush.
     const unflushedStart = Math.min(scan.position, byteSize - UNFLUSHED_LOG_BYTES_MAX);
     // Another epoch's segment is never written on a shared volume. Its manifest excludes a failed flush instead.
     if (!store.volume) await rewrite(store, path, handle, Math.max(start.position, unflushedStart), byteSize);
     await handle.datasync();
-    return { byteSize, endOffset: offset, corrupt: undefined };
+    return { byteSize, endOffset: offset, corrupt: undefined, isCut: hadData && byteSize < end };
   } finally {
     await handle.close();
   }
@@ -201,13 +204,13 @@ async function validBatchFollows(
   return false;
 }
 
-/** Backs up the tail and truncates it, even if the backup fails. Preallocated zeros are not backed up. */
+/** Backs up the tail and truncates it, even if the backup fails. Returns false if it was only preallocated zeros. */
 async function truncateTail(
   store: StoreContext,
   { directory, file, durableOffset }: NewestFile,
   handle: OpenFile,
   { position, offset }: BatchBoundary,
-): Promise<void> {
+): Promise<boolean> {
   const nonZeroEnd = await endOfNonZeroBytes(handle, position, file.byteSize);
   const isPreallocated = nonZeroEnd === position && offset >= durableOffset;
   const cutBytes = isPreallocated ? 0 : Math.min(nonZeroEnd + CUT_ZEROS_MAX, file.byteSize) - position;
@@ -221,7 +224,7 @@ async function truncateTail(
   }
   await handle.truncate(position);
   await handle.datasync();
-  if (isPreallocated) return;
+  if (isPreallocated) return false;
   await store.fileSystem.syncDirectory(directory);
   store.counters.cutBytes += cutBytes;
   store.log.warn('log.tail-cut', {
@@ -232,6 +235,7 @@ async function truncateTail(
     logEndOffset: offset,
     keptAs: backupName,
   });
+  return true;
 }
 
 /**

@@ -9,6 +9,8 @@ import {
   LEADER_EPOCHS_FILE,
   PRODUCER_SNAPSHOT_FILE,
   parseSegmentFileName,
+  replicaCutFileName,
+  segmentFileName,
 } from '../files/file-names.ts';
 import type { FileSystem, OpenFile } from '../files/file-system.ts';
 import {
@@ -24,6 +26,7 @@ import { clearLogs, OffsetIndex } from '../indexes/offset-index.ts';
 import type { LogStore, PartitionOptions } from '../log-store.ts';
 import type { PartitionLog } from '../partition/partition-log.ts';
 import { readProducerSnapshot } from '../producers/snapshot.ts';
+import { backUpRange } from '../recovery/tail-recovery.ts';
 import { BatchScan } from '../segments/batch-scan.ts';
 import type { Segment } from '../segments/segment.ts';
 import type { StoreContext } from '../store-context.ts';
@@ -40,13 +43,16 @@ export async function replicaExists(store: LogStore, name: ReplicaName): Promise
   }
 }
 
-/** Closes the log and removes every batch that ends above `offset`. The caller reopens it, even after an error. */
+/**
+ * Closes the log and moves every batch that ends above `offset` to `.cut` files, whose names it returns. The caller
+ * reopens the log, even after an error.
+ */
 export async function truncateReplica(
   store: LogStore,
   name: ReplicaName,
   log: PartitionLog,
   offset: number,
-): Promise<void> {
+): Promise<string[]> {
   const { context } = store;
   const { fileSystem } = context;
   const directory = directoryOf(store, name);
@@ -67,28 +73,40 @@ export async function truncateReplica(
   // Rows that reappeared after a power failure could describe other batches at the same positions.
   await context.index.sync?.();
   await rewindMetadata(fileSystem, directory, endOffset, end);
-  await removeSegments(context, directory, last?.baseOffset ?? -1);
+  const nowMs = context.clock.now();
+  const keptAs = await removeSegments(context, directory, last?.baseOffset ?? -1, { fromOffset: 0, nowMs });
   if (last === undefined || end === undefined) {
     const { leaderEpoch } = log;
     const manifest = { leaderEpoch, highWatermark: offset, logStartOffset: offset, purgedOffset };
     await writeManifest(fileSystem, directory, manifest, 'durable');
   } else if (end.bytePosition < last.byteSize) {
+    const cutName = replicaCutFileName(segmentFileName(last.leaderEpoch, endOffset), nowMs);
     await withFile(fileSystem, last.path, async (file) => {
-      await file.truncate(end.bytePosition);
+      const { bytePosition } = end;
+      await backUpRange(context, join(directory, cutName), file, bytePosition, last.byteSize - bytePosition);
+      await fileSystem.syncDirectory(directory);
+      await file.truncate(bytePosition);
       await file.datasync();
     });
+    keptAs.unshift(cutName);
   }
+  return keptAs;
 }
 
-/** Empties a closed log, which may be corrupt, so that it continues at `logStartOffset`. */
+/**
+ * Empties a closed log, which may be corrupt, so that it continues at `logStartOffset`.
+ * @param keepFromOffset the segments from the one with this offset become `.cut` files, whose names are returned
+ */
 export async function resetReplica(
   store: LogStore,
   name: ReplicaName,
   start: { readonly leaderEpoch: number; readonly logStartOffset: number; readonly purgedOffset: number },
-): Promise<void> {
-  await removeRecords(store, name);
+  keepFromOffset = Number.POSITIVE_INFINITY,
+): Promise<string[]> {
+  const keptAs = await removeRecords(store, name, keepFromOffset);
   const manifest = { ...start, highWatermark: start.logStartOffset };
   await writeManifest(store.context.fileSystem, directoryOf(store, name), manifest, 'durable');
+  return keptAs;
 }
 
 /** Deletes a closed log, if it exists. */
@@ -96,7 +114,7 @@ export async function deleteReplica(store: LogStore, name: ReplicaName): Promise
   if (!(await replicaExists(store, name))) return;
   const { fileSystem } = store.context;
   const directory = directoryOf(store, name);
-  await removeRecords(store, name);
+  await removeRecords(store, name, Number.POSITIVE_INFINITY);
   await fileSystem.removeTree(directory);
   await fileSystem.syncDirectory(dirname(directory));
 }
@@ -105,14 +123,14 @@ function directoryOf(store: LogStore, { topic, partition }: ReplicaName): string
   return store.topicDirectories.partitionDirectory(topic, partition);
 }
 
-async function removeRecords(store: LogStore, name: ReplicaName): Promise<void> {
+async function removeRecords(store: LogStore, name: ReplicaName, fromOffset: number): Promise<string[]> {
   const { context } = store;
   const directory = directoryOf(store, name);
   await context.journal.release(name);
   await clearLogs(context.index, name.logId, name.logId);
   await context.index.sync?.();
   await rewindMetadata(context.fileSystem, directory, 0, undefined);
-  await removeSegments(context, directory, -1);
+  return removeSegments(context, directory, -1, { fromOffset, nowMs: context.clock.now() });
 }
 
 /** Finds the end of the segment's last batch that lies entirely below `offset`. */
@@ -194,21 +212,29 @@ async function rewindMetadata(
   await fileSystem.syncDirectory(directory);
 }
 
-/** Removes the segment files that start above `baseOffset`, each durably before the next, so that no hole can appear. */
+/**
+ * Removes the segment files that start above `baseOffset`, each durably before the next, so that no hole can appear.
+ * Those from the one with `keep.fromOffset` are renamed instead. Returns their new names, in offset order.
+ */
 async function removeSegments(
   { fileSystem, files }: StoreContext,
   directory: string,
   baseOffset: number,
-): Promise<void> {
-  const names = (await fileSystem.readdir(directory)).filter(
-    (name) => (parseSegmentFileName(name)?.baseOffset ?? -1) > baseOffset,
-  );
+  keep: { readonly fromOffset: number; readonly nowMs: number },
+): Promise<string[]> {
+  const baseOf = (name: string) => parseSegmentFileName(name)?.baseOffset ?? -1;
+  const names = (await fileSystem.readdir(directory)).filter((name) => baseOf(name) > baseOffset);
+  const keptAs: string[] = [];
+  let isKept = Number.isFinite(keep.fromOffset);
   for (const name of names.sort().reverse()) {
     const path = join(directory, name);
-    await fileSystem.unlink(path);
+    if (isKept) keptAs.unshift(replicaCutFileName(name, keep.nowMs));
+    await (isKept ? fileSystem.rename(path, join(directory, keptAs[0]!)) : fileSystem.unlink(path));
+    isKept &&= baseOf(name) > keep.fromOffset;
     files.drop(path);
     await fileSystem.syncDirectory(directory);
   }
+  return keptAs;
 }
 
 async function withFile<Result>(

@@ -89,9 +89,7 @@ async function runRounds(
   const { random, clock } = world;
   // A few kinds per history repeat and combine more often than a choice from all of them would.
   const kinds = faults ?? [
-    ...Array.from({ length: FAULT_KINDS }, () =>
-      random.pick(Object.keys(world.volume ? VOLUME_FAULTS : FAULTS)),
-    ),
+    ...Array.from({ length: FAULT_KINDS }, () => random.pick(Object.keys(faultsOf(world)))),
     ...(world.volume ? [FILE_OPERATION_PAUSE, FILE_OPERATION_PAUSE] : []),
   ];
   const overlap = random.pick([0.4, 0.8]);

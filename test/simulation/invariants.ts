@@ -1,7 +1,12 @@
 // The replication invariants, checked at every change of a partition record and every advance of a high watermark.
 import assert from 'node:assert/strict';
 import type { Partition, TopicView } from '../../protocols/port/index.ts';
-import { NO_LEADER, type PartitionRecord, partitionKey } from '../../src/cluster/metadata/records.ts';
+import {
+  NO_LEADER,
+  type PartitionRecord,
+  partitionKey,
+  unverifiedLogOf,
+} from '../../src/cluster/metadata/records.ts';
 import {
   BATCH_CHECKSUM_AT,
   BATCH_LEADER_EPOCH_AT,
@@ -96,7 +101,7 @@ export class Invariants {
     }
   }
 
-  /** Every registered member of the ISR and ELR has flushed all committed records. */
+  /** Every registered and verified member of the ISR and ELR has flushed all committed records. */
   #checkCandidates(key: string): void {
     const ledger = this.#ledgers.get(key);
     const record = this.#world.records.get(key);
@@ -106,6 +111,7 @@ export class Invariants {
       const log = topic?.partitions[ledger.partition]?.log;
       if (log === undefined || log.failed !== undefined || log.flushedOffset >= ledger.endOffset) continue;
       if (log.config.flushMessages > 1) continue;
+      if (unverifiedLogOf(record, nodeId) !== undefined) continue;
       throw new Error(
         `node ${nodeId} can be elected for ${log.name} with ${log.flushedOffset} of ${ledger.endOffset} committed records`,
       );

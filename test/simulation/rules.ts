@@ -169,6 +169,46 @@ export const RULES: Readonly<Record<string, SafetyRule>> = {
     ],
   },
 
+  // Restarted replicas
+  'restarted-log-is-unverified': {
+    workload: 'producers',
+    faults: ['stale-disk'],
+    edits: [
+      ['src/cluster/replication/local-log.ts', 'this.#isInherited || log.replica!.hasCutTail', 'false'],
+    ],
+  },
+  'unverified-log-is-compared': {
+    schedule: 'stale-disk-with-peer',
+    edits: [['src/cluster/controller/election.ts', 'return record.unverified ?', 'return false ?']],
+  },
+  'cut-tail-awaits-peer': {
+    schedule: 'flipped-newest-record',
+    edits: [['storage/recovery/recovery.ts', 'hasCutTail: tailResult?.isCut,', '']],
+  },
+  'cut-tails-await-intact-log': {
+    schedule: 'two-flipped-newest-records',
+    edits: [['src/cluster/controller/unverified-election.ts', '(isCompared && hasUncutLog)', 'isCompared']],
+  },
+  'unverified-leader-takes-no-writes': {
+    schedule: 'stale-disk-alone',
+    edits: [['src/cluster/replication/leader.ts', 'needsMinIsr || isUnverified', 'needsMinIsr']],
+  },
+  'longer-candidate-deposes-leader': {
+    schedule: 'stale-disk-alone',
+    edits: [['src/cluster/replication/verification-changes.ts', 'return isLonger ?', 'return false ?']],
+  },
+  'truncation-stops-at-high-watermark': {
+    schedule: 'stale-disk-with-former-member',
+    edits: [['src/cluster/replication/verification-changes.ts', 'offset < log.highWatermark', 'false']],
+  },
+  'last-copy-is-kept': {
+    schedule: 'stale-disk-alone',
+    edits: [
+      ['src/cluster/replication/verification-changes.ts', 'return isLonger ?', 'return false ?'],
+      ['storage/replica/truncation.ts', 'bytePosition, last.byteSize - bytePosition', 'bytePosition, 0'],
+    ],
+  },
+
   // Elections and fencing
   'follower-needs-same-epoch': {
     schedule: 'unnoticed-reelection',
@@ -215,7 +255,14 @@ export const RULES: Readonly<Record<string, SafetyRule>> = {
   },
   'leader-needs-its-broker-epoch': {
     schedule: 'leader-reboots-without-sent-batch',
-    edits: [['src/cluster/replication/replica.ts', '&& record.leaderBrokerEpoch === brokerEpoch', '']],
+    edits: [
+      ['src/cluster/replication/replica.ts', '&& record.leaderBrokerEpoch === brokerEpoch', ''],
+      [
+        'src/cluster/replication/verification-changes.ts',
+        'leader: record.leader === nodeId ? NO_LEADER : record.leader,',
+        '',
+      ],
+    ],
   },
   'epoch-is-led-once': {
     schedule: 'leader-reopens-without-sent-batch',

@@ -196,7 +196,8 @@ export class World {
     for (const source of this.node(1)
       .process!.member.hub.topics.list()
       .flatMap(({ partitions }) => partitions)) {
-      const { leader: leaderId, isr, replicas, adding, removing } = this.recordOf(source);
+      const { leader: leaderId, isr, replicas, adding, removing, unverified } = this.recordOf(source);
+      if (unverified !== undefined) return `${source.name} has an unverified replica`;
       const copies = this.replicasOf(source);
       const leader = copies.get(leaderId);
       if (!leader?.isLeader) return `${source.name} has no leader`;

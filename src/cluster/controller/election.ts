@@ -1,9 +1,14 @@
 // The rules for choosing a partition's leader. Each function returns its argument if nothing changes.
-import { NO_LEADER, outdateUncertain, type PartitionRecord } from '../metadata/records.ts';
+import { NO_LEADER, outdateUncertain, type PartitionRecord, unverifiedLogOf } from '../metadata/records.ts';
 import { hasLiveLeader, isAvailable, isDraining, type Membership } from '../metadata/view.ts';
+import { longestUnverified } from './unverified-election.ts';
 
 /** Replaces a leader whose broker epoch has ended, or that has resigned or is draining. */
-export function electIfNeeded(record: PartitionRecord, membership: Membership): PartitionRecord {
+export function electIfNeeded(
+  record: PartitionRecord,
+  membership: Membership,
+  hasWaited = false,
+): PartitionRecord {
   if (hasLiveLeader(membership, record)) {
     const successor = isDraining(membership, record.leader)
       ? availableSuccessor(record, membership)
@@ -12,16 +17,17 @@ export function electIfNeeded(record: PartitionRecord, membership: Membership): 
   }
   // Only members of the ISR and ELR are known to hold every committed record.
   const winner =
-    bestCandidate(record, record.isr, membership) ?? bestCandidate(record, record.elr, membership);
+    bestCandidate(record, verified(record, record.isr), membership) ??
+    bestCandidate(record, verified(record, record.elr), membership) ??
+    longestUnverified(record, membership, hasWaited);
   if (winner !== undefined) return withLeader(record, winner, membership);
   return record.leader === NO_LEADER ? record : withLeader(record, NO_LEADER, membership);
 }
 
 /** The first in-sync replica that is live and not draining. On a shared volume, every node is in sync. */
-export function availableSuccessor(
-  { replicas, isr, preferredLeader = replicas[0]! }: PartitionRecord,
-  membership: Membership,
-): number | undefined {
+export function availableSuccessor(record: PartitionRecord, membership: Membership): number | undefined {
+  const { replicas, preferredLeader = replicas[0]! } = record;
+  const isr = verified(record, record.isr);
   if (membership.isSharedVolume)
     return [preferredLeader, ...membership.live.keys()].find((nodeId) => isAvailable(membership, nodeId));
   return replicas.find((nodeId) => isr.includes(nodeId) && isAvailable(membership, nodeId));
@@ -57,12 +63,16 @@ export function withMinIsr(record: PartitionRecord, minIsr: number): PartitionRe
   return outdateUncertain({ ...record, minIsr, elr: record.isr.length >= minIsr ? [] : record.elr });
 }
 
-/** Makes one replica's log the partition's history. The others truncate to it. */
+/** Makes one replica's log the partition's history. The others truncate to it, even below their high watermarks. */
 export function withSoleCandidate(
-  { uncertain: _, ...record }: PartitionRecord,
+  { uncertain: _, unverified: _unverified, diverged: _diverged, ...record }: PartitionRecord,
   nodeId: number,
 ): PartitionRecord {
-  return { ...record, isr: [nodeId], elr: [] };
+  return { ...record, isr: [nodeId], elr: [], acceptedLoss: record.replicas.filter((id) => id !== nodeId) };
+}
+
+function verified(record: PartitionRecord, members: readonly number[]): readonly number[] {
+  return record.unverified ? members.filter((id) => unverifiedLogOf(record, id) === undefined) : members;
 }
 
 function bestCandidate(

@@ -14,6 +14,7 @@ import type { Metadata, Stored } from '../metadata/view.ts';
 import { electIfNeeded, electPreferred, withMinIsr } from './election.ts';
 import { minIsrOf } from './placement.ts';
 import { completeReassignment, grow } from './reassignment.ts';
+import { ABSENT_CANDIDATE_WAIT_MS } from './unverified-election.ts';
 import { nextVolumeRecord } from './volume-election.ts';
 
 /** How long a partition's record must be unchanged before leadership returns to its preferred replica. */
@@ -61,6 +62,8 @@ export function plan(metadata: Metadata, defaultConfig: ConfigValues, nowMs: num
       const minIsrFor = (replicas: number) =>
         (minIsrs[replicas] ??= minIsrOf(topic, defaultConfig, replicas));
       let value = nextRecord(before.value, topic, partition, minIsrFor, metadata);
+      if (value === before.value && value.leader === NO_LEADER && value.unverified !== undefined)
+        value = electIfNeeded(value, metadata, isDue(before.seenAtMs + ABSENT_CANDIDATE_WAIT_MS));
       if (value === before.value) {
         const preferred = electPreferred(value, metadata);
         if (preferred !== value && isDue(before.seenAtMs + PREFERRED_LEADER_DELAY_MS)) value = preferred;

@@ -25,6 +25,12 @@ export interface PartitionRecord {
   readonly removing: readonly number[];
   /** Former candidates that may have lost unflushed records. If no other is left, the longest log becomes the ISR. */
   readonly uncertain?: readonly UncertainReplica[];
+  /** Candidates that have restarted, and whose logs have not been found to agree with the others since. */
+  readonly unverified?: readonly UnverifiedLog[];
+  /** Replicas that refuse to follow, because they hold committed records that a leader lacks. */
+  readonly diverged?: readonly number[];
+  /** Replicas that an operator has allowed to discard committed records, until they have matched a leader. */
+  readonly acceptedLoss?: readonly number[];
   /** Shared volume: the last leader epoch whose takeover was completed. */
   readonly activeEpoch?: number;
   /** Shared volume, where `replicas` holds only the latest leader. The controller chooses it unless `isPinned`. */
@@ -38,6 +44,22 @@ export interface UncertainReplica {
   readonly nodeId: number;
   readonly lastEpoch: number;
   readonly logEndOffset: number;
+}
+
+export interface UnverifiedLog {
+  readonly nodeId: number;
+  readonly lastEpoch: number;
+  readonly logEndOffset: number;
+  /** Set if recovery removed invalid bytes from its end. */
+  readonly hasCutTail?: true;
+}
+
+export function unverifiedLogOf({ unverified }: PartitionRecord, nodeId: number): UnverifiedLog | undefined {
+  return unverified?.find((log) => log.nodeId === nodeId);
+}
+
+export function divergedReplicas({ diverged = [], replicas }: PartitionRecord): number[] {
+  return diverged.filter((nodeId) => replicas.includes(nodeId));
 }
 
 /** Clears `isCurrent` if the ISR is large enough to commit. Apply it wherever the ELR is cleared. */

@@ -2,7 +2,7 @@
 import type { Election, PartitionName, Peers } from '../../../protocols/port/index.ts';
 import type { HubTopics } from '../../hub/topics/topics.ts';
 import { electIfNeeded, electPreferred, withLeader, withSoleCandidate } from '../controller/election.ts';
-import { longestLog, type PartitionRecord } from '../metadata/records.ts';
+import { divergedReplicas, longestLog, type PartitionRecord } from '../metadata/records.ts';
 import { hasLiveLeader, type MetadataView } from '../metadata/view.ts';
 import { nameOf, type PartitionDecision, refuse } from './changes.ts';
 
@@ -44,10 +44,12 @@ export async function decideUnclean(
   record: PartitionRecord,
 ): Promise<PartitionDecision<Election>> {
   const name = nameOf({ topic, partition });
-  if (view.isSharedVolume || hasLiveLeader(view, electIfNeeded(record, view)))
+  const diverged = divergedReplicas(record);
+  const keepsLeader = diverged.length > 0 && hasLiveLeader(view, record);
+  if (view.isSharedVolume || (!keepsLeader && hasLiveLeader(view, electIfNeeded(record, view))))
     return refuse('not-needed', `${name} needs no recovery: a live node has all its committed records`);
   const request = { topicId: view.topics.get(topic)!.value.topicId, partition };
-  const nodeIds = record.replicas.filter((nodeId) => view.live.has(nodeId));
+  const nodeIds = keepsLeader ? [record.leader] : record.replicas.filter((nodeId) => view.live.has(nodeId));
   const answers = await Promise.all(
     nodeIds.map((nodeId) =>
       peers.request<LogEndRequest, LogEndReply>(nodeId, LOG_END_METHOD, request, LOG_END_TIMEOUT_MS),
@@ -63,14 +65,18 @@ export async function decideUnclean(
       );
     if (answer.reply !== null) logs.push({ nodeId, ...answer.reply });
   }
-  const winner = longestLog(logs);
+  // The leader that a diverged replica refused can have a higher epoch, but lacks committed records.
+  const winner = longestLog(logs.filter(({ nodeId }) => diverged.includes(nodeId))) ?? longestLog(logs);
   if (winner === undefined)
     return refuse(
       'no-candidate',
       `no replica of ${name} is usable; start one of its nodes (${record.replicas.join(', ')}), with an empty data directory if its disk is lost`,
     );
+  const accepted = keepsLeader
+    ? { ...record, acceptedLoss: [...new Set([...(record.acceptedLoss ?? []), ...diverged])] }
+    : withSoleCandidate(record, winner.nodeId);
   return {
-    record: withLeader(withSoleCandidate(record, winner.nodeId), winner.nodeId, view),
+    record: withLeader(accepted, winner.nodeId, view),
     result: { topic, partition, leader: winner.nodeId, logEnd: winner.logEndOffset },
   };
 }

@@ -27,6 +27,7 @@ export class Follower implements StreamReceiver {
   #isRequested = false;
   /** The latest message of the stream. Until there is one, the log may have diverged from the leader's. */
   #latest: Data | undefined;
+  #epochStartOffset = 0;
   #isMovingStart = false;
   #retryTimer: Timer | undefined;
   #startTimer: Timer | undefined;
@@ -45,6 +46,11 @@ export class Follower implements StreamReceiver {
     this.log = log;
     this.leaderEpoch = stored.value.leaderEpoch;
     this.#openStream();
+  }
+
+  /** Whether the log has been matched with the leader's, and holds everything that earlier leaders may have committed. */
+  get hasReachedEpochStart(): boolean {
+    return this.#latest !== undefined && this.log.replica!.storedOffset >= this.#epochStartOffset;
   }
 
   /** Nothing more is appended or acknowledged in this epoch, which keeps a deposed leader from committing. */
@@ -123,6 +129,7 @@ export class Follower implements StreamReceiver {
     this.#context.counters.receivedBytes += batches.length;
     if (replica.hasUnflushedMarker) void log.flush().then(() => this.#acknowledge());
     if (data.barrier !== this.#latest?.barrier) this.#acknowledge();
+    if (this.#latest === undefined) this.#epochStartOffset = data.epochStartOffset ?? data.highWatermark;
     this.#latest = data;
     this.#copyOffsets();
   }

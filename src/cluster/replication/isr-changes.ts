@@ -22,14 +22,17 @@ export function withIsr(
   incomplete: readonly number[],
 ): PartitionRecord {
   const former = [...record.elr, ...record.isr].filter((id) => !isr.includes(id) && !incomplete.includes(id));
-  const { uncertain = [], ...fields } = record;
+  const elr = isr.length >= record.minIsr ? [] : former;
+  const { uncertain = [], unverified = [], ...fields } = record;
+  const stillUnverified = unverified.filter(({ nodeId }) => isr.includes(nodeId) || elr.includes(nodeId));
   const stillUncertain = uncertain.filter(
     ({ nodeId }) => !isr.includes(nodeId) && record.replicas.includes(nodeId),
   );
   return outdateUncertain({
     ...fields,
     isr,
-    elr: isr.length >= record.minIsr ? [] : former,
+    elr,
+    ...(stillUnverified.length === 0 ? {} : { unverified: stillUnverified }),
     ...(stillUncertain.length === 0 ? {} : { uncertain: stillUncertain }),
   });
 }

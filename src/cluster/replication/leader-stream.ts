@@ -139,6 +139,7 @@ export class LeaderStream implements FollowerStream {
     const { highWatermark, logStartOffset, markedEnd } = log;
     const byteLength = range === undefined ? 0 : range.end - range.start;
     const offset = this.sentOffset;
+    const isFirst = this.#lastSent === undefined;
     this.#lastSent = {
       type: 'data',
       stream: this.id,
@@ -155,7 +156,8 @@ export class LeaderStream implements FollowerStream {
       this.#link.windowBytes += byteLength;
       if (this.#isCatchingUp) this.#link.catchUpRate.spend(byteLength, this.#isMove);
     }
-    this.#link.send(this.#lastSent, range);
+    const { epochStartOffset } = this.#leader;
+    this.#link.send(isFirst ? { ...this.#lastSent, epochStartOffset } : this.#lastSent, range);
   }
 
   #releaseWindow(offset: number): void {

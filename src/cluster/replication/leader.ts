@@ -4,7 +4,7 @@ import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { PartitionLog } from '../../../storage/index.ts';
 import type { Leadership } from '../../hub/leadership.ts';
 import { toAppendRejection } from '../../hub/storage-errors.ts';
-import { liveKey, type PartitionRecord } from '../metadata/records.ts';
+import { liveKey, type PartitionRecord, unverifiedLogOf } from '../metadata/records.ts';
 import { COMMITTED, CommitWaiters } from './commit-waiters.ts';
 import { Confirmations } from './confirmations.ts';
 import { healthyBrokerEpoch, type ReplicationContext } from './context.ts';
@@ -123,7 +123,10 @@ export class Leader implements Leadership {
     // The batch would be acknowledged, withheld from the successor and then truncated.
     if (!needsMinIsr && this.#handoverOffset !== undefined)
       return { refused: 'not-leader', message: `this node is handing over ${this.log.name}` };
-    return needsMinIsr && !this.hasMinIsr ? this.#belowMinIsr('not-enough-replicas') : undefined;
+    if (this.hasMinIsr) return undefined;
+    // A batch of this epoch would make an incomplete log look like the longest.
+    const isUnverified = unverifiedLogOf(this.record, this.#context.host.nodeId) !== undefined;
+    return needsMinIsr || isUnverified ? this.#belowMinIsr('not-enough-replicas') : undefined;
   }
 
   whenCommitted(

@@ -13,8 +13,16 @@ import type { Reset } from './messages.ts';
  * - `new-disk`, `missing`, `short`, `corrupt`: flushed records may be gone.
  * - `unflushed`: records that were acknowledged before their flush may be gone.
  * - `not-created`: there is no log and no sign that it had records.
+ * - `unverified`: only another replica can show a loss, because the disk may be an old snapshot or a cut tail damage.
  */
-export type DataLoss = 'new-disk' | 'missing' | 'short' | 'corrupt' | 'unflushed' | 'not-created';
+export type DataLoss =
+  | 'new-disk'
+  | 'missing'
+  | 'short'
+  | 'corrupt'
+  | 'unflushed'
+  | 'not-created'
+  | 'unverified';
 
 export type ReplicaName = Omit<PartitionOptions, 'leaderEpoch' | 'config'>;
 
@@ -85,7 +93,8 @@ export class LocalLog {
     if (log.logEndOffset < highWatermark) return 'short';
     const bootId = this.#isInherited ? checkpoint.get(this.name.logId)?.unflushedInBoot : undefined;
     const hasRebooted = bootId !== undefined && bootId !== host.bootId;
-    return hasRebooted || this.#hasLostUnflushed ? 'unflushed' : undefined;
+    if (hasRebooted || this.#hasLostUnflushed) return 'unflushed';
+    return this.#isInherited || log.replica!.hasCutTail ? 'unverified' : undefined;
   }
 
   /** Updates the checkpoint in memory. @param isFinal whether the log will acknowledge nothing more */
@@ -124,24 +133,30 @@ export class LocalLog {
   async truncate(offset: number): Promise<void> {
     const { host, logChanges, counters } = this.#context;
     const log = this.log!;
-    host.log.info('replica-truncated', { partition: log.name, logEndOffset: log.logEndOffset, offset });
+    const { name: partition, logEndOffset, highWatermark, directory } = log;
     counters.truncations++;
     await this.close();
     await this.#lowerCheckpoint(offset);
-    await logChanges.run(() => truncateReplica(host.store, this.name, log, offset));
+    const keptAs = await logChanges.run(() => truncateReplica(host.store, this.name, log, offset));
+    const level = offset < highWatermark ? 'warn' : 'info';
+    host.log[level]('replica-truncated', { partition, logEndOffset, offset, directory, keptAs });
   }
 
   /** Leaves the log closed. */
-  async reset({ logStartOffset, purgedOffset }: Reset): Promise<void> {
+  async reset({ logStartOffset, purgedOffset, logEndOffset: leaderEndOffset }: Reset): Promise<void> {
     const { host, logChanges, counters } = this.#context;
-    const { name, leaderEpoch, logEndOffset } = this.log!;
-    host.log.info('replica-reset', { partition: name, logEndOffset, logStartOffset });
+    const { name, leaderEpoch, logEndOffset, highWatermark, failed, directory } = this.log!;
+    // The leader may lack the records above this offset. A corrupt log has more of them than it can read.
+    const uncertainOffset = Math.min(highWatermark, leaderEndOffset ?? highWatermark);
+    const hasOwnRecords = failed !== undefined || logEndOffset > Math.max(uncertainOffset, logStartOffset);
+    const keepFromOffset = hasOwnRecords ? uncertainOffset : undefined;
     counters.resets++;
     await this.close();
     await this.#lowerCheckpoint(0);
-    await logChanges.run(() =>
-      resetReplica(host.store, this.name, { leaderEpoch, logStartOffset, purgedOffset }),
+    const keptAs = await logChanges.run(() =>
+      resetReplica(host.store, this.name, { leaderEpoch, logStartOffset, purgedOffset }, keepFromOffset),
     );
+    host.log.info('replica-reset', { partition: name, logEndOffset, logStartOffset, directory, keptAs });
   }
 
   async delete(): Promise<void> {

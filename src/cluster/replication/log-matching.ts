@@ -14,7 +14,13 @@ export function findMismatch(
   const replica = log.replica!;
   const { logStartOffset } = log;
   const { stream, logEndOffset } = open;
-  const reset: Reset = { type: 'reset', stream, logStartOffset, purgedOffset: replica.purgedOffset };
+  const reset: Reset = {
+    type: 'reset',
+    stream,
+    logStartOffset,
+    purgedOffset: replica.purgedOffset,
+    logEndOffset: log.logEndOffset,
+  };
   if (open.isCorrupt || !canContinueAt(log, logEndOffset, open.purgedOffset)) return reset;
   if (open.lastEpoch < 0) return logEndOffset > replica.sealedEndOffset ? reset : undefined;
   const end = replica.endOfEpoch(open.lastEpoch);

@@ -46,6 +46,8 @@ export interface Data {
   readonly logStartOffset: number;
   readonly markedEnd: number;
   readonly barrier: number;
+  /** The leader's log end when it was elected. Only in a stream's first message, and absent before 0.3.0. */
+  readonly epochStartOffset?: number;
 }
 
 /** Ends the stream with the leader's greatest epoch up to the follower's last, or -1, and that epoch's end. */
@@ -62,6 +64,8 @@ export interface Reset {
   readonly stream: number;
   readonly logStartOffset: number;
   readonly purgedOffset: number;
+  /** The leader's log end. Absent before 0.3.0. */
+  readonly logEndOffset?: number;
 }
 
 export type FollowerMessage = Open | Ack | Close;
@@ -105,8 +109,19 @@ function isFollowerMessage(message: Frame[number]): message is FollowerMessage {
 function isLeaderMessage(message: Frame[number]): message is LeaderMessage {
   if (!isCount(message.stream)) return false;
   if (message.type === 'diverged') return isEpoch(message.leaderEpoch) && isCount(message.endOffset);
-  if (message.type === 'reset') return isCount(message.logStartOffset) && isCount(message.purgedOffset);
+  if (message.type === 'reset')
+    return [message.logStartOffset, message.purgedOffset, message.logEndOffset ?? 0].every(isCount);
   if (message.type !== 'data') return message.type === 'close';
-  const { offset, byteLength, highWatermark, logStartOffset, markedEnd, barrier } = message;
-  return [offset, byteLength, highWatermark, logStartOffset, markedEnd, barrier].every(isCount);
+  const {
+    offset,
+    byteLength,
+    highWatermark,
+    logStartOffset,
+    markedEnd,
+    barrier,
+    epochStartOffset = 0,
+  } = message;
+  return [offset, byteLength, highWatermark, logStartOffset, markedEnd, barrier, epochStartOffset].every(
+    isCount,
+  );
 }

@@ -12,8 +12,10 @@ import { afterDataLoss, isCandidate, withoutMember } from './isr-changes.ts';
 import { Leader, type LeaderOwner } from './leader.ts';
 import { REOPEN_DELAY_MAX_MS, RETRY_DELAY_MS } from './limits.ts';
 import { type DataLoss, hasUnflushedAcks, type LocalLog } from './local-log.ts';
+import { LogVerifier } from './log-verifier.ts';
 import type { Reset } from './messages.ts';
 import type { StoredRecord } from './record-writer.ts';
+import { withUnverified } from './verification-changes.ts';
 
 export interface ReplicaOwner {
   linkTo(leaderId: number): FollowerLink;
@@ -29,6 +31,7 @@ export class Replica implements LeaderOwner, FollowerOwner {
   readonly local: LocalLog;
   readonly #context: ReplicationContext;
   readonly #owner: ReplicaOwner;
+  readonly #verifier: LogVerifier;
   #role: Leader | Follower | undefined;
   /** An epoch is led only once: a reopened log may have lost batches that followers hold. */
   #lastLedEpoch = -1;
@@ -51,6 +54,7 @@ export class Replica implements LeaderOwner, FollowerOwner {
     this.local = local;
     this.#context = context;
     this.#owner = owner;
+    this.#verifier = new LogVerifier(context, () => this.reconcile());
   }
 
   get leader(): Leader | undefined {
@@ -74,6 +78,7 @@ export class Replica implements LeaderOwner, FollowerOwner {
     this.#retryTimer?.cancel();
     this.#withdrawalTimer?.cancel();
     this.#interrupt?.();
+    this.#verifier.stop();
     this.#endRole();
     await this.#task;
   }
@@ -92,6 +97,7 @@ export class Replica implements LeaderOwner, FollowerOwner {
       else if (!isAssigned && this.local.mayExist) this.#run(() => this.local.delete());
     }
     this.#applyRole(stored);
+    this.#verifier.update(stored, this.#role);
     // While a log is being truncated, its closed instance keeps the handle's offsets from falling to 0.
     const log = this.local.log ?? (isAssigned && !this.#hasTaskFailed ? this.handle.log : undefined);
     this.leader?.update(stored);
@@ -105,11 +111,17 @@ export class Replica implements LeaderOwner, FollowerOwner {
   }
 
   truncate(offset: number): void {
-    this.#run(() => this.local.truncate(offset));
+    this.#discardFrom(offset, () => this.local.truncate(offset));
   }
 
   reset(start: Reset): void {
-    this.#run(() => this.local.reset(start));
+    this.#discardFrom(start.logEndOffset ?? Number.POSITIVE_INFINITY, () => this.local.reset(start));
+  }
+
+  /** @param offset the first record that the leader does not have */
+  #discardFrom(offset: number, discard: () => Promise<void>): void {
+    if (this.#verifier.permitsTruncation(this.#stored!.value, this.local.log!, offset)) this.#run(discard);
+    else this.reconcile();
   }
 
   /** Reopens a log that has failed. Returns whether it works now. */
@@ -138,7 +150,8 @@ export class Replica implements LeaderOwner, FollowerOwner {
     // A failed log still serves reads, which is better than having no leader.
     if (this.#isElected(record))
       return this.#hasFailed && this.#hasLiveSuccessor(record) ? undefined : Leader;
-    if (record.leader === NO_LEADER || record.leader === nodeId) return undefined;
+    if (record.leader === NO_LEADER || record.leader === nodeId || this.#verifier.objectsTo(record))
+      return undefined;
     // A corrupt log follows only to be reset.
     return log.failed === undefined || log.failed.code === 'corrupt' ? Follower : undefined;
   }
@@ -165,6 +178,7 @@ export class Replica implements LeaderOwner, FollowerOwner {
     const role = this.#role;
     if (role === undefined) return;
     this.#role = undefined;
+    this.#verifier.stop();
     role.stop();
     role.log.replica!.setRole(role.leaderEpoch, false);
     this.handle.assign(role.log, role.leaderEpoch, undefined);
@@ -250,13 +264,14 @@ export class Replica implements LeaderOwner, FollowerOwner {
   }
 
   /**
-   * Leaves the ISR and the ELR. The record is rewritten even if this node is in neither, which defeats a transaction in
-   * flight that would add it.
+   * Leaves the ISR and the ELR after a loss. The record is rewritten even if this node is in neither, which defeats a
+   * transaction in flight that would add it. A log that remains a candidate is listed as unverified.
    */
   async #reportLoss(loss: DataLoss, log: PartitionLog | undefined): Promise<void> {
     const { host, records } = this.#context;
     const { nodeId } = host;
-    if (loss !== 'not-created')
+    const isLost = loss !== 'unverified';
+    if (isLost && loss !== 'not-created')
       host.log.warn('replica-incomplete', { partition: this.handle.name, reason: loss });
     if (this.#stored?.value.replicas.length === 1 && loss !== 'new-disk') return;
     await this.#owner.endPreviousRegistration();
@@ -271,10 +286,12 @@ export class Replica implements LeaderOwner, FollowerOwner {
       stored?.value.replicas.includes(nodeId) && !this.#isStopped;
       stored = this.#stored
     ) {
-      const outcome = await records.replace(
-        stored,
-        afterDataLoss(stored.value, nodeId, hasAllFlushed ? remainder : undefined),
+      const next = withUnverified(
+        isLost ? afterDataLoss(stored.value, nodeId, hasAllFlushed ? remainder : undefined) : stored.value,
+        { ...remainder, ...(log?.replica?.hasCutTail && { hasCutTail: true }) },
       );
+      if (next === stored.value) return;
+      const outcome = await records.replace(stored, next);
       if (outcome === 'applied') return;
       if (outcome === 'unknown') throw new StorageError('closed', 'the metadata store is closed');
     }

@@ -9,20 +9,13 @@ import { KEY_PREFIX } from '../config.ts';
 import { FAULTS } from '../faults.ts';
 import type { TopicPartition } from '../kafka-client.ts';
 import type { World } from '../world.ts';
-import { holdWrites, RECORD, RELAXED_FLUSH, setUp } from './replica-steps.ts';
+import { holdWrites, killAll, RECORD, RELAXED_FLUSH, setUp } from './replica-steps.ts';
 import { type Schedule, SETTLE_MS } from './steps.ts';
 
 /** Long enough for a node to start and register. */
 const START_MS = 600;
 /** Shortly before a held etcd call times out and is repeated. */
 const BEFORE_RETRY_MS = 1_200;
-
-function killAll(world: World): void {
-  for (const node of world.nodes) {
-    node.kill();
-    world.evict(node.id);
-  }
-}
 
 function assertNotElectable(world: World, target: TopicPartition, nodeId: number): void {
   assert(

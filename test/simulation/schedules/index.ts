@@ -9,10 +9,12 @@ import { MQTT_SCHEDULES } from './mqtt.ts';
 import { REPLICATION_SCHEDULES } from './replication.ts';
 import { RESPONSE_SCHEDULES } from './responses.ts';
 import type { Schedule } from './steps.ts';
+import { UNVERIFIED_LOG_SCHEDULES } from './unverified-logs.ts';
 
 export const SCHEDULES: Readonly<Record<string, Schedule>> = {
   ...REPLICATION_SCHEDULES,
   ...DATA_LOSS_SCHEDULES,
+  ...UNVERIFIED_LOG_SCHEDULES,
   ...CONTROLLER_SCHEDULES,
   ...CATALOG_SCHEDULES,
   ...RESPONSE_SCHEDULES,

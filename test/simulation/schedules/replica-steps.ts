@@ -36,6 +36,13 @@ export async function setUp(world: World, config: Record<string, string> = {}) {
   return { producer, client, target, suspend, holdExpansion };
 }
 
+export function killAll(world: World): void {
+  for (const node of world.nodes) {
+    node.kill();
+    world.evict(node.id);
+  }
+}
+
 export function wipe(world: World, nodeId: number): void {
   const node = world.node(nodeId);
   node.kill();

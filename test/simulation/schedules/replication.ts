@@ -8,15 +8,7 @@ import { Producer } from '../producer.ts';
 import { readTable } from '../replica-scan.ts';
 import { EAGER_COMPACTION } from '../workloads/compaction.ts';
 import { TransactionalProducer } from '../workloads/transactional-producer.ts';
-import {
-  controllerOf,
-  holdWrites,
-  lowerMinIsrRequest,
-  RECORD,
-  RELAXED_FLUSH,
-  setUp,
-  wipe,
-} from './replica-steps.ts';
+import { controllerOf, lowerMinIsrRequest, RECORD, RELAXED_FLUSH, setUp, wipe } from './replica-steps.ts';
 import { elect, OFFSETS, type Schedule, SETTLE_MS } from './steps.ts';
 
 /** The leader loses a batch that its followers hold, returns before any election, and is sent another batch. */
@@ -42,7 +34,12 @@ const loseSentBatch =
     if (cause === 'reboot') {
       leader.powerOff('nothing');
       leader.start();
-      holdWrites(leader, 'partition/');
+      // Lets it report its logs, but not elect anybody once it has registered.
+      const previousEpoch = world.brokerEpochOf(1)!;
+      leader.etcd!.faultOf = ({ put }) =>
+        world.brokerEpochOf(1)! > previousEpoch && put.some(({ key }) => key.includes('/partition/'))
+          ? 'held'
+          : undefined;
       await world.until('node 1 serves', () => leader.process !== undefined);
     } else {
       leader.files.releaseHanging();

@@ -3,6 +3,7 @@ import { nextTurn } from '../../../storage/base/event-loop.ts';
 import { readCheckpoint } from '../../../storage/files/manifest.ts';
 import type { LogConfig, PartitionLog } from '../../../storage/index.ts';
 import { emptyInspectionTotals, Findings, verifyLog } from '../../../storage/inspect/index.ts';
+import { REPLICA_CUT_AGE_MAX_MS, REPLICA_CUTS_MAX } from '../../../storage/limits.ts';
 import { resetReplica, truncateReplica } from '../../../storage/replica/index.ts';
 import { FaultyFileSystem, seededRandom } from '../../helpers/faulty-file-system.ts';
 import {
@@ -14,6 +15,7 @@ import {
   PARTITION,
   readAll,
   record,
+  TestClock,
   valuesOf,
 } from '../../helpers/store-fixture.ts';
 
@@ -28,9 +30,15 @@ const ABORT = { producerId: 7, producerEpoch: 0, aborts: true, coordinatorEpoch:
 class Machine {
   readonly disk = new FaultyFileSystem(['/data']);
   readonly index = new MemoryIndex();
+  readonly clock = new TestClock();
 
   async open(leaderEpoch: number, config: Partial<LogConfig> = {}) {
-    const files = { directory: '/data', fileSystem: this.disk.process(), index: this.index };
+    const files = {
+      directory: '/data',
+      fileSystem: this.disk.process(),
+      index: this.index,
+      clock: this.clock,
+    };
     const journal = { journalBytes: 8192, journalPartitionsMin: 1 };
     const { store } = await openStore({ ...files, ...journal, checkpointBytes: 1, indexIntervalBytes: 1 });
     const options = { ...PARTITION, leaderEpoch, config: logConfig(config), replica: { highWatermark: 0 } };
@@ -149,6 +157,32 @@ describe('a reopened replica', () => {
     expect(rows.length).toBeLessThan(sizeBefore);
     machine.index.crash(() => 0);
     expect(machine.index.rows()).toEqual(rows);
+  });
+
+  it('keeps the removed batches of the latest truncations, for a limited time', async () => {
+    const machine = new Machine();
+    const cutFiles = () => machine.disk.paths().filter((path) => path.endsWith('.cut'));
+    let { store, log } = await machine.open(1);
+    await append(log, [record('kept')]).flushed;
+    for (let epoch = 2; epoch < REPLICA_CUTS_MAX + 4; epoch++) {
+      // The first of these batches shares its segment with the remaining one only in the first round.
+      await append(log, [record('first')]).flushed;
+      log.replica!.setRole(epoch, true);
+      await append(log, [record('second')]).flushed;
+      const removed = await batchesOf(log, 1);
+      const names = await truncateReplica(store, PARTITION, log, 1);
+      expect(Buffer.concat(names.map((name) => machine.disk.bytesOf(`${log.directory}/${name}`)))).toEqual(
+        removed,
+      );
+      await store.close();
+      machine.clock.advance(1);
+      ({ store, log } = await machine.open(epoch));
+    }
+    expect(cutFiles()).toHaveLength(2 * REPLICA_CUTS_MAX);
+    await store.close();
+    machine.clock.advance(REPLICA_CUT_AGE_MAX_MS);
+    await machine.open(99);
+    expect(cutFiles()).toEqual([]);
   });
 
   it('keeps the producer state of deleted records through a truncation', async () => {

@@ -150,7 +150,8 @@ describe('a change of leader', () => {
     const set = await startReplicaSet();
     set.crash(1);
     await set.start(1);
-    expect(set.record().leader).toBe(1);
+    set.change({ leader: 1 });
+    await set.pass(100);
     expect(set.handle(1).isLeader).toBe(false);
   });
 

@@ -57,6 +57,7 @@ describe('a returning follower', () => {
     await set.inSync([1, 2]);
     set.crash(2);
     await set.start(2);
+    await set.inSync([1, 2]);
     await set.elect(2);
     await set.start(3);
     await set.inSync();
@@ -167,9 +168,9 @@ describe('a starting node', () => {
   it('stays in the ISR after a crash without a reboot', async () => {
     const set = await startReplicaSet(NEVER_FLUSHED);
     await set.produce(1, 'a');
-    set.crash(3, true);
+    for (const nodeId of NODE_IDS) set.crash(nodeId, true);
     await set.open(3);
-    expect(set.record().isr).toEqual(NODE_IDS);
+    expect(set.record()).toMatchObject({ isr: NODE_IDS, unverified: [{ nodeId: 3, logEndOffset: 1 }] });
   });
 
   it('waits for all replicas after a common power failure, and keeps the longest log', async () => {
