@@ -131,6 +131,7 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
     if (journalContents !== undefined) await journal.replay(journalContents);
     const scheduler = new FlushScheduler();
     const flushTimeoutMs = options.flushTimeoutMs ?? STORE_DEFAULTS.flushTimeoutMs;
+    const pendingWrites = new Set<object>();
     const overwritesInPlace = await overwriteCheck;
     const maintenance = {
       retentionBytes: options.retentionBytes ?? Number.POSITIVE_INFINITY,
@@ -166,6 +167,7 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
         clock,
         counters,
         flushTimeoutMs,
+        pendingWrites,
         // A successor on another node could not read the journal.
         journalBytes: volume ? 0 : (options.journalBytes ?? STORE_DEFAULTS.journalBytes),
         partitionsMin: options.journalPartitionsMin ?? STORE_DEFAULTS.journalPartitionsMin,
@@ -186,6 +188,7 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
         volume ? VOLUME_CHECKPOINT_BYTES_MAX : Number.POSITIVE_INFINITY,
       ),
       flushTimeoutMs,
+      pendingWrites,
       concurrentFlushBytes: options.concurrentFlushBytes ?? STORE_DEFAULTS.concurrentFlushBytes,
       zeroFills: { inFlight: 0 },
       // Preallocation speeds up flushes only on file systems that overwrite in place.

@@ -43,6 +43,8 @@ export interface StoreContext {
   readonly indexIntervalBytes: number;
   readonly checkpointBytes: number;
   readonly flushTimeoutMs: number;
+  /** One token for each write of a log or the journal that the disk has not completed, even after its timeout; oldest first. */
+  readonly pendingWrites: Set<object>;
   readonly concurrentFlushBytes: number;
   readonly preallocateAfterBytes: number;
   /** Number of preallocation writes in flight across all logs. */

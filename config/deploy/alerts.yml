@@ -111,6 +111,13 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} partitions of {{ $labels.job }} are under-replicated"
+      - alert: PolylogNodeImpaired
+        expr: max by (job, condition) (polylog_cluster_impaired_nodes) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} nodes of {{ $labels.job }} report {{ $labels.condition }}"
+          description: "polylog cluster status names them. Healthier nodes lead their partitions where possible."
       - alert: PolylogEtcdOutOfSpace
         expr: max by (job) (polylog_cluster_etcd_out_of_space) > 0
         labels: { severity: critical }

@@ -15,11 +15,23 @@ export interface Endpoint {
   readonly port: number;
 }
 
+/**
+ * A fault that a running node reports about itself.
+ * - `disk-full`: its free space is below the reserve.
+ * - `disk-stalled`: a write has recently taken more than half of `cluster.replica_lag_max`.
+ * - `isolated`: it reaches etcd, but no other node.
+ */
+export type NodeCondition = 'disk-full' | 'disk-stalled' | 'isolated';
+
 export interface Member extends Node {
   readonly state: 'live' | 'draining' | 'down';
   readonly peer: Endpoint;
   /** The release that the node last ran. Undefined before 0.3.0. */
   readonly version?: string | undefined;
+  /** For a node that is down, those that it reported last. */
+  readonly conditions: readonly NodeCondition[];
+  /** The live nodes to which its link is cut. */
+  readonly unreachableNodes: readonly number[];
 }
 
 export interface Cluster {
@@ -44,6 +56,8 @@ export interface Cluster {
   isMetadataFull?(): boolean;
   /** Whether partitions are copied between nodes. False on a shared volume, and undefined on a single node. */
   readonly isReplicated?: boolean;
+  /** Whether the cluster may have evicted this node and changed users or rules without its knowledge. */
+  hasStaleMetadata?(): boolean;
   /** The live nodes. */
   nodes(): readonly Node[];
   /** Every node that has joined, live or not. Undefined on a single node. */

@@ -2,6 +2,7 @@
 import type { MetricSink } from '../../protocols/port/index.ts';
 import { availableSuccessor } from './controller/election.ts';
 import type { NodeContext } from './metadata/context.ts';
+import { conditionsOf, cutLinksOf } from './metadata/impairment.ts';
 import { divergedReplicas, type PartitionRecord, unverifiedLogOf } from './metadata/records.ts';
 import { hasLiveLeader, type MetadataView } from './metadata/view.ts';
 
@@ -20,6 +21,12 @@ export function collectHealth({ nodeId, view, metadata, clock }: NodeContext, si
   for (const [name, matches] of Object.entries(counts)) sink.add(name, countPartitions(view, matches));
   sink.add('cluster_nodes', view.live.size, { state: 'live' });
   sink.add('cluster_nodes', view.nodes.size - view.live.size, { state: 'down' });
+  const faults = [...view.live.keys()].flatMap((id) => [
+    ...conditionsOf(view, id),
+    ...(cutLinksOf(view, id).length > 0 ? ['link-cut'] : []),
+  ]);
+  for (const condition of ['disk-full', 'disk-stalled', 'isolated', 'link-cut'])
+    sink.add('cluster_impaired_nodes', faults.filter((fault) => fault === condition).length, { condition });
   sink.add('cluster_controller', view.controller?.nodeId === nodeId ? 1 : 0);
   sink.add('cluster_etcd_out_of_space', metadata.isOutOfSpace ? 1 : 0);
   sink.add('cluster_etcd_silence_seconds', (clock.monotonic() - metadata.lastContactMs) / 1000);

@@ -10,10 +10,12 @@ import { ClusterDataPlane } from './forwarding/data-plane.ts';
 import { collectHealth, countCatchingUp, countTransferable } from './health.ts';
 import { checkNodeIdIsFree, checkPeerCredentials, checkPeerEncryption } from './membership/admission.ts';
 import { Heartbeats } from './membership/heartbeats.ts';
+import { NodeHealth } from './membership/node-health.ts';
 import { Registration } from './membership/registration.ts';
 import { RevisionFloor } from './membership/revision-floor.ts';
 import { ClusterError, cachedMoveRate, FEATURE_LEVEL, type NodeRecord } from './metadata/cluster-records.ts';
 import { type NodeContext, waitForMetadata } from './metadata/context.ts';
+import { conditionsOf, unreachableLeaders } from './metadata/impairment.ts';
 import type { MemberConfig } from './metadata/initialize.ts';
 import { ProducerIds } from './metadata/producer-ids.ts';
 import { retryAtStartup } from './metadata/startup-retry.ts';
@@ -86,6 +88,7 @@ class ClusterNode {
   #network!: PeerNetwork;
   #heartbeats!: Heartbeats;
   #registration!: Registration;
+  #health!: NodeHealth;
   #controller!: Controller;
   #dataPlane: ClusterDataPlane | undefined;
   #onRegistrationOutcome = (): void => {};
@@ -133,6 +136,15 @@ class ClusterNode {
   faults(): readonly string[] {
     if (this.brokerEpoch === undefined)
       return [this.#registration.problem ?? 'the node is not registered in etcd'];
+    if (this.#hasStaleMetadata()) return ['the node has lost contact with etcd, and is probably evicted'];
+    if (!this.#heartbeats.hasContact) return ['the node hears from no other node'];
+    if (this.#health.isDiskStalled) return ['the disk does not complete writes'];
+    // A link is reported for some time after it has returned.
+    const leaders = unreachableLeaders(this.context.view, this.context.nodeId).filter((id) =>
+      this.#heartbeats.suspectedEpochs().includes(this.context.view.live.get(id)!),
+    );
+    if (leaders.length > 0)
+      return leaders.map((id) => `the link to node ${id}, which leads partitions, is cut`);
     if (this.hub.cluster.operations?.isDrained) {
       this.#hasCaughtUp = false;
       return ['the node is drained'];
@@ -244,6 +256,7 @@ class ClusterNode {
       leaseTtlMs: this.config.cluster.leaseTtlMs,
       followerOffsetsOf: this.replicas.followerOffsets.bind(this.replicas),
       isIsolated: () => this.#isIsolated(),
+      hasStaleMetadata: () => this.#hasStaleMetadata(),
       allocateProducerId: allocate,
     });
     const reopener = { reopen: this.replicas.reopen.bind(this.replicas), close: () => {} };
@@ -265,8 +278,14 @@ class ClusterNode {
   }
 
   async #register(): Promise<void> {
-    const { metadata, clock, onSettingsChanged, onUnsecured } = this.#parts;
+    const { metadata, store, clock, onSettingsChanged, onUnsecured } = this.#parts;
     const registration = this.#registration;
+    this.#health = new NodeHealth(this.context, {
+      store,
+      heartbeats: this.#heartbeats,
+      config: () => this.#settings.file.cluster,
+      publish: (report) => registration.reportHealth(report),
+    });
     const declarations = declarationReconciler(this.context, this.hub.topics);
     const update = (): void => {
       if (registration.problem !== undefined) return;
@@ -281,6 +300,7 @@ class ClusterNode {
     this.#closeSteps.push(
       () => withDeadline(clock, DEREGISTRATION_MS, registration.close()),
       () => declarations.close(),
+      () => this.#health.close(),
       metadata.onChange(update),
     );
     const outcome = new Promise<void>((resolve) => {
@@ -320,10 +340,19 @@ class ClusterNode {
   }
 
   #isIsolated(): boolean {
-    const { nodeId, view } = this.context;
+    const { nodeId, view, clock } = this.context;
+    if (this.#heartbeats.isEvicted) return true;
+    if (clock.monotonic() < (this.#registration.current?.lease.heldUntilMs ?? 0)) return false;
     const live = [...view.live.keys()];
     const heard = live.filter((id) => id === nodeId || this.#heartbeats.hears(id));
     return !this.#mayLead(heard.length * 2 > live.length ? heard : live);
+  }
+
+  /** While etcd is down for all nodes, nothing can change, and they keep hearing from each other. */
+  #hasStaleMetadata(): boolean {
+    if (this.brokerEpoch !== undefined) return this.#isIsolated();
+    const { metadata, clock } = this.context;
+    return clock.monotonic() - metadata.lastContactMs > this.#settings.file.cluster.leaseTtlMs;
   }
 
   #replicaHost(): ReplicaHost {
@@ -355,6 +384,7 @@ class ClusterNode {
       mayLead: (successors) => this.#mayLead(successors),
       silenceMs: (id) => this.#heartbeats.silenceMs(id),
       isDraining: (id) => isDraining(view, id),
+      conditionsOf: (id) => conditionsOf(view, id),
     };
   }
 }

@@ -5,6 +5,7 @@ import { findCoordinator } from '../hub/cluster.ts';
 import type { HubTopics } from '../hub/topics/topics.ts';
 import { awaitsTakeover } from './health.ts';
 import type { NodeContext } from './metadata/context.ts';
+import { conditionsOf, cutLinksOf } from './metadata/impairment.ts';
 import { NO_LEADER } from './metadata/records.ts';
 import { hasLiveLeader, isDraining } from './metadata/view.ts';
 import { createOperations } from './operations/operations.ts';
@@ -12,7 +13,13 @@ import { createOperations } from './operations/operations.ts';
 interface PortClusterParts
   extends Pick<
     Cluster,
-    'clusterId' | 'dataPlane' | 'leaseTtlMs' | 'isIsolated' | 'followerOffsetsOf' | 'allocateProducerId'
+    | 'clusterId'
+    | 'dataPlane'
+    | 'leaseTtlMs'
+    | 'isIsolated'
+    | 'hasStaleMetadata'
+    | 'followerOffsetsOf'
+    | 'allocateProducerId'
   > {
   readonly peers: Peers;
   readonly topics: HubTopics;
@@ -41,6 +48,8 @@ export function createPortCluster(context: NodeContext, { topics, ...parts }: Po
           peer: value.peer,
           version: value.version,
           state: view.live.has(id) ? liveState : 'down',
+          conditions: conditionsOf(view, id),
+          unreachableNodes: cutLinksOf(view, id),
         };
       }),
     leaderOf: (topic, partition) => {

@@ -118,6 +118,9 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'node-evicted': 'This node ended the registration of a node that no other node can reach.',
     'node-halted':
       'The node stopped serving, because etcd was replaced, another node took its ID, or it lacks `auth` in a secured cluster.',
+    'node-healthy': 'The node no longer has a disk or link fault to report.',
+    'node-impaired':
+      'The node reported a full or stalled disk or cut links, so that healthier nodes take its leaderships.',
     'node-registered': 'The node registered in etcd with a new broker epoch.',
     'registration-lost': 'The node lost its registration and its leaderships, and will register again.',
     'aedes-log-unreadable': 'A partition could not be read for an aedes broker.',

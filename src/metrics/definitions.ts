@@ -108,6 +108,7 @@ export const METRICS = {
   access_denied_total: counter('Requests refused by access control, by resource kind', 'kind'),
 
   cluster_nodes: gauge('Nodes of the cluster, live or down', 'state'),
+  cluster_impaired_nodes: gauge('Live nodes with a full or stalled disk, or with a cut link', 'condition'),
   cluster_controller: gauge('1 if this node is the controller, otherwise 0'),
   cluster_led_partitions: gauge('Partitions that this node leads'),
   cluster_offline_partitions: gauge('Partitions of the cluster without a leader'),

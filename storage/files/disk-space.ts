@@ -96,6 +96,11 @@ export class DiskSpace {
     if (!this.#isMeasuring) void this.#refreshEstimate(); // never rejects
   }
 
+  /** Schedules a measurement as an append does. Call it regularly to notice a disk that fills while the store is idle. */
+  keepMeasuring(): void {
+    if (this.#reserveBytes > 0 && !this.#closed) this.#markRecentAppend();
+  }
+
   close(): void {
     this.#closed = true;
     this.#timer?.cancel();

@@ -133,6 +133,10 @@ export class PartitionLog implements FlusherHost {
     return this.#retention.startOffset;
   }
 
+  get isInternal(): boolean {
+    return this.#state.isInternal;
+  }
+
   get logEndOffset(): number {
     return this.#appender.logEndOffset;
   }

@@ -70,6 +70,7 @@ interface FlusherContext extends ActiveFileContext {
   readonly scheduler: FlushScheduler;
   readonly clock: Clock;
   readonly flushTimeoutMs: number;
+  readonly pendingWrites: Set<object>;
   /** Minimum pending bytes to start a second concurrent flush. */
   readonly concurrentFlushBytes: number;
 }
@@ -323,8 +324,10 @@ export class Flusher implements JournalClient {
   #writeDirectly(write: InFlightWrite): void {
     this.#unsettledWriteCount++;
     this.#armWatchdog();
+    this.#store.pendingWrites.add(write);
     this.#lastWriteDone = this.#write(write).then(
       () => {
+        this.#store.pendingWrites.delete(write);
         try {
           this.#finish(write);
         } catch (error) {
@@ -334,6 +337,7 @@ export class Flusher implements JournalClient {
         return this.#settle();
       },
       (error: unknown) => {
+        this.#store.pendingWrites.delete(write);
         this.#fail(toStorageError(error, `writing ${this.#name}`));
         return this.#settle();
       },

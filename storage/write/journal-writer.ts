@@ -36,6 +36,7 @@ interface JournalWriterOptions {
   readonly clock: Clock;
   readonly counters: StoreCounters;
   readonly flushTimeoutMs: number;
+  readonly pendingWrites: Set<object>;
   readonly journalBytes: number;
   readonly partitionsMin: number;
 }
@@ -110,7 +111,7 @@ export class JournalWriter {
   /** Writes the next block, unless one is in flight. */
   start(): void {
     if (this.#startedAtMs !== undefined || this.#queue.length === 0) return;
-    const { journal, journalBytes, cache, clock } = this.#options;
+    const { journal, journalBytes, cache, clock, pendingWrites } = this.#options;
     this.#block ??= new BlockWriter(Math.min(JOURNAL_BLOCK_BYTES_MAX, journalBytes));
     const block = this.#block;
     let count = 0;
@@ -126,7 +127,11 @@ export class JournalWriter {
       this.#watchdog.watch();
       journal.commitInFlight = new Promise<void>((resolve, reject) => {
         this.#failBlock = reject;
-        journal.append(journal.activeFile, block).then(resolve, reject);
+        const write = journal.append(journal.activeFile, block);
+        const forget = () => pendingWrites.delete(write);
+        pendingWrites.add(write);
+        write.then(forget, forget);
+        write.then(resolve, reject);
       }).then(
         () => this.#onFlushed(),
         (error: unknown) => this.#onFailed(error),

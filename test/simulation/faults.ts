@@ -1,6 +1,7 @@
 // The faults that a history chooses from. Faults overlap freely, and can strike every node at once.
 import type { MemoryEtcdClient } from '../helpers/memory-etcd.ts';
 import type { SimulatedNode } from './node.ts';
+import { SICK_FAULTS } from './sick-faults.ts';
 import type { World } from './world.ts';
 
 /** Starts a fault, and returns the function that ends it, if it lasts. */
@@ -105,6 +106,9 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
       targets.map((other) => (isOutgoing ? [node.id, other] : [other, node.id])),
     );
   },
+  ...SICK_FAULTS,
+  /** The node reaches only etcd. */
+  'peer-isolation': cutFromPeers,
   /** Clients still reach the node. */
   isolation: (world, node) => endAll(cutFromPeers(world, node), disturbEtcd(node, { link: 'lost-request' })),
   'connection-reset': (world, node) =>
@@ -117,6 +121,8 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
   },
   'etcd-partition': (world, node) =>
     disturbEtcd(node, { link: world.random.pick(['refused', 'lost-request', 'lost-reply']) }),
+  /** No keepalive gets through, so the lease expires. */
+  'etcd-loss': (world, node) => disturbEtcd(node, { link: world.random.pick(['refused', 'lost-request']) }),
   'delayed-etcd-writes': (_world, node) => disturbEtcd(node, { faultOf: () => 'held' }),
   'stale-watch': (world, node) =>
     endAll(() => world.random.chance(0.5) && world.etcd.compact(), freezeCache(node)),

@@ -2,6 +2,7 @@
 import { DAMAGE_FAULTS } from './damage-faults.ts';
 import { FAULTS, twoAtOnce } from './faults.ts';
 import { Invariants } from './invariants.ts';
+import { EXPECTATIONS, endure } from './liveness.ts';
 import { SCHEDULES } from './schedules/index.ts';
 import { VOLUME_SCHEDULES } from './schedules/volume.ts';
 import { FILE_OPERATION_PAUSE, VOLUME_FAULTS } from './volume-faults.ts';
@@ -15,6 +16,7 @@ const FAULT_DURATIONS_MS = [10, 300, 2_000, 4_500];
 /** Later faults could keep the intact copies away for longer than an election waits for them. */
 const FAULTS_AFTER_DAMAGE_MS = 5_000;
 const ROUND_GAPS_MS = [20, 40, 150, 600, 1_600];
+const LASTING_FAULT_HOLD_MS = 2_000;
 
 export interface HistoryOptions {
   readonly sharedVolume?: boolean | undefined;
@@ -95,7 +97,7 @@ async function runRounds(
   const overlap = random.pick([0.4, 0.8]);
   const busyClients = new Map<unknown, Promise<unknown>>();
   const activeFaults = new Set<() => void>();
-  for (let round = 0; round < rounds; round++) {
+  const startClients = (): void => {
     world.endBackoffs();
     for (const client of clients)
       if (!busyClients.has(client))
@@ -103,6 +105,9 @@ async function runRounds(
           client,
           client().then(() => busyClients.delete(client), world.scheduler.fail),
         );
+  };
+  for (let round = 0; round < rounds; round++) {
+    startClients();
     await clock.sleep(random.between(0, random.pick([3, 15])));
     const mayStrike = world.scheduler.nowMs < world.damagedAtMs + FAULTS_AFTER_DAMAGE_MS;
     if (mayStrike && random.chance(0.55 * overlap ** activeFaults.size))
@@ -110,6 +115,11 @@ async function runRounds(
     await waitForNextRound(world);
   }
   for (const end of activeFaults) end();
+  await world.finish('a client', Promise.all(busyClients.values()));
+  // Liveness is promised for one fault at a time, so it is checked after the cluster has recovered from the others.
+  const expected = EXPECTATIONS[kinds[0]!];
+  if (expected === undefined || (world.volume && expected.needsReplicas)) return;
+  await endure(world, kinds[0]!, LASTING_FAULT_HOLD_MS, startClients);
   await world.finish('a client', Promise.all(busyClients.values()));
 }
 

@@ -35,6 +35,8 @@ export class SimulatedNode {
   /** Set from the start of a process until it ends. */
   actor: Actor | undefined;
   etcd: MemoryEtcdClient | undefined;
+  /** The process's access to its own disk, and to the shared volume. */
+  disk: Mount | undefined;
   mount: Mount | undefined;
   /** Set while the process serves clients. */
   process: NodeProcess | undefined;
@@ -89,14 +91,12 @@ export class SimulatedNode {
 
   /** The node must be stopped. */
   replaceDisk(files = new FaultyFileSystem(['/'])): void {
-    const { random, scheduler, clock } = this.#world;
+    const { random, clock } = this.#world;
     this.#index = new MemoryIndex();
     this.files = files;
     this.files.random = random.next;
     this.files.now = () => clock.now();
     this.files.hasSynchronousFiles = random.chance(0.7);
-    this.files.schedule = (complete) =>
-      (this.actor ?? scheduler.current).setTimer(random.between(0, this.diskDelayMs), complete);
   }
 
   /** Returns the function that puts the disk back into its present state. The node must be stopped by then. */
@@ -156,6 +156,7 @@ export class SimulatedNode {
     const config = { ...world.config, nodeId: this.id };
     const environment = { clock: actor, random: world.random, log: world.loggerOf(`node ${this.id}`) };
     const metadata = await openClusterStore({ etcd, name: CLUSTER_NAME, ...environment });
+    this.disk = new Mount(actor, () => world.random.between(0, this.diskDelayMs));
     this.mount = new Mount(actor, () => world.random.between(0, this.diskDelayMs));
     const volumeFiles = world.volume?.fileSystemOf(this.mount, world.scheduler.fail);
     const store = await openLogStore({
@@ -164,7 +165,7 @@ export class SimulatedNode {
       nodeId: this.id,
       clusterId: readClusterId(metadata, config.cluster),
       ...environment,
-      fileSystem: observeDeletions(this.files, this.files.process(), (path, batches) =>
+      fileSystem: observeDeletions(this.files, this.files.process(this.disk.schedule), (path, batches) =>
         world.onDeletion(this.id, path, batches),
       ),
       index: this.#index,

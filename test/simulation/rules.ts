@@ -1,5 +1,6 @@
 // The safety rules, each with the source substitution that removes it and a history that then fails.
 import type { HistoryOptions } from './history.ts';
+import { LIVENESS_RULES } from './liveness-rules.ts';
 import { MQTT_RULES } from './mqtt-rules.ts';
 
 export interface SafetyRule extends HistoryOptions {
@@ -9,6 +10,7 @@ export interface SafetyRule extends HistoryOptions {
 
 export const RULES: Readonly<Record<string, SafetyRule>> = {
   ...MQTT_RULES,
+  ...LIVENESS_RULES,
   // Commit
   'commit-waits-for-isr': {
     workload: 'producers',

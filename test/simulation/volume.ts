@@ -8,7 +8,7 @@ import type { Actor } from './scheduler.ts';
 
 export const VOLUME_DIRECTORY = '/volume';
 
-/** One process's access to the volume. */
+/** One process's access to the volume or to a disk. */
 export class Mount {
   /** Called before each operation takes effect. */
   onOperation: (() => void) | undefined;

@@ -14,6 +14,7 @@ import { Scheduler } from './scheduler.ts';
 import { SimulatedVolume, VOLUME_DIRECTORY } from './volume.ts';
 
 const WAIT_MAX_MS = 60_000;
+export const DISK_RESERVE_BYTES = 1024 * 1024;
 
 export class World {
   readonly scheduler = new Scheduler();
@@ -57,6 +58,7 @@ export class World {
     this.nodes = [1, 2, 3].map((id) => new SimulatedNode(this, id));
     this.storeOptions = {
       checkIntervalMs: 0,
+      diskReserveBytes: DISK_RESERVE_BYTES,
       tailCacheBytes: random.pick([64, 1024]) * 1024,
       compactionMapBytes: 4096,
       indexIntervalBytes: 256,

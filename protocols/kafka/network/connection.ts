@@ -9,6 +9,7 @@ import type { Socket } from 'node:net';
 import { plainAddress } from '../../net/address-list.ts';
 import type { Peer } from '../../net/listener.ts';
 import type { Histogram, Hub, ListenerSecurity } from '../../port/index.ts';
+import { hasStaleSecurity, STALE_SECURITY_MESSAGE } from '../../stale-security.ts';
 import {
   type Api,
   type Call,
@@ -286,6 +287,10 @@ export class Connection {
   }
 
   #dispatch({ header, api, body }: Request): void {
+    if (hasStaleSecurity(this.#hub)) {
+      this.abort(STALE_SECURITY_MESSAGE);
+      return;
+    }
     if (!this.#authentication.admit(api.isPartOfLogin)) {
       this.#fail(`unexpected ${api.name} request before authentication`);
       return;

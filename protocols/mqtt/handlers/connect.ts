@@ -1,5 +1,6 @@
 // CONNECT (section 3.1) and CONNACK. CONNACK waits until a persistent session or a will is on disk.
 
+import { hasStaleSecurity, STALE_SECURITY_MESSAGE } from '../../stale-security.ts';
 import { BRIDGE_CLIENT_ID_PREFIX, isBridgeStateTopic, isLocalBridge } from '../bridge-names.ts';
 import type { AcceptedConnection, Client, Context } from '../client.ts';
 import { toRetainedContext } from '../client.ts';
@@ -103,6 +104,8 @@ const RETURN_CODE_3: ReadonlyMap<number, number> = new Map([
 function checkPacket({ context, rejection }: Client, packet: ConnectPacket): void {
   const { version, clientId, will } = packet;
   if (rejection !== undefined) throw connectRejectionError(rejection, context.counters);
+  if (hasStaleSecurity(context.hub))
+    throw new MqttError('unavailable', REASON.SERVER_UNAVAILABLE, STALE_SECURITY_MESSAGE);
   // [MQTT-3.1.3-8] in 3.1.1. MQTT 3.1 never allows an empty client ID.
   if (clientId === '' && (version === 3 || (version === 4 && !packet.clean))) {
     throw badClientId('An empty client ID requires MQTT 5, or 3.1.1 with a clean session');

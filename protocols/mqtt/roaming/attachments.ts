@@ -1,6 +1,8 @@
 // The connections of this node. Answers their coordinators, and verifies them after an eviction or a failover.
+
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import type { Partition, Principal, Timer } from '../../port/index.ts';
+import { hasStaleSecurity } from '../../stale-security.ts';
 import { isLocalBridge } from '../bridge-names.ts';
 import { MqttError, unavailableError } from '../errors.ts';
 import { ConnectedSessions } from '../persistence/connected-sessions.ts';
@@ -168,7 +170,7 @@ export class Attachments implements AttachmentHost {
     const attachments = this.#byConnectionId;
     this.#isolatedTicks = attachments.size > 0 && cluster.isIsolated() ? this.#isolatedTicks + 1 : 0;
     this.#timer = attachments.size === 0 ? undefined : clock.setTimer(TICK_MS, () => this.#tick());
-    if (this.#isIsolated()) {
+    if (this.#isIsolated() || (this.#isolatedTicks > 1 && hasStaleSecurity(this.#hub))) {
       const error = lostContactError();
       for (const { client } of attachments.values()) if (!client.isAwaitingConnect) client.fail(error);
     }

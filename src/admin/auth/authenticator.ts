@@ -4,6 +4,7 @@ import type { Socket } from 'node:net';
 import { fastifyCookie } from '@fastify/cookie';
 import type { FastifyRequest } from 'fastify';
 import type { AuthMechanism, Hub, Login, LoginFailure, Origin } from '../../../protocols/port/index.ts';
+import { hasStaleSecurity, STALE_SECURITY_MESSAGE } from '../../../protocols/stale-security.ts';
 import type { ListenerConfig } from '../../config/broker-config.ts';
 import { AdminError } from '../http/errors.ts';
 import { type Credentials, parseAuthorization, requiredMechanism } from './credentials.ts';
@@ -42,8 +43,14 @@ export class HttpAuthenticator {
     return !this.isEnforced || this.#listener().anonymous === true;
   }
 
-  /** Returns undefined for an anonymous request. @throws AdminError if the credentials are invalid */
+  /** Whether this node's users and rules may be out of date. */
+  get isStale(): boolean {
+    return hasStaleSecurity(this.#hub);
+  }
+
+  /** Returns undefined for an anonymous request. @throws AdminError if the credentials are invalid or cannot be checked */
   async identify(request: FastifyRequest): Promise<Caller | undefined> {
+    this.#requireCurrent();
     if (this.mechanisms.length === 0) return undefined;
     const { authorization } = request.headers;
     if (authorization !== undefined) {
@@ -64,6 +71,7 @@ export class HttpAuthenticator {
     request: FastifyRequest,
     credentials: Credentials,
   ): Promise<{ session: Session; cookie: string }> {
+    this.#requireCurrent();
     const login = requireLogin(await this.#verify(request, this.#requireEnabledMechanism(credentials)));
     this.#findSession(request)?.end();
     const { secret, session } = this.#sessions.open(login, requiredMechanism(credentials));
@@ -74,6 +82,10 @@ export class HttpAuthenticator {
   logOut(request: FastifyRequest): string {
     this.#findSession(request)?.end();
     return this.#cookie(request, '', 0);
+  }
+
+  #requireCurrent(): void {
+    if (this.isStale) throw new AdminError('not_ready', STALE_SECURITY_MESSAGE, { hint: 'use another node' });
   }
 
   #requireEnabledMechanism(credentials: Credentials | undefined): Credentials {

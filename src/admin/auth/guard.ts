@@ -52,7 +52,7 @@ export async function admitRequest(
 
 /** Whether the credentials of a long-running request are still valid. */
 export function isStillAdmitted(auth: HttpAuthenticator, { caller }: FastifyRequest): boolean {
-  return caller?.login.isValid() ?? auth.admitsAnonymous;
+  return !auth.isStale && (caller?.login.isValid() ?? auth.admitsAnonymous);
 }
 
 /** The WWW-Authenticate values of a 401. Browsers are not offered Basic, which would open their password dialog. */

@@ -1,6 +1,6 @@
 // The route that summarizes the nodes and partitions of the cluster.
 import * as z from 'zod';
-import type { Hub, Principal } from '../../../protocols/port/index.ts';
+import type { Hub, Member, Node, Principal } from '../../../protocols/port/index.ts';
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import { formatAddress } from '../../config/address.ts';
 import type { HttpServer } from '../http/http-server.ts';
@@ -34,6 +34,11 @@ const statusSchema = z
       z.strictObject({
         nodeId: z.int(),
         state: z.enum(['live', 'draining', 'down']),
+        conditions: z.array(z.string()).meta({
+          description:
+            'Faults that a cluster node reports, or last reported: `disk-full`, `disk-stalled` or `isolated`.',
+        }),
+        unreachableNodes: z.array(z.int()).meta({ description: 'Live nodes to which its link is cut.' }),
         version: z.string().nullable().meta({ description: 'The release last run. Null before 0.3.0.' }),
         rack: z.string().nullable(),
         peerAddress: z.string().nullable(),
@@ -63,6 +68,8 @@ const statusSchema = z
           {
             nodeId: 1,
             state: 'live',
+            conditions: [],
+            unreachableNodes: [],
             version: '0.3.0',
             rack: null,
             peerAddress: 'hub-1:9641',
@@ -93,15 +100,20 @@ export function clusterRoutes(server: HttpServer, hub: Hub, version: string): vo
 async function clusterStatus(hub: Hub, principal: Principal, ownVersion: string): Promise<ClusterStatus> {
   const { cluster, topics, clock } = hub;
   const current = (await withDeadline(clock, SYNC_TIMEOUT_MS, cluster.sync())) === true;
-  const members =
-    cluster.members?.() ??
-    cluster
-      .nodes()
-      .map((node) => ({ ...node, state: 'live' as const, peer: undefined, version: ownVersion }));
-  const nodes = members.map(({ nodeId, state, version = null, rack = null, peer }) => {
-    const peerAddress = peer === undefined ? null : formatAddress(peer);
-    return { nodeId, state, version, rack, peerAddress, leaders: 0, replicas: 0, inSyncReplicas: 0 };
-  });
+  const members: readonly (Node & Partial<Member>)[] =
+    cluster.members?.() ?? cluster.nodes().map((node) => ({ ...node, version: ownVersion }));
+  const nodes = members.map((member) => ({
+    nodeId: member.nodeId,
+    state: member.state ?? 'live',
+    conditions: [...(member.conditions ?? [])],
+    unreachableNodes: [...(member.unreachableNodes ?? [])],
+    version: member.version ?? null,
+    rack: member.rack ?? null,
+    peerAddress: member.peer === undefined ? null : formatAddress(member.peer),
+    leaders: 0,
+    replicas: 0,
+    inSyncReplicas: 0,
+  }));
   const counts = {
     partitions: 0,
     underReplicatedPartitions: 0,

@@ -24,7 +24,17 @@ Examples:
 To add a node, start it with an empty data directory and run \`polylog partitions rebalance\`.
 `;
 
-export const NODE_HEADINGS = ['NODE', 'STATE', 'RACK', 'PEER', 'LEADERS', 'REPLICAS', 'IN-SYNC', 'VERSION'];
+export const NODE_HEADINGS = [
+  'NODE',
+  'STATE',
+  'RACK',
+  'PEER',
+  'LEADERS',
+  'REPLICAS',
+  'IN-SYNC',
+  'VERSION',
+  'CONDITIONS',
+];
 
 export const nodeCells = (node: NodeStatus) => [
   node.nodeId,
@@ -35,7 +45,13 @@ export const nodeCells = (node: NodeStatus) => [
   node.replicas,
   node.inSyncReplicas,
   node.version ?? '<0.3.0',
+  conditionsOf(node).join(',') || null,
 ];
+
+/** A node of an earlier release reports neither field. */
+function conditionsOf({ conditions = [], unreachableNodes = [] }: Partial<NodeStatus>): string[] {
+  return [...conditions, ...unreachableNodes.map((nodeId) => `no-link-to-${nodeId}`)];
+}
 
 const getStatus = (admin: AdminClient) => admin.request<ClusterStatus>('GET', '/api/v1/cluster');
 

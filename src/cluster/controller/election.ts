@@ -1,19 +1,20 @@
 // The rules for choosing a partition's leader. Each function returns its argument if nothing changes.
+import { conditionsOf, healthiest, impairmentOf } from '../metadata/impairment.ts';
 import { NO_LEADER, outdateUncertain, type PartitionRecord, unverifiedLogOf } from '../metadata/records.ts';
 import { hasLiveLeader, isAvailable, isDraining, type Membership } from '../metadata/view.ts';
 import { longestUnverified } from './unverified-election.ts';
 
-/** Replaces a leader whose broker epoch has ended, or that has resigned or is draining. */
+/** Replaces a leader whose broker epoch has ended, or that has resigned, is draining or has a healthier successor. */
 export function electIfNeeded(
   record: PartitionRecord,
   membership: Membership,
   hasWaited = false,
 ): PartitionRecord {
   if (hasLiveLeader(membership, record)) {
-    const successor = isDraining(membership, record.leader)
-      ? availableSuccessor(record, membership)
-      : undefined;
-    return successor === undefined ? record : withLeader(record, successor, membership);
+    const isFit = !isDraining(membership, record.leader) && impairmentOf(membership, record.leader) === 0;
+    const successor = isFit ? undefined : availableSuccessor(record, membership);
+    if (successor === undefined || !givesWayTo(membership, record.leader, successor)) return record;
+    return withLeader(record, successor, membership);
   }
   // Only members of the ISR and ELR are known to hold every committed record.
   const winner =
@@ -24,20 +25,29 @@ export function electIfNeeded(
   return record.leader === NO_LEADER ? record : withLeader(record, NO_LEADER, membership);
 }
 
-/** The first in-sync replica that is live and not draining. On a shared volume, every node is in sync. */
+/** Whether a live leader must hand over to an available node. */
+export function givesWayTo(membership: Membership, leader: number, successor: number): boolean {
+  if (isDraining(membership, leader)) return true;
+  // The other nodes may be the ones that have failed. If they are running, they evict the leader.
+  if (conditionsOf(membership, leader).includes('isolated')) return false;
+  return impairmentOf(membership, successor) < impairmentOf(membership, leader);
+}
+
+/** The first of the healthiest in-sync replicas that are live and not draining. On a shared volume, every node is in sync. */
 export function availableSuccessor(record: PartitionRecord, membership: Membership): number | undefined {
   const { replicas, preferredLeader = replicas[0]! } = record;
   const isr = verified(record, record.isr);
-  if (membership.isSharedVolume)
-    return [preferredLeader, ...membership.live.keys()].find((nodeId) => isAvailable(membership, nodeId));
-  return replicas.find((nodeId) => isr.includes(nodeId) && isAvailable(membership, nodeId));
+  const available = membership.isSharedVolume
+    ? [preferredLeader, ...membership.live.keys()].filter((nodeId) => isAvailable(membership, nodeId))
+    : replicas.filter((nodeId) => isr.includes(nodeId) && isAvailable(membership, nodeId));
+  return healthiest(membership, available)[0];
 }
 
-/** Returns leadership to the first replica, if it is in sync and available. */
+/** Returns leadership to the first replica, if it is in sync, available and healthy. */
 export function electPreferred(record: PartitionRecord, membership: Membership): PartitionRecord {
   const preferred = record.preferredLeader ?? record.replicas[0]!;
   if (record.leader === preferred || availableSuccessor(record, membership) !== preferred) return record;
-  return withLeader(record, preferred, membership);
+  return impairmentOf(membership, preferred) > 0 ? record : withLeader(record, preferred, membership);
 }
 
 /** Starts a new leader epoch. A winner from the ELR becomes the whole ISR, and the former ISR joins the ELR. */
@@ -81,5 +91,6 @@ function bestCandidate(
   membership: Membership,
 ): number | undefined {
   const candidates = replicas.filter((nodeId) => members.includes(nodeId) && membership.live.has(nodeId));
-  return candidates.find((nodeId) => !isDraining(membership, nodeId)) ?? candidates[0];
+  const available = candidates.filter((nodeId) => !isDraining(membership, nodeId));
+  return healthiest(membership, available)[0] ?? candidates[0];
 }

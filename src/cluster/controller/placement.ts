@@ -2,12 +2,13 @@
 import { type ConfigValues, valueInEffect } from '../../hub/topics/configs.ts';
 import type { TopicRecord } from '../../hub/topics/meta-records.ts';
 import { configDefaultsOf } from '../../hub/topics/topic.ts';
+import { conditionsOf } from '../metadata/impairment.ts';
 import { NO_LEADER, type PartitionRecord } from '../metadata/records.ts';
 import { isAvailable, type Membership } from '../metadata/view.ts';
 
 /**
- * Extends `existing` to `count` replicas, or to all nodes if there are fewer. Prefers available nodes, then the racks
- * with the fewest replicas.
+ * Extends `existing` to `count` replicas, or to all nodes if there are fewer. Prefers available nodes, of those the
+ * ones that report no condition, and then the racks with the fewest replicas.
  */
 export function placeReplicas(
   membership: Membership,
@@ -19,9 +20,11 @@ export function placeReplicas(
   const rackOf = (nodeId: number) => membership.nodes.get(nodeId)?.value.rack;
   const replicas = [...existing];
   const inSameRack = (nodeId: number) => replicas.filter((other) => rackOf(other) === rackOf(nodeId)).length;
-  for (const available of [true, false]) {
+  const tierOf = (nodeId: number) =>
+    isAvailable(membership, nodeId) ? Math.min(1, conditionsOf(membership, nodeId).length) : 2;
+  for (const tier of [0, 1, 2]) {
     const ordered = orderReplicas(
-      all.filter((nodeId) => isAvailable(membership, nodeId) === available),
+      all.filter((nodeId) => tierOf(nodeId) === tier),
       position,
     );
     const candidates = ordered.filter((nodeId) => !existing.includes(nodeId));

@@ -1,7 +1,8 @@
 // Elections on a shared volume, where any node can lead and a partition's only replica is its latest leader.
+import { healthiest } from '../metadata/impairment.ts';
 import { NO_LEADER, type PartitionRecord } from '../metadata/records.ts';
 import { hasLiveLeader, isAvailable, type Membership } from '../metadata/view.ts';
-import { withLeader } from './election.ts';
+import { givesWayTo, withLeader } from './election.ts';
 import { newPartition } from './placement.ts';
 
 /** The first record of a partition. @param isPinned whether the client chose the node */
@@ -28,8 +29,14 @@ export function nextVolumeRecord(
   const preferredLeader = isPinned ? record.preferredLeader : nodeIds[position % nodeIds.length];
   if (preferredLeader === undefined) return record;
   const next = preferredLeader === record.preferredLeader ? record : { ...record, preferredLeader, isPinned };
-  const available = nodeIds.filter((nodeId) => isAvailable(membership, nodeId));
-  if (hasLiveLeader(membership, next) && (available.includes(next.leader) || available.length === 0))
+  const available = healthiest(
+    membership,
+    nodeIds.filter((nodeId) => isAvailable(membership, nodeId)),
+  );
+  if (
+    hasLiveLeader(membership, next) &&
+    (available.length === 0 || !givesWayTo(membership, next.leader, available[0]!))
+  )
     return next;
   const candidates =
     available.length > 0 ? available : nodeIds.filter((nodeId) => membership.live.has(nodeId));

@@ -4,6 +4,7 @@ import type { Timer } from '../../../protocols/port/index.ts';
 import type { ClusterConfig } from '../../config/cluster.ts';
 import { CONTROLLER_KEY, unchanged } from '../metadata/cluster-records.ts';
 import type { NodeContext } from '../metadata/context.ts';
+import { conditionsOf } from '../metadata/impairment.ts';
 import { liveKey } from '../metadata/records.ts';
 import type { PeerChannel, PeerNetwork } from '../peers/peer-network.ts';
 
@@ -14,6 +15,8 @@ type Timing = Pick<ClusterConfig, 'heartbeatIntervalMs' | 'suspectAfterMs'>;
 interface Heartbeat {
   /** The broker epochs of the suspected nodes. No two registrations have the same one. */
   readonly suspects: readonly number[];
+  /** Set in the only reply that a heartbeat gets: the sender's broker epoch has ended. */
+  readonly isEvicted?: true;
 }
 
 /** One registration of another node. */
@@ -33,6 +36,8 @@ interface Peer {
 export class Heartbeats {
   /** Nodes evicted by this node since it started. */
   evictions = 0;
+  /** Whether another node has said that this node's broker epoch has ended. */
+  isEvicted = false;
   readonly #context: NodeContext;
   readonly #network: PeerNetwork;
   readonly #timing: Timing;
@@ -42,6 +47,10 @@ export class Heartbeats {
   #tickedAtMs = 0;
   #runningAtTickMs = 0;
   #isEvicting = false;
+  /** Whether a heartbeat has arrived in this broker epoch, or there has been no node to expect one from. */
+  #hasJoined = false;
+  /** How long no heartbeat has arrived although one was expected. It carries over to the next broker epoch. */
+  #unheardMs = 0;
 
   constructor(context: NodeContext, network: PeerNetwork, timing: Timing) {
     this.#context = context;
@@ -65,8 +74,13 @@ export class Heartbeats {
       this.#peers.delete(peer.nodeId);
       if (typeof peer.outgoing === 'object') peer.outgoing.close();
     }
-    if (isNewEpoch) this.#timer?.cancel();
+    if (isNewEpoch) {
+      this.#timer?.cancel();
+      this.isEvicted = false;
+      this.#hasJoined = false;
+    }
     if (brokerEpoch === undefined) return;
+    if ([...view.live.keys()].every((nodeId) => nodeId === ownId)) this.#onContact();
     if (isNewEpoch) this.#tick();
     for (const [nodeId, peerEpoch] of view.live) {
       if (nodeId === ownId || this.#peers.has(nodeId)) continue;
@@ -85,6 +99,22 @@ export class Heartbeats {
     }
   }
 
+  /** Whether this node has heard from no other for `suspect_after`. Only a heartbeat or being alone ends that. */
+  get isCutOff(): boolean {
+    return this.#unheardMs > this.#timing.suspectAfterMs;
+  }
+
+  /** Whether this node is known to reach the others. After registering, that takes a heartbeat. */
+  get hasContact(): boolean {
+    return !this.isCutOff && (this.#hasJoined || !this.#expectsHeartbeats());
+  }
+
+  suspectedEpochs(): number[] {
+    return [...this.#peers.values()]
+      .filter((peer) => this.#suspects(peer))
+      .map(({ brokerEpoch }) => brokerEpoch);
+  }
+
   /** Time since a node's last heartbeat, without this node's own stalls. Infinity if the node is not live. */
   silenceMs(nodeId: number): number {
     const peer = this.#peers.get(nodeId);
@@ -94,10 +124,19 @@ export class Heartbeats {
 
   /** Whether a heartbeat arrived recently. A node stops sending them once it learns that this node's epoch has ended. */
   hears(nodeId: number): boolean {
-    const peer = this.#peers.get(nodeId);
+    const peer = this.isEvicted ? undefined : this.#peers.get(nodeId);
     return (
       peer !== undefined && this.#context.clock.monotonic() - peer.heardAtMs < this.#timing.suspectAfterMs
     );
+  }
+
+  #expectsHeartbeats(): boolean {
+    return [...this.#peers.keys()].some((id) => !conditionsOf(this.#context.view, id).includes('isolated'));
+  }
+
+  #onContact(): void {
+    this.#hasJoined = true;
+    this.#unheardMs = 0;
   }
 
   /** A clock that stops while a tick is overdue, because a stalled process cannot receive heartbeats. */
@@ -112,6 +151,7 @@ export class Heartbeats {
     this.#runningAtTickMs = this.#runningMs();
     this.#tickedAtMs = clock.monotonic();
     this.#timer = clock.setTimer(heartbeatIntervalMs, () => this.#tick());
+    if (this.#expectsHeartbeats()) this.#unheardMs += heartbeatIntervalMs;
     for (const peer of this.#peers.values()) {
       if (peer.outgoing === undefined) void this.#connect(peer);
       else if (peer.outgoing !== 'connecting' && this.#tickedAtMs - peer.connectedAtMs > suspectAfterMs) {
@@ -138,7 +178,9 @@ export class Heartbeats {
     peer.connectedAtMs = clock.monotonic();
     peer.refusesConnections = false;
     channel.listen(
-      () => {},
+      ({ isEvicted }) => {
+        if (isEvicted && isCurrent()) this.isEvicted = true;
+      },
       () => {
         peer.outgoing = undefined;
         // An immediate attempt detects a killed process. Short-lived connections wait for the next tick.
@@ -150,16 +192,27 @@ export class Heartbeats {
   }
 
   #broadcast(): void {
-    const peers = [...this.#peers.values()];
-    const suspects = peers.filter((peer) => this.#suspects(peer)).map(({ brokerEpoch }) => brokerEpoch);
-    for (const { outgoing } of peers) if (typeof outgoing === 'object') outgoing.send({ suspects });
+    const suspects = this.suspectedEpochs();
+    for (const { outgoing } of this.#peers.values())
+      if (typeof outgoing === 'object') outgoing.send({ suspects });
     if (suspects.length > 0) void this.#evictIfAgreed();
   }
 
-  #receive({ peer: sender }: PeerChannel<Heartbeat>, { suspects }: Heartbeat): void {
+  #receive(channel: PeerChannel<Heartbeat>, { suspects }: Heartbeat): void {
+    const { peer: sender } = channel;
+    const { metadata, view } = this.#context;
     if (!Array.isArray(suspects)) throw new Error('malformed heartbeat');
     const peer = this.#peers.get(sender.nodeId);
-    if (peer?.brokerEpoch !== sender.brokerEpoch) return;
+    if (peer?.brokerEpoch !== sender.brokerEpoch) {
+      // A node that is cut off from etcd could not otherwise tell its eviction from an outage of etcd.
+      if (
+        metadata.cachedRevision >= sender.brokerEpoch &&
+        view.live.get(sender.nodeId) !== sender.brokerEpoch
+      )
+        channel.send({ suspects: [], isEvicted: true });
+      return;
+    }
+    this.#onContact();
     peer.heardAtMs = this.#context.clock.monotonic();
     peer.silentSinceMs = this.#runningMs();
     peer.suspects = suspects;
@@ -175,7 +228,8 @@ export class Heartbeats {
     const { nodeId, metadata, view, log } = this.#context;
     const peers = [...this.#peers.values()];
     const suspect = peers.find((peer) => this.#suspects(peer));
-    if (suspect === undefined || this.#isEvicting) return;
+    // Two nodes without a link between them would otherwise evict each other in turn.
+    if (suspect === undefined || this.#isEvicting || !this.#hasJoined) return;
     const agrees = (peer: Peer) => !this.#suspects(peer) && peer.suspects.includes(suspect.brokerEpoch);
     if (!peers.every((peer) => peer === suspect || (peer.nodeId > nodeId && agrees(peer)))) return;
     const { controller } = view;

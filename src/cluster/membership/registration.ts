@@ -9,6 +9,7 @@ import {
   CONTROLLER_KEY,
   type LiveRecord,
   NODES_MAX,
+  type NodeHealthReport,
   type NodeRecord,
   nodeKey,
   unchanged,
@@ -78,6 +79,12 @@ export class Registration {
     this.#fields = { ...this.#fields, ...fields };
     this.#reconciler.request();
     return this.#reconciler.idle();
+  }
+
+  reportHealth(health: NodeHealthReport | undefined): void {
+    const { health: _, ...fields } = this.#fields;
+    this.#fields = { ...fields, ...(health && { health }) };
+    this.#reconciler.request();
   }
 
   async close(): Promise<void> {

@@ -1,6 +1,6 @@
 // The keys and JSON values in etcd that describe the cluster, its nodes and its deleted topics.
 
-import type { Endpoint } from '../../../protocols/port/index.ts';
+import type { Endpoint, NodeCondition } from '../../../protocols/port/index.ts';
 import type { MetaCondition } from '../../../storage/index.ts';
 import type { ClusterStore } from '../etcd/cluster-store.ts';
 
@@ -83,6 +83,14 @@ export interface NodeRecord {
   readonly draining: boolean;
   /** Set during a graceful shutdown, and cleared by the next start. */
   readonly stopping: boolean;
+  /** Absent while the node is healthy. */
+  readonly health?: NodeHealthReport;
+}
+
+export interface NodeHealthReport {
+  readonly conditions: readonly NodeCondition[];
+  /** The broker epochs of the live nodes that this one cannot reach. */
+  readonly unreachable: readonly number[];
 }
 
 export interface LiveRecord {

@@ -33,7 +33,7 @@ export function decidePreferred(
     return refuse('not-needed', `node ${leader} already leads ${name}`);
   return refuse(
     'no-candidate',
-    `node ${leader}, the preferred leader of ${name}, is down, draining or out of sync`,
+    `node ${leader}, the preferred leader of ${name}, is down, draining, impaired or out of sync`,
   );
 }
 

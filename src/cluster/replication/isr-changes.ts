@@ -37,6 +37,21 @@ export function withIsr(
   });
 }
 
+/**
+ * Leaves impaired followers out of a new ISR, last member first, while it can commit without them. An impaired leader
+ * keeps them, because they would not hold it back.
+ */
+export function withoutImpaired(
+  { leader, minIsr }: PartitionRecord,
+  members: readonly number[],
+  isImpaired: (nodeId: number) => boolean,
+): readonly number[] {
+  if (isImpaired(leader)) return members;
+  const spareCount = Math.max(0, members.length - minIsr);
+  const dropped = members.filter(isImpaired).reverse().slice(0, spareCount);
+  return members.filter((nodeId) => !dropped.includes(nodeId));
+}
+
 /** Removes a node from the ISR and from leadership. @param isComplete whether it still has every record it acknowledged */
 export function withoutMember(record: PartitionRecord, nodeId: number, isComplete: boolean): PartitionRecord {
   const isr = record.isr.filter((id) => id !== nodeId);

@@ -68,7 +68,8 @@ export class LeaderStream implements FollowerStream {
   pump(): 'idle' | 'more' | 'blocked' {
     if (this.#isClosed || !this.#canContinue()) return 'idle';
     const { log } = this.#leader;
-    const endOffset = this.#leader.sendableEndOffset;
+    // A full follower still gets the log start offset, which lets it free space.
+    const endOffset = this.#leader.isFull(this.#follower) ? this.sentOffset : this.#leader.sendableEndOffset;
     const isBehind = this.sentOffset < endOffset && !this.#isReading;
     const maxBytes = isBehind ? this.#allowedBytes() : 0;
     if (maxBytes <= 0) {

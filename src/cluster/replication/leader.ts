@@ -9,7 +9,7 @@ import { COMMITTED, CommitWaiters } from './commit-waiters.ts';
 import { Confirmations } from './confirmations.ts';
 import { healthyBrokerEpoch, type ReplicationContext } from './context.ts';
 import { FollowerProgress, type FollowerStream } from './follower-progress.ts';
-import { isCandidate, withIsr } from './isr-changes.ts';
+import { isCandidate, withIsr, withoutImpaired } from './isr-changes.ts';
 import { COMMIT_TIMEOUT_MS, JOIN_WAIT_MS } from './limits.ts';
 import { findMismatch } from './log-matching.ts';
 import type { Ack, Diverged, Open, Reset } from './messages.ts';
@@ -194,7 +194,8 @@ export class Leader implements Leadership {
     if (!this.record.isr.includes(follower.nodeId)) {
       // Under constant load, the slowest replica would otherwise never be level with the high watermark.
       const isClose = !follower.isStalled && stream.sentOffset >= this.log.highWatermark;
-      if (isClose && this.#isHealthy(follower)) follower.joinWaitMs = JOIN_WAIT_MS;
+      if (isClose && this.#isHealthy(follower) && !this.#isImpaired(follower.nodeId))
+        follower.joinWaitMs = JOIN_WAIT_MS;
       this.#startTicking();
       this.#reviewIsr();
     }
@@ -262,14 +263,16 @@ export class Leader implements Leadership {
     if (this.#proposedIsr !== undefined) return;
     const { record } = this;
     const followers = [...this.followers.values()];
-    const joining = followers.filter(
+    const caughtUp = followers.filter(
       (follower) => !record.isr.includes(follower.nodeId) && this.#mayJoin(follower),
     );
-    const staying = record.isr.filter((nodeId) => !this.#mustLeave(nodeId));
+    const fit = [...record.isr.filter((id) => !this.#mustLeave(id)), ...caughtUp.map(({ nodeId }) => nodeId)];
+    const isr = withoutImpaired(record, fit, (nodeId) => this.#isImpaired(nodeId));
+    const joining = caughtUp.filter(({ nodeId }) => isr.includes(nodeId));
     const incomplete = followers.filter(({ isIncomplete }) => isIncomplete).map(({ nodeId }) => nodeId);
-    const next = withIsr(record, [...staying, ...joining.map(({ nodeId }) => nodeId)], incomplete);
+    const next = withIsr(record, isr, incomplete);
     const isChanged =
-      joining.length > 0 || staying.length < record.isr.length || next.elr.length < record.elr.length;
+      joining.length > 0 || isr.length < record.isr.length || next.elr.length < record.elr.length;
     if (isChanged) void this.#propose(next, joining); // never rejects
   }
 
@@ -277,7 +280,7 @@ export class Leader implements Leadership {
     // Earlier leaders may have committed anything below the epoch's start.
     const committedOffset = Math.max(this.log.highWatermark, this.epochStartOffset);
     // A follower that was removed for lagging can still be level with the high watermark, which it held back.
-    if (follower.isStalled) return false;
+    if (follower.isStalled || this.#cannotCatchUp(follower)) return false;
     return follower.hasReached(committedOffset) && !follower.isIncomplete && this.#isHealthy(follower);
   }
 
@@ -285,11 +288,24 @@ export class Leader implements Leadership {
     return stream !== undefined && stream.brokerEpoch === healthyBrokerEpoch(this.#context.host, nodeId);
   }
 
+  #isImpaired(nodeId: number): boolean {
+    return this.#context.host.conditionsOf(nodeId).length > 0;
+  }
+
+  /** Whether the follower's disk would refuse batches. Internal logs may use its reserve. */
+  isFull({ nodeId }: FollowerProgress): boolean {
+    return this.#context.host.conditionsOf(nodeId).includes('disk-full') && !this.log.isInternal;
+  }
+
+  #cannotCatchUp(follower: FollowerProgress): boolean {
+    return this.isFull(follower) && follower.offset >= 0 && follower.offset < this.log.logEndOffset;
+  }
+
   #mustLeave(nodeId: number): boolean {
     const { host } = this.#context;
     const follower = this.followers.get(nodeId);
     if (follower === undefined) return false;
-    if (follower.isIncomplete || follower.isStalled) return true;
+    if (follower.isIncomplete || follower.isStalled || this.#cannotCatchUp(follower)) return true;
     return healthyBrokerEpoch(host, nodeId) === undefined;
   }
 

@@ -1,5 +1,5 @@
 // The boundary between replication and the node that hosts the replicas.
-import type { Clock, Logger, MetricSink } from '../../../protocols/port/index.ts';
+import type { Clock, Logger, MetricSink, NodeCondition } from '../../../protocols/port/index.ts';
 import type { LogConfig, LogStore } from '../../../storage/index.ts';
 import type { HubPartition } from '../../hub/partition.ts';
 import type { ClusterStore } from '../etcd/cluster-store.ts';
@@ -28,6 +28,7 @@ export interface ReplicaHost {
   /** Milliseconds since the node's last heartbeat arrived, not counting this node's own stalls. */
   silenceMs(nodeId: number): number;
   isDraining(nodeId: number): boolean;
+  conditionsOf(nodeId: number): readonly NodeCondition[];
 }
 
 /** Applies each partition's record to its handle: opens or deletes the local replica, and leads or follows. */

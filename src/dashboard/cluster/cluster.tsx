@@ -12,6 +12,8 @@ const TOPIC_NAMES_MAX = 10;
 interface ClusterNode {
   nodeId: number;
   state: keyof typeof TONES;
+  conditions: string[];
+  unreachableNodes: number[];
   version: string | null;
   rack: string | null;
   peerAddress: string | null;
@@ -52,10 +54,16 @@ function Nodes({ status }: { status: Status }) {
     {
       title: 'State',
       class: 'fill',
-      cell: ({ nodeId, state }) => (
+      cell: ({ nodeId, state, conditions, unreachableNodes }) => (
         <>
           <Badge tone={TONES[state]}>{state}</Badge>{' '}
           {nodeId === status.controller && <Badge>controller</Badge>}
+          {[...conditions, ...unreachableNodes.map((id) => `no link to node ${id}`)].map((condition) => (
+            <span key={condition}>
+              {' '}
+              <Badge tone="bad">{condition}</Badge>
+            </span>
+          ))}
         </>
       ),
     },

@@ -8,6 +8,7 @@ import { FILTERED_READ_SCHEDULES } from './filtered-reads.ts';
 import { MQTT_SCHEDULES } from './mqtt.ts';
 import { REPLICATION_SCHEDULES } from './replication.ts';
 import { RESPONSE_SCHEDULES } from './responses.ts';
+import { SICK_NODE_SCHEDULES } from './sick-nodes.ts';
 import type { Schedule } from './steps.ts';
 import { UNVERIFIED_LOG_SCHEDULES } from './unverified-logs.ts';
 
@@ -16,6 +17,7 @@ export const SCHEDULES: Readonly<Record<string, Schedule>> = {
   ...DATA_LOSS_SCHEDULES,
   ...UNVERIFIED_LOG_SCHEDULES,
   ...CONTROLLER_SCHEDULES,
+  ...SICK_NODE_SCHEDULES,
   ...CATALOG_SCHEDULES,
   ...RESPONSE_SCHEDULES,
   ...COORDINATOR_SCHEDULES,

@@ -6,6 +6,7 @@ import type { TopicPartition } from '../kafka-client.ts';
 import { Producer } from '../producer.ts';
 import type { Mount } from '../volume.ts';
 import type { World } from '../world.ts';
+import { SICK_VOLUME_SCHEDULES } from './sick-nodes.ts';
 import { type Schedule, SETTLE_MS } from './steps.ts';
 
 async function arrange(world: World) {
@@ -47,6 +48,7 @@ const interruptDeletion =
   };
 
 export const VOLUME_SCHEDULES: Readonly<Record<string, Schedule>> = {
+  ...SICK_VOLUME_SCHEDULES,
   /** The node stays registered, so only the watchdog can move the partition. */
   async 'hung-volume'(world) {
     const { producer, target, leader } = await arrange(world);

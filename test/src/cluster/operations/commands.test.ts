@@ -53,7 +53,7 @@ describe('a replicated cluster', () => {
     await topicOn('alone', [2]);
     const status = await succeed('cluster status');
     expect(status).toContain('1 topic has one replica (alone)');
-    expect(status.split('\n').filter((line) => line.endsWith(` ${packageVersion()}`))).toHaveLength(3);
+    expect(status.split('\n').filter((line) => line.includes(` ${packageVersion()} `))).toHaveLength(3);
   });
 
   it('moves a partition with its records, except in a dry run', async () => {
@@ -146,7 +146,7 @@ describe('a replicated cluster', () => {
     const url = `mqtt://127.0.0.1:${cluster.node(3).mqttPort}`;
     const disconnected = once((await connectMqtt(url, { protocolVersion: 5 })) as never, 'disconnect');
     await succeed('nodes drain 3');
-    expect(await succeed('nodes list')).toMatch(/^3 +draining .* 0 +\d+ +0 +\S+$/m);
+    expect(await succeed('nodes list')).toMatch(/^3 +draining .* 0 +\d+ +0 +\S+ +-$/m);
     expect(await disconnected).toMatchObject([{ reasonCode: 0x8b }]);
     await expect(connectMqtt(url, { protocolVersion: 5 })).rejects.toThrow('closed before CONNACK');
     expect(cluster.node(3).broker.ready()).toEqual(['the node is drained']);

@@ -235,6 +235,7 @@ async function openNode(set: ReplicaSet, nodeId: number) {
     mayLead: (): boolean => true,
     silenceMs: (id: number) => (set.silent.has(id) ? Number.POSITIVE_INFINITY : 0),
     isDraining: (id: number) => set.draining.has(id),
+    conditionsOf: () => [],
   };
   return { host, etcd, log, replicas: createReplicas(host), handles: [] as HubPartition[] };
 }
