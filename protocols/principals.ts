@@ -1,5 +1,5 @@
 // Principals that are not the result of a login.
-import type { Principal } from './port/index.ts';
+import type { Principal, UserAdmin } from './port/index.ts';
 
 /** The user name of unauthenticated clients; `User:ANONYMOUS` in Kafka's notation. */
 export const ANONYMOUS = 'ANONYMOUS';
@@ -11,4 +11,9 @@ export function anonymousPrincipal(listener: string, remoteAddress: string): Pri
 /** The principal of calls from the embedding process, which no rule restricts. */
 export function inProcessPrincipal(listener: string): Principal {
   return { name: ANONYMOUS, listener, remoteAddress: '', inProcess: true };
+}
+
+/** Whether the owner of a session or will has been deleted, even if a new user has its name. */
+export function isDeleted(users: UserAdmin, owner: Principal | undefined): boolean {
+  return owner !== undefined && (owner.generation ?? 0) < users.generationOf(owner.name);
 }

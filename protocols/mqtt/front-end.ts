@@ -99,7 +99,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
   #bridges: Bridges | undefined;
   #wills: Wills | undefined;
   #indexer: BacklogIndexer | undefined;
-  #stopListening: (() => void) | undefined;
+  #stopListening: (() => void)[] | undefined;
 
   constructor(hub: Hub, options: MqttOptions, hooks: Hooks) {
     this.#hub = hub;
@@ -116,7 +116,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     this.#opening ??= this.#openContext(this.#hub, this.#options);
     const context = await this.#opening;
     this.#context = context;
-    this.#stopListening ??= this.#hub.authenticator.onRevocation(() => this.#revalidateLogins());
+    this.#stopListening ??= this.#followSecurity(context);
     if (this.#messaging === undefined) await this.#openLocalClients(context);
     return context;
   }
@@ -167,8 +167,24 @@ class ListeningFrontEnd implements MqttFrontEnd {
     this.#listeners.find(({ tcp }) => tcp.name === options.name)?.change(options);
   }
 
-  #revalidateLogins(): void {
-    for (const { authentication } of this.#connections) authentication.revalidate();
+  /** Applies changes of users and rules to connections and stored state. Returns the functions that unsubscribe. */
+  #followSecurity({ sessions, shared }: Context): (() => void)[] {
+    const { authenticator, access, users } = this.#hub;
+    const onUserDeleted = () => {
+      sessions.onUserDeleted();
+      shared.onUserDeleted();
+    };
+    // A user may have been deleted while the state was loading.
+    if (access.enforced) onUserDeleted();
+    return [
+      authenticator.onRevocation(() => {
+        for (const { authentication } of this.#connections) authentication.revalidate();
+      }),
+      access.onChange(() => {
+        for (const { authentication } of this.#connections) authentication.revalidateClientId();
+      }),
+      users.onDeletion(onUserDeleted),
+    ];
   }
 
   async closeListener(name: string): Promise<void> {
@@ -230,7 +246,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
   async close(): Promise<void> {
     await this.#stop((connection) => connection.destroy());
     this.#listeners.length = 0;
-    this.#stopListening?.();
+    for (const stop of this.#stopListening ?? []) stop();
     // If the context never opened, there is nothing more to close.
     const context = await this.#opening?.catch(() => undefined);
     await this.#bridges?.close();
@@ -387,7 +403,10 @@ async function openSessions(wills: Wills, options: SessionsOptions): Promise<Con
 
 async function openShares(sessions: Context['sessions'], options: SharesOptions): Promise<Shares> {
   if (!sessions.isClustered)
-    return new LocalShares({ ...options, records: sessions.groups, ownerOf: (id) => sessions.ownerOf(id) });
+    return new LocalShares(
+      { ...options, records: sessions.groups, ownerOf: (id) => sessions.ownerOf(id) },
+      (id) => sessions.hasEnded(id),
+    );
   const { ClusterShares } = await import('./lending/cluster-shares.ts');
   return new ClusterShares(sessions, options);
 }

@@ -84,6 +84,10 @@ export interface SaltedPassword {
 export interface UserAdmin {
   list(): readonly UserView[];
   get(name: string): UserView | undefined;
+  /** Rises whenever a user of this name is deleted, from 0. Infinity while a deletion is being stored. */
+  generationOf(name: string): number;
+  /** Calls the listener after a generation has risen. Returns a function that unsubscribes. */
+  onDeletion(listener: () => void): () => void;
   put(
     actor: Principal,
     name: string,

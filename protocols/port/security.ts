@@ -8,6 +8,8 @@ export interface Principal {
   readonly remoteAddress: string;
   /** The MQTT client id, for the `{client_id}` placeholder. */
   readonly clientId?: string;
+  /** MQTT: the user's generation at CONNECT, which tells its state from a deleted namesake's. Absent means 0. */
+  readonly generation?: number;
   /** True only for calls from the embedding process, which no rule restricts. */
   readonly inProcess?: boolean;
 }
@@ -27,6 +29,8 @@ export type Operation =
   | 'idempotent-write';
 
 export type ResourceKind = 'topic' | 'group' | 'cluster' | 'transactional-id';
+/** Adds the resources that only MQTT has, which Kafka's ACL requests do not see. */
+export type RuleKind = ResourceKind | 'mqtt' | 'client-id';
 
 /** Access decisions. All are synchronous and have no side effects; callers report denials with `denied`. */
 export interface Access {
@@ -47,10 +51,12 @@ export interface Access {
   ): boolean;
   /** False if the principal can read nothing that the filter matches. Each delivery still needs `allowsMqtt`. */
   allowsSubscription(principal: Principal, filter: string): boolean;
+  /** Whether the principal may connect with an MQTT client ID. An ID that no rule restricts is allowed. */
+  allowsClientId(principal: Principal, clientId: string): boolean;
   /** Returns the check for records that Kafka or HTTP writes to a topic, or undefined if none can be denied. */
   recordGuard(principal: Principal, kafkaTopic: string): RecordGuard | undefined;
   /** Counts a refused request and writes it to the audit log. */
-  denied(principal: Principal, operation: Operation, kind: ResourceKind | 'mqtt', name: string): void;
+  denied(principal: Principal, operation: Operation, kind: RuleKind, name: string): void;
   /** Calls the listener after `version` has increased. Returns a function that unsubscribes. */
   onChange(listener: () => void): () => void;
 }
@@ -83,7 +89,7 @@ export interface AccessRule {
   readonly from?: string;
   readonly effect: 'allow' | 'deny';
   readonly operations: readonly (Operation | 'all')[];
-  readonly kind: ResourceKind | 'mqtt';
+  readonly kind: RuleKind;
   /** A resource name, `*` for all, or an MQTT filter. */
   readonly name: string;
   /** Whether `name` is a prefix. Always false for `mqtt` and `cluster`. */
@@ -124,10 +130,5 @@ export interface RuleAdmin {
   list(): readonly AccessRuleView[];
   add(actor: Principal, rules: readonly AccessRule[]): Promise<readonly AccessRuleView[] | SecurityError>;
   remove(actor: Principal, ids: readonly string[]): Promise<SecurityError | undefined>;
-  explain(
-    principal: Principal,
-    operation: Operation,
-    kind: ResourceKind | 'mqtt',
-    name: string,
-  ): AccessDecision;
+  explain(principal: Principal, operation: Operation, kind: RuleKind, name: string): AccessDecision;
 }

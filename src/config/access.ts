@@ -20,19 +20,22 @@ export const accessSchema = z.strictObject({
     'Operations to deny, even if another rule allows them. A rule has either `allow` or `deny`.',
   ),
   mqtt: text(
-    'MQTT topic filter, which may contain `{user}` and `{client_id}`. A rule has exactly one of `mqtt`, `topic`, `group`, `transactional_id` and `cluster`.',
+    'MQTT topic filter, which may contain `{user}` and `{client_id}`. A rule has exactly one of `mqtt`, `topic`, `group`, `transactional_id`, `cluster` and `client_id`.',
   ),
   topic: text('Topic name, `prefix*` or `*`, which may contain `{user}`. Applies to every protocol.'),
   group: text('Consumer group, written like `topic`.'),
   transactional_id: text('Transactional ID, written like `topic`.'),
   cluster: z.boolean().optional().meta({ description: 'Applies the rule to the Kafka cluster resource.' }),
+  client_id: text(
+    'MQTT client ID, written like `topic`. Allowing `write` confines the user to such IDs and reserves them.',
+  ),
 });
 
 export const accessListSchema = z.array(accessSchema).max(RULES_MAX).prefault([]);
 
 type ValidatedAccess = z.output<typeof accessSchema>;
 
-const RESOURCE_KEYS = ['mqtt', 'topic', 'group', 'transactional_id', 'cluster'] as const;
+const RESOURCE_KEYS = ['mqtt', 'topic', 'group', 'transactional_id', 'cluster', 'client_id'] as const;
 
 function presentResourceKeys(entry: ValidatedAccess) {
   return RESOURCE_KEYS.filter((key) => entry[key] !== undefined && entry[key] !== false);
@@ -49,7 +52,7 @@ export function resolveAccess(entry: ValidatedAccess): AccessRule {
     ...(from === undefined ? {} : { from }),
     effect: deny === undefined ? 'allow' : 'deny',
     operations: deny ?? allow ?? [],
-    kind: key === 'transactional_id' ? 'transactional-id' : key,
+    kind: key === 'transactional_id' ? 'transactional-id' : key === 'client_id' ? 'client-id' : key,
     name: prefixed ? name.slice(0, -1) : name,
     prefixed,
   };

@@ -73,7 +73,7 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'mqtt-retained-withheld':
       'Partitions of the retained table have no available leader, so new subscriptions do not get their messages.',
     'mqtt-search-failed': 'The QoS 2 recovery scan of a log failed.',
-    'mqtt-session-expired': 'The session of an offline client expired.',
+    'mqtt-session-expired': 'The session of an offline client expired, or its user was deleted.',
     'mqtt-session-incomplete':
       "A session's recovered QoS 2 state could not be stored. The client cannot connect until it is.",
     'mqtt-session-not-ended': 'The deletion of a session could not be stored.',
@@ -255,6 +255,10 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'audit-login-failed': 'A login was rejected.',
     'jwks-refresh-failed': 'The JSON Web Key Set could not be read. The previous keys stay in use.',
     'security-not-enforced': 'Stored users or access rules are not enforced, because no listener has `auth`.',
+    'user-deletion-not-stored':
+      'A change to the set of `[[user]]`s could not be stored, and is retried. A removed name cannot log in until then.',
+    'user-sessions-kept':
+      'The MQTT sessions of a deleted user were kept, because `polylog cluster upgrade` has not run.',
     'tokens-not-removed':
       'The API tokens of a removed `[[user]]` could not be deleted. The next reload retries.',
   },

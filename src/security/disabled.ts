@@ -23,6 +23,7 @@ export const SECURITY_DISABLED: Security = {
     allowsAny: () => true,
     allowsMqtt: () => true,
     allowsSubscription: () => true,
+    allowsClientId: () => true,
     recordGuard: () => undefined,
     denied: ignore,
     onChange: () => ignore,
@@ -38,6 +39,8 @@ export const SECURITY_DISABLED: Security = {
   users: {
     list: () => [],
     get: () => undefined,
+    generationOf: () => 0,
+    onDeletion: () => ignore,
     put: rejectChange,
     remove: rejectChange,
     createToken: rejectChange,

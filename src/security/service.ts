@@ -12,6 +12,8 @@ export interface SecurityContext {
   readonly clock: Clock;
   readonly log: Logger;
   readonly audit: Audit;
+  /** In a cluster, whether nodes of release 0.2.0 may still be members. */
+  readonly awaitsUpgrade?: () => boolean;
 }
 
 export interface SecurityService {

@@ -19,6 +19,12 @@ export interface StoredMapOptions<Value> {
 /** New values by key; undefined deletes the key. */
 export type Changes<Value> = ReadonlyMap<string, Value | undefined>;
 
+/** An unconditional write of another map's entry. */
+export interface Put {
+  readonly key: string;
+  readonly value: unknown;
+}
+
 type StoredEntry = { readonly key: string; readonly value: unknown; readonly revision: number };
 
 /** Keys are any text, and values are JSON. */
@@ -63,8 +69,12 @@ export class StoredMap<Value> {
    * Runs `plan` after earlier updates have finished, and stores its changes unless another writer has changed those
    * keys. Resolves when `entries` reflects the changes. They are written in order, in atomic batches of up to
    * CHANGES_PER_TRANSACTION_MAX.
+   * @param alongside called after `plan`; returns writes for the first batch
    */
-  async update(plan: () => Changes<Value> | SecurityError): Promise<SecurityError | undefined> {
+  async update(
+    plan: () => Changes<Value> | SecurityError,
+    alongside: () => readonly Put[] = () => [],
+  ): Promise<SecurityError | undefined> {
     if (this.#pending >= UPDATES_PENDING_MAX) {
       return { error: 'limit', message: 'Too many changes are waiting to be stored. Try again later.' };
     }
@@ -74,10 +84,15 @@ export class StoredMap<Value> {
         return { error: 'storage', message: 'The metadata store is unreachable, so nothing was changed.' };
       }
       const changes = plan();
-      return 'error' in changes ? changes : this.#write(changes);
+      return 'error' in changes ? changes : this.#write(changes, alongside());
     });
     this.#queue = done.catch(() => undefined).then(() => this.#pending--);
     return done;
+  }
+
+  /** Describes a write, for the `update` of another map on the same store. */
+  put(key: string, value: Value): Put {
+    return { key: this.#options.prefix + encodeKey(key), value };
   }
 
   close(): void {
@@ -85,7 +100,7 @@ export class StoredMap<Value> {
     this.#watch = undefined;
   }
 
-  async #write(changes: Changes<Value>): Promise<SecurityError | undefined> {
+  async #write(changes: Changes<Value>, extra: readonly Put[]): Promise<SecurityError | undefined> {
     const { metaStore, prefix, entriesMax } = this.#options;
     const writes = [...changes]
       .filter(([key, value]) => value !== undefined || this.#revisions.has(key))
@@ -104,7 +119,7 @@ export class StoredMap<Value> {
         if: batch.map(({ key, revision }) =>
           revision === undefined ? { key, absent: true } : { key, revision },
         ),
-        put: batch.filter(({ value }) => value !== undefined),
+        put: [...batch.filter(({ value }) => value !== undefined), ...(start === 0 ? extra : [])],
         delete: batch.filter(({ value }) => value === undefined).map(({ key }) => key),
       });
       if (result.outcome === 'refused') {

@@ -1,4 +1,5 @@
-// AlterUserScramCredentials (KIP-554). One user's changes are atomic. Setting a credential creates the user if needed.
+// AlterUserScramCredentials (KIP-554). One user's changes are atomic. Setting a credential creates the user if needed,
+// and deleting the last one deletes a user that has no role and no API token.
 
 import type { SaltedPassword, UserChange } from '../../port/index.ts';
 import { type Call, defineApi } from '../api.ts';
@@ -51,7 +52,8 @@ interface Change {
 
 async function alterUser(call: Call, user: string, changes: readonly Change[]): Promise<Status> {
   const { users } = call.kafka.hub;
-  const existingMechanisms = users.get(user)?.scram.map(({ mechanism }) => mechanism) ?? [];
+  const existing = users.get(user);
+  const existingMechanisms = existing?.scram.map(({ mechanism }) => mechanism) ?? [];
   const scram: UserChange['scram'] = {};
   for (const { code, credential } of changes) {
     const mechanism = SCRAM_MECHANISMS.get(code);
@@ -76,6 +78,12 @@ async function alterUser(call: Call, user: string, changes: readonly Change[]): 
         errorMessage: `Invalid iteration count ${credential.iterations}. Use ${ITERATIONS_MIN} to ${ITERATIONS_MAX}.`,
       };
     scram[mechanism] = credential;
+  }
+  const deletesAll =
+    changes.every(({ credential }) => credential === null) && changes.length === existingMechanisms.length;
+  if (deletesAll && existing?.role === undefined && existing?.tokens.length === 0) {
+    const error = await users.remove(call.principal, user);
+    return error === undefined ? SUCCESS : statusOf(error);
   }
   const result = await users.put(call.principal, user, { scram }, 'upsert');
   if (!('error' in result)) return SUCCESS;

@@ -1,5 +1,5 @@
-// Translates between Kafka ACLs and access rules. A rule appears as one ACL per operation. `mqtt` rules have no Kafka
-// form, so the ACL APIs neither list nor delete them.
+// Translates between Kafka ACLs and access rules. A rule appears as one ACL per operation. `mqtt` and `client-id` rules
+// have no Kafka form, so the ACL APIs neither list nor delete them.
 
 import type { AccessRule, AccessRuleView, Operation, ResourceKind } from '../../port/index.ts';
 import type { DescribeAclsRequest as AclFilter } from '../messages/describe-acls.ts';
@@ -56,7 +56,7 @@ export interface AclEntry {
 export function aclsOf(rules: readonly AccessRuleView[]): AclEntry[] {
   const entries = new Map<string, AclEntry>();
   for (const rule of rules) {
-    if (rule.kind === 'mqtt') continue;
+    if (rule.kind === 'mqtt' || rule.kind === 'client-id') continue;
     for (const operation of rule.operations) {
       const acl: Acl = {
         resourceType: RESOURCE_CODES[rule.kind],

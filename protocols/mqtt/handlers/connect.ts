@@ -20,7 +20,7 @@ import { resumeRetained } from '../retained/retained-delivery.ts';
 import type { Attachment } from '../roaming/attachment.ts';
 import type { Attachments } from '../roaming/attachments.ts';
 import { type Identified, identify } from '../security/identify.ts';
-import { checkOwner, ownerToStore } from '../security/session-owner.ts';
+import { checkOwner, ownerToStore, withGeneration } from '../security/session-owner.ts';
 import { authorizePublish } from '../security/topic-access.ts';
 import { Session } from '../session/session.ts';
 import type { StoredWill } from '../state-records/session-records.ts';
@@ -158,10 +158,11 @@ function accept(
     callbacks,
     packet,
     clientId,
-    principal: { ...principal, clientId },
+    principal: withGeneration(context.hub.users, { ...principal, clientId }),
     authenticationData,
     expirySeconds: negotiateExpirySeconds(packet, context.options),
   });
+  client.authentication.claimClientId(connect.principal);
   const isReserved = context.options.bridges.some(({ name }) => clientId === BRIDGE_CLIENT_ID_PREFIX + name);
   if (isReserved && !isLocalBridge(principal))
     throw badClientId('The client ID is reserved for a bridge of this server');

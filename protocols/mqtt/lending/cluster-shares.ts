@@ -91,6 +91,10 @@ export class ClusterShares implements Shares {
     });
   }
 
+  onUserDeleted(): void {
+    for (const coordinator of this.#coordinators.values()) coordinator.onUserDeleted();
+  }
+
   /** The coordinators are unloaded when the sessions close. */
   async close(): Promise<void> {
     await withDeadline(this.#hub.clock, CLOSE_WAIT_MS, Promise.all(this.#departures.values()));

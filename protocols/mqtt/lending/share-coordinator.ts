@@ -2,6 +2,7 @@
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import type { PeerIdentity, Principal, Timer } from '../../port/index.ts';
+import { isDeleted } from '../../principals.ts';
 import type { ClusterSessions } from '../roaming/cluster-sessions.ts';
 import type { ClusterHub } from '../roaming/messages.ts';
 import { SharedGroups, type SharedGroupsOptions } from '../share/share-groups.ts';
@@ -97,6 +98,11 @@ export class ShareCoordinator {
     this.#verifying = this.#verifying.then(() => verified);
   }
 
+  onUserDeleted(): void {
+    const deleted = [...this.#owners].filter(([, { principal }]) => isDeleted(this.#hub.users, principal));
+    this.verify(deleted.map(([clientId]) => clientId));
+  }
+
   close(): void {
     this.#isClosed = true;
     this.#verifyTimer?.cancel();
@@ -148,8 +154,10 @@ export class ShareCoordinator {
       filters.length === 0 ? undefined : await this.#sessions.peek(clientId, { isLinearizable: true });
     if (owner === undefined || this.#owners.get(clientId) !== owner) return;
     if (stored !== undefined) owner.principal = stored.owner;
+    const subscriptions =
+      stored === undefined || isDeleted(this.#hub.users, stored.owner) ? [] : stored.subscriptions;
     for (const filter of filters) {
-      if (stored?.subscriptions.some((subscription) => subscription.filter === filter))
+      if (subscriptions.some((subscription) => subscription.filter === filter))
         this.groups.readersChanged(filter);
       else this.groups.remove(filter, clientId);
     }

@@ -35,9 +35,11 @@ const CHUNK_FIELDS = 3;
 
 export class SessionIndex {
   readonly #startedAtMs: number;
+  readonly #isDeleted: (owner: Principal | undefined) => boolean;
   readonly #entries = new Map<string, IndexEntry>();
 
-  constructor(startedAtMs: number) {
+  constructor(startedAtMs: number, isDeleted: (owner: Principal | undefined) => boolean) {
+    this.#isDeleted = isDeleted;
     this.#startedAtMs = startedAtMs;
   }
 
@@ -57,6 +59,13 @@ export class SessionIndex {
     return (this.#entries.get(clientId)?.sessionOffset ?? -1) >= 0;
   }
 
+  /** The sessions whose owner has been deleted. */
+  abandonedClientIds(): string[] {
+    const clientIds: string[] = [];
+    for (const [clientId, { owner }] of this.#entries) if (this.#isDeleted(owner)) clientIds.push(clientId);
+    return clientIds;
+  }
+
   /** Drops entries without a session record, left by a deletion or a failed partition load. */
   removeOrphans(): void {
     for (const [clientId, { sessionOffset }] of this.#entries)
@@ -65,9 +74,11 @@ export class SessionIndex {
 
   /**
    * Expiry time of an offline session, in epoch milliseconds. If it was connected at a crash, it counts from startup.
+   * The session of a deleted user has expired.
    */
   deadlineMs(clientId: string): number {
     const entry = this.#entries.get(clientId);
+    if (this.#isDeleted(entry?.owner)) return 0;
     if (entry === undefined || entry.expirySeconds >= NEVER_EXPIRES) return Number.POSITIVE_INFINITY;
     const fromMs = entry.disconnectedAtMs < 0 ? this.#startedAtMs : entry.disconnectedAtMs;
     return fromMs + entry.expirySeconds * 1000;

@@ -1,5 +1,6 @@
 // Reads and writes persistent sessions in the state table, and keeps the session index up to date.
 import type { AppendRejected, Hub, Logger, StateRecord, StateTable } from '../../port/index.ts';
+import { isDeleted } from '../../principals.ts';
 import type { BacklogIndexer } from '../delivery/backlog-indexer.ts';
 import type { StoredCursors, StoredDelivery } from '../state-records/delivery-record.ts';
 import { decodeCursors, decodeDelivery, encodeDelivery } from '../state-records/delivery-record.ts';
@@ -107,15 +108,15 @@ export class SessionStore {
       ]),
   };
 
-  private constructor(log: Logger, startedAtMs: number, indexer: BacklogIndexer | undefined) {
+  private constructor({ log, clock, users }: Hub, indexer: BacklogIndexer | undefined) {
     this.#indexer = indexer;
     this.#log = log;
-    this.index = new SessionIndex(startedAtMs);
+    this.index = new SessionIndex(clock.now(), (owner) => isDeleted(users, owner));
   }
 
   /** Resolves when the state table has been replayed. */
   static async open(hub: Hub, indexer?: BacklogIndexer): Promise<SessionStore> {
-    const store = new SessionStore(hub.log, hub.clock.now(), indexer);
+    const store = new SessionStore(hub, indexer);
     store.#table = await hub.stateTable({
       topic: SESSIONS_TOPIC,
       apply: (_partition, key, value, offset) => store.apply(key, value, offset),
@@ -127,7 +128,7 @@ export class SessionStore {
 
   /** Creates a store on a table that the caller has opened. The caller passes the table's records to {@link apply}. */
   static onTable(hub: Hub, table: SessionTable): SessionStore {
-    const store = new SessionStore(hub.log, hub.clock.now(), undefined);
+    const store = new SessionStore(hub, undefined);
     store.#table = table;
     return store;
   }

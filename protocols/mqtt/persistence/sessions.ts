@@ -1,6 +1,7 @@
 // The lifecycle of persistent sessions: create, resume, detach and expire. Operations on one client ID are serialised,
 // so a takeover sees the final state of the previous connection.
 import type { AppendRejected, Clock, Hub, Logger, Principal } from '../../port/index.ts';
+import { isDeleted } from '../../principals.ts';
 import type { BacklogIndexer } from '../delivery/backlog-indexer.ts';
 import type { PublishFlow } from '../publish/publish-flow.ts';
 import type { Session } from '../session/session.ts';
@@ -120,6 +121,17 @@ export class Sessions {
 
   ownerOf(clientId: string): Principal | undefined {
     return this.#store.index.get(clientId)?.owner;
+  }
+
+  /** Whether the client ID is known to have no session, or only that of a deleted user. */
+  hasEnded(clientId: string): boolean {
+    const entry = this.#store.index.get(clientId);
+    return this.isServing(clientId) && (entry === undefined || isDeleted(this.#hub.users, entry.owner));
+  }
+
+  /** Schedules the end of the sessions whose owner has been deleted. */
+  onUserDeleted(): void {
+    for (const clientId of this.#store.index.abandonedClientIds()) this.#setDeadline(clientId);
   }
 
   summaryOf(clientId: string): SessionSummary | undefined {

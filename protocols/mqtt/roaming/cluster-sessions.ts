@@ -77,6 +77,11 @@ export class ClusterSessions {
     for (const { store } of this.#coordinators.states()) yield* store.index.clientIds();
   }
 
+  /** Schedules the end of the sessions whose owner has been deleted. */
+  onUserDeleted(): void {
+    this.#coordinators.onUserDeleted();
+  }
+
   summaryOf(clientId: string): SessionSummary | undefined {
     return this.#coordinators.stateOf(clientId)?.store.index.summaryOf(clientId);
   }

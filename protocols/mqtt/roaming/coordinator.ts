@@ -60,6 +60,10 @@ export class Coordinator {
     for (const clientId of this.state.holders.keys()) this.#schedule(clientId);
   }
 
+  onUserDeleted(): void {
+    for (const clientId of this.state.store.index.abandonedClientIds()) this.#schedule(clientId);
+  }
+
   close(): void {
     this.#timers.close();
   }
@@ -158,6 +162,9 @@ export class Coordinator {
       throw unavailableError('The client is no longer waiting');
     if (holder?.connectionId === connectionId) return toAttached(holder, await store.read(clientId));
     if (holder !== undefined && status === 'half-closed') throw abandonedError();
+    // Until both nodes have seen a deletion, the old and the new user of that name could get each other's session.
+    if ((principal.generation ?? 0) !== this.#options.hub.users.generationOf(principal.name))
+      throw new RetryLater("The client's node disagrees about a deleted user");
     if (holder === undefined) await this.#offline.runDue(clientId);
     checkOwner(this.#options.hub.access, principal, holder?.user);
     checkOwner(this.#options.hub.access, principal, store.index.get(clientId)?.owner);

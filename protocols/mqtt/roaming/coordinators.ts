@@ -65,6 +65,10 @@ export class Coordinators {
     for (const state of this.states()) listener(state.partition, groupRecordsOf(state));
   }
 
+  onUserDeleted(): void {
+    for (const coordinator of this.#serving.values()) coordinator.onUserDeleted();
+  }
+
   close(): void {
     this.#isOpen = false;
     for (const stop of this.#stopListening.splice(0)) stop();

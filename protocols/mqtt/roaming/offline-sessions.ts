@@ -52,10 +52,10 @@ export class OfflineSessions {
       const deletion = [{ key: recordKey(RECORD_KIND.WILL, recordId), value: null }];
       await this.#publishAndDelete(clientId, await this.#state.readWill(offset), offset, deletion, trigger);
     }
-    const expiresAtMs = this.#expiresAtMs(clientId);
-    if (expiresAtMs <= hub.clock.now()) {
+    if (this.#expiresAtMs(clientId) <= hub.clock.now()) {
+      const endsWithConnection = this.#state.store.index.get(clientId)?.expirySeconds === 0;
       await this.end(clientId, trigger);
-      if (expiresAtMs === 0) return;
+      if (endsWithConnection) return;
       counters.sessionsExpired++;
       hub.log.info('mqtt-session-expired', { clientId });
     } else if (this.#willDueAtMs(clientId) <= hub.clock.now()) {

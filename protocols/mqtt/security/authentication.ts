@@ -56,6 +56,8 @@ export class Authentication {
   /** The Authentication Method of CONNECT. */
   #method = '';
   #clientId = '';
+  /** Set once the client has been allowed to use the client ID that it chose. */
+  #claimant: Principal | undefined;
   #packetBytesMax = 0;
   #login: Login | undefined;
   #reauthentication: ScramExchange | 'verifying' | undefined;
@@ -176,6 +178,31 @@ export class Authentication {
     if (this.#login === undefined || this.#closed) return;
     if (this.#hub.clock.now() >= (this.#login.expiresAtMs ?? Number.POSITIVE_INFINITY)) this.end('expired');
     else if (!this.#login.isValid()) this.end('revoked');
+  }
+
+  /** @throws MqttError if a rule forbids the client ID. One that the server assigns needs no rule. */
+  claimClientId(principal: Principal): void {
+    if (!this.#hub.access.enforced || this.#clientId === '' || this.#transport.localPrincipal !== undefined)
+      return;
+    const denial = this.#clientIdDenial(principal);
+    if (denial !== undefined) throw denial;
+    this.#claimant = principal;
+  }
+
+  /** Disconnects the client if a changed rule forbids its client ID. */
+  revalidateClientId(): void {
+    const denial = this.#claimant && !this.#closed ? this.#clientIdDenial(this.#claimant) : undefined;
+    if (denial === undefined) return;
+    // The will would be published under the forbidden ID.
+    this.#channel.discardWill();
+    this.#channel.fail(denial);
+  }
+
+  #clientIdDenial(principal: Principal): MqttError | undefined {
+    const { access } = this.#hub;
+    if (access.allowsClientId(principal, this.#clientId)) return undefined;
+    access.denied(principal, 'write', 'client-id', this.#clientId);
+    return notAuthorized('Not authorized to use this client ID');
   }
 
   /** Disconnects the client because its credentials are no longer valid. */

@@ -1,7 +1,7 @@
 // Session ownership: while access rules are enforced, only a session's user may resume, take over or discard it.
-import type { Access, Principal } from '../../port/index.ts';
+import type { Access, Principal, UserAdmin } from '../../port/index.ts';
 import { ANONYMOUS } from '../../principals.ts';
-import { notAuthorized } from '../errors.ts';
+import { notAuthorized, unavailableError } from '../errors.ts';
 import type { StoredSession } from '../state-records/session-records.ts';
 
 /**
@@ -31,4 +31,11 @@ export function ownerToStore(
   if (!access.enforced) return resumed?.owner;
   const isUnowned = resumed !== undefined && resumed.owner === undefined;
   return isUnowned && principal.name === ANONYMOUS ? undefined : principal;
+}
+
+/** Adds the user's current generation. @throws MqttError while a deletion of that name is being stored. */
+export function withGeneration(users: UserAdmin, principal: Principal): Principal {
+  const generation = users.generationOf(principal.name);
+  if (!Number.isFinite(generation)) throw unavailableError('The user is being deleted');
+  return generation === 0 ? principal : { ...principal, generation };
 }

@@ -15,10 +15,14 @@ import { BLOCKED, type Shares, sendToMember, toDelivery } from './shares.ts';
 export class LocalShares implements Shares {
   readonly names: ShareNames;
   readonly #groups: SharedGroups;
+  readonly #hasEnded: (clientId: string) => boolean;
 
-  constructor(options: SharedGroupsOptions) {
+  constructor(options: SharedGroupsOptions, hasEnded: (clientId: string) => boolean) {
     this.#groups = new SharedGroups(options);
     this.names = this.#groups.names;
+    this.#hasEnded = hasEnded;
+    // A crash can come between the end of a session and the update of its groups.
+    this.#groups.removeEnded(hasEnded);
   }
 
   isFull(filter: string): boolean {
@@ -53,6 +57,10 @@ export class LocalShares implements Shares {
 
   removeClient(clientId: string): void {
     for (const filter of this.#groups.filtersOf(clientId)) this.#groups.remove(filter, clientId);
+  }
+
+  onUserDeleted(): void {
+    this.#groups.removeEnded(this.#hasEnded);
   }
 
   close(): Promise<void> {

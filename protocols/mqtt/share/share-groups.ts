@@ -152,9 +152,22 @@ export class SharedGroups {
     if (state === undefined) return;
     state.memberIds.delete(clientId);
     if (member !== undefined) this.#groups.get(filter)?.leave(member);
+    this.#onMembersRemoved(filter, state);
+  }
+
+  /** Removes the persistent members whose session has ended, with one write per group. */
+  removeEnded(hasEnded: (clientId: string) => boolean): void {
+    for (const [filter, state] of this.#states) {
+      const ended = [...state.memberIds].filter(hasEnded);
+      for (const clientId of ended) state.memberIds.delete(clientId);
+      if (ended.length > 0) this.#onMembersRemoved(filter, state);
+    }
+  }
+
+  #onMembersRemoved(filter: string, state: GroupState): void {
     this.#releaseIfIdle(filter);
     if (state.isStored) this.#write(filter);
-    // The group may hold messages that only this member could read.
+    // The group may hold messages that only a removed member could read.
     this.readersChanged(filter);
   }
 

@@ -24,6 +24,8 @@ export interface Shares {
   leave(session: Session, filter: string): void;
   /** Removes an ended session from all groups. */
   removeClient(clientId: string): void;
+  /** Removes the sessions of deleted users at once, so that no new member inherits a group's backlog from them. */
+  onUserDeleted(): void;
   close(): Promise<void>;
 }
 

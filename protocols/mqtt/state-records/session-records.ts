@@ -116,8 +116,18 @@ export function encodeSession(session: StoredSession): Buffer {
   writer.integer(session.expirySeconds);
   writer.integer(Math.max(0, disconnectedAtMs));
   if (will) writeWill(writer, will);
-  if (owner) writer.bytes(pack([owner.name, owner.listener, owner.remoteAddress]));
+  if (owner) writer.bytes(packOwner(owner));
   return writer.finish();
+}
+
+/** Release 0.2.0 ignores the generation. */
+function packOwner({ name, listener, remoteAddress, generation }: Principal): Buffer {
+  return pack([name, listener, remoteAddress, ...(generation ? [generation] : [])]);
+}
+
+/** A will's generation is stored outside the will: with the session's owner, or at the end of a will record. */
+export function withWillGeneration(will: StoredWill, generation: number | undefined): StoredWill {
+  return generation && will.principal ? { ...will, principal: { ...will.principal, generation } } : will;
 }
 
 type SessionHead = Pick<StoredSession, 'sessionNumber' | 'expirySeconds' | 'disconnectedAtMs'> & {
@@ -133,16 +143,21 @@ export function decodeSession(value: Buffer): {
   const { version, parser } = openRecord(value, SESSION_VERSION);
   const { hasWill, hasOwner, ...head } = readHead(parser);
   const will = hasWill ? readWill(parser, version) : undefined;
-  const session = { ...head, will, ...(hasOwner && { owner: readOwner(parser) }) };
+  const owner = hasOwner ? readOwner(parser) : undefined;
+  const session = {
+    ...head,
+    will: will && withWillGeneration(will, owner?.generation),
+    ...(owner && { owner }),
+  };
   if (version > 1) return { session, subscriptions: undefined };
   return { session, subscriptions: readList(parser, 4, () => readSubscription(parser)) };
 }
 
 function readOwner(parser: RecordParser): Principal {
   try {
-    const [name, listener, remoteAddress] = unpack(parser.bytes()) as unknown[];
+    const [name, listener, remoteAddress, generation] = unpack(parser.bytes()) as unknown[];
     if (typeof name === 'string' && typeof listener === 'string' && typeof remoteAddress === 'string') {
-      return { name, listener, remoteAddress };
+      return { name, listener, remoteAddress, ...(typeof generation === 'number' && { generation }) };
     }
   } catch {
     // Invalid MessagePack is reported like an invalid field.

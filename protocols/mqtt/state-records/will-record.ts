@@ -3,7 +3,7 @@
 import type { AppendRejected } from '../../port/index.ts';
 import { openRecord } from './log-positions.ts';
 import { RecordWriter } from './record-bytes.ts';
-import { readWill, type StoredWill, writeWill } from './session-records.ts';
+import { readWill, type StoredWill, withWillGeneration, writeWill } from './session-records.ts';
 
 /** The version of the session record whose will encoding is used. */
 const WILL_VERSION = 2;
@@ -20,10 +20,14 @@ export function encodeWillRecord(clientId: string, will: StoredWill): Buffer {
   writer.byte(WILL_VERSION);
   writer.string(clientId);
   writeWill(writer, will);
+  // Release 0.2.0 ignores trailing bytes.
+  if (will.principal?.generation) writer.integer(will.principal.generation);
   return writer.finish();
 }
 
 export function decodeWillRecord(value: Buffer): { readonly clientId: string; readonly will: StoredWill } {
   const { version, parser } = openRecord(value, WILL_VERSION);
-  return { clientId: parser.string(), will: readWill(parser, version) };
+  const clientId = parser.string();
+  const will = readWill(parser, version);
+  return { clientId, will: withWillGeneration(will, parser.remaining > 0 ? parser.integer() : undefined) };
 }

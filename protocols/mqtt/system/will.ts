@@ -1,7 +1,7 @@
 // Publishes wills (section 3.1.2.5) when a connection closes without a normal DISCONNECT. A delayed will is due when
 // its delay elapses or its session ends (section 3.1.3.2.2); persistence/sessions.ts schedules those.
 import type { Principal } from '../../port/index.ts';
-import { anonymousPrincipal } from '../../principals.ts';
+import { anonymousPrincipal, isDeleted } from '../../principals.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { Hooks } from '../hooks.ts';
 import type { WillPacket } from '../packets/connect.ts';
@@ -171,6 +171,7 @@ interface WillOutcome {
 }
 
 async function publishWill(context: WillContext, clientId: string, stored: StoredWill): Promise<WillOutcome> {
+  if (isDeleted(context.hub.users, stored.principal)) return { reasonCode: REASON.NOT_AUTHORIZED };
   const author = storedWillAuthor(clientId, stored);
   const will = toWillPacket(stored);
   const { topic, qos, retain } = will;

@@ -13,7 +13,7 @@ const RULES_PER_REQUEST_MAX = 1000;
 const BODY_BYTES_MAX = 4 * 1024 * 1024;
 
 const operation = z.enum(RULE_OPERATIONS).exclude(['all']);
-const kind = z.enum(['topic', 'group', 'cluster', 'transactional-id', 'mqtt']);
+const kind = z.enum(['topic', 'group', 'cluster', 'transactional-id', 'mqtt', 'client-id']);
 
 const newRuleSchema = z
   .strictObject({

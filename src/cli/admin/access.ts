@@ -43,6 +43,7 @@ const EXAMPLES = `
 Examples:
   polylog access allow '*' read,write --mqtt 'plant/{user}/#'
   polylog access deny pump7 all --topic 'billing*'
+  polylog access allow '*' write --client-id '{user}'
   polylog access test pump7 write --mqtt plant/pump7/temp
 `;
 
@@ -121,16 +122,15 @@ function addTestCommand(cli: CommandLine, parent: Command): void {
     .argument('<user>')
     .argument('<operation>', OPERATIONS)
     .option('--from <address>', "the client's address (default: this machine's)")
-    .option('--client-id <id>', 'the MQTT client identifier')
     .action(
       adminAction(cli, async (admin, options: ResourceOptions, user: string, operation: string) => {
-        const { from, clientId } = options;
+        const { from, clientId, ...others } = options;
         const body = {
           user,
           operation: operation.toLowerCase(),
           from,
           clientId,
-          ...selectedResource(options),
+          ...selectedResource(namedResources(others).length > 0 ? others : options),
         };
         const decision = await admin.request<DecisionItem>('POST', '/api/v1/access/test', { body });
         print(cli.io, options, decision, ({ allowed, reason, rule }, columns) => {
@@ -149,6 +149,10 @@ function addResourceOptions(command: Command): Command {
     new Option('-g, --group <name>', 'a consumer group'),
     new Option('--transactional-id <id>', 'a transactional ID'),
     new Option('--cluster', 'the hub itself'),
+    new Option(
+      '--client-id <id>',
+      'an MQTT client ID; in a test of another resource, the value of {client_id}',
+    ),
   ];
   for (const option of options) {
     // Keeping only the last value would silently drop a rule.
@@ -160,17 +164,35 @@ function addResourceOptions(command: Command): Command {
   return command;
 }
 
-function selectedResource({ mqtt, topic, group, transactionalId, cluster }: ResourceOptions): {
-  kind: string;
-  name: string;
-} {
-  const names = { mqtt, topic, group, 'transactional-id': transactionalId, cluster: cluster && '*' };
-  const [resource, ...extraResources] = Object.entries(names).flatMap(([kind, name]) =>
-    name === undefined ? [] : { kind, name },
-  );
+interface Resource {
+  readonly kind: string;
+  readonly name: string;
+}
+
+function namedResources({
+  mqtt,
+  topic,
+  group,
+  transactionalId,
+  cluster,
+  clientId,
+}: ResourceOptions): Resource[] {
+  const names = {
+    mqtt,
+    topic,
+    group,
+    'transactional-id': transactionalId,
+    cluster: cluster && '*',
+    'client-id': clientId,
+  };
+  return Object.entries(names).flatMap(([kind, name]) => (name === undefined ? [] : { kind, name }));
+}
+
+function selectedResource(options: ResourceOptions): Resource {
+  const [resource, ...extraResources] = namedResources(options);
   if (resource !== undefined && extraResources.length === 0) return resource;
   throw new CommandError(
-    'Specify exactly one of --mqtt, --topic, --group, --transactional-id and --cluster.',
+    'Specify exactly one of --mqtt, --topic, --group, --transactional-id, --cluster and --client-id.',
     EXIT.usage,
   );
 }

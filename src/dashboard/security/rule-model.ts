@@ -13,6 +13,7 @@ export interface Rule {
 export const KINDS = {
   topic: 'Kafka topic',
   mqtt: 'MQTT topic',
+  'client-id': 'MQTT client ID',
   group: 'Consumer group',
   'transactional-id': 'Transactional ID',
   cluster: 'Cluster',
@@ -22,6 +23,7 @@ export const KINDS = {
 export const OPERATIONS: Readonly<Record<string, readonly string[]>> = {
   topic: ['read', 'write', 'create', 'delete', 'alter', 'describe', 'describe-configs', 'alter-configs'],
   mqtt: ['read', 'write'],
+  'client-id': ['write'],
   group: ['read', 'describe', 'delete'],
   'transactional-id': ['write', 'describe'],
   cluster: [

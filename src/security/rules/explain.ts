@@ -19,6 +19,7 @@ export function explain(
   kind: AccessRule['kind'],
   name: string,
 ): AccessDecision {
+  if (kind === 'client-id') return explainClientId(policy, query, name);
   if (kind === 'mqtt') {
     return explainMqtt(
       policy,
@@ -37,6 +38,17 @@ export function explain(
     return decisionOf(verdict, ' The overflow topic can contain the messages of any topic.');
   const isOverlap = typeof verdict === 'object' && verdict.kind === 'mqtt';
   return decisionOf(verdict, isOverlap ? ' The topic can contain messages that match this filter.' : '');
+}
+
+function explainClientId(policy: Policy, { principal, operation }: Query, clientId: string): AccessDecision {
+  if (operation !== 'write') return { allowed: false, reason: 'Client IDs have only the operation write.' };
+  const verdict = policy.clientId(principal, clientId);
+  if (verdict === 'open') return { allowed: true, reason: 'No rule restricts this user or this client ID.' };
+  if (verdict !== undefined) return decisionOf(verdict, '');
+  return {
+    allowed: false,
+    reason: 'Rules confine the user to other client IDs, or reserve this one for another user.',
+  };
 }
 
 function explainMqtt(policy: Policy, query: Query, name: string): AccessDecision {

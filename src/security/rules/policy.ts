@@ -22,6 +22,7 @@ import type {
   Role,
 } from '../../../protocols/port/index.ts';
 import { isReservedTopicName } from '../../hub/topics/names.ts';
+import { ClientIdRestrictions } from './client-ids.ts';
 import { type Query, RuleSet } from './rule-set.ts';
 
 /** The rule or role that decides a request. Undefined means denial by default. */
@@ -37,6 +38,7 @@ const UNLISTED = '\0';
 export class Policy {
   readonly mappings: Mappings;
   readonly #rules: RuleSet;
+  readonly #clientIds: ClientIdRestrictions;
   readonly #userRole: (user: string) => Role | undefined;
 
   constructor(
@@ -46,6 +48,7 @@ export class Policy {
   ) {
     this.mappings = mappings;
     this.#rules = new RuleSet(rules, mappings.rules);
+    this.#clientIds = new ClientIdRestrictions(rules);
     this.#userRole = roleOf;
   }
 
@@ -59,6 +62,17 @@ export class Policy {
     const readsTopic = kind === 'topic' && query.operation === 'read';
     if (readsTopic && name === OVERFLOW_TOPIC) return this.#readOverflow(query);
     return (readsTopic ? this.overlappingDeny(query, name) : undefined) ?? verdict;
+  }
+
+  /** Returns `open` for a client ID that needs no rule. Of the roles, only `admin` counts. */
+  clientId(principal: Principal, clientId: string): Verdict | 'open' {
+    if (this.roleOf(principal) === 'admin') return 'admin';
+    const query: Query = { principal, operation: 'write' };
+    return (
+      this.#rules.byName(query, 'deny', 'client-id', clientId) ??
+      this.#rules.byName(query, 'allow', 'client-id', clientId) ??
+      (this.#clientIds.needsRule(principal.name, clientId) ? undefined : 'open')
+    );
   }
 
   /** The overflow topic can hold the messages of any topic, so every deny rule applies and a prefix does not suffice. */

@@ -94,6 +94,11 @@ export class RuleAccess implements Access {
     );
   }
 
+  allowsClientId(principal: Principal, clientId: string): boolean {
+    const verdict = this.policy.clientId(principal, clientId);
+    return verdict === 'open' || isAllowed(verdict);
+  }
+
   recordGuard(principal: Principal, kafkaTopic: string): RecordGuard | undefined {
     const { policy } = this;
     if (policy.roleOf(principal) === 'admin') return undefined;

@@ -5,6 +5,7 @@ import type { BrokerConfig } from '../../config/broker-config.ts';
 import type { Roles, SecurityContext, SecurityService } from '../service.ts';
 import { explain } from './explain.ts';
 import { Policy } from './policy.ts';
+import { CLIENT_ID_RULES_NEED_UPGRADE } from './rule.ts';
 import { RuleAccess } from './rule-access.ts';
 import { RuleStore } from './rule-store.ts';
 
@@ -20,7 +21,7 @@ export async function openRules(
 ): Promise<RuleService> {
   let { mqtt } = config;
   const mappings = new Mappings(mqtt.mappings, mqtt.copiedHeaders);
-  const denials = { mqtt: 0, topic: 0, group: 0, 'transactional-id': 0, cluster: 0 };
+  const denials = { mqtt: 0, topic: 0, group: 0, 'transactional-id': 0, cluster: 0, 'client-id': 0 };
   const store = await RuleStore.open(context);
   store.declare(config.access ?? []);
 
@@ -39,7 +40,10 @@ export async function openRules(
     access,
     rules: {
       list: () => store.list(),
-      add: (actor, rules) => store.add(actor, rules),
+      add: async (actor, rules) =>
+        rules.some(({ kind }) => kind === 'client-id') && context.awaitsUpgrade?.() === true
+          ? { error: 'invalid', message: CLIENT_ID_RULES_NEED_UPGRADE }
+          : store.add(actor, rules),
       remove: (actor, ids) => store.remove(actor, ids),
       explain: (principal, operation, kind, name) =>
         explain(access.policy, { principal, operation }, kind, name),

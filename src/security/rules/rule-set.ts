@@ -57,7 +57,13 @@ export class RuleSet {
   }
 
   /** Finds a rule that matches a resource name. */
-  byName(query: Query, effect: Effect, kind: ResourceKind, name: string, literalOnly = false): Found {
+  byName(
+    query: Query,
+    effect: Effect,
+    kind: ResourceKind | 'client-id',
+    name: string,
+    literalOnly = false,
+  ): Found {
     const accept = this.#acceptor(query, (pattern, rule) => {
       if (literalOnly) return !rule.prefixed && rule.name === name;
       return isWildcardRule(rule) || (rule.prefixed ? name.startsWith(pattern) : name === pattern);

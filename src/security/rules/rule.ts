@@ -27,8 +27,22 @@ export const PLACEHOLDER = /\{(user|client_id)\}/;
 const PLACEHOLDERS = new RegExp(PLACEHOLDER, 'g');
 const TOPIC_PATTERN = /^(\*|([\w.-]|\{user\})+)$/;
 const TEXT_LENGTH_MAX = 1024;
-const KINDS: readonly AccessRule['kind'][] = ['mqtt', 'topic', 'group', 'transactional-id', 'cluster'];
-const MQTT_OPERATIONS: AccessRule['operations'] = ['all', 'read', 'write'];
+const KINDS: readonly AccessRule['kind'][] = [
+  'mqtt',
+  'topic',
+  'group',
+  'transactional-id',
+  'cluster',
+  'client-id',
+];
+const OPERATIONS_BY_KIND: Partial<Record<AccessRule['kind'], AccessRule['operations']>> = {
+  mqtt: ['all', 'read', 'write'],
+  'client-id': ['all', 'write'],
+};
+
+/** An older node would not enforce such a rule, and could not start with one stored. */
+export const CLIENT_ID_RULES_NEED_UPGRADE =
+  'Client ID rules need every node to run this release. Run "polylog cluster upgrade" first.';
 
 /** For each operation, the other operations that also grant it. As in Kafka, this applies only to allow rules. */
 const IMPLIED_BY: Partial<Record<Operation, AccessRule['operations']>> = {
@@ -48,7 +62,7 @@ export function ruleProblem(rule: AccessRule): RuleProblem | undefined {
     ['effect', choiceProblem([rule.effect], ['allow', 'deny'])],
     ['user', textProblem(rule.user) ?? userProblem(rule.user)],
     ['from', networkProblem(rule.from)],
-    ['operations', choiceProblem(rule.operations, rule.kind === 'mqtt' ? MQTT_OPERATIONS : RULE_OPERATIONS)],
+    ['operations', choiceProblem(rule.operations, OPERATIONS_BY_KIND[rule.kind] ?? RULE_OPERATIONS)],
     ['name', rule.kind === 'cluster' ? undefined : (textProblem(rule.name) ?? nameProblem(rule))],
   ];
   for (const [field, message] of messages) if (message !== undefined) return { field, message };
@@ -79,14 +93,21 @@ function networkProblem(from: string | undefined): string | undefined {
 function nameProblem({ kind, name, prefixed }: AccessRule): string | undefined {
   if (kind !== 'mqtt') {
     if (name.includes('{client_id}')) return 'may contain {client_id} only in an mqtt rule';
+    if (kind === 'client-id' && name.includes('*') && (prefixed || name !== '*'))
+      return 'may have "*" only at its end';
+    if (kind === 'client-id') return placeholderProblem(name, '{user}');
     if (kind !== 'topic' || TOPIC_PATTERN.test(name)) return undefined;
     return 'can match no topic name; use a name, a prefix or "*", or an mqtt rule for an MQTT filter';
   }
   if (prefixed) return 'cannot be a prefix in an mqtt rule; end the filter with /#';
   if (!isTopicFilter(name)) return 'must be a topic filter: + and # occupy a whole level, and # is last';
   if (/^\$(share|replay)\//.test(name)) return 'must be a plain filter, without $share or $replay';
+  return placeholderProblem(name, '{user} or {client_id}');
+}
+
+function placeholderProblem(name: string, choices: string): string | undefined {
   const unknown = /\{[A-Za-z_]+\}/.exec(name.replace(PLACEHOLDERS, '-'))?.[0];
-  return unknown && `contains the unknown placeholder ${unknown}; use {user} or {client_id}`;
+  return unknown && `contains the unknown placeholder ${unknown}; use ${choices}`;
 }
 
 /** Returns only the fields of `AccessRule`, in a fixed order, so that equal rules serialize to the same JSON. */

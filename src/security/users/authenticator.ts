@@ -14,6 +14,7 @@ import type {
 import type { SecurityContext } from '../service.ts';
 import { type Credential, type CredentialFactory, isScram } from './credentials.ts';
 import type { UserDirectory } from './directory.ts';
+import type { UserGenerations } from './generations.ts';
 import type { ScramHash } from './hash-format.ts';
 import { hashToken, verifyPassword } from './hashing.ts';
 import { findSigningKeys, verifyJwt } from './jwt.ts';
@@ -30,6 +31,7 @@ type Counts = Record<'accepted' | 'rejected' | 'busy', number>;
 
 interface AuthenticatorParts extends SecurityContext {
   readonly directory: UserDirectory;
+  readonly generations: UserGenerations;
   readonly factory: CredentialFactory;
   readonly queue: LoginQueue;
   readonly jwtKeys: JwtKeys;
@@ -213,16 +215,22 @@ export class HubAuthenticator implements Authenticator {
     isCurrent: () => boolean,
     expiresAtMs?: number,
   ): Login | LoginFailure {
-    const { clock, audit } = this.#parts;
+    const { clock, audit, generations } = this.#parts;
     const isExpired = (): boolean => expiresAtMs !== undefined && clock.now() >= expiresAtMs;
     if (userNameProblem(name) !== undefined) return this.#reject(origin, mechanism, 'invalid-name');
     if (isExpired()) return this.#reject(origin, mechanism, 'expired', name);
     // The credential may have changed during the verification.
     if (!isCurrent()) return this.#reject(origin, mechanism, 'revoked', name);
+    const generation = generations.of(name);
+    if (!Number.isFinite(generation)) return this.#busy(mechanism);
     const principal = { name, listener: origin.listener, remoteAddress: origin.remoteAddress };
     this.#count(mechanism, 'accepted');
     audit.loggedIn(principal, mechanism, clock.monotonic());
-    return { principal, expiresAtMs, isValid: () => !isExpired() && isCurrent() };
+    return {
+      principal,
+      expiresAtMs,
+      isValid: () => !isExpired() && isCurrent() && generations.of(name) <= generation,
+    };
   }
 
   #rejectPassword(origin: Origin, mechanism: Mechanism, user: string): LoginFailure {

@@ -12,6 +12,7 @@ import type { SecurityContext } from '../service.ts';
 import type { StoredMap } from '../stored-map.ts';
 import { isScram } from './credentials.ts';
 import type { User, UserDirectory } from './directory.ts';
+import type { UserGenerations } from './generations.ts';
 import { hashPassword, hashToken } from './hashing.ts';
 import type { LoginQueue } from './login-queue.ts';
 import type { StoredToken, StoredUser } from './stored-user.ts';
@@ -25,6 +26,7 @@ const TOKEN_PREFIX = 'polylog_';
 interface UserAdminParts extends SecurityContext {
   readonly stored: StoredMap<StoredUser>;
   readonly directory: UserDirectory;
+  readonly generations: UserGenerations;
   readonly queue: LoginQueue;
   readonly iterations: number;
 }
@@ -47,6 +49,14 @@ export class HubUserAdmin implements UserAdmin {
     return user && userView(user);
   }
 
+  generationOf(name: string): number {
+    return this.#parts.generations.of(name);
+  }
+
+  onDeletion(listener: () => void): () => void {
+    return this.#parts.generations.onChange(listener);
+  }
+
   async put(
     actor: Principal,
     name: string,
@@ -61,6 +71,7 @@ export class HubUserAdmin implements UserAdmin {
       password === undefined
         ? change.passwordHash
         : await queue.hash(actor.remoteAddress, () => hashPassword(password, iterations));
+    await this.#parts.generations.settled();
     let action = 'user-created';
     const error = await this.#update(name, (before) => {
       if (before?.source === 'file') return declared(name);
@@ -137,16 +148,19 @@ export class HubUserAdmin implements UserAdmin {
     name: string,
     change: (before: StoredUser | undefined) => StoredUser | SecurityError | undefined,
   ): Promise<SecurityError | undefined> {
-    const { stored, directory } = this.#parts;
-    return stored.update(() => {
+    const { stored, directory, generations } = this.#parts;
+    let isDeletion = false;
+    const plan = () => {
       const user = directory.users.get(name);
       const after = change(
         user?.source === 'file'
           ? { source: 'file', tokens: [...user.tokens] }
           : user && stored.entries.get(name),
       );
+      isDeletion = after === undefined;
       return after !== undefined && 'error' in after ? after : new Map([[name, after]]);
-    });
+    };
+    return stored.update(plan, () => (isDeletion ? generations.deletion(name) : []));
   }
 }
 

@@ -13,6 +13,7 @@ import { StoredMap } from '../stored-map.ts';
 import { HubAuthenticator } from './authenticator.ts';
 import { CredentialFactory, loadSaltKey } from './credentials.ts';
 import { UserDirectory } from './directory.ts';
+import { UserGenerations } from './generations.ts';
 import { JwtKeys } from './jwt-keys.ts';
 import { hashingThreads, LoginQueue } from './login-queue.ts';
 import { USERS_MAX } from './names.ts';
@@ -32,16 +33,22 @@ export async function openUsers(context: SecurityContext, config: BrokerConfig):
   const factory = new CredentialFactory(await loadSaltKey(metaStore), iterations);
   const parse = (value: unknown) => storedUserSchema.parse(value);
   const stored = await StoredMap.open({ metaStore, prefix: USERS_PREFIX, entriesMax: USERS_MAX, parse });
+  const generations = await UserGenerations.open(context, config.nodeId).catch((error: unknown) => {
+    stored.close();
+    throw error;
+  });
   const revocationListeners = new Set<() => void>();
   const revoke = (): void => {
     for (const listener of revocationListeners) listener();
   };
+  generations.onChange(revoke);
   const directory = new UserDirectory(stored, factory, revoke);
   const jwtKeys = new JwtKeys(context, revoke);
   const queue = new LoginQueue(clock, hashingThreads(), backoffMaxMs);
   const authenticator = new HubAuthenticator({
     ...context,
     directory,
+    generations,
     factory,
     queue,
     jwtKeys,
@@ -49,15 +56,20 @@ export async function openUsers(context: SecurityContext, config: BrokerConfig):
   });
   const service: UserService = {
     authenticator,
-    users: new HubUserAdmin({ ...context, stored, directory, queue, iterations }),
+    users: new HubUserAdmin({ ...context, stored, directory, generations, queue, iterations }),
     roles: directory,
     prepare: async (next) => {
       const { users, jwt } = next.authentication;
       const applyJwt = await jwtKeys.prepare(jwt);
+      await generations.settled();
       requireDistinctNames(users, stored);
       return () => {
         queue.backoffMaxMs = next.authentication.backoffMaxMs;
         directory.declare(users);
+        generations.declare(
+          users.map(({ name }) => name),
+          (name) => directory.users.has(name),
+        );
         applyJwt();
         void removeOrphanedTokens(users, stored, log);
       };
@@ -70,12 +82,14 @@ export async function openUsers(context: SecurityContext, config: BrokerConfig):
     close: () => {
       queue.close();
       jwtKeys.close();
+      generations.close();
       stored.close();
     },
   };
   try {
     const apply = await service.prepare(config);
     apply();
+    await generations.settled();
     return service;
   } catch (error) {
     service.close();

@@ -139,6 +139,14 @@ it('adds, tests and deletes a rule', async () => {
   expect(await output('access allow user describe --cluster')).toContain('cluster');
 });
 
+it('adds and tests a client ID rule', async () => {
+  const { id } = JSON.parse(await output('access allow user write --client-id pump-* -o json'));
+  expect(await output('access test user write --client-id pump-7')).toContain(id);
+  expect((await run('access test viewer write --client-id pump-7')).out).toMatch(/^DENIED\n.*reserve/);
+  expect((await run('access test user write --mqtt a --client-id pump-7')).out).toMatch(/^DENIED\nNo rule/);
+  await output(`access delete ${id}`);
+});
+
 it('imports Mosquitto passwords and rules', async () => {
   const salt = 'twelve bytes';
   const line = (password: string) =>

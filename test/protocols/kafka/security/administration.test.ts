@@ -125,6 +125,8 @@ test('a SCRAM credential can be set, used, described and deleted', async () => {
   await send(admin, 'AlterUserScramCredentials', { deletions: [carol], upsertions: [] });
   expect(errorsIn(await described(carol))).toEqual(['RESOURCE_NOT_FOUND']);
   await expect(logIn()).rejects.toThrow('invalid credentials');
+  expect(kafka.hub.users.get('carol')).toBeUndefined();
+  expect(kafka.hub.users.generationOf('carol')).toBeGreaterThan(0);
 });
 
 test.each([

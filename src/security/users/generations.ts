@@ -1,0 +1,161 @@
+// Tells a user from deleted users of the same name. Each deletion stores a higher generation for the name. MQTT state
+// records the generation of its owner, so a node can recognize a deleted user's state at any later time, and a node whose
+// cache lags never mistakes a new user's state for it.
+import { isDeepStrictEqual } from 'node:util';
+import * as z from 'zod';
+import type { Timer } from '../../../protocols/port/index.ts';
+import type { SecurityContext } from '../service.ts';
+import { type Put, StoredMap } from '../stored-map.ts';
+import { USERS_MAX } from './names.ts';
+
+const GENERATIONS_PREFIX = 'security/generation/';
+const DECLARED_PREFIX = 'security/declared/';
+/** Above this many, only the newest USERS_MAX are kept. The state of the others has long been deleted. */
+const GENERATIONS_MAX = 1.1 * USERS_MAX;
+/** Keeps an entry below etcd's request limit. */
+const NAMES_PER_ENTRY = 2000;
+const RETRY_DELAY_MS = 5000;
+
+export class UserGenerations {
+  readonly #context: SecurityContext;
+  readonly #generations: StoredMap<number>;
+  /** The names that this node last declared, which reveal a `[[user]]` that was removed while it was stopped. */
+  readonly #declaredEntries: StoredMap<string[]>;
+  #declared: readonly string[];
+  /** Removed `[[user]]`s whose generation is not stored yet. */
+  readonly #pending = new Set<string>();
+  readonly #listeners = new Set<() => void>();
+  #storing = Promise.resolve();
+  #retry: Timer | undefined;
+  #isClosed = false;
+
+  private constructor(
+    context: SecurityContext,
+    generations: StoredMap<number>,
+    declared: StoredMap<string[]>,
+  ) {
+    this.#context = context;
+    this.#generations = generations;
+    this.#declaredEntries = declared;
+    this.#declared = [...declared.entries.values()].flat();
+    generations.onChange(() => {
+      this.#notify();
+      if (generations.entries.size > GENERATIONS_MAX) this.#store();
+    });
+  }
+
+  /** @throws StorageError */
+  static async open(context: SecurityContext, nodeId: number): Promise<UserGenerations> {
+    const open = <Value>(prefix: string, schema: z.ZodType<Value>) =>
+      StoredMap.open({
+        metaStore: context.metaStore,
+        prefix,
+        entriesMax: Number.POSITIVE_INFINITY,
+        parse: (value) => schema.parse(value),
+      });
+    const generations = await open(GENERATIONS_PREFIX, z.int().positive());
+    const declared = await open(`${DECLARED_PREFIX}${nodeId}/`, z.array(z.string())).catch(
+      (error: unknown) => {
+        generations.close();
+        throw error;
+      },
+    );
+    return new UserGenerations(context, generations, declared);
+  }
+
+  /** 0 if no user of this name has been deleted, and Infinity until a deletion is stored. */
+  of(name: string): number {
+    return this.#pending.has(name) ? Number.POSITIVE_INFINITY : (this.#generations.entries.get(name) ?? 0);
+  }
+
+  /** Calls the listener after a generation has risen. Returns a function that unsubscribes. */
+  onChange(listener: () => void): () => void {
+    this.#listeners.add(listener);
+    return () => void this.#listeners.delete(listener);
+  }
+
+  /** The writes that must be in the transaction that deletes a run-time user. */
+  deletion(name: string): Put[] {
+    return this.#canRecord([name]) ? [this.#generations.put(name, this.#next(name))] : [];
+  }
+
+  /**
+   * Takes the names of the current `[[user]]`s, and treats those that have gone as deleted.
+   * @param isRuntimeUser true for a name that was reused while this node was stopped
+   */
+  declare(names: readonly string[], isRuntimeUser: (name: string) => boolean): void {
+    const current = new Set(names);
+    const removed = this.#declared.filter((name) => !current.has(name) && !isRuntimeUser(name));
+    this.#declared = names;
+    if (removed.length > 0 && this.#canRecord(removed)) {
+      for (const name of removed) this.#pending.add(name);
+      this.#notify();
+    }
+    this.#store();
+  }
+
+  /** Resolves when the changes so far have been stored or have failed. */
+  settled(): Promise<void> {
+    return this.#storing;
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#retry?.cancel();
+    this.#generations.close();
+    this.#declaredEntries.close();
+  }
+
+  /** An older node stores sessions without a generation, so those of a new user would count as the deleted user's. */
+  #canRecord(names: readonly string[]): boolean {
+    if (this.#context.awaitsUpgrade?.() !== true) return true;
+    this.#context.log.warn('user-sessions-kept', { user: names[0], users: names.length });
+    return false;
+  }
+
+  /** Based on the time, so that it also exceeds a generation whose entry has been dropped. */
+  #next(name: string): number {
+    return Math.max(Math.floor(this.#context.clock.now()), (this.#generations.entries.get(name) ?? 0) + 1);
+  }
+
+  #notify(): void {
+    for (const listener of [...this.#listeners]) listener();
+  }
+
+  #store(): void {
+    this.#storing = this.#storing.then(async () => {
+      this.#retry?.cancel();
+      const reason = this.#isClosed ? undefined : await this.#write().catch(String);
+      if (reason === undefined || this.#isClosed) return;
+      this.#context.log.error('user-deletion-not-stored', { reason });
+      this.#retry = this.#context.clock.setTimer(RETRY_DELAY_MS, () => this.#store());
+    });
+  }
+
+  /** A name leaves the declared entries only after its generation is stored. Returns the reason for a failure. */
+  async #write(): Promise<string | undefined> {
+    const [removed, declared] = [[...this.#pending], this.#declared];
+    if (removed.length > 0 || this.#generations.entries.size > GENERATIONS_MAX) {
+      const error = await this.#generations.update(
+        () => new Map([...this.#excess(), ...removed.map((name) => [name, this.#next(name)] as const)]),
+      );
+      if (error !== undefined) return error.message;
+      for (const name of removed) this.#pending.delete(name);
+    }
+    const { entries } = this.#declaredEntries;
+    for (let index = 0; index * NAMES_PER_ENTRY < declared.length || entries.has(String(index)); index++) {
+      const names = declared.slice(index * NAMES_PER_ENTRY, (index + 1) * NAMES_PER_ENTRY);
+      if (isDeepStrictEqual(names, entries.get(String(index)))) continue;
+      const error = await this.#declaredEntries.update(() => new Map([[String(index), names]]));
+      if (error !== undefined) return error.message;
+    }
+    return undefined;
+  }
+
+  #excess(): (readonly [string, number | undefined])[] {
+    const { entries } = this.#generations;
+    if (entries.size <= GENERATIONS_MAX) return [];
+    const newestFirst = [...entries].sort(([, left], [, right]) => right - left);
+    return newestFirst.slice(USERS_MAX).map(([name]) => [name, undefined]);
+  }
+}
