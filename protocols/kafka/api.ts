@@ -160,12 +160,25 @@ export interface ApiDefinition<Req extends Fields, Res extends Fields> {
     request: StructValue<Req>,
     call: Call,
   ): Outcome<StructInput<Res>> | Promise<Outcome<StructInput<Res>>>;
+  /** Writes the audit events of an admin request, even if its client has disconnected. */
+  audit?(request: StructValue<Req>, response: StructInput<Res>, call: Call): void;
   readonly handleUnsupportedVersion?: (call: Call) => WritableOutcome;
 }
 
 /** Binds a handler to its request and response schemas and erases their types. */
 export function defineApi<Req extends Fields, Res extends Fields>(definition: ApiDefinition<Req, Res>): Api {
   const { key, name, min, max, request, response } = definition;
+
+  const { audit } = definition;
+  const handle: typeof definition.handle =
+    audit === undefined
+      ? definition.handle
+      : async (body, call) => {
+          const outcome = await definition.handle(body, call);
+          const reply = outcome instanceof DeferredResponse ? outcome.build(await outcome.ready) : outcome;
+          if (!isNoResponse(reply)) audit(body, reply, call);
+          return reply;
+        };
 
   function toWritable(outcome: Outcome<StructInput<Res>>, version: number): WritableOutcome {
     const deferred = outcome instanceof DeferredResponse ? outcome : undefined;
@@ -196,8 +209,8 @@ export function defineApi<Req extends Fields, Res extends Fields>(definition: Ap
       const { hub } = call.kafka;
       const outcome =
         hub.cluster.peers !== undefined && definition.needsSync?.(body, hub.topics)
-          ? syncMetadata(hub).then(() => definition.handle(body, call))
-          : definition.handle(body, call);
+          ? syncMetadata(hub).then(() => handle(body, call))
+          : handle(body, call);
       return outcome instanceof Promise
         ? outcome.then((resolved) => toWritable(resolved, call.version))
         : toWritable(outcome, call.version);

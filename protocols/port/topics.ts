@@ -1,5 +1,7 @@
 // Topic lookup, creation, configuration and deletion.
+
 import type { Partition } from './partition.ts';
+import type { Principal } from './security.ts';
 
 export interface TopicView {
   readonly name: string;
@@ -74,8 +76,11 @@ export interface Topics {
   partition(name: string, partition: number): Partition | undefined;
   create(request: CreateTopicRequest): Promise<TopicView | TopicError>;
   delete(name: string): Promise<undefined | TopicError>;
-  /** Returns a writable (not internal) topic, auto-creating it if allowed. Concurrent calls share one creation. */
-  ensure(name: string): Promise<TopicView | TopicError>;
+  /**
+   * Returns a writable (not internal) topic, auto-creating it if allowed. Concurrent calls share one creation.
+   * @param actor is audited as the creator
+   */
+  ensure(name: string, actor?: Principal): Promise<TopicView | TopicError>;
   /**
    * Returns how the existing topics prevent the auto-creation of this one: a topic or partition limit, or a colliding
    * name. Undefined if they do not, if the topic exists, or if auto-creation is off.

@@ -15,6 +15,7 @@ import type { ClusterRouter } from './cluster/router.ts';
 import { dashboardRoutes } from './dashboard/routes.ts';
 import { groupOffsetRoutes } from './groups/offset-routes.ts';
 import { groupRoutes } from './groups/routes.ts';
+import { auditRoute } from './http/audit.ts';
 import { decodeBody } from './http/body-text.ts';
 import { type HttpCounters, measureRequests } from './http/counters.ts';
 import { AdminError, errorBody, parserError, toAdminError } from './http/errors.ts';
@@ -117,7 +118,10 @@ export async function buildHttpServer(options: HttpServerOptions): Promise<HttpS
   addBodyParsers(server);
   measureRequests(server, options.counters);
   trackRoutes(server, routeMethods);
-  server.addHook('onRoute', (route) => options.router?.adopt(route));
+  server.addHook('onRoute', (route) => {
+    options.router?.adopt(route);
+    auditRoute(route, options.log);
+  });
   addRoutes(server, options, auth);
   dashboardRoutes(server);
   server.setNotFoundHandler({ preHandler: [] }, (request) => {

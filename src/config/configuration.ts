@@ -1,4 +1,5 @@
 // Holds the configuration of a running hub and reloads it. An invalid file changes nothing.
+import { auditChange } from '../../protocols/audit.ts';
 import type { Logger } from '../../protocols/port/index.ts';
 import { modeChangeProblem } from '../security/mode.ts';
 import type { BrokerConfig } from './broker-config.ts';
@@ -151,6 +152,8 @@ export class Configuration {
   }
 
   #report(result: ReloadResult): void {
+    if (result.applied.length > 0)
+      auditChange(this.#log, undefined, 'config-applied', { keys: result.applied });
     this.reloads[result.issues === undefined ? 'applied' : 'refused']++;
     if (result.issues !== undefined) {
       const problems = result.issues.map(formatIssue);

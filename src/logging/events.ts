@@ -249,7 +249,7 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'topic.set-aside': "Existing files in a new topic's directory were quarantined.",
   },
   audit: {
-    'audit-changed': 'A user, token, access rule or quota was changed.',
+    'audit-changed': 'A request or a reload changed something other than messages.',
     'audit-denied': 'An access rule or role denied a request.',
     'audit-login': 'A client logged in. Identical logins are logged once a minute.',
     'audit-login-failed': 'A login was rejected.',

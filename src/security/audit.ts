@@ -1,8 +1,7 @@
 // The audit log: the events of the `audit` logger. Callers never pass passwords, hashes or tokens.
+import { auditChange, principalFields, truncate } from '../../protocols/audit.ts';
 import type { Logger, Origin, Principal } from '../../protocols/port/index.ts';
 
-/** Names come from clients, so their length in the log is limited. */
-const TEXT_LENGTH_MAX = 256;
 const LOGIN_WINDOW_MS = 60_000;
 const RECENT_LOGINS_MAX = 10_000;
 
@@ -17,7 +16,7 @@ export class Audit {
 
   /** Records a change to users, rules or quotas, such as `rule-added`. Never rate-limited. */
   changed(actor: Principal, action: string, details: object): void {
-    this.#log.info('audit-changed', { ...principalFields(actor), action, details });
+    auditChange(this.#log, actor, action, details);
   }
 
   denied(principal: Principal, operation: string, kind: string, name: string): void {
@@ -44,15 +43,9 @@ export class Audit {
   /**
    * @param user omitted unless the user exists, because an unknown name may be a password typed into the wrong field
    */
-  loginFailed({ listener, remoteAddress }: Origin, mechanism: string, reason: string, user?: string): void {
-    this.#log.warn('audit-login-failed', { user, listener, remoteAddress, mechanism, reason });
+  loginFailed(origin: Origin, mechanism: string, reason: string, user?: string): void {
+    const { listener, remoteAddress } = origin;
+    const clientId = origin.clientId && truncate(origin.clientId);
+    this.#log.warn('audit-login-failed', { user, listener, remoteAddress, clientId, mechanism, reason });
   }
-}
-
-function principalFields({ name, listener, remoteAddress, clientId }: Principal): object {
-  return { user: name, listener, remoteAddress, clientId: clientId && truncate(clientId) };
-}
-
-function truncate(text: string): string {
-  return text.length > TEXT_LENGTH_MAX ? `${text.slice(0, TEXT_LENGTH_MAX)}…` : text;
 }

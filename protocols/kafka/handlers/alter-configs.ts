@@ -3,6 +3,7 @@
 import { defineApi } from '../api.ts';
 import { alterResources, invalidRequestError } from '../configs/changes.ts';
 import { AlterConfigsRequest, AlterConfigsResponse } from '../messages/alter-configs.ts';
+import { auditConfigChanges } from '../security/audit.ts';
 
 type ResourceRequest = AlterConfigsRequest['resources'][number];
 
@@ -13,6 +14,7 @@ export const alterConfigs = defineApi({
   max: 2,
   request: AlterConfigsRequest,
   response: AlterConfigsResponse,
+  audit: auditConfigChanges,
   needsSync: () => true,
   async handle(request, call): Promise<AlterConfigsResponse> {
     const { resources, validateOnly } = request;

@@ -8,6 +8,7 @@ import {
   AlterPartitionReassignmentsResponse,
 } from '../messages/alter-partition-reassignments.ts';
 import { exceedsPartitionLimit, TOO_MANY_PARTITIONS } from '../requests/partition-limit.ts';
+import { auditPartitions } from '../security/audit.ts';
 
 type PartitionRequest = AlterPartitionReassignmentsRequest['topics'][number]['partitions'][number];
 type PartitionResult = AlterPartitionReassignmentsResponse['responses'][number]['partitions'][number];
@@ -25,6 +26,24 @@ export const alterPartitionReassignments = defineApi({
   max: 0,
   request: AlterPartitionReassignmentsRequest,
   response: AlterPartitionReassignmentsResponse,
+  audit({ topics }, { responses }, call) {
+    const replicasOf = new Map(
+      topics.flatMap(({ name, partitions }) =>
+        partitions.map(({ partitionIndex, replicas }) => [`${name}:${partitionIndex}`, replicas] as const),
+      ),
+    );
+    for (const { name: topic, partitions } of responses)
+      auditPartitions(
+        call,
+        'partitions-reassigned',
+        partitions,
+        { topic },
+        ({ partitionIndex: partition }) => ({
+          partition,
+          replicas: replicasOf.get(`${topic}:${partition}`),
+        }),
+      );
+  },
   handle(request, call): AlterPartitionReassignmentsResponse | Promise<AlterPartitionReassignmentsResponse> {
     if (exceedsPartitionLimit(request.topics.map(({ partitions }) => partitions.length)))
       return { errorCode: ERROR_CODES.INVALID_REQUEST, errorMessage: TOO_MANY_PARTITIONS, responses: [] };

@@ -7,6 +7,7 @@ import { ERROR_CODES, type ErrorCode, TOPIC_ERROR_CODES } from '../error-codes.t
 import { reportInternalError } from '../internal-errors.ts';
 import { CreatePartitionsRequest, CreatePartitionsResponse } from '../messages/create-partitions.ts';
 import { checkReplicaLists } from '../requests/assignments.ts';
+import { auditItem } from '../security/audit.ts';
 
 type TopicRequest = CreatePartitionsRequest['topics'][number];
 type TopicResult = CreatePartitionsResponse['results'][number];
@@ -18,6 +19,12 @@ export const createPartitions = defineApi({
   max: 3,
   request: CreatePartitionsRequest,
   response: CreatePartitionsResponse,
+  audit({ topics, validateOnly }, { results }, call) {
+    if (validateOnly) return;
+    const countOf = new Map(topics.map(({ name, count }) => [name, count]));
+    for (const result of results)
+      auditItem(call, 'partitions-added', result, { topic: result.name, total: countOf.get(result.name) });
+  },
   needsSync: () => true,
   async handle(request, call): Promise<CreatePartitionsResponse> {
     const counts = new Map<string, number>();

@@ -9,6 +9,7 @@ import { ERROR_CODES, type ErrorCode, TOPIC_ERROR_CODES } from '../error-codes.t
 import { reportInternalError } from '../internal-errors.ts';
 import { CreateTopicsRequest, CreateTopicsResponse } from '../messages/create-topics.ts';
 import { checkReplicaLists } from '../requests/assignments.ts';
+import { auditItem } from '../security/audit.ts';
 
 type TopicRequest = CreateTopicsRequest['topics'][number];
 type TopicResult = CreateTopicsResponse['topics'][number];
@@ -20,6 +21,12 @@ export const createTopics = defineApi({
   max: 7,
   request: CreateTopicsRequest,
   response: CreateTopicsResponse,
+  audit(request, { topics }, call) {
+    if (request.validateOnly) return;
+    const configsOf = new Map(request.topics.map(({ name, configs }) => [name, configs]));
+    for (const result of topics)
+      auditItem(call, 'topic-created', result, { topic: result.name, configs: configsOf.get(result.name) });
+  },
   needsSync: () => true,
   async handle(request, call): Promise<CreateTopicsResponse> {
     const counts = new Map<string, number>();

@@ -3,6 +3,7 @@
 import { authorize, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { DeleteGroupsRequest, DeleteGroupsResponse } from '../messages/delete-groups.ts';
+import { auditItem } from '../security/audit.ts';
 
 export const deleteGroups = defineApi({
   key: 42,
@@ -11,6 +12,9 @@ export const deleteGroups = defineApi({
   max: 2,
   request: DeleteGroupsRequest,
   response: DeleteGroupsResponse,
+  audit(_request, { results }, call) {
+    for (const result of results) auditItem(call, 'group-deleted', result, { group: result.groupId });
+  },
   async handle(request, call): Promise<DeleteGroupsResponse> {
     const groupIds = [...new Set(request.groupsNames)];
     const results = await Promise.all(

@@ -8,6 +8,7 @@ import { ERROR_CODES, type ErrorCode, READ_ERROR_CODES } from '../error-codes.ts
 import { reportInternalError } from '../internal-errors.ts';
 import { DeleteRecordsRequest, DeleteRecordsResponse } from '../messages/delete-records.ts';
 import { namesUnknownPartition } from '../metadata-sync.ts';
+import { auditPartitions } from '../security/audit.ts';
 
 const HIGH_WATERMARK = -1;
 const NO_LOW_WATERMARK = -1;
@@ -25,6 +26,13 @@ export const deleteRecords = defineApi({
   max: 2,
   request: DeleteRecordsRequest,
   response: DeleteRecordsResponse,
+  audit(_request, { topics }, call) {
+    for (const { name: topic, partitions } of topics)
+      auditPartitions(call, 'records-deleted', partitions, { topic }, (result) => ({
+        partition: result.partitionIndex,
+        offset: result.lowWatermark,
+      }));
+  },
   needsSync: namesUnknownPartition,
   async handle(request, call): Promise<DeleteRecordsResponse> {
     const { clock } = call.kafka.hub;

@@ -6,6 +6,7 @@ import { authorize, type Call, defineApi, hasClusterRule } from '../api.ts';
 import { ERROR_CODES, type ErrorCode, TOPIC_ERROR_CODES } from '../error-codes.ts';
 import { reportInternalError } from '../internal-errors.ts';
 import { DeleteTopicsRequest, DeleteTopicsResponse } from '../messages/delete-topics.ts';
+import { auditItem } from '../security/audit.ts';
 import { ZERO_UUID } from '../wire/reader.ts';
 
 const BY_ID_VERSION_MIN = 6;
@@ -24,6 +25,9 @@ export const deleteTopics = defineApi({
   max: 6,
   request: DeleteTopicsRequest,
   response: DeleteTopicsResponse,
+  audit(_request, { responses }, call) {
+    for (const result of responses) auditItem(call, 'topic-deleted', result, { topic: result.name });
+  },
   needsSync: () => true,
   async handle(request, call): Promise<DeleteTopicsResponse> {
     const refs: readonly TopicRef[] =

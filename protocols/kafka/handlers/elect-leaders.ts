@@ -6,6 +6,7 @@ import { authorizeCluster, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { ElectLeadersRequest, ElectLeadersResponse } from '../messages/elect-leaders.ts';
 import { exceedsPartitionLimit } from '../requests/partition-limit.ts';
+import { auditPartitions } from '../security/audit.ts';
 
 const PREFERRED = 0;
 const UNCLEAN = 1;
@@ -31,6 +32,16 @@ export const electLeaders = defineApi({
   max: 2,
   request: ElectLeadersRequest,
   response: ElectLeadersResponse,
+  audit({ electionType }, { replicaElectionResults }, call) {
+    for (const { topic, partitionResult } of replicaElectionResults)
+      auditPartitions(
+        call,
+        'leaders-elected',
+        partitionResult,
+        { topic, electionType },
+        (result) => result.partitionId,
+      );
+  },
   needsSync: ({ topicPartitions }) => topicPartitions === null,
   handle(request, call): ElectLeadersResponse | Promise<ElectLeadersResponse> {
     const { electionType, topicPartitions } = request;

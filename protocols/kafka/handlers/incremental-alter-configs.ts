@@ -8,6 +8,7 @@ import {
   IncrementalAlterConfigsRequest,
   IncrementalAlterConfigsResponse,
 } from '../messages/incremental-alter-configs.ts';
+import { auditConfigChanges } from '../security/audit.ts';
 
 const OPERATIONS: readonly TopicConfigChange['operation'][] = ['set', 'delete', 'append', 'subtract'];
 
@@ -20,6 +21,7 @@ export const incrementalAlterConfigs = defineApi({
   max: 1,
   request: IncrementalAlterConfigsRequest,
   response: IncrementalAlterConfigsResponse,
+  audit: auditConfigChanges,
   needsSync: () => true,
   async handle(request, call): Promise<IncrementalAlterConfigsResponse> {
     const { resources, validateOnly } = request;

@@ -120,7 +120,7 @@ async function describeTopic(
     return failure(call, topic, ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
   if (!hasClusterRule(call, 'create') && !authorize(call, 'create', 'topic', topic.name))
     return failure(call, topic, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED);
-  const created = await topics.ensure(topic.name);
+  const created = await topics.ensure(topic.name, call.principal);
   if (!('error' in created)) return topicMetadata(call, created);
   const isTransient = created.error === 'conflict' || created.error === 'unknown-outcome';
   return failure(

@@ -2,12 +2,13 @@
 // and then see them. Version 6 adds the leader epoch (KIP-320) and 9 the member epoch (KIP-848). `retentionTimeMs` is
 // ignored in favour of the broker setting (KIP-211).
 
-import { authorize, DeferredResponse, defineApi, type Outcome } from '../api.ts';
+import { authorize, type Call, DeferredResponse, defineApi, type Outcome } from '../api.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import { COMMIT_CHUNK_ITEMS } from '../groups/offsets.ts';
 import { OffsetCommitRequest, OffsetCommitResponse } from '../messages/offset-commit.ts';
 import { namesUnknownPartition } from '../metadata-sync.ts';
 import { commitOffsets, rejectCommit } from '../requests/offset-commits.ts';
+import { auditPartitions, isFirstCommit } from '../security/audit.ts';
 
 /** Estimated memory per partition while the commit is in flight, excluding metadata. */
 const ITEM_BYTES = 512;
@@ -25,9 +26,16 @@ export const offsetCommit = defineApi({
     const { groupId } = request;
     if (!authorize(call, 'read', 'group', groupId))
       return rejectCommit(request, ERROR_CODES.GROUP_AUTHORIZATION_FAILED);
+    const isAudited =
+      request.generationIdOrMemberEpoch < 0 && (isFirstCommit(call, groupId) || movesBack(request, call));
     const pendingResponse = commitOffsets(request, call, (identity, items) =>
       call.kafka.offsets.commit(groupId, identity, items),
     );
+    if (isAudited)
+      void pendingResponse.then(
+        (response) => auditReset(request, response, call),
+        () => {},
+      );
     const items = request.topics.flatMap(({ partitions }) => partitions);
     // A chunked commit blocks the connection, so that the next request cannot overtake a chunk.
     if (items.length > COMMIT_CHUNK_ITEMS) return pendingResponse;
@@ -39,3 +47,24 @@ export const offsetCommit = defineApi({
     return DeferredResponse.of(pendingResponse, (response) => response, { heldBytes });
   },
 });
+
+function movesBack({ groupId, topics }: OffsetCommitRequest, { kafka }: Call): boolean {
+  return topics.some(({ name, partitions }) =>
+    partitions.some(
+      ({ partitionIndex, committedOffset }) =>
+        committedOffset < (kafka.offsets.committed(groupId, name, partitionIndex)?.offset ?? 0),
+    ),
+  );
+}
+
+function auditReset(
+  { groupId: group }: OffsetCommitRequest,
+  { topics }: OffsetCommitResponse,
+  call: Call,
+): void {
+  for (const { name: topic = '', partitions } of topics)
+    auditPartitions(call, 'offsets-reset', partitions, { group, topic }, ({ partitionIndex: partition }) => ({
+      partition,
+      offset: call.kafka.offsets.committed(group, topic, partition)?.offset,
+    }));
+}

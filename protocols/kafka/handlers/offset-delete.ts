@@ -4,6 +4,7 @@ import { authorize, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { OffsetDeleteRequest, OffsetDeleteResponse } from '../messages/offset-delete.ts';
 import { namesUnknownPartition } from '../metadata-sync.ts';
+import { auditPartitions } from '../security/audit.ts';
 
 type TopicResult = OffsetDeleteResponse['topics'][number];
 
@@ -14,6 +15,16 @@ export const offsetDelete = defineApi({
   max: 0,
   request: OffsetDeleteRequest,
   response: OffsetDeleteResponse,
+  audit({ groupId: group }, { topics }, call) {
+    for (const { name: topic, partitions } of topics)
+      auditPartitions(
+        call,
+        'offsets-deleted',
+        partitions,
+        { group, topic },
+        (result) => result.partitionIndex,
+      );
+  },
   needsSync: namesUnknownPartition,
   async handle(request, call): Promise<OffsetDeleteResponse> {
     const { groupId } = request;

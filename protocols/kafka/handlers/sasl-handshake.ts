@@ -12,8 +12,8 @@ export const saslHandshake = defineApi({
   isPartOfLogin: true,
   request: SaslHandshakeRequest,
   response: SaslHandshakeResponse,
-  handle: ({ mechanism }, { authentication, version }) => ({
-    errorCode: authentication.handshake(mechanism, version === 0),
+  handle: ({ mechanism }, { authentication, version, clientId }) => ({
+    errorCode: authentication.handshake(mechanism, version === 0, clientId),
     mechanisms: authentication.mechanisms.map((enabled) => SASL_NAMES[enabled]),
   }),
 });

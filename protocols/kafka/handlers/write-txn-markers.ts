@@ -7,6 +7,7 @@ import type { TransactionEnd } from '../../port/index.ts';
 import { allowsCluster, authorize, authorizeCluster, type Call, defineApi, hasClusterRule } from '../api.ts';
 import { APPEND_ERROR_CODES, ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { WriteTxnMarkersRequest, WriteTxnMarkersResponse } from '../messages/write-txn-markers.ts';
+import { auditPartitions } from '../security/audit.ts';
 
 type Marker = WriteTxnMarkersRequest['markers'][number];
 type MarkerResult = WriteTxnMarkersResponse['markers'][number];
@@ -18,6 +19,17 @@ export const writeTxnMarkers = defineApi({
   max: 1,
   request: WriteTxnMarkersRequest,
   response: WriteTxnMarkersResponse,
+  audit(_request, { markers }, call) {
+    for (const { producerId, topics } of markers)
+      for (const { name: topic, partitions } of topics)
+        auditPartitions(
+          call,
+          'markers-written',
+          partitions,
+          { topic, producerId },
+          (result) => result.partitionIndex,
+        );
+  },
   async handle(request, call): Promise<WriteTxnMarkersResponse> {
     const isAllowed = allowsCluster(call, 'alter') || authorizeCluster(call, 'cluster-action');
     const markers: MarkerResult[] = [];

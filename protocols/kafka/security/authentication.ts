@@ -103,7 +103,7 @@ export class Authentication {
     return true;
   }
 
-  handshake(name: string, hasRawTokens: boolean): ErrorCode {
+  handshake(name: string, hasRawTokens: boolean, clientId: string | null = null): ErrorCode {
     const { mechanisms } = this;
     const mechanism = mechanisms.find((candidate) => SASL_NAMES[candidate] === name);
     // As in Kafka, a listener without SASL keeps the connection open.
@@ -113,7 +113,8 @@ export class Authentication {
     const isRenewal = mechanism === this.#identity?.mechanism && !hasRawTokens;
     if (this.#handshake !== undefined || (this.#isUserFixed && !isRenewal))
       return this.#reject(ERROR_CODES.ILLEGAL_SASL_STATE, 'unexpected SaslHandshake').errorCode;
-    const { hub, origin } = this.#options;
+    const { hub } = this.#options;
+    const origin = { ...this.#options.origin, ...(clientId && { clientId }) };
     const cancellation = new AbortController();
     const exchange = startExchange(mechanism, hub.authenticator, origin, cancellation.signal);
     this.#handshake = { mechanism, exchange, hasRawTokens, cancellation };

@@ -238,7 +238,7 @@ function awaitTopic(client: ConnectedClient, route: Route): HandlerResult {
       `Not authorized to create topic "${route.kafkaTopic}"`,
     );
   }
-  return route.ensureTopic().then((result) => {
+  return route.ensureTopic(client.session.principal).then((result) => {
     if ('error' in result) client.topicError = result;
   });
 }

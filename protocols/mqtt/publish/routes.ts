@@ -1,7 +1,7 @@
 // Resolves topic name bytes to a partition. A bounded cache, shared by all connections, avoids decoding the name again.
 
 import { OVERFLOW_TOPIC } from '../../overflow-topic.ts';
-import type { Hub, Partition, TopicError, TopicView } from '../../port/index.ts';
+import type { Hub, Partition, Principal, TopicError, TopicView } from '../../port/index.ts';
 import { isBridgeStateTopic } from '../bridge-names.ts';
 import { ByteKeyedCache, keyEquals } from '../byte-keyed-cache.ts';
 import { MqttError, malformed } from '../errors.ts';
@@ -77,12 +77,12 @@ export class Route {
   }
 
   /** Auto-creates the storage topic. */
-  async ensureTopic(): Promise<TopicView | TopicError> {
+  async ensureTopic(actor: Principal): Promise<TopicView | TopicError> {
     const { topics } = this.#hub;
     const name = this.storageTopic;
-    const result = await topics.ensure(name);
+    const result = await topics.ensure(name, actor);
     // A colliding topic may have been created in the meantime.
-    return name === this.storageTopic ? result : topics.ensure(this.storageTopic);
+    return name === this.storageTopic ? result : topics.ensure(this.storageTopic, actor);
   }
 
   /** Returns undefined if the Kafka topic does not exist. Stable as long as the partition count is unchanged. */

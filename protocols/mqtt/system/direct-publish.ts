@@ -131,7 +131,7 @@ async function autoCreatePartition(
   if (!authorizeAutoCreate(hub, author.principal, route)) {
     return rejection(REASON.NOT_AUTHORIZED, `Not authorized to create topic "${route.kafkaTopic}"`);
   }
-  const result = await route.ensureTopic();
+  const result = await route.ensureTopic(author.principal);
   if ('error' in result) {
     const reasonCode = REASON_BY_ERROR[result.error];
     return { reasonCode, message: result.message, isRetriable: reasonCode !== REASON.TOPIC_NAME_INVALID };

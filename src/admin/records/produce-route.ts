@@ -124,7 +124,7 @@ export function produceRoutes(server: HttpServer, { hub }: AdminTarget, { bodies
       throw topicError({ error: 'internal-topic', message: `topic "${name}" is internal` });
     if (topic !== undefined) return topic;
     requireAccess(hub.access, principal, 'create', 'topic', name);
-    const created = await hub.topics.ensure(name);
+    const created = await hub.topics.ensure(name, principal);
     if ('error' in created) throw topicError(created);
     return created;
   }

@@ -1,8 +1,11 @@
 // Validates requests to create, alter and delete topics, and passes them to the backend.
+
 import { isDeepStrictEqual } from 'node:util';
+import { auditChange } from '../../../protocols/audit.ts';
 import { OVERFLOW_TOPIC } from '../../../protocols/overflow-topic.ts';
 import type {
   CreateTopicRequest,
+  Principal,
   Random,
   TopicConfigChange,
   TopicConfigEntry,
@@ -124,7 +127,7 @@ export class HubTopics implements Topics {
     });
   }
 
-  ensure(name: string): Promise<TopicView | TopicError> {
+  ensure(name: string, actor?: Principal): Promise<TopicView | TopicError> {
     const existing = this.#registry.get(name);
     if (existing?.internal === false) return Promise.resolve(existing);
     const pendingCreation = this.#pendingAutoCreations.get(name);
@@ -133,7 +136,11 @@ export class HubTopics implements Topics {
     if (rejection !== undefined) return Promise.resolve(rejection);
     const creation = this.#autoCreate(name).finally(() => this.#pendingAutoCreations.delete(name));
     this.#pendingAutoCreations.set(name, creation);
-    return creation;
+    return creation.then((result) => {
+      if (actor !== undefined && !('error' in result))
+        auditChange(this.#options.log, actor, 'topic-created', { topic: name, isAutomatic: true });
+      return result;
+    });
   }
 
   autoCreateObstacle(name: string): 'limit' | 'collision' | undefined {
