@@ -55,7 +55,7 @@ it('applies a reload and shows pending values beside effective ones', async () =
   expect(hub.value('server.node_id')).toMatchObject({ value: 1, source: 'default', pending: 9 });
   // Pending keys are reported on every reload, applied keys only once.
   expect(await hub.reload()).toMatchObject({ applied: [], needsRestart: ['server.node_id'] });
-  expect(hub.log.events('info')).toEqual(['config-reloaded', 'config-reloaded']);
+  expect(hub.log.events('info')).toEqual(['audit-changed', 'config-reloaded', 'config-reloaded']);
   hub.write(`${LISTENER}[mqtt]\nreceive_maximum = 6\n`);
   expect(await hub.reload()).toMatchObject({ applied: [], needsRestart: [] });
   expect(hub.value('server.node_id')).not.toHaveProperty('pending');
