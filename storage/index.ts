@@ -28,6 +28,7 @@ export {
 } from './log-store.ts';
 export type { PartitionLog } from './partition/partition-log.ts';
 export { sequenceAfter } from './producers/producer-state.ts';
+export type { ScrubStatus } from './repair/scrubber.ts';
 export {
   assertMetaKey,
   counterKeyOf,

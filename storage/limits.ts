@@ -199,3 +199,8 @@ export const COMPACTION_RETRY_MAX_MS = 3_600_000;
 
 /** Upper limit of `checkpointBytes` on a shared volume, where clients wait for the recovery scan at every failover. */
 export const VOLUME_CHECKPOINT_BYTES_MAX = 8 * 1024 * 1024;
+
+/** How often the scrubber checks whether a pass is due. The first check is this long after startup. */
+export const SCRUB_CHECK_INTERVAL_MS = 60_000;
+/** The scrubber saves its position after a segment, but not more often than this. */
+export const SCRUB_SAVE_INTERVAL_MS = 30_000;

@@ -47,6 +47,7 @@ import { PartitionLog } from './partition/partition-log.ts';
 import { ProducerBudget } from './producers/budget.ts';
 import { DirectoryScans } from './recovery/directory-scans.ts';
 import { highestLeaderEpoch, type LogFailure, recoverLog, scanLogDirectory } from './recovery/recovery.ts';
+import { Scrubber, type ScrubOptions, type ScrubStatus } from './repair/scrubber.ts';
 import type { StoreContext } from './store-context.ts';
 import { newCounters, type StoreCounters } from './store-counters.ts';
 import { type LogStoreOptions, STORE_DEFAULTS } from './store-options.ts';
@@ -139,6 +140,8 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
       random: options.random,
       mapBytes: options.compactionMapBytes ?? STORE_DEFAULTS.compactionMapBytes,
       bytesPerSecond: options.compactionBytesPerSecond ?? STORE_DEFAULTS.compactionBytesPerSecond,
+      scrubIntervalMs: options.scrubIntervalMs ?? STORE_DEFAULTS.scrubIntervalMs,
+      scrubBytesPerSecond: options.scrubBytesPerSecond ?? STORE_DEFAULTS.scrubBytesPerSecond,
     };
     return new LogStore(directory, lock, identity, topics, maintenance, {
       fileSystem,
@@ -218,6 +221,7 @@ export class LogStore {
   readonly #maintenance: Maintenance<PartitionLog>;
   /** Failures of closed logs by directory, kept until the log is reopened or deleted. */
   readonly #failures = new Map<string, LogFailure & { readonly topicId: string }>();
+  readonly #scrubber: Scrubber;
   readonly #scans: DirectoryScans;
   #closing: Promise<void> | undefined;
 
@@ -226,7 +230,8 @@ export class LogStore {
     lock: DirectoryLock | undefined,
     identity: NodeIdentity,
     topics: TopicDirectories,
-    maintenance: CompactionOptions & { readonly checkIntervalMs: number; readonly retentionBytes: number },
+    maintenance: CompactionOptions &
+      ScrubOptions & { readonly checkIntervalMs: number; readonly retentionBytes: number },
     store: StoreContext,
   ) {
     this.#directory = directory;
@@ -247,6 +252,7 @@ export class LogStore {
       compact: (logs, stopped) => compaction.run(logs, stopped),
     });
     this.#maintenance.start();
+    this.#scrubber = new Scrubber(store, directory, maintenance, () => this.#partitions.opened());
   }
 
   /**
@@ -277,6 +283,10 @@ export class LogStore {
 
   get counters(): Readonly<StoreCounters> {
     return this.#store.counters;
+  }
+
+  get scrubStatus(): ScrubStatus {
+    return this.#scrubber.status;
   }
 
   get buffers(): readonly BufferUse[] {
@@ -445,7 +455,15 @@ export class LogStore {
     if (scan === undefined || failure !== undefined || journal.isRetaining(options))
       await journal.release(options);
     const directoryScan = scan ?? { names: [], manifest: undefined };
-    const recovered = await recoverLog(this.#store, directory, logId, directoryScan, leaderEpoch, failure);
+    const recovered = await recoverLog(
+      this.#store,
+      directory,
+      logId,
+      directoryScan,
+      leaderEpoch,
+      failure,
+      options.replica,
+    );
     this.#failures.delete(directory);
     const log = new PartitionLog(this.#store, { ...options, directory }, recovered);
     return log;
@@ -478,7 +496,7 @@ export class LogStore {
   async #close(): Promise<void> {
     const { fileSystem, index, files, journal, journalWriter, clock } = this.#store;
     // A log that hangs in maintenance or recovery must not keep the others from flushing and closing.
-    const maintenanceStopped = this.#maintenance.stop();
+    const maintenanceStopped = Promise.all([this.#maintenance.stop(), this.#scrubber.stop()]);
     await withDeadline(clock, MAINTENANCE_STOP_WAIT_MS, maintenanceStopped);
     const partitions = this.#partitions.all();
     const closes = new Semaphore(LOG_CLOSES_MAX);

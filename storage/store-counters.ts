@@ -26,6 +26,9 @@ export interface StoreCounters {
   compactions: number;
   compactedRecords: number;
   compactedBytes: number;
+  /** Bytes that scrubbing and repairs have verified, and segments repaired from other replicas. */
+  verifiedBytes: number;
+  repairedSegments: number;
   /** Bytes of torn writes that recovery truncated. */
   cutBytes: number;
   /** Bytes currently preallocated, and the total ever preallocated. */
@@ -54,6 +57,8 @@ export function newCounters(): StoreCounters {
     compactions: 0,
     compactedRecords: 0,
     compactedBytes: 0,
+    verifiedBytes: 0,
+    repairedSegments: 0,
     cutBytes: 0,
     preallocatedBytes: 0,
     totalPreallocatedBytes: 0,

@@ -51,6 +51,9 @@ export interface LogStoreOptions {
   readonly compactionMapBytes?: number;
   /** Limit on compaction's combined reads and writes. `Infinity` disables it. */
   readonly compactionBytesPerSecond?: number;
+  /** Time between the starts of two verifications of all logs. 0 disables them. */
+  readonly scrubIntervalMs?: number;
+  readonly scrubBytesPerSecond?: number;
 }
 
 export const STORE_DEFAULTS = {
@@ -68,4 +71,6 @@ export const STORE_DEFAULTS = {
   checkIntervalMs: 300_000,
   compactionMapBytes: 32 * 1024 * 1024,
   compactionBytesPerSecond: 64 * 1024 * 1024,
+  scrubIntervalMs: 0,
+  scrubBytesPerSecond: 8 * 1024 * 1024,
 } as const;

@@ -23,6 +23,11 @@ export class Throttle {
     this.#creditBytes -= bytes;
   }
 
+  /** Whether more bytes have been spent than the rate allows so far. */
+  get isOverdrawn(): boolean {
+    return this.#creditBytes < 0;
+  }
+
   shouldPause(): boolean {
     return this.#creditBytes < 0 || this.#clock.monotonic() - this.#sliceStartMs >= THROTTLE_SLICE_MS;
   }

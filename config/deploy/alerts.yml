@@ -29,6 +29,13 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The disk of {{ $labels.instance }} will be full within a day at the current rate"
+      - alert: PolylogDamagedSegments
+        expr: polylog_log_damaged_segments > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has {{ $value }} segments with corrupt records"
+          description: "No other replica has supplied them. Run polylog scrub for the offsets, and check the disk."
       - alert: PolylogFlushesSlow
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(polylog_log_flush_seconds_bucket[5m]))) > 0.5
         for: 10m

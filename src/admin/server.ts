@@ -49,6 +49,7 @@ import { loggerRoutes } from './node/loggers.ts';
 import { metricsRoutes } from './node/metrics.ts';
 import { operationRoutes } from './node/operations.ts';
 import { replicaRoutes } from './node/replicas.ts';
+import { scrubRoutes } from './node/scrub.ts';
 import { openApiRoute } from './openapi/routes.ts';
 import { recordRoute } from './records/get-route.ts';
 import { recordRoutes } from './records/list-route.ts';
@@ -140,6 +141,7 @@ function addRoutes(server: HttpServer, options: HttpServerOptions, auth: HttpAut
   ruleRoutes(server, target);
   quotaRoutes(server, target);
   infoRoutes(server, target, version);
+  scrubRoutes(server, target);
   clusterRoutes(server, target.hub, version);
   replicaRoutes(server, target.hub);
   overviewRoutes(server, target, options.history);

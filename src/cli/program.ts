@@ -13,6 +13,7 @@ import { addPartitionCommands } from './admin/partitions.ts';
 import { addQuotaCommands } from './admin/quotas.ts';
 import { addReloadCommand } from './admin/reload.ts';
 import { addRetainedCommands } from './admin/retained.ts';
+import { addScrubCommand } from './admin/scrub.ts';
 import { addSessionCommands } from './admin/sessions.ts';
 import { addOffsetsCommand, addTopicCommands } from './admin/topics.ts';
 import { addTransactionCommands } from './admin/transactions.ts';
@@ -138,6 +139,7 @@ function buildProgram(io: CliIo, finish: (exitCode: number) => void): Command {
   const cli: CommandLine = { program, io: withTerminalEscaping(io), finish };
   addInitCommand(cli);
   addHealthCommand(cli);
+  addScrubCommand(cli);
   addReloadCommand(cli);
   addClusterCommands(cli, addConfigOptions);
   addNodeCommands(cli);

@@ -59,6 +59,8 @@ export interface StorageConfig {
   readonly retentionBytes?: number;
   readonly diskReserveBytes: number;
   readonly checkIntervalMs: number;
+  readonly scrubIntervalMs?: number;
+  readonly scrubBytesPerSecond?: number;
   readonly checkpointBytes: number;
   readonly indexIntervalBytes: number;
   readonly tailCacheBytes: number;

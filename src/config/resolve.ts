@@ -51,6 +51,8 @@ export function resolveBroker(
       ...(storage.retention_size && { retentionBytes: storage.retention_size }),
       diskReserveBytes: storage.disk_reserve_size,
       checkIntervalMs: storage.check_interval,
+      scrubIntervalMs: storage.scrub_interval,
+      scrubBytesPerSecond: storage.scrub_rate_max,
       checkpointBytes: storage.checkpoint_size,
       indexIntervalBytes: storage.index_interval_size,
       tailCacheBytes: storage.tail_cache_size,

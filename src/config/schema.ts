@@ -176,6 +176,15 @@ export const configSchema = z.strictObject({
           restart: true,
           description: 'Interval between retention and compaction checks.',
         }),
+      scrub_interval: duration(0, 365 * DAY_MS)
+        .prefault('7d')
+        .meta({
+          restart: true,
+          description: 'Interval at which all stored records are verified in the background. "0s": never.',
+        }),
+      scrub_rate_max: size(1024, 1024 * GIB)
+        .prefault('8MiB')
+        .meta({ restart: true, description: 'Bytes per second that this verification reads.' }),
       tail_cache_size: size(MIB, 64 * GIB)
         .prefault('40MiB')
         .meta({

@@ -14,7 +14,7 @@ import type {
   TransactionAdmin,
 } from '../../protocols/port/index.ts';
 import { settledWithin } from '../../storage/base/timeout.ts';
-import type { FileSystem, StoreCounters } from '../../storage/index.ts';
+import type { FileSystem, ScrubStatus, StoreCounters } from '../../storage/index.ts';
 import type { Backups } from '../backup/backups.ts';
 import type { BrokerConfig, ListenerConfig } from '../config/broker-config.ts';
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '../hub/clock.ts';
@@ -32,6 +32,7 @@ export interface Broker {
   readonly startedAtMs: number;
   readonly recovery: Recovery;
   readonly storeCounters: Readonly<StoreCounters>;
+  scrubStatus(): ScrubStatus;
   /** Undefined in a cluster. */
   readonly backups?: Backups | undefined;
   readonly groups: GroupAdmin;
@@ -200,6 +201,10 @@ class RunningBroker implements Broker {
 
   get backups(): Backups | undefined {
     return this.#components.node.backups;
+  }
+
+  scrubStatus(): ScrubStatus {
+    return this.#components.node.store.scrubStatus;
   }
 
   get storeCounters(): StoreCounters {

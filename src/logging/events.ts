@@ -170,6 +170,9 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'replica-deleted': 'A replica was deleted because it was assigned to other nodes.',
     'replica-failed': 'A replica could not be opened, truncated or deleted, and will be retried.',
     'replica-incomplete': 'A replica may have lost records. It cannot be elected until it has caught up.',
+    'replica-repair-failed':
+      'A damaged segment could not be repaired from other replicas. The repair is retried.',
+    'replica-repaired': 'The corrupt records of a segment were replaced from other replicas.',
     'replica-reset': 'A replica is corrupt or too far behind, and is copied from the leader again.',
     'replica-truncated': 'Records that the leader does not have were moved from a replica to `.cut` files.',
     'replica-truncation-refused':
@@ -226,7 +229,7 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'log.compacting-not-removed': 'A file of an interrupted compaction could not be removed.',
     'log.cut-not-kept': 'A torn tail could not be backed up before truncation.',
     'log.cut-not-removed': 'The backup of a truncated tail could not be removed.',
-    'log.damaged': 'A log is corrupt. It is opened read-only, up to the corruption.',
+    'log.damaged': 'A log has corrupt records. A cluster repairs them from other replicas.',
     'log.failed': 'A write or flush failed. The log rejects appends; reads continue.',
     'log.failure-listener-failed': 'A log failure callback threw an unexpected error.',
     'log.index-not-read': 'An index could not be read. The log is scanned instead.',
@@ -244,6 +247,8 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'state-not-applied': 'A state record could not be applied because of an internal error.',
     'state-record-refused': 'A state record could not be read.',
     'state-record-without-key': 'A state record has no key and was skipped.',
+    'scrub.done': 'All logs have been verified.',
+    'scrub.failed': 'A segment could not be verified, or the progress could not be saved.',
     'topic.id-made-anew': "A topic's ID file is corrupt and will be rewritten.",
     'topic.not-removed': 'The files of a deleted topic could not be removed.',
     'topic.set-aside': "Existing files in a new topic's directory were quarantined.",

@@ -7,7 +7,7 @@ import type {
   Topics,
   TopicView,
 } from '../../protocols/port/index.ts';
-import type { StoreCounters } from '../../storage/index.ts';
+import type { ScrubStatus, StoreCounters } from '../../storage/index.ts';
 
 export interface MetricsTarget {
   readonly hub: Hub;
@@ -16,6 +16,7 @@ export interface MetricsTarget {
   readonly storeCounters: Readonly<StoreCounters>;
   readonly groups: GroupAdmin;
   listeners(): readonly ListenerView[];
+  scrubStatus(): ScrubStatus;
   ready(): readonly string[];
   /** Adds the metrics of the front ends and other components. */
   collect(sink: MetricSink): void;
@@ -50,7 +51,9 @@ export async function collectHub(target: MetricsTarget, version: string, sink: M
   sink.add('disk_total_bytes', disk.totalBytes);
 }
 
-function collectStore({ storeCounters: counters, recovery }: MetricsTarget, sink: MetricSink): void {
+function collectStore(target: MetricsTarget, sink: MetricSink): void {
+  const { storeCounters: counters, recovery } = target;
+  const scrub = target.scrubStatus();
   sink.add('log_appended_records_total', counters.appendedRecords);
   sink.add('log_appended_bytes_total', counters.appendedBytes);
   sink.add('log_unflushed_bytes', counters.unflushedBytes - counters.journalBacklogBytes);
@@ -63,6 +66,10 @@ function collectStore({ storeCounters: counters, recovery }: MetricsTarget, sink
   sink.add('log_room_bytes', counters.preallocatedBytes);
   sink.add('log_room_made_bytes_total', counters.totalPreallocatedBytes);
   sink.add('log_compactions_total', counters.compactions);
+  sink.add('log_verified_bytes_total', counters.verifiedBytes);
+  sink.add('log_damaged_segments', scrub.damaged.length);
+  sink.add('log_repaired_segments_total', counters.repairedSegments);
+  sink.add('log_scrub_completed_timestamp_seconds', (scrub.completedAtMs ?? 0) / 1000);
   sink.add('log_recovery_seconds', recovery.durationMs / 1000);
   sink.add('log_recovered_bytes', recovery.recoveredBytes);
 }

@@ -83,3 +83,9 @@ export interface BatchPosition {
   readonly lastOffset: number;
   readonly recordCount: number;
 }
+
+/** The offsets from `offset` up to, but excluding, `endOffset`. */
+export interface OffsetRange {
+  readonly offset: number;
+  readonly endOffset: number;
+}

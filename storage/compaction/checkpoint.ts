@@ -5,19 +5,7 @@ import { COMPACTION_CHECKPOINT_FILE } from '../files/file-names.ts';
 import type { FileSystem } from '../files/file-system.ts';
 import { asFields, isOffset, readJsonFile, writeJsonFile } from '../files/metadata-file.ts';
 import { COMPACTION_ROUNDS_MAX } from '../limits.ts';
-
-/** A compaction run that kept tombstones below `endOffset`. */
-interface CompactionRound {
-  readonly endOffset: number;
-  readonly cleanedAtMs: number;
-}
-
-export interface CompactionCheckpoint {
-  /** Below this offset, each key has at most one record. */
-  readonly cleanedOffset: number;
-  /** The runs whose tombstones are still in the log, ascending by both end offset and time. */
-  readonly rounds: readonly CompactionRound[];
-}
+import type { CompactionCheckpoint, CompactionRound } from '../partition/compacted-log.ts';
 
 export const NOTHING_COMPACTED: CompactionCheckpoint = { cleanedOffset: 0, rounds: [] };
 

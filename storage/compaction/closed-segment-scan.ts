@@ -1,12 +1,11 @@
 // Iterates over the batches of a closed segment. It is fully flushed, so any invalid batch is corruption.
 
 import type { RecordRange } from '../base/log-types.ts';
-import { StorageError } from '../errors.ts';
 import type { OpenFile } from '../files/file-system.ts';
 import { BatchCursor } from '../format/batch-cursor.ts';
 import { BATCH_LEADER_EPOCH_AT, batchBaseOffsetAt } from '../format/frame.ts';
 import { BatchScan } from '../segments/batch-scan.ts';
-import type { Segment } from '../segments/segment.ts';
+import { type DamageListener, reportCorruptBatch, type Segment } from '../segments/segment.ts';
 
 type Writable<Range> = { -readonly [Field in keyof Range]: Range[Field] };
 
@@ -16,11 +15,13 @@ export class ClosedSegmentScan {
   /** Positioned on the batch found by `step`. Its positions refer to `view`. */
   readonly cursor = new BatchCursor();
   readonly #segment: Segment;
+  readonly #log: DamageListener;
   readonly #scan: BatchScan;
   readonly #range: Writable<RecordRange> = { bytes: NO_BYTES, start: 0, end: 0, nextOffset: 0 };
   #reportedPosition = 0;
 
-  constructor(segment: Segment) {
+  constructor(segment: Segment, log: DamageListener) {
+    this.#log = log;
     this.#segment = segment;
     this.#scan = new BatchScan(0, segment.flushedBytes);
   }
@@ -38,7 +39,7 @@ export class ClosedSegmentScan {
     // Ignore batches at or after the next segment's base offset.
     if (step === 'good' && batchBaseOffsetAt(view, at) >= this.#segment.endOffset) return 'end';
     if (step !== 'good' || view.getUint32(at + BATCH_LEADER_EPOCH_AT) !== this.#segment.leaderEpoch) {
-      throw new StorageError('corrupt', `${this.#segment.path}: the batch at byte ${position} is corrupt`);
+      throw reportCorruptBatch(this.#log, this.#segment, position);
     }
     const range = this.#range;
     range.bytes = scan.bytes;

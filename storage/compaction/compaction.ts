@@ -1,16 +1,15 @@
-// Schedules log compaction, one log at a time. A failed log is retried with exponential backoff, and a corrupt log is
-// skipped until it is reopened.
+// Schedules log compaction, one log at a time. A failed log is retried with exponential backoff, and a damaged log is
+// skipped until it is repaired.
 
 import type { Random } from '../base/environment.ts';
 import { toStorageError } from '../errors.ts';
 import { COMPACTION_RETRY_MAX_MS, COMPACTION_RETRY_MIN_MS } from '../limits.ts';
 import type { LogConfig } from '../log-config.ts';
-import type { CompactedLog } from '../partition/compacted-log.ts';
+import type { CompactedLog, CompactionCheckpoint } from '../partition/compacted-log.ts';
 import { readClocks } from '../segments/retention.ts';
 import type { StoreContext } from '../store-context.ts';
 import { Throttle } from '../throttle.ts';
 import {
-  type CompactionCheckpoint,
   checkpointAfterRound,
   NOTHING_COMPACTED,
   readCompactionCheckpoint,
@@ -36,7 +35,6 @@ interface Compactable {
 }
 
 interface LogState {
-  checkpoint: CompactionCheckpoint | undefined;
   /** Replaced segment files that have not been deleted yet. */
   readonly obsoleteFiles: string[];
   failures: number;
@@ -87,7 +85,7 @@ export class Compaction {
       return await work();
     } catch (error) {
       // Errors are expected while a log closes its files.
-      if (log.isWritable()) this.#onFailure(log, state, error);
+      if (log.state.isWritable) this.#onFailure(log, state, error);
       return undefined;
     }
   }
@@ -96,7 +94,8 @@ export class Compaction {
     const failure = toStorageError(error, `compacting ${log.name}`);
     if (failure.code === 'closed') return;
     if (failure.code === 'corrupt') {
-      state.retryAtMonotonicMs = Number.POSITIVE_INFINITY;
+      // A damaged segment holds compaction back by itself, until it is repaired.
+      if (log.isWritable()) state.retryAtMonotonicMs = Number.POSITIVE_INFINITY;
       this.#context.log.error('compaction.damaged', { log: log.name, error: failure });
       return;
     }
@@ -154,9 +153,8 @@ export class Compaction {
         keptTombstones,
       );
       await writeCompactionCheckpoint(fileSystem, log.directory, nextCheckpoint);
-      const state = this.#getOrCreateState(log);
-      state.checkpoint = nextCheckpoint;
-      state.failures = 0;
+      log.checkpoint = nextCheckpoint;
+      this.#getOrCreateState(log).failures = 0;
       passes++;
       this.#context.log.debug('compaction.pass', {
         log: log.name,
@@ -172,8 +170,7 @@ export class Compaction {
   }
 
   async #loadCheckpoint(log: CompactedLog): Promise<CompactionCheckpoint> {
-    const state = this.#getOrCreateState(log);
-    if (state.checkpoint === undefined) {
+    if (log.checkpoint === undefined) {
       const stored = await readCompactionCheckpoint(this.#context.fileSystem, log.directory);
       // A checkpoint past the offset at which the log was opened is stale: the log has been truncated.
       const offsetAtOpen = log.segments.all.find(
@@ -182,16 +179,15 @@ export class Compaction {
       // A replica changes epochs while it is open, and its truncation removes a stale checkpoint.
       const { replica, flushedOffset } = log.partition;
       const validOffset = replica === undefined ? (offsetAtOpen ?? log.stableOffset()) : flushedOffset;
-      state.checkpoint = stored.cleanedOffset > validOffset ? NOTHING_COMPACTED : stored;
+      log.checkpoint ??= stored.cleanedOffset > validOffset ? NOTHING_COMPACTED : stored;
     }
-    return state.checkpoint;
+    return log.checkpoint;
   }
 
   #getOrCreateState(log: CompactedLog): LogState {
     let state = this.#states.get(log);
     if (state === undefined) {
       state = {
-        checkpoint: undefined,
         obsoleteFiles: [],
         failures: 0,
         retryAtMonotonicMs: Number.NEGATIVE_INFINITY,

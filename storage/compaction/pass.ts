@@ -110,7 +110,7 @@ export class CompactionPass {
     visit: (batches: ClosedSegmentScan, isAborted: boolean) => Promise<boolean>,
   ): Promise<void> {
     return this.#withSegmentFile(segment, async (file) => {
-      const batches = new ClosedSegmentScan(segment);
+      const batches = new ClosedSegmentScan(segment, this.#options.log.partition);
       const { cursor } = batches;
       let aborted: AbortedBatches | undefined;
       for (let step = batches.step(); step !== 'end'; step = batches.step()) {

@@ -1,9 +1,9 @@
 // Decides whether a log is due for compaction, and which segments are eligible.
-import type { CompactedLog } from '../partition/compacted-log.ts';
+import type { CompactedLog, CompactionCheckpoint } from '../partition/compacted-log.ts';
 import { type ClockReading, segmentAgeMs } from '../segments/retention.ts';
 import type { Segment } from '../segments/segment.ts';
 import type { SegmentTimes } from '../segments/segment-index.ts';
-import { type CompactionCheckpoint, tombstonesExpireBelow } from './checkpoint.ts';
+import { tombstonesExpireBelow } from './checkpoint.ts';
 
 export interface CompactionPlan {
   /** The compactable prefix of the log. */

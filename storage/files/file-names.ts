@@ -2,6 +2,7 @@
 
 export const NODE_FILE = 'node.json';
 export const REPLICAS_FILE = 'replicas.json';
+export const SCRUB_FILE = 'scrub.json';
 export const INDEX_DIRECTORY = 'index';
 export const JOURNAL_DIRECTORY = 'journal';
 export const TOPICS_DIRECTORY = 'topics';

@@ -9,7 +9,7 @@ import {
   readInt64,
 } from '../format/frame.ts';
 import { BatchScan } from '../segments/batch-scan.ts';
-import type { Segment } from '../segments/segment.ts';
+import { type DamageListener, reportCorruptBatch, type Segment } from '../segments/segment.ts';
 import { type IndexEntry, SegmentIndex, type SegmentTimes } from '../segments/segment-index.ts';
 import type { StoreContext } from '../store-context.ts';
 import type { OffsetIndex } from './offset-index.ts';
@@ -22,11 +22,13 @@ const NO_TIMES = { firstTimestampMs: -1, maxTimestampMs: -1 };
 export class IndexBuilder {
   readonly #store: StoreContext;
   readonly #index: OffsetIndex;
+  readonly #log: DamageListener;
   /** Indexing in progress, by segment. Undefined while there is none. */
   #inFlight: Map<Segment, Promise<SegmentTimes | undefined>> | undefined;
   #releaseReason: 'closed' | 'deleted' | undefined;
 
-  constructor(store: StoreContext, index: OffsetIndex) {
+  constructor(store: StoreContext, index: OffsetIndex, log: DamageListener) {
+    this.#log = log;
     this.#store = store;
     this.#index = index;
   }
@@ -211,9 +213,7 @@ export class IndexBuilder {
         continue;
       }
       if (step === 'end') return;
-      if (step !== 'good') {
-        throw new StorageError('corrupt', `${segment.path}: the batch at byte ${scan.position} is corrupt`);
-      }
+      if (step !== 'good') throw reportCorruptBatch(this.#log, segment, scan.position);
       const { view, at } = scan;
       const baseOffset = batchBaseOffsetAt(view, at);
       if (baseOffset >= segment.endOffset) return;

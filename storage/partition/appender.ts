@@ -409,6 +409,7 @@ export class LogAppender {
     return (
       segment.byteSize + byteLength > segmentBytes ||
       segment.index!.byteLength >= indexBytesMax ||
+      segment.damage !== undefined ||
       this.isRollDueByAge(monotonicMs)
     );
   }

@@ -4,9 +4,24 @@ import type { LogConfig } from '../log-config.ts';
 import type { Segment } from '../segments/segment.ts';
 import type { LogContext } from './log-context.ts';
 
+/** A compaction run that kept tombstones below `endOffset`. */
+export interface CompactionRound {
+  readonly endOffset: number;
+  readonly cleanedAtMs: number;
+}
+
+export interface CompactionCheckpoint {
+  /** Below this offset, each key has at most one record. */
+  readonly cleanedOffset: number;
+  /** The runs whose tombstones are still in the log, ascending by both end offset and time. */
+  readonly rounds: readonly CompactionRound[];
+}
+
 export interface CompactedLog extends LogContext {
   config(): LogConfig;
-  /** Whether the log is open and has not failed. */
+  /** Undefined until it has been read. */
+  checkpoint: CompactionCheckpoint | undefined;
+  /** Whether the log is open, has not failed and has no damaged segment. */
   isWritable(): boolean;
   /** Records below this offset are flushed, visible and outside any open transaction. */
   stableOffset(): number;

@@ -2,11 +2,12 @@
 
 import type { RecordRange } from '../base/log-types.ts';
 import type { PartitionTail } from '../cache/tail-cache.ts';
+import type { StorageError } from '../errors.ts';
 import type { AbortedTransactions } from '../indexes/aborted-transactions.ts';
 import type { OffsetIndex } from '../indexes/offset-index.ts';
 import type { IndexBuilder } from '../indexes/rebuild.ts';
 import type { LogConfig } from '../log-config.ts';
-import type { SegmentList } from '../segments/segment.ts';
+import type { DamageListener, Segment, SegmentList } from '../segments/segment.ts';
 import type { BackgroundWork } from './background-work.ts';
 import type { LogState } from './log-state.ts';
 
@@ -23,15 +24,15 @@ export interface PartitionLogOptions {
 }
 
 /** The members of PartitionLog that its components use. */
-interface PartitionView {
+interface PartitionView extends DamageListener {
   readonly topicId: string;
   readonly partition: number;
   readonly logStartOffset: number;
   readonly highWatermark: number;
   readonly flushedOffset: number;
   readonly onStartMoved: (() => void) | undefined;
-  readonly onFailed: (() => void) | undefined;
   readonly replica: { readonly isLeader: boolean; readonly onSealed: (() => void) | undefined } | undefined;
+  failAsCorrupt(segment: Segment, error: StorageError): void;
   flush(): Promise<unknown>;
   read(offset: number, maxBytes: number, upTo: number): Promise<RecordRange>;
 }

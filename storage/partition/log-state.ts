@@ -11,6 +11,8 @@ export class LogState {
   readonly isInternal: boolean;
   #status: 'open' | 'closed' | 'deleted' = 'open';
   #failure: StorageError | undefined;
+  /** Equals `#failure` while the only reason for it is damage that recovery skipped. */
+  #skippedDamage: StorageError | undefined;
   /** Segments in which readers found corruption. */
   #corruptSegments: Map<Segment, StorageError> | undefined;
 
@@ -52,6 +54,16 @@ export class LogState {
     return this.#status === 'open' && this.failed === undefined;
   }
 
+  get isRepairable(): boolean {
+    return this.isOpen && this.#failure === this.#skippedDamage && this.#corruption() === undefined;
+  }
+
+  /** Producer state lacks the damaged batches, so it must not be used or saved until the log has been reopened. */
+  markDamageSkipped(error: StorageError): void {
+    this.#skippedDamage ??= error;
+    this.#failure ??= error;
+  }
+
   /** Whether the log start offset may advance. Corruption found by readers does not prevent this. */
   get canAdvanceStart(): boolean {
     return this.#status === 'open' && this.#failure === undefined;
@@ -76,7 +88,6 @@ export class LogState {
 
   /** @param onFailed called unless the log had already failed */
   markCorrupt(error: StorageError, segment: Segment, onFailed: (() => void) | undefined): void {
-    this.#store.log.error('log.damaged', { log: this.#name, error });
     const hadFailed = this.failed !== undefined;
     this.#corruptSegments ??= new Map();
     this.#corruptSegments.set(segment, error);

@@ -48,6 +48,8 @@ export class PartitionLog implements FlusherHost {
   onCommitted: ((offset: number) => void) | undefined = undefined;
   /** Called when `failed` becomes set. */
   onFailed: (() => void) | undefined = undefined;
+  /** Called when a segment joins `damagedSegments`. */
+  onDamaged: (() => void) | undefined = undefined;
 
   readonly #store: StoreContext;
   readonly #context: LogContext;
@@ -77,7 +79,7 @@ export class PartitionLog implements FlusherHost {
     this.#recoveredSegment = segments.newest;
     const tail = new PartitionTail(store.cache, (chunk) => this.#appender.onChunkEvicted(chunk));
     const index = new OffsetIndex(store.index, options.logId, store.indexCache);
-    const indexBuilder = new IndexBuilder(store, index);
+    const indexBuilder = new IndexBuilder(store, index, this);
     this.#context = {
       partition: this,
       state: this.#state,
@@ -112,8 +114,13 @@ export class PartitionLog implements FlusherHost {
       this.#metadata,
       recovered.logStartOffset,
     );
+    for (const segment of recovered.damaged) {
+      const error = new StorageError('corrupt', `${segment.path} has corrupt batches`);
+      this.reportDamage(segment, error);
+      this.#state.markDamageSkipped(error);
+    }
     // Preserve a corrupt log's manifest, which records how far the log once reached.
-    if (recovered.corrupt === undefined) this.#metadata.onOpened();
+    if (this.failed === undefined) this.#metadata.onOpened();
   }
 
   get directory(): string {
@@ -181,6 +188,43 @@ export class PartitionLog implements FlusherHost {
 
   get segmentCount(): number {
     return this.#context.segments.length;
+  }
+
+  get isOpen(): boolean {
+    return this.#state.isOpen;
+  }
+
+  /** Whether the log is open, and has not failed for any reason except damage that recovery skipped. */
+  get isRepairable(): boolean {
+    return this.#state.isRepairable;
+  }
+
+  get segments(): readonly Segment[] {
+    return this.#context.segments.all;
+  }
+
+  /** The segments in which a corrupt batch has been found since the log was opened. */
+  get damagedSegments(): readonly Segment[] {
+    return this.segments.filter(({ damage }) => damage !== undefined);
+  }
+
+  /** Stops compaction until the segment is repaired or deleted. Appends continue. */
+  reportDamage(segment: Segment, error: StorageError): void {
+    if (segment.damage !== undefined || segment.isRemoved) return;
+    segment.damage = {};
+    this.#store.log.error('log.damaged', { log: this.name, error });
+    this.onDamaged?.();
+  }
+
+  /** Rejects appends until the segment is deleted. */
+  failAsCorrupt(segment: Segment, error: StorageError): void {
+    this.#state.markCorrupt(error, segment, this.onFailed);
+  }
+
+  /** Closes the active segment, unless an append is in flight. */
+  async sealActiveSegment(): Promise<void> {
+    await this.flush();
+    if (this.#state.isWritable) await this.#appender.sealActive();
   }
 
   setHighWatermark(offset: number): void {
@@ -362,7 +406,8 @@ export class PartitionLog implements FlusherHost {
     // Keep the spread last: properties after it give each object its own hidden class (about 0.5 KiB).
     this.#compactedLog ??= {
       config: () => this.config,
-      isWritable: () => this.#state.isWritable,
+      checkpoint: undefined,
+      isWritable: () => this.#state.isWritable && this.damagedSegments.length === 0,
       stableOffset: () => Math.min(this.#highWatermark, this.flushedOffset, this.firstUnstableOffset),
       isClosed: (segment) => this.#appender.isClosed(segment),
       isLatestProducerBatch: (producerId, offset) =>

@@ -29,7 +29,11 @@ export class LogReads {
         if (state.isOpen) background.add('indexing', indexBuilder.repair(segment, isEntryWrong));
       },
       ensureOpen: () => state.ensureOpen(),
-      onCorrupt: (error, segment) => state.markCorrupt(error, segment, partition.onFailed),
+      onCorrupt: (error, segment) => {
+        partition.reportDamage(segment, error);
+        // A replica is repaired while it stays in service.
+        if (partition.replica === undefined) partition.failAsCorrupt(segment, error);
+      },
     });
   }
 

@@ -20,6 +20,7 @@ import { HEADER_SCAN_BYTES } from '../limits.ts';
 import { isControlAt, producerBatchAt } from '../producers/batch-header.ts';
 import { ProducerStates } from '../producers/producer-states.ts';
 import { type ProducerSnapshot, readProducerSnapshot } from '../producers/snapshot.ts';
+import { readFileExtents } from '../segments/extents.ts';
 import type { StoreContext } from '../store-context.ts';
 
 export interface SegmentFile {
@@ -37,9 +38,13 @@ interface ProducerRecoveryOptions {
   readonly checkpoint: RecoveryCheckpoint | undefined;
   /** All names in the directory. */
   readonly names: readonly string[];
+  /** Verifies the replayed batches and continues behind damage, which a replica can repair. */
+  readonly isReplica?: boolean;
 }
 
 export class ProducerRecovery {
+  /** Base offsets of the segments in which a corrupt batch was skipped. The state is incomplete if there are any. */
+  readonly damagedBases = new Set<number>();
   readonly #store: StoreContext;
   readonly #options: ProducerRecoveryOptions;
   readonly #newestUsedAtMs: number;
@@ -91,6 +96,10 @@ export class ProducerRecovery {
   /** Applies a valid batch from the tail scan. */
   replayBatch(view: DataView, at: number): void {
     this.#replay(view, at, this.#newestUsedAtMs);
+  }
+
+  skipDamage({ baseOffset }: SegmentFile): void {
+    this.damagedBases.add(baseOffset);
   }
 
   /** Forces a full replay, because the checkpoint was wrong. */
@@ -153,10 +162,31 @@ export class ProducerRecovery {
       const isPastExpiry = file.mtimeMs < cutoffMs;
       if (!isNeeded || (isPastExpiry && fileEndOffset <= this.#stableOffset)) continue;
       this.#isRebuilt = true;
-      await this.#store.scans.run(() => this.#replayFile(file, endOffset));
+      await this.#store.scans.run(() =>
+        this.#options.isReplica
+          ? this.#replayVerified(file, Math.min(fileEndOffset, endOffset))
+          : this.#replayFile(file, endOffset),
+      );
       if (isPastExpiry) this.#states.evictExpired(this.#newestUsedAtMs);
     }
     this.#nextOffset = Math.max(this.#nextOffset, endOffset);
+  }
+
+  async #replayVerified(file: SegmentFile, endOffset: number): Promise<void> {
+    const { leaderEpoch, baseOffset: offset, byteSize: endPosition } = file;
+    const position = this.#replayStartPosition(file);
+    const part = { leaderEpoch, offset, endOffset, position, endPosition, isPartial: true };
+    const usedAtMs = this.#usedAtMs(file);
+    for await (const extent of readFileExtents(this.#store, join(this.#options.directory, file.name), part)) {
+      const { batches } = extent;
+      if (batches === undefined) {
+        if (extent.endOffset > this.#nextOffset) this.skipDamage(file);
+        continue;
+      }
+      const view = viewOf(batches);
+      for (let at = 0; at < batches.length; at += batchByteLengthAt(view, at))
+        this.#replay(view, at, usedAtMs);
+    }
   }
 
   async #replayFile(file: SegmentFile, endOffset: number): Promise<void> {

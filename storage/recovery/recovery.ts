@@ -22,6 +22,8 @@ export interface RecoveredLog {
   readonly corrupt: StorageError | undefined;
   /** See {@link TailResult.isCut}. */
   readonly hasCutTail?: boolean | undefined;
+  /** A replica's segments in which recovery skipped damage. The log is read-only until it is repaired and reopened. */
+  readonly damaged: readonly Segment[];
   readonly producers: ProducerStates | undefined;
   /** Whether producer state was replayed from segments, which makes an early checkpoint worthwhile. */
   readonly producersRebuilt: boolean;
@@ -73,6 +75,7 @@ export async function recoverLog(
   { names, manifest }: DirectoryScan,
   leaderEpoch: number,
   failure: LogFailure | undefined,
+  replica?: { readonly highWatermark: number },
 ): Promise<RecoveredLog> {
   const { fileSystem, log } = store;
   if (manifest === undefined && names.includes(MANIFEST_FILE)) {
@@ -107,19 +110,27 @@ export async function recoverLog(
   const retainedFiles = files.filter(
     (_, index) => (files[index + 1]?.baseOffset ?? Number.POSITIVE_INFINITY) > startOffset,
   );
-  const producers = new ProducerRecovery(store, { directory, files: retainedFiles, checkpoint, names });
+  const producers = new ProducerRecovery(store, {
+    directory,
+    files: retainedFiles,
+    checkpoint,
+    names,
+    isReplica: replica !== undefined,
+  });
   let tailResult: TailResult | undefined;
   if (newest === undefined) {
     await producers.begin(startOffset);
   } else {
     await producers.begin(startOfScan(newest, checkpoint).offset);
+    const durableOffset = Math.max(manifest?.highWatermark ?? 0, checkpoint?.logEndOffset ?? 0);
     const tail = {
       directory,
       logId,
       file: newest,
       checkpoint,
       flushedBytes: failure?.flushedBytesOf(newest.baseOffset),
-      durableOffset: Math.max(manifest?.highWatermark ?? 0, checkpoint?.logEndOffset ?? 0),
+      durableOffset,
+      repairableOffset: replica && Math.max(durableOffset, replica.highWatermark),
     };
     tailResult = await store.scans
       .run(() => recoverNewestSegment(store, tail, producers))
@@ -171,6 +182,7 @@ export async function recoverLog(
     corrupt: tailResult?.corrupt,
     hasCutTail: tailResult?.isCut,
     producers: await producers.finish(logEndOffset),
+    damaged: segments.filter(({ baseOffset }) => producers.damagedBases.has(baseOffset)),
     producersRebuilt: producers.isRebuilt,
   };
 }
@@ -225,6 +237,7 @@ async function recoverUpToConflict(
     checkpointAtEnd: true,
     corrupt: new StorageError('corrupt', message),
     producers: await producers.finish(logEndOffset),
+    damaged: [],
     producersRebuilt: false,
   };
 }

@@ -21,6 +21,7 @@ import {
   UNFLUSHED_LOG_BYTES_MAX,
 } from '../limits.ts';
 import { BatchScan } from '../segments/batch-scan.ts';
+import { findNextBatch } from '../segments/extents.ts';
 import { Segment } from '../segments/segment.ts';
 import { endOfNonZeroBytes } from '../segments/zero-tail.ts';
 import type { StoreContext } from '../store-context.ts';
@@ -48,6 +49,8 @@ interface NewestFile {
   readonly flushedBytes: number | undefined;
   /** Data below this offset was once flushed, so an invalid batch there is corruption and not a torn write. */
   readonly durableOffset: number;
+  /** Set for a replica, which keeps the batches behind damage that ends at or below this offset. */
+  readonly repairableOffset: number | undefined;
 }
 
 export async function recoverNewestSegment(
@@ -79,6 +82,18 @@ export async function recoverNewestSegment(
         start = segmentStart(file);
         producers.invalidate();
       }
+    }
+    while (offset < (newest.repairableOffset ?? 0) && scan.position + scan.byteLength < end) {
+      const part = {
+        leaderEpoch: file.leaderEpoch,
+        endOffset: newest.repairableOffset! + 1,
+        endPosition: end,
+      };
+      const next = await findNextBatch(handle, part, scan.position + scan.byteLength, offset);
+      if (next === undefined) break;
+      producers.skipDamage(file);
+      scan = new BatchScan(next.position, end);
+      offset = await scanBatches(handle, scan, file, next.offset, producers);
     }
     const byteSize = scan.position + scan.byteLength;
     store.counters.recoveredBytes += byteSize - start.position;

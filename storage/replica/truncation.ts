@@ -28,6 +28,7 @@ import type { PartitionLog } from '../partition/partition-log.ts';
 import { readProducerSnapshot } from '../producers/snapshot.ts';
 import { backUpRange } from '../recovery/tail-recovery.ts';
 import { BatchScan } from '../segments/batch-scan.ts';
+import { findNextBatch } from '../segments/extents.ts';
 import type { Segment } from '../segments/segment.ts';
 import type { StoreContext } from '../store-context.ts';
 
@@ -153,14 +154,14 @@ async function findEnd(
   });
 }
 
-/** Undefined if a batch is invalid, or `start` is not a batch below `offset`. */
+/** Undefined if a batch is in a newer format, or `start` is not a batch below `offset`. */
 async function scanTo(
   file: OpenFile,
   segment: Segment,
   offset: number,
   start: { readonly offset: number; readonly position: number } | undefined,
 ): Promise<RecoveryCheckpoint | undefined> {
-  const scan = new BatchScan(start?.position ?? 0, segment.byteSize);
+  let scan = new BatchScan(start?.position ?? 0, segment.byteSize);
   const end = { segmentBase: segment.baseOffset, bytePosition: 0, logEndOffset: segment.baseOffset };
   while (end.logEndOffset < offset) {
     const step = scan.step();
@@ -169,7 +170,15 @@ async function scanTo(
       await scan.load(file);
       continue;
     }
-    if (step !== 'good') return undefined;
+    if (step !== 'good') {
+      if (scan.position === start?.position || step === 'newer') return undefined;
+      // The damage is left for a repair, unless nothing intact follows it below `offset`.
+      const part = { leaderEpoch: segment.leaderEpoch, endOffset: offset, endPosition: segment.byteSize };
+      const next = await findNextBatch(file, part, scan.position, end.logEndOffset);
+      if (next === undefined) break;
+      scan = new BatchScan(next.position, segment.byteSize);
+      continue;
+    }
     const lastOffset = batchLastOffsetAt(scan.view, scan.at);
     const isAtStart = scan.position === start?.position;
     if (isAtStart && (batchBaseOffsetAt(scan.view, scan.at) !== start.offset || lastOffset >= offset))

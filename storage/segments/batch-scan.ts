@@ -58,7 +58,7 @@ export class BatchScan {
   }
 
   /** Refills the buffer, starting at the next batch. */
-  async load(file: OpenFile): Promise<void> {
+  async load(file: Pick<OpenFile, 'read'>): Promise<void> {
     const position = this.position + this.byteLength;
     const length = Math.min(Math.max(this.#requiredBytes, this.#readBytes), this.#end - position);
     if (length > this.bytes.length) {

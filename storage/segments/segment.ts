@@ -2,6 +2,8 @@
 // it.
 import { join } from 'node:path';
 import { assert } from '../base/assert.ts';
+import type { OffsetRange } from '../base/log-types.ts';
+import { StorageError } from '../errors.ts';
 import { segmentFileName } from '../files/file-names.ts';
 import type { SegmentIndex, SegmentTimes } from './segment-index.ts';
 
@@ -19,6 +21,8 @@ export class Segment {
   endOffset: number;
   /** Set once deleted or replaced by compaction. Readers must check it after each await, and restart if it is set. */
   isRemoved = false;
+  /** Set once a corrupt batch has been found. `ranges` lists all damaged offsets once the file has been verified. */
+  damage: { readonly ranges?: readonly OffsetRange[] } | undefined = undefined;
   /** Whether this log instance appended a transactional batch or marker. */
   hasTransactions = false;
   /** The in-memory index. It is dropped once the segment is closed and its entries are persisted. */
@@ -45,6 +49,17 @@ export class Segment {
     this.flushedBytes = this.byteSize;
     this.endOffset = existing?.endOffset ?? baseOffset;
   }
+}
+
+export interface DamageListener {
+  reportDamage(segment: Segment, error: StorageError): void;
+}
+
+/** Returns the error that it has reported. */
+export function reportCorruptBatch(log: DamageListener, segment: Segment, position: number): StorageError {
+  const error = new StorageError('corrupt', `${segment.path}: the batch at byte ${position} is corrupt`);
+  log.reportDamage(segment, error);
+  return error;
 }
 
 export interface RangeLocation {

@@ -9,10 +9,13 @@ tests:
       - { series: 'up{job="polylog",instance="never-up"}', values: "0+0x62" }
       - { series: 'polylog_cluster_etcd_out_of_space{job="edge",instance="one"}', values: "0 1+0x61" }
       - { series: 'polylog_cluster_etcd_out_of_space{job="edge",instance="two"}', values: "0 1+0x61" }
+      - { series: 'polylog_log_damaged_segments{job="edge",instance="one"}', values: "0 1+0x61" }
+      - { series: 'polylog_log_damaged_segments{job="edge",instance="two"}', values: "0 1 0+0x60" }
     promql_expr_test:
       - expr: count by (alertname, job, instance) (ALERTS{alertstate="firing"})
         eval_time: 1h
         exp_samples:
+          - { labels: '{alertname="PolylogDamagedSegments",job="edge",instance="one"}', value: 1 }
           - { labels: '{alertname="PolylogDown",job="pods",instance="hub"}', value: 1 }
           - { labels: '{alertname="PolylogDown",job="polylog",instance="never-up"}', value: 1 }
           - { labels: '{alertname="PolylogEtcdOutOfSpace",job="edge"}', value: 1 }

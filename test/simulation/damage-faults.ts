@@ -5,6 +5,7 @@ import type { SimulatedNode } from './node.ts';
 import type { World } from './world.ts';
 
 const DAMAGE_EVENTS = [
+  'compaction.damaged',
   'log.damaged',
   'log.failed',
   'log.records-missing',

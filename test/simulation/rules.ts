@@ -66,6 +66,22 @@ export const RULES: Readonly<Record<string, SafetyRule>> = {
     edits: [['src/cluster/replication/leader.ts', 'logStartOffset >= offset', 'true']],
   },
 
+  // Repair
+  'damaged-replica-is-repaired-in-place': {
+    schedule: 'two-damaged-replicas',
+    edits: [['storage/partition/reads.ts', 'if (partition.replica === undefined)', '']],
+  },
+  'leader-verifies-before-reset': {
+    schedule: 'reset-beside-damaged-leader',
+    edits: [
+      [
+        'src/cluster/replication/leader.ts',
+        '!this.#context.repairs.mayReset(this.log, nodeId, open)',
+        'false',
+      ],
+    ],
+  },
+
   // ISR changes
   'join-reaches-high-watermark': {
     workload: 'producers',

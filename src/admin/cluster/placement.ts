@@ -13,6 +13,7 @@ import { decodeCursor, encodeCursor, nameQuery, type Page, type PageQuery } from
 import { largest } from '../http/ranking.ts';
 import type { AdminTarget } from '../http/target.ts';
 import type { Consumer } from '../monitoring/consumers.ts';
+import type { NodeScrub } from '../node/scrub.ts';
 import { mergeHistories, mergeOverviews } from './merge-overviews.ts';
 import { mergePages, type PageOrder } from './merge-pages.ts';
 
@@ -71,6 +72,12 @@ function list<Item>(order: PageOrder<Item>): OnAllNodes {
 export const PLACEMENTS: Readonly<Record<string, OnOwner | OnAllNodes>> = {
   getOverview: { merge: mergeOverviews },
   getHistory: { merge: mergeHistories },
+  getScrub: {
+    merge: (replies: readonly NodeReply<Page<NodeScrub>>[]) => ({
+      items: replies.flatMap(({ reply }) => reply.items).sort((a, b) => a.nodeId - b.nodeId),
+      next: null,
+    }),
+  },
   listSegments: LEADER,
   getBatchPosition: LEADER,
 

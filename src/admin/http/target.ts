@@ -7,7 +7,7 @@ import type {
   MetricSink,
   TransactionAdmin,
 } from '../../../protocols/port/index.ts';
-import type { StoreCounters } from '../../../storage/index.ts';
+import type { ScrubStatus, StoreCounters } from '../../../storage/index.ts';
 import type { Backups } from '../../backup/backups.ts';
 import type { BrokerConfig } from '../../config/broker-config.ts';
 import type { Recovery } from '../../lifecycle/recovery.ts';
@@ -28,6 +28,7 @@ export interface AdminTarget {
   collect(sink: MetricSink): void;
   /** Lists all listeners, including those of the admin API. */
   listeners(): readonly ListenerView[];
+  scrubStatus(): ScrubStatus;
   /** Returns the reasons why the hub is not ready, if any. */
   ready(): readonly string[];
 }

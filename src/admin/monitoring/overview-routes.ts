@@ -149,6 +149,8 @@ function problems(target: AdminTarget, disk: DiskSpace | undefined, lastMinute: 
   const messages = [...target.ready()];
   if (disk !== undefined && disk.usableBytes < disk.totalBytes * LOW_DISK_RATIO)
     messages.push(`less than ${LOW_DISK_RATIO * 100}% of the disk is free`);
+  const { damaged } = target.scrubStatus();
+  if (damaged.length > 0) messages.push(`segments with corrupt records: ${damaged.length}`);
   const dropped = lastMinute.reduce((sum, sample) => sum + sample.dropped, 0);
   if (dropped > 0) messages.push(`MQTT messages dropped in the last minute: ${dropped}`);
   const cutoffMs = target.hub.clock.now() - LONG_TRANSACTION_MS;

@@ -46,6 +46,7 @@ export class LazyMetrics {
         storeCounters,
         groups,
         listeners: () => target.listeners(),
+        scrubStatus: () => target.scrubStatus(),
         ready: () => target.ready(),
         collect: (sink: MetricSink) => {
           target.collect(sink);

@@ -32,6 +32,7 @@ export async function withStore<Result>(
     random,
     log,
     checkIntervalMs: 0,
+    scrubIntervalMs: 0,
   });
   return use(store).finally(() => store.close());
 }

@@ -4,6 +4,7 @@ import type { ReplicaCheckpoint } from '../../../storage/replica/index.ts';
 import { liveKey } from '../metadata/records.ts';
 import { SILENCE_MAX_MS } from './limits.ts';
 import type { RecordWriter } from './record-writer.ts';
+import type { Repairs } from './repairs.ts';
 import type { ReplicaHost } from './replica-host.ts';
 
 export interface ReplicationContext {
@@ -11,6 +12,7 @@ export interface ReplicationContext {
   readonly records: RecordWriter;
   readonly checkpoint: ReplicaCheckpoint;
   readonly logChanges: Semaphore;
+  readonly repairs: Repairs;
   /** Leaders with something outstanding. Idle ones get no ticks. */
   readonly ticking: Set<{ tick(): void }>;
   readonly counters: Record<

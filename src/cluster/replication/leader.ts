@@ -184,6 +184,7 @@ export class Leader implements Leadership {
       this.#reviewIsr();
       return 'wait';
     }
+    if (mismatch?.type === 'reset' && !this.#context.repairs.mayReset(this.log, nodeId, open)) return 'wait';
     return mismatch ?? follower;
   }
 

@@ -25,5 +25,11 @@ export const RECONNECT_DELAY_MIN_MS = 25;
 export const RETRY_DELAY_MS = 1000;
 export const REOPEN_DELAY_MAX_MS = 30_000;
 
+/** Limit on the combined reads and writes of a node's repairs. */
+export const REPAIR_BYTES_PER_SECOND = 128 * 1024 * 1024;
+/** A source without an index reads its segment from the start. */
+export const REPAIR_REQUEST_TIMEOUT_MS = 30_000;
+export const REPAIR_RETRY_DELAY_MIN_MS = 100;
+
 /** Logs that are opened, truncated or deleted at once. */
 export const LOG_CHANGES_MAX = 32;

@@ -89,7 +89,7 @@ export class LocalLog {
 
   #checkRecords(log: PartitionLog, highWatermark: number): DataLoss | undefined {
     const { host, checkpoint } = this.#context;
-    if (log.failed !== undefined) return 'corrupt';
+    if (!log.isRepairable) return 'corrupt';
     if (log.logEndOffset < highWatermark) return 'short';
     const bootId = this.#isInherited ? checkpoint.get(this.name.logId)?.unflushedInBoot : undefined;
     const hasRebooted = bootId !== undefined && bootId !== host.bootId;

@@ -134,6 +134,13 @@ export class Replica implements LeaderOwner, FollowerOwner {
     return !this.#hasFailed;
   }
 
+  /** A log that was opened with damage rebuilds its producer state once it is repaired. */
+  continueAfterRepair(): void {
+    const { log } = this.local;
+    if (log?.failed !== undefined && log.isRepairable && log.damagedSegments.length === 0) void this.reopen();
+    else this.reconcile();
+  }
+
   get #hasFailed(): boolean {
     return this.#hasTaskFailed || this.local.log?.failed !== undefined;
   }
@@ -152,8 +159,10 @@ export class Replica implements LeaderOwner, FollowerOwner {
       return this.#hasFailed && this.#hasLiveSuccessor(record) ? undefined : Leader;
     if (record.leader === NO_LEADER || record.leader === nodeId || this.#verifier.objectsTo(record))
       return undefined;
-    // A corrupt log follows only to be reset.
-    return log.failed === undefined || log.failed.code === 'corrupt' ? Follower : undefined;
+    // A corrupt log follows only to be reset, once a repair has proved impossible.
+    return log.failed === undefined || (log.failed.code === 'corrupt' && !log.isRepairable)
+      ? Follower
+      : undefined;
   }
 
   #applyRole(stored: StoredRecord): void {
@@ -261,6 +270,8 @@ export class Replica implements LeaderOwner, FollowerOwner {
       this.notifyReaders();
     };
     log.onFailed = () => this.#onLogFailed(log);
+    log.onDamaged = () => this.#context.repairs.schedule(log);
+    if (log.damagedSegments.length > 0) log.onDamaged();
   }
 
   /**

@@ -1,7 +1,7 @@
 // Runs the replicas of one node, their connections and their shared timer.
 import type { MetricSink, Timer } from '../../../protocols/port/index.ts';
 import { Semaphore } from '../../../storage/base/semaphore.ts';
-import { type LogConfig, type MetaChange, StorageError } from '../../../storage/index.ts';
+import { type LogConfig, type MetaChange, type PartitionLog, StorageError } from '../../../storage/index.ts';
 import { ReplicaCheckpoint } from '../../../storage/replica/index.ts';
 import type { HubPartition } from '../../hub/partition.ts';
 import { TOPIC_PREFIX, type TopicRecord } from '../../hub/topics/meta-records.ts';
@@ -15,6 +15,7 @@ import { CHECKPOINT_INTERVAL_MS, LOG_CHANGES_MAX, SILENCE_MAX_MS, TICK_MS } from
 import { LocalLog } from './local-log.ts';
 import { type Frame, REPLICATION_SERVICE } from './messages.ts';
 import { RecordWriter } from './record-writer.ts';
+import { Repairs } from './repairs.ts';
 import { Replica, type ReplicaOwner } from './replica.ts';
 import type { ReplicaHost, Replicas } from './replica-host.ts';
 
@@ -46,6 +47,7 @@ class NodeReplicas implements Replicas, ReplicaOwner {
       records: new RecordWriter(host.metadata),
       checkpoint: new ReplicaCheckpoint(host.store),
       logChanges: new Semaphore(LOG_CHANGES_MAX),
+      repairs: new Repairs(host, this),
       ticking: new Set(),
       counters: {
         isrShrinks: 0,
@@ -137,6 +139,14 @@ class NodeReplicas implements Replicas, ReplicaOwner {
       this.#followerLinks.set(leaderId, link);
     }
     return link;
+  }
+
+  logOf(key: string): PartitionLog | undefined {
+    return this.#replicas.get(key)?.local.log;
+  }
+
+  continueAfterRepair(key: string): void {
+    this.#replicas.get(key)?.continueAfterRepair();
   }
 
   answerFollowers(key: string): void {
@@ -233,6 +243,7 @@ class NodeReplicas implements Replicas, ReplicaOwner {
   async #close(): Promise<void> {
     this.#timer.cancel();
     this.#stopWatching();
+    this.#context.repairs.close();
     const stopping = Array.from(this.#replicas.values(), async (replica) => {
       await replica.stop();
       await replica.local.log?.flush();

@@ -8,6 +8,7 @@ import { Empty, Loaded } from '../ui/states.tsx';
 import { Table } from '../ui/table.tsx';
 import { FirstMessage } from './first-message.tsx';
 import { HistoryCharts, type Sample } from './history-charts.tsx';
+import { Scrub } from './scrub.tsx';
 
 interface Summary {
   topics: number;
@@ -55,6 +56,7 @@ export function Overview() {
             <Stats summary={data} latest={history.data?.items.at(-1)} />
             <Loaded resource={history}>{({ items }) => <HistoryCharts samples={items} />}</Loaded>
             <Rankings {...data} />
+            <Scrub />
           </>
         )}
       </Loaded>

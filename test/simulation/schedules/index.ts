@@ -6,6 +6,7 @@ import { COORDINATOR_SCHEDULES } from './coordinators.ts';
 import { DATA_LOSS_SCHEDULES } from './data-loss.ts';
 import { FILTERED_READ_SCHEDULES } from './filtered-reads.ts';
 import { MQTT_SCHEDULES } from './mqtt.ts';
+import { REPAIR_SCHEDULES } from './repair.ts';
 import { REPLICATION_SCHEDULES } from './replication.ts';
 import { RESPONSE_SCHEDULES } from './responses.ts';
 import { SICK_NODE_SCHEDULES } from './sick-nodes.ts';
@@ -16,6 +17,7 @@ export const SCHEDULES: Readonly<Record<string, Schedule>> = {
   ...REPLICATION_SCHEDULES,
   ...DATA_LOSS_SCHEDULES,
   ...UNVERIFIED_LOG_SCHEDULES,
+  ...REPAIR_SCHEDULES,
   ...CONTROLLER_SCHEDULES,
   ...SICK_NODE_SCHEDULES,
   ...CATALOG_SCHEDULES,

@@ -68,7 +68,7 @@ describe('appending copied batches', () => {
     expect((await log.read(0, 1000, 2, 'committed')).aborted).toEqual([
       { producerId: 7, firstOffset: 0, lastOffset: 1 },
     ]);
-    expect(append(log, [record('a')], producer(0)).repeats?.baseOffset).toBe(0);
+    expect(await codeOf(() => append(log, [record('a')], producer(0)))).toBe('reused-sequence');
   });
 
   it('keeps compaction gaps readable, from the cache and after recovery', async () => {

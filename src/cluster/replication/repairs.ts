@@ -1,0 +1,196 @@
+// Repairs this node's damaged segments from the other replicas, one at a time, and serves their repairs. A damaged replica
+// keeps its role and its place in the ISR, because it may hold the last good copy of other records.
+import type { Timer } from '../../../protocols/port/index.ts';
+import { Semaphore } from '../../../storage/base/semaphore.ts';
+import { type PartitionLog, StorageError } from '../../../storage/index.ts';
+import {
+  type IntactBatches,
+  type RepairSource,
+  readIntactBatches,
+  repairSegment,
+  type Segment,
+  Throttle,
+  verifySegment,
+  type WantedRange,
+} from '../../../storage/replica/index.ts';
+import { type PartitionRecord, partitionKey } from '../metadata/records.ts';
+import {
+  REOPEN_DELAY_MAX_MS,
+  REPAIR_BYTES_PER_SECOND,
+  REPAIR_REQUEST_TIMEOUT_MS,
+  REPAIR_RETRY_DELAY_MIN_MS,
+  SILENCE_MAX_MS,
+} from './limits.ts';
+import type { Open } from './messages.ts';
+import type { ReplicaHost } from './replica-host.ts';
+
+/** A 0.2.0 node answers `unknown-method`, so it is no source. */
+const READ_METHOD = 'repair.read';
+
+interface ReadRequest extends WantedRange {
+  /** The key of the partition's record. */
+  readonly key: string;
+}
+
+export interface RepairsOwner {
+  /** This node's open log of the partition. */
+  logOf(key: string): PartitionLog | undefined;
+  answerFollowers(key: string): void;
+  continueAfterRepair(key: string): void;
+}
+
+export class Repairs {
+  readonly #host: ReplicaHost;
+  readonly #owner: RepairsOwner;
+  readonly #throttle: Throttle;
+  readonly #repairing = new Semaphore(1);
+  readonly #verifying = new Semaphore(1);
+  /** Logs whose repair is queued, running or waiting to be retried. */
+  readonly #scheduled = new Set<PartitionLog>();
+  /** The requests that wait for the verification of each log. */
+  readonly #unverified = new Map<PartitionLog, Map<number, Open>>();
+  readonly #verified = new WeakSet<Open>();
+  readonly #timers = new Set<Timer>();
+  readonly #stopServing: () => void;
+  #isClosed = false;
+
+  constructor(host: ReplicaHost, owner: RepairsOwner) {
+    this.#host = host;
+    this.#owner = owner;
+    this.#throttle = new Throttle(host.clock, REPAIR_BYTES_PER_SECOND);
+    this.#stopServing = host.network.handle(READ_METHOD, (request: ReadRequest) => this.#serve(request));
+  }
+
+  /** Retries until the log is repaired, closed or failed. */
+  schedule(log: PartitionLog): void {
+    if (this.#scheduled.has(log)) return;
+    this.#scheduled.add(log);
+    void this.#attempt(log, REPAIR_RETRY_DELAY_MIN_MS); // never rejects
+  }
+
+  /**
+   * Whether a follower may discard its log, because the leader has since verified its own copy of those records. If not,
+   * the followers are answered again after the verification and after any repair.
+   */
+  mayReset(log: PartitionLog, nodeId: number, open: Open): boolean {
+    if (!open.isCorrupt && open.logEndOffset <= log.logStartOffset) return true;
+    if (this.#verified.has(open)) return log.damagedSegments.length === 0;
+    const isRunning = this.#unverified.has(log);
+    this.#unverified.set(log, (this.#unverified.get(log) ?? new Map()).set(nodeId, open));
+    if (!isRunning) void this.#verify(log); // never rejects
+    return false;
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#stopServing();
+    for (const timer of this.#timers) timer.cancel();
+  }
+
+  async #verify(log: PartitionLog): Promise<void> {
+    const { context } = this.#host.store;
+    const isStopped = () => this.#isClosed || !log.replica!.isLeader;
+    try {
+      // A segment that compaction replaces meanwhile has been verified by it.
+      await this.#verifying.run(async () => {
+        for (const segment of log.segments)
+          await verifySegment(context, log, segment, this.#throttle, isStopped);
+      });
+      if (!isStopped()) for (const open of this.#unverified.get(log)!.values()) this.#verified.add(open);
+    } catch (error) {
+      this.#host.log.warn('replica-repair-failed', { partition: log.name, error });
+      this.#later(REOPEN_DELAY_MAX_MS, () => void this.#verify(log));
+      return;
+    }
+    this.#unverified.delete(log);
+    if (!this.#isClosed) this.#owner.answerFollowers(keyOf(log));
+  }
+
+  async #attempt(log: PartitionLog, retryDelayMs: number): Promise<void> {
+    await this.#repairing.run(async () => {
+      for (const segment of log.damagedSegments) if (this.#canRepair(log)) await this.#repair(log, segment);
+    });
+    if (this.#canRepair(log) && log.damagedSegments.length > 0) {
+      const nextDelayMs = Math.min(2 * retryDelayMs, REOPEN_DELAY_MAX_MS);
+      this.#later(retryDelayMs, () => void this.#attempt(log, nextDelayMs));
+      return;
+    }
+    this.#scheduled.delete(log);
+    if (!this.#isClosed) this.#owner.continueAfterRepair(keyOf(log));
+  }
+
+  #canRepair(log: PartitionLog): boolean {
+    return !this.#isClosed && log.isRepairable;
+  }
+
+  async #repair(log: PartitionLog, segment: Segment): Promise<void> {
+    const host = this.#host;
+    const key = keyOf(log);
+    const record = host.metadata.cached(key)?.value as PartitionRecord | undefined;
+    const peers = (record?.replicas ?? []).filter((nodeId) => nodeId !== host.nodeId);
+    let needsFullCopy = false;
+    const sources = peers.map(
+      (nodeId): RepairSource => ({
+        fetch: async (wanted) => {
+          const reply = await this.#fetch(nodeId, { ...wanted, key });
+          // The damaged batches may never have been committed, and a failed log cannot follow to find that out.
+          needsFullCopy ||= reply === null && nodeId === record!.leader && log.failed !== undefined;
+          return reply ?? undefined;
+        },
+        // Damage stops compaction, so this log can never catch up with the source's.
+        onPurged: () => {
+          needsFullCopy ||= record!.isr.includes(nodeId);
+        },
+      }),
+    );
+    try {
+      const store = host.store.context;
+      const ranges = await repairSegment({ store, log, segment, sources, throttle: this.#throttle });
+      if (ranges.length === 0) return;
+      store.counters.repairedSegments++;
+      const offsets = { offset: ranges[0]!.offset, endOffset: ranges.at(-1)!.endOffset };
+      host.log.info('replica-repaired', { partition: log.name, ranges: ranges.length, ...offsets });
+    } catch (error) {
+      const code = error instanceof StorageError ? error.code : undefined;
+      if (!this.#canRepair(log) || segment.isRemoved || code === 'busy') return;
+      host.log.warn('replica-repair-failed', { partition: log.name, error });
+      if (needsFullCopy && code === 'corrupt') log.failAsCorrupt(segment, error as StorageError);
+    }
+  }
+
+  /** Null if the node lacks the range, and undefined if it does not answer. */
+  async #fetch(nodeId: number, request: ReadRequest): Promise<IntactBatches | null | undefined> {
+    if (this.#host.silenceMs(nodeId) >= SILENCE_MAX_MS) return undefined;
+    const result = await this.#host.network.request<ReadRequest, IntactBatches | null>(
+      nodeId,
+      READ_METHOD,
+      request,
+      REPAIR_REQUEST_TIMEOUT_MS,
+    );
+    return result.failed === undefined ? result.reply : undefined;
+  }
+
+  async #serve({ key, ...wanted }: ReadRequest): Promise<IntactBatches | null | undefined> {
+    const log = this.#owner.logOf(key);
+    if (log === undefined) return undefined;
+    try {
+      return (await readIntactBatches(this.#host.store.context, log, wanted)) ?? null;
+    } catch (error) {
+      if (log.isOpen) this.#host.log.warn('replica-repair-failed', { partition: log.name, error });
+      return undefined;
+    }
+  }
+
+  #later(delayMs: number, work: () => void): void {
+    if (this.#isClosed) return;
+    const timer = this.#host.clock.setTimer(delayMs, () => {
+      this.#timers.delete(timer);
+      work();
+    });
+    this.#timers.add(timer);
+  }
+}
+
+function keyOf({ topicId, partition }: PartitionLog): string {
+  return partitionKey(topicId, partition);
+}

@@ -1,0 +1,37 @@
+import {
+  BATCH_BASE_SEQUENCE_AT,
+  BATCH_BYTE_LENGTH_AT,
+  BATCH_CHECKSUM_AT,
+  BATCH_FIRST_TIMESTAMP_AT,
+  BATCH_FRAME_BYTES,
+  BATCH_LEADER_EPOCH_AT,
+  BATCH_MARK,
+  BATCH_MARK_AT,
+  BATCH_METADATA_BYTES,
+  BATCH_VERSION_AT,
+  batchChecksum,
+  FORMAT_VERSION,
+  FRAME_METADATA_LEN_AT,
+  FRAME_TOTAL_LEN_AT,
+  viewOf,
+  writeInt64,
+} from './frame.ts';
+
+/** Encodes a batch that covers one offset and has no record, timestamp or producer. */
+export function emptyBatch(offset: number, leaderEpoch: number): Buffer {
+  const bytes = Buffer.alloc(BATCH_FRAME_BYTES).fill(
+    0xff,
+    BATCH_FIRST_TIMESTAMP_AT,
+    BATCH_BASE_SEQUENCE_AT + 4,
+  );
+  const view = viewOf(bytes);
+  writeInt64(view, 0, offset);
+  view.setUint32(FRAME_TOTAL_LEN_AT, BATCH_METADATA_BYTES);
+  view.setUint32(FRAME_METADATA_LEN_AT, BATCH_METADATA_BYTES);
+  view.setUint8(BATCH_MARK_AT, BATCH_MARK);
+  view.setUint8(BATCH_VERSION_AT, FORMAT_VERSION);
+  view.setUint32(BATCH_BYTE_LENGTH_AT, BATCH_FRAME_BYTES);
+  view.setUint32(BATCH_LEADER_EPOCH_AT, leaderEpoch);
+  view.setUint32(BATCH_CHECKSUM_AT, batchChecksum(bytes, view, 0, BATCH_FRAME_BYTES));
+  return bytes;
+}

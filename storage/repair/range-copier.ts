@@ -1,0 +1,91 @@
+// Fetches the damaged ranges of one segment from other replicas, and checks that they fit into this log.
+//
+// Replicas compact on their own, so a range can hold more or fewer records elsewhere. That is harmless unless one side has
+// purged a tombstone or marker while the other still has a record that it deleted, which would then come back.
+
+import type { OffsetRange } from '../base/log-types.ts';
+import { StorageError } from '../errors.ts';
+import {
+  BATCH_LEADER_EPOCH_AT,
+  batchBaseOffsetAt,
+  batchByteLengthAt,
+  batchLastOffsetAt,
+  verifyBatch,
+  viewOf,
+} from '../format/frame.ts';
+import type { CompactionState, IntactBatches, WantedRange } from './intact-batches.ts';
+
+export interface RepairSource {
+  /** Resolves to undefined if the replica is unreachable or lacks the range. */
+  fetch(wanted: WantedRange): Promise<IntactBatches | undefined>;
+  /** Called if the source has the range, but has purged tombstones that this log has yet to apply. */
+  onPurged(): void;
+}
+
+export class RangeCopier {
+  /** The state of the log together with the batches fetched so far. */
+  state: CompactionState;
+  readonly #sources: readonly RepairSource[];
+  readonly #leaderEpoch: number;
+
+  constructor(sources: readonly RepairSource[], leaderEpoch: number, state: CompactionState) {
+    this.#sources = sources;
+    this.#leaderEpoch = leaderEpoch;
+    this.state = state;
+  }
+
+  /**
+   * Passes the range's batches to `onBatches` in order. Offsets below `logStartOffset` are not needed.
+   * @throws StorageError corrupt if no source has a usable copy
+   */
+  async copy(
+    range: OffsetRange,
+    logStartOffset: number,
+    onBatches: (batches: Buffer) => Promise<void> | void,
+  ): Promise<void> {
+    // The log start offset can lie inside the first batch.
+    let baseOffsetMin = range.offset;
+    for (
+      let offset = Math.max(range.offset, logStartOffset);
+      offset < range.endOffset;
+      offset = baseOffsetMin
+    ) {
+      const wanted = { leaderEpoch: this.#leaderEpoch, offset, endOffset: range.endOffset };
+      const { batches, endOffset } = await this.#fetch(wanted, baseOffsetMin);
+      await onBatches(batches);
+      baseOffsetMin = endOffset;
+    }
+  }
+
+  async #fetch(wanted: WantedRange, baseOffsetMin: number): Promise<IntactBatches> {
+    const { offset } = wanted;
+    for (const source of this.#sources) {
+      const found = await source.fetch(wanted);
+      if (found === undefined || !isValid(found, wanted, baseOffsetMin)) continue;
+      const cleanedOffset = Math.max(found.cleanedOffset, offset);
+      const purgedOffset = found.purgedOffset > offset ? Math.min(found.purgedOffset, found.endOffset) : 0;
+      if (purgedOffset > this.state.cleanedOffset) source.onPurged();
+      else if (this.state.purgedOffset <= cleanedOffset) {
+        this.state = {
+          cleanedOffset: Math.min(this.state.cleanedOffset, cleanedOffset),
+          purgedOffset: Math.max(this.state.purgedOffset, purgedOffset),
+        };
+        return found;
+      }
+    }
+    const offsets = `offsets ${offset} to ${wanted.endOffset - 1}`;
+    throw new StorageError('corrupt', `no reachable replica has a usable copy of ${offsets}`);
+  }
+}
+
+function isValid({ batches, endOffset }: IntactBatches, wanted: WantedRange, baseOffsetMin: number): boolean {
+  const view = viewOf(batches);
+  let offset = baseOffsetMin;
+  for (let at = 0; at < batches.length; at += batchByteLengthAt(view, at)) {
+    if (verifyBatch(batches, view, at, batches.length) !== 'good') return false;
+    if (view.getUint32(at + BATCH_LEADER_EPOCH_AT) !== wanted.leaderEpoch) return false;
+    if (batchBaseOffsetAt(view, at) < offset) return false;
+    offset = batchLastOffsetAt(view, at) + 1;
+  }
+  return offset <= endOffset && endOffset > wanted.offset && endOffset <= wanted.endOffset;
+}

@@ -1,0 +1,118 @@
+// Replaces a damaged segment of an open replica with a copy in which the damaged ranges come from other replicas. The
+// original is untouched until the copy is complete and durable, and is then replaced as in a compaction.
+
+import type { OffsetRange } from '../base/log-types.ts';
+import { readCompactionCheckpoint, writeCompactionCheckpoint } from '../compaction/checkpoint.ts';
+import { CompactedFile } from '../compaction/compacted-file.ts';
+import { replaceSegments } from '../compaction/segment-swap.ts';
+import { StorageError } from '../errors.ts';
+import { BatchCursor } from '../format/batch-cursor.ts';
+import { emptyBatch } from '../format/empty-batch.ts';
+import type { PartitionLog } from '../partition/partition-log.ts';
+import { readFileExtents } from '../segments/extents.ts';
+import type { Segment } from '../segments/segment.ts';
+import type { StoreContext } from '../store-context.ts';
+import type { Throttle } from '../throttle.ts';
+import { type CompactionState, compactionStateOf } from './intact-batches.ts';
+import { RangeCopier, type RepairSource } from './range-copier.ts';
+import { flushedPartOf, verifySegment } from './verification.ts';
+
+interface Repair {
+  readonly store: StoreContext;
+  readonly log: PartitionLog;
+  readonly segment: Segment;
+  readonly sources: readonly RepairSource[];
+  readonly throttle: Throttle;
+}
+
+/**
+ * Returns the ranges that were replaced, which are none if the segment proves intact. Calls for one log must not overlap.
+ * @throws StorageError corrupt if a range is unavailable, busy, closed, disk-full; file system errors
+ */
+export async function repairSegment(repair: Repair): Promise<readonly OffsetRange[]> {
+  const { store, log, segment, sources, throttle } = repair;
+  const { background, isClosed } = log.compacted;
+  if (!isClosed(segment)) await log.sealActiveSegment();
+  // An append in flight rolls the segment instead.
+  if (!isClosed(segment)) throw new StorageError('busy', `${segment.path} is still being written`);
+  const ranges = segment.damage?.ranges ?? (await verifySegment(store, log, segment, throttle, () => false));
+  if (ranges === undefined) throw cancelled(repair);
+  if (ranges.length === 0) return ranges;
+  // Damage cancels a compaction in progress, and no other starts.
+  await background.settled();
+  const state = await compactionStateOf(store, log);
+  // A trial spares the disk a copy of the segment on every attempt while a range is unavailable.
+  const trial = new RangeCopier(sources, segment.leaderEpoch, state);
+  for (const range of ranges) await trial.copy(range, log.logStartOffset, () => ensureCurrent(repair));
+  if (!(await store.disk.hasSpaceFor(segment.byteSize)))
+    throw new StorageError('disk-full', `the repair needs ${segment.byteSize} bytes of temporary disk space`);
+  ensureCurrent(repair);
+  const rewriting = rewrite(repair, new RangeCopier(sources, segment.leaderEpoch, state));
+  // Closing the log cancels the rewrite and waits for it.
+  background.add(
+    'repairing',
+    rewriting.catch(() => {}),
+  );
+  await rewriting;
+  return ranges;
+}
+
+async function rewrite(repair: Repair, copier: RangeCopier): Promise<void> {
+  const { store, log, segment, throttle } = repair;
+  const { compacted } = log;
+  const file = new CompactedFile(store, throttle, log.directory, segment);
+  const cursor = new BatchCursor();
+  let endOffset = segment.baseOffset;
+  const append = async (bytes: Buffer): Promise<void> => {
+    ensureCurrent(repair);
+    for (cursor.reset({ bytes, start: 0, end: bytes.length, nextOffset: 0 }); cursor.nextBatch(); ) {
+      if (!file.fits(cursor)) await file.ensureCapacity(cursor);
+      file.begin(cursor);
+      while (cursor.nextRecord()) file.keep(cursor);
+      file.end(cursor, true);
+      endOffset = cursor.batchLastOffset + 1;
+    }
+  };
+  try {
+    await file.create();
+    for await (const extent of readFileExtents(store, segment.path, flushedPartOf(segment))) {
+      if (extent.batches === undefined) await copier.copy(extent, log.logStartOffset, append);
+      else await append(extent.batches);
+    }
+    // The source's compaction may have removed the batch that marks the segment's end.
+    if (endOffset < segment.endOffset) await append(emptyBatch(segment.endOffset - 1, segment.leaderEpoch));
+    const times = await compacted.indexBuilder.indexedTimes(segment);
+    const appendedAtMs = times?.appendedAtMs ?? (await store.fileSystem.stat(segment.path)).mtimeMs;
+    const replacement = await file.finish([segment], appendedAtMs);
+    ensureCurrent(repair);
+    await recordCompactionState(repair, copier.state);
+    const repairable = { ...compacted, isWritable: () => log.isRepairable };
+    if (!(await replaceSegments(store, repairable, [segment], replacement, []))) throw cancelled(repair);
+  } catch (error) {
+    await file.discard();
+    throw error;
+  } finally {
+    file.release();
+  }
+}
+
+/** Must be durable before the swap: compaction has to revisit records that the source had not removed yet. */
+async function recordCompactionState(
+  { store: { fileSystem }, log }: Repair,
+  { cleanedOffset, purgedOffset }: CompactionState,
+): Promise<void> {
+  await log.compacted.beforePurging(purgedOffset);
+  const stored = await readCompactionCheckpoint(fileSystem, log.directory);
+  if (stored.cleanedOffset <= cleanedOffset) return;
+  const rounds = stored.rounds.filter(({ endOffset }) => endOffset <= cleanedOffset);
+  log.compacted.checkpoint = { cleanedOffset, rounds };
+  await writeCompactionCheckpoint(fileSystem, log.directory, log.compacted.checkpoint);
+}
+
+function ensureCurrent(repair: Repair): void {
+  if (repair.segment.isRemoved || !repair.log.isRepairable) throw cancelled(repair);
+}
+
+function cancelled({ segment }: Repair): StorageError {
+  return new StorageError('closed', `the repair of ${segment.path} was cancelled`);
+}

@@ -1,0 +1,155 @@
+// Divides a segment file into runs of intact batches and the damaged ranges between them.
+import type { OffsetRange } from '../base/log-types.ts';
+import { errorCodeOf, StorageError } from '../errors.ts';
+import type { FileSystem, OpenFile } from '../files/file-system.ts';
+import {
+  BATCH_FRAME_BYTES,
+  BATCH_LEADER_EPOCH_AT,
+  BATCH_MARK,
+  BATCH_MARK_AT,
+  BATCH_METADATA_BYTES,
+  batchBaseOffsetAt,
+  batchByteLengthAt,
+  batchLastOffsetAt,
+  FRAME_TOTAL_LEN_AT,
+  viewOf,
+} from '../format/frame.ts';
+import { SCAN_BYTES } from '../limits.ts';
+import { BatchScan } from './batch-scan.ts';
+
+const PAGE_BYTES = 4096;
+
+type Readable = Pick<OpenFile, 'read'>;
+
+export interface Extent extends OffsetRange {
+  /** Valid until the next extent is requested. Undefined if the range is damaged. */
+  readonly batches: Buffer | undefined;
+}
+
+/** A part of a file, and the offsets that it should hold. */
+export interface FilePart extends OffsetRange {
+  readonly leaderEpoch: number;
+  readonly position: number;
+  readonly endPosition: number;
+  /** Whether the last offsets may lie beyond `endPosition`, because they are not flushed yet. */
+  readonly isPartial: boolean;
+}
+
+type PartEnd = Pick<FilePart, 'leaderEpoch' | 'endOffset' | 'endPosition'>;
+
+/** Yields extents without gaps between their offsets. @throws StorageError format; file system errors except EIO */
+export async function* readExtents(source: Readable, part: FilePart): AsyncGenerator<Extent, void> {
+  const file = withUnreadableZeroed(source);
+  const { endOffset, endPosition } = part;
+  let { offset } = part;
+  let scan = new BatchScan(part.position, endPosition);
+  while (offset < endOffset) {
+    const run = { offset, at: 0, end: 0 };
+    let step = scan.step();
+    for (
+      run.at = scan.at;
+      step === 'good' && isExpected(scan.view, scan.at, part, offset);
+      step = scan.step()
+    ) {
+      offset = batchLastOffsetAt(scan.view, scan.at) + 1;
+      run.end = scan.at + scan.byteLength;
+    }
+    if (run.end > 0)
+      yield { offset: run.offset, endOffset: offset, batches: scan.bytes.subarray(run.at, run.end) };
+    if (offset >= endOffset || (step === 'end' && part.isPartial)) return;
+    if (step === 'more') {
+      await scan.load(file);
+      continue;
+    }
+    if (step === 'newer')
+      throw new StorageError('format', `the batch at offset ${offset} is in a newer format`);
+    // An interrupted compaction leaves batches that belong to the next segment.
+    if (step === 'good' && batchBaseOffsetAt(scan.view, scan.at) >= endOffset) return;
+    const next = await findNextBatch(file, part, scan.position, offset);
+    yield { offset, endOffset: next?.offset ?? endOffset, batches: undefined };
+    if (next === undefined) return;
+    offset = next.offset;
+    scan = new BatchScan(next.position, endPosition);
+  }
+}
+
+/** Uses its own descriptor, which a log that closes meanwhile need not wait for. */
+export async function* readFileExtents(
+  store: { readonly fileSystem: FileSystem },
+  path: string,
+  part: FilePart,
+): AsyncGenerator<Extent, void> {
+  if (part.endPosition === 0) return;
+  const file = await store.fileSystem.open(path, 'read');
+  try {
+    yield* readExtents(file, part);
+  } finally {
+    await file.close();
+  }
+}
+
+function isExpected(view: DataView, at: number, part: PartEnd, offset: number): boolean {
+  const baseOffset = batchBaseOffsetAt(view, at);
+  return (
+    view.getUint32(at + BATCH_LEADER_EPOCH_AT) === part.leaderEpoch &&
+    baseOffset >= offset &&
+    baseOffset < part.endOffset
+  );
+}
+
+/** Finds the first intact batch after the one at `damagedPosition`. */
+export async function findNextBatch(
+  file: Readable,
+  part: PartEnd,
+  damagedPosition: number,
+  offset: number,
+): Promise<{ readonly position: number; readonly offset: number } | undefined> {
+  for await (const position of candidatePositions(file, damagedPosition, part.endPosition)) {
+    if (position === part.endPosition) return undefined;
+    const scan = new BatchScan(position, part.endPosition, 1);
+    let step = scan.step();
+    for (; step === 'more'; step = scan.step()) await scan.load(file);
+    if (step === 'good' && isExpected(scan.view, scan.at, part, offset))
+      return { position, offset: batchBaseOffsetAt(scan.view, scan.at) };
+  }
+  return undefined;
+}
+
+/** The damaged batch's own length comes first, because a search can find a batch inside a record's value. */
+async function* candidatePositions(file: Readable, start: number, end: number): AsyncGenerator<number, void> {
+  const bytes = Buffer.allocUnsafeSlow(Math.min(SCAN_BYTES, end - start));
+  const view = viewOf(bytes);
+  for (let position = start; end - position >= BATCH_FRAME_BYTES; ) {
+    const length = await file.read(bytes, 0, Math.min(bytes.length, end - position), position);
+    const statedEnd = position === start ? start + batchByteLengthAt(view, 0) : start;
+    if (statedEnd > start && statedEnd <= end) yield statedEnd;
+    const lastAt = length - BATCH_FRAME_BYTES;
+    for (let at = 1; at <= lastAt; at++) {
+      const isFrame =
+        bytes[at + BATCH_MARK_AT] === BATCH_MARK &&
+        view.getUint32(at + FRAME_TOTAL_LEN_AT) === BATCH_METADATA_BYTES;
+      if (isFrame) yield position + at;
+    }
+    position += Math.max(lastAt, 1);
+  }
+}
+
+/** Bad sectors and missing bytes read as zeros, so that they count as damage. */
+function withUnreadableZeroed(file: Readable): Readable {
+  const read: OpenFile['read'] = async (into, at, length, position) => {
+    try {
+      into.fill(0, at + (await file.read(into, at, length, position)), at + length);
+    } catch (error) {
+      if (errorCodeOf(error) !== 'EIO') throw error;
+      const boundary = Math.floor((position + length / 2) / PAGE_BYTES) * PAGE_BYTES;
+      const head = (boundary > position ? boundary : boundary + PAGE_BYTES) - position;
+      if (head >= length) into.fill(0, at, at + length);
+      else {
+        await read(into, at, head, position);
+        await read(into, at + head, length - head, position + head);
+      }
+    }
+    return length;
+  };
+  return { read };
+}

@@ -1,0 +1,86 @@
+// Corrupt records are repaired from whichever replica has them.
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, test } from 'vitest';
+import type { NodeScrub } from '../../src/admin/node/scrub.ts';
+import { RawKafka, recordBatch } from '../helpers/raw-kafka.ts';
+import type { HubNode } from './harness/hub-node.ts';
+import { NO_FALSE_EVICTIONS, ProcessCluster } from './harness/process-cluster.ts';
+import { until } from './harness/until.ts';
+
+const TOPIC = 'orders';
+const VALUES = Array.from({ length: 3000 }, (_, index) => `record ${index};`);
+const BATCH_RECORDS = 30;
+
+function segmentsOf({ dataDirectory }: HubNode): string[] {
+  const directory = join(dataDirectory, 'topics', TOPIC, '0');
+  return readdirSync(directory).flatMap((name) => (name.endsWith('.log') ? join(directory, name) : []));
+}
+
+function flipBit(hub: HubNode, value: string): void {
+  const path = segmentsOf(hub).find((candidate) => readFileSync(candidate).includes(value))!;
+  const bytes = readFileSync(path);
+  bytes[bytes.indexOf(value)]! ^= 1;
+  writeFileSync(path, bytes, { flag: 'r+' });
+}
+
+function missingValues(hub: HubNode): string[] {
+  const stored = segmentsOf(hub)
+    .map((path) => readFileSync(path, 'latin1'))
+    .join();
+  return VALUES.filter((value) => !stored.includes(value));
+}
+
+async function withLeader<Result>(cluster: ProcessCluster, use: (kafka: RawKafka) => Promise<Result>) {
+  const path = `/api/v1/topics/${TOPIC}/partitions`;
+  const { items } = await cluster.hubs[0]!.request<{ items: { leader: number }[] }>('GET', path);
+  const kafka = await RawKafka.connect(cluster.hubs[items[0]!.leader - 1]!.port('kafka'));
+  return use(kafka).finally(() => kafka.close());
+}
+
+test('two damaged replicas and a new disk end with every record, and the scrubber repairs an idle one', async (context) => {
+  const toml = '[storage]\nscrub_interval = "1s"\njournal_size = "0B"';
+  const cluster = await ProcessCluster.start({ etcdMembers: 1, cluster: NO_FALSE_EVICTIONS, toml });
+  context.onTestFinished(({ task }) => cluster.stop({ keepFiles: task.result?.state === 'fail' }));
+  const [first, second, third] = cluster.hubs as [HubNode, HubNode, HubNode];
+  await cluster.createTopic(TOPIC, 1);
+  await cluster.recover();
+  await withLeader(cluster, async (kafka) => {
+    for (let start = 0; start < VALUES.length; start += BATCH_RECORDS) {
+      const values = VALUES.slice(start, start + BATCH_RECORDS);
+      const batch = recordBatch(
+        values.map((value) => ({ key: null, value: Buffer.from(value), headers: [] })),
+      );
+      expect((await kafka.produce(TOPIC, 0, batch)).error).toBe(0);
+    }
+  });
+  await until('the high watermarks are saved', () => {
+    for (const { dataDirectory } of cluster.hubs)
+      expect(readFileSync(join(dataDirectory, 'replicas.json'), 'utf8')).toContain(`:${VALUES.length}`);
+  });
+
+  await Promise.all([first.stop(), second.stop(), third.wipe()]);
+  flipBit(first, VALUES[1000]!);
+  flipBit(second, VALUES[2000]!);
+  await cluster.recover();
+  await until('every disk has every record', () => expect(cluster.hubs.flatMap(missingValues)).toEqual([]));
+  const records = await until('the leader serves', () =>
+    withLeader(cluster, (kafka) => kafka.fetchAll(TOPIC, 0)),
+  );
+  expect(records.map(({ value }) => `${value}`)).toEqual(VALUES);
+
+  flipBit(third, VALUES[500]!);
+  await until('the scrubber has repaired node 3', () => expect(missingValues(third)).toEqual([]));
+  await first.admin('scrub');
+
+  await Promise.all(cluster.hubs.map((hub) => hub.stop('SIGTERM')));
+  for (const hub of cluster.hubs) flipBit(hub, VALUES[100]!);
+  await cluster.recover();
+  await until('every node reports the lost batch', async () => {
+    const { items } = await first.request<{ items: NodeScrub[] }>('GET', '/api/v1/scrub');
+    const damaged = [{ topic: TOPIC, partition: 0, offset: 90, endOffset: 120 }];
+    expect(items).toMatchObject([1, 2, 3].map((nodeId) => ({ nodeId, damaged })));
+  });
+  await expect(first.admin('scrub')).rejects.toThrow(/orders:0 +90-119/);
+  expect(cluster.hubs.flatMap(missingValues)).toHaveLength(3);
+});

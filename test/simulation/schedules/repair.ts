@@ -1,0 +1,94 @@
+// Replicas whose closed segments are damaged, each with the last good copy of another's records.
+import assert from 'node:assert/strict';
+import { CHECKPOINT_INTERVAL_MS } from '../../../src/cluster/replication/limits.ts';
+import type { TopicPartition } from '../kafka-client.ts';
+import type { World } from '../world.ts';
+import { setUp } from './replica-steps.ts';
+import { type Schedule, SETTLE_MS } from './steps.ts';
+
+const VALUES = Array.from({ length: 9 }, (_, index) => `record ${index}`.padEnd(200));
+
+async function writeAndPowerOff(world: World) {
+  // The journal would repair the damage.
+  world.storeOptions = { ...world.storeOptions, journalBytes: 0 };
+  for (const node of world.nodes) {
+    node.kill();
+    node.start();
+  }
+  await world.recovered();
+  const { producer, target } = await setUp(world);
+  for (const value of VALUES) await producer.send(target, { value });
+  await world.clock.sleep(CHECKPOINT_INTERVAL_MS + SETTLE_MS);
+  world.expectedErrors.add('log.damaged');
+  for (const node of world.nodes) {
+    node.powerOff('nothing');
+    world.evict(node.id);
+  }
+  return { producer, target };
+}
+
+const segmentsOf = (world: World, nodeId: number) =>
+  world
+    .node(nodeId)
+    .files.paths()
+    .filter((path) => /subject.*\.log$/.test(path));
+
+function flipBitOf(world: World, nodeId: number, value: string): void {
+  const { files } = world.node(nodeId);
+  const path = segmentsOf(world, nodeId).find((candidate) => files.bytesOf(candidate).includes(value))!;
+  const bytes = files.bytesOf(path);
+  bytes[bytes.indexOf(value)]! ^= 1;
+  files.overwrite(path, bytes);
+}
+
+async function assertRepaired(world: World, target: TopicPartition): Promise<void> {
+  await world.recovered();
+  // Reading a replica makes it find its damage.
+  await world.until('every replica has every record', () =>
+    world.nodes.every((node) => {
+      const log = node.process?.member.hub.topics.partition(target.topic, 0)?.log;
+      node.run(async () => {
+        for (let offset = 0; offset <= VALUES.length; offset++)
+          await log?.read(offset, 1, log.logEndOffset).catch(() => {});
+      });
+      const stored = Buffer.concat(segmentsOf(world, node.id).map((path) => node.files.bytesOf(path)));
+      return VALUES.every((value) => stored.includes(value));
+    }),
+  );
+}
+
+/** Nodes 1 and 2 have one flipped bit each, and node 3 has a new disk. */
+const damageTwoAndReplaceThird =
+  (first: number, second: number): Schedule =>
+  async (world) => {
+    const { producer, target } = await writeAndPowerOff(world);
+    flipBitOf(world, 1, VALUES[first]!);
+    flipBitOf(world, 2, VALUES[second]!);
+    world.node(3).replaceDisk();
+    for (const node of world.nodes) node.start();
+    await assertRepaired(world, target);
+    assert.equal((await producer.client.readAll(target)).length, 1 + VALUES.length);
+  };
+
+export const REPAIR_SCHEDULES: Record<string, Schedule> = {
+  'two-damaged-replicas': damageTwoAndReplaceThird(1, 4),
+
+  /** Node 2 must be copied again, but has the only good copy of a record whose damage the leader has not noticed. */
+  async 'reset-beside-damaged-leader'(world) {
+    const { target } = await writeAndPowerOff(world);
+    flipBitOf(world, 1, VALUES[0]!);
+    const conflicting = segmentsOf(world, 2)
+      .at(-1)!
+      .replace(/\d{8}-/, '00000000-');
+    world.node(2).files.overwrite(conflicting, Buffer.from('conflict'));
+    world.node(3).replaceDisk();
+    world.node(1).start();
+    world.node(2).start();
+    await world.until(
+      'node 2 is in sync',
+      () => world.recordOf(target).isr.length === 2 && !world.node(2).files.has(conflicting),
+    );
+    world.node(3).start();
+    await assertRepaired(world, target);
+  },
+};
