@@ -8,8 +8,9 @@ export interface FileSystem {
   /**
    * @param mode `write` opens an existing file read-write; `create` does the same for a file that must not exist
    * @param synchronous requests O_DSYNC; `isSynchronous` reports whether it is in effect
+   * @param direct requests O_DIRECT, which most local file systems allow only for aligned reads and writes
    */
-  open(path: string, mode: OpenMode, synchronous?: boolean): Promise<OpenFile>;
+  open(path: string, mode: OpenMode, synchronous?: boolean, direct?: boolean): Promise<OpenFile>;
   /** The order is unspecified. */
   readdir(path: string): Promise<readonly string[]>;
   stat(path: string): Promise<FileStatus>;
@@ -28,7 +29,11 @@ export interface FileSystem {
   totalBytes(path: string): Promise<number>;
   /** Whether overwrites reuse the same disk blocks and so need no metadata update. */
   overwritesInPlace(path: string): Promise<boolean>;
+  /** Detected only on Linux. */
+  isNfs?(path: string): Promise<boolean>;
 }
+
+export type FileOpener = Pick<FileSystem, 'open'>;
 
 export type OpenMode = 'read' | 'write' | 'create';
 
@@ -67,7 +72,7 @@ async function removeTree(path: string): Promise<void> {
   await rmdir(path);
 }
 
-const { O_CREAT, O_DSYNC, O_EXCL, O_RDONLY, O_RDWR } = fs.constants;
+const { O_CREAT, O_DIRECT, O_DSYNC, O_EXCL, O_RDONLY, O_RDWR } = fs.constants;
 const OPEN_FLAGS: Readonly<Record<OpenMode, number>> = {
   read: O_RDONLY,
   write: O_RDWR,
@@ -87,14 +92,15 @@ export function blocksToBytes(
 
 /** statfs(2) magic numbers of ext2/3/4 and XFS. */
 const IN_PLACE_FILE_SYSTEMS: readonly number[] = [0xef53, 0x58465342];
+const NFS_FILE_SYSTEM = 0x6969;
 
 export const nodeFileSystem: FileSystem = {
-  open: (path, mode, synchronous = false) =>
+  open: (path, mode, synchronous = false, direct = false) =>
     new Promise((resolve, reject) => {
       // O_DSYNC saves one thread pool round trip per flush, but is only trusted on Linux. On macOS it leaves the data
       // in the drive cache, whereas Node's fdatasync and fsync issue F_FULLFSYNC.
       const isSynchronous = synchronous && process.platform === 'linux';
-      const flags = OPEN_FLAGS[mode] | (isSynchronous ? O_DSYNC : 0);
+      const flags = OPEN_FLAGS[mode] | (isSynchronous ? O_DSYNC : 0) | (direct ? O_DIRECT : 0);
       fs.open(path, flags, (error, descriptor) => {
         if (error) reject(error);
         else resolve(new NodeFile(descriptor, isSynchronous));
@@ -128,6 +134,7 @@ export const nodeFileSystem: FileSystem = {
   },
   overwritesInPlace: async (path) =>
     process.platform === 'linux' && IN_PLACE_FILE_SYSTEMS.includes((await statfs(path)).type),
+  isNfs: async (path) => process.platform === 'linux' && (await statfs(path)).type === NFS_FILE_SYSTEM,
 };
 
 /** Uses the callback API, which needs only one promise per call and no FileHandle finalizer. */

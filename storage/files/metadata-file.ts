@@ -4,7 +4,7 @@ import { dirname } from 'node:path';
 import { crc32c } from '../base/crc32c.ts';
 import { errorCodeOf } from '../errors.ts';
 import { viewOf } from '../format/frame.ts';
-import type { FileSystem, OpenFile } from './file-system.ts';
+import type { FileOpener, FileSystem, OpenFile } from './file-system.ts';
 
 const INITIAL_READ_BYTES = 4 * 1024;
 const JSON_FILE_BYTES_MAX = 16 * 1024 * 1024;
@@ -76,7 +76,7 @@ export async function writeWholeFile(
 
 /** Returns undefined if the file is missing, and UNREADABLE for invalid JSON or a checksum mismatch. */
 export async function readJsonFile(
-  fileSystem: FileSystem,
+  fileSystem: FileOpener,
   path: string,
   bytesMax = JSON_FILE_BYTES_MAX,
 ): Promise<unknown> {
@@ -113,7 +113,7 @@ export async function readWholeFile(
 }
 
 export async function openIfExists(
-  fileSystem: FileSystem,
+  fileSystem: FileOpener,
   path: string,
   mode: 'read' | 'write' = 'read',
 ): Promise<OpenFile | undefined> {

@@ -7,6 +7,7 @@ import type { Logger } from '../base/environment.ts';
 import { StorageError } from '../errors.ts';
 import type { FileStatus, FileSystem, OpenFile } from '../files/file-system.ts';
 import { removeIfExists } from '../files/metadata-file.ts';
+import type { DelegationGuard } from './delegations.ts';
 import { MANIFEST_FILES_MAX, writeEpochManifest } from './epoch-manifest.ts';
 import { createFence, isFenceValid } from './fence.ts';
 import type { Inheritance } from './inheritance.ts';
@@ -15,6 +16,7 @@ import { notListed, type StoredFile, validReader, validStatus } from './stored-f
 
 interface EpochOptions {
   readonly fileSystem: FileSystem;
+  readonly guard: DelegationGuard;
   readonly log: Logger;
   readonly directory: string;
   readonly topic: string;
@@ -51,9 +53,9 @@ export class EpochDirectory {
 
   /** Creates the fence and the first manifest, once the log is recovered. */
   async propose(): Promise<void> {
-    const { fileSystem, directory, epoch } = this.#options;
+    const { guard, directory, epoch } = this.#options;
     this.#throwIfFenced();
-    await createFence(fileSystem, directory, epoch);
+    await createFence(guard.files, directory, epoch);
     this.#throwIfFenced();
     this.#state = 'proposed';
     await this.#commits.run();
@@ -138,10 +140,12 @@ export class EpochDirectory {
   }
 
   async #openStored(stored: StoredFile, mode: 'create' | 'write'): Promise<OpenFile> {
-    const { fileSystem, epoch } = this.#options;
+    const { guard, epoch } = this.#options;
     const isOwn = writerEpochOf(stored.file) === epoch;
     const isAppendable = isOwn && isSegmentName(stored.file);
-    const file = await this.#access(stored, (path) => fileSystem.open(path, mode, isAppendable));
+    // An inherited file is never written, and opening it to read does not conflict with a read delegation.
+    const opener = isOwn || this.#state !== 'recovering' ? guard.files : guard.takeovers;
+    const file = await this.#access(stored, (path) => opener.open(path, isOwn ? mode : 'read', isAppendable));
     return {
       isSynchronous: isAppendable,
       read: validReader(file, stored),
@@ -203,14 +207,16 @@ export class EpochDirectory {
 
   /** Never rejects. The next cleanup or takeover retries a failure. */
   async #deleteObsoleteFiles(): Promise<void> {
-    const { fileSystem, directory, log } = this.#options;
+    const { fileSystem, guard, directory, log } = this.#options;
     const names = [...this.#obsoleteFiles];
     if (names.length === 0) return;
     try {
       await this.sync(); // before any deletion
       for (const name of names) {
-        await this.checkFence(); // before each deletion
-        await removeIfExists(fileSystem, join(directory, name));
+        await guard.deletions.run(async () => {
+          await this.checkFence(); // before each deletion
+          await removeIfExists(fileSystem, join(directory, name));
+        });
         this.#obsoleteFiles.delete(name);
       }
     } catch (error) {
@@ -219,9 +225,9 @@ export class EpochDirectory {
   }
 
   async #readFence(): Promise<void> {
-    const { fileSystem, directory, epoch } = this.#options;
+    const { guard, directory, epoch } = this.#options;
     const hasFence = this.#state === 'proposed' || this.#state === 'active';
-    if (hasFence && !(await isFenceValid(fileSystem, directory, epoch))) this.markFenced();
+    if (hasFence && !(await isFenceValid(guard.files, directory, epoch))) this.markFenced();
     this.#throwIfFenced();
   }
 

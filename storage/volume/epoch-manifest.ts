@@ -1,7 +1,7 @@
 // The manifest of a leader epoch: the stored files that make up the log, and how much of each is valid.
 import { join } from 'node:path';
 import { StorageError } from '../errors.ts';
-import type { FileSystem } from '../files/file-system.ts';
+import type { FileOpener, FileSystem } from '../files/file-system.ts';
 import { checkFormatVersion } from '../files/manifest.ts';
 import { asFields, isOffset, readJsonFile, writeJsonFile } from '../files/metadata-file.ts';
 import { epochManifestName, isTemporaryName, manifestEpochs, NO_EPOCH } from './names.ts';
@@ -35,7 +35,7 @@ export function writeEpochManifest(
 
 /** @throws StorageError corrupt, format; or a file system error */
 export async function readEpochManifest(
-  fileSystem: FileSystem,
+  fileSystem: FileOpener,
   directory: string,
   epoch: number,
 ): Promise<EpochManifest> {
@@ -54,7 +54,7 @@ export async function readEpochManifest(
 
 /** The newest epoch above `floor` whose manifest is active, or else `floor`. */
 export async function findActiveEpoch(
-  fileSystem: FileSystem,
+  fileSystem: FileOpener,
   directory: string,
   names: readonly string[],
   floor = NO_EPOCH,

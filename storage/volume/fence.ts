@@ -1,16 +1,16 @@
 // An epoch's fence is valid while its file exists and is empty. Nothing makes a revoked fence valid again.
 import { join } from 'node:path';
-import type { FileSystem } from '../files/file-system.ts';
+import type { FileOpener } from '../files/file-system.ts';
 import { openIfExists } from '../files/metadata-file.ts';
 import { fenceFileName } from './names.ts';
 
-export async function createFence(fileSystem: FileSystem, directory: string, epoch: number): Promise<void> {
+export async function createFence(fileSystem: FileOpener, directory: string, epoch: number): Promise<void> {
   await (await fileSystem.open(join(directory, fenceFileName(epoch)), 'create')).close();
 }
 
 /** Opens the file each time, because a network file system revalidates its cache only on open. */
 export async function isFenceValid(
-  fileSystem: FileSystem,
+  fileSystem: FileOpener,
   directory: string,
   epoch: number,
 ): Promise<boolean> {
@@ -23,7 +23,7 @@ export async function isFenceValid(
   }
 }
 
-export async function revokeFence(fileSystem: FileSystem, directory: string, epoch: number): Promise<void> {
+export async function revokeFence(fileSystem: FileOpener, directory: string, epoch: number): Promise<void> {
   const file = await openIfExists(fileSystem, join(directory, fenceFileName(epoch)), 'write');
   if (file === undefined) return;
   try {

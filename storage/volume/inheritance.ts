@@ -2,7 +2,7 @@
 import { dirname, join } from 'node:path';
 import { mapConcurrently } from '../base/concurrently.ts';
 import { StorageError } from '../errors.ts';
-import type { FileSystem } from '../files/file-system.ts';
+import type { FileOpener, FileSystem } from '../files/file-system.ts';
 import { makeDirectory } from '../files/metadata-file.ts';
 import { findActiveEpoch, readEpochManifest } from './epoch-manifest.ts';
 import { revokeFence } from './fence.ts';
@@ -36,6 +36,7 @@ export class StaleEpochError extends StorageError {
 /** @throws StaleEpochError; StorageError corrupt, format; or a file system error */
 export async function inherit(
   fileSystem: FileSystem,
+  opener: FileOpener,
   directory: string,
   { leaderEpoch, activeEpoch }: Succession,
 ): Promise<Inheritance> {
@@ -49,20 +50,20 @@ export async function inherit(
   const storedEpoch = names.reduce((highest, name) => Math.max(highest, writerEpochOf(name)!), NO_EPOCH);
   if (storedEpoch >= leaderEpoch) throw new StaleEpochError(directory, storedEpoch);
   // Differs from `activeEpoch` only if the metadata was restored from a backup.
-  const previousEpoch = await findActiveEpoch(fileSystem, directory, names, activeEpoch);
+  const previousEpoch = await findActiveEpoch(opener, directory, names, activeEpoch);
   let files: Map<string, StoredFile>;
   if (previousEpoch === NO_EPOCH) {
     files = new Map(names.filter(isPlainName).map((file) => [file, { file }]));
   } else {
     // Revoke first: everything that the previous leader acknowledges is then in the manifest and within the lengths.
-    await revokeFence(fileSystem, directory, previousEpoch);
-    ({ files } = await readEpochManifest(fileSystem, directory, previousEpoch));
+    await revokeFence(opener, directory, previousEpoch);
+    ({ files } = await readEpochManifest(opener, directory, previousEpoch));
   }
   const unmeasured = [...files.values()].filter(
     ({ file, bytes }) => bytes === undefined || writerEpochOf(file) === previousEpoch,
   );
   await mapConcurrently(unmeasured, MEASUREMENTS_MAX, async (stored) => {
-    const size = await currentSize(fileSystem, join(directory, stored.file));
+    const size = await currentSize(fileSystem, opener, join(directory, stored.file));
     stored.bytes = Math.min(stored.bytes ?? size, size);
   });
   const kept = new Set(Array.from(files.values(), ({ file }) => file));
@@ -70,7 +71,7 @@ export async function inherit(
 }
 
 /** Opening the file makes a network file system refresh its cached size. */
-async function currentSize(fileSystem: FileSystem, path: string): Promise<number> {
-  await (await fileSystem.open(path, 'read')).close();
+async function currentSize(fileSystem: FileSystem, opener: FileOpener, path: string): Promise<number> {
+  await (await opener.open(path, 'read')).close();
   return (await fileSystem.stat(path)).size;
 }

@@ -14,6 +14,7 @@ export const markerFileName = (volumeId: string): string => `volume-${volumeId}.
 export const fenceFileName = (epoch: number): string => `fence-${formatEpoch(epoch)}`;
 export const epochManifestName = (epoch: number): string => `manifest-${formatEpoch(epoch)}.json`;
 
+export const isFenceName = (name: string): boolean => name.startsWith('fence-');
 export const isSegmentName = (name: string): boolean => parseSegmentFileName(name) !== undefined;
 export const isTemporaryName = (name: string): boolean => TEMPORARY_SUFFIX.test(name);
 /** Whether a single node's log includes a file of this name. */

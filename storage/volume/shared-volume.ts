@@ -2,6 +2,7 @@
 import { basename, dirname, join, sep } from 'node:path';
 import { assert } from '../base/assert.ts';
 import type { Logger } from '../base/environment.ts';
+import { threadPoolSize } from '../base/thread-pool.ts';
 import { errorCodeOf, StorageError } from '../errors.ts';
 import { TOPIC_FILE, TOPICS_DIRECTORY } from '../files/file-names.ts';
 import { type FileSystem, nodeFileSystem } from '../files/file-system.ts';
@@ -14,6 +15,7 @@ import {
   writeJsonFile,
 } from '../files/metadata-file.ts';
 import { readTopicId } from '../files/topic-directories.ts';
+import { DelegationGuard } from './delegations.ts';
 import { EpochDirectory, epochEnded } from './epoch-directory.ts';
 import { VOLUME_FORMAT_VERSION } from './epoch-manifest.ts';
 import { inherit, type Succession } from './inheritance.ts';
@@ -33,6 +35,7 @@ export class SharedVolume {
   readonly #logsDirectory: string;
   readonly #log: Logger;
   readonly #fileSystem: FileSystem;
+  readonly #guard: DelegationGuard;
   /** By {@link EpochDirectory.path}; at most one per partition. */
   readonly #epochs = new Map<string, EpochDirectory>();
 
@@ -41,6 +44,7 @@ export class SharedVolume {
     this.#logsDirectory = join(directory, LOGS_DIRECTORY);
     this.#log = log;
     this.#fileSystem = fileSystem;
+    this.#guard = new DelegationGuard(fileSystem, threadPoolSize());
   }
 
   /** A marker distinguishes the cluster's volume from any other directory, such as an empty mount point. */
@@ -57,7 +61,7 @@ export class SharedVolume {
     return removeIfExists(this.#fileSystem, this.#markerPath(volumeId));
   }
 
-  /** @throws StorageError data-directory, format */
+  /** Also detects the type of the file system. @throws StorageError data-directory, format */
   async checkMarker(volumeId: string): Promise<void> {
     const path = this.#markerPath(volumeId);
     const fields = asFields(await readJsonFile(this.#fileSystem, path));
@@ -67,6 +71,7 @@ export class SharedVolume {
         `${path} is missing or corrupt; mount the volume that the cluster's other nodes use at cluster.shared_dir`,
       );
     checkFormatVersion(fields['formatVersion'], path, VOLUME_FORMAT_VERSION);
+    this.#guard.isNfs = (await this.#fileSystem.isNfs?.(this.directory)) ?? false;
   }
 
   /** Whether a cluster has stored logs on the volume. */
@@ -102,10 +107,13 @@ export class SharedVolume {
   /** Fences the partition's previous leader. Pass the result to {@link release} in the end. */
   async takeOver(takeover: Takeover): Promise<EpochDirectory> {
     const { topic, topicId, partition, leaderEpoch: epoch } = takeover;
-    const fileSystem = this.#fileSystem;
+    const [fileSystem, guard] = [this.#fileSystem, this.#guard];
     const directory = join(this.#topicDirectory(topicId), String(partition));
-    const inheritance = await inherit(fileSystem, directory, takeover);
-    const opened = new EpochDirectory({ fileSystem, log: this.#log, directory, topic, epoch }, inheritance);
+    const inheritance = await inherit(fileSystem, guard.takeovers, directory, takeover);
+    const opened = new EpochDirectory(
+      { fileSystem, guard, log: this.#log, directory, topic, epoch },
+      inheritance,
+    );
     this.#epochs.set(opened.path, opened);
     return opened;
   }

@@ -473,19 +473,17 @@ export const RULES: Readonly<Record<string, SafetyRule>> = {
     sharedVolume: true,
     workload: 'producers',
     faults: ['pause-at-file-operation'],
-    edits: [
-      ['storage/volume/inheritance.ts', 'await revokeFence(fileSystem, directory, previousEpoch);', ''],
-    ],
+    edits: [['storage/volume/inheritance.ts', 'await revokeFence(opener, directory, previousEpoch);', '']],
   },
   'volume-revocation-comes-first': {
     sharedVolume: true,
     schedule: 'write-before-revocation',
     edits: [
-      ['storage/volume/inheritance.ts', 'await revokeFence(fileSystem, directory, previousEpoch);', ''],
+      ['storage/volume/inheritance.ts', 'await revokeFence(opener, directory, previousEpoch);', ''],
       [
         'storage/volume/inheritance.ts',
         'const kept =',
-        'await revokeFence(fileSystem, directory, previousEpoch); const kept =',
+        'await revokeFence(opener, directory, previousEpoch); const kept =',
       ],
     ],
   },

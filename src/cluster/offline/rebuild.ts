@@ -55,7 +55,10 @@ export function hasCurrentSupplement({ imported, supplement }: RecoveryState): b
 
 /** Lists what a completed rebuild could not restore. */
 export function describeLosses(state: RecoveryState): string[] {
-  const losses = ['users and tokens created at run time; only the [[user]] sections can log in'];
+  const losses = [
+    'users and tokens created at run time; only the [[user]] sections can log in',
+    'any change to topics, settings, access rules or quotas in the last seconds before all nodes crashed',
+  ];
   if (hasCurrentSupplement(state)) return losses;
   return [
     ...losses,

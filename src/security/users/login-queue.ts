@@ -15,6 +15,7 @@ import { createHash } from 'node:crypto';
 import { availableParallelism } from 'node:os';
 import type { Clock } from '../../../protocols/port/index.ts';
 import { Semaphore } from '../../../storage/base/semaphore.ts';
+import { threadPoolSize } from '../../../storage/base/thread-pool.ts';
 import { type Budget, Budgets } from '../quotas/budgets.ts';
 import { FailureCounts } from './failure-counts.ts';
 import { KeyedSemaphore } from './keyed-semaphore.ts';
@@ -54,8 +55,7 @@ const BUSY = { result: 'busy' } as const;
 
 /** Leaves at least half of libuv's thread pool for disk flushes. */
 export function hashingThreads(): number {
-  const poolSize = Number(process.env['UV_THREADPOOL_SIZE']) || 4;
-  return Math.max(1, Math.min(Math.floor(poolSize / 2), availableParallelism()));
+  return Math.max(1, Math.min(Math.floor(threadPoolSize() / 2), availableParallelism()));
 }
 
 export class LoginQueue {

@@ -65,7 +65,10 @@ it('keeps the records, and reuses no ID or epoch, although the first node has no
   await recover(1);
   // Only node 1 has the second record, and its first survey did not know the topic.
   expect(await recover(2)).toMatchObject({ awaited: [1] });
-  expect(await recover(1)).toMatchObject({ awaited: [], losses: [expect.stringContaining('users')] });
+  expect(await recover(1)).toMatchObject({
+    awaited: [],
+    losses: expect.arrayContaining([expect.stringContaining('users')]),
+  });
 
   await start(1, 2);
   expect([hub().cluster.clusterId, await append('orders')]).toEqual([clusterId, 3]);
