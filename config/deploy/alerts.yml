@@ -99,6 +99,13 @@ groups:
         annotations:
           summary: "The certificate of listener {{ $labels.listener }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           description: "Replace the certificate and key files; a peer listener also needs polylog reload. If they are already replaced, look for tls-certificate-refused in the log."
+      - alert: PolylogRevocationListExpiring
+        expr: polylog_tls_crl_expiry_timestamp_seconds - time() < 4 * 3600
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "A revocation list of listener {{ $labels.listener }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          description: "Replace the tls.crl file. Once the list has expired, new clients with a certificate from its CA are rejected."
       - alert: PolylogPartitionsOffline
         expr: max by (job) (polylog_cluster_offline_partitions) > 0
         for: 1m
