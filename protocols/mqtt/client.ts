@@ -1,8 +1,11 @@
 // The packet handlers' view of a connection, and the context that all connections share.
+import type { ConnectionSlot } from '../net/connection-slots.ts';
 import type { Hub, TopicError } from '../port/index.ts';
 import type { MqttCounters } from './counters.ts';
 import type { Dispatchers } from './delivery/dispatchers.ts';
 import type { HookClient, Hooks } from './hooks.ts';
+import type { SubscriptionLimits } from './limits/subscription-limits.ts';
+import type { WillLimits } from './limits/will-limits.ts';
 import type { Mappings } from './mapping/mappings.ts';
 import type { MqttOptions } from './options.ts';
 import type { PublishOrder } from './order/publish-order.ts';
@@ -43,6 +46,8 @@ export interface Context {
   readonly sessions: Sessions | ClusterSessions;
   readonly shared: Shares;
   readonly wills: Wills;
+  readonly willLimits: WillLimits;
+  readonly subscriptionLimits: SubscriptionLimits;
 }
 
 export interface Client {
@@ -51,6 +56,9 @@ export interface Client {
   readonly remoteAddress: string;
   /** Set if the listener has already decided to reject CONNECT. */
   readonly rejection: ConnectRejection | undefined;
+  readonly slot: ConnectionSlot | undefined;
+  /** Resolves when the socket has closed. */
+  readonly closed: Promise<void>;
   readonly output: Output;
   readonly authentication: Authentication;
   /** Undefined until CONNECT has been accepted. */

@@ -1,7 +1,9 @@
 // One client connection: frames input, dispatches packets, applies backpressure and closes. Bad input affects only this
 // connection.
+
 import type { Duplex } from 'node:stream';
 import { nextTurn } from '../../storage/base/event-loop.ts';
+import type { ConnectionSlot } from '../net/connection-slots.ts';
 import type { Timer, TopicError } from '../port/index.ts';
 import type {
   AcceptedConnection,
@@ -40,6 +42,7 @@ interface ConnectionOptions {
   readonly remoteAddress: string;
   readonly rejection: ConnectRejection | undefined;
   readonly security: TransportSecurity;
+  readonly slot?: ConnectionSlot | undefined;
   readonly context: Context;
   readonly buffers: OutputBuffers;
   readonly flushQueue: FlushQueue;
@@ -66,6 +69,7 @@ export class Connection implements Client, AuthChannel {
   readonly listener: string;
   readonly remoteAddress: string;
   readonly rejection: ConnectRejection | undefined;
+  readonly slot: ConnectionSlot | undefined;
   readonly output: Output;
   readonly authentication: Authentication;
   readonly attributes = new Map<Route, (Uint8Array | undefined)[]>();
@@ -107,6 +111,7 @@ export class Connection implements Client, AuthChannel {
     this.listener = options.listener;
     this.remoteAddress = options.remoteAddress;
     this.rejection = options.rejection;
+    this.slot = options.slot;
     this.authentication = new Authentication(context.hub, this, options.security);
     this.#rateLimiter = createPublishRateLimiter(context, this.#continueReading);
     this.output = new Output(socket, options.buffers, options.flushQueue);
@@ -497,6 +502,8 @@ export class Connection implements Client, AuthChannel {
     this.#verification?.abort();
     const session = this.session;
     if (session === undefined) return;
+    // The client may connect again before this socket has closed.
+    this.slot?.release();
     const { clients, dispatchers, sessions, wills } = this.context;
     // Another connection may have taken the identifier already.
     if (clients.get(session.clientId) === this) clients.delete(session.clientId);
@@ -510,6 +517,7 @@ export class Connection implements Client, AuthChannel {
     session.close();
     if (session.durable !== undefined) session.retained?.suspend();
     dispatchers.removeSession(session);
+    this.context.subscriptionLimits.noteChanged(session);
     this.publishes?.close();
     this.#quota?.close();
   }

@@ -45,6 +45,8 @@ export function newCounters() {
     connectTimeouts: 0,
     addressLimitRefused: 0,
     connectRateRefused: 0,
+    /** Connections over a user's cap or share. */
+    userConnectionsRefused: 0,
     packetsTooLarge: 0,
     /** Topic names and filters over the length, level or wildcard limit. */
     topicsRefused: 0,

@@ -1,6 +1,8 @@
 // The MQTT front end: its listeners, connections and shared broker state.
+
 import type { Duplex } from 'node:stream';
 import { isDeepStrictEqual } from 'node:util';
+import { FairShare } from '../../storage/base/fair-share.ts';
 import { AddressCounts } from '../net/address-counts.ts';
 import type {
   FrontEnd,
@@ -24,6 +26,8 @@ import { NodeFilter } from './delivery/node-filter.ts';
 import { RecordReader } from './delivery/record-reader.ts';
 import type { Hooks } from './hooks.ts';
 import { ALLOW_ALL } from './hooks.ts';
+import { SubscriptionLimits } from './limits/subscription-limits.ts';
+import { WillLimits } from './limits/will-limits.ts';
 import { Mappings } from './mapping/mappings.ts';
 import { collectCounters, collectGauges } from './metrics.ts';
 import type { MqttOptions } from './options.ts';
@@ -346,9 +350,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       indexer,
       resumption: { hub, reader: catchUpReader, counters },
       queueLimits,
-      get sessionsMax() {
-        return options.sessionsMax;
-      },
+      limits: options,
     });
     shared = await openShares(sessions, {
       hub,
@@ -357,6 +359,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       reader: catchUpReader,
       queueLimits,
       groupsMax: () => options.sharedGroupsMax,
+      groupsByOwner: new FairShare(Number.POSITIVE_INFINITY),
     });
     if (!sessions.isClustered) {
       await order.continueFrom(sessions.stampCeiling);
@@ -391,6 +394,13 @@ class ListeningFrontEnd implements MqttFrontEnd {
       clients,
       sessions,
       wills,
+      willLimits: new WillLimits(hub, options),
+      subscriptionLimits: new SubscriptionLimits({
+        quotas: hub.quotas,
+        options,
+        tree,
+        sessions: sessions.limits,
+      }),
     };
   }
 }

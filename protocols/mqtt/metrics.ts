@@ -59,6 +59,7 @@ function refusedByReason(counters: MqttCounters): Readonly<Record<string, number
     retained: counters.retainedRefused,
     no_connect: counters.connectTimeouts,
     address_limit: counters.addressLimitRefused,
+    user_connections: counters.userConnectionsRefused,
     connect_rate: counters.connectRateRefused,
     packet_size: counters.packetsTooLarge,
     topic: counters.topicsRefused,

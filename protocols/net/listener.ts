@@ -1,5 +1,6 @@
 // The TCP listener behind Kafka, MQTT, WebSocket and the admin API. An accepted socket passes these stages in order:
 // connection limit, PROXY header, per-address limit, connect rate limit, TLS handshake, hand-over to the protocol.
+
 import { type AddressInfo, createServer, type Server, type ServerOpts, type Socket } from 'node:net';
 import type { Clock, ListenerOptions, ListenerSecurity, ListenerView, Logger, Timer } from '../port/index.ts';
 import type { AddressCounts } from './address-counts.ts';
@@ -7,6 +8,7 @@ import { type AddressList, addressList, plainAddress } from './address-list.ts';
 import { ConnectRateLimiter } from './admission.ts';
 import { CertifiedConnections } from './certified-connections.ts';
 import type { Invalidity } from './client-trust.ts';
+import { type ConnectionSlot, ConnectionSlots } from './connection-slots.ts';
 import { readProxyHeader } from './proxy-protocol.ts';
 import { invalidatesConnections } from './security-change.ts';
 import type { ClientIdentity } from './tls-acceptor.ts';
@@ -39,6 +41,8 @@ export interface Peer {
   readonly certificateName?: string | undefined;
   /** If set, the protocol must reject the client with its own error response. */
   readonly exceededLimit: ExceededLimit | undefined;
+  /** The protocol claims it as soon as it knows the user. Absent for a connection without a listener. */
+  readonly slot?: ConnectionSlot;
 }
 
 /** The protocol's side of a listener. */
@@ -67,6 +71,7 @@ export class Listener {
   #port: number;
   readonly #handler: ListenerHandler;
   readonly #rateLimiter: ConnectRateLimiter;
+  readonly #slots: ConnectionSlots<Socket>;
   readonly #servers: Server[] = [];
   readonly #tls: TlsReloader;
   readonly #certified = new CertifiedConnections();
@@ -85,6 +90,7 @@ export class Listener {
     this.#host = options.host;
     this.#port = options.port;
     this.#handler = handler;
+    this.#slots = new ConnectionSlots(handler.clock);
     this.#rateLimiter = new ConnectRateLimiter(handler.clock);
     this.#tls = new TlsReloader(options.name, handler.clock, handler.log, () =>
       this.#closeInvalidCertificates(),
@@ -163,7 +169,8 @@ export class Listener {
     }
   }
 
-  #setLimits({ connectionsMax, connectRateMax = 0, proxyTrusted }: ListenerOptions): void {
+  #setLimits({ connectionsMax, connectRateMax = 0, proxyTrusted, auth = [] }: ListenerOptions): void {
+    this.#slots.configure(connectionsMax, auth.length > 0);
     this.#connectionsMax = connectionsMax;
     this.#trustedProxies = proxyTrusted?.length ? addressList(proxyTrusted) : undefined;
     this.#rateLimiter.setRate(connectRateMax);
@@ -207,22 +214,25 @@ export class Listener {
     socket.on('error', ignoreError);
     const address = plainAddress(socket.remoteAddress ?? 'unknown');
     if (this.#sockets.size >= this.#connectionsMax) {
-      this.#drop(socket, 'connection-limit', address);
-      return;
+      const overdue = this.#slots.takeOverdue();
+      this.#drop(overdue ?? socket, 'connection-limit', plainAddress(overdue?.remoteAddress ?? address));
+      if (overdue === undefined) return;
     }
+    const slot = this.#slots.open(socket);
     this.#sockets.set(socket, socket);
     this.#pendingSockets.add(socket);
     socket.on('close', () => {
       this.#sockets.delete(socket);
+      slot.release();
       this.#pendingSockets.delete(socket);
       this.#closedSocketBytes += socket.bytesWritten;
     });
-    if (this.#trustedProxies === undefined) this.#admit(socket, address);
-    else if (this.#trustedProxies.has(address)) this.#readProxyHeader(socket, address);
+    if (this.#trustedProxies === undefined) this.#admit(socket, address, slot);
+    else if (this.#trustedProxies.has(address)) this.#readProxyHeader(socket, address, slot);
     else this.#drop(socket, 'untrusted-proxy', address);
   }
 
-  #readProxyHeader(socket: Socket, proxyAddress: string): void {
+  #readProxyHeader(socket: Socket, proxyAddress: string, slot: ConnectionSlot): void {
     const drop = (detail: string) => this.#drop(socket, 'proxy-header', proxyAddress, detail);
     const deadline = this.handshakeDeadline(socket, drop);
     let bytes = Buffer.alloc(0);
@@ -235,12 +245,12 @@ export class Listener {
       if (header.kind === 'malformed') return drop(header.reason);
       socket.pause();
       if (bytes.length > header.length) socket.unshift(bytes.subarray(header.length));
-      this.#admit(socket, header.address ?? proxyAddress);
+      this.#admit(socket, header.address ?? proxyAddress, slot);
     };
     socket.on('data', onData);
   }
 
-  #admit(socket: Socket, remoteAddress: string): void {
+  #admit(socket: Socket, remoteAddress: string, slot: ConnectionSlot): void {
     const { addresses } = this.#handler;
     const decision = addresses?.add(remoteAddress);
     if (decision === 'drop') {
@@ -249,7 +259,7 @@ export class Listener {
     }
     socket.on('close', () => addresses?.remove(remoteAddress));
     const proceed = (exceededLimit?: ExceededLimit) => {
-      const peer = { remoteAddress, exceededLimit };
+      const peer = { remoteAddress, exceededLimit, slot };
       if (this.#security.tls === undefined) this.#handOver(socket, socket, peer);
       else this.#startTls(socket, peer);
     };

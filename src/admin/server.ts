@@ -204,6 +204,8 @@ function guardEveryRequest(
       checkSameOrigin(request);
       await admitRequest(target.hub, auth, request, role);
       if (role !== 'anyone' && request.caller === undefined) checkAnonymousWrite(request, listener);
+      const refusal = role === 'anyone' ? undefined : peer.slot?.claim(target.hub.quotas, request.principal);
+      if (refusal !== undefined) throw new AdminError('too_many_requests', refusal);
     } catch (error) {
       // Keeping the connection open would require draining the body.
       reply.header('connection', 'close');

@@ -126,6 +126,7 @@ export class Connection {
       hub: kafka.hub,
       origin: { listener, remoteAddress: peer.remoteAddress },
       certificateName: peer.certificateName,
+      slot: peer.slot,
       security,
       onDeadline: (reason) => this.abort(reason),
     });
@@ -292,7 +293,7 @@ export class Connection {
       return;
     }
     if (!this.#authentication.admit(api.isPartOfLogin)) {
-      this.#fail(`unexpected ${api.name} request before authentication`);
+      this.#fail(this.#authentication.failure ?? `unexpected ${api.name} request before authentication`);
       return;
     }
     const slot: ResponseSlot = {

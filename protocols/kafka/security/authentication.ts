@@ -4,6 +4,7 @@
 // replace that identity until the first ordinary request. After that the user is fixed, and a further exchange only
 // renews the login (KIP-368). Every failure is final.
 
+import type { ConnectionSlot } from '../../net/connection-slots.ts';
 import type {
   AuthMechanism,
   Hub,
@@ -26,6 +27,7 @@ export const LOGIN_REQUESTS_MAX = 8;
 const TIMER_DELAY_MS_MAX = 0x7fff_ffff;
 
 export interface AuthenticationOptions {
+  readonly slot?: ConnectionSlot | undefined;
   readonly hub: Pick<Hub, 'authenticator' | 'clock'>;
   readonly origin: Origin;
   readonly certificateName: string | undefined;
@@ -99,8 +101,16 @@ export class Authentication {
   /** Called once before each request. Returns false if the connection must close instead. */
   admit(isPartOfLogin: boolean): boolean {
     if (this.#identity === undefined) return isPartOfLogin && ++this.#loginRequests <= LOGIN_REQUESTS_MAX;
-    if (!isPartOfLogin) this.#isUserFixed = true;
-    return true;
+    if (isPartOfLogin || this.#isUserFixed) return true;
+    this.#isUserFixed = true;
+    return this.#claimSlot();
+  }
+
+  /** Returns false, and sets `failure`, if the user has too many connections. */
+  #claimSlot(): boolean {
+    const refusal = this.#options.slot?.claim(this.#options.hub.quotas, this.principal);
+    this.#failure ??= refusal;
+    return refusal === undefined;
   }
 
   handshake(name: string, hasRawTokens: boolean, clientId: string | null = null): ErrorCode {
@@ -148,6 +158,7 @@ export class Authentication {
       this.#identity = { mechanism: handshake.mechanism, login };
       this.#isUserFixed = true;
       this.#handshake = undefined;
+      if (!this.#claimSlot()) return undefined;
     }
     this.#resetDeadline();
     return {

@@ -1,5 +1,6 @@
 // CONNECT (section 3.1) and CONNACK. CONNACK waits until a persistent session or a will is on disk.
 
+import { ownerOf } from '../../owners.ts';
 import { hasStaleSecurity, STALE_SECURITY_MESSAGE } from '../../stale-security.ts';
 import { BRIDGE_CLIENT_ID_PREFIX, isBridgeStateTopic, isLocalBridge } from '../bridge-names.ts';
 import type { AcceptedConnection, Client, Context } from '../client.ts';
@@ -25,6 +26,7 @@ import { authorizePublish } from '../security/topic-access.ts';
 import { Session } from '../session/session.ts';
 import type { StoredWill } from '../state-records/session-records.ts';
 import { NEVER_EXPIRES } from '../state-records/session-records.ts';
+import { subscriptionBytesMax } from '../subscriptions/subscription-tree.ts';
 import { type ReleaseWill, toStoredWill } from '../system/will.ts';
 import { connectRejectionError } from '../transports/rejection.ts';
 
@@ -166,6 +168,25 @@ function accept(
   const isReserved = context.options.bridges.some(({ name }) => clientId === BRIDGE_CLIENT_ID_PREFIX + name);
   if (isReserved && !isLocalBridge(principal))
     throw badClientId('The client ID is reserved for a bridge of this server');
+  claimSlot(connect);
+  const { will } = connect.packet;
+  const quotaWait = will && context.willLimits.admit(connect.principal, will, client.closed);
+  if (quotaWait === undefined) return startSession(connect);
+  return quotaWait.then(() => (client.isAwaitingConnect ? startSession(connect) : undefined));
+}
+
+function claimSlot({ client, clientId, principal }: ConnectAttempt): void {
+  const { hub, clients, counters } = client.context;
+  const isTakeover = clients.get(clientId)?.session?.principal.name === principal.name;
+  const refusal = client.slot?.claim(hub.quotas, principal, isTakeover);
+  if (refusal === undefined) return;
+  counters.userConnectionsRefused++;
+  throw new MqttError('connections', REASON.QUOTA_EXCEEDED, refusal);
+}
+
+function startSession(connect: ConnectAttempt): undefined | Promise<void> {
+  const { client, packet, clientId } = connect;
+  const { context } = client;
   // The client may have connected again during a slow login or hook.
   checkNotAbandoned(connect);
   const { sessions } = context;
@@ -202,6 +223,22 @@ function withoutForbiddenWill(connect: ConnectAttempt): ConnectAttempt {
   if (options.deniedAction === 'disconnect' && !isBridgeStateTopic(packet.will.topic))
     throw notAuthorized('Not authorized to publish to the will topic');
   return { ...connect, packet: { ...packet, will: undefined } };
+}
+
+/** Resuming a session loads its subscriptions, which took no part of their memory limit while it was offline. */
+function checkResumption(
+  { client: { context }, principal }: ConnectAttempt,
+  records: StoredRecords | undefined,
+): void {
+  const bytes =
+    records?.subscriptions.reduce((sum, { filter }) => sum + subscriptionBytesMax(filter), 0) ?? 0;
+  if (
+    isLocalBridge(principal) ||
+    context.subscriptionLimits.hasMemoryFor(ownerOf(context.hub.access, principal), bytes, 0)
+  )
+    return;
+  const message = 'The session cannot be resumed now: its subscriptions exceed the memory for subscriptions';
+  throw new MqttError('subscriptions', REASON.QUOTA_EXCEEDED, message);
 }
 
 /** Throws if an abandoned CONNECT would displace a connection of this node. */
@@ -243,18 +280,18 @@ async function acceptPersistent(connect: ConnectAttempt, sessions: Sessions): Pr
     throw unavailableError('Too many wills of this user are waiting to be stored');
   if (!client.isAwaitingConnect) return;
   if (expirySeconds === 0 && resumedRecords === undefined) return acceptTransient(connect, sessions);
-  if (previousRecords === undefined && sessions.isFull && !isLocalBridge(principal)) {
-    throw new MqttError('sessions', REASON.QUOTA_EXCEEDED, 'Persistent session limit reached');
-  }
   const owner = ownerToStore(hub.access, principal, resumedRecords?.session);
-  const records = await sessions.begin(
-    clientId,
-    { expirySeconds, will: willOf(connect), owner },
-    resumedRecords,
-  );
+  const begin = () =>
+    sessions.begin(clientId, { expirySeconds, will: willOf(connect), owner }, resumedRecords);
+  const records = await (previousRecords === undefined
+    ? sessions.limits.admit(principal, clientId, begin)
+    : begin());
   if ('refused' in records) throw unavailableError(records.message);
-  if (client.isAwaitingConnect) completeConnect(connect, records, resumedRecords !== undefined);
-  else await sessions.abortConnect(clientId, records);
+  try {
+    if (client.isAwaitingConnect) completeConnect(connect, records, resumedRecords !== undefined);
+  } finally {
+    if (client.session === undefined) await sessions.abortConnect(clientId, records);
+  }
 }
 
 /** Accepts a client whose session ends with its connection. Only its will is stored. */
@@ -337,6 +374,7 @@ function completeConnect(
   isSessionPresent: boolean,
 ): void {
   const { client } = connect;
+  checkResumption(connect, records);
   client.context.counters.sent[PACKET_TYPE.CONNACK]!++;
   client.output.write(encodeSuccessConnack(connect, isSessionPresent));
   const accepted = newSession(connect);

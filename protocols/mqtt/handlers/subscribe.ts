@@ -37,11 +37,16 @@ export const subscribeHandler: PacketHandler = {
     if (client.publishes.hasRetained) return client.publishes.settled();
     const preparing = refreshOffsets(client) ?? prepare(client, packet);
     if (preparing !== undefined) return preparing;
-    const added: AddedFilters = { filters: new Set(), bytes: 0 };
+    const added: AddedFilters = {
+      filters: new Set(),
+      bytes: 0,
+      countMax: client.context.subscriptionLimits.remainingCount(session),
+    };
     const codes = packet.requests.map((request) => decideSubackCode(client, request, added));
     const subscriptions = grantedSubscriptions(client, packet, codes);
     const requests = retainedRequests(client, packet, codes);
     client.context.dispatchers.subscribe(subscriptions);
+    client.context.subscriptionLimits.noteChanged(session);
     joinGroups(client, packet, codes);
     preparationByClient.delete(client);
     refreshedClients.delete(client);
@@ -108,6 +113,9 @@ interface PreparationResult {
 }
 const preparationByClient = new WeakMap<ConnectedClient, PreparationResult>();
 
+/** Distinct replay starts in one packet. Each is looked up in every partition. */
+const REPLAY_STARTS_MAX = 64;
+
 /** Defers the packet to look up replay offsets and to store shared groups, which must be on disk before SUBACK. */
 function prepare(client: ConnectedClient, { requests }: ReplayablePacket): undefined | Promise<void> {
   if (preparationByClient.has(client)) return undefined;
@@ -117,11 +125,14 @@ function prepare(client: ConnectedClient, { requests }: ReplayablePacket): undef
   for (const { filter, from } of requests) {
     if (!maySubscribe(client, filter)) continue;
     const isGroup =
-      isShared(filter) && from === undefined && !exceedsLimits(filter, options) && !shared.isFull(filter);
+      isShared(filter) &&
+      from === undefined &&
+      !exceedsLimits(filter, options) &&
+      !shared.isFull(filter, client.session.owner);
     const groupWrite = isGroup ? shared.prepare(filter, client.session) : undefined;
     if (groupWrite !== undefined) groupWrites.push(groupWrite.then((refused) => [filter, refused] as const));
     const start = from === undefined ? undefined : parseReplayStart(from, client.receivedAtMs);
-    if (from !== undefined && start !== undefined) starts.set(from, start);
+    if (from !== undefined && start !== undefined && starts.size < REPLAY_STARTS_MAX) starts.set(from, start);
   }
   if (starts.size === 0 && groupWrites.length === 0) return undefined;
   const offsetLookups = [...starts].map(async ([from, start]) => {
@@ -164,6 +175,7 @@ const REASON_STRINGS: Readonly<Record<number, string>> = {
 interface AddedFilters {
   readonly filters: Set<string>;
   bytes: number;
+  readonly countMax: number;
 }
 
 function checkRequest({ filter, noLocal }: SubscriptionRequest): void {
@@ -274,16 +286,17 @@ function checkLimits(
   { filter }: SubscriptionRequest,
   added: AddedFilters,
 ): number {
-  const { subscriptionsMax, subscriptionBytesTotalMax } = context.options;
-  if (isShared(filter) && context.shared.isFull(filter)) return REASON.QUOTA_EXCEEDED;
+  if (isShared(filter) && context.shared.isFull(filter, session.owner)) return REASON.QUOTA_EXCEEDED;
   if (exceedsLimits(filter, context.options)) {
     context.counters.topicsRefused++;
     return REASON.TOPIC_FILTER_INVALID;
   }
   if (session.subscriptions.has(filter) || added.filters.has(filter)) return REASON.SUCCESS;
-  if (session.subscriptions.size + added.filters.size >= subscriptionsMax) return REASON.QUOTA_EXCEEDED;
+  if (added.filters.size >= added.countMax) return REASON.QUOTA_EXCEEDED;
   const bytes = added.bytes + subscriptionBytesMax(filter);
-  if (context.tree.heldBytes + bytes > subscriptionBytesTotalMax) return REASON.QUOTA_EXCEEDED;
+  const storedCount = session.durable === undefined ? 0 : added.filters.size + 1;
+  if (!context.subscriptionLimits.hasMemoryFor(session.owner, bytes, storedCount))
+    return REASON.QUOTA_EXCEEDED;
   added.bytes = bytes;
   added.filters.add(filter);
   return REASON.SUCCESS;

@@ -1,6 +1,8 @@
 // Shared subscriptions in a cluster. A group's coordinator owns its cursors and lends log positions to the members
 // (share-coordinator.ts); each member's node reads and sends the messages (member-link.ts). A node has both roles.
+import { FairShare } from '../../../storage/base/fair-share.ts';
 import { withDeadline } from '../../../storage/base/timeout.ts';
+import type { Owner } from '../../owners.ts';
 import type { PeerIdentity } from '../../port/index.ts';
 import type { ClusterSessions } from '../roaming/cluster-sessions.ts';
 import { REQUEST_TIMEOUT_MS } from '../roaming/coordinator-client.ts';
@@ -36,7 +38,7 @@ export class ClusterShares implements Shares {
   readonly #departures = new Map<string, Promise<void>>();
   readonly #endedClientIds: string[] = [];
   readonly #stopListening: (() => void)[];
-  #linkCount = 0;
+  readonly #links = new FairShare(LINKS_MAX);
 
   constructor(sessions: ClusterSessions, options: SharesOptions) {
     this.#hub = options.hub as ClusterHub;
@@ -62,7 +64,7 @@ export class ClusterShares implements Shares {
   }
 
   async prepare(filter: string, session: Session): Promise<undefined | JoinRefusal> {
-    if (this.#linkCount >= LINKS_MAX && !session.shared?.groups.has(filter)) return 'full';
+    if (this.#links.refusal(session.owner) && !session.shared?.groups.has(filter)) return 'full';
     return this.#ensureLink(session, filter).joined;
   }
 
@@ -112,17 +114,17 @@ export class ClusterShares implements Shares {
       sessions: this.#sessions,
       mayJoin: this.names.createMembershipCheck(filter),
       departures: this.#departures.get(filter),
-      onLeaving: (left) => this.#trackDeparture(filter, left),
+      onLeaving: (left) => this.#trackDeparture(filter, session.owner, left),
     });
-    this.#linkCount++;
+    this.#links.take(session.owner);
     groups.set(filter, link);
     if (session.closed) link.onDisconnect();
     return link;
   }
 
-  #trackDeparture(filter: string, left: Promise<void>): void {
+  #trackDeparture(filter: string, owner: Owner, left: Promise<void>): void {
     const departed = Promise.allSettled([this.#departures.get(filter), left]).then(() => {
-      this.#linkCount--;
+      this.#links.release(owner);
       if (this.#departures.get(filter) === departed) this.#departures.delete(filter);
     });
     this.#departures.set(filter, departed);
@@ -132,16 +134,7 @@ export class ClusterShares implements Shares {
     this.#coordinators.get(partition)?.close();
     this.#coordinators.delete(partition);
     if (records === undefined) return;
-    // The limit covers all partitions of this node.
-    const groupsMax = () =>
-      [...this.#coordinators].reduce(
-        (remaining, [other, { groups }]) => remaining - (other === partition ? 0 : groups.size),
-        this.#options.groupsMax(),
-      );
-    this.#coordinators.set(
-      partition,
-      new ShareCoordinator(this.#sessions, { ...this.#options, records, groupsMax }),
-    );
+    this.#coordinators.set(partition, new ShareCoordinator(this.#sessions, { ...this.#options, records }));
   }
 
   #serve<Name extends keyof ShareMethods>(name: Name): () => void {

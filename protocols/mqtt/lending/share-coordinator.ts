@@ -1,6 +1,8 @@
 // Coordinates the shared groups of one partition of `__mqtt_sessions`, for one period of leadership.
+
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
 import { withDeadline } from '../../../storage/base/timeout.ts';
+import { ownerOf } from '../../owners.ts';
 import type { PeerIdentity, Principal, Timer } from '../../port/index.ts';
 import { isDeleted } from '../../principals.ts';
 import type { ClusterSessions } from '../roaming/cluster-sessions.ts';
@@ -43,9 +45,10 @@ export class ShareCoordinator {
     await withDeadline(hub.clock, VERIFY_WAIT_MS, this.#verifying);
     if (!this.groups.has(filter)) await hub.cluster.dataPlane.refreshOffsets();
     if (this.#isClosed) return undefined;
-    if (this.groups.isFull(filter)) return 'full';
+    const owner = ownerOf(hub.access, body.principal);
+    if (this.groups.isFull(filter, owner)) return 'full';
     if (body.isPersistent) this.#owners.set(body.clientId, { principal: body.principal });
-    const written = this.groups.prepare(filter, body.clientId, body.isPersistent);
+    const written = this.groups.prepare(filter, body.clientId, body.isPersistent, owner);
     const memberId = hub.random.uuid();
     const group = this.groups.activate(filter);
     const member = new RemoteMember({
@@ -157,6 +160,7 @@ export class ShareCoordinator {
     const subscriptions =
       stored === undefined || isDeleted(this.#hub.users, stored.owner) ? [] : stored.subscriptions;
     for (const filter of filters) {
+      this.groups.adopt(filter, stored?.owner?.name);
       if (subscriptions.some((subscription) => subscription.filter === filter))
         this.groups.readersChanged(filter);
       else this.groups.remove(filter, clientId);

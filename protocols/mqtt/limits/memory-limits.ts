@@ -9,6 +9,10 @@ export interface MemoryLimits {
   readonly retainedCacheCountMax: number;
   /** Limit on the estimated memory of the subscriptions of connected clients. */
   readonly subscriptionBytesTotalMax: number;
+  /** Limit on the estimated memory of all stored sessions. */
+  readonly sessionBytesTotalMax: number;
+  /** Limit on the wills of connected clients. */
+  readonly willBytesTotalMax: number;
   /** Number of subscriptions in the cache of matches by topic. */
   readonly cachedMatchesMax: number;
   /** Packet bytes awaiting storage, over all connections, above which reading pauses. */
@@ -26,6 +30,8 @@ export function memoryLimits(memory: {
     // A cached message takes about 512 bytes of heap, which makes this a thirty-second.
     retainedCacheCountMax: ofHeap(32 * 512),
     subscriptionBytesTotalMax: ofHeap(6),
+    sessionBytesTotalMax: ofHeap(4),
+    willBytesTotalMax: ofTotal(32),
     cachedMatchesMax: Math.min(ofHeap(16 * 100), 1_000_000),
     unstoredBytesTotalMax: Math.min(ofTotal(16), 128 * MIB),
   };

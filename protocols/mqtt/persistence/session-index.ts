@@ -1,6 +1,8 @@
 // In-memory index of persistent sessions: record offsets, deadlines and counts. The records are read on demand.
 
+import { FairShare } from '../../../storage/base/fair-share.ts';
 import type { Principal } from '../../port/index.ts';
+import { stringBytes } from '../limits/strings.ts';
 import { countInFlight } from '../state-records/delivery-record.ts';
 import { decodeSession, NEVER_EXPIRES } from '../state-records/session-records.ts';
 import { countSubscriptions, decodeSubscriptionsKey } from '../state-records/subscription-record.ts';
@@ -33,7 +35,22 @@ export interface SessionSummary {
 /** Array elements per subscription record in {@link IndexEntry.chunks}. */
 const CHUNK_FIELDS = 3;
 
+/** Measured memory of an offline session, and of each subscription in the backlog index. */
+const SESSION_BYTES = 704;
+export const STORED_SUBSCRIPTION_BYTES = 128;
+const CLIENT_ID_COPIES = 3;
+
+export function sessionBytes(clientId: string, subscriptionCount: number): number {
+  return (
+    SESSION_BYTES + CLIENT_ID_COPIES * stringBytes(clientId) + subscriptionCount * STORED_SUBSCRIPTION_BYTES
+  );
+}
+
 export class SessionIndex {
+  /** The sessions, their subscriptions and their estimated memory, by user. */
+  readonly sessions = new FairShare(Number.POSITIVE_INFINITY);
+  readonly subscriptions = new FairShare(Number.POSITIVE_INFINITY);
+  readonly bytes = new FairShare(Number.POSITIVE_INFINITY);
   readonly #startedAtMs: number;
   readonly #isDeleted: (owner: Principal | undefined) => boolean;
   readonly #entries = new Map<string, IndexEntry>();
@@ -125,10 +142,12 @@ export class SessionIndex {
 
   applySession(clientId: string, value: Buffer | null, offset: number): void {
     if (value === null) {
+      this.#count(clientId, -1);
       this.#entries.delete(clientId);
       return;
     }
     const { session, subscriptions } = decodeSession(value);
+    this.#count(clientId, -1);
     const entry = this.#getOrCreateEntry(clientId);
     entry.sessionOffset = offset;
     entry.expirySeconds = session.expirySeconds;
@@ -136,6 +155,7 @@ export class SessionIndex {
     entry.inlineSubscriptionCount = subscriptions?.length ?? 0;
     entry.willDelaySeconds = session.will?.delaySeconds ?? -1;
     entry.owner = session.owner && { ...session.owner, clientId };
+    this.#count(clientId, 1);
   }
 
   applyDelivery(clientId: string, value: Buffer | null, offset: number): void {
@@ -152,11 +172,23 @@ export class SessionIndex {
     const { number, clientId } = decodeSubscriptionsKey(key);
     const entry = value === null ? this.#entries.get(clientId) : this.#getOrCreateEntry(clientId);
     if (entry === undefined) return;
+    const count = value === null ? 0 : countSubscriptions(value);
+    this.#count(clientId, -1);
     const { chunks } = entry;
     let at = 0;
     while (at < chunks.length && chunks[at] !== number) at += CHUNK_FIELDS;
     if (value === null) chunks.splice(at, CHUNK_FIELDS);
-    else chunks.splice(at, CHUNK_FIELDS, number, offset, countSubscriptions(value));
+    else chunks.splice(at, CHUNK_FIELDS, number, offset, count);
+    this.#count(clientId, 1);
+  }
+
+  #count(clientId: string, sign: 1 | -1): void {
+    const summary = this.summaryOf(clientId);
+    if (summary === undefined) return;
+    const owner = this.#entries.get(clientId)?.owner?.name;
+    this.sessions.take(owner, sign);
+    this.subscriptions.take(owner, sign * summary.subscriptionCount);
+    this.bytes.take(owner, sign * sessionBytes(clientId, summary.subscriptionCount));
   }
 
   #clearOffset(clientId: string, field: 'cursorsOffset' | 'deliveryOffset' | 'receivedOffset'): void {

@@ -1,8 +1,10 @@
 // The lifecycle of persistent sessions: create, resume, detach and expire. Operations on one client ID are serialised,
 // so a takeover sees the final state of the previous connection.
+
 import type { AppendRejected, Clock, Hub, Logger, Principal } from '../../port/index.ts';
 import { isDeleted } from '../../principals.ts';
 import type { BacklogIndexer } from '../delivery/backlog-indexer.ts';
+import { type SessionLimitOptions, SessionLimits } from '../limits/session-limits.ts';
 import type { PublishFlow } from '../publish/publish-flow.ts';
 import type { Session } from '../session/session.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
@@ -30,7 +32,7 @@ export interface SessionsOptions extends RestoreOptions {
   /** Connected clients by client identifier. */
   readonly clients: ReadonlyMap<string, { readonly session: Session | undefined }>;
   readonly indexer: BacklogIndexer;
-  readonly sessionsMax: number;
+  readonly limits: SessionLimitOptions;
   /** Resolves when the will has been stored or has failed. Never rejects. */
   publishWill(clientId: string, will: StoredWill): Promise<void>;
   /** Called after a session's records have been deleted. */
@@ -54,6 +56,7 @@ export interface SessionContents {
 export class Sessions {
   readonly isClustered = false;
   readonly qos2Recovery: Qos2Recovery;
+  readonly limits: SessionLimits;
   readonly #hub: Hub;
   readonly #clock: Clock;
   readonly #log: Logger;
@@ -78,6 +81,7 @@ export class Sessions {
     this.#log = hub.log;
     this.#store = store;
     this.#options = options;
+    this.limits = new SessionLimits(hub, options.limits, store.index, () => store.index.size);
     this.#connectedSessions = new ConnectedSessions(hub.clock);
     this.#timers = new SessionTimers(hub.clock, store.index, (clientId) => this.#expire(clientId));
     this.qos2Recovery = new Qos2Recovery({ hub, store, checkpoint: () => this.#checkpointReceived() });
@@ -95,11 +99,6 @@ export class Sessions {
   /** The number of persistent sessions, connected or offline. */
   get count(): number {
     return this.#store.index.size;
-  }
-
-  get isFull(): boolean {
-    const { sessionsMax } = this.#options;
-    return sessionsMax > 0 && this.#store.index.size >= sessionsMax;
   }
 
   /** True if the client ID has no stored session and no pending operation. */

@@ -1,9 +1,11 @@
 // Sessions in a cluster. A node has two roles: it holds the connections of its own clients (attachments.ts), and it
 // coordinates the client IDs of the state partitions that it leads (coordinators.ts). The synchronous queries cover
 // only the sessions that this node coordinates.
+
 import type { AppendRejected, StateTable, TailerHandle } from '../../port/index.ts';
 import type { BacklogIndexer } from '../delivery/backlog-indexer.ts';
-import type { SessionSummary } from '../persistence/session-index.ts';
+import { SessionLimits } from '../limits/session-limits.ts';
+import { SessionIndex, type SessionSummary } from '../persistence/session-index.ts';
 import type { SessionsOptions } from '../persistence/sessions.ts';
 import { Attachments } from './attachments.ts';
 import { CoordinatorClient } from './coordinator-client.ts';
@@ -20,12 +22,19 @@ const NO_COORDINATOR: AppendRejected = {
 export class ClusterSessions {
   readonly isClustered = true;
   readonly attachments: Attachments;
+  readonly limits: SessionLimits;
   readonly #coordinators: Coordinators;
   readonly #client: CoordinatorClient;
   readonly #indexer: BacklogIndexer;
   readonly #followers: readonly TailerHandle[];
 
-  private constructor(hub: ClusterHub, coordinators: Coordinators, options: SessionsOptions) {
+  private constructor(
+    hub: ClusterHub,
+    coordinators: Coordinators,
+    limits: SessionLimits,
+    options: SessionsOptions,
+  ) {
+    this.limits = limits;
     this.#coordinators = coordinators;
     this.#client = new CoordinatorClient(hub, coordinators.table);
     this.attachments = new Attachments(this.#client, options);
@@ -33,7 +42,7 @@ export class ClusterSessions {
     // Each node has its own index, so it is not stored.
     this.#indexer.open(undefined, () => Promise.resolve());
     this.#followers = this.#client.partitions.map((partition) =>
-      followFilters(hub, partition, this.#indexer),
+      followFilters(hub, partition, this.#indexer, limits.stored),
     );
   }
 
@@ -42,15 +51,17 @@ export class ClusterSessions {
     tryPublishWill: OfflineOptions['tryPublishWill'],
   ): Promise<ClusterSessions> {
     const hub = options.hub as ClusterHub;
+    const stored = new SessionIndex(hub.clock.now());
+    const limits = new SessionLimits(hub, options.limits, stored, () => countSessions(coordinators));
     const coordinators: Coordinators = new Coordinators({
       hub,
       counters: options.resumption.counters,
       tryPublishWill,
       onEnded: options.onEnded,
-      isFull: () => options.sessionsMax > 0 && countSessions(coordinators) >= options.sessionsMax,
+      limits,
     });
     await coordinators.open();
-    return new ClusterSessions(hub, coordinators, options);
+    return new ClusterSessions(hub, coordinators, limits, options);
   }
 
   get table(): StateTable {

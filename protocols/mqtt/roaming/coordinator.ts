@@ -1,12 +1,12 @@
 // Decides which connection holds each client ID of one state partition. Operations on a client ID are serialised, and
 // each sees the committed result of the previous one. Methods may throw RetryLater.
+
 import type { PeerIdentity, StateRecord } from '../../port/index.ts';
-import { isLocalBridge } from '../bridge-names.ts';
 import { abandonedError, isStateClosed, MqttError, unavailableError } from '../errors.ts';
+import type { SessionLimits } from '../limits/session-limits.ts';
 import { OperationQueues } from '../persistence/operation-queues.ts';
 import { EMPTY_RECORDS, encodeChanges, type StoredRecords } from '../persistence/session-store.ts';
 import { TimerHeap } from '../persistence/timer-heap.ts';
-import { REASON } from '../reason-codes.ts';
 import { checkOwner, ownerToStore } from '../security/session-owner.ts';
 import { encodeHolder, type Holder } from '../state-records/holder-record.ts';
 import { RECORD_KIND, recordKey, SESSION_NUMBER_LIMIT } from '../state-records/session-records.ts';
@@ -31,7 +31,7 @@ import { type PartitionState, RetryLater } from './partition-state.ts';
 const RETRY_DELAY_MS = 1000;
 
 export interface CoordinatorOptions extends OfflineOptions {
-  isFull(): boolean;
+  readonly limits: SessionLimits;
 }
 
 export class Coordinator {
@@ -170,10 +170,11 @@ export class Coordinator {
     checkOwner(this.#options.hub.access, principal, store.index.get(clientId)?.owner);
     if (holder !== undefined) return holder;
     const addsSession = request.expirySeconds > 0 && !store.index.has(clientId);
-    if (addsSession && this.#options.isFull() && !isLocalBridge(principal))
-      throw new MqttError('sessions', REASON.QUOTA_EXCEEDED, 'Persistent session limit reached');
-    if (request.clean) await this.#offline.end(clientId);
-    return this.#connect(request, from, await this.#offline.readComplete(clientId));
+    const connect = async () => {
+      if (request.clean) await this.#offline.end(clientId);
+      return this.#connect(request, from, await this.#offline.readComplete(clientId));
+    };
+    return addsSession ? this.#options.limits.admit(principal, clientId, connect) : connect();
   }
 
   /** Commits the holder together with its session or will. */

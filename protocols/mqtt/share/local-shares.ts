@@ -1,4 +1,5 @@
 // Shared subscriptions on a single node, where a group sends directly to its members' sessions.
+import type { Owner } from '../../owners.ts';
 import type { AppendRejected, Principal } from '../../port/index.ts';
 import type { MessageView } from '../records/message-view.ts';
 import type { Session, SessionSubscription } from '../session/session.ts';
@@ -25,12 +26,15 @@ export class LocalShares implements Shares {
     this.#groups.removeEnded(hasEnded);
   }
 
-  isFull(filter: string): boolean {
-    return this.#groups.isFull(filter);
+  isFull(filter: string, owner: Owner): boolean {
+    return this.#groups.isFull(filter, owner);
   }
 
-  prepare(filter: string, { clientId, durable }: Session): undefined | Promise<undefined | AppendRejected> {
-    return this.#groups.prepare(filter, clientId, durable !== undefined);
+  prepare(
+    filter: string,
+    { clientId, durable, owner }: Session,
+  ): undefined | Promise<undefined | AppendRejected> {
+    return this.#groups.prepare(filter, clientId, durable !== undefined, owner);
   }
 
   join(session: Session, subscription: SessionSubscription): void {

@@ -1,5 +1,8 @@
 // Manages shared subscriptions (section 4.8.2). A group is active while a member is connected; otherwise only its
 // cursors are kept. It is deleted when its last member unsubscribes or that member's session ends.
+
+import { type FairShare, shareRefusal } from '../../../storage/base/fair-share.ts';
+import type { Owner } from '../../owners.ts';
 import type { AppendRejected, Hub, Principal, Timer } from '../../port/index.ts';
 import { anonymousPrincipal } from '../../principals.ts';
 import type { MqttCounters } from '../counters.ts';
@@ -38,6 +41,8 @@ export interface SharedGroupsOptions {
   readonly reader: RecordReader;
   readonly records: GroupRecords;
   groupsMax(): number;
+  /** Counts the groups of all partitions that this node coordinates. */
+  readonly groupsByOwner: FairShare;
   readonly queueLimits: LagLimits;
   /** The owner of a persistent session, if it has one. */
   ownerOf(clientId: string): Principal | undefined;
@@ -54,6 +59,8 @@ interface GroupState {
   /** Client IDs of members with persistent sessions. */
   readonly memberIds: Set<string>;
   isStored: boolean;
+  /** The user who created the group. It is not stored, so a loaded group passes to the first member that is known. */
+  owner: Owner;
   /** Set while members that are not in `memberIds` may come back. */
   rejoinTimer?: Timer | undefined;
 }
@@ -91,7 +98,10 @@ export class SharedGroups {
           unacknowledged: storedGroup.unacknowledged,
           memberIds: new Set(storedGroup.memberIds),
           isStored: true,
+          owner: undefined,
         });
+        options.groupsByOwner.take(undefined);
+        for (const clientId of storedGroup.memberIds) this.adopt(filter, options.ownerOf(clientId)?.name);
         if (this.#isClustered) this.awaitRejoin(filter);
       } catch (error) {
         options.hub.log.error('mqtt-shared-unreadable', { filter, error });
@@ -99,13 +109,20 @@ export class SharedGroups {
     }
   }
 
-  /** Whether creating this group would exceed the group limit. */
-  isFull(filter: string): boolean {
-    return this.#states.size >= this.#options.groupsMax() && !this.#states.has(filter);
+  /** Whether creating this group would exceed the user's share of the group limit. */
+  isFull(filter: string, owner: Owner): boolean {
+    const { groupsByOwner, groupsMax } = this.#options;
+    const held = owner === undefined ? undefined : groupsByOwner.heldBy(owner);
+    return !this.#states.has(filter) && shareRefusal(groupsMax(), groupsByOwner.total, held, 1) !== undefined;
   }
 
-  get size(): number {
-    return this.#states.size;
+  /** Counts a group that has no owner towards a member's user. */
+  adopt(filter: string, owner: Owner): void {
+    const state = this.#states.get(filter);
+    if (state === undefined || state.owner !== undefined) return;
+    state.owner = owner;
+    this.#options.groupsByOwner.release(undefined);
+    this.#options.groupsByOwner.take(owner);
   }
 
   has(filter: string): boolean {
@@ -128,8 +145,10 @@ export class SharedGroups {
     filter: string,
     clientId: string,
     isPersistent: boolean,
+    owner: Owner,
   ): undefined | Promise<undefined | AppendRejected> {
     const state = this.#states.get(filter) ?? this.#create(filter);
+    this.adopt(filter, owner);
     const isAdded = isPersistent && !state.memberIds.has(clientId);
     if (isAdded) state.memberIds.add(clientId);
     return isAdded || this.#isClustered ? this.#write(filter) : undefined;
@@ -199,7 +218,10 @@ export class SharedGroups {
   unload(): void {
     this.#stopListening();
     this.#timer?.cancel();
-    for (const { rejoinTimer } of this.#states.values()) rejoinTimer?.cancel();
+    for (const { rejoinTimer, owner } of this.#states.values()) {
+      rejoinTimer?.cancel();
+      this.#options.groupsByOwner.release(owner);
+    }
     for (const group of this.#groups.values()) {
       group.close();
       this.#options.dispatchers.removeSession(group);
@@ -222,7 +244,9 @@ export class SharedGroups {
       unacknowledged: [],
       memberIds: new Set(),
       isStored: false,
+      owner: undefined,
     };
+    this.#options.groupsByOwner.take(undefined);
     this.#states.set(filter, state);
     return state;
   }
@@ -236,7 +260,10 @@ export class SharedGroups {
       session: {
         clientId: filter,
         version: 5,
-        principal: anonymousPrincipal('', ''),
+        principal:
+          state.owner === undefined
+            ? anonymousPrincipal('', '')
+            : { name: state.owner, listener: '', remoteAddress: '' },
         access: hub.access,
         log: hub.log,
         output: new Output(NULL_SINK, NO_BUFFERS, NO_QUEUE),
@@ -313,6 +340,7 @@ export class SharedGroups {
     }
     if (isKept) return;
     this.#states.delete(filter);
+    this.#options.groupsByOwner.release(state.owner);
     if (state.isStored)
       this.#trackWrite(this.#options.records.write(filter, { group: null, cursors: null }), state);
   }

@@ -1,4 +1,5 @@
 // Shared subscriptions as the packet handlers see them, on a single node (local-shares.ts) or in a cluster (lending/).
+import type { Owner } from '../../owners.ts';
 import type { AppendRejected } from '../../port/index.ts';
 import type { MessageView } from '../records/message-view.ts';
 import type { Session, SessionSubscription } from '../session/session.ts';
@@ -12,8 +13,8 @@ export type JoinRefusal = AppendRejected | 'full';
 
 export interface Shares {
   readonly names: ShareNames;
-  /** Whether creating this group is known to exceed the group limit. */
-  isFull(filter: string): boolean;
+  /** Whether creating this group is known to exceed the user's share of the group limit. */
+  isFull(filter: string, owner: Owner): boolean;
   /** Creates the group if needed. Returns a promise if SUBACK must wait. Follow it with `join` or `leave`. */
   prepare(filter: string, session: Session): undefined | Promise<undefined | JoinRefusal>;
   /** Starts delivery, or replaces the subscription options. */

@@ -1,9 +1,11 @@
 // Publishes wills (section 3.1.2.5) when a connection closes without a normal DISCONNECT. A delayed will is due when
 // its delay elapses or its session ends (section 3.1.3.2.2); persistence/sessions.ts schedules those.
+
 import type { Principal } from '../../port/index.ts';
 import { anonymousPrincipal, isDeleted } from '../../principals.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { Hooks } from '../hooks.ts';
+import { chargePublishedWill } from '../limits/will-limits.ts';
 import type { WillPacket } from '../packets/connect.ts';
 import { MessageProperties } from '../packets/message-properties.ts';
 import { PROPERTY_SCOPE } from '../packets/properties.ts';
@@ -190,6 +192,9 @@ async function publishWill(context: WillContext, clientId: string, stored: Store
     };
   }
   const { refused } = await appendResult.logWritten;
-  if (refused === undefined) return { reasonCode: REASON.SUCCESS };
+  if (refused === undefined) {
+    chargePublishedWill(context.hub, author.principal, will);
+    return { reasonCode: REASON.SUCCESS };
+  }
   return { reasonCode: REASON_BY_ERROR[refused], isRetriable: refused !== 'too-large' };
 }

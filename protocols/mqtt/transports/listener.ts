@@ -1,8 +1,10 @@
 // Turns the sockets of a TCP listener into MQTT byte streams, directly or through a WebSocket upgrade.
+
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import type { WebSocket } from 'ws';
 import type { AddressCounts } from '../../net/address-counts.ts';
+import type { ConnectionSlot } from '../../net/connection-slots.ts';
 import { type DropReason, Listener, type Peer } from '../../net/listener.ts';
 import type { Clock, ListenerOptions, Logger, Timer } from '../../port/index.ts';
 import { countConnection, type MqttCounters } from '../counters.ts';
@@ -26,6 +28,7 @@ export interface IncomingStream {
   /** If set, the CONNECT is rejected for this reason. */
   readonly rejection: ConnectRejection | undefined;
   readonly security: TransportSecurity;
+  readonly slot?: ConnectionSlot | undefined;
 }
 
 interface ConnectState {
@@ -135,7 +138,7 @@ export class MqttListener {
   #serve(
     socket: Socket,
     stream: Duplex,
-    { remoteAddress, exceededLimit, certificateName }: Peer,
+    { remoteAddress, exceededLimit, certificateName, slot }: Peer,
   ): ConnectState | undefined {
     const listener = this.tcp.name;
     const connection = this.#context.serve({
@@ -144,6 +147,7 @@ export class MqttListener {
       listener,
       remoteAddress,
       rejection: exceededLimit,
+      slot,
       security: { settings: this.#options, certificateName },
     });
     if (connection === undefined) stream.destroy();

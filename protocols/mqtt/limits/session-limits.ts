@@ -1,0 +1,65 @@
+// Admits new persistent sessions within the hub's limits, the user's share of them and the user's cap.
+import { FairShare, shareRefusal } from '../../../storage/base/fair-share.ts';
+import { type Owner, ownerOf } from '../../owners.ts';
+import type { Hub, Principal } from '../../port/index.ts';
+import { isLocalBridge } from '../bridge-names.ts';
+import { MqttError } from '../errors.ts';
+import type { MqttOptions } from '../options.ts';
+import { type SessionIndex, sessionBytes } from '../persistence/session-index.ts';
+import { REASON } from '../reason-codes.ts';
+
+export type SessionLimitOptions = Pick<MqttOptions, 'sessionsMax' | 'sessionBytesTotalMax'>;
+
+export class SessionLimits {
+  /** Every stored session. In a cluster, it follows the other coordinators with the delay of replication. */
+  readonly stored: SessionIndex;
+  readonly #hub: Hub;
+  readonly #options: SessionLimitOptions;
+  readonly #countCoordinated: () => number;
+  /** Sessions that have been admitted and are being written. */
+  readonly #pending = new FairShare(Number.POSITIVE_INFINITY);
+
+  /** @param countCoordinated the sessions that count towards this node's `sessionsMax` */
+  constructor(hub: Hub, options: SessionLimitOptions, stored: SessionIndex, countCoordinated: () => number) {
+    this.stored = stored;
+    this.#hub = hub;
+    this.#options = options;
+    this.#countCoordinated = countCoordinated;
+  }
+
+  /** Runs `create`, which stores a new session. @throws MqttError if the session is not admitted */
+  async admit<Result>(
+    principal: Principal,
+    clientId: string,
+    create: () => Promise<Result>,
+  ): Promise<Result> {
+    const owner = ownerOf(this.#hub.access, principal);
+    const limit = isLocalBridge(principal) ? undefined : this.#exceededLimit(principal, owner, clientId);
+    if (limit !== undefined)
+      throw new MqttError('sessions', REASON.QUOTA_EXCEEDED, `Persistent session limit reached: ${limit}`);
+    this.#pending.take(owner);
+    try {
+      return await create();
+    } finally {
+      this.#pending.release(owner);
+    }
+  }
+
+  hasMemoryFor(owner: Owner, bytes: number): boolean {
+    const held = owner === undefined ? undefined : this.stored.bytes.heldBy(owner);
+    return (
+      shareRefusal(this.#options.sessionBytesTotalMax, this.stored.bytes.total, held, bytes) === undefined
+    );
+  }
+
+  #exceededLimit(principal: Principal, owner: Owner, clientId: string): string | undefined {
+    const held = this.stored.sessions.heldBy(owner) + this.#pending.heldBy(owner);
+    if (held >= this.#hub.quotas.cap(principal, 'sessions_max')) return "the user's sessions_max";
+    const { sessionsMax } = this.#options;
+    const total = this.#countCoordinated() + this.#pending.total;
+    if (sessionsMax > 0 && shareRefusal(sessionsMax, total, owner === undefined ? undefined : held, 1))
+      return 'mqtt.sessions_max';
+    const bytes = (this.#pending.heldBy(owner) + 1) * sessionBytes(clientId, 0);
+    return this.hasMemoryFor(owner, bytes) ? undefined : 'memory for sessions';
+  }
+}

@@ -1,0 +1,61 @@
+// Limits wills by the memory that they take while their clients are connected, and by the producer quotas. A will is
+// stored at CONNECT, so its bytes are charged then. It is charged again, as a message, if it is published.
+import { FairShare } from '../../../storage/base/fair-share.ts';
+import { delay } from '../../../storage/base/timeout.ts';
+import { chargeProducer, PRODUCER_QUOTAS } from '../../net/quota-wait.ts';
+import { ownerOf } from '../../owners.ts';
+import type { Hub, Principal } from '../../port/index.ts';
+import { MqttError } from '../errors.ts';
+import type { MqttOptions } from '../options.ts';
+import type { WillPacket } from '../packets/connect.ts';
+import { REASON } from '../reason-codes.ts';
+
+/** A small will does not wait for the quota, so that a fleet that publishes at its full rate can still reconnect. */
+const SMALL_WILL_BYTES_MAX = 1024;
+/** Even a small will is refused when the user is this far over its quota. */
+const DEBT_MS_MAX = 10_000;
+
+export class WillLimits {
+  readonly #hub: Hub;
+  readonly #options: Pick<MqttOptions, 'connectTimeoutMs'>;
+  readonly #memory: FairShare;
+
+  constructor(hub: Hub, options: Pick<MqttOptions, 'connectTimeoutMs' | 'willBytesTotalMax'>) {
+    this.#hub = hub;
+    this.#options = options;
+    this.#memory = new FairShare(options.willBytesTotalMax);
+  }
+
+  /**
+   * Admits a will until `closed` resolves. Returns a promise if CONNECT must wait for the quota.
+   * @throws MqttError if the will is refused
+   */
+  admit(principal: Principal, will: WillPacket, closed: Promise<void>): undefined | Promise<void> {
+    const { access, quotas, clock } = this.#hub;
+    const owner = ownerOf(access, principal);
+    const bytes = willBytes(will);
+    if (!this.#memory.tryTake(owner, bytes)) throw refusal('Will limit reached: memory for wills');
+    void closed.then(() => this.#memory.release(owner, bytes));
+    if (!quotas.active) return undefined;
+    const meter = quotas.meter(principal, principal.clientId ?? '');
+    const delayMs = meter.throttle(PRODUCER_QUOTAS);
+    const isSmall = bytes <= SMALL_WILL_BYTES_MAX;
+    if (delayMs > (isSmall ? DEBT_MS_MAX : this.#options.connectTimeoutMs / 4))
+      throw refusal(`The will exceeds a producer quota; retry in ${Math.ceil(delayMs / 1000)} s`);
+    chargeProducer(meter, bytes, 0);
+    return isSmall || delayMs === 0 ? undefined : delay(clock, delayMs);
+  }
+}
+
+/** A will is never delayed or dropped for a quota. Its debt delays the user's next publishes and wills. */
+export function chargePublishedWill({ quotas }: Hub, principal: Principal, will: WillPacket): void {
+  if (quotas.active) chargeProducer(quotas.meter(principal, principal.clientId ?? ''), willBytes(will), 1);
+}
+
+function willBytes({ topic, payload, bytes }: WillPacket): number {
+  return Buffer.byteLength(topic) + payload.length + bytes.length;
+}
+
+function refusal(message: string): MqttError {
+  return new MqttError('will', REASON.QUOTA_EXCEEDED, message);
+}

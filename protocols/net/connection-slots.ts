@@ -1,0 +1,87 @@
+// Shares a listener's connection limit among users, and applies their `connections_max`.
+import { FairShare } from '../../storage/base/fair-share.ts';
+import type { Owner } from '../owners.ts';
+import type { Clock, Principal, Quotas } from '../port/index.ts';
+
+/** The time to log in that a connection has even on a full listener. */
+const LOGIN_GRACE_MS = 1000;
+
+/** One connection's place on its listener. */
+export interface ConnectionSlot {
+  /**
+   * Counts the connection towards a user, in place of any earlier one. Returns the reason if it must be refused.
+   * @param isReplacement the connection is about to close another of the same user, so no limit applies
+   */
+  claim(quotas: Quotas, principal: Principal, isReplacement?: boolean): string | undefined;
+  /** Ends the count for good. Idempotent. */
+  release(): void;
+}
+
+interface Claim {
+  readonly quotas: Quotas;
+  readonly name: string;
+  readonly owner: Owner;
+}
+
+export class ConnectionSlots<Socket> {
+  readonly #clock: Clock;
+  readonly #share = new FairShare(0);
+  /** The connections that have not logged in, oldest first, with the time when each was accepted. */
+  readonly #unclaimed = new Map<Socket, number>();
+  #hasLogins = false;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /** @param hasLogins false if the listener has only one user, who then has the whole limit */
+  configure(connectionsMax: number, hasLogins: boolean): void {
+    this.#share.limit = connectionsMax;
+    this.#hasLogins = hasLogins;
+    if (!hasLogins) this.#unclaimed.clear();
+  }
+
+  /** Returns a connection to close in favour of a new one, so that silent connections cannot fill a listener. */
+  takeOverdue(): Socket | undefined {
+    const [socket, acceptedAtMs = Number.POSITIVE_INFINITY] = this.#unclaimed.entries().next().value ?? [];
+    if (socket === undefined || this.#clock.monotonic() - acceptedAtMs < LOGIN_GRACE_MS) return undefined;
+    this.#unclaimed.delete(socket);
+    return socket;
+  }
+
+  open(socket: Socket): ConnectionSlot {
+    if (this.#hasLogins) this.#unclaimed.set(socket, this.#clock.monotonic());
+    let claim: Claim | undefined;
+    let isReleased = false;
+    const replaceClaim = (next: Claim | undefined): undefined => {
+      this.#unclaimed.delete(socket);
+      if (claim !== undefined) this.#count(claim, -1);
+      if (next !== undefined) this.#count(next, 1);
+      claim = next;
+    };
+    return {
+      claim: (quotas, principal, isReplacement = false) => {
+        const { name } = principal;
+        if (isReleased || claim?.name === name) return undefined;
+        const next = { quotas, name, owner: this.#hasLogins ? name : undefined };
+        return (isReplacement ? undefined : this.#refusal(next, principal)) ?? replaceClaim(next);
+      },
+      release: () => {
+        isReleased = true;
+        replaceClaim(undefined);
+      },
+    };
+  }
+
+  #refusal({ quotas, name, owner }: Claim, principal: Principal): string | undefined {
+    const cap = quotas.cap(principal, 'connections_max');
+    if (quotas.connections.heldBy(name) >= cap) return `The user has reached its connections_max of ${cap}`;
+    if (owner === undefined || this.#share.refusal(owner) === undefined) return undefined;
+    return `The user has reached its share of the listener's limit of ${this.#share.limit} connections`;
+  }
+
+  #count({ quotas, name, owner }: Claim, amount: 1 | -1): void {
+    quotas.connections.take(name, amount);
+    this.#share.take(owner, amount);
+  }
+}
