@@ -1,9 +1,11 @@
 // The packet handlers' view of a connection, and the context that all connections share.
+
 import type { ConnectionSlot } from '../net/connection-slots.ts';
 import type { Hub, TopicError } from '../port/index.ts';
 import type { MqttCounters } from './counters.ts';
 import type { Dispatchers } from './delivery/dispatchers.ts';
 import type { HookClient, Hooks } from './hooks.ts';
+import type { BufferBudgets, ConnectionBuffers } from './limits/connection-buffers.ts';
 import type { SubscriptionLimits } from './limits/subscription-limits.ts';
 import type { WillLimits } from './limits/will-limits.ts';
 import type { Mappings } from './mapping/mappings.ts';
@@ -41,6 +43,7 @@ export interface Context {
   readonly order: PublishOrder;
   readonly queueLimits: QueueLimits;
   readonly unstored: UnstoredBytes;
+  readonly budgets: BufferBudgets;
   /** Connected clients by client identifier. */
   readonly clients: Map<string, Client>;
   readonly sessions: Sessions | ClusterSessions;
@@ -60,6 +63,7 @@ export interface Client {
   /** Resolves when the socket has closed. */
   readonly closed: Promise<void>;
   readonly output: Output;
+  readonly buffers: ConnectionBuffers;
   readonly authentication: Authentication;
   /** Undefined until CONNECT has been accepted. */
   readonly session: Session | undefined;
@@ -115,6 +119,8 @@ export interface ConnectedClient extends Client {
   readonly clientRoutes: ClientRoutes;
   /** Topic aliases set by the client. */
   readonly aliases: Map<number, Route>;
+  /** Estimated memory of `aliases`. */
+  aliasBytes: number;
 }
 
 export type HandlerResult = undefined | Promise<unknown>;

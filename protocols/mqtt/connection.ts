@@ -18,6 +18,7 @@ import { MqttError, malformed, protocolError } from './errors.ts';
 import { handleConnect } from './handlers/connect.ts';
 import { HANDLERS } from './handlers/handlers.ts';
 import { KeepAlive } from './keep-alive.ts';
+import { ConnectionBuffers } from './limits/connection-buffers.ts';
 import { type FlushQueue, Output, type OutputBuffers } from './output/output.ts';
 import { type AuthPacket, readAuth } from './packets/auth.ts';
 import { encodeDisconnect } from './packets/cold-packets.ts';
@@ -55,6 +56,9 @@ const HANDLER_BY_TYPE: readonly (PacketHandler | undefined)[] = Array.from({ len
 /** Replaces the CONNECT deadline during a password check, which may queue behind many other clients' checks. */
 const VERIFICATION_TIMEOUT_MS = 60_000;
 
+/** Approximate memory per inbound QoS 2 publish that awaits PUBREL. */
+const RECEIVED_ID_BYTES = 96;
+
 /** Receives the AUTH packet that a login is waiting for. */
 interface AuthReceiver {
   resolve(packet: AuthPacket): void;
@@ -71,6 +75,7 @@ export class Connection implements Client, AuthChannel {
   readonly rejection: ConnectRejection | undefined;
   readonly slot: ConnectionSlot | undefined;
   readonly output: Output;
+  readonly buffers: ConnectionBuffers;
   readonly authentication: Authentication;
   readonly attributes = new Map<Route, (Uint8Array | undefined)[]>();
   readonly clientRoutes: ClientRoutes = new Map();
@@ -78,6 +83,7 @@ export class Connection implements Client, AuthChannel {
   /** Resolves when the socket has closed and the session has been detached. */
   readonly closed: Promise<void>;
   receivedAtMs = 0;
+  aliasBytes = 0;
   topicError: TopicError | undefined;
 
   readonly #socket: Duplex;
@@ -115,6 +121,7 @@ export class Connection implements Client, AuthChannel {
     this.authentication = new Authentication(context.hub, this, options.security);
     this.#rateLimiter = createPublishRateLimiter(context, this.#continueReading);
     this.output = new Output(socket, options.buffers, options.flushQueue);
+    this.buffers = new ConnectionBuffers(this, context.budgets);
     this.#socket = socket;
     this.#isWebSocket = options.isWebSocket;
     this.closed = new Promise((resolve) => {
@@ -126,9 +133,10 @@ export class Connection implements Client, AuthChannel {
     socket.allowHalfOpen = true;
     socket.on('end', () => this.#read());
     socket.on('drain', () => {
-      this.session?.onDrain();
-      this.#read();
+      this.output.flush();
+      this.onDrain();
     });
+    if (socket instanceof WebSocketStream) socket.onPartialMessage = () => this.#countInput(false);
     socket.on('error', (error) =>
       context.hub.log.debug('mqtt-socket-error', { ...this.#logFields(), error }),
     );
@@ -260,6 +268,24 @@ export class Connection implements Client, AuthChannel {
     this.#socket.destroy();
   }
 
+  onDrain(): void {
+    this.session?.onDrain();
+    this.#read();
+  }
+
+  evict(error: MqttError): void {
+    this.context.counters.memoryEvictions++;
+    this.fail(error);
+    this.#read();
+  }
+
+  #countInput(hasProgressed: boolean): void {
+    const socket = this.#socket;
+    const partialBytes = socket instanceof WebSocketStream ? socket.partialBytes : 0;
+    const stateBytes = this.aliasBytes + (this.session?.received.size ?? 0) * RECEIVED_ID_BYTES;
+    this.buffers.countInput(this.#input.heldBytes + partialBytes + stateBytes, hasProgressed);
+  }
+
   #receive(chunk: Buffer): void {
     if (this.#state === 'ending' || this.#state === 'closed') return;
     this.receivedAtMs = this.context.hub.clock.now();
@@ -277,7 +303,11 @@ export class Connection implements Client, AuthChannel {
     this.#isInReadLoop = true;
     this.#isThrottled = false;
     // One check per chunk is enough, because responses are not much larger than requests.
-    this.#isAwaitingDrain = this.output.pendingBytes > this.context.options.unreadBytesMax;
+    const { pendingBytes } = this.output;
+    this.#isAwaitingDrain =
+      pendingBytes > this.context.options.unreadBytesMax || !this.buffers.mayHoldOutput(pendingBytes);
+    const input = this.#input;
+    const unreadBytes = input.length;
     try {
       while (this.#isReading() && this.#handleNextPacket());
     } catch (error) {
@@ -285,7 +315,9 @@ export class Connection implements Client, AuthChannel {
     }
     this.session?.afterInput(this.context.hub.clock);
     this.#isInReadLoop = false;
-    this.#input.release();
+    if (this.#state === 'ending') input.start = input.end;
+    input.release();
+    this.#countInput(input.length < unreadBytes);
     if (this.#socket.readableEnded && this.#isReading()) this.#end(undefined);
     else if (this.#isReading() || this.#state === 'ending') this.#resume();
     else if (this.#state === 'connected') this.#pause();
@@ -318,7 +350,8 @@ export class Connection implements Client, AuthChannel {
   #pause(): void {
     this.#socket.pause();
     const { unstored } = this.context;
-    if (this.#isThrottled && unstored.isFull) unstored.waitForCapacity(this.#continueReading);
+    if (this.#isThrottled && unstored.isFull)
+      unstored.waitForCapacity(this.session?.owner, this.#continueReading);
   }
 
   #continueReading = (): void => this.#read();
@@ -528,7 +561,8 @@ export class Connection implements Client, AuthChannel {
     this.#keepAlive?.close();
     this.#timer?.cancel();
     this.output.close();
-    this.context.unstored.cancelWait(this.#continueReading);
+    this.context.unstored.cancelWait(this.session?.owner, this.#continueReading);
+    this.buffers.close();
     this.#rateLimiter?.close();
     this.#resolveClosed();
   }

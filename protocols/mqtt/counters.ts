@@ -47,6 +47,8 @@ export function newCounters() {
     connectRateRefused: 0,
     /** Connections over a user's cap or share. */
     userConnectionsRefused: 0,
+    /** Connections closed to free the memory for input or output. */
+    memoryEvictions: 0,
     packetsTooLarge: 0,
     /** Topic names and filters over the length, level or wildcard limit. */
     topicsRefused: 0,

@@ -26,6 +26,8 @@ import { NodeFilter } from './delivery/node-filter.ts';
 import { RecordReader } from './delivery/record-reader.ts';
 import type { Hooks } from './hooks.ts';
 import { ALLOW_ALL } from './hooks.ts';
+import { InputBudget } from './limits/input-budget.ts';
+import { OutputBudget } from './limits/output-budget.ts';
 import { SubscriptionLimits } from './limits/subscription-limits.ts';
 import { WillLimits } from './limits/will-limits.ts';
 import { Mappings } from './mapping/mappings.ts';
@@ -390,6 +392,10 @@ class ListeningFrontEnd implements MqttFrontEnd {
       dispatchers,
       order,
       queueLimits,
+      budgets: {
+        input: new InputBudget(options.inputBytesTotalMax),
+        output: new OutputBudget(hub.clock, options.outputBytesTotalMax),
+      },
       unstored: new UnstoredBytes(options.unstoredBytesTotalMax),
       clients,
       sessions,

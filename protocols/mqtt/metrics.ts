@@ -35,7 +35,10 @@ export function collectCounters(counters: MqttCounters, sink: MetricSink): void 
     sink.add('mqtt_refused_total', count, { reason });
 }
 
-export function collectGauges({ clients, sessions, retained, tree }: Context, sink: MetricSink): void {
+export function collectGauges(
+  { clients, sessions, retained, tree, budgets }: Context,
+  sink: MetricSink,
+): void {
   let [persistentCount, inflight] = [0, 0];
   for (const { session } of clients.values()) {
     if (session?.durable !== undefined) persistentCount++;
@@ -48,6 +51,14 @@ export function collectGauges({ clients, sessions, retained, tree }: Context, si
   sink.add('mqtt_sessions', offlineCount, { state: 'offline' });
   sink.add('mqtt_subscriptions', tree.size);
   sink.add('mqtt_deferred_subscriptions', tree.deferredCount);
+  const memory = {
+    input: budgets.input.usedBytes,
+    output: budgets.output.usedBytes,
+    retained: retained.heldBytes,
+    sessions: sessions.limits.stored.bytes.total,
+    subscriptions: tree.heldBytes,
+  };
+  for (const [use, bytes] of Object.entries(memory)) sink.add('mqtt_memory_bytes', bytes, { use });
   sink.add('mqtt_inflight', inflight);
   sink.add('mqtt_retained_messages', retained.count);
   sink.add('mqtt_retained_bytes', retained.byteLength);
@@ -61,6 +72,7 @@ function refusedByReason(counters: MqttCounters): Readonly<Record<string, number
     address_limit: counters.addressLimitRefused,
     user_connections: counters.userConnectionsRefused,
     connect_rate: counters.connectRateRefused,
+    memory: counters.memoryEvictions,
     packet_size: counters.packetsTooLarge,
     topic: counters.topicsRefused,
     subscription: counters.subscriptionsRefused,

@@ -48,6 +48,7 @@ export const METRICS = {
   mqtt_sessions: gauge('MQTT sessions, by connection state', 'state'),
   mqtt_subscriptions: gauge('Subscriptions of connected clients'),
   mqtt_deferred_subscriptions: gauge('Subscriptions whose costly filters are matched in their own turns'),
+  mqtt_memory_bytes: gauge('Estimated memory that counts towards each MQTT memory limit', 'use'),
   mqtt_retained_messages: gauge('Retained messages'),
   mqtt_retained_bytes: gauge('Stored size of retained messages'),
   mqtt_inflight: gauge('Unacknowledged QoS 1 and 2 messages sent to clients'),

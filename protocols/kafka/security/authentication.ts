@@ -28,7 +28,7 @@ const TIMER_DELAY_MS_MAX = 0x7fff_ffff;
 
 export interface AuthenticationOptions {
   readonly slot?: ConnectionSlot | undefined;
-  readonly hub: Pick<Hub, 'authenticator' | 'clock'>;
+  readonly hub: Pick<Hub, 'authenticator' | 'clock' | 'quotas'>;
   readonly origin: Origin;
   readonly certificateName: string | undefined;
   readonly security: ListenerSecurity;

@@ -6,6 +6,7 @@ import { BRIDGE_CLIENT_ID_PREFIX, isBridgeStateTopic, isLocalBridge } from '../b
 import type { AcceptedConnection, Client, Context } from '../client.ts';
 import { toRetainedContext } from '../client.ts';
 import { abandonedError, MqttError, malformed, notAuthorized, unavailableError } from '../errors.ts';
+import { cacheEntriesPerClient } from '../limits/client-caches.ts';
 import type { MqttOptions } from '../options.ts';
 import type { ConnackProperties } from '../packets/cold-packets.ts';
 import { encodeConnack } from '../packets/cold-packets.ts';
@@ -32,6 +33,8 @@ import { connectRejectionError } from '../transports/rejection.ts';
 
 /** Milliseconds of idle timeout per second of Keep Alive: the timeout is 1.5 times as long [MQTT-3.1.2-22]. */
 const KEEP_ALIVE_MS_PER_SECOND = 1500;
+/** An outbound topic alias takes about a quarter of the memory of a cached route. */
+const ALIASES_PER_CACHE_ENTRY = 4;
 
 export function handleConnect(
   client: Client,
@@ -185,7 +188,7 @@ function claimSlot({ client, clientId, principal }: ConnectAttempt): void {
 }
 
 function startSession(connect: ConnectAttempt): undefined | Promise<void> {
-  const { client, packet, clientId } = connect;
+  const { client, clientId } = connect;
   const { context } = client;
   // The client may have connected again during a slow login or hook.
   checkNotAbandoned(connect);
@@ -230,8 +233,10 @@ function checkResumption(
   { client: { context }, principal }: ConnectAttempt,
   records: StoredRecords | undefined,
 ): void {
-  const bytes =
+  const boundBytes =
     records?.subscriptions.reduce((sum, { filter }) => sum + subscriptionBytesMax(filter), 0) ?? 0;
+  // The bound ignores shared levels, and must not lock out a session that once fitted.
+  const bytes = Math.min(boundBytes, context.options.subscriptionBytesTotalMax / 2);
   if (
     isLocalBridge(principal) ||
     context.subscriptionLimits.hasMemoryFor(ownerOf(context.hub.access, principal), bytes, 0)
@@ -280,6 +285,7 @@ async function acceptPersistent(connect: ConnectAttempt, sessions: Sessions): Pr
     throw unavailableError('Too many wills of this user are waiting to be stored');
   if (!client.isAwaitingConnect) return;
   if (expirySeconds === 0 && resumedRecords === undefined) return acceptTransient(connect, sessions);
+  checkResumption(connect, resumedRecords);
   const owner = ownerToStore(hub.access, principal, resumedRecords?.session);
   const begin = () =>
     sessions.begin(clientId, { expirySeconds, will: willOf(connect), owner }, resumedRecords);
@@ -449,12 +455,16 @@ function newSession({
     access: hub.access,
     log: hub.log,
     output: client.output,
+    allowance: client.buffers,
     counters,
     inflightMax: Math.min(packet.receiveMaximum, options.inflightMax),
     packetBytesMax: packet.packetBytesMax,
     outputBytesMax: options.outputBytesMax,
     wantsProblemInformation: packet.wantsProblemInformation,
-    topicAliasMaximum: packet.topicAliasMaximum,
+    topicAliasMaximum: Math.min(
+      packet.topicAliasMaximum,
+      ALIASES_PER_CACHE_ENTRY * cacheEntriesPerClient(options, context.clients.size),
+    ),
     ...(context.hooks.authorizeForward && {
       mayForward: (topic) => context.hooks.authorizeForward?.(hookClient, topic) !== false,
     }),

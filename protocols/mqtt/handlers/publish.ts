@@ -10,6 +10,7 @@ import type { ConnectedClient, HandlerResult, PacketHandler } from '../client.ts
 import { toHookClient } from '../client.ts';
 import { MqttError, protocolError } from '../errors.ts';
 import type { HookPublish } from '../hooks.ts';
+import { CACHED_TOPIC_BYTES_MAX, cacheEntriesPerClient } from '../limits/client-caches.ts';
 import { STAMP_ATTRIBUTE_BYTES, withStampAttribute } from '../order/stamp.ts';
 import { PACKET_TYPE } from '../packets/framing.ts';
 import { MessageProperties } from '../packets/message-properties.ts';
@@ -23,9 +24,10 @@ import { encodeAttributes, patchPacketId } from '../records/record-mapping.ts';
 import type { RetainedPublish } from '../retained/retained-messages.ts';
 import { authorizeAutoCreate, authorizePublish } from '../security/topic-access.ts';
 
-/** Limits of the per-client cache of encoded attributes. */
-const CACHED_TOPICS_MAX = 256;
-const CACHED_TOPIC_BYTES_MAX = 256;
+/** The attributes include the client ID, so those of a longer one are not cached. */
+const CACHED_CLIENT_ID_BYTES_MAX = 256;
+/** Approximate memory of a route, apart from up to three copies of its topic. */
+const ROUTE_BYTES = 512;
 const RECORD_FRAME_BYTES = 48;
 
 // Reused across packets, which is safe because handling is synchronous.
@@ -99,9 +101,7 @@ export const publishHandler: PacketHandler = {
     if (bounds.qos === 2) client.session.durable?.recordQos2Append(bounds.packetId, partition, record.offset);
     // Backpressure must begin before the forwarding queue, which holds whole records, is full.
     const isForwarded = client.context.hub.cluster.dataPlane !== undefined;
-    const heldBytes = isForwarded
-      ? end - start + record.attributes.length + RECORD_FRAME_BYTES
-      : payloadLength;
+    const heldBytes = isForwarded ? end - start + record.attributes.length + RECORD_FRAME_BYTES : end - start;
     client.publishes.add(logWrite, bounds.qos, bounds.packetId, heldBytes);
     if (bounds.retain) client.publishes.markRetained();
     if (client.context.hooks.published !== undefined) callPublishedHook(client, route, logWrite);
@@ -161,7 +161,12 @@ function toHookPublish(route: Route): HookPublish {
 
 function resolveRoute({ context, session, clientRoutes }: ConnectedClient, bytes: Buffer): Route {
   const route = context.routes.find(bytes, bounds.topicStart, bounds.topicEnd);
-  return route.usesClientId ? route.forClient(clientRoutes, session.clientId) : route;
+  if (!route.usesClientId) return route;
+  return route.forClient(
+    clientRoutes,
+    session.clientId,
+    cacheEntriesPerClient(context.options, context.clients.size),
+  );
 }
 
 /** Sets or resolves a topic alias (section 3.3.2.3.4). */
@@ -177,6 +182,9 @@ function resolveAlias(client: ConnectedClient, bytes: Buffer): Route {
     return aliasedRoute;
   }
   const route = resolveRoute(client, bytes);
+  const replaced = client.aliases.get(alias);
+  client.aliasBytes +=
+    3 * route.key.length + (replaced === undefined ? ROUTE_BYTES : -3 * replaced.key.length);
   client.aliases.set(alias, route);
   return route;
 }
@@ -280,7 +288,10 @@ function publishAttributes(
 /** Attributes of a publish without properties. They are cached, since only the packet ID and stamp vary. */
 function cachedAttributes(client: ConnectedClient, route: Route): Uint8Array {
   const isNumbered = bounds.qos === 2 && client.session.durable?.received.nextNumber !== undefined;
-  if (isNumbered || route.key.length > CACHED_TOPIC_BYTES_MAX) return publishAttributes(client, route);
+  const isLong =
+    route.key.length > CACHED_TOPIC_BYTES_MAX ||
+    client.session.clientIdBytes.length > CACHED_CLIENT_ID_BYTES_MAX;
+  if (isNumbered || isLong) return publishAttributes(client, route);
   // Slots 0 to 2 are the QoS levels without RETAIN, and 3 to 5 those with it.
   const variant = bounds.qos + (bounds.retain ? 3 : 0);
   const variants = client.attributes.get(route) ?? addCacheEntry(client, route);
@@ -291,8 +302,8 @@ function cachedAttributes(client: ConnectedClient, route: Route): Uint8Array {
   return cached;
 }
 
-function addCacheEntry({ attributes }: ConnectedClient, route: Route): (Uint8Array | undefined)[] {
-  if (attributes.size >= CACHED_TOPICS_MAX) attributes.clear();
+function addCacheEntry({ attributes, context }: ConnectedClient, route: Route): (Uint8Array | undefined)[] {
+  if (attributes.size >= cacheEntriesPerClient(context.options, context.clients.size)) attributes.clear();
   const variants: (Uint8Array | undefined)[] = [];
   attributes.set(route, variants);
   return variants;

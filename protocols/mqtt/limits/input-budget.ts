@@ -50,7 +50,8 @@ export class InputBudget {
   #evict(): void {
     let largest: Owner;
     let largestBytes = 0;
-    for (const [owner, bytes] of this.#share.holdings) if (bytes > largestBytes) [largest, largestBytes] = [owner, bytes];
+    for (const [owner, bytes] of this.#share.holdings)
+      if (bytes > largestBytes) [largest, largestBytes] = [owner, bytes];
     const [victim] = this.#holders.get(largest)!;
     this.remove(victim!);
     victim!.onInputEvicted();

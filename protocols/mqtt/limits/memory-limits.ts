@@ -13,6 +13,11 @@ export interface MemoryLimits {
   readonly sessionBytesTotalMax: number;
   /** Limit on the wills of connected clients. */
   readonly willBytesTotalMax: number;
+  /** Limits on what all connections hold of their input, and of their unread output. */
+  readonly inputBytesTotalMax: number;
+  readonly outputBytesTotalMax: number;
+  /** Entries in the connections' own caches of topics, which the connected clients divide among them. */
+  readonly clientCacheEntriesMax: number;
   /** Number of subscriptions in the cache of matches by topic. */
   readonly cachedMatchesMax: number;
   /** Packet bytes awaiting storage, over all connections, above which reading pauses. */
@@ -32,6 +37,9 @@ export function memoryLimits(memory: {
     subscriptionBytesTotalMax: ofHeap(6),
     sessionBytesTotalMax: ofHeap(4),
     willBytesTotalMax: ofTotal(32),
+    inputBytesTotalMax: ofTotal(8),
+    outputBytesTotalMax: ofTotal(8),
+    clientCacheEntriesMax: ofHeap(32 * 1024),
     cachedMatchesMax: Math.min(ofHeap(16 * 100), 1_000_000),
     unstoredBytesTotalMax: Math.min(ofTotal(16), 128 * MIB),
   };

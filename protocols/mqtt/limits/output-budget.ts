@@ -103,7 +103,9 @@ export class OutputBudget {
       if (isStalled && this.#share.refusal(charge.owner, charge.bytes)) holder.onOutputStalled();
     }
     for (const [holder, bytes] of [...this.#waiting]) {
-      const charge = this.#waiting.has(holder) ? this.#tryCharge(holder, holder.heldOutputBytes() + bytes) : undefined;
+      const charge = this.#waiting.has(holder)
+        ? this.#tryCharge(holder, holder.heldOutputBytes() + bytes)
+        : undefined;
       if (charge === undefined) continue;
       charge.reservedUntilMs = nowMs + RESERVATION_MS;
       this.#waiting.delete(holder);

@@ -1,5 +1,7 @@
 // Writes an outgoing PUBLISH, with its per-client properties, to a client's output.
+
 import { COPY_BYTES_MAX } from '../copy-bytes.ts';
+import { CACHED_TOPIC_BYTES_MAX } from '../limits/client-caches.ts';
 import { NO_CLIENT_PROPERTIES, PerClientProperties } from '../packets/per-client-properties.ts';
 import type { QoS, Version } from '../packets/publish.ts';
 import { packetLength, publishFirstByte, writePublishHead } from '../packets/publish-writer.ts';
@@ -30,7 +32,7 @@ export class PerClientState {
     if (this.#aliases === undefined && (this.skippedOffsets === 0 || this.#version < 5))
       return NO_CLIENT_PROPERTIES;
     SCRATCH.clear();
-    if (this.#aliases !== undefined) {
+    if (this.#aliases !== undefined && mayHaveAlias(message)) {
       const existingAlias = this.#aliases.aliasOf(topicKey(message));
       const alias = existingAlias || this.#aliases.next;
       if (alias > 0) SCRATCH.topicAlias(alias, existingAlias > 0);
@@ -42,8 +44,12 @@ export class PerClientState {
   noteSent(message: MessageView, perClient: PerClientProperties): void {
     this.skippedOffsets = 0;
     if (this.#aliases === undefined || perClient.omitsTopic || this.#aliases.next === 0) return;
-    this.#aliases.assign(topicKey(message));
+    if (mayHaveAlias(message)) this.#aliases.assign(topicKey(message));
   }
+}
+
+function mayHaveAlias({ topic }: MessageView): boolean {
+  return topic.length <= 2 + CACHED_TOPIC_BYTES_MAX;
 }
 
 /** A unique map key for the topic. It is not decoded as UTF-8. */

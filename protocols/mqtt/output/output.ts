@@ -66,6 +66,7 @@ interface Chunk {
 /** The part of a socket that an output needs. */
 export interface Sink {
   readonly writableLength: number;
+  readonly writableNeedDrain?: boolean;
   write(chunk: Buffer, onWritten?: OnWritten): boolean;
   cork(): void;
   uncork(): void;
@@ -93,7 +94,7 @@ export class FlushQueue {
     this.#isScheduled = false;
     const outputs = this.#pendingOutputs;
     this.#pendingOutputs = [];
-    for (const output of outputs) output.flush();
+    for (const output of outputs) output.flushUnlessBacklogged();
   };
 }
 
@@ -202,6 +203,14 @@ export class Output {
     this.#chunkBytes += bytes.length;
     if (this.#chunkBytes >= LARGE_CAPACITY) this.flush();
     else this.#enqueue();
+  }
+
+  /**
+   * Keeps gathering packets while the socket is backlogged, because each queued write takes far more memory than a small
+   * packet. The connection flushes when the socket drains.
+   */
+  flushUnlessBacklogged(): void {
+    if (this.#closed || this.#sink.writableNeedDrain !== true) this.flush();
   }
 
   flush(): void {

@@ -15,6 +15,11 @@ export class InputBuffer {
     return this.end - this.start;
   }
 
+  /** The memory that the unread input keeps alive. */
+  get heldBytes(): number {
+    return (this.#backing ?? this.bytes).length;
+  }
+
   /** Appends a chunk, without copying if nothing is unread. */
   push(chunk: Buffer): void {
     const unreadBytes = this.end - this.start;

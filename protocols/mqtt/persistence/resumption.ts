@@ -41,9 +41,10 @@ export async function resendInFlight(
     }
     const turn = options.turns.take(session.owner, STEPS_PER_SUBSCRIPTION * session.subscriptions.size);
     if (turn !== undefined) await turn;
-    while (!session.canResend && !session.closed) await session.waitForCapacity();
-    if (session.closed) return;
-    await resendPublish(session, entry, options);
+    do {
+      while (!session.canResend && !session.closed) await session.waitForCapacity();
+      if (session.closed) return;
+    } while ((await resendPublish(session, entry, options)) === 'blocked');
     if (session.closed) return;
   }
 }
@@ -52,15 +53,23 @@ async function resendPublish(
   session: Session,
   entry: StoredInFlight,
   { hub, reader, counters, sourceOf }: ResumptionOptions,
-): Promise<void> {
+): Promise<'blocked' | undefined> {
   const { topicId, partition, offset, packetId } = entry;
   const source = sourceOf(entry);
   const log = hub.topics.getById(topicId)?.partitions[partition];
   const range = log && (await readDelivered(hub, session, log, offset));
-  if (session.closed || session.inFlight.reactivate(packetId) === undefined) return;
+  if (
+    range !== undefined &&
+    range.refused === undefined &&
+    !session.reserveForResend(range.end - range.start)
+  ) {
+    range.release?.();
+    return 'blocked';
+  }
+  if (session.closed || session.inFlight.reactivate(packetId) === undefined) return undefined;
   if (range === undefined || range.refused !== undefined || source === undefined) {
     dropUnavailableMessage(session, entry, counters, hub);
-    return;
+    return undefined;
   }
   reader.open(range);
   if (!reader.next(offset) || reader.offset !== offset) {
@@ -77,6 +86,7 @@ async function resendPublish(
     } else session.abandon(packetId);
   }
   range.release?.();
+  return undefined;
 }
 
 /** In a cluster, waits while this node is behind the one that sent the record, or cannot reach a replica. */

@@ -1,5 +1,7 @@
 // Tracks a client's publishes until they are stored, and acknowledges them in arrival order. The queue is bounded,
 // which applies backpressure to a client that publishes faster than the disk.
+import { FairQueue } from '../../../storage/base/fair-queue.ts';
+import type { Owner } from '../../owners.ts';
 import type { AppendRejected, Published } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import { ACKNOWLEDGEMENT } from '../packets/acknowledgement.ts';
@@ -7,10 +9,10 @@ import type { QoS } from '../packets/publish.ts';
 import { isFailure, REASON, REASON_BY_ERROR } from '../reason-codes.ts';
 import type { Session } from '../session/session.ts';
 
-/** Payload bytes awaiting storage, across all connections. */
+/** Packet bytes awaiting storage, across all connections. When it is full, users take turns. */
 export class UnstoredBytes {
   readonly #bytesMax: number;
-  readonly #capacityWaiters = new Set<() => void>();
+  readonly #capacityWaiters = new FairQueue<() => void>();
   #bytes = 0;
 
   constructor(bytesMax: number) {
@@ -26,21 +28,17 @@ export class UnstoredBytes {
   }
 
   remove(bytes: number): void {
-    const wasFull = this.isFull;
     this.#bytes -= bytes;
-    if (!wasFull || this.isFull) return;
-    const waiters = [...this.#capacityWaiters];
-    this.#capacityWaiters.clear();
-    for (const proceed of waiters) proceed();
+    while (!this.isFull && !this.#capacityWaiters.isEmpty) this.#capacityWaiters.shift()!();
   }
 
   /** Calls `proceed` once, when usage falls below the limit. */
-  waitForCapacity(proceed: () => void): void {
-    this.#capacityWaiters.add(proceed);
+  waitForCapacity(owner: Owner, proceed: () => void): void {
+    this.#capacityWaiters.add(owner, proceed);
   }
 
-  cancelWait(proceed: () => void): void {
-    this.#capacityWaiters.delete(proceed);
+  cancelWait(owner: Owner, proceed: () => void): void {
+    this.#capacityWaiters.delete(owner, proceed);
   }
 }
 

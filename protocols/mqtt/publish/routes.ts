@@ -5,6 +5,7 @@ import type { Hub, Partition, Principal, TopicError, TopicView } from '../../por
 import { isBridgeStateTopic } from '../bridge-names.ts';
 import { ByteKeyedCache, keyEquals } from '../byte-keyed-cache.ts';
 import { MqttError, malformed } from '../errors.ts';
+import { CACHED_TOPIC_BYTES_MAX as CLIENT_TOPIC_BYTES_MAX } from '../limits/client-caches.ts';
 import type { MappedTopic, Mappings } from '../mapping/mappings.ts';
 import type { MqttOptions } from '../options.ts';
 import { isMqttUtf8 } from '../packets/utf8.ts';
@@ -17,7 +18,6 @@ const CACHED_TOPIC_BYTES_MAX = 512;
 
 /** Per-client variants of routes whose record key includes the client ID. */
 export type ClientRoutes = Map<Route, Route>;
-const CLIENT_ROUTES_MAX = 256;
 
 export class Route {
   /** The MQTT topic name. */
@@ -57,12 +57,12 @@ export class Route {
   }
 
   /** Returns this route with the record key for one client. */
-  forClient(cache: ClientRoutes, clientId: string): Route {
+  forClient(cache: ClientRoutes, clientId: string, cachedMax = 1): Route {
     const cached = cache.get(this);
     if (cached !== undefined) return cached;
-    if (cache.size >= CLIENT_ROUTES_MAX) cache.clear();
+    if (cache.size >= cachedMax) cache.clear();
     const route = new Route(this.#hub, this.key, this.#mapping, this.rejectionCode, clientId);
-    cache.set(this, route);
+    if (this.key.length <= CLIENT_TOPIC_BYTES_MAX) cache.set(this, route);
     return route;
   }
 

@@ -51,7 +51,7 @@ export class ClusterSessions {
     tryPublishWill: OfflineOptions['tryPublishWill'],
   ): Promise<ClusterSessions> {
     const hub = options.hub as ClusterHub;
-    const stored = new SessionIndex(hub.clock.now());
+    const stored = new SessionIndex(hub.clock.now(), () => false);
     const limits = new SessionLimits(hub, options.limits, stored, () => countSessions(coordinators));
     const coordinators: Coordinators = new Coordinators({
       hub,

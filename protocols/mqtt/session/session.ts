@@ -34,6 +34,11 @@ interface ConnectInfo {
   readonly clean: boolean;
 }
 
+interface OutputAllowance {
+  /** If it returns false, {@link Session.onDrain} is called later. */
+  mayHoldOutput(bytes: number): boolean;
+}
+
 export interface SessionOptions {
   readonly clientId: string;
   readonly version: Version;
@@ -43,6 +48,8 @@ export interface SessionOptions {
   readonly access: Access;
   readonly log: Logger;
   readonly output: Output;
+  /** The connection's part of the memory for output. Absent for a shared group. */
+  readonly allowance?: OutputAllowance;
   readonly counters: MqttCounters;
   /** The smaller of the client's Receive Maximum and the broker's in-flight limit. */
   readonly inflightMax: number;
@@ -121,6 +128,7 @@ export interface SessionSubscription extends Subscription<Session> {
   readonly starts: Map<LogSource, number>;
 }
 
+const IN_FLIGHT_BYTES = 128;
 const RESUME_DELAY_MS = 2; // gives half of the in-flight window time to become free
 
 export class Session {
@@ -154,6 +162,9 @@ export class Session {
   readonly #access: Access;
   readonly #log: Logger;
   readonly #output: Output;
+  readonly #allowance: OutputAllowance | undefined;
+  /** Set while the session waits for memory for its output. */
+  #isStarved = false;
   readonly #mayForward: ((topic: string) => boolean) | undefined;
   readonly #counters: MqttCounters;
   readonly #inflightMax: number;
@@ -176,6 +187,7 @@ export class Session {
     this.#access = options.access;
     this.#log = options.log;
     this.#output = options.output;
+    this.#allowance = options.allowance;
     this.#mayForward = options.mayForward;
     this.#counters = options.counters;
     this.#inflightMax = options.inflightMax;
@@ -199,7 +211,11 @@ export class Session {
 
   /** Whether the in-flight window has space and pending output is at most half its limit. */
   get hasCapacity(): boolean {
-    return this.inFlight.size < this.#inflightMax && this.#pendingBytes() <= this.#outputBytesMax >> 1;
+    return (
+      !this.#isStarved &&
+      this.inFlight.size < this.#inflightMax &&
+      this.#pendingBytes() <= this.#outputBytesMax >> 1
+    );
   }
 
   /** Resolves when capacity may be available or the session has closed. The caller must check again. */
@@ -240,16 +256,13 @@ export class Session {
     }
     const qos = Math.min(message.qos, delivery.qos) as QoS;
     if (qos > 0 && this.inFlight.size >= this.#inflightMax) return false;
-    if (this.#pendingBytes() > this.#outputBytesMax) {
-      // A message that is in the log can wait there.
-      if (qos > 0 || origin !== undefined) return false;
-      this.dropForSlowClient();
-      return true;
-    }
+    const pendingBytes = this.#pendingBytes();
+    if (pendingBytes > this.#outputBytesMax) return this.#dropUnlessStored(qos, origin);
     const retain = message.retain && delivery.retainAsPublished;
     const perClient = this.perClient.buildProperties(message);
     const length = publishRemainingLength(message, this.version, qos, delivery.identifiers, perClient);
     if (this.#isTooLarge(length)) return true;
+    if (!this.#mayHold(pendingBytes + length)) return this.#dropUnlessStored(qos, origin);
     this.#counters.messagesDelivered++;
     const { durable } = this;
     if (perClient.length > 0) {
@@ -285,6 +298,28 @@ export class Session {
     return true;
   }
 
+  /** A message that is in the log can wait there. Returns whether it was dropped instead. */
+  #dropUnlessStored(qos: QoS, origin: Origin | undefined): boolean {
+    if (qos > 0 || origin !== undefined) return false;
+    this.dropForSlowClient();
+    return true;
+  }
+
+  #mayHold(pendingBytes: number): boolean {
+    if (this.#allowance?.mayHoldOutput(pendingBytes + this.#inFlightBytes()) !== false) return true;
+    this.#isStarved = true;
+    return false;
+  }
+
+  /** Unread output, and the log positions that a persistent session keeps for its in-flight messages. */
+  heldOutputBytes(): number {
+    return this.#pendingBytes() + this.#inFlightBytes();
+  }
+
+  #inFlightBytes(): number {
+    return this.durable === undefined ? 0 : this.inFlight.size * IN_FLIGHT_BYTES;
+  }
+
   /** An oversized message is dropped and treated as delivered [MQTT-3.1.2-25]. */
   #isTooLarge(remainingLength: number): boolean {
     if (remainingLength <= REMAINING_LENGTH_MAX && packetLength(remainingLength) <= this.packetBytesMax) {
@@ -316,10 +351,22 @@ export class Session {
 
   /** Whether flow control allows resending another message from the previous connection. */
   get canResend(): boolean {
-    return this.inFlight.activeCount < this.#inflightMax && this.#pendingBytes() <= this.#outputBytesMax;
+    return (
+      !this.#isStarved &&
+      this.inFlight.activeCount < this.#inflightMax &&
+      this.#pendingBytes() <= this.#outputBytesMax
+    );
   }
 
-  /** Resends a message with its original packet ID and the DUP flag [MQTT-3.3.1-1] [MQTT-4.4.0-1]. */
+  /** Returns false if the session must wait for {@link canResend} before it resends a record of this size. */
+  reserveForResend(bytes: number): boolean {
+    return this.#mayHold(this.#pendingBytes() + bytes);
+  }
+
+  /**
+   * Resends a message with its original packet ID and the DUP flag [MQTT-3.3.1-1] [MQTT-4.4.0-1]. Call
+   * {@link reserveForResend} first.
+   */
   redeliver(message: MessageView, packetId: number, retain: boolean, delivery: Delivery<Session>): void {
     const qos: QoS = this.inFlight.get(packetId) === AWAIT.PUBACK ? 1 : 2;
     const perClient = this.perClient.buildProperties(message);
@@ -448,6 +495,7 @@ export class Session {
   /** Called when the socket has drained or held packets have been released. */
   onDrain(): void {
     this.#isDropping = false;
+    this.#isStarved = false;
     this.#onCapacity();
   }
 

@@ -168,8 +168,10 @@ export class MqttListener {
     // `ws` buffers a whole message before the packet length is visible, so enforce the CONNECT limit on raw bytes.
     let messageStart = socket.bytesRead;
     const checkSize = () => {
-      if (!connection.isAwaitingConnect) socket.off('data', checkSize);
-      else if (socket.bytesRead - messageStart > connectBytesMax + FRAMING_BYTES_MAX) stream.destroy();
+      stream.partialBytes = socket.bytesRead - messageStart;
+      if (connection.isAwaitingConnect && stream.partialBytes > connectBytesMax + FRAMING_BYTES_MAX)
+        stream.destroy();
+      else if (stream.partialBytes > 0) stream.onPartialMessage?.();
     };
     webSocket.on('message', () => {
       messageStart = socket.bytesRead;

@@ -12,6 +12,9 @@ interface WebSocketStreamOptions {
 }
 
 export class WebSocketStream extends Duplex {
+  /** Bytes of an incomplete message, which `ws` buffers whole. The listener counts them. */
+  partialBytes = 0;
+  onPartialMessage: (() => void) | undefined;
   readonly #webSocket: WebSocket;
 
   constructor(webSocket: WebSocket, { unreadBytesMax }: WebSocketStreamOptions) {
@@ -38,6 +41,7 @@ export class WebSocketStream extends Duplex {
       this.#webSocket.close(CLOSE.UNSUPPORTED_DATA, 'MQTT requires binary frames');
       return;
     }
+    this.partialBytes = 0;
     // With the default binaryType, a message is a single Buffer.
     if (!this.push(data as Buffer)) this.#webSocket.pause();
   }

@@ -26,9 +26,9 @@ export type User = 'greedy' | 'ordinary' | 'admin';
 export const passwordOf = (user: string): string => `${user}-password`;
 export const basicAuthorization = (user: string): string => `Basic ${btoa(`${user}:${passwordOf(user)}`)}`;
 
-function configText(extraToml: string): string {
+function configText(extraToml: string, listenerKeys: string): string {
   const listener = (name: string): string =>
-    `[[listener]]\nname = "${name}"\nprotocol = "${name}"\nbind = "127.0.0.1:0"\nauth = ["plain"]`;
+    `[[listener]]\nname = "${name}"\nprotocol = "${name}"\nbind = "127.0.0.1:0"\nauth = ["plain"]\n${listenerKeys}`;
   const user = (name: string): string => `[[user]]\nname = "${name}"\npassword = "${passwordOf(name)}"`;
   const rule = (resource: string): string =>
     `[[access]]\nuser = "*"\nallow = ["all"]\n${resource} = "{user}*"`;
@@ -54,10 +54,10 @@ export class LimitedHub {
   }
 
   /** @param extraToml further tables, such as `[mqtt]` or `[[quota]]` */
-  static async start(extraToml = ''): Promise<LimitedHub> {
+  static async start(extraToml = '', listenerKeys = ''): Promise<LimitedHub> {
     const directory = temporaryDirectory();
     const config = join(directory.path, 'polylog.toml');
-    writeFileSync(config, configText(extraToml));
+    writeFileSync(config, configText(extraToml, listenerKeys));
     const hub = await startConfiguredHub(directory.path, config, [`--max-old-space-size=${HEAP_LIMIT_MIB}`]);
     return new LimitedHub(hub, directory.remove);
   }

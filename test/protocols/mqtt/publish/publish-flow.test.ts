@@ -183,7 +183,7 @@ describe('backpressure', () => {
     const [first, second] = [deferred(), deferred()];
     flow.add(first.promise, 1, 1, 10);
     flow.add(second.promise, 1, 2, 0);
-    unstored.waitForCapacity(() => flow.reject(0x90, 'no', 1, 3));
+    unstored.waitForCapacity(undefined, () => flow.reject(0x90, 'no', 1, 3));
     second.settle({});
     first.settle({});
     await tick();
@@ -210,7 +210,7 @@ describe('backpressure', () => {
     const unstored = new UnstoredBytes(10);
     let calls = 0;
     unstored.add(15);
-    unstored.waitForCapacity(() => calls++);
+    unstored.waitForCapacity(undefined, () => calls++);
     unstored.remove(3);
     expect(calls).toBe(0);
     unstored.remove(5);

@@ -1,0 +1,80 @@
+// One connection's part of the hub-wide budgets for input and output.
+import type { Owner } from '../../owners.ts';
+import { MqttError } from '../errors.ts';
+import { REASON } from '../reason-codes.ts';
+import { FREE_INPUT_BYTES, type InputBudget, type InputHolder } from './input-budget.ts';
+import { FREE_OUTPUT_BYTES, type OutputBudget, type OutputHolder } from './output-budget.ts';
+
+/** All connections that have not logged in count as one user. No real user has this name. */
+const NOT_LOGGED_IN = '';
+
+export interface BufferBudgets {
+  readonly input: InputBudget;
+  readonly output: OutputBudget;
+}
+
+interface BufferedConnection {
+  readonly session: { readonly owner: Owner; heldOutputBytes(): number } | undefined;
+  /** Output may be possible again. */
+  onDrain(): void;
+  /** Closes the connection and drops its input. */
+  evict(error: MqttError): void;
+}
+
+export class ConnectionBuffers implements InputHolder, OutputHolder {
+  outputAllowance = FREE_OUTPUT_BYTES;
+  readonly #connection: BufferedConnection;
+  readonly #budgets: BufferBudgets;
+  #isInputCounted = false;
+  #isClosed = false;
+
+  constructor(connection: BufferedConnection, budgets: BufferBudgets) {
+    this.#connection = connection;
+    this.#budgets = budgets;
+  }
+
+  get owner(): Owner {
+    const { session } = this.#connection;
+    return session === undefined ? NOT_LOGGED_IN : session.owner;
+  }
+
+  /** Whether the connection may hold this much output. If not, it gets `onDrain` when it may. */
+  mayHoldOutput(bytes: number): boolean {
+    return bytes <= this.outputAllowance || this.#isClosed || this.#budgets.output.grow(this, bytes);
+  }
+
+  /** @param hasProgressed a packet was completed since the last call */
+  countInput(bytes: number, hasProgressed: boolean): void {
+    const isCounted = bytes > FREE_INPUT_BYTES && !this.#isClosed;
+    if (!isCounted && !this.#isInputCounted) return;
+    this.#isInputCounted = isCounted;
+    this.#budgets.input.set(this, this.owner, isCounted ? bytes : 0, hasProgressed);
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#budgets.input.remove(this);
+    this.#budgets.output.remove(this);
+  }
+
+  heldOutputBytes(): number {
+    return this.#connection.session?.heldOutputBytes() ?? 0;
+  }
+
+  onOutputRoom(): void {
+    this.#connection.onDrain();
+  }
+
+  onOutputStalled(): void {
+    this.#evict('The client does not read its messages, and others are waiting for the memory for output');
+  }
+
+  onInputEvicted(): void {
+    this.#evict("The user's connections hold too much of the memory for input, such as incomplete packets");
+  }
+
+  #evict(message: string): void {
+    this.close();
+    this.#connection.evict(new MqttError('memory', REASON.QUOTA_EXCEEDED, message));
+  }
+}

@@ -1,0 +1,51 @@
+// The caps on stored MQTT state hold for a whole cluster, whichever node a client uses.
+import { expect, it, onTestFinished } from 'vitest';
+import { RoamingCluster } from '../protocols/mqtt/roaming/roaming-fixture.ts';
+import {
+  connect,
+  credentials,
+  disconnect,
+  persistent,
+  publish,
+  subscribe,
+  USERS_AND_RULES,
+} from '../protocols/mqtt/security/fixture.ts';
+import { QUOTA_EXCEEDED } from './harness/mqtt-socket.ts';
+
+const TOML = `${USERS_AND_RULES}
+[[topic]]
+name = "plant"
+[[quota]]
+user = "*"
+sessions_max = 2
+subscriptions_max = 2
+retained_bytes_max = "1KiB"
+`;
+
+it('applies caps on sessions, subscriptions and retained bytes on every node, also after a restart', async () => {
+  const roaming = await RoamingCluster.start({ toml: TOML }, 'auth = ["plain"]');
+  const { cluster } = roaming;
+  onTestFinished(() => cluster.close());
+  const as = (user: string, nodeId: number, fields = {}) =>
+    connect(cluster.node(nodeId).mqttPort, { ...credentials(user), ...fields });
+  const retained = { retain: true, payload: Buffer.alloc(400) };
+  for (const nodeId of [1, 2]) {
+    const client = await as('alice', nodeId, persistent(`alice-${nodeId}`));
+    expect(await subscribe(client, 'plant/alice/in')).toEqual([1]);
+    expect(await publish(client, `plant/alice/${nodeId}`, retained)).toBe(0);
+    await disconnect(client);
+  }
+  await cluster.stop(3);
+  await roaming.restart(3);
+  for (const nodeId of [3, 1, 2]) {
+    const alice = await as('alice', nodeId);
+    expect(await subscribe(alice, 'plant/alice/more')).toEqual([QUOTA_EXCEEDED]);
+    expect(await publish(alice, 'plant/alice/more', retained)).toBe(QUOTA_EXCEEDED);
+    expect((await as('alice', nodeId, persistent(`more-${nodeId}`))).connack.reasonCode).toBe(QUOTA_EXCEEDED);
+  }
+  const bob = await as('bob', 3, persistent('bob'));
+  expect([await subscribe(bob, 'plant/bob/in'), await publish(bob, 'plant/bob/out', retained)]).toEqual([
+    [1],
+    0,
+  ]);
+});

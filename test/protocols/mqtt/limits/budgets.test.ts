@@ -1,0 +1,124 @@
+// The hub-wide budgets for input, output and work per turn.
+import { describe, expect, it } from 'vitest';
+import { InputBudget } from '../../../../protocols/mqtt/limits/input-budget.ts';
+import {
+  FREE_OUTPUT_BYTES,
+  OutputBudget,
+  STALLED_OUTPUT_MS,
+} from '../../../../protocols/mqtt/limits/output-budget.ts';
+import { STEPS_PER_TURN, WorkTurns } from '../../../../protocols/mqtt/limits/work-turns.ts';
+import { FakeClock } from '../../../helpers/fake-mqtt-hub.ts';
+import { eventually, serve } from '../front-end-fixture.ts';
+import { disconnect, persistent, publish, receive, subscribe } from '../security/fixture.ts';
+
+const KIB = 1024;
+
+describe('the input budget', () => {
+  it('evicts from the user who holds the most, starting with the connection that has stalled longest', () => {
+    const budget = new InputBudget(100);
+    const evicted: string[] = [];
+    const [ordinary, busy, stalled] = ['ordinary', 'busy', 'stalled'].map((name) => ({
+      onInputEvicted: () => void evicted.push(name),
+    }));
+    budget.set(ordinary!, 'ordinary', 10, false);
+    budget.set(busy!, 'greedy', 40, false);
+    budget.set(stalled!, 'greedy', 40, false);
+    budget.set(busy!, 'greedy', 40, true);
+    budget.set(stalled!, 'greedy', 45, false);
+    budget.set(ordinary!, 'ordinary', 30, false);
+    expect([evicted, budget.usedBytes]).toEqual([['stalled'], 70]);
+  });
+
+  it('disconnects a client with long topic aliases or an incomplete packet, with the reason', async () => {
+    const { client, frontEnd } = await serve({ inputBytesTotalMax: 100 * KIB });
+    const aliasing = await client(5);
+    await publish(aliasing, `a/${'x'.repeat(20 * KIB)}`, { properties: { topicAlias: 1 } });
+    const trickling = await client(5);
+    trickling.send(Buffer.concat([Buffer.from([0x30, 0xff, 0xff, 0x3e]), Buffer.alloc(50 * KIB)]));
+    expect(await aliasing.expect('disconnect')).toMatchObject({ reasonCode: 0x97 });
+    expect(frontEnd.counters.memoryEvictions).toBe(1);
+  });
+});
+
+describe('the output budget', () => {
+  function fixture() {
+    const clock = new FakeClock();
+    const budget = new OutputBudget(clock, 1000 * KIB);
+    const events: string[] = [];
+    const hold = (owner: string, name: string, bytes: number) => {
+      const holder = {
+        owner,
+        held: 0,
+        outputAllowance: FREE_OUTPUT_BYTES,
+        heldOutputBytes: () => holder.held,
+        onOutputRoom: () => void events.push(`${name} resumes`),
+        onOutputStalled: () => {
+          events.push(`${name} stalled`);
+          budget.remove(holder);
+        },
+      };
+      if (budget.grow(holder, bytes)) holder.held = bytes;
+      return holder;
+    };
+    return { clock, events, hold };
+  }
+
+  it('makes a greedy user wait until its output has drained, and admits another user meanwhile', () => {
+    const { clock, events, hold } = fixture();
+    const [first, , third] = ['first', 'second', 'third'].map((name) => hold('greedy', name, 420 * KIB));
+    expect([third!.held, hold('ordinary', 'ordinary', 40 * KIB).held]).toEqual([0, 40 * KIB]);
+    clock.advance(1000);
+    expect(events).toEqual([]);
+    first!.held = 0;
+    clock.advance(100);
+    expect(events).toEqual(['third resumes']);
+  });
+
+  it('disconnects a stalled client only if others wait, and only one of the user without room', () => {
+    const { clock, events, hold } = fixture();
+    hold('ordinary', 'ordinary', 12 * KIB);
+    for (const name of ['first', 'second']) hold('greedy', name, 420 * KIB);
+    clock.advance(2 * STALLED_OUTPUT_MS);
+    expect(events).toEqual([]);
+    hold('greedy', 'third', 420 * KIB);
+    clock.advance(100);
+    expect(events).toEqual(['first stalled', 'third resumes']);
+  });
+
+  it('delivers and resends large messages to more clients than fit at once', async () => {
+    const { client, hub } = await serve({ outputBytesTotalMax: 100 * KIB });
+    const names = ['a', 'b', 'c', 'd'];
+    const connectAll = () => Promise.all(names.map((name) => client(5, persistent(name))));
+    const receiveAll = async (clients: Awaited<ReturnType<typeof connectAll>>) => {
+      let topics: string[][] | undefined;
+      void Promise.all(clients.map((subscriber) => receive(subscriber))).then((all) => {
+        topics = all;
+      });
+      await eventually(() => {
+        hub.clock.advance(1);
+        return topics !== undefined;
+      });
+      expect(topics).toEqual(names.map(() => ['t/large']));
+    };
+    const subscribers = await connectAll();
+    for (const subscriber of subscribers) await subscribe(subscriber, 't/#');
+    await publish(await client(5), 't/large', { payload: Buffer.alloc(40 * KIB) });
+    await receiveAll(subscribers);
+    for (const subscriber of subscribers) await disconnect(subscriber);
+    await receiveAll(await connectAll());
+  });
+});
+
+it("admits one heavy piece of work per turn, and another user's work after at most one more", async () => {
+  const turns = new WorkTurns();
+  const started: string[] = [];
+  const run = async (owner: string, steps: number) => {
+    await turns.take(owner, steps);
+    started.push(owner);
+  };
+  const all = [1, 2, 3, 4].map(() => run('greedy', STEPS_PER_TURN)).concat(run('ordinary', 1));
+  await all[0];
+  expect(started).toEqual(['greedy']);
+  await Promise.all(all);
+  expect(started).toEqual(['greedy', 'greedy', 'ordinary', 'greedy', 'greedy']);
+});
