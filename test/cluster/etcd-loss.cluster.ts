@@ -65,12 +65,13 @@ test('a lost etcd is rebuilt with every record and access rule, but not its user
     rules: [{ user: 'ada', effect: 'deny', operations: ['read'], kind: 'topic', name: 'orders' }],
   });
   const rules = await two.request('GET', '/api/v1/access/rules');
+  for (const { dataDirectory } of cluster.hubs)
+    await until('the rule is copied', () =>
+      ok(readFileSync(join(dataDirectory, 'layout.json')).includes('security/rule/')),
+    );
   // This node's copy has it in every ISR.
   await one.stop('SIGKILL');
   await until('a record is committed without node 1', () => append('without node 1'));
-  await until('the rule is copied', () =>
-    ok(readFileSync(join(two.dataDirectory, 'layout.json')).includes('security/rule/')),
-  );
   await Promise.all([two.stop('SIGKILL'), three.stop('SIGKILL'), cluster.etcd.stop()]);
   rmSync(join(cluster.directory, etcd.name), { recursive: true });
   await cluster.etcd.recover();
