@@ -7,3 +7,8 @@ export type Owner = string | undefined;
 export function ownerOf(access: Pick<Access, 'enforced'>, principal: Principal): Owner {
   return access.enforced && principal.inProcess !== true ? principal.name : undefined;
 }
+
+/** Like {@link ownerOf}, for limits that tell the clients of a hub without logins apart by their address. */
+export function resourceOwner(access: Pick<Access, 'enforced'>, principal: Principal): string {
+  return ownerOf(access, principal) ?? principal.remoteAddress;
+}

@@ -37,6 +37,16 @@ export interface KafkaContext extends FetchContext {
   readonly timings: RequestTimings;
 }
 
+/** A request's part in its owner's share of memory and time. */
+export interface CallResources {
+  /** Counts the bytes that the request holds besides its frame, until its response is written. */
+  hold(bytes: number): void;
+  /** Bytes that the owner may still hold without backpressure. */
+  room(): number;
+  /** Returns a promise if the owner has used its time in this iteration of the event loop. */
+  yieldIfDue(): Promise<void> | undefined;
+}
+
 /** Per-request context passed to a handler. */
 export interface Call {
   readonly kafka: KafkaContext;
@@ -45,6 +55,9 @@ export interface Call {
   readonly principal: Principal;
   readonly authentication: Pick<Authentication, 'mechanisms' | 'handshake' | 'step'>;
   readonly throttle: Throttle;
+  /** The name under which the client's use of shared resources is counted. */
+  readonly owner: string;
+  readonly resources: CallResources;
   /** Local address of the connection. Advertised when the listener has no advertised address. */
   readonly localEndpoint: { readonly host: string; readonly port: number };
   /**

@@ -3,6 +3,7 @@
 import type { Socket } from 'node:net';
 import { AddressCounts } from '../net/address-counts.ts';
 import { Listener, type Peer } from '../net/listener.ts';
+import { TurnScheduler } from '../net/turn-scheduler.ts';
 import type {
   FrontEnd,
   GroupAdmin,
@@ -32,7 +33,6 @@ import {
 } from './metrics.ts';
 import { ApiIndex } from './network/api-index.ts';
 import { Connection } from './network/connection.ts';
-import { ConnectionMemory } from './network/connection-memory.ts';
 import { BatchEncoder } from './records/batch-encoder.ts';
 import { RefusedBatches } from './refused-batches.ts';
 import { changeSettings, type KafkaOptions, kafkaSettings } from './settings.ts';
@@ -54,7 +54,7 @@ export async function openKafkaContext(
   hub: Hub,
   options: KafkaOptions,
 ): Promise<Omit<KafkaContext, 'listeners'>> {
-  const settings = kafkaSettings(options);
+  const settings = kafkaSettings(options, hub.access.enforced);
   const groups = await GroupCoordinator.open(hub, settings.groups);
   const offsets = new GroupOffsets(hub, groups, settings.offsets);
   const transactionalOffsets = new TransactionalOffsets(hub, groups, offsets, settings.pendingOffsets);
@@ -89,7 +89,7 @@ export class KafkaFrontEnd implements FrontEnd {
   readonly #kafka: KafkaContext;
   readonly #apis: ApiIndex;
   readonly #writer = new WireWriter();
-  readonly #memory: ConnectionMemory;
+  readonly #turns: TurnScheduler;
   readonly #addresses: AddressCounts;
   readonly #listeners = new Map<string, Listener>();
   readonly #listenerOptions = new Map<string, ListenerOptions>();
@@ -103,7 +103,8 @@ export class KafkaFrontEnd implements FrontEnd {
     this.#kafka = { ...kafka, listeners: () => this.listeners() };
     this.counters = kafka.counters;
     this.#apis = new ApiIndex(kafka.apis);
-    this.#memory = new ConnectionMemory(() => kafka.settings.connectionBytesTotalMax);
+    this.#turns = new TurnScheduler(kafka.hub.clock);
+    kafka.hub.memory.buffers.requestBytesMax = kafka.settings.requestBytesMax;
     this.#addresses = new AddressCounts(() => kafka.settings.connectionsPerAddressMax);
     this.groups = createGroupAdmin({
       store: kafka.groups.store,
@@ -121,7 +122,8 @@ export class KafkaFrontEnd implements FrontEnd {
 
   /** Applies new settings. Settings read at connect time affect new connections only. */
   reconfigure(options: KafkaOptions): void {
-    changeSettings(this.#kafka.settings, kafkaSettings(options));
+    changeSettings(this.#kafka.settings, kafkaSettings(options, this.#kafka.hub.access.enforced));
+    this.#kafka.hub.memory.buffers.requestBytesMax = this.#kafka.settings.requestBytesMax;
     this.#kafka.transactions.settingsChanged();
     this.#idleTimer?.cancel();
     this.#scheduleIdleCheck();
@@ -131,13 +133,13 @@ export class KafkaFrontEnd implements FrontEnd {
     const { name } = options;
     const connections = new Set<Connection>();
     const { clock, log } = this.#kafka.hub;
+    const current = (): ListenerOptions => this.#listenerOptions.get(name) ?? options;
     const listener = new Listener(options, {
       protocol: this.protocol,
       clock,
       log,
       addresses: this.#addresses,
-      onConnection: (socket, peer) =>
-        this.#accept(this.#listenerOptions.get(name) ?? options, connections, socket, peer),
+      onConnection: (socket, peer) => this.#accept(current(), connections, socket, peer),
       onDropped: (limit, remote) => {
         this.counters.connectionsRefused++;
         if (limit === 'tls-handshake') return;
@@ -179,7 +181,7 @@ export class KafkaFrontEnd implements FrontEnd {
   collect(sink: MetricSink): void {
     collectCounters(this.counters, sink);
     this.#kafka.timings.collect(sink);
-    collectBuffers(this.#kafka.rangeCache, this.#memory, sink);
+    collectBuffers(this.#kafka.rangeCache, this.#kafka.hub.memory.buffers, sink);
     collectTransactions(this.transactionStatistics(), sink);
   }
 
@@ -222,7 +224,7 @@ export class KafkaFrontEnd implements FrontEnd {
       kafka: this.#kafka,
       apis: this.#apis,
       writer: this.#writer,
-      memory: this.#memory,
+      turns: this.#turns,
       onClosed: (closed) => connections.delete(closed),
     });
     connections.add(connection);

@@ -13,8 +13,8 @@ export interface KafkaOptions {
   readonly unansweredRequestsMax?: number;
   /** Unsent response bytes per connection before backpressure applies. */
   readonly writeBacklogBytesMax?: number;
-  /** Memory for partial requests and unsent responses, across all connections. */
-  readonly connectionBytesTotalMax?: number;
+  /** The heap size from which the memory limits of requests and tables are derived. Default: 4 GiB. */
+  readonly heapBytes?: number;
   /** Counted across all listeners. 0 means unlimited. */
   readonly connectionsPerAddressMax?: number;
   /** Unacknowledged record bytes per connection before backpressure applies. */
@@ -27,7 +27,7 @@ export interface KafkaOptions {
   readonly fetchSessionsMax?: number;
   /** Total memory for fetch sessions. */
   readonly fetchSessionBytesMax?: number;
-  /** The fraction of the fetch session limits that one address may use, from 0 to 1. */
+  /** The fraction of the fetch session limits that one owner may use, from 0 to 1. */
   readonly fetchSessionClientShare?: number;
   /** Maximum decompressed size of a batch. */
   readonly decompressedBytesMax?: number;
@@ -36,7 +36,7 @@ export interface KafkaOptions {
   /** How long a new group waits for more members. */
   readonly groupInitialRebalanceDelayMs?: number;
   readonly groupsMax?: number;
-  /** Groups that one client address may create. */
+  /** Groups that one owner may create. */
   readonly groupsPerClientMax?: number;
   /** Applies to the consumer protocol (KIP-848), where the server sets the timeout. */
   readonly groupConsumerSessionTimeoutMs?: number;
@@ -51,7 +51,7 @@ export interface KafkaOptions {
   /** Interval between checks for timed-out transactions. */
   readonly transactionAbortCheckMs?: number;
   readonly transactionalIdsMax?: number;
-  /** Transactional ids that one client address may create. */
+  /** Transactional ids that one owner may create. */
   readonly transactionalIdsPerClientMax?: number;
   /** Partitions plus groups per transaction. */
   readonly transactionPartitionsMax?: number;
@@ -65,7 +65,8 @@ export interface KafkaSettings {
   readonly requestBytesMax: number;
   readonly unansweredRequestsMax: number;
   readonly writeBacklogBytesMax: number;
-  readonly connectionBytesTotalMax: number;
+  /** Limit on the estimated memory of a decoded request. */
+  readonly decodedBytesMax: number;
   readonly connectionsPerAddressMax: number;
   readonly heldBytesMax: number;
   readonly idleTimeoutMs: number;
@@ -94,17 +95,21 @@ export function changeSettings(settings: KafkaSettings, newSettings: KafkaSettin
 
 const KIBIBYTE = 1024;
 const MEBIBYTE = 1024 * KIBIBYTE;
+/** A larger heap does not raise the limits further. */
+const HEAP_BYTES_MAX = 4096 * MEBIBYTE;
 const MINUTE_MS = 60_000;
 const DAY_MS = 24 * 60 * MINUTE_MS;
 
-export function kafkaSettings(options: KafkaOptions): KafkaSettings {
+/** @param isSecured owners are users, who may each use most of a limit, instead of addresses, which may use half */
+export function kafkaSettings(options: KafkaOptions, isSecured = false): KafkaSettings {
+  const ownerShare = (limit: number): number => (isSecured ? limit : Math.ceil(limit / 2));
+  const heapFraction = (divisor: number): number =>
+    Math.floor(Math.min(options.heapBytes ?? HEAP_BYTES_MAX, HEAP_BYTES_MAX) / divisor);
   return {
     requestBytesMax: options.requestBytesMax ?? 100 * MEBIBYTE,
     unansweredRequestsMax: options.unansweredRequestsMax ?? 256,
     writeBacklogBytesMax: options.writeBacklogBytesMax ?? 16 * MEBIBYTE,
-    // A request needs up to twice its size during reassembly, so the factor of 4 fits two maximum-size requests.
-    connectionBytesTotalMax:
-      options.connectionBytesTotalMax ?? Math.max(512 * MEBIBYTE, 4 * (options.requestBytesMax ?? 0)),
+    decodedBytesMax: heapFraction(128),
     connectionsPerAddressMax: options.connectionsPerAddressMax ?? 0,
     heldBytesMax: options.heldBytesMax ?? 64 * MEBIBYTE,
     idleTimeoutMs: options.idleTimeoutMs ?? 10 * MINUTE_MS,
@@ -112,8 +117,8 @@ export function kafkaSettings(options: KafkaOptions): KafkaSettings {
     fetchMaxWaitMs: options.fetchMaxWaitMs ?? 5 * MINUTE_MS,
     fetchSessions: {
       sessionsMax: options.fetchSessionsMax ?? 1_000,
-      bytesMax: options.fetchSessionBytesMax ?? 64 * MEBIBYTE,
-      clientShare: options.fetchSessionClientShare ?? 0.5,
+      bytesMax: options.fetchSessionBytesMax ?? Math.min(64 * MEBIBYTE, heapFraction(32)),
+      clientShare: options.fetchSessionClientShare ?? (isSecured ? 0.9 : 0.5),
       protectedMs: 2 * MINUTE_MS,
     },
     decompressedBytesMax: options.decompressedBytesMax ?? 64 * MEBIBYTE,
@@ -123,19 +128,19 @@ export function kafkaSettings(options: KafkaOptions): KafkaSettings {
       initialRebalanceDelayMs: options.groupInitialRebalanceDelayMs ?? 3_000,
       membersMax: options.groupMembersMax ?? 1_000,
       groupsMax: options.groupsMax ?? 10_000,
-      groupsPerClientMax: options.groupsPerClientMax ?? Math.ceil((options.groupsMax ?? 10_000) / 2),
+      groupsPerClientMax: options.groupsPerClientMax ?? ownerShare(options.groupsMax ?? 10_000),
       consumer: {
         sessionTimeoutMs: options.groupConsumerSessionTimeoutMs ?? 45_000,
         heartbeatIntervalMs: options.groupConsumerHeartbeatIntervalMs ?? 5_000,
         membersMax: options.groupMembersMax ?? 1_000,
       },
       memberBytesMax: 256 * KIBIBYTE,
+      offsetBytesMax: heapFraction(8),
       assignmentBytesMax: 4 * MEBIBYTE,
-      heldBytesMax: 256 * MEBIBYTE,
+      heldBytesMax: heapFraction(16),
     },
     offsets: {
       metadataBytesMax: options.offsetMetadataBytesMax ?? 4_096,
-      heldBytesMax: 512 * MEBIBYTE,
       retentionMs: options.offsetsRetentionMs ?? 7 * DAY_MS,
       retentionCheckMs: 10 * MINUTE_MS,
     },
@@ -150,9 +155,9 @@ export function kafkaSettings(options: KafkaOptions): KafkaSettings {
       expirationCheckMs: 60 * MINUTE_MS,
       idsMax: options.transactionalIdsMax ?? 100_000,
       idsPerClientMax:
-        options.transactionalIdsPerClientMax ?? Math.ceil((options.transactionalIdsMax ?? 100_000) / 2),
+        options.transactionalIdsPerClientMax ?? ownerShare(options.transactionalIdsMax ?? 100_000),
       partitionsMax: options.transactionPartitionsMax ?? 10_000,
-      heldBytesMax: 256 * MEBIBYTE,
+      heldBytesMax: heapFraction(16),
       concurrentWaitMs: options.transactionWaitMs ?? 500,
     },
   };

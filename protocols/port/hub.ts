@@ -1,6 +1,7 @@
 // The services that the hub provides to a front end.
 
 import type { Random as BaseRandom, Clock, Logger } from '../../storage/base/environment.ts';
+import type { MemoryBudget } from '../../storage/base/memory-budget.ts';
 import type { Authenticator, UserAdmin } from './authentication.ts';
 import type { Cluster } from './cluster.ts';
 import type { Histogram } from './metrics.ts';
@@ -54,6 +55,8 @@ export interface Hub extends Security {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Logger;
+  /** The memory for requests and responses, which the Kafka front end and the admin API share. */
+  readonly memory: MemoryBudget;
 
   cursor(): RecordCursor;
 

@@ -12,6 +12,8 @@ export interface GroupAdmin {
   commitOffsets(
     groupId: string,
     offsets: readonly (GroupTopicPartition & { readonly offset: number })[],
+    /** The user or address that a new group counts towards. */
+    owner?: string,
   ): Promise<undefined | GroupError>;
 }
 

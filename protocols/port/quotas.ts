@@ -44,6 +44,8 @@ export interface QuotaMeter {
 export interface Quotas {
   /** False while no quota exists. Hot paths then skip metering. */
   readonly active: boolean;
+  /** Whether a quota exists and `consumer_byte_rate` also covers MQTT deliveries and HTTP reads. */
+  readonly metersAllReads: boolean;
   meter(principal: Principal, clientId: string): QuotaMeter;
   /** Infinity if the user has no such cap. */
   cap(principal: Principal, key: CapKey): number;

@@ -55,6 +55,8 @@ export interface CreateTopicRequest {
   /** Kafka topic configs. Unknown names and invalid values are rejected. */
   readonly config: Readonly<Record<string, string>>;
   readonly validateOnly?: boolean;
+  /** The user whose share of the hub's limits the topic counts towards. */
+  readonly creator?: string | undefined;
 }
 
 /** `append` and `subtract` apply to list configs. `delete` ignores `value`. */
@@ -79,8 +81,9 @@ export interface Topics {
   /**
    * Returns a writable (not internal) topic, auto-creating it if allowed. Concurrent calls share one creation.
    * @param actor is audited as the creator
+   * @param creator as in {@link CreateTopicRequest}
    */
-  ensure(name: string, actor?: Principal): Promise<TopicView | TopicError>;
+  ensure(name: string, actor?: Principal, creator?: string): Promise<TopicView | TopicError>;
   /**
    * Returns how the existing topics prevent the auto-creation of this one: a topic or partition limit, or a colliding
    * name. Undefined if they do not, if the topic exists, or if auto-creation is off.
@@ -106,6 +109,7 @@ export interface Topics {
     total: number,
     options?: {
       readonly validateOnly?: boolean;
+      readonly creator?: string | undefined;
       /** The replicas of each new partition. */
       readonly assignments?: readonly (readonly number[])[] | undefined;
     },

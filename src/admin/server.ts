@@ -19,12 +19,15 @@ import { auditRoute } from './http/audit.ts';
 import { decodeBody } from './http/body-text.ts';
 import { type HttpCounters, measureRequests } from './http/counters.ts';
 import { AdminError, errorBody, parserError, toAdminError } from './http/errors.ts';
+import { enforceFairUse } from './http/fair-use.ts';
 import { clientAddress } from './http/forwarded-for.ts';
 import { isHostAllowed } from './http/host-allowlist.ts';
 import { compileWithZod, type HttpServer } from './http/http-server.ts';
+import { JSON_VALUE_BYTES, requireJsonWithinLimits } from './http/json-limits.ts';
 import { closeQueuedResponses } from './http/pipelining.ts';
 import type { ProcessControls } from './http/process-controls.ts';
 import type { RequestLimits } from './http/request-limits.ts';
+import { memoryOf } from './http/request-memory.ts';
 import { RouteMethods } from './http/route-methods.ts';
 import type { AdminTarget } from './http/target.ts';
 import { consumerRoutes } from './monitoring/consumer-routes.ts';
@@ -115,6 +118,7 @@ export async function buildHttpServer(options: HttpServerOptions): Promise<HttpS
   });
   const routeMethods = new RouteMethods();
   guardEveryRequest(server, options, auth, routeMethods);
+  enforceFairUse(server, options.target.hub);
   closeQueuedResponses(server.server);
   addBodyParsers(server);
   measureRequests(server, options.counters);
@@ -154,7 +158,7 @@ function addRoutes(server: HttpServer, options: HttpServerOptions, auth: HttpAut
   topicOffsetRoutes(server, target);
   topicPartitionRoutes(server, target);
   recordRoutes(server, target, limits, auth);
-  produceRoutes(server, target, limits);
+  produceRoutes(server, target);
   recordRoute(server, target, limits);
   recordFormsRoute(server, target, limits);
   tailRoute(server, target, limits, auth);
@@ -257,6 +261,8 @@ function addBodyParsers(server: HttpServer): void {
     let text: string;
     try {
       text = decodeBody(body);
+      const values = requireJsonWithinLimits(text, 'body');
+      memoryOf(request).hold('body', 2 * body.length + values * JSON_VALUE_BYTES);
     } catch (error) {
       return done(error as AdminError);
     }

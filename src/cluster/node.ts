@@ -244,7 +244,10 @@ class ClusterNode {
     this.#closeSteps.push(() => this.replicas.close());
     const mirror = new TopicMirror(context, store, this.replicas, live);
     this.#closeSteps.push(() => mirror.close());
-    const topics = createTopics(new Catalog(context, mirror, live), declared, live, this.#parts);
+    const topics = createTopics(new Catalog(context, mirror, live), declared, live, {
+      ...this.#parts,
+      memory: this.config.memory,
+    });
     const dataPlane = new ClusterDataPlane(context, this.#network, topics, forwardingIds);
     this.#dataPlane = dataPlane;
     this.#closeSteps.push(() => dataPlane.close());
@@ -261,6 +264,7 @@ class ClusterNode {
     });
     const reopener = { reopen: this.replicas.reopen.bind(this.replicas), close: () => {} };
     this.hub = new LocalHub({
+      memory: this.config.memory,
       reopener,
       topics,
       declared,

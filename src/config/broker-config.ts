@@ -23,6 +23,8 @@ export interface BrokerConfig {
   /** Created or updated at startup and on reload; never deleted. */
   readonly declaredTopics: readonly DeclaredTopic[];
   readonly quotas?: readonly Quota[];
+  /** The protocols that `consumer_byte_rate` covers. Defaults to `kafka`. */
+  readonly consumerQuotaScope?: 'kafka' | 'all';
   readonly kafka: KafkaConfig;
   readonly mqtt: MqttConfig;
   readonly access?: readonly AccessRule[];
@@ -99,6 +101,8 @@ export interface DeclaredOrigin {
 }
 
 export interface KafkaConfig {
+  /** The heap size from which the memory limits of requests and tables are derived. */
+  readonly heapBytes?: number;
   readonly requestBytesMax: number;
   /** Counted across all listeners; 0 = unlimited. */
   readonly connectionsPerAddressMax: number;

@@ -1,9 +1,11 @@
 // Lists every effective configuration value with its key and source.
+import { kafkaDefaults } from './kafka-schema.ts';
+import { availableMemory } from './memory.ts';
 import { mqttSchema, retainedSizeMax } from './mqtt-schema.ts';
 import { configSchema } from './schema.ts';
 import { type Path, type SchemaNode, schemaTree } from './schema-tree.ts';
 import { dottedKey, type RawConfig, type Source, sourceOf, valueAt } from './sources.ts';
-import { formatSize } from './units.ts';
+import { formatSize, parseSize } from './units.ts';
 
 export interface EffectiveValue {
   /** Identifies array elements by index. */
@@ -24,6 +26,13 @@ export function effectiveValues(tree: RawConfig): EffectiveValue[] {
 
 /** A default that depends on another key, and so is not in the schema tree. */
 function derivedDefault({ values }: RawConfig, path: Path): unknown {
+  const [section, key] = path;
+  if (section === 'kafka' && (key === 'request_size_max' || key === 'decompressed_size_max')) {
+    const limit = valueAt(values, ['server', 'memory_limit']);
+    return formatSize(
+      kafkaDefaults(availableMemory(typeof limit === 'string' ? parseSize(limit) : undefined))[key],
+    );
+  }
   if (path.join('.') !== 'mqtt.retained_size_max') return undefined;
   const packetSize = valueAt(values, ['mqtt', 'max_packet_size']);
   return formatSize(retainedSizeMax(mqttSchema.parse({ max_packet_size: packetSize })));

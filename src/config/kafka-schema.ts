@@ -1,11 +1,20 @@
 // The schema of the `[kafka]` section.
 import * as z from 'zod';
+import type { AvailableMemory } from './memory.ts';
 import { DAY_MS, duration, GIB, MIB, size } from './value-kinds.ts';
+
+/** The defaults that depend on the memory, in whole MiB. */
+export function kafkaDefaults({ totalBytes }: AvailableMemory) {
+  const fraction = (divisor: number, mebibytesMax: number): number =>
+    Math.min(mebibytesMax, Math.max(8, Math.floor(totalBytes / divisor / MIB))) * MIB;
+  return { request_size_max: fraction(32, 100), decompressed_size_max: fraction(64, 64) };
+}
 
 export const kafkaSchema = z
   .strictObject({
-    request_size_max: size(1024, GIB).prefault('100MiB').meta({
-      description: 'Maximum request size. A larger request closes the connection without being read.',
+    request_size_max: size(1024, GIB).optional().meta({
+      description:
+        'Maximum request size. A larger request closes the connection without being read. Unset: 1/32 of the memory, from 8 to 100 MiB.',
     }),
     connections_per_address_max: z.int().min(0).max(1_000_000).prefault(0).meta({
       description: 'Maximum concurrent connections per client address. 0: unlimited.',
@@ -17,13 +26,13 @@ export const kafkaSchema = z
       description: 'Upper limit on the record bytes in a Fetch response. Larger batches are split.',
     }),
     decompressed_size_max: size(MIB, 256 * MIB)
-      .prefault('64MiB')
+      .optional()
       .meta({
         description:
-          'Largest size of a compressed batch after decompression. A larger batch is rejected with MESSAGE_TOO_LARGE.',
+          'Largest size of a compressed batch after decompression. A larger batch is rejected with MESSAGE_TOO_LARGE. Unset: 1/64 of the memory, from 8 to 64 MiB.',
       }),
     fetch_sessions_max: z.int().min(0).max(1_000_000).prefault(1_000).meta({
-      description: 'Maximum incremental fetch sessions. One client address may use half of them.',
+      description: 'Maximum incremental fetch sessions.',
     }),
     idle_timeout: duration(0, 365 * DAY_MS)
       .prefault('10m')
@@ -32,7 +41,7 @@ export const kafkaSchema = z
           'Closes a connection that has had no traffic and no pending request for this long. "0s": never.',
       }),
     groups_max: z.int().min(1).max(1_000_000).prefault(10_000).meta({
-      description: 'Maximum consumer groups. One client address may create half of them.',
+      description: 'Maximum consumer groups.',
     }),
     group_members_max: z.int().min(1).max(100_000).prefault(1_000).meta({
       description: 'Maximum members per group.',
@@ -66,7 +75,7 @@ export const kafkaSchema = z
         description: 'Maximum transaction timeout that a producer may request.',
       }),
     transactional_ids_max: z.int().min(1).max(10_000_000).prefault(100_000).meta({
-      description: 'Maximum transactional IDs. One client address may create half of them.',
+      description: 'Maximum transactional IDs.',
     }),
     transactional_id_expiration: duration(60_000, 3650 * DAY_MS)
       .prefault('7d')

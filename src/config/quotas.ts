@@ -35,7 +35,10 @@ export const quotaSchema = z.strictObject({
   producer_byte_rate: byteRate
     .optional()
     .meta({ description: 'Bytes written per second over Kafka, MQTT and HTTP together.' }),
-  consumer_byte_rate: byteRate.optional().meta({ description: 'Bytes fetched per second over Kafka.' }),
+  consumer_byte_rate: byteRate.optional().meta({
+    description:
+      'Bytes fetched per second over Kafka; see `security.consumer_quota_scope` for MQTT and HTTP.',
+  }),
   producer_message_rate: z
     .int()
     .min(1)

@@ -5,6 +5,7 @@ import { resolveAccess } from './access.ts';
 import { resolveBridge } from './bridges.ts';
 import type { BrokerConfig, DeclaredOrigin, DeclaredTopic, ListenerConfig } from './broker-config.ts';
 import { resolveCluster } from './cluster.ts';
+import { kafkaDefaults } from './kafka-schema.ts';
 import { resolveListenerSecurity } from './listener-security.ts';
 import { resolveMapping } from './mappings.ts';
 import { availableMemory } from './memory.ts';
@@ -78,14 +79,16 @@ export function resolveBroker(
       ...(locate === undefined ? {} : { origin: locateTopicSettings(topic, index, locate) }),
     })),
     quotas: config.quota.map(resolveQuota),
+    consumerQuotaScope: config.security.consumer_quota_scope,
     publicMetrics: config.metrics.public,
     detailedTopics: config.metrics.detailed_topics,
     kafka: {
-      requestBytesMax: kafka.request_size_max,
+      heapBytes: memory.heapBytes,
+      requestBytesMax: kafka.request_size_max ?? kafkaDefaults(memory).request_size_max,
       connectionsPerAddressMax: kafka.connections_per_address_max,
       fetchMaxWaitMs: kafka.fetch_max_wait,
       fetchBytesMax: kafka.fetch_size_max,
-      decompressedBytesMax: kafka.decompressed_size_max,
+      decompressedBytesMax: kafka.decompressed_size_max ?? kafkaDefaults(memory).decompressed_size_max,
       fetchSessionsMax: kafka.fetch_sessions_max,
       idleTimeoutMs: kafka.idle_timeout,
       groupsMax: kafka.groups_max,

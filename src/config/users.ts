@@ -129,6 +129,10 @@ export const securitySchema = z
       description:
         'Longest delay after repeated wrong passwords for one user name from one address. "0s": failed logins are not slowed at all.',
     }),
+    consumer_quota_scope: z.enum(['kafka', 'all']).prefault('kafka').meta({
+      description:
+        'The reads that `consumer_byte_rate` limits: Kafka fetches, or also MQTT deliveries and HTTP reads.',
+    }),
     jwt: jwtSchema.optional(),
   })
   .prefault({});

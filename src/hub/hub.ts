@@ -19,14 +19,21 @@ import type {
   StateTableOptions,
   TailerHandle,
 } from '../../protocols/port/index.ts';
+import { createMemoryBudget, type MemoryBudget } from '../../storage/base/memory-budget.ts';
 import { delay } from '../../storage/base/timeout.ts';
 import { BatchCursor, Histogram, type LogStore, type MetaStore } from '../../storage/index.ts';
 import type { DeclaredTopic, TopicDefaults } from '../config/broker-config.ts';
+import type { AvailableMemory } from '../config/memory.ts';
 import { PartlyAppliedError } from '../config/partly-applied.ts';
 import { SECURITY_DISABLED } from '../security/disabled.ts';
 import { SingleNodeCluster } from './cluster.ts';
 import { BlockIdAllocator } from './id-allocator.ts';
-import { DEFAULT_REPLICATION_FACTOR, PRODUCER_ID_BLOCK } from './limits.ts';
+import {
+  DEFAULT_REPLICATION_FACTOR,
+  HEAP_BYTES_PER_PARTITION,
+  PARTITIONS_MAX,
+  PRODUCER_ID_BLOCK,
+} from './limits.ts';
 import { MirroredStateTable } from './mirrored-state.ts';
 import { partitionOfKey } from './murmur2.ts';
 import { HubPartition } from './partition.ts';
@@ -50,6 +57,7 @@ export interface HubOptions {
   readonly metaStore: MetaStore;
   /** Disabled by default. */
   readonly security?: Security;
+  readonly memory?: AvailableMemory | undefined;
   readonly nodeId: number;
   readonly rack: string | undefined;
   readonly topics: TopicDefaults;
@@ -109,16 +117,30 @@ export async function openHub(options: HubOptions): Promise<LocalHub> {
     producerIds: new BlockIdAllocator(metaStore, 'producer-id', PRODUCER_ID_BLOCK),
     advertised: (listener) => live.advertised.get(listener),
   });
-  return new LocalHub({ topics, declared, cluster, live, store, reopener, security, clock, random, log });
+  return new LocalHub({
+    topics,
+    declared,
+    cluster,
+    live,
+    store,
+    reopener,
+    security,
+    clock,
+    random,
+    log,
+    memory: options.memory,
+  });
 }
 
 export function createTopics(
   backend: TopicBackend,
   declared: DeclaredTopics,
   live: LiveSettings,
-  { store, clock, random, log }: Pick<HubOptions, 'store' | 'clock' | 'random' | 'log'>,
+  { store, clock, random, log, memory }: Pick<HubOptions, 'store' | 'clock' | 'random' | 'log' | 'memory'>,
 ): HubTopics {
+  const heapBytes = memory?.heapBytes ?? Number.POSITIVE_INFINITY;
   return new HubTopics({
+    totalPartitionsMax: Math.min(PARTITIONS_MAX, Math.floor(heapBytes / HEAP_BYTES_PER_PARTITION)),
     backend,
     declared,
     random,
@@ -155,6 +177,7 @@ export class LocalHub implements Hub {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Logger;
+  readonly memory: MemoryBudget;
   readonly #declaredTopics: DeclaredTopics;
   readonly #liveSettings: LiveSettings;
   readonly #store: LogStore;
@@ -170,6 +193,7 @@ export class LocalHub implements Hub {
     readonly store: LogStore;
     readonly reopener: Reopener;
     readonly security: Security;
+    readonly memory?: AvailableMemory | undefined;
     readonly clock: Clock;
     readonly random: Random;
     readonly log: Logger;
@@ -189,6 +213,7 @@ export class LocalHub implements Hub {
     this.clock = options.clock;
     this.random = options.random;
     this.log = options.log;
+    this.memory = createMemoryBudget(options.clock, options.memory?.totalBytes);
   }
 
   histogram(): Histogram {

@@ -3,6 +3,8 @@ export const BATCH_BYTES_MAX = 256 * 1024 * 1024;
 
 /** Maximum partitions across all topics. Each costs a handle, metadata and a directory. */
 export const PARTITIONS_MAX = 200_000;
+/** A smaller heap allows one partition for this many bytes. An idle partition takes about a quarter of that. */
+export const HEAP_BYTES_PER_PARTITION = 16 * 1024;
 
 /** Partitions opened concurrently: enough to keep the disk busy while bounding memory. */
 export const PARTITION_OPEN_CONCURRENCY = 32;

@@ -54,6 +54,7 @@ export async function openSingleNode(
     metaStore,
     nodeId,
     rack,
+    memory: config.memory,
     ...hubSettingsOf(config),
     ...environment,
   });

@@ -108,6 +108,10 @@ export const METRICS = {
 
   buffer_bytes: gauge('Buffer memory for records, requests and responses, by use', 'use'),
   buffer_bytes_max: gauge('Buffer memory limit, by use', 'use'),
+  memory_budget_actions_total: counter(
+    'Requests delayed, and connections paused or closed, by the memory budget',
+    'action',
+  ),
   event_loop_delay_seconds: histogram('Event loop delay'),
 
   access_denied_total: counter('Requests refused by access control, by resource kind', 'kind'),

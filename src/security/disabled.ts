@@ -55,6 +55,7 @@ export const SECURITY_DISABLED: Security = {
   // Quotas do not need `auth`, so openSecurity always replaces these.
   quotas: {
     active: false,
+    metersAllReads: false,
     meter: () => UNLIMITED,
     cap: () => Number.POSITIVE_INFINITY,
     connections: new FairShare(Number.POSITIVE_INFINITY),

@@ -8,11 +8,12 @@ import { ProduceRequest } from '../../protocols/kafka/messages/produce.ts';
 import { newCounters } from '../../protocols/kafka/metrics.ts';
 import { ApiIndex } from '../../protocols/kafka/network/api-index.ts';
 import { Connection } from '../../protocols/kafka/network/connection.ts';
-import { ConnectionMemory } from '../../protocols/kafka/network/connection-memory.ts';
 import { writeRequestFrame } from '../../protocols/kafka/wire/headers.ts';
 import { WireWriter } from '../../protocols/kafka/wire/writer.ts';
+import { TurnScheduler } from '../../protocols/net/turn-scheduler.ts';
 import type { Appended, BatchOptions, Published, RecordWriter } from '../../protocols/port/index.ts';
 import { SECURITY_DISABLED } from '../../src/security/disabled.ts';
+import { createMemoryBudget } from '../../storage/base/memory-budget.ts';
 import { Chunk } from '../../storage/cache/tail-cache.ts';
 import { BatchWriter } from '../../storage/write/batch-writer.ts';
 import { clock } from './bench-store.ts';
@@ -92,17 +93,17 @@ const topics = new Map([['bench', { name: 'bench', internal: false, partitions: 
 const log = { debug: () => {}, info: () => {}, warn: console.warn, error: console.error };
 const settings = {
   ...{ requestBytesMax: 100 * MEBIBYTE, unansweredRequestsMax: 1000, heldBytesMax: 64 * MEBIBYTE },
-  ...{ writeBacklogBytesMax: MEBIBYTE, decompressedBytesMax: 64 * MEBIBYTE },
+  ...{ writeBacklogBytesMax: MEBIBYTE, decompressedBytesMax: 64 * MEBIBYTE, decodedBytesMax: 64 * MEBIBYTE },
 };
 const kafka = {
-  hub: { clock, log, topics, ...SECURITY_DISABLED },
+  hub: { clock, log, topics, memory: createMemoryBudget(clock), ...SECURITY_DISABLED },
   ...{ settings, apis: [produce], counters: newCounters() },
   timings: { of: () => ({ observe() {} }) },
 } as unknown as KafkaContext; // only the members that a non-transactional Produce uses
 
 const sockets = Array.from({ length: CONNECTIONS }, () => new MemorySocket());
 const apis = new ApiIndex([produce]);
-const memory = new ConnectionMemory(() => 64 * MEBIBYTE);
+const turns = new TurnScheduler(clock);
 const writer = new WireWriter();
 const peer = { remoteAddress: '127.0.0.1', exceededLimit: undefined };
 for (const fake of sockets) {
@@ -115,7 +116,7 @@ for (const fake of sockets) {
     kafka,
     apis,
     writer,
-    memory,
+    turns,
     onClosed: () => {},
   });
 }

@@ -7,6 +7,7 @@ import { takeUnexpectedExits, temporaryDirectory } from '../helpers/hub-process.
 import { printComparison } from './compare.ts';
 import { Generators } from './generators.ts';
 import { runGuard } from './guard/guard.ts';
+import { measureLimits } from './limits.ts';
 import { describeMachine } from './machine.ts';
 import { type Broker, Peers, startHub } from './peers.ts';
 import { type Bench, isProbe, type Scenario } from './probe.ts';
@@ -15,7 +16,7 @@ import { measureScenario } from './rounds.ts';
 import { runScale } from './scale/run.ts';
 import { isSuite, SUITES, type SuiteName } from './suites.ts';
 
-const USAGE = `usage: npm run bench [-- ${Object.keys(SUITES).join('|')}|guard|scale …] [options]
+const USAGE = `usage: npm run bench [-- ${Object.keys(SUITES).join('|')}|guard|limits|scale …] [options]
   --peers NAME,…   kafka, mosquitto, aedes or none (default: all available)
   --only TEXT      run only rows whose name contains TEXT
   --rounds N       measured rounds (default: 5)
@@ -52,6 +53,7 @@ await main();
 
 async function main(): Promise<void> {
   if (positionals[0] === 'guard') return guard();
+  if (positionals[0] === 'limits') return measureLimits({ only: options.only, json: options.json, scale });
   if (positionals[0] === 'scale') {
     const { only, json, write } = options;
     return runScale({ only, json, rounds, pointMax: Number(options.to), savesResults: write });

@@ -156,6 +156,8 @@ export class TransactionWorld {
       version,
       clientId: 'test',
       authentication: { mechanisms: [], handshake: () => 0, step: async () => undefined },
+      owner: 'test',
+      resources: { hold() {}, room: () => Infinity, yieldIfDue: () => undefined },
       throttle: new Throttle(kafka.hub, () => {}),
       localEndpoint: { host: 'localhost', port: 1 },
       principal: { name: 'ANONYMOUS', listener: 'kafka', remoteAddress: '127.0.0.1' },

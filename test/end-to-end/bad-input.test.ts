@@ -78,14 +78,15 @@ describe('the Kafka port', () => {
       const metrics = await (await fetch(`${hub.adminUrl}/metrics`)).text();
       return Number(/^polylog_buffer_bytes\{use="kafka_connections"\} (\d+)$/m.exec(metrics)?.[1]);
     };
-    // The broker counts only connections that hold more than 256 KiB.
     const halfBytes = 512 * 1024;
-    expect(await heldBytes()).toBe(0);
+    // The request for the metrics counts too.
+    const idleBytesMax = 64 * 1024;
+    expect(await heldBytes()).toBeLessThan(idleBytesMax);
     const socket = connect(hub.kafkaPort, '127.0.0.1');
     socket.write(framed(Buffer.alloc(2 * halfBytes)).subarray(0, 4 + halfBytes));
     await expect.poll(heldBytes, { timeout: 5_000 }).toBeGreaterThanOrEqual(halfBytes);
     socket.destroy();
-    await expect.poll(heldBytes, { timeout: 5_000 }).toBe(0);
+    await expect.poll(heldBytes, { timeout: 5_000 }).toBeLessThan(idleBytesMax);
   });
 
   it('returns CORRUPT_MESSAGE for a bad checksum and keeps the connection open', async () => {

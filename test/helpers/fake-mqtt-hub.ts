@@ -1,5 +1,6 @@
 // An in-memory hub for MQTT front-end tests. Records use the real storage encoding; the test controls flushes, time and
 // rejections.
+
 import type {
   Access,
   AppendRejected,
@@ -25,6 +26,7 @@ import type {
 import { partitionOfKey } from '../../src/hub/murmur2.ts';
 import { SECURITY_DISABLED } from '../../src/security/disabled.ts';
 import { Histogram } from '../../storage/base/histogram.ts';
+import { createMemoryBudget } from '../../storage/base/memory-budget.ts';
 import { Chunk } from '../../storage/cache/tail-cache.ts';
 import { BatchCursor } from '../../storage/format/batch-cursor.ts';
 import { BatchWriter } from '../../storage/write/batch-writer.ts';
@@ -234,6 +236,7 @@ export class FakePartition implements Partition {
 export class FakeHub implements Hub {
   readonly clock = new FakeClock();
   readonly log = new TestLog();
+  readonly memory = createMemoryBudget(this.clock);
   readonly topics: FakeTopics;
   readonly access: Access;
   readonly authenticator = SECURITY_DISABLED.authenticator;

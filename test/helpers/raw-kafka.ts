@@ -56,6 +56,11 @@ export class RawKafka {
     this.#socket.write(bytes);
   }
 
+  /** Stops reading responses. */
+  pause(): void {
+    this.#socket.pause();
+  }
+
   /** Returns the response after its correlation ID. Rejects if the connection closes first. */
   request(apiKey: number, version: number, body: Buffer): Promise<Buffer> {
     this.#correlationId += 1;

@@ -46,6 +46,9 @@ export interface FetchReadContext {
   readonly rangeCache: EncodedRangeCache;
 }
 
+/** The default `max.message.bytes`. A batch is read whole, however little the request asks for. */
+const TYPICAL_BATCH_BYTES_MAX = 1024 * 1024;
+
 /** Limit on cached ranges per partition, since each is a separate chunk of the socket write. */
 const CACHED_RANGES_MAX = 32;
 
@@ -62,6 +65,16 @@ export async function readItems(fetch: FetchReadContext): Promise<number> {
       bytes += await readItem(fetch, item, fetch.bytesMax - bytes, bytes > 0);
   }
   return bytes;
+}
+
+/** The memory that {@link readItems} is expected to take; 0 if no item has records. An oversized batch can exceed it. */
+export function readableBytesMax({ items, upTo, bytesMax }: FetchReadContext): number {
+  let bytes = 0;
+  for (const item of items) {
+    if (item.errorCode === ERROR_CODES.NONE && !isAtEnd(item, upTo))
+      bytes += Math.max(1, item.request.partitionMaxBytes);
+  }
+  return bytes === 0 ? 0 : Math.max(TYPICAL_BATCH_BYTES_MAX, Math.min(bytes, bytesMax));
 }
 
 /** @param hasBytes the response already has records, so the limits are strict (KIP-74) */

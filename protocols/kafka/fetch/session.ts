@@ -55,7 +55,7 @@ export class FetchSession {
   readonly id: number;
   readonly usesTopicIds: boolean;
   /** The address of the client that opened it. */
-  readonly clientAddress: string;
+  readonly owner: string;
   /** Only this user can resume or close the session. */
   readonly user: string;
   readonly createdMs: number;
@@ -75,11 +75,11 @@ export class FetchSession {
   #listener: SessionListener | undefined;
   #isClosed = false;
 
-  constructor(id: number, usesTopicIds: boolean, owner: Principal, upTo: Visibility, nowMs: number) {
+  constructor(id: number, usesTopicIds: boolean, client: SessionClient, upTo: Visibility, nowMs: number) {
     this.id = id;
     this.usesTopicIds = usesTopicIds;
-    this.clientAddress = owner.remoteAddress;
-    this.user = owner.name;
+    this.owner = client.owner;
+    this.user = client.principal.name;
     this.#upTo = upTo;
     this.createdMs = nowMs;
     this.lastUsedMs = nowMs;
@@ -253,4 +253,10 @@ function stopWatching(cached: CachedPartition): void {
 
 function topicBytes({ topic }: FetchedTopic): number {
   return TOPIC_BYTES + 2 * topic.length;
+}
+
+export interface SessionClient {
+  readonly principal: Principal;
+  /** The name under which the session counts towards the limits. */
+  readonly owner: string;
 }

@@ -2,19 +2,19 @@
 // session id 0 and continues with full requests.
 //
 // The cache is bounded by session count, as in Kafka, and by total bytes. A new session evicts a stale one, or else the
-// smallest established session that is smaller than itself. An address that has used its share of either limit can
+// smallest established session that is smaller than itself. An owner that has used its share of either limit can
 // evict only its own sessions.
 
-import type { Clock, Principal, Random, Visibility } from '../../port/index.ts';
+import type { Clock, Random, Visibility } from '../../port/index.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import type { FetchRequest } from '../messages/fetch.ts';
-import { type FetchedPartition, FetchSession } from './session.ts';
+import { type FetchedPartition, FetchSession, type SessionClient } from './session.ts';
 
 export interface FetchSessionLimits {
   /** Kafka's `max.incremental.fetch.session.cache.slots`. */
   readonly sessionsMax: number;
   readonly bytesMax: number;
-  /** The fraction of each limit that one client address may use, from 0 to 1. */
+  /** The fraction of each limit that one owner may use, from 0 to 1. */
   readonly clientShare: number;
   /** A session unused for this long can always be evicted. A session younger than this never is. */
   readonly protectedMs: number;
@@ -55,7 +55,7 @@ export class FetchSessions {
   /** The least recently used first. */
   readonly #sessions = new Map<number, FetchSession>();
   readonly #usage: Usage = { sessions: 0, byteLength: 0 };
-  readonly #usageByAddress = new Map<string, Usage>();
+  readonly #usageByOwner = new Map<string, Usage>();
   #evictedCount = 0;
 
   constructor(limits: FetchSessionLimits, clock: Clock, random: Random) {
@@ -65,7 +65,7 @@ export class FetchSessions {
   }
 
   /** Computed on each use, because the limits can be reloaded. */
-  get #addressLimits(): Capacity {
+  get #ownerLimits(): Capacity {
     const { sessionsMax, bytesMax, clientShare } = this.#limits;
     return {
       sessionsMax: Math.ceil(sessionsMax * clientShare),
@@ -111,9 +111,9 @@ export class FetchSessions {
         opensSession: false,
       };
     }
-    const addressUsage = this.#usageByAddress.get(session.clientAddress) ?? NO_USAGE;
+    const ownerUsage = this.#usageByOwner.get(session.owner) ?? NO_USAGE;
     if (
-      addressUsage.byteLength > this.#addressLimits.bytesMax ||
+      ownerUsage.byteLength > this.#ownerLimits.bytesMax ||
       this.#usage.byteLength > this.#limits.bytesMax
     ) {
       // The session has outgrown the limit. The client falls back to a full request.
@@ -131,21 +131,21 @@ export class FetchSessions {
   open(
     partitions: readonly FetchedPartition[],
     usesTopicIds: boolean,
-    owner: Principal,
+    client: SessionClient,
     upTo: Visibility,
   ): FetchSession | undefined {
     if (partitions.length === 0) return undefined;
     const nowMs = this.#clock.monotonic();
-    const session = new FetchSession(this.#newId(), usesTopicIds, owner, upTo, nowMs);
+    const session = new FetchSession(this.#newId(), usesTopicIds, client, upTo, nowMs);
     for (const partition of partitions) session.upsert(partition);
     for (;;) {
-      const isAddressFull = !hasCapacity(
-        this.#usageByAddress.get(session.clientAddress) ?? NO_USAGE,
+      const isOwnerFull = !hasCapacity(
+        this.#usageByOwner.get(session.owner) ?? NO_USAGE,
         session,
-        this.#addressLimits,
+        this.#ownerLimits,
       );
-      if (!isAddressFull && hasCapacity(this.#usage, session, this.#limits)) break;
-      const evicted = this.#findEvictableSession(session, nowMs, isAddressFull);
+      if (!isOwnerFull && hasCapacity(this.#usage, session, this.#limits)) break;
+      const evicted = this.#findEvictableSession(session, nowMs, isOwnerFull);
       if (evicted === undefined) return undefined;
       this.#close(evicted);
       this.#evictedCount++;
@@ -172,12 +172,12 @@ export class FetchSessions {
   #findEvictableSession(
     newSession: FetchSession,
     nowMs: number,
-    sameAddressOnly: boolean,
+    sameOwnerOnly: boolean,
   ): FetchSession | undefined {
-    if (newSession.byteLength > this.#addressLimits.bytesMax) return undefined;
+    if (newSession.byteLength > this.#ownerLimits.bytesMax) return undefined;
     let smallest: FetchSession | undefined;
     for (const session of this.#sessions.values()) {
-      if (sameAddressOnly && session.clientAddress !== newSession.clientAddress) continue;
+      if (sameOwnerOnly && session.owner !== newSession.owner) continue;
       if (nowMs - session.lastUsedMs > this.#limits.protectedMs) return session;
       if (nowMs - session.createdMs <= this.#limits.protectedMs || session.size >= newSession.size) continue;
       if (smallest === undefined || session.size < smallest.size) smallest = session;
@@ -191,14 +191,14 @@ export class FetchSessions {
     this.#addUsage(session, -1, -session.byteLength);
   }
 
-  #addUsage({ clientAddress }: FetchSession, sessions: number, bytes: number): void {
-    const addressUsage = this.#usageByAddress.get(clientAddress) ?? { sessions: 0, byteLength: 0 };
-    for (const usage of [this.#usage, addressUsage]) {
+  #addUsage({ owner }: FetchSession, sessions: number, bytes: number): void {
+    const ownerUsage = this.#usageByOwner.get(owner) ?? { sessions: 0, byteLength: 0 };
+    for (const usage of [this.#usage, ownerUsage]) {
       usage.sessions += sessions;
       usage.byteLength += bytes;
     }
-    if (addressUsage.sessions > 0) this.#usageByAddress.set(clientAddress, addressUsage);
-    else this.#usageByAddress.delete(clientAddress);
+    if (ownerUsage.sessions > 0) this.#usageByOwner.set(owner, ownerUsage);
+    else this.#usageByOwner.delete(owner);
   }
 
   #newId(): number {

@@ -1,6 +1,7 @@
 // Runs the KIP-848 state machine in consumer/. Owns its timers, record queue, topic metadata and regex resolution, and
 // migrates groups between protocols. Responses are sent once the resulting records are durable.
 
+import { resourceOwner } from '../../owners.ts';
 import type { Hub, Principal, StateRecord, Timer } from '../../port/index.ts';
 import { ERROR_CODES, type ErrorCode, errorName } from '../error-codes.ts';
 import { createGroup, type Group, type JoinRequest } from './classic/group.ts';
@@ -49,10 +50,10 @@ import { HubTopics } from './topic-image.ts';
 /** Operations delegated to the classic group coordinator. */
 export interface ClassicCoordinator {
   availability(groupId: string): ErrorCode;
-  /** Returns undefined if the group limit is reached. */
-  create(groupId: string, client: string): GroupEntry | undefined;
+  /** Finds or creates a group. Returns undefined if the group limit is reached. */
+  claim(groupId: string, owner: string): GroupEntry | undefined;
   /** Checks a member's size against the memory limits. */
-  checkMemberSize(memberBytes: number): ErrorCode;
+  checkMemberSize(groupId: string, owner: string, memberBytes: number): ErrorCode;
   /** Makes waiting members rejoin, and cancels the group's timers. */
   release(entry: GroupEntry): void;
   /** Takes over a downgraded group and starts a rebalance. */
@@ -95,11 +96,12 @@ export class ConsumerCoordinator {
   ): Promise<HeartbeatResult | GroupFailure> {
     const matchedTopics = await this.#resolveRegex(groupId, request.topicRegex);
     if ('errorCode' in matchedTopics) return this.#checkMembership(groupId, request) ?? matchedTopics;
-    const rejection = this.#checkAdmission(groupId, request);
+    const owner = resourceOwner(this.#hub.access, principal);
+    const rejection = this.#checkAdmission(groupId, request, owner);
     if (rejection !== undefined) return rejection;
     const existingEntry = this.#store.get(groupId);
     if (existingEntry === undefined && request.memberEpoch !== 0) return noSuchGroup(groupId);
-    const entry = existingEntry ?? this.#classic.create(groupId, request.clientHost);
+    const entry = this.#classic.claim(groupId, owner);
     if (entry === undefined)
       return groupFailure('POLICY_VIOLATION', 'The maximum number of groups has been reached.');
     const migration: MigrationChanges = { records: [], undo: [] };
@@ -121,12 +123,13 @@ export class ConsumerCoordinator {
     return group === undefined ? undefined : checkHeartbeat(group, request, this.#newContext());
   }
 
-  #checkAdmission(groupId: string, request: HeartbeatRequest): GroupFailure | undefined {
+  #checkAdmission(groupId: string, request: HeartbeatRequest, owner: string): GroupFailure | undefined {
     const errorCode = this.#classic.availability(groupId);
     if (errorCode !== ERROR_CODES.NONE) return { errorCode, errorMessage: '' };
     // An unchanged subscription needs no more memory.
     const memberBytes = estimateSubscriptionBytes(request);
-    const rejection = memberBytes === 0 ? ERROR_CODES.NONE : this.#classic.checkMemberSize(memberBytes);
+    const rejection =
+      memberBytes === 0 ? ERROR_CODES.NONE : this.#classic.checkMemberSize(groupId, owner, memberBytes);
     if (rejection === ERROR_CODES.NONE) return undefined;
     return { errorCode: rejection, errorMessage: 'The subscription exceeds the group memory limit.' };
   }

@@ -2,8 +2,8 @@
 // records) with no await between a transition and its effects.
 
 import type { Hub, Timer } from '../../port/index.ts';
-import { AddressQuota } from '../address-quota.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
+import { Ledger } from '../ledger.ts';
 import {
   createGroup,
   estimateGroupBytes,
@@ -45,7 +45,7 @@ import { encodeGroup } from './state-records.ts';
 
 export interface CoordinatorSettings extends GroupSettings {
   readonly groupsMax: number;
-  /** Limit on the groups created by one client address since startup. */
+  /** Limit on the groups created by one owner. */
   readonly groupsPerClientMax: number;
   readonly consumer: ConsumerSettings;
   /** Limit on one member's protocols or subscription. */
@@ -53,6 +53,8 @@ export interface CoordinatorSettings extends GroupSettings {
   readonly assignmentBytesMax: number;
   /** Limit on the memory of all members of all groups. */
   readonly heldBytesMax: number;
+  /** Limit on the memory of the offsets of all groups. */
+  readonly offsetBytesMax: number;
 }
 
 const MEMBER_TIMER_PREFIX = 'member ';
@@ -71,26 +73,35 @@ export class GroupCoordinator {
   readonly #settings: CoordinatorSettings;
   readonly #store: GroupStore;
   readonly #consumers: ConsumerCoordinator;
-  readonly #quota: AddressQuota;
+  readonly #groups: Ledger<GroupEntry>;
+  /** The memory of group ids and members. */
+  readonly #heldBytes: Ledger<GroupEntry>;
   readonly #timers = new Map<GroupEntry, Map<TimerKey, Timer>>();
   readonly #pendingJoins = new Map<number, (result: JoinResult) => void>();
   readonly #pendingSyncs = new Map<number, (result: SyncResult) => void>();
   #lastTicket = 0;
-  #heldBytes = 0;
   #isDraining = false;
 
   private constructor(hub: Hub, settings: CoordinatorSettings) {
     this.#hub = hub;
     this.#settings = settings;
-    this.#quota = new AddressQuota(() => settings.groupsPerClientMax);
-    this.#store = new GroupStore(hub, {
-      onLoaded: (entry) => this.#activate(entry),
-      onRemoved: (entry) => this.#drop(entry),
-    });
+    this.#groups = new Ledger(
+      () => settings.groupsMax,
+      () => settings.groupsPerClientMax,
+    );
+    this.#heldBytes = new Ledger(() => settings.heldBytesMax);
+    this.#store = new GroupStore(
+      hub,
+      {
+        onLoaded: (entry) => this.#activate(entry),
+        onRemoved: (entry) => this.#drop(entry),
+      },
+      () => settings.offsetBytesMax,
+    );
     this.#consumers = new ConsumerCoordinator(hub, settings.consumer, this.#store, {
       availability: (groupId) => this.availability(groupId),
-      create: (groupId, client) => this.create(groupId, client),
-      checkMemberSize: (memberBytes) => this.#checkMemberSize(memberBytes),
+      claim: (groupId, owner) => this.claim(groupId, owner),
+      checkMemberSize: (groupId, owner, memberBytes) => this.#checkMemberSize(groupId, owner, memberBytes),
       release: (entry) => this.#failPendingRequests(entry, ERROR_CODES.REBALANCE_IN_PROGRESS),
       adopt: (entry, record) => {
         entry.group = createGroup(entry.groupId, hub.clock.now());
@@ -117,23 +128,22 @@ export class GroupCoordinator {
     return `${prefix.slice(0, 200)}-${this.#hub.random.uuid()}`;
   }
 
-  join(groupId: string, request: JoinRequest): Promise<JoinResult> {
+  join(groupId: string, request: JoinRequest, owner?: string): Promise<JoinResult> {
     return new Promise((resolve) => {
       const fail = (code: ErrorCode): void => {
         const ctx = this.#newContext();
         rejectJoin(ctx, this.#issueTicket(this.#pendingJoins, resolve), code, request.memberId);
         this.#runEffects(undefined, ctx.effects);
       };
-      const error = this.#checkJoin(groupId, request);
+      const error = this.#checkJoin(groupId, request, owner);
       if (error !== ERROR_CODES.NONE) return fail(error);
       // Only a new member can create a group. If a member has an id but its group is missing, the group was deleted.
       const isNewMember = request.memberId === '';
-      const entry =
-        this.#store.get(groupId) ?? (isNewMember ? this.create(groupId, request.clientHost) : undefined);
+      const entry = isNewMember ? this.claim(groupId, owner) : this.#store.get(groupId);
       if (entry === undefined)
         return fail(isNewMember ? ERROR_CODES.POLICY_VIOLATION : ERROR_CODES.UNKNOWN_MEMBER_ID);
       if (entry.consumer !== undefined && entry.consumer.members.size > 0) {
-        const rejoin = (memberId: string) => this.join(groupId, { ...request, memberId });
+        const rejoin = (memberId: string) => this.join(groupId, { ...request, memberId }, owner);
         return resolve(this.#consumers.joinClassic(entry, request, rejoin));
       }
       // An empty consumer group can be reused with the classic protocol.
@@ -145,20 +155,20 @@ export class GroupCoordinator {
     });
   }
 
-  #checkJoin(groupId: string, request: JoinRequest): ErrorCode {
+  #checkJoin(groupId: string, request: JoinRequest, owner: string | undefined): ErrorCode {
     const availability = this.availability(groupId);
     if (availability !== ERROR_CODES.NONE) return availability;
     const { minSessionTimeoutMs, maxSessionTimeoutMs } = this.#settings;
     if (request.sessionTimeoutMs < minSessionTimeoutMs || request.sessionTimeoutMs > maxSessionTimeoutMs)
       return ERROR_CODES.INVALID_SESSION_TIMEOUT;
-    return this.#checkMemberSize(estimateProtocolBytes(request.protocols));
+    return this.#checkMemberSize(groupId, owner, estimateProtocolBytes(request.protocols));
   }
 
-  #checkMemberSize(memberBytes: number): ErrorCode {
+  #checkMemberSize(groupId: string, owner: string | undefined, memberBytes: number): ErrorCode {
     if (memberBytes > this.#settings.memberBytesMax) return ERROR_CODES.MESSAGE_TOO_LARGE;
-    return this.#heldBytes + memberBytes > this.#settings.heldBytesMax
-      ? ERROR_CODES.GROUP_MAX_SIZE_REACHED
-      : ERROR_CODES.NONE;
+    return this.#heldBytes.fits(this.#store.get(groupId)?.owner ?? owner, memberBytes)
+      ? ERROR_CODES.NONE
+      : ERROR_CODES.GROUP_MAX_SIZE_REACHED;
   }
 
   sync(groupId: string, request: SyncRequest): Promise<SyncResult> {
@@ -185,9 +195,14 @@ export class GroupCoordinator {
     if (availability !== ERROR_CODES.NONE) return availability;
     let assignmentBytes = 0;
     for (const assignment of request.assignments.values()) assignmentBytes += assignment.length;
-    return assignmentBytes > this.#settings.assignmentBytesMax
-      ? ERROR_CODES.MESSAGE_TOO_LARGE
-      : ERROR_CODES.NONE;
+    if (assignmentBytes > this.#settings.assignmentBytesMax) return ERROR_CODES.MESSAGE_TOO_LARGE;
+    // Only the leader sends assignments.
+    if (assignmentBytes === 0) return ERROR_CODES.NONE;
+    const entry = this.#store.get(groupId);
+    for (const member of entry?.group.members.values() ?? []) assignmentBytes -= member.assignment.length;
+    return assignmentBytes <= 0 || this.#heldBytes.fits(entry?.owner, assignmentBytes)
+      ? ERROR_CODES.NONE
+      : ERROR_CODES.GROUP_MAX_SIZE_REACHED;
   }
 
   heartbeat(groupId: string, identity: MemberIdentity): ErrorCode {
@@ -226,16 +241,25 @@ export class GroupCoordinator {
     return !(await this.#store.table.confirm(this.#store.partitionOf(groupId)));
   }
 
-  /** Returns undefined if the broker-wide or per-address group limit is reached. */
-  create(groupId: string, client: string): GroupEntry | undefined {
-    const { groupsMax } = this.#settings;
-    if (this.#store.size < groupsMax && this.#quota.hasCapacity(client)) {
-      const entry = this.#store.create(groupId);
-      this.#quota.add(entry, client);
-      return entry;
+  /** Finds or creates a group, which `owner` gets if it has no owner. Returns undefined if a limit is reached. */
+  claim(groupId: string, owner: string | undefined): GroupEntry | undefined {
+    const existingEntry = this.#store.get(groupId);
+    if (existingEntry?.owner !== undefined) return existingEntry;
+    if (
+      existingEntry === undefined &&
+      !(this.#groups.fits(owner, 1) && this.#heldBytes.fits(owner, idBytes(groupId)))
+    ) {
+      this.#hub.log.warn('group-not-created', {
+        group: groupId,
+        client: owner,
+        max: this.#settings.groupsMax,
+      });
+      return undefined;
     }
-    this.#hub.log.warn('group-not-created', { group: groupId, client, max: groupsMax });
-    return undefined;
+    const entry = existingEntry ?? this.#store.create(groupId);
+    entry.owner = owner;
+    this.#updateHeldBytes(entry);
+    return entry;
   }
 
   /** Runs a state transition and its effects. */
@@ -281,11 +305,10 @@ export class GroupCoordinator {
   }
 
   #updateHeldBytes(entry: GroupEntry): void {
-    let heldBytes = 0;
-    if (this.#store.get(entry.groupId) === entry) heldBytes += estimateGroupBytes(entry.group);
-    if (entry.consumer !== undefined) heldBytes += entry.consumer.heldBytes;
-    this.#heldBytes += heldBytes - entry.heldBytes;
-    entry.heldBytes = heldBytes;
+    if (this.#store.get(entry.groupId) !== entry) return;
+    const { groupId, group, consumer } = entry;
+    this.#groups.set(entry, 1);
+    this.#heldBytes.set(entry, idBytes(groupId) + estimateGroupBytes(group) + (consumer?.heldBytes ?? 0));
   }
 
   /** Removes a group that has no members and no persisted state. */
@@ -365,9 +388,8 @@ export class GroupCoordinator {
   }
 
   #drop(entry: GroupEntry): void {
-    this.#heldBytes -= entry.heldBytes;
-    entry.heldBytes = 0;
-    this.#quota.remove(entry);
+    this.#heldBytes.set(entry, 0);
+    this.#groups.set(entry, 0);
     this.#consumers.cancelTimers(entry);
     this.#failPendingRequests(entry, ERROR_CODES.NOT_COORDINATOR);
     entry.group.state = 'dead';
@@ -390,6 +412,10 @@ export class GroupCoordinator {
     }
     this.#runEffects(undefined, ctx.effects);
   }
+}
+
+function idBytes(groupId: string): number {
+  return 2 * groupId.length;
 }
 
 function timerFired(group: Group, key: TimerKey, ctx: Transition): void {

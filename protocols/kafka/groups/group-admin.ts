@@ -46,7 +46,7 @@ export function createGroupAdmin(context: GroupAdminContext): GroupAdmin {
       const code = typeof codes === 'number' ? codes : codes.find((result) => result !== ERROR_CODES.NONE);
       return groupError(code ?? ERROR_CODES.NONE, groupId);
     },
-    commitOffsets: (groupId, items) => commitOffsets(context, groupId, items),
+    commitOffsets: (groupId, items, owner) => commitOffsets(context, groupId, items, owner),
   };
 }
 
@@ -55,10 +55,11 @@ async function commitOffsets(
   { store, offsets }: GroupAdminContext,
   groupId: string,
   items: readonly (GroupTopicPartition & { readonly offset: number })[],
+  owner: string | undefined,
 ): Promise<undefined | GroupError> {
   const entry = store.get(groupId);
   if (entry !== undefined && hasMembers(entry)) return groupError(ERROR_CODES.NON_EMPTY_GROUP, groupId);
-  const identity = { memberId: '', generation: -1, groupInstanceId: null, version: 0, clientHost: '' };
+  const identity = { memberId: '', generation: -1, groupInstanceId: null, version: 0, owner };
   const commits = items.map((item) => ({ ...item, leaderEpoch: -1, metadata: '' }));
   const codes = await offsets.commit(groupId, identity, commits);
   return groupError(codes.find((code) => code !== ERROR_CODES.NONE) ?? ERROR_CODES.NONE, groupId);

@@ -4,6 +4,7 @@
 import type { Hub, StatePartitionState, StateRecord, StateTable } from '../../port/index.ts';
 import { checkCoordinatorAvailability, OFFSETS_TOPIC, stateWriteErrorCode } from '../coordinator-state.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
+import { Ledger, type Owned } from '../ledger.ts';
 import { createGroup, type Group } from './classic/group.ts';
 import { applyGroupRecord, applyGroupTombstone } from './classic/sync.ts';
 import { applyRecord, type ConsumerGroup, createConsumerGroup } from './consumer/consumer-group.ts';
@@ -25,7 +26,7 @@ interface RecordPosition {
 }
 
 /** A group and its offsets. */
-export interface GroupEntry {
+export interface GroupEntry extends Owned {
   readonly groupId: string;
   /** The classic group. Empty while `consumer` is set. */
   group: Group;
@@ -33,10 +34,6 @@ export interface GroupEntry {
   consumer: ConsumerGroup | undefined;
   /** Number of writes in progress for the group. The entry must not be removed while this is above zero. */
   recordsInFlight: number;
-  /** Address of the client that created the group; undefined if it was loaded at startup. */
-  createdBy: string | undefined;
-  /** Member memory currently charged to the group. */
-  heldBytes: number;
   /** The partition of `__consumer_offsets` that stores the group. */
   readonly statePartition: number;
   readonly offsets: Map<string, Map<number, CommittedOffset>>;
@@ -89,9 +86,11 @@ export class GroupStore {
   readonly #unloadedEntries = new WeakSet<GroupEntry>();
   #pendingCount = 0;
   #table: StateTable | undefined;
-  #offsetBytes = 0;
+  /** Estimated memory of committed and pending offsets. */
+  readonly offsetBytes: Ledger<GroupEntry>;
 
-  constructor(hub: Hub, listener: GroupStoreListener) {
+  constructor(hub: Hub, listener: GroupStoreListener, offsetBytesMax: () => number) {
+    this.offsetBytes = new Ledger(offsetBytesMax);
     this.#hub = hub;
     this.#listener = listener;
   }
@@ -105,11 +104,6 @@ export class GroupStore {
       onState: (partition, state) => this.#onPartitionState(partition, state),
     });
     for (const entry of this.entries()) this.#listener.onLoaded(entry);
-  }
-
-  /** Estimated memory of committed and pending offsets. */
-  get offsetBytes(): number {
-    return this.#offsetBytes;
   }
 
   get size(): number {
@@ -159,12 +153,11 @@ export class GroupStore {
   /** Removes an entry from memory without writing tombstones. */
   remove(entry: GroupEntry): void {
     this.#entries.delete(entry.groupId);
-    for (const partitions of entry.offsets.values())
-      for (const committed of partitions.values()) this.#offsetBytes -= estimateOffsetBytes(committed);
     for (const [producerId, topics] of [...entry.pendingOffsets])
       for (const [topic, partitions] of [...topics])
         for (const partition of [...partitions.keys()])
           this.#setPending(entry, { producerId, topic, partition }, undefined);
+    this.offsetBytes.set(entry, 0);
     this.#listener.onRemoved(entry);
   }
 
@@ -205,8 +198,7 @@ export class GroupStore {
       consumer: undefined,
       group: createGroup(groupId, this.#hub.clock.now()),
       recordsInFlight: 0,
-      createdBy: undefined,
-      heldBytes: 0,
+      owner: undefined,
       statePartition,
       offsets: new Map(),
       pendingOffsets: new Map(),
@@ -280,16 +272,17 @@ export class GroupStore {
   ): void {
     const { groupId, topic, partition } = key;
     const committed = value === null ? undefined : decodeOffset(value, position.offset);
-    const entry = this.#entries.get(groupId);
-    const previousOffset = entry?.offsets.get(topic)?.get(partition);
-    this.#offsetBytes += estimateOffsetBytes(committed) - estimateOffsetBytes(previousOffset);
+    const entry = this.#entries.get(groupId) ?? (committed && this.#createAt(groupId, statePartition));
+    if (entry === undefined) return;
+    const { offsets } = entry;
+    const previousOffset = offsets.get(topic)?.get(partition);
+    this.offsetBytes.add(entry, estimateOffsetBytes(committed) - estimateOffsetBytes(previousOffset));
     if (committed === undefined) {
-      const byPartition = entry?.offsets.get(topic);
+      const byPartition = offsets.get(topic);
       byPartition?.delete(partition);
-      if (byPartition?.size === 0) entry?.offsets.delete(topic);
+      if (byPartition?.size === 0) offsets.delete(topic);
       return;
     }
-    const { offsets } = entry ?? this.#createAt(groupId, statePartition);
     const byPartition = offsets.get(topic);
     if (byPartition === undefined) offsets.set(topic, new Map([[partition, committed]]));
     else byPartition.set(partition, committed);
@@ -318,7 +311,7 @@ export class GroupStore {
     const topics = entry.pendingOffsets.get(producerId) ?? new Map<string, Map<number, PendingOffset>>();
     const partitions = topics.get(topic) ?? new Map<number, PendingOffset>();
     const previousOffset = partitions.get(partition);
-    this.#offsetBytes += estimateOffsetBytes(pending) - estimateOffsetBytes(previousOffset);
+    this.offsetBytes.add(entry, estimateOffsetBytes(pending) - estimateOffsetBytes(previousOffset));
     const delta = Number(pending !== undefined) - Number(previousOffset !== undefined);
     this.#pendingCount += delta;
     entry.pendingCount += delta;
@@ -357,6 +350,6 @@ export class GroupStore {
 /** Estimated memory per offset, including its map entries. */
 const OFFSET_BYTES = 200;
 
-function estimateOffsetBytes(committed: CommittedOffset | undefined): number {
+export function estimateOffsetBytes(committed: Pick<CommittedOffset, 'metadata'> | undefined): number {
   return committed === undefined ? 0 : OFFSET_BYTES + committed.metadata.length;
 }

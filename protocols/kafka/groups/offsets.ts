@@ -7,14 +7,12 @@ import { ZERO_UUID } from '../wire/reader.ts';
 import { checkCommit, type MemberIdentity } from './classic/membership.ts';
 import { checkMemberCommit, checkOffsetFetch, EPOCH_VERSION_MIN } from './consumer/members.ts';
 import type { GroupCoordinator } from './coordinator.ts';
-import type { GroupEntry } from './group-store.ts';
+import { estimateOffsetBytes, type GroupEntry } from './group-store.ts';
 import { type CommittedOffset, encodeGroup, encodeOffset, type UnwrittenOffset } from './state-records.ts';
 
 export interface OffsetSettings {
   /** offset.metadata.max.bytes */
   readonly metadataBytesMax: number;
-  /** Memory limit for the offsets of all groups. */
-  readonly heldBytesMax: number;
   /** How long offsets are retained after their group becomes empty. */
   readonly retentionMs: number;
   readonly retentionCheckMs: number;
@@ -23,8 +21,8 @@ export interface OffsetSettings {
 export interface Committer extends MemberIdentity {
   /** The request's API version. */
   readonly version: number;
-  /** A group created by the commit counts towards this address's quota. */
-  readonly clientHost: string;
+  /** A group created by the commit counts towards this owner's share. */
+  readonly owner: string | undefined;
 }
 
 /**
@@ -92,7 +90,7 @@ export class GroupOffsets {
           ? ERROR_CODES.GROUP_ID_NOT_FOUND
           : ERROR_CODES.ILLEGAL_GENERATION,
       );
-    const entry = existingEntry ?? this.#coordinator.create(groupId, identity.clientHost);
+    const entry = this.#coordinator.claim(groupId, identity.owner);
     if (entry === undefined) return failAll(ERROR_CODES.POLICY_VIOLATION);
     // Pin the entry, which may be new and otherwise unused.
     entry.recordsInFlight++;
@@ -125,7 +123,7 @@ export class GroupOffsets {
   ): Promise<ErrorCode[]> {
     const error = this.#checkMember(entry, identity, items);
     if (error !== ERROR_CODES.NONE) return items.map(() => error);
-    const codes = items.map((item) => this.checkItem(entry, item));
+    const codes = items.map(this.itemChecker(entry));
     const acceptedItems = items.filter((_item, index) => codes[index] === ERROR_CODES.NONE);
     const records = acceptedItems.map((item) =>
       encodeOffset({ ...item, groupId: entry.groupId }, this.toStoredOffset(item)),
@@ -148,17 +146,24 @@ export class GroupOffsets {
     return checkMemberCommit(entry.consumer, { memberId, epoch: generation }, identity.version, partitions);
   }
 
-  checkItem({ offsets }: GroupEntry, item: CommitItem): ErrorCode {
-    const { topic, partition, metadata } = item;
-    // The topic may have been deleted during an earlier chunk.
-    if (!this.partitionExists(item)) return ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION;
-    if (Buffer.byteLength(metadata) > this.#settings.metadataBytesMax)
-      return ERROR_CODES.OFFSET_METADATA_TOO_LARGE;
-    // At the memory limit, existing offsets can still be updated.
-    const isNew = offsets.get(topic)?.has(partition) !== true || metadata !== '';
-    return isNew && this.#coordinator.store.offsetBytes > this.#settings.heldBytesMax
-      ? ERROR_CODES.INVALID_COMMIT_OFFSET_SIZE
-      : ERROR_CODES.NONE;
+  /** Returns a check for the items of one write, which counts the memory of those that it has accepted. */
+  itemChecker(entry: GroupEntry): (item: CommitItem) => ErrorCode {
+    const { offsetBytes } = this.#coordinator.store;
+    let addedBytes = 0;
+    return (item) => {
+      const { topic, partition, metadata } = item;
+      // The topic may have been deleted during an earlier chunk.
+      if (!this.partitionExists(item)) return ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION;
+      if (Buffer.byteLength(metadata) > this.#settings.metadataBytesMax)
+        return ERROR_CODES.OFFSET_METADATA_TOO_LARGE;
+      // At the memory limit, existing offsets can still be updated.
+      const growth =
+        estimateOffsetBytes(item) - estimateOffsetBytes(entry.offsets.get(topic)?.get(partition));
+      if (growth <= 0) return ERROR_CODES.NONE;
+      if (!offsetBytes.fits(entry.owner, addedBytes + growth)) return ERROR_CODES.INVALID_COMMIT_OFFSET_SIZE;
+      addedBytes += growth;
+      return ERROR_CODES.NONE;
+    };
   }
 
   /** Validates the member id and epoch of OffsetFetch v9+. Non-members send neither. */

@@ -138,16 +138,15 @@ export class TransactionalOffsets implements OffsetMarkerTarget {
     const existingEntry = this.#coordinator.store.get(groupId);
     if (existingEntry === undefined && identity.generation >= 0)
       return failAll(ERROR_CODES.ILLEGAL_GENERATION);
-    const entry = existingEntry ?? this.#coordinator.create(groupId, identity.clientHost);
+    const entry = this.#coordinator.claim(groupId, identity.owner);
     if (entry === undefined) return failAll(ERROR_CODES.POLICY_VIOLATION);
     const { producerId, producerEpoch, coordinatorEpoch } = producer;
     const error = this.#checkMember(entry, identity);
     const exceedsLimit = this.#createLimitCheck(entry, producerId, items);
+    const checkItem = this.#offsets.itemChecker(entry);
     const codes = items.map((item) => {
       if (error !== ERROR_CODES.NONE) return error;
-      return exceedsLimit(item)
-        ? ERROR_CODES.INVALID_COMMIT_OFFSET_SIZE
-        : this.#offsets.checkItem(entry, item);
+      return exceedsLimit(item) ? ERROR_CODES.INVALID_COMMIT_OFFSET_SIZE : checkItem(item);
     });
     const records = items
       .filter((_item, index) => codes[index] === ERROR_CODES.NONE)

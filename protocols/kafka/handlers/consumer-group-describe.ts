@@ -37,7 +37,9 @@ export const consumerGroupDescribe = defineApi({
   response: ConsumerGroupDescribeResponse,
   handle: (request, call) =>
     readConfirmed(call.kafka.hub, call.kafka.groups, request.groupIds, (availabilityOf) => ({
-      groups: request.groupIds.map((groupId) => describe(request, call, groupId, availabilityOf(groupId))),
+      groups: [...new Set(request.groupIds)].map((groupId) =>
+        describe(request, call, groupId, availabilityOf(groupId)),
+      ),
     })),
 });
 

@@ -1,6 +1,7 @@
 // CreatePartitions (KIP-195). Topics succeed or fail independently. Internal topics cannot be extended.
 
 import { type Deadline, withDeadline } from '../../../storage/base/timeout.ts';
+import { ownerOf } from '../../owners.ts';
 import type { TopicError } from '../../port/index.ts';
 import { authorize, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode, TOPIC_ERROR_CODES } from '../error-codes.ts';
@@ -64,7 +65,11 @@ async function extendTopic(
     const error = await withDeadline(
       hub.clock,
       timeoutMs,
-      hub.topics.addPartitions(name, count, { validateOnly, ...(assignments && { assignments }) }),
+      hub.topics.addPartitions(name, count, {
+        creator: ownerOf(call.kafka.hub.access, call.principal),
+        validateOnly,
+        ...(assignments && { assignments }),
+      }),
     );
     return toTopicResult(topic, error);
   } catch (error) {

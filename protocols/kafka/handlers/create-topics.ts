@@ -2,6 +2,7 @@
 // (KIP-464). Version 5 returns the configs (KIP-525) and version 7 the topic id.
 
 import { type Deadline, withDeadline } from '../../../storage/base/timeout.ts';
+import { ownerOf } from '../../owners.ts';
 import type { TopicError, TopicView } from '../../port/index.ts';
 import { allows, authorize, type Call, defineApi, hasClusterRule } from '../api.ts';
 import { CONFIG_SOURCES } from '../configs/resources.ts';
@@ -74,6 +75,7 @@ async function createTopic(
       hub.clock,
       request.timeoutMs,
       hub.topics.create({
+        creator: ownerOf(call.kafka.hub.access, call.principal),
         name: topic.name,
         partitions: topic.assignments.length > 0 ? topic.assignments.length : topic.numPartitions,
         replicationFactor: topic.replicationFactor,

@@ -22,7 +22,9 @@ export const describeGroups = defineApi({
   response: DescribeGroupsResponse,
   handle: (request, call) =>
     readConfirmed(call.kafka.hub, call.kafka.groups, request.groups, (availabilityOf) => ({
-      groups: request.groups.map((groupId) => describe(request, call, groupId, availabilityOf(groupId))),
+      groups: [...new Set(request.groups)].map((groupId) =>
+        describe(request, call, groupId, availabilityOf(groupId)),
+      ),
     })),
 });
 

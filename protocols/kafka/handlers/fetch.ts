@@ -15,6 +15,7 @@ import {
   appendCachedRanges,
   type FetchItem,
   type FetchReadContext,
+  readableBytesMax,
   readItems,
   releaseItem,
   releaseRanges,
@@ -31,6 +32,8 @@ import { RecordChunks } from '../wire/record-chunks.ts';
 
 const READ_COMMITTED = 1;
 const ISOLATION_LEVELS: ReadonlySet<number> = new Set([0, READ_COMMITTED]);
+/** The response size that an owner without room still gets. */
+const SHORT_RESPONSE_BYTES = 64 * 1024;
 const NO_RECORDS = Buffer.alloc(0);
 
 /** Earlier versions have no top-level error code. */
@@ -55,6 +58,8 @@ interface Fetch extends FetchReadContext {
   readonly accessVersion: number;
   /** The partitions to read. An incremental fetch has only those that may have something new to report. */
   items: readonly FetchItem[];
+  /** Lowered before a read if the owner is short of memory. */
+  bytesMax: number;
   /** Ranges to prefetch after the response is sent. */
   readonly prefetchTargets: PrefetchTarget[];
 }
@@ -106,7 +111,7 @@ function handleFetch(request: FetchRequest, call: Call): FetchResponse | Deferre
 /** Reads the partitions, waiting for `minBytes` if necessary. */
 async function runFetch(fetch: Fetch): Promise<void> {
   const { request, call, context, upTo } = fetch;
-  const bytes = await readItems(fetch);
+  const bytes = await readWithinBudget(fetch);
   const session = context.kind === 'incremental' ? context.session : undefined;
   if (session !== undefined) addDuePartitions(fetch, session);
   const { items } = fetch;
@@ -121,6 +126,7 @@ async function runFetch(fetch: Fetch): Promise<void> {
     const watched = items.map(toWatchedPartition);
     // Do not pin buffers during the wait.
     for (const item of items) releaseItem(item);
+    call.resources.hold(0);
     const missingBytes = minBytes - bytes;
     const { hub, timings } = call.kafka;
     const wait = { watched, session, missingBytes, maxWaitMs, upTo };
@@ -132,10 +138,32 @@ async function runFetch(fetch: Fetch): Promise<void> {
     if (outcome === 'disconnected') return;
     if (hub.cluster.peers !== undefined) session?.markFencedDue();
     if (session !== undefined) fetch.items = createFetchItems(session.duePartitions(upTo), request, call);
-    await readItems(fetch);
+    await readWithinBudget(fetch);
   }
   if (call.kafka.hub.cluster.peers !== undefined)
     await Promise.all(fetch.items.filter(movesConsumer).map(confirmLeadership));
+}
+
+/** Reads under a lease of work memory. The records then count as the connection's until the client has read them. */
+async function readWithinBudget(fetch: Fetch): Promise<number> {
+  const { kafka, owner, resources } = fetch.call;
+  const wantedBytes = readableBytesMax(fetch);
+  if (wantedBytes === 0) return readItems(fetch);
+  const reserved = kafka.hub.memory.work.reserve(owner, wantedBytes);
+  const lease = reserved instanceof Promise ? await reserved : reserved;
+  try {
+    if (reserved !== lease) await resources.yieldIfDue();
+    // A smaller response is backpressure that always makes progress.
+    fetch.bytesMax = Math.min(
+      fetch.bytesMax,
+      Math.max(SHORT_RESPONSE_BYTES, Math.floor(resources.room() / 4)),
+    );
+    const bytes = await readItems(fetch);
+    resources.hold(bytes);
+    return bytes;
+  } finally {
+    lease.release();
+  }
 }
 
 function movesConsumer({ errorCode, divergingEpoch }: FetchItem): boolean {
@@ -306,7 +334,7 @@ function rejectDeposedItems({ call, items }: Fetch): void {
 function getOrOpenSession({ context, call, upTo }: Fetch): FetchSession | undefined {
   if (context.kind === 'incremental') return context.session;
   if (!context.opensSession || call.version < SESSIONS_SINCE_VERSION) return undefined;
-  return call.kafka.fetchSessions.open(context.fetched, usesTopicIds(call), call.principal, upTo);
+  return call.kafka.fetchSessions.open(context.fetched, usesTopicIds(call), call, upTo);
 }
 
 function buildPartitionResult(fetch: Fetch, item: FetchItem, encodedBytes: number): PartitionResult {

@@ -2,7 +2,7 @@
 // locally (KIP-360). For a transactional id, the coordinator fences the previous producer and aborts its open
 // transaction, returning CONCURRENT_TRANSACTIONS meanwhile.
 
-import { authorize, authorizeCluster, type Call, clientHostOf, defineApi } from '../api.ts';
+import { authorize, authorizeCluster, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { reportInternalError } from '../internal-errors.ts';
 import { InitProducerIdRequest, InitProducerIdResponse } from '../messages/init-producer-id.ts';
@@ -31,7 +31,7 @@ export const initProducerId = defineApi({
     const expected = producerId === -1 ? undefined : { producerId, producerEpoch };
     const result = await transactions.initProducerId(
       { transactionalId, timeoutMs: transactionTimeoutMs, expected },
-      clientHostOf(call),
+      call.owner,
     );
     return {
       ...result,

@@ -23,7 +23,7 @@ export const joinGroup = defineApi({
     if (groupId === '') return failure(call, ERROR_CODES.INVALID_GROUP_ID, memberId);
     if (!authorize(call, 'read', 'group', groupId))
       return failure(call, ERROR_CODES.GROUP_AUTHORIZATION_FAILED, memberId);
-    const result = call.kafka.groups.join(groupId, toJoinRequest(request, call));
+    const result = call.kafka.groups.join(groupId, toJoinRequest(request, call), call.owner);
     return DeferredResponse.of(result, (joinResult) => toResponse(call, joinResult));
   },
 });

@@ -2,6 +2,7 @@
 // in the same response. Supports authorized operations (KIP-430) and topic ids (KIP-516). Never requests a rebootstrap
 // (KIP-1102).
 
+import { ownerOf } from '../../owners.ts';
 import type { TopicView } from '../../port/index.ts';
 import {
   allows,
@@ -120,7 +121,11 @@ async function describeTopic(
     return failure(call, topic, ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
   if (!hasClusterRule(call, 'create') && !authorize(call, 'create', 'topic', topic.name))
     return failure(call, topic, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED);
-  const created = await topics.ensure(topic.name, call.principal);
+  const created = await topics.ensure(
+    topic.name,
+    call.principal,
+    ownerOf(call.kafka.hub.access, call.principal),
+  );
   if (!('error' in created)) return topicMetadata(call, created);
   const isTransient = created.error === 'conflict' || created.error === 'unknown-outcome';
   return failure(

@@ -56,7 +56,7 @@ function respond(request: OffsetFetchRequest, call: Call, availabilityOf: Availa
   const { requireStable } = request;
   if (call.version >= GROUPS_VERSION_MIN)
     return {
-      groups: request.groups.map(({ groupId, topics, memberId, memberEpoch }) =>
+      groups: withoutRepeatedListings(request.groups).map(({ groupId, topics, memberId, memberEpoch }) =>
         fetchGroup(call, groupId, topics, { memberId, memberEpoch, requireStable }, availabilityOf(groupId)),
       ),
     };
@@ -67,6 +67,14 @@ function respond(request: OffsetFetchRequest, call: Call, availabilityOf: Availa
     topics: topics.map((topic) => ({ ...topic, name: topic.name ?? '' })),
     errorCode: errorCode ?? 0,
   };
+}
+
+/** A few bytes select all of a group's offsets, so a request gets each such listing once. */
+function withoutRepeatedListings(groups: OffsetFetchRequest['groups']): OffsetFetchRequest['groups'] {
+  const listed = new Set<string>();
+  return groups.filter(
+    ({ groupId, topics }) => topics !== null || (!listed.has(groupId) && listed.add(groupId)),
+  );
 }
 
 interface Requester {

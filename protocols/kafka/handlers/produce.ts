@@ -35,6 +35,7 @@ import { recordsErrorCode } from '../internal-errors.ts';
 import { checkLeadership, leaderHint } from '../leadership.ts';
 import { ProduceRequest, ProduceResponse } from '../messages/produce.ts';
 import { COMPRESSION } from '../records/compression.ts';
+import { DecompressionLease } from '../records/decompression-lease.ts';
 import { invalidRecord, RecordsError } from '../records/errors.ts';
 import {
   ATTRIBUTES_AT,
@@ -77,6 +78,10 @@ const TRANSIENT_CODES: ReadonlySet<number> = new Set([
   ERROR_CODES.KAFKA_STORAGE_ERROR,
   ERROR_CODES.REQUEST_TIMED_OUT,
 ]);
+/** Growth by decompression that a request may store before it is charged to the quota. */
+const UNCHARGED_BYTES_MAX = 1024 * 1024;
+/** A request with many items checks whether it must yield after this many. */
+const ITEMS_PER_YIELD_CHECK = 16;
 const UNCONFIRMED: AppendRejected = { refused: 'not-leader', message: 'This node may have been deposed.' };
 
 type PartitionData = ProduceRequest['topicData'][number]['partitionData'][number];
@@ -125,6 +130,8 @@ interface ProduceState {
   readonly visibilityWaits: Promise<unknown>[];
   appendedBytes: number;
   appendedRecords: number;
+  /** Bytes that decompression added and that the quota has not been charged for. */
+  unchargedBytes: number;
   throttleTimeMs: number;
 }
 
@@ -165,6 +172,7 @@ function handleProduce(
     visibilityWaits: [],
     appendedBytes: 0,
     appendedRecords: 0,
+    unchargedBytes: 0,
     throttleTimeMs: 0,
   };
   const pendingAdd = checkTransaction(state);
@@ -256,15 +264,25 @@ function createItem(topic: string | undefined, data: PartitionData): ProduceItem
 
 /** Processes items in order. Returns a promise only to wait for decompression, verification or backpressure. */
 function processItems(state: ProduceState, startIndex: number): Promise<void> | undefined {
-  for (let index = startIndex; index < state.items.length; index++) {
-    const pending = processItem(state, state.items[index] as ProduceItem);
-    if (pending !== undefined) return pending.then(() => processItems(state, index + 1));
+  const { items } = state;
+  for (let index = startIndex; index < items.length; index++) {
+    const pending = processItem(state, items[index] as ProduceItem);
+    if (index + 1 === items.length) return pending;
+    const pause = pending?.then(() => pauseBetweenItems(state, 0)) ?? pauseBetweenItems(state, index + 1);
+    if (pause !== undefined) return pause.then(() => processItems(state, index + 1));
   }
   return undefined;
 }
 
+function pauseBetweenItems(state: ProduceState, itemCount: number): Promise<void> | undefined {
+  const { kafka, resources } = state.call;
+  if (state.appendedBytes > kafka.settings.heldBytesMax) return awaitAcknowledgements(state);
+  return itemCount % ITEMS_PER_YIELD_CHECK === 0 ? resources.yieldIfDue() : undefined;
+}
+
 function processItem(state: ProduceState, item: ProduceItem): Promise<void> | undefined {
-  const { hub, settings } = state.call.kafka;
+  if (item.result !== undefined) return undefined;
+  const { hub } = state.call.kafka;
   const topic = item.topic === undefined ? undefined : hub.topics.get(item.topic);
   const partition = topic?.partitions[item.data.index];
   const errorCode = checkItem(state, item, topic, partition);
@@ -280,21 +298,78 @@ function processItem(state: ProduceState, item: ProduceItem): Promise<void> | un
     if (hub.cluster.dataPlane?.isReservedProducerId(batch.producerId))
       throw invalidRecord(`Producer id ${batch.producerId} is reserved; request one with InitProducerId`);
     const checkedItem: CheckedItem = { state, item, config, partition, batch };
-    const recordBytes = decompressBatch(batch, settings.decompressedBytesMax);
-    if (recordBytes instanceof Promise || !needsNoVerification(checkedItem)) {
-      return Promise.resolve(recordBytes)
-        .then((decompressed) =>
-          needsNoVerification(checkedItem)
-            ? append(checkedItem, decompressed)
-            : appendVerified(checkedItem, decompressed),
-        )
-        .catch((error: unknown) => failItem(state, item, error));
-    }
-    append(checkedItem, recordBytes);
+    const pending =
+      batch.compression === COMPRESSION.none
+        ? verifyAndAppend(checkedItem, batch.bytes)
+        : decompressAndAppend(checkedItem);
+    return pending?.catch((error: unknown) => failItem(state, item, error));
   } catch (error) {
     failItem(state, item, error);
+    return undefined;
   }
-  return state.appendedBytes > settings.heldBytesMax ? awaitAcknowledgements(state) : undefined;
+}
+
+function verifyAndAppend(checkedItem: CheckedItem, recordBytes: Buffer): Promise<void> | undefined {
+  if (!needsNoVerification(checkedItem)) return appendVerified(checkedItem, recordBytes);
+  append(checkedItem, recordBytes);
+  return undefined;
+}
+
+/** Holds work memory from before the decompression until the append is acknowledged. */
+function decompressAndAppend(checkedItem: CheckedItem): Promise<void> | undefined {
+  const { state, item, batch } = checkedItem;
+  const { kafka, owner } = state.call;
+  const lease = new DecompressionLease(kafka.hub.memory.work, owner);
+  const store = (recordBytes: Buffer): Promise<void> | undefined => {
+    const quotaWait = chargeExpansion(state, recordBytes.length - (batch.end - batch.start));
+    if (quotaWait !== undefined) {
+      lease.release();
+      return retryAfter(quotaWait, state, item);
+    }
+    const keep = (): void =>
+      item.appended ? lease.keepUntil(item.appended.acknowledged, recordBytes.length) : lease.release();
+    const pending = verifyAndAppend(checkedItem, recordBytes);
+    if (pending === undefined) keep();
+    return pending?.then(keep);
+  };
+  const fail = (error: unknown): never => {
+    lease.release();
+    throw error;
+  };
+  try {
+    const output = decompressBatch(batch, kafka.settings.decompressedBytesMax, lease);
+    return (output instanceof Promise ? output.then(store) : store(output))?.catch(fail);
+  } catch (error) {
+    return fail(error);
+  }
+}
+
+/**
+ * Charges the bytes that decompression added. A request is normally charged after it is served, which would let a small
+ * request store any amount. Returns a wait, and charges nothing, if the batch must not be stored yet.
+ */
+function chargeExpansion(state: ProduceState, bytes: number): Promise<boolean> | undefined {
+  const { call } = state;
+  if (!call.kafka.hub.quotas.active || bytes <= 0) return undefined;
+  if (state.unchargedBytes + bytes <= UNCHARGED_BYTES_MAX) {
+    state.unchargedBytes += bytes;
+    return undefined;
+  }
+  const wait = call.throttle.waitToProduce(call, call.onCancel);
+  if (wait !== undefined) return wait;
+  call.throttle.charge(call, state.unchargedBytes + bytes);
+  state.unchargedBytes = 0;
+  return undefined;
+}
+
+async function retryAfter(
+  quotaWait: Promise<boolean>,
+  state: ProduceState,
+  item: ProduceItem,
+): Promise<void> {
+  if (await quotaWait) return processItem(state, item);
+  for (const later of state.items.slice(state.items.indexOf(item)))
+    later.result = failure(later, ERROR_CODES.REQUEST_TIMED_OUT, 'The producer is over its quota.');
 }
 
 /** Checks that do not require decoding the records. */
@@ -367,7 +442,8 @@ function append(checkedItem: CheckedItem, recordBytes: Buffer): void {
   }
   if (batch.baseSequence === 0) refusedBatches.onFirstAppended(partition, batch);
   const { counters } = state.call.kafka;
-  state.appendedBytes += recordBytes.length;
+  state.appendedBytes +=
+    batch.compression === COMPRESSION.none ? batch.end - batch.start : recordBytes.length;
   if (appended.duplicate !== true) {
     state.appendedRecords += batch.recordCount;
     counters.recordsAppended += batch.recordCount;
@@ -453,9 +529,9 @@ async function awaitAcknowledgements(state: ProduceState): Promise<void> {
   state.appendedBytes = 0;
 }
 
-/** Charges the bytes as sent, including rejected batches, and returns the throttle time. */
-function chargeQuota({ call, items, appendedRecords }: ProduceState): number {
-  const bytes = items.reduce((sum, { data }) => sum + (data.records?.length ?? 0), 0);
+/** Charges the decompressed bytes, including those of rejected batches, and returns the throttle time. */
+function chargeQuota({ call, items, appendedRecords, unchargedBytes }: ProduceState): number {
+  const bytes = items.reduce((sum, { data }) => sum + (data.records?.length ?? 0), unchargedBytes);
   return call.throttle.produced(call, bytes, appendedRecords);
 }
 

@@ -3,11 +3,13 @@
 //
 // A request starts once all earlier requests have taken effect; `Api.overlaps` determines whether it must also wait for
 // their responses. Pending requests, unread responses and read-ahead bytes are bounded. At a limit the connection stops
-// dispatching requests and then pauses the socket.
+// dispatching requests and then pauses the socket. They also count towards the owner's share of the memory budget.
 
 import type { Socket } from 'node:net';
 import { plainAddress } from '../../net/address-list.ts';
 import type { Peer } from '../../net/listener.ts';
+import type { TurnScheduler } from '../../net/turn-scheduler.ts';
+import { resourceOwner } from '../../owners.ts';
 import type { Histogram, Hub, ListenerSecurity } from '../../port/index.ts';
 import { hasStaleSecurity, STALE_SECURITY_MESSAGE } from '../../stale-security.ts';
 import {
@@ -28,10 +30,17 @@ import { type RequestHeader, readRequestHeader } from '../wire/headers.ts';
 import { WireReader } from '../wire/reader.ts';
 import type { WireWriter } from '../wire/writer.ts';
 import type { ApiIndex } from './api-index.ts';
-import type { ConnectionMemory } from './connection-memory.ts';
+import { ConnectionResources, type RequestResources } from './connection-resources.ts';
 
 /** Bytes still read while dispatch is blocked, so that a disconnect is detected. */
 const READ_AHEAD_BYTES_MAX = 256 * 1024;
+/** Bytes of an incomplete request that are read even if the owner has no room, so that small requests never wait. */
+const SMALL_REQUEST_BYTES = 64 * 1024;
+/** Limit on any response but Fetch, which has its own. It stops requests that name a large item many times. */
+const RESPONSE_BYTES_MAX = 64 * 1024 * 1024;
+/** Responses are written in parts of about this size, so that the memory budget sees each part. */
+const FLUSH_BYTES_MAX = 1024 * 1024;
+const FETCH_API_KEY = 1;
 /**
  * Time that a running request gets to respond after its login is revoked. That request may be the password change that
  * caused the revocation.
@@ -54,7 +63,7 @@ export interface ConnectionOptions {
   readonly apis: ApiIndex;
   /** Shared by all connections, which is safe because responses are encoded and written synchronously. */
   readonly writer: WireWriter;
-  readonly memory: ConnectionMemory;
+  readonly turns: TurnScheduler;
   readonly security: ListenerSecurity;
   onClosed(connection: Connection): void;
 }
@@ -63,6 +72,7 @@ interface Request {
   readonly header: RequestHeader;
   readonly api: Api;
   readonly body: WireReader;
+  readonly frameBytes: number;
 }
 
 /** An entry in the response queue. */
@@ -70,6 +80,8 @@ interface ResponseSlot {
   readonly correlationId: number;
   readonly timings: Histogram;
   readonly startedAtMs: number;
+  readonly resources: RequestResources;
+  readonly responseBytesMax: number;
   /** Undefined until the request has taken effect. */
   write: WriteResponse | undefined;
   isReady: boolean;
@@ -95,6 +107,7 @@ export class Connection {
   readonly #frames: FrameReader;
   readonly #authentication: Authentication;
   readonly #throttle: Throttle;
+  readonly #resources: ConnectionResources;
   readonly #localEndpoint: { readonly host: string; readonly port: number };
   readonly #responseQueue: ResponseSlot[] = [];
   /** Number of unsettled deferred responses per API. */
@@ -103,6 +116,7 @@ export class Connection {
   #newestGroup: DeferredGroup | undefined;
   readonly #cancelListeners = new Set<CancelListener>();
   readonly #onCancel: Call['onCancel'] = (listener) => this.#addCancelListener(listener);
+  readonly #onRoom = (): void => this.#dispatchRequests();
   /** A request whose header is decoded and that waits for earlier requests. */
   #nextRequest: Request | undefined;
   /** Callbacks to run once the socket's write buffer is empty. */
@@ -111,6 +125,8 @@ export class Connection {
   #heldBytes = 0;
   #isHandlerRunning = false;
   #isDispatching = false;
+  #isWaitingForTurn = false;
+  #hasUser = false;
   #isFlushScheduled = false;
   #isDraining = false;
   #isClosed = false;
@@ -134,20 +150,26 @@ export class Connection {
       this.#lastActivityMs = this.#hub.clock.monotonic();
       this.#dispatchRequests();
     });
+    this.#resources = new ConnectionResources(kafka.hub.memory.buffers, options.turns, {
+      owner: resourceOwner(kafka.hub.access, this.#authentication.principal),
+      onEvicted: () => {
+        this.#fail('memory budget exceeded by incomplete requests or unread responses');
+        this.#reportMemory();
+      },
+    });
     this.#localEndpoint = { host: plainAddress(socket.localAddress), port: socket.localPort ?? 0 };
     this.#lastActivityMs = kafka.hub.clock.monotonic();
     socket.on('data', (chunk: Buffer) => {
       this.#lastActivityMs = this.#hub.clock.monotonic();
       this.#frames.push(chunk);
       this.#dispatchRequests();
-      this.#reportMemory();
     });
     socket.on('drain', () => {
       this.#runSentCallbacks();
-      this.#reportMemory();
       this.#lastActivityMs = this.#hub.clock.monotonic();
       this.#dispatchRequests();
     });
+    socket.on('end', () => this.#dispatchRequests());
     socket.on('error', (error) => this.#log('kafka-connection-failed', { reason: error.message }));
     socket.on('close', () => this.#onClose());
   }
@@ -183,12 +205,8 @@ export class Connection {
     else close();
   }
 
-  closeForMemoryPressure(): void {
-    this.#fail('connection memory limit exceeded by incomplete requests or unread responses');
-  }
-
   #dispatchRequests(): void {
-    if (this.#isDispatching || this.#isClosed) return;
+    if (this.#isDispatching) return;
     this.#isDispatching = true;
     while (!this.#isHandlerRunning && this.#hasCapacity()) {
       this.#nextRequest ??= this.#decodeNext();
@@ -198,11 +216,14 @@ export class Connection {
         this.#waitsForQuota(this.#nextRequest)
       )
         break;
+      const nowMs = this.#hub.clock.monotonic();
+      if (this.#waitsForTurn(this.#nextRequest.api, nowMs)) break;
       const request = this.#nextRequest;
       this.#nextRequest = undefined;
-      this.#dispatch(request);
+      this.#dispatch(request, nowMs);
     }
     this.#isDispatching = false;
+    this.#reportMemory();
     if (this.#isClosed) return;
     if (this.#isDraining) this.#endIfDrained();
     else this.#applyBackpressure();
@@ -216,8 +237,25 @@ export class Connection {
       !this.#throttle.isMuted &&
       this.#responseQueue.length < unansweredRequestsMax &&
       this.#heldBytes < heldBytesMax &&
-      this.#socket.writableLength < writeBacklogBytesMax
+      this.#socket.writableLength < writeBacklogBytesMax &&
+      // Without room, a connection finishes its unacknowledged appends before it starts more.
+      (this.#heldBytes === 0 || this.#resources.account.room() > 0)
     );
+  }
+
+  #waitsForTurn(api: Api, nowMs: number): boolean {
+    // A producer with acks=0 may disconnect after its last request, which would be lost by waiting.
+    if (api.overlaps === 'same-api' && this.#socket.readableEnded) return false;
+    if (this.#isWaitingForTurn) return true;
+    const { turns } = this.#options;
+    const { owner } = this.#resources;
+    if (turns.mayRun(owner, nowMs)) return false;
+    this.#isWaitingForTurn = true;
+    turns.defer(owner, () => {
+      this.#isWaitingForTurn = false;
+      this.#dispatchRequests();
+    });
+    return true;
   }
 
   #mayStart(api: Api): boolean {
@@ -238,10 +276,18 @@ export class Connection {
   }
 
   #applyBackpressure(): void {
-    const bytesMax = this.#authentication.isComplete ? READ_AHEAD_BYTES_MAX : LOGIN_BYTES_MAX;
-    const shouldPause = this.#frames.heldBytes >= bytesMax && (this.#isBlocked() || this.#isHandlerRunning);
+    const shouldPause = this.#shouldPause();
     if (shouldPause && !this.#socket.isPaused()) this.#socket.pause();
     else if (!shouldPause && this.#socket.isPaused()) this.#socket.resume();
+  }
+
+  #shouldPause(): boolean {
+    const { heldBytes } = this.#frames;
+    const { account } = this.#resources;
+    if (!this.#isBlocked() && !this.#isHandlerRunning)
+      return heldBytes >= SMALL_REQUEST_BYTES && !account.mayGrow(this.#onRoom);
+    if (heldBytes < LOGIN_BYTES_MAX) return false;
+    return heldBytes >= READ_AHEAD_BYTES_MAX || !this.#authentication.isComplete || account.room() === 0;
   }
 
   #isBlocked(): boolean {
@@ -250,6 +296,7 @@ export class Connection {
 
   /** Returns undefined if the next request is incomplete, or is invalid and closed the connection. */
   #decodeNext(): Request | undefined {
+    this.#chargeToUser();
     const frame = this.#frames.next(this.#authentication.isComplete ? undefined : LOGIN_BYTES_MAX);
     if (frame === undefined) {
       const { error, pendingLength } = this.#frames;
@@ -257,12 +304,15 @@ export class Connection {
       return undefined;
     }
     const body = new WireReader(frame);
-    if (this.#authentication.expectsRawToken) return { header: RAW_TOKEN_HEADER, api: rawSaslToken, body };
+    const frameBytes = frame.length;
+    body.limitBudget(this.#options.kafka.settings.decodedBytesMax);
+    if (this.#authentication.expectsRawToken)
+      return { header: RAW_TOKEN_HEADER, api: rawSaslToken, body, frameBytes };
     try {
       const header = readRequestHeader(body);
       const { apiKey, apiVersion } = header;
       const api = this.#options.apis.find(apiKey, apiVersion);
-      if (api !== undefined) return { header, api, body };
+      if (api !== undefined) return { header, api, body, frameBytes };
       this.#fail(
         this.#options.apis.has(apiKey)
           ? `unsupported version ${apiVersion} for API key ${apiKey}`
@@ -274,8 +324,10 @@ export class Connection {
     return undefined;
   }
 
-  #createCall(header: RequestHeader): Call {
+  #createCall(header: RequestHeader, resources: RequestResources): Call {
     return {
+      resources,
+      owner: this.#resources.owner,
       kafka: this.#options.kafka,
       version: header.apiVersion,
       clientId: header.clientId,
@@ -287,7 +339,14 @@ export class Connection {
     };
   }
 
-  #dispatch({ header, api, body }: Request): void {
+  /** Charges the connection to its user once that is final, so that a login's own requests count as anonymous. */
+  #chargeToUser(): void {
+    if (this.#hasUser || !this.#authentication.isUserFixed) return;
+    this.#hasUser = true;
+    this.#resources.setOwner(resourceOwner(this.#hub.access, this.#authentication.principal));
+  }
+
+  #dispatch({ header, api, body, frameBytes }: Request, nowMs: number): void {
     if (hasStaleSecurity(this.#hub)) {
       this.abort(STALE_SECURITY_MESSAGE);
       return;
@@ -296,10 +355,13 @@ export class Connection {
       this.#fail(this.#authentication.failure ?? `unexpected ${api.name} request before authentication`);
       return;
     }
+    this.#chargeToUser();
     const slot: ResponseSlot = {
+      resources: this.#resources.begin(frameBytes),
+      responseBytesMax: api.key === FETCH_API_KEY ? Number.POSITIVE_INFINITY : RESPONSE_BYTES_MAX,
       correlationId: header.correlationId,
       timings: this.#options.kafka.timings.of(api),
-      startedAtMs: this.#hub.clock.monotonic(),
+      startedAtMs: nowMs,
       write: undefined,
       isReady: false,
       result: undefined,
@@ -307,7 +369,8 @@ export class Connection {
     };
     this.#responseQueue.push(slot);
     try {
-      const outcome = api.handle(body, this.#createCall(header));
+      const outcome = api.handle(body, this.#createCall(header, slot.resources));
+      slot.resources.addDecoded(body.decodedBytes);
       if (!(outcome instanceof Promise)) {
         this.#onHandled(api, slot, outcome);
         return;
@@ -319,7 +382,11 @@ export class Connection {
           this.#onHandled(api, slot, result);
           this.#dispatchRequests();
         },
-        (error: unknown) => this.#failWith(error, api.name),
+        (error: unknown) => {
+          this.#isHandlerRunning = false;
+          this.#failWith(error, api.name);
+          this.#reportMemory();
+        },
       );
     } catch (error) {
       this.#failWith(error, api.name);
@@ -383,7 +450,10 @@ export class Connection {
 
   #flush(): void {
     this.#isFlushScheduled = false;
-    if (this.#isClosed) return;
+    if (this.#isClosed) {
+      this.#reportMemory();
+      return;
+    }
     const { writer } = this.#options;
     let writtenCount = 0;
     let shouldClose = false;
@@ -392,11 +462,17 @@ export class Connection {
       for (const slot of this.#responseQueue) {
         const { write, isReady, correlationId, result, timings, startedAtMs } = slot;
         if (!isReady || write === undefined) break;
+        writer.lengthMax = slot.responseBytesMax;
         shouldClose = write(writer, correlationId, result) === CLOSE_CONNECTION;
         if (shouldClose) break;
         timings.observe((nowMs - startedAtMs) / 1000);
         if (slot.onSent !== undefined) this.#sentCallbacks.push(slot.onSent);
+        slot.resources.end();
         writtenCount++;
+        if (writer.length >= FLUSH_BYTES_MAX) {
+          this.#scheduleFlush();
+          break;
+        }
       }
     } catch (error) {
       writer.rewind(0);
@@ -407,7 +483,6 @@ export class Connection {
     if (writer.length > 0) this.#writeResponses();
     if (this.#sentCallbacks.length > 0 && this.#socket.writableLength === 0)
       setImmediate(() => this.#runSentCallbacks());
-    this.#reportMemory();
     const { failure } = this.#authentication;
     if (shouldClose || (failure !== undefined && this.#responseQueue.length === 0))
       this.#closeAfterWrites(failure ?? 'a produce request with acks=0 failed');
@@ -475,13 +550,21 @@ export class Connection {
     this.#socket.destroy();
   }
 
+  /** A closed connection stays counted while its requests are running, so that reconnecting gains nothing. */
   #reportMemory(): void {
-    this.#options.memory.set(this, this.#frames.capacityBytes + this.#socket.writableLength);
+    const resources = this.#resources;
+    const socket = this.#socket;
+    if (!socket.destroyed) {
+      const inputBytes =
+        this.#frames.capacityBytes + socket.readableLength + (this.#nextRequest?.frameBytes ?? 0);
+      resources.report(inputBytes + socket.writableLength + this.#heldBytes);
+    } else if (this.#isHandlerRunning || this.#heldBytes > 0) resources.report(this.#heldBytes);
+    else resources.account.close();
   }
 
   #onClose(): void {
     this.#isClosed = true;
-    this.#options.memory.set(this, 0);
+    this.#reportMemory();
     this.#authentication.close();
     this.#throttle.close();
     this.#cancelWaits('disconnected');

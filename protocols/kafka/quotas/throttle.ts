@@ -53,6 +53,32 @@ export class Throttle {
     return this.#mute(meter, PRODUCER_QUOTAS);
   }
 
+  /** Charges produced bytes without muting the connection. */
+  charge(caller: Caller, bytes: number): void {
+    this.#meterOf(caller)?.charge('producer_byte_rate', bytes);
+  }
+
+  /** Undefined if the caller is within its producer quotas. Otherwise resolves when it is, or to false if cancelled. */
+  waitToProduce(
+    caller: Caller,
+    onCancel: (listener: () => void) => () => void,
+  ): Promise<boolean> | undefined {
+    const meter = this.#meterOf(caller);
+    const delayMs = meter?.throttle(PRODUCER_QUOTAS) ?? 0;
+    if (meter === undefined || delayMs === 0) return undefined;
+    return new Promise((resolve) => {
+      const stopListening = onCancel(() => {
+        wait.cancel();
+        resolve(false);
+      });
+      const onEnd = (): void => {
+        stopListening();
+        resolve(true);
+      };
+      const wait = waitForQuota({ clock: this.#hub.clock, meter, keys: PRODUCER_QUOTAS, delayMs, onEnd });
+    });
+  }
+
   /** Charges a Fetch response and returns its throttle time. */
   fetched(caller: Caller, bytes: number): number {
     const meter = this.#meterOf(caller);

@@ -1,6 +1,7 @@
 // Decompresses a batch's records. Each codec bounds its output before allocating, as a defence against decompression
 // bombs. Small batches are decompressed synchronously and large ones on the thread pool.
 
+import { NO_GATE } from './decompression-limits.ts';
 import { RecordsError } from './errors.ts';
 import { decompressGzip } from './gzip.ts';
 import { decompressLz4 } from './lz4.ts';
@@ -19,18 +20,19 @@ export function decompress(
   compression: number,
   section: Buffer,
   outputBytesMax: number,
+  gate = NO_GATE,
 ): Buffer | Promise<Buffer> {
   switch (compression) {
     case COMPRESSION.none:
       return section;
     case COMPRESSION.gzip:
-      return decompressGzip(section, outputBytesMax);
+      return decompressGzip(section, outputBytesMax, gate);
     case COMPRESSION.snappy:
-      return decompressSnappy(section, outputBytesMax);
+      return decompressSnappy(section, outputBytesMax, gate);
     case COMPRESSION.lz4:
-      return decompressLz4(section, outputBytesMax);
+      return decompressLz4(section, outputBytesMax, gate);
     case COMPRESSION.zstd:
-      return decompressZstd(section, outputBytesMax);
+      return decompressZstd(section, outputBytesMax, gate);
     default:
       throw new RecordsError('unsupported-compression', `Unknown compression type ${compression}`);
   }

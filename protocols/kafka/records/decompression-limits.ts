@@ -8,6 +8,14 @@ import { invalidRecord, RecordsError, tooLarge } from './errors.ts';
  */
 export const SYNC_OUTPUT_BYTES_MAX = 128 * 1024;
 
+/** Delays a codec until there is memory for its output. */
+export interface DecompressionGate {
+  /** A second call replaces the memory of the first. */
+  run(outputBytes: number, decompress: () => Buffer | Promise<Buffer>): Buffer | Promise<Buffer>;
+}
+
+export const NO_GATE: DecompressionGate = { run: (_outputBytes, decompress) => decompress() };
+
 export function checkOutputBytes(outputBytes: number, outputBytesMax: number): void {
   if (outputBytes > outputBytesMax) {
     throw tooLarge(

@@ -7,7 +7,7 @@
 // before KIP-57 hashed the magic into the header checksum, which is corrected in a copy.
 
 import { Codec } from './codec.ts';
-import { checkOutputBytes, SYNC_OUTPUT_BYTES_MAX } from './decompression-limits.ts';
+import { checkOutputBytes, type DecompressionGate, SYNC_OUTPUT_BYTES_MAX } from './decompression-limits.ts';
 import { invalidRecord } from './errors.ts';
 import { xxh32 } from './xxh32.ts';
 
@@ -36,13 +36,19 @@ interface Frame {
   readonly flags: number;
 }
 
-export function decompressLz4(section: Buffer, outputBytesMax: number): Buffer | Promise<Buffer> {
+export function decompressLz4(
+  section: Buffer,
+  outputBytesMax: number,
+  gate: DecompressionGate,
+): Buffer | Promise<Buffer> {
   const frame = readFrameHeader(section);
   const outputBytes = outputUpperBound(section, frame, outputBytesMax);
   checkOutputBytes(outputBytes, outputBytesMax);
   const input = fixHeaderChecksum(section, frame);
-  return LZ4.run((native) =>
-    outputBytes > SYNC_OUTPUT_BYTES_MAX ? native.decompressFrame(input) : native.decompressFrameSync(input),
+  return gate.run(outputBytes, () =>
+    LZ4.run((native) =>
+      outputBytes > SYNC_OUTPUT_BYTES_MAX ? native.decompressFrame(input) : native.decompressFrameSync(input),
+    ),
   );
 }
 

@@ -7,6 +7,7 @@ import { CONFINED_COPY } from '../../confined-copy.ts';
 import type { Acks, BatchOptions, RecordCursor, RecordRange, RecordWriter } from '../../port/index.ts';
 import type { BatchEncoder } from './batch-encoder.ts';
 import { COMPRESSION, decompress } from './compression.ts';
+import type { DecompressionGate } from './decompression-limits.ts';
 import { encodeEmptyRange } from './empty-range.ts';
 import { type InvalidRecord, invalidRecord, RecordsError, tooLarge } from './errors.ts';
 import { BATCH_HEADER_BYTES, checkBatchCrc, type RecordBatch, readRecordBatch } from './record-batch.ts';
@@ -57,10 +58,14 @@ export function validateBatch(
  * Returns the input for {@link writeRecords}: the decompressed records, or `batch.bytes` itself for an uncompressed
  * batch, which saves allocating a view. Throws or rejects with RecordsError.
  */
-export function decompressBatch(batch: RecordBatch, outputBytesMax: number): Buffer | Promise<Buffer> {
+export function decompressBatch(
+  batch: RecordBatch,
+  outputBytesMax: number,
+  gate?: DecompressionGate,
+): Buffer | Promise<Buffer> {
   if (batch.compression === COMPRESSION.none) return batch.bytes;
   const section = batch.bytes.subarray(batch.start + BATCH_HEADER_BYTES, batch.end);
-  return decompress(batch.compression, section, outputBytesMax);
+  return decompress(batch.compression, section, outputBytesMax, gate);
 }
 
 export function toBatchOptions(

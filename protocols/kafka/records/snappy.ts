@@ -3,7 +3,7 @@
 // `length u32 | raw block`. A raw block begins with its uncompressed length as an unsigned varint.
 
 import { Codec } from './codec.ts';
-import { checkOutputBytes, SYNC_OUTPUT_BYTES_MAX } from './decompression-limits.ts';
+import { checkOutputBytes, type DecompressionGate, SYNC_OUTPUT_BYTES_MAX } from './decompression-limits.ts';
 import { invalidRecord } from './errors.ts';
 
 const SNAPPY = new Codec('snappy', () => import('snappy'));
@@ -26,7 +26,11 @@ interface Block {
   readonly outputBytes: number;
 }
 
-export function decompressSnappy(section: Buffer, outputBytesMax: number): Buffer | Promise<Buffer> {
+export function decompressSnappy(
+  section: Buffer,
+  outputBytesMax: number,
+  gate: DecompressionGate,
+): Buffer | Promise<Buffer> {
   const blocks = hasXerialHeader(section)
     ? xerialBlocks(section)
     : [readBlockHeader(section, 0, section.length)];
@@ -35,6 +39,14 @@ export function decompressSnappy(section: Buffer, outputBytesMax: number): Buffe
   if (blocks.length > CHUNKS_ALWAYS_ALLOWED + outputBytes / CHUNK_OUTPUT_BYTES_MIN) {
     throw invalidRecord(`Too many snappy chunks: ${blocks.length} for ${outputBytes} bytes`);
   }
+  return gate.run(outputBytes, () => decompressBlocks(section, blocks, outputBytes));
+}
+
+function decompressBlocks(
+  section: Buffer,
+  blocks: readonly Block[],
+  outputBytes: number,
+): Buffer | Promise<Buffer> {
   return SNAPPY.run(({ uncompress, uncompressSync }) => {
     if (outputBytes > SYNC_OUTPUT_BYTES_MAX) {
       return Promise.all(

@@ -7,7 +7,7 @@
 // The content size is not trusted: each compressed block counts as the largest that its frame allows.
 
 import { Codec } from './codec.ts';
-import { checkOutputBytes, SYNC_OUTPUT_BYTES_MAX } from './decompression-limits.ts';
+import { checkOutputBytes, type DecompressionGate, SYNC_OUTPUT_BYTES_MAX } from './decompression-limits.ts';
 import { invalidRecord } from './errors.ts';
 
 const FRAME_MAGIC = 0xfd2fb528;
@@ -24,7 +24,11 @@ const BLOCK_COMPRESSED = 2;
 
 const ZSTD = new Codec('zstd', async () => new (await import('@toondepauw/node-zstd')).Decoder());
 
-export function decompressZstd(section: Buffer, outputBytesMax: number): Buffer | Promise<Buffer> {
+export function decompressZstd(
+  section: Buffer,
+  outputBytesMax: number,
+  gate: DecompressionGate,
+): Buffer | Promise<Buffer> {
   let outputBytes = 0;
   let position = 0;
   while (position < section.length) {
@@ -41,8 +45,10 @@ export function decompressZstd(section: Buffer, outputBytesMax: number): Buffer 
     position = frame.end;
   }
   checkOutputBytes(outputBytes, outputBytesMax);
-  return ZSTD.run((decoder) =>
-    outputBytes > SYNC_OUTPUT_BYTES_MAX ? decoder.decode(section) : decoder.decodeSync(section),
+  return gate.run(outputBytes, () =>
+    ZSTD.run((decoder) =>
+      outputBytes > SYNC_OUTPUT_BYTES_MAX ? decoder.decode(section) : decoder.decodeSync(section),
+    ),
   );
 }
 

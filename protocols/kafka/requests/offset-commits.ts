@@ -1,7 +1,10 @@
 // Request and response handling shared by OffsetCommit and TxnOffsetCommit.
-import { authorize, type Call, clientHostOf } from '../api.ts';
+import { authorize, type Call } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import type { CommitItem, Committer } from '../groups/offsets.ts';
+
+/** The key of each stored offset repeats the group id, which can be 32 KiB long. */
+const GROUP_ID_COPIES_BYTES_MAX = 16 * 1024 * 1024;
 
 interface CommittedPartition {
   readonly partitionIndex: number;
@@ -37,11 +40,14 @@ export async function commitOffsets(
     groupInstanceId,
     generation,
     version: call.version,
-    clientHost: clientHostOf(call),
+    owner: call.owner,
   };
   const items = request.topics
     .filter(({ name }) => !deniedTopics.has(name))
     .flatMap(({ name, partitions }) => partitions.map((partition) => toCommitItem(name, partition)));
+  if (items.length * request.groupId.length > GROUP_ID_COPIES_BYTES_MAX)
+    return rejectCommit(request, ERROR_CODES.INVALID_COMMIT_OFFSET_SIZE);
+  call.resources.hold(items.length * request.groupId.length);
   const codes = await commit(identity, items);
   if (await call.kafka.groups.isUnconfirmedRejection(request.groupId, codes))
     return rejectCommit(request, ERROR_CODES.NOT_COORDINATOR);

@@ -82,6 +82,11 @@ export class Authentication {
     return this.#identity !== undefined;
   }
 
+  /** Whether `principal` is final. */
+  get isUserFixed(): boolean {
+    return this.#isUserFixed;
+  }
+
   /**
    * Why authentication failed. Once set, the connection must start no request, and close after its pending responses.
    */

@@ -2,9 +2,9 @@
 // state and starting the write of the next state.
 
 import type { Hub, Timer } from '../../port/index.ts';
-import { AddressQuota } from '../address-quota.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { reportInternalError } from '../internal-errors.ts';
+import { Ledger } from '../ledger.ts';
 import { decideEndTxn, type EndRequest, nextIdentity, toCompletedState } from './end.ts';
 import { VerificationGuards } from './guards.ts';
 import { decideInitProducerId, type InitRequest, prepareFencingAbort } from './initialize.ts';
@@ -13,6 +13,7 @@ import { MarkerWriter } from './markers.ts';
 import {
   type ClientVersion,
   checkProducer,
+  estimateTransactionBytes,
   hasPartition,
   isPrepared,
   partitionCount,
@@ -27,6 +28,7 @@ import {
   notifyIfIdle,
   type TransactionEntry,
   TransactionStore,
+  type TransactionStoreListener,
 } from './transaction-store.ts';
 import type { TransactionVerification } from './verification.ts';
 import { TransactionVerifier } from './verifier.ts';
@@ -39,7 +41,7 @@ export interface TransactionSettings {
   readonly abortCheckMs: number;
   readonly expirationCheckMs: number;
   readonly idsMax: number;
-  /** Limit on the ids created by one client address since startup. */
+  /** Limit on the ids created by one owner. */
   readonly idsPerClientMax: number;
   readonly partitionsMax: number;
   /** Memory limit for all transactional ids. */
@@ -69,7 +71,7 @@ export class TransactionCoordinator implements TransactionVerification {
   readonly #settings: TransactionSettings;
   readonly #store: TransactionStore;
   readonly #markers: MarkerWriter;
-  readonly #quota: AddressQuota;
+  readonly #ids: Ledger<TransactionEntry>;
   readonly #timers = new Set<Timer>();
   /** Identifies the current timers. A check started under an older schedule does not reschedule itself. */
   #scheduleToken: object | undefined;
@@ -84,14 +86,21 @@ export class TransactionCoordinator implements TransactionVerification {
     this.router = new MarkerRouter(hub, offsets, guards);
     this.verifier = new TransactionVerifier(hub, this, guards);
     this.#markers = new MarkerWriter(hub, this.router);
-    this.#quota = new AddressQuota(() => settings.idsPerClientMax);
-    this.#store = new TransactionStore(hub, {
-      onLoaded: (entry) => this.#startCompletion(entry),
+    this.#ids = new Ledger(
+      () => settings.idsMax,
+      () => settings.idsPerClientMax,
+    );
+    const listener: TransactionStoreListener = {
+      onLoaded: (entry) => {
+        this.#ids.set(entry, 1);
+        this.#startCompletion(entry);
+      },
       onRemoved: (entry) => {
-        this.#quota.remove(entry);
+        this.#ids.set(entry, 0);
         notifyIfIdle(entry);
       },
-    });
+    };
+    this.#store = new TransactionStore(hub, listener, () => settings.heldBytesMax);
   }
 
   /** Loads the state. Prepared transactions are then completed in the background. */
@@ -125,7 +134,7 @@ export class TransactionCoordinator implements TransactionVerification {
     return this.#isDraining ? ERROR_CODES.NOT_COORDINATOR : this.#store.availability(transactionalId);
   }
 
-  /** @param client the address whose quota a new id counts towards */
+  /** @param client the owner whose share the id counts towards */
   async initProducerId(
     request: InitRequest,
     client: string,
@@ -150,7 +159,7 @@ export class TransactionCoordinator implements TransactionVerification {
         case 'abort':
           return this.#abortOpenTransaction(entry, decision.next);
         case 'next':
-          return this.#writeProducerState(entry ?? this.#create(transactionalId, client), decision.next);
+          return this.#writeProducerState(this.#claim(entry, decision.next, client), decision.next);
         default:
           decision satisfies never;
           throw new Error('unreachable');
@@ -177,18 +186,28 @@ export class TransactionCoordinator implements TransactionVerification {
     return errorResult(errorCode);
   }
 
-  #create(transactionalId: string, client: string): TransactionEntry | undefined {
-    const { idsMax, heldBytesMax } = this.#settings;
-    if (
-      this.#store.size >= idsMax ||
-      this.#store.heldBytes > heldBytesMax ||
-      !this.#quota.hasCapacity(client)
-    ) {
-      this.#hub.log.warn('transactional-id-not-created', { transactionalId, client, max: idsMax });
+  /** Creates the entry if necessary, and gives it to `client` if it has no owner. Undefined if a limit is reached. */
+  #claim(
+    existingEntry: TransactionEntry | undefined,
+    next: Transaction,
+    client: string,
+  ): TransactionEntry | undefined {
+    if (existingEntry?.owner !== undefined) return existingEntry;
+    const { transactionalId } = next;
+    const { heldBytes } = this.#store;
+    const bytes = estimateTransactionBytes(next);
+    if (existingEntry === undefined && !(this.#ids.fits(client, 1) && heldBytes.fits(client, bytes))) {
+      this.#hub.log.warn('transactional-id-not-created', {
+        transactionalId,
+        client,
+        max: this.#settings.idsMax,
+      });
       return undefined;
     }
-    const entry = this.#store.create(transactionalId);
-    this.#quota.add(entry, client);
+    const entry = existingEntry ?? this.#store.create(transactionalId);
+    entry.owner = client;
+    this.#ids.set(entry, 1);
+    heldBytes.set(entry, bytes);
     return entry;
   }
 
@@ -205,7 +224,8 @@ export class TransactionCoordinator implements TransactionVerification {
       if (transaction.state === 'ongoing' && isAlreadyAdded) return ERROR_CODES.NONE;
       const next = withPartitions(transaction, partitions, groups, clientVersion, this.#hub.clock.now());
       const isTooLarge = partitionCount(next) + next.groups.size > this.#settings.partitionsMax;
-      if (isTooLarge || this.#store.heldBytes > this.#settings.heldBytesMax) {
+      const growth = estimateTransactionBytes(next) - estimateTransactionBytes(transaction);
+      if (isTooLarge || !this.#store.heldBytes.fits(entry.owner, growth)) {
         this.#hub.log.warn('transaction-too-large', { transactionalId: producer.transactionalId });
         return ERROR_CODES.POLICY_VIOLATION;
       }

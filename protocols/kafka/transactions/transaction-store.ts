@@ -7,6 +7,7 @@ import {
   TRANSACTIONS_TOPIC,
 } from '../coordinator-state.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
+import { Ledger, type Owned } from '../ledger.ts';
 import { decodeKey, decodeValue, encodeTransaction } from './state-records.ts';
 import {
   assertValidTransition,
@@ -15,7 +16,7 @@ import {
   type Transaction,
 } from './transaction.ts';
 
-export interface TransactionEntry {
+export interface TransactionEntry extends Owned {
   readonly transactionalId: string;
   /** The partition of `__transaction_state` that stores the id. */
   readonly statePartition: number;
@@ -25,7 +26,6 @@ export interface TransactionEntry {
   isChanging: boolean;
   /** Called when the entry may have become idle. */
   readonly waiters: Set<() => void>;
-  createdBy: string | undefined;
   /** The state in which a commit last arrived without an open transaction. */
   emptyCommitState: Transaction | undefined;
 }
@@ -44,9 +44,11 @@ export class TransactionStore {
   /** Open transactions, which are checked for timeouts. */
   readonly #ongoing = new Set<TransactionEntry>();
   #table: StateTable | undefined;
-  #heldBytes = 0;
+  /** Estimated memory of the entries. */
+  readonly heldBytes: Ledger<TransactionEntry>;
 
-  constructor(hub: Hub, listener: TransactionStoreListener) {
+  constructor(hub: Hub, listener: TransactionStoreListener, heldBytesMax: () => number) {
+    this.heldBytes = new Ledger(heldBytesMax);
     this.#hub = hub;
     this.#listener = listener;
   }
@@ -59,11 +61,6 @@ export class TransactionStore {
       onState: (partition, state) => this.#onPartitionState(partition, state),
     });
     for (const entry of this.entries()) this.#listener.onLoaded(entry);
-  }
-
-  /** Estimated memory of all entries. */
-  get heldBytes(): number {
-    return this.#heldBytes;
   }
 
   get size(): number {
@@ -98,7 +95,7 @@ export class TransactionStore {
     if (this.#entries.get(entry.transactionalId) !== entry) return;
     this.#entries.delete(entry.transactionalId);
     this.#ongoing.delete(entry);
-    if (entry.transaction !== undefined) this.#heldBytes -= estimateTransactionBytes(entry.transaction);
+    this.heldBytes.set(entry, 0);
     entry.transaction = undefined;
     this.#listener.onRemoved(entry);
   }
@@ -143,7 +140,7 @@ export class TransactionStore {
       transaction: undefined,
       isChanging: false,
       waiters: new Set<() => void>(),
-      createdBy: undefined,
+      owner: undefined,
       emptyCommitState: undefined,
     };
     this.#entries.set(transactionalId, entry);
@@ -167,8 +164,7 @@ export class TransactionStore {
       return;
     }
     const entry = existingEntry ?? this.#createAt(transactionalId, partition);
-    if (entry.transaction !== undefined) this.#heldBytes -= estimateTransactionBytes(entry.transaction);
-    this.#heldBytes += estimateTransactionBytes(transaction);
+    this.heldBytes.set(entry, estimateTransactionBytes(transaction));
     entry.transaction = transaction;
     if (transaction.state === 'ongoing') this.#ongoing.add(entry);
     else this.#ongoing.delete(entry);

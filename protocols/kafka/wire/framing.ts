@@ -73,9 +73,17 @@ export class FrameReader {
       const frame = this.#chunk.subarray(this.#position, this.#position + this.#frameLength);
       this.#position += this.#frameLength;
       this.#frameLength = -1;
+      this.#dropConsumedChunk();
       return frame;
     }
     return this.#reassemble(Math.min(availableBytes, this.#frameLength - this.#reassembledBytes));
+  }
+
+  /** An idle connection must not keep its last chunk alive. */
+  #dropConsumedChunk(): void {
+    if (this.#position < this.#chunk.length) return;
+    this.#chunk = EMPTY;
+    this.#position = 0;
   }
 
   /** @returns true once the length of the next frame is known and accepted. */
@@ -109,11 +117,8 @@ export class FrameReader {
     this.#chunk.copy(this.#reassemblyBuffer, this.#reassembledBytes, this.#position, this.#position + bytes);
     this.#position += bytes;
     this.#reassembledBytes = requiredBytes;
-    if (requiredBytes < this.#frameLength) {
-      this.#chunk = EMPTY;
-      this.#position = 0;
-      return undefined;
-    }
+    this.#dropConsumedChunk();
+    if (requiredBytes < this.#frameLength) return undefined;
     const frame = this.#reassemblyBuffer.subarray(0, requiredBytes);
     this.#reassemblyBuffer = EMPTY;
     this.#reassembledBytes = 0;

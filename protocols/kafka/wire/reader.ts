@@ -42,6 +42,7 @@ export class WireReader {
   #position: number;
   #end: number;
   #totalBudgetBytes = 0;
+  #initialBudgetBytes = 0;
   #eagerBudgetBytes = 0;
   #inEagerArray = false;
 
@@ -60,6 +61,7 @@ export class WireReader {
       BUDGET_BYTES_MAX,
       Math.max(BUDGET_BYTES_MIN, (end - start) * BUDGET_PER_BYTE),
     );
+    this.#initialBudgetBytes = this.#totalBudgetBytes;
     this.#inEagerArray = false;
     this.#eagerBudgetBytes = Math.max(EAGER_BUDGET_BYTES_MIN, (end - start) * EAGER_BUDGET_PER_BYTE);
   }
@@ -77,6 +79,17 @@ export class WireReader {
 
   get remaining(): number {
     return this.#end - this.#position;
+  }
+
+  /** Estimated memory of the values read so far. */
+  get decodedBytes(): number {
+    return this.#initialBudgetBytes - this.#totalBudgetBytes;
+  }
+
+  /** Lowers the total budget. Call it before reading. */
+  limitBudget(bytesMax: number): void {
+    this.#totalBudgetBytes = Math.min(this.#totalBudgetBytes, bytesMax);
+    this.#initialBudgetBytes = this.#totalBudgetBytes;
   }
 
   /** Charges `bytes` to the total budget. */

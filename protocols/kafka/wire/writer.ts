@@ -4,7 +4,7 @@
 // for long-term use. A large frame gets its own buffer, which is recycled after the socket write to reduce garbage.
 // Shared chunks, which are cached record batches, are not copied but interleaved with the buffer when it is written.
 
-import { unrepresentable } from './errors.ts';
+import { unrepresentable, WireError } from './errors.ts';
 import type { RefCountedBytes } from './ref-counted-bytes.ts';
 
 const SLAB_BYTES = 64 * 1024;
@@ -33,6 +33,8 @@ interface SharedChunk {
 }
 
 export class WireWriter {
+  /** Writing throws a WireError instead of growing the buffer beyond this `length`. */
+  lengthMax = Number.POSITIVE_INFINITY;
   #bytes: Buffer = Buffer.allocUnsafeSlow(SLAB_BYTES);
   #start = 0;
   #position = 0;
@@ -264,6 +266,8 @@ export class WireWriter {
   #grow(byteLength: number): void {
     const usedBytes = this.length;
     const requiredBytes = usedBytes + byteLength;
+    if (requiredBytes > this.lengthMax)
+      throw new WireError('too-large', 'the response exceeds the size limit');
     // A large frame gets extra capacity for the fields that follow.
     const newBuffer =
       requiredBytes <= SLAB_BYTES / 2

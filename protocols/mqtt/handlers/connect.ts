@@ -454,6 +454,7 @@ function newSession({
     connectInfo: { atMs: hub.clock.now(), keepAliveSeconds, clean: packet.clean },
     access: hub.access,
     log: hub.log,
+    metering: hub,
     output: client.output,
     allowance: client.buffers,
     counters,

@@ -1,7 +1,8 @@
 // The state of a connected client: subscriptions, outbound in-flight messages and inbound QoS 2 packet IDs. Each
 // connection has its own Session; a persistent one is restored from disk and saved through `durable`.
+import { ReadQuota } from '../../net/read-quota.ts';
 import { type Owner, ownerOf } from '../../owners.ts';
-import type { Access, Clock, Logger, Partition, Principal, Timer } from '../../port/index.ts';
+import type { Access, Clock, Hub, Logger, Partition, Principal, Timer } from '../../port/index.ts';
 import { COPY_BYTES_MAX } from '../copy-bytes.ts';
 import type { MqttCounters } from '../counters.ts';
 import { protocolError } from '../errors.ts';
@@ -46,6 +47,8 @@ export interface SessionOptions {
   /** Absent for a shared group. */
   readonly connectInfo?: ConnectInfo;
   readonly access: Access;
+  /** Meters deliveries. Absent for a shared group, whose members are metered. */
+  readonly metering?: Pick<Hub, 'quotas' | 'clock'>;
   readonly log: Logger;
   readonly output: Output;
   /** The connection's part of the memory for output. Absent for a shared group. */
@@ -175,6 +178,9 @@ export class Session {
   #isDropping = false;
   #capacityFreed = false; // since delivery last resumed
   #resumeTimer: Timer | undefined;
+  readonly #metering: SessionOptions['metering'];
+  /** Created by the first metered delivery. */
+  #readQuota: ReadQuota | undefined;
   #closed = false;
 
   constructor(options: SessionOptions) {
@@ -185,6 +191,7 @@ export class Session {
     this.owner = ownerOf(options.access, options.principal);
     this.connectInfo = options.connectInfo;
     this.#access = options.access;
+    this.#metering = options.metering;
     this.#log = options.log;
     this.#output = options.output;
     this.#allowance = options.allowance;
@@ -214,6 +221,7 @@ export class Session {
     return (
       !this.#isStarved &&
       this.inFlight.size < this.#inflightMax &&
+      this.#readQuota?.isExhausted !== true &&
       this.#pendingBytes() <= this.#outputBytesMax >> 1
     );
   }
@@ -237,6 +245,7 @@ export class Session {
   close(): void {
     this.#closed = true;
     this.#resumeTimer?.cancel();
+    this.#readQuota?.close();
     this.lag?.close();
     this.#wakeCapacityWaiters();
     this.shared?.onDisconnect();
@@ -256,6 +265,7 @@ export class Session {
     }
     const qos = Math.min(message.qos, delivery.qos) as QoS;
     if (qos > 0 && this.inFlight.size >= this.#inflightMax) return false;
+    if (this.#readQuota?.isExhausted === true) return this.#dropUnlessStored(qos, origin);
     const pendingBytes = this.#pendingBytes();
     if (pendingBytes > this.#outputBytesMax) return this.#dropUnlessStored(qos, origin);
     const retain = message.retain && delivery.retainAsPublished;
@@ -263,6 +273,7 @@ export class Session {
     const length = publishRemainingLength(message, this.version, qos, delivery.identifiers, perClient);
     if (this.#isTooLarge(length)) return true;
     if (!this.#mayHold(pendingBytes + length)) return this.#dropUnlessStored(qos, origin);
+    if (this.#metering?.quotas.metersAllReads === true) this.#chargeQuota(this.#metering, length);
     this.#counters.messagesDelivered++;
     const { durable } = this;
     if (perClient.length > 0) {
@@ -320,6 +331,14 @@ export class Session {
     return this.durable === undefined ? 0 : this.inFlight.size * IN_FLIGHT_BYTES;
   }
 
+  #chargeQuota(hub: Pick<Hub, 'quotas' | 'clock'>, bytes: number): void {
+    this.#readQuota ??= new ReadQuota(hub, this.principal, this.clientId);
+    this.#readQuota.charge(bytes, () => {
+      this.#onCapacity();
+      this.#resumeDelivery();
+    });
+  }
+
   /** An oversized message is dropped and treated as delivered [MQTT-3.1.2-25]. */
   #isTooLarge(remainingLength: number): boolean {
     if (remainingLength <= REMAINING_LENGTH_MAX && packetLength(remainingLength) <= this.packetBytesMax) {
@@ -354,6 +373,7 @@ export class Session {
     return (
       !this.#isStarved &&
       this.inFlight.activeCount < this.#inflightMax &&
+      this.#readQuota?.isExhausted !== true &&
       this.#pendingBytes() <= this.#outputBytesMax
     );
   }
@@ -375,6 +395,7 @@ export class Session {
       this.#freePacketId(packetId);
       return;
     }
+    if (this.#metering?.quotas.metersAllReads === true) this.#chargeQuota(this.#metering, length);
     this.#counters.messagesDelivered++;
     if (perClient.length > 0) this.perClient.noteSent(message, perClient);
     const firstByte = publishFirstByte(qos, retain) | DUP;

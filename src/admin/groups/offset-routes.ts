@@ -1,5 +1,7 @@
 // Routes that show, reset and delete a consumer group's committed offsets.
+
 import * as z from 'zod';
+import { resourceOwner } from '../../../protocols/owners.ts';
 import type {
   GroupMemberView,
   GroupOffset,
@@ -120,6 +122,8 @@ export function groupOffsetRoutes(server: HttpServer, target: AdminTarget): void
       errorCodes: ['not_found', 'group_not_empty', 'limit_reached', 'storage', 'not_ready'],
     },
     bodyLimit: RESET_BODY_BYTES_MAX,
+    onRequest: async (request) =>
+      requireAccess(hub.access, request.principal, 'read', 'group', request.params.group),
     schema: {
       operationId: 'resetGroupOffsets',
       summary: 'Reset the offsets of an empty group. Out-of-range offsets are clamped.',
@@ -165,7 +169,9 @@ export function groupOffsetRoutes(server: HttpServer, target: AdminTarget): void
         after === null ? [] : [{ topic, partition, offset: after }],
       );
       const error =
-        dryRun || offsets.length === 0 ? undefined : await target.groups.commitOffsets(groupId, offsets);
+        dryRun || offsets.length === 0
+          ? undefined
+          : await target.groups.commitOffsets(groupId, offsets, resourceOwner(hub.access, request.principal));
       if (error !== undefined) throw groupError(error);
       return { groupId, dryRun, partitions: items };
     },

@@ -1,12 +1,19 @@
 // Handles JSON as source text, which preserves large numbers, member order and duplicate names.
+import { countJsonValues } from './json-limits.ts';
 
-/** Puts JSON text on one line; line breaks can occur only between tokens. Returns undefined for invalid JSON. */
+/** Puts JSON text on one line. Returns undefined if it is invalid or too complex to validate. */
 export function jsonLine(text: string): string | undefined {
+  if (typeof countJsonValues(text) !== 'number') return undefined;
   try {
     JSON.parse(text);
   } catch {
     return undefined;
   }
+  return withoutLineBreaks(text);
+}
+
+/** @param text valid JSON, in which line breaks can occur only between tokens */
+export function withoutLineBreaks(text: string): string {
   return /[\n\r]/.test(text) ? text.replace(/[\n\r]+/g, ' ') : text;
 }
 

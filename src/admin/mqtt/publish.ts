@@ -1,6 +1,8 @@
 // The route that publishes an MQTT message over HTTP.
+
 import * as z from 'zod';
-import type { MessageNotPublished } from '../../../protocols/port/index.ts';
+import type { AccessRule, Hub, MessageNotPublished, Principal } from '../../../protocols/port/index.ts';
+import { auditDenial } from '../http/access.ts';
 import { textEncoding, textToBytes } from '../http/byte-text.ts';
 import { AdminError, type ErrorCode } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
@@ -11,6 +13,7 @@ import { requireMessaging } from './mqtt-admin.ts';
 
 /** Fits a base64-encoded message of the default `max.message.bytes`. */
 const BODY_BYTES_MAX = 8 * 1024 * 1024;
+const UNCHECKED_BODY_BYTES_MAX = 64 * 1024;
 const STRING_LENGTH_MAX = 65_535;
 const USER_PROPERTIES_MAX = 1000;
 
@@ -69,6 +72,15 @@ const REJECTION_CODES: Readonly<Record<MessageNotPublished['refused'], ErrorCode
   storage: 'storage',
 };
 
+function mayPublishSomewhere({ access, rules }: Hub, principal: Principal): boolean {
+  const allowsPublishing = ({ user, kind, effect, operations }: AccessRule): boolean =>
+    kind === 'mqtt' &&
+    effect === 'allow' &&
+    (user === '*' || user === principal.name) &&
+    (operations.includes('write') || operations.includes('all'));
+  return access.allowsAny(principal, 'write', 'topic') || rules.list().some(allowsPublishing);
+}
+
 export function mqttPublishRoutes(server: HttpServer, target: AdminTarget): void {
   server.post('/api/v1/mqtt/publish', {
     config: {
@@ -76,6 +88,12 @@ export function mqttPublishRoutes(server: HttpServer, target: AdminTarget): void
       errorCodes: ['not_found', 'limit_reached', 'quota_exceeded', 'storage', 'not_ready'],
     },
     bodyLimit: BODY_BYTES_MAX,
+    // The topic is in the body, so only a caller who may publish nowhere can be refused before the upload.
+    onRequest: async ({ principal, headers }) => {
+      const isSmall = Number(headers['content-length']) <= UNCHECKED_BODY_BYTES_MAX;
+      if (!isSmall && !mayPublishSomewhere(target.hub, principal))
+        throw auditDenial(target.hub.access, principal, 'write', 'mqtt', '#');
+    },
     schema: {
       operationId: 'publishMqttMessage',
       summary: 'Publish an MQTT message. Responds when it is stored.',

@@ -1,10 +1,12 @@
 // Routes that list and clear retained messages.
+
 import * as z from 'zod';
 import type { MqttRetainedAdmin, RetainedMessageView } from '../../../protocols/port/index.ts';
 import { bytesToText, type TextEncoding, textEncoding } from '../http/byte-text.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { nameQuery, nextCursor, pageQuery, pageSchema } from '../http/paging.ts';
+import { admitRead } from '../http/read-quota.ts';
 import { booleanQuery, count, errorResponses, milliseconds } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { rejectionError } from '../topics/errors.ts';
@@ -36,7 +38,7 @@ const retainedPage = pageSchema(itemSchema, 'RetainedMessagePage', 'A page of re
 
 export function mqttRetainedRoutes(server: HttpServer, target: AdminTarget): void {
   server.get('/api/v1/mqtt/retained', {
-    config: { role: 'user', errorCodes: ['not_found', 'storage', 'not_ready'] },
+    config: { role: 'user', errorCodes: ['not_found', 'quota_exceeded', 'storage', 'not_ready'] },
     schema: {
       operationId: 'listRetainedMessages',
       summary: 'List retained messages by topic. A size limit can end a page before `limit`.',
@@ -55,7 +57,9 @@ export function mqttRetainedRoutes(server: HttpServer, target: AdminTarget): voi
       const { filter = '#', valueEncoding, ...paging } = request.query;
       checkFilter(messaging.retained, filter);
       const query = { ...nameQuery(paging), filter, bytesMax: PAGE_BYTES_MAX, principal: request.principal };
+      const quota = admitRead(target.hub, request.principal);
       const page = await findRetained(messaging, query);
+      quota.charge(page.items.reduce((sum, { payload }) => sum + payload.length, 0));
       const names = page.items.map(({ topic }) => topic);
       return {
         items: page.items.map((message) => toRetainedItem(message, valueEncoding)),

@@ -1,9 +1,11 @@
 // The route that returns a single record, even from an open or aborted transaction.
+
 import * as z from 'zod';
 import type { Partition, RecordCursor, RecordRange } from '../../../protocols/port/index.ts';
 import { requireAccess } from '../http/access.ts';
 import { AdminError } from '../http/errors.ts';
 import { type HttpServer, sendStream } from '../http/http-server.ts';
+import { admitRead } from '../http/read-quota.ts';
 import type { RequestLimits } from '../http/request-limits.ts';
 import { batchSchema, errorResponses, offsetParam, partitionParam, topicParam } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
@@ -19,7 +21,10 @@ const recordWithBatchSchema = z
 
 export function recordRoute(server: HttpServer, { hub }: AdminTarget, { singleReads }: RequestLimits): void {
   server.get('/api/v1/topics/:topic/records/:partition/:offset', {
-    config: { role: 'user', errorCodes: ['not_found', 'too_many_requests', 'storage', 'not_ready'] },
+    config: {
+      role: 'user',
+      errorCodes: ['not_found', 'too_many_requests', 'quota_exceeded', 'storage', 'not_ready'],
+    },
     schema: {
       operationId: 'getRecord',
       summary: 'Get one record as JSON (base64 by default), or its raw key or value.',
@@ -48,6 +53,7 @@ export function recordRoute(server: HttpServer, { hub }: AdminTarget, { singleRe
     handler: async (request, reply) => {
       const { params, query, principal } = request;
       requireAccess(hub.access, principal, 'read', 'topic', params.topic);
+      const quota = admitRead(hub, principal);
       reply.raw.once('close', singleReads.acquire(principal));
       const partition = requirePartition(
         await requireCurrentTopic(hub, params.topic, params.partition),
@@ -57,6 +63,7 @@ export function recordRoute(server: HttpServer, { hub }: AdminTarget, { singleRe
       try {
         const cursor = hub.cursor();
         findRecord(cursor, range, partition, params.offset);
+        quota.charge(cursor.keyEnd - cursor.keyStart + cursor.valueEnd - cursor.valueStart);
         if (query.as !== undefined) {
           const bytes = copyField(cursor, query.as);
           if (bytes === undefined) return reply.code(204).send(null);

@@ -5,14 +5,20 @@ import { nextTurn } from '../../../storage/base/event-loop.ts';
 import { decodeBody } from '../http/body-text.ts';
 import { textToBytes } from '../http/byte-text.ts';
 import { AdminError } from '../http/errors.ts';
-import { jsonLine, memberTexts } from '../http/json-text.ts';
+import { JSON_VALUE_BYTES, JSON_VALUES_MAX, requireJsonWithinLimits } from '../http/json-limits.ts';
+import { memberTexts, withoutLineBreaks } from '../http/json-text.ts';
 import { type ByteEncoding, byteEncoding } from './json.ts';
 
 /** Maximum records per request. It bounds memory: a tiny record is far larger once parsed than in the body. */
 const RECORDS_MAX = 20_000;
 /** Records parsed between yields to the event loop, a few milliseconds of work. */
 const RECORDS_PER_YIELD = 500;
+const CHARACTERS_PER_YIELD = 256 * 1024;
 const HEADERS_MAX = 1000;
+/** Maximum headers in all records of a request, for the same reason as RECORDS_MAX. */
+const REQUEST_HEADERS_MAX = 200_000;
+/** The text, the encoded records and the log's write buffer. */
+const BODY_COPIES = 3;
 
 const ignoredField = z
   .unknown()
@@ -84,28 +90,44 @@ export interface RecordInput {
   isConfined?: boolean;
 }
 
+/** The memory that parsing and appending a body may take, besides the body itself. */
+export function parsingBytes({ length }: Buffer): number {
+  return BODY_COPIES * length + JSON_VALUE_BYTES * Math.min(JSON_VALUES_MAX, Math.ceil(length / 16));
+}
+
 /** Parses one record, or one per line. @throws AdminError naming the invalid record and field */
 export async function parseRecordBody(body: Buffer, isNdjson: boolean): Promise<RecordInput[]> {
   const text = decodeBody(body);
   if (!isNdjson) return [parseRecord(text, '')];
   const records: RecordInput[] = [];
+  let headerCount = 0;
+  let yieldedAt = 0;
   for (let start = 0; start < text.length; ) {
+    if (start - yieldedAt >= CHARACTERS_PER_YIELD) {
+      yieldedAt = start;
+      await nextTurn();
+    }
     const lineEnd = text.indexOf('\n', start);
     const end = lineEnd < 0 ? text.length : lineEnd;
     const line = text.slice(start, end);
     start = end + 1;
     if (line.trim() === '') continue;
-    if (records.length === RECORDS_MAX) {
-      throw new AdminError('payload_too_large', `the body exceeds ${RECORDS_MAX} records`, {
-        field: 'body',
-        hint: 'split the request',
-      });
-    }
-    records.push(parseRecord(line, `records.${records.length}`));
+    if (records.length === RECORDS_MAX) throw tooMany(`${RECORDS_MAX} records`);
+    const record = parseRecord(line, `records.${records.length}`);
+    headerCount += record.headers.length;
+    if (headerCount > REQUEST_HEADERS_MAX) throw tooMany(`${REQUEST_HEADERS_MAX} record headers`);
+    records.push(record);
     if (records.length % RECORDS_PER_YIELD === 0) await nextTurn();
   }
   if (records.length === 0) throw new AdminError('invalid_request', 'the body is empty', { field: 'body' });
   return records;
+}
+
+function tooMany(limit: string): AdminError {
+  return new AdminError('payload_too_large', `the body exceeds ${limit}`, {
+    field: 'body',
+    hint: 'split the request',
+  });
 }
 
 /** @param prefix the record's path in error messages; empty for a single-record body */
@@ -142,6 +164,7 @@ function validateInput(text: string, prefix: string): z.output<typeof recordInpu
 }
 
 function parseJson(text: string, prefix: string): unknown {
+  requireJsonWithinLimits(text, fieldPath(prefix, ''));
   try {
     return JSON.parse(text);
   } catch (error) {
@@ -164,8 +187,7 @@ function encodeInput(
 ): Buffer | null {
   if (value === undefined || value === null) return null;
   if (encoding === 'json' || ((encoding ?? undefined) === undefined && typeof value !== 'string')) {
-    // Already validated with the record; this only removes line breaks.
-    return Buffer.from(jsonLine(text ?? 'null') ?? 'null');
+    return Buffer.from(withoutLineBreaks(text ?? 'null'));
   }
   if (typeof value !== 'string') {
     throw new AdminError('invalid_request', `${field}: encoding ${encoding} requires a string`, {

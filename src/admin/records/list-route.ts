@@ -1,5 +1,6 @@
 // The route that streams a range of records as NDJSON. End offsets are fixed when the read starts. One response scans a
 // bounded number of bytes and ends with a cursor for the rest.
+
 import { Readable } from 'node:stream';
 import * as z from 'zod';
 import type { Hub, Partition, TopicView, Visibility } from '../../../protocols/port/index.ts';
@@ -10,7 +11,9 @@ import { requireAccess } from '../http/access.ts';
 import { textToBytes } from '../http/byte-text.ts';
 import { AdminError } from '../http/errors.ts';
 import { type HttpServer, sendStream } from '../http/http-server.ts';
+import { admitRead, metered } from '../http/read-quota.ts';
 import type { RequestLimits } from '../http/request-limits.ts';
+import { memoryOf } from '../http/request-memory.ts';
 import { errorResponses, integerQuery, partitionsQuery, topicParam } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { requireCurrentTopic, requirePartition, selectPartitions } from '../topics/errors.ts';
@@ -99,7 +102,10 @@ export function recordRoutes(
 ): void {
   const { hub } = target;
   server.get('/api/v1/topics/:topic/records', {
-    config: { role: 'user', errorCodes: ['not_found', 'too_many_requests', 'storage', 'not_ready'] },
+    config: {
+      role: 'user',
+      errorCodes: ['not_found', 'too_many_requests', 'quota_exceeded', 'storage', 'not_ready'],
+    },
     // HEAD would scan the log and discard the result.
     exposeHeadRoute: false,
     schema: {
@@ -119,6 +125,7 @@ export function recordRoutes(
     handler: async (request, reply) => {
       const { query, principal } = request;
       requireAccess(hub.access, principal, 'read', 'topic', request.params.topic);
+      const quota = admitRead(hub, principal, reply.raw);
       const release = limits.reads.acquire(principal);
       const budget: ReadBudget = { bytesLeft: SCANNED_BYTES_MAX, heldBytes: 0, isCancelled: false };
       reply.raw.once('close', () => {
@@ -148,11 +155,14 @@ export function recordRoutes(
         limit: query.limit ?? Number.POSITIVE_INFINITY,
         counters: server.counters,
         encodings: query,
+        onChunk: (length) => memoryOf(request).hold('response', budget.heldBytes + 2 * length),
         isAuthorized: () =>
           isStillAdmitted(auth, request) && hub.access.allows(principal, 'read', 'topic', topic.name),
         onError: (error) => hub.log.error('admin-read-failed', { topic: topic.name, error }),
       });
-      const stream = Readable.from(lines, { objectMode: false });
+      const stream = Readable.from(hub.quotas.metersAllReads ? metered(lines, quota, reply.raw) : lines, {
+        objectMode: false,
+      });
       return sendStream(reply, 'application/x-ndjson; charset=utf-8', stream);
     },
   });

@@ -55,6 +55,8 @@ export interface RecordLinesOptions {
   readonly encodings: RecordEncodings;
   /** Checked before each chunk, because a slow client can keep a read open indefinitely. */
   isAuthorized(): boolean;
+  /** Called with the length of each chunk, before it is sent. */
+  onChunk(length: number): void;
   onError(error: unknown): void;
 }
 
@@ -82,6 +84,7 @@ export async function* recordLines(options: RecordLinesOptions): AsyncGenerator<
       if (chunk.length >= CHUNK_CHARACTERS) {
         // The read can fail before it is awaited below, and an unhandled rejection would end the process.
         pendingRead?.catch(() => undefined);
+        options.onChunk(chunk.length);
         yield chunk;
         chunk = '';
         await nextTurn();
@@ -103,6 +106,7 @@ export async function* recordLines(options: RecordLinesOptions): AsyncGenerator<
     next: remainingSpans.length === 0 ? null : writeRecordCursor(options.topicId, remainingSpans),
     ...(error === undefined ? {} : { error: { code: error.code, message: error.message } }),
   };
+  options.onChunk(chunk.length);
   yield `${chunk}${JSON.stringify({ end })}\n`;
 }
 

@@ -1,16 +1,17 @@
 // The route that produces records. It takes the raw body so that JSON values keep their original text.
 import * as z from 'zod';
+import { ownerOf, resourceOwner } from '../../../protocols/owners.ts';
 import type { Principal, TopicView } from '../../../protocols/port/index.ts';
 import { auditDenial, requireAccess } from '../http/access.ts';
 import { AdminError, ERROR_STATUS } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
-import type { RequestLimits } from '../http/request-limits.ts';
+import { memoryOf } from '../http/request-memory.ts';
 import { count, partialErrors, topicParam } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { chargeWrite } from '../http/write-quota.ts';
 import { topicError } from '../topics/errors.ts';
 import { appendRecords, type RecordOutcome } from './append.ts';
-import { parseRecordBody, type RecordInput, recordInputSchema } from './input.ts';
+import { parseRecordBody, parsingBytes, type RecordInput, recordInputSchema } from './input.ts';
 
 const BODY_BYTES_MAX = 16 * 1024 * 1024;
 const TOPIC_HEADER = Buffer.from('mqtt.topic');
@@ -39,7 +40,7 @@ const appendErrors = partialErrors(
   'An append error. After a partial failure, `records` has the result of each record.',
 );
 
-export function produceRoutes(server: HttpServer, { hub }: AdminTarget, { bodies }: RequestLimits): void {
+export function produceRoutes(server: HttpServer, { hub }: AdminTarget): void {
   server.post('/api/v1/topics/:topic/records', {
     config: {
       role: 'user',
@@ -57,14 +58,9 @@ export function produceRoutes(server: HttpServer, { hub }: AdminTarget, { bodies
       ],
     },
     bodyLimit: BODY_BYTES_MAX,
-    onRequest: async (request, reply) => {
-      // Checked before the upload too, so that a user without access cannot exhaust the shared body limit.
-      requireAccess(hub.access, request.principal, 'write', 'topic', request.params.topic);
-      const contentLength = Number(request.headers['content-length'] ?? BODY_BYTES_MAX);
-      // The body limit rejects larger requests.
-      const release = bodies.acquire(request.principal, Math.min(contentLength, BODY_BYTES_MAX));
-      reply.raw.once('close', release);
-    },
+    // Checked before the upload too, so that the body of a user without access is never read.
+    onRequest: async (request) =>
+      requireAccess(hub.access, request.principal, 'write', 'topic', request.params.topic),
     schema: {
       operationId: 'appendRecords',
       summary:
@@ -75,21 +71,28 @@ export function produceRoutes(server: HttpServer, { hub }: AdminTarget, { bodies
       body: recordInputSchema,
       response: { 200: appendedSchema, ...appendErrors },
     },
-    handler: async (request) => {
-      const { params, principal, headers } = request;
-      const topic = await writableTopic(params.topic, principal);
-      // With `rawBody`, the body is a Buffer regardless of the schema.
-      const body = request.body as unknown as Buffer | undefined;
-      const isNdjson = headers['content-type']?.split(';', 1)[0]?.trim().toLowerCase() === NDJSON;
-      const bytes = body ?? Buffer.alloc(0);
-      const records = await parseRecordBody(bytes, isNdjson);
-      checkMqttTopics(principal, topic, records);
-      chargeWrite(hub.quotas, principal, bytes.length, records.length);
-      const outcomes = await appendRecords(hub, topic, records);
-      server.counters.recordsAppended += outcomes.filter((outcome) => 'offset' in outcome).length;
-      server.counters.bytesAppended += bytes.length;
-      return toResponse(outcomes);
-    },
+    handler: (request) =>
+      memoryOf(request).during(async () => {
+        const { params, principal, headers } = request;
+        const topic = await writableTopic(params.topic, principal);
+        // With `rawBody`, the body is a Buffer regardless of the schema.
+        const body = (request.body as unknown as Buffer | undefined) ?? Buffer.alloc(0);
+        const isNdjson = headers['content-type']?.split(';', 1)[0]?.trim().toLowerCase() === NDJSON;
+        const lease = await hub.memory.work.reserve(resourceOwner(hub.access, principal), parsingBytes(body));
+        try {
+          const records = await parseRecordBody(body, isNdjson);
+          // The rules may have changed during the wait.
+          requireAccess(hub.access, principal, 'write', 'topic', topic.name);
+          checkMqttTopics(principal, topic, records);
+          chargeWrite(hub.quotas, principal, body.length, records.length);
+          const outcomes = await appendRecords(hub, topic, records);
+          server.counters.recordsAppended += outcomes.filter((outcome) => 'offset' in outcome).length;
+          server.counters.bytesAppended += body.length;
+          return toResponse(outcomes);
+        } finally {
+          lease.release();
+        }
+      }),
   });
 
   /**
@@ -124,7 +127,7 @@ export function produceRoutes(server: HttpServer, { hub }: AdminTarget, { bodies
       throw topicError({ error: 'internal-topic', message: `topic "${name}" is internal` });
     if (topic !== undefined) return topic;
     requireAccess(hub.access, principal, 'create', 'topic', name);
-    const created = await hub.topics.ensure(name, principal);
+    const created = await hub.topics.ensure(name, principal, ownerOf(hub.access, principal));
     if ('error' in created) throw topicError(created);
     return created;
   }

@@ -9,7 +9,9 @@ import { isStillAdmitted } from '../auth/guard.ts';
 import { requireAccess } from '../http/access.ts';
 import { AdminError } from '../http/errors.ts';
 import { type HttpServer, sendStream } from '../http/http-server.ts';
+import { admitRead } from '../http/read-quota.ts';
 import type { RequestLimits } from '../http/request-limits.ts';
+import { memoryOf } from '../http/request-memory.ts';
 import { errorResponses, partitionsQuery, topicParam } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { encodingQueries, recordSchema } from '../records/json.ts';
@@ -72,7 +74,10 @@ export function tailRoute(
   });
 
   server.get('/api/v1/topics/:topic/tail', {
-    config: { role: 'user', errorCodes: ['not_found', 'too_many_requests', 'storage', 'not_ready'] },
+    config: {
+      role: 'user',
+      errorCodes: ['not_found', 'too_many_requests', 'quota_exceeded', 'storage', 'not_ready'],
+    },
     // A HEAD request would never end.
     exposeHeadRoute: false,
     schema: {
@@ -94,6 +99,7 @@ export function tailRoute(
     handler: async (request, reply) => {
       const { query, principal, headers } = request;
       requireAccess(hub.access, principal, 'read', 'topic', request.params.topic);
+      const quota = admitRead(hub, principal, reply.raw);
       reply.raw.once('close', limits.tails.acquire(principal));
       const topic = await requireCurrentTopic(hub, request.params.topic, request.query.partition);
       const filter = createRecordFilter(query, topic.name, target);
@@ -112,6 +118,8 @@ export function tailRoute(
           isAuthorized: () =>
             isStillAdmitted(auth, request) && hub.access.allows(principal, 'read', 'topic', topic.name),
           encodings: query,
+          quota,
+          onHeld: (bytes) => memoryOf(request).hold('response', bytes),
           counters: server.counters,
           includesNewPartitions: query.partition === undefined,
           visibility: isolationToVisibility(query),

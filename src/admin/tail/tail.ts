@@ -1,6 +1,7 @@
 // Streams new records as server-sent events with bounded memory. When the rate limit is reached or the client is slow,
 // records are dropped and counted, or delayed if `overflow` is `wait`.
 import type { PassThrough } from 'node:stream';
+import type { ReadQuota } from '../../../protocols/net/read-quota.ts';
 import type {
   Hub,
   Partition,
@@ -29,17 +30,21 @@ export interface TailOptions {
   readonly encodings: RecordEncodings;
   readonly overflow: 'drop' | 'wait';
   readonly rateLimit: TailRateLimiter;
+  readonly quota: ReadQuota;
   readonly output: PassThrough;
   /** Checked before each partition read is sent, and every TICK_MS. The tail ends once it returns false. */
   isAuthorized(): boolean;
+  /** Called with the size of the unsent output and of the reads that wait for it. */
+  onHeld(bytes: number): void;
 }
 
 /** An idle stream sends an SSE comment at this interval, because proxies and browsers close idle connections. */
 const KEEPALIVE_INTERVAL_MS = 15_000;
 /** The interval for rechecking access and reporting dropped records. */
 const TICK_MS = 500;
-/** The size of one partition read. */
-const READ_BYTES = 64 * 1024;
+/** The size of one partition read. It shrinks with the partition count, so that all reads take about READS_BYTES. */
+const READ_BYTES_MAX = 64 * 1024;
+const READS_BYTES = 16 * 1024 * 1024;
 /** Above this partition count, the event ID is so long that it is sent once per write instead of once per record. */
 const ID_PER_RECORD_PARTITIONS_MAX = 64;
 /** The unsent output at which the overflow policy applies. */
@@ -52,6 +57,7 @@ export class Tail {
   readonly #onEnded: () => void;
   readonly #stopWatching: () => void;
   #droppedRecords = 0;
+  #waitingBytes = 0;
   #timer: Timer | undefined;
   #lastWriteAtMs: number;
   #isEnded = false;
@@ -106,7 +112,7 @@ export class Tail {
     const cursor = hub.cursor();
     const tailer = hub.follow(partition, {
       fromOffset: position.get(partitionIndex) ?? 0,
-      maxBytes: READ_BYTES,
+      maxBytes: Math.min(READ_BYTES_MAX, Math.ceil(READS_BYTES / position.size)),
       visibility,
       onRange: (range) => this.#sendRange(partitionIndex, cursor, range),
       onSkip: (fromOffset, toOffset) => {
@@ -136,6 +142,8 @@ export class Tail {
 
   async #sendWithBackpressure(partition: number, cursor: RecordCursor, range: RecordRange): Promise<void> {
     let text = '';
+    this.#waitingBytes += range.end - range.start;
+    this.#reportHeld();
     while (this.#nextMatch(partition, cursor)) {
       while (!this.#isEnded && !this.#canSend(text.length)) {
         this.#write(text);
@@ -145,10 +153,16 @@ export class Tail {
       if (this.#isEnded) break;
       text += this.#recordEvent(partition, cursor);
     }
+    this.#waitingBytes -= range.end - range.start;
     if (!this.#isEnded) {
       this.#finishRange(partition, range);
       this.#write(text);
     }
+  }
+
+  #reportHeld(): void {
+    const { output, onHeld } = this.#options;
+    onHeld(this.#waitingBytes + output.writableLength + output.readableLength);
   }
 
   #nextMatch(partition: number, cursor: RecordCursor): boolean {
@@ -163,8 +177,12 @@ export class Tail {
   }
 
   #canSend(pendingCharacters: number): boolean {
-    const { output, rateLimit } = this.#options;
-    return output.writableLength + pendingCharacters < BUFFERED_BYTES_MAX && rateLimit.canSend;
+    const { output, rateLimit, quota } = this.#options;
+    return (
+      output.writableLength + pendingCharacters < BUFFERED_BYTES_MAX &&
+      rateLimit.canSend &&
+      !quota.isExhausted
+    );
   }
 
   #recordEvent(partition: number, cursor: RecordCursor): string {
@@ -174,6 +192,8 @@ export class Tail {
     counters.recordsDelivered++;
     const data = recordJson(cursor, this.#topicJson, partition, encodings);
     rateLimit.spend(data.length);
+    // A waiting tail polls the quota.
+    this.#options.quota.charge(data.length, () => {});
     const id = position.size <= ID_PER_RECORD_PARTITIONS_MAX ? `id: ${formatEventId(position)}\n` : '';
     return `${droppedEvent}${id}event: record\ndata: ${data}\n\n`;
   }
@@ -197,7 +217,7 @@ export class Tail {
 
   /** Resolves when the output drains or closes, or when the rate limit may allow more. */
   #waitForCapacity(): Promise<void> {
-    const { hub, output, rateLimit } = this.#options;
+    const { hub, output, rateLimit, quota } = this.#options;
     return new Promise((resolve) => {
       const done = (): void => {
         timer.cancel();
@@ -205,7 +225,10 @@ export class Tail {
         output.off('close', done);
         resolve();
       };
-      const timer = hub.clock.setTimer(Math.min(rateLimit.waitMs, TICK_MS), done);
+      const timer = hub.clock.setTimer(
+        quota.isExhausted ? TICK_MS : Math.min(rateLimit.waitMs, TICK_MS),
+        done,
+      );
       output.once('drain', done);
       output.once('close', done);
     });
@@ -226,6 +249,7 @@ export class Tail {
         const isIdle = hub.clock.monotonic() - this.#lastWriteAtMs >= KEEPALIVE_INTERVAL_MS;
         if (isIdle) this.#write(': still there\n\n');
       }
+      this.#reportHeld();
       this.#tick();
     });
   }
@@ -244,6 +268,7 @@ export class Tail {
     // Clients can ignore `position` events, which only update the last event ID.
     const needsPositionEvent = position.size > ID_PER_RECORD_PARTITIONS_MAX;
     output.write(needsPositionEvent ? `${text}${this.#formatEvent('position', '{}')}` : text);
+    this.#reportHeld();
     this.#lastWriteAtMs = hub.clock.monotonic();
   }
 }

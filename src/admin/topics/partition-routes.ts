@@ -1,5 +1,7 @@
 // Routes that add partitions, delete records, list segments and locate batches.
+
 import * as z from 'zod';
+import { ownerOf } from '../../../protocols/owners.ts';
 import type { Partition, ReadRejected, RecordsDeleted, SegmentView } from '../../../protocols/port/index.ts';
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
 import { requireAccess } from '../http/access.ts';
@@ -122,7 +124,9 @@ export function topicPartitionRoutes(server: HttpServer, { hub }: AdminTarget): 
     handler: async (request, reply) => {
       const name = request.params.topic;
       requireAccess(access, request.principal, 'alter', 'topic', name);
-      const error = await topics.addPartitions(name, request.body.count);
+      const error = await topics.addPartitions(name, request.body.count, {
+        creator: ownerOf(hub.access, request.principal),
+      });
       if (error !== undefined) throw topicError(error, 'count');
       const topic = requireTopic(topics, name);
       reply.header('etag', entityTag(topic, topics));

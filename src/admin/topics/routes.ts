@@ -1,6 +1,7 @@
 // Routes that list, create, describe, alter and delete topics.
 
 import * as z from 'zod';
+import { ownerOf } from '../../../protocols/owners.ts';
 import type { Principal, TopicConfigChange, TopicView } from '../../../protocols/port/index.ts';
 import { requireAccess } from '../http/access.ts';
 import { AdminError } from '../http/errors.ts';
@@ -113,7 +114,13 @@ export function topicRoutes(server: HttpServer, { hub }: AdminTarget): void {
       const configs = Object.fromEntries(
         Object.entries(config).map(([entry, value]) => [entry, String(value)]),
       );
-      const created = await topics.create({ name, partitions, replicationFactor, config: configs });
+      const created = await topics.create({
+        name,
+        partitions,
+        replicationFactor,
+        config: configs,
+        creator: ownerOf(hub.access, request.principal),
+      });
       if ('error' in created) throw topicError(created);
       reply.code(201).header('location', `/api/v1/topics/${encodeURIComponent(name)}`);
       return topicResponse(topics.get(name) ?? created, reply);

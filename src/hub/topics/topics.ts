@@ -15,7 +15,6 @@ import type {
 } from '../../../protocols/port/index.ts';
 import { StorageError } from '../../../storage/index.ts';
 import type { DeclaredTopic, TopicDefaults } from '../../config/broker-config.ts';
-import { PARTITIONS_MAX } from '../limits.ts';
 import type { HubPartition } from '../partition.ts';
 import type { Assignments, TopicBackend } from './backend.ts';
 import { warnAboutConfigsWithoutEffect } from './config-warnings.ts';
@@ -25,6 +24,7 @@ import {
   checkTopicConfig,
   describeTopicConfig,
 } from './configs.ts';
+import { TopicCreators } from './creators.ts';
 import { changesToMatchDeclaration, type DeclaredTopics } from './declared-topics.ts';
 import type { TopicRecord } from './meta-records.ts';
 import { illegalTopicName, isReservedTopicName } from './names.ts';
@@ -44,6 +44,8 @@ interface TopicsOptions extends HubTopicContext {
   readonly defaults: TopicDefaults;
   readonly declared: DeclaredTopics;
   readonly random: Random;
+  /** Maximum partitions across all topics. */
+  readonly totalPartitionsMax: number;
   /** Whether free disk space is below the reserve. */
   readonly isDiskShort: () => boolean;
 }
@@ -59,6 +61,7 @@ interface CreationPlan {
   readonly replicationFactor: number | undefined;
   readonly assignments: Assignments;
   readonly validateOnly: boolean;
+  readonly creator: string | undefined;
 }
 
 export class HubTopics implements Topics {
@@ -68,12 +71,16 @@ export class HubTopics implements Topics {
   #plannedPartitions = 0;
   /** Auto-creations in progress, by topic name. */
   readonly #pendingAutoCreations = new Map<string, Promise<TopicView | TopicError>>();
+  readonly #creators = new TopicCreators();
   #hasWarnedNearLimit = false;
 
   constructor(options: TopicsOptions) {
     this.#options = options;
     this.#registry = options.backend.registry;
     warnAboutConfigsWithoutEffect(this, options.log);
+    this.onChange(({ kind, topic }) => {
+      if (kind === 'deleted') this.#creators.release(topic.name);
+    });
   }
 
   get(name: string): HubTopic | undefined {
@@ -127,14 +134,18 @@ export class HubTopics implements Topics {
     });
   }
 
-  ensure(name: string, actor?: Principal): Promise<TopicView | TopicError> {
+  ensure(name: string, actor?: Principal, creator?: string): Promise<TopicView | TopicError> {
     const existing = this.#registry.get(name);
     if (existing?.internal === false) return Promise.resolve(existing);
     const pendingCreation = this.#pendingAutoCreations.get(name);
     if (pendingCreation !== undefined) return pendingCreation;
-    const rejection = this.#checkAutoCreate(name);
+    const rejection = this.#checkAutoCreate(name, creator);
     if (rejection !== undefined) return Promise.resolve(rejection);
-    const creation = this.#autoCreate(name).finally(() => this.#pendingAutoCreations.delete(name));
+    const undoCharge = this.#creators.charge(name, creator, 'topics', 1);
+    const creation = this.#autoCreate(name, creator).finally(() => {
+      this.#pendingAutoCreations.delete(name);
+      if (this.#registry.get(name) === undefined) undoCharge();
+    });
     this.#pendingAutoCreations.set(name, creation);
     return creation.then((result) => {
       if (actor !== undefined && !('error' in result))
@@ -147,7 +158,11 @@ export class HubTopics implements Topics {
     if (this.#registry.get(name) !== undefined || name === OVERFLOW_TOPIC) return undefined;
     const { autoCreate, partitions } = this.#options.defaults;
     if (!autoCreate || this.#pendingAutoCreations.has(name)) return undefined;
-    if (this.#isAtAutoCreateLimit() || this.#partitionCount() + partitions > PARTITIONS_MAX) return 'limit';
+    if (
+      this.#autoCreationsLeft() <= 0 ||
+      this.#partitionCount() + partitions > this.#options.totalPartitionsMax
+    )
+      return 'limit';
     return this.#registry.collidingName(name) === undefined ? undefined : 'collision';
   }
 
@@ -210,16 +225,21 @@ export class HubTopics implements Topics {
   async #addPartitions(
     name: string,
     total: number,
-    { validateOnly = false, assignments }: NonNullable<Parameters<Topics['addPartitions']>[2]> = {},
+    { validateOnly = false, assignments, creator }: NonNullable<Parameters<Topics['addPartitions']>[2]> = {},
     checkDeclared: () => TopicError | undefined = () => undefined,
   ): Promise<undefined | TopicError> {
     return this.#options.backend.exclusive(name, async (): Promise<undefined | TopicError> => {
       const topic = this.#userTopic(name);
       if ('error' in topic) return topic;
       const count = total - topic.partitions.length;
-      const rejection = checkDeclared() ?? this.#checkPartitionCount(topic, total);
+      const rejection =
+        checkDeclared() ??
+        this.#checkPartitionCount(topic, total) ??
+        this.#checkPartitionsFit(count, creator);
       if (rejection !== undefined || validateOnly) return rejection;
-      return this.#withPlanned(count, () => this.#options.backend.addPartitions(topic, count, assignments));
+      return this.#withPlanned({ name, partitions: count, creator }, () =>
+        this.#options.backend.addPartitions(topic, count, assignments),
+      );
     });
   }
 
@@ -257,7 +277,7 @@ export class HubTopics implements Topics {
       if (rejection !== undefined) return rejection;
       if (plan.validateOnly) return this.#plannedTopic(plan);
       const { name, partitions, assignments } = plan;
-      const created = await this.#withPlanned(partitions, () =>
+      const created = await this.#withPlanned(plan, () =>
         this.#options.backend.create(name, this.#newRecord(plan), partitions, assignments),
       );
       if ('error' in created) return created;
@@ -268,7 +288,7 @@ export class HubTopics implements Topics {
   }
 
   #planCreation(request: CreateTopicRequest, internal: boolean): CreationPlan | TopicError {
-    const { name, config, assignments, validateOnly = false } = request;
+    const { name, config, assignments, creator, validateOnly = false } = request;
     const { defaults } = this.#options;
     const nameProblem = illegalTopicName(name);
     if (nameProblem !== undefined) return { error: 'invalid-name', message: nameProblem };
@@ -282,7 +302,7 @@ export class HubTopics implements Topics {
     const replicationFactor =
       assignments?.[0]?.length ??
       (request.replicationFactor === -1 ? defaultFactor : request.replicationFactor);
-    return { name, partitions, config, internal, replicationFactor, assignments, validateOnly };
+    return { name, partitions, config, internal, replicationFactor, assignments, validateOnly, creator };
   }
 
   /** Runs under the topic's lock. The order of the checks decides which error a client sees. */
@@ -291,6 +311,7 @@ export class HubTopics implements Topics {
     partitions,
     config,
     internal,
+    creator,
     replicationFactor = 1,
   }: CreationPlan): TopicError | undefined {
     const { nodeCount } = this.#options.backend;
@@ -315,18 +336,31 @@ export class HubTopics implements Topics {
         message: `topic "${name}" collides with existing topic "${collidingName}"`,
       };
     }
-    if (this.#partitionCount() + partitions > PARTITIONS_MAX && name !== OVERFLOW_TOPIC) {
-      return { error: 'limit', message: `the broker is limited to ${PARTITIONS_MAX} partitions` };
-    }
-    return undefined;
+    return internal || name === OVERFLOW_TOPIC ? undefined : this.#checkPartitionsFit(partitions, creator);
+  }
+
+  #checkPartitionsFit(count: number, creator: string | undefined): TopicError | undefined {
+    const { totalPartitionsMax } = this.#options;
+    const free = totalPartitionsMax - this.#partitionCount();
+    const message = `the broker is limited to ${totalPartitionsMax} partitions`;
+    if (count > free) return { error: 'limit', message };
+    if (!this.#creators.isReserved(creator, 'partitions', count, free)) return undefined;
+    return { error: 'limit', message: `${message}, and the remaining ${free} are reserved for other users` };
   }
 
   /** Counts new partitions toward the limit while `change` creates them. */
-  async #withPlanned<T>(partitions: number, change: () => Promise<T>): Promise<T | TopicError> {
+  async #withPlanned<T extends HubTopic | TopicError | undefined>(
+    { name, partitions, creator }: Pick<CreationPlan, 'name' | 'partitions' | 'creator'>,
+    change: () => Promise<T>,
+  ): Promise<T | TopicError> {
     this.#plannedPartitions += partitions;
+    const undoCharge = this.#creators.charge(name, creator, 'partitions', partitions);
     try {
-      return await change();
+      const result = await change();
+      if (result !== undefined && 'error' in result) undoCharge();
+      return result;
     } catch (error) {
+      undoCharge();
       if (!(error instanceof StorageError)) throw error;
       return { error: 'storage', message: error.message };
     } finally {
@@ -372,12 +406,10 @@ export class HubTopics implements Topics {
         error: 'limit',
         message: `number of partitions must be at most ${partitionsMax}; got ${total}`,
       };
-    if (this.#partitionCount() + total - partitions.length > PARTITIONS_MAX)
-      return { error: 'limit', message: `the broker is limited to ${PARTITIONS_MAX} partitions` };
     return undefined;
   }
 
-  #checkAutoCreate(name: string): TopicError | undefined {
+  #checkAutoCreate(name: string, creator: string | undefined): TopicError | undefined {
     const { autoCreate, autoCreateLimit } = this.#options.defaults;
     const nameProblem = illegalTopicName(name);
     if (nameProblem !== undefined) return { error: 'invalid-name', message: nameProblem };
@@ -390,16 +422,18 @@ export class HubTopics implements Topics {
       };
     }
     // The overflow topic is needed exactly when the limit is reached.
-    if (name === OVERFLOW_TOPIC || !this.#isAtAutoCreateLimit()) return undefined;
-    const message = `cannot auto-create topic "${name}": the limit of ${autoCreateLimit} topics is reached (topics.auto_create_limit)`;
+    if (name === OVERFLOW_TOPIC) return undefined;
+    const free = this.#autoCreationsLeft();
+    if (free > 0 && !this.#creators.isReserved(creator, 'topics', 1, free)) return undefined;
+    const state = free > 0 ? 'is nearly reached, and the rest is reserved for other users' : 'is reached';
+    const message = `cannot auto-create topic "${name}": the limit of ${autoCreateLimit} topics ${state} (topics.auto_create_limit)`;
     return { error: 'limit', message };
   }
 
   /** Auto-creations in progress count toward the limit. */
-  #isAtAutoCreateLimit(): boolean {
+  #autoCreationsLeft(): number {
     return (
-      this.#registry.userTopicCount + this.#pendingAutoCreations.size >=
-      this.#options.defaults.autoCreateLimit
+      this.#options.defaults.autoCreateLimit - this.#registry.userTopicCount - this.#pendingAutoCreations.size
     );
   }
 
@@ -413,9 +447,9 @@ export class HubTopics implements Topics {
     this.#options.log.warn('topic-limit-near', { topic, count, limit, hint });
   }
 
-  async #autoCreate(name: string): Promise<TopicView | TopicError> {
+  async #autoCreate(name: string, creator: string | undefined): Promise<TopicView | TopicError> {
     this.#warnNearAutoCreateLimit(name);
-    const created = await this.create({ name, partitions: -1, replicationFactor: -1, config: {} });
+    const created = await this.create({ name, partitions: -1, replicationFactor: -1, config: {}, creator });
     return 'error' in created && created.error === 'exists' ? (this.#registry.get(name) ?? created) : created;
   }
 

@@ -40,12 +40,13 @@ const storedQuota = z.strictObject({
   rates: z.partialRecord(z.enum(QUOTA_KEYS), z.int().min(1)),
 });
 
-type QuotaConfig = Pick<BrokerConfig, 'quotas'>;
+type QuotaConfig = Pick<BrokerConfig, 'quotas' | 'consumerQuotaScope'>;
 
 const noUsage = (): KeyUsage => ({ budgets: new Budgets(), throttles: 0, throttledMs: 0 });
 
 export class QuotaService implements Quotas, SecurityService, MeterSource {
   active = false;
+  metersAllReads = false;
   version = 0;
   readonly clock: Clock;
   readonly connections = new FairShare(Number.POSITIVE_INFINITY);
@@ -57,6 +58,7 @@ export class QuotaService implements Quotas, SecurityService, MeterSource {
   readonly #audit: Audit;
   readonly #stored: StoredMap<Quota>;
   readonly #isSecured: boolean;
+  #consumerScope: QuotaConfig['consumerQuotaScope'];
   /** Quotas from the configuration file, by entity ID. Each overrides a stored quota for the same entity. */
   #declared: ReadonlyMap<string, Quota> = new Map();
   #capsByUser: ReadonlyMap<string | undefined, Quota['caps']> = new Map();
@@ -127,8 +129,9 @@ export class QuotaService implements Quotas, SecurityService, MeterSource {
     return failure;
   }
 
-  prepare({ quotas = [] }: QuotaConfig): () => void {
+  prepare({ quotas = [], consumerQuotaScope }: QuotaConfig): () => void {
     return () => {
+      this.#consumerScope = consumerQuotaScope;
       this.#declared = new Map(quotas.map((quota) => [entityId(quota), quota]));
       this.#capsByUser = new Map(quotas.flatMap(({ user, caps }) => (caps ? [[user, caps]] : [])));
       this.#changed();
@@ -169,6 +172,7 @@ export class QuotaService implements Quotas, SecurityService, MeterSource {
   #changed(): void {
     this.version++;
     this.active = this.#declared.size + this.#stored.entries.size > 0;
+    this.metersAllReads = this.active && this.#consumerScope === 'all';
   }
 }
 

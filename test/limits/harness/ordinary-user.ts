@@ -2,8 +2,11 @@
 // message and reads it back.
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
+import { setTimeout as delay } from 'node:timers/promises';
 import { recordBatch } from '../../helpers/raw-kafka.ts';
 import type { LimitedHub } from './limited-hub.ts';
+
+const CHECK_INTERVAL_MS = 200;
 
 export async function useMqtt(hub: LimitedHub): Promise<void> {
   const client = await hub.mqtt('ordinary');
@@ -54,4 +57,23 @@ export async function assertOthersServed(hub: LimitedHub): Promise<void> {
   } finally {
     hub.assertSurvived();
   }
+}
+
+/** Like {@link assertOthersServed}, repeatedly until `load` has ended. Returns the result of `load`. */
+export async function assertServedDuring<Result>(hub: LimitedHub, load: Promise<Result>): Promise<Result> {
+  let hasEnded = false;
+  const ended = load
+    .then(
+      () => undefined,
+      () => undefined,
+    )
+    .then(() => {
+      hasEnded = true;
+    });
+  while (!hasEnded) {
+    await assertOthersServed(hub);
+    await Promise.race([ended, delay(CHECK_INTERVAL_MS)]);
+  }
+  await assertOthersServed(hub);
+  return load;
 }

@@ -104,7 +104,7 @@ export async function openAdmin(options: AdminFixtureOptions = {}): Promise<Admi
     call: (call) => request(url, typeof call === 'string' ? { path: call } : call),
     append: (topic, partition, records) => appendTo(broker.hub, topic, partition, records),
     commit: async (groupId, topic, partition, offset) => {
-      const claim = { memberId: '', generation: -1, groupInstanceId: null, version: 8, clientHost: '' };
+      const claim = { memberId: '', generation: -1, groupInstanceId: null, version: 8, owner: '' };
       const item = { topic, partition, offset, leaderEpoch: -1, metadata: 'a note' };
       const codes = await opened.offsets.commit(groupId, claim, [item]);
       if (codes.some((code) => code !== 0)) throw new Error(`committing for ${groupId}: ${codes}`);

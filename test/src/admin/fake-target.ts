@@ -1,4 +1,5 @@
 // Starts the admin API on a fake hub built from plain values.
+
 import type {
   GroupError,
   GroupOffset,
@@ -16,6 +17,7 @@ import { startAdmin } from '../../../src/admin/start-admin.ts';
 import type { ListenerConfig } from '../../../src/config/broker-config.ts';
 import { SECURITY_DISABLED } from '../../../src/security/disabled.ts';
 import { Histogram } from '../../../storage/base/histogram.ts';
+import { createMemoryBudget } from '../../../storage/base/memory-budget.ts';
 import { newCounters } from '../../../storage/store-counters.ts';
 
 export const NOW_MS = 1_764_000_000_000;
@@ -177,6 +179,7 @@ function fakeHub(fake: FakeHub, log: Logger): Hub {
     },
     clock: { now: () => NOW_MS, monotonic: () => 0, setTimer: () => ({ cancel() {} }) },
     log,
+    memory: createMemoryBudget({ setTimer: () => ({ cancel() {} }) }),
     histogram: () => new Histogram(),
     diskSpace: async () => undefined,
   } as Partial<{ [key in keyof Hub]: Partial<Hub[key]> }> as Hub;

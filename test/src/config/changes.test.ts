@@ -71,6 +71,7 @@ describe('keys', () => {
       'server.data_dir',
       'server.node_id',
       'server.rack',
+      'server.memory_limit',
       'cluster.name',
       'cluster.mode',
       'cluster.shared_dir',

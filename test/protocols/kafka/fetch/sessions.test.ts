@@ -298,7 +298,12 @@ describe('the session cache', () => {
       const context = begin(0, 0, partitions);
       if (context.kind !== 'full') throw new Error(context.kind);
       return (
-        sessions.open(context.fetched, false, anonymousPrincipal('kafka', client), 'highWatermark')?.id ?? 0
+        sessions.open(
+          context.fetched,
+          false,
+          { principal: anonymousPrincipal('kafka', client), owner: client },
+          'highWatermark',
+        )?.id ?? 0
       );
     };
     return { sessions, begin, open };

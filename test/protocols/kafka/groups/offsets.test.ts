@@ -9,13 +9,13 @@ import { SkippingClock } from '../kafka-fixture.ts';
 
 const TOPIC_ID = '00000000-0000-0000-0000-000000000001';
 const DAY_MS = 86_400_000;
-const NO_MEMBER = { memberId: '', groupInstanceId: null, generation: -1, version: 8, clientHost: '' };
+const NO_MEMBER = { memberId: '', groupInstanceId: null, generation: -1, version: 8, owner: '' };
 const FIRST_JOIN = {
   memberId: '',
   newMemberId: 'm1',
   groupInstanceId: null,
   clientId: '',
-  clientHost: '',
+  owner: '',
   protocolType: 'consumer',
   protocols: [{ name: 'range', metadata: Buffer.alloc(0) }],
   sessionTimeoutMs: 10_000,

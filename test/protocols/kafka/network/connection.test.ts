@@ -172,25 +172,21 @@ describe('limits', () => {
     expect(lengths[0]).toBeGreaterThan(1_000_000);
   });
 
-  test('closes connections with incomplete requests, oldest first, at the total memory limit', async () => {
-    const { connect } = await openWithTopic({ connectionBytesTotalMax: 4 << 20 });
-    const other = await connect();
-    const value = 'v'.repeat(900_000);
-    const stuck: KafkaSocket[] = [];
-    const closed: number[] = [];
-    for (let index = 0; index < 12; index++) {
-      const client = await connect();
-      client.socket.once('close', () => closed.push(index));
-      client.socket.write(Buffer.concat([Buffer.of(2, 0, 0, 0), Buffer.alloc(900_000)]));
-      stuck.push(client);
-      // Complete requests on other connections still succeed.
-      const produced = await other.request(api.produce, 7, produceOf('t', batch(value)));
-      expect(produced.responses[0]?.partitionResponses[0]?.errorCode).toBe(0);
-    }
-    await vi.waitFor(() => expect(closed.length).toBeGreaterThanOrEqual(6));
-    expect(closed).toEqual(closed.map((_index, order) => order));
-    expect(stuck.at(-1)?.socket.destroyed).toBe(false);
-    for (const { socket } of stuck) socket.destroy();
+  test('completes concurrent large requests that together exceed the memory budget', async () => {
+    const { connect, hub } = await openWithTopic({ requestBytesMax: 1 << 20 });
+    const { buffers } = hub.memory;
+    const stuck = buffers.open('127.0.0.1', () => stuck.close());
+    stuck.set(buffers.bytesMax / 2);
+    const clients = await Promise.all(Array.from({ length: 8 }, () => connect()));
+    const request = produceOf('t', batch('v'.repeat(900_000)));
+    const results = await Promise.all(clients.map((client) => client.request(api.produce, 7, request)));
+    expect(results.map(({ responses }) => responses[0]?.partitionResponses[0]?.errorCode)).toEqual(
+      Array(8).fill(0),
+    );
+    expect(buffers.pauses).toBeGreaterThan(0);
+    expect(buffers.evictions).toBe(0);
+    stuck.close();
+    await vi.waitFor(() => expect(buffers.byteLength).toBe(0));
   });
 
   test('closes a connection over the listener limit and keeps the others', async () => {

@@ -189,7 +189,7 @@ describe('the later commit in the log wins', () => {
       groupInstanceId: null,
       generation: -1,
       version: 8,
-      clientHost: 'h',
+      owner: 'h',
     };
     const item = { topic: 't', partition: 0, offset: 5, leaderEpoch: -1, metadata: '' };
     const committed = context.offsets.commit('g', identity, [item]);

@@ -193,6 +193,7 @@ it('applies backpressure when the client does not read', async () => {
   const merge = new RecordMerge([source], budget, 1e6);
   await merge.open();
   const lines = recordLines({
+    onChunk() {},
     topic: 'slow',
     topicId: 'id',
     merge,

@@ -1,0 +1,44 @@
+// Charges groups or transactional ids to their owners, against a limit that no single owner can use up.
+import { FairShare } from '../../storage/base/fair-share.ts';
+
+export interface Owned {
+  /** The user or address that created the entry or, after a restart, first used it. */
+  owner: string | undefined;
+}
+
+export class Ledger<Entry extends Owned> {
+  readonly #share = new FairShare(0);
+  readonly #charges = new Map<Entry, { owner: string | undefined; amount: number }>();
+  readonly #limit: () => number;
+  readonly #ownerMax: () => number;
+
+  /** The arguments are getters, because limits can be reloaded. */
+  constructor(limit: () => number, ownerMax = limit) {
+    this.#limit = limit;
+    this.#ownerMax = ownerMax;
+  }
+
+  get total(): number {
+    return this.#share.total;
+  }
+
+  fits(owner: string | undefined, amount: number): boolean {
+    this.#share.limit = this.#limit();
+    const isWithinOwnerMax = owner === undefined || this.#share.heldBy(owner) + amount <= this.#ownerMax();
+    return isWithinOwnerMax && this.#share.refusal(owner, amount) === undefined;
+  }
+
+  /** Sets an entry's charge, even above the limit, and moves it to the entry's current owner. 0 forgets the entry. */
+  set(entry: Entry, amount: number): void {
+    const previous = this.#charges.get(entry);
+    if (previous?.amount === amount && previous.owner === entry.owner) return;
+    if (previous !== undefined) this.#share.release(previous.owner, previous.amount);
+    this.#share.take(entry.owner, amount);
+    if (amount === 0) this.#charges.delete(entry);
+    else this.#charges.set(entry, { owner: entry.owner, amount });
+  }
+
+  add(entry: Entry, change: number): void {
+    this.set(entry, (this.#charges.get(entry)?.amount ?? 0) + change);
+  }
+}

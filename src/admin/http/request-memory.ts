@@ -1,0 +1,133 @@
+// Charges the headers, bodies and unsent responses of each HTTP connection to the memory budget.
+import type { IncomingMessage, Server, ServerResponse } from 'node:http';
+import type { Socket } from 'node:net';
+import type { BufferAccount, ClientBuffers } from '../../../storage/base/client-buffers.ts';
+import { AdminError } from './errors.ts';
+
+/** The owner of a connection until one of its requests is authenticated. No user or address has this name. */
+const UNAUTHENTICATED = '';
+/** Estimated size of the request and response objects. It bounds pipelining. */
+const REQUEST_BYTES = 8 * 1024;
+/** A body up to this size is accepted even if its owner has no room. */
+const SMALL_BODY_BYTES = 64 * 1024;
+
+type Use = 'head' | 'body' | 'response';
+
+class ConnectionMemory {
+  readonly account: BufferAccount;
+  readonly requests = new Set<RequestMemory>();
+  requestBytes = 0;
+  readonly #socket: Socket;
+  /** Received bytes that belong to no known request. Negative while a body is outstanding. */
+  #unparsedBytes = 0;
+  #chunkBytes = 0;
+
+  constructor(buffers: ClientBuffers, socket: Socket) {
+    this.#socket = socket;
+    this.account = buffers.open(UNAUTHENTICATED, () => {
+      socket.destroy();
+      this.#onClose();
+    });
+    // Node's parser has no event for incomplete headers.
+    socket.prependListener('data', ({ length }: Buffer) => {
+      this.#chunkBytes = length;
+      this.#unparsedBytes += length;
+      this.report();
+    });
+    // Only `on` makes Node pass the socket's bytes through JavaScript.
+    socket.on('data', () => undefined);
+    socket.once('close', () => this.#onClose());
+  }
+
+  begin({ headers, rawHeaders, url = '' }: IncomingMessage): RequestMemory {
+    const bodyBytes = headers['transfer-encoding'] ? Infinity : Number(headers['content-length'] ?? 0);
+    this.#unparsedBytes = this.#chunkBytes - bodyBytes;
+    const memory = new RequestMemory(this);
+    this.requests.add(memory);
+    memory.hold(
+      'head',
+      rawHeaders.reduce((sum, text) => sum + text.length, REQUEST_BYTES + url.length),
+    );
+    return memory;
+  }
+
+  report(): void {
+    if (!this.#socket.destroyed) this.account.set(this.requestBytes + Math.max(0, this.#unparsedBytes));
+    else if (this.requests.size > 0) this.account.set(this.requestBytes);
+    else this.account.close();
+  }
+
+  #onClose(): void {
+    for (const request of this.requests) request.end();
+    this.report();
+  }
+}
+
+export class RequestMemory {
+  readonly #connection: ConnectionMemory;
+  readonly #bytes: Record<Use, number> = { head: 0, body: 0, response: 0 };
+  #isEnded = false;
+  #isInUse = false;
+
+  constructor(connection: ConnectionMemory) {
+    this.#connection = connection;
+  }
+
+  setOwner(owner: string): void {
+    this.#connection.account.setOwner(owner);
+  }
+
+  /** Records the current size of one part of the request. Over the budget, this can close the connection. */
+  hold(use: Use, bytes: number): void {
+    if (!this.#connection.requests.has(this)) return;
+    this.#connection.requestBytes += bytes - this.#bytes[use];
+    this.#bytes[use] = bytes;
+    this.#connection.report();
+  }
+
+  /** Call before reading a body. @throws AdminError `too_many_requests` */
+  admitBody(bytes: number): void {
+    if (bytes > SMALL_BODY_BYTES && bytes > this.#connection.account.room()) {
+      throw new AdminError('too_many_requests', `no memory is free for a body of ${bytes} bytes`, {
+        hint: 'retry later, with fewer concurrent uploads',
+      });
+    }
+    this.hold('body', bytes);
+  }
+
+  /** Keeps the request counted until `work` ends, even if the client disconnects. */
+  async during<Result>(work: () => Promise<Result>): Promise<Result> {
+    this.#isInUse = true;
+    try {
+      return await work();
+    } finally {
+      this.#isInUse = false;
+      if (this.#isEnded) this.end();
+    }
+  }
+
+  end(): void {
+    this.#isEnded = true;
+    if (this.#isInUse || !this.#connection.requests.delete(this)) return;
+    const { head, body, response } = this.#bytes;
+    this.#connection.requestBytes -= head + body + response;
+    this.#connection.report();
+  }
+}
+
+const requests = new WeakMap<IncomingMessage, RequestMemory>();
+
+/** @param request a request of a server that was passed to {@link chargeConnections} */
+export function memoryOf(request: { readonly raw: IncomingMessage }): RequestMemory {
+  return requests.get(request.raw) as RequestMemory;
+}
+
+export function chargeConnections(server: Server, buffers: ClientBuffers): void {
+  const connections = new WeakMap<Socket, ConnectionMemory>();
+  server.on('connection', (socket: Socket) => connections.set(socket, new ConnectionMemory(buffers, socket)));
+  server.prependListener('request', (request: IncomingMessage, response: ServerResponse) => {
+    const memory = (connections.get(request.socket) as ConnectionMemory).begin(request);
+    requests.set(request, memory);
+    response.once('close', () => memory.end());
+  });
+}
