@@ -80,6 +80,27 @@ groups:
         annotations:
           summary: "Bridge {{ $labels.bridge }} on {{ $labels.instance }} is skipping refused messages"
           description: "Look for mqtt-bridge-message-refused in the log."
+      - alert: PolylogBridgeLagging
+        expr: min_over_time(polylog_mqtt_bridge_lag[10m]) > 1000 or (min_over_time(polylog_mqtt_bridge_lag[10m]) > 0 and on (instance, bridge) increase(polylog_mqtt_bridge_send_failures_total[10m]) > 0 and on (instance, bridge) increase(polylog_mqtt_bridge_messages_total{direction="out"}[10m]) == 0)
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Bridge {{ $labels.bridge }} on {{ $labels.instance }} is {{ $value }} records behind"
+          description: "The remote broker or rate_max allows fewer messages than are published. Run polylog bridges list."
+      - alert: PolylogBridgeFilterRefused
+        expr: polylog_mqtt_bridge_filters_refused > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The remote broker refuses {{ $value }} inbound filters of bridge {{ $labels.bridge }} on {{ $labels.instance }}"
+          description: "Run polylog bridges list for the filters, and allow them on the remote broker."
+      - alert: PolylogBridgeRetainedIncomplete
+        expr: polylog_mqtt_bridge_retained_incomplete > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Bridge {{ $labels.bridge }} on {{ $labels.instance }} may lack retained messages of its remote broker"
+          description: "Run polylog bridges list for the reason."
       - alert: PolylogReloadFailed
         expr: increase(polylog_config_reload_total{result="refused"}[15m]) > 0
         labels: { severity: warning }

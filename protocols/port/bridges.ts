@@ -17,14 +17,41 @@ export interface BridgeOptions {
   readonly clientId: string | undefined;
   readonly user: string | undefined;
   readonly password: string | undefined;
-  /** Absolute paths of PEM files. */
-  readonly tls: Readonly<Record<'ca' | 'cert' | 'key', string | undefined>>;
+  /** `ca`, `cert` and `key` are absolute paths of PEM files. */
+  readonly tls: Readonly<Record<'ca' | 'cert' | 'key' | 'serverName' | 'alpn', string | undefined>>;
+  readonly cleanSession: boolean;
+  readonly outgoingRetain: boolean;
+  readonly retainedCheck: boolean;
+  /** Outbound messages per second; 0 for no limit. */
+  readonly rateMax: number;
+  readonly ackTimeoutMs: number;
   readonly keepaliveSeconds: number;
   readonly reconnectDelayMaxMs: number;
   readonly inflightMax: number;
   readonly packetBytesMax: number;
 }
 
+export interface MessageProblem {
+  readonly direction: BridgeDirection;
+  /** The topic on the source broker. */
+  readonly topic: string;
+  readonly reason: string;
+  readonly atMs: number;
+}
+
+export interface RefusedFilter {
+  readonly filter: string;
+  readonly reason: string;
+}
+
+export interface RetainedCheckView {
+  readonly state: 'checking' | 'complete' | 'incomplete';
+  /** Retained messages that the remote broker had dropped and the check fetched. */
+  readonly recovered: number;
+  readonly reason?: string;
+}
+
+/** src/admin/mqtt/bridges.ts describes the optional fields. A bridge that is not running has none of them. */
 export interface BridgeView {
   readonly name: string;
   readonly url: string;
@@ -42,6 +69,14 @@ export interface BridgeView {
   readonly sent: number;
   readonly received: number;
   readonly dropped: number;
+  readonly lastRefusal?: MessageProblem | undefined;
+  readonly failures?: number;
+  readonly retrying?: MessageProblem | undefined;
+  readonly throttledRate?: number | undefined;
+  readonly refusedFilters?: RefusedFilter[];
+  readonly sessionsLost?: number;
+  readonly remoteSessionExpirySeconds?: number | undefined;
+  readonly retainedCheck?: RetainedCheckView | undefined;
 }
 
 export interface MqttBridgeAdmin {

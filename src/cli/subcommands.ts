@@ -1,6 +1,7 @@
 // Helpers for defining admin commands and printing their results.
 
 import type { Command } from 'commander';
+import { escapeControlCharacters } from '../control-characters.ts';
 import { type AdminClient, type AdminOptions, addAdminOptions, withAdmin } from './admin-client.ts';
 import { CommandError } from './command-error.ts';
 import type { CliIo } from './terminal/cli-io.ts';
@@ -79,6 +80,8 @@ export function addListCommand<Item>(
     readonly path: string;
     readonly headings: readonly string[];
     toCells(item: Item): readonly Cell[];
+    /** Lines to print below the table, where they are not truncated. */
+    toNotes?(item: Item): readonly string[];
   },
 ): void {
   const name = parent.name();
@@ -89,15 +92,20 @@ export function addListCommand<Item>(
   ])
     .option('--search <text>', 'show only names that contain this text')
     .action(
-      adminAction(cli, (admin, options: AdminOptions & { readonly search?: string }) =>
-        printItems(
+      adminAction(cli, async (admin, options: AdminOptions & { readonly search?: string }) => {
+        const notes: string[] = [];
+        await printItems(
           cli.io,
           options,
           admin.items<Item>(`${list.path}${queryString({ search: options.search })}`),
           list.headings,
-          list.toCells,
-        ),
-      ),
+          (item) => {
+            notes.push(...(list.toNotes?.(item) ?? []));
+            return list.toCells(item);
+          },
+        );
+        for (const note of notes) cli.io.out(`${escapeControlCharacters(note)}\n`);
+      }),
     );
 }
 

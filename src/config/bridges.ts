@@ -73,8 +73,41 @@ export const bridgeSchema = z.strictObject({
       ),
       cert: pemFile('PEM file with a client certificate.'),
       key: pemFile('PEM file with the unencrypted private key of `cert`.'),
+      server_name: text.min(1).max(255).optional().meta({
+        description:
+          "Name that the remote broker's certificate must have, such as a host name, an IP address or a serial number. Unset: the host in `url`.",
+      }),
+      alpn: z
+        .string()
+        .regex(/^[!-~]{1,255}$/, 'must be 1 to 255 ASCII characters without spaces')
+        .optional()
+        .meta({
+          description: 'ALPN protocol to offer, such as "x-amzn-mqtt-ca" for AWS IoT Core on port 443.',
+        }),
     })
     .optional(),
+  clean_session: z.boolean().prefault(false).meta({
+    description:
+      'Starts a new remote session at every connection, so inbound messages are not queued during an outage. Outbound messages still are.',
+  }),
+  outgoing_retain: z
+    .boolean()
+    .prefault(true)
+    .meta({ description: 'With `false`, outbound messages are sent without the retain flag.' }),
+  retained_check: z.boolean().prefault(true).meta({
+    description:
+      'If a subscription brings 100 or more retained messages, opens a second connection to fetch those that the remote broker dropped.',
+  }),
+  rate_max: z
+    .int()
+    .min(0)
+    .max(1_000_000)
+    .prefault(0)
+    .meta({ description: 'Maximum outbound messages per second. 0: unlimited.' }),
+  ack_timeout: duration(100, 3_600_000).prefault('30s').meta({
+    description:
+      'The bridge reconnects and resends if PUBACK or SUBACK takes longer. Each 10 kB of payload adds a second.',
+  }),
   keepalive: duration(1000, 65_535_000)
     .prefault('60s')
     .meta({ description: 'Keep alive interval of the connection.' }),
@@ -110,7 +143,18 @@ export function resolveBridge(bridge: ValidatedBridge, workingDirectory: string)
     clientId: bridge.client_id,
     user,
     password,
-    tls: { ca: absolute(tls?.ca), cert: absolute(tls?.cert), key: absolute(tls?.key) },
+    tls: {
+      ca: absolute(tls?.ca),
+      cert: absolute(tls?.cert),
+      key: absolute(tls?.key),
+      serverName: tls?.server_name,
+      alpn: tls?.alpn,
+    },
+    cleanSession: bridge.clean_session,
+    outgoingRetain: bridge.outgoing_retain,
+    retainedCheck: bridge.retained_check,
+    rateMax: bridge.rate_max,
+    ackTimeoutMs: bridge.ack_timeout,
     keepaliveSeconds: Math.ceil(bridge.keepalive / 1000),
     reconnectDelayMaxMs: bridge.reconnect_delay_max,
     inflightMax: bridge.inflight_max,

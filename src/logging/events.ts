@@ -40,6 +40,18 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'mqtt-bridge-connected': 'A bridge connected to its remote broker.',
     'mqtt-bridge-disconnected': 'A bridge lost its connection or could not connect. It retries with backoff.',
     'mqtt-bridge-message-refused': 'A bridge skipped a message that its destination does not accept.',
+    'mqtt-bridge-filter-refused':
+      'The remote broker refused an inbound filter. The bridge retries it and serves the others.',
+    'mqtt-bridge-retained-complete':
+      "A bridge has checked that it received the remote broker's retained messages.",
+    'mqtt-bridge-retained-incomplete':
+      "Some of the remote broker's retained messages may not have been copied.",
+    'mqtt-bridge-session-lost':
+      "The remote broker no longer has the bridge's session. Inbound messages queued in it are lost.",
+    'mqtt-bridge-session-shortened':
+      "The remote broker keeps the bridge's session only for the given time after a disconnection.",
+    'mqtt-bridge-throttled':
+      'A bridge reduced its rate because the remote broker refused or ignored messages.',
     'mqtt-checkpoint-failed': 'The checkpoint of the QoS 2 recovery scan could not be stored.',
     'mqtt-backlog-not-indexed':
       'The backlog index could not be loaded or extended. Returning sessions scan the log instead.',

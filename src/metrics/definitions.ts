@@ -56,6 +56,20 @@ export const METRICS = {
   mqtt_bridge_lag: gauge('Records that the bridge has yet to send or skip', 'bridge'),
   mqtt_bridge_messages_total: counter('Messages forwarded by the bridge', 'bridge', 'direction'),
   mqtt_bridge_dropped_total: counter('Messages not forwarded by the bridge', 'bridge', 'direction', 'reason'),
+  mqtt_bridge_send_failures_total: counter(
+    'Outbound attempts that were refused temporarily or not acknowledged',
+    'bridge',
+  ),
+  mqtt_bridge_throttled: gauge(
+    '1 while the remote broker keeps the bridge below its configured rate',
+    'bridge',
+  ),
+  mqtt_bridge_filters_refused: gauge('Inbound filters that the remote broker refuses', 'bridge'),
+  mqtt_bridge_sessions_lost_total: counter('Connections at which the remote session was gone', 'bridge'),
+  mqtt_bridge_retained_incomplete: gauge(
+    '1 if retained messages of the remote broker may be missing',
+    'bridge',
+  ),
   mqtt_refused_total: counter('Rejected MQTT operations, by reason', 'reason'),
 
   groups: gauge('Consumer groups', 'state'),

@@ -7,35 +7,9 @@ import { expect, it, onTestFinished, vi } from 'vitest';
 import type { BridgeView } from '../../protocols/port/index.ts';
 import { createCertificates } from '../helpers/certificates.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
-import { mqttJsOn, Queue } from '../helpers/mqtt-clients.ts';
-import { type ReloadableHub, startReloadable } from '../src/lifecycle/reloadable-hub.ts';
-
-const LISTENER = '[[listener]]\nname = "mqtt"\nprotocol = "mqtt"\nbind = "127.0.0.1:0"\n';
-const BOTH_WAYS = 'out = ["plant/#"]\nin = ["plant/#"]\n';
-
-const bridgeTo = (port: number, settings = BOTH_WAYS, scheme = 'mqtt') =>
-  `[[bridge]]\nname = "up"\nurl = "${scheme}://127.0.0.1:${port}"\nreconnect_delay_max = "20ms"\n${settings}\n`;
-
-async function listBridges({ adminUrl }: ReloadableHub): Promise<BridgeView[]> {
-  return ((await (await fetch(`${adminUrl}/api/v1/mqtt/bridges`)).json()) as { items: BridgeView[] }).items;
-}
-
-const reaches = (hub: ReloadableHub, view: Partial<BridgeView>) =>
-  expect.poll(() => listBridges(hub), { interval: 10, timeout: 10_000 }).toMatchObject([view]);
-
-/** A client that receives every message but its own. */
-async function clientOf(hub: ReloadableHub) {
-  const client = await mqttJsOn(hub.portOf('mqtt'), 5);
-  onTestFinished(() => client.endAsync(true));
-  const messages = new Queue<object>();
-  client.on('message', (_topic, payload, packet) => messages.push({ ...packet, payload: String(payload) }));
-  await client.subscribeAsync('#', { qos: 1, nl: true, rap: true });
-  return {
-    next: () => messages.next(),
-    publish: (topic: string, payload: string, options = {}) =>
-      client.publishAsync(topic, payload, { qos: 1, ...options }),
-  };
-}
+import { Queue } from '../helpers/mqtt-clients.ts';
+import { startReloadable } from '../src/lifecycle/reloadable-hub.ts';
+import { BOTH_WAYS, bridgeTo, clientOf, LISTENER, listBridges, reaches } from './bridge-fixture.ts';
 
 /** Grants subscriptions and queues every other packet. */
 async function scriptedBroker() {
@@ -146,8 +120,6 @@ it('keeps its backlog, whatever the session limits, until the remote broker acce
   remote.drop();
   await remote.accept(limits);
   await remote.answer('first', 0x97);
-  await reaches(edge, { state: 'disconnected', lag: 4, error: expect.stringContaining('Quota exceeded') });
-  await remote.accept(limits);
   await remote.answer('first', 0);
   await remote.answer('denied', 0x87);
   await remote.answer('last', 0x10);

@@ -3,6 +3,7 @@
 import { describeRunning, killChildrenExcept, runningChildren } from '../helpers/child.ts';
 import { startHubProcess, temporaryDirectory } from '../helpers/hub-process.ts';
 import { bankTransfer } from './bank.ts';
+import { bridgeLimits } from './bridge-limits.ts';
 import { bridges } from './bridges.ts';
 import type { InteropCase } from './case.ts';
 import { connectCases } from './connect.ts';
@@ -65,6 +66,7 @@ const cases: readonly InteropCase[] = [
   reusedSequenceCase,
   ...restarts,
   ...bridges,
+  ...bridgeLimits,
   streamsExactlyOnce,
   connectSource,
   ...differential,

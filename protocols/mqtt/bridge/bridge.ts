@@ -1,19 +1,27 @@
 // One bridge: connects, relays until either side fails, and retries with backoff. Its durable state is the two sessions,
 // local and remote, so an outage, a reload and a crash all recover in the same way.
-import { Socket } from 'node:net';
-import type { IConnackPacket, MqttClient } from 'mqtt';
+import type { IConnackPacket } from 'mqtt-packet';
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import type { BridgeOptions, BridgeView, MetricSink, Timer } from '../../port/index.ts';
+import { NEVER_EXPIRES } from '../state-records/session-records.ts';
+import type { LocalClient } from '../system/local-client.ts';
 import { Crossing } from './crossing.ts';
 import { Inbound } from './inbound.ts';
 import { type BridgeHost, LocalSession } from './local-session.ts';
 import { Outbound } from './outbound.ts';
-import { createRemoteClient, subscribeRemotely } from './remote-client.ts';
+import { Pacer } from './pacer.ts';
+import { PUBLISHES_IN_FLIGHT_MAX, RemoteConnection } from './remote-connection.ts';
+import { describeError } from './remote-errors.ts';
+import { RemoteSubscriptions } from './remote-subscriptions.ts';
+import { RetainedCheck } from './retained-check.ts';
+import { SendQueue } from './send-queue.ts';
 
 const RECONNECT_DELAY_MIN_MS = 500;
 /** How long a stop waits for outstanding acknowledgements, which prevent duplicates after the next start. */
 const STOP_GRACE_MS = 500;
 const LAG_SAMPLE_INTERVAL_MS = 5000;
+/** The local session delivers at least this many messages ahead, from which the send queue chooses its probes. */
+const LOCAL_WINDOW_MIN = 1024;
 
 export class Bridge {
   readonly options: BridgeOptions;
@@ -21,24 +29,44 @@ export class Bridge {
   readonly #incoming: Crossing;
   readonly #outgoing: Crossing;
   readonly #session: LocalSession;
+  readonly #remoteClientId: string;
+  readonly #subscriptions: RemoteSubscriptions;
+  readonly #retainedCheck: RetainedCheck;
+  readonly #queue = new SendQueue();
+  readonly #pacer: Pacer;
   #status: Pick<BridgeView, 'state' | 'sinceMs' | 'error'>;
-  #isSubscribedRemotely = false;
-  #isRemoteSessionNew = false;
+  /** The remote broker has lost its session, and so perhaps the retained messages that were sent to it. */
+  #mustRepeatRetained = false;
+  #hasRemoteSession = false;
+  #sessionsLost = 0;
+  #remoteExpirySeconds: number | undefined;
   #isStopped = false;
   #retryDelayMs = RECONNECT_DELAY_MIN_MS;
   #retryTimer: Timer | undefined;
+  #resubscribeTimer: Timer | undefined;
   #attempt: Promise<void> | undefined;
-  #endConnection: ((error?: unknown) => void) | undefined;
+  #endConnection: ((error: unknown) => void) | undefined;
   #lag = 0;
   #lagTimer: Timer | undefined;
 
   constructor(host: BridgeHost, options: BridgeOptions) {
-    const { hub } = host.context;
+    const { context } = host;
+    const { hub } = context;
     this.options = options;
     this.#host = host;
     this.#incoming = new Crossing(hub, options, 'in');
     this.#outgoing = new Crossing(hub, options, 'out');
     this.#session = new LocalSession(host, options, this.#outgoing.filters);
+    this.#remoteClientId = options.clientId ?? `polylog-${hub.cluster.clusterId}-${options.name}`;
+    this.#subscriptions = new RemoteSubscriptions(hub, options, this.#incoming.filters);
+    this.#retainedCheck = new RetainedCheck({
+      context,
+      bridge: options,
+      crossing: this.#incoming,
+      author: this.#session,
+      clientId: this.#remoteClientId,
+    });
+    this.#pacer = new Pacer(options.rateMax);
     this.#status = { state: 'connecting', sinceMs: hub.clock.now(), error: undefined };
   }
 
@@ -55,7 +83,7 @@ export class Bridge {
     this.#isStopped = true;
     this.#retryTimer?.cancel();
     this.#lagTimer?.cancel();
-    this.#endConnection?.();
+    this.#endConnection?.(new Error('The bridge was stopped'));
     await this.#attempt;
   }
 
@@ -63,6 +91,9 @@ export class Bridge {
     await this.#sampleLag();
     const { cluster } = this.#host.context.hub;
     const drops = [this.#incoming, this.#outgoing].flatMap(({ dropped }) => Object.values(dropped));
+    const [lastRefusal] = [this.#incoming, this.#outgoing]
+      .flatMap((crossing) => crossing.lastRefusal ?? [])
+      .sort((left, right) => right.atMs - left.atMs);
     return {
       name: this.options.name,
       url: this.options.url,
@@ -73,6 +104,14 @@ export class Bridge {
       sent: this.#outgoing.forwarded,
       received: this.#incoming.forwarded,
       dropped: drops.reduce((sum, count) => sum + count),
+      lastRefusal,
+      failures: this.#outgoing.failures,
+      retrying: this.#queue.hasSuspects ? this.#outgoing.lastFailure : undefined,
+      throttledRate: this.#pacer.throttledRate,
+      refusedFilters: this.#subscriptions.refused,
+      sessionsLost: this.#sessionsLost,
+      remoteSessionExpirySeconds: this.#remoteExpirySeconds,
+      retainedCheck: this.#retainedCheck.view,
     };
   }
 
@@ -80,6 +119,13 @@ export class Bridge {
     const bridge = this.options.name;
     sink.add('mqtt_bridge_connected', Number(this.#status.state === 'connected'), { bridge });
     sink.add('mqtt_bridge_lag', this.#lag, { bridge });
+    sink.add('mqtt_bridge_send_failures_total', this.#outgoing.failures, { bridge });
+    sink.add('mqtt_bridge_throttled', Number(this.#pacer.throttledRate !== undefined), { bridge });
+    sink.add('mqtt_bridge_filters_refused', this.#subscriptions.refused.length, { bridge });
+    sink.add('mqtt_bridge_sessions_lost_total', this.#sessionsLost, { bridge });
+    sink.add('mqtt_bridge_retained_incomplete', Number(this.#retainedCheck.view?.state === 'incomplete'), {
+      bridge,
+    });
     for (const { direction, forwarded, dropped } of [this.#incoming, this.#outgoing]) {
       sink.add('mqtt_bridge_messages_total', forwarded, { bridge, direction });
       for (const [reason, count] of Object.entries(dropped))
@@ -117,54 +163,116 @@ export class Bridge {
   async #connectAndRelay(): Promise<void> {
     const { context } = this.#host;
     await this.#session.prepare();
-    const remote = await createRemoteClient(context, this.options);
     if (this.#isStopped) return;
-    remote.connect();
-    if (remote.stream instanceof Socket) remote.stream.setNoDelay();
-    const { ended, fail } = watchConnection(remote);
-    this.#endConnection = fail;
-    const inbound = new Inbound({ context, author: this.#session, crossing: this.#incoming, remote, fail });
+    const remote = new RemoteConnection(context, this.options);
+    this.#endConnection = remote.fail;
+    const inbound = new Inbound({ context, author: this.#session, crossing: this.#incoming, remote });
+    remote.onMessage = (message, oversizeBytes) => {
+      this.#retainedCheck.note(message);
+      return inbound.receive(message, oversizeBytes);
+    };
     try {
-      const { properties: capabilities = {} } = await Promise.race([ended, this.#handshake(remote)]);
-      const { name, url, inflightMax } = this.options;
-      const window = Math.min(inflightMax, capabilities.receiveMaximum ?? inflightMax);
-      const local = this.#session.resume(window, this.#isRemoteSessionNew);
-      this.#isRemoteSessionNew = false;
-      const outbound = new Outbound({
-        bridge: this.options,
-        crossing: this.#outgoing,
-        local,
-        remote,
-        capabilities,
-        fail,
-      });
-      this.#status = { state: 'connected', sinceMs: context.hub.clock.now(), error: undefined };
-      context.hub.log.info('mqtt-bridge-connected', { bridge: name, url });
-      await ended.finally(async () => {
-        const acknowledged = Promise.all([inbound.stop(), outbound.stop()]);
-        if (this.#isStopped) {
-          const closed = acknowledged.then(() => remote.endAsync()).catch(() => undefined);
-          await withDeadline(context.hub.clock, STOP_GRACE_MS, closed);
-        }
-        await this.#session.disconnect(local);
-      });
+      const connack = await remote.connect(this.#remoteClientId, this.options.cleanSession);
+      this.#noteRemoteSession(connack);
+      this.#retainedCheck.begin(!connack.sessionPresent);
+      await this.#subscriptions.subscribe(remote);
+      await this.#relay(remote, inbound, connack.properties ?? {});
     } finally {
       void inbound.stop();
-      remote.stream.destroy();
+      remote.close();
     }
   }
 
-  async #handshake(remote: MqttClient): Promise<IConnackPacket> {
-    const connack = await new Promise<IConnackPacket>((resolve) => remote.once('connect', resolve));
-    if (!connack.sessionPresent) {
-      this.#isRemoteSessionNew = true;
-      this.#isSubscribedRemotely = false;
+  async #relay(
+    remote: RemoteConnection,
+    inbound: Inbound,
+    capabilities: NonNullable<IConnackPacket['properties']>,
+  ): Promise<void> {
+    const { hub } = this.#host.context;
+    const { name, url, inflightMax } = this.options;
+    const window = Math.min(inflightMax, capabilities.receiveMaximum || inflightMax, PUBLISHES_IN_FLIGHT_MAX);
+    const local = this.#session.resume(Math.max(window, LOCAL_WINDOW_MIN));
+    const outbound = new Outbound({
+      hub,
+      bridge: this.options,
+      crossing: this.#outgoing,
+      queue: this.#queue,
+      pacer: this.#pacer,
+      local,
+      remote,
+      capabilities,
+      window,
+      onFinished: ({ isSkipped, isSuspect }) => {
+        // This message caused the reconnections, and repeating the retained messages might include it again.
+        if (isSkipped && isSuspect) this.#mustRepeatRetained = false;
+        this.#repeatRetained(local);
+      },
+    });
+    this.#repeatRetained(local);
+    this.#status = { state: 'connected', sinceMs: hub.clock.now(), error: undefined };
+    hub.log.info('mqtt-bridge-connected', { bridge: name, url });
+    this.#scheduleResubscribe(remote);
+    const checks = this.#checkRetained(remote, local);
+    const cause = await remote.ended.catch((error: unknown) => error);
+    this.#resubscribeTimer?.cancel();
+    const acknowledged = Promise.all([inbound.stop(), outbound.stop()]);
+    if (this.#isStopped)
+      await withDeadline(
+        hub.clock,
+        STOP_GRACE_MS,
+        acknowledged.then(() => remote.disconnect()),
+      );
+    remote.close();
+    outbound.close(cause);
+    if (outbound.hasAccepted) this.#retryDelayMs = RECONNECT_DELAY_MIN_MS;
+    await Promise.all([checks, this.#session.disconnect(local)]);
+    throw cause;
+  }
+
+  #noteRemoteSession({ sessionPresent, properties }: IConnackPacket): void {
+    const { log } = this.#host.context.hub;
+    const { name: bridge, cleanSession, outgoingRetain } = this.options;
+    const hadSession = this.#hasRemoteSession || this.#session.hasBeenConnected;
+    this.#hasRemoteSession = true;
+    if (!sessionPresent) {
+      this.#subscriptions.onSessionLost();
+      // Without their retain flag, repeated messages would look like new ones.
+      this.#mustRepeatRetained = outgoingRetain;
     }
-    // In 3.1.1 every SUBSCRIBE repeats the retained messages, so it is sent only when the filters may be missing.
-    if (!this.#isSubscribedRemotely)
-      await subscribeRemotely(remote, this.#incoming.filters, this.options.qos);
-    this.#isSubscribedRemotely = true;
-    return connack;
+    if (cleanSession) return;
+    if (!sessionPresent && hadSession) {
+      this.#sessionsLost++;
+      log.warn('mqtt-bridge-session-lost', { bridge });
+    }
+    const granted = properties?.sessionExpiryInterval;
+    const expirySeconds = granted === NEVER_EXPIRES ? undefined : granted;
+    if (expirySeconds !== undefined && expirySeconds !== this.#remoteExpirySeconds)
+      log.warn('mqtt-bridge-session-shortened', { bridge, expirySeconds });
+    this.#remoteExpirySeconds = expirySeconds;
+  }
+
+  /** Waits until the messages of the last failure are through, because one of them may have caused it. */
+  #repeatRetained(local: LocalClient): void {
+    if (!this.#mustRepeatRetained || this.#queue.hasSuspects) return;
+    this.#mustRepeatRetained = false;
+    this.#session.repeatRetained(local);
+  }
+
+  #checkRetained(remote: RemoteConnection, local: LocalClient): Promise<void> {
+    return this.#retainedCheck.run({
+      main: remote,
+      filters: this.#subscriptions.granted,
+      isDue: this.#session.isRetainedCheckDue,
+      setDue: (isDue) => this.#session.setRetainedCheckDue(local, isDue),
+    });
+  }
+
+  #scheduleResubscribe(remote: RemoteConnection): void {
+    const delayMs = this.#subscriptions.retryDelayMs;
+    if (delayMs === undefined) return;
+    this.#resubscribeTimer = this.#host.context.hub.clock.setTimer(delayMs, () =>
+      this.#subscriptions.retryRefused(remote).then(() => this.#scheduleResubscribe(remote), remote.fail),
+    );
   }
 
   /** Metrics are collected synchronously, but the position of an offline session is on disk. */
@@ -178,24 +286,4 @@ export class Bridge {
       () => void this.#sampleLag(),
     );
   }
-}
-
-/** `ended` rejects when the connection fails or closes, or when `fail` is called. */
-function watchConnection(remote: MqttClient) {
-  let fail: (error?: unknown) => void = () => undefined;
-  const ended = new Promise<never>((_resolve, reject) => {
-    fail = reject;
-  });
-  remote.on('error', fail);
-  remote.on('disconnect', ({ reasonCode = 0 }) =>
-    fail(new Error(`The remote broker disconnected with reason code 0x${reasonCode.toString(16)}`)),
-  );
-  remote.on('close', () => fail(new Error('The connection was closed')));
-  return { ended, fail };
-}
-
-/** Connecting to a host with several addresses fails with an AggregateError that has no message. */
-function describeError(error: unknown): string {
-  if (error instanceof AggregateError) return error.errors.map(describeError).join('; ');
-  return error instanceof Error ? error.message : String(error);
 }

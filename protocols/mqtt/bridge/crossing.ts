@@ -1,77 +1,112 @@
 // One direction of a bridge: selects and renames messages, breaks loops, and counts the outcomes.
-import mqttPacket, { type IPublishPacket } from 'mqtt-packet';
-import type { BridgeDirection, BridgeOptions, Hub, Logger } from '../../port/index.ts';
+import type { BridgeDirection, BridgeOptions, Hub, MessageProblem } from '../../port/index.ts';
+import { PROPERTY } from '../packets/properties.ts';
 import { matchesFilter } from '../subscriptions/session-subscription.ts';
+import { type Message, type Property, textProperty } from './message.ts';
 
 /** User property that lists the crossings a message has made. It breaks loops that span several connections. */
 const VIA_PROPERTY = 'polylog.via';
 const TOPIC_BYTES_MAX = 65_535;
+const REPORTED_TOPIC_LENGTH_MAX = 1024;
 
 export class Crossing {
   readonly direction: BridgeDirection;
   /** The filters to subscribe to on the source broker. */
   readonly filters: readonly string[];
   forwarded = 0;
-  readonly dropped = { loop: 0, unmatched: 0, refused: 0 };
-  readonly #bridge: string;
+  readonly dropped = { loop: 0, unmatched: 0, refused: 0, congested: 0 };
+  /** Attempts that the target refused temporarily or did not acknowledge. */
+  failures = 0;
+  lastFailure: MessageProblem | undefined;
+  lastRefusal: MessageProblem | undefined;
+  readonly #hub: Hub;
+  readonly #bridge: BridgeOptions;
   readonly #sourcePrefix: string;
   readonly #targetPrefix: string;
-  readonly #id: string;
-  readonly #log: Logger;
+  readonly #via: Readonly<Record<BridgeDirection, Property>>;
 
-  constructor(
-    hub: Hub,
-    { name, filters, localPrefix, remotePrefix }: BridgeOptions,
-    direction: BridgeDirection,
-  ) {
+  constructor(hub: Hub, bridge: BridgeOptions, direction: BridgeDirection) {
+    const { name, filters, localPrefix, remotePrefix } = bridge;
     this.direction = direction;
-    this.#bridge = name;
+    this.#hub = hub;
+    this.#bridge = bridge;
     this.#sourcePrefix = direction === 'out' ? localPrefix : remotePrefix;
     this.#targetPrefix = direction === 'out' ? remotePrefix : localPrefix;
     this.filters = filters[direction].map((filter) => this.#sourcePrefix + filter);
-    this.#id = `${hub.cluster.clusterId}/${name}/${direction}`;
-    this.#log = hub.log;
+    const via = (way: BridgeDirection) =>
+      textProperty(PROPERTY.USER_PROPERTY, [VIA_PROPERTY, `${hub.cluster.clusterId}/${name}/${way}`]);
+    this.#via = { in: via('in'), out: via('out') };
+  }
+
+  targetTopic(sourceTopic: string): string {
+    return this.#targetPrefix + sourceTopic.slice(this.#sourcePrefix.length);
   }
 
   /** Returns the message to publish on the target broker, or undefined after counting it as dropped. */
-  translate(packet: IPublishPacket): IPublishPacket | undefined {
-    const topic = this.#targetPrefix + packet.topic.slice(this.#sourcePrefix.length);
+  translate(message: Message): Message | undefined {
+    const topic = this.targetTopic(message.topic);
     // A session can hold messages for filters that are no longer configured, and "prefix/#" also matches "prefix".
     if (
-      !packet.topic.startsWith(this.#sourcePrefix) ||
-      !this.filters.some((filter) => matchesFilter(filter, packet.topic))
+      !message.topic.startsWith(this.#sourcePrefix) ||
+      !this.filters.some((filter) => matchesFilter(filter, message.topic))
     ) {
       this.dropped.unmatched++;
       return undefined;
     }
     if (topic === '' || Buffer.byteLength(topic) > TOPIC_BYTES_MAX)
-      return this.refuse(packet, 'The topic is empty or too long once its prefix is replaced');
-    const {
-      subscriptionIdentifier: _identifier,
-      topicAlias: _alias,
-      ...properties
-    } = packet.properties ?? {};
-    const crossings = [properties.userProperties?.[VIA_PROPERTY] ?? []].flat();
-    if (crossings.includes(this.#id)) {
+      return this.refuse(message, 'The topic is empty or too long once its prefix is replaced');
+    if (this.#hasCrossed(message, this.direction) || this.isEcho(message)) {
       this.dropped.loop++;
       return undefined;
     }
-    properties.userProperties = { ...properties.userProperties, [VIA_PROPERTY]: [...crossings, this.#id] };
-    return { ...packet, topic, properties };
+    const properties = message.properties.filter(
+      ({ id }) => id !== PROPERTY.SUBSCRIPTION_IDENTIFIER && id !== PROPERTY.TOPIC_ALIAS,
+    );
+    return { ...message, topic, properties: [...properties, this.#via[this.direction]] };
+  }
+
+  /**
+   * Whether this bridge sent the inbound message, which a broker without No Local returns. A reply that copies the
+   * properties of a request is not an echo, so the topic must also be one that the bridge sends.
+   */
+  isEcho(message: Message): boolean {
+    return (
+      this.direction === 'in' &&
+      this.#hasCrossed(message, 'out') &&
+      this.#bridge.filters.out.some((filter) => matchesFilter(this.#sourcePrefix + filter, message.topic))
+    );
   }
 
   /** Reports a message that the target will never accept. Retrying it would block all later messages. */
-  refuse({ topic }: IPublishPacket, reason: string): undefined {
+  refuse(message: Message, reason: string): undefined {
     this.dropped.refused++;
-    this.#log.warn('mqtt-bridge-message-refused', {
-      bridge: this.#bridge,
-      direction: this.direction,
+    this.lastRefusal = this.#describe(message, reason);
+    const { direction, topic } = this.lastRefusal;
+    this.#hub.log.warn('mqtt-bridge-message-refused', {
+      bridge: this.#bridge.name,
+      direction,
       topic,
       reason,
     });
   }
-}
 
-export function encodeWithoutPayload(packet: IPublishPacket, protocolVersion: 4 | 5): Buffer {
-  return mqttPacket.generate({ ...packet, payload: '' }, { protocolVersion });
+  noteFailure(message: Message, reason: string): void {
+    this.failures++;
+    this.lastFailure = this.#describe(message, reason);
+  }
+
+  #describe({ topic }: Message, reason: string): MessageProblem {
+    const { direction } = this;
+    return {
+      direction,
+      topic: topic.slice(0, REPORTED_TOPIC_LENGTH_MAX),
+      reason,
+      atMs: this.#hub.clock.now(),
+    };
+  }
+
+  #hasCrossed({ properties }: Message, direction: BridgeDirection): boolean {
+    const via = this.#via[direction];
+    return properties.some(({ id, value }) => id === via.id && value.equals(via.value));
+  }
 }

@@ -5,9 +5,11 @@ import type { BridgeOptions, MqttSubscriberAdmin, Principal } from '../../port/i
 import { inProcessPrincipal } from '../../principals.ts';
 import { BRIDGE_CLIENT_ID_PREFIX, BRIDGE_LISTENER } from '../bridge-names.ts';
 import type { Context } from '../client.ts';
+import { PACKET_TYPE } from '../packets/framing.ts';
 import { isFailure } from '../reason-codes.ts';
 import { NEVER_EXPIRES } from '../state-records/session-records.ts';
 import { failureReason, LocalClient, MQTT_5 } from '../system/local-client.ts';
+import { decodePacket, PacketSplitter, type RawPacket } from './raw-packets.ts';
 
 export interface BridgeHost {
   readonly context: Context;
@@ -19,6 +21,8 @@ export interface BridgeHost {
 /** Subscription Identifier of a filter whose retained messages have not been requested. It is stored with the session. */
 const RETAINED_PENDING = 1;
 const RETAIN_HANDLING = { SEND: 0, OMIT: 2 } as const;
+/** A subscription to this unused topic is stored with the session while inbound retained messages may be missing. */
+const RETAINED_CHECK_FILTER = '$bridge/retained-check';
 
 export class LocalSession {
   readonly clientId: string;
@@ -27,6 +31,8 @@ export class LocalSession {
   readonly #filters: readonly string[];
   readonly #qos: 0 | 1;
   #retainedPendingFilters: readonly string[] = [];
+  #hasBeenConnected = false;
+  #isRetainedCheckDue = false;
 
   constructor(host: BridgeHost, { name, qos }: BridgeOptions, filters: readonly string[]) {
     this.clientId = BRIDGE_CLIENT_ID_PREFIX + name;
@@ -35,12 +41,32 @@ export class LocalSession {
     this.#qos = qos;
   }
 
+  /** Whether the bridge had reached its remote broker, possibly before a restart, when {@link prepare} last ran. */
+  get hasBeenConnected(): boolean {
+    return this.#hasBeenConnected;
+  }
+
+  get isRetainedCheckDue(): boolean {
+    return this.#isRetainedCheckDue;
+  }
+
+  setRetainedCheckDue(client: LocalClient, isDue: boolean): void {
+    if (isDue === this.#isRetainedCheckDue) return;
+    this.#isRetainedCheckDue = isDue;
+    const topic = RETAINED_CHECK_FILTER;
+    if (isDue) client.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic, qos: 0 }] });
+    else client.send({ cmd: 'unsubscribe', messageId: 1, unsubscriptions: [topic] });
+  }
+
   /** Makes the stored subscriptions equal the filters, so that messages queue even if the remote broker is down. */
   async prepare(): Promise<void> {
     const { sessions } = this.#host.context;
     await sessions.settled(this.clientId);
-    const stored = (await sessions.peek(this.clientId))?.subscriptions ?? [];
-    const storedByFilter = new Map(stored.map((subscription) => [subscription.filter, subscription]));
+    const stored = (await sessions.peek(this.clientId))?.subscriptions;
+    this.#hasBeenConnected =
+      stored?.length === 0 || stored?.some(({ identifier }) => identifier !== RETAINED_PENDING) === true;
+    const storedByFilter = new Map(stored?.map((subscription) => [subscription.filter, subscription]));
+    this.#isRetainedCheckDue = storedByFilter.delete(RETAINED_CHECK_FILTER);
     const added = this.#filters.filter((filter) => storedByFilter.get(filter)?.qos !== this.#qos);
     const removed = [...storedByFilter.keys()].filter((filter) => !this.#filters.includes(filter));
     this.#retainedPendingFilters = this.#filters.filter(
@@ -62,12 +88,18 @@ export class LocalSession {
     }
   }
 
-  /** Starts delivery. Retained messages are included for new filters, or for all if the remote session is new. */
-  resume(receiveMaximum: number, isRemoteSessionNew: boolean): LocalClient {
+  /** Starts delivery, including the retained messages of new filters. */
+  resume(receiveMaximum: number): LocalClient {
     const client = this.#connect(receiveMaximum);
-    const filters = isRemoteSessionNew ? this.#filters : this.#retainedPendingFilters;
-    if (filters.length > 0) this.#subscribe(client, filters, RETAIN_HANDLING.SEND);
+    if (this.#retainedPendingFilters.length > 0)
+      this.#subscribe(client, this.#retainedPendingFilters, RETAIN_HANDLING.SEND);
     return client;
+  }
+
+  /** Delivers the retained messages of the filters that {@link resume} left out. */
+  repeatRetained(client: LocalClient): void {
+    const filters = this.#filters.filter((filter) => !this.#retainedPendingFilters.includes(filter));
+    if (filters.length > 0) this.#subscribe(client, filters, RETAIN_HANDLING.SEND);
   }
 
   /** Resolves when the session's position is on disk. */
@@ -122,20 +154,37 @@ export class LocalSession {
   }
 }
 
-/** Returns the hub's next packet. Rejects if it is a refusal or the connection has ended. */
-export async function receiveOrThrow(client: LocalClient): Promise<Packet> {
-  const packet = await client.receive();
+/** Yields the hub's packets. Throws on a refusal, or when the connection has ended. */
+export async function* localPackets(client: LocalClient): AsyncGenerator<RawPacket, never> {
+  const splitter = new PacketSplitter(Number.POSITIVE_INFINITY);
+  for await (const chunk of client.chunks) {
+    for (const packet of splitter.split(chunk)) {
+      if (packet.type !== PACKET_TYPE.PUBLISH) rejectRefusal(decodePacket(packet, 5));
+      yield packet;
+    }
+  }
+  throw sessionFailure(undefined);
+}
+
+function sessionFailure(packet: Packet | undefined): Error {
+  return new Error(`The local session failed: ${failureReason(packet)}`);
+}
+
+function rejectRefusal(packet: Packet | undefined): asserts packet is Packet {
   if (
     packet === undefined ||
     packet.cmd === 'disconnect' ||
     (packet.cmd === 'connack' && isFailure(packet.reasonCode ?? 0)) ||
     (packet.cmd === 'suback' && packet.granted.some((code) => isFailure(Number(code))))
   )
-    throw new Error(`The local session failed: ${failureReason(packet)}`);
-  return packet;
+    throw sessionFailure(packet);
 }
 
 /** Skipped messages are not acknowledged, so the session delivers them again. */
 async function skipUntil(client: LocalClient, command: Packet['cmd']): Promise<void> {
-  while ((await receiveOrThrow(client)).cmd !== command);
+  for (;;) {
+    const packet = await client.receive();
+    rejectRefusal(packet);
+    if (packet.cmd === command) return;
+  }
 }

@@ -1,95 +1,262 @@
 // Forwards the local session's messages over one remote connection. A message is acknowledged locally only after the
 // remote broker has acknowledged it, so the session resends it after any failure.
-import type { IConnackPacket, MqttClient } from 'mqtt';
-import type { IPublishPacket } from 'mqtt-packet';
-import type { BridgeOptions } from '../../port/index.ts';
-import { REASON } from '../reason-codes.ts';
+import type { IConnackPacket } from 'mqtt-packet';
+import type { BridgeOptions, Hub, Timer } from '../../port/index.ts';
+import { PACKET_TYPE } from '../packets/framing.ts';
+import { isFailure, REASON } from '../reason-codes.ts';
 import type { LocalClient } from '../system/local-client.ts';
-import { type Crossing, encodeWithoutPayload } from './crossing.ts';
-import { receiveOrThrow } from './local-session.ts';
+import type { Crossing } from './crossing.ts';
+import { localPackets } from './local-session.ts';
+import { decodeMessage, encodeHeader, type Message } from './message.ts';
+import type { Pacer } from './pacer.ts';
 import { isPortableTopic, toPortableProperties } from './portable-strings.ts';
+import type { RemoteConnection } from './remote-connection.ts';
+import { describeReason, RemoteError } from './remote-errors.ts';
+import type { Entry, SendQueue } from './send-queue.ts';
 
+const MESSAGE_RATE_TOO_HIGH = 0x96;
 const PAYLOAD_FORMAT_INVALID = 0x99;
-const PERMANENT_REFUSALS: readonly unknown[] = [
-  REASON.NOT_AUTHORIZED,
+/** In PUBACK or DISCONNECT, these codes describe the message and not the broker's state. */
+const INVALID_MESSAGE_CODES: readonly unknown[] = [
   REASON.TOPIC_NAME_INVALID,
+  REASON.PACKET_TOO_LARGE,
   PAYLOAD_FORMAT_INVALID,
+  REASON.RETAIN_NOT_SUPPORTED,
 ];
-/** A payload lengthens the Remaining Length field by at most this many bytes. */
-const LENGTH_GROWTH_BYTES_MAX = 3;
+const THROTTLING_CODES: readonly unknown[] = [REASON.QUOTA_EXCEEDED, MESSAGE_RATE_TOO_HIGH];
+const DUP_FLAG = 0x08;
+/** The pause before a refused message is resent doubles from this value up to `reconnect_delay_max`. */
+const PAUSE_MIN_MS = 250;
+/** After connecting, the local session gets this long to deliver the candidates for a probe. */
+const PROBE_DELAY_MS = 100;
+/** How long a reduced rate is kept. Exceeding a silent limit costs a timeout or a connection, so it is retried rarely. */
+const HOLD_MS = { afterPuback: 1000, afterDisconnect: 60_000 } as const;
+/** The deadline for PUBACK is extended by the time that the payload needs on a link of this speed. */
+const SLOW_LINK_BYTES_PER_MS = 10;
 
 interface OutboundOptions {
+  readonly hub: Hub;
   readonly bridge: BridgeOptions;
   readonly crossing: Crossing;
+  readonly queue: SendQueue;
+  readonly pacer: Pacer;
   readonly local: LocalClient;
-  readonly remote: MqttClient;
+  readonly remote: RemoteConnection;
   readonly capabilities: NonNullable<IConnackPacket['properties']>;
-  /** Ends the connection. */
-  fail(error: unknown): void;
+  /** Maximum messages in flight to the remote broker. */
+  readonly window: number;
+  /** Called whenever a message has left the queue. */
+  onFinished(entry: Entry): void;
 }
 
 export class Outbound {
   readonly #options: OutboundOptions;
-  /** Bounded by the local connection's Receive Maximum. */
-  readonly #inFlight = new Set<Promise<void>>();
+  readonly #connectedAtMs: number;
+  #hasAccepted = false;
+  #hasTimedOut = false;
   #isStopped = false;
+  /** When the oldest message may be resent after a refusal. */
+  #pausedUntilMs = 0;
+  #sendTimer: Timer | undefined;
+  #deadline: { readonly entry: Entry; readonly timer: Timer } | undefined;
+  /** Resumes the reader, or after `stop` the wait for acknowledgements. */
+  #onProgress: (() => void) | undefined;
 
   constructor(options: OutboundOptions) {
     this.#options = options;
-    this.#run().catch(options.fail);
+    this.#connectedAtMs = options.hub.clock.monotonic();
+    this.#read().catch(options.remote.fail);
+  }
+
+  /** Whether the remote broker has accepted a message on this connection. */
+  get hasAccepted(): boolean {
+    return this.#hasAccepted;
   }
 
   /** Stops forwarding. Resolves when the messages in flight are acknowledged, which a broken connection never does. */
   async stop(): Promise<void> {
     this.#isStopped = true;
-    await Promise.all(this.#inFlight);
+    this.#onProgress?.();
+    while (this.#options.queue.oldestInFlight !== undefined) await this.#progress();
   }
 
-  async #run(): Promise<void> {
-    const { local, fail } = this.#options;
-    for (;;) {
-      const packet = await receiveOrThrow(local);
-      if (this.#isStopped) return;
-      if (packet.cmd !== 'publish') continue;
-      const { messageId } = packet;
-      // QoS 0 has no window, so it waits for the socket.
-      if (messageId === undefined) await this.#forward(packet);
-      else {
-        const exchange = this.#forward(packet)
-          .then(() => local.send({ cmd: 'puback', messageId, reasonCode: REASON.SUCCESS }), fail)
-          .finally(() => this.#inFlight.delete(exchange));
-        this.#inFlight.add(exchange);
+  /** Records why the connection ended against the messages in flight. Call it after closing the connection. */
+  close(cause: unknown): void {
+    const { queue } = this.#options;
+    this.#isStopped = true;
+    this.#sendTimer?.cancel();
+    this.#deadline?.timer.cancel();
+    if (cause instanceof RemoteError) {
+      const { message: reason, reasonCode } = cause;
+      const isThrottled = THROTTLING_CODES.includes(reasonCode) || (this.#hasTimedOut && this.#hasAccepted);
+      const unacknowledged = queue.unacknowledged();
+      if (isThrottled && !queue.oldest?.failures) this.#slowDown(reason, HOLD_MS.afterDisconnect);
+      for (const entry of unacknowledged) {
+        if (queue.isAlone(entry) && INVALID_MESSAGE_CODES.includes(reasonCode)) this.#skip(entry, reason);
+        else this.#fail(entry, reason);
       }
     }
+    queue.suspend();
+    this.#onProgress?.();
   }
 
-  /** Resolves when the message is delivered or dropped, and rejects if it must be sent again. */
-  async #forward(packet: IPublishPacket): Promise<void> {
-    const { bridge, crossing, remote, capabilities } = this.#options;
-    const message = crossing.translate(packet);
-    if (message === undefined) return;
-    const { topic, payload } = message;
-    if (!isPortableTopic(topic)) return crossing.refuse(packet, 'The topic contains a Unicode noncharacter');
-    const properties = toPortableProperties(message.properties ?? {});
-    // MQTT.js enforces none of the capabilities in CONNACK.
-    const bytesMax = Math.min(bridge.packetBytesMax, capabilities.maximumPacketSize ?? bridge.packetBytesMax);
-    if (
-      encodeWithoutPayload(message, bridge.protocolVersion).length +
-        LENGTH_GROWTH_BYTES_MAX +
-        payload.length >
-      bytesMax
-    )
-      return crossing.refuse(packet, `The packet exceeds the maximum size of ${bytesMax} bytes`);
-    const qos = capabilities.maximumQoS === 0 ? 0 : message.qos;
-    const retain = message.retain && capabilities.retainAvailable !== false;
-    try {
-      await remote.publishAsync(topic, payload, { qos, retain, properties });
-      crossing.forwarded++;
-    } catch (error) {
-      const { code, message: reason } = error as Error & { code?: unknown };
-      if (!PERMANENT_REFUSALS.includes(code))
-        throw new Error(`${reason} (topic "${topic}")`, { cause: error });
-      crossing.refuse(packet, reason);
+  #progress(): Promise<void> {
+    return new Promise((resolve) => {
+      this.#onProgress = resolve;
+    });
+  }
+
+  async #read(): Promise<void> {
+    const { local, queue, crossing } = this.#options;
+    for await (const packet of localPackets(local)) {
+      if (packet.type !== PACKET_TYPE.PUBLISH) continue;
+      const source = decodeMessage(packet, 5);
+      const isWaitingForProbe = () => queue.oldest?.step === 'probe';
+      while (!this.#isStopped && (queue.isFull || (queue.isFullOfQos0 && !isWaitingForProbe())))
+        await this.#progress();
+      if (this.#isStopped) return;
+      // QoS 0 has no window, and must not keep a probe out of the queue.
+      if (source.qos === 0 && queue.isFullOfQos0) {
+        crossing.dropped.congested++;
+        continue;
+      }
+      const message = this.#translate(source);
+      if (message === undefined) this.#acknowledge(source);
+      else queue.add(source, message, (packet.firstByte & DUP_FLAG) !== 0);
+      this.#advance();
     }
+  }
+
+  /** Returns undefined if the message is dropped. */
+  #translate(source: Message): Message | undefined {
+    const { bridge, crossing, capabilities } = this.#options;
+    const translated = crossing.translate(source);
+    if (translated === undefined) return undefined;
+    if (!isPortableTopic(translated.topic))
+      return crossing.refuse(source, 'The topic contains a Unicode noncharacter');
+    const message: Message = {
+      ...translated,
+      qos: capabilities.maximumQoS === 0 ? 0 : source.qos,
+      retain: source.retain && bridge.outgoingRetain && capabilities.retainAvailable !== false,
+      properties: toPortableProperties(translated.properties),
+    };
+    const bytesMax = Math.min(bridge.packetBytesMax, capabilities.maximumPacketSize ?? bridge.packetBytesMax);
+    if (encodeHeader(message, bridge.protocolVersion).length + message.payload.length <= bytesMax)
+      return message;
+    return crossing.refuse(source, `The packet exceeds the maximum size of ${bytesMax} bytes`);
+  }
+
+  #acknowledge({ qos, packetId }: Message): void {
+    if (qos > 0) this.#options.local.send({ cmd: 'puback', messageId: packetId, reasonCode: REASON.SUCCESS });
+  }
+
+  /** Acknowledges the finished messages locally, and sends those that are due. */
+  #advance(): void {
+    const { queue, crossing, onFinished } = this.#options;
+    for (let entry = queue.takeFinished(); entry !== undefined; entry = queue.takeFinished()) {
+      if (entry.isAccepted) crossing.forwarded++;
+      this.#acknowledge(entry.source);
+      this.#pausedUntilMs = 0;
+      onFinished(entry);
+    }
+    this.#onProgress?.();
+    if (this.#isStopped) return;
+    this.#sendDue();
+    this.#watchDeadline();
+  }
+
+  #sendDue(): void {
+    const { hub, queue, pacer, remote, window } = this.#options;
+    this.#sendTimer?.cancel();
+    for (let next = queue.next(window); next !== undefined; next = queue.next(window)) {
+      const entry = next;
+      const nowMs = hub.clock.monotonic();
+      const waitMs = this.#dueAtMs(entry) - nowMs;
+      if (waitMs > 0) {
+        this.#sendTimer = hub.clock.setTimer(Math.ceil(waitMs), () => this.#advance());
+        return;
+      }
+      pacer.onSent(nowMs);
+      queue.onSent(entry);
+      remote.publish(entry.message, (reasonCode) => this.#onResult(entry, reasonCode));
+    }
+  }
+
+  #dueAtMs(entry: Entry): number {
+    const { queue, pacer } = this.#options;
+    const oldest = queue.oldest!;
+    if (oldest.step !== 'probe') return Math.max(pacer.dueAtMs(), this.#pausedUntilMs);
+    // A probe follows the refusal at once. If a quota caused that refusal, the probe is then refused too.
+    if (entry !== oldest) return Math.max(pacer.dueAtMs(true), this.#connectedAtMs + PROBE_DELAY_MS);
+    // Until there is a message to probe with, retrying rarely keeps the connection up for the inbound direction.
+    return Math.max(pacer.dueAtMs(), this.#pausedUntilMs, this.#connectedAtMs + this.#pauseMs(oldest));
+  }
+
+  #pauseMs({ failures }: Entry): number {
+    return Math.min(
+      PAUSE_MIN_MS * 2 ** failures,
+      Math.max(PAUSE_MIN_MS, this.#options.bridge.reconnectDelayMaxMs),
+    );
+  }
+
+  #onResult(entry: Entry, reasonCode: number): void {
+    const { hub, queue, pacer } = this.#options;
+    if (!queue.isInFlight(entry)) return;
+    const nowMs = hub.clock.monotonic();
+    if (this.#deadline?.entry === entry) {
+      this.#deadline.timer.cancel();
+      this.#deadline = undefined;
+    }
+    if (!isFailure(reasonCode)) {
+      this.#hasAccepted = true;
+      pacer.onAccepted(nowMs);
+      queue.onAccepted(entry);
+    } else if (reasonCode === REASON.NOT_AUTHORIZED || INVALID_MESSAGE_CODES.includes(reasonCode))
+      this.#skip(entry, describeReason(reasonCode));
+    else {
+      const reason = describeReason(reasonCode);
+      // Once per episode, not for every message that was in flight.
+      if (THROTTLING_CODES.includes(reasonCode) && !queue.oldest!.isSuspect)
+        this.#slowDown(reason, HOLD_MS.afterPuback);
+      this.#fail(entry, reason);
+    }
+    const oldest = queue.oldest!;
+    if (oldest.isSuspect) this.#pausedUntilMs = nowMs + this.#pauseMs(oldest);
+    this.#advance();
+  }
+
+  #fail(entry: Entry, reason: string): void {
+    const { queue, crossing } = this.#options;
+    crossing.noteFailure(entry.source, reason);
+    if (queue.onFailed(entry))
+      crossing.refuse(
+        entry.source,
+        `It failed repeatedly while the broker accepted other messages: ${reason}`,
+      );
+  }
+
+  #skip(entry: Entry, reason: string): void {
+    this.#options.queue.skip(entry);
+    if (entry.isSkipped) this.#options.crossing.refuse(entry.source, reason);
+  }
+
+  #slowDown(reason: string, holdMs: number): void {
+    const { hub, bridge, pacer } = this.#options;
+    pacer.slowDown(hub.clock.monotonic(), holdMs);
+    hub.log.warn('mqtt-bridge-throttled', { bridge: bridge.name, rate: pacer.throttledRate, reason });
+  }
+
+  /** The deadline runs only for the oldest message in flight, so a long queue on a slow link does not miss it. */
+  #watchDeadline(): void {
+    const { hub, bridge, queue, remote } = this.#options;
+    const entry = queue.oldestInFlight;
+    if (entry === undefined || this.#deadline !== undefined) return;
+    const timeoutMs = bridge.ackTimeoutMs + Math.floor(entry.payloadBytes / SLOW_LINK_BYTES_PER_MS);
+    // MQTT allows a resend only on a new connection [MQTT-4.4.0-1].
+    const timer = hub.clock.setTimer(timeoutMs, () => {
+      this.#hasTimedOut = true;
+      remote.fail(new RemoteError(`No PUBACK within ack_timeout (${bridge.ackTimeoutMs} ms)`));
+    });
+    this.#deadline = { entry, timer };
   }
 }

@@ -1,8 +1,7 @@
 // A receiver may close the connection over a control character or a noncharacter in any string (section 1.5.4), and
 // Mosquitto does. Resending such a message would block the bridge forever.
-import type { IPublishPacket } from 'mqtt-packet';
-
-type Properties = NonNullable<IPublishPacket['properties']>;
+import { PROPERTY } from '../packets/properties.ts';
+import { type Property, textProperty, textsOf } from './message.ts';
 
 const DISALLOWED_CHARACTERS = /[\p{Control}\p{Noncharacter_Code_Point}]/gu;
 
@@ -14,17 +13,13 @@ export function isPortableTopic(topic: string): boolean {
 const toPortableText = (text: string): string => text.replace(DISALLOWED_CHARACTERS, ' ');
 
 /** Replaces disallowed characters in text, and omits a response topic that is not portable. */
-export function toPortableProperties(properties: Properties): Properties {
-  const { contentType, responseTopic, userProperties = {}, ...others } = properties;
-  const valuesByName: Record<string, string[]> = Object.create(null);
-  for (const [name, values] of Object.entries(userProperties)) {
-    const portableName = toPortableText(name);
-    valuesByName[portableName] = (valuesByName[portableName] ?? []).concat(values).map(toPortableText);
-  }
-  return {
-    ...others,
-    ...(contentType !== undefined && { contentType: toPortableText(contentType) }),
-    ...(responseTopic !== undefined && isPortableTopic(responseTopic) && { responseTopic }),
-    userProperties: valuesByName,
-  };
+export function toPortableProperties(properties: readonly Property[]): Property[] {
+  return properties.flatMap((property) => {
+    const { id } = property;
+    if (id === PROPERTY.RESPONSE_TOPIC) return textsOf(property).every(isPortableTopic) ? property : [];
+    if (id !== PROPERTY.CONTENT_TYPE && id !== PROPERTY.USER_PROPERTY) return property;
+    const texts = textsOf(property);
+    const isPortable = texts.every((text) => text.search(DISALLOWED_CHARACTERS) < 0);
+    return isPortable ? property : textProperty(id, texts.map(toPortableText));
+  });
 }

@@ -30,6 +30,11 @@ export class LocalClient {
     return (await this.#packets.next()).value;
   }
 
+  /** The undecoded output of the broker, for a client that never calls {@link receive}. */
+  get chunks(): AsyncIterable<Buffer> {
+    return this.#input.iterator({ destroyOnReturn: false });
+  }
+
   close(): void {
     this.brokerStream.destroy();
   }

@@ -1,10 +1,18 @@
 // The route that lists the bridges to other MQTT brokers.
 import * as z from 'zod';
+import type { BridgeView } from '../../../protocols/port/index.ts';
 import { requireAccess } from '../http/access.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { pageQuery, pageSchema, paginate } from '../http/paging.ts';
 import { count, errorResponses } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
+
+const messageProblem = z.strictObject({
+  direction: z.enum(['in', 'out']),
+  topic: z.string(),
+  reason: z.string(),
+  atMs: count,
+});
 
 const bridgeSchema = z
   .strictObject({
@@ -24,6 +32,41 @@ const bridgeSchema = z
     sent: count,
     received: count,
     dropped: count.meta({ description: 'Messages that were refused, had looped or matched no filter.' }),
+    notes: z
+      .array(z.string())
+      .optional()
+      .meta({ description: 'The problems and results in the following fields, as text.' }),
+    lastRefusal: messageProblem.optional().meta({ description: 'The last message that was skipped.' }),
+    failures: count
+      .optional()
+      .meta({ description: 'Outbound attempts that were refused temporarily or not acknowledged.' }),
+    retrying: messageProblem
+      .optional()
+      .meta({ description: 'The last failure, while messages are being resent one at a time.' }),
+    throttledRate: count
+      .optional()
+      .meta({ description: 'Messages per second, while the remote broker keeps the rate below `rate_max`.' }),
+    refusedFilters: z
+      .array(z.strictObject({ filter: z.string(), reason: z.string() }))
+      .optional()
+      .meta({ description: 'Inbound filters that the remote broker refuses.' }),
+    sessionsLost: count.optional().meta({ description: 'Connections at which the remote session was gone.' }),
+    remoteSessionExpirySeconds: count
+      .optional()
+      .meta({ description: 'Set if the remote broker limits how long it keeps the session.' }),
+    retainedCheck: z
+      .strictObject({
+        state: z.enum(['checking', 'complete', 'incomplete']),
+        recovered: count.meta({
+          description: 'Messages that the remote broker had dropped and the check fetched.',
+        }),
+        reason: z.string().optional(),
+      })
+      .optional()
+      .meta({
+        description:
+          'Whether all inbound retained messages were copied. Absent if there were fewer than 100.',
+      }),
   })
   .meta({
     id: 'MqttBridge',
@@ -46,6 +89,14 @@ const bridgeSchema = z
 
 const bridgePage = pageSchema(bridgeSchema, 'MqttBridgePage', 'A page of bridges, by name.');
 
+// A 0.2.0 node rejects unknown fields in the pages that it merges. Its calls lack this parameter's default.
+const bridgeQuery = pageQuery.extend({
+  details: z
+    .enum(['true', 'false'])
+    .default('true')
+    .meta({ description: 'With false, omits `notes` and the fields after it.' }),
+});
+
 export function mqttBridgeRoutes(server: HttpServer, target: AdminTarget): void {
   server.get('/api/v1/mqtt/bridges', {
     config: { role: 'viewer', errorCodes: [] },
@@ -53,15 +104,47 @@ export function mqttBridgeRoutes(server: HttpServer, target: AdminTarget): void 
       operationId: 'listMqttBridges',
       summary: 'List the bridges to other brokers, with their state and lag.',
       tags: ['mqtt'],
-      querystring: pageQuery,
+      querystring: bridgeQuery,
       response: { 200: bridgePage, ...errorResponses },
     },
     handler: async (request) => {
       const { hub, messaging } = target;
       requireAccess(hub.access, request.principal, 'describe', 'cluster', hub.cluster.clusterId);
       const views = (await messaging?.bridges.list()) ?? [];
-      const items = views.map((view) => ({ ...view, error: view.error ?? null }));
+      const items = views.map((view) => {
+        const {
+          name,
+          url,
+          nodeId,
+          state,
+          sinceMs,
+          error = null,
+          session,
+          lag,
+          sent,
+          received,
+          dropped,
+        } = view;
+        const summary = { name, url, state, sinceMs, error, session, lag, sent, received, dropped };
+        const details = request.query.details === 'true' && { ...view, notes: [...notesOf(view)] };
+        return { ...details, ...summary, ...(nodeId !== undefined && { nodeId }) };
+      });
       return paginate(items, ({ name }) => name, request.query);
     },
   });
+}
+
+function* notesOf(view: BridgeView): Generator<string> {
+  const { refusedFilters = [], retrying, throttledRate, lastRefusal, retainedCheck: check } = view;
+  for (const { filter, reason } of refusedFilters) yield `Filter "${filter}" is refused: ${reason}`;
+  if (retrying) yield `Resending singly after "${retrying.topic}" failed: ${retrying.reason}`;
+  if (throttledRate !== undefined) yield `Throttled to ${throttledRate} messages per second`;
+  if (lastRefusal)
+    yield `Last skipped (${lastRefusal.direction}) "${lastRefusal.topic}": ${lastRefusal.reason}`;
+  if (view.sessionsLost) yield `Remote sessions lost: ${view.sessionsLost}`;
+  if (view.remoteSessionExpirySeconds !== undefined)
+    yield `The remote session expires after ${view.remoteSessionExpirySeconds} s offline`;
+  if (check?.state === 'checking') yield 'Checking retained messages';
+  if (check?.state === 'complete') yield `Retained messages are complete (${check.recovered} fetched again)`;
+  if (check?.state === 'incomplete') yield `Retained messages may be missing: ${check.reason}`;
 }

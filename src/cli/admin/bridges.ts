@@ -9,6 +9,7 @@ interface BridgeItem {
   readonly sent: number;
   readonly received: number;
   readonly dropped: number;
+  readonly notes?: readonly string[];
 }
 
 const EXAMPLES = `
@@ -34,5 +35,6 @@ export function addBridgeCommands(cli: CommandLine): void {
       dropped,
       error ?? '',
     ],
+    toNotes: ({ name, notes = [] }) => notes.map((note) => `${name}: ${note}`),
   });
 }

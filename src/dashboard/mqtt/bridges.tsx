@@ -19,6 +19,8 @@ interface Bridge {
   sent: number;
   received: number;
   dropped: number;
+  failures?: number;
+  notes?: string[];
 }
 
 const COLUMNS: Column<Bridge>[] = [
@@ -30,10 +32,15 @@ const COLUMNS: Column<Bridge>[] = [
   {
     title: 'State',
     class: 'fill',
-    cell: ({ state, nodeId, error }) => (
+    cell: ({ state, nodeId, error, notes = [] }) => (
       <span title={error ?? undefined}>
         <Badge tone={TONES[state]}>{state}</Badge> {nodeId !== undefined && <Badge>node {nodeId}</Badge>}{' '}
         {error}
+        {notes.map((note) => (
+          <div key={note} class="muted wrap">
+            {note}
+          </div>
+        ))}
       </span>
     ),
   },
@@ -41,6 +48,7 @@ const COLUMNS: Column<Bridge>[] = [
   { title: 'Lag', class: 'number', cell: (bridge) => formatCount(bridge.lag) },
   { title: 'Sent', class: 'number optional', cell: (bridge) => formatCount(bridge.sent) },
   { title: 'Received', class: 'number optional', cell: (bridge) => formatCount(bridge.received) },
+  { title: 'Failures', class: 'number optional', cell: (bridge) => formatCount(bridge.failures ?? 0) },
   { title: 'Drops', class: 'number', cell: (bridge) => formatCount(bridge.dropped) },
 ];
 

@@ -1,0 +1,198 @@
+// One MQTT connection to a remote broker. It never reconnects or resends. MQTT.js is not used because it fails on the
+// PUBACK reason codes that Mosquitto adds, reorders user properties and buffers packets of any size.
+import type { Duplex } from 'node:stream';
+import mqttPacket, {
+  type IConnackPacket,
+  type ISubackPacket,
+  type ISubscription,
+  type Packet,
+} from 'mqtt-packet';
+import { withDeadline } from '../../../storage/base/timeout.ts';
+import type { BridgeOptions, Clock, Timer } from '../../port/index.ts';
+import type { Context } from '../client.ts';
+import { PACKET_TYPE } from '../packets/framing.ts';
+import { NEVER_EXPIRES } from '../state-records/session-records.ts';
+import { decodeMessage, encodeHeader, type Message } from './message.ts';
+import { decodePacket, PacketSplitter, type RawPacket } from './raw-packets.ts';
+import { describeError, describeReason, RemoteError } from './remote-errors.ts';
+import { openRemoteSocket } from './remote-socket.ts';
+
+const CONNECT_TIMEOUT_MS = 30_000;
+/** Packets up to this size are read even above `mqtt.max_packet_size`, so that the topic's own limit decides. */
+const PACKET_BYTES_READ = 16 * 1024 * 1024;
+const PACKET_ID_MAX = 65_535;
+/** Leaves a packet identifier for SUBSCRIBE. */
+export const PUBLISHES_IN_FLIGHT_MAX = PACKET_ID_MAX - 1;
+
+export class RemoteConnection {
+  /** Rejects with the reason when the connection ends. */
+  readonly ended: Promise<never>;
+  /** No further packet is read until the result resolves. A message with `oversizeBytes` has no content. */
+  onMessage: (message: Message, oversizeBytes: number | undefined) => Promise<void> | void = () => undefined;
+  readonly #bridge: BridgeOptions;
+  readonly #clock: Clock;
+  readonly #stream: Duplex;
+  readonly #opened: Promise<unknown>;
+  /** Handlers of the outstanding responses by packet identifier. CONNACK has identifier 0. */
+  readonly #awaited = new Map<number, (response: RawPacket) => void>();
+  #rejectEnded: (error: unknown) => void = () => undefined;
+  #lastPacketId = 0;
+  #hasReceivedSincePing = true;
+  #pingTimer: Timer | undefined;
+
+  /** @throws TlsFileError */
+  constructor({ hub, options }: Context, bridge: BridgeOptions) {
+    this.#bridge = bridge;
+    this.#clock = hub.clock;
+    this.ended = new Promise((_resolve, reject) => {
+      this.#rejectEnded = reject;
+    });
+    this.ended.catch(() => undefined);
+    ({ stream: this.#stream, opened: this.#opened } = openRemoteSocket(bridge));
+    this.#opened.catch(() => undefined);
+    this.#read(new PacketSplitter(Math.max(options.packetBytesMax, PACKET_BYTES_READ))).then(
+      () => this.fail(new RemoteError('The connection was closed')),
+      (error: unknown) =>
+        this.fail(error instanceof RemoteError ? error : new RemoteError(describeError(error))),
+    );
+  }
+
+  /** Rejects `ended`. The stream stays open for final acknowledgements until {@link close}. */
+  readonly fail = (error: unknown): void => this.#rejectEnded(error);
+
+  close(): void {
+    this.fail(new Error('The connection was closed'));
+    this.#pingTimer?.cancel();
+    this.#stream.destroy();
+  }
+
+  /** Sends DISCONNECT and resolves when it has been written. */
+  async disconnect(): Promise<void> {
+    this.send({ cmd: 'disconnect' });
+    await new Promise((resolve) => this.#stream.end(resolve));
+  }
+
+  async connect(clientId: string, clean: boolean): Promise<IConnackPacket> {
+    const { protocolVersion, user, password, keepaliveSeconds, inflightMax, bridgeFlag } = this.#bridge;
+    // With a Maximum Packet Size, the broker would discard larger messages without notice [MQTT-3.1.2-25].
+    const properties = { sessionExpiryInterval: clean ? 0 : NEVER_EXPIRES, receiveMaximum: inflightMax };
+    const packet: Packet = {
+      cmd: 'connect',
+      protocolVersion,
+      clientId,
+      clean,
+      keepalive: keepaliveSeconds,
+      ...(user !== undefined && { username: user }),
+      ...(password !== undefined && { password: Buffer.from(password) }),
+      ...(protocolVersion === 5 ? { properties } : { bridgeMode: bridgeFlag }),
+    };
+    const response = this.#opened.then(
+      () => this.#request(packet, 0),
+      () => this.ended,
+    );
+    const connack = await this.#awaitResponse<IConnackPacket>('connack', response, CONNECT_TIMEOUT_MS);
+    const code = connack.reasonCode ?? connack.returnCode ?? 0;
+    if (code !== 0) throw new RemoteError(`Connection refused: ${describeReason(code)}`);
+    this.#schedulePing(1000 * (connack.properties?.serverKeepAlive || keepaliveSeconds));
+    return connack;
+  }
+
+  /** Resolves with a reason code for each subscription. */
+  async subscribe(subscriptions: ISubscription[]): Promise<number[]> {
+    const messageId = this.#nextPacketId();
+    const response = this.#request({ cmd: 'subscribe', messageId, subscriptions }, messageId);
+    const suback = await this.#awaitResponse<ISubackPacket>('suback', response, this.#bridge.ackTimeoutMs);
+    return suback.granted.map(Number);
+  }
+
+  /** Calls back with the reason code of PUBACK, or at QoS 0 with success once the message has been written. */
+  publish(message: Message, onResult: (reasonCode: number) => void): void {
+    const { qos, payload } = message;
+    const packetId = qos === 0 ? 0 : this.#nextPacketId();
+    // The reason code is not validated, because brokers send some that the specification reserves for DISCONNECT.
+    if (qos > 0) this.#awaited.set(packetId, ({ body }) => onResult(body[2] ?? 0));
+    const header = encodeHeader({ ...message, packetId }, this.#bridge.protocolVersion);
+    this.#write(Buffer.concat([header, payload]), qos > 0 ? undefined : (error) => error ?? onResult(0));
+  }
+
+  send(packet: Packet): void {
+    // The short acknowledgements of 3.1.1 also mean success in MQTT 5 (section 3.4.2.1).
+    const protocolVersion = packet.cmd === 'subscribe' ? this.#bridge.protocolVersion : 4;
+    this.#write(mqttPacket.generate(packet, packet.cmd === 'connect' ? {} : { protocolVersion }));
+  }
+
+  #write(bytes: Buffer, onWritten?: (error?: Error | null) => void): void {
+    const stream = this.#stream;
+    if (!stream.writable) return;
+    if (stream.writableCorked === 0) {
+      stream.cork();
+      process.nextTick(() => stream.uncork());
+    }
+    stream.write(bytes, onWritten);
+  }
+
+  #nextPacketId(): number {
+    do this.#lastPacketId = (this.#lastPacketId % PACKET_ID_MAX) + 1;
+    while (this.#awaited.has(this.#lastPacketId));
+    return this.#lastPacketId;
+  }
+
+  #request(packet: Packet, packetId: number): Promise<RawPacket> {
+    this.send(packet);
+    return new Promise((resolve) => this.#awaited.set(packetId, resolve));
+  }
+
+  async #awaitResponse<Response extends Packet>(
+    command: Response['cmd'],
+    response: Promise<RawPacket>,
+    timeoutMs: number,
+  ): Promise<Response> {
+    const raw = await withDeadline(this.#clock, timeoutMs, Promise.race([response, this.ended]));
+    if (raw === 'deadline') throw new RemoteError(`No ${command.toUpperCase()} within ${timeoutMs} ms`);
+    const packet = decodePacket(raw, this.#bridge.protocolVersion);
+    if (packet.cmd !== command) throw new RemoteError(`Expected ${command}, but received ${packet.cmd}`);
+    return packet as Response;
+  }
+
+  #schedulePing(intervalMs: number): void {
+    if (this.#stream.destroyed) return;
+    this.#pingTimer = this.#clock.setTimer(intervalMs, () => {
+      if (!this.#hasReceivedSincePing) return this.fail(new RemoteError('Keep alive timeout'));
+      this.#hasReceivedSincePing = false;
+      this.send({ cmd: 'pingreq' });
+      this.#schedulePing(intervalMs);
+    });
+  }
+
+  async #read(splitter: PacketSplitter): Promise<void> {
+    for await (const chunk of this.#stream) {
+      for (const packet of splitter.split(chunk)) {
+        this.#hasReceivedSincePing = true;
+        const { type, oversizeBytes } = packet;
+        if (type !== PACKET_TYPE.PUBLISH) this.#handleControlPacket(packet);
+        else {
+          // The properties of an oversized packet may be cut off, and 3.1.1 has none to decode.
+          const version = oversizeBytes === undefined ? this.#bridge.protocolVersion : 4;
+          await this.onMessage(decodeMessage(packet, version), oversizeBytes);
+        }
+      }
+      this.#hasReceivedSincePing = true;
+    }
+  }
+
+  #handleControlPacket(packet: RawPacket): void {
+    const { type, body } = packet;
+    if (type === PACKET_TYPE.DISCONNECT) {
+      const code = body[0] ?? 0;
+      const reason = code === 0 ? 'Normal disconnection' : describeReason(code);
+      throw new RemoteError(`The remote broker disconnected: ${reason}`, code);
+    }
+    if (type === PACKET_TYPE.PUBREL) this.send({ cmd: 'pubcomp', messageId: body.readUInt16BE(0) });
+    else if (type === PACKET_TYPE.CONNACK || type === PACKET_TYPE.PUBACK || type === PACKET_TYPE.SUBACK) {
+      const packetId = type === PACKET_TYPE.CONNACK ? 0 : body.readUInt16BE(0);
+      const handle = this.#awaited.get(packetId);
+      this.#awaited.delete(packetId);
+      handle?.(packet);
+    }
+  }
+}
