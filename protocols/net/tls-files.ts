@@ -4,6 +4,7 @@ import { readFileSync, statSync } from 'node:fs';
 import { createSecureContext } from 'node:tls';
 import type { TlsOptions } from '../port/index.ts';
 import { type Crl, parseCrl } from './crl.ts';
+import { normalizePem } from './pem.ts';
 
 const FILE_MIB_MAX = 1;
 const CRL_MIB_MAX = 8;
@@ -96,8 +97,7 @@ function readPemFile<T>(setting: Setting, file: string, parse: (text: string, by
     const mibMax = setting === 'crl' ? CRL_MIB_MAX : FILE_MIB_MAX;
     if (status.size > mibMax * 1024 ** 2) throw new Error(`is larger than ${mibMax} MiB`);
     const bytes = readFileSync(file);
-    // PEM is ASCII, so removing NUL bytes also decodes the UTF-16 that PowerShell writes.
-    return parse(bytes.toString('latin1').replaceAll('\0', ''), bytes);
+    return parse(normalizePem(bytes), bytes);
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
     const problem = code === undefined ? message : (READ_PROBLEMS[code] ?? `cannot be read: ${message}`);

@@ -24,6 +24,7 @@ import {
   valueAt,
 } from './sources.ts';
 import { normalizeKeys, normalizeValues } from './spellings.ts';
+import { decodeText, LONE_CARRIAGE_RETURN, NO_BREAK_SPACE } from './text-files.ts';
 import { locateKeys, pathKey } from './toml-positions.ts';
 import { disableUnconfiguredMechanisms } from './unconfigured-mechanisms.ts';
 import { NO_JIT } from './value-kinds.ts';
@@ -86,10 +87,12 @@ export function readConfig(text: string, options: LoadOptions): ConfigResult {
   if (options.isEmbedded !== true && options.requiresListener !== true) addDefaultListeners(tree);
   const dataDirTemplate = valueAt(tree.values, DATA_DIR_PATH);
   issues.push(...interpolate(tree, schema, options.environment, options.publicEnvironment));
-  issues.push(...overrideFromEnvironment(tree, schema, options.environment));
+  const fromEnvironment = overrideFromEnvironment(tree, schema, options.environment);
+  issues.push(...fromEnvironment.issues);
   issues.push(...overrideFromFlags(tree, schema, options.settings));
   normalizeValues(tree.values, schema);
   const warnings = [
+    ...fromEnvironment.warnings,
     ...expandDataDirectory(tree, dataDirTemplate, options),
     ...disableUnconfiguredMechanisms(tree),
   ];
@@ -99,11 +102,17 @@ export function readConfig(text: string, options: LoadOptions): ConfigResult {
     issues.push({ source: sourceOf(tree, keyPath), key: dottedKey(tree.values, keyPath), ...violation });
   }
   if (!parsed.success || issues.length > 0)
-    return { issues: sortIssues(firstIssuePerKey(issues)).map(redactSecret) };
+    return { issues: sortIssues(firstIssuePerKey(issues)).map(redactSecret).map(hintAtNoBreakSpace) };
   for (const { path: keyPath, ...warning } of accessWarnings(parsed.data.access)) {
     warnings.push({ source: sourceOf(tree, keyPath), key: dottedKey(tree.values, keyPath), ...warning });
   }
   return { config: resolve(parsed.data, tree, warnings, options) };
+}
+
+/** A quoted value that contains a no-break space looks valid in the message. */
+function hintAtNoBreakSpace(issue: ConfigIssue): ConfigIssue {
+  if (!NO_BREAK_SPACE.test(issue.key + issue.message)) return issue;
+  return { ...issue, hint: 'it contains a non-breaking space; remove it or use a plain space' };
 }
 
 function addDefaultListeners(tree: RawConfig): void {
@@ -137,29 +146,12 @@ async function readConfigFile(file: string, workingDirectory: string): Promise<s
     const { size } = await stat(absolute);
     if (size > FILE_BYTES_MAX)
       return { source, key: '', message: `is too large: ${size} bytes, the limit is ${FILE_BYTES_MAX}` };
-    return decode(await readFile(absolute), file);
+    const text = decodeText(await readFile(absolute));
+    if (typeof text === 'string') return text;
+    return { source: { ...source, line: text.line }, key: '', message: text.message, hint: text.hint };
   } catch (error) {
     return { source, key: '', message: describeReadError(error) };
   }
-}
-
-function decode(bytes: Buffer, file: string): string | ConfigIssue {
-  const encoding = detectEncoding(bytes);
-  try {
-    return new TextDecoder(encoding, { fatal: true }).decode(bytes);
-  } catch {
-    const lines = new TextDecoder(encoding).decode(bytes).split('\n');
-    const line = lines.findIndex((text) => text.includes('\uFFFD')) + 1;
-    const source = { kind: 'file', file, line } as const;
-    return { source, key: '', message: `is not ${encoding} text`, hint: 'save the file as UTF-8' };
-  }
-}
-
-/** TOML starts with an ASCII character, so UTF-16 starts with a byte order mark or has a zero in its first two bytes. */
-function detectEncoding([first, second]: Buffer): string {
-  if ((first === 0xff && second === 0xfe) || second === 0) return 'UTF-16LE';
-  if ((first === 0xfe && second === 0xff) || first === 0) return 'UTF-16BE';
-  return 'UTF-8';
 }
 
 function describeReadError(error: unknown): string {
@@ -210,8 +202,15 @@ function parseDocument(text: string, { file, isEmbedded }: LoadOptions): RawConf
  * in pasted text and hard to see in an editor.
  */
 function syntaxHint(text: string, { line, column }: TomlError): string {
-  const character = text.split('\n')[line - 1]?.charAt(column - 1) ?? '';
-  if (/[\u00A0\u202F]/.test(character)) return `column ${column} is a non-breaking space; use a plain space`;
+  if (LONE_CARRIAGE_RETURN.test(text)) return 'the file has CR-only line ends; save it with LF or CRLF';
+  const content = text.split('\n')[line - 1] ?? '';
+  if (content.startsWith('```')) return 'this line is a Markdown code fence; remove it';
+  const character = content.charAt(column - 1);
+  // The parser may report the start of the key or value that contains the space.
+  const spaceIndex = content
+    .replace(/"[^"]*"|'[^']*'|#.*/g, (quoted) => ' '.repeat(quoted.length))
+    .search(NO_BREAK_SPACE);
+  if (spaceIndex >= 0) return `column ${spaceIndex + 1} is a non-breaking space; use a plain space`;
   if (/[\u2018-\u201E]/.test(character)) return `column ${column} is a typographic quote; use "`;
   return `column ${column}`;
 }

@@ -6,6 +6,7 @@ import { coerceString, type Environment } from './interpolation.ts';
 import { nearest } from './nearest.ts';
 import type { Path, SchemaNode, ValueNode } from './schema-tree.ts';
 import { type ConfigIssue, isTable, type RawConfig, type RawTable, type Source, valueAt } from './sources.ts';
+import { decodeSecret, secretOddity } from './text-files.ts';
 import { pathKey } from './toml-positions.ts';
 
 const ENVIRONMENT_PREFIX = 'POLYLOG__';
@@ -29,15 +30,16 @@ export function overrideFromEnvironment(
   tree: RawConfig,
   schema: SchemaNode,
   environment: Environment,
-): ConfigIssue[] {
+): { readonly issues: ConfigIssue[]; readonly warnings: ConfigIssue[] } {
   const issues: ConfigIssue[] = [];
+  const warnings: ConfigIssue[] = [];
   for (const name of Object.keys(environment).sort()) {
     const text = environment[name];
     if (!name.startsWith(ENVIRONMENT_PREFIX) || text === undefined) continue;
-    const issue = overrideByVariable(tree, schema, name, text);
+    const issue = overrideByVariable(tree, schema, name, text, warnings);
     if (issue) issues.push(issue);
   }
-  return issues;
+  return { issues, warnings };
 }
 
 function overrideByVariable(
@@ -45,6 +47,7 @@ function overrideByVariable(
   schema: SchemaNode,
   name: string,
   text: string,
+  warnings: ConfigIssue[],
 ): ConfigIssue | undefined {
   const source = { kind: 'environment', name } as const;
   const key = name.slice(ENVIRONMENT_PREFIX.length);
@@ -60,6 +63,8 @@ function overrideByVariable(
   }
   const secret = readSecret(expandHome(text));
   if ('problem' in secret) return { source, key: '', message: secret.problem };
+  const oddity = secretOddity(secret.text);
+  if (oddity !== undefined) warnings.push({ source, key: '', message: `${text} ${oddity}` });
   return override(
     tree,
     schema,
@@ -70,13 +75,13 @@ function overrideByVariable(
   );
 }
 
-/** Reads a secret file and strips one trailing newline. */
 function readSecret(file: string): { readonly text: string } | { readonly problem: string } {
   try {
     const bytes = statSync(file).size;
     if (bytes > SECRET_BYTES_MAX)
       return { problem: `${file} is too large: ${bytes} bytes, the limit is ${SECRET_BYTES_MAX}` };
-    return { text: readFileSync(file, 'utf8').replace(/\r?\n$/, '') };
+    const text = decodeSecret(readFileSync(file));
+    return typeof text === 'string' ? { text } : { problem: `${file} ${text.message} (${text.hint})` };
   } catch (error) {
     const reason = error instanceof Error ? error.message : String(error);
     return { problem: `cannot read the file: ${reason}` };

@@ -1,7 +1,7 @@
 // Input handling shared by the Mosquitto imports.
-import { isUtf8 } from 'node:buffer';
 import { createReadStream } from 'node:fs';
 import path from 'node:path';
+import { decodeText } from '../../config/text-files.ts';
 import { CommandError } from '../command-error.ts';
 import type { CliIo } from '../terminal/cli-io.ts';
 
@@ -13,15 +13,16 @@ interface LineMessage {
   readonly message: string;
 }
 
-/** Reads UTF-8, or UTF-16 with a byte order mark, and normalizes line ends. The file `-` is standard input. */
+/** Reads UTF-8 or UTF-16, and normalizes line ends. The file `-` is standard input. */
 export async function readImportFile(file: string, io: CliIo): Promise<string> {
   const bytes = await readBounded(file, io).catch(({ message }: Error) => {
     throw new CommandError(`Cannot read ${file}: ${message}`);
   });
-  const encoding = { fffe: 'utf-16le', feff: 'utf-16be' }[bytes.toString('hex', 0, 2)];
-  if (encoding === undefined && (!isUtf8(bytes) || bytes.includes(0)))
-    throw new CommandError(`${file} is not UTF-8 text. Convert it, for example with iconv.`);
-  return new TextDecoder(encoding).decode(bytes).replace(/\r+\n|\r/g, '\n');
+  const text = decodeText(bytes);
+  if (typeof text !== 'string')
+    throw new CommandError(`${file}${text.line ? `:${text.line}` : ''} ${text.message}; ${text.hint}.`);
+  if (text.includes('\0')) throw new CommandError(`${file} is not UTF-8 text; save the file as UTF-8.`);
+  return text.replace(/\r+\n|\r/g, '\n');
 }
 
 async function readBounded(file: string, io: CliIo): Promise<Buffer> {

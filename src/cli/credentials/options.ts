@@ -2,6 +2,7 @@
 import { readFile } from 'node:fs/promises';
 import path from 'node:path';
 import { type Command, Option } from 'commander';
+import { normalizePem } from '../../../protocols/net/pem.ts';
 import type { ScramMechanism } from '../../../protocols/port/index.ts';
 import { bearerCredentials } from '../../admin/auth/credentials.ts';
 import { CommandError } from '../command-error.ts';
@@ -95,11 +96,10 @@ export function rejectPasswordStdin(command: Command): void {
 async function readTlsFiles(options: CredentialOptions, io: CliIo): Promise<Credentials['tls']> {
   const readPem = async (file: string | undefined, label: string): Promise<string | undefined> => {
     if (!file) return undefined;
-    const text = await readFile(path.resolve(io.workingDirectory, file), 'utf8').catch(
-      ({ message }: Error) => {
-        throw new CommandError(`Cannot read ${file}: ${message}`, EXIT.usage);
-      },
-    );
+    const bytes = await readFile(path.resolve(io.workingDirectory, file)).catch(({ message }: Error) => {
+      throw new CommandError(`Cannot read ${file}: ${message}`, EXIT.usage);
+    });
+    const text = normalizePem(bytes);
     if (text.includes(`${label}-----`)) return text;
     throw new CommandError(`${file} contains no ${label.toLowerCase()} in PEM format.`, EXIT.usage);
   };

@@ -1,19 +1,27 @@
 // Reads passwords without exposing them in the process list or on the screen.
-import { isUtf8 } from 'node:buffer';
+import { decodeSecret, secretOddity } from '../../config/text-files.ts';
 import { CommandError } from '../command-error.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 
 const INPUT_BYTES_MAX = 16 * 1024;
 
-export async function passwordFromStdin({ input }: CliIo): Promise<string> {
+export async function passwordFromStdin(io: CliIo): Promise<string> {
   let bytes = Buffer.alloc(0);
-  for await (const chunk of input ?? []) {
+  for await (const chunk of io.input ?? []) {
     bytes = Buffer.concat([bytes, chunk]);
     if (bytes.length > INPUT_BYTES_MAX) break;
   }
-  const password = new TextDecoder().decode(bytes).replace(/\r?\n$/, '');
-  if (bytes.length <= INPUT_BYTES_MAX && isUtf8(bytes) && /^[^\r\n]+$/.test(password)) return password;
-  throw new CommandError('Expected a password on standard input: one line of UTF-8 text.', EXIT.usage);
+  const password = bytes.length > INPUT_BYTES_MAX ? '' : decodeSecret(bytes);
+  if (typeof password !== 'string')
+    throw new CommandError(
+      `The password on standard input ${password.message}; ${password.hint}.`,
+      EXIT.usage,
+    );
+  if (password === '' || password.includes('\n'))
+    throw new CommandError('Expected a password on standard input: one line of text.', EXIT.usage);
+  const oddity = secretOddity(password);
+  if (oddity !== undefined) io.err(`warning: the password on standard input ${oddity}.\n`);
+  return password;
 }
 
 /** Returns the password to set: from POLYLOG_NEW_PASSWORD, a confirmed prompt or standard input. */

@@ -1,6 +1,8 @@
 // The Etcd interface over gRPC. Requests and watches use one member until a call to it fails or times out.
+
 import { readFileSync } from 'node:fs';
 import { createSecureContext, type SecureContext } from 'node:tls';
+import { normalizePem } from '../../../protocols/net/pem.ts';
 import type { Clock } from '../../../storage/index.ts';
 import type { EtcdConfig } from '../../config/cluster.ts';
 import {
@@ -34,7 +36,10 @@ export function connectEtcd({ endpoints, tls, login }: EtcdConfig, clock: Clock)
 
 function loadTlsFiles(files: NonNullable<EtcdConfig['tls']>): SecureContext {
   try {
-    const contents = Object.entries(files).map(([setting, file]) => [setting, readFileSync(file)]);
+    const contents = Object.entries(files).map(([setting, file]) => [
+      setting,
+      normalizePem(readFileSync(file)),
+    ]);
     return createSecureContext(Object.fromEntries(contents));
   } catch (error) {
     throw new EtcdError('denied', `Cannot use the files of cluster.etcd.tls: ${(error as Error).message}`);

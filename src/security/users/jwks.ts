@@ -5,6 +5,7 @@ import { get as httpGet, type IncomingMessage } from 'node:http';
 import { get as httpsGet } from 'node:https';
 import type { JWK } from 'jose';
 import { readClientTlsFiles } from '../../../protocols/net/tls-files.ts';
+import { decodeText } from '../../config/text-files.ts';
 import type { JwtConfig } from '../../config/users.ts';
 
 const BYTES_MAX = 1024 ** 2;
@@ -76,5 +77,7 @@ async function readText(stream: AsyncIterable<Uint8Array>): Promise<string> {
     if (bytes > BYTES_MAX) throw new Error(`the key set is larger than ${BYTES_MAX} bytes`);
     chunks.push(chunk);
   }
-  return new TextDecoder().decode(Buffer.concat(chunks));
+  const text = decodeText(Buffer.concat(chunks));
+  if (typeof text !== 'string') throw new Error(`the key set ${text.message}`);
+  return text;
 }

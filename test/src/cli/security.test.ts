@@ -1,6 +1,6 @@
 // The users and access commands, and every kind of credential, against a hub with TLS.
 import { createHash } from 'node:crypto';
-import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { exportJWK, generateKeyPair, SignJWT } from 'jose';
@@ -185,3 +185,15 @@ it.each(['topics list --admin', 'pub -t a -m b --url'])(
     expect(err).toContain('URL "htps://***@127.0.0.1:1"');
   },
 );
+
+it('decodes a password and PEM files that were saved on Windows', async () => {
+  const asUtf16 = (text: string) => Buffer.from(`\uFEFF${text.replaceAll('\n', '\r\n')}`, 'utf16le');
+  const command = 'topics list --user admin --password-stdin';
+  const POLYLOG_CA = join(directory, 'ca-utf16.pem');
+  await writeFile(POLYLOG_CA, asUtf16(await readFile(addresses['POLYLOG_CA']!, 'utf8')));
+  await output(command, asUtf16(`${PASSWORD}\n`), { POLYLOG_CA });
+  expect(await run(command, `${PASSWORD}\r`, {})).toMatchObject({
+    exitCode: 2,
+    err: expect.stringContaining('CR-only'),
+  });
+});

@@ -6,7 +6,7 @@ import { expect, it, onTestFinished } from 'vitest';
 import { printConfig } from '../../../src/config/print.ts';
 import { configErrors, LISTENER, validConfig } from './fixtures.ts';
 
-function secretFile(content: string): string {
+function secretFile(content: string | Buffer): string {
   const directory = mkdtempSync(path.join(tmpdir(), 'polylog-secret-'));
   onTestFinished(() => rmSync(directory, { recursive: true }));
   const file = path.join(directory, 'secret');
@@ -17,6 +17,48 @@ function secretFile(content: string): string {
 it('strips the trailing newline', () => {
   const environment = { POLYLOG__SERVER__RACK_FILE: secretFile('a secret rack\n') };
   expect(validConfig(LISTENER, { environment }).broker.rack).toBe('a secret rack');
+});
+
+const rackFrom = (content: string | Buffer) => ({
+  environment: { POLYLOG__SERVER__RACK_FILE: secretFile(content) },
+});
+
+it.each([
+  ['UTF-8 with a byte order mark', '\uFEFFchänge-me\r\n'],
+  ['UTF-16LE', Buffer.from('\uFEFFchänge-me\r\n', 'utf16le')],
+  ['UTF-16BE without a byte order mark', Buffer.from('chänge-me', 'utf16le').swap16()],
+  ['trailing blank lines', 'chänge-me\r\r\n  \n\n'],
+])('reads %s', (_, content) => {
+  const { broker, warnings } = validConfig(LISTENER, rackFrom(content));
+  expect([broker.rack, warnings]).toEqual(['chänge-me', []]);
+});
+
+it.each([
+  ['hunter2\r', 'has CR-only line ends'],
+  ['hunter2\u00A0\n', 'contains a no-break space'],
+  [Buffer.from('hunter2ä', 'latin1'), 'is not UTF-8 text'],
+  [Buffer.from('\xff\xfe\0\0h\0\0\0', 'latin1'), 'is UTF-32 text'],
+])('names the cause for %j', (content, cause) => {
+  const errors = configErrors(LISTENER, rackFrom(content));
+  expect(errors).toEqual([expect.stringContaining(cause)]);
+  expect(errors.join()).not.toContain('hunter2');
+});
+
+it('keeps a trailing space and warns about it', () => {
+  const { broker, warnings } = validConfig(LISTENER, rackFrom('a \r\n'));
+  expect([broker.rack, warnings]).toMatchObject([
+    'a ',
+    [{ message: expect.stringContaining('white space') }],
+  ]);
+});
+
+it.each([
+  ['# comment\r[server]\r', 'CR-only line ends'],
+  ['[server]\nnode_id = 1\u00A0\n', 'column 12 is a non-breaking space'],
+  ['[mqtt]\ncopied_headers = "ignore\u00A0x"', 'non-breaking space'],
+  ['```toml\n[server]\n```\n', 'Markdown code fence'],
+])('names the cause for the configuration %j', (text, cause) => {
+  expect(configErrors(text).join()).toContain(cause);
 });
 
 it('converts types and addresses array elements by name', () => {
