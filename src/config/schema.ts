@@ -28,7 +28,7 @@ export const listenerSchema = z.strictObject({
   protocol: z.enum(['kafka', 'mqtt', 'mqtt-ws', 'http', 'peer']).meta({
     restart: true,
     description:
-      'Protocol to serve. `mqtt-ws` is MQTT over WebSocket at path /mqtt; `http` is the admin API; `peer` connects the nodes of a cluster.',
+      'Protocol to serve. `mqtt-ws` is MQTT over WebSocket, at any path; `http` is the admin API; `peer` connects the nodes of a cluster.',
   }),
   bind: address(
     '"host:port"',

@@ -98,7 +98,7 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'mqtt-socket-error': 'A socket error ended a connection.',
     'mqtt-too-many-connections': "A connection was refused because the listener's limit was reached.",
     'mqtt-too-many-of-address': 'A connection was refused because the per-address limit was reached.',
-    'mqtt-websocket-refused': 'A WebSocket handshake was invalid or its origin is not allowed.',
+    'mqtt-websocket-refused': 'A WebSocket handshake was invalid or too large, or its origin is not allowed.',
     'mqtt-topic-overflow': 'A message was stored in the overflow topic. Logged once per cause.',
     'mqtt-will-refused': 'A will could not be published.',
   },

@@ -25,6 +25,7 @@ import { mqttDifferential } from './mqtt-differential/mqtt-differential.ts';
 import { mqttSecurity } from './mqtt-security.ts';
 import { mqttSequences } from './mqtt-sequences/mqtt-sequences.ts';
 import { mqttToKafka } from './mqtt-to-kafka.ts';
+import { nginxWebSocket } from './nginx.ts';
 import { offsets } from './offsets.ts';
 import { packageCases } from './package.ts';
 import { missingPrograms } from './programs.ts';
@@ -67,6 +68,7 @@ const cases: readonly InteropCase[] = [
   ...restarts,
   ...bridges,
   ...bridgeLimits,
+  nginxWebSocket,
   streamsExactlyOnce,
   connectSource,
   ...differential,

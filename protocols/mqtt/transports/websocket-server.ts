@@ -1,4 +1,4 @@
-// The WebSocket handshake (RFC 6455). Checks the path, subprotocol and origin, and disables compression. Any other HTTP
+// The WebSocket handshake (RFC 6455). Checks the subprotocol and origin, and disables compression. Any other HTTP
 // request gets an error status.
 import type { IncomingMessage } from 'node:http';
 import { createServer } from 'node:http';
@@ -8,10 +8,10 @@ import type { WebSocket } from 'ws';
 import { WebSocketServer } from 'ws';
 import { isOriginAllowed, type OriginPolicy } from './websocket-origin.ts';
 
-const PATHS = ['/mqtt', '/'];
 /** In order of preference. MQTT 3.1 clients request the second. */
 const SUBPROTOCOLS = ['mqtt', 'mqttv3.1'];
-const HEADER_BYTES_MAX = 8 * 1024;
+/** Browsers send all cookies of the host, whatever its port. */
+const HEADER_BYTES_MAX = 32 * 1024;
 
 interface WebSocketUpgradeOptions extends OriginPolicy {
   /** Maximum size of a WebSocket message, which is buffered whole. */
@@ -31,10 +31,15 @@ export function webSocketUpgrade(options: WebSocketUpgradeOptions): WebSocketUpg
     maxPayload: options.messageBytesMax,
     handleProtocols: (offeredProtocols) => SUBPROTOCOLS.find((name) => offeredProtocols.has(name)) ?? false,
   });
+  const reject = (socket: Duplex, { status, reason }: UpgradeRejection) => {
+    options.onRejected(reason, socket);
+    socket.end(`HTTP/1.1 ${status}\r\nConnection: close\r\nContent-Length: 0\r\n\r\n`, () =>
+      socket.destroy(),
+    );
+  };
   const server = createServer({ maxHeaderSize: HEADER_BYTES_MAX, keepAlive: false });
-  server.on('request', (request, response) => {
-    const status = PATHS.includes(requestPath(request)) ? 426 : 404;
-    response.writeHead(status, { Connection: 'close', Upgrade: 'websocket' }).end();
+  server.on('request', (_request, response) => {
+    response.writeHead(426, { Connection: 'close', Upgrade: 'websocket' }).end();
   });
   server.on('upgrade', (request: IncomingMessage, socket: Duplex, head: Buffer) => {
     const rejection = checkUpgrade(request, options);
@@ -42,12 +47,13 @@ export function webSocketUpgrade(options: WebSocketUpgradeOptions): WebSocketUpg
       webSockets.handleUpgrade(request, socket, head, (webSocket) => options.onWebSocket(webSocket, socket));
       return;
     }
-    options.onRejected(rejection.reason, socket);
-    socket.end(`HTTP/1.1 ${rejection.status}\r\nConnection: close\r\nContent-Length: 0\r\n\r\n`, () =>
-      socket.destroy(),
-    );
+    reject(socket, rejection);
   });
-  server.on('clientError', (_error, socket) => socket.destroy());
+  server.on('clientError', (error: NodeJS.ErrnoException, socket) => {
+    if (error.code !== 'HPE_HEADER_OVERFLOW') socket.destroy();
+    // The parser repeats its error for every further chunk.
+    else if (socket.writable) reject(socket, HEADERS_TOO_LARGE);
+  });
   return (socket) => server.emit('connection', socket);
 }
 
@@ -56,9 +62,12 @@ interface UpgradeRejection {
   readonly reason: string;
 }
 
+const HEADERS_TOO_LARGE: UpgradeRejection = {
+  status: '431 Request Header Fields Too Large',
+  reason: `the request headers exceed ${HEADER_BYTES_MAX} bytes; clear the host's cookies or remove them at the proxy`,
+};
+
 function checkUpgrade(request: IncomingMessage, policy: OriginPolicy): UpgradeRejection | undefined {
-  if (!PATHS.includes(requestPath(request)))
-    return { status: '404 Not Found', reason: 'unknown path; use /mqtt or /' };
   const offeredProtocols = (request.headers['sec-websocket-protocol'] ?? '')
     .split(',')
     .map((name) => name.trim());
@@ -68,8 +77,4 @@ function checkUpgrade(request: IncomingMessage, policy: OriginPolicy): UpgradeRe
   if (isOriginAllowed(request.headers, policy)) return undefined;
   const reason = `origin ${request.headers.origin?.slice(0, 100)} is not allowed; add it to the listener's origins`;
   return { status: '403 Forbidden', reason };
-}
-
-function requestPath({ url }: IncomingMessage): string {
-  return (url ?? '').split('?', 1)[0]!;
 }

@@ -35,10 +35,13 @@ export function createSystemdNotifier(environment: Environment, log: Pick<Logger
   };
 }
 
-/** Returns half the watchdog timeout, or undefined if the watchdog is not enabled for this process. */
+/**
+ * Returns a quarter of the watchdog timeout, or undefined if the watchdog is not enabled for this process. At half, one
+ * lost or slow systemd-notify would get the hub killed.
+ */
 export function watchdogIntervalMs(environment: Environment): number | undefined {
   const microseconds = Number(environment['WATCHDOG_USEC']);
   const pid = environment['WATCHDOG_PID'];
   const isThisProcess = pid === undefined || Number(pid) === process.pid;
-  return isThisProcess && microseconds > 0 ? Math.max(1, Math.floor(microseconds / 2_000)) : undefined;
+  return isThisProcess && microseconds > 0 ? Math.max(1, Math.floor(microseconds / 4_000)) : undefined;
 }

@@ -98,7 +98,7 @@ describe('WebSocket', () => {
   });
 
   it.each([
-    ['an unknown path', { path: '/other' }, 404],
+    ['40 KB of cookies', { headers: { Cookie: `a=${'x'.repeat(40_000)}` } }, 431],
     ['no subprotocol', { subprotocols: [] as string[] }, 400],
     ['an unknown subprotocol', { subprotocols: ['soap'] }, 400],
     [
@@ -171,11 +171,19 @@ describe('WebSocket', () => {
     await frames.expect(/d000$/);
   });
 
+  it('accepts any path and 30 KB of cookies', async () => {
+    const port = await listen(await serve(), { protocol: 'mqtt-ws' });
+    const frames = new Frames(port, { path: '/ws/a?b=c', headers: { Cookie: `a=${'x'.repeat(30_000)}` } });
+    await frames.opened();
+    frames.socket.send(CONNECT);
+    await frames.expect(new RegExp(`^${CONNACK}`));
+  });
+
   it('returns an error status for plain HTTP requests', async () => {
     const port = await listen(await serve(), { protocol: 'mqtt-ws' });
     expect((await fetch(`http://127.0.0.1:${port}/mqtt`)).status).toBe(426);
     expect((await fetch(`http://127.0.0.1:${port}/`)).status).toBe(426);
-    expect((await fetch(`http://127.0.0.1:${port}/other`)).status).toBe(404);
+    expect((await fetch(`http://127.0.0.1:${port}/other`)).status).toBe(426);
   });
 
   it('closes on a text frame [MQTT-6.0.0-1]', async () => {

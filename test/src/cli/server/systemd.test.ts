@@ -18,7 +18,7 @@ const lines = (): string[] =>
 
 it('sends READY, WATCHDOG and STOPPING', async () => {
   const systemd = createSystemdNotifier(
-    { NOTIFY_SOCKET: '/run/x', WATCHDOG_USEC: '20000' },
+    { NOTIFY_SOCKET: '/run/x', WATCHDOG_USEC: '40000' },
     { warn: () => undefined },
   );
   systemd.ready();
@@ -37,8 +37,8 @@ it('does nothing without NOTIFY_SOCKET', () => {
 });
 
 it.each([
-  [{ WATCHDOG_USEC: '30000000' }, 15_000],
-  [{ WATCHDOG_USEC: '30000000', WATCHDOG_PID: String(process.pid) }, 15_000],
+  [{ WATCHDOG_USEC: '30000000' }, 7_500],
+  [{ WATCHDOG_USEC: '30000000', WATCHDOG_PID: String(process.pid) }, 7_500],
   [{ WATCHDOG_USEC: '30000000', WATCHDOG_PID: '1' }, undefined],
   [{}, undefined],
   [{ WATCHDOG_USEC: 'soon' }, undefined],
