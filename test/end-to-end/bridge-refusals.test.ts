@@ -7,6 +7,7 @@ import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { type MockBehaviour, startMockBroker } from '../helpers/mock-broker.ts';
 import { rawMqtt } from '../helpers/raw-mqtt.ts';
 import { connectPacket } from '../protocols/mqtt/front-end-fixture.ts';
+import { runCommand } from '../src/cli/run-command.ts';
 import { startReloadable } from '../src/lifecycle/reloadable-hub.ts';
 import { BOTH_WAYS, bridgeTo, clientOf, LISTENER, reaches } from './bridge-fixture.ts';
 
@@ -92,6 +93,8 @@ it('subscribes to 8 filters at a time, reports the refused ones and keeps sendin
   });
   expect(await metrics()).toContain('polylog_mqtt_bridge_filters_refused{bridge="up"} 2');
   expect([granted.size, remote.payloads()[0]]).toEqual([11, 'sent']);
+  const listing = await runCommand({ broker: edge.broker, url: edge.adminUrl }, 'bridges list');
+  expect(listing.out).toContain('up: Filter "denied" is refused');
   deniedCode = 1;
   await reaches(edge, { refusedFilters: [{ filter: 'fatal' }] });
   const summary = await (await fetch(`${edge.adminUrl}/api/v1/mqtt/bridges?details=false`)).text();

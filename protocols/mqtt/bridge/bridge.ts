@@ -43,7 +43,6 @@ export class Bridge {
   #isStopped = false;
   #retryDelayMs = RECONNECT_DELAY_MIN_MS;
   #retryTimer: Timer | undefined;
-  #resubscribeTimer: Timer | undefined;
   #attempt: Promise<void> | undefined;
   #endConnection: ((error: unknown) => void) | undefined;
   #lag = 0;
@@ -211,10 +210,8 @@ export class Bridge {
     this.#repeatRetained(local);
     this.#status = { state: 'connected', sinceMs: hub.clock.now(), error: undefined };
     hub.log.info('mqtt-bridge-connected', { bridge: name, url });
-    this.#scheduleResubscribe(remote);
-    const checks = this.#checkRetained(remote, local);
+    const checks = this.#completeSubscriptions(remote, local);
     const cause = await remote.ended.catch((error: unknown) => error);
-    this.#resubscribeTimer?.cancel();
     const acknowledged = Promise.all([inbound.stop(), outbound.stop()]);
     if (this.#isStopped)
       await withDeadline(
@@ -267,12 +264,23 @@ export class Bridge {
     });
   }
 
-  #scheduleResubscribe(remote: RemoteConnection): void {
-    const delayMs = this.#subscriptions.retryDelayMs;
-    if (delayMs === undefined) return;
-    this.#resubscribeTimer = this.#host.context.hub.clock.setTimer(delayMs, () =>
-      this.#subscriptions.retryRefused(remote).then(() => this.#scheduleResubscribe(remote), remote.fail),
-    );
+  /** Checks the retained messages, and retries refused filters for as long as the connection lasts. Never rejects. */
+  async #completeSubscriptions(remote: RemoteConnection, local: LocalClient): Promise<void> {
+    const { clock } = this.#host.context.hub;
+    const subscriptions = this.#subscriptions;
+    let check = this.#checkRetained(remote, local);
+    try {
+      for (let delayMs = subscriptions.retryDelayMs; delayMs; delayMs = subscriptions.retryDelayMs) {
+        await withDeadline(clock, delayMs, remote.ended);
+        const isChecking = this.#retainedCheck.isActive;
+        if (!isChecking) this.#retainedCheck.begin(false);
+        await subscriptions.retryRefused(remote);
+        if (!isChecking) check = this.#checkRetained(remote, local);
+      }
+    } catch (error) {
+      remote.fail(error);
+    }
+    await check;
   }
 
   /** Metrics are collected synchronously, but the position of an offline session is on disk. */

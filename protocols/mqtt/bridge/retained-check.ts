@@ -58,6 +58,10 @@ export class RetainedCheck {
     this.#options = options;
   }
 
+  get isActive(): boolean {
+    return this.#seen !== undefined;
+  }
+
   /** Starts noting topics. Call it before subscribing. */
   begin(isSessionNew: boolean): void {
     const { bridge, crossing } = this.#options;
