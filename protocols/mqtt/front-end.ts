@@ -83,6 +83,8 @@ export function createMqttFrontEnd(
 /** How many connections over the per-address limit get an error CONNACK. Further ones are closed unread. */
 const REJECTING_PER_ADDRESS_MAX = 8;
 
+const ROUTING_OPTIONS = ['mappings', 'copiedHeaders', 'topicLevelsMax', 'topicBytesMax'] as const;
+
 class ListeningFrontEnd implements MqttFrontEnd {
   readonly protocol = 'mqtt';
   readonly transports = ['mqtt-ws'];
@@ -158,11 +160,13 @@ class ListeningFrontEnd implements MqttFrontEnd {
   }
 
   reconfigure(options: Partial<MqttOptions>): void {
-    const { mappings, copiedHeaders } = this.#options;
     const newOptions = { ...DEFAULT_OPTIONS, ...options };
-    if (!isDeepStrictEqual(newOptions.mappings, mappings) || newOptions.copiedHeaders !== copiedHeaders)
-      this.#context?.mappings.replace(newOptions.mappings, newOptions.copiedHeaders);
+    const changesRouting = ROUTING_OPTIONS.some(
+      (key) => !isDeepStrictEqual(newOptions[key], this.#options[key]),
+    );
     Object.assign(this.#options, newOptions);
+    // This also discards every cached route, match and read filter.
+    if (changesRouting) this.#context?.mappings.replace(newOptions.mappings, newOptions.copiedHeaders);
     this.#indexer?.reconfigure();
     this.#context?.sys.intervalChanged();
     void this.#bridges?.run(this.#options.bridges);
@@ -284,7 +288,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     const tree = new SubscriptionTree<SessionSubscription>(({ owner }) => owner);
     const mappings = new Mappings(options.mappings, options.copiedHeaders);
     const matches = new MatchCache<Session>(tree, mappings, options.cachedMatchesMax);
-    const { topicLevelsMax } = options;
+    const topicLevelsMax = (): number => options.topicLevelsMax;
     const topics = new RecordTopics(matches, topicLevelsMax, mappings, hub.log);
     const createReader = () => new RecordReader({ cursor: hub.cursor(), clock: hub.clock, topics, counters });
     const routes = new Routes(hub, options, mappings);

@@ -1,4 +1,5 @@
 // Takes a client's name from its certificate.
+import { X509Certificate } from 'node:crypto';
 import type { PeerCertificate } from 'node:tls';
 import type { TlsOptions } from '../port/index.ts';
 
@@ -19,4 +20,10 @@ export function certificateName(
     if (value !== undefined) return value.startsWith('"') ? String(JSON.parse(value)) : value;
   }
   return undefined;
+}
+
+/** Returns the subject in the form of RFC 2253, as Kafka names certificate users. Node lists one escaped attribute per line. */
+export function certificateSubject({ raw }: PeerCertificate): string | undefined {
+  const subject: string | undefined = new X509Certificate(raw).subject;
+  return subject?.split('\n').reverse().join(',');
 }

@@ -39,6 +39,7 @@ export interface Peer {
   readonly remoteAddress: string;
   /** The name in the client's certificate, set only if the certificate was verified. */
   readonly certificateName?: string | undefined;
+  readonly certificateSubject?: string | undefined;
   /** If set, the protocol must reject the client with its own error response. */
   readonly exceededLimit: ExceededLimit | undefined;
   /** The protocol claims it as soon as it knows the user. Absent for a connection without a listener. */
@@ -296,7 +297,7 @@ export class Listener {
         this.#logUnusableCertificate(identity, remoteAddress);
         socket.allowHalfOpen = allowHalfOpen;
         this.#sockets.set(tcp, socket);
-        this.#handOver(tcp, socket, { ...peer, certificateName: name });
+        this.#handOver(tcp, socket, { ...peer, certificateName: name, certificateSubject: identity.subject });
       },
     });
   }

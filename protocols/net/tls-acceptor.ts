@@ -4,7 +4,7 @@ import { constants } from 'node:crypto';
 import type { Socket } from 'node:net';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
 import type { Clock, TlsOptions } from '../port/index.ts';
-import { certificateName } from './certificate-name.ts';
+import { certificateName, certificateSubject } from './certificate-name.ts';
 import { ClientTrust, type VerifiedClient } from './client-trust.ts';
 import { certificateFailure, handshakeFailure } from './tls-errors.ts';
 import type { TlsFiles } from './tls-files.ts';
@@ -15,6 +15,7 @@ const SUBJECT_LENGTH_MAX = 256;
 export interface ClientIdentity {
   readonly client?: VerifiedClient;
   readonly name?: string | undefined;
+  readonly subject?: string | undefined;
   /** Why the certificate was not accepted. The client can still use another login mechanism. */
   readonly rejection?: { readonly reason: string; readonly subject: string | undefined };
 }
@@ -75,7 +76,11 @@ export class TlsAcceptor {
     try {
       const client = socket.authorized ? this.trust?.track(certificate, this.#clock.now()) : undefined;
       if (client !== undefined)
-        return { client, name: certificateName(certificate, this.options.clientName) };
+        return {
+          client,
+          name: certificateName(certificate, this.options.clientName),
+          subject: certificateSubject(certificate),
+        };
     } catch {
       // OpenSSL accepts some encodings that are not DER.
       code = 'MALFORMED_CERTIFICATE';

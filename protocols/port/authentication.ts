@@ -39,8 +39,8 @@ export interface Authenticator {
   scram(origin: Origin, mechanism: ScramMechanism, signal?: AbortSignal): ScramExchange;
   jwt(origin: Origin, token: string, signal?: AbortSignal): Promise<Login | LoginFailure>;
   apiToken(origin: Origin, token: string): Promise<Login | LoginFailure>;
-  /** @param name from a client certificate that the network layer has verified */
-  certificate(origin: Origin, name: string): Login | LoginFailure;
+  /** `name` and `subject` come from a client certificate that the network layer has verified. */
+  certificate(origin: Origin, name: string, subject?: string): Login | LoginFailure;
   /** Calls the listener when a login may have been revoked. Returns a function that unsubscribes. */
   onRevocation(listener: () => void): () => void;
 }

@@ -10,6 +10,8 @@ export interface Principal {
   readonly clientId?: string;
   /** MQTT: the user's generation at CONNECT, which tells its state from a deleted namesake's. Absent means 0. */
   readonly generation?: number;
+  /** The X.500 name in the certificate of an `mtls` login, which rules may use instead of `name`. */
+  readonly subject?: string;
   /** True only for calls from the embedding process, which no rule restricts. */
   readonly inProcess?: boolean;
 }
@@ -94,6 +96,8 @@ export interface AccessRule {
   readonly name: string;
   /** Whether `name` is a prefix. Always false for `mqtt` and `cluster`. */
   readonly prefixed: boolean;
+  /** On an `mqtt` deny rule for `*`: an `mqtt` allow rule that names the user takes precedence. */
+  readonly overridable?: boolean;
 }
 
 export interface AccessRuleView extends AccessRule {

@@ -188,6 +188,7 @@ function guardEveryRequest(
   server.decorateRequest('principal');
   server.decorateRequest('caller');
   server.decorateRequest('certificateName');
+  server.decorateRequest('certificateSubject');
   server.addHook('onRequest', async (request, reply) => {
     const listener = options.listener();
     const peer = options.peers.get(request.socket)!;
@@ -198,6 +199,7 @@ function guardEveryRequest(
     );
     request.principal = anonymousPrincipal(listener.name, address);
     request.certificateName = peer.certificateName;
+    request.certificateSubject = peer.certificateSubject;
     reply.header('cache-control', 'no-store').header('x-content-type-options', 'nosniff');
     checkBodySize(request, reply);
     checkSingleHost(request, reply);

@@ -3,7 +3,7 @@ import { checkDefaults, declareTopic, type LiveSettings } from '../hub/hub.ts';
 import { DeclaredTopics } from '../hub/topics/declared-topics.ts';
 import type { HubTopics } from '../hub/topics/topics.ts';
 import { isSecured } from '../security/mode.ts';
-import { CLIENT_ID_RULES_NEED_UPGRADE } from '../security/rules/rule.ts';
+import { needsLevel2, RULES_NEED_UPGRADE } from '../security/rules/rule.ts';
 import { awaitsLevel2, ClusterError } from './metadata/cluster-records.ts';
 import type { NodeContext } from './metadata/context.ts';
 import type { MemberConfig } from './metadata/initialize.ts';
@@ -68,8 +68,7 @@ export class NodeSettings {
     const next = settingsOf(file);
     const sections = differingSections(this.#shared, next);
     if (sections.length > 0) {
-      if (next.access.some(({ kind }) => kind === 'client-id') && awaitsLevel2(metadata))
-        throw new ClusterError(CLIENT_ID_RULES_NEED_UPGRADE);
+      if (next.access.some(needsLevel2) && awaitsLevel2(metadata)) throw new ClusterError(RULES_NEED_UPGRADE);
       checkDefaults(next.topics);
       for (const declared of next.declaredTopics) await declareTopic(topics, declared, log, true);
       await storeSettings(metadata, next);

@@ -29,6 +29,10 @@ export const accessSchema = z.strictObject({
   client_id: text(
     'MQTT client ID, written like `topic`. Allowing `write` confines the user to such IDs and reserves them.',
   ),
+  overridable: z.boolean().optional().meta({
+    description:
+      "Lets an `mqtt` allow rule that names the user override this `mqtt` deny rule for `*`, like Mosquitto's `pattern deny`.",
+  }),
 });
 
 export const accessListSchema = z.array(accessSchema).max(RULES_MAX).prefault([]);
@@ -55,6 +59,7 @@ export function resolveAccess(entry: ValidatedAccess): AccessRule {
     kind: key === 'transactional_id' ? 'transactional-id' : key === 'client_id' ? 'client-id' : key,
     name: prefixed ? name.slice(0, -1) : name,
     prefixed,
+    ...(entry.overridable && { overridable: true }),
   };
 }
 

@@ -1,5 +1,6 @@
 // The broker's lifecycle. Opens the stores, the hub, the front ends and the admin API, in that order. A failed start
 // cleans up through the normal shutdown path.
+
 import { setTimeout as sleep } from 'node:timers/promises';
 import type {
   Clock,
@@ -19,6 +20,7 @@ import type { Backups } from '../backup/backups.ts';
 import type { BrokerConfig, ListenerConfig } from '../config/broker-config.ts';
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '../hub/clock.ts';
 import type { LocalHub } from '../hub/hub.ts';
+import { warnOfOpenedHistory } from '../security/rules/opened-history.ts';
 import type { ClusterConnections } from './cluster-member.ts';
 import { type AdminServer, BrokerError, type FrontEndFactory, FrontEnds } from './front-ends.ts';
 import type { OnClose, OpenNode } from './node.ts';
@@ -302,6 +304,7 @@ class RunningBroker implements Broker {
       const applySecurity = await security.prepare(config);
       applySecurity();
       this.#frontEnds.change(config);
+      warnOfOpenedHistory(this.hub, this.#config.mqtt.mappings, config.mqtt.mappings);
       this.#config = config;
       this.#settingsFaults = [];
     } catch (error) {
@@ -326,6 +329,7 @@ class RunningBroker implements Broker {
     }
     applySecurity();
     this.#frontEnds.change(next);
+    warnOfOpenedHistory(node.hub, currentConfig.mqtt.mappings, next.mqtt.mappings);
     this.#config = next;
     this.#settingsFaults = [];
     // Not awaited: it lasts as long as etcd is unreachable.

@@ -1,4 +1,5 @@
 // Opens the stores and the hub of a node without `[cluster]`.
+
 import fs from 'node:fs/promises';
 import path from 'node:path';
 import type { Logger } from '../../protocols/port/index.ts';
@@ -15,6 +16,7 @@ import type { BrokerConfig } from '../config/broker-config.ts';
 import { openHub } from '../hub/hub.ts';
 import { checkForLostMeta } from '../hub/topics/topic-store.ts';
 import { isSecured } from '../security/mode.ts';
+import { type MappingRules, warnOfOpenedHistory } from '../security/rules/opened-history.ts';
 import { openSecurity } from '../security/security.ts';
 import type { NodeEnvironment, OnClose, OpenNode } from './node.ts';
 
@@ -59,6 +61,8 @@ export async function openSingleNode(
     ...environment,
   });
   onClose('hub', async () => hub.close());
+  const lastMappings = await swapMappings(metaStore, config);
+  warnOfOpenedHistory(hub, lastMappings, config.mqtt.mappings);
   const backups = new Backups(hub, store, metaStore);
   onClose('backup', () => backups.close());
   return {
@@ -67,9 +71,24 @@ export async function openSingleNode(
     hub,
     security,
     onListening: resumeMetadataWrites,
-    reconfigure: (next) => hub.reconfigure(hubSettingsOf(next)),
+    reconfigure: async (next) => {
+      await hub.reconfigure(hubSettingsOf(next));
+      await swapMappings(metaStore, next);
+    },
     faults: () => hub.faults(),
   };
+}
+
+const MAPPINGS_KEY = 'last-mappings';
+
+/** Remembers a secured node's mappings for its next start, and returns the previous ones. A failed write costs a repeated warning. */
+async function swapMappings(metaStore: MetaStore, config: BrokerConfig): Promise<MappingRules> {
+  const { mappings } = config.mqtt;
+  if (!isSecured(config)) return mappings;
+  const last = (await metaStore.get(MAPPINGS_KEY))?.value ?? [];
+  if (JSON.stringify(last) !== JSON.stringify(mappings))
+    await metaStore.transact({ put: [{ key: MAPPINGS_KEY, value: JSON.parse(JSON.stringify(mappings)) }] });
+  return last as unknown as MappingRules;
 }
 
 /** Rejects missing or corrupt metadata before anything in the data directory is changed. */

@@ -267,6 +267,8 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
   },
   audit: {
     'audit-changed': 'A request or a reload changed something other than messages.',
+    'denied-history-readable':
+      'After a mapping change, an `mqtt` deny rule no longer closes a topic that may hold the messages it denies.',
     'audit-denied': 'An access rule or role denied a request.',
     'audit-login': 'A client logged in. Identical logins are logged once a minute.',
     'audit-login-failed': 'A login was rejected.',

@@ -20,7 +20,7 @@ const BYTES_MAX = 64 * 1024;
 export function subscribeToAll(hub: Hub, from: ReadonlyMap<Partition, number>): FakeClient {
   const tree = new SubscriptionTree<SessionSubscription>();
   const counters = newCounters();
-  const topics = new RecordTopics(new MatchCache<Session>(tree), LEVELS_MAX);
+  const topics = new RecordTopics(new MatchCache<Session>(tree), () => LEVELS_MAX);
   const newReader = (): RecordReader =>
     new RecordReader({ cursor: hub.cursor(), clock: hub.clock, topics, counters });
   const dispatchers = new Dispatchers({

@@ -142,6 +142,7 @@ export class Connection {
       hub: kafka.hub,
       origin: { listener, remoteAddress: peer.remoteAddress },
       certificateName: peer.certificateName,
+      certificateSubject: peer.certificateSubject,
       slot: peer.slot,
       security,
       onDeadline: (reason) => this.abort(reason),

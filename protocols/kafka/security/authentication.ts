@@ -31,6 +31,7 @@ export interface AuthenticationOptions {
   readonly hub: Pick<Hub, 'authenticator' | 'clock' | 'quotas'>;
   readonly origin: Origin;
   readonly certificateName: string | undefined;
+  readonly certificateSubject?: string | undefined;
   readonly security: ListenerSecurity;
   /** Called when the login has timed out or expired. The connection must close. */
   onDeadline(reason: string): void;
@@ -188,10 +189,10 @@ export class Authentication {
   }
 
   #initialIdentity(): Identity | undefined {
-    const { hub, origin, certificateName } = this.#options;
+    const { hub, origin, certificateName, certificateSubject } = this.#options;
     const { auth = [], anonymous = false } = this.#options.security;
     if (certificateName !== undefined && auth.includes('mtls')) {
-      const login = hub.authenticator.certificate(origin, certificateName);
+      const login = hub.authenticator.certificate(origin, certificateName, certificateSubject);
       return login.failed === undefined ? { mechanism: 'mtls', login } : undefined;
     }
     if (auth.length > 0 && !anonymous) return undefined;

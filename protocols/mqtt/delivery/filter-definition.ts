@@ -69,7 +69,7 @@ function compile(definition: Definition): ReturnType<FilterCompiler> {
         return undefined;
   const mappings = new Mappings(definition.rules, definition.copiedHeaders);
   const matches = new MatchCache(new SubscriptionTree(), mappings);
-  const topics = new RecordTopics(matches, definition.topicLevelsMax, mappings);
+  const topics = new RecordTopics(matches, () => definition.topicLevelsMax, mappings);
   // Reverse-mapped keys are cached per name object, so a new one for each read would map every key again.
   const tests = new Map<string, RecordTest>();
   return (kafkaTopic) => {

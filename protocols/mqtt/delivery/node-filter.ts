@@ -17,7 +17,7 @@ interface NodeFilterOptions {
   readonly tree: SubscriptionTree<SessionSubscription>;
   readonly stored: WatchedFilters;
   readonly mappings: Mappings;
-  readonly topicLevelsMax: number;
+  topicLevelsMax(): number;
   /** The filters of ended subscriptions that still have records to receive. */
   drainingFilters(): Iterable<string>;
 }
@@ -45,7 +45,7 @@ export class NodeFilter {
 
   #build(): void {
     const { clock, mappings, topicLevelsMax } = this.#options;
-    const { definition, filterCount } = defineFilter(this.#hashes(), mappings, topicLevelsMax);
+    const { definition, filterCount } = defineFilter(this.#hashes(), mappings, topicLevelsMax());
     this.#nextBuildMs = clock.monotonic() + BUILD_INTERVAL_MS + filterCount * BUILD_INTERVAL_PER_FILTER_MS;
     if (definition === this.#filter?.definition && !this.#filter?.isOutdated()) return;
     this.#filter = definition === undefined ? undefined : this.#toFilter(definition);

@@ -28,6 +28,7 @@ export interface TransportSecurity {
   readonly settings: ListenerSecurity;
   /** The name in a verified client certificate. */
   readonly certificateName?: string | undefined;
+  readonly certificateSubject?: string | undefined;
   /** Set for a subscriber inside the process, which does not log in. */
   readonly localPrincipal?: Principal;
 }
@@ -112,7 +113,13 @@ export class Authentication {
         await authenticator.jwt(origin, password.toString('utf8'), this.#channel.beginVerification()),
       );
     } else if (mechanism === 'mtls') {
-      this.#setLogin(authenticator.certificate(origin, this.#transport.certificateName ?? ''));
+      this.#setLogin(
+        authenticator.certificate(
+          origin,
+          this.#transport.certificateName ?? '',
+          this.#transport.certificateSubject,
+        ),
+      );
     }
     return undefined;
   }

@@ -120,14 +120,22 @@ export function encodeSession(session: StoredSession): Buffer {
   return writer.finish();
 }
 
-/** Release 0.2.0 ignores the generation. */
-function packOwner({ name, listener, remoteAddress, generation }: Principal): Buffer {
-  return pack([name, listener, remoteAddress, ...(generation ? [generation] : [])]);
+/** Release 0.2.0 ignores the generation and the subject. */
+function packOwner({ name, listener, remoteAddress, generation = 0, subject }: Principal): Buffer {
+  const additions = subject ? [generation, subject] : generation ? [generation] : [];
+  return pack([name, listener, remoteAddress, ...additions]);
 }
 
-/** A will's generation is stored outside the will: with the session's owner, or at the end of a will record. */
-export function withWillGeneration(will: StoredWill, generation: number | undefined): StoredWill {
-  return generation && will.principal ? { ...will, principal: { ...will.principal, generation } } : will;
+/** These fields of a will's principal are stored outside the will: with the session's owner, or at the end of a will record. */
+export function withWillIdentity(
+  will: StoredWill,
+  { generation, subject }: Pick<Principal, 'generation' | 'subject'> = {},
+): StoredWill {
+  if (will.principal === undefined) return will;
+  return {
+    ...will,
+    principal: { ...will.principal, ...(generation && { generation }), ...(subject && { subject }) },
+  };
 }
 
 type SessionHead = Pick<StoredSession, 'sessionNumber' | 'expirySeconds' | 'disconnectedAtMs'> & {
@@ -146,7 +154,7 @@ export function decodeSession(value: Buffer): {
   const owner = hasOwner ? readOwner(parser) : undefined;
   const session = {
     ...head,
-    will: will && withWillGeneration(will, owner?.generation),
+    will: will && withWillIdentity(will, owner),
     ...(owner && { owner }),
   };
   if (version > 1) return { session, subscriptions: undefined };
@@ -155,9 +163,15 @@ export function decodeSession(value: Buffer): {
 
 function readOwner(parser: RecordParser): Principal {
   try {
-    const [name, listener, remoteAddress, generation] = unpack(parser.bytes()) as unknown[];
+    const [name, listener, remoteAddress, generation, subject] = unpack(parser.bytes()) as unknown[];
     if (typeof name === 'string' && typeof listener === 'string' && typeof remoteAddress === 'string') {
-      return { name, listener, remoteAddress, ...(typeof generation === 'number' && { generation }) };
+      return {
+        name,
+        listener,
+        remoteAddress,
+        ...(typeof generation === 'number' && generation > 0 && { generation }),
+        ...(typeof subject === 'string' && { subject }),
+      };
     }
   } catch {
     // Invalid MessagePack is reported like an invalid field.

@@ -3,7 +3,7 @@
 import type { AppendRejected } from '../../port/index.ts';
 import { openRecord } from './log-positions.ts';
 import { RecordWriter } from './record-bytes.ts';
-import { readWill, type StoredWill, withWillGeneration, writeWill } from './session-records.ts';
+import { readWill, type StoredWill, withWillIdentity, writeWill } from './session-records.ts';
 
 /** The version of the session record whose will encoding is used. */
 const WILL_VERSION = 2;
@@ -21,7 +21,9 @@ export function encodeWillRecord(clientId: string, will: StoredWill): Buffer {
   writer.string(clientId);
   writeWill(writer, will);
   // Release 0.2.0 ignores trailing bytes.
-  if (will.principal?.generation) writer.integer(will.principal.generation);
+  const { generation = 0, subject } = will.principal ?? {};
+  if (generation > 0 || subject) writer.integer(generation);
+  if (subject) writer.string(subject);
   return writer.finish();
 }
 
@@ -29,5 +31,7 @@ export function decodeWillRecord(value: Buffer): { readonly clientId: string; re
   const { version, parser } = openRecord(value, WILL_VERSION);
   const clientId = parser.string();
   const will = readWill(parser, version);
-  return { clientId, will: withWillGeneration(will, parser.remaining > 0 ? parser.integer() : undefined) };
+  const generation = parser.remaining > 0 ? parser.integer() : 0;
+  const subject = parser.remaining > 0 ? parser.string() : '';
+  return { clientId, will: withWillIdentity(will, { generation, subject }) };
 }

@@ -15,7 +15,7 @@ const TOPIC_BYTES_MAX = 65_535;
 
 export class RecordTopics<Subscriber> {
   readonly #matches: MatchCache<Subscriber>;
-  readonly #levelsMax: number;
+  readonly #levelsMax: () => number;
   readonly #mappings: Mappings;
   readonly #log: Logger | undefined;
   readonly #headers = new RoutingHeaders();
@@ -25,7 +25,7 @@ export class RecordTopics<Subscriber> {
 
   constructor(
     matches: MatchCache<Subscriber>,
-    levelsMax: number,
+    levelsMax: () => number,
     mappings: Mappings = NO_MAPPINGS,
     log?: Logger,
   ) {
@@ -121,7 +121,7 @@ export class RecordTopics<Subscriber> {
   }
 
   #isTopic(bytes: Buffer, start: number, end: number): boolean {
-    return isPublishableTopic(bytes, start, end, this.#levelsMax);
+    return isPublishableTopic(bytes, start, end, this.#levelsMax());
   }
 }
 

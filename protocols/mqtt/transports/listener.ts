@@ -138,7 +138,7 @@ export class MqttListener {
   #serve(
     socket: Socket,
     stream: Duplex,
-    { remoteAddress, exceededLimit, certificateName, slot }: Peer,
+    { remoteAddress, exceededLimit, certificateName, certificateSubject, slot }: Peer,
   ): ConnectState | undefined {
     const listener = this.tcp.name;
     const connection = this.#context.serve({
@@ -148,7 +148,7 @@ export class MqttListener {
       remoteAddress,
       rejection: exceededLimit,
       slot,
-      security: { settings: this.#options, certificateName },
+      security: { settings: this.#options, certificateName, certificateSubject },
     });
     if (connection === undefined) stream.destroy();
     else if (certificateName !== undefined) this.#certified.set(socket, connection);

@@ -62,7 +62,7 @@ export class HttpAuthenticator {
     const name = this.mechanisms.includes('mtls') ? request.certificateName : undefined;
     if (name === undefined) return undefined;
     return this.#reuseLogin(request, 'certificate', async () =>
-      this.#hub.authenticator.certificate(this.#origin(request), name),
+      this.#hub.authenticator.certificate(this.#origin(request), name, request.certificateSubject),
     );
   }
 

@@ -12,6 +12,7 @@ declare module 'fastify' {
     caller: Caller | undefined;
     /** The name in the connection's verified client certificate. */
     certificateName: string | undefined;
+    certificateSubject: string | undefined;
   }
 }
 
@@ -30,7 +31,8 @@ export async function admitRequest(
     if (caller.session !== undefined) checkCsrfToken(request, caller.session);
     request.caller = caller;
     // Rules apply to the address of this request, which may differ from that of the login.
-    request.principal = { ...request.principal, name: caller.login.principal.name };
+    const { name, subject } = caller.login.principal;
+    request.principal = { ...request.principal, name, ...(subject && { subject }) };
   } else if (!auth.admitsAnonymous || request.caller !== undefined) {
     throw authenticationRequired();
   }

@@ -24,6 +24,10 @@ const newRuleSchema = z
     kind,
     name: z.string().meta({ description: 'A resource name, `*` for all, or an MQTT filter.' }),
     prefixed: z.boolean().default(false).meta({ description: 'Whether `name` is a prefix.' }),
+    overridable: z.boolean().exactOptional().meta({
+      description:
+        "Lets an `mqtt` allow rule that names the user override this `mqtt` deny rule for `*`, like Mosquitto's `pattern deny`.",
+    }),
   })
   .meta({
     id: 'NewAccessRule',

@@ -8,6 +8,7 @@ export interface Rule {
   kind: string;
   name: string;
   prefixed: boolean;
+  overridable?: boolean;
 }
 
 export const KINDS = {
@@ -37,8 +38,11 @@ export const OPERATIONS: Readonly<Record<string, readonly string[]>> = {
   ],
 };
 
-export function describeAccess({ operations, kind, name, prefixed, from }: Rule): string {
-  const resource = kind === 'cluster' ? kind : `${kind} ${name}${prefixed ? ' (prefix)' : ''}`;
+export function describeAccess({ operations, kind, name, prefixed, overridable, from }: Rule): string {
+  const resource =
+    kind === 'cluster'
+      ? kind
+      : `${kind} ${name}${prefixed ? ' (prefix)' : ''}${overridable ? ' (overridable)' : ''}`;
   return `${operations.join(', ')} ${resource}${from ? ` from ${from}` : ''}`;
 }
 

@@ -1,7 +1,11 @@
 // Converts a Mosquitto `acl_file` (see mosquitto.conf(5)) to access rules.
+
+import { intersects } from '../../../protocols/mqtt/mapping/pattern.ts';
+import { filterPattern } from '../../../protocols/mqtt/mapping/reach.ts';
 import type { AccessRule } from '../../../protocols/port/index.ts';
 import { ANONYMOUS } from '../../../protocols/principals.ts';
-import { PLACEHOLDER, RULES_MAX, ruleProblem } from './rule.ts';
+import { FilterIndex, widestLevels } from './filter-index.ts';
+import { PLACEHOLDER, RULES_MAX, ruleProblem, ruleView } from './rule.ts';
 
 export interface AclMessage {
   /** Counted from 1. */
@@ -26,14 +30,20 @@ const ACCESS_TYPES = new Map<string, Pick<AccessRule, 'effect' | 'operations'>>(
   ['deny', { effect: 'deny', operations: ['read', 'write'] }],
 ]);
 
-const PATTERN_DENY_WARNING =
-  '"pattern deny" also overrides "topic" lines, which take precedence in Mosquitto';
+const UNUSED_DENY_WARNING =
+  'omitted, because "pattern deny" overrides only other "pattern" lines, and this one overlaps none';
+const CLIENT_ID_WARNING =
+  '%c matches nothing for a client ID that contains /, + or #; Mosquitto accepts /, and skips every pattern for + and #';
 
-/** `topic` lines before the first `user` line apply to anonymous clients, and `pattern` lines to all clients. */
+/**
+ * `topic` lines before the first `user` line apply to anonymous clients, and `pattern` lines to all clients. Mosquitto
+ * consults the patterns only if no `topic` line decides.
+ */
 export function parseMosquittoAcl(text: string): MosquittoAcl {
   const rules: AccessRule[] = [];
   const errors: AclMessage[] = [];
   const warnings: AclMessage[] = [];
+  const patternDenyLines = new Map<AccessRule, number>();
   let user = ANONYMOUS;
   for (const [index, content] of text.split('\n').entries()) {
     if (errors.length === ERRORS_MAX) break;
@@ -53,11 +63,28 @@ export function parseMosquittoAcl(text: string): MosquittoAcl {
       continue;
     }
     rules.push(rule);
-    if (keyword === 'pattern' && rule.effect === 'deny')
-      warnings.push({ line, message: PATTERN_DENY_WARNING });
+    if (rule.overridable) patternDenyLines.set(rule, line);
+    if (rule.name.includes('{client_id}')) warnings.push({ line, message: CLIENT_ID_WARNING });
   }
-  return { rules: errors.length === 0 ? rules : [], errors, warnings };
+  if (errors.length > 0) return { rules: [], errors, warnings };
+  // A deny rule also closes Kafka topics, so one without effect is harmful.
+  const patternAllows = new FilterIndex(
+    rules
+      .filter((rule) => rule.user === '*' && rule.effect === 'allow')
+      .map((rule) => ruleView(rule, 'runtime')),
+  );
+  const isUsed = (rule: AccessRule): boolean => {
+    const line = patternDenyLines.get(rule);
+    if (line === undefined) return true;
+    const overlaps = (allow: AccessRule) => intersects(widestPattern(allow), widestPattern(rule));
+    if (patternAllows.find(widestLevels(rule.name), overlaps) !== undefined) return true;
+    warnings.push({ line, message: UNUSED_DENY_WARNING });
+    return false;
+  };
+  return { rules: rules.filter(isUsed), errors, warnings };
 }
+
+const widestPattern = ({ name }: AccessRule) => filterPattern(widestLevels(name).join('/'));
 
 /** Returns the rule, or an error message. Messages omit the line's text, in case this is a password file. */
 function parseRule(keyword: string, text: string, user: string): AccessRule | string {
@@ -69,7 +96,14 @@ function parseRule(keyword: string, text: string, user: string): AccessRule | st
   if (PLACEHOLDER.test(filter)) return 'a literal {user} or {client_id} would become a placeholder';
   const isPattern = keyword === 'pattern';
   const name = isPattern ? filter.replaceAll('%u', '{user}').replaceAll('%c', '{client_id}') : filter;
-  const rule: AccessRule = { user: isPattern ? '*' : user, ...access, kind: 'mqtt', name, prefixed: false };
+  const rule: AccessRule = {
+    user: isPattern ? '*' : user,
+    ...access,
+    kind: 'mqtt',
+    name,
+    prefixed: false,
+    ...(isPattern && access.effect === 'deny' && { overridable: true }),
+  };
   const problem = ruleProblem(rule);
   return problem ? `the ${problem.field === 'name' ? 'topic' : problem.field} ${problem.message}` : rule;
 }

@@ -104,7 +104,13 @@ export class Policy {
     if (isSystem && query.operation !== 'read' && !isBridgeStateTopic(mqttTopic)) return undefined;
     const matches = (filter: string) =>
       matchPattern(filterPattern(filter), mqttTopic.split('/')) !== undefined;
-    const denial = this.#rules.byFilter(query, 'deny', mqttTopic, matches);
+    const denial = this.#rules.byFilter(
+      query,
+      'deny',
+      mqttTopic,
+      (filter, { overridable }) =>
+        matches(filter) && !(overridable && this.#rules.hasOwnAllow(query, mqttTopic, matches)),
+    );
     if (denial !== undefined) return denial;
     const kafkaTopic = this.#governingTopic(mqttTopic, storedIn);
     if (kafkaTopic !== undefined && !isSystem) {
@@ -167,8 +173,19 @@ export class Policy {
   }
 
   #coveringDeny(query: Query, pattern: Pattern): AccessRuleView | undefined {
-    return this.#rules.byFilter(query, 'deny', sampleTopicOf(pattern), (name) =>
-      covers(filterPattern(name), pattern),
+    const sample = sampleTopicOf(pattern);
+    const isOverridden = () =>
+      this.#rules.scan(
+        query,
+        'allow',
+        'mqtt',
+        (name, { user }) => user !== '*' && intersects(filterPattern(name), pattern),
+      ) !== undefined;
+    return this.#rules.byFilter(
+      query,
+      'deny',
+      sample,
+      (name, { overridable }) => covers(filterPattern(name), pattern) && !(overridable && isOverridden()),
     );
   }
 

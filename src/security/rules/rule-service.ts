@@ -5,7 +5,7 @@ import type { BrokerConfig } from '../../config/broker-config.ts';
 import type { Roles, SecurityContext, SecurityService } from '../service.ts';
 import { explain } from './explain.ts';
 import { Policy } from './policy.ts';
-import { CLIENT_ID_RULES_NEED_UPGRADE } from './rule.ts';
+import { needsLevel2, RULES_NEED_UPGRADE } from './rule.ts';
 import { RuleAccess } from './rule-access.ts';
 import { RuleStore } from './rule-store.ts';
 
@@ -41,8 +41,8 @@ export async function openRules(
     rules: {
       list: () => store.list(),
       add: async (actor, rules) =>
-        rules.some(({ kind }) => kind === 'client-id') && context.awaitsUpgrade?.() === true
-          ? { error: 'invalid', message: CLIENT_ID_RULES_NEED_UPGRADE }
+        rules.some(needsLevel2) && context.awaitsUpgrade?.() === true
+          ? { error: 'invalid', message: RULES_NEED_UPGRADE }
           : store.add(actor, rules),
       remove: (actor, ids) => store.remove(actor, ids),
       explain: (principal, operation, kind, name) =>

@@ -1,6 +1,7 @@
 // An immutable set of rules, grouped by user, effect and kind. A group is indexed when it is first searched.
 import { isIP } from 'node:net';
 import { kafkaTopicsOf, mayStore } from '../../../protocols/mqtt/mapping/overlap.ts';
+import { covers } from '../../../protocols/mqtt/mapping/pattern.ts';
 import { filterPattern } from '../../../protocols/mqtt/mapping/reach.ts';
 import type { CompiledRule } from '../../../protocols/mqtt/mapping/rule.ts';
 import { type AddressList, addressList } from '../../../protocols/net/address-list.ts';
@@ -14,6 +15,7 @@ import type {
 import { FilterIndex, widestLevels } from './filter-index.ts';
 import { NameIndex } from './name-index.ts';
 import { coversOperation, expandName, isWildcardRule } from './rule.ts';
+import { subjectKey } from './subject-key.ts';
 
 export interface Query {
   readonly principal: Principal;
@@ -42,17 +44,17 @@ type UserGroups = Record<Effect, Partial<Record<AccessRule['kind'], Group>>>;
 
 export class RuleSet {
   readonly #users = new Map<string, UserGroups>();
+  /** The rules of users written as X.500 names, by {@link subjectKey}. */
+  readonly #subjects = new Map<string, UserGroups>();
   readonly #networks = new Map<string, AddressList>();
   readonly #mappings: readonly CompiledRule[];
 
   constructor(rules: readonly AccessRuleView[], mappings: readonly CompiledRule[]) {
     this.#mappings = mappings;
     for (const rule of rules) {
-      const groups = this.#users.get(rule.user) ?? { allow: {}, deny: {} };
-      const group = groups[rule.effect][rule.kind] ?? { rules: [] };
-      group.rules.push(rule);
-      groups[rule.effect][rule.kind] = group;
-      this.#users.set(rule.user, groups);
+      addRule(this.#users, rule.user, rule);
+      const subject = subjectKey(rule.user);
+      if (subject !== undefined) addRule(this.#subjects, subject, rule);
     }
   }
 
@@ -111,14 +113,28 @@ export class RuleSet {
   ): Found {
     const own = this.#users.get(principal.name)?.[effect][kind];
     const shared = this.#users.get('*')?.[effect][kind];
-    return (own && find(own)) ?? (shared && find(shared));
+    const subject = this.#subjects.size > 0 && principal.subject ? subjectKey(principal.subject) : undefined;
+    const certified = subject === undefined ? undefined : this.#subjects.get(subject)?.[effect][kind];
+    return (own && find(own)) ?? (certified && find(certified)) ?? (shared && find(shared));
   }
 
-  #acceptor({ principal, operation }: Query, condition: Condition): (rule: AccessRuleView) => boolean {
+  /** Whether an `mqtt` allow rule that names the user, unlike one for `*`, meets the condition. */
+  hasOwnAllow(query: Query, filter: string, condition: (name: string) => boolean): boolean {
+    return (
+      this.byFilter(query, 'allow', filter, (name, { user }) => user !== '*' && condition(name)) !== undefined
+    );
+  }
+
+  #acceptor(query: Query, condition: Condition): (rule: AccessRuleView) => boolean {
+    const { principal, operation } = query;
     return (rule) => {
       if (!coversOperation(rule, operation)) return false;
       const name = expandName(rule.name, principal);
-      return name !== undefined && condition(name, rule) && this.#coversAddress(rule, principal);
+      if (name === undefined || !condition(name, rule) || !this.#coversAddress(rule, principal)) return false;
+      return !(
+        rule.overridable &&
+        this.hasOwnAllow(query, name, (own) => covers(filterPattern(own), filterPattern(name)))
+      );
     };
   }
 
@@ -130,6 +146,14 @@ export class RuleSet {
     this.#networks.set(from, network);
     return network.has(remoteAddress);
   }
+}
+
+function addRule(users: Map<string, UserGroups>, key: string, rule: AccessRuleView): void {
+  const groups = users.get(key) ?? { allow: {}, deny: {} };
+  const group = groups[rule.effect][rule.kind] ?? { rules: [] };
+  group.rules.push(rule);
+  groups[rule.effect][rule.kind] = group;
+  users.set(key, groups);
 }
 
 function indexByTopic(rules: readonly AccessRuleView[], mappings: readonly CompiledRule[]): RulesByTopic {

@@ -40,9 +40,12 @@ const OPERATIONS_BY_KIND: Partial<Record<AccessRule['kind'], AccessRule['operati
   'client-id': ['all', 'write'],
 };
 
-/** An older node would not enforce such a rule, and could not start with one stored. */
-export const CLIENT_ID_RULES_NEED_UPGRADE =
-  'Client ID rules need every node to run this release. Run "polylog cluster upgrade" first.';
+/** A node of feature level 1 would not enforce such a rule, and could not start with one stored. */
+export const needsLevel2 = ({ kind, overridable }: AccessRule): boolean =>
+  kind === 'client-id' || overridable === true;
+
+export const RULES_NEED_UPGRADE =
+  'Client ID rules and overridable rules need every node to run this release. Run "polylog cluster upgrade" first.';
 
 /** For each operation, the other operations that also grant it. As in Kafka, this applies only to allow rules. */
 const IMPLIED_BY: Partial<Record<Operation, AccessRule['operations']>> = {
@@ -62,6 +65,7 @@ export function ruleProblem(rule: AccessRule): RuleProblem | undefined {
     ['effect', choiceProblem([rule.effect], ['allow', 'deny'])],
     ['user', textProblem(rule.user) ?? userProblem(rule.user)],
     ['from', networkProblem(rule.from)],
+    ['overridable', overridableProblem(rule)],
     ['operations', choiceProblem(rule.operations, OPERATIONS_BY_KIND[rule.kind] ?? RULE_OPERATIONS)],
     ['name', rule.kind === 'cluster' ? undefined : (textProblem(rule.name) ?? nameProblem(rule))],
   ];
@@ -83,6 +87,11 @@ function textProblem(text: string): string | undefined {
 
 function userProblem(user: string): string | undefined {
   return user.startsWith('User:') ? 'must be only the user name, without "User:"' : undefined;
+}
+
+function overridableProblem({ overridable, user, effect, kind }: AccessRule): string | undefined {
+  const isValid = !overridable || (user === '*' && effect === 'deny' && kind === 'mqtt');
+  return isValid ? undefined : 'applies only to an mqtt deny rule for the user "*"';
 }
 
 function networkProblem(from: string | undefined): string | undefined {
@@ -119,6 +128,7 @@ export function canonicalRule({
   kind,
   name,
   prefixed,
+  overridable,
 }: AccessRule): AccessRule {
   return {
     user,
@@ -128,6 +138,7 @@ export function canonicalRule({
     kind,
     name: kind === 'cluster' ? CLUSTER_NAME : name,
     prefixed: kind !== 'cluster' && prefixed,
+    ...(overridable && { overridable }),
   };
 }
 
@@ -161,8 +172,17 @@ export function expandName(name: string, principal: Principal): string | undefin
 }
 
 /** Formats a rule for messages and the audit log. */
-export function describeRule({ user, from, effect, operations, kind, name, prefixed }: AccessRule): string {
+export function describeRule({
+  user,
+  from,
+  effect,
+  operations,
+  kind,
+  name,
+  prefixed,
+  overridable,
+}: AccessRule): string {
   const resource = kind === 'cluster' ? kind : `${kind} ${JSON.stringify(prefixed ? `${name}*` : name)}`;
   const origin = from === undefined ? '' : ` from ${from}`;
-  return `${effect} ${operations.join(', ')} on ${resource} for user ${JSON.stringify(user)}${origin}`;
+  return `${effect} ${operations.join(', ')} on ${resource} for user ${JSON.stringify(user)}${origin}${overridable ? ' (overridable)' : ''}`;
 }

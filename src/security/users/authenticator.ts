@@ -136,8 +136,9 @@ export class HubAuthenticator implements Authenticator {
     );
   }
 
-  certificate(origin: Origin, name: string): Login | LoginFailure {
-    return this.#accept(origin, 'mtls', name, this.#untilDeleted(name));
+  certificate(origin: Origin, name: string, subject?: string): Login | LoginFailure {
+    const login = this.#accept(origin, 'mtls', name, this.#untilDeleted(name));
+    return login.failed || !subject ? login : { ...login, principal: { ...login.principal, subject } };
   }
 
   onRevocation(listener: () => void): () => void {

@@ -368,3 +368,31 @@ it('adds and removes a listener, disconnecting only its own clients', async () =
   await existing.expect('pingresp');
   await broker.frontEnd.closeListener('never');
 });
+
+it.each([
+  ['topicLevelsMax', 2],
+  ['topicBytesMax', 4],
+])('applies a reloaded %s to a topic that is already in use', async (key, value) => {
+  const broker = await serve();
+  expect(await published(broker, 'a/b/c')).toBe(0);
+  broker.frontEnd.reconfigure({ [key]: value });
+  expect(await published(broker, 'a/b/c')).toBe(0x90);
+  broker.frontEnd.reconfigure({});
+  expect(await published(broker, 'a/b/c')).toBe(0);
+});
+
+it('routes a header by the reloaded topicLevelsMax, as the record guard does', async () => {
+  const broker = await serve();
+  const client = await broker.client(5);
+  client.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: '#', qos: 0 }] });
+  await client.expect('suback');
+  for (const [topicLevelsMax, expected] of [
+    [3, 'a/b/c'],
+    [2, 'jobs'],
+    [3, 'a/b/c'],
+  ] as const) {
+    broker.frontEnd.reconfigure({ topicLevelsMax });
+    await broker.hub.produce('jobs', { value: 'x', headers: [['mqtt.topic', 'a/b/c']] });
+    expect((await client.expect('publish')).topic).toBe(expected);
+  }
+});

@@ -156,7 +156,7 @@ export class DeliveryFixture {
 
   constructor(followBytesMax = 64 * 1024) {
     const tree = new SubscriptionTree<SessionSubscription>();
-    const topics = new RecordTopics(new MatchCache<Session>(tree), LEVELS_MAX);
+    const topics = new RecordTopics(new MatchCache<Session>(tree), () => LEVELS_MAX);
     const { hub, counters } = this;
     this.newReader = () => new RecordReader({ cursor: hub.cursor(), clock: hub.clock, topics, counters });
     this.dispatchers = new Dispatchers({

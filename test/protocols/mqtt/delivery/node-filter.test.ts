@@ -21,7 +21,7 @@ function nodeWith(filters: readonly string[]) {
     tree,
     stored: new WatchedFilters(),
     mappings: new Mappings(),
-    topicLevelsMax: 16,
+    topicLevelsMax: () => 16,
     drainingFilters: () => [],
   });
   return { clock, tree, subscribe, current };

@@ -67,7 +67,10 @@ function rangeOf(shapes: readonly number[]): RecordRange {
 }
 
 function newReader(): RecordReader {
-  const topics = new RecordTopics<Session>(new MatchCache(new SubscriptionTree<SessionSubscription>()), 128);
+  const topics = new RecordTopics<Session>(
+    new MatchCache(new SubscriptionTree<SessionSubscription>()),
+    () => 128,
+  );
   return new RecordReader({
     cursor: new BatchCursor(),
     clock: SYSTEM_CLOCK,
