@@ -58,7 +58,7 @@ export async function truncateReplica(
   const { fileSystem } = context;
   const directory = directoryOf(store, name);
   await store.closePartition(log);
-  if (log.failed !== undefined) throw log.failed;
+  if (log.failed !== undefined && log.failed.code !== 'corrupt') throw log.failed;
   // Replay would otherwise restore the removed batches.
   await context.journal.release(name);
   const { segments, purgedOffset } = log.replica!;

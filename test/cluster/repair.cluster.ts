@@ -32,7 +32,7 @@ function missingValues(hub: HubNode): string[] {
 }
 
 async function withLeader<Result>(cluster: ProcessCluster, use: (kafka: RawKafka) => Promise<Result>) {
-  const path = `/api/v1/topics/${TOPIC}/partitions`;
+  const path = `/api/v1/cluster/partitions?search=${TOPIC}`;
   const { items } = await cluster.hubs[0]!.request<{ items: { leader: number }[] }>('GET', path);
   const kafka = await RawKafka.connect(cluster.hubs[items[0]!.leader - 1]!.port('kafka'));
   return use(kafka).finally(() => kafka.close());

@@ -71,6 +71,10 @@ export const RULES: Readonly<Record<string, SafetyRule>> = {
     schedule: 'two-damaged-replicas',
     edits: [['storage/partition/reads.ts', 'if (partition.replica === undefined)', '']],
   },
+  'uncommitted-damage-is-cut-off': {
+    schedule: 'damaged-uncommitted-batch',
+    edits: [['src/cluster/replication/repairs.ts', 'uncommittedOffset !== undefined', 'false']],
+  },
   'leader-verifies-before-reset': {
     schedule: 'reset-beside-damaged-leader',
     edits: [

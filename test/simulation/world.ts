@@ -65,6 +65,7 @@ export class World {
       checkpointBytes: random.pick([512, 1 << 20]),
       journalBytes: random.pick([0, 8192]),
       journalPartitionsMin: random.pick([1, 2]),
+      scrubIntervalMs: seed % 4 === 0 ? 2_000 : 0,
     };
     this.etcd.observers.add((events) => {
       for (const { key, value } of events) this.#onEtcdChange(key.slice(KEY_PREFIX.length), value);

@@ -3,40 +3,19 @@
 import type { Timer } from '../../../protocols/port/index.ts';
 import { Semaphore } from '../../../storage/base/semaphore.ts';
 import { type PartitionLog, StorageError } from '../../../storage/index.ts';
-import {
-  type IntactBatches,
-  type RepairSource,
-  readIntactBatches,
-  repairSegment,
-  type Segment,
-  Throttle,
-  verifySegment,
-  type WantedRange,
-} from '../../../storage/replica/index.ts';
-import { type PartitionRecord, partitionKey } from '../metadata/records.ts';
-import {
-  REOPEN_DELAY_MAX_MS,
-  REPAIR_BYTES_PER_SECOND,
-  REPAIR_REQUEST_TIMEOUT_MS,
-  REPAIR_RETRY_DELAY_MIN_MS,
-  SILENCE_MAX_MS,
-} from './limits.ts';
+import { repairSegment, type Segment, Throttle, verifySegment } from '../../../storage/replica/index.ts';
+import type { PartitionRecord } from '../metadata/records.ts';
+import { REOPEN_DELAY_MAX_MS, REPAIR_BYTES_PER_SECOND, REPAIR_RETRY_DELAY_MIN_MS } from './limits.ts';
 import type { Open } from './messages.ts';
+import { keyOf, RepairSources, serveRepairs } from './repair-sources.ts';
 import type { ReplicaHost } from './replica-host.ts';
-
-/** A 0.2.0 node answers `unknown-method`, so it is no source. */
-const READ_METHOD = 'repair.read';
-
-interface ReadRequest extends WantedRange {
-  /** The key of the partition's record. */
-  readonly key: string;
-}
 
 export interface RepairsOwner {
   /** This node's open log of the partition. */
   logOf(key: string): PartitionLog | undefined;
   answerFollowers(key: string): void;
   continueAfterRepair(key: string): void;
+  discardUncommitted(log: PartitionLog, offset: number): void;
 }
 
 export class Repairs {
@@ -58,7 +37,7 @@ export class Repairs {
     this.#host = host;
     this.#owner = owner;
     this.#throttle = new Throttle(host.clock, REPAIR_BYTES_PER_SECOND);
-    this.#stopServing = host.network.handle(READ_METHOD, (request: ReadRequest) => this.#serve(request));
+    this.#stopServing = serveRepairs(host, (key) => owner.logOf(key));
   }
 
   /** Retries until the log is repaired, closed or failed. */
@@ -125,59 +104,30 @@ export class Repairs {
 
   async #repair(log: PartitionLog, segment: Segment): Promise<void> {
     const host = this.#host;
-    const key = keyOf(log);
-    const record = host.metadata.cached(key)?.value as PartitionRecord | undefined;
-    const peers = (record?.replicas ?? []).filter((nodeId) => nodeId !== host.nodeId);
-    let needsFullCopy = false;
-    const sources = peers.map(
-      (nodeId): RepairSource => ({
-        fetch: async (wanted) => {
-          const reply = await this.#fetch(nodeId, { ...wanted, key });
-          // The damaged batches may never have been committed, and a failed log cannot follow to find that out.
-          needsFullCopy ||= reply === null && nodeId === record!.leader && log.failed !== undefined;
-          return reply ?? undefined;
-        },
-        // Damage stops compaction, so this log can never catch up with the source's.
-        onPurged: () => {
-          needsFullCopy ||= record!.isr.includes(nodeId);
-        },
-      }),
-    );
+    const record = host.metadata.cached(keyOf(log))?.value as PartitionRecord | undefined;
+    if (record === undefined) return;
+    const sources = new RepairSources(host, log, record);
     try {
       const store = host.store.context;
-      const ranges = await repairSegment({ store, log, segment, sources, throttle: this.#throttle });
+      const ranges = await repairSegment({
+        store,
+        log,
+        segment,
+        sources: sources.all,
+        throttle: this.#throttle,
+      });
       if (ranges.length === 0) return;
       store.counters.repairedSegments++;
       const offsets = { offset: ranges[0]!.offset, endOffset: ranges.at(-1)!.endOffset };
       host.log.info('replica-repaired', { partition: log.name, ranges: ranges.length, ...offsets });
     } catch (error) {
-      const code = error instanceof StorageError ? error.code : undefined;
-      if (!this.#canRepair(log) || segment.isRemoved || code === 'busy') return;
+      const failure = error instanceof StorageError ? error : undefined;
+      if (!this.#canRepair(log) || segment.isRemoved || failure?.code === 'busy') return;
       host.log.warn('replica-repair-failed', { partition: log.name, error });
-      if (needsFullCopy && code === 'corrupt') log.failAsCorrupt(segment, error as StorageError);
-    }
-  }
-
-  /** Null if the node lacks the range, and undefined if it does not answer. */
-  async #fetch(nodeId: number, request: ReadRequest): Promise<IntactBatches | null | undefined> {
-    if (this.#host.silenceMs(nodeId) >= SILENCE_MAX_MS) return undefined;
-    const result = await this.#host.network.request<ReadRequest, IntactBatches | null>(
-      nodeId,
-      READ_METHOD,
-      request,
-      REPAIR_REQUEST_TIMEOUT_MS,
-    );
-    return result.failed === undefined ? result.reply : undefined;
-  }
-
-  async #serve({ key, ...wanted }: ReadRequest): Promise<IntactBatches | null | undefined> {
-    const log = this.#owner.logOf(key);
-    if (log === undefined) return undefined;
-    try {
-      return (await readIntactBatches(this.#host.store.context, log, wanted)) ?? null;
-    } catch (error) {
-      if (log.isOpen) this.#host.log.warn('replica-repair-failed', { partition: log.name, error });
-      return undefined;
+      if (failure?.code !== 'corrupt') return;
+      const { uncommittedOffset, needsFullCopy } = sources;
+      if (uncommittedOffset !== undefined) this.#owner.discardUncommitted(log, uncommittedOffset);
+      else if (needsFullCopy) log.failAsCorrupt(segment, failure);
     }
   }
 
@@ -189,8 +139,4 @@ export class Repairs {
     });
     this.#timers.add(timer);
   }
-}
-
-function keyOf({ topicId, partition }: PartitionLog): string {
-  return partitionKey(topicId, partition);
 }

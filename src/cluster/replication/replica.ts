@@ -134,6 +134,12 @@ export class Replica implements LeaderOwner, FollowerOwner {
     return !this.#hasFailed;
   }
 
+  /** Cuts off a damaged batch that no other replica has received. It would otherwise block replication for good. */
+  discardUncommitted(log: PartitionLog, offset: number): void {
+    if (this.#task === undefined && !this.#isStopped && log === this.local.log)
+      this.#run(() => this.local.truncate(offset));
+  }
+
   /** A log that was opened with damage rebuilds its producer state once it is repaired. */
   continueAfterRepair(): void {
     const { log } = this.local;

@@ -149,6 +149,10 @@ class NodeReplicas implements Replicas, ReplicaOwner {
     this.#replicas.get(key)?.continueAfterRepair();
   }
 
+  discardUncommitted(log: PartitionLog, offset: number): void {
+    this.#replicas.get(partitionKey(log.topicId, log.partition))?.discardUncommitted(log, offset);
+  }
+
   answerFollowers(key: string): void {
     for (const link of this.#leaderLinks.values()) link.answer(key);
   }

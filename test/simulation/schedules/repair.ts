@@ -1,29 +1,41 @@
 // Replicas whose closed segments are damaged, each with the last good copy of another's records.
 import assert from 'node:assert/strict';
 import { CHECKPOINT_INTERVAL_MS } from '../../../src/cluster/replication/limits.ts';
-import type { TopicPartition } from '../kafka-client.ts';
+import { api, produceOf } from '../../protocols/kafka/kafka-requests.ts';
+import { rawBatch, simpleRecord } from '../../protocols/kafka/records/raw-batch.ts';
+import { cutFromPeers } from '../faults.ts';
+import { KafkaClient, type TopicPartition } from '../kafka-client.ts';
+import { Producer } from '../producer.ts';
 import type { World } from '../world.ts';
-import { setUp } from './replica-steps.ts';
-import { type Schedule, SETTLE_MS } from './steps.ts';
+import { RECORD, setUp } from './replica-steps.ts';
+import { arrange, type Schedule, SETTLE_MS } from './steps.ts';
 
 const VALUES = Array.from({ length: 9 }, (_, index) => `record ${index}`.padEnd(200));
 
-async function writeAndPowerOff(world: World) {
-  // The journal would repair the damage.
+/** The journal would repair the damage. */
+async function disableJournal(world: World): Promise<void> {
   world.storeOptions = { ...world.storeOptions, journalBytes: 0 };
   for (const node of world.nodes) {
     node.kill();
     node.start();
   }
   await world.recovered();
-  const { producer, target } = await setUp(world);
-  for (const value of VALUES) await producer.send(target, { value });
-  await world.clock.sleep(CHECKPOINT_INTERVAL_MS + SETTLE_MS);
-  world.expectedErrors.add('log.damaged');
+}
+
+function powerOff(world: World): void {
   for (const node of world.nodes) {
     node.powerOff('nothing');
     world.evict(node.id);
   }
+}
+
+async function writeAndPowerOff(world: World) {
+  await disableJournal(world);
+  const { producer, target } = await setUp(world);
+  for (const value of VALUES) await producer.send(target, { value });
+  await world.clock.sleep(CHECKPOINT_INTERVAL_MS + SETTLE_MS);
+  world.expectedErrors.add('log.damaged');
+  powerOff(world);
   return { producer, target };
 }
 
@@ -72,6 +84,28 @@ const damageTwoAndReplaceThird =
 
 export const REPAIR_SCHEDULES: Record<string, Schedule> = {
   'two-damaged-replicas': damageTwoAndReplaceThird(1, 4),
+
+  /** Only the leader has its last two segments, and the first is damaged before the followers can get it. */
+  async 'damaged-uncommitted-batch'(world) {
+    // A log without producers checkpoints uncommitted batches, so recovery does not notice the damage.
+    world.storeOptions = { ...world.storeOptions, checkpointBytes: 512 };
+    await disableJournal(world);
+    const client = new KafkaClient(world);
+    const target = await arrange(world, client);
+    world.expectedErrors.add('log.damaged');
+    const heal = cutFromPeers(world, world.node(1));
+    for (const value of VALUES.slice(0, 2)) {
+      const batch = rawBatch([simpleRecord(0, null, Buffer.from(value.padEnd(900)))]);
+      void client.send(1, api.produce, 11, produceOf(target.topic, batch, target));
+    }
+    await world.clock.sleep(SETTLE_MS);
+    powerOff(world);
+    heal();
+    flipBitOf(world, 1, VALUES[0]!);
+    for (const node of world.nodes) node.start();
+    await (await new Producer(world).init()).send(target, RECORD);
+    assert.equal((await client.readAll(target)).length, 1);
+  },
 
   /** Node 2 must be copied again, but has the only good copy of a record whose damage the leader has not noticed. */
   async 'reset-beside-damaged-leader'(world) {
