@@ -33,6 +33,8 @@ export class KafkaConnection {
       clientId: 'simulation',
       authentication: { mechanisms: [], handshake: () => 0, step: async () => undefined },
       throttle: new Throttle(kafka.hub, () => {}),
+      owner: 'simulation',
+      resources: { hold() {}, room: () => Infinity, yieldIfDue: () => undefined },
       localEndpoint: { host: 'local', port: 1 },
       principal: { name: 'ANONYMOUS', listener: 'kafka', remoteAddress: '127.0.0.1' },
       onCancel: () => () => {},
