@@ -31,6 +31,10 @@ export const MQTT_RULES = {
     schedule: 'subscription-at-evicted-leader',
     edits: [['protocols/mqtt/delivery/dispatcher.ts', '!hasKnownEnd &&', '']],
   },
+  'leaderless-subscription-keeps-recent-records': {
+    schedule: 'subscription-without-known-end',
+    edits: [['protocols/mqtt/delivery/leaderless-start.ts', '|| isRecent', '']],
+  },
   'retained-read-waits-for-leader': {
     schedule: 'closed-retained-log',
     edits: [['protocols/mqtt/retained/retained-delivery.ts', '!isStateClosed(error)', 'true']],

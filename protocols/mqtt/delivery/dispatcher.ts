@@ -1,5 +1,6 @@
 // Reads each new record of one partition once and sends it to every matching live session. It never waits for a client:
 // a session that cannot keep up switches to catch-up.ts. It does wait for earlier publishes in other partitions.
+
 import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { Hub, Partition, ReadOptions, ReadRange, RecordRange, TailerHandle } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
@@ -12,6 +13,7 @@ import { mergeSubscriptions } from '../subscriptions/deliveries.ts';
 import type { LogSource } from '../subscriptions/log-source.ts';
 import { hasStarted, matchesLevels } from '../subscriptions/session-subscription.ts';
 import type { SubscriptionTree } from '../subscriptions/subscription-tree.ts';
+import { findEarlierBatches, type LeaderlessStart } from './leaderless-start.ts';
 import type { ReaderPool } from './reader-pool.ts';
 import type { RecordReader } from './record-reader.ts';
 
@@ -54,13 +56,10 @@ export class Dispatcher implements LogSource {
    */
   readonly #pendingStarts = new Map<SessionSubscription['starts'], Session>();
   #endedSubscriptions: { readonly subscription: SessionSubscription; readonly end: number }[] = [];
-  /**
-   * Subscriptions made while the partition had no leader and no known end, with its leader epoch at that time. Any known
-   * end is a better start than the next epoch, because an evicted leader can still acknowledge messages.
-   */
+  /** Subscriptions made while the partition had no leader and no known end. Any known end is a better start. */
   readonly #leaderlessStarts = new Map<
     SessionSubscription['starts'],
-    { subscriber: Session; leaderEpoch: number }
+    LeaderlessStart & { subscriber: Session }
   >();
   /** Records below this offset are read again without a filter, so that a stream of new subscriptions cannot stall delivery. */
   #unfilteredEnd = 0;
@@ -141,7 +140,7 @@ export class Dispatcher implements LogSource {
     const { topic, partition, leaderEpoch, hasKnownEnd } = this.partition;
     if (cluster.dataPlane !== undefined && !hasKnownEnd && cluster.leaderOf(topic, partition) < 0)
       for (const { starts, subscriber } of subscriptions)
-        this.#leaderlessStarts.set(starts, { subscriber, leaderEpoch });
+        this.#leaderlessStarts.set(starts, { subscriber, leaderEpoch, atMs: this.#hub.clock.now() });
     const start = this.readableEnd;
     for (const subscription of subscriptions) {
       if (start <= this.#position && subscription.subscriber.lag?.isLagging(this) !== true) return;
@@ -198,22 +197,18 @@ export class Dispatcher implements LogSource {
 
   /** Dispatches a range. Returns a promise if it had to wait before finishing. */
   #dispatch(range: ReadRange, reader: RecordReader, token: object): undefined | Promise<void> {
-    if (this.#leaderlessStarts.size > 0 && !range.filteredBy?.isOutdated()) this.#excludeEarlierEpochs(range);
+    if (this.#leaderlessStarts.size > 0 && !range.filteredBy?.isOutdated())
+      this.#excludeEarlierBatches(range);
     const wait = this.#sendRange(range, reader, token);
     return wait && this.#finishRange(wait, range, reader, token);
   }
 
-  /** Starts the subscriptions that were made without a leader at the first record of a later leader. */
-  #excludeEarlierEpochs(range: RecordRange): void {
-    const endsByEpoch = new Map<number, number>();
+  #excludeEarlierBatches(range: RecordRange): void {
     const cursor = this.#hub.cursor();
-    for (cursor.reset(range); cursor.nextBatch(); )
-      endsByEpoch.set(cursor.batchLeaderEpoch, cursor.batchLastOffset + 1);
-    for (const [starts, { subscriber, leaderEpoch }] of this.#leaderlessStarts) {
-      for (const [epoch, end] of endsByEpoch) {
-        if (epoch > leaderEpoch) this.#leaderlessStarts.delete(starts);
-        else this.startAt({ subscriber, starts }, end);
-      }
+    for (const [starts, start] of this.#leaderlessStarts) {
+      const { endOffset, isFinal } = findEarlierBatches(cursor, range, start, this.#hub.clock.now());
+      if (endOffset !== undefined) this.startAt({ subscriber: start.subscriber, starts }, endOffset);
+      if (isFinal) this.#leaderlessStarts.delete(starts);
     }
   }
 

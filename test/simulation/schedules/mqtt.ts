@@ -328,6 +328,33 @@ const subscriptionAtEvictedLeader: Schedule = async (world) => {
   world.evict(leader);
   await world.clock.sleep(SETTLE_MS);
   await subscriber.session.subscribe('status/device', 1);
+  // The known end must suffice, whatever the record's timestamp.
+  world.node(leader).actor.skewMs -= 60_000;
+  assert(await publisher.session.publish('status/device', 'after', 1));
+  thaw();
+  await world.until('the subscriber receives a message', () => payloads.length > 0);
+  assert.deepEqual(payloads, ['after']);
+};
+
+/** As above, but the subscriber's node restarts after the eviction, and so does not know the partition's end. */
+const subscriptionWithoutKnownEnd: Schedule = async (world) => {
+  const environment = await startMqtt(world);
+  const [source] = await new KafkaClient(world).createTopic('status', 1, {}, 1);
+  await world.recovered();
+  const leader = world.recordOf(source!).leader;
+  const [other, restarted] = [1, 2, 3].filter((nodeId) => nodeId !== leader) as [number, number];
+  await electLeaders(world, { __mqtt_sessions: other, __mqtt_retained: other });
+  const publisher = await new RoamingClient(environment, 'device', { isClean: true }).connect(leader);
+  assert(await publisher.session.publish('status/device', 'before', 1));
+  await world.clock.sleep(10_000);
+  const thaw = freezeCache(world.node(leader));
+  world.evict(leader);
+  world.node(restarted).restart();
+  await world.clock.sleep(SETTLE_MS);
+  const payloads: string[] = [];
+  const onMessage = ({ payload }: { payload: string | Buffer }) => void payloads.push(`${payload}`);
+  const subscriber = await new RoamingClient(environment, 'screen', { onMessage }).connect(restarted);
+  await subscriber.session.subscribe('status/device', 1);
   assert(await publisher.session.publish('status/device', 'after', 1));
   thaw();
   await world.until('the subscriber receives a message', () => payloads.length > 0);
@@ -363,6 +390,7 @@ export const MQTT_SCHEDULES: Readonly<Record<string, Schedule>> = {
   'closed-source-log': closedSourceLog,
   'closed-session-log': closedSessionLog,
   'subscription-at-evicted-leader': subscriptionAtEvictedLeader,
+  'subscription-without-known-end': subscriptionWithoutKnownEnd,
   'early-unsubscribe': earlyUnsubscribe,
   'lost-delivery': lostDelivery,
   'lost-pubrec': lostPubrec,
