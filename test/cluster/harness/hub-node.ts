@@ -21,6 +21,8 @@ export interface HubSettings {
   readonly login?: string;
   /** The `polylog` script of another release. */
   readonly program?: string;
+  /** Options of `node` for `polylog start`. */
+  readonly nodeOptions?: readonly string[];
 }
 
 export interface HubOptions extends HubSettings {
@@ -104,6 +106,11 @@ export class HubNode {
 
   /** Calls the admin API. Throws unless the status is 2xx. */
   async request<Body>(method: string, path: string, body?: object): Promise<Body> {
+    const text = await this.requestText(method, path, body);
+    return text === '' ? (undefined as Body) : JSON.parse(text);
+  }
+
+  async requestText(method: string, path: string, body?: object): Promise<string> {
     const { login } = this.#options;
     const response = await fetch(`http://${this.address('http')}${path}`, {
       method,
@@ -116,7 +123,7 @@ export class HubNode {
     });
     const text = await response.text();
     if (!response.ok) throw new Error(`node ${this.nodeId}: ${method} ${path}: ${response.status} ${text}`);
-    return text === '' ? (undefined as Body) : JSON.parse(text);
+    return text;
   }
 
   status(): Promise<ClusterStatus> {
@@ -124,7 +131,14 @@ export class HubNode {
   }
 
   #startCommand(): Command {
-    return [process.execPath, this.#program, 'start', '--config', this.configFile];
+    return [
+      process.execPath,
+      ...(this.#options.nodeOptions ?? []),
+      this.#program,
+      'start',
+      '--config',
+      this.configFile,
+    ];
   }
 
   async #openProxies(): Promise<void> {
