@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { api } from '../../protocols/kafka/kafka-requests.ts';
 import { FAULTS } from '../faults.ts';
+import { KafkaClient } from '../kafka-client.ts';
 import { createProbeTopic, EXPECTATIONS, endure, LONG_HOLD_MS, leaderEpochs } from '../liveness.ts';
 import type { SimulatedNode } from '../node.ts';
 import { fillDisk } from '../sick-faults.ts';
@@ -63,6 +64,18 @@ export const SICK_NODE_SCHEDULES: Record<string, Schedule> = {
     world.node(1).run(() => replicas.get(1)!.deleteRecords(2));
     await world.until('node 3 deletes the records', () => replicas.get(3)!.log!.logStartOffset === 2);
     end();
+  },
+
+  /** Each end of the link leads a partition that has no other replica. */
+  async 'cut-link-with-single-replicas'(world) {
+    await new KafkaClient(world).createTopic('alone', 3, {}, 1);
+    await world.recovered();
+    world.network.block(1, 2);
+    await world.clock.sleep(2 * DETECTION_MS);
+    assert.deepEqual(world.nodes.map(isInService), [true, false, true]);
+    world.network.heal();
+    await world.clock.sleep(DETECTION_MS);
+    assert.deepEqual(world.nodes.map(isInService), [true, true, true]);
   },
 
   /** The two nodes still hear each other, and form a majority. */

@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { placeReplicas } from '../../../../src/cluster/controller/placement.ts';
 import { plan } from '../../../../src/cluster/controller/plan.ts';
 import { grow } from '../../../../src/cluster/controller/reassignment.ts';
+import type { NodeHealthReport } from '../../../../src/cluster/metadata/cluster-records.ts';
 import type { PartitionRecord } from '../../../../src/cluster/metadata/records.ts';
 import type { Metadata } from '../../../../src/cluster/metadata/view.ts';
 import type { TopicRecord } from '../../../../src/hub/topics/meta-records.ts';
@@ -14,6 +15,7 @@ interface Situation {
   readonly racks?: string;
   readonly down?: readonly number[];
   readonly draining?: readonly number[];
+  readonly health?: Readonly<Record<number, Partial<NodeHealthReport>>>;
 }
 
 const HEALTHY: PartitionRecord = {
@@ -38,6 +40,7 @@ function metadataOf({
   racks = 'aaaa',
   down = [],
   draining = [],
+  health = {},
 }: Situation): Metadata {
   const ids = range(racks.length).map((index) => index + 1);
   const node = { diskId: 'd', peer: { host: 'h', port: 1 }, endpoints: [], featureLevel: 1, stopping: false };
@@ -45,7 +48,15 @@ function metadataOf({
   return {
     catalogRevision: 3,
     nodes: new Map(
-      ids.map((id) => [id, stored({ ...node, rack: racks[id - 1]!, draining: draining.includes(id) })]),
+      ids.map((id) => [
+        id,
+        stored({
+          ...node,
+          rack: racks[id - 1]!,
+          draining: draining.includes(id),
+          health: { conditions: [], unreachable: [], ...health[id] },
+        }),
+      ]),
     ),
     live: new Map(ids.filter((id) => !down.includes(id)).map((id) => [id, 10 * id])),
     topics: new Map([
@@ -177,5 +188,46 @@ describe('placement', () => {
 
   it('uses unavailable nodes last', () => {
     expect(placeReplicas(metadataOf({ down: [1], draining: [2] }), 0, 3)).toEqual([3, 4, 1]);
+  });
+});
+
+describe('impaired nodes', () => {
+  const FULL = { conditions: ['disk-full'] } as const;
+  const STALLED = { conditions: ['disk-stalled'] } as const;
+
+  it.each<[string, Situation, number | undefined]>([
+    ['a full leader hands over to a replica with space', { health: { 1: FULL, 2: FULL } }, 3],
+    [
+      'a full leader does not hand over to a stalled disk',
+      { health: { 1: FULL, 2: STALLED, 3: FULL } },
+      undefined,
+    ],
+    [
+      'a full leader does not hand over outside the ISR',
+      { record: { isr: [1] }, health: { 1: FULL } },
+      undefined,
+    ],
+    ['one end of a link is enough to report it', { health: { 2: { unreachable: [10] } } }, 3],
+    ['a report about an earlier registration is ignored', { health: { 2: { unreachable: [9] } } }, undefined],
+    [
+      'a report of a node that is down is ignored',
+      { down: [4], health: { 4: { unreachable: [10] } } },
+      undefined,
+    ],
+    [
+      'the smaller side of a split hands over',
+      { racks: 'aaaaa', health: { 1: { unreachable: [30, 40, 50] }, 2: { unreachable: [30, 40, 50] } } },
+      3,
+    ],
+    ['a lost leader is replaced by the healthiest replica', { down: [1], health: { 2: FULL } }, 3],
+    ['a lost leader is replaced even by a full replica', { down: [1], health: { 2: FULL, 3: FULL } }, 2],
+  ])('%s', (_title, situation, leader) => {
+    expect((written(situation) as PartitionRecord | undefined)?.leader).toBe(leader);
+  });
+
+  it('get new replicas only if no healthy node is left', () => {
+    const metadata = metadataOf({ health: { 1: FULL } });
+    expect(placeReplicas(metadata, 0, 3)).toEqual([2, 3, 4]);
+    expect(placeReplicas(metadata, 0, 4)).toEqual([2, 3, 4, 1]);
   });
 });
