@@ -17,7 +17,8 @@ export const isLayoutKey = (key: string): boolean => /^(?:topic|partition|delete
 
 /** Users are left out, so that their credentials are stored only in etcd and a revoked one cannot return. */
 export const isSupplementKey = (key: string): boolean =>
-  [SETTINGS_KEY, VOLUME_KEY, MOVE_RATE_KEY].includes(key) || /^security\/(?:rule|quota)\//.test(key);
+  [SETTINGS_KEY, VOLUME_KEY, MOVE_RATE_KEY].includes(key) ||
+  /^security\/(?:rule|quota|generation|declared)\//.test(key);
 
 /**
  * The revision of the latest write to the layout. Other users of etcd cannot advance it. It never decreases, because

@@ -78,11 +78,20 @@ it('keeps the records, and reuses no ID or epoch, although the first node has no
 
 it('keeps security on, with its rules and settings, and stores no credentials', async () => {
   await begin({ nodes: 1, toml: SECURED, settings: SHARED_VOLUME_SETTINGS });
-  const put = (key: string, value: object) => ({ key: `/polylog/test/${key}`, value: JSON.stringify(value) });
+  const put = (key: string, value: unknown) => ({
+    key: `/polylog/test/${key}`,
+    value: JSON.stringify(value),
+  });
   const [rule, user] = [put('security/rule/a', { effect: 'deny' }), put('security/user/a', { hash: 'HASH' })];
-  cluster.etcd.transact({ compare: [], put: [rule, user], delete: [], leaseId: undefined });
+  cluster.etcd.transact({
+    compare: [],
+    put: [rule, user, put('security/generation/b', 7)],
+    delete: [],
+    leaseId: undefined,
+  });
   await hub().cluster.sync();
-  const before = ['settings', 'volume', 'security/rule/a'].map(stored);
+  const keys = ['settings', 'volume', 'security/rule/a', 'security/generation/b'];
+  const before = keys.map(stored);
   await loseEtcd();
   expect(readFileSync(layoutPath(1), 'utf8')).not.toMatch(/HASH|plaintext-secret/);
 
@@ -94,7 +103,7 @@ it('keeps security on, with its rules and settings, and stores no credentials', 
   await expect(recoverWith(cluster.configOf(1, { settings: [] }))).rejects.toThrow('has the mode');
   expect(cluster.etcd.entries.size).toBe(0);
   await recoverWith({ ...config, topics: { ...config.topics, statePartitions: 9 } });
-  expect(['settings', 'volume', 'security/rule/a'].map(stored)).toEqual(before);
+  expect(keys.map(stored)).toEqual(before);
   await expect(cluster.start(1, cluster.configOf(1, { toml: '' }))).rejects.toThrow('has security on');
 });
 
