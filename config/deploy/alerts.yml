@@ -134,6 +134,13 @@ groups:
         annotations:
           summary: "{{ $value }} partitions of {{ $labels.job }} have no leader"
           description: "Run polylog cluster status and start the nodes that are down."
+      - alert: PolylogPartitionsDiverged
+        expr: max by (job) (polylog_cluster_diverged_partitions) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} partitions of {{ $labels.job }} have a replica with committed records that a leader lacked"
+          description: "Start all nodes. If the alert remains, choose a history with polylog partitions recover."
       - alert: PolylogPartitionsUnderMinIsr
         expr: max by (job) (polylog_cluster_under_min_isr_partitions) > 0
         for: 1m

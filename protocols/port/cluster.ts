@@ -66,6 +66,8 @@ export interface Cluster {
   leaderOf(topic: string, partition: number): number;
   /** Whether the elected leader has yet to open the log on a shared volume. */
   awaitsTakeover?(topic: string, partition: number): boolean;
+  /** Whether a replica refuses to follow, because it holds committed records that a leader lacks. */
+  hasDiverged?(topic: string, partition: number): boolean;
   replicasOf(topic: string, partition: number): readonly number[];
   inSyncReplicasOf(topic: string, partition: number): readonly number[];
   /** The number of in-sync replicas required to commit. Undefined on a single node. */

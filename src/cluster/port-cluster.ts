@@ -6,7 +6,7 @@ import type { HubTopics } from '../hub/topics/topics.ts';
 import { awaitsTakeover } from './health.ts';
 import type { NodeContext } from './metadata/context.ts';
 import { conditionsOf, cutLinksOf } from './metadata/impairment.ts';
-import { NO_LEADER } from './metadata/records.ts';
+import { divergedReplicas, NO_LEADER } from './metadata/records.ts';
 import { hasLiveLeader, isDraining } from './metadata/view.ts';
 import { createOperations } from './operations/operations.ts';
 
@@ -59,6 +59,10 @@ export function createPortCluster(context: NodeContext, { topics, ...parts }: Po
     awaitsTakeover: (topic, partition) => {
       const record = view.partition(topic, partition);
       return record !== undefined && awaitsTakeover(view, record);
+    },
+    hasDiverged: (topic, partition) => {
+      const record = view.partition(topic, partition);
+      return record !== undefined && divergedReplicas(record).length > 0;
     },
     replicasOf: (topic, partition) => view.partition(topic, partition)?.replicas ?? [],
     inSyncReplicasOf: (topic, partition) => view.partition(topic, partition)?.isr ?? [],

@@ -176,8 +176,7 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     ready: 'The hub is ready. Replaces the startup banner when the log format is JSON.',
     'repeats-left-out': 'Repeats of an event were suppressed. Gives their count and the last occurrence.',
     'isr-changed': 'The leader changed the in-sync replicas of a partition.',
-    'replica-ahead-of-leader':
-      'A replica has a longer log than a leader that has restarted, and forces a new election.',
+    'replica-ahead-of-leader': 'A replica has a longer log than a leader that has restarted, and takes over.',
     'replica-checkpoint-failed': 'The high watermarks could not be stored. The next checkpoint retries.',
     'replica-deleted': 'A replica was deleted because it was assigned to other nodes.',
     'replica-failed': 'A replica could not be opened, truncated or deleted, and will be retried.',

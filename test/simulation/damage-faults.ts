@@ -16,6 +16,10 @@ const DAMAGE_EVENTS = [
 ];
 /** A few batches. */
 const NEWEST_BYTES = 400;
+/** Later faults could keep the intact copies away for longer than an election waits for them. */
+const FAULTS_AFTER_DAMAGE_MS = 5_000;
+/** Long enough for the requests in flight to reach etcd. */
+const ETCD_DELAY_MS = 100;
 
 /** Returns false if the history has had its damage. */
 function beginDamage(world: World): boolean {
@@ -58,16 +62,16 @@ function damageInOutage(
   world: World,
   damaged: readonly SimulatedNode[],
   damage: (world: World, node: SimulatedNode) => void,
+  stopped = world.random.chance(0.75) ? world.nodes : damaged,
 ): undefined {
   const { random, clock } = world;
-  const stopped = random.chance(0.75) ? world.nodes : damaged;
   // The leases have expired after a long outage, but not if etcd restarted too.
   const isLong = random.chance(0.7);
   for (const node of stopped) {
     node.powerOff(random.pick(['nothing', 'anything']));
     if (isLong) world.evict(node.id);
   }
-  world.damagedAtMs = world.scheduler.nowMs;
+  world.lastFaultAtMs = Math.min(world.lastFaultAtMs, world.scheduler.nowMs + FAULTS_AFTER_DAMAGE_MS);
   for (const node of damaged) damage(world, node);
   for (const node of stopped)
     clock.setTimer(damaged.includes(node) ? 0 : random.between(0, random.pick([100, 3_000])), () =>
@@ -75,18 +79,26 @@ function damageInOutage(
     );
 }
 
-/** Damages two nodes, provided that the third has every committed record. */
+/** Damages two nodes if the third has every committed record. It is the last fault, because a third could lose data. */
 const onTwoNodes =
   (damage: (world: World, node: SimulatedNode) => void): Fault =>
   (world, spared) => {
-    const isComplete = [...world.records.values()].every(({ isr }) => isr.includes(spared.id));
-    if (!isComplete || !beginDamage(world)) return undefined;
-    return damageInOutage(
-      world,
-      world.nodes.filter((node) => node !== spared),
-      damage,
-    );
+    if (!beginDamage(world)) return undefined;
+    world.lastFaultAtMs = 0;
+    for (const end of world.activeFaults) end();
+    for (const node of world.nodes) node.kill();
+    world.clock.setTimer(ETCD_DELAY_MS, () => {
+      const isComplete = [...world.records.values()].every(({ isr }) => isr.includes(spared.id));
+      const damaged = world.nodes.filter((node) => isComplete && node !== spared);
+      damageInOutage(world, damaged, damage, world.nodes);
+    });
+    return undefined;
   };
+
+export const DOUBLE_DAMAGE_FAULTS: Readonly<Record<string, Fault>> = {
+  'two-flipped-tails': onTwoNodes(flipNewestRecords),
+  'two-flipped-segments': onTwoNodes(flipClosedSegments),
+};
 
 export const DAMAGE_FAULTS: Readonly<Record<string, Fault>> = {
   'flipped-tail': (world, node) =>
@@ -96,8 +108,6 @@ export const DAMAGE_FAULTS: Readonly<Record<string, Fault>> = {
     if (world.random.chance(0.5)) return damageInOutage(world, [node], flipClosedSegments);
     return void flipClosedSegments(world, node);
   },
-  'two-flipped-tails': onTwoNodes(flipNewestRecords),
-  'two-flipped-segments': onTwoNodes(flipClosedSegments),
   /** When the fault ends, the node returns with the disk that it had when the fault began. */
   'stale-disk'(world, node) {
     if (!beginDamage(world)) return undefined;

@@ -1,5 +1,5 @@
 // One history: a random choice of workloads under a random choice of faults, or a targeted schedule.
-import { DAMAGE_FAULTS } from './damage-faults.ts';
+import { DAMAGE_FAULTS, DOUBLE_DAMAGE_FAULTS } from './damage-faults.ts';
 import { FAULTS, twoAtOnce } from './faults.ts';
 import { Invariants } from './invariants.ts';
 import { EXPECTATIONS, endure } from './liveness.ts';
@@ -13,8 +13,6 @@ import { World } from './world.ts';
 const ROUNDS = 14;
 const FAULT_KINDS = 4;
 const FAULT_DURATIONS_MS = [10, 300, 2_000, 4_500];
-/** Later faults could keep the intact copies away for longer than an election waits for them. */
-const FAULTS_AFTER_DAMAGE_MS = 5_000;
 const ROUND_GAPS_MS = [20, 40, 150, 600, 1_600];
 const LASTING_FAULT_HOLD_MS = 2_000;
 
@@ -59,7 +57,11 @@ export async function runHistory(seed: number, options: HistoryOptions = {}): Pr
 }
 
 const SINGLE_FAULTS = { ...FAULTS, ...DAMAGE_FAULTS };
-const REPLICATION_FAULTS: typeof FAULTS = { ...SINGLE_FAULTS, 'two-at-once': twoAtOnce(SINGLE_FAULTS) };
+const REPLICATION_FAULTS: typeof FAULTS = {
+  ...SINGLE_FAULTS,
+  ...DOUBLE_DAMAGE_FAULTS,
+  'two-at-once': twoAtOnce(SINGLE_FAULTS),
+};
 const faultsOf = ({ volume }: World) => (volume ? VOLUME_FAULTS : REPLICATION_FAULTS);
 
 function lookUp<Value>(table: Readonly<Record<string, Value>>, name: string): Value {
@@ -96,7 +98,7 @@ async function runRounds(
   ];
   const overlap = random.pick([0.4, 0.8]);
   const busyClients = new Map<unknown, Promise<unknown>>();
-  const activeFaults = new Set<() => void>();
+  const { activeFaults } = world;
   const startClients = (): void => {
     world.endBackoffs();
     for (const client of clients)
@@ -109,9 +111,9 @@ async function runRounds(
   for (let round = 0; round < rounds; round++) {
     startClients();
     await clock.sleep(random.between(0, random.pick([3, 15])));
-    const mayStrike = world.scheduler.nowMs < world.damagedAtMs + FAULTS_AFTER_DAMAGE_MS;
+    const mayStrike = world.scheduler.nowMs < world.lastFaultAtMs;
     if (mayStrike && random.chance(0.55 * overlap ** activeFaults.size))
-      startFault(world, random.pick(kinds), activeFaults);
+      startFault(world, random.pick(kinds));
     await waitForNextRound(world);
   }
   for (const end of activeFaults) end();
@@ -123,8 +125,8 @@ async function runRounds(
   await world.finish('a client', Promise.all(busyClients.values()));
 }
 
-function startFault(world: World, kind: string, activeFaults: Set<() => void>): void {
-  const { random, clock } = world;
+function startFault(world: World, kind: string): void {
+  const { random, clock, activeFaults } = world;
   const { leader } = [...world.records.values()].at(-1)!;
   const node = leader > 0 && random.chance(0.3) ? world.node(leader) : random.pick(world.nodes);
   world.trace(`FAULT ${kind} on node ${node.id}`);

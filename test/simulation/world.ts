@@ -43,8 +43,10 @@ export class World {
   clientReplyLoss = 0;
   /** Two acknowledged copies survive the loss of one disk, but not of two. */
   hasLostDisk = false;
-  /** When an outage damaged a disk. */
-  damagedAtMs = Number.POSITIVE_INFINITY;
+  /** The functions that end the random faults in effect. */
+  readonly activeFaults = new Set<() => void>();
+  /** No random fault starts after this time. */
+  lastFaultAtMs = Number.POSITIVE_INFINITY;
   /** Called when a node has removed batches from a file. */
   onDeletion: (nodeId: number, path: string, batches: readonly Buffer[]) => void = () => {};
   readonly #backoffs: (() => void)[] = [];

@@ -24,6 +24,9 @@ const statusSchema = z
     underReplicatedPartitions: count,
     underMinIsrPartitions: count.meta({ description: 'Partitions with too few in-sync replicas to commit.' }),
     offlinePartitions: count,
+    divergedPartitions: count.meta({
+      description: 'Partitions with a replica that holds committed records which a leader lacked.',
+    }),
     singleReplicaTopics: count.meta({
       description: 'Topics with a partition that has one replica. 0 on a single node and on a shared volume.',
     }),
@@ -62,6 +65,7 @@ const statusSchema = z
         underReplicatedPartitions: 0,
         underMinIsrPartitions: 0,
         offlinePartitions: 0,
+        divergedPartitions: 0,
         singleReplicaTopics: 1,
         singleReplicaTopicNames: ['orders'],
         nodes: [
@@ -119,6 +123,7 @@ async function clusterStatus(hub: Hub, principal: Principal, ownVersion: string)
     underReplicatedPartitions: 0,
     underMinIsrPartitions: 0,
     offlinePartitions: 0,
+    divergedPartitions: 0,
   };
   const singleReplicaTopics = new Set<string>();
   for (const { topic, partition } of topics.list().flatMap(({ partitions }) => partitions)) {
@@ -138,6 +143,7 @@ async function clusterStatus(hub: Hub, principal: Principal, ownVersion: string)
     if (inSyncCount < replicas.length) counts.underReplicatedPartitions++;
     if (inSyncCount < (cluster.minIsrOf?.(topic, partition) ?? 1)) counts.underMinIsrPartitions++;
     if (leader < 0 || cluster.awaitsTakeover?.(topic, partition)) counts.offlinePartitions++;
+    if (cluster.hasDiverged?.(topic, partition)) counts.divergedPartitions++;
   }
   const controller = cluster.controller() < 0 ? null : cluster.controller();
   return {

@@ -213,7 +213,7 @@ function electionRoutes(server: HttpServer, hub: Hub): void {
     schema: {
       ...describe(
         'recoverPartition',
-        'Elect the longest reachable log of an offline partition.',
+        'Elect the longest reachable log of an offline partition, or make diverged replicas follow the leader.',
         electionsSchema,
       ),
       body: z.strictObject({
@@ -230,7 +230,7 @@ function electionRoutes(server: HttpServer, hub: Hub): void {
       if (body.dryRun || body.loseData) return { elected: [election], skipped: [] };
       throw new AdminError(
         'conflict',
-        `electing node ${election.leader} would lose any records from offset ${election.logEnd} on`,
+        `electing node ${election.leader} would lose any records that its log lacks; it ends at offset ${election.logEnd}`,
         {
           hint: 'start a replica that was in sync, or accept the loss with --lose-data',
         },

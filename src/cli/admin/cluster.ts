@@ -94,6 +94,11 @@ function formatStatus(status: ClusterStatus): string {
     `partitions  ${status.partitions} (${status.underReplicatedPartitions} under-replicated, ${status.underMinIsrPartitions} below minimum ISR, ${status.offlinePartitions} offline)`,
     ...(status.current ? [] : [`warning     node ${status.nodeId} cannot reach etcd, so this may be stale`]),
     ...(status.etcdOutOfSpace ? [`warning     ${OUT_OF_SPACE}`] : []),
+    ...(status.divergedPartitions > 0
+      ? [
+          `warning     ${status.divergedPartitions} partitions have a diverged replica; see polylog partitions recover --help`,
+        ]
+      : []),
     ...(status.singleReplicaTopics > 0 ? [`warning     ${describeSingleReplicas(status)}`] : []),
     '',
     table(NODE_HEADINGS, status.nodes.map(nodeCells)),

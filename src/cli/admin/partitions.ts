@@ -257,12 +257,14 @@ function addElections(cli: CommandLine, group: Command): void {
         elect(admin, options, 'elect', partitions.length > 0 ? { partitions } : {}),
       ),
     );
-  addAdminCommand(group, 'recover', 'elect the longest reachable log of an offline partition', [
-    'partitions recover orders:0 --dry-run',
-    'partitions recover orders:0 --lose-data',
-  ])
+  addAdminCommand(
+    group,
+    'recover',
+    'elect the longest reachable log of an offline partition, or make diverged replicas follow the leader',
+    ['partitions recover orders:0 --dry-run', 'partitions recover orders:0 --lose-data'],
+  )
     .argument('<partition>', 'as topic:number', parsePartition)
-    .option('--lose-data', 'accept the loss of records that only unreachable replicas have')
+    .option('--lose-data', 'accept the loss of records that only unreachable or diverged replicas have')
     .option(...DRY_RUN)
     .action(
       adminAction(

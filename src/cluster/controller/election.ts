@@ -54,7 +54,7 @@ export function electPreferred(record: PartitionRecord, membership: Membership):
 export function withLeader(
   record: PartitionRecord,
   leader: number,
-  { live, isSharedVolume }: Membership,
+  { live, isSharedVolume }: Pick<Membership, 'live' | 'isSharedVolume'>,
 ): PartitionRecord {
   const elected = {
     ...record,

@@ -34,9 +34,15 @@ export class LogVerifier {
 
   /** Whether the follower may discard its records from `offset`. If not, it must stop following this leader. */
   permitsTruncation(record: PartitionRecord, partitionLog: PartitionLog, offset: number): boolean {
-    const { nodeId, log: logger } = this.#context.host;
+    const { nodeId, brokerEpoch = 0, log: logger } = this.#context.host;
     const { name, logEndOffset, highWatermark, topic, partition } = partitionLog;
-    const log = { nodeId, lastEpoch: partitionLog.replica!.lastEpoch, logEndOffset, highWatermark };
+    const log = {
+      nodeId,
+      brokerEpoch,
+      lastEpoch: partitionLog.replica!.lastEpoch,
+      logEndOffset,
+      highWatermark,
+    };
     if (objectToTruncation(record, log, offset) === undefined) return true;
     this.#objection = { leaderEpoch: record.leaderEpoch, log, offset };
     const fields = { partition: name, leader: record.leader, offset, highWatermark, logEndOffset };

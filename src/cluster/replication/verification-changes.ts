@@ -1,4 +1,5 @@
 // The changes to a partition's record that protect complete logs from an incomplete leader, as pure functions.
+import { withLeader } from '../controller/election.ts';
 import {
   longestLog,
   NO_LEADER,
@@ -10,6 +11,7 @@ import { isCandidate, withoutMember } from './isr-changes.ts';
 
 export interface FollowerLog {
   readonly nodeId: number;
+  readonly brokerEpoch: number;
   readonly lastEpoch: number;
   readonly logEndOffset: number;
   readonly highWatermark: number;
@@ -72,5 +74,6 @@ export function objectToTruncation(
   // The stored high watermark lags, so records above it may be committed. Electing a longer candidate is always safe.
   if (leaderLog === undefined || !isCandidate(record, nodeId)) return undefined;
   const isLonger = longestLog([leaderLog, unverifiedLogOf(record, nodeId) ?? log]) !== leaderLog;
-  return isLonger ? { ...record, leader: NO_LEADER } : undefined;
+  // Not left to the controller, because one of release 0.2.0 would elect the shorter log again.
+  return isLonger ? withLeader(record, nodeId, { live: new Map([[nodeId, log.brokerEpoch]]) }) : undefined;
 }

@@ -31,6 +31,7 @@ interface Status {
   underReplicatedPartitions: number;
   underMinIsrPartitions: number;
   offlinePartitions: number;
+  divergedPartitions: number;
   singleReplicaTopics: number;
   singleReplicaTopicNames: string[];
   nodes: ClusterNode[];
@@ -88,6 +89,13 @@ function Nodes({ status }: { status: Status }) {
         <div class="notice warning" role="alert">
           etcd is out of space and refuses writes, so no leader can be elected. Do not restart any node.
           Compact and defragment etcd, then run <code>etcdctl alarm disarm</code>.
+        </div>
+      )}
+      {status.divergedPartitions > 0 && (
+        <div class="notice warning" role="alert">
+          {formatCount(status.divergedPartitions)} partitions have a replica with committed records that a
+          leader lacked. Start all nodes. If this notice remains, see{' '}
+          <code>polylog partitions recover --help</code>.
         </div>
       )}
       {status.singleReplicaTopics > 0 && <SingleReplicas status={status} />}
