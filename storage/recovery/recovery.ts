@@ -2,7 +2,12 @@
 // have a torn tail (see tail-recovery.ts).
 import { join } from 'node:path';
 import { StorageError } from '../errors.ts';
-import { CHECKPOINT_FILE, MANIFEST_FILE, parseSegmentFileName } from '../files/file-names.ts';
+import {
+  CHECKPOINT_FILE,
+  MANIFEST_FILE,
+  parseCutFileName,
+  parseSegmentFileName,
+} from '../files/file-names.ts';
 import { type Manifest, type RecoveryCheckpoint, readCheckpoint, readManifest } from '../files/manifest.ts';
 import type { ProducerStates } from '../producers/producer-states.ts';
 import { Segment } from '../segments/segment.ts';
@@ -180,11 +185,19 @@ export async function recoverLog(
     manifest,
     checkpointAtEnd,
     corrupt: tailResult?.corrupt,
-    hasCutTail: tailResult?.isCut,
+    hasCutTail: tailResult?.isCut || names.some((name) => isCutAtEnd(name, last, logEndOffset)),
     producers: await producers.finish(logEndOffset),
     damaged: segments.filter(({ baseOffset }) => producers.damagedBases.has(baseOffset)),
     producersRebuilt: producers.isRebuilt,
   };
+}
+
+/** Whether the file holds a tail that an earlier recovery cut, and the log has not grown since. */
+function isCutAtEnd(name: string, last: Segment | undefined, logEndOffset: number): boolean {
+  const cut = parseCutFileName(name);
+  if (cut === undefined) return false;
+  if (cut.position === 0) return cut.baseOffset === logEndOffset;
+  return cut.baseOffset === last?.baseOffset && cut.position === last.byteSize;
 }
 
 const NO_FILE = { baseOffset: 0 };

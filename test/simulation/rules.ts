@@ -160,7 +160,7 @@ export const RULES: Readonly<Record<string, SafetyRule>> = {
   },
   'corrupt-log-leaves-isr': {
     schedule: 'corrupt-log',
-    edits: [['src/cluster/replication/local-log.ts', "if (log.failed !== undefined) return 'corrupt';", '']],
+    edits: [['src/cluster/replication/local-log.ts', "if (!log.isRepairable) return 'corrupt';", '']],
   },
   'missing-log-leaves-isr': {
     schedule: 'missing-log',
@@ -205,7 +205,11 @@ export const RULES: Readonly<Record<string, SafetyRule>> = {
   },
   'cut-tail-awaits-peer': {
     schedule: 'flipped-newest-record',
-    edits: [['storage/recovery/recovery.ts', 'hasCutTail: tailResult?.isCut,', '']],
+    edits: [['storage/partition/log-replica.ts', 'recovered.hasCutTail === true', 'false']],
+  },
+  'cut-tail-is-remembered': {
+    schedule: 'crash-after-cutting-tail',
+    edits: [['storage/recovery/recovery.ts', 'isCutAtEnd(name, last, logEndOffset))', 'false)']],
   },
   'cut-tails-await-intact-log': {
     schedule: 'two-flipped-newest-records',

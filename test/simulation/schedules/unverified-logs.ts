@@ -37,12 +37,20 @@ async function setUpWithSnapshot(world: World) {
 
 /** The damaged nodes return first, and must not lead for this long. */
 const flipNewestRecord =
-  (damaged: readonly number[], waitMs: number): Schedule =>
+  (damaged: readonly number[], waitMs: number, crashesBeforeReport = false): Schedule =>
   async (world) => {
     const { leader, verify } = await setUpWithSnapshot(world);
     killAll(world);
     for (const node of damaged.map((id) => world.node(id))) {
       flipBit(world, node, newestSegmentOf(node), 1);
+      node.start();
+      if (!crashesBeforeReport) continue;
+      node.etcd!.faultOf = ({ put }) =>
+        put.some(({ key }) => key.includes('/partition/')) ? 'lost-request' : undefined;
+      await world.until('the tail is cut', () =>
+        world.traceLines.some((line) => line.includes('log.tail-cut')),
+      );
+      node.kill();
       node.start();
     }
     await world.clock.sleep(waitMs);
@@ -52,7 +60,8 @@ const flipNewestRecord =
   };
 
 export const UNVERIFIED_LOG_SCHEDULES: Record<string, Schedule> = {
-  'flipped-newest-record': flipNewestRecord([1], 2 * ABSENT_CANDIDATE_WAIT_MS),
+  'flipped-newest-record': flipNewestRecord([1], ABSENT_CANDIDATE_WAIT_MS + 5 * START_MS),
+  'crash-after-cutting-tail': flipNewestRecord([1], ABSENT_CANDIDATE_WAIT_MS + 5 * START_MS, true),
   'two-flipped-newest-records': flipNewestRecord([1, 2], ABSENT_CANDIDATE_WAIT_MS - START_MS),
 
   /** A power failure tears a write on every node, and only two of them return. */
