@@ -230,7 +230,7 @@ function electionRoutes(server: HttpServer, hub: Hub): void {
       if (body.dryRun || body.loseData) return { elected: [election], skipped: [] };
       throw new AdminError(
         'conflict',
-        `electing node ${election.leader} would lose any records that its log lacks; it ends at offset ${election.logEnd}`,
+        `electing node ${election.leader} would lose any records from offset ${election.logEnd} on, and any that only a diverged replica has`,
         {
           hint: 'start a replica that was in sync, or accept the loss with --lose-data',
         },
