@@ -25,7 +25,7 @@ retained_bytes_max = "1KiB"
 it('applies caps on sessions, subscriptions and retained bytes on every node, also after a restart', async () => {
   const roaming = await RoamingCluster.start({ toml: TOML }, 'auth = ["plain"]');
   const { cluster } = roaming;
-  onTestFinished(() => cluster.close());
+  onTestFinished(() => cluster.stop());
   const as = (user: string, nodeId: number, fields = {}) =>
     connect(cluster.node(nodeId).mqttPort, { ...credentials(user), ...fields });
   const retained = { retain: true, payload: Buffer.alloc(400) };
@@ -35,7 +35,7 @@ it('applies caps on sessions, subscriptions and retained bytes on every node, al
     expect(await publish(client, `plant/alice/${nodeId}`, retained)).toBe(0);
     await disconnect(client);
   }
-  await cluster.stop(3);
+  await cluster.node(3).broker.stop();
   await roaming.restart(3);
   for (const nodeId of [3, 1, 2]) {
     const alice = await as('alice', nodeId);
