@@ -69,6 +69,6 @@ export function checkTopicFilter(filter: string): void {
   );
 }
 
-const PLUS = 0x2b;
-const HASH = 0x23;
-const SLASH = 0x2f;
+export const PLUS = 0x2b;
+export const HASH = 0x23;
+export const SLASH = 0x2f;

@@ -87,8 +87,9 @@ export interface Topics {
   /**
    * Returns how the existing topics prevent the auto-creation of this one: a topic or partition limit, or a colliding
    * name. Undefined if they do not, if the topic exists, or if auto-creation is off.
+   * @param creator as in {@link CreateTopicRequest}
    */
-  autoCreateObstacle(name: string): 'limit' | 'collision' | undefined;
+  autoCreateObstacle(name: string, creator?: string): 'limit' | 'collision' | undefined;
   /**
    * Atomically changes a topic's configs. Fails for internal topics.
    * @param options.others whether configs not named in `changes` are kept or reset to their defaults

@@ -35,7 +35,7 @@ it('applies caps on sessions, subscriptions and retained bytes on every node, al
     expect(await publish(client, `plant/alice/${nodeId}`, retained)).toBe(0);
     await disconnect(client);
   }
-  await cluster.node(3).broker.stop();
+  await cluster.node(3).stop();
   await roaming.restart(3);
   for (const nodeId of [3, 1, 2]) {
     const alice = await as('alice', nodeId);

@@ -36,7 +36,7 @@ export function createMappingAdmin(context: Context): MqttMappingAdmin {
       const topicRoute = routes.find(bytes, 0, bytes.length);
       const route = topicRoute.usesClientId ? topicRoute.forClient(new Map(), clientId) : topicRoute;
       const { rule } = mappings.map(topic);
-      const { storageTopic } = route;
+      const storageTopic = route.storageTopic();
       return {
         rule: ruleIndex(rule),
         topic: storageTopic,

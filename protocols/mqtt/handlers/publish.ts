@@ -61,9 +61,9 @@ export const publishHandler: PacketHandler = {
     if (version === 5 && properties.userPropertyCount > 0 && hasTooManyProperties(client, route))
       return undefined;
     if (client.context.hooks.authorizePublish !== undefined && !isAuthorized(client, route)) return undefined;
-    const partition = route.partition();
+    const partition = route.partition(client.session.owner);
     if (partition === undefined) return awaitTopic(client, route);
-    if (partition.topic === OVERFLOW_TOPIC) client.context.routes.reportOverflow(route);
+    if (partition.topic === OVERFLOW_TOPIC) client.context.routes.reportOverflow(route, client.session.owner);
     if (end - start > route.messageBytesMax) {
       return reject(
         client,

@@ -6,7 +6,7 @@ import type { ConnectedClient, PacketHandler } from '../client.ts';
 import { toHookClient, toRetainedContext } from '../client.ts';
 import type { NewSubscription } from '../delivery/dispatchers.ts';
 import { protocolError } from '../errors.ts';
-import { awaitTurn } from '../limits/packet-turns.ts';
+import { awaitTurn, nextPortion } from '../limits/packet-turns.ts';
 import type { MqttOptions } from '../options.ts';
 import { encodeSuback } from '../packets/cold-packets.ts';
 import { PACKET_TYPE } from '../packets/framing.ts';
@@ -28,11 +28,15 @@ export const subscribeHandler: PacketHandler = {
     const turn = awaitTurn(client, end - start);
     if (turn !== undefined) return turn;
     const { session } = client;
-    const received = parseReplayRequests(readSubscribe(bytes, start, end, session.version));
+    const progress =
+      progressByClient.get(client) ?? begin(client, readSubscribe(bytes, start, end, session.version));
+    const { requests: all, packetId } = progress.packet;
+    const received = parseReplayRequests({
+      ...progress.packet,
+      requests: nextPortion(all, progress.codes.length),
+    });
     const limited = client.context.sessions.isClustered ? withoutSharedQos2(received) : received;
     const packet = client.isBridge ? withBridgeOptions(limited) : limited;
-    // Validate every filter first, so that an invalid packet has no partial effect.
-    for (const request of packet.requests) checkRequest(request);
     // A message that this client has just retained must reach the subscription as retained, not as live.
     if (client.publishes.hasRetained) return client.publishes.settled();
     const preparing = refreshOffsets(client) ?? prepare(client, packet);
@@ -52,14 +56,37 @@ export const subscribeHandler: PacketHandler = {
     refreshedClients.delete(client);
     if (subscriptions.length > 0)
       session.durable?.recordSubscribed(subscriptions.map(({ filter }) => filter));
-    session.sendDurably(buildSuback(session, packet.packetId, codes));
+    progress.codes.push(...codes);
+    const isComplete = progress.codes.length === all.length;
+    if (isComplete) {
+      progressByClient.delete(client);
+      session.sendDurably(buildSuback(session, packetId, progress.codes));
+    }
     if (requests.length > 0) {
       client.context.sys.sendCurrent(session, requests);
       ensureRetainedDelivery(session, toRetainedContext(client.context)).add(requests);
     }
-    return undefined;
+    return isComplete ? undefined : Promise.resolve();
   },
 };
+
+/**
+ * A large packet is handled in portions, as if they were separate packets with one SUBACK [MQTT-3.8.4-5]. Messages for the
+ * earlier portions can precede it (section 3.8.4).
+ */
+interface Progress {
+  readonly packet: SubscribePacket;
+  readonly codes: number[];
+}
+const progressByClient = new WeakMap<ConnectedClient, Progress>();
+
+function begin(client: ConnectedClient, packet: SubscribePacket): Progress {
+  // Validate every filter first, so that an invalid packet has no partial effect.
+  for (const { filter, noLocal } of packet.requests) checkRequest(splitReplayFilter(filter).filter, noLocal);
+  const progress = { packet, codes: [] };
+  progressByClient.set(client, progress);
+  return progress;
+}
 
 /** A filter and its optional replay start. */
 interface ReplayableRequest extends SubscriptionRequest {
@@ -113,7 +140,7 @@ interface PreparationResult {
 }
 const preparationByClient = new WeakMap<ConnectedClient, PreparationResult>();
 
-/** Distinct replay starts in one packet. Each is looked up in every partition. */
+/** Distinct replay starts in one portion of a packet. Each is looked up in every partition. */
 const REPLAY_STARTS_MAX = 64;
 
 /** Defers the packet to look up replay offsets and to store shared groups, which must be on disk before SUBACK. */
@@ -178,7 +205,7 @@ interface AddedFilters {
   readonly countMax: number;
 }
 
-function checkRequest({ filter, noLocal }: SubscriptionRequest): void {
+function checkRequest(filter: string, noLocal: boolean): void {
   checkTopicFilter(filter);
   if (noLocal && isShared(filter))
     throw protocolError('Shared subscriptions cannot set No Local [MQTT-3.8.3-4]');

@@ -1,7 +1,10 @@
-// Makes packets that change subscriptions wait for their user's turn.
+// Makes packets that change subscriptions wait for their user's turn, and splits a large SUBSCRIBE over several turns.
 import type { ConnectedClient, HandlerResult } from '../client.ts';
 
 const STEPS_PER_BYTE = 20;
+/** A portion ends with the filter that reaches either limit. */
+const PORTION_FILTERS = 1000;
+const PORTION_CHARACTERS = 32 * 1024;
 
 const admittedClients = new WeakSet<ConnectedClient>();
 
@@ -11,4 +14,16 @@ export function awaitTurn(client: ConnectedClient, packetBytes: number): Handler
   return client.context.dispatchers.turns
     .take(client.session.owner, packetBytes * STEPS_PER_BYTE)
     ?.then(() => admittedClients.add(client));
+}
+
+/** The requests from `start` on that are handled in one turn. */
+export function nextPortion<Request extends { readonly filter: string }>(
+  requests: readonly Request[],
+  start: number,
+): readonly Request[] {
+  const endMax = Math.min(requests.length, start + PORTION_FILTERS);
+  let end = start;
+  for (let characters = 0; end < endMax && characters < PORTION_CHARACTERS; end++)
+    characters += requests[end]!.filter.length;
+  return requests.slice(start, end);
 }

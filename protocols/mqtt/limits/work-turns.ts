@@ -5,6 +5,8 @@ import type { Owner } from '../../owners.ts';
 
 /** A step takes about 50 ns. A turn admits work until it has reached this many, so the last piece may be larger. */
 export const STEPS_PER_TURN = 100_000;
+/** A larger piece also uses up this many following turns at most, in which only other traffic runs. */
+const OWED_TURNS_MAX = 3;
 
 export class WorkTurns {
   readonly #waiters = new FairQueue<{ readonly steps: number; readonly start: () => void }>();
@@ -33,7 +35,8 @@ export class WorkTurns {
 
   readonly #startTurn = (): void => {
     this.#isScheduled = false;
-    this.#steps = 0;
+    this.#steps = Math.min(Math.max(0, this.#steps - STEPS_PER_TURN), OWED_TURNS_MAX * STEPS_PER_TURN);
+    if (this.#steps > 0) this.#count(0);
     while (this.#steps < STEPS_PER_TURN && !this.#waiters.isEmpty) {
       const { steps, start } = this.#waiters.shift()!;
       this.#count(steps);

@@ -1,6 +1,7 @@
 // Resolves topic name bytes to a partition. A bounded cache, shared by all connections, avoids decoding the name again.
 
 import { OVERFLOW_TOPIC } from '../../overflow-topic.ts';
+import { type Owner, ownerOf } from '../../owners.ts';
 import type { Hub, Partition, Principal, TopicError, TopicView } from '../../port/index.ts';
 import { isBridgeStateTopic } from '../bridge-names.ts';
 import { ByteKeyedCache, keyEquals } from '../byte-keyed-cache.ts';
@@ -67,11 +68,11 @@ export class Route {
   }
 
   /**
-   * The topic that stores the messages: the overflow topic while the mapped one cannot be created. This depends only on
-   * the existing topics and the configuration, so it is the same after a restart and needs no state per name.
+   * The topic that stores the messages: the overflow topic while the mapped one cannot be created. This needs no state
+   * per name: it depends only on the existing topics, the configuration and the owner's share of the topic limit.
    */
-  get storageTopic(): string {
-    return this.#hub.topics.autoCreateObstacle(this.kafkaTopic) === undefined
+  storageTopic(owner?: Owner): string {
+    return this.#hub.topics.autoCreateObstacle(this.kafkaTopic, owner) === undefined
       ? this.kafkaTopic
       : OVERFLOW_TOPIC;
   }
@@ -79,16 +80,17 @@ export class Route {
   /** Auto-creates the storage topic. */
   async ensureTopic(actor: Principal): Promise<TopicView | TopicError> {
     const { topics } = this.#hub;
-    const name = this.storageTopic;
-    const result = await topics.ensure(name, actor);
+    const owner = ownerOf(this.#hub.access, actor);
+    const name = this.storageTopic(owner);
+    const result = await topics.ensure(name, actor, owner);
     // A colliding topic may have been created in the meantime.
-    return name === this.storageTopic ? result : topics.ensure(this.storageTopic, actor);
+    return name === this.storageTopic(owner) ? result : topics.ensure(this.storageTopic(owner), actor, owner);
   }
 
   /** Returns undefined if the Kafka topic does not exist. Stable as long as the partition count is unchanged. */
-  partition(): Partition | undefined {
+  partition(owner?: Owner): Partition | undefined {
     const { topics } = this.#hub;
-    const topic = topics.get(this.kafkaTopic) ?? topics.get(this.storageTopic);
+    const topic = topics.get(this.kafkaTopic) ?? topics.get(this.storageTopic(owner));
     if (topic !== this.#topic) {
       this.#topic = topic;
       this.recordKey = topic?.name === OVERFLOW_TOPIC ? this.key : this.#mappedKey;
@@ -146,8 +148,8 @@ export class Routes {
   }
 
   /** Warns about the first publish to the overflow topic for each cause. */
-  reportOverflow({ mqttTopic, kafkaTopic }: Route): void {
-    const cause = this.#hub.topics.autoCreateObstacle(kafkaTopic) ?? 'name';
+  reportOverflow({ mqttTopic, kafkaTopic }: Route, owner: Owner): void {
+    const cause = this.#hub.topics.autoCreateObstacle(kafkaTopic, owner) ?? 'name';
     if (this.#reportedOverflowCauses.has(cause)) return;
     // Bridge states are expected there, and `$SYS/#` is not a valid rule.
     if (isBridgeStateTopic(mqttTopic)) return;

@@ -1,4 +1,5 @@
 // Authorizes publishes by MQTT topic. `hub.access` caches its decisions per principal until its version changes.
+import { ownerOf } from '../../owners.ts';
 import type { Hub, Principal } from '../../port/index.ts';
 import type { Route } from '../publish/routes.ts';
 
@@ -8,7 +9,10 @@ export function authorizePublish(hub: Hub, principal: Principal, route: Route): 
   if (!access.enforced) return true;
   if (access.allowsMqtt(principal, 'write', route.mqttTopic, route.kafkaTopic)) {
     // Overflowing takes the place of creating the topic, so it needs the same permission.
-    return route.storageTopic === route.kafkaTopic || authorizeAutoCreate(hub, principal, route);
+    return (
+      route.storageTopic(ownerOf(access, principal)) === route.kafkaTopic ||
+      authorizeAutoCreate(hub, principal, route)
+    );
   }
   access.denied(principal, 'write', 'mqtt', route.mqttTopic);
   return false;

@@ -69,7 +69,7 @@ export function publishDirectly(
       `${author.principal.name} is not authorized to publish to "${message.topic}"`,
     );
   }
-  const partition = route.partition();
+  const partition = route.partition(ownerOf(hub.access, author.principal));
   if (partition !== undefined) return publishTo(context, author, message, route, partition);
   return autoCreatePartition(hub, route, author).then((result) =>
     'reasonCode' in result ? result : publishTo(context, author, message, route, result),
@@ -88,7 +88,7 @@ function publishTo(
     const reason = `Message exceeds max.message.bytes of topic "${partition.topic}"`;
     return { ...rejection(REASON_BY_ERROR['too-large'], reason), isTooLarge: true };
   }
-  if (partition.topic === OVERFLOW_TOPIC) routes.reportOverflow(route);
+  if (partition.topic === OVERFLOW_TOPIC) routes.reportOverflow(route, ownerOf(hub.access, author.principal));
   const record = buildRecord(hub, author, message, route);
   if (order.isEnabled) {
     record.attributes = withStampAttribute(record.attributes);
@@ -137,7 +137,7 @@ async function autoCreatePartition(
     return { reasonCode, message: result.message, isRetriable: reasonCode !== REASON.TOPIC_NAME_INVALID };
   }
   return (
-    route.partition() ??
+    route.partition(ownerOf(hub.access, author.principal)) ??
     rejection(REASON_BY_ERROR['unknown-topic'], `Topic "${route.kafkaTopic}" was deleted`)
   );
 }

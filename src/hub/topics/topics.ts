@@ -154,13 +154,15 @@ export class HubTopics implements Topics {
     });
   }
 
-  autoCreateObstacle(name: string): 'limit' | 'collision' | undefined {
+  autoCreateObstacle(name: string, creator?: string): 'limit' | 'collision' | undefined {
     if (this.#registry.get(name) !== undefined || name === OVERFLOW_TOPIC) return undefined;
     const { autoCreate, partitions } = this.#options.defaults;
     if (!autoCreate || this.#pendingAutoCreations.has(name)) return undefined;
+    const free = this.#autoCreationsLeft();
     if (
-      this.#autoCreationsLeft() <= 0 ||
-      this.#partitionCount() + partitions > this.#options.totalPartitionsMax
+      free <= 0 ||
+      this.#creators.isReserved(creator, 'topics', 1, free) ||
+      this.#checkPartitionsFit(partitions, creator) !== undefined
     )
       return 'limit';
     return this.#registry.collidingName(name) === undefined ? undefined : 'collision';

@@ -109,6 +109,20 @@ describe('the output budget', () => {
   });
 });
 
+it('handles a large SUBSCRIBE over several turns, with one SUBACK', async () => {
+  const seen = { filters: 0, atNextTurn: 0 };
+  const authorizeSubscribe = (): undefined => {
+    if (seen.filters++ > 0) return;
+    setImmediate(() => {
+      seen.atNextTurn = seen.filters;
+    });
+  };
+  const { client } = await serve({ subscriptionsMax: 2499 }, 10, {}, { authorizeSubscribe });
+  const filters = Array.from({ length: 2500 }, (_, index) => `t/${index}`);
+  expect(await subscribe(await client(5), ...filters)).toEqual([...Array(2499).fill(1), 0x97]);
+  expect(seen.atNextTurn).toBeLessThan(2499);
+});
+
 it("admits one heavy piece of work per turn, and another user's work after at most one more", async () => {
   const turns = new WorkTurns();
   const started: string[] = [];

@@ -1,6 +1,8 @@
 // Each user's share of the hub's limits, and the caps of [[quota]], against a real hub.
+
 import type { IConnectPacket } from 'mqtt-packet';
 import { expect, it, onTestFinished } from 'vitest';
+import { OVERFLOW_TOPIC } from '../../../../protocols/overflow-topic.ts';
 import { temporaryDirectory } from '../../../helpers/hub-process.ts';
 import { startSecureHub } from '../../../helpers/secure-hub.ts';
 import {
@@ -91,6 +93,15 @@ it('reserves the last shared groups, retained messages and sessions for other us
   };
   expect(await attempt('alice')).toEqual([QUOTA_EXCEEDED, QUOTA_EXCEEDED, QUOTA_EXCEEDED]);
   expect(await attempt('bob')).toEqual([0, 1, 0]);
+});
+
+it("sends a user's publishes beyond its share of new topics to the overflow topic", async () => {
+  const hub = await start(
+    'auto_create_limit = 10\n[[access]]\nuser = "*"\nallow = ["write"]\nmqtt = "+/state"',
+  );
+  const alice = await hub.as('alice');
+  for (let index = 0; index < 11; index++) expect(await publish(alice, `a${index}/state`)).toBe(0);
+  expect([hub.logEnd('a8'), hub.logEnd('a9'), hub.logEnd(OVERFLOW_TOPIC)]).toEqual([1, undefined, 2]);
 });
 
 it('charges wills to the producer quota, and stores no will that the user may not publish', async () => {
