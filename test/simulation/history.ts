@@ -1,6 +1,7 @@
 // One history: a random choice of workloads under a random choice of faults, or a targeted schedule.
 import { DAMAGE_FAULTS, DOUBLE_DAMAGE_FAULTS } from './damage-faults.ts';
 import { FAULTS, twoAtOnce } from './faults.ts';
+import { scrubAndRepair } from './final-scrub.ts';
 import { Invariants } from './invariants.ts';
 import { EXPECTATIONS, endure } from './liveness.ts';
 import { SCHEDULES } from './schedules/index.ts';
@@ -81,6 +82,7 @@ async function runRandomly(world: World, options: HistoryOptions): Promise<void>
     options,
   );
   await world.recovered();
+  if (world.expectedErrors.has('log.damaged')) await scrubAndRepair(world);
   for (const { verify } of running) await world.finish('the verification', verify());
 }
 

@@ -4,7 +4,8 @@ import { CHECKPOINT_INTERVAL_MS } from '../../../src/cluster/replication/limits.
 import { api, produceOf } from '../../protocols/kafka/kafka-requests.ts';
 import { rawBatch, simpleRecord } from '../../protocols/kafka/records/raw-batch.ts';
 import { cutFromPeers } from '../faults.ts';
-import { KafkaClient, type TopicPartition } from '../kafka-client.ts';
+import { scrubAndRepair } from '../final-scrub.ts';
+import { KafkaClient } from '../kafka-client.ts';
 import { Producer } from '../producer.ts';
 import type { World } from '../world.ts';
 import { RECORD, setUp } from './replica-steps.ts';
@@ -53,20 +54,13 @@ function flipBitOf(world: World, nodeId: number, value: string): void {
   files.overwrite(path, bytes);
 }
 
-async function assertRepaired(world: World, target: TopicPartition): Promise<void> {
+async function assertRepaired(world: World): Promise<void> {
   await world.recovered();
-  // Reading a replica makes it find its damage.
-  await world.until('every replica has every record', () =>
-    world.nodes.every((node) => {
-      const log = node.process?.member.hub.topics.partition(target.topic, 0)?.log;
-      node.run(async () => {
-        for (let offset = 0; offset <= VALUES.length; offset++)
-          await log?.read(offset, 1, log.logEndOffset).catch(() => {});
-      });
-      const stored = Buffer.concat(segmentsOf(world, node.id).map((path) => node.files.bytesOf(path)));
-      return VALUES.every((value) => stored.includes(value));
-    }),
-  );
+  await scrubAndRepair(world);
+  for (const { id, files } of world.nodes) {
+    const stored = Buffer.concat(segmentsOf(world, id).map((path) => files.bytesOf(path)));
+    for (const value of VALUES) assert(stored.includes(value), `node ${id} lacks ${value}`);
+  }
 }
 
 /** Nodes 1 and 2 have one flipped bit each, and node 3 has a new disk. */
@@ -78,7 +72,7 @@ const damageTwoAndReplaceThird =
     flipBitOf(world, 2, VALUES[second]!);
     world.node(3).replaceDisk();
     for (const node of world.nodes) node.start();
-    await assertRepaired(world, target);
+    await assertRepaired(world);
     assert.equal((await producer.client.readAll(target)).length, 1 + VALUES.length);
   };
 
@@ -123,6 +117,6 @@ export const REPAIR_SCHEDULES: Record<string, Schedule> = {
       () => world.recordOf(target).isr.length === 2 && !world.node(2).files.has(conflicting),
     );
     world.node(3).start();
-    await assertRepaired(world, target);
+    await assertRepaired(world);
   },
 };
