@@ -2,17 +2,17 @@
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import type { MemberConfig } from '../../../../src/cluster/metadata/initialize.ts';
-import { type RecoveryOptions, recoverCluster } from '../../../../src/cluster/offline/recovery.ts';
-import { recoverPartition } from '../../../../src/cluster/offline/survey.ts';
+import type { MemberConfig } from '../../src/cluster/metadata/initialize.ts';
+import { type RecoveryOptions, recoverCluster } from '../../src/cluster/offline/recovery.ts';
+import { recoverPartition } from '../../src/cluster/offline/survey.ts';
 import {
   type ClusterOptions,
   SHARED_VOLUME_SETTINGS,
   startCluster,
   type TestCluster,
-} from '../../../helpers/cluster.ts';
-import { createTopic, publish } from '../records.ts';
-import { INTERRUPTED, offline } from './fixture.ts';
+} from '../helpers/cluster.ts';
+import { INTERRUPTED, offline } from '../src/cluster/operations/fixture.ts';
+import { createTopic, publish } from '../src/cluster/records.ts';
 
 const SECURED = 'auth = ["plain"]\n[[user]]\nname = "local"\npassword = "plaintext-secret"\n';
 let cluster: TestCluster;

@@ -1,7 +1,7 @@
 // The expiry metric of the peer listener's certificate.
 import { expect, onTestFinished, test } from 'vitest';
-import { createCertificates } from '../../../helpers/certificates.ts';
-import { startCluster } from '../../../helpers/cluster.ts';
+import { createCertificates } from '../helpers/certificates.ts';
+import { startCluster } from '../helpers/cluster.ts';
 
 test('a node exports the expiry of the peer certificate that it has loaded', async () => {
   const cluster = await startCluster({ nodes: 0, settings: ['topics.state_partitions=1'] });
