@@ -133,13 +133,13 @@ export class KafkaFrontEnd implements FrontEnd {
     const { name } = options;
     const connections = new Set<Connection>();
     const { clock, log } = this.#kafka.hub;
-    const current = (): ListenerOptions => this.#listenerOptions.get(name) ?? options;
     const listener = new Listener(options, {
       protocol: this.protocol,
       clock,
       log,
       addresses: this.#addresses,
-      onConnection: (socket, peer) => this.#accept(current(), connections, socket, peer),
+      onConnection: (socket, peer) =>
+        this.#accept(this.#listenerOptions.get(name) ?? options, connections, socket, peer),
       onDropped: (limit, remote) => {
         this.counters.connectionsRefused++;
         if (limit === 'tls-handshake') return;

@@ -1,6 +1,7 @@
 // A pool of large buffers. On a virtual machine, first touching a fresh MiB costs 300 to 900 µs in page faults, more
 // than encoding its records. Buffers that are never released are garbage collected. A full pool evicts from the least
 // recently used size class.
+import { Semaphore } from '../base/semaphore.ts';
 import { POOLED_BUFFER_BYTES_MAX, POOLED_BUFFER_BYTES_MIN } from '../limits.ts';
 
 interface SizeClass {
@@ -11,6 +12,8 @@ interface SizeClass {
 }
 
 export class BufferPool {
+  /** Serializes the reads of batches that are too large for the pool. No reader can budget for them in advance. */
+  readonly oversizedReads = new Semaphore(1);
   readonly #bytesMax: number;
   /** Keyed by size, a power of two. */
   readonly #classes = new Map<number, SizeClass>();

@@ -14,6 +14,7 @@ import {
   verifyBatch,
   viewOf,
 } from '../format/frame.ts';
+import { POOLED_BUFFER_BYTES_MAX } from '../limits.ts';
 import type { RangeLocation, Segment } from '../segments/segment.ts';
 import type { BufferPool } from './buffer-pool.ts';
 
@@ -69,8 +70,12 @@ export class FileBlock {
       if (requiredBytes > length && requiredBytes <= bytesMax) {
         pool.release(bytes);
         length = requiredBytes;
-        bytes = pool.take(length);
-        await readExactly(file, bytes, length, position);
+        const read = async (): Promise<Buffer> => {
+          const batch = pool.take(requiredBytes);
+          await readExactly(file, batch, requiredBytes, position);
+          return batch;
+        };
+        bytes = await (length > POOLED_BUFFER_BYTES_MAX ? pool.oversizedReads.run(read) : read());
         view = viewOf(bytes);
       }
     }

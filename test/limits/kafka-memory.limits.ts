@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import { ERROR_CODES } from '../../protocols/kafka/error-codes.ts';
-import { Bytes } from '../helpers/raw-kafka.ts';
+import { Bytes, type RawKafka } from '../helpers/raw-kafka.ts';
 import { api } from '../protocols/kafka/kafka-requests.ts';
 import * as load from './harness/greedy-loads.ts';
 import { call, gzipBatch, plainBatch } from './harness/kafka-requests.ts';
@@ -25,9 +25,18 @@ it('rejects a batch that decompresses beyond the default for 1 GiB, and delays p
   await assertOthersServed(hub);
 });
 
-it('stores sixteen parallel batches of 60 MiB if the configuration allows that size', async () => {
+it('stores and reads sixteen parallel batches of 60 MiB if the configuration allows that size', async () => {
   const hub = await startLimitedHub('[kafka]\ndecompressed_size_max = "64MiB"');
   expect(await assertServedDuring(hub, load.gzipBatches(hub, 16, 60 * MIB))).toEqual(OK);
+  // Each fetch asks for one byte and gets a whole record.
+  const fetchOne = (client: RawKafka, fetchOffset: number) => {
+    client.pause();
+    const topics = [{ topic: 'greedy', partitions: [{ partition: 0, fetchOffset, partitionMaxBytes: 1 }] }];
+    return call(client, api.fetch, 4, { maxWaitMs: 0, minBytes: 0, topics }).catch(() => undefined);
+  };
+  (await load.kafkaClients(hub, 16)).forEach(fetchOne);
+  await expect.poll(() => budgetActions(hub, 'closed'), { timeout: 60_000 }).toBeGreaterThanOrEqual(12);
+  await assertOthersServed(hub);
 });
 
 it('receives 1.4 GiB of parallel requests with backpressure, and closes no connection', async () => {

@@ -94,9 +94,9 @@ export class ConsumerCoordinator {
     request: HeartbeatRequest,
     principal: Principal,
   ): Promise<HeartbeatResult | GroupFailure> {
-    const matchedTopics = await this.#resolveRegex(groupId, request.topicRegex);
-    if ('errorCode' in matchedTopics) return this.#checkMembership(groupId, request) ?? matchedTopics;
     const owner = resourceOwner(this.#hub.access, principal);
+    const matchedTopics = await this.#resolveRegex(groupId, request.topicRegex, owner);
+    if ('errorCode' in matchedTopics) return this.#checkMembership(groupId, request) ?? matchedTopics;
     const rejection = this.#checkAdmission(groupId, request, owner);
     if (rejection !== undefined) return rejection;
     const existingEntry = this.#store.get(groupId);
@@ -134,14 +134,20 @@ export class ConsumerCoordinator {
     return { errorCode: rejection, errorMessage: 'The subscription exceeds the group memory limit.' };
   }
 
-  async #resolveRegex(groupId: string, regex: string | null): Promise<readonly string[] | GroupFailure> {
+  async #resolveRegex(
+    groupId: string,
+    regex: string | null,
+    owner: string,
+  ): Promise<readonly string[] | GroupFailure> {
     if (regex === null || regex === '' || this.#store.get(groupId)?.consumer?.regexes.has(regex)) return [];
     const versionBefore = this.#topics.version;
-    const matchResult = await this.#resolver.match(regex);
+    const matchResult = await this.#resolver.match(owner, regex);
     if (matchResult.problem !== undefined)
       return groupFailure('INVALID_REGULAR_EXPRESSION', `The regular expression ${matchResult.problem}.`);
     // Retry if topics changed meanwhile: the group does not have the regex yet, so it missed the notification.
-    return versionBefore === this.#topics.version ? matchResult.topics : this.#resolveRegex(groupId, regex);
+    return versionBefore === this.#topics.version
+      ? matchResult.topics
+      : this.#resolveRegex(groupId, regex, owner);
   }
 
   async leave(groupId: string, request: LeaveRequest): Promise<LeaveRequest | GroupFailure> {
@@ -371,7 +377,11 @@ export class ConsumerCoordinator {
     regex: string,
     name: string | undefined,
   ): Promise<void> {
-    const matchResult = await this.#resolver.match(regex, name === undefined ? undefined : [name]);
+    const matchResult = await this.#resolver.match(
+      entry.owner ?? '',
+      regex,
+      name === undefined ? undefined : [name],
+    );
     if (this.#store.get(entry.groupId) !== entry) return;
     const previousTopics = group.regexes.get(regex)?.topics;
     if (matchResult.problem !== undefined || previousTopics === undefined || entry.consumer !== group) return;

@@ -1,6 +1,7 @@
 // Resolves subscription regexes to topic names, excluding internal topics. Matching is time-sliced so that an expensive
 // regex does not block the event loop.
 
+import { KeyedMutex } from '../../../storage/base/keyed-mutex.ts';
 import type { Hub } from '../../port/index.ts';
 import { compileTopicRegex, type TopicPattern } from './consumer/topic-regex.ts';
 
@@ -20,18 +21,17 @@ export interface InvalidRegex {
 
 export class RegexResolver {
   readonly #hub: Hub;
-  /** Serializes the calls to `match`. */
-  #lastMatch: Promise<unknown> = Promise.resolve();
+  /** Serializes each owner's calls to `match`, so that slow patterns delay only their owner. */
+  readonly #owners = new KeyedMutex();
 
   constructor(hub: Hub) {
     this.#hub = hub;
   }
 
   /** Matches `names`, or all topics if omitted. Never rejects. */
-  match(regex: string, names?: readonly string[]): Promise<RegexMatches | InvalidRegex> {
-    const result = this.#lastMatch.then(() => this.#match(regex, names));
-    this.#lastMatch = result;
-    return result;
+  match(owner: string, regex: string, names?: readonly string[]): Promise<RegexMatches | InvalidRegex> {
+    // Starts asynchronously, so that the change that caused the call finishes first.
+    return this.#owners.run(owner, () => Promise.resolve().then(() => this.#match(regex, names)));
   }
 
   async #match(regex: string, names: readonly string[] | undefined): Promise<RegexMatches | InvalidRegex> {

@@ -559,7 +559,7 @@ export class Connection {
       const inputBytes =
         this.#frames.capacityBytes + socket.readableLength + (this.#nextRequest?.frameBytes ?? 0);
       resources.report(inputBytes + socket.writableLength + this.#heldBytes);
-    } else if (this.#isHandlerRunning || this.#heldBytes > 0) resources.report(this.#heldBytes);
+    } else if (this.#isHandlerRunning || this.#deferredCounts.size > 0) resources.report(this.#heldBytes);
     else resources.account.close();
   }
 

@@ -1,4 +1,5 @@
 // The route that shows a record as each protocol delivers it.
+
 import * as z from 'zod';
 import type { MessagingDirectory, RecordCursor } from '../../../protocols/port/index.ts';
 import { requireAccess } from '../http/access.ts';
@@ -8,7 +9,7 @@ import type { RequestLimits } from '../http/request-limits.ts';
 import { count, errorResponses, offsetParam, partitionParam, topicParam } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { findRecord, readRangeAt } from '../records/get-route.ts';
-import { recordSchema } from '../records/json.ts';
+import { HEADERS_SHOWN_MAX, recordSchema } from '../records/json.ts';
 import { requireCurrentTopic, requirePartition } from '../topics/errors.ts';
 import { mappingItem, mappingSchema } from './mappings.ts';
 
@@ -92,7 +93,7 @@ function mqttForm({ records, mappings }: MessagingDirectory, cursor: RecordCurso
 function kafkaHeaders(cursor: RecordCursor) {
   const headers = [];
   cursor.rewindHeaders();
-  while (cursor.nextHeader()) headers.push(currentHeader(cursor));
+  while (headers.length < HEADERS_SHOWN_MAX && cursor.nextHeader()) headers.push(currentHeader(cursor));
   cursor.rewindAttributes();
   while (cursor.nextAttribute()) {
     const attribute = currentHeader(cursor);

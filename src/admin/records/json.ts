@@ -37,6 +37,10 @@ export const recordSchema = z
     keyEncoding: outputEncoding,
     value: z.unknown().meta({ description: 'Text, or any JSON when valueEncoding is json.' }),
     valueEncoding: outputEncoding,
+    headerCount: z
+      .int()
+      .optional()
+      .meta({ description: 'The number of headers, if only the first 100,000 are shown.' }),
     valueBytes: count
       .optional()
       .meta({ description: 'The full size; present only if the value is truncated.' }),
@@ -99,6 +103,11 @@ const MQTT_ATTRIBUTES: Readonly<Record<string, (bytes: Buffer) => string>> = {
 const TEXT_BYTES_MAX = 16 * 1024 * 1024;
 
 const FAST_PATH_BYTES_MAX = 512;
+/** A control character takes six bytes in JSON, so data with more of them is sent as base64. */
+const ESCAPES_MAX = 1024 * 1024;
+/** An empty header takes 2 bytes in a record and 50 in JSON, so further headers are omitted. */
+export const HEADERS_SHOWN_MAX = 100_000;
+const [TAB, LINE_FEED, CARRIAGE_RETURN] = [0x09, 0x0a, 0x0d];
 const QUOTE = 0x22;
 const BACKSLASH = 0x5c;
 
@@ -118,12 +127,13 @@ export function recordJson(
   const { bytes, valueStart, valueEnd } = cursor;
   const outputEnd = truncatedEnd(bytes, valueStart, valueEnd, valueBytesMax);
   const valueBytes = outputEnd === valueEnd ? '' : `"valueBytes":${valueEnd - valueStart},`;
+  const headerCount = cursor.headerCount > HEADERS_SHOWN_MAX ? `"headerCount":${cursor.headerCount},` : '';
   const timestampType = cursor.batchIsLogAppendTime ? 'LogAppendTime' : 'CreateTime';
   return (
     `{"topic":${topicJson},"partition":${partition},"offset":${cursor.offset},` +
     `"timestampMs":${cursor.timestampMs},"timestampType":"${timestampType}",` +
     `${bytesJson('key', bytes, cursor.keyStart, cursor.keyEnd, keyEncoding)},` +
-    `${bytesJson('value', bytes, valueStart, outputEnd, valueEncoding)},${valueBytes}` +
+    `${bytesJson('value', bytes, valueStart, outputEnd, valueEncoding)},${valueBytes}${headerCount}` +
     `"headers":[${headersJson(cursor)}]${producerJson(cursor)}${attributesJson(cursor)}}`
   );
 }
@@ -139,13 +149,24 @@ function bytesJson(
   if ((preferredEncoding === undefined || preferredEncoding === 'utf8') && isPlainText(bytes, start, end))
     return `"${name}":"${bytes.toString('latin1', start, end)}","${name}Encoding":"utf8"`;
   const slice = bytes.subarray(start, end);
-  if (preferredEncoding !== 'base64' && slice.length <= TEXT_BYTES_MAX && isUtf8(slice)) {
+  if (preferredEncoding !== 'base64' && isWorthText(slice)) {
     const text = slice.toString('utf8');
     const json = preferredEncoding === 'json' ? jsonLine(text) : undefined;
     if (json !== undefined) return `"${name}":${json},"${name}Encoding":"json"`;
     return `"${name}":${JSON.stringify(text)},"${name}Encoding":"utf8"`;
   }
   return `"${name}":"${slice.toString('base64')}","${name}Encoding":"base64"`;
+}
+
+function isWorthText(bytes: Buffer): boolean {
+  if (bytes.length > TEXT_BYTES_MAX || !isUtf8(bytes)) return false;
+  if (bytes.length <= ESCAPES_MAX) return true;
+  let escapes = 0;
+  for (let index = 0; index < bytes.length && escapes <= ESCAPES_MAX; index++) {
+    const byte = bytes[index]!;
+    if (byte < 0x20 && byte !== TAB && byte !== LINE_FEED && byte !== CARRIAGE_RETURN) escapes++;
+  }
+  return escapes <= ESCAPES_MAX;
 }
 
 /** Detects short ASCII text that needs no JSON escaping, which can be serialized at half the cost. */
@@ -162,7 +183,7 @@ function headersJson(cursor: RecordCursor): string {
   if (cursor.headerCount === 0) return '';
   const headers: string[] = [];
   cursor.rewindHeaders();
-  while (cursor.nextHeader()) {
+  while (headers.length < HEADERS_SHOWN_MAX && cursor.nextHeader()) {
     const name = JSON.stringify(cursor.bytes.toString('utf8', cursor.nameStart, cursor.nameEnd));
     headers.push(
       `{"name":${name},${bytesJson('value', cursor.bytes, cursor.itemStart, cursor.itemEnd, undefined)}}`,

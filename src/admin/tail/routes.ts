@@ -119,7 +119,7 @@ export function tailRoute(
             isStillAdmitted(auth, request) && hub.access.allows(principal, 'read', 'topic', topic.name),
           encodings: query,
           quota,
-          onHeld: (bytes) => memoryOf(request).hold('response', bytes),
+          onHeld: (bytes) => memoryOf(request).hold('response', bytes + reply.raw.writableLength),
           counters: server.counters,
           includesNewPartitions: query.partition === undefined,
           visibility: isolationToVisibility(query),

@@ -162,7 +162,8 @@ export class Tail {
 
   #reportHeld(): void {
     const { output, onHeld } = this.#options;
-    onHeld(this.#waitingBytes + output.writableLength + output.readableLength);
+    // Output exists as text and as bytes.
+    onHeld(this.#waitingBytes + 2 * (output.writableLength + output.readableLength));
   }
 
   #nextMatch(partition: number, cursor: RecordCursor): boolean {
@@ -179,7 +180,7 @@ export class Tail {
   #canSend(pendingCharacters: number): boolean {
     const { output, rateLimit, quota } = this.#options;
     return (
-      output.writableLength + pendingCharacters < BUFFERED_BYTES_MAX &&
+      output.writableLength + output.readableLength + pendingCharacters < BUFFERED_BYTES_MAX &&
       rateLimit.canSend &&
       !quota.isExhausted
     );
