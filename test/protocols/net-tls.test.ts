@@ -25,7 +25,7 @@ beforeAll(async () => {
 });
 afterAll(() => rm(directory, { recursive: true }));
 
-/** A listener that sends each client its `Peer` and then echoes. Its timers fire only through `fire`. */
+/** A listener that sends each client its address and name and then echoes. Its timers fire only through `fire`. */
 async function listen(tlsOptions: Partial<TlsOptions> = {}, extra: Partial<ListenerOptions> = {}) {
   const timers = new Map<() => unknown, number>();
   const clock = {
@@ -56,8 +56,8 @@ async function listen(tlsOptions: Partial<TlsOptions> = {}, extra: Partial<Liste
     clock,
     log: { debug: record, info: record, warn: record, error: record },
     socketOptions: { allowHalfOpen: true },
-    onConnection(socket, peer) {
-      socket.write(JSON.stringify(peer));
+    onConnection(socket, { remoteAddress, certificateName, exceededLimit }) {
+      socket.write(JSON.stringify({ remoteAddress, certificateName, exceededLimit }));
       socket.pipe(socket);
     },
     onDropped: () => undefined,
