@@ -5,12 +5,12 @@ import * as load from '../limits/harness/greedy-loads.ts';
 import { type HubAddresses, HubClients } from '../limits/harness/hub-clients.ts';
 
 /** How long a load that only holds memory keeps its connections. */
-const HOLD_MS = 3000;
+const HOLD_MS = 2000;
 
 const hold = async (started: Promise<unknown>): Promise<void> => delay(HOLD_MS, void (await started));
 
 export const LOADS: Readonly<Record<string, (hub: HubClients) => Promise<unknown>>> = {
-  none: () => delay(HOLD_MS),
+  none: () => delay(100),
   'Kafka: 16 parallel gzip batches of 15 MiB': (hub) => load.gzipBatches(hub),
   'Kafka: 48 parallel requests of 30 MiB': (hub) => load.largeRequests(hub),
   'Kafka: 48 incomplete requests of 30 MiB': (hub) => hold(load.incompleteRequests(hub)),
@@ -25,9 +25,10 @@ export const LOADS: Readonly<Record<string, (hub: HubClients) => Promise<unknown
 if (process.argv[1] === fileURLToPath(import.meta.url)) {
   const [name = '', addresses = ''] = process.argv.slice(2);
   const hub = new HubClients(JSON.parse(addresses) as HubAddresses);
-  process.stdout.write('started\n');
   for (;;) {
     await LOADS[name]?.(hub);
     hub.disconnect();
+    // The measurement starts after the first round, so it never covers only the preparation.
+    process.stdout.write('round ended\n');
   }
 }

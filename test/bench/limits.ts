@@ -10,7 +10,7 @@ import { assertOthersServed } from '../limits/harness/ordinary-user.ts';
 import { LOADS } from './limits-load.ts';
 import { printLine } from './report.ts';
 
-const ROW_MS = 8000;
+const ROW_MS = 7000;
 const INTERVAL_MS = 10;
 const TARGET_P99_MS = 250;
 
@@ -52,7 +52,7 @@ async function measureRow(name: string, durationMs: number) {
     const script = join(import.meta.dirname, 'limits-load.ts');
     const args = ['--import', 'tsx', script, name, JSON.stringify(hub.addresses)];
     greedy = new Child(process.execPath, args, { timeoutMs: durationMs + 120_000 });
-    await greedy.waitFor(/started/);
+    await greedy.waitFor(/^round ended$/m, 120_000);
     const [kafka = 0, mqtt = 0, http = 0] = await Promise.all(
       operations.map((operation) => p99Of(operation, durationMs)),
     );
