@@ -145,6 +145,6 @@ function* notesOf(view: BridgeView): Generator<string> {
   if (view.remoteSessionExpirySeconds !== undefined)
     yield `The remote session expires after ${view.remoteSessionExpirySeconds} s offline`;
   if (check?.state === 'checking') yield 'Checking retained messages';
-  if (check?.state === 'complete') yield `Retained messages are complete (${check.recovered} fetched again)`;
+  if (check?.state === 'complete') yield `Received all retained messages (${check.recovered} fetched again)`;
   if (check?.state === 'incomplete') yield `Retained messages may be missing: ${check.reason}`;
 }
