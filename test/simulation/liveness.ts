@@ -100,10 +100,17 @@ export async function endure(world: World, kind: string, holdMs: number, onRound
   const heal = FAULTS[kind]!(world, struck)!;
   await repeatFor(expected.withinMs, () => probe(world, random.pick(nodes)));
   const epochs = leaderEpochs(world, partitions);
+  // A partition with replicas only on the two ends of a cut link cannot move, and takes one end out of service.
+  const canStrand =
+    kind === 'cut-link' &&
+    !world.volume &&
+    [...world.records.values()].some(({ replicas }) => replicas.length < 3);
+  const stranded = canStrand ? nodes.find(({ process }) => faultsOf(process!).length > 0) : undefined;
   const checks: Promise<unknown>[] = [];
   const check = async (node: SimulatedNode): Promise<void> => {
     const { process, id } = node;
-    const { isReady: mustBeReady, isStale = false } = node === struck ? expected : { isReady: true };
+    const own: Partial<Expectation> = node === struck ? expected : { isReady: true };
+    const { isReady: mustBeReady, isStale = false } = node === stranded ? { isReady: false } : own;
     const [fault] = faultsOf(process!);
     const ready = fault === undefined;
     assert.equal(
