@@ -6,7 +6,7 @@ export const ROUTE_ROLES: Readonly<Record<string, string>> = {
   viewer: `getReassignments getInfo getClusterStatus listListeners getMetrics getDetailedMetrics getConfig listLoggers getLogger listSegments
     getBatchPosition listGroups getGroup listTransactions getTransaction listMqttClients getMqttClient
     listMqttSessions getMqttSession listMqttSubscriptions listMqttBridges listMappings resolveMapping getOverview getHistory
-    listPartitionReplicas listConsumers getConsumer listMqttTopics`,
+    listPartitionReplicas getScrub listConsumers getConsumer listMqttTopics`,
   operator: `setLogger createTopic alterTopic deleteTopic addPartitions deleteRecordsBefore deleteGroup
     deleteGroupOffsets abortTransaction disconnectMqttClient endMqttSession clearRetainedMessages`,
   admin: `createBackup checkConfig reloadConfig listUsers createUser getUser alterUser deleteUser listTokens createToken

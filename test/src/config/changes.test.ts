@@ -93,6 +93,8 @@ describe('keys', () => {
       'storage.disk_reserve_size',
       'storage.retention_size',
       'storage.check_interval',
+      'storage.scrub_interval',
+      'storage.scrub_rate_max',
       'storage.tail_cache_size',
       'topics.state_partitions',
       'security.password_iterations',

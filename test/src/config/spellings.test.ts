@@ -44,7 +44,9 @@ describe('topic configs', () => {
   ])('reads %s = %s as %s', (key, written, value) => {
     const config = validConfig(`[[topic]]\nname = "t"\nconfig = { ${key} = ${written} }`);
     expect(config.broker.declaredTopics[0]?.config).toEqual({ [key]: value });
-    expect(validConfig(printConfig(config.raw)).validated).toEqual(config.validated);
+    // The printed form has the Kafka defaults that derive from the memory.
+    const valuesOf = ({ validated, broker }: typeof config) => ({ ...validated, kafka: broker.kafka });
+    expect(valuesOf(validConfig(printConfig(config.raw)))).toEqual(valuesOf(config));
   });
 
   it.each([
