@@ -7,7 +7,7 @@ import { packageVersion } from '../cli/package-files.ts';
 import type { ClusterStore } from '../cluster/etcd/cluster-store.ts';
 import { type Etcd, EtcdError } from '../cluster/etcd/etcd.ts';
 import { openClusterStore } from '../cluster/etcd/etcd-store.ts';
-import { awaitsLevel2, ClusterError } from '../cluster/metadata/cluster-records.ts';
+import { awaitsLevel2, ClusterError, nodeKey } from '../cluster/metadata/cluster-records.ts';
 import { checkTransactionLimit } from '../cluster/metadata/etcd-limits.ts';
 import { type MemberConfig, readClusterId } from '../cluster/metadata/initialize.ts';
 import { type ClusterNodeParts, openClusterNode } from '../cluster/node.ts';
@@ -68,7 +68,12 @@ export async function openClusterMember(
     onUnsecured: options.onUnsecured,
     openSecurity: async (effective) => {
       security = await openSecurity(
-        { metaStore: metadata, awaitsUpgrade: () => awaitsLevel2(metadata), ...environment },
+        {
+          metaStore: metadata,
+          awaitsUpgrade: () => awaitsLevel2(metadata),
+          isMember: (id) => metadata.cached(nodeKey(id)) !== undefined,
+          ...environment,
+        },
         effective,
       );
       onClose('security', async () => security.close());

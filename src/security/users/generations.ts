@@ -3,6 +3,7 @@
 // cache lags never mistakes a new user's state for it.
 import { isDeepStrictEqual } from 'node:util';
 import * as z from 'zod';
+import { auditChange } from '../../../protocols/audit.ts';
 import type { Timer } from '../../../protocols/port/index.ts';
 import type { SecurityContext } from '../service.ts';
 import { type Put, StoredMap } from '../stored-map.ts';
@@ -19,11 +20,15 @@ const RETRY_DELAY_MS = 5000;
 export class UserGenerations {
   readonly #context: SecurityContext;
   readonly #generations: StoredMap<number>;
-  /** The names that this node last declared, which reveal a `[[user]]` that was removed while it was stopped. */
+  readonly #nodeId: number;
+  /** The names that each node last declared, which reveal a `[[user]]` that was removed while it was stopped. */
   readonly #declaredEntries: StoredMap<string[]>;
   #declared: readonly string[];
   /** Removed `[[user]]`s whose generation is not stored yet. */
   readonly #pending = new Set<string>();
+  /** Removed `[[user]]`s that another node seemed to declare. They are checked again once the removal is stored. */
+  readonly #undecided = new Set<string>();
+  #isUser: (name: string) => boolean = () => true;
   readonly #listeners = new Set<() => void>();
   #storing = Promise.resolve();
   #retry: Timer | undefined;
@@ -31,13 +36,15 @@ export class UserGenerations {
 
   private constructor(
     context: SecurityContext,
+    nodeId: number,
     generations: StoredMap<number>,
     declared: StoredMap<string[]>,
   ) {
     this.#context = context;
+    this.#nodeId = nodeId;
     this.#generations = generations;
     this.#declaredEntries = declared;
-    this.#declared = [...declared.entries.values()].flat();
+    this.#declared = this.#declaredBy((id) => id === nodeId);
     generations.onChange(() => {
       this.#notify();
       if (generations.entries.size > GENERATIONS_MAX) this.#store();
@@ -54,13 +61,11 @@ export class UserGenerations {
         parse: (value) => schema.parse(value),
       });
     const generations = await open(GENERATIONS_PREFIX, z.int().positive());
-    const declared = await open(`${DECLARED_PREFIX}${nodeId}/`, z.array(z.string())).catch(
-      (error: unknown) => {
-        generations.close();
-        throw error;
-      },
-    );
-    return new UserGenerations(context, generations, declared);
+    const declared = await open(DECLARED_PREFIX, z.array(z.string())).catch((error: unknown) => {
+      generations.close();
+      throw error;
+    });
+    return new UserGenerations(context, nodeId, generations, declared);
   }
 
   /** 0 if no user of this name has been deleted, and Infinity until a deletion is stored. */
@@ -80,17 +85,15 @@ export class UserGenerations {
   }
 
   /**
-   * Takes the names of the current `[[user]]`s, and treats those that have gone as deleted.
-   * @param isRuntimeUser true for a name that was reused while this node was stopped
+   * Takes the names of the current `[[user]]`s, and treats those that have gone as deleted, unless another node
+   * still declares them. One node with a wrong file must not end the sessions of the whole cluster.
+   * @param isUser true for a current user, such as a run-time user that reused a name while this node was stopped
    */
-  declare(names: readonly string[], isRuntimeUser: (name: string) => boolean): void {
-    const current = new Set(names);
-    const removed = this.#declared.filter((name) => !current.has(name) && !isRuntimeUser(name));
+  declare(names: readonly string[], isUser: (name: string) => boolean): void {
+    this.#isUser = isUser;
+    const before = this.#declared;
     this.#declared = names;
-    if (removed.length > 0 && this.#canRecord(removed)) {
-      for (const name of removed) this.#pending.add(name);
-      this.#notify();
-    }
+    for (const name of this.#deleteUndeclared(before)) this.#undecided.add(name);
     this.#store();
   }
 
@@ -104,6 +107,29 @@ export class UserGenerations {
     this.#retry?.cancel();
     this.#generations.close();
     this.#declaredEntries.close();
+  }
+
+  #declaredBy(isIncluded: (nodeId: number) => boolean): string[] {
+    return [...this.#declaredEntries.entries].flatMap(([key, names]) =>
+      isIncluded(Number.parseInt(key, 10)) ? names : [],
+    );
+  }
+
+  /** Begins to delete the names that are no longer users. Returns those that are kept for another node. */
+  #deleteUndeclared(names: readonly string[]): string[] {
+    const removed = names.filter((name) => !this.#isUser(name));
+    if (removed.length === 0) return [];
+    const { isMember, log } = this.#context;
+    const elsewhere = new Set(this.#declaredBy((id) => id !== this.#nodeId && isMember?.(id) === true));
+    const deleted = removed.filter((name) => !elsewhere.has(name));
+    if (deleted.length > 0 && this.#canRecord(deleted)) {
+      for (const name of deleted) {
+        this.#pending.add(name);
+        auditChange(log, undefined, 'user-removed', { name });
+      }
+      this.#notify();
+    }
+    return removed.filter((name) => elsewhere.has(name));
   }
 
   /** An older node stores sessions without a generation, so those of a new user would count as the deleted user's. */
@@ -134,7 +160,7 @@ export class UserGenerations {
 
   /** A name leaves the declared entries only after its generation is stored. Returns the reason for a failure. */
   async #write(): Promise<string | undefined> {
-    const [removed, declared] = [[...this.#pending], this.#declared];
+    const [removed, undecided, declared] = [[...this.#pending], [...this.#undecided], this.#declared];
     if (removed.length > 0 || this.#generations.entries.size > GENERATIONS_MAX) {
       const error = await this.#generations.update(
         () => new Map([...this.#excess(), ...removed.map((name) => [name, this.#next(name)] as const)]),
@@ -143,13 +169,17 @@ export class UserGenerations {
       for (const name of removed) this.#pending.delete(name);
     }
     const { entries } = this.#declaredEntries;
-    for (let index = 0; index * NAMES_PER_ENTRY < declared.length || entries.has(String(index)); index++) {
+    const keyOf = (index: number) => `${this.#nodeId}-${index}`;
+    for (let index = 0; index * NAMES_PER_ENTRY < declared.length || entries.has(keyOf(index)); index++) {
       const names = declared.slice(index * NAMES_PER_ENTRY, (index + 1) * NAMES_PER_ENTRY);
-      if (isDeepStrictEqual(names, entries.get(String(index)))) continue;
-      const error = await this.#declaredEntries.update(() => new Map([[String(index), names]]));
+      if (isDeepStrictEqual(names, entries.get(keyOf(index)))) continue;
+      const error = await this.#declaredEntries.update(() => new Map([[keyOf(index), names]]));
       if (error !== undefined) return error.message;
     }
-    return undefined;
+    // Of the nodes that remove a name at the same time, the last to write sees the removals of all others.
+    for (const name of undecided) this.#undecided.delete(name);
+    this.#deleteUndeclared(undecided);
+    return undecided.some((name) => this.#pending.has(name)) ? this.#write() : undefined;
   }
 
   #excess(): (readonly [string, number | undefined])[] {

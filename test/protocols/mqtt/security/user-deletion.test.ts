@@ -129,6 +129,34 @@ describe('in a cluster', () => {
     expect(await resumes(cluster.node(1).mqttPort, 'pump')).toBe(true);
   });
 
+  const declare = (nodeId: number, ...users: string[]) => {
+    const declared = users.map((name) => userToml(name, passwordOf(name))).join('');
+    const config = cluster.configOf(nodeId, { toml: `anonymous = true\n${SHARED}${declared}` });
+    return cluster.node(nodeId).broker.reconfigure(config);
+  };
+  /** A reload waits until the previous one has been stored. */
+  const declareOn = async (nodeIds: number[], ...users: string[]) => {
+    for (let round = 0; round < 2; round++) await Promise.all(nodeIds.map((id) => declare(id, ...users)));
+    await cluster.settled();
+  };
+
+  test('a declared user, but only when the last node removes it', async () => {
+    await declareOn([1, 2], 'meter');
+    await leaveState(cluster.node(2).mqttPort, 'meter');
+    await declareOn([1]);
+    expect(await resumes(cluster.node(2).mqttPort, 'meter')).toBe(true);
+    await declareOn([2]);
+    await declareOn([1, 2], 'meter');
+    await expectNothingInherited(cluster.node(1).mqttPort, 'meter');
+    expect(cluster.node(2).logged.filter((line) => /user-removed.*"meter"/.test(line))).toHaveLength(1);
+  });
+
+  test('a declared user that all nodes remove at the same time', async () => {
+    await declareOn([1, 2], 'gauge');
+    await declareOn([1, 2]);
+    expect(hubOf(1).users.generationOf('gauge')).toBeGreaterThan(0);
+  });
+
   test('until the cluster is upgraded, sessions stay and client ID rules are refused', async () => {
     const key = '/polylog/test/cluster';
     const value = JSON.stringify({ ...JSON.parse(cluster.etcd.entries.get(key)!.value!), featureLevel: 1 });
