@@ -2,6 +2,7 @@
 
 import * as z from 'zod';
 import type { AccessRule, Hub, MessageNotPublished, Principal } from '../../../protocols/port/index.ts';
+import { namesPrincipal } from '../../security/rules/subject-key.ts';
 import { auditDenial } from '../http/access.ts';
 import { textEncoding, textToBytes } from '../http/byte-text.ts';
 import { AdminError, type ErrorCode } from '../http/errors.ts';
@@ -76,7 +77,7 @@ function mayPublishSomewhere({ access, rules }: Hub, principal: Principal): bool
   const allowsPublishing = ({ user, kind, effect, operations }: AccessRule): boolean =>
     kind === 'mqtt' &&
     effect === 'allow' &&
-    (user === '*' || user === principal.name) &&
+    (user === '*' || namesPrincipal(user, principal)) &&
     (operations.includes('write') || operations.includes('all'));
   return access.allowsAny(principal, 'write', 'topic') || rules.list().some(allowsPublishing);
 }

@@ -1,10 +1,12 @@
 // Finds the MQTT client IDs that need a rule. An allow rule confines its user to the IDs that rules allow, and closes the
 // IDs that it names to users without such a rule. Every other ID is open.
-import type { AccessRule } from '../../../protocols/port/index.ts';
+import type { AccessRule, Principal } from '../../../protocols/port/index.ts';
 import { expandName, isWildcardRule } from './rule.ts';
+import { subjectKey } from './subject-key.ts';
 
 export class ClientIdRestrictions {
   readonly #confinedUsers = new Set<string>();
+  readonly #confinedSubjects = new Set<string>();
   readonly #reservedIds = new Set<string>();
   readonly #reservedPrefixes = new Set<string>();
   readonly #prefixLengths = new Set<number>();
@@ -13,6 +15,8 @@ export class ClientIdRestrictions {
     for (const rule of rules) {
       if (rule.kind !== 'client-id' || rule.effect !== 'allow') continue;
       this.#confinedUsers.add(rule.user);
+      const subject = subjectKey(rule.user);
+      if (subject !== undefined) this.#confinedSubjects.add(subject);
       const name = expandName(rule.name, { name: rule.user, listener: '', remoteAddress: '' });
       if (name === undefined || isWildcardRule(rule)) continue;
       (rule.prefixed ? this.#reservedPrefixes : this.#reservedIds).add(name);
@@ -20,9 +24,10 @@ export class ClientIdRestrictions {
     }
   }
 
-  needsRule(user: string, clientId: string): boolean {
-    if (this.#confinedUsers.has('*') || this.#confinedUsers.has(user) || this.#reservedIds.has(clientId))
+  needsRule({ name, subject = '' }: Principal, clientId: string): boolean {
+    if (this.#confinedUsers.has('*') || this.#confinedUsers.has(name) || this.#reservedIds.has(clientId))
       return true;
+    if (this.#confinedSubjects.has(subjectKey(subject) ?? '')) return true;
     for (const length of this.#prefixLengths)
       if (this.#reservedPrefixes.has(clientId.slice(0, length))) return true;
     return false;

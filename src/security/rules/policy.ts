@@ -71,7 +71,7 @@ export class Policy {
     return (
       this.#rules.byName(query, 'deny', 'client-id', clientId) ??
       this.#rules.byName(query, 'allow', 'client-id', clientId) ??
-      (this.#clientIds.needsRule(principal.name, clientId) ? undefined : 'open')
+      (this.#clientIds.needsRule(principal, clientId) ? undefined : 'open')
     );
   }
 

@@ -1,4 +1,5 @@
 // Compares X.500 names, by which Kafka's ACLs name certificate users.
+import type { Principal } from '../../../protocols/port/index.ts';
 
 const ATTRIBUTE = /(?:\\.|[^\\,])+/gs;
 const TYPE_AND_VALUE = /^\s*([A-Za-z][\w-]*|\d+(?:\.\d+)+)=(.*?(?:\\.)?)\s*$/s;
@@ -26,6 +27,14 @@ export function subjectKey(name: string): string | undefined {
     attributes.push(JSON.stringify([TYPE_BY_OID[type] ?? type.toUpperCase(), decodeValue(value)]));
   }
   return attributes.sort().join();
+}
+
+/** Whether a rule's user is the principal's name or certificate subject. */
+export function namesPrincipal(user: string, { name, subject }: Principal): boolean {
+  if (user === name) return true;
+  if (subject === undefined) return false;
+  const key = subjectKey(user);
+  return key !== undefined && key === subjectKey(subject);
 }
 
 function decodeValue(value: string): string {

@@ -37,6 +37,15 @@ test.each([
     expect(hub.rules.explain(principal, 'write', 'client-id', clientId).allowed).toBe(isAdmitted);
 });
 
+test('a rule for a certificate subject confines that certificate', async () => {
+  await reload(BASE + rule('OU=payments,CN=orders', 'allow', 'orders-*'));
+  const allows = (subject: string, clientId: string) =>
+    hub.access.allowsClientId({ name: 'orders', subject, listener: 'mqtt', remoteAddress: '::1' }, clientId);
+  expect(allows('CN=orders,OU=payments', 'orders-1')).toBe(true);
+  expect(allows('CN=orders,OU=payments', 'other')).toBe(false);
+  expect(allows('CN=orders,OU=marketing', 'other')).toBe(true);
+});
+
 test('a new rule disconnects the clients whose ID it forbids', async () => {
   const own = await connect(port('mqtt'), { ...credentials('bob'), clientId: 'bob' });
   const foreign = await connect(port('mqtt'), { ...credentials('bob'), clientId: 'carol' });

@@ -1,4 +1,5 @@
 // Rules that name a certificate subject, and the warning about history that a mapping change opens.
+import { request } from 'node:https';
 import kafkajs from 'kafkajs';
 import { connectAsync } from 'mqtt';
 import { expect, it, onTestFinished } from 'vitest';
@@ -63,6 +64,28 @@ topic = "orders"
     await Promise.all([producer.disconnect(), client.endAsync()]);
     expect(outcomes.map(({ status }) => status === 'fulfilled')).toEqual([isAllowed, isAllowed]);
   }
+});
+
+it('accepts a large HTTP publish that only an mqtt rule for the subject allows', async () => {
+  const certificates = await createCertificates(newDirectory());
+  const running = await startSecureHub(`
+${listener('http', `auth = ["mtls"]\n${certificates.toml}`, 'http')}
+${listener('mqtt', 'anonymous = true')}
+[[access]]
+user = "CN=orders"
+allow = ["write"]
+mqtt = "orders/#"
+`);
+  onTestFinished(() => running.stop());
+  const { cert, key, ca } = await certificates.client('orders');
+  const url = `https://127.0.0.1:${running.port('http')}/api/v1/mqtt/publish`;
+  const options = { cert, key, ca, method: 'POST', headers: { 'content-type': 'application/json' } };
+  const status = await new Promise((resolve, reject) => {
+    request(url, options, (response) => resolve(response.resume().statusCode))
+      .on('error', reject)
+      .end(JSON.stringify({ topic: 'orders/1', payload: 'x'.repeat(70_000) }));
+  });
+  expect(status).toBe(200);
 });
 
 it("keeps the subject of a stored will's user", () => {
