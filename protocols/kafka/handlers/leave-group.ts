@@ -5,6 +5,7 @@ import { authorize, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import type { LeavingMember } from '../groups/classic/membership.ts';
 import { LeaveGroupRequest, LeaveGroupResponse } from '../messages/leave-group.ts';
+import { auditItem } from '../security/audit.ts';
 
 const MEMBERS_VERSION_MIN = 3;
 
@@ -29,7 +30,15 @@ export const leaveGroup = defineApi({
     for (const { memberId, reason } of request.members)
       call.kafka.hub.log.debug('group-member-left', { group: groupId, member: memberId, reason });
     if (!isBatched) return { errorCode: codes[0] ?? ERROR_CODES.NONE };
-    return { errorCode: ERROR_CODES.NONE, members: buildMemberResults(leavingMembers, codes) };
+    const members = buildMemberResults(leavingMembers, codes);
+    // A member leaves with its member ID. An administrator removes a static member by its instance ID alone.
+    for (const result of members)
+      if (result.memberId === '')
+        auditItem(call, 'group-member-removed', result, {
+          group: groupId,
+          instanceId: result.groupInstanceId,
+        });
+    return { errorCode: ERROR_CODES.NONE, members };
   },
 });
 

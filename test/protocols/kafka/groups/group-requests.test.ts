@@ -42,6 +42,17 @@ describe('membership', () => {
     );
   });
 
+  test('audits the removal of a static member by its instance ID', async () => {
+    const client = await kafka.connect();
+    const groupId = newGroup();
+    await client.request(api.joinGroup, 5, { ...joinOf(groupId), groupInstanceId: 'worker' });
+    const members = ['worker', 'stranger'].map((groupInstanceId) => ({ memberId: '', groupInstanceId }));
+    await client.request(api.leaveGroup, 3, { groupId, members });
+    expect(kafka.log.entries.filter(({ event }) => event === 'audit-changed')).toMatchObject([
+      { fields: { action: 'group-member-removed', details: { group: groupId, instanceId: 'worker' } } },
+    ]);
+  });
+
   test('MEMBER_ID_REQUIRED begins with version 4', async () => {
     const client = await kafka.connect();
     const codeOf = async (version: number) =>
