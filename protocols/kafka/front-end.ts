@@ -120,11 +120,15 @@ export class KafkaFrontEnd implements FrontEnd {
     this.#scheduleIdleCheck();
   }
 
-  /** Applies new settings. Settings read at connect time affect new connections only. */
+  /** Applies new settings. Unchanged timers keep running, or frequent reloads would postpone them indefinitely. */
   reconfigure(options: KafkaOptions): void {
-    changeSettings(this.#kafka.settings, kafkaSettings(options, this.#kafka.hub.access.enforced));
-    this.#kafka.hub.memory.buffers.requestBytesMax = this.#kafka.settings.requestBytesMax;
-    this.#kafka.transactions.settingsChanged();
+    const { hub, settings, transactions } = this.#kafka;
+    const { idleTimeoutMs } = settings;
+    const { abortCheckMs } = settings.transactions;
+    changeSettings(settings, kafkaSettings(options, hub.access.enforced));
+    hub.memory.buffers.requestBytesMax = settings.requestBytesMax;
+    if (settings.transactions.abortCheckMs !== abortCheckMs) transactions.settingsChanged();
+    if (settings.idleTimeoutMs === idleTimeoutMs) return;
     this.#idleTimer?.cancel();
     this.#scheduleIdleCheck();
   }

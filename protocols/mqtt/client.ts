@@ -93,7 +93,19 @@ export interface Client {
   fail(error: unknown): void;
 }
 
+/** The limits in a client's CONNACK. A reload that lowers them cannot tell the client, which may keep using these. */
+export type AnnouncedLimits = Pick<MqttOptions, 'packetBytesMax' | 'receiveMaximum' | 'topicAliasMaximum'>;
+
+export const NOTHING_ANNOUNCED: AnnouncedLimits = {
+  packetBytesMax: 0,
+  receiveMaximum: 0,
+  topicAliasMaximum: 0,
+};
+
 export interface AcceptedConnection {
+  readonly announced: AnnouncedLimits;
+  /** The client's own Receive Maximum. */
+  readonly receiveMaximum: number;
   readonly session: Session;
   readonly publishes: PublishFlow;
   readonly will: WillPacket | undefined;
@@ -109,6 +121,7 @@ export interface AcceptedConnection {
 }
 
 export interface ConnectedClient extends Client {
+  readonly announced: AnnouncedLimits;
   readonly session: Session;
   readonly publishes: PublishFlow;
   readonly sessionExpiryRequested: boolean;

@@ -13,6 +13,7 @@ import type {
   HandlerResult,
   PacketHandler,
 } from './client.ts';
+import { NOTHING_ANNOUNCED } from './client.ts';
 import { countConnection } from './counters.ts';
 import { MqttError, malformed, protocolError } from './errors.ts';
 import { handleConnect } from './handlers/connect.ts';
@@ -82,6 +83,7 @@ export class Connection implements Client, AuthChannel {
   readonly aliases = new Map<number, Route>();
   /** Resolves when the socket has closed and the session has been detached. */
   readonly closed: Promise<void>;
+  announced = NOTHING_ANNOUNCED;
   receivedAtMs = 0;
   aliasBytes = 0;
   topicError: TopicError | undefined;
@@ -101,7 +103,7 @@ export class Connection implements Client, AuthChannel {
   /** Reading is paused until the client reads its pending output. */
   #isAwaitingDrain = false;
   #isInReadLoop = false;
-  readonly #rateLimiter: PublishRateLimiter | undefined;
+  #rateLimiter: PublishRateLimiter | undefined;
   /** Undefined until the client publishes while at least one quota is configured. */
   #quota: PublishQuota | undefined;
   /** Undefined before CONNECT is accepted, or if Keep Alive is 0. */
@@ -197,6 +199,7 @@ export class Connection implements Client, AuthChannel {
   accept(accepted: AcceptedConnection): void {
     this.#state = 'connected';
     this.#accepted = accepted;
+    this.announced = accepted.announced;
     this.#verification = undefined;
     this.#will = accepted.will;
     this.context.clients.set(accepted.session.clientId, this);
@@ -204,6 +207,17 @@ export class Connection implements Client, AuthChannel {
     this.#timer?.cancel();
     if (accepted.keepAliveMs > 0) this.#keepAlive = this.#startKeepAlive(accepted.keepAliveMs);
     this.context.hub.log.debug('mqtt-connected', this.#logFields());
+  }
+
+  /** Applies the reloaded limits of which the connection holds a copy. */
+  optionsChanged(): void {
+    if (this.#state !== 'connected' && this.#state !== 'awaiting-connect') return;
+    const { inflightMax, publishRateMax } = this.context.options;
+    this.#accepted?.session.setInflightMax(Math.min(this.#accepted.receiveMaximum, inflightMax));
+    if (publishRateMax === (this.#rateLimiter?.perSecond ?? 0)) return;
+    this.#rateLimiter?.close();
+    this.#rateLimiter = createPublishRateLimiter(this.context, this.#continueReading);
+    if (this.#isThrottled) this.#read();
   }
 
   #startKeepAlive(keepAliveMs: number): KeepAlive {
@@ -369,7 +383,7 @@ export class Connection implements Client, AuthChannel {
       return false;
     }
     const { packetBytesMax, connectBytesMax } = this.context.options;
-    const bytesMax = isConnected ? packetBytesMax : connectBytesMax;
+    const bytesMax = isConnected ? Math.max(this.announced.packetBytesMax, packetBytesMax) : connectBytesMax;
     switch (findFrame(bytes, start, input.end, bytesMax, this.#bounds)) {
       case FRAME.NEED_MORE:
         return false;

@@ -55,7 +55,7 @@ import type { IncomingStream } from './transports/listener.ts';
 import { MqttListener } from './transports/listener.ts';
 
 export interface MqttFrontEnd extends FrontEnd {
-  /** Applies new options. Values announced in CONNACK affect new connections only. */
+  /** Applies new options. Connected clients keep the higher limits that their CONNACK announced. */
   reconfigure(options: Partial<MqttOptions>): void;
   changeListener(options: ListenerOptions): void;
   closeListener(name: string): Promise<void>;
@@ -164,11 +164,13 @@ class ListeningFrontEnd implements MqttFrontEnd {
     const changesRouting = ROUTING_OPTIONS.some(
       (key) => !isDeepStrictEqual(newOptions[key], this.#options[key]),
     );
+    const changesSysInterval = newOptions.sysIntervalMs !== this.#options.sysIntervalMs;
     Object.assign(this.#options, newOptions);
     // This also discards every cached route, match and read filter.
     if (changesRouting) this.#context?.mappings.replace(newOptions.mappings, newOptions.copiedHeaders);
     this.#indexer?.reconfigure();
-    this.#context?.sys.intervalChanged();
+    if (changesSysInterval) this.#context?.sys.intervalChanged();
+    for (const connection of this.#connections) connection.optionsChanged();
     void this.#bridges?.run(this.#options.bridges);
     for (const listener of this.#listeners) listener.optionsChanged();
   }
@@ -210,7 +212,9 @@ class ListeningFrontEnd implements MqttFrontEnd {
 
   /** Clients inside the process do not log in or send PINGREQ, so hooks and the limits on idle time do not apply. */
   #serveLocally(context: Context, principal: Principal, stream: Duplex): void {
-    const options = { ...context.options, keepaliveMaxSeconds: 0, sessionExpiryMaxSeconds: NEVER_EXPIRES };
+    const exemptions = { keepaliveMaxSeconds: 0, sessionExpiryMaxSeconds: NEVER_EXPIRES };
+    // The other options are inherited, because a copy would miss reloads.
+    const options: MqttOptions = Object.assign(Object.create(context.options), exemptions);
     const { listener, remoteAddress } = principal;
     const security = { settings: {}, localPrincipal: principal };
     this.#serve(

@@ -13,7 +13,7 @@ export function chargeProducer(meter: QuotaMeter, bytes: number, messages: numbe
 
 interface QuotaWait {
   readonly clock: Clock;
-  readonly meter: QuotaMeter;
+  readonly meter: Pick<QuotaMeter, 'rate'>;
   readonly keys: readonly QuotaKey[];
   readonly delayMs: number;
   /** Called at every recheck, with the time since the previous one. */

@@ -33,7 +33,10 @@ export class ReadQuota {
       this.#wait = undefined;
       onResume?.();
     };
-    this.#wait = waitForQuota({ clock, meter: this.#meter, keys: CONSUMER_QUOTAS, delayMs, onEnd });
+    // A reload that limits the quota to Kafka ends the wait, like one that removes the quota.
+    const rate = () =>
+      quotas.metersAllReads ? this.#meter.rate('consumer_byte_rate') : Number.POSITIVE_INFINITY;
+    this.#wait = waitForQuota({ clock, meter: { rate }, keys: CONSUMER_QUOTAS, delayMs, onEnd });
   }
 
   /** Cancels a pending `onResume`. */

@@ -104,7 +104,8 @@ export class Connection {
   readonly #socket: Socket;
   readonly #options: ConnectionOptions;
   readonly #hub: Hub;
-  readonly #frames: FrameReader;
+  /** Each frame gets the current limit, which a reload can change. */
+  readonly #frames = new FrameReader(Number.POSITIVE_INFINITY);
   readonly #authentication: Authentication;
   readonly #throttle: Throttle;
   readonly #resources: ConnectionResources;
@@ -137,7 +138,6 @@ export class Connection {
     this.#socket = socket;
     this.#options = options;
     this.#hub = kafka.hub;
-    this.#frames = new FrameReader(kafka.settings.requestBytesMax);
     this.#authentication = new Authentication({
       hub: kafka.hub,
       origin: { listener, remoteAddress: peer.remoteAddress },
@@ -298,7 +298,10 @@ export class Connection {
   /** Returns undefined if the next request is incomplete, or is invalid and closed the connection. */
   #decodeNext(): Request | undefined {
     this.#chargeToUser();
-    const frame = this.#frames.next(this.#authentication.isComplete ? undefined : LOGIN_BYTES_MAX);
+    const { requestBytesMax } = this.#options.kafka.settings;
+    const frame = this.#frames.next(
+      this.#authentication.isComplete ? requestBytesMax : Math.min(requestBytesMax, LOGIN_BYTES_MAX),
+    );
     if (frame === undefined) {
       const { error, pendingLength } = this.#frames;
       if (error !== undefined) this.#fail(`invalid request size ${pendingLength}: ${error}`);

@@ -156,7 +156,7 @@ export class LocalSession {
 
 /** Yields the hub's packets. Throws on a refusal, or when the connection has ended. */
 export async function* localPackets(client: LocalClient): AsyncGenerator<RawPacket, never> {
-  const splitter = new PacketSplitter(Number.POSITIVE_INFINITY);
+  const splitter = new PacketSplitter(() => Number.POSITIVE_INFINITY);
   for await (const chunk of client.chunks) {
     for (const packet of splitter.split(chunk)) {
       if (packet.type !== PACKET_TYPE.PUBLISH) rejectRefusal(decodePacket(packet, 5));

@@ -20,11 +20,11 @@ export interface RawPacket {
 
 export class PacketSplitter {
   readonly #input = new InputBuffer();
-  readonly #bytesMax: number;
+  readonly #bytesMax: () => number;
   #bytesToSkip = 0;
 
-  /** @param bytesMax must leave room for a topic name of the maximum length. */
-  constructor(bytesMax: number) {
+  /** @param bytesMax returns the current limit, which must leave room for a topic name of the maximum length. */
+  constructor(bytesMax: () => number) {
     this.#bytesMax = bytesMax;
   }
 
@@ -43,7 +43,7 @@ export class PacketSplitter {
       const firstByte = bytes[start]!;
       const type = firstByte >> 4;
       const size = bounds.bodyEnd - start;
-      const isOversized = size > this.#bytesMax;
+      const isOversized = size > this.#bytesMax();
       if (isOversized && type !== PACKET_TYPE.PUBLISH) throw malformed(`A packet has ${size} bytes`);
       const keptEnd = isOversized ? bounds.bodyStart + PUBLISH_HEAD_BYTES : bounds.bodyEnd;
       if (keptEnd > end) break;

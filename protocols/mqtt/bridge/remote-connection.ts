@@ -50,7 +50,7 @@ export class RemoteConnection {
     this.ended.catch(() => undefined);
     ({ stream: this.#stream, opened: this.#opened } = openRemoteSocket(bridge));
     this.#opened.catch(() => undefined);
-    this.#read(new PacketSplitter(Math.max(options.packetBytesMax, PACKET_BYTES_READ))).then(
+    this.#read(new PacketSplitter(() => Math.max(options.packetBytesMax, PACKET_BYTES_READ))).then(
       () => this.fail(new RemoteError('The connection was closed')),
       (error: unknown) =>
         this.fail(error instanceof RemoteError ? error : new RemoteError(describeError(error))),

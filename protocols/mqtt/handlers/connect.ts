@@ -4,7 +4,7 @@ import { ownerOf } from '../../owners.ts';
 import { hasStaleSecurity, STALE_SECURITY_MESSAGE } from '../../stale-security.ts';
 import { BRIDGE_CLIENT_ID_PREFIX, isBridgeStateTopic, isLocalBridge } from '../bridge-names.ts';
 import type { AcceptedConnection, Client, Context } from '../client.ts';
-import { toRetainedContext } from '../client.ts';
+import { NOTHING_ANNOUNCED, toRetainedContext } from '../client.ts';
 import { abandonedError, MqttError, malformed, notAuthorized, unavailableError } from '../errors.ts';
 import { cacheEntriesPerClient } from '../limits/client-caches.ts';
 import type { MqttOptions } from '../options.ts';
@@ -479,7 +479,11 @@ function newSession({
     bytesMax: options.unstoredBytesMax,
     ...callbacks,
   });
+  const { packetBytesMax, receiveMaximum, topicAliasMaximum } = options;
   return {
+    announced:
+      packet.version === 5 ? { packetBytesMax, receiveMaximum, topicAliasMaximum } : NOTHING_ANNOUNCED,
+    receiveMaximum: packet.receiveMaximum,
     session,
     publishes,
     will: packet.will,

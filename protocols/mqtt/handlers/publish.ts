@@ -173,7 +173,10 @@ function resolveRoute({ context, session, clientRoutes }: ConnectedClient, bytes
 function resolveAlias(client: ConnectedClient, bytes: Buffer): Route {
   const alias = properties.topicAlias;
   // [MQTT-3.3.2-8] [MQTT-3.3.2-9]
-  if (alias === 0 || alias > client.context.options.topicAliasMaximum) {
+  if (
+    alias === 0 ||
+    alias > Math.max(client.announced.topicAliasMaximum, client.context.options.topicAliasMaximum)
+  ) {
     throw new MqttError('topic-alias', REASON.TOPIC_ALIAS_INVALID, `Topic alias ${alias} is out of range`);
   }
   if (bounds.topicEnd === bounds.topicStart) {
@@ -190,7 +193,7 @@ function resolveAlias(client: ConnectedClient, bytes: Buffer): Route {
 }
 
 /** Detects QoS 2 duplicates by packet ID until PUBREL, regardless of the DUP flag [MQTT-4.3.3-10]. */
-function isDuplicate({ session, publishes, context }: ConnectedClient): boolean {
+function isDuplicate({ session, publishes, context, announced }: ConnectedClient): boolean {
   if (session.received.has(bounds.packetId)) {
     // The original is in the log, but may not have reached the retained table yet.
     const original = bounds.retain ? session.durable?.received.positionOf?.(bounds.packetId) : undefined;
@@ -202,7 +205,8 @@ function isDuplicate({ session, publishes, context }: ConnectedClient): boolean 
     );
     return true;
   }
-  if (session.version === 5 && session.received.size >= context.options.receiveMaximum) {
+  const receiveMaximum = Math.max(announced.receiveMaximum, context.options.receiveMaximum);
+  if (session.version === 5 && session.received.size >= receiveMaximum) {
     throw new MqttError(
       'receive-maximum',
       REASON.RECEIVE_MAXIMUM_EXCEEDED,

@@ -25,6 +25,10 @@ export class PublishRateLimiter {
     this.#bucket = new TokenBucket(options.perSecond, options.clock.monotonic());
   }
 
+  get perSecond(): number {
+    return this.#options.perSecond;
+  }
+
   /** Takes a token for the current publish. True if it has to wait for one. */
   get isThrottled(): boolean {
     if (this.#hasToken) return false;

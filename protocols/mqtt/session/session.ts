@@ -170,7 +170,7 @@ export class Session {
   #isStarved = false;
   readonly #mayForward: ((topic: string) => boolean) | undefined;
   readonly #counters: MqttCounters;
-  readonly #inflightMax: number;
+  #inflightMax: number;
   readonly #outputBytesMax: number;
   readonly inFlight = new InFlightMessages();
   readonly #capacityWaiters: (() => void)[] = [];
@@ -210,6 +210,13 @@ export class Session {
 
   get inflightMax(): number {
     return this.#inflightMax;
+  }
+
+  /** Messages already in flight stay so, even above a lower limit. */
+  setInflightMax(inflightMax: number): void {
+    const isRaised = inflightMax > this.#inflightMax;
+    this.#inflightMax = inflightMax;
+    if (isRaised) this.#onCapacity();
   }
 
   get closed(): boolean {
