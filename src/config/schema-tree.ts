@@ -36,8 +36,17 @@ export interface ValueNode {
 
 export type Path = readonly (string | number)[];
 
+/** A reload needs the tree several times, and once more for each listener. */
+const trees = new WeakMap<z.ZodType, SchemaNode>();
+
 /** @throws TypeError if the schema uses an unsupported zod type */
 export function schemaTree(schema: z.ZodType): SchemaNode {
+  const tree = trees.get(schema) ?? buildTree(schema);
+  trees.set(schema, tree);
+  return tree;
+}
+
+function buildTree(schema: z.ZodType): SchemaNode {
   const { inner, required, fallback, description, form, restart, secret } = unwrap(schema);
   const definition = inner.def;
   const common = { kind: 'value', default: fallback, required, description, restart, secret } as const;
