@@ -1,5 +1,7 @@
 import { rm } from 'node:fs/promises';
-import { afterEach, describe, expect, it } from 'vitest';
+import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { CatchUpRate } from '../../../src/cluster/replication/catch-up-rate.ts';
+import { FollowerProgress } from '../../../src/cluster/replication/follower-progress.ts';
 import { delay } from '../../../storage/base/timeout.ts';
 import { type ClusterOptions, startCluster, type TestCluster } from '../../helpers/cluster.ts';
 import { PacedClock } from '../../helpers/paced-clock.ts';
@@ -175,6 +177,29 @@ describe('a cluster', () => {
     ]);
     await expect.poll(() => hubOf(1).rules.list().length, POLL).toBe(2);
     expect(JSON.stringify([...cluster.etcd.entries])).not.toContain('plaintext-secret');
+  });
+
+  it('applies reloaded replication settings', async () => {
+    await start({ nodes: 2 });
+    const lagCheck = vi.spyOn(FollowerProgress.prototype, 'tick');
+    const rateTick = vi.spyOn(CatchUpRate.prototype, 'tick');
+    onTestFinished(() => void [lagCheck, rateTick].map((spy) => spy.mockRestore()));
+    const settings = [
+      'topics.state_partitions=1',
+      'topics.replication_factor=1',
+      'topics.config."min.insync.replicas"=2',
+      'cluster.replica_lag_max=42s',
+      'cluster.catch_up_rate_max=1MiB',
+    ];
+    const toml = '[[topic]]\nname = "default"\n[[topic]]\nname = "own"\nreplication_factor = 2\n';
+    await cluster.node(1).broker.reconfigure(cluster.configOf(1, { toml, settings }));
+    const replicas = (topic: string) => hubOf(2).cluster.replicasOf(topic, 0).length;
+    await expect.poll(() => ['default', 'own'].map(replicas), POLL).toEqual([1, 2]);
+    await expect.poll(() => hubOf(2).cluster.minIsrOf('t', 0), POLL).toBe(2);
+    await publish(cluster.node(1), 't');
+    await expect.poll(() => lagCheck.mock.calls.map(([, lagMaxMs]) => lagMaxMs), POLL).toContain(42_000);
+    const isLimited = (rate: unknown) => Number.isFinite((rate as CatchUpRate).availableBytes(false));
+    await expect.poll(() => rateTick.mock.contexts.some(isLimited), POLL).toBe(true);
   });
 
   it('refuses a duplicate node ID without changing the metadata', async () => {

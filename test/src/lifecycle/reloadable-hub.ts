@@ -3,6 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { onTestFinished } from 'vitest';
+import type { Clock } from '../../../protocols/port/index.ts';
 import { startAdmin } from '../../../src/admin/start-admin.ts';
 import { startBroker } from '../../../src/broker.ts';
 import { Configuration } from '../../../src/config/configuration.ts';
@@ -23,10 +24,19 @@ export interface ReloadableHub {
   reload(text: string): Promise<readonly string[]>;
 }
 
+interface ReloadableOptions {
+  readonly clock?: Clock;
+  /** Collects the cleanup steps of a hub that outlives a test. They must run in reverse order. */
+  readonly onEnd?: (step: () => void | Promise<void>) => void;
+}
+
 /** Starts a hub with `text` plus a data directory and an admin listener. It stops when the test ends. */
-export async function startReloadable(text: string): Promise<ReloadableHub> {
+export async function startReloadable(
+  text: string,
+  { clock, onEnd = onTestFinished }: ReloadableOptions = {},
+): Promise<ReloadableHub> {
   const directory = mkdtempSync(path.join(tmpdir(), 'polylog-reload-'));
-  onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
+  onEnd(() => rmSync(directory, { recursive: true, force: true }));
   const head = `[server]\ndata_dir = "data"\n[[listener]]\nname = "admin"\nprotocol = "http"\nbind = "127.0.0.1:0"\n`;
   const write = (next: string) => writeFileSync(path.join(directory, 'polylog.toml'), head + next);
   write(text);
@@ -47,13 +57,14 @@ export async function startReloadable(text: string): Promise<ReloadableHub> {
     },
   });
   const broker = await startBroker(config.broker, log, {
+    ...(clock && { clock }),
     startAdmin: (target, listeners) => {
       const operations = { configuration, levels: log.levels };
       return startAdmin({ target, listeners, version: '1.2.3', log, operations });
     },
   });
   running.broker = broker;
-  onTestFinished(() => broker.stop());
+  onEnd(() => broker.stop());
   const portOf = (name: string) => broker.listeners().find((view) => view.name === name)?.port ?? -1;
   return {
     broker,
