@@ -30,6 +30,7 @@ export interface NodeProcess {
 export class SimulatedNode {
   readonly id: number;
   files!: FaultyFileSystem;
+  hasRestoredDisk = false;
   /** The longest time that a file operation takes. */
   diskDelayMs = 0.5;
   /** Set from the start of a process until it ends. */
@@ -105,6 +106,7 @@ export class SimulatedNode {
     return () => {
       this.replaceDisk(FaultyFileSystem.of(image));
       this.#index.restore(rows);
+      this.hasRestoredDisk = true;
     };
   }
 

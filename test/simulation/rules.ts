@@ -152,7 +152,10 @@ export const RULES: Readonly<Record<string, SafetyRule>> = {
   },
   'reboot-leaves-isr': {
     schedule: 'reboot-with-unflushed-records',
-    edits: [['src/cluster/replication/local-log.ts', 'hasRebooted ||', '']],
+    edits: [
+      ['src/cluster/replication/local-log.ts', 'hasRebooted ||', ''],
+      ['src/cluster/replication/local-log.ts', 'this.#isInherited || log.replica!.hasCutTail', 'false'],
+    ],
   },
   'short-log-leaves-isr': {
     schedule: 'short-log',

@@ -70,13 +70,16 @@ export const topics: Workload = async (world) => {
           (await client.readAll(current.target)).map(({ value }) => value),
           current.values,
         );
+      // A snapshot can bring back files whose tombstone is gone, and only a tombstone deletes files.
       await world.until('deleted topics have no files', () =>
-        world.nodes.every(({ files }) =>
-          files
-            .paths()
-            .filter((path) => path.includes('/temporary-') && path.endsWith('.json'))
-            .every((path) => deletedIds.every((topicId) => !files.bytesOf(path).includes(topicId))),
-        ),
+        world.nodes
+          .filter((node) => !node.hasRestoredDisk)
+          .every(({ files }) =>
+            files
+              .paths()
+              .filter((path) => path.includes('/temporary-') && path.endsWith('.json'))
+              .every((path) => deletedIds.every((topicId) => !files.bytesOf(path).includes(topicId))),
+          ),
       );
     },
   };
