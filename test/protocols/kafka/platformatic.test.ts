@@ -211,7 +211,8 @@ describe('admin', () => {
     const partitionOffsets = [{ partition: 0, offset: 1n }];
     await admin.alterConsumerGroupOffsets({ groupId, topics: [{ name: 'administered', partitionOffsets }] });
     expect(await committed()).toBe(1n);
-    const again = openConsumer(groupId);
+    // A heartbeat after the removal would make the member rejoin, and the group could not be deleted.
+    const again = openConsumer(groupId, { heartbeatInterval: 50_000 });
     expect(await read(again, 'administered', 2, { mode: 'committed' })).toEqual(['b', 'c']);
     await admin.removeMembersFromConsumerGroup({ groupId, members: null });
     await again.close(true);
