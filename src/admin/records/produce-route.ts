@@ -1,4 +1,5 @@
 // The route that produces records. It takes the raw body so that JSON values keep their original text.
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import * as z from 'zod';
 import { ownerOf, resourceOwner } from '../../../protocols/owners.ts';
 import type { Principal, TopicView } from '../../../protocols/port/index.ts';
@@ -78,8 +79,11 @@ export function produceRoutes(server: HttpServer, { hub }: AdminTarget): void {
         // With `rawBody`, the body is a Buffer regardless of the schema.
         const body = (request.body as unknown as Buffer | undefined) ?? Buffer.alloc(0);
         const isNdjson = headers['content-type']?.split(';', 1)[0]?.trim().toLowerCase() === NDJSON;
-        const lease = await hub.memory.work.reserve(resourceOwner(hub.access, principal), parsingBytes(body));
+        const reserved = hub.memory.work.reserve(resourceOwner(hub.access, principal), parsingBytes(body));
+        const lease = await reserved;
         try {
+          // Otherwise a queue of invalid bodies is parsed in one turn, since each failure admits the next.
+          if (reserved instanceof Promise) await nextTurn();
           const records = await parseRecordBody(body, isNdjson);
           // The rules may have changed during the wait.
           requireAccess(hub.access, principal, 'write', 'topic', topic.name);
