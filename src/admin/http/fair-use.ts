@@ -13,12 +13,12 @@ export function enforceFairUse(server: HttpServer, hub: Hub): void {
 
   // Runs after a route's own `onRequest` hook, in which it can refuse a caller before the body is read.
   server.addHook('preParsing', async (request) => {
-    const { principal, headers, routeOptions, socket } = request;
+    const { principal, headers, socket } = request;
     const owner = resourceOwner(hub.access, principal);
     const memory = memoryOf(request);
     memory.setOwner(owner);
-    const isChunked = headers['transfer-encoding'] !== undefined;
-    memory.admitBody(isChunked ? routeOptions.bodyLimit : Number(headers['content-length'] ?? 0));
+    if (headers['transfer-encoding'] !== undefined) memory.admitChunkedBody();
+    else memory.admitBody(Number(headers['content-length'] ?? 0));
     await turns.wait(owner);
     // Routes release their concurrency slots on `close`. If the client has disconnected, they would miss that event.
     if (socket.destroyed) throw new AdminError('request_timeout', 'the client has disconnected');

@@ -21,6 +21,8 @@ class ConnectionMemory {
   /** Received bytes that belong to no known request. Negative while a body is outstanding. */
   #unparsedBytes = 0;
   #chunkBytes = 0;
+  /** The latest request, if its body has no declared length. Such a body is charged as it arrives. */
+  #upload: { readonly request: IncomingMessage; readonly memory: RequestMemory; bytes: number } | undefined;
 
   constructor(buffers: ClientBuffers, socket: Socket) {
     this.#socket = socket;
@@ -32,6 +34,7 @@ class ConnectionMemory {
     socket.prependListener('data', ({ length }: Buffer) => {
       this.#chunkBytes = length;
       this.#unparsedBytes += length;
+      this.#chargeUpload(length);
       this.report();
     });
     // Only `on` makes Node pass the socket's bytes through JavaScript.
@@ -39,16 +42,26 @@ class ConnectionMemory {
     socket.once('close', () => this.#onClose());
   }
 
-  begin({ headers, rawHeaders, url = '' }: IncomingMessage): RequestMemory {
-    const bodyBytes = headers['transfer-encoding'] ? Infinity : Number(headers['content-length'] ?? 0);
-    this.#unparsedBytes = this.#chunkBytes - bodyBytes;
+  begin(request: IncomingMessage): RequestMemory {
+    const { headers, rawHeaders, url = '' } = request;
+    this.#unparsedBytes = this.#chunkBytes - Number(headers['content-length'] ?? 0);
     const memory = new RequestMemory(this);
     this.requests.add(memory);
     memory.hold(
       'head',
       rawHeaders.reduce((sum, text) => sum + text.length, REQUEST_BYTES + url.length),
     );
+    this.#upload = headers['transfer-encoding'] ? { request, memory, bytes: 0 } : undefined;
+    this.#chargeUpload(this.#chunkBytes);
     return memory;
+  }
+
+  #chargeUpload(bytes: number): void {
+    if (this.#upload?.request.complete) this.#upload = undefined;
+    if (this.#upload === undefined) return;
+    this.#unparsedBytes = 0;
+    this.#upload.bytes += bytes;
+    this.#upload.memory.hold('body', this.#upload.bytes);
   }
 
   report(): void {
@@ -87,12 +100,14 @@ export class RequestMemory {
 
   /** Call before reading a body. @throws AdminError `too_many_requests` */
   admitBody(bytes: number): void {
-    if (bytes > SMALL_BODY_BYTES && bytes > this.#connection.account.room()) {
-      throw new AdminError('too_many_requests', `no memory is free for a body of ${bytes} bytes`, {
-        hint: 'retry later, with fewer concurrent uploads',
-      });
-    }
+    if (bytes > SMALL_BODY_BYTES && bytes > this.#connection.account.room())
+      throw noMemory(`a body of ${bytes} bytes`);
     this.hold('body', bytes);
+  }
+
+  /** Call before reading a body of unknown length. @throws AdminError `too_many_requests` */
+  admitChunkedBody(): void {
+    if (this.#connection.account.room() === 0) throw noMemory('a chunked body');
   }
 
   /** Keeps the request counted until `work` ends, even if the client disconnects. */
@@ -113,6 +128,12 @@ export class RequestMemory {
     this.#connection.requestBytes -= head + body + response;
     this.#connection.report();
   }
+}
+
+function noMemory(body: string): AdminError {
+  return new AdminError('too_many_requests', `no memory is free for ${body}`, {
+    hint: 'retry later, with fewer concurrent uploads',
+  });
 }
 
 const requests = new WeakMap<IncomingMessage, RequestMemory>();
