@@ -65,6 +65,8 @@ export interface BatchOptions {
   /** Number of records in the batch. Required with a producer id, because sequences are validated before encoding. */
   readonly recordCount?: number;
   readonly transactional?: boolean;
+  /** The user whose share the producer's state counts toward. */
+  readonly user?: string | undefined;
   readonly logAppendTime?: boolean;
   /** Commits the batch once it is written, whatever the flush policy. For data that can be derived again. */
   readonly defersFlush?: boolean;

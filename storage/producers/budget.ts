@@ -1,6 +1,7 @@
-// Bounds producer state across all logs by LRU eviction and expiry. Producers with an open transaction are pinned: they
-// are outside the LRU list, and are neither evicted nor expired.
+// Bounds producer state across all logs by expiry, and by evicting the least recently used producer of the user who has
+// most. Producers with an open transaction are pinned: they are in no LRU list, and are neither evicted nor expired.
 
+import { assert } from '../base/assert.ts';
 import { LruList } from '../base/lru-list.ts';
 import { StorageError } from '../errors.ts';
 import type { StoreCounters } from '../store-counters.ts';
@@ -13,11 +14,17 @@ interface ProducerBudgetOptions {
   readonly counters: StoreCounters;
 }
 
+/** The producers of one user that are not pinned. Never empty. */
+interface Holding {
+  readonly lru: LruList<ProducerState>;
+  count: number;
+}
+
 export class ProducerBudget {
   readonly expirationMs: number;
   readonly #producersMax: number;
   readonly #counters: StoreCounters;
-  readonly #lru = new LruList<ProducerState>();
+  readonly #holdings = new Map<string | undefined, Holding>();
   #count = 0;
   /** Set when recovered producers were added, since they are not ordered across logs. */
   #isUnsorted = false;
@@ -35,18 +42,18 @@ export class ProducerBudget {
 
   /** Call before adding a producer. @throws StorageError busy if the budget is full and every producer is pinned */
   ensureCapacity(): void {
-    if (this.#count < this.#producersMax || this.#lru.oldest !== undefined) return;
+    if (this.#count < this.#producersMax || this.#holdings.size > 0) return;
     throw new StorageError(
       'busy',
       `producer limit reached: ${this.#count} producers have open transactions; retry later`,
     );
   }
 
-  /** May evict the least recently used producer. */
+  /** May evict another producer. */
   add(state: ProducerState): void {
+    if (this.#count >= this.#producersMax) this.#evict(state.user);
     this.#count++;
-    this.#lru.add(state);
-    if (this.#count > this.#producersMax) this.#evict();
+    this.unpin(state);
   }
 
   addRecovered(state: ProducerState): void {
@@ -54,29 +61,43 @@ export class ProducerBudget {
     this.add(state);
   }
 
-  touch(state: ProducerState): void {
-    // `newer` is undefined for both the newest producer and pinned ones.
-    if (state.newer !== undefined) this.#lru.touch(state);
+  /** @param user takes over a producer that has no user, such as a recovered one */
+  touch(state: ProducerState, isPinned: boolean, user?: string): void {
+    if (state.user === undefined && user !== undefined) {
+      if (!isPinned) this.pin(state);
+      state.user = user;
+      if (!isPinned) this.unpin(state);
+    } else if (state.newer !== undefined) {
+      // `newer` is undefined for both the newest producer and pinned ones.
+      this.#holdingOf(state).lru.touch(state);
+    }
   }
 
   pin(state: ProducerState): void {
-    this.#lru.remove(state);
+    const holding = this.#holdingOf(state);
+    holding.lru.remove(state);
+    if (--holding.count === 0) this.#holdings.delete(state.user);
   }
 
   unpin(state: ProducerState): void {
-    this.#lru.add(state);
+    const holding = this.#holdings.get(state.user) ?? { lru: new LruList<ProducerState>(), count: 0 };
+    this.#holdings.set(state.user, holding);
+    holding.lru.add(state);
+    holding.count++;
   }
 
   remove(state: ProducerState, isPinned: boolean): void {
     this.#count--;
-    if (!isPinned) this.#lru.remove(state);
+    if (!isPinned) this.pin(state);
   }
 
   expire(nowMs: number): void {
     this.#sort();
-    for (const state of this.#lru) {
-      if (!this.isExpired(state, nowMs)) return;
-      state.owner.evict(state);
+    for (const { lru } of this.#holdings.values()) {
+      for (const state of lru) {
+        if (!this.isExpired(state, nowMs)) break;
+        state.owner.evict(state);
+      }
     }
   }
 
@@ -84,11 +105,19 @@ export class ProducerBudget {
     return nowMs - usedAtMs >= this.expirationMs;
   }
 
-  /** Evicts the least recently used producer. The choice is approximate until recovered producers have been sorted. */
-  #evict(): void {
-    const state = this.#lru.oldest;
-    // Never evict the producer just added, even if all others are pinned.
-    if (state === undefined || state === this.#lru.newest) return;
+  #holdingOf({ user }: ProducerState): Holding {
+    const holding = this.#holdings.get(user);
+    assert(holding !== undefined, 'a producer that is not pinned is in the list of its user');
+    return holding;
+  }
+
+  /** In a tie, `addingUser` loses a producer. The order is approximate until recovered producers have been sorted. */
+  #evict(addingUser: string | undefined): void {
+    let largest = this.#holdings.get(addingUser);
+    for (const holding of this.#holdings.values())
+      if (holding.count > (largest?.count ?? 0)) largest = holding;
+    const state = largest?.lru.oldest;
+    if (state === undefined) return;
     state.owner.evict(state);
     this.#counters.evictedProducers++;
   }
@@ -96,9 +125,11 @@ export class ProducerBudget {
   #sort(): void {
     if (!this.#isUnsorted) return;
     this.#isUnsorted = false;
-    const states = [...this.#lru];
+    const lru = this.#holdings.get(undefined)?.lru;
+    if (lru === undefined) return;
+    const states = [...lru];
     states.sort((a, b) => a.usedAtMs - b.usedAtMs);
-    this.#lru.clear();
-    for (const state of states) this.#lru.add(state);
+    lru.clear();
+    for (const state of states) lru.add(state);
   }
 }

@@ -61,6 +61,8 @@ export class ProducerState {
   /** Wall-clock time of the last batch. */
   usedAtMs: number;
   readonly owner: ProducerOwner;
+  /** Not stored, so undefined for a recovered or replicated producer. Only `ProducerBudget` may change it later. */
+  user: string | undefined = undefined;
   older: ProducerState | undefined = undefined;
   newer: ProducerState | undefined = undefined;
 

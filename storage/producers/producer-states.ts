@@ -53,6 +53,7 @@ export class ProducerStates implements ProducerOwner {
   #endedTransactions: EndedTransaction[] = [];
   /** Carries the lookup from `validate` to `onAppended`. There is no await between them. */
   #validatedState: ProducerState | undefined;
+  #validatedUser: string | undefined;
 
   /** @param name the log's name, for messages */
   constructor(name: string, budget: ProducerBudget) {
@@ -107,6 +108,7 @@ export class ProducerStates implements ProducerOwner {
     assert(producerEpoch >= 0, 'a producer has an epoch');
     const state = this.#states.get(producerId);
     this.#validatedState = state;
+    this.#validatedUser = options.user;
     if (state === undefined) this.#budget.ensureCapacity();
     assert(
       baseSequence >= 0 && baseSequence <= SEQUENCE_MAX && recordCount > 0,
@@ -144,6 +146,7 @@ export class ProducerStates implements ProducerOwner {
     assert(producerId >= 0 && producerEpoch >= 0, 'a producer has an id and an epoch');
     const state = this.#states.get(producerId);
     this.#validatedState = state;
+    this.#validatedUser = undefined;
     if (state === undefined) this.#budget.ensureCapacity();
     else if (producerEpoch < state.epoch)
       throw this.#rejection(state, 'fenced', { producerId, producerEpoch });
@@ -169,11 +172,12 @@ export class ProducerStates implements ProducerOwner {
     this.#validatedState = undefined;
     if (state === undefined) {
       state = new ProducerState(batch.producerId, nowMs, this);
+      state.user = this.#validatedUser;
       this.#states.set(batch.producerId, state);
       this.#budget.add(state);
     } else {
       state.usedAtMs = nowMs;
-      this.#budget.touch(state);
+      this.#budget.touch(state, this.#openTransactions.has(state.producerId), this.#validatedUser);
     }
     this.#apply(state, batch);
   }
@@ -183,7 +187,7 @@ export class ProducerStates implements ProducerOwner {
     const existingState = this.#states.get(batch.producerId);
     const state = existingState ?? this.#add(batch.producerId, usedAtMs);
     state.usedAtMs = Math.max(state.usedAtMs, usedAtMs);
-    if (existingState !== undefined) this.#budget.touch(state);
+    if (existingState !== undefined) this.#budget.touch(state, this.#openTransactions.has(state.producerId));
     this.#apply(state, batch);
   }
 

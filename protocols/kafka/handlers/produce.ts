@@ -431,7 +431,13 @@ function append(checkedItem: CheckedItem, recordBytes: Buffer): void {
     requireKeys: config.cleanupPolicy.startsWith('compact'),
     confinedIndexes: verdict?.confinedIndexes,
   };
-  let options = toBatchOptions(batch, recordBytes, state.acks ?? 'flushed', isLogAppendTime);
+  let options = toBatchOptions(
+    batch,
+    recordBytes,
+    state.acks ?? 'flushed',
+    isLogAppendTime,
+    state.call.owner,
+  );
   if (hub.cluster.peers !== undefined) options = withReplication(options, state.request);
   const appended = partition.append(options, (writer) =>
     writeRecords(writer, batch, recordBytes, writeOptions),

@@ -73,6 +73,7 @@ export function toBatchOptions(
   section: Buffer,
   acks: Acks,
   logAppendTime: boolean,
+  user?: string,
 ): BatchOptions {
   // The count is not validated yet, so cap it at one record per byte.
   const recordCount = Math.min(batch.recordCount, section.length);
@@ -87,6 +88,7 @@ export function toBatchOptions(
     baseSequence: batch.baseSequence,
     recordCount: batch.recordCount,
     transactional: batch.isTransactional,
+    user,
   };
 }
 
