@@ -4,7 +4,7 @@ import mqttPacket from 'mqtt-packet';
 import { expect, it, onTestFinished } from 'vitest';
 import { createCertificates } from '../helpers/certificates.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
-import { type MockBehaviour, startMockBroker } from '../helpers/mock-broker.ts';
+import { type MockBehaviour, type MockConnection, startMockBroker } from '../helpers/mock-broker.ts';
 import { rawMqtt } from '../helpers/raw-mqtt.ts';
 import { connectPacket } from '../protocols/mqtt/front-end-fixture.ts';
 import { runCommand } from '../src/cli/run-command.ts';
@@ -58,6 +58,25 @@ it.each([
     if (refusal === 0x95) expect(remote.connects).toHaveLength(1);
   },
 );
+
+it.each([
+  ['DISCONNECT Server busy', 'disconnect'],
+  ['PUBACK Quota exceeded', 0x97],
+] as const)('keeps a message that gets %s while other topics are accepted', async (_title, refusal) => {
+  let refusalsLeft = 7;
+  const { remote, edge } = await bridged({
+    publish({ topic }, { send }) {
+      if (topic !== 'plant/unavailable' || refusalsLeft-- <= 0) return 0;
+      if (refusal !== 'disconnect') return refusal;
+      send({ cmd: 'disconnect', reasonCode: 0x89 });
+      return 'close';
+    },
+  });
+  const device = await clientOf(edge);
+  await Promise.all([device.publish('plant/unavailable', 'delayed'), device.publish('plant/a', 'other')]);
+  await reaches(edge, { sent: 2, dropped: 0, lag: 0 });
+  expect(remote.payloads()).toContain('delayed');
+});
 
 it('slows down on Quota exceeded without reconnecting', async () => {
   let isOverQuota = true;
@@ -193,6 +212,49 @@ it('fetches the retained messages that the broker dropped from its queue', async
   });
   await reaches(edge, { received: 130, retainedCheck: { state: 'complete', recovered: 20 } });
   expect(remote.connects[1]).toMatchObject({ clientId: expect.stringMatching(/-up-retained$/), clean: true });
+});
+
+it('replaces outdated retained messages after a lost session, even if the first check is interrupted', async () => {
+  let topics = ['plant/129'];
+  let payload = 'outdated';
+  let isSessionLost = false;
+  let interruptionsLeft = 1;
+  let isCheck = false;
+  let main: MockConnection | undefined;
+  const { edge, remote } = await bridged(
+    {
+      connack({ clean }) {
+        isCheck = clean === true;
+        const sessionPresent = !isSessionLost;
+        isSessionLost = false;
+        return { sessionPresent };
+      },
+      subscribe(filters, connection) {
+        const { socket } = connection;
+        if (!isCheck) main = connection;
+        if (isCheck && interruptionsLeft-- > 0) {
+          main!.socket.destroy();
+          return 'close';
+        }
+        const listed = filters.flatMap((filter) => (filter === 'plant/#' ? topics : filter));
+        for (const topic of listed.slice(0, isCheck ? undefined : 110))
+          socket.write(
+            mqttPacket.generate({ ...PUBLISH, topic, payload, retain: true }, { protocolVersion: 5 }),
+          );
+        return filters.map(() => 0);
+      },
+    },
+    'in = ["plant/#"]',
+  );
+  await reaches(edge, { received: 1 });
+  topics = Array.from({ length: 130 }, (_, index) => `plant/${index}`);
+  payload = 'current';
+  isSessionLost = true;
+  remote.connections[0]!.socket.destroy();
+  await reaches(edge, { retainedCheck: { state: 'complete' } });
+  const device = await clientOf(edge);
+  const retained = await Promise.all(topics.map(() => device.next()));
+  expect(retained).toMatchObject(topics.map(() => ({ payload: 'current' })));
 });
 
 it('verifies a common name that is an IP address or a serial number, and offers ALPN', async () => {

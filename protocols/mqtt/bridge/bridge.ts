@@ -239,6 +239,7 @@ export class Bridge {
     if (cleanSession) return;
     if (!sessionPresent && hadSession) {
       this.#sessionsLost++;
+      this.#retainedCheck.onSessionLost();
       log.warn('mqtt-bridge-session-lost', { bridge });
     }
     const granted = properties?.sessionExpiryInterval;

@@ -12,7 +12,7 @@ import type { Pacer } from './pacer.ts';
 import { isPortableTopic, toPortableProperties } from './portable-strings.ts';
 import type { RemoteConnection } from './remote-connection.ts';
 import { describeReason, RemoteError } from './remote-errors.ts';
-import type { Entry, SendQueue } from './send-queue.ts';
+import type { Entry, FailureKind, SendQueue } from './send-queue.ts';
 
 const MESSAGE_RATE_TOO_HIGH = 0x96;
 const PAYLOAD_FORMAT_INVALID = 0x99;
@@ -24,6 +24,22 @@ const INVALID_MESSAGE_CODES: readonly unknown[] = [
   REASON.RETAIN_NOT_SUPPORTED,
 ];
 const THROTTLING_CODES: readonly unknown[] = [REASON.QUOTA_EXCEEDED, MESSAGE_RATE_TOO_HIGH];
+const USE_ANOTHER_SERVER = 0x9c;
+const SERVER_MOVED = 0x9d;
+const MAXIMUM_CONNECT_TIME = 0xa0;
+/** These codes describe the broker or the connection. A cluster can send them for one topic and accept the others. */
+const OUTAGE_CODES: readonly unknown[] = [
+  REASON.SERVER_UNAVAILABLE,
+  REASON.SERVER_BUSY,
+  REASON.SERVER_SHUTTING_DOWN,
+  REASON.KEEP_ALIVE_TIMEOUT,
+  REASON.SESSION_TAKEN_OVER,
+  MESSAGE_RATE_TOO_HIGH,
+  USE_ANOTHER_SERVER,
+  SERVER_MOVED,
+  REASON.CONNECTION_RATE_EXCEEDED,
+  MAXIMUM_CONNECT_TIME,
+];
 const DUP_FLAG = 0x08;
 /** The pause before a refused message is resent doubles from this value up to `reconnect_delay_max`. */
 const PAUSE_MIN_MS = 250;
@@ -47,6 +63,11 @@ interface OutboundOptions {
   readonly window: number;
   /** Called whenever a message has left the queue. */
   onFinished(entry: Entry): void;
+}
+
+function failureKind(reasonCode: number | undefined): FailureKind {
+  if (OUTAGE_CODES.includes(reasonCode)) return 'outage';
+  return reasonCode === REASON.QUOTA_EXCEEDED ? 'quota' : 'unknown';
 }
 
 export class Outbound {
@@ -93,7 +114,7 @@ export class Outbound {
       if (isThrottled && !queue.oldest?.failures) this.#slowDown(reason, HOLD_MS.afterDisconnect);
       for (const entry of unacknowledged) {
         if (queue.isAlone(entry) && INVALID_MESSAGE_CODES.includes(reasonCode)) this.#skip(entry, reason);
-        else this.#fail(entry, reason);
+        else this.#fail(entry, reason, reasonCode);
       }
     }
     queue.suspend();
@@ -218,17 +239,17 @@ export class Outbound {
       // Once per episode, not for every message that was in flight.
       if (THROTTLING_CODES.includes(reasonCode) && !queue.oldest!.isSuspect)
         this.#slowDown(reason, HOLD_MS.afterPuback);
-      this.#fail(entry, reason);
+      this.#fail(entry, reason, reasonCode);
     }
     const oldest = queue.oldest!;
     if (oldest.isSuspect) this.#pausedUntilMs = nowMs + this.#pauseMs(oldest);
     this.#advance();
   }
 
-  #fail(entry: Entry, reason: string): void {
+  #fail(entry: Entry, reason: string, reasonCode: number | undefined): void {
     const { queue, crossing } = this.#options;
     crossing.noteFailure(entry.source, reason);
-    if (queue.onFailed(entry))
+    if (queue.onFailed(entry, failureKind(reasonCode)))
       crossing.refuse(
         entry.source,
         `It failed repeatedly while the broker accepted other messages: ${reason}`,

@@ -52,6 +52,8 @@ export class RetainedCheck {
   #seen: Set<string> | undefined;
   /** The remote session is new, so a message that the hub already retains may be outdated. */
   #replacesExisting = false;
+  /** The remote session was lost, and no check has completed since. */
+  #hasMissedUpdates = false;
   #attempts = 0;
 
   constructor(options: RetainedCheckOptions) {
@@ -62,12 +64,16 @@ export class RetainedCheck {
     return this.#seen !== undefined;
   }
 
+  onSessionLost(): void {
+    this.#hasMissedUpdates = true;
+  }
+
   /** Starts noting topics. Call it before subscribing. */
   begin(isSessionNew: boolean): void {
     const { bridge, crossing } = this.#options;
     if (!bridge.retainedCheck || crossing.filters.length === 0 || this.#attempts >= ATTEMPTS_MAX) return;
     this.#seen = new Set();
-    this.#replacesExisting = isSessionNew;
+    this.#replacesExisting = isSessionNew || this.#hasMissedUpdates;
   }
 
   /** Notes a message that arrived on the bridge's own connection. */
@@ -93,7 +99,10 @@ export class RetainedCheck {
         () => seen.size >= SUSPICIOUS_COUNT,
         () => seen.size,
       );
-      if (!isNeeded) return;
+      if (!isNeeded) {
+        this.#hasMissedUpdates = false;
+        return;
+      }
       setDue(true);
       this.#attempts++;
       this.view = { state: 'checking', recovered: this.view?.recovered ?? 0 };
@@ -103,6 +112,7 @@ export class RetainedCheck {
       main.ended.catch(remote.fail);
       const count = await this.#fetchAll(remote, filters, seen);
       setDue(false);
+      this.#hasMissedUpdates = false;
       this.#attempts = 0;
       this.view = { state: 'complete', recovered: this.view.recovered };
       context.hub.log.info('mqtt-bridge-retained-complete', {

@@ -5,10 +5,15 @@
 // probe. The oldest is skipped only after this sequence, which an outage cannot produce:
 //
 //   fails, fails, probe accepted, fails, fails, probe accepted, fails
+//
+// A flapping link or a shared quota fails at random, and produces that sequence for about one message in a hundred.
+// After any sign of random failure, the sequence must therefore be four times as long.
 import type { Message } from './message.ts';
 
 const FAILURES_BEFORE_PROBE = 2;
-const CONFIRMATIONS_TO_SKIP = 2;
+const CONFIRMATIONS_TO_SKIP = { steady: 2, erratic: 8 } as const;
+/** After a sign of random failure, the broker counts as erratic until it has accepted this many messages. */
+const ERRATIC_MESSAGE_COUNT = 1000;
 /** Bounds the queue while it reads ahead for a probe. The local session's Receive Maximum usually applies first. */
 const BYTES_MAX = 32 * 1024 * 1024;
 const QOS_0_COUNT_MAX = 1024;
@@ -31,6 +36,9 @@ interface History {
   probeFailures: number;
 }
 
+/** `outage`: the broker reported its own state, which says nothing about the message. */
+export type FailureKind = 'outage' | 'quota' | 'unknown';
+
 export interface Entry extends History {
   /** As delivered by the local session. */
   readonly source: Message;
@@ -48,6 +56,7 @@ export class SendQueue {
   readonly #histories = new Map<number, History>();
   #bytes = 0;
   #qos0Count = 0;
+  #erraticMessagesLeft = 0;
 
   get isFull(): boolean {
     return this.#bytes >= BYTES_MAX && this.#entries.length > 1;
@@ -115,6 +124,8 @@ export class SendQueue {
 
   onAccepted(entry: Entry): void {
     const role = this.#land(entry);
+    if (entry.failures + entry.probeFailures > 0) this.#erraticMessagesLeft = ERRATIC_MESSAGE_COUNT;
+    else if (this.#erraticMessagesLeft > 0) this.#erraticMessagesLeft--;
     entry.isAccepted = true;
     if (role === 'probe') this.oldest!.step = 'confirm';
     else if (role === 'alone') this.#restoreOrder(entry);
@@ -127,18 +138,22 @@ export class SendQueue {
   }
 
   /** Records a failure that may pass. Returns true if the message is now skipped. */
-  onFailed(entry: Entry): boolean {
+  onFailed(entry: Entry, kind: FailureKind = 'unknown'): boolean {
     const role = this.#land(entry);
     entry.isSuspect = true;
+    if (kind === 'quota') this.#erraticMessagesLeft = ERRATIC_MESSAGE_COUNT;
     if (role === 'probe') {
       entry.probeFailures++;
       Object.assign(this.oldest!, { step: 'send', confirmations: 0 });
+    } else if (role === 'alone' && kind === 'outage') {
+      Object.assign(entry, { step: 'send', confirmations: 0, failures: entry.failures + 1 });
     } else if (role === 'alone') {
       const isConfirmation = entry.step === 'confirm';
       entry.failures++;
       if (isConfirmation) entry.confirmations++;
       entry.step = !isConfirmation && entry.failures >= FAILURES_BEFORE_PROBE ? 'probe' : 'send';
-      entry.isSkipped = entry.confirmations >= CONFIRMATIONS_TO_SKIP;
+      entry.isSkipped =
+        entry.confirmations >= CONFIRMATIONS_TO_SKIP[this.#erraticMessagesLeft > 0 ? 'erratic' : 'steady'];
     }
     return entry.isSkipped;
   }

@@ -21,7 +21,7 @@ function drain(topics: string, accepts: (topic: string, attempt: number, onConne
   );
   const result = { arrived: [] as number[], skipped: [] as number[], backlog };
   let attempts = 0;
-  for (let connection = 0; backlog.length > 0 && connection < 200; connection++) {
+  for (let connection = 0; backlog.length > 0 && connection < 2000; connection++) {
     for (const message of backlog) queue.add(message, message, connection > 0);
     for (let onConnection = 0; ; onConnection++) {
       for (let entry = queue.takeFinished(); entry; entry = queue.takeFinished()) {
@@ -75,6 +75,27 @@ it('skips nothing if the broker recovers but accepts only one message per connec
       skipped: [],
       backlog: [],
     });
+});
+
+it('skips nothing on a link that has been seen to fail at random', () => {
+  for (let seed = 1; seed <= 20; seed++) {
+    let state = seed;
+    const isLucky = () => {
+      state = (state * 48_271) % 2_147_483_647;
+      return state % 5 < 2;
+    };
+    // The first message fails in the pipeline and alone, and is then accepted.
+    const result = drain(
+      'abcde'.repeat(10),
+      (_topic, attempt) => attempt === 2 || (attempt > 2 && isLucky()),
+    );
+    expect(result).toMatchObject({ skipped: [], backlog: [] });
+  }
+});
+
+it('still skips a refused message after an outage', () => {
+  const result = drain('aaXaa', (topic, attempt) => attempt > 3 && isAllowed(topic));
+  expect(result).toMatchObject({ skipped: [2], backlog: [] });
 });
 
 it('keeps every second within rate_max, even with late timers', () => {
