@@ -4,7 +4,6 @@
 import type { AppendRejected, Clock, Hub, Logger, Principal } from '../../port/index.ts';
 import { isDeleted } from '../../principals.ts';
 import type { BacklogIndexer } from '../delivery/backlog-indexer.ts';
-import { type SessionLimitOptions, SessionLimits } from '../limits/session-limits.ts';
 import type { PublishFlow } from '../publish/publish-flow.ts';
 import type { Session } from '../session/session.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
@@ -24,6 +23,7 @@ import { Qos2Recovery } from './qos2-recovery.ts';
 import { ReceivedPublishes } from './received-publishes.ts';
 import { type RestoreOptions, restoreSession } from './restore-session.ts';
 import type { SessionSummary } from './session-index.ts';
+import { type SessionLimitOptions, SessionLimits } from './session-limits.ts';
 import type { SessionChanges, StoredRecords } from './session-store.ts';
 import { EMPTY_RECORDS, SessionStore } from './session-store.ts';
 import { SessionTimers } from './session-timers.ts';

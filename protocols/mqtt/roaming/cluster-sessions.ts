@@ -4,8 +4,8 @@
 
 import type { AppendRejected, StateTable, TailerHandle } from '../../port/index.ts';
 import type { BacklogIndexer } from '../delivery/backlog-indexer.ts';
-import { SessionLimits } from '../limits/session-limits.ts';
 import { SessionIndex, type SessionSummary } from '../persistence/session-index.ts';
+import { SessionLimits } from '../persistence/session-limits.ts';
 import type { SessionsOptions } from '../persistence/sessions.ts';
 import { Attachments } from './attachments.ts';
 import { CoordinatorClient } from './coordinator-client.ts';

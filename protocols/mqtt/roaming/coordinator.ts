@@ -3,8 +3,8 @@
 
 import type { PeerIdentity, StateRecord } from '../../port/index.ts';
 import { abandonedError, isStateClosed, MqttError, unavailableError } from '../errors.ts';
-import type { SessionLimits } from '../limits/session-limits.ts';
 import { OperationQueues } from '../persistence/operation-queues.ts';
+import type { SessionLimits } from '../persistence/session-limits.ts';
 import { EMPTY_RECORDS, encodeChanges, type StoredRecords } from '../persistence/session-store.ts';
 import { TimerHeap } from '../persistence/timer-heap.ts';
 import { checkOwner, ownerToStore } from '../security/session-owner.ts';

@@ -3,9 +3,9 @@ import { FairShare, shareRefusal } from '../../../storage/base/fair-share.ts';
 import type { Owner } from '../../owners.ts';
 import type { Quotas } from '../../port/index.ts';
 import type { MqttOptions } from '../options.ts';
-import { STORED_SUBSCRIPTION_BYTES } from '../persistence/session-index.ts';
 import type { Session, SessionSubscription } from '../session/session.ts';
 import type { SubscriptionTree } from '../subscriptions/subscription-tree.ts';
+import { STORED_SUBSCRIPTION_BYTES } from './session-index.ts';
 import type { SessionLimits } from './session-limits.ts';
 
 interface SubscriptionLimitsOptions {

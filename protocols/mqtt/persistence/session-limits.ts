@@ -5,8 +5,8 @@ import type { Hub, Principal } from '../../port/index.ts';
 import { isLocalBridge } from '../bridge-names.ts';
 import { MqttError } from '../errors.ts';
 import type { MqttOptions } from '../options.ts';
-import { type SessionIndex, sessionBytes } from '../persistence/session-index.ts';
 import { REASON } from '../reason-codes.ts';
+import { type SessionIndex, sessionBytes } from './session-index.ts';
 
 export type SessionLimitOptions = Pick<MqttOptions, 'sessionsMax' | 'sessionBytesTotalMax'>;
 
