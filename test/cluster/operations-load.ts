@@ -12,7 +12,7 @@ import type { Workload } from './rounds/workload.ts';
 export async function underLoad(
   operate: (cluster: ProcessCluster, workloads: readonly Workload[]) => Promise<void>,
   clusterKeys: object = {},
-  options: Pick<ClusterOptions, 'program' | 'isSharedVolume'> = {},
+  options: Pick<ClusterOptions, 'program' | 'isSharedVolume' | 'toml'> = {},
 ): Promise<string[]> {
   const starters = await Promise.all([javaWorkload(), MQTT_WORKLOADS['mqtt-messages']!()]);
   const cluster = await ProcessCluster.start({

@@ -1,18 +1,32 @@
-import { beforeAll, expect, test } from 'vitest';
+import { once } from 'node:events';
+import { type AddressInfo, createServer } from 'node:net';
+import { afterAll, beforeAll, expect, test } from 'vitest';
 import { LAST_RELEASE, releasedProgram } from '../release/released-program.ts';
 import type { HubNode } from './harness/hub-node.ts';
 import { NO_FALSE_EVICTIONS } from './harness/process-cluster.ts';
 import { underLoad } from './operations-load.ts';
-import { awaitProgress } from './rounds/rounds.ts';
+import { checkPlacedRoutes, createPlacedResources } from './placed-routes.ts';
+import { awaitProgress, HUB_CONFIG } from './rounds/rounds.ts';
 
 const versionOf = async (hub: HubNode) =>
   (await hub.request<{ version: string }>('GET', '/api/v1/info')).version;
 
+/** The placed admin operations that the last release lacks. */
+const NEW_OPERATIONS = ['getScrub'];
+
+/** Gives a bridge an error to report. */
+const failingBroker = createServer((socket) => socket.destroy());
 let program: string;
+let toml: string;
 
 beforeAll(async () => {
   program = await releasedProgram(LAST_RELEASE);
+  await once(failingBroker.listen(0, '127.0.0.1'), 'listening');
+  const { port } = failingBroker.address() as AddressInfo;
+  toml = `${HUB_CONFIG}[[bridge]]\nname = "remote"\nurl = "mqtt://127.0.0.1:${port}"\nout = ["bridged/#"]\n`;
 }, 600_000);
+
+afterAll(() => void failingBroker.close());
 
 test.each([
   { mode: 'replicated', isSharedVolume: false },
@@ -20,6 +34,7 @@ test.each([
 ])('a $mode cluster of the last release upgrades node by node under load', async ({ isSharedVolume }) => {
   await underLoad(
     async (cluster, workloads) => {
+      await createPlacedResources(cluster);
       for (const hub of cluster.hubs) {
         const released = await versionOf(hub);
         await hub.stop('SIGTERM');
@@ -29,10 +44,11 @@ test.each([
         // Each release then leads partitions that the other follows or forwards to.
         await hub.admin('partitions elect');
         await awaitProgress(workloads);
+        await checkPlacedRoutes(cluster, hub, NEW_OPERATIONS);
       }
       await cluster.hubs[0]!.admin('cluster upgrade');
     },
     NO_FALSE_EVICTIONS,
-    { program, isSharedVolume },
+    { program, isSharedVolume, toml },
   );
 });
