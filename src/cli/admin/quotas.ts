@@ -16,7 +16,7 @@ import {
 import { type Cell, table } from '../terminal/table.ts';
 
 const QUOTAS_PATH = '/api/v1/quotas';
-const HEADINGS = ['USER', 'CLIENT', 'PRODUCE/S', 'FETCH/S', 'MESSAGES/S', 'SOURCE'];
+const HEADINGS = ['USER', 'CLIENT', 'PRODUCE/S', 'FETCH/S', 'MESSAGES/S', 'SOURCE', 'CAPS'];
 const EXAMPLES = `
 Examples:
   polylog quotas list
@@ -108,5 +108,13 @@ function quotaCells(quota: QuotaItem): readonly Cell[] {
   const byteRates = [quota.producerByteRate, quota.consumerByteRate].map((rate) =>
     rate === null ? null : formatByteCount(rate),
   );
-  return [quota.user, quota.clientId, ...byteRates, quota.producerMessageRate, quota.source];
+  const caps = Object.entries(quota.caps ?? {}).map(([key, limit]) => `${key}=${limit}`);
+  return [
+    quota.user,
+    quota.clientId,
+    ...byteRates,
+    quota.producerMessageRate,
+    quota.source,
+    caps.join(',') || null,
+  ];
 }

@@ -305,6 +305,13 @@ describe('administration', () => {
     expect(running.logged.filter((line) => line.includes('quota-changed'))).toHaveLength(1);
   });
 
+  test('polylog quotas lists caps', async () => {
+    await running.reload(configOf('[[quota]]\nuser = "*"\nconnections_max = 3'));
+    const { output } = await polylog('quotas list');
+    await running.reload(configOf());
+    expect(output).toContain('connections_max=3');
+  });
+
   test('a quota from the file is reloaded and cannot be changed at run time', async () => {
     const meter = running.hub.quotas.meter(TEST_ACTOR, 'a');
     expect(meter.rate('producer_byte_rate')).toBe(Infinity);
