@@ -71,7 +71,12 @@ export function firstUnstableOffset(producers: Map<number, ProducerModel>): numb
 /** A batch and its expected result: appended, rejected, or a duplicate of the batch at `baseOffset`. */
 export interface ProduceAttempt {
   readonly producer: ProducerBatch;
-  readonly expected: 'appended' | 'sequence-gap' | 'fenced-producer' | { readonly baseOffset: number };
+  readonly expected:
+    | 'appended'
+    | 'sequence-gap'
+    | 'fenced-producer'
+    | 'reused-sequence'
+    | { readonly baseOffset: number };
 }
 
 /** @param hasFullHistory false if the log may have dropped all but each producer's newest batch */
@@ -106,7 +111,9 @@ export function randomProduceAttempt(
   if (choice < 0.2 && state.batches.length > 0) {
     const newest = state.batches.slice(-DEDUPLICATION_WINDOW);
     const duplicate = newest[randomInt(newest.length)]!;
-    return { producer: duplicate.producer, expected: { baseOffset: duplicate.baseOffset } };
+    const { producer, baseOffset } = duplicate;
+    const isEnded = transactional && (state.transactionStart < 0 || baseOffset < state.transactionStart);
+    return { producer, expected: isEnded ? 'reused-sequence' : { baseOffset } };
   }
   if (choice < 0.3 && nextSequence !== undefined) {
     return {

@@ -118,7 +118,7 @@ export class TrackedLog {
         : append(log, records, { ...options, recordCount });
     if (this.#isDiskLow()) return this.#expectDiskFull(send);
     const label = () => `${this.topic} ${JSON.stringify(producer)}, expected ${JSON.stringify(expected)}`;
-    if (expected === 'sequence-gap' || expected === 'fenced-producer') {
+    if (typeof expected === 'string' && expected !== 'appended') {
       const code = await codeOf(send);
       return check(code === expected, () => `${label()}: ${code}`);
     }

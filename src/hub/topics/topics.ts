@@ -145,13 +145,12 @@ export class HubTopics implements Topics {
     const creation = this.#autoCreate(name, creator).finally(() => {
       this.#pendingAutoCreations.delete(name);
       if (this.#registry.get(name) === undefined) undoCharge();
+      else if (actor !== undefined)
+        auditChange(this.#options.log, actor, 'topic-created', { topic: name, isAutomatic: true });
     });
     this.#pendingAutoCreations.set(name, creation);
-    return creation.then((result) => {
-      if (actor !== undefined && !('error' in result))
-        auditChange(this.#options.log, actor, 'topic-created', { topic: name, isAutomatic: true });
-      return result;
-    });
+    // Every caller gets the same promise, so that they resume in the order of their calls.
+    return creation;
   }
 
   autoCreateObstacle(name: string, creator?: string): 'limit' | 'collision' | undefined {

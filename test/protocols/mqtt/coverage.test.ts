@@ -39,6 +39,8 @@ describe('packets', () => {
 it('every reason code is used, except those that only hooks return', () => {
   const sources = readdirSync('protocols/mqtt', { recursive: true, encoding: 'utf8' })
     .filter((name) => name.endsWith('.ts') && name !== 'reason-codes.ts')
+    // A bridge reads the codes of another broker.
+    .filter((name) => !name.startsWith('bridge/'))
     .map((name) => readFileSync(`protocols/mqtt/${name}`, 'utf8').replace(/^ +\[REASON\..*$/gm, ''))
     .join('\n');
   const unused = Object.keys(REASON).filter((name) => !new RegExp(`REASON\\.${name}\\b`).test(sources));

@@ -158,8 +158,11 @@ describe('MQTT delivery in a cluster', () => {
   it('refuses publishes to an offline partition, and does not deliver its history when it returns', async () => {
     await createTopic('offline', [5]);
     const publisher = await connect(1);
+    // Messages of the last seconds could have followed the SUBACK, as far as the subscriber's node can tell.
+    const earlier = vi.spyOn(cluster.clock, 'now').mockImplementation(() => Date.now() - 60_000);
     await publisher.publish('offline/a', 'old');
     await publisher.publish('offline/a', 'kept', true);
+    earlier.mockRestore();
     cluster.kill(5);
     await cluster.node(4).stop();
     await cluster.start(4);
