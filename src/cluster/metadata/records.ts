@@ -68,8 +68,11 @@ export function outdateUncertain(record: PartitionRecord): PartitionRecord {
   return { ...record, uncertain: record.uncertain.map(({ isCurrent: _, ...replica }) => replica) };
 }
 
+/** A log that retention has emptied has no epoch, but everything below its end was committed. */
 export function longestLog<Log extends { readonly lastEpoch: number; readonly logEndOffset: number }>(
   logs: readonly Log[],
 ): Log | undefined {
-  return logs.toSorted((a, b) => b.lastEpoch - a.lastEpoch || b.logEndOffset - a.logEndOffset)[0];
+  const sorted = logs.toSorted((a, b) => b.lastEpoch - a.lastEpoch || b.logEndOffset - a.logEndOffset);
+  const emptied = sorted.find(({ lastEpoch }) => lastEpoch < 0);
+  return emptied !== undefined && emptied.logEndOffset > sorted[0]!.logEndOffset ? emptied : sorted[0];
 }
