@@ -113,8 +113,10 @@ export class MatchCache<Subscriber> {
       version: this.#tree.version,
       bySubscriber: undefined,
     };
-    this.#addToCache(match, 1 + subscriptions.length + (match.deferred?.size ?? 0));
     if (subscriptions.length >= match.deliveries.length + OVERLAPS_MAX) this.#deferOverlaps(subscriptions);
+    // The match must name the subscribers that were just deferred, because the caller may search the tree again.
+    if (!this.isCurrent(match)) return this.find(bytes, start, end);
+    this.#addToCache(match, 1 + subscriptions.length + (match.deferred?.size ?? 0));
     return match;
   }
 

@@ -6,6 +6,7 @@ import {
   type Subscription,
   SubscriptionTree,
 } from '../../../../protocols/mqtt/subscriptions/subscription-tree.ts';
+import { DeliveryFixture, settle } from '../delivery/delivery-fixture.ts';
 import { serve } from '../front-end-fixture.ts';
 import { disconnect, expectIdle, persistent, publish, receive, subscribe } from '../security/fixture.ts';
 import { naiveMatches } from './naive-matcher.ts';
@@ -41,7 +42,6 @@ describe('the subscription tree', () => {
     tree.set(subscription('ordinary', '#'));
     const topic = Buffer.from(`${'a/'.repeat(20)}a`);
     const matches = new MatchCache<string>(tree);
-    expect(matches.find(topic, 0, topic.length).deliveries).toHaveLength(2);
     const { deliveries, deferred } = matches.find(topic, 0, topic.length);
     expect([deliveries.map(({ subscriber }) => subscriber), deferred]).toEqual([
       ['ordinary'],
@@ -89,6 +89,20 @@ describe('a session with deferred filters', () => {
     await disconnect(subscriber);
     await publish(publisher, topicUnder('u', 'last'));
     expect(await receive(await client(5, persistent('costly')), 5)).toEqual([...topics, topics[0]]);
+  });
+
+  it('receives the message that defers its filters while another client unsubscribes', async () => {
+    const fixture = new DeliveryFixture();
+    fixture.hub.flushMode = 'manual';
+    const [overlapping, other] = [fixture.client('overlapping'), fixture.client('other')];
+    for (const filter of shapes('t', 9)) fixture.subscribe(overlapping, filter);
+    fixture.subscribe(other, 'u');
+    fixture.publish('t', topicUnder('t'), 'first');
+    fixture.unsubscribe(other, 'u');
+    fixture.publish('t', topicUnder('t'), 'second');
+    fixture.partition('t').flush();
+    await settle();
+    expect(overlapping.payloads).toEqual(['first', 'second']);
   });
 
   it('works as a shared group', async () => {
