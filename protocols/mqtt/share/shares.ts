@@ -53,7 +53,7 @@ export function sendToMember(
   // Even at QoS 0, the message waits in the log or goes to another member.
   if (session.closed || (qos === 0 && !session.hasCapacity)) return BLOCKED;
   const previousCount = session.inFlight.size;
-  // A QoS 2 delivery stays with this client for the life of its session [MQTT-4.8.2-5].
-  if (!session.deliver(message, delivery, qos === 2 ? origin : undefined)) return BLOCKED;
+  // The group keeps a QoS 1 delivery. One at QoS 2 stays with this client for the life of its session [MQTT-4.8.2-5].
+  if (!session.deliver(message, delivery, qos === 1 ? undefined : origin)) return BLOCKED;
   return session.inFlight.size === previousCount ? 0 : session.inFlight.lastPacketId;
 }

@@ -107,6 +107,27 @@ describe('the output budget', () => {
     for (const subscriber of subscribers) await disconnect(subscriber);
     await receiveAll(await connectAll());
   });
+
+  it('keeps the QoS 0 messages of a shared subscription until there is room', async () => {
+    const { client, hub, frontEnd } = await serve({ outputBytesTotalMax: 100 * KIB });
+    const members = await Promise.all([0, 1, 2, 3].map(() => client(5)));
+    for (const [index, member] of members.entries()) {
+      member.send({
+        cmd: 'subscribe',
+        messageId: 1,
+        subscriptions: [{ topic: `$share/g${index}/t/#`, qos: 0 }],
+      });
+      await member.expect('suback');
+    }
+    await publish(await client(5), 't/large', { payload: Buffer.alloc(40 * KIB) });
+    const { counters } = frontEnd;
+    await eventually(() => {
+      hub.clock.advance(25);
+      return counters.messagesDelivered + counters.droppedSlow >= members.length;
+    });
+    expect(counters.droppedSlow).toBe(0);
+    for (const member of members) expect(await receive(member)).toEqual(['t/large']);
+  });
 });
 
 it('handles a large SUBSCRIBE over several turns, with one SUBACK', async () => {
