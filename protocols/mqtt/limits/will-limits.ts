@@ -12,7 +12,7 @@ import { REASON } from '../reason-codes.ts';
 
 /** A small will does not wait for the quota, so that a fleet that publishes at its full rate can still reconnect. */
 const SMALL_WILL_BYTES_MAX = 1024;
-/** Even a small will is refused when the user is this far over its quota. */
+/** Beyond this debt even a small will is refused, as a temporary refusal, so that the fleet keeps reconnecting. */
 const DEBT_MS_MAX = 10_000;
 
 export class WillLimits {
@@ -40,8 +40,10 @@ export class WillLimits {
     const meter = quotas.meter(principal, principal.clientId ?? '');
     const delayMs = meter.throttle(PRODUCER_QUOTAS);
     const isSmall = bytes <= SMALL_WILL_BYTES_MAX;
-    if (delayMs > (isSmall ? DEBT_MS_MAX : this.#options.connectTimeoutMs / 4))
-      throw refusal(`The will exceeds a producer quota; retry in ${Math.ceil(delayMs / 1000)} s`);
+    if (delayMs > (isSmall ? DEBT_MS_MAX : this.#options.connectTimeoutMs / 4)) {
+      const message = `The will exceeds a producer quota; retry in ${Math.ceil(delayMs / 1000)} s`;
+      throw isSmall ? new MqttError('will', REASON.SERVER_BUSY, message) : refusal(message);
+    }
     chargeProducer(meter, bytes, 0);
     return isSmall || delayMs === 0 ? undefined : delay(clock, delayMs);
   }

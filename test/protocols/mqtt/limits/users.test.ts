@@ -114,5 +114,8 @@ it('charges wills to the producer quota, and stores no will that the user may no
   expect(hub.logEnd('__mqtt_sessions')).toBe(end);
   expect((await hub.as('alice', will('plant/alice/w'))).connack.reasonCode).toBe(0);
   expect((await hub.as('alice', will('plant/alice/w'))).connack.reasonCode).toBe(QUOTA_EXCEEDED);
+  // A device with a usual will gets no CONNACK, after which some clients would never reconnect.
+  const usualWill = { will: { topic: 'plant/alice/w', payload: Buffer.from('offline') } };
+  await expect(hub.as('alice', usualWill)).rejects.toThrow('the connection ended');
   expect((await hub.as('alice')).connack.reasonCode).toBe(0);
 });
