@@ -15,7 +15,7 @@ import { type DataLoss, hasUnflushedAcks, type LocalLog } from './local-log.ts';
 import { LogVerifier } from './log-verifier.ts';
 import type { Reset } from './messages.ts';
 import type { StoredRecord } from './record-writer.ts';
-import { withUnverified } from './verification-changes.ts';
+import { withSuccessorOf, withUnverified } from './verification-changes.ts';
 
 export interface ReplicaOwner {
   linkTo(leaderId: number): FollowerLink;
@@ -227,11 +227,29 @@ export class Replica implements LeaderOwner, FollowerOwner {
       // A log that is not open is checked before it leads.
       const isComplete = log === undefined || (log.failed?.code !== 'corrupt' && !hasUnflushedAcks(log));
       const isListed = isComplete ? record.isr.includes(nodeId) : isCandidate(record, nodeId);
-      return isListed ? withoutMember(record, nodeId, isComplete) : undefined;
+      if (!isListed) return undefined;
+      const next = withoutMember(record, nodeId, isComplete);
+      return record.leader === nodeId && isComplete ? this.#withSuccessor(next) : next;
     }
     const needsNewEpoch =
       this.#isElected(record) && log !== undefined && record.leaderEpoch === this.#lastLedEpoch;
     return needsNewEpoch ? { ...record, leader: NO_LEADER } : undefined;
+  }
+
+  #withSuccessor(record: PartitionRecord): PartitionRecord {
+    const { host, checkpoint } = this.#context;
+    const live = new Map<number, number>();
+    for (const id of record.replicas) {
+      const registration = host.metadata.cached(liveKey(id));
+      if (registration !== undefined) live.set(id, registration.revision);
+    }
+    const { log, name } = this.local;
+    const highWatermark = log?.highWatermark ?? checkpoint.get(name.logId)?.highWatermark ?? 0;
+    return withSuccessorOf(
+      record,
+      { nodeId: host.nodeId, highWatermark, logEndOffset: log?.logEndOffset },
+      live,
+    );
   }
 
   #run(work: () => Promise<void>): void {

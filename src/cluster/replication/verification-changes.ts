@@ -77,3 +77,36 @@ export function objectToTruncation(
   // Not left to the controller, because one of release 0.2.0 would elect the shorter log again.
   return isLonger ? withLeader(record, nodeId, { live: new Map([[nodeId, log.brokerEpoch]]) }) : undefined;
 }
+
+/**
+ * Elects another candidate for a leader that has moved to the ELR because its log failed. The controller does not know
+ * of the failure, and would elect that node again. An unverified candidate must have all that it knows to be committed.
+ * @param failed has no log end if the log could not be opened
+ * @param live the broker epochs of the live replicas
+ */
+export function withSuccessorOf(
+  record: PartitionRecord,
+  failed: {
+    readonly nodeId: number;
+    readonly highWatermark: number;
+    readonly logEndOffset: number | undefined;
+  },
+  live: ReadonlyMap<number, number>,
+): PartitionRecord {
+  const { replicas, isr, elr } = record;
+  const isVerified = (id: number) => unverifiedLogOf(record, id) === undefined;
+  if (!elr.includes(failed.nodeId) || isr.some((id) => live.has(id) && isVerified(id))) return record;
+  // Starts after the failed node, so that two failed nodes cannot keep the leadership from a third.
+  const at = replicas.indexOf(failed.nodeId);
+  const others = [...replicas.slice(at + 1), ...replicas.slice(0, at)];
+  const candidates = others.filter((id) => isCandidate(record, id) && live.has(id));
+  const completeLogs = candidates
+    .flatMap((id) => unverifiedLogOf(record, id) ?? [])
+    .filter(
+      ({ logEndOffset, hasCutTail }) =>
+        logEndOffset >=
+        (hasCutTail ? (failed.logEndOffset ?? Number.POSITIVE_INFINITY) : failed.highWatermark),
+    );
+  const successor = candidates.find(isVerified) ?? longestLog(completeLogs)?.nodeId;
+  return successor === undefined ? record : withLeader(record, successor, { live });
+}

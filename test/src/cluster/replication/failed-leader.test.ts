@@ -1,0 +1,45 @@
+import { describe, expect, it } from 'vitest';
+import { NO_LEADER } from '../../../../src/cluster/metadata/records.ts';
+import { FaultyFileSystem } from '../../../helpers/faulty-file-system.ts';
+import { type ReplicaSet, startReplicaSet } from './replica-set.ts';
+
+/** Leaves node 1 as the only in-sync replica with a failed log, and node 2 stopped but eligible. */
+async function failSoleLeader() {
+  const set = await startReplicaSet();
+  await set.produce(1, 'a');
+  const snapshot = set.disks.get(2)!.image();
+  await set.produce(1, 'b');
+  await stop(set, 3, [1, 2]);
+  await stop(set, 2, [1]);
+  set.disks.get(1)!.arm({ kind: 'write-fails', code: 'EIO', afterBytes: 0 });
+  await set.produce(1, 'unreplicated', { acks: 'written' });
+  await set.until(() => set.handle(1).log!.failed !== undefined);
+  expect(set.record()).toMatchObject({ leader: 1, isr: [1], elr: [2] });
+  return { set, snapshot };
+}
+
+async function stop(set: ReplicaSet, nodeId: number, remaining: number[]): Promise<void> {
+  set.crash(nodeId);
+  set.evict(nodeId);
+  await set.until(() => set.record().isr.join() === remaining.join());
+}
+
+describe('the last in-sync replica, when its log has failed', () => {
+  it('hands over to an eligible replica that returns, and writes resume', async () => {
+    const { set } = await failSoleLeader();
+    await set.start(2);
+    await set.until(() => set.handle(2).isLeader);
+    await set.start(3);
+    await set.inSync([2, 3]);
+    expect(await set.produce(2, 'c')).toBe('committed');
+    expect(await set.committedValues(2)).toEqual(['a', 'b', 'c']);
+  });
+
+  it('does not hand over to one that lacks committed records', async () => {
+    const { set, snapshot } = await failSoleLeader();
+    set.disks.set(2, FaultyFileSystem.of(snapshot));
+    await set.start(2);
+    await set.until(() => set.record().leader !== 1);
+    expect(set.record().leader).toBe(NO_LEADER);
+  });
+});
