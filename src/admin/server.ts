@@ -211,7 +211,10 @@ function guardEveryRequest(
       await admitRequest(target.hub, auth, request, role);
       if (role !== 'anyone' && request.caller === undefined) checkAnonymousWrite(request, listener);
       const refusal = role === 'anyone' ? undefined : peer.slot?.claim(target.hub.quotas, request.principal);
-      if (refusal !== undefined) throw new AdminError('too_many_requests', refusal);
+      if (refusal !== undefined) {
+        options.counters.connectionsRefused++;
+        throw new AdminError('too_many_requests', refusal);
+      }
     } catch (error) {
       // Keeping the connection open would require draining the body.
       reply.header('connection', 'close');

@@ -46,6 +46,12 @@ it('applies connections_max over all protocols together', async () => {
   const hub = await startLimitedHub('[[quota]]\nuser = "greedy"\nconnections_max = 3');
   for (const isAdmitted of [true, false])
     for (const connect of Object.values(CONNECT)) expect(await connect(hub)).toBe(isAdmitted);
+  const headers = { authorization: basicAuthorization('admin') };
+  const metrics = await (await fetch(`${hub.process.adminUrl}/metrics`, { headers })).text();
+  for (const protocol of Object.keys(CONNECT))
+    expect(metrics).toMatch(
+      new RegExp(`connections_total\\{protocol="${protocol}",result="refused"\\} [1-9]`),
+    );
   await assertOthersServed(hub);
 });
 

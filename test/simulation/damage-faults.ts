@@ -12,6 +12,7 @@ const DAMAGE_EVENTS = [
   'maintenance.failed',
   'replica-failed',
   'replica-truncation-refused',
+  'state-not-applied',
   'state-not-loaded',
 ];
 /** A few batches. */

@@ -20,6 +20,8 @@ interface Expectation {
   readonly isReady?: boolean;
   /** Whether the struck node must stop trusting its cached users and rules. No other node may. */
   readonly isStale?: boolean;
+  /** How long a request may take, if longer than usual. */
+  readonly answerMs?: number;
   /** Set if no node can work around the fault on a shared volume. */
   readonly needsReplicas?: true;
 }
@@ -32,7 +34,8 @@ export const EXPECTATIONS: Readonly<Record<string, Expectation>> = {
   'cut-link': { withinMs: 5_000, isReady: true },
   'peer-isolation': { withinMs: 3_000, isReady: false },
   'etcd-loss': { withinMs: 6_000, isReady: false, isStale: true },
-  'etcd-outage': { withinMs: 0, isReady: true },
+  // A node's first read waits for the 1.5 s timeout of its call to etcd.
+  'etcd-outage': { withinMs: 0, isReady: true, answerMs: PROBE_TIMEOUT_MS + 1_500 },
 };
 
 const faultsOf = ({ member }: NodeProcess): string[] => [...member.faults(), ...member.hub.faults()];
@@ -52,7 +55,11 @@ export async function createProbeTopic(world: World): Promise<TopicPartition[]> 
 }
 
 /** Writes to every partition through the node and reads the offsets back, as MQTT does. Returns what failed. */
-export function probe({ clock }: World, node: SimulatedNode): Promise<string | undefined> {
+export function probe(
+  { clock }: World,
+  node: SimulatedNode,
+  timeoutMs = PROBE_TIMEOUT_MS,
+): Promise<string | undefined> {
   const attempt = async ({ member: { hub } }: NodeProcess): Promise<string | undefined> => {
     const results = await Promise.all(
       hub.topics.get(PROBE_TOPIC)!.partitions.map((partition) =>
@@ -72,8 +79,8 @@ export function probe({ clock }: World, node: SimulatedNode): Promise<string | u
   const outcome = new Promise<string | undefined>((resolve) =>
     node.run((process) => attempt(process).then(resolve)),
   );
-  return withDeadline(clock, PROBE_TIMEOUT_MS, outcome).then((result) =>
-    result === 'deadline' ? `gets no answer within ${PROBE_TIMEOUT_MS} ms` : result,
+  return withDeadline(clock, timeoutMs, outcome).then((result) =>
+    result === 'deadline' ? `gets no answer within ${timeoutMs} ms` : result,
   );
 }
 
@@ -120,7 +127,7 @@ export async function endure(world: World, kind: string, holdMs: number, onRound
     );
     const stale = process!.member.hub.cluster.hasStaleMetadata?.() === true;
     assert.equal(stale, isStale, `during ${kind}, node ${id} ${stale ? 'distrusts' : 'trusts'} its cache`);
-    const problem = mustBeReady ? await probe(world, node) : undefined;
+    const problem = mustBeReady ? await probe(world, node, expected.answerMs) : undefined;
     assert.equal(problem, undefined, `during ${kind}, node ${id} is ready but ${problem}`);
   };
   await repeatFor(holdMs, () => {

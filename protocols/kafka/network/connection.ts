@@ -146,6 +146,10 @@ export class Connection {
       slot: peer.slot,
       security,
       onDeadline: (reason) => this.abort(reason),
+      onRefused: (user, reason) => {
+        kafka.counters.connectionsRefused++;
+        kafka.hub.log.warn('kafka-connection-refused', { ...this.#logFields(), user, reason });
+      },
     });
     this.#throttle = new Throttle(kafka.hub, () => {
       this.#lastActivityMs = this.#hub.clock.monotonic();

@@ -35,6 +35,8 @@ export interface AuthenticationOptions {
   readonly security: ListenerSecurity;
   /** Called when the login has timed out or expired. The connection must close. */
   onDeadline(reason: string): void;
+  /** Called when the user has too many connections. */
+  onRefused?(user: string, reason: string): void;
 }
 
 export interface SaslResult {
@@ -115,6 +117,7 @@ export class Authentication {
   /** Returns false, and sets `failure`, if the user has too many connections. */
   #claimSlot(): boolean {
     const refusal = this.#options.slot?.claim(this.#options.hub.quotas, this.principal);
+    if (refusal !== undefined) this.#options.onRefused?.(this.principal.name, refusal);
     this.#failure ??= refusal;
     return refusal === undefined;
   }
