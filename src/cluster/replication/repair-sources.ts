@@ -75,9 +75,10 @@ export class RepairSources {
   /** The offset of a damaged batch that was never committed: every other replica that could be elected ends before it. */
   get uncommittedOffset(): number | undefined {
     const candidates = this.#peers.filter((nodeId) => isCandidate(this.#record, nodeId));
-    const [offset, ...others] = (candidates.length > 0 ? candidates : this.#peers).map((id) =>
-      this.#absent.get(id),
-    );
+    // The stored high watermark lags, and other replicas can lack committed records. They count only after a power failure
+    // that has cost every replica its unflushed tail.
+    const witnesses = candidates.length === 0 && this.#record.uncertain?.length ? this.#peers : candidates;
+    const [offset, ...others] = witnesses.map((id) => this.#absent.get(id));
     const isAgreed = offset !== undefined && others.every((other) => other === offset);
     return isAgreed && offset >= this.#log.highWatermark ? offset : undefined;
   }
