@@ -2,7 +2,7 @@
 // in the iteration. Its further requests wait for a later iteration, in FIFO order.
 import type { Clock } from '../port/index.ts';
 
-const SLICE_MS = 10;
+const SLICE_MS = 4;
 
 interface Slice {
   readonly startMs: number;

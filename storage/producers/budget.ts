@@ -7,6 +7,9 @@ import { StorageError } from '../errors.ts';
 import type { StoreCounters } from '../store-counters.ts';
 import type { ProducerState } from './producer-state.ts';
 
+/** A producer that has been idle for this long has no retry left, so it is evicted first, whoever owns it. */
+const IDLE_MS = 15 * 60_000;
+
 interface ProducerBudgetOptions {
   readonly producersMax: number;
   /** Kafka's producer.id.expiration.ms. */
@@ -51,7 +54,7 @@ export class ProducerBudget {
 
   /** May evict another producer. */
   add(state: ProducerState): void {
-    if (this.#count >= this.#producersMax) this.#evict(state.user);
+    if (this.#count >= this.#producersMax) this.#evict(state);
     this.#count++;
     this.unpin(state);
   }
@@ -111,12 +114,17 @@ export class ProducerBudget {
     return holding;
   }
 
-  /** In a tie, `addingUser` loses a producer. The order is approximate until recovered producers have been sorted. */
-  #evict(addingUser: string | undefined): void {
-    let largest = this.#holdings.get(addingUser);
-    for (const holding of this.#holdings.values())
+  /** In a tie, the adding user loses a producer. The order is approximate until recovered producers have been sorted. */
+  #evict(added: ProducerState): void {
+    let largest = this.#holdings.get(added.user);
+    let oldest: ProducerState | undefined;
+    for (const holding of this.#holdings.values()) {
       if (holding.count > (largest?.count ?? 0)) largest = holding;
-    const state = largest?.lru.oldest;
+      if (holding.lru.oldest!.usedAtMs < (oldest?.usedAtMs ?? Number.POSITIVE_INFINITY))
+        oldest = holding.lru.oldest;
+    }
+    const isIdle = oldest !== undefined && added.usedAtMs - oldest.usedAtMs > IDLE_MS;
+    const state = isIdle ? oldest : largest?.lru.oldest;
     if (state === undefined) return;
     state.owner.evict(state);
     this.#counters.evictedProducers++;

@@ -6,7 +6,7 @@ import type { Owner } from '../../owners.ts';
 /** A step takes about 50 ns. A turn admits work until it has reached this many, so the last piece may be larger. */
 export const STEPS_PER_TURN = 100_000;
 /** A larger piece also uses up this many following turns at most, in which only other traffic runs. */
-const OWED_TURNS_MAX = 3;
+const OWED_TURNS_MAX = 10;
 
 export class WorkTurns {
   readonly #waiters = new FairQueue<{ readonly steps: number; readonly start: () => void }>();

@@ -77,7 +77,10 @@ export class RepairSources {
     const candidates = this.#peers.filter((nodeId) => isCandidate(this.#record, nodeId));
     // The stored high watermark lags, and other replicas can lack committed records. They count only after a power failure
     // that has cost every replica its unflushed tail.
-    const witnesses = candidates.length === 0 && this.#record.uncertain?.length ? this.#peers : candidates;
+    const witnesses =
+      candidates.length === 0 && this.#record.uncertain?.some(({ isCurrent }) => isCurrent)
+        ? this.#peers
+        : candidates;
     const [offset, ...others] = witnesses.map((id) => this.#absent.get(id));
     const isAgreed = offset !== undefined && others.every((other) => other === offset);
     return isAgreed && offset >= this.#log.highWatermark ? offset : undefined;

@@ -79,6 +79,11 @@ export class UserGenerations {
     return () => void this.#listeners.delete(listener);
   }
 
+  /** Whether a stopped or removed node still lists the name, so that its deletion has not been recorded. */
+  isDeclared(name: string): boolean {
+    return this.#declaredBy(() => true).includes(name);
+  }
+
   /** The writes that must be in the transaction that deletes a run-time user. */
   deletion(name: string): Put[] {
     return this.#canRecord([name]) ? [this.#generations.put(name, this.#next(name))] : [];

@@ -157,7 +157,8 @@ export class HubUserAdmin implements UserAdmin {
           ? { source: 'file', tokens: [...user.tokens] }
           : user && stored.entries.get(name),
       );
-      isDeletion = after === undefined;
+      // A new user must not inherit the sessions of a `[[user]]` whose deletion waits for another node.
+      isDeletion = after === undefined || (user === undefined && generations.isDeclared(name));
       return after !== undefined && 'error' in after ? after : new Map([[name, after]]);
     };
     return stored.update(plan, () => (isDeletion ? generations.deletion(name) : []));

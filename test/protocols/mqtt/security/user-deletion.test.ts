@@ -151,6 +151,14 @@ describe('in a cluster', () => {
     expect(cluster.node(2).logged.filter((line) => /user-removed.*"meter"/.test(line))).toHaveLength(1);
   });
 
+  test('a user that another node still declares, when its name is created again', async () => {
+    await declareOn([1, 2], 'valve');
+    await declareOn([1]);
+    expect(hubOf(1).users.generationOf('valve')).toBe(0);
+    await hubOf(1).users.put(TEST_ACTOR, 'valve', { password: passwordOf('valve') }, 'create');
+    expect(hubOf(1).users.generationOf('valve')).toBeGreaterThan(0);
+  });
+
   test('a declared user that all nodes remove at the same time', async () => {
     await declareOn([1, 2], 'gauge');
     await declareOn([1, 2]);
