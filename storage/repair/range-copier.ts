@@ -20,6 +20,8 @@ export interface RepairSource {
   fetch(wanted: WantedRange): Promise<IntactBatches | undefined>;
   /** Called if the source has the range, but has purged tombstones that this log has yet to apply. */
   onPurged(): void;
+  /** Called if the source has the range, but has yet to apply tombstones that this log has purged. */
+  onUncleaned?(): void;
 }
 
 export class RangeCopier {
@@ -71,7 +73,7 @@ export class RangeCopier {
           purgedOffset: Math.max(this.state.purgedOffset, purgedOffset),
         };
         return found;
-      }
+      } else source.onUncleaned?.();
     }
     const offsets = `offsets ${offset} to ${wanted.endOffset - 1}`;
     throw new StorageError('corrupt', `no reachable replica has a usable copy of ${offsets}`);

@@ -6,7 +6,7 @@ import {
   readIntactBatches,
   type WantedRange,
 } from '../../../storage/replica/index.ts';
-import { type PartitionRecord, partitionKey } from '../metadata/records.ts';
+import { type PartitionRecord, partitionKey, unverifiedLogOf } from '../metadata/records.ts';
 import { isCandidate } from './isr-changes.ts';
 import { REPAIR_REQUEST_TIMEOUT_MS, SILENCE_MAX_MS } from './limits.ts';
 import type { ReplicaHost } from './replica-host.ts';
@@ -69,21 +69,30 @@ export class RepairSources {
       onPurged: () => {
         this.needsFullCopy ||= record.isr.includes(nodeId);
       },
+      // The source may never compact again, and a failed log cannot wait for that in service.
+      onUncleaned: () => {
+        this.needsFullCopy ||= record.isr.includes(nodeId) && log.failed !== undefined;
+      },
     }));
   }
 
   /** The offset of a damaged batch that was never committed: every other replica that could be elected ends before it. */
   get uncommittedOffset(): number | undefined {
-    const candidates = this.#peers.filter((nodeId) => isCandidate(this.#record, nodeId));
-    // The stored high watermark lags, and other replicas can lack committed records. They count only after a power failure
-    // that has cost every replica its unflushed tail.
-    const witnesses =
-      candidates.length === 0 && this.#record.uncertain?.some(({ isCurrent }) => isCurrent)
-        ? this.#peers
-        : candidates;
+    const witnesses = this.#witnesses();
     const [offset, ...others] = witnesses.map((id) => this.#absent.get(id));
     const isAgreed = offset !== undefined && others.every((other) => other === offset);
     return isAgreed && offset >= this.#log.highWatermark ? offset : undefined;
+  }
+
+  #witnesses(): readonly number[] {
+    const record = this.#record;
+    const candidates = this.#peers.filter((nodeId) => isCandidate(record, nodeId));
+    // The stored high watermark lags, and other replicas can lack committed records. They count only after a power failure
+    // that has cost every replica its unflushed tail.
+    if (candidates.length === 0)
+      return record.uncertain?.some(({ isCurrent }) => isCurrent) ? this.#peers : [];
+    // A restarted candidate may have lost the batch too, and a replica that is still down may have the last copy.
+    return candidates.every((nodeId) => unverifiedLogOf(record, nodeId)) ? this.#peers : candidates;
   }
 
   async #fetch(nodeId: number, wanted: WantedRange): Promise<IntactBatches | undefined> {
