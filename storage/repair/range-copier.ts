@@ -18,10 +18,8 @@ import type { CompactionState, IntactBatches, WantedRange } from './intact-batch
 export interface RepairSource {
   /** Resolves to undefined if the replica is unreachable or lacks the range. */
   fetch(wanted: WantedRange): Promise<IntactBatches | undefined>;
-  /** Called if the source has the range, but has purged tombstones that this log has yet to apply. */
+  /** Called if the source has the range, but one side has purged tombstones that the other has yet to apply. */
   onPurged(): void;
-  /** Called if the source has the range, but has yet to apply tombstones that this log has purged. */
-  onUncleaned?(): void;
 }
 
 export class RangeCopier {
@@ -66,14 +64,15 @@ export class RangeCopier {
       if (found === undefined || !isValid(found, wanted, baseOffsetMin)) continue;
       const cleanedOffset = Math.max(found.cleanedOffset, offset);
       const purgedOffset = found.purgedOffset > offset ? Math.min(found.purgedOffset, found.endOffset) : 0;
-      if (purgedOffset > this.state.cleanedOffset) source.onPurged();
-      else if (this.state.purgedOffset <= cleanedOffset) {
-        this.state = {
-          cleanedOffset: Math.min(this.state.cleanedOffset, cleanedOffset),
-          purgedOffset: Math.max(this.state.purgedOffset, purgedOffset),
-        };
-        return found;
-      } else source.onUncleaned?.();
+      if (purgedOffset > this.state.cleanedOffset || this.state.purgedOffset > cleanedOffset) {
+        source.onPurged();
+        continue;
+      }
+      this.state = {
+        cleanedOffset: Math.min(this.state.cleanedOffset, cleanedOffset),
+        purgedOffset: Math.max(this.state.purgedOffset, purgedOffset),
+      };
+      return found;
     }
     const offsets = `offsets ${offset} to ${wanted.endOffset - 1}`;
     throw new StorageError('corrupt', `no reachable replica has a usable copy of ${offsets}`);

@@ -65,13 +65,9 @@ export class RepairSources {
     this.#peers = record.replicas.filter((nodeId) => nodeId !== host.nodeId);
     this.all = this.#peers.map((nodeId) => ({
       fetch: (wanted) => this.#fetch(nodeId, wanted),
-      // Damage stops compaction, so this log can never catch up with the source's.
+      // Damage stops this log's compaction, and the source may never compact again.
       onPurged: () => {
         this.needsFullCopy ||= record.isr.includes(nodeId);
-      },
-      // The source may never compact again, and a failed log cannot wait for that in service.
-      onUncleaned: () => {
-        this.needsFullCopy ||= record.isr.includes(nodeId) && log.failed !== undefined;
       },
     }));
   }

@@ -152,11 +152,11 @@ describe('in a cluster', () => {
   });
 
   test('a user that another node still declares, when its name is created again', async () => {
-    await declareOn([1, 2], 'valve');
+    await declareOn([1, 2], 'boiler');
     await declareOn([1]);
-    expect(hubOf(1).users.generationOf('valve')).toBe(0);
-    await hubOf(1).users.put(TEST_ACTOR, 'valve', { password: passwordOf('valve') }, 'create');
-    expect(hubOf(1).users.generationOf('valve')).toBeGreaterThan(0);
+    expect(hubOf(1).users.generationOf('boiler')).toBe(0);
+    await hubOf(1).users.put(TEST_ACTOR, 'boiler', { password: passwordOf('boiler') }, 'create');
+    expect(hubOf(1).users.generationOf('boiler')).toBeGreaterThan(0);
   });
 
   test('a declared user that all nodes remove at the same time', async () => {

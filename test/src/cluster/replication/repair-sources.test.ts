@@ -7,13 +7,13 @@ const RECORD = { leader: 1, replicas: [1, 2, 3], isr: [1, 2], elr: [], minIsr: 2
 const RESTARTED = { unverified: [{ nodeId: 2, lastEpoch: 1, logEndOffset: 21, hasCutTail: true }] };
 
 /** Nodes without a reply are down. */
-async function attemptRepair(replies: Record<number, unknown>, record: object, failed?: Error) {
+async function attemptRepair(replies: Record<number, unknown>, record: object) {
   const host = {
     nodeId: 1,
     silenceMs: (nodeId: number) => (nodeId in replies ? 0 : Number.POSITIVE_INFINITY),
     network: { request: async (nodeId: number) => ({ reply: replies[nodeId] }) },
   };
-  const log = { topicId: 't', partition: 0, highWatermark: 16, failed };
+  const log = { topicId: 't', partition: 0, highWatermark: 16 };
   const sources = new RepairSources(host as never, log as never, { ...RECORD, ...record } as never);
   const copier = new RangeCopier(sources.all, 1, { cleanedOffset: 23, purgedOffset: 23 });
   await expect(copier.copy({ offset: 21, endOffset: 23 }, 0, () => {})).rejects.toThrow('usable copy');
@@ -34,8 +34,8 @@ it.each([
   expect((await attemptRepair(replies, record)).uncommittedOffset).toBe(uncommittedOffset);
 });
 
-it('copies a failed log again rather than wait for the source to compact', async () => {
-  const uncleaned = { 2: { batches: Buffer.alloc(0), endOffset: 23, cleanedOffset: 0, purgedOffset: 0 } };
-  expect((await attemptRepair(uncleaned, {})).needsFullCopy).toBe(false);
-  expect((await attemptRepair(uncleaned, {}, new Error('corrupt'))).needsFullCopy).toBe(true);
+it('copies the log again rather than wait for an in-sync source to compact', async () => {
+  const uncleaned = { batches: Buffer.alloc(0), endOffset: 23, cleanedOffset: 0, purgedOffset: 0 };
+  expect((await attemptRepair({ 3: uncleaned }, {})).needsFullCopy).toBe(false);
+  expect((await attemptRepair({ 2: uncleaned }, {})).needsFullCopy).toBe(true);
 });
