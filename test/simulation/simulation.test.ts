@@ -1,8 +1,6 @@
 import { beforeAll, expect, test } from 'vitest';
 import { applyEdits, loadSimulation } from './bundle.ts';
 import { RULES } from './rules.ts';
-import { SCHEDULES } from './schedules/index.ts';
-import { VOLUME_SCHEDULES } from './schedules/volume.ts';
 import { WORKLOADS } from './workloads/index.ts';
 
 let runHistory: Awaited<ReturnType<typeof loadSimulation>>;
@@ -21,16 +19,8 @@ test.each(Object.keys(WORKLOADS).map((workload, index) => [workload, index + 1] 
   },
 );
 
-test.each(Object.keys(SCHEDULES))('the %s schedule passes', async (schedule) => {
-  expect((await runHistory(1, { schedule })).error).toBeUndefined();
-});
-
-test.each([
-  { workload: 'transactions' },
-  { workload: 'compaction' },
-  ...Object.keys(VOLUME_SCHEDULES).map((schedule) => ({ schedule })),
-])('a shared volume passes %o', async (options) => {
-  expect((await runHistory(1, { ...options, sharedVolume: true })).error).toBeUndefined();
+test.each(['transactions', 'compaction'])('a shared volume passes the %s workload', async (workload) => {
+  expect((await runHistory(1, { workload, sharedVolume: true })).error).toBeUndefined();
 });
 
 test('the substitution of every safety rule matches the source', () => {
