@@ -21,6 +21,7 @@ import {
   ConsumerGroupDescribeResponse,
 } from '../messages/consumer-group-describe.ts';
 import { groupOperations, OPERATIONS_UNKNOWN } from '../requests/authorized-operations.ts';
+import { describeEach } from '../requests/describe-each.ts';
 
 type GroupResult = ConsumerGroupDescribeResponse['groups'][number];
 type MemberResult = GroupResult['members'][number];
@@ -37,7 +38,7 @@ export const consumerGroupDescribe = defineApi({
   response: ConsumerGroupDescribeResponse,
   handle: (request, call) =>
     readConfirmed(call.kafka.hub, call.kafka.groups, request.groupIds, (availabilityOf) => ({
-      groups: [...new Set(request.groupIds)].map((groupId) =>
+      groups: describeEach(request.groupIds, (groupId) =>
         describe(request, call, groupId, availabilityOf(groupId)),
       ),
     })),

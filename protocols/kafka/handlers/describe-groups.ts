@@ -8,6 +8,7 @@ import { type Group, type Member, NO_ASSIGNMENT, protocolMetadata } from '../gro
 import { CLASSIC_STATE_NAMES } from '../groups/group-types.ts';
 import { DescribeGroupsRequest, DescribeGroupsResponse } from '../messages/describe-groups.ts';
 import { groupOperations, OPERATIONS_UNKNOWN } from '../requests/authorized-operations.ts';
+import { describeEach } from '../requests/describe-each.ts';
 
 const NOT_FOUND_VERSION_MIN = 6;
 
@@ -22,7 +23,7 @@ export const describeGroups = defineApi({
   response: DescribeGroupsResponse,
   handle: (request, call) =>
     readConfirmed(call.kafka.hub, call.kafka.groups, request.groups, (availabilityOf) => ({
-      groups: [...new Set(request.groups)].map((groupId) =>
+      groups: describeEach(request.groups, (groupId) =>
         describe(request, call, groupId, availabilityOf(groupId)),
       ),
     })),
