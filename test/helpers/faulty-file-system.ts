@@ -171,10 +171,11 @@ export class FaultyFileSystem {
     return image;
   }
 
-  static of(image: FileSystemImage): FaultyFileSystem {
+  static of(image: FileSystemImage, mtimeMs = 0): FaultyFileSystem {
     const directories = [...image].filter(([, bytes]) => bytes === undefined).map(([path]) => path);
     const files = new FaultyFileSystem(directories);
     for (const [path, bytes] of image) if (bytes !== undefined) files.overwrite(path, bytes);
+    for (const path of image.keys()) files.#get(path).mtimeMs = mtimeMs;
     return files;
   }
 

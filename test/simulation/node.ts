@@ -102,9 +102,9 @@ export class SimulatedNode {
 
   /** Returns the function that puts the disk back into its present state. The node must be stopped by then. */
   snapshotDisk(): () => void {
-    const [image, rows] = [this.files.image(), this.#index.rows()];
+    const [image, rows, takenAtMs] = [this.files.image(), this.#index.rows(), this.files.now()];
     return () => {
-      this.replaceDisk(FaultyFileSystem.of(image));
+      this.replaceDisk(FaultyFileSystem.of(image, takenAtMs));
       this.#index.restore(rows);
       this.hasRestoredDisk = true;
     };
