@@ -224,8 +224,9 @@ export class Replica implements LeaderOwner, FollowerOwner {
     const { nodeId } = this.#context.host;
     const { log } = this.local;
     if (this.#hasFailed && this.#hasLiveSuccessor(record)) {
-      // A log that is not open is checked before it leads.
-      const isComplete = log === undefined || (log.failed?.code !== 'corrupt' && !hasUnflushedAcks(log));
+      // A log that is not open is checked before it leads. One that awaits a repair may become the only complete copy.
+      const isLost = log?.failed?.code === 'corrupt' && !log.isRepairable;
+      const isComplete = log === undefined || (!isLost && !hasUnflushedAcks(log));
       const isListed = isComplete ? record.isr.includes(nodeId) : isCandidate(record, nodeId);
       if (!isListed) return undefined;
       const next = withoutMember(record, nodeId, isComplete);
