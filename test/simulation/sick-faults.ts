@@ -5,13 +5,14 @@ import type { SimulatedNode } from './node.ts';
 import { DISK_RESERVE_BYTES, type World } from './world.ts';
 
 const FAILED_WRITE_EVENTS = ['log.failed', 'journal.failed', 'maintenance.failed', 'replica-failed'];
+const FULL_DISK_EVENTS = ['disk-space-short', 'log.cut-not-kept'];
 /** More than half of `replica_lag_max`, and less than all of it. */
 const CRAWL_INTERVAL_MS = 7_000;
 
 /** Another program takes all but `freeBytes` of the node's disk, or of the shared volume. */
 export function fillDisk(world: World, node: SimulatedNode, freeBytes = DISK_RESERVE_BYTES / 2): () => void {
   const { files } = world.volume ?? node;
-  for (const event of ['disk-space-short', ...FAILED_WRITE_EVENTS]) world.expectedErrors.add(event);
+  for (const event of [...FULL_DISK_EVENTS, ...FAILED_WRITE_EVENTS]) world.expectedErrors.add(event);
   files.capacityBytes = files.usedBytes + freeBytes;
   return () => {
     files.capacityBytes = Number.POSITIVE_INFINITY;
