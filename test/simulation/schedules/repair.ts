@@ -30,9 +30,9 @@ function powerOff(world: World): void {
   }
 }
 
-async function writeAndPowerOff(world: World) {
+async function writeAndPowerOff(world: World, config: Record<string, string> = {}) {
   await disableJournal(world);
-  const { producer, target } = await setUp(world);
+  const { producer, target } = await setUp(world, config);
   for (const value of VALUES) await producer.send(target, { value });
   await world.clock.sleep(CHECKPOINT_INTERVAL_MS + SETTLE_MS);
   world.expectedErrors.add('log.damaged');
@@ -78,6 +78,24 @@ const damageTwoAndReplaceThird =
 
 export const REPAIR_SCHEDULES: Record<string, Schedule> = {
   'two-damaged-replicas': damageTwoAndReplaceThird(1, 4),
+
+  /** Both replicas find their damage when they open the log, and withdraw before either can ask the other for the range. */
+  async 'two-damaged-replicas-before-repair'(world) {
+    world.storeOptions = { ...world.storeOptions, checkpointBytes: 1 << 20 };
+    const { producer, target } = await writeAndPowerOff(world, { 'segment.bytes': `${1 << 20}` });
+    world.expectedErrors.add('log.failed').add('replica-failed');
+    flipBitOf(world, 1, VALUES[1]!);
+    flipBitOf(world, 2, VALUES[4]!);
+    world.node(3).replaceDisk();
+    const heals = world.nodes.map((node) => cutFromPeers(world, node));
+    for (const node of world.nodes) node.start();
+    await world.clock.sleep(2 * SETTLE_MS);
+    const { isr, elr } = world.recordOf(target);
+    assert.deepEqual([...isr, ...elr].sort(), [1, 2], 'both replicas can lead once they are repaired');
+    for (const heal of heals) heal();
+    await assertRepaired(world);
+    assert.equal((await producer.client.readAll(target)).length, 1 + VALUES.length);
+  },
 
   /** Only the leader has its last two segments, and the first is damaged before the followers can get it. */
   async 'damaged-uncommitted-batch'(world) {
