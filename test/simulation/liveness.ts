@@ -10,6 +10,8 @@ const PROBE_TOPIC = 'probe';
 const PROBE_BYTES = Buffer.from('probe');
 const PROBE_TIMEOUT_MS = 1_000;
 const PROBE_INTERVAL_MS = 700;
+/** Long enough for a node to report a link that has not reconnected since an earlier fault. */
+const LINK_REPORT_MS = 3_500;
 /** Longer than the delay after which leadership returns to a preferred replica. */
 export const LONG_HOLD_MS = 36_000;
 
@@ -43,6 +45,7 @@ const faultsOf = ({ member }: NodeProcess): string[] => [...member.faults(), ...
 /** Creates a topic with one partition led by each node. */
 export async function createProbeTopic(world: World): Promise<TopicPartition[]> {
   await world.recovered();
+  await world.clock.sleep(LINK_REPORT_MS);
   await world.until('no node reports an earlier fault', () =>
     [...world.node(1).process!.member.context.view.nodes.values()].every(({ value }) => !value.health),
   );
