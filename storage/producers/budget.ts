@@ -7,7 +7,7 @@ import { StorageError } from '../errors.ts';
 import type { StoreCounters } from '../store-counters.ts';
 import type { ProducerState } from './producer-state.ts';
 
-/** A producer that has been idle for this long has no retry left, so it is evicted first, whoever owns it. */
+/** A producer idle for this long no longer retries, so it is evicted first, regardless of its owner. */
 const IDLE_MS = 15 * 60_000;
 
 interface ProducerBudgetOptions {

@@ -18,7 +18,7 @@ const ERRATIC_MESSAGE_COUNT = 1000;
 const BYTES_MAX = 32 * 1024 * 1024;
 const QOS_0_COUNT_MAX = 1024;
 
-/** What is known about a message. It outlives the connection, after which the local session delivers it again. */
+/** The delivery history of a message. It is kept across connections, because the local session redelivers the message. */
 interface History {
   readonly topic: string;
   readonly payloadBytes: number;

@@ -58,7 +58,7 @@ export interface RecoveryResult {
   readonly awaited: readonly number[];
   /** Topics that have files on this node but no metadata. */
   readonly unknownTopics: readonly string[];
-  /** What could not be restored. Present once a recovery without a snapshot is complete. */
+  /** Descriptions of the metadata that was not restored. Set after a recovery without a snapshot. */
   readonly losses?: readonly string[];
 }
 

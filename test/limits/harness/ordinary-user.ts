@@ -1,5 +1,5 @@
-// The work of the second user, which must succeed whatever the greedy user does. Each function connects anew, writes a
-// message and reads it back.
+// Requests of the second user, which must succeed under every greedy load. Each function opens a new connection,
+// writes a message and reads it back.
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
