@@ -2,6 +2,7 @@
 // it runs only fault rounds.
 import { ok } from 'node:assert/strict';
 import { join } from 'node:path';
+import { inspect } from 'node:util';
 import { Command } from 'commander';
 import { Child } from '../helpers/child.ts';
 import { requireEtcd } from './harness/etcd-cluster.ts';
@@ -62,7 +63,8 @@ async function cases(): Promise<void> {
   totals.failed += Math.max(Number(failed), code === 0 ? 0 : 1);
 }
 
-async function faultRounds(): Promise<void> {
+/** Returns the description of a failure, which is printed after the long output of the cases. */
+async function faultRounds(): Promise<string> {
   const faults = options.faults.filter((name) => !(options.tls && FAULTS[name]!.needsProxies));
   const { rounds = faults.length, seed } = options;
   const workloads = options.workloads.map((name) => WORKLOADS[name]!);
@@ -76,9 +78,10 @@ async function faultRounds(): Promise<void> {
       keepFiles: options.keep,
     });
     totals.passed += 1;
+    return '';
   } catch (error) {
-    process.stdout.write(`The fault rounds with seed ${seed} failed: ${(error as Error).stack}\n`);
     totals.failed += 1;
+    return `The fault rounds with seed ${seed} failed: ${inspect(error)}\n`;
   }
 }
 
@@ -86,7 +89,7 @@ async function faultRounds(): Promise<void> {
 for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => process.exit(1));
 await requireEtcd();
 // Both spend most of their time waiting, so they run together.
-await Promise.all([faultRounds(), process.argv.length === 2 && cases()]);
-process.stdout.write(`${totals.passed} passed, ${totals.failed} failed\n`, () =>
+const [failure] = await Promise.all([faultRounds(), process.argv.length === 2 && cases()]);
+process.stdout.write(`${failure}${totals.passed} passed, ${totals.failed} failed\n`, () =>
   process.exit(totals.failed === 0 ? 0 : 1),
 );
