@@ -15,7 +15,7 @@ const LAYERS = {
   'protocols/kafka/':
     'network handlers requests quotas security configs fetch groups transactions records messages wire',
   'protocols/mqtt/':
-    'admin bridge handlers transports lending roaming system security share retained persistence delivery backlog order publish session state-records subscriptions output mapping records limits packets',
+    'admin bridge handlers transports lending cluster standalone system security share retained persistence delivery backlog order publish session state-records subscriptions output mapping records limits packets',
   'src/admin/':
     'dashboard cluster monitoring openapi node mqtt transactions groups tail records topics security auth http',
   'src/cluster/':

@@ -2,6 +2,8 @@
 
 import type { ConnectionSlot } from '../net/connection-slots.ts';
 import type { Hub, TopicError } from '../port/index.ts';
+import type { Attachment } from './cluster/sessions/attachment.ts';
+import type { ClusterSessions } from './cluster/sessions/cluster-sessions.ts';
 import type { MqttCounters } from './counters.ts';
 import type { Dispatchers } from './delivery/dispatchers.ts';
 import type { HookClient, Hooks } from './hooks.ts';
@@ -13,16 +15,14 @@ import type { PublishOrder } from './order/publish-order.ts';
 import type { Output } from './output/output.ts';
 import type { WillPacket } from './packets/connect.ts';
 import type { QueueLimits } from './persistence/queue-limits.ts';
-import type { Sessions } from './persistence/sessions.ts';
 import type { SubscriptionLimits } from './persistence/subscription-limits.ts';
 import type { PublishFlow, UnstoredBytes } from './publish/publish-flow.ts';
 import type { ClientRoutes, Route, Routes } from './publish/routes.ts';
 import type { RetainedMessages } from './retained/retained-messages.ts';
-import type { Attachment } from './roaming/attachment.ts';
-import type { ClusterSessions } from './roaming/cluster-sessions.ts';
 import type { Authentication } from './security/authentication.ts';
 import type { Session, SessionSubscription } from './session/session.ts';
 import type { Shares } from './share/shares.ts';
+import type { Sessions } from './standalone/local-sessions.ts';
 import type { SubscriptionTree } from './subscriptions/subscription-tree.ts';
 import type { SysTopics } from './system/sys-topics.ts';
 import type { ReleaseWill, Wills } from './system/will.ts';

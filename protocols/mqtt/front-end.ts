@@ -36,7 +36,7 @@ import { DEFAULT_OPTIONS } from './options.ts';
 import { PublishOrder } from './order/publish-order.ts';
 import { FlushQueue, OutputBuffers } from './output/output.ts';
 import { QueueLimits } from './persistence/queue-limits.ts';
-import { Sessions, type SessionsOptions } from './persistence/sessions.ts';
+import type { SessionsOptions } from './persistence/sessions.ts';
 import { SubscriptionLimits } from './persistence/subscription-limits.ts';
 import { UnstoredBytes } from './publish/publish-flow.ts';
 import { Routes, reroute } from './publish/routes.ts';
@@ -44,6 +44,7 @@ import { RetainedMessages } from './retained/retained-messages.ts';
 import type { Session, SessionSubscription } from './session/session.ts';
 import { LocalShares } from './share/local-shares.ts';
 import type { Shares, SharesOptions } from './share/shares.ts';
+import { Sessions } from './standalone/local-sessions.ts';
 import { NEVER_EXPIRES } from './state-records/session-records.ts';
 import { MatchCache } from './subscriptions/deliveries.ts';
 import { RecordTopics } from './subscriptions/record-topic.ts';
@@ -421,7 +422,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
 
 async function openSessions(wills: Wills, options: SessionsOptions): Promise<Context['sessions']> {
   if (options.hub.cluster.peers === undefined) return Sessions.open(options);
-  const { ClusterSessions } = await import('./roaming/cluster-sessions.ts');
+  const { ClusterSessions } = await import('./cluster/sessions/cluster-sessions.ts');
   return ClusterSessions.open(options, (clientId, will) => wills.tryPublish(clientId, will));
 }
 

@@ -1,6 +1,6 @@
 // The safety rules of MQTT in a cluster, grouped by the check that fails without them.
 
-const COORDINATOR = 'protocols/mqtt/roaming/coordinator.ts';
+const COORDINATOR = 'protocols/mqtt/cluster/sessions/coordinator.ts';
 const NODE_FILTER = 'protocols/mqtt/delivery/node-filter.ts';
 
 export const MQTT_RULES = {
@@ -19,9 +19,9 @@ export const MQTT_RULES = {
     workload: 'mqtt-messages',
     faults: ['crash'],
     edits: [
-      ['protocols/mqtt/roaming/publish-scanner.ts', 'number >= firstNumber &&', ''],
+      ['protocols/mqtt/cluster/sessions/publish-scanner.ts', 'number >= firstNumber &&', ''],
       [
-        'protocols/mqtt/roaming/publish-scanner.ts',
+        'protocols/mqtt/cluster/sessions/publish-scanner.ts',
         'Math.max(pass.fromOffset, partition.logStartOffset)',
         'partition.logStartOffset',
       ],
@@ -91,7 +91,7 @@ export const MQTT_RULES = {
   // QoS 2 duplicates
   'qos2-publishes-are-scanned': {
     schedule: 'lost-pubrec',
-    edits: [['protocols/mqtt/roaming/offline-sessions.ts', ', ...found]', ']']],
+    edits: [['protocols/mqtt/cluster/sessions/offline-sessions.ts', ', ...found]', ']']],
   },
   'qos2-delivery-waits-for-commit': {
     workload: 'mqtt-transactions',

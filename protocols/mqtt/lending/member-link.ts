@@ -2,8 +2,8 @@
 // coordinator no longer knows the member.
 import { nextTurn } from '../../../storage/base/event-loop.ts';
 import { delay } from '../../../storage/base/timeout.ts';
-import type { ClusterSessions } from '../roaming/cluster-sessions.ts';
-import { REQUEST_TIMEOUT_MS } from '../roaming/coordinator-client.ts';
+import type { ClusterSessions } from '../cluster/sessions/cluster-sessions.ts';
+import { REQUEST_TIMEOUT_MS } from '../cluster/sessions/coordinator-client.ts';
 import type { Participation } from '../share/share-membership.ts';
 import type { JoinRefusal } from '../share/shares.ts';
 import { LeaseSender, type MemberOptions } from './lease-sender.ts';

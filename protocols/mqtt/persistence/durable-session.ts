@@ -8,7 +8,7 @@ import type { LogPosition } from '../state-records/log-positions.ts';
 import type { StoredReceived, StoredWill } from '../state-records/session-records.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
 import type { LogSource } from '../subscriptions/log-source.ts';
-import type { ReceivedState } from './received-publishes.ts';
+import type { ReceivedState } from './received-state.ts';
 import type { SessionChanges } from './session-store.ts';
 import type { SubscriptionChunks } from './subscription-chunks.ts';
 

@@ -6,7 +6,7 @@ import { CursorChanges } from '../state-records/cursor-changes.ts';
 import type { ConnectedSessions } from './connected-sessions.ts';
 import { DurableSession } from './durable-session.ts';
 import type { QueueLimits } from './queue-limits.ts';
-import type { ReceivedState } from './received-publishes.ts';
+import type { ReceivedState } from './received-state.ts';
 import { type ResumptionOptions, resendInFlight } from './resumption.ts';
 import type { SessionChanges, StoredRecords } from './session-store.ts';
 import { SubscriptionChunks } from './subscription-chunks.ts';

@@ -1,5 +1,5 @@
 // Publishes wills (section 3.1.2.5) when a connection closes without a normal DISCONNECT. A delayed will is due when
-// its delay elapses or its session ends (section 3.1.3.2.2); persistence/sessions.ts schedules those.
+// its delay elapses or its session ends (section 3.1.3.2.2); the sessions schedule those.
 
 import type { Principal } from '../../port/index.ts';
 import { anonymousPrincipal, isDeleted } from '../../principals.ts';

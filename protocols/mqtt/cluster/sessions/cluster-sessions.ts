@@ -2,11 +2,11 @@
 // coordinates the client IDs of the state partitions that it leads (coordinators.ts). The synchronous queries cover
 // only the sessions that this node coordinates.
 
-import type { AppendRejected, StateTable, TailerHandle } from '../../port/index.ts';
-import type { BacklogIndexer } from '../delivery/backlog-indexer.ts';
-import { SessionIndex, type SessionSummary } from '../persistence/session-index.ts';
-import { SessionLimits } from '../persistence/session-limits.ts';
-import type { SessionsOptions } from '../persistence/sessions.ts';
+import type { AppendRejected, StateTable, TailerHandle } from '../../../port/index.ts';
+import type { BacklogIndexer } from '../../delivery/backlog-indexer.ts';
+import { SessionIndex, type SessionSummary } from '../../persistence/session-index.ts';
+import { SessionLimits } from '../../persistence/session-limits.ts';
+import type { SessionsOptions } from '../../persistence/sessions.ts';
 import { Attachments } from './attachments.ts';
 import { CoordinatorClient } from './coordinator-client.ts';
 import { Coordinators, type PartitionListener } from './coordinators.ts';

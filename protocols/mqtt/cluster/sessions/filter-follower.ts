@@ -1,12 +1,12 @@
 // Follows every stored session, because a session can resume on any node. Its filters go to this node's backlog indexer,
 // and it counts towards its user's limits.
 
-import type { Hub, Partition, RecordCursor, TailerHandle } from '../../port/index.ts';
-import type { BacklogIndexer } from '../delivery/backlog-indexer.ts';
-import type { SessionIndex } from '../persistence/session-index.ts';
-import { topicFiltersOf } from '../persistence/session-store.ts';
-import { RecordUnreadable } from '../state-records/record-bytes.ts';
-import { idOfKey, RECORD_KIND } from '../state-records/session-records.ts';
+import type { Hub, Partition, RecordCursor, TailerHandle } from '../../../port/index.ts';
+import type { BacklogIndexer } from '../../delivery/backlog-indexer.ts';
+import type { SessionIndex } from '../../persistence/session-index.ts';
+import { topicFiltersOf } from '../../persistence/session-store.ts';
+import { RecordUnreadable } from '../../state-records/record-bytes.ts';
+import { idOfKey, RECORD_KIND } from '../../state-records/session-records.ts';
 
 export function followFilters(
   hub: Hub,

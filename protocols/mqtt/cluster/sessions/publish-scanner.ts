@@ -1,10 +1,10 @@
 // Finds the QoS 2 publishes that reached the log but not their session's state. Sessions that wait for the same
 // partition share one barrier and one pass.
-import { nextTurn } from '../../../storage/base/event-loop.ts';
-import type { Partition, RecordCursor } from '../../port/index.ts';
-import { readPublish } from '../persistence/qos2-recovery.ts';
-import type { LogPosition } from '../state-records/log-positions.ts';
-import type { PublishScan, ReceivedPublish } from '../state-records/session-records.ts';
+import { nextTurn } from '../../../../storage/base/event-loop.ts';
+import type { Partition, RecordCursor } from '../../../port/index.ts';
+import { readPublish } from '../../persistence/received-state.ts';
+import type { LogPosition } from '../../state-records/log-positions.ts';
+import type { PublishScan, ReceivedPublish } from '../../state-records/session-records.ts';
 import type { ClusterHub } from './messages.ts';
 import { RetryLater } from './partition-state.ts';
 

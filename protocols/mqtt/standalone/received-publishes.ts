@@ -1,20 +1,12 @@
 // A client's QoS 2 publishes that await PUBREL, with their log positions. Used to detect duplicates after a crash.
 import type { Partition } from '../../port/index.ts';
-import type { ReceivedTracker } from '../session/session.ts';
+import type { ReceivedState } from '../persistence/received-state.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 import { topicPartitionKey } from '../state-records/log-positions.ts';
 import type { ReceivedPublish, StoredReceived } from '../state-records/session-records.ts';
 import type { Qos2Recovery } from './qos2-recovery.ts';
 
 type Publish = LogPosition & { isStored: boolean };
-
-/** The inbound QoS 2 state of a connected session. */
-export interface ReceivedState extends ReceivedTracker {
-  recordAppend(packetId: number, partition: Partition, offset: number): void;
-  release(packetId: number): void;
-  pendingAppends(): LogPosition[];
-  snapshot(): StoredReceived;
-}
 
 type Checkpoints = Pick<Qos2Recovery, 'ensureCheckpoint' | 'scanStart'>;
 

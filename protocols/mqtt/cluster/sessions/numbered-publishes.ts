@@ -1,10 +1,10 @@
 // The inbound QoS 2 state of a session in a cluster, where a record's offset is unknown until it commits. Each record
 // carries a publish number instead. The stored state names the first number whose outcome it lacks and the partitions
 // that may hold such records, so that the coordinator can complete it (publish-scanner.ts).
-import type { Partition } from '../../port/index.ts';
-import type { ReceivedState } from '../persistence/received-publishes.ts';
-import type { LogPosition } from '../state-records/log-positions.ts';
-import type { ReceivedPublish, StoredReceived } from '../state-records/session-records.ts';
+import type { Partition } from '../../../port/index.ts';
+import type { ReceivedState } from '../../persistence/received-state.ts';
+import type { LogPosition } from '../../state-records/log-positions.ts';
+import type { ReceivedPublish, StoredReceived } from '../../state-records/session-records.ts';
 
 interface PendingPublish {
   readonly number: number;

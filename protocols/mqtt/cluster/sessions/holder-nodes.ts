@@ -1,7 +1,7 @@
 // A coordinator's requests to the nodes that hold connections.
-import { delay } from '../../../storage/base/timeout.ts';
-import type { PeerIdentity } from '../../port/index.ts';
-import type { Holder } from '../state-records/holder-record.ts';
+import { delay } from '../../../../storage/base/timeout.ts';
+import type { PeerIdentity } from '../../../port/index.ts';
+import type { Holder } from '../../state-records/holder-record.ts';
 import {
   type ClusterHub,
   type ConnectionStatus,

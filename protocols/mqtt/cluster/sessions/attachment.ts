@@ -1,15 +1,15 @@
 // One connection's hold on its client ID, from CONNECT until the coordinator has committed its end. Requests are sent
 // one at a time and repeated until a coordinator answers, so the connection survives a failover.
-import type { AppendRejected, Partition, StateRecord } from '../../port/index.ts';
-import { MqttError, unavailableError } from '../errors.ts';
-import type { ConnectedSessions } from '../persistence/connected-sessions.ts';
-import type { DurableSession } from '../persistence/durable-session.ts';
-import { type RestoreOptions, restoreSession } from '../persistence/restore-session.ts';
-import { encodeChanges, type SessionChanges, type StoredRecords } from '../persistence/session-store.ts';
-import type { PublishFlow } from '../publish/publish-flow.ts';
-import { REASON } from '../reason-codes.ts';
-import type { Session } from '../session/session.ts';
-import { SESSION_NUMBER_LIMIT } from '../state-records/session-records.ts';
+import type { AppendRejected, Partition, StateRecord } from '../../../port/index.ts';
+import { MqttError, unavailableError } from '../../errors.ts';
+import type { ConnectedSessions } from '../../persistence/connected-sessions.ts';
+import type { DurableSession } from '../../persistence/durable-session.ts';
+import { type RestoreOptions, restoreSession } from '../../persistence/restore-session.ts';
+import { encodeChanges, type SessionChanges, type StoredRecords } from '../../persistence/session-store.ts';
+import type { PublishFlow } from '../../publish/publish-flow.ts';
+import { REASON } from '../../reason-codes.ts';
+import type { Session } from '../../session/session.ts';
+import { SESSION_NUMBER_LIMIT } from '../../state-records/session-records.ts';
 import { type CoordinatorClient, REQUEST_TIMEOUT_MS } from './coordinator-client.ts';
 import type { ConnectFields, ConnectionRef, Ending, RevocationCause } from './messages.ts';
 import { NumberedPublishes, type PublishGate } from './numbered-publishes.ts';

@@ -12,13 +12,12 @@ import type {
   Timer,
 } from '../../port/index.ts';
 import { MqttError } from '../errors.ts';
+import { readPublish } from '../persistence/received-state.ts';
+import type { SessionStore, StoredRecords } from '../persistence/session-store.ts';
 import { REASON } from '../reason-codes.ts';
-import { nameIs } from '../records/message-view.ts';
-import { ATTRIBUTE, PACKET_ID_BYTES, readPacketId } from '../records/record-mapping.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 import { topicPartitionKey } from '../state-records/log-positions.ts';
 import type { ReceivedPublish } from '../state-records/session-records.ts';
-import type { SessionStore, StoredRecords } from './session-store.ts';
 
 const CHECKPOINT_INTERVAL_MS = 10_000;
 const READ_BYTES = 1024 * 1024;
@@ -325,22 +324,3 @@ function unreadableSessionError(message: string): AppendRejected {
 function samePosition(left: LogPosition, right: LogPosition): boolean {
   return left.topicId === right.topicId && left.partition === right.partition && left.offset === right.offset;
 }
-
-/** Returns undefined unless the record is a QoS 2 publish from a persistent session. */
-export function readPublish(
-  cursor: RecordCursor,
-): { readonly clientId: string; readonly sessionNumber: number; readonly packetId: number } | undefined {
-  if (cursor.attributeCount === 0) return undefined;
-  let clientId: string | undefined;
-  cursor.rewindAttributes();
-  while (cursor.nextAttribute()) {
-    const { bytes, nameStart, nameEnd, itemStart, itemEnd } = cursor;
-    if (nameIs(CLIENT_ID, bytes, nameStart, nameEnd)) clientId = bytes.toString('utf8', itemStart, itemEnd);
-    if (!nameIs(PACKET_ID, bytes, nameStart, nameEnd) || itemEnd - itemStart !== PACKET_ID_BYTES) continue;
-    return clientId === undefined ? undefined : { clientId, ...readPacketId(bytes, itemStart) };
-  }
-  return undefined;
-}
-
-const CLIENT_ID = Buffer.from(ATTRIBUTE.CLIENT_ID);
-const PACKET_ID = Buffer.from(ATTRIBUTE.PACKET_ID);

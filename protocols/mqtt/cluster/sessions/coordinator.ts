@@ -1,16 +1,16 @@
 // Decides which connection holds each client ID of one state partition. Operations on a client ID are serialised, and
 // each sees the committed result of the previous one. Methods may throw RetryLater.
 
-import type { PeerIdentity, StateRecord } from '../../port/index.ts';
-import { abandonedError, isStateClosed, MqttError, unavailableError } from '../errors.ts';
-import { OperationQueues } from '../persistence/operation-queues.ts';
-import type { SessionLimits } from '../persistence/session-limits.ts';
-import { EMPTY_RECORDS, encodeChanges, type StoredRecords } from '../persistence/session-store.ts';
-import { TimerHeap } from '../persistence/timer-heap.ts';
-import { checkOwner, ownerToStore } from '../security/session-owner.ts';
-import { encodeHolder, type Holder } from '../state-records/holder-record.ts';
-import { RECORD_KIND, recordKey, SESSION_NUMBER_LIMIT } from '../state-records/session-records.ts';
-import { encodeWillRecord } from '../state-records/will-record.ts';
+import type { PeerIdentity, StateRecord } from '../../../port/index.ts';
+import { abandonedError, isStateClosed, MqttError, unavailableError } from '../../errors.ts';
+import { OperationQueues } from '../../persistence/operation-queues.ts';
+import type { SessionLimits } from '../../persistence/session-limits.ts';
+import { EMPTY_RECORDS, encodeChanges, type StoredRecords } from '../../persistence/session-store.ts';
+import { TimerHeap } from '../../persistence/timer-heap.ts';
+import { checkOwner, ownerToStore } from '../../security/session-owner.ts';
+import { encodeHolder, type Holder } from '../../state-records/holder-record.ts';
+import { RECORD_KIND, recordKey, SESSION_NUMBER_LIMIT } from '../../state-records/session-records.ts';
+import { encodeWillRecord } from '../../state-records/will-record.ts';
 import { HolderNodes } from './holder-nodes.ts';
 import type {
   Attached,

@@ -1,9 +1,14 @@
 // The committed contents of one partition of `__mqtt_sessions`, for one period of leadership.
-import type { Hub, StateRecord, StateTable } from '../../port/index.ts';
-import { SessionStore, type SessionTable } from '../persistence/session-store.ts';
-import { decodeHolder, type Holder } from '../state-records/holder-record.ts';
-import { hasPublishScan, idOfKey, RECORD_KIND, type StoredWill } from '../state-records/session-records.ts';
-import { decodeWillRecord } from '../state-records/will-record.ts';
+import type { Hub, StateRecord, StateTable } from '../../../port/index.ts';
+import { SessionStore, type SessionTable } from '../../persistence/session-store.ts';
+import { decodeHolder, type Holder } from '../../state-records/holder-record.ts';
+import {
+  hasPublishScan,
+  idOfKey,
+  RECORD_KIND,
+  type StoredWill,
+} from '../../state-records/session-records.ts';
+import { decodeWillRecord } from '../../state-records/will-record.ts';
 
 /** An operation cannot complete now and must be repeated. */
 export class RetryLater extends Error {

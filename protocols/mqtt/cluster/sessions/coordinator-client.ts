@@ -1,6 +1,6 @@
 // Sends requests to the coordinator of a client ID, which may be this node.
-import { delay } from '../../../storage/base/timeout.ts';
-import type { Partition, StateTable } from '../../port/index.ts';
+import { delay } from '../../../../storage/base/timeout.ts';
+import type { Partition, StateTable } from '../../../port/index.ts';
 import { type ClusterHub, type CoordinatorMethods, peerMethod } from './messages.ts';
 
 /** Longer than a coordinator failover. */

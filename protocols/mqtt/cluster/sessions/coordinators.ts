@@ -1,7 +1,7 @@
 // Runs a coordinator for each partition of `__mqtt_sessions` that this node leads, and routes requests to it.
-import type { PeerIdentity, StatePartitionState, StateTable } from '../../port/index.ts';
-import { SESSIONS_TOPIC } from '../state-records/session-records.ts';
-import type { GroupRecords } from '../state-records/share-record.ts';
+import type { PeerIdentity, StatePartitionState, StateTable } from '../../../port/index.ts';
+import { SESSIONS_TOPIC } from '../../state-records/session-records.ts';
+import type { GroupRecords } from '../../state-records/share-record.ts';
 import { Coordinator, type CoordinatorOptions } from './coordinator.ts';
 import { type CoordinatorMethods, type CoordinatorRequest, peerMethod } from './messages.ts';
 import { PartitionState } from './partition-state.ts';

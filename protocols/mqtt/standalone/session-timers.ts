@@ -1,8 +1,8 @@
 // Expiry and will timers of offline sessions. Failed actions are retried after a delay, since the log may stay
 // unwritable.
 import type { Clock } from '../../port/index.ts';
-import type { SessionIndex } from './session-index.ts';
-import { TimerHeap } from './timer-heap.ts';
+import type { SessionIndex } from '../persistence/session-index.ts';
+import { TimerHeap } from '../persistence/timer-heap.ts';
 
 const RETRY_DELAY_MS = 10_000;
 

@@ -1,13 +1,13 @@
 // The connections of this node. Answers their coordinators, and verifies them after an eviction or a failover.
 
-import { withDeadline } from '../../../storage/base/timeout.ts';
-import type { Partition, Principal, Timer } from '../../port/index.ts';
-import { hasStaleSecurity } from '../../stale-security.ts';
-import { isLocalBridge } from '../bridge-names.ts';
-import { MqttError, unavailableError } from '../errors.ts';
-import { ConnectedSessions } from '../persistence/connected-sessions.ts';
-import type { RestoreOptions } from '../persistence/restore-session.ts';
-import { REASON } from '../reason-codes.ts';
+import { withDeadline } from '../../../../storage/base/timeout.ts';
+import type { Partition, Principal, Timer } from '../../../port/index.ts';
+import { hasStaleSecurity } from '../../../stale-security.ts';
+import { isLocalBridge } from '../../bridge-names.ts';
+import { MqttError, unavailableError } from '../../errors.ts';
+import { ConnectedSessions } from '../../persistence/connected-sessions.ts';
+import type { RestoreOptions } from '../../persistence/restore-session.ts';
+import { REASON } from '../../reason-codes.ts';
 import { type AttachedClient, Attachment, type AttachmentHost, lostContactError } from './attachment.ts';
 import { type CoordinatorClient, REQUEST_TIMEOUT_MS } from './coordinator-client.ts';
 import {
