@@ -1,7 +1,7 @@
 // The packet handlers' view of a connection, and the context that all connections share.
 
 import type { ConnectionSlot } from '../net/connection-slots.ts';
-import type { Hub, TopicError } from '../port/index.ts';
+import type { Hub } from '../port/index.ts';
 import type { Attachment } from './cluster/sessions/attachment.ts';
 import type { ClusterSessions } from './cluster/sessions/cluster-sessions.ts';
 import type { MqttCounters } from './counters.ts';
@@ -17,7 +17,7 @@ import type { WillPacket } from './packets/connect.ts';
 import type { QueueLimits } from './persistence/queue-limits.ts';
 import type { SubscriptionLimits } from './persistence/subscription-limits.ts';
 import type { PublishFlow, UnstoredBytes } from './publish/publish-flow.ts';
-import type { ClientRoutes, Route, Routes } from './publish/routes.ts';
+import type { ClientRoutes, PublishRejection, Route, Routes } from './publish/routes.ts';
 import type { RetainedMessages } from './retained/retained-messages.ts';
 import type { Authentication } from './security/authentication.ts';
 import type { Session, SessionSubscription } from './session/session.ts';
@@ -70,7 +70,7 @@ export interface Client {
   /** Arrival time of the bytes being handled, in epoch milliseconds. */
   readonly receivedAtMs: number;
   /** The error from auto-creating the current publish's topic. Cleared when read. */
-  topicError: TopicError | undefined;
+  topicError: PublishRejection | undefined;
   /** True until CONNECT is accepted or the connection ends. */
   readonly isAwaitingConnect: boolean;
   /**

@@ -4,7 +4,7 @@
 import type { Duplex } from 'node:stream';
 import { nextTurn } from '../../storage/base/event-loop.ts';
 import type { ConnectionSlot } from '../net/connection-slots.ts';
-import type { Timer, TopicError } from '../port/index.ts';
+import type { Timer } from '../port/index.ts';
 import type {
   AcceptedConnection,
   Client,
@@ -29,7 +29,7 @@ import { InputBuffer } from './packets/input-buffer.ts';
 import type { PublishCallbacks, PublishFlow } from './publish/publish-flow.ts';
 import { PublishQuota } from './publish/quota.ts';
 import { createPublishRateLimiter, type PublishRateLimiter } from './publish/rate-limit.ts';
-import type { ClientRoutes, Route } from './publish/routes.ts';
+import type { ClientRoutes, PublishRejection, Route } from './publish/routes.ts';
 import { REASON } from './reason-codes.ts';
 import { type AuthChannel, Authentication, type TransportSecurity } from './security/authentication.ts';
 import type { Session } from './session/session.ts';
@@ -86,7 +86,7 @@ export class Connection implements Client, AuthChannel {
   announced = NOTHING_ANNOUNCED;
   receivedAtMs = 0;
   aliasBytes = 0;
-  topicError: TopicError | undefined;
+  topicError: PublishRejection | undefined;
 
   readonly #socket: Duplex;
   readonly #isWebSocket: boolean;

@@ -17,12 +17,12 @@ import { MessageProperties } from '../packets/message-properties.ts';
 import { PROPERTY_SCOPE } from '../packets/properties.ts';
 import type { PublishBounds } from '../packets/publish.ts';
 import { publishBounds, readPublish } from '../packets/publish.ts';
-import type { Route } from '../publish/routes.ts';
-import { REASON, REASON_BY_ERROR } from '../reason-codes.ts';
+import type { PublishRejection, Route } from '../publish/routes.ts';
+import { REASON } from '../reason-codes.ts';
 import { PublishRecordWriter } from '../records/publish-record-writer.ts';
 import { encodeAttributes, patchPacketId } from '../records/record-mapping.ts';
 import type { RetainedPublish } from '../retained/retained-messages.ts';
-import { authorizeAutoCreate, authorizePublish } from '../security/topic-access.ts';
+import { checkSize, checkTopic, createTopic } from '../system/publish-checks.ts';
 
 /** The attributes include the client ID, so those of a longer one are not cached. */
 const CACHED_CLIENT_ID_BYTES_MAX = 256;
@@ -47,31 +47,17 @@ export const publishHandler: PacketHandler = {
     const route =
       version === 5 && properties.topicAlias >= 0 ? resolveAlias(client, bytes) : resolveRoute(client, bytes);
     if (bounds.qos === 2 && isDuplicate(client)) return undefined;
-    if (route.rejectionCode !== 0) {
-      client.context.counters.topicsRefused++;
-      return reject(
-        client,
-        route,
-        route.rejectionCode,
-        `Topic "${route.key}" is reserved, too long or has no inbound mapping`,
-      );
-    }
-    if (!mayWrite(client, route))
-      return reject(client, route, REASON.NOT_AUTHORIZED, `Not authorized to publish to "${route.key}"`);
+    if (route.rejectionCode !== 0) client.context.counters.topicsRefused++;
+    const refused = checkTopic(client.context.hub, client.session.principal, route);
+    if (refused !== undefined) return reject(client, route, refused);
     if (version === 5 && properties.userPropertyCount > 0 && hasTooManyProperties(client, route))
       return undefined;
     if (client.context.hooks.authorizePublish !== undefined && !isAuthorized(client, route)) return undefined;
     const partition = route.partition(client.session.owner);
     if (partition === undefined) return awaitTopic(client, route);
     if (partition.topic === OVERFLOW_TOPIC) client.context.routes.reportOverflow(route, client.session.owner);
-    if (end - start > route.messageBytesMax) {
-      return reject(
-        client,
-        route,
-        REASON_BY_ERROR['too-large'],
-        `Message exceeds max.message.bytes of topic "${partition.topic}"`,
-      );
-    }
+    const oversized = checkSize(route, partition, end - start);
+    if (oversized !== undefined) return reject(client, route, oversized);
     if (bounds.qos === 2 && client.session.durable !== undefined) {
       const checkpointWrite = client.session.durable.received.prepare(partition);
       if (checkpointWrite !== undefined) return checkpointWrite;
@@ -88,7 +74,7 @@ export const publishHandler: PacketHandler = {
       );
       if (typeof appended === 'string') {
         const message = `Retained message limit exceeded for "${route.mqttTopic}": ${appended}`;
-        return reject(client, route, REASON.QUOTA_EXCEEDED, message);
+        return reject(client, route, { reasonCode: REASON.QUOTA_EXCEEDED, message });
       }
       logWrite = appended.retained;
     } else {
@@ -126,12 +112,8 @@ function hasTooManyProperties(client: ConnectedClient, route: Route): boolean {
     return false;
   }
   counters.userPropertiesRefused++;
-  reject(
-    client,
-    route,
-    REASON.QUOTA_EXCEEDED,
-    `User properties exceed the limit of ${options.userPropertiesMax} properties or ${options.userPropertyBytesMax} bytes`,
-  );
+  const message = `User properties exceed the limit of ${options.userPropertiesMax} properties or ${options.userPropertyBytesMax} bytes`;
+  reject(client, route, { reasonCode: REASON.QUOTA_EXCEEDED, message });
   return true;
 }
 
@@ -140,7 +122,10 @@ function isAuthorized(client: ConnectedClient, route: Route): boolean {
   const reasonCode = hooks.authorizePublish?.(toHookClient(client), toHookPublish(route));
   if (reasonCode === undefined) return true;
   counters.hookRefusals++;
-  reject(client, route, reasonCode, `Publishing to "${route.key}" is denied by the access policy`);
+  reject(client, route, {
+    reasonCode,
+    message: `Publishing to "${route.key}" is denied by the access policy`,
+  });
   return false;
 }
 
@@ -216,11 +201,7 @@ function isDuplicate({ session, publishes, context, announced }: ConnectedClient
   return false;
 }
 
-function mayWrite({ session, context }: ConnectedClient, route: Route): boolean {
-  return authorizePublish(context.hub, session.principal, route);
-}
-
-function reject(client: ConnectedClient, route: Route, reasonCode: number, message: string): undefined {
+function reject(client: ConnectedClient, route: Route, { reasonCode, message }: PublishRejection): undefined {
   if (client.session.version < 5 && bounds.qos > 0 && isDropped(client, route, reasonCode)) {
     // Rejected like a QoS 0 message, and then acknowledged.
     client.publishes.reject(reasonCode, message, 0, 0);
@@ -238,20 +219,11 @@ function isDropped({ context }: ConnectedClient, route: Route, reasonCode: numbe
 
 /** Creates the topic. The packet is handled again once creation has succeeded or failed. */
 function awaitTopic(client: ConnectedClient, route: Route): HandlerResult {
-  const { hub } = client.context;
-  const error = client.topicError;
+  const outcome = client.topicError ?? createTopic(client.context.hub, client.session.principal, route);
   client.topicError = undefined;
-  if (error !== undefined) return reject(client, route, REASON_BY_ERROR[error.error], error.message);
-  if (!authorizeAutoCreate(hub, client.session.principal, route)) {
-    return reject(
-      client,
-      route,
-      REASON.NOT_AUTHORIZED,
-      `Not authorized to create topic "${route.kafkaTopic}"`,
-    );
-  }
-  return route.ensureTopic(client.session.principal).then((result) => {
-    if ('error' in result) client.topicError = result;
+  if ('reasonCode' in outcome) return reject(client, route, outcome);
+  return outcome.then((failure) => {
+    client.topicError = failure;
   });
 }
 

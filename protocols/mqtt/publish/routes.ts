@@ -20,6 +20,15 @@ const CACHED_TOPIC_BYTES_MAX = 512;
 /** Per-client variants of routes whose record key includes the client ID. */
 export type ClientRoutes = Map<Route, Route>;
 
+export interface PublishRejection {
+  readonly reasonCode: number;
+  readonly message: string;
+  /** Distinguishes an oversized message from other causes of Quota exceeded. */
+  readonly isTooLarge?: boolean;
+  /** The Kafka topic could not be created for a reason that may pass, such as a full disk. */
+  readonly isRetriable?: boolean;
+}
+
 export class Route {
   /** The MQTT topic name. */
   readonly key: Buffer;

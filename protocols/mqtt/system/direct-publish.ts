@@ -6,12 +6,12 @@ import type { AppendRejected, Hub, Partition, Principal, Published } from '../..
 import type { PublishOrder } from '../order/publish-order.ts';
 import { withStampAttribute } from '../order/stamp.ts';
 import type { WillPacket } from '../packets/connect.ts';
-import type { Route, Routes } from '../publish/routes.ts';
+import type { PublishRejection, Route, Routes } from '../publish/routes.ts';
 import { REASON, REASON_BY_ERROR } from '../reason-codes.ts';
 import { PublishRecordWriter } from '../records/publish-record-writer.ts';
 import { encodeAttributes } from '../records/record-mapping.ts';
 import type { RetainedMessages } from '../retained/retained-messages.ts';
-import { authorizeAutoCreate, authorizePublish } from '../security/topic-access.ts';
+import { checkSize, checkTopic, createTopic } from './publish-checks.ts';
 
 export interface DirectPublishContext {
   readonly hub: Hub;
@@ -25,15 +25,6 @@ export interface Author {
   readonly principal: Principal;
 }
 
-interface DirectRejection {
-  readonly reasonCode: number;
-  readonly message: string;
-  /** Distinguishes an oversized message from other causes of Quota exceeded. */
-  readonly isTooLarge?: boolean;
-  /** The Kafka topic could not be created for a reason that may pass, such as a full disk. */
-  readonly isRetriable?: boolean;
-}
-
 interface DirectlyPublished {
   readonly reasonCode?: undefined;
   readonly partition: Partition;
@@ -45,7 +36,7 @@ interface DirectlyPublished {
   readonly allWritten: Promise<Published | AppendRejected>;
 }
 
-type Outcome = DirectlyPublished | DirectRejection;
+type Outcome = DirectlyPublished | PublishRejection;
 
 /**
  * Appends synchronously, preserving call order, unless the Kafka topic has to be created first.
@@ -58,21 +49,12 @@ export function publishDirectly(
 ): Outcome | Promise<Outcome> {
   const { hub } = context;
   const route = resolveRoute(context, author, message.topic);
-  if (route.rejectionCode !== 0)
-    return rejection(
-      route.rejectionCode,
-      `Topic "${message.topic}" is reserved, too long or has no inbound mapping`,
-    );
-  if (!authorizePublish(hub, author.principal, route)) {
-    return rejection(
-      REASON.NOT_AUTHORIZED,
-      `${author.principal.name} is not authorized to publish to "${message.topic}"`,
-    );
-  }
-  const partition = route.partition(ownerOf(hub.access, author.principal));
-  if (partition !== undefined) return publishTo(context, author, message, route, partition);
-  return autoCreatePartition(hub, route, author).then((result) =>
-    'reasonCode' in result ? result : publishTo(context, author, message, route, result),
+  const refused = checkTopic(hub, author.principal, route, true);
+  if (refused !== undefined) return refused;
+  if (route.partition(ownerOf(hub.access, author.principal)) !== undefined)
+    return publishTo(context, author, message, route);
+  return Promise.resolve(createTopic(hub, author.principal, route)).then(
+    (failure) => failure ?? publishTo(context, author, message, route),
   );
 }
 
@@ -81,14 +63,18 @@ function publishTo(
   author: Author,
   message: WillPacket,
   route: Route,
-  partition: Partition,
 ): Outcome {
   const { payload, bytes } = message;
-  if (bytes.length + payload.length > route.messageBytesMax) {
-    const reason = `Message exceeds max.message.bytes of topic "${partition.topic}"`;
-    return { ...rejection(REASON_BY_ERROR['too-large'], reason), isTooLarge: true };
-  }
-  if (partition.topic === OVERFLOW_TOPIC) routes.reportOverflow(route, ownerOf(hub.access, author.principal));
+  const owner = ownerOf(hub.access, author.principal);
+  const partition = route.partition(owner);
+  if (partition === undefined)
+    return {
+      reasonCode: REASON_BY_ERROR['unknown-topic'],
+      message: `Topic "${route.kafkaTopic}" was deleted`,
+    };
+  const oversized = checkSize(route, partition, bytes.length + payload.length);
+  if (oversized !== undefined) return oversized;
+  if (partition.topic === OVERFLOW_TOPIC) routes.reportOverflow(route, owner);
   const record = buildRecord(hub, author, message, route);
   if (order.isEnabled) {
     record.attributes = withStampAttribute(record.attributes);
@@ -108,38 +94,15 @@ function publishTo(
   };
   const appended = retained.append(publish, partition, record.fill);
   if (typeof appended === 'string')
-    return rejection(REASON.QUOTA_EXCEEDED, `Retained message limit exceeded: ${appended}`);
+    return { reasonCode: REASON.QUOTA_EXCEEDED, message: `Retained message limit exceeded: ${appended}` };
   order.noteAppended(partition, appended.stored);
   return { partition, offset: record.offset, logWritten: appended.stored, allWritten: appended.retained };
-}
-
-function rejection(reasonCode: number, message: string): DirectRejection {
-  return { reasonCode, message };
 }
 
 function resolveRoute({ routes }: DirectPublishContext, { clientId }: Author, name: string): Route {
   const topic = Buffer.from(name);
   const route = routes.find(topic, 0, topic.length);
   return route.usesClientId ? route.forClient(new Map(), clientId) : route;
-}
-
-async function autoCreatePartition(
-  hub: Hub,
-  route: Route,
-  author: Author,
-): Promise<Partition | DirectRejection> {
-  if (!authorizeAutoCreate(hub, author.principal, route)) {
-    return rejection(REASON.NOT_AUTHORIZED, `Not authorized to create topic "${route.kafkaTopic}"`);
-  }
-  const result = await route.ensureTopic(author.principal);
-  if ('error' in result) {
-    const reasonCode = REASON_BY_ERROR[result.error];
-    return { reasonCode, message: result.message, isRetriable: reasonCode !== REASON.TOPIC_NAME_INVALID };
-  }
-  return (
-    route.partition(ownerOf(hub.access, author.principal)) ??
-    rejection(REASON_BY_ERROR['unknown-topic'], `Topic "${route.kafkaTopic}" was deleted`)
-  );
 }
 
 function buildRecord(hub: Hub, author: Author, message: WillPacket, route: Route): PublishRecordWriter {
