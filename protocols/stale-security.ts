@@ -8,5 +8,5 @@ export const STALE_SECURITY_MESSAGE = 'this node has lost contact with etcd and 
  * an authentication or authorization error.
  */
 export function hasStaleSecurity({ access, cluster }: Pick<Hub, 'access' | 'cluster'>): boolean {
-  return access.enforced && cluster.hasStaleMetadata?.() === true;
+  return access.enforced && cluster.multiNode?.hasStaleMetadata() === true;
 }

@@ -2,10 +2,11 @@
 import { stringify } from 'smol-toml';
 import type * as z from 'zod';
 import type { Hooks } from '../protocols/mqtt/hooks.ts';
-import type { Hub, ListenerView, Logger, MessagingDirectory } from '../protocols/port/index.ts';
+import type { ListenerView, Logger, MessagingDirectory } from '../protocols/port/index.ts';
 import { packageVersion } from './cli/package-files.ts';
 import type { configSchema } from './config/schema.ts';
 import { type ConfigIssue, formatIssue } from './config/sources.ts';
+import type { Hub } from './embedded/public-hub.ts';
 import type { PolylogClient } from './embedded/types.ts';
 import type { Broker } from './lifecycle/running-broker.ts';
 
@@ -17,7 +18,6 @@ export type {
   Identity as HookIdentity,
 } from '../protocols/mqtt/hooks.ts';
 export type {
-  Hub,
   ListenerView,
   Logger,
   MessagingDirectory,
@@ -25,6 +25,7 @@ export type {
 } from '../protocols/port/index.ts';
 export type { ConfigIssue } from './config/sources.ts';
 export { PolylogError, type PolylogErrorCode, type RecordPosition } from './embedded/errors.ts';
+export type { Hub } from './embedded/public-hub.ts';
 export type {
   Bytes,
   ConsumedRecord,

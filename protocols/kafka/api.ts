@@ -221,7 +221,7 @@ export function defineApi<Req extends Fields, Res extends Fields>(definition: Ap
       const body = request.read(reader, call.version);
       const { hub } = call.kafka;
       const outcome =
-        hub.cluster.peers !== undefined && definition.needsSync?.(body, hub.topics)
+        hub.cluster.multiNode !== undefined && definition.needsSync?.(body, hub.topics)
           ? syncMetadata(hub).then(() => handle(body, call))
           : handle(body, call);
       return outcome instanceof Promise

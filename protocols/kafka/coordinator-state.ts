@@ -14,7 +14,7 @@ export function checkCoordinatorAvailability(
   const partition = table.partitionOf(id);
   const state = table.stateOf(partition);
   if (state === 'loading') return ERROR_CODES.COORDINATOR_LOAD_IN_PROGRESS;
-  if (cluster.peers === undefined)
+  if (cluster.multiNode === undefined)
     return state === 'serving' ? ERROR_CODES.NONE : ERROR_CODES.NOT_COORDINATOR;
   if (topics.partition(table.topic, partition)?.isLeader)
     return state === 'serving' ? ERROR_CODES.NONE : ERROR_CODES.COORDINATOR_LOAD_IN_PROGRESS;
@@ -45,7 +45,7 @@ export function readConfirmed<Result>(
   ids: readonly string[],
   read: (availabilityOf: Availability) => Result,
 ): Result | Promise<Result> {
-  if (hub.cluster.peers === undefined) return read((id) => coordinator.availability(id));
+  if (hub.cluster.multiNode === undefined) return read((id) => coordinator.availability(id));
   const { table } = coordinator.store;
   const partitions = [...new Set(ids.map((id) => table.partitionOf(id)))];
   return Promise.all(partitions.map((partition) => table.confirm(partition))).then((confirmations) =>

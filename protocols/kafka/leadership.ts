@@ -18,7 +18,7 @@ export function checkLeaderEpoch(partition: Pick<Partition, 'leaderEpoch'>, epoc
 export function checkLeadership(cluster: Cluster, partition: Partition, epoch = -1): ErrorCode {
   const epochError = checkLeaderEpoch(partition, epoch);
   if (epochError !== ERROR_CODES.NONE) return epochError;
-  return cluster.peers === undefined || partition.isLeader
+  return cluster.multiNode === undefined || partition.isLeader
     ? ERROR_CODES.NONE
     : ERROR_CODES.NOT_LEADER_OR_FOLLOWER;
 }

@@ -302,7 +302,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     });
     const retained = await RetainedMessages.open({ hub, counters, topics, limits: options });
     this.#retained = retained;
-    const order = new PublishOrder(hub.clock, hub.cluster.peers === undefined);
+    const order = new PublishOrder(hub.clock, hub.cluster.multiNode === undefined);
     const dispatchers: Dispatchers = new Dispatchers({
       hub,
       tree,
@@ -322,7 +322,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       topicLevelsMax,
       drainingFilters: () => dispatchers.drainingFilters(),
     });
-    hub.cluster.dataPlane?.serveReadFilters(compileFilter);
+    hub.cluster.multiNode?.dataPlane.serveReadFilters(compileFilter);
     const indexer = new BacklogIndexer({
       hub,
       index: dispatchers.backlog,
@@ -421,9 +421,10 @@ class ListeningFrontEnd implements MqttFrontEnd {
 }
 
 async function openSessions(wills: Wills, options: SessionsOptions): Promise<Context['sessions']> {
-  if (options.hub.cluster.peers === undefined) return Sessions.open(options);
+  const { multiNode } = options.hub.cluster;
+  if (multiNode === undefined) return Sessions.open(options);
   const { ClusterSessions } = await import('./cluster/sessions/cluster-sessions.ts');
-  return ClusterSessions.open(options, (clientId, will) => wills.tryPublish(clientId, will));
+  return ClusterSessions.open(multiNode, options, (clientId, will) => wills.tryPublish(clientId, will));
 }
 
 async function openShares(sessions: Context['sessions'], options: SharesOptions): Promise<Shares> {
@@ -433,7 +434,7 @@ async function openShares(sessions: Context['sessions'], options: SharesOptions)
       (id) => sessions.hasEnded(id),
     );
   const { ClusterShares } = await import('./lending/cluster-shares.ts');
-  return new ClusterShares(sessions, options);
+  return new ClusterShares(options.hub.cluster.multiNode!, sessions, options);
 }
 
 const NOTHING_RETAINED: RetainedView = { count: 0, byteLength: 0, heldBytes: 0 };

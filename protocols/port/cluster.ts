@@ -34,48 +34,50 @@ export interface Member extends Node {
   readonly unreachableNodes: readonly number[];
 }
 
+/** The parts of {@link Cluster} that a single node lacks. */
+export interface MultiNode {
+  readonly peers: Peers;
+  readonly operations: ClusterOperations;
+  readonly dataPlane: DataPlane;
+  readonly leaseTtlMs: number;
+  /** Whether partitions are copied between nodes. False on a shared volume. */
+  readonly isReplicated: boolean;
+  /** Whether this node is unregistered, or has neither a valid lease nor contact with a majority of the nodes. */
+  isIsolated(): boolean;
+  /** Whether etcd refuses writes because it has reached its quota. */
+  isMetadataFull(): boolean;
+  /** Whether the cluster may have evicted this node and changed users or rules without its knowledge. */
+  hasStaleMetadata(): boolean;
+  /** Every node that has joined, live or not. */
+  members(): readonly Member[];
+  /** Whether the elected leader has yet to open the log on a shared volume. */
+  awaitsTakeover(topic: string, partition: number): boolean;
+  /** Whether a replica refuses to follow, because it holds committed records that a leader lacks. */
+  hasDiverged(topic: string, partition: number): boolean;
+  /** The number of in-sync replicas required to commit. */
+  minIsrOf(topic: string, partition: number): number;
+  /** On a partition's leader, the offset that each follower has acknowledged, by node ID. */
+  followerOffsetsOf(partition: Partition): ReadonlyMap<number, number> | undefined;
+}
+
 export interface Cluster {
   readonly clusterId: string;
   readonly nodeId: number;
-  /** Undefined on a single node. */
-  readonly peers?: Peers;
-  /** Undefined on a single node. */
-  readonly operations?: ClusterOperations;
-  /** Undefined on a single node. */
-  readonly dataPlane?: DataPlane;
+  /** Undefined on a single node. Defined in every cluster, even one with one member. */
+  readonly multiNode?: MultiNode;
   /**
    * Waits until `hub.topics` and the leaders reflect every change that completed before the call, so that a missing topic
    * is known not to exist. False if the metadata store is unreachable.
    */
   sync(): Promise<boolean>;
-  /** Undefined on a single node. */
-  readonly leaseTtlMs?: number;
-  /** Whether this node is unregistered, or has neither a valid lease nor contact with a majority of the nodes. */
-  isIsolated?(): boolean;
-  /** Whether etcd refuses writes because it has reached its quota. Undefined on a single node. */
-  isMetadataFull?(): boolean;
-  /** Whether partitions are copied between nodes. False on a shared volume, and undefined on a single node. */
-  readonly isReplicated?: boolean;
-  /** Whether the cluster may have evicted this node and changed users or rules without its knowledge. */
-  hasStaleMetadata?(): boolean;
   /** The live nodes. */
   nodes(): readonly Node[];
-  /** Every node that has joined, live or not. Undefined on a single node. */
-  members?(): readonly Member[];
   /** Node ID of the partition's leader, or -1 if it has none. */
   leaderOf(topic: string, partition: number): number;
-  /** Whether the elected leader has yet to open the log on a shared volume. */
-  awaitsTakeover?(topic: string, partition: number): boolean;
-  /** Whether a replica refuses to follow, because it holds committed records that a leader lacks. */
-  hasDiverged?(topic: string, partition: number): boolean;
   replicasOf(topic: string, partition: number): readonly number[];
   inSyncReplicasOf(topic: string, partition: number): readonly number[];
-  /** The number of in-sync replicas required to commit. Undefined on a single node. */
-  minIsrOf?(topic: string, partition: number): number;
   /** Replicas outside the in-sync set that can still be elected (KIP-966). */
   eligibleReplicasOf(topic: string, partition: number): readonly number[];
-  /** On a partition's leader, the offset that each follower has acknowledged, by node ID. */
-  followerOffsetsOf?(partition: Partition): ReadonlyMap<number, number> | undefined;
   controller(): number;
   coordinatorOf(kind: 'group' | 'transaction' | 'session', id: string): number;
   /** A node's advertised address on a listener. If undefined, use the address that the client connected to. */

@@ -40,7 +40,7 @@ export async function startAdmin(options: AdminOptions): Promise<AdminServer> {
   const counters = new HttpCounters(target.hub);
   const metrics = new LazyMetrics({ target, version, operations, counters });
   const history = new History(target, counters);
-  const { peers } = target.hub.cluster;
+  const peers = target.hub.cluster.multiNode?.peers;
   const router = peers && new (await import('./cluster/router.ts')).ClusterRouter(target, peers);
   const sharedOptions = {
     ...options,

@@ -1,5 +1,6 @@
 // The `polylog/aedes` entry point: a persistence and an emitter for aedes. See docs/aedes.md.
-import type { Hub, MessagingDirectory } from '../../protocols/port/index.ts';
+import type { MessagingDirectory } from '../../protocols/port/index.ts';
+import type { Hub } from '../embedded/public-hub.ts';
 import { type AedesBroker, LogPersistence } from './aedes-persistence.ts';
 import { AedesStoreError } from './aedes-state.ts';
 import { Deliveries } from './deliveries.ts';
@@ -31,7 +32,7 @@ export async function openAedesStore(
   polylog: AedesHub,
   options: AedesStoreOptions = {},
 ): Promise<AedesStore> {
-  if (polylog.hub.cluster.peers !== undefined)
+  if (polylog.hub.cluster.multiNode !== undefined)
     throw new Error(
       'aedes cannot run on a cluster member, because it keeps its state in one process; remove [cluster]',
     );

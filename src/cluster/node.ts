@@ -145,7 +145,7 @@ class ClusterNode {
     );
     if (leaders.length > 0)
       return leaders.map((id) => `the link to node ${id}, which leads partitions, is cut`);
-    if (this.hub.cluster.operations?.isDrained) {
+    if (this.hub.cluster.multiNode?.operations.isDrained) {
       this.#hasCaughtUp = false;
       return ['the node is drained'];
     }

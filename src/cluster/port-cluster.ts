@@ -1,6 +1,6 @@
 // Implements the port's `Cluster` on the cached metadata.
 
-import type { Cluster, Peers } from '../../protocols/port/index.ts';
+import type { Cluster, MultiNode } from '../../protocols/port/index.ts';
 import { findCoordinator } from '../hub/cluster.ts';
 import type { HubTopics } from '../hub/topics/topics.ts';
 import { awaitsTakeover } from './health.ts';
@@ -11,34 +11,25 @@ import { hasLiveLeader, isDraining } from './metadata/view.ts';
 import { createOperations } from './operations/operations.ts';
 
 interface PortClusterParts
-  extends Pick<
-    Cluster,
-    | 'clusterId'
-    | 'dataPlane'
-    | 'leaseTtlMs'
-    | 'isIsolated'
-    | 'hasStaleMetadata'
-    | 'followerOffsetsOf'
-    | 'allocateProducerId'
-  > {
-  readonly peers: Peers;
+  extends Pick<Cluster, 'clusterId' | 'allocateProducerId'>,
+    Pick<
+      MultiNode,
+      'peers' | 'dataPlane' | 'leaseTtlMs' | 'isIsolated' | 'hasStaleMetadata' | 'followerOffsetsOf'
+    > {
   readonly topics: HubTopics;
 }
 
-export function createPortCluster(context: NodeContext, { topics, ...parts }: PortClusterParts): Cluster {
+export function createPortCluster(
+  context: NodeContext,
+  { topics, clusterId, allocateProducerId, ...parts }: PortClusterParts,
+): Cluster {
   const { nodeId, metadata, view } = context;
   const sortedNodes = () => [...view.nodes].sort(([a], [b]) => a - b);
-  const cluster: Cluster = {
+  const multiNode: MultiNode = {
     ...parts,
-    nodeId,
     operations: createOperations(context, parts.peers, topics),
-    sync: () => metadata.sync(),
     isMetadataFull: () => metadata.isOutOfSpace,
     isReplicated: !view.isSharedVolume,
-    nodes: () =>
-      sortedNodes().flatMap(([id, { value }]) =>
-        view.live.has(id) ? [{ nodeId: id, rack: value.rack }] : [],
-      ),
     members: () =>
       sortedNodes().map(([id, { value }]) => {
         const liveState = isDraining(view, id) ? 'draining' : 'live';
@@ -52,10 +43,6 @@ export function createPortCluster(context: NodeContext, { topics, ...parts }: Po
           unreachableNodes: cutLinksOf(view, id),
         };
       }),
-    leaderOf: (topic, partition) => {
-      const record = view.partition(topic, partition);
-      return record !== undefined && hasLiveLeader(view, record) ? record.leader : NO_LEADER;
-    },
     awaitsTakeover: (topic, partition) => {
       const record = view.partition(topic, partition);
       return record !== undefined && awaitsTakeover(view, record);
@@ -64,9 +51,26 @@ export function createPortCluster(context: NodeContext, { topics, ...parts }: Po
       const record = view.partition(topic, partition);
       return record !== undefined && divergedReplicas(record).length > 0;
     },
+    minIsrOf: (topic, partition) => view.partition(topic, partition)?.minIsr ?? 1,
+  };
+  const cluster: Cluster = {
+    // The package's `Hub` type also has these members directly on `cluster`.
+    ...multiNode,
+    multiNode,
+    clusterId,
+    allocateProducerId,
+    nodeId,
+    sync: () => metadata.sync(),
+    nodes: () =>
+      sortedNodes().flatMap(([id, { value }]) =>
+        view.live.has(id) ? [{ nodeId: id, rack: value.rack }] : [],
+      ),
+    leaderOf: (topic, partition) => {
+      const record = view.partition(topic, partition);
+      return record !== undefined && hasLiveLeader(view, record) ? record.leader : NO_LEADER;
+    },
     replicasOf: (topic, partition) => view.partition(topic, partition)?.replicas ?? [],
     inSyncReplicasOf: (topic, partition) => view.partition(topic, partition)?.isr ?? [],
-    minIsrOf: (topic, partition) => view.partition(topic, partition)?.minIsr ?? 1,
     eligibleReplicasOf: (topic, partition) => view.partition(topic, partition)?.elr ?? [],
     controller: () => view.controller?.nodeId ?? NO_LEADER,
     coordinatorOf: (kind, id) => findCoordinator(cluster, topics, kind, id),

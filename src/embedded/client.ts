@@ -90,7 +90,7 @@ export function createClient(hub: Hub, messaging: MessagingDirectory): PolylogCl
       checkOpen();
       checkTopicName(topic);
       const parsed = parseArgument('options', consumeOptionsSchema, options);
-      if (parsed.follow === false && hub.cluster.dataPlane === undefined) existingTopic(topic);
+      if (parsed.follow === false && hub.cluster.multiNode === undefined) existingTopic(topic);
       return readers.open(new Consumer(hub, topic, parsed), parsed.signal);
     },
 
@@ -137,7 +137,7 @@ export function createClient(hub: Hub, messaging: MessagingDirectory): PolylogCl
     async offsets(topic) {
       checkOpen();
       checkTopicName(topic);
-      if (hub.cluster.dataPlane !== undefined) await refreshTopic(hub, topic);
+      if (hub.cluster.multiNode !== undefined) await refreshTopic(hub, topic);
       const { partitions } = existingTopic(topic);
       partitions.forEach(requireOpen);
       return partitions.map((partition) => ({

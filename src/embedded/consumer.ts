@@ -34,7 +34,7 @@ export class Consumer {
     this.#hub = hub;
     this.#topic = topic;
     this.#options = options;
-    if (hub.cluster.dataPlane === undefined || options.from === 'latest') this.#addPartitions(options.from);
+    if (hub.cluster.multiNode === undefined || options.from === 'latest') this.#addPartitions(options.from);
   }
 
   close(): void {
@@ -44,10 +44,10 @@ export class Consumer {
 
   async *[Symbol.asyncIterator](): AsyncGenerator<ConsumedRecord, void> {
     const { from, follow = true } = this.#options;
-    const { dataPlane } = this.#hub.cluster;
-    if (dataPlane !== undefined) {
+    const { multiNode } = this.#hub.cluster;
+    if (multiNode !== undefined) {
       await (follow
-        ? dataPlane.refreshOffsets(this.#topic)
+        ? multiNode.dataPlane.refreshOffsets(this.#topic)
         : refreshTopic(this.#hub, this.#topic, this.#options.partition));
       if (from !== 'latest') this.#addPartitions(from);
     }
@@ -113,7 +113,7 @@ export class Consumer {
       result.release?.();
       return records;
     }
-    const followsCluster = this.#hub.cluster.dataPlane !== undefined && this.#options.follow !== false;
+    const followsCluster = this.#hub.cluster.multiNode !== undefined && this.#options.follow !== false;
     if (result.refused === 'not-leader' && followsCluster) {
       position.retryTimer = this.#hub.clock.setTimer(LEADER_RETRY_MS, () => {
         position.retryTimer = undefined;

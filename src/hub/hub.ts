@@ -253,7 +253,7 @@ export class LocalHub implements Hub {
   async stateTable(options: StateTableOptions): Promise<StateTable> {
     const topic = await this.#ensureStateTopic(options.topic);
     const table =
-      options.isMirrored && this.cluster.dataPlane !== undefined
+      options.isMirrored && this.cluster.multiNode !== undefined
         ? new MirroredStateTable(topic, options, this)
         : await openStateTable(topic, options, this);
     this.#tables.push(table);
@@ -267,7 +267,7 @@ export class LocalHub implements Hub {
       const topic = await this.topics.ensureInternal(name, this.settings.statePartitions, STATE_TOPIC_CONFIG);
       if (!('error' in topic)) return topic;
       deadlineMs ??= this.clock.monotonic() + STATE_TOPIC_TIMEOUT_MS;
-      const isRetriable = topic.error === 'unknown-outcome' && this.cluster.dataPlane !== undefined;
+      const isRetriable = topic.error === 'unknown-outcome' && this.cluster.multiNode !== undefined;
       if (!isRetriable || this.clock.monotonic() >= deadlineMs)
         throw new Error(`state topic ${name}: ${topic.message}`);
       await delay(this.clock, STATE_TOPIC_RETRY_MS);
@@ -357,7 +357,7 @@ function createSettingsView(live: LiveSettings, store: LogStore, cluster: Cluste
     get defaultReplicationFactor() {
       return (
         live.defaults.replicationFactor ??
-        Math.min(DEFAULT_REPLICATION_FACTOR, cluster.members?.().length ?? 1)
+        Math.min(DEFAULT_REPLICATION_FACTOR, cluster.multiNode?.members().length ?? 1)
       );
     },
     get autoCreate() {

@@ -95,9 +95,9 @@ export class FrontEnds {
     for (const listener of config.listeners) {
       if (listener.protocol !== ADMIN_PROTOCOL) await this.#listen(listener, hub, config);
     }
-    if (hub.cluster.dataPlane !== undefined) await this.#joinMqttCluster(hub);
+    if (hub.cluster.multiNode !== undefined) await this.#joinMqttCluster(hub);
     // A cluster node also answers the admin requests of other nodes.
-    if (admin.length > 0 || hub.cluster.peers !== undefined)
+    if (admin.length > 0 || hub.cluster.multiNode !== undefined)
       this.#admin = await this.#options.startAdmin?.(admin);
   }
 

@@ -66,6 +66,6 @@ it('clears the notice when the node returns', async () => {
 
 it('warns that etcd is out of space', async () => {
   cluster.etcd.isOutOfSpace = true;
-  await vi.waitUntil(() => cluster.node(1).broker.hub.cluster.isMetadataFull!(), 15_000);
+  await vi.waitUntil(() => cluster.node(1).broker.hub.cluster.multiNode!.isMetadataFull(), 15_000);
   await ui.sees('etcd is out of space');
 });

@@ -125,7 +125,7 @@ it("rebuilds twice in a row, first from a copy of 0.2.0, and skips the nodes' fo
   };
   vi.spyOn(cluster.etcd, 'connect').mockReturnValueOnce(client);
   await start(1);
-  expect(hub().cluster.dataPlane!.brokerEpoch).toBeGreaterThan(1000);
+  expect(hub().cluster.multiNode!.dataPlane.brokerEpoch).toBeGreaterThan(1000);
 
   // The copy as a crash would leave it, before its periodic update.
   const firstCopy = readFileSync(layoutPath(1));

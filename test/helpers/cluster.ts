@@ -191,7 +191,7 @@ export class TestCluster {
    */
   async electPreferred(): Promise<void> {
     const { cluster, topics } = this.nodes[0]!.broker.hub;
-    await cluster.operations!.electPreferred(topics.list().flatMap(({ partitions }) => partitions));
+    await cluster.multiNode!.operations.electPreferred(topics.list().flatMap(({ partitions }) => partitions));
     await this.settled();
     await this.#awaitNone(({ nodeId, broker }) =>
       broker.hub.isLoadingState?.() ? [`node ${nodeId} is loading its state`] : [],

@@ -74,9 +74,9 @@ export function probe(
     );
     const refusal = results.find((result) => result.refused !== undefined);
     if (refusal !== undefined) return `cannot write: ${refusal.message}`;
-    const [unread] = hub.cluster.isIsolated!()
+    const [unread] = hub.cluster.multiNode!.isIsolated()
       ? []
-      : await hub.cluster.dataPlane!.refreshOffsets(PROBE_TOPIC);
+      : await hub.cluster.multiNode!.dataPlane.refreshOffsets(PROBE_TOPIC);
     return unread && `cannot read ${unread.name}`;
   };
   const outcome = new Promise<string | undefined>((resolve) =>
@@ -128,7 +128,7 @@ export async function endure(world: World, kind: string, holdMs: number, onRound
       mustBeReady ?? ready,
       `during ${kind}, node ${id} is ${ready ? 'ready' : `not ready: ${fault}`}`,
     );
-    const stale = process!.member.hub.cluster.hasStaleMetadata?.() === true;
+    const stale = process!.member.hub.cluster.multiNode?.hasStaleMetadata() === true;
     assert.equal(stale, isStale, `during ${kind}, node ${id} ${stale ? 'distrusts' : 'trusts'} its cache`);
     const problem = mustBeReady ? await probe(world, node, expected.answerMs) : undefined;
     assert.equal(problem, undefined, `during ${kind}, node ${id} is ready but ${problem}`);

@@ -118,7 +118,7 @@ export const MQTT_RULES = {
   'will-waits-after-eviction': {
     workload: 'mqtt-wills',
     faults: ['unnoticed-eviction'],
-    edits: [[COORDINATOR, 'clock.now() + cluster.leaseTtlMs', 'clock.now()']],
+    edits: [[COORDINATOR, 'clock.now() + multiNode.leaseTtlMs', 'clock.now()']],
   },
   // Stale retained values
   'unconfirmed-retained-is-withheld': {

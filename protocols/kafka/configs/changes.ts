@@ -70,8 +70,8 @@ async function alterResource<R extends Resource>(
   const changes = options.changesOf(resource);
   if ('code' in changes) return changes;
   const { hub } = call.kafka;
-  if (resourceType === RESOURCE_TYPES.broker && hub.cluster.operations !== undefined)
-    return alterThrottle(hub.cluster.operations, changes, options.validateOnly);
+  if (resourceType === RESOURCE_TYPES.broker && hub.cluster.multiNode !== undefined)
+    return alterThrottle(hub.cluster.multiNode.operations, changes, options.validateOnly);
   if (resourceType !== RESOURCE_TYPES.topic) return checkReadOnly(changes);
   try {
     const error = await hub.topics.alterConfig(resourceName, changes, options);

@@ -236,7 +236,7 @@ export class GroupCoordinator {
 
   /** Whether these results reject a member on the authority of a coordinator that may have been deposed. */
   async isUnconfirmedRejection(groupId: string, codes: readonly ErrorCode[]): Promise<boolean> {
-    if (this.#hub.cluster.peers === undefined || !codes.some((code) => MEMBERSHIP_ERRORS.has(code)))
+    if (this.#hub.cluster.multiNode === undefined || !codes.some((code) => MEMBERSHIP_ERRORS.has(code)))
       return false;
     return !(await this.#store.table.confirm(this.#store.partitionOf(groupId)));
   }

@@ -191,7 +191,7 @@ export class TransactionalOffsets implements OffsetMarkerTarget {
   async endTransaction(statePartition: number, end: TransactionEnd): Promise<ErrorCode> {
     const { producerId } = end;
     const { store } = this.#coordinator;
-    const isClustered = this.#hub.cluster.peers !== undefined;
+    const isClustered = this.#hub.cluster.multiNode !== undefined;
     const epoch = store.table.epochOf(statePartition);
     for (let isFirstChunk = true; ; isFirstChunk = false) {
       while (this.#writesByProducer.has(producerId))
@@ -217,7 +217,7 @@ export class TransactionalOffsets implements OffsetMarkerTarget {
 
   /** In a cluster, a missing topic may exist. Its offset is committed, and stays hidden if the topic was deleted. */
   #mayTopicExist(topic: string, pending: PendingOffset): boolean {
-    return this.#hub.cluster.peers !== undefined || this.#offsets.matchesTopicId(topic, pending);
+    return this.#hub.cluster.multiNode !== undefined || this.#offsets.matchesTopicId(topic, pending);
   }
 
   /** Finalizes one chunk. After a crash between chunks the rest is still pending, and the marker is retried. */

@@ -53,8 +53,9 @@ export const alterPartitionReassignments = defineApi({
           errorCode: ERROR_CODES.CLUSTER_AUTHORIZATION_FAILED,
           errorMessage: 'Cluster authorization failed.',
         };
-    const { operations } = call.kafka.hub.cluster;
-    if (operations !== undefined && denial === undefined) return reassignInCluster(operations, request);
+    const { multiNode } = call.kafka.hub.cluster;
+    if (multiNode !== undefined && denial === undefined)
+      return reassignInCluster(multiNode.operations, request);
     const responses = request.topics.map(({ name, partitions }) => ({
       name,
       partitions: partitions.map((partition) =>

@@ -70,7 +70,7 @@ async function deleteInPartition(
     return failure(partitionIndex, ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
   if (view.internal) return failure(partitionIndex, ERROR_CODES.INVALID_TOPIC_EXCEPTION);
   if (view.config.cleanupPolicy === 'compact') return failure(partitionIndex, ERROR_CODES.POLICY_VIOLATION);
-  if (hub.cluster.peers !== undefined && !(partition.isLeader && partition.isEpochCommitted))
+  if (hub.cluster.multiNode !== undefined && !(partition.isLeader && partition.isEpochCommitted))
     return failure(partitionIndex, ERROR_CODES.NOT_LEADER_OR_FOLLOWER);
   try {
     const result = await withDeadline(hub.clock, timeoutMs, deleteUpTo(partition, request.offset));

@@ -59,8 +59,8 @@ export const electLeaders = defineApi({
       // Version 0 has no top-level error code.
       return { ...(call.version >= 1 ? { errorCode: rejection.errorCode } : {}), replicaElectionResults };
     }
-    const { operations } = call.kafka.hub.cluster;
-    if (operations !== undefined) return electInCluster(call, operations, request);
+    const { multiNode } = call.kafka.hub.cluster;
+    if (multiNode !== undefined) return electInCluster(call, multiNode.operations, request);
     if (topicPartitions !== null) {
       const elect = (topic: string, partition: number) =>
         electionOutcome(call, topic, partition, electionType);

@@ -136,11 +136,11 @@ async function runFetch(fetch: Fetch): Promise<void> {
       onCancel: call.onCancel,
     });
     if (outcome === 'disconnected') return;
-    if (hub.cluster.peers !== undefined) session?.markFencedDue();
+    if (hub.cluster.multiNode !== undefined) session?.markFencedDue();
     if (session !== undefined) fetch.items = createFetchItems(session.duePartitions(upTo), request, call);
     await readWithinBudget(fetch);
   }
-  if (call.kafka.hub.cluster.peers !== undefined)
+  if (call.kafka.hub.cluster.multiNode !== undefined)
     await Promise.all(fetch.items.filter(movesConsumer).map(confirmLeadership));
 }
 
@@ -284,7 +284,7 @@ function respond(fetch: Fetch): FetchResponse {
     return { errorCode: ERROR_CODES.INVALID_FETCH_SESSION_EPOCH, responses: [] };
   }
   if (haveRulesChanged(fetch)) rejectUnauthorizedItems(fetch);
-  if (call.kafka.hub.cluster.peers !== undefined) rejectDeposedItems(fetch);
+  if (call.kafka.hub.cluster.multiNode !== undefined) rejectDeposedItems(fetch);
   const session = getOrOpenSession(fetch);
   let encodedBytes = 0;
   const responses: TopicResult[] = [];

@@ -55,7 +55,9 @@ async function initIdempotentProducer({ kafka }: Call): Promise<InitProducerIdRe
   } catch (error) {
     const code = reportInternalError(kafka.hub, 'InitProducerId', error);
     // In a cluster, ids run out while the metadata store is down, and the producer should retry.
-    return failure(kafka.hub.cluster.peers === undefined ? code : ERROR_CODES.COORDINATOR_LOAD_IN_PROGRESS);
+    return failure(
+      kafka.hub.cluster.multiNode === undefined ? code : ERROR_CODES.COORDINATOR_LOAD_IN_PROGRESS,
+    );
   }
 }
 

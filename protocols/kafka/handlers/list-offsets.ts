@@ -105,7 +105,7 @@ function checkPartition(
 ): ErrorCode {
   const { cluster } = call.kafka.hub;
   const leadership = checkLeadership(cluster, partition, currentLeaderEpoch);
-  if (leadership !== ERROR_CODES.NONE || cluster.peers === undefined) return leadership;
+  if (leadership !== ERROR_CODES.NONE || cluster.multiNode === undefined) return leadership;
   if (partition.isEpochCommitted || timestamp === EARLIEST || timestamp === EARLIEST_LOCAL)
     return ERROR_CODES.NONE;
   return call.version >= NOT_AVAILABLE_VERSION_MIN

@@ -31,8 +31,13 @@ export const listPartitionReassignments = defineApi({
       request.topics &&
       new Map(request.topics.map(({ name, partitionIndexes }) => [name, new Set(partitionIndexes)]));
     const byTopic = new Map<string, PartitionResult[]>();
-    for (const { topic, partition, replicas, adding, removing } of cluster.operations?.reassignments() ??
-      []) {
+    for (const {
+      topic,
+      partition,
+      replicas,
+      adding,
+      removing,
+    } of cluster.multiNode?.operations.reassignments() ?? []) {
       if (selected !== null && !selected.get(topic)?.has(partition)) continue;
       const partitions = byTopic.get(topic) ?? [];
       partitions.push({

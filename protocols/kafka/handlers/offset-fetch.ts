@@ -29,7 +29,7 @@ export const offsetFetch = defineApi({
   response: OffsetFetchResponse,
   handle(request, call): OffsetFetchResponse | Promise<OffsetFetchResponse> {
     const { hub, groups } = call.kafka;
-    if (hub.cluster.peers !== undefined) return respondInCluster(request, call);
+    if (hub.cluster.multiNode !== undefined) return respondInCluster(request, call);
     return respond(request, call, (groupId) => groups.availability(groupId));
   },
 });

@@ -295,7 +295,7 @@ function processItem(state: ProduceState, item: ProduceItem): Promise<void> | un
     const batch = validateBatch(item.data.records, { batchBytesMax: config.maxMessageBytes });
     if (batch.compression === COMPRESSION.zstd && state.call.version < ZSTD_VERSION_MIN)
       throw new RecordsError('unsupported-compression', 'zstd requires Produce version 7 or later');
-    if (hub.cluster.dataPlane?.isReservedProducerId(batch.producerId))
+    if (hub.cluster.multiNode?.dataPlane.isReservedProducerId(batch.producerId))
       throw invalidRecord(`Producer id ${batch.producerId} is reserved; request one with InitProducerId`);
     const checkedItem: CheckedItem = { state, item, config, partition, batch };
     const pending =
@@ -438,7 +438,7 @@ function append(checkedItem: CheckedItem, recordBytes: Buffer): void {
     isLogAppendTime,
     state.call.owner,
   );
-  if (hub.cluster.peers !== undefined) options = withReplication(options, state.request);
+  if (hub.cluster.multiNode !== undefined) options = withReplication(options, state.request);
   const appended = partition.append(options, (writer) =>
     writeRecords(writer, batch, recordBytes, writeOptions),
   );
@@ -465,7 +465,7 @@ function append(checkedItem: CheckedItem, recordBytes: Buffer): void {
 function reject({ state, item, partition, batch }: CheckedItem, rejection: AppendRejected): void {
   const { clock, cluster } = state.call.kafka.hub;
   if (rejection.refused === 'gap') item.gap = { partition, producer: batch, atMs: clock.monotonic() };
-  if (rejection.refused !== 'gap' || cluster.peers === undefined) {
+  if (rejection.refused !== 'gap' || cluster.multiNode === undefined) {
     item.result = failure(item, APPEND_ERROR_CODES[rejection.refused], rejection.message);
     return;
   }

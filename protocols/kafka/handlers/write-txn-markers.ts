@@ -62,7 +62,11 @@ async function writeToPartition(
 ): Promise<ErrorCode> {
   const { hub, transactions } = call.kafka;
   const { producerId, producerEpoch, coordinatorEpoch } = marker;
-  if (producerId < 0 || producerEpoch < 0 || hub.cluster.dataPlane?.isReservedProducerId(producerId))
+  if (
+    producerId < 0 ||
+    producerEpoch < 0 ||
+    hub.cluster.multiNode?.dataPlane.isReservedProducerId(producerId)
+  )
     return ERROR_CODES.INVALID_REQUEST;
   const outcome = marker.transactionResult ? 'commit' : 'abort';
   const end: TransactionEnd = { producerId, producerEpoch, outcome, coordinatorEpoch };

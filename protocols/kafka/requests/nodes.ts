@@ -35,7 +35,7 @@ export function brokerIds(call: Call): ReadonlySet<number> {
  */
 export function isIsolatedSelf(call: Call, nodeId: number | undefined): boolean {
   const { cluster } = call.kafka.hub;
-  return nodeId === cluster.nodeId && cluster.isIsolated?.() === true;
+  return nodeId === cluster.nodeId && cluster.multiNode?.isIsolated() === true;
 }
 
 /** The node for admin requests. Any node serves them, so this one stands in for an unreachable controller. */

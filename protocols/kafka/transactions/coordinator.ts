@@ -341,7 +341,7 @@ export class TransactionCoordinator implements TransactionVerification {
       if (availability !== ERROR_CODES.NONE) return availability;
       const entry = this.#store.get(transactionalId);
       if (entry === undefined || isIdle(entry))
-        return this.#hub.cluster.peers === undefined
+        return this.#hub.cluster.multiNode === undefined
           ? action(entry)
           : this.#runConfirmed(transactionalId, entry, action);
       const remainingMs = deadlineMs - this.#hub.clock.monotonic();

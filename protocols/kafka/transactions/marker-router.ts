@@ -40,7 +40,7 @@ export class MarkerRouter {
     this.#hub = hub;
     this.#offsets = offsets;
     this.#guards = guards;
-    this.#stopServing = hub.cluster.peers?.handle(METHOD, (request: MarkerRequest, from) =>
+    this.#stopServing = hub.cluster.multiNode?.peers.handle(METHOD, (request: MarkerRequest, from) =>
       this.#receive(request, from),
     );
   }
@@ -58,10 +58,10 @@ export class MarkerRouter {
       return isAbsent ? 'unknown-topic' : 'not-leader';
     }
     const leader = cluster.leaderOf(topic, index);
-    if (cluster.peers === undefined || leader === cluster.nodeId) return this.append(partition, end);
+    if (cluster.multiNode === undefined || leader === cluster.nodeId) return this.append(partition, end);
     if (leader < 0) return 'not-leader';
     const { topicId, leaderEpoch } = partition;
-    const result = await cluster.peers.request<MarkerRequest, MarkerResult>(
+    const result = await cluster.multiNode.peers.request<MarkerRequest, MarkerResult>(
       leader,
       METHOD,
       { topicId, partition: index, leaderEpoch, sentAtMs: clock.monotonic(), end },

@@ -113,7 +113,7 @@ export class MarkerWriter {
 
   /** Retries with backoff until success or a permanent error. False if the writer closes or `isWanted` fails first. */
   async retry(logFields: object, isWanted: () => boolean, attempt: Attempt): Promise<boolean> {
-    const backoffMaxMs = this.#hub.cluster.peers === undefined ? BACKOFF_MAX_MS : CLUSTER_BACKOFF_MAX_MS;
+    const backoffMaxMs = this.#hub.cluster.multiNode === undefined ? BACKOFF_MAX_MS : CLUSTER_BACKOFF_MAX_MS;
     let isReported = false;
     for (let backoffMs = BACKOFF_MIN_MS; ; backoffMs = Math.min(2 * backoffMs, backoffMaxMs)) {
       if (!isWanted()) return false;

@@ -38,7 +38,9 @@ export class TransactionVerifier {
     this.#hub = hub;
     this.#coordinator = coordinator;
     this.#guards = guards;
-    this.#stopServing = hub.cluster.peers?.handle(METHOD, (request: VerifyRequest) => this.#receive(request));
+    this.#stopServing = hub.cluster.multiNode?.peers.handle(METHOD, (request: VerifyRequest) =>
+      this.#receive(request),
+    );
   }
 
   close(): void {
@@ -70,11 +72,11 @@ export class TransactionVerifier {
 
   async #send(request: VerifyRequest): Promise<VerifyReply> {
     const { cluster } = this.#hub;
-    if (cluster.peers === undefined) return this.#askCoordinator(request);
+    if (cluster.multiNode === undefined) return this.#askCoordinator(request);
     const nodeId = cluster.coordinatorOf('transaction', request.producer.transactionalId);
     if (nodeId === cluster.nodeId) return this.#askCoordinator(request);
     if (nodeId < 0) return UNAVAILABLE;
-    const result = await cluster.peers.request<VerifyRequest, VerifyReply>(
+    const result = await cluster.multiNode.peers.request<VerifyRequest, VerifyReply>(
       nodeId,
       METHOD,
       request,

@@ -12,7 +12,7 @@ import { liveSubscriptions } from './subscriptions.ts';
 const VERSION_NAMES: Readonly<Record<Version, string>> = { 3: '3.1', 4: '3.1.1', 5: '5' };
 
 export function createClientAdmin({ hub, clients, sessions }: Context): MqttClientAdmin {
-  const node = hub.cluster.peers && { nodeId: hub.cluster.nodeId };
+  const node = hub.cluster.multiNode && { nodeId: hub.cluster.nodeId };
   return {
     get count() {
       return clients.size;

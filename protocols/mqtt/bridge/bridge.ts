@@ -96,7 +96,7 @@ export class Bridge {
     return {
       name: this.options.name,
       url: this.options.url,
-      ...(cluster.peers && { nodeId: cluster.nodeId }),
+      ...(cluster.multiNode && { nodeId: cluster.nodeId }),
       ...this.#status,
       session: this.#session.clientId,
       lag: this.#lag,

@@ -138,7 +138,7 @@ export class Dispatcher implements LogSource {
   startSubscriptions(subscriptions: readonly SessionSubscription[]): void {
     const { cluster } = this.#hub;
     const { topic, partition, leaderEpoch, hasKnownEnd } = this.partition;
-    if (cluster.dataPlane !== undefined && !hasKnownEnd && cluster.leaderOf(topic, partition) < 0)
+    if (cluster.multiNode !== undefined && !hasKnownEnd && cluster.leaderOf(topic, partition) < 0)
       for (const { starts, subscriber } of subscriptions)
         this.#leaderlessStarts.set(starts, { subscriber, leaderEpoch, atMs: this.#hub.clock.now() });
     const start = this.readableEnd;

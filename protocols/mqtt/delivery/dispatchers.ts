@@ -223,7 +223,7 @@ export class Dispatchers {
       this.#options.tree.set(restored);
     }
     const offsets = offsetsByPartition(cursors);
-    const isClustered = this.#options.hub.cluster.dataPlane !== undefined;
+    const isClustered = this.#options.hub.cluster.multiNode !== undefined;
     for (const dispatcher of this.#dispatchers.values()) {
       const key = topicPartitionKey(dispatcher.partition);
       // A crash may have truncated a log that is not flushed after every batch. In a cluster, this node may be behind.

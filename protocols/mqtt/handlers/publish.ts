@@ -86,7 +86,7 @@ export const publishHandler: PacketHandler = {
     client.context.counters.publishBytesReceived += payloadLength;
     if (bounds.qos === 2) client.session.durable?.recordQos2Append(bounds.packetId, partition, record.offset);
     // Backpressure must begin before the forwarding queue, which holds whole records, is full.
-    const isForwarded = client.context.hub.cluster.dataPlane !== undefined;
+    const isForwarded = client.context.hub.cluster.multiNode !== undefined;
     const heldBytes = isForwarded ? end - start + record.attributes.length + RECORD_FRAME_BYTES : end - start;
     client.publishes.add(logWrite, bounds.qos, bounds.packetId, heldBytes);
     if (bounds.retain) client.publishes.markRetained();

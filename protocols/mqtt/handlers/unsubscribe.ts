@@ -21,7 +21,7 @@ export const unsubscribeHandler: PacketHandler = {
     const turn = awaitTurn(client, end - start);
     if (turn !== undefined) return turn;
     const { session, context } = client;
-    if (context.hub.cluster.dataPlane !== undefined && !preparedClients.delete(client))
+    if (context.hub.cluster.multiNode !== undefined && !preparedClients.delete(client))
       return prepareInCluster(client);
     const packet = readUnsubscribe(bytes, start, end, session.version);
     const filters = packet.filters.map((filter) => splitReplayFilter(filter).filter);

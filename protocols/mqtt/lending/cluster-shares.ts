@@ -3,10 +3,9 @@
 import { FairShare } from '../../../storage/base/fair-share.ts';
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import type { Owner } from '../../owners.ts';
-import type { PeerIdentity } from '../../port/index.ts';
+import type { MultiNode, PeerIdentity } from '../../port/index.ts';
 import type { ClusterSessions } from '../cluster/sessions/cluster-sessions.ts';
 import { REQUEST_TIMEOUT_MS } from '../cluster/sessions/coordinator-client.ts';
-import type { ClusterHub } from '../cluster/sessions/messages.ts';
 import type { Session, SessionSubscription } from '../session/session.ts';
 import { SharedMembership } from '../share/share-membership.ts';
 import { ShareNames } from '../share/share-names.ts';
@@ -30,9 +29,8 @@ type Handlers = {
 
 export class ClusterShares implements Shares {
   readonly names: ShareNames;
-  readonly #hub: ClusterHub;
   readonly #sessions: ClusterSessions;
-  readonly #options: SharesOptions;
+  readonly #options: SharesOptions & { readonly multiNode: MultiNode };
   readonly #coordinators = new Map<number, ShareCoordinator>();
   /** Leave requests in progress, by filter. */
   readonly #departures = new Map<string, Promise<void>>();
@@ -40,12 +38,11 @@ export class ClusterShares implements Shares {
   readonly #stopListening: (() => void)[];
   readonly #links = new FairShare(LINKS_MAX);
 
-  constructor(sessions: ClusterSessions, options: SharesOptions) {
-    this.#hub = options.hub as ClusterHub;
+  constructor(multiNode: MultiNode, sessions: ClusterSessions, options: SharesOptions) {
     this.#sessions = sessions;
-    this.#options = options;
+    this.#options = { ...options, multiNode };
     this.names = new ShareNames(options.hub);
-    const { peers, dataPlane } = this.#hub.cluster;
+    const { peers, dataPlane } = multiNode;
     sessions.onPartition((partition, records) => this.#onPartition(partition, records));
     this.#stopListening = [
       ...(['join', 'poll', 'settle', 'leave'] as const).map((name) => this.#serve(name)),
@@ -86,10 +83,10 @@ export class ClusterShares implements Shares {
   removeClient(clientId: string): void {
     if (this.#endedClientIds.push(clientId) > 1) return;
     queueMicrotask(() => {
-      const { cluster } = this.#hub;
+      const { hub, multiNode } = this.#options;
       const clientIds = this.#endedClientIds.splice(0);
-      for (const { nodeId } of cluster.nodes())
-        void cluster.peers.request(nodeId, SESSIONS_ENDED_METHOD, clientIds, REQUEST_TIMEOUT_MS);
+      for (const { nodeId } of hub.cluster.nodes())
+        void multiNode.peers.request(nodeId, SESSIONS_ENDED_METHOD, clientIds, REQUEST_TIMEOUT_MS);
     });
   }
 
@@ -99,7 +96,7 @@ export class ClusterShares implements Shares {
 
   /** The coordinators are unloaded when the sessions close. */
   async close(): Promise<void> {
-    await withDeadline(this.#hub.clock, CLOSE_WAIT_MS, Promise.all(this.#departures.values()));
+    await withDeadline(this.#options.hub.clock, CLOSE_WAIT_MS, Promise.all(this.#departures.values()));
     for (const stop of this.#stopListening.splice(0)) stop();
   }
 
@@ -134,11 +131,15 @@ export class ClusterShares implements Shares {
     this.#coordinators.get(partition)?.close();
     this.#coordinators.delete(partition);
     if (records === undefined) return;
-    this.#coordinators.set(partition, new ShareCoordinator(this.#sessions, { ...this.#options, records }));
+    const options = { ...this.#options, records };
+    this.#coordinators.set(
+      partition,
+      new ShareCoordinator(options.multiNode.dataPlane, this.#sessions, options),
+    );
   }
 
   #serve<Name extends keyof ShareMethods>(name: Name): () => void {
-    return this.#hub.cluster.peers.handle(shareMethod(name), (request: ShareRequest<Name>, from) => {
+    return this.#options.multiNode.peers.handle(shareMethod(name), (request: ShareRequest<Name>, from) => {
       const handlers: Handlers | undefined = this.#coordinators.get(
         this.#sessions.table.partitionOf(request.filter),
       );

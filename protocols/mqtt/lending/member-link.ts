@@ -1,7 +1,9 @@
 // Keeps one connected client in one shared group: joins, polls for leases, settles them, and joins again whenever the
 // coordinator no longer knows the member.
+
 import { nextTurn } from '../../../storage/base/event-loop.ts';
 import { delay } from '../../../storage/base/timeout.ts';
+import type { MultiNode } from '../../port/index.ts';
 import type { ClusterSessions } from '../cluster/sessions/cluster-sessions.ts';
 import { REQUEST_TIMEOUT_MS } from '../cluster/sessions/coordinator-client.ts';
 import type { Participation } from '../share/share-membership.ts';
@@ -17,6 +19,7 @@ const NO_COORDINATOR: JoinRefusal = {
 };
 
 interface MemberLinkOptions extends MemberOptions {
+  readonly multiNode: MultiNode;
   readonly sessions: ClusterSessions;
   /** Resolves when this node's earlier members have left the group. */
   readonly departures: Promise<unknown> | undefined;
@@ -139,9 +142,9 @@ export class MemberLink implements Participation {
     body: ShareMethods[Name][0],
     waitMs = 0,
   ): Promise<ShareMethods[Name][1] | undefined> {
-    const { hub, sessions, filter } = this.#options;
+    const { hub, multiNode, sessions, filter } = this.#options;
     const partition = hub.topics.partition(sessions.table.topic, sessions.table.partitionOf(filter))!;
-    return hub.cluster.dataPlane!.askLeader(
+    return multiNode.dataPlane.askLeader(
       partition,
       shareMethod(name),
       () => ({ filter, body }),

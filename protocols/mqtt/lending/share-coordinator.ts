@@ -3,10 +3,9 @@
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import { ownerOf } from '../../owners.ts';
-import type { PeerIdentity, Principal, Timer } from '../../port/index.ts';
+import type { DataPlane, Hub, PeerIdentity, Principal, Timer } from '../../port/index.ts';
 import { isDeleted } from '../../principals.ts';
 import type { ClusterSessions } from '../cluster/sessions/cluster-sessions.ts';
-import type { ClusterHub } from '../cluster/sessions/messages.ts';
 import { SharedGroups, type SharedGroupsOptions } from '../share/share-groups.ts';
 import type { ShareMethods, ShareRequest } from './messages.ts';
 import { RemoteMember } from './remote-member.ts';
@@ -18,7 +17,8 @@ const VERIFY_WAIT_MS = 500;
 
 export class ShareCoordinator {
   readonly groups: SharedGroups;
-  readonly #hub: ClusterHub;
+  readonly #hub: Hub;
+  readonly #dataPlane: DataPlane;
   readonly #sessions: ClusterSessions;
   readonly #members = new Map<string, RemoteMember>();
   /** Persistent members by client ID. A join replaces the entry, which invalidates a verification in progress. */
@@ -27,8 +27,13 @@ export class ShareCoordinator {
   #verifyTimer: Timer | undefined;
   #isClosed = false;
 
-  constructor(sessions: ClusterSessions, options: Omit<SharedGroupsOptions, 'ownerOf'>) {
-    this.#hub = options.hub as ClusterHub;
+  constructor(
+    dataPlane: DataPlane,
+    sessions: ClusterSessions,
+    options: Omit<SharedGroupsOptions, 'ownerOf'>,
+  ) {
+    this.#hub = options.hub;
+    this.#dataPlane = dataPlane;
     this.#sessions = sessions;
     this.groups = new SharedGroups({ ...options, ownerOf: (id) => this.#owners.get(id)?.principal });
     for (const clientId of this.groups.persistentMemberIds()) this.#owners.set(clientId, {});
@@ -43,7 +48,7 @@ export class ShareCoordinator {
     const hub = this.#hub;
     // A group whose last session has just ended must not pass its backlog to a new member.
     await withDeadline(hub.clock, VERIFY_WAIT_MS, this.#verifying);
-    if (!this.groups.has(filter)) await hub.cluster.dataPlane.refreshOffsets();
+    if (!this.groups.has(filter)) await this.#dataPlane.refreshOffsets();
     if (this.#isClosed) return undefined;
     const owner = ownerOf(hub.access, body.principal);
     if (this.groups.isFull(filter, owner)) return 'full';
@@ -91,7 +96,7 @@ export class ShareCoordinator {
   expelEvicted(): void {
     for (const [memberId, { options }] of this.#members) {
       const { nodeId, brokerEpoch } = options.node;
-      if (this.#hub.cluster.dataPlane.brokerEpochOf(nodeId) !== brokerEpoch) this.#expel(memberId);
+      if (this.#dataPlane.brokerEpochOf(nodeId) !== brokerEpoch) this.#expel(memberId);
     }
   }
 

@@ -114,7 +114,7 @@ export async function tryReadDelivered(
 ): Promise<ReadResult | 'unavailable'> {
   const range = await log.read({ offset, maxBytes, upTo: 'highWatermark' });
   const isRemoved = log.deleted || offset < log.logStartOffset;
-  if (hub.cluster.peers === undefined || isRemoved || session.closed) return range;
+  if (hub.cluster.multiNode === undefined || isRemoved || session.closed) return range;
   if (range.refused === undefined) {
     if (range.nextOffset > offset) return range;
     range.release?.();

@@ -3,7 +3,16 @@
 import { CoalescedWork } from '../../../storage/base/coalesced-work.ts';
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
-import type { AppendRejected, DataPlane, Hub, Partition, Published, TopicView } from '../../port/index.ts';
+import type {
+  AppendRejected,
+  DataPlane,
+  Hub,
+  MultiNode,
+  Partition,
+  Peers,
+  Published,
+  TopicView,
+} from '../../port/index.ts';
 import { ForwardedWrites } from './forwarded-writes.ts';
 import { LeaderTailers } from './leader-tailers.ts';
 import { RETAINED_TABLE, type RetainedChange, type RetainedTable } from './retained-table.ts';
@@ -36,6 +45,7 @@ const UNCONFIRMED: AppendRejected = {
 
 export class ClusterIndexing implements RetainedIndexing {
   readonly #hub: Hub;
+  readonly #peers: Peers;
   readonly #dataPlane: DataPlane;
   readonly #table: RetainedTable;
   readonly #writes: ForwardedWrites;
@@ -55,20 +65,21 @@ export class ClusterIndexing implements RetainedIndexing {
   #unavailable: ReadonlySet<Partition> = new Set();
   #stopSteps: (() => void)[] = [];
 
-  constructor(hub: Hub, dataPlane: DataPlane, table: RetainedTable, rules: ChangeRules) {
+  constructor(hub: Hub, multiNode: MultiNode, table: RetainedTable, rules: ChangeRules) {
     this.#hub = hub;
-    this.#dataPlane = dataPlane;
+    this.#peers = multiNode.peers;
+    this.#dataPlane = multiNode.dataPlane;
     this.#table = table;
-    this.#writes = new ForwardedWrites(hub, dataPlane, table);
-    this.#tailers = new LeaderTailers(hub, table, this.#writes, rules);
+    this.#writes = new ForwardedWrites(hub, multiNode, table);
+    this.#tailers = new LeaderTailers(hub, multiNode.dataPlane, table, this.#writes, rules);
   }
 
   async start(): Promise<void> {
-    const { topics, cluster } = this.#hub;
+    const { topics } = this.#hub;
     this.#stopSteps = [
       this.#writes.close,
       topics.onChange(({ kind, topic }) => (kind === 'deleted' ? this.#unwatch(topic) : this.#watch(topic))),
-      cluster.peers!.handle(WAIT_METHOD, (request: WaitRequest) => this.#serve(request)),
+      this.#peers.handle(WAIT_METHOD, (request: WaitRequest) => this.#serve(request)),
     ];
     for (const topic of topics.list()) this.#watch(topic);
     // Readers that start at the end of a partition need to know where that is.

@@ -5,6 +5,7 @@ import type {
   AppendRejected,
   DataPlane,
   Hub,
+  MultiNode,
   Partition,
   PeerIdentity,
   StateRecord,
@@ -47,13 +48,11 @@ export class ForwardedWrites {
   readonly #latestRequests = new Map<number, RequestOrder>();
   #lastRequestNumber = 0;
 
-  constructor(hub: Hub, dataPlane: DataPlane, table: RetainedTable) {
+  constructor(hub: Hub, { peers, dataPlane }: MultiNode, table: RetainedTable) {
     this.#hub = hub;
     this.#dataPlane = dataPlane;
     this.#table = table;
-    this.close = hub.cluster.peers!.handle(WRITE_METHOD, (request: WriteRequest, from) =>
-      this.#serve(request, from),
-    );
+    this.close = peers.handle(WRITE_METHOD, (request: WriteRequest, from) => this.#serve(request, from));
   }
 
   /** The returned writer resolves once this node's index has the records. */

@@ -33,9 +33,15 @@ export class LeaderTailers {
   #bytesSinceCheckpoint = 0;
   #checkpointTimer: Timer | undefined;
 
-  constructor(hub: Hub, table: RetainedTable, writes: ForwardedWrites, rules: ChangeRules) {
+  constructor(
+    hub: Hub,
+    dataPlane: DataPlane,
+    table: RetainedTable,
+    writes: ForwardedWrites,
+    rules: ChangeRules,
+  ) {
     this.#hub = hub;
-    this.#dataPlane = hub.cluster.dataPlane!;
+    this.#dataPlane = dataPlane;
     this.#table = table;
     this.#writes = writes;
     this.#rules = rules;

@@ -111,11 +111,11 @@ export class RetainedMessages {
       retainedFrom: (topic) => this.#table.index.find(topic)?.entry,
       changeOf: (cursor, tailer) => this.#toTableChange(cursor, tailer),
     };
-    const { dataPlane } = this.#hub.cluster;
-    if (dataPlane === undefined)
+    const { multiNode } = this.#hub.cluster;
+    if (multiNode === undefined)
       return new RetainedTailers(this.#hub, this.#table, rules, (replay) => void this.#recover(replay));
     const { ClusterIndexing } = await import('./cluster-indexing.ts');
-    return new ClusterIndexing(this.#hub, dataPlane, this.#table, rules);
+    return new ClusterIndexing(this.#hub, multiNode, this.#table, rules);
   }
 
   async #recover(replay: () => Promise<unknown> | undefined): Promise<void> {

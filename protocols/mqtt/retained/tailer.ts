@@ -189,7 +189,7 @@ export class RetainedTailer {
       onSkip: (_from, to) => (isLookAhead ? undefined : this.#moveTo(to, 0)),
       onError: (refusal, message) => {
         // A takeover closes this tailer next, and the waiters then ask the new leader.
-        if (refusal === 'not-leader' && this.#options.hub.cluster.peers !== undefined) return;
+        if (refusal === 'not-leader' && this.#options.hub.cluster.multiNode !== undefined) return;
         this.#failWaiters({ refused: 'storage', message });
       },
     });

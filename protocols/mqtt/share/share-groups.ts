@@ -80,7 +80,7 @@ export class SharedGroups {
 
   constructor(options: SharedGroupsOptions) {
     this.#options = options;
-    this.#isClustered = options.hub.cluster.peers !== undefined;
+    this.#isClustered = options.hub.cluster.multiNode !== undefined;
     this.names = new ShareNames(options.hub);
     // A rule change can release a message that no connected member could read.
     this.#stopListening = options.hub.access.onChange(() => {

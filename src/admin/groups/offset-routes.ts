@@ -142,7 +142,7 @@ export function groupOffsetRoutes(server: HttpServer, target: AdminTarget): void
         throw new AdminError('invalid_request', `the group ID exceeds ${GROUP_ID_BYTES_MAX} bytes`, {
           field: 'group',
         });
-      const stale = new Set(await hub.cluster.dataPlane?.refreshOffsets());
+      const stale = new Set(await hub.cluster.multiNode?.dataPlane.refreshOffsets());
       // Like kafka-consumer-groups, this can set offsets for a group that does not exist yet.
       const isNewGroup = target.groups.get(groupId) === undefined && hasSelection(request.body);
       if (!isNewGroup && requireGroup(target.groups, groupId).members.length > 0)

@@ -25,12 +25,17 @@ export async function askOtherNodes<Reply>(
   method: string,
   request: unknown,
 ): Promise<{ replies: NodeReply<Reply>[]; coverage: Coverage }> {
-  const others = cluster.members?.().filter(({ nodeId }) => nodeId !== cluster.nodeId) ?? [];
+  const others = cluster.multiNode?.members().filter(({ nodeId }) => nodeId !== cluster.nodeId) ?? [];
   const results = await Promise.all(
     others.map(({ nodeId, state }) =>
       state === 'down'
         ? undefined
-        : cluster.peers?.request<unknown, Reply | undefined>(nodeId, method, request, NODE_TIMEOUT_MS),
+        : cluster.multiNode?.peers.request<unknown, Reply | undefined>(
+            nodeId,
+            method,
+            request,
+            NODE_TIMEOUT_MS,
+          ),
     ),
   );
   const replies: NodeReply<Reply>[] = [];
@@ -46,6 +51,6 @@ export async function askOtherNodes<Reply>(
 
 /** Updates this node's metadata and offsets. It gives up early, because the API must answer during an outage. */
 export async function refreshView({ cluster, clock }: Hub, topic?: string): Promise<void> {
-  if (cluster.dataPlane !== undefined)
-    await withDeadline(clock, REFRESH_TIMEOUT_MS, cluster.dataPlane.refreshOffsets(topic));
+  if (cluster.multiNode !== undefined)
+    await withDeadline(clock, REFRESH_TIMEOUT_MS, cluster.multiNode.dataPlane.refreshOffsets(topic));
 }

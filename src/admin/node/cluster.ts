@@ -105,7 +105,7 @@ async function clusterStatus(hub: Hub, principal: Principal, ownVersion: string)
   const { cluster, topics, clock } = hub;
   const current = (await withDeadline(clock, SYNC_TIMEOUT_MS, cluster.sync())) === true;
   const members: readonly (Node & Partial<Member>)[] =
-    cluster.members?.() ?? cluster.nodes().map((node) => ({ ...node, version: ownVersion }));
+    cluster.multiNode?.members() ?? cluster.nodes().map((node) => ({ ...node, version: ownVersion }));
   const nodes = members.map((member) => ({
     nodeId: member.nodeId,
     state: member.state ?? 'live',
@@ -139,11 +139,11 @@ async function clusterStatus(hub: Hub, principal: Principal, ownVersion: string)
       inSyncCount++;
     }
     counts.partitions++;
-    if (cluster.isReplicated && replicas.length === 1) singleReplicaTopics.add(topic);
+    if (cluster.multiNode?.isReplicated && replicas.length === 1) singleReplicaTopics.add(topic);
     if (inSyncCount < replicas.length) counts.underReplicatedPartitions++;
-    if (inSyncCount < (cluster.minIsrOf?.(topic, partition) ?? 1)) counts.underMinIsrPartitions++;
-    if (leader < 0 || cluster.awaitsTakeover?.(topic, partition)) counts.offlinePartitions++;
-    if (cluster.hasDiverged?.(topic, partition)) counts.divergedPartitions++;
+    if (inSyncCount < (cluster.multiNode?.minIsrOf(topic, partition) ?? 1)) counts.underMinIsrPartitions++;
+    if (leader < 0 || cluster.multiNode?.awaitsTakeover(topic, partition)) counts.offlinePartitions++;
+    if (cluster.multiNode?.hasDiverged(topic, partition)) counts.divergedPartitions++;
   }
   const controller = cluster.controller() < 0 ? null : cluster.controller();
   return {
@@ -151,7 +151,7 @@ async function clusterStatus(hub: Hub, principal: Principal, ownVersion: string)
     nodeId: cluster.nodeId,
     controller,
     current,
-    etcdOutOfSpace: cluster.isMetadataFull?.() ?? false,
+    etcdOutOfSpace: cluster.multiNode?.isMetadataFull() ?? false,
     ...counts,
     singleReplicaTopics: singleReplicaTopics.size,
     singleReplicaTopicNames: [...singleReplicaTopics]

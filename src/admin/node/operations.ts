@@ -114,7 +114,8 @@ function moveRoutes(server: HttpServer, hub: Hub): void {
       reassignmentsSchema,
     ),
     handler: async ({ principal }) => {
-      const { operations, clusterId } = hub.cluster;
+      const { multiNode, clusterId } = hub.cluster;
+      const operations = multiNode?.operations;
       requireAccess(hub.access, principal, 'describe', 'cluster', clusterId);
       const current = await hub.cluster.sync();
       return { current, rate: operations?.moveRate ?? 0, reassignments: operations?.reassignments() ?? [] };
@@ -241,7 +242,7 @@ function electionRoutes(server: HttpServer, hub: Hub): void {
 
 function operationsOf({ access, cluster }: Hub, principal: Principal): ClusterOperations {
   requireAccess(access, principal, 'alter', 'cluster', cluster.clusterId);
-  if (cluster.operations !== undefined) return cluster.operations;
+  if (cluster.multiNode !== undefined) return cluster.multiNode.operations;
   throw new AdminError('conflict', 'this node is not part of a cluster', {
     hint: 'see docs/cluster-operations.md',
   });

@@ -111,7 +111,7 @@ class PartitionAppender {
   readonly #outcomes: RecordOutcome[];
 
   constructor(hub: Hub, partition: Partition, topic: TopicView, nowMs: number, outcomes: RecordOutcome[]) {
-    this.#dataPlane = hub.cluster.dataPlane;
+    this.#dataPlane = hub.cluster.multiNode?.dataPlane;
     this.#partition = partition;
     this.#topic = topic;
     this.#nowMs = nowMs;

@@ -57,7 +57,7 @@ export async function requireCurrentTopic(
   name: string,
   selection?: string | number,
 ): Promise<TopicView> {
-  const stale = (await hub.cluster.dataPlane?.refreshOffsets(name)) ?? [];
+  const stale = (await hub.cluster.multiNode?.dataPlane.refreshOffsets(name)) ?? [];
   const topic = requireTopic(hub.topics, name);
   if (stale.length === 0) return topic;
   const unavailable = selectPartitions(topic, selection?.toString()).find((partition) =>

@@ -44,7 +44,7 @@ function localReport({ cluster }: Hub, handle: Partition): LeaderReport | undefi
   if (!handle.isLeader) return undefined;
   const { topicId, partition, byteSize, segmentCount, logStartOffset, logEndOffset } = handle;
   const lags = [{ nodeId: cluster.nodeId, lag: 0 }];
-  for (const [nodeId, offset] of cluster.followerOffsetsOf?.(handle) ?? [])
+  for (const [nodeId, offset] of cluster.multiNode?.followerOffsetsOf(handle) ?? [])
     lags.push({ nodeId, lag: Math.max(0, logEndOffset - Math.max(offset, logStartOffset)) });
   return { topicId, partition, byteSize, segmentCount, logEndOffset, lags };
 }

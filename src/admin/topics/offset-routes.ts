@@ -98,7 +98,7 @@ export function topicOffsetRoutes(server: HttpServer, { hub }: AdminTarget): voi
       );
       const { cluster } = hub;
       const isLocal =
-        cluster.peers === undefined ||
+        cluster.multiNode === undefined ||
         partitions.every(({ partition }) =>
           cluster.inSyncReplicasOf(topic.name, partition).includes(cluster.nodeId),
         );

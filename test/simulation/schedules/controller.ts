@@ -10,7 +10,7 @@ import { elect, type Schedule, SETTLE_MS } from './steps.ts';
 async function startMove(world: World, target: TopicPartition, replicas: number[]): Promise<void> {
   const [result] = await world
     .node(1)
-    .process!.member.hub.cluster.operations!.move([{ ...target, replicas }]);
+    .process!.member.hub.cluster.multiNode!.operations.move([{ ...target, replicas }]);
   assert(!('refused' in result!), JSON.stringify(result));
   await world.clock.sleep(SETTLE_MS);
 }

@@ -41,7 +41,7 @@ async function arrangeReader(world: World) {
   const reads: Read[] = [];
   let hold: { readonly part: 'request' | 'reply'; readonly released: Promise<void> } | undefined;
 
-  const peers = reader.process!.member.hub.cluster.peers!;
+  const peers = reader.process!.member.hub.cluster.multiNode!.peers;
   const send = peers.request.bind(peers);
   Object.assign(peers, {
     async request(...call: Parameters<typeof send>) {

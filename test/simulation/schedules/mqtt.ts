@@ -71,7 +71,7 @@ const abandonedConnect: Schedule = async (world) => {
 /** Node 1 does not learn that its connection was replaced, and tries to write the session. */
 const unnoticedTakeover: Schedule = async (world) => {
   const { subscriber, verify } = await arrangeClients(world);
-  const peers = world.node(2).process!.member.hub.cluster.peers!;
+  const peers = world.node(2).process!.member.hub.cluster.multiNode!.peers;
   const request = peers.request.bind(peers);
   peers.request = async (...call) =>
     call[0] === 1 && call[1].startsWith('mqtt') ? { failed: 'timeout', message: 'lost' } : request(...call);
@@ -363,7 +363,7 @@ const subscriptionWithoutKnownEnd: Schedule = async (world) => {
 
 /** Holds back a node's peer requests of one method, until the returned function is called. */
 function holdRequests(world: World, nodeId: number, method: string): () => void {
-  const peers = world.node(nodeId).process!.member.hub.cluster.peers!;
+  const peers = world.node(nodeId).process!.member.hub.cluster.multiNode!.peers;
   const request = peers.request.bind(peers);
   const held: (() => void)[] = [];
   peers.request = async (...call) => {

@@ -84,7 +84,10 @@ export const SICK_NODE_SCHEDULES: Record<string, Schedule> = {
     const ends = nodes.map((node) => FAULTS['etcd-loss']!(world, node)!);
     await world.clock.sleep(2 * DETECTION_MS);
     for (const { id, process } of nodes)
-      assert(process!.member.hub.cluster.hasStaleMetadata?.(), `evicted node ${id} trusts its cache`);
+      assert(
+        process!.member.hub.cluster.multiNode?.hasStaleMetadata(),
+        `evicted node ${id} trusts its cache`,
+      );
     for (const end of ends) end();
   },
 

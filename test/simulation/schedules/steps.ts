@@ -64,7 +64,7 @@ export async function deposeSilently(world: World, nodeId: number): Promise<() =
  */
 export function holdNextCall(world: World, nodeId: number, part: 'request' | 'reply'): () => Promise<void> {
   const { member, actor } = world.node(nodeId).process!;
-  const peers = member.hub.cluster.peers!;
+  const peers = member.hub.cluster.multiNode!.peers;
   const request = peers.request.bind(peers);
   let release = (): void => world.scheduler.fail(new Error(`node ${nodeId} sent no request`));
   const intercept = async (...parameters: Parameters<Peers['request']>) => {

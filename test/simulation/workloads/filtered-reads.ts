@@ -51,7 +51,7 @@ export const filteredReads: Workload = async (world) => {
 
   /** Lets a request with an outdated filter reach the leader after new messages. */
   function delayReads({ member, actor }: NodeProcess): void {
-    const peers = member.hub.cluster.peers!;
+    const peers = member.hub.cluster.multiNode!.peers;
     const request = peers.request.bind(peers);
     peers.request = async (...call) => {
       if (call[1] === METHOD.READ && random.chance(0.2))

@@ -15,7 +15,7 @@ export const reassignments: Workload = async (world) => {
   );
 
   async function operate(): Promise<void> {
-    const operations = random.pick(world.nodes).process?.member.hub.cluster.operations;
+    const operations = random.pick(world.nodes).process?.member.hub.cluster.multiNode?.operations;
     const nodeIds = world.nodes.map(({ id }) => id);
     const length = world.volume ? 1 : random.pick([2, 2, 3]);
     const replicas = random.chance(0.2)

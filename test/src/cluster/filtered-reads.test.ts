@@ -167,7 +167,7 @@ it('reads whole ranges from a leader that ignores filters, and never sends it a 
   await createOnLeader('earlier');
   const untilEnd = await subscriber(READER, 'earlier/a');
   await startFiltering('earlier');
-  const peers = roaming.hub(READER).cluster.peers!;
+  const peers = roaming.hub(READER).cluster.multiNode!.peers;
   const send = peers.request.bind(peers);
   const reads: ReadRequest[] = [];
   vi.spyOn(peers, 'request').mockImplementation((nodeId, method, request, timeoutMs) => {
@@ -201,7 +201,12 @@ it.each([
   };
   const result = await roaming
     .hub(READER)
-    .cluster.peers!.request(LEADER, METHOD.READ, { ...request, leaderEpoch: partition.leaderEpoch }, 10_000);
+    .cluster.multiNode!.peers.request(
+      LEADER,
+      METHOD.READ,
+      { ...request, leaderEpoch: partition.leaderEpoch },
+      10_000,
+    );
   expect(result).toHaveProperty(
     'reply.result.end',
     expect.toSatisfy((end) => end > NOISE.length),

@@ -44,7 +44,7 @@ const record = (text: string) => (writer: RecordWriter) => {
 
 /** Writes one batch through a node. */
 const write = (topic: string, text: string, nodeId = 4) =>
-  hubOf(nodeId).cluster.dataPlane!.append(
+  hubOf(nodeId).cluster.multiNode!.dataPlane.append(
     handleOn(nodeId, topic),
     { logAppendTime: false, byteLengthHint: 0 },
     record(text),
@@ -77,7 +77,7 @@ function follow(nodeId: number, topic: string, fromOffset = 0): string[] {
 const eventually = (actual: () => unknown) => expect.poll(actual, { interval: 5, timeout: 15_000 });
 
 async function expectLog(topic: string, expected: readonly string[]): Promise<void> {
-  expect(await hubOf(4).cluster.dataPlane!.commitTail(handleOn(4, topic))).toBe(expected.length);
+  expect(await hubOf(4).cluster.multiNode!.dataPlane.commitTail(handleOn(4, topic))).toBe(expected.length);
   const values = follow(4, topic);
   await eventually(() => values).toEqual(expected);
 }
@@ -87,7 +87,7 @@ type Send = () => Promise<unknown>;
 
 /** Passes node 4's next forwards, one each, through the given faults. */
 function interceptForwards(...faults: ((send: Send) => Promise<unknown>)[]): void {
-  const peers = hubOf(4).cluster.peers!;
+  const peers = hubOf(4).cluster.multiNode!.peers;
   const request = peers.request.bind(peers);
   vi.spyOn(peers, 'request').mockImplementation((...parameters) => {
     const fault = parameters[1] === METHOD.APPEND ? faults.shift() : undefined;
@@ -192,7 +192,7 @@ describe('forwarding', () => {
 
   it('drops the writes of an evicted node, and its leader refuses them', async () => {
     const topic = await createTopic();
-    const dataPlane = hubOf(4).cluster.dataPlane!;
+    const dataPlane = hubOf(4).cluster.multiNode!.dataPlane;
     const endedEpoch = dataPlane.brokerEpoch!;
     let sendLate!: Send;
     interceptForwards((send) => {
@@ -240,7 +240,7 @@ describe('remote reads', () => {
       const range = await handleOn(nodeId, topic).read(options);
       return range.refused ?? [range.nextOffset, range.bytes.toString('hex', range.start, range.end)];
     };
-    const requests = vi.spyOn(hubOf(4).cluster.peers!, 'request');
+    const requests = vi.spyOn(hubOf(4).cluster.multiNode!.peers, 'request');
     expect(await readOn(4)).toEqual(await readOn(1));
     expect(requests.mock.calls.map(([, method]) => method)).not.toContain(METHOD.READ);
     expect(await handleOn(4, topic).deleteRecords(2)).toEqual({ logStartOffset: 2 });
@@ -257,7 +257,7 @@ describe('remote reads', () => {
       record('aborted'),
     );
     await write(topic, 'after');
-    await hubOf(4).cluster.dataPlane!.refreshOffsets(topic);
+    await hubOf(4).cluster.multiNode!.dataPlane.refreshOffsets(topic);
     expect(handleOn(4, topic)).toMatchObject({ lastStableOffset: 1, highWatermark: 3 });
     await handleOn(1, topic).endTransaction({ ...producer, outcome: 'abort', coordinatorEpoch: 0 });
     await eventually(() => readers).toEqual([['after'], ['after']]);

@@ -71,7 +71,7 @@ function holdRequest(
   method: string,
   outcome: Promise<unknown>,
 ): Promise<() => Promise<unknown>> {
-  const peers = hubOf(nodeId).cluster.peers!;
+  const peers = hubOf(nodeId).cluster.multiNode!.peers;
   const request = peers.request.bind(peers);
   return new Promise((resolve) => {
     const spy = vi.spyOn(peers, 'request').mockImplementation((...parameters) => {
@@ -239,7 +239,9 @@ describe('retained messages in a cluster', () => {
 
   it('does not report a filter as cleared if its index may lack messages', async () => {
     const { cluster: view, topics } = hubOf(4);
-    vi.spyOn(view.dataPlane!, 'refreshOffsets').mockResolvedValue(topics.get('__mqtt_retained')!.partitions);
+    vi.spyOn(view.multiNode!.dataPlane, 'refreshOffsets').mockResolvedValue(
+      topics.get('__mqtt_retained')!.partitions,
+    );
     const { retained } = cluster.node(4).broker.messaging!;
     expect(await retained.clear('unseen/#')).toMatchObject({ refused: 'not-leader' });
   });
@@ -253,7 +255,7 @@ describe('retained messages in a cluster', () => {
     const { partitions } = topics.get('__mqtt_retained')!;
     const available = names.filter((name) => partitionOfKey(Buffer.from(name), partitions.length) !== 0);
     expect(await initialMessages(4, 'large')).toHaveLength(names.length);
-    vi.spyOn(view.dataPlane!, 'refreshOffsets').mockResolvedValue([partitions[0]!]);
+    vi.spyOn(view.multiNode!.dataPlane, 'refreshOffsets').mockResolvedValue([partitions[0]!]);
     vi.spyOn(partitions[0]!, 'read').mockResolvedValue({ refused: 'not-leader', message: 'offline' });
     const received = (await initialMessages(4, 'large')).map((message) => message.trimEnd());
     expect(received.sort()).toEqual(available.map((name) => `retained ${name}`).sort());

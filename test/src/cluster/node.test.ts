@@ -132,7 +132,7 @@ describe('a cluster', () => {
     await createTopic(node, 'sole', { assignments: [[node.nodeId]] });
     await cluster.settled();
     node.etcd.close();
-    await expect.poll(() => node.broker.hub.cluster.isIsolated!(), POLL).toBe(true);
+    await expect.poll(() => node.broker.hub.cluster.multiNode!.isIsolated(), POLL).toBe(true);
     await expect(lookUp(api.metadata, new Bytes().i32(1).string('__consumer_offsets'))).rejects.toThrow(
       'closed',
     );
@@ -195,7 +195,9 @@ describe('a cluster', () => {
     await cluster.node(1).broker.reconfigure(cluster.configOf(1, { toml, settings }));
     const replicas = (topic: string) => hubOf(2).cluster.replicasOf(topic, 0).length;
     await expect.poll(() => ['default', 'own'].map(replicas), POLL).toEqual([1, 2]);
-    await expect.poll(() => hubOf(2).cluster.minIsrOf('t', 0), POLL).toBe(2);
+    await expect.poll(() => hubOf(2).cluster.multiNode!.minIsrOf('t', 0), POLL).toBe(2);
+    // Embedding applications use these members without `multiNode`.
+    expect(hubOf(2).cluster).toEqual({ ...hubOf(2).cluster, ...hubOf(2).cluster.multiNode });
     await publish(cluster.node(1), 't');
     await expect.poll(() => lagCheck.mock.calls.map(([, lagMaxMs]) => lagMaxMs), POLL).toContain(42_000);
     const isLimited = (rate: unknown) => Number.isFinite((rate as CatchUpRate).availableBytes(false));

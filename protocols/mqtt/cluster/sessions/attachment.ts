@@ -118,7 +118,7 @@ export class Attachment implements PublishGate {
   }
 
   isRegistered(): boolean {
-    return this.#brokerEpoch === this.#host.coordinator.hub.cluster.dataPlane.brokerEpoch;
+    return this.#brokerEpoch === this.#host.coordinator.multiNode.dataPlane.brokerEpoch;
   }
 
   async commitReceived(): Promise<boolean> {
@@ -190,7 +190,7 @@ export class Attachment implements PublishGate {
   #fencePublishes(partition: Partition): Promise<unknown> {
     const { coordinator } = this.#host;
     return coordinator.repeat(
-      async () => partition.deleted || coordinator.hub.cluster.dataPlane.commitTail(partition),
+      async () => partition.deleted || coordinator.multiNode.dataPlane.commitTail(partition),
     );
   }
 

@@ -1,7 +1,7 @@
 // The connections of this node. Answers their coordinators, and verifies them after an eviction or a failover.
 
 import { withDeadline } from '../../../../storage/base/timeout.ts';
-import type { Partition, Principal, Timer } from '../../../port/index.ts';
+import type { Hub, MultiNode, Partition, Principal, Timer } from '../../../port/index.ts';
 import { hasStaleSecurity } from '../../../stale-security.ts';
 import { isLocalBridge } from '../../bridge-names.ts';
 import { MqttError, unavailableError } from '../../errors.ts';
@@ -11,7 +11,6 @@ import { REASON } from '../../reason-codes.ts';
 import { type AttachedClient, Attachment, type AttachmentHost, lostContactError } from './attachment.ts';
 import { type CoordinatorClient, REQUEST_TIMEOUT_MS } from './coordinator-client.ts';
 import {
-  type ClusterHub,
   type ConnectionStatus,
   type Ending,
   type HolderMethods,
@@ -41,7 +40,8 @@ export class Attachments implements AttachmentHost {
   readonly coordinator: CoordinatorClient;
   readonly connectedSessions: ConnectedSessions;
   readonly restore: RestoreOptions;
-  readonly #hub: ClusterHub;
+  readonly #hub: Hub;
+  readonly #multiNode: MultiNode;
   readonly #byConnectionId = new Map<string, Attachment>();
   readonly #work: readonly PartitionWork[];
   readonly #stopListening: (() => void)[];
@@ -50,11 +50,12 @@ export class Attachments implements AttachmentHost {
   #isolatedTicks = 0;
 
   constructor(coordinator: CoordinatorClient, restore: RestoreOptions) {
-    const { hub, partitions } = coordinator;
+    const { hub, multiNode, partitions } = coordinator;
     this.coordinator = coordinator;
     this.connectedSessions = new ConnectedSessions(hub.clock);
     this.restore = restore;
     this.#hub = hub;
+    this.#multiNode = multiNode;
     this.#work = partitions.map(() => ({
       releases: new Map(),
       releaseCount: 0,
@@ -68,8 +69,8 @@ export class Attachments implements AttachmentHost {
         this.#verify((attachment) => attachment.partition === partition);
         return true;
       }),
-      hub.cluster.dataPlane.onBrokerEpochChange(() => {
-        if (hub.cluster.dataPlane.brokerEpoch !== undefined)
+      multiNode.dataPlane.onBrokerEpochChange(() => {
+        if (multiNode.dataPlane.brokerEpoch !== undefined)
           this.#verify((attachment) => !attachment.isRegistered());
       }),
       ...partitions.map((partition) => this.#watchCoordinator(partition)),
@@ -78,7 +79,7 @@ export class Attachments implements AttachmentHost {
 
   /** @throws MqttError */
   add(client: AttachedClient, clientId: string, principal: Principal): Attachment {
-    if (this.#hub.cluster.operations?.isDrained && !isLocalBridge(principal)) throw unavailableError(DRAINED);
+    if (this.#multiNode.operations.isDrained && !isLocalBridge(principal)) throw unavailableError(DRAINED);
     const attachment = new Attachment(this, client, clientId);
     if (this.#isIsolated() || this.#work[attachment.partition]!.releaseCount >= RELEASES_MAX)
       throw unavailableError('This node cannot reach the session coordinator');
@@ -121,7 +122,7 @@ export class Attachments implements AttachmentHost {
     name: Name,
     handler: (request: HolderMethods[Name][0]) => HolderMethods[Name][1] | Promise<HolderMethods[Name][1]>,
   ): () => void {
-    return this.#hub.cluster.peers.handle(peerMethod(name), handler);
+    return this.#multiNode.peers.handle(peerMethod(name), handler);
   }
 
   async #statusOf({ connectionId, pollsInput }: HolderMethods['status'][0]): Promise<ConnectionStatus> {
@@ -160,21 +161,20 @@ export class Attachments implements AttachmentHost {
 
   /** Whether the other nodes have had time to declare this node's clients disconnected. */
   #isIsolated(): boolean {
-    const { cluster } = this.#hub;
-    return this.#isolatedTicks * TICK_MS > cluster.leaseTtlMs && cluster.isIsolated();
+    return this.#isolatedTicks * TICK_MS > this.#multiNode.leaseTtlMs && this.#multiNode.isIsolated();
   }
 
   /** Isolation is counted in ticks, so that a pause of the process does not disconnect every client. */
   #tick(): void {
-    const { clock, cluster } = this.#hub;
+    const { clock } = this.#hub;
     const attachments = this.#byConnectionId;
-    this.#isolatedTicks = attachments.size > 0 && cluster.isIsolated() ? this.#isolatedTicks + 1 : 0;
+    this.#isolatedTicks = attachments.size > 0 && this.#multiNode.isIsolated() ? this.#isolatedTicks + 1 : 0;
     this.#timer = attachments.size === 0 ? undefined : clock.setTimer(TICK_MS, () => this.#tick());
     if (this.#isIsolated() || (this.#isolatedTicks > 1 && hasStaleSecurity(this.#hub))) {
       const error = lostContactError();
       for (const { client } of attachments.values()) if (!client.isAwaitingConnect) client.fail(error);
     }
-    if (cluster.operations?.isDrained) {
+    if (this.#multiNode.operations.isDrained) {
       const error = new MqttError('unavailable', REASON.SERVER_SHUTTING_DOWN, DRAINED);
       for (const { client } of attachments.values())
         if (client.session !== undefined && !isLocalBridge(client.session.principal)) client.fail(error);

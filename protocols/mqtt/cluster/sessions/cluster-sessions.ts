@@ -2,7 +2,7 @@
 // coordinates the client IDs of the state partitions that it leads (coordinators.ts). The synchronous queries cover
 // only the sessions that this node coordinates.
 
-import type { AppendRejected, StateTable, TailerHandle } from '../../../port/index.ts';
+import type { AppendRejected, MultiNode, StateTable, TailerHandle } from '../../../port/index.ts';
 import type { BacklogIndexer } from '../../delivery/backlog-indexer.ts';
 import { SessionIndex, type SessionSummary } from '../../persistence/session-index.ts';
 import { SessionLimits } from '../../persistence/session-limits.ts';
@@ -11,7 +11,7 @@ import { Attachments } from './attachments.ts';
 import { CoordinatorClient } from './coordinator-client.ts';
 import { Coordinators, type PartitionListener } from './coordinators.ts';
 import { followFilters } from './filter-follower.ts';
-import type { ClusterHub, PeekedSession } from './messages.ts';
+import type { PeekedSession } from './messages.ts';
 import type { OfflineOptions } from './offline-sessions.ts';
 
 const NO_COORDINATOR: AppendRejected = {
@@ -29,14 +29,15 @@ export class ClusterSessions {
   readonly #followers: readonly TailerHandle[];
 
   private constructor(
-    hub: ClusterHub,
+    multiNode: MultiNode,
     coordinators: Coordinators,
     limits: SessionLimits,
     options: SessionsOptions,
   ) {
+    const { hub } = options;
     this.limits = limits;
     this.#coordinators = coordinators;
-    this.#client = new CoordinatorClient(hub, coordinators.table);
+    this.#client = new CoordinatorClient(hub, multiNode, coordinators.table);
     this.attachments = new Attachments(this.#client, options);
     this.#indexer = options.indexer;
     // Each node has its own index, so it is not stored.
@@ -47,21 +48,23 @@ export class ClusterSessions {
   }
 
   static async open(
+    multiNode: MultiNode,
     options: SessionsOptions,
     tryPublishWill: OfflineOptions['tryPublishWill'],
   ): Promise<ClusterSessions> {
-    const hub = options.hub as ClusterHub;
+    const { hub } = options;
     const stored = new SessionIndex(hub.clock.now(), () => false);
     const limits = new SessionLimits(hub, options.limits, stored, () => countSessions(coordinators));
     const coordinators: Coordinators = new Coordinators({
       hub,
+      multiNode,
       counters: options.resumption.counters,
       tryPublishWill,
       onEnded: options.onEnded,
       limits,
     });
     await coordinators.open();
-    return new ClusterSessions(hub, coordinators, limits, options);
+    return new ClusterSessions(multiNode, coordinators, limits, options);
   }
 
   get table(): StateTable {

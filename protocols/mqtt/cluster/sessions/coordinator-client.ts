@@ -1,20 +1,22 @@
 // Sends requests to the coordinator of a client ID, which may be this node.
 import { delay } from '../../../../storage/base/timeout.ts';
-import type { Partition, StateTable } from '../../../port/index.ts';
-import { type ClusterHub, type CoordinatorMethods, peerMethod } from './messages.ts';
+import type { Hub, MultiNode, Partition, StateTable } from '../../../port/index.ts';
+import { type CoordinatorMethods, peerMethod } from './messages.ts';
 
 /** Longer than a coordinator failover. */
 export const REQUEST_TIMEOUT_MS = 5000;
 const ROUND_DELAY_MS = 250;
 
 export class CoordinatorClient {
-  readonly hub: ClusterHub;
+  readonly hub: Hub;
+  readonly multiNode: MultiNode;
   readonly partitions: readonly Partition[];
   readonly #table: StateTable;
   #isClosed = false;
 
-  constructor(hub: ClusterHub, table: StateTable) {
+  constructor(hub: Hub, multiNode: MultiNode, table: StateTable) {
     this.hub = hub;
+    this.multiNode = multiNode;
     this.#table = table;
     this.partitions = hub.topics.get(table.topic)!.partitions;
   }
@@ -38,7 +40,7 @@ export class CoordinatorClient {
       onSent?.();
       return { leaderEpoch, body };
     };
-    return this.hub.cluster.dataPlane.askLeader(partition, peerMethod(name), request, timeoutMs);
+    return this.multiNode.dataPlane.askLeader(partition, peerMethod(name), request, timeoutMs);
   }
 
   /** Repeats `attempt` until it has a result. Returns undefined only after {@link close}. */

@@ -50,7 +50,7 @@ export class Coordinator {
     this.state = state;
     this.#options = options;
     this.#offline = new OfflineSessions(state, options);
-    this.#nodes = new HolderNodes(options.hub, state);
+    this.#nodes = new HolderNodes(options.hub, options.multiNode, state);
     this.#timers = new TimerHeap(options.hub.clock, (clientId) => void this.#onTimer(clientId));
     state.store.index.removeOrphans();
     for (const clientId of state.clientIds()) this.#schedule(clientId);
@@ -251,8 +251,8 @@ export class Coordinator {
       this.#graceEndsMs.delete(holder);
       return Number.POSITIVE_INFINITY;
     }
-    const { clock, cluster } = this.#options.hub;
-    const graceEndsMs = this.#graceEndsMs.get(holder) ?? clock.now() + cluster.leaseTtlMs;
+    const { hub, multiNode } = this.#options;
+    const graceEndsMs = this.#graceEndsMs.get(holder) ?? hub.clock.now() + multiNode.leaseTtlMs;
     this.#graceEndsMs.set(holder, graceEndsMs);
     return graceEndsMs;
   }

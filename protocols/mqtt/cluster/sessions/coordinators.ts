@@ -30,11 +30,15 @@ export class Coordinators {
 
   constructor(options: Omit<CoordinatorOptions, 'scanner' | 'confirm'>) {
     const confirm = (partition: number) => this.table.confirm(partition);
-    this.#options = { ...options, confirm, scanner: new PublishScanner(options.hub) };
+    this.#options = {
+      ...options,
+      confirm,
+      scanner: new PublishScanner(options.hub, options.multiNode.dataPlane),
+    };
   }
 
   async open(): Promise<void> {
-    const { hub } = this.#options;
+    const { hub, multiNode } = this.#options;
     this.table = await hub.stateTable({
       topic: SESSIONS_TOPIC,
       apply: (partition, key, value, offset) => this.#states.get(partition)?.apply(key, value, offset),
@@ -45,7 +49,7 @@ export class Coordinators {
       if (this.table.stateOf(partition) === 'serving') this.#start(partition);
     this.#stopListening = [
       ...(['attach', 'write', 'release', 'peek', 'terminate'] as const).map((name) => this.#serve(name)),
-      hub.cluster.dataPlane.onBrokerEpochChange(() => {
+      multiNode.dataPlane.onBrokerEpochChange(() => {
         for (const coordinator of this.#serving.values()) coordinator.onBrokerEpochChange();
       }),
     ];
@@ -116,7 +120,7 @@ export class Coordinators {
         return undefined;
       }
     };
-    return this.#options.hub.cluster.peers.handle(peerMethod(name), handler);
+    return this.#options.multiNode.peers.handle(peerMethod(name), handler);
   }
 }
 

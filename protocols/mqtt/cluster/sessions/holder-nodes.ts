@@ -1,9 +1,8 @@
 // A coordinator's requests to the nodes that hold connections.
 import { delay } from '../../../../storage/base/timeout.ts';
-import type { PeerIdentity } from '../../../port/index.ts';
+import type { Hub, MultiNode, PeerIdentity } from '../../../port/index.ts';
 import type { Holder } from '../../state-records/holder-record.ts';
 import {
-  type ClusterHub,
   type ConnectionStatus,
   type Ending,
   type HolderMethods,
@@ -17,21 +16,23 @@ const TIMEOUT_MS = REVOCATION_WAIT_MS + 500;
 const RETRY_DELAY_MS = 200;
 
 export class HolderNodes {
-  readonly #hub: ClusterHub;
+  readonly #hub: Hub;
+  readonly #multiNode: MultiNode;
   readonly #state: PartitionState;
   /** Per node, the connections that were ended without its knowledge and not yet reported to it. */
   readonly #unreportedCounts = new Map<number, number>();
   /** Per node, a broker epoch known to have ended. Its sessions then share one read from etcd. */
   readonly #endedEpochs = new Map<number, number>();
 
-  constructor(hub: ClusterHub, state: PartitionState) {
+  constructor(hub: Hub, multiNode: MultiNode, state: PartitionState) {
     this.#hub = hub;
+    this.#multiNode = multiNode;
     this.#state = state;
   }
 
   /** According to the cached metadata, which may not have seen the broker epoch begin. */
   seemsEvicted({ nodeId, brokerEpoch }: PeerIdentity): boolean {
-    return this.#hub.cluster.dataPlane.brokerEpochOf(nodeId) !== brokerEpoch;
+    return this.#multiNode.dataPlane.brokerEpochOf(nodeId) !== brokerEpoch;
   }
 
   async isEvicted(node: PeerIdentity): Promise<boolean> {
@@ -43,7 +44,7 @@ export class HolderNodes {
   }
 
   isLive(nodeId: number): boolean {
-    return this.#hub.cluster.dataPlane.brokerEpochOf(nodeId) !== undefined;
+    return this.#multiNode.dataPlane.brokerEpochOf(nodeId) !== undefined;
   }
 
   /** Returns undefined if the node does not answer. */
@@ -86,7 +87,7 @@ export class HolderNodes {
     name: Name,
     request: HolderMethods[Name][0],
   ): Promise<HolderMethods[Name][1] | undefined> {
-    const { peers } = this.#hub.cluster;
+    const { peers } = this.#multiNode;
     const result = await peers.request<unknown, HolderMethods[Name][1]>(
       nodeId,
       peerMethod(name),

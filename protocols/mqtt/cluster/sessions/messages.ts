@@ -1,13 +1,9 @@
 // Requests between a session's coordinator and the node with its connection. Every request may be repeated or arrive
 // late. A coordinator replies with undefined if the caller must try again.
-import type { Hub, Principal, StateRecord } from '../../../port/index.ts';
+import type { Principal, StateRecord } from '../../../port/index.ts';
 import type { StoredRecords } from '../../persistence/session-store.ts';
 import type { SessionContents } from '../../persistence/sessions.ts';
 import type { StoredWill } from '../../state-records/session-records.ts';
-
-export interface ClusterHub extends Hub {
-  readonly cluster: Required<Hub['cluster']>;
-}
 
 export interface SessionRef {
   readonly clientId: string;

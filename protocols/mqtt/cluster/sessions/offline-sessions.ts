@@ -1,11 +1,10 @@
 // The coordinator's duties for client IDs without a connection: wills, expiry and completing QoS 2 state. Each step
 // follows from committed records, so the next coordinator continues it. Methods may throw RetryLater.
-import type { StateRecord } from '../../../port/index.ts';
+import type { Hub, MultiNode, StateRecord } from '../../../port/index.ts';
 import type { MqttCounters } from '../../counters.ts';
 import { encodeChanges, type SessionChanges, type StoredRecords } from '../../persistence/session-store.ts';
 import { RECORD_KIND, recordKey, type StoredWill } from '../../state-records/session-records.ts';
 import { WILL_RETRY_MS, type WillTrigger } from '../../system/will-retries.ts';
-import type { ClusterHub } from './messages.ts';
 import { type PartitionState, RetryLater } from './partition-state.ts';
 import type { PublishScanner } from './publish-scanner.ts';
 
@@ -18,7 +17,8 @@ interface WillAttempt {
 }
 
 export interface OfflineOptions {
-  readonly hub: ClusterHub;
+  readonly hub: Hub;
+  readonly multiNode: MultiNode;
   readonly counters: MqttCounters;
   readonly scanner: PublishScanner;
   confirm(partition: number): Promise<boolean>;

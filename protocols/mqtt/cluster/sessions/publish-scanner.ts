@@ -1,11 +1,10 @@
 // Finds the QoS 2 publishes that reached the log but not their session's state. Sessions that wait for the same
 // partition share one barrier and one pass.
 import { nextTurn } from '../../../../storage/base/event-loop.ts';
-import type { Partition, RecordCursor } from '../../../port/index.ts';
+import type { DataPlane, Hub, Partition, RecordCursor } from '../../../port/index.ts';
 import { readPublish } from '../../persistence/received-state.ts';
 import type { LogPosition } from '../../state-records/log-positions.ts';
 import type { PublishScan, ReceivedPublish } from '../../state-records/session-records.ts';
-import type { ClusterHub } from './messages.ts';
 import { RetryLater } from './partition-state.ts';
 
 const READ_BYTES = 1024 * 1024;
@@ -25,12 +24,14 @@ interface Pass {
 }
 
 export class PublishScanner {
-  readonly #hub: ClusterHub;
+  readonly #hub: Hub;
+  readonly #dataPlane: DataPlane;
   /** The latest pass of each partition. At most one runs and one waits. */
   readonly #passes = new Map<Partition, Pass>();
 
-  constructor(hub: ClusterHub) {
+  constructor(hub: Hub, dataPlane: DataPlane) {
     this.#hub = hub;
+    this.#dataPlane = dataPlane;
   }
 
   /** Call once the connection was released, or this node has seen its broker epoch end. @throws RetryLater */
@@ -69,7 +70,7 @@ export class PublishScanner {
 
   async #run(partition: Partition, pass: Pass): Promise<void> {
     pass.hasStarted = true;
-    const endOffset = await this.#hub.cluster.dataPlane.commitTail(partition);
+    const endOffset = await this.#dataPlane.commitTail(partition);
     if (endOffset === undefined) throw new RetryLater('The partition cannot commit');
     const cursor = this.#hub.cursor();
     let offset = Math.max(pass.fromOffset, partition.logStartOffset);
@@ -100,11 +101,11 @@ function collect(cursor: RecordCursor, { topicId, partition }: Partition, pass: 
   }
 }
 
-function partitionAt({ topics }: ClusterHub, { topicId, partition }: LogPosition): Partition | undefined {
+function partitionAt({ topics }: Hub, { topicId, partition }: LogPosition): Partition | undefined {
   return topics.getById(topicId)?.partitions[partition];
 }
 
 /** Returns true once each position's partition is either known to this node or known to be deleted. */
-export async function resolveTopics(hub: ClusterHub, positions: readonly LogPosition[]): Promise<boolean> {
+export async function resolveTopics(hub: Hub, positions: readonly LogPosition[]): Promise<boolean> {
   return positions.every((position) => partitionAt(hub, position) !== undefined) || hub.cluster.sync();
 }

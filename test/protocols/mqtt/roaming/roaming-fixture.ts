@@ -88,7 +88,7 @@ export class RoamingCluster {
     methods: RegExp,
     replace: (send: () => Promise<PeerResult<unknown>>) => PeerResult<unknown> | Promise<PeerResult<unknown>>,
   ): () => void {
-    const peers = this.hub(nodeId).cluster.peers!;
+    const peers = this.hub(nodeId).cluster.multiNode!.peers;
     const request = peers.request.bind(peers);
     const spy = vi
       .spyOn(peers, 'request')

@@ -64,11 +64,11 @@ it('lends no more than the Receive Maximum, and reassigns when the member leaves
 
 it('asks the coordinator again when a refused subscription is repeated', async () => {
   const { filter, publish, first } = newGroup();
-  const { dataPlane } = site.hub(first).cluster;
-  const askLeader = dataPlane!.askLeader.bind(dataPlane);
+  const { dataPlane } = site.hub(first).cluster.multiNode!;
+  const askLeader = dataPlane.askLeader.bind(dataPlane);
   const member = await site.connect(first, '', {});
   const spy = vi
-    .spyOn(dataPlane!, 'askLeader')
+    .spyOn(dataPlane, 'askLeader')
     .mockImplementation(async (...call) => (call[1] === 'mqtt-share/join' ? 'full' : askLeader(...call)));
   member.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: filter, qos: 1 }] });
   const suback = await member.expect('suback').finally(() => spy.mockRestore());

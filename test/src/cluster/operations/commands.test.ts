@@ -61,7 +61,10 @@ describe('a replicated cluster', () => {
     expect(await succeed('partitions move moved:0 --to 2,3 --rate 1KiB --dry-run')).toMatch(
       /moved:0 +1 +2,3/,
     );
-    expect([hub().cluster.replicasOf('moved', 0), hub().cluster.operations!.moveRate]).toEqual([[1], 0]);
+    expect([hub().cluster.replicasOf('moved', 0), hub().cluster.multiNode!.operations.moveRate]).toEqual([
+      [1],
+      0,
+    ]);
     await succeed('partitions move moved:0 --to 2,3');
     expect(await publish(cluster.node(2), 'moved')).toBe(2);
     expect(await succeed('partitions list --search moved')).toMatch(/moved:0 +2 +2,3 +2,3 +2 /);
@@ -104,7 +107,7 @@ describe('a replicated cluster', () => {
 
   it('skips a move that completes while all are being cancelled', async () => {
     await topicOn('done', [1]);
-    const listed = vi.spyOn(hub().cluster.operations!, 'reassignments');
+    const listed = vi.spyOn(hub().cluster.multiNode!.operations, 'reassignments');
     onTestFinished(() => listed.mockRestore());
     listed.mockReturnValueOnce([
       { topic: 'done', partition: 0, replicas: [1, 2], adding: [1], removing: [2] },
@@ -158,7 +161,7 @@ describe('a replicated cluster', () => {
     ['drain', 'undrain', 'Node 3 was undrained'],
     ['undrain', 'drain', 'Node 3 was drained again'],
   ] as const)('stops waiting for a node to %s after a concurrent %s', async (verb, opposite, reason) => {
-    const operations = hub().cluster.operations!;
+    const operations = hub().cluster.multiNode!.operations;
     const reversed = vi.spyOn(operations, verb).mockImplementation(async () => {
       reversed.mockRestore();
       return (await operations[verb](3)) ?? operations[opposite](3);
@@ -170,7 +173,7 @@ describe('a replicated cluster', () => {
 
   it('accepts only one of two concurrent drains', async () => {
     const results = await Promise.all(
-      [2, 3].map((id) => cluster.node(id).broker.hub.cluster.operations!.drain(id)),
+      [2, 3].map((id) => cluster.node(id).broker.hub.cluster.multiNode!.operations.drain(id)),
     );
     expect(results.map((result) => result?.refused).sort()).toEqual(['unsafe', undefined]);
     for (const id of [2, 3]) await succeed(`nodes undrain ${id}`);
@@ -187,7 +190,7 @@ describe('a replicated cluster', () => {
       }
       return transact(...args);
     });
-    expect(await broker.hub.cluster.operations!.drain(3)).toMatchObject({ refused: 'unsafe' });
+    expect(await broker.hub.cluster.multiNode!.operations.drain(3)).toMatchObject({ refused: 'unsafe' });
   });
 
   it('elects an out-of-sync replica only with --lose-data, and truncates the other when it returns', async () => {
@@ -241,7 +244,7 @@ it('does not cancel the growth of a topic to its default replication factor', as
   await cluster.start(2);
   await vi.waitUntil(() => hub().cluster.replicasOf('b', 0).length === 2, 10_000);
   expect(await succeed('partitions move --cancel')).toContain('No moves to cancel.');
-  expect(hub().cluster.operations!.reassignments()).not.toEqual([]);
+  expect(hub().cluster.multiNode!.operations.reassignments()).not.toEqual([]);
 });
 
 it('moves and drains on a shared volume', async () => {
