@@ -35,6 +35,13 @@ export class Generators {
     await this.#compile([]);
   }
 
+  /** Builds only the C generators. */
+  static async withoutJava(directory: string): Promise<Generators> {
+    const generators = new Generators(directory);
+    await generators.#compile([]);
+    return generators;
+  }
+
   /** Builds C generators that connect with TLS. Needs OpenSSL's headers. */
   static async withTls(directory: string): Promise<Generators> {
     const generators = new Generators(directory);

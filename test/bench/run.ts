@@ -9,6 +9,7 @@ import { Generators } from './generators.ts';
 import { runGuard } from './guard/guard.ts';
 import { measureLimits } from './limits.ts';
 import { describeMachine } from './machine.ts';
+import { compareCheckouts } from './paired/compare-checkouts.ts';
 import { type Broker, Peers, startHub } from './peers.ts';
 import { type Bench, isProbe, type Scenario } from './probe.ts';
 import { printLine, printRow, printSummary, type Row, type Run } from './report.ts';
@@ -25,7 +26,12 @@ const USAGE = `usage: npm run bench [-- ${Object.keys(SUITES).join('|')}|guard|l
   --json FILE      write the results to FILE instead of stdout
   --compare FILE   compare with the results of an earlier run
   --to N           scale: skip points above N
-  --write          scale: update measured.json, docs/benchmarks.md and its plots`;
+  --write          scale: update measured.json, docs/benchmarks.md and its plots
+
+usage: npm run bench -- compare CHECKOUT [--only REGEX] [--pairs N]
+  Compares this build with the build in CHECKOUT. Each row starts N pairs of hubs (default: 12), warms them up and
+  alternates short slices of load between the two. It prints this / other for throughput and for the hub's CPU time
+  per operation, with 95% confidence intervals over the pairs. TMPDIR=/dev/shm excludes the disk and its noise.`;
 
 const EXIT_EVENT_DELAY_MS = 200;
 
@@ -33,6 +39,7 @@ const { values: options, positionals } = parseArgs({
   allowPositionals: true,
   options: {
     rounds: { type: 'string', default: '5' },
+    pairs: { type: 'string', default: '12' },
     only: { type: 'string', default: '' },
     peers: { type: 'string', default: '' },
     scale: { type: 'string', default: '1' },
@@ -58,6 +65,10 @@ async function main(): Promise<void> {
     const { only, json, write } = options;
     return runScale({ only, json, rounds, pointMax: Number(options.to), savesResults: write });
   }
+  const [command, checkout] = positionals;
+  const pairs = Number(options.pairs);
+  if (command === 'compare' && checkout !== undefined && Number.isInteger(pairs) && pairs >= 2)
+    return compareCheckouts({ checkout, only: new RegExp(options.only), pairs });
   const suites = positionals.length > 0 ? positionals : Object.keys(SUITES);
   if (options.help || !suites.every(isSuite) || !(rounds >= 1) || !(scale > 0) || !(gib > 0)) {
     printLine(USAGE);

@@ -5,7 +5,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Child, type Finished } from './child.ts';
 
-const program = join(import.meta.dirname, '..', '..', 'dist', 'command', 'main.cjs');
+export const programOf = (checkout: string): string => join(checkout, 'dist', 'command', 'main.cjs');
+
+export const OWN_PROGRAM = programOf(join(import.meta.dirname, '..', '..'));
 
 /** Long enough to open 10,000 partitions on a busy machine. */
 const START_TIMEOUT_MS = 180_000;
@@ -75,6 +77,7 @@ export async function startConfiguredHub(
   directory: string,
   config: string,
   nodeOptions: readonly string[] = [],
+  program = OWN_PROGRAM,
 ): Promise<HubProcess> {
   const child = new Child(process.execPath, [...nodeOptions, program, 'start', '--config', config], {
     workingDirectory: directory,

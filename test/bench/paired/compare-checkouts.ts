@@ -1,0 +1,131 @@
+// `npm run bench -- compare CHECKOUT`: measures differences of a few percent between two builds on a noisy machine.
+//
+// A pair is one new hub of each build. Both are warmed up, and then take slices of load in the order ABBA, so that
+// changes in the machine's speed affect them equally. Two processes of one build also differ, because of JIT
+// compilation and memory layout. Each pair therefore counts as one sample, and the builds take turns to be A.
+// A pair's data is deleted when it ends.
+import { existsSync, writeFileSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import {
+  hubConfigText,
+  OWN_PROGRAM,
+  programOf,
+  startConfiguredHub,
+  temporaryDirectory,
+} from '../../helpers/hub-process.ts';
+import { Generators } from '../generators.ts';
+import type { Broker } from '../peers.ts';
+import { printLine } from '../report.ts';
+import { cpuMicroseconds } from '../scale/measured-hub.ts';
+import { formatNumber, median, ratioInterval } from '../statistics.ts';
+import { PAIRED_ROWS, type PairedRow } from './rows.ts';
+
+const WARM_UP_SLICES = 6;
+/** Even, so that each hub goes first equally often. */
+const SLICES = 10;
+
+const MQTT_LISTENER = `
+[[listener]]
+name = "mqtt"
+protocol = "mqtt"
+bind = "127.0.0.1:0"
+limits = { connect_rate = 0 }
+`;
+
+interface Comparison {
+  readonly checkout: string;
+  readonly only: RegExp;
+  readonly pairs: number;
+}
+
+interface Sample {
+  readonly perSecond: number;
+  readonly cpuMicroseconds: number;
+}
+
+export async function compareCheckouts({ checkout, only, pairs }: Comparison): Promise<void> {
+  const other = programOf(resolve(checkout));
+  if (!existsSync(other)) throw new Error(`${other} does not exist. Run "npm run build" in ${checkout}.`);
+  const rows = PAIRED_ROWS.filter(({ name }) => only.test(name));
+  if (rows.length === 0)
+    throw new Error(
+      `No row matches ${only}. The rows are: ${PAIRED_ROWS.map(({ name }) => name).join('; ')}.`,
+    );
+  printLine(`this build / ${checkout}, ${pairs} pairs (95% confidence interval)`);
+  const directory = temporaryDirectory();
+  try {
+    const generators = await Generators.withoutJava(directory.path);
+    for (const row of rows) await compareRow(row, other, pairs, generators);
+  } finally {
+    directory.remove();
+  }
+}
+
+async function compareRow(
+  row: PairedRow,
+  other: string,
+  pairs: number,
+  generators: Generators,
+): Promise<void> {
+  const own: Sample[] = [];
+  const others: Sample[] = [];
+  for (let pair = 0; pair < pairs; pair++) {
+    const isOwnFirst = pair % 2 === 0;
+    const programs = isOwnFirst ? [OWN_PROGRAM, other] : [other, OWN_PROGRAM];
+    const [first, second] = await measurePair(row, programs, generators);
+    own.push(isOwnFirst ? first! : second!);
+    others.push(isOwnFirst ? second! : first!);
+  }
+  printLine(row.name);
+  printLine(`  throughput ${describe(own, others, 'perSecond')} per second`);
+  printLine(`  CPU time   ${describe(own, others, 'cpuMicroseconds')} µs per operation`);
+}
+
+async function measurePair(
+  row: PairedRow,
+  programs: readonly string[],
+  generators: Generators,
+): Promise<Sample[]> {
+  const starts = await Promise.allSettled(programs.map(startBuild));
+  const hubs = starts.flatMap((start) => (start.status === 'fulfilled' ? [start.value] : []));
+  try {
+    for (const start of starts) if (start.status === 'rejected') throw start.reason;
+    await Promise.all(
+      hubs.map(async (hub) => {
+        await row.prepare?.(hub, generators);
+        for (let slice = 0; slice < WARM_UP_SLICES; slice++) await row.slice(hub, generators);
+      }),
+    );
+    // CPU time includes the work that a hub defers until after its slice, such as garbage collection.
+    const sides = hubs.map((hub) => ({ hub, cpuBefore: cpuMicroseconds(hub.pid), seconds: 0 }));
+    for (let slice = 0; slice < SLICES; slice++) {
+      for (const side of slice % 2 === 0 ? sides : [...sides].reverse())
+        side.seconds += row.operations / (await row.slice(side.hub, generators));
+    }
+    const operations = SLICES * row.operations;
+    return sides.map(({ hub, cpuBefore, seconds }) => ({
+      perSecond: operations / seconds,
+      cpuMicroseconds: (cpuMicroseconds(hub.pid) - cpuBefore) / operations,
+    }));
+  } finally {
+    for (const hub of hubs) await hub.stop();
+  }
+}
+
+async function startBuild(program: string): Promise<Broker> {
+  const directory = temporaryDirectory();
+  const config = join(directory.path, 'polylog.toml');
+  writeFileSync(config, hubConfigText(join(directory.path, 'data'), MQTT_LISTENER, ['kafka', 'http']));
+  const { kafkaPort, mqttPort, pid, kill } = await startConfiguredHub(directory.path, config, [], program);
+  return { name: program, kafkaPort, mqttPort, pid, stop: () => kill().then(directory.remove) };
+}
+
+function describe(own: readonly Sample[], others: readonly Sample[], metric: keyof Sample): string {
+  const { estimate, low, high } = ratioInterval(
+    own.map((sample, pair) => sample[metric] / others[pair]![metric]),
+  );
+  const medians = [own, others].map((samples) =>
+    formatNumber(median(samples.map((sample) => sample[metric]))),
+  );
+  return `${estimate.toFixed(3)} (${low.toFixed(3)} – ${high.toFixed(3)})   medians ${medians.join(' / ')}`;
+}
