@@ -103,7 +103,7 @@ export const logSize: Curve<LogFixture> = {
     {
       name: 'random 64 kB read',
       unit: 'read',
-      expectation: 'beyond the 64 MiB tail cache, reads need the index, the file and a checksum',
+      expectation: 'beyond the tail cache, reads need the index, the file and a checksum',
       measure: ({ hub, filledEnd }) => hub.sample(() => readRandom(hub.kafkaPort, filledEnd)),
     },
     {
