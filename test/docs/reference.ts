@@ -118,35 +118,12 @@ function errorTable(): string {
 async function routeTable(): Promise<string> {
   const document = await fetchOpenApi();
   const rows = Object.entries(document.paths).flatMap(([path, operations]) =>
-    Object.entries(operations as Record<string, OpenAPIV3.OperationObject>).map(([method, operation]) => {
-      const parameters = (operation.parameters ?? []) as OpenAPIV3.ParameterObject[];
-      const query = parameters.filter((parameter) => parameter.in === 'query').map(({ name }) => name);
-      const body = operation.requestBody as OpenAPIV3.RequestBodyObject | undefined;
-      const fields = bodyFields(document, body?.content['application/json']?.schema);
-      return [
-        code(`${method.toUpperCase()} ${path}`),
-        operation.summary ?? '',
-        codeList([...query, ...fields]),
-      ];
-    }),
+    Object.entries(operations as Record<string, OpenAPIV3.OperationObject>).map(([method, { summary }]) => [
+      code(`${method.toUpperCase()} ${path}`),
+      summary ?? '',
+    ]),
   );
-  return table(['Route', 'Purpose', 'Parameters'], rows);
-}
-
-/** Returns `{required, optional?}` for each alternative of a request body. */
-function bodyFields(
-  document: OpenAPIV3.Document,
-  schema: OpenAPIV3.SchemaObject | OpenAPIV3.ReferenceObject | undefined,
-): string[] {
-  if (schema === undefined) return [];
-  if ('$ref' in schema)
-    return bodyFields(document, document.components?.schemas?.[schema.$ref.split('/').at(-1)!]);
-  if (schema.anyOf !== undefined)
-    return schema.anyOf.flatMap((alternative) => bodyFields(document, alternative));
-  const names = Object.entries((schema.properties ?? {}) as Record<string, OpenAPIV3.SchemaObject>)
-    .filter(([, { description }]) => !description?.startsWith('Ignored'))
-    .map(([name]) => (schema.required?.includes(name) ? name : `${name}?`));
-  return names.length === 0 ? [] : [`{${names.join(', ')}}`];
+  return table(['Route', 'Purpose'], rows);
 }
 
 async function fetchOpenApi(): Promise<OpenAPIV3.Document> {

@@ -1,4 +1,4 @@
-# Three nodes and three etcd members on one host. See docs/cluster-deployment.md.
+# Three nodes and three etcd members on one host. See docs/deployment.md.
 name: polylog-cluster
 
 x-container: &container

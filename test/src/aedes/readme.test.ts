@@ -1,4 +1,4 @@
-// Runs the example of docs/aedes.md with free ports and a temporary data directory.
+// Runs the aedes example of docs/embedding.md with free ports and a temporary data directory.
 import './aedes-fixture.ts';
 import { once } from 'node:events';
 import { mkdtemp, readFile, rm } from 'node:fs/promises';
@@ -24,8 +24,8 @@ const MODULES: Readonly<Record<string, () => Promise<unknown>>> = {
 };
 
 async function run(directory: string): Promise<Example> {
-  const page = await readFile('docs/aedes.md', 'utf8');
-  const code = /```js\n([\s\S]*?)```/.exec(page)?.[1] ?? '';
+  const page = await readFile('docs/embedding.md', 'utf8');
+  const code = /^## aedes$[\s\S]*?```js\n([\s\S]*?)```/m.exec(page)?.[1] ?? '';
   const body = code
     .replaceAll(/^import (\{.*?\}) from '(.*?)';$/gm, "const $1 = await load('$2');")
     .replace("'data'", JSON.stringify(directory))

@@ -69,19 +69,25 @@ afterAll(async () => {
   await admin.close();
 });
 
-/** These pages need a secured hub or third-party tools, or write files, so their commands are checked against the help only. */
+/** The commands of these pages need a secured hub, other tools or privileges, or write files, so they are not run. */
 const HELP_ONLY_PAGES = [
   'docs/security.md',
   'docs/access-control.md',
   'docs/backup.md',
-  'docs/cluster-deployment.md',
+  'docs/deployment.md',
 ];
 const runnable = documents.filter((file) => !HELP_ONLY_PAGES.includes(file) && commandsOf(file).length > 0);
+const notRun = HELP_ONLY_PAGES.flatMap(commandsOf).map(({ line }) => line);
 
-it.each(HELP_ONLY_PAGES.flatMap(commandsOf).flatMap(({ line }) => /(?<=^|\| )polylog .*/.exec(line) ?? []))(
-  '%s exists',
-  (line) => expectCommandExists(line),
+it.each(notRun.flatMap((line) => /(?<=^|\| |\.bin\/)polylog .*/.exec(line) ?? []))('%s exists', (line) =>
+  expectCommandExists(line),
 );
+
+it('commands that are not run name only existing files in config/', () => {
+  const files = notRun.flatMap(splitArguments).filter((word) => word.startsWith('config/'));
+  expect(files).not.toEqual([]);
+  expect(files.filter((file) => !existsSync(path.join(root, file)))).toEqual([]);
+});
 
 describe.each(runnable)('%s', (file) => {
   const commands = commandsOf(file).filter(({ line }) => !runsInInterop(file, line));
@@ -123,16 +129,6 @@ async function run(line: string): Promise<string> {
     case 'tsx':
       expect([words[2], existsSync(path.join(root, words[2]!))]).toEqual([words[2], true]);
       return '';
-    case '/opt/polylog/node_modules/.bin/polylog':
-      await expectCommandExists(line);
-      return '';
-    case 'chgrp':
-    case 'chmod':
-    case 'docker':
-    case 'install':
-    case 'systemctl':
-    case 'useradd':
-      return checkRootCommand(words);
     default:
       throw new Error(`no runner for the documented command: ${line}`);
   }
@@ -187,13 +183,6 @@ async function curl(words: readonly string[]): Promise<string> {
 function npm([, subcommand, name]: readonly string[]): string {
   const script = subcommand === 'run' ? name : subcommand;
   expect([...Object.keys(scripts), 'ci', 'install', 'pack']).toContain(script);
-  return '';
-}
-
-/** Only checks that the files a privileged command refers to exist. */
-function checkRootCommand(words: readonly string[]): string {
-  for (const word of words.filter((argument) => argument.startsWith('config/')))
-    expect([word, existsSync(path.join(root, word))]).toEqual([word, true]);
   return '';
 }
 
