@@ -15,7 +15,8 @@ const LAYERS = {
   'protocols/kafka/':
     'network handlers requests quotas security configs fetch groups transactions records messages wire',
   'protocols/mqtt/':
-    'admin bridge handlers transports lending cluster standalone system security share retained persistence delivery backlog order publish session state-records subscriptions output mapping records limits packets',
+    'admin bridge handlers transports cluster standalone system security share retained persistence delivery backlog order publish session state-records subscriptions output mapping records limits packets',
+  'protocols/mqtt/cluster/': 'shares sessions retained',
   'src/admin/':
     'dashboard cluster monitoring openapi node mqtt transactions groups tail records topics security auth http',
   'src/cluster/':

@@ -16,13 +16,12 @@ import type {
 import { createMqttAdmin } from './admin/mqtt-admin.ts';
 import { Bridges } from './bridge/bridges.ts';
 import type { Client, Context } from './client.ts';
+import type { NodeFilter, NodeFilterOptions } from './cluster/node-filter.ts';
 import { Connection } from './connection.ts';
 import type { MqttCounters } from './counters.ts';
 import { newCounters } from './counters.ts';
 import { BacklogIndexer } from './delivery/backlog-indexer.ts';
 import { Dispatchers } from './delivery/dispatchers.ts';
-import { compileFilter } from './delivery/filter-definition.ts';
-import { NodeFilter } from './delivery/node-filter.ts';
 import { RecordReader } from './delivery/record-reader.ts';
 import type { Hooks } from './hooks.ts';
 import { ALLOW_ALL } from './hooks.ts';
@@ -40,11 +39,12 @@ import type { SessionsOptions } from './persistence/sessions.ts';
 import { SubscriptionLimits } from './persistence/subscription-limits.ts';
 import { UnstoredBytes } from './publish/publish-flow.ts';
 import { Routes, reroute } from './publish/routes.ts';
-import { RetainedMessages } from './retained/retained-messages.ts';
+import { RetainedMessages, type RetainedOptions } from './retained/retained-messages.ts';
 import type { Session, SessionSubscription } from './session/session.ts';
-import { LocalShares } from './share/local-shares.ts';
 import type { Shares, SharesOptions } from './share/shares.ts';
 import { Sessions } from './standalone/local-sessions.ts';
+import { LocalShares } from './standalone/local-shares.ts';
+import { RetainedTailers } from './standalone/retained-tailers.ts';
 import { NEVER_EXPIRES } from './state-records/session-records.ts';
 import { MatchCache } from './subscriptions/deliveries.ts';
 import { RecordTopics } from './subscriptions/record-topic.ts';
@@ -300,7 +300,13 @@ class ListeningFrontEnd implements MqttFrontEnd {
     mappings.onReplaced(() => {
       for (const connection of this.#connections) reroute(connection, routes);
     });
-    const retained = await RetainedMessages.open({ hub, counters, topics, limits: options });
+    const retained = await RetainedMessages.open({
+      hub,
+      counters,
+      topics,
+      limits: options,
+      createIndexing: indexingFactory(hub),
+    });
     this.#retained = retained;
     const order = new PublishOrder(hub.clock, hub.cluster.multiNode === undefined);
     const dispatchers: Dispatchers = new Dispatchers({
@@ -311,10 +317,10 @@ class ListeningFrontEnd implements MqttFrontEnd {
       counters,
       mappings,
       followBytesMax: options.followBytesMax,
-      filter: () => nodeFilter.current(),
+      filter: () => nodeFilter?.current(),
       qos0LagMaxMs: () => options.qos0LagMaxMs,
     });
-    const nodeFilter = new NodeFilter({
+    const nodeFilter = await openNodeFilter(hub, {
       clock: hub.clock,
       tree,
       stored: dispatchers.backlog.filters,
@@ -322,13 +328,12 @@ class ListeningFrontEnd implements MqttFrontEnd {
       topicLevelsMax,
       drainingFilters: () => dispatchers.drainingFilters(),
     });
-    hub.cluster.multiNode?.dataPlane.serveReadFilters(compileFilter);
     const indexer = new BacklogIndexer({
       hub,
       index: dispatchers.backlog,
       reader: createReader(),
       mappings,
-      filter: nodeFilter.current,
+      filter: nodeFilter?.current,
       routing: () => JSON.stringify([options.mappings, options.copiedHeaders, options.topicLevelsMax]),
     });
     this.#indexer = indexer;
@@ -420,6 +425,23 @@ class ListeningFrontEnd implements MqttFrontEnd {
   }
 }
 
+function indexingFactory(hub: Hub): RetainedOptions['createIndexing'] {
+  const { multiNode } = hub.cluster;
+  return async (table, rules, recover) => {
+    if (multiNode === undefined) return new RetainedTailers(hub, table, rules, recover);
+    const { ClusterIndexing } = await import('./cluster/retained/cluster-indexing.ts');
+    return new ClusterIndexing(hub, multiNode, table, rules);
+  };
+}
+
+async function openNodeFilter({ cluster }: Hub, options: NodeFilterOptions): Promise<NodeFilter | undefined> {
+  if (cluster.multiNode === undefined) return undefined;
+  const { compileFilter } = await import('./cluster/filter-definition.ts');
+  const { NodeFilter } = await import('./cluster/node-filter.ts');
+  cluster.multiNode.dataPlane.serveReadFilters(compileFilter);
+  return new NodeFilter(options);
+}
+
 async function openSessions(wills: Wills, options: SessionsOptions): Promise<Context['sessions']> {
   const { multiNode } = options.hub.cluster;
   if (multiNode === undefined) return Sessions.open(options);
@@ -433,7 +455,7 @@ async function openShares(sessions: Context['sessions'], options: SharesOptions)
       { ...options, records: sessions.groups, ownerOf: (id) => sessions.ownerOf(id) },
       (id) => sessions.hasEnded(id),
     );
-  const { ClusterShares } = await import('./lending/cluster-shares.ts');
+  const { ClusterShares } = await import('./cluster/shares/cluster-shares.ts');
   return new ClusterShares(options.hub.cluster.multiNode!, sessions, options);
 }
 

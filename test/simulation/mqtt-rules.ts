@@ -1,7 +1,7 @@
 // The safety rules of MQTT in a cluster, grouped by the check that fails without them.
 
 const COORDINATOR = 'protocols/mqtt/cluster/sessions/coordinator.ts';
-const NODE_FILTER = 'protocols/mqtt/delivery/node-filter.ts';
+const NODE_FILTER = 'protocols/mqtt/cluster/node-filter.ts';
 
 export const MQTT_RULES = {
   // Lost messages
@@ -124,12 +124,18 @@ export const MQTT_RULES = {
   'unconfirmed-retained-is-withheld': {
     schedule: 'isolated-retained-index',
     edits: [
-      ['protocols/mqtt/retained/cluster-indexing.ts', 'this.#unconfirmed.includes(statePartition)', 'false'],
+      [
+        'protocols/mqtt/cluster/retained/cluster-indexing.ts',
+        'this.#unconfirmed.includes(statePartition)',
+        'false',
+      ],
     ],
   },
   'retained-read-catches-up': {
     schedule: 'isolated-retained-index',
-    edits: [['protocols/mqtt/retained/cluster-indexing.ts', '() => this.#catchUp()', 'async () => {}']],
+    edits: [
+      ['protocols/mqtt/cluster/retained/cluster-indexing.ts', '() => this.#catchUp()', 'async () => {}'],
+    ],
   },
   'duplicate-waits-for-retained-table': {
     schedule: 'repeated-retained-publish',
@@ -139,7 +145,7 @@ export const MQTT_RULES = {
     schedule: 'retained-duplicate-at-deposed-leader',
     edits: [
       [
-        'protocols/mqtt/retained/cluster-indexing.ts',
+        'protocols/mqtt/cluster/retained/cluster-indexing.ts',
         'await this.#dataPlane.commitTail(partition)',
         'partition.highWatermark',
       ],
@@ -148,7 +154,11 @@ export const MQTT_RULES = {
   'replaced-stale-retained-is-withheld': {
     schedule: 'late-retained-catch-up',
     edits: [
-      ['protocols/mqtt/retained/cluster-indexing.ts', 'unconfirmedAtStart.includes(statePartition)', 'false'],
+      [
+        'protocols/mqtt/cluster/retained/cluster-indexing.ts',
+        'unconfirmedAtStart.includes(statePartition)',
+        'false',
+      ],
     ],
   },
   'retained-read-confirms-leader': {
@@ -159,7 +169,7 @@ export const MQTT_RULES = {
     schedule: 'pending-retained-change',
     edits: [
       [
-        'protocols/mqtt/retained/cluster-indexing.ts',
+        'protocols/mqtt/cluster/retained/cluster-indexing.ts',
         'mapConcurrently([...this.#advanced],',
         'mapConcurrently([],',
       ],

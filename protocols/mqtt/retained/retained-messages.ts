@@ -17,6 +17,7 @@ import { MessageView } from '../records/message-view.ts';
 import { readUser } from '../records/record-mapping.ts';
 import type { Session } from '../session/session.ts';
 import type { RecordTopics } from '../subscriptions/record-topic.ts';
+import type { ChangeRules, Recover, RetainedIndexing } from './indexing.ts';
 import { PendingRetained } from './pending-retained.ts';
 import { encodeRetained, retainedLength } from './retained-record.ts';
 import type { MatchedMessage, RetainedChange, StoredMessage } from './retained-table.ts';
@@ -25,7 +26,6 @@ import { indexBytesOf, type RetainedCharge } from './retained-usage.ts';
 import type { RetainedSnapshot } from './snapshots.ts';
 import type { TableScan } from './table-scan.ts';
 import type { RetainedTailer } from './tailer.ts';
-import { type ChangeRules, type RetainedIndexing, RetainedTailers } from './tailers.ts';
 import { TimeSlicer } from './time-slicer.ts';
 import { TopicCounts } from './topic-counts.ts';
 import type { RetainedEntry, RetainedTopic, TopicWalk } from './topic-index.ts';
@@ -38,11 +38,12 @@ const REPLAYED_TOPICS_MAX = 100_000;
 
 type RetainedLimits = Pick<MqttOptions, Extract<keyof MqttOptions, `retained${string}`>>;
 
-interface RetainedOptions {
+export interface RetainedOptions {
   readonly hub: Hub;
   readonly counters: MqttCounters;
   readonly topics: RecordTopics<Session>;
   readonly limits: RetainedLimits;
+  createIndexing(table: RetainedTable, rules: ChangeRules, recover: Recover): Promise<RetainedIndexing>;
 }
 
 export interface RetainedPublish {
@@ -98,24 +99,23 @@ export class RetainedMessages {
     const { retainedCacheBytesMax, retainedCacheCountMax } = options.limits;
     const table = await RetainedTable.open(options.hub, retainedCacheBytesMax, retainedCacheCountMax);
     const retained = new RetainedMessages(options, table);
-    retained.#indexing = await retained.#createIndexing();
+    retained.#indexing = await options.createIndexing(
+      table,
+      retained.#changeRules(),
+      (replay) => void retained.#recover(replay),
+    );
     await retained.#recover(() => retained.#indexing.start());
     retained.#scheduleSweep();
     return retained;
   }
 
-  async #createIndexing(): Promise<RetainedIndexing> {
-    const rules: ChangeRules = {
+  #changeRules(): ChangeRules {
+    return {
       nameOf: (kafkaTopic) => this.#topics.nameOf(kafkaTopic),
       visibilityOf: (kafkaTopic) => this.#topics.visibilityOf(kafkaTopic),
       retainedFrom: (topic) => this.#table.index.find(topic)?.entry,
       changeOf: (cursor, tailer) => this.#toTableChange(cursor, tailer),
     };
-    const { multiNode } = this.#hub.cluster;
-    if (multiNode === undefined)
-      return new RetainedTailers(this.#hub, this.#table, rules, (replay) => void this.#recover(replay));
-    const { ClusterIndexing } = await import('./cluster-indexing.ts');
-    return new ClusterIndexing(this.#hub, multiNode, this.#table, rules);
   }
 
   async #recover(replay: () => Promise<unknown> | undefined): Promise<void> {

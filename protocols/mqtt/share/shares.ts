@@ -1,4 +1,4 @@
-// Shared subscriptions as the packet handlers see them, on a single node (local-shares.ts) or in a cluster (lending/).
+// Shared subscriptions as the packet handlers see them, on a single node (standalone/) or in a cluster (cluster/shares/).
 import type { Owner } from '../../owners.ts';
 import type { AppendRejected } from '../../port/index.ts';
 import type { MessageView } from '../records/message-view.ts';

@@ -14,8 +14,7 @@ const LIST_SCRIPTS = `process.on('exit', () => {
   session.disconnect();
   require('node:fs').writeFileSync('scripts.json', JSON.stringify(urls));
 });`;
-const CLUSTER_ONLY =
-  /\/(src\/cluster|storage\/(replica|volume)|@grpc|protobufjs)\/|\/retained\/cluster-indexing/;
+const CLUSTER_ONLY = /\/((src|mqtt)\/cluster|storage\/(replica|volume)|@grpc|protobufjs)\//;
 
 it('loads no cluster code or gRPC without [cluster]', async () => {
   const directory = temporaryDirectory();

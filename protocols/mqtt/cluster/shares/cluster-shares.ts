@@ -1,17 +1,17 @@
 // Shared subscriptions in a cluster. A group's coordinator owns its cursors and lends log positions to the members
 // (share-coordinator.ts); each member's node reads and sends the messages (member-link.ts). A node has both roles.
-import { FairShare } from '../../../storage/base/fair-share.ts';
-import { withDeadline } from '../../../storage/base/timeout.ts';
-import type { Owner } from '../../owners.ts';
-import type { MultiNode, PeerIdentity } from '../../port/index.ts';
-import type { ClusterSessions } from '../cluster/sessions/cluster-sessions.ts';
-import { REQUEST_TIMEOUT_MS } from '../cluster/sessions/coordinator-client.ts';
-import type { Session, SessionSubscription } from '../session/session.ts';
-import { SharedMembership } from '../share/share-membership.ts';
-import { ShareNames } from '../share/share-names.ts';
-import type { JoinRefusal, Shares, SharesOptions } from '../share/shares.ts';
-import type { GroupRecords } from '../state-records/share-record.ts';
-import { isShared } from '../topic-filter.ts';
+import { FairShare } from '../../../../storage/base/fair-share.ts';
+import { withDeadline } from '../../../../storage/base/timeout.ts';
+import type { Owner } from '../../../owners.ts';
+import type { MultiNode, PeerIdentity } from '../../../port/index.ts';
+import type { Session, SessionSubscription } from '../../session/session.ts';
+import { SharedMembership } from '../../share/share-membership.ts';
+import { ShareNames } from '../../share/share-names.ts';
+import type { JoinRefusal, Shares, SharesOptions } from '../../share/shares.ts';
+import type { GroupRecords } from '../../state-records/share-record.ts';
+import { isShared } from '../../topic-filter.ts';
+import type { ClusterSessions } from '../sessions/cluster-sessions.ts';
+import { REQUEST_TIMEOUT_MS } from '../sessions/coordinator-client.ts';
 import { MemberLink } from './member-link.ts';
 import { SESSIONS_ENDED_METHOD, type ShareMethods, type ShareRequest, shareMethod } from './messages.ts';
 import { ShareCoordinator } from './share-coordinator.ts';

@@ -1,7 +1,7 @@
 // Requests from a member's node to the coordinator of its shared group. Any of them may be repeated.
-import type { Principal } from '../../port/index.ts';
-import type { QoS } from '../packets/publish.ts';
-import type { LogPosition } from '../state-records/log-positions.ts';
+import type { Principal } from '../../../port/index.ts';
+import type { QoS } from '../../packets/publish.ts';
+import type { LogPosition } from '../../state-records/log-positions.ts';
 
 /** How long the coordinator holds a poll for which it has no leases. */
 export const POLL_WAIT_MS = 20_000;

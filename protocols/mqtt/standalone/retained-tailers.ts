@@ -1,44 +1,22 @@
-// Runs a retained tailer for each partition. Their positions are checkpointed periodically and at shutdown, which
-// bounds the log that crash recovery reads again.
+// On a single node, runs a retained tailer for each partition. Their positions are checkpointed periodically and at
+// shutdown, which bounds the log that crash recovery reads again.
 import type { AppendRejected, Hub, Partition, Published, Timer, TopicView } from '../../port/index.ts';
-import { encodePosition, MARKER_KEY, MARKER_VALUE, positionKey } from './retained-record.ts';
-import type { RetainedChange, RetainedTable } from './retained-table.ts';
-import type { IndexBacklog } from './snapshots.ts';
-import type { RetainedTailerOptions } from './tailer.ts';
-import { RetainedTailer } from './tailer.ts';
-import type { SourcePartition } from './topic-index.ts';
-
-/** A checkpoint is written after this much time or this many bytes, whichever comes first. */
-export const CHECKPOINT_INTERVAL_MS = 60_000;
-export const CHECKPOINT_BYTES = 256 * 1024 * 1024;
+import {
+  CHECKPOINT_BYTES,
+  CHECKPOINT_INTERVAL_MS,
+  type ChangeRules,
+  checkpointRecord,
+  type Recover,
+  type RetainedIndexing,
+} from '../retained/indexing.ts';
+import { MARKER_KEY, MARKER_VALUE } from '../retained/retained-record.ts';
+import type { RetainedChange, RetainedTable } from '../retained/retained-table.ts';
+import type { IndexBacklog } from '../retained/snapshots.ts';
+import type { RetainedTailerOptions } from '../retained/tailer.ts';
+import { RetainedTailer } from '../retained/tailer.ts';
+import type { SourcePartition } from '../retained/topic-index.ts';
 
 const RELOADING: AppendRejected = { refused: 'storage', message: 'The retained messages are being reloaded' };
-
-export type ChangeRules = Pick<
-  RetainedTailerOptions,
-  'changeOf' | 'nameOf' | 'visibilityOf' | 'retainedFrom'
->;
-
-/** Brings the logs' retained records into the index. No promise rejects. */
-export interface RetainedIndexing {
-  start(): Promise<void>;
-  /** Whether the index is known to have caught up with the logs. */
-  readonly isSettled: boolean;
-  settled(): Promise<unknown> | undefined;
-  /** See {@link RetainedMessages.prepareSubscription}. */
-  prepare?(): Promise<void>;
-  backlog(): IndexBacklog | undefined;
-  /** Resolves when the table reflects a committed record. */
-  waitForOffset(partition: Partition, offset: number): Promise<Published | AppendRejected>;
-  /** See {@link RetainedMessages.confirmCopied}. */
-  confirmCopied?(partition: Partition): Promise<Published | AppendRejected>;
-  /** Writes tombstones that recovery will not undo. */
-  delete(changes: readonly RetainedChange[]): Promise<undefined | AppendRejected>;
-  close(): Promise<void>;
-}
-
-/** Runs a replay of records that the table may already reflect. */
-type Recover = (replay: () => Promise<unknown> | undefined) => void;
 
 export class RetainedTailers implements RetainedIndexing {
   readonly #hub: Hub;
@@ -226,13 +204,4 @@ export class RetainedTailers implements RetainedIndexing {
     if (failure !== undefined) for (const tailer of advancedTailers) this.#advancedTailers.add(tailer);
     return failure;
   }
-}
-
-/** A topic's checkpoints share one state partition. */
-export function checkpointRecord(source: SourcePartition, position: number | null) {
-  return {
-    partitionKey: source.topicId,
-    key: positionKey(source),
-    value: position === null ? null : encodePosition(position),
-  };
 }

@@ -12,7 +12,7 @@ import { defineFilter } from './filter-definition.ts';
 const BUILD_INTERVAL_MS = 250;
 const BUILD_INTERVAL_PER_FILTER_MS = 1;
 
-interface NodeFilterOptions {
+export interface NodeFilterOptions {
   readonly clock: Clock;
   readonly tree: SubscriptionTree<SessionSubscription>;
   readonly stored: WatchedFilters;

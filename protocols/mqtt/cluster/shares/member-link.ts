@@ -1,13 +1,13 @@
 // Keeps one connected client in one shared group: joins, polls for leases, settles them, and joins again whenever the
 // coordinator no longer knows the member.
 
-import { nextTurn } from '../../../storage/base/event-loop.ts';
-import { delay } from '../../../storage/base/timeout.ts';
-import type { MultiNode } from '../../port/index.ts';
-import type { ClusterSessions } from '../cluster/sessions/cluster-sessions.ts';
-import { REQUEST_TIMEOUT_MS } from '../cluster/sessions/coordinator-client.ts';
-import type { Participation } from '../share/share-membership.ts';
-import type { JoinRefusal } from '../share/shares.ts';
+import { nextTurn } from '../../../../storage/base/event-loop.ts';
+import { delay } from '../../../../storage/base/timeout.ts';
+import type { MultiNode } from '../../../port/index.ts';
+import type { Participation } from '../../share/share-membership.ts';
+import type { JoinRefusal } from '../../share/shares.ts';
+import type { ClusterSessions } from '../sessions/cluster-sessions.ts';
+import { REQUEST_TIMEOUT_MS } from '../sessions/coordinator-client.ts';
 import { LeaseSender, type MemberOptions } from './lease-sender.ts';
 import { POLL_WAIT_MS, type Settlement, type ShareMethods, shareMethod } from './messages.ts';
 

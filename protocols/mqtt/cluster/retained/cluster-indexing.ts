@@ -1,8 +1,8 @@
 // Keeps this node's retained index current in a cluster. A partition's leader copies its changes to the table, which
 // every node follows, so a reader waits first for those leaders and then for its own index.
-import { CoalescedWork } from '../../../storage/base/coalesced-work.ts';
-import { mapConcurrently } from '../../../storage/base/concurrently.ts';
-import { nextTurn } from '../../../storage/base/event-loop.ts';
+import { CoalescedWork } from '../../../../storage/base/coalesced-work.ts';
+import { mapConcurrently } from '../../../../storage/base/concurrently.ts';
+import { nextTurn } from '../../../../storage/base/event-loop.ts';
 import type {
   AppendRejected,
   DataPlane,
@@ -12,13 +12,13 @@ import type {
   Peers,
   Published,
   TopicView,
-} from '../../port/index.ts';
+} from '../../../port/index.ts';
+import { type ChangeRules, checkpointRecord, type RetainedIndexing } from '../../retained/indexing.ts';
+import { RETAINED_TABLE, type RetainedChange, type RetainedTable } from '../../retained/retained-table.ts';
+import type { IndexBacklog } from '../../retained/snapshots.ts';
+import type { SourcePartition } from '../../retained/topic-index.ts';
 import { ForwardedWrites } from './forwarded-writes.ts';
 import { LeaderTailers } from './leader-tailers.ts';
-import { RETAINED_TABLE, type RetainedChange, type RetainedTable } from './retained-table.ts';
-import type { IndexBacklog } from './snapshots.ts';
-import { type ChangeRules, checkpointRecord, type RetainedIndexing } from './tailers.ts';
-import type { SourcePartition } from './topic-index.ts';
 
 const WAIT_METHOD = 'mqtt.retained.wait';
 const PUBLISHER_TIMEOUT_MS = 15_000;

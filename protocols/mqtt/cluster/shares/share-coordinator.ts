@@ -1,12 +1,12 @@
 // Coordinates the shared groups of one partition of `__mqtt_sessions`, for one period of leadership.
 
-import { mapConcurrently } from '../../../storage/base/concurrently.ts';
-import { withDeadline } from '../../../storage/base/timeout.ts';
-import { ownerOf } from '../../owners.ts';
-import type { DataPlane, Hub, PeerIdentity, Principal, Timer } from '../../port/index.ts';
-import { isDeleted } from '../../principals.ts';
-import type { ClusterSessions } from '../cluster/sessions/cluster-sessions.ts';
-import { SharedGroups, type SharedGroupsOptions } from '../share/share-groups.ts';
+import { mapConcurrently } from '../../../../storage/base/concurrently.ts';
+import { withDeadline } from '../../../../storage/base/timeout.ts';
+import { ownerOf } from '../../../owners.ts';
+import type { DataPlane, Hub, PeerIdentity, Principal, Timer } from '../../../port/index.ts';
+import { isDeleted } from '../../../principals.ts';
+import { SharedGroups, type SharedGroupsOptions } from '../../share/share-groups.ts';
+import type { ClusterSessions } from '../sessions/cluster-sessions.ts';
 import type { ShareMethods, ShareRequest } from './messages.ts';
 import { RemoteMember } from './remote-member.ts';
 

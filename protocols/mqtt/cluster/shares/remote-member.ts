@@ -1,9 +1,9 @@
 // The coordinator's record of a connected member: its leases and its pending poll.
-import type { Hub, PeerIdentity, Principal, Timer } from '../../port/index.ts';
-import type { QoS } from '../packets/publish.ts';
-import type { MessageView } from '../records/message-view.ts';
-import type { GroupMember, SharedGroup } from '../share/share-group.ts';
-import { type Origin, positionOfOrigin } from '../subscriptions/log-source.ts';
+import type { Hub, PeerIdentity, Principal, Timer } from '../../../port/index.ts';
+import type { QoS } from '../../packets/publish.ts';
+import type { MessageView } from '../../records/message-view.ts';
+import type { GroupMember, SharedGroup } from '../../share/share-group.ts';
+import { type Origin, positionOfOrigin } from '../../subscriptions/log-source.ts';
 import {
   type JoinRequest,
   type Lease,

@@ -1,12 +1,12 @@
 // Reads the messages lent under one member ID from the log, and sends them to the member's client.
-import { delay } from '../../../storage/base/timeout.ts';
-import type { Principal, RecordRange } from '../../port/index.ts';
-import { readDelivered } from '../persistence/resumption.ts';
-import type { Session } from '../session/session.ts';
-import { type LeaseOwner, SharedMembership } from '../share/share-membership.ts';
-import { BLOCKED, type SharesOptions, sendToMember, toDelivery } from '../share/shares.ts';
-import { type LogPosition, topicPartitionKey } from '../state-records/log-positions.ts';
-import type { LogSource } from '../subscriptions/log-source.ts';
+import { delay } from '../../../../storage/base/timeout.ts';
+import type { Principal, RecordRange } from '../../../port/index.ts';
+import { readDelivered } from '../../persistence/resumption.ts';
+import type { Session } from '../../session/session.ts';
+import { type LeaseOwner, SharedMembership } from '../../share/share-membership.ts';
+import { BLOCKED, type SharesOptions, sendToMember, toDelivery } from '../../share/shares.ts';
+import { type LogPosition, topicPartitionKey } from '../../state-records/log-positions.ts';
+import type { LogSource } from '../../subscriptions/log-source.ts';
 import type { Lease } from './messages.ts';
 
 const READ_BYTES_PER_LEASE = 1024;

@@ -3,15 +3,15 @@ import type { Owner } from '../../owners.ts';
 import type { AppendRejected, Principal } from '../../port/index.ts';
 import type { MessageView } from '../records/message-view.ts';
 import type { Session, SessionSubscription } from '../session/session.ts';
+import type { GroupMember, SharedGroup } from '../share/share-group.ts';
+import { SharedGroups, type SharedGroupsOptions } from '../share/share-groups.ts';
+import { type Participation, SharedMembership } from '../share/share-membership.ts';
+import type { ShareNames } from '../share/share-names.ts';
+import { BLOCKED, type Shares, sendToMember, toDelivery } from '../share/shares.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
 import { type Origin, positionOfOrigin } from '../subscriptions/log-source.ts';
 import { isShared } from '../topic-filter.ts';
-import type { GroupMember, SharedGroup } from './share-group.ts';
-import { SharedGroups, type SharedGroupsOptions } from './share-groups.ts';
-import { type Participation, SharedMembership } from './share-membership.ts';
-import type { ShareNames } from './share-names.ts';
-import { BLOCKED, type Shares, sendToMember, toDelivery } from './shares.ts';
 
 export class LocalShares implements Shares {
   readonly names: ShareNames;

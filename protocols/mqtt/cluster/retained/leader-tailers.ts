@@ -1,12 +1,17 @@
 // In a cluster, runs a retained tailer for each partition that this node leads.
-import { CoalescedWork } from '../../../storage/base/coalesced-work.ts';
-import { mapConcurrently } from '../../../storage/base/concurrently.ts';
-import { delay } from '../../../storage/base/timeout.ts';
-import type { AppendRejected, DataPlane, Hub, Partition, RecordCursor, Timer } from '../../port/index.ts';
+import { CoalescedWork } from '../../../../storage/base/coalesced-work.ts';
+import { mapConcurrently } from '../../../../storage/base/concurrently.ts';
+import { delay } from '../../../../storage/base/timeout.ts';
+import type { AppendRejected, DataPlane, Hub, Partition, RecordCursor, Timer } from '../../../port/index.ts';
+import {
+  CHECKPOINT_BYTES,
+  CHECKPOINT_INTERVAL_MS,
+  type ChangeRules,
+  checkpointRecord,
+} from '../../retained/indexing.ts';
+import { RETAINED_TABLE, type RetainedTable } from '../../retained/retained-table.ts';
+import { RetainedTailer } from '../../retained/tailer.ts';
 import type { ForwardedWrites } from './forwarded-writes.ts';
-import { RETAINED_TABLE, type RetainedTable } from './retained-table.ts';
-import { RetainedTailer } from './tailer.ts';
-import { CHECKPOINT_BYTES, CHECKPOINT_INTERVAL_MS, type ChangeRules, checkpointRecord } from './tailers.ts';
 
 const TAKEOVER_RETRY_MS = 200;
 const CONCURRENT_CHECKPOINTS_MAX = 64;

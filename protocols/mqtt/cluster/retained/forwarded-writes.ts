@@ -1,6 +1,6 @@
 // In a cluster, sends changes to the leaders of the retained table's partitions. Repeating a change is harmless, but a
 // late one would replace a newer value, so the leader refuses those.
-import { withDeadline } from '../../../storage/base/timeout.ts';
+import { withDeadline } from '../../../../storage/base/timeout.ts';
 import type {
   AppendRejected,
   DataPlane,
@@ -9,8 +9,8 @@ import type {
   Partition,
   PeerIdentity,
   StateRecord,
-} from '../../port/index.ts';
-import { RETAINED_TABLE, type RetainedTable, type TableWriter } from './retained-table.ts';
+} from '../../../port/index.ts';
+import { RETAINED_TABLE, type RetainedTable, type TableWriter } from '../../retained/retained-table.ts';
 
 const WRITE_METHOD = 'mqtt.retained.write';
 const WRITE_TIMEOUT_MS = 15_000;

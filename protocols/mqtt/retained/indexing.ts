@@ -1,0 +1,46 @@
+// The interface and checkpoints of retained indexing, which standalone/ and cluster/retained/ implement.
+import type { AppendRejected, Partition, Published } from '../../port/index.ts';
+import { encodePosition, positionKey } from './retained-record.ts';
+import type { RetainedChange } from './retained-table.ts';
+import type { IndexBacklog } from './snapshots.ts';
+import type { RetainedTailerOptions } from './tailer.ts';
+import type { SourcePartition } from './topic-index.ts';
+
+/** A checkpoint is written after this much time or this many bytes, whichever comes first. */
+export const CHECKPOINT_INTERVAL_MS = 60_000;
+export const CHECKPOINT_BYTES = 256 * 1024 * 1024;
+
+export type ChangeRules = Pick<
+  RetainedTailerOptions,
+  'changeOf' | 'nameOf' | 'visibilityOf' | 'retainedFrom'
+>;
+
+/** Brings the logs' retained records into the index. No promise rejects. */
+export interface RetainedIndexing {
+  start(): Promise<void>;
+  /** Whether the index is known to have caught up with the logs. */
+  readonly isSettled: boolean;
+  settled(): Promise<unknown> | undefined;
+  /** See {@link RetainedMessages.prepareSubscription}. */
+  prepare?(): Promise<void>;
+  backlog(): IndexBacklog | undefined;
+  /** Resolves when the table reflects a committed record. */
+  waitForOffset(partition: Partition, offset: number): Promise<Published | AppendRejected>;
+  /** See {@link RetainedMessages.confirmCopied}. */
+  confirmCopied?(partition: Partition): Promise<Published | AppendRejected>;
+  /** Writes tombstones that recovery will not undo. */
+  delete(changes: readonly RetainedChange[]): Promise<undefined | AppendRejected>;
+  close(): Promise<void>;
+}
+
+/** Runs a replay of records that the table may already reflect. */
+export type Recover = (replay: () => Promise<unknown> | undefined) => void;
+
+/** A topic's checkpoints share one state partition. */
+export function checkpointRecord(source: SourcePartition, position: number | null) {
+  return {
+    partitionKey: source.topicId,
+    key: positionKey(source),
+    value: position === null ? null : encodePosition(position),
+  };
+}
