@@ -2,8 +2,6 @@
 
 import type { ConnectionSlot } from '../net/connection-slots.ts';
 import type { Hub } from '../port/index.ts';
-import type { Attachment } from './cluster/sessions/attachment.ts';
-import type { ClusterSessions } from './cluster/sessions/cluster-sessions.ts';
 import type { MqttCounters } from './counters.ts';
 import type { Dispatchers } from './delivery/dispatchers.ts';
 import type { HookClient, Hooks } from './hooks.ts';
@@ -15,6 +13,7 @@ import type { PublishOrder } from './order/publish-order.ts';
 import type { Output } from './output/output.ts';
 import type { WillPacket } from './packets/connect.ts';
 import type { QueueLimits } from './persistence/queue-limits.ts';
+import type { Attachment, SessionClient, Sessions } from './persistence/sessions.ts';
 import type { SubscriptionLimits } from './persistence/subscription-limits.ts';
 import type { PublishFlow, UnstoredBytes } from './publish/publish-flow.ts';
 import type { ClientRoutes, PublishRejection, Route, Routes } from './publish/routes.ts';
@@ -22,10 +21,8 @@ import type { RetainedMessages } from './retained/retained-messages.ts';
 import type { Authentication } from './security/authentication.ts';
 import type { Session, SessionSubscription } from './session/session.ts';
 import type { Shares } from './share/shares.ts';
-import type { Sessions } from './standalone/local-sessions.ts';
 import type { SubscriptionTree } from './subscriptions/subscription-tree.ts';
 import type { SysTopics } from './system/sys-topics.ts';
-import type { ReleaseWill, Wills } from './system/will.ts';
 import type { ConnectRejection } from './transports/rejection.ts';
 
 export interface Context {
@@ -46,17 +43,14 @@ export interface Context {
   readonly budgets: BufferBudgets;
   /** Connected clients by client identifier. */
   readonly clients: Map<string, Client>;
-  readonly sessions: Sessions | ClusterSessions;
+  readonly sessions: Sessions;
   readonly shared: Shares;
-  readonly wills: Wills;
   readonly willLimits: WillLimits;
   readonly subscriptionLimits: SubscriptionLimits;
 }
 
-export interface Client {
+export interface Client extends SessionClient {
   readonly context: Context;
-  readonly listener: string;
-  readonly remoteAddress: string;
   /** Set if the listener has already decided to reject CONNECT. */
   readonly rejection: ConnectRejection | undefined;
   readonly slot: ConnectionSlot | undefined;
@@ -65,32 +59,16 @@ export interface Client {
   readonly output: Output;
   readonly buffers: ConnectionBuffers;
   readonly authentication: Authentication;
-  /** Undefined until CONNECT has been accepted. */
-  readonly session: Session | undefined;
   /** Arrival time of the bytes being handled, in epoch milliseconds. */
   readonly receivedAtMs: number;
   /** The error from auto-creating the current publish's topic. Cleared when read. */
   topicError: PublishRejection | undefined;
-  /** True until CONNECT is accepted or the connection ends. */
-  readonly isAwaitingConnect: boolean;
-  /**
-   * True if the client is known to have closed the socket before CONNACK, so it may since have opened a newer connection.
-   * False if packets follow CONNECT, because a client that does not wait for responses may never repeat them. In a
-   * cluster, where a paused node can hold a CONNECT indefinitely, only a QoS 0 publish has this effect.
-   */
-  readonly isAbandoned: boolean;
-  /** Resolves when {@link isAbandoned} reflects all input that reached this host before the call. */
-  pollInput(): Promise<void>;
   /** Marks the client as connected. CONNACK has already been queued. */
   accept(accepted: AcceptedConnection): void;
   /** Rejects CONNECT: sends `connack`, if given, and closes. */
   reject(connack: Buffer | undefined, reason: string): void;
   /** Handles the client's DISCONNECT. The will is discarded unless `withWill` is set. */
   handleDisconnect(withWill: boolean): void;
-  /** Disconnects the client because another connection uses its client ID. */
-  takeOver(): void;
-  /** Closes the connection with an error. */
-  fail(error: unknown): void;
 }
 
 /** The limits in a client's CONNACK. A reload that lowers them cannot tell the client, which may keep using these. */
@@ -109,10 +87,7 @@ export interface AcceptedConnection {
   readonly session: Session;
   readonly publishes: PublishFlow;
   readonly will: WillPacket | undefined;
-  /** Set if the will is stored apart from a persistent session. */
-  readonly releaseWill?: ReleaseWill | undefined;
-  /** Set in a cluster. */
-  readonly attachment?: Attachment | undefined;
+  readonly attachment: Attachment;
   readonly isBridge: boolean;
   /** The idle timeout, which is 1.5 times the client's Keep Alive; 0 disables it. */
   readonly keepAliveMs: number;

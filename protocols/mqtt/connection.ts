@@ -24,7 +24,7 @@ import { type FlushQueue, Output, type OutputBuffers } from './output/output.ts'
 import { type AuthPacket, readAuth } from './packets/auth.ts';
 import { encodeDisconnect } from './packets/cold-packets.ts';
 import type { WillPacket } from './packets/connect.ts';
-import { containsQos0Publish, FRAME, findFrame, hasValidFlags, PACKET_TYPE } from './packets/framing.ts';
+import { FRAME, findFrame, hasValidFlags, PACKET_TYPE } from './packets/framing.ts';
 import { InputBuffer } from './packets/input-buffer.ts';
 import type { PublishCallbacks, PublishFlow } from './publish/publish-flow.ts';
 import { PublishQuota } from './publish/quota.ts';
@@ -253,7 +253,7 @@ export class Connection implements Client, AuthChannel {
     // A paused WebSocket can be closing while packets wait in the stream.
     if (!isClosed || socket.readableLength > 0) return false;
     const { bytes, start, end } = this.#input;
-    return this.context.sessions.isClustered ? !containsQos0Publish(bytes, start, end) : start === end;
+    return !this.context.sessions.keepsConnectAlive(bytes, start, end);
   }
 
   /** The first turn may end without polling. libuv stops at a short read, so data and EOF then take one poll each. */
@@ -551,16 +551,10 @@ export class Connection implements Client, AuthChannel {
     if (session === undefined) return;
     // The client may connect again before this socket has closed.
     this.slot?.release();
-    const { clients, dispatchers, sessions, wills } = this.context;
+    const { clients, dispatchers } = this.context;
     // Another connection may have taken the identifier already.
     if (clients.get(session.clientId) === this) clients.delete(session.clientId);
-    if (sessions.isClustered) {
-      this.#accepted?.attachment?.release(this.#will !== undefined, this.publishes);
-    } else {
-      const willWrite = wills.connectionEnded(session, this.#will);
-      this.#accepted?.releaseWill?.(willWrite);
-      sessions.detach(session, this.publishes, willWrite);
-    }
+    this.#accepted?.attachment.release(this.#will !== undefined, this.publishes);
     session.close();
     if (session.durable !== undefined) session.retained?.suspend();
     dispatchers.removeSession(session);

@@ -35,6 +35,15 @@ export function abandonedError(): MqttError {
   return unavailableError('The client has closed the connection');
 }
 
+/** Section 3.14.2.1. MQTT 3 connections are just closed. */
+export function disconnectedByAdmin(): MqttError {
+  return new MqttError(
+    'administrative-action',
+    REASON.ADMINISTRATIVE_ACTION,
+    'Disconnected by an administrator',
+  );
+}
+
 /** Whether a state table failed only because its partition is moving or reopening; see `StateTable.read`. */
 export function isStateClosed(error: unknown): boolean {
   return error instanceof Error && 'code' in error && error.code === 'closed';

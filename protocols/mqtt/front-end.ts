@@ -17,6 +17,7 @@ import { createMqttAdmin } from './admin/mqtt-admin.ts';
 import { Bridges } from './bridge/bridges.ts';
 import type { Client, Context } from './client.ts';
 import type { NodeFilter, NodeFilterOptions } from './cluster/node-filter.ts';
+import type { ClusterSessions } from './cluster/sessions/cluster-sessions.ts';
 import { Connection } from './connection.ts';
 import type { MqttCounters } from './counters.ts';
 import { newCounters } from './counters.ts';
@@ -42,7 +43,7 @@ import { Routes, reroute } from './publish/routes.ts';
 import { RetainedMessages, type RetainedOptions } from './retained/retained-messages.ts';
 import type { Session, SessionSubscription } from './session/session.ts';
 import type { Shares, SharesOptions } from './share/shares.ts';
-import { Sessions } from './standalone/local-sessions.ts';
+import { LocalSessions } from './standalone/local-sessions.ts';
 import { LocalShares } from './standalone/local-shares.ts';
 import { RetainedTailers } from './standalone/retained-tailers.ts';
 import { NEVER_EXPIRES } from './state-records/session-records.ts';
@@ -268,7 +269,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     context?.sys.close();
     await context?.shared.close();
     await context?.sessions.close();
-    await context?.wills.close();
+    await this.#wills?.close();
     context?.dispatchers.close();
     await context?.retained.close();
   }
@@ -359,14 +360,14 @@ class ListeningFrontEnd implements MqttFrontEnd {
         shared?.removeClient(clientId);
         retained.pending.take(clientId);
       },
-      publishWill: (clientId, will) => wills.publish(clientId, will),
+      forgetRetained: (clientId) => void retained.pending.take(clientId),
       hub,
       clients,
       dispatchers,
       indexer,
       resumption: { hub, reader: catchUpReader, counters },
       queueLimits,
-      limits: options,
+      settings: options,
     });
     shared = await openShares(sessions, {
       hub,
@@ -377,9 +378,9 @@ class ListeningFrontEnd implements MqttFrontEnd {
       groupsMax: () => options.sharedGroupsMax,
       groupsByOwner: new FairShare(Number.POSITIVE_INFINITY),
     });
-    if (!sessions.isClustered) {
-      await order.continueFrom(sessions.stampCeiling);
-      await wills.recover(sessions.wills);
+    if (sessions instanceof LocalSessions) {
+      await order.continueFrom(sessions.store.stampCeiling);
+      await wills.recover(sessions.store.wills);
     }
     return {
       hub,
@@ -410,10 +411,9 @@ class ListeningFrontEnd implements MqttFrontEnd {
         input: new InputBudget(options.inputBytesTotalMax),
         output: new OutputBudget(hub.clock, options.outputBytesTotalMax),
       },
-      unstored: new UnstoredBytes(options.unstoredBytesTotalMax),
+      unstored: new UnstoredBytes(options.unstoredBytesTotalMax, hub.cluster.multiNode !== undefined),
       clients,
       sessions,
-      wills,
       willLimits: new WillLimits(hub, options),
       subscriptionLimits: new SubscriptionLimits({
         quotas: hub.quotas,
@@ -442,17 +442,23 @@ async function openNodeFilter({ cluster }: Hub, options: NodeFilterOptions): Pro
   return new NodeFilter(options);
 }
 
-async function openSessions(wills: Wills, options: SessionsOptions): Promise<Context['sessions']> {
+async function openSessions(
+  wills: Wills,
+  options: SessionsOptions,
+): Promise<LocalSessions | ClusterSessions> {
   const { multiNode } = options.hub.cluster;
-  if (multiNode === undefined) return Sessions.open(options);
+  if (multiNode === undefined) return LocalSessions.open(options, wills);
   const { ClusterSessions } = await import('./cluster/sessions/cluster-sessions.ts');
   return ClusterSessions.open(multiNode, options, (clientId, will) => wills.tryPublish(clientId, will));
 }
 
-async function openShares(sessions: Context['sessions'], options: SharesOptions): Promise<Shares> {
-  if (!sessions.isClustered)
+async function openShares(
+  sessions: LocalSessions | ClusterSessions,
+  options: SharesOptions,
+): Promise<Shares> {
+  if (sessions instanceof LocalSessions)
     return new LocalShares(
-      { ...options, records: sessions.groups, ownerOf: (id) => sessions.ownerOf(id) },
+      { ...options, records: sessions.store.groups, ownerOf: (id) => sessions.store.index.get(id)?.owner },
       (id) => sessions.hasEnded(id),
     );
   const { ClusterShares } = await import('./cluster/shares/cluster-shares.ts');

@@ -39,16 +39,10 @@ export function collectGauges(
   { clients, sessions, retained, tree, budgets }: Context,
   sink: MetricSink,
 ): void {
-  let [persistentCount, inflight] = [0, 0];
-  for (const { session } of clients.values()) {
-    if (session?.durable !== undefined) persistentCount++;
-    inflight += session?.inflightCount ?? 0;
-  }
+  let inflight = 0;
+  for (const { session } of clients.values()) inflight += session?.inflightCount ?? 0;
   sink.add('mqtt_sessions', clients.size, { state: 'connected' });
-  const offlineCount = sessions.isClustered
-    ? sessions.offlineCount
-    : Math.max(0, sessions.count - persistentCount);
-  sink.add('mqtt_sessions', offlineCount, { state: 'offline' });
+  sink.add('mqtt_sessions', sessions.offlineCount, { state: 'offline' });
   sink.add('mqtt_subscriptions', tree.size);
   sink.add('mqtt_deferred_subscriptions', tree.deferredCount);
   const memory = {

@@ -54,7 +54,7 @@ export const MQTT_RULES = {
   },
   'unsubscribe-waits-for-delivery': {
     schedule: 'early-unsubscribe',
-    edits: [['protocols/mqtt/handlers/unsubscribe.ts', 'isDeliveryDelayed(client.session)', 'false']],
+    edits: [['protocols/mqtt/cluster/sessions/cluster-sessions.ts', 'isDeliveryDelayed(session)', 'false']],
   },
   'outdated-filtered-range-is-read-again': {
     schedule: 'subscription-during-filtered-read',

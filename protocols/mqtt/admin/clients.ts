@@ -1,9 +1,8 @@
 // Admin API view of connected clients.
 import type { ClientView, MqttClientAdmin, SubscriptionView } from '../../port/index.ts';
 import type { Client, Context } from '../client.ts';
-import { MqttError } from '../errors.ts';
+import { disconnectedByAdmin } from '../errors.ts';
 import type { Version } from '../packets/publish.ts';
-import { REASON } from '../reason-codes.ts';
 import type { Session } from '../session/session.ts';
 import { NEVER_EXPIRES } from '../state-records/session-records.ts';
 import { nameMatcher, pageOfNames } from './name-page.ts';
@@ -43,18 +42,11 @@ export function createClientAdmin({ hub, clients, sessions }: Context): MqttClie
     async disconnect(clientId): Promise<boolean> {
       const client = clients.get(clientId);
       if (client === undefined) return false;
-      disconnectByAdmin(client);
+      client.fail(disconnectedByAdmin());
       await sessions.settled(clientId);
       return true;
     },
   };
-}
-
-/** Disconnects a client with 0x98, Administrative action (section 3.14.2.1). MQTT 3 connections are just closed. */
-export function disconnectByAdmin(client: Client): void {
-  client.fail(
-    new MqttError('administrative-action', REASON.ADMINISTRATIVE_ACTION, 'Disconnected by an administrator'),
-  );
 }
 
 function toClientView({ listener, remoteAddress, output }: Client, session: Session): ClientView {

@@ -11,7 +11,7 @@ import type { Context } from '../client.ts';
 import type { Session } from '../session/session.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 import { topicPartitionKey } from '../state-records/log-positions.ts';
-import { disconnectByAdmin, reportedExpirySeconds } from './clients.ts';
+import { reportedExpirySeconds } from './clients.ts';
 import { pageOfNames } from './name-page.ts';
 import { liveSubscriptions, storedSubscriptions } from './subscriptions.ts';
 
@@ -36,16 +36,15 @@ export function createSessionAdmin(context: Context): MqttSessionAdmin {
       clientId,
       connected: false,
       expirySeconds: reportedExpirySeconds(summary.expirySeconds),
-      expiresAtMs: sessions.deadlineMs(clientId),
+      expiresAtMs: summary.expiresAtMs,
       subscriptions: summary.subscriptionCount,
       inflight: summary.inFlightCount,
     };
   }
 
-  /** In a cluster: the sessions that this node coordinates, and those of its connections. */
+  /** The sessions that this node coordinates, and those of its connections. An ID can appear twice. */
   function* clientIds(): Generator<string> {
     yield* sessions.clientIds();
-    if (!sessions.isClustered) return;
     for (const [clientId, { session }] of clients) if (session?.durable !== undefined) yield clientId;
   }
 
@@ -102,15 +101,11 @@ export function createSessionAdmin(context: Context): MqttSessionAdmin {
     ids: (query) => pageOfNames(clientIds(), query),
     get: getSessionView,
     connectedNodeOf(clientId) {
-      const nodeId = sessions.isClustered ? sessions.connectedNodeOf(clientId) : undefined;
+      const nodeId = sessions.connectedNodeOf(clientId);
       return hub.cluster.nodes().find((node) => node.nodeId === nodeId)?.nodeId;
     },
     read,
-    end: (clientId) =>
-      sessions.terminate(clientId, () => {
-        const client = clients.get(clientId);
-        if (client !== undefined) disconnectByAdmin(client);
-      }),
+    end: (clientId) => sessions.terminate(clientId),
   };
 }
 

@@ -8,8 +8,6 @@ import type { BridgeHost } from './local-session.ts';
 
 /** Self-fencing raises no event, so ownership is also polled. */
 const OWNERSHIP_CHECK_INTERVAL_MS = 500;
-/** Longer than a bridge's wait for acknowledgements, and well within the shutdown's limit for draining. */
-const CLUSTER_CLOSE_WAIT_MS = 800;
 
 export class Bridges implements MqttBridgeAdmin {
   readonly #host: BridgeHost;
@@ -24,8 +22,7 @@ export class Bridges implements MqttBridgeAdmin {
 
   constructor(host: BridgeHost) {
     this.#host = host;
-    const { sessions } = host.context;
-    if (sessions.isClustered) sessions.onPartition(() => this.#checkOwnership());
+    host.context.sessions.onCoordinationChange(() => this.#checkOwnership());
   }
 
   /** Runs exactly these bridges. Unchanged ones stay connected, and stopped ones keep their backlog. Never rejects. */
@@ -36,13 +33,9 @@ export class Bridges implements MqttBridgeAdmin {
     return this.#lastChange;
   }
 
-  /**
-   * In a cluster the wait is limited, because a session cannot be stored while its partition is below the minimum ISR.
-   * The next owner then resumes from the last stored position.
-   */
   async close(): Promise<void> {
     const { hub, sessions } = this.#host.context;
-    this.#closing ??= withDeadline(hub.clock, sessions.isClustered ? CLUSTER_CLOSE_WAIT_MS : 0, this.run([]));
+    this.#closing ??= withDeadline(hub.clock, sessions.stopWaitMs, this.run([]));
     await this.#closing;
   }
 
@@ -63,23 +56,12 @@ export class Bridges implements MqttBridgeAdmin {
   #checkOwnership(): void {
     const { hub, sessions } = this.#host.context;
     this.#ownershipTimer?.cancel();
-    if (sessions.isClustered && this.#configured.length > 0)
+    if (this.#configured.length > 0)
       this.#ownershipTimer = hub.clock.setTimer(OWNERSHIP_CHECK_INTERVAL_MS, () => this.#checkOwnership());
-    const owned = this.#configured.filter(({ name }) => this.#owns(name));
+    const owned = this.#configured.filter(({ name }) => sessions.coordinates(BRIDGE_CLIENT_ID_PREFIX + name));
     if (isDeepStrictEqual(owned, this.#owned)) return;
     this.#owned = owned;
     this.#lastChange = this.#lastChange.then(() => this.#apply(this.#owned));
-  }
-
-  #owns(name: string): boolean {
-    const { hub, sessions } = this.#host.context;
-    if (!sessions.isClustered) return true;
-    const { table } = sessions;
-    const partition = table.partitionOf(BRIDGE_CLIENT_ID_PREFIX + name);
-    return (
-      table.stateOf(partition) === 'serving' &&
-      hub.topics.partition(table.topic, partition)?.isLeader === true
-    );
   }
 
   /** Shown if no node reports the bridge as running. */

@@ -1,34 +1,31 @@
 // CONNECT (section 3.1) and CONNACK. CONNACK waits until a persistent session or a will is on disk.
 
+import { assert } from '../../../storage/base/assert.ts';
 import { ownerOf } from '../../owners.ts';
 import { hasStaleSecurity, STALE_SECURITY_MESSAGE } from '../../stale-security.ts';
 import { BRIDGE_CLIENT_ID_PREFIX, isBridgeStateTopic, isLocalBridge } from '../bridge-names.ts';
 import type { AcceptedConnection, Client, Context } from '../client.ts';
 import { NOTHING_ANNOUNCED, toRetainedContext } from '../client.ts';
-import type { Attachment } from '../cluster/sessions/attachment.ts';
-import type { Attachments } from '../cluster/sessions/attachments.ts';
-import { abandonedError, MqttError, malformed, notAuthorized, unavailableError } from '../errors.ts';
+import { abandonedError, MqttError, malformed, notAuthorized } from '../errors.ts';
 import { cacheEntriesPerClient } from '../limits/client-caches.ts';
-import type { MqttOptions } from '../options.ts';
 import type { ConnackProperties } from '../packets/cold-packets.ts';
 import { encodeConnack } from '../packets/cold-packets.ts';
 import type { ConnectPacket, ConnectProgress } from '../packets/connect.ts';
 import { readConnect, UnsupportedVersion } from '../packets/connect.ts';
 import { hasValidFlags, PACKET_TYPE } from '../packets/framing.ts';
+import { grantedExpirySeconds, requestedExpirySeconds } from '../persistence/session-rules.ts';
 import type { StoredRecords } from '../persistence/session-store.ts';
+import type { Attachment, Grant } from '../persistence/sessions.ts';
 import { type PublishCallbacks, PublishFlow } from '../publish/publish-flow.ts';
-import { CONNACK_3, REASON, REASON_BY_ERROR } from '../reason-codes.ts';
+import { CONNACK_3, REASON } from '../reason-codes.ts';
 import { isReservedTopic } from '../records/record-mapping.ts';
 import { resumeRetained } from '../retained/retained-delivery.ts';
 import { type Identified, identify } from '../security/identify.ts';
-import { checkOwner, ownerToStore, withGeneration } from '../security/session-owner.ts';
+import { withGeneration } from '../security/session-owner.ts';
 import { authorizePublish } from '../security/topic-access.ts';
 import { Session } from '../session/session.ts';
-import type { Sessions } from '../standalone/local-sessions.ts';
-import type { StoredWill } from '../state-records/session-records.ts';
-import { NEVER_EXPIRES } from '../state-records/session-records.ts';
 import { subscriptionBytesMax } from '../subscriptions/subscription-tree.ts';
-import { type ReleaseWill, toStoredWill } from '../system/will.ts';
+import { toStoredWill } from '../system/will.ts';
 import { connectRejectionError } from '../transports/rejection.ts';
 
 /** Milliseconds of idle timeout per second of Keep Alive: the timeout is 1.5 times as long [MQTT-3.1.2-22]. */
@@ -134,22 +131,6 @@ function badClientId(message: string): MqttError {
   return new MqttError('client-id', REASON.CLIENT_IDENTIFIER_NOT_VALID, message);
 }
 
-export function grantedExpirySeconds(
-  requestedSeconds: number,
-  { sessionExpiryMaxSeconds }: MqttOptions,
-): number {
-  return Math.min(requestedSeconds, sessionExpiryMaxSeconds);
-}
-
-/** MQTT 3 has no expiry interval: a clean session gets 0, any other the configured maximum (3.1.1 section 3.1.2.4). */
-function negotiateExpirySeconds(
-  { version, clean, sessionExpirySeconds }: ConnectPacket,
-  options: MqttOptions,
-): number {
-  const requestedSeconds = version === 5 ? sessionExpirySeconds : clean ? 0 : NEVER_EXPIRES;
-  return grantedExpirySeconds(requestedSeconds, options);
-}
-
 function accept(
   client: Client,
   callbacks: PublishCallbacks,
@@ -165,7 +146,7 @@ function accept(
     clientId,
     principal: withGeneration(context.hub.users, { ...principal, clientId }),
     authenticationData,
-    expirySeconds: negotiateExpirySeconds(packet, context.options),
+    expirySeconds: grantedExpirySeconds(requestedExpirySeconds(packet), context.options),
   });
   client.authentication.claimClientId(connect.principal);
   const isReserved = context.options.bridges.some(({ name }) => clientId === BRIDGE_CLIENT_ID_PREFIX + name);
@@ -188,21 +169,39 @@ function claimSlot({ client, clientId, principal }: ConnectAttempt): void {
 }
 
 function startSession(connect: ConnectAttempt): undefined | Promise<void> {
-  const { client, clientId } = connect;
-  const { context } = client;
+  const { client, clientId, principal, expirySeconds, packet } = connect;
   // The client may have connected again during a slow login or hook.
   checkNotAbandoned(connect);
-  const { sessions } = context;
-  if (sessions.isClustered) return acceptInCluster(connect, sessions.attachments);
-  const storesWill = connect.packet.will !== undefined && sessions.isServing(clientId);
-  if (connect.expirySeconds === 0 && !storesWill && sessions.hasNoState(clientId)) {
-    takeOver(connect);
-    if (!context.wills.isDue(clientId)) {
-      if (checkConnack(connect)) completeConnect(connect, undefined, false);
-      return undefined;
-    }
+  const grant = client.context.sessions.connect({
+    client,
+    clientId,
+    principal,
+    expirySeconds,
+    clean: packet.clean,
+    will: packet.will && toStoredWill(packet.will, principal),
+    checkConnack: () => checkConnack(connect),
+    checkResumption: (records) => checkResumption(connect, records),
+  });
+  if (grant instanceof Promise) return awaitGrant(connect, grant);
+  if (grant !== undefined) completeConnect(connect, grant);
+  return undefined;
+}
+
+async function awaitGrant(connect: ConnectAttempt, pending: Promise<Grant | undefined>): Promise<void> {
+  const { client, clientId } = connect;
+  const { clients } = client.context;
+  const grant = await pending;
+  if (grant === undefined) return;
+  try {
+    // A revocation can be lost, so either this connection or another of this node may have been fenced unnoticed.
+    if (clients.has(clientId)) await client.pollInput();
+    if (!client.isAwaitingConnect) return;
+    checkNotAbandoned(connect);
+    clients.get(clientId)?.takeOver();
+    completeConnect(connect, grant);
+  } finally {
+    if (client.session === undefined) grant.attachment.release(false);
   }
-  return sessions.exclusively(clientId, () => acceptPersistent(connect, sessions));
 }
 
 interface ConnectAttempt extends Identified {
@@ -211,8 +210,6 @@ interface ConnectAttempt extends Identified {
   readonly packet: ConnectPacket;
   readonly clientId: string;
   readonly expirySeconds: number;
-  readonly releaseWill?: ReleaseWill | undefined;
-  readonly attachment?: Attachment;
 }
 
 /** Discards a will that the client may not publish, or throws. The check is repeated when the will is published. */
@@ -251,106 +248,6 @@ function checkNotAbandoned({ client, clientId }: ConnectAttempt): void {
   if (client.context.clients.has(clientId) && client.isAbandoned) throw abandonedError();
 }
 
-/** Disconnects the same user's previous connection with this client ID [MQTT-3.1.4-3]. */
-function takeOver({ client: { context }, clientId, principal }: ConnectAttempt): void {
-  const previous = context.clients.get(clientId);
-  checkOwner(context.hub.access, principal, previous?.session?.principal);
-  previous?.takeOver();
-}
-
-/** Accepts a client that has or needs stored state: a persistent session or a will. */
-async function acceptPersistent(connect: ConnectAttempt, sessions: Sessions): Promise<void> {
-  const { client, packet, clientId, principal, expirySeconds } = connect;
-  const { hub, wills } = client.context;
-  if (!sessions.isServing(clientId)) throw unavailableError('Session state is unavailable');
-  takeOver(connect);
-  await sessions.waitForDetach(clientId);
-  // Check the CONNACK size first, so that a rejection leaves the stored session unchanged.
-  if (!client.isAwaitingConnect || !checkConnack(connect)) return;
-  const rejection = packet.clean ? undefined : await sessions.qos2Recovery.applyRecovered(clientId);
-  if (rejection !== undefined) throw unavailableError(rejection.message);
-  const previousRecords = await sessions.load(clientId);
-  checkOwner(hub.access, principal, previousRecords?.session.owner);
-  const resumedRecords = packet.clean ? undefined : previousRecords;
-  if (
-    previousRecords !== undefined &&
-    resumedRecords === undefined &&
-    (await sessions.end(clientId)) !== undefined
-  ) {
-    throw unavailableError('The previous session could not be discarded');
-  }
-  if (wills.isDue(clientId) && !(await wills.publishDue(clientId)))
-    throw unavailableError('The will of the previous connection could not be stored');
-  if (packet.will !== undefined && wills.isFullFor(principal))
-    throw unavailableError('Too many wills of this user are waiting to be stored');
-  if (!client.isAwaitingConnect) return;
-  if (expirySeconds === 0 && resumedRecords === undefined) return acceptTransient(connect, sessions);
-  checkResumption(connect, resumedRecords);
-  const owner = ownerToStore(hub.access, principal, resumedRecords?.session);
-  const begin = () =>
-    sessions.begin(clientId, { expirySeconds, will: willOf(connect), owner }, resumedRecords);
-  const records = await (previousRecords === undefined
-    ? sessions.limits.admit(principal, clientId, begin)
-    : begin());
-  if ('refused' in records) throw unavailableError(records.message);
-  try {
-    if (client.isAwaitingConnect) completeConnect(connect, records, resumedRecords !== undefined);
-  } finally {
-    if (client.session === undefined) await sessions.abortConnect(clientId, records);
-  }
-}
-
-/** Accepts a client whose session ends with its connection. Only its will is stored. */
-async function acceptTransient(connect: ConnectAttempt, sessions: Sessions): Promise<void> {
-  const { client, clientId } = connect;
-  const { wills } = client.context;
-  const will = willOf(connect);
-  const releaseWill = will && (await wills.store(sessions.wills, clientId, will));
-  if (client.isAwaitingConnect) completeConnect({ ...connect, releaseWill }, undefined, false);
-  else releaseWill?.();
-}
-
-/** Obtains the client ID from its coordinator, which applies the rules of {@link acceptPersistent}. */
-async function acceptInCluster(connect: ConnectAttempt, attachments: Attachments): Promise<void> {
-  const { client, packet, clientId, principal, expirySeconds } = connect;
-  const { clients, options, retained } = client.context;
-  if (!checkConnack(connect)) return;
-  const attachment = attachments.add(client, clientId, principal);
-  try {
-    const will = isWillDeniedByHook(connect) ? undefined : willOf(connect);
-    const fields = { clientId, principal, expirySeconds, clean: packet.clean, will };
-    // Leaves time to send a refusal before the CONNECT timeout closes the connection.
-    const { records, isResumed } = await attachment.attach(fields, options.connectTimeoutMs / 2);
-    // A revocation can be lost, so either this connection or another of this node may have been fenced unnoticed.
-    if (clients.has(clientId)) await client.pollInput();
-    if (!client.isAwaitingConnect) return;
-    checkNotAbandoned(connect);
-    clients.get(clientId)?.takeOver();
-    // The session may have been on another node since this progress was saved.
-    retained.pending.take(clientId);
-    completeConnect({ ...connect, attachment }, records, isResumed);
-  } finally {
-    if (client.session === undefined) attachment.release(false);
-  }
-}
-
-/** The coordinator publishes the will, and may not have this node's hooks. */
-function isWillDeniedByHook({ client, packet: { will }, clientId }: ConnectAttempt): boolean {
-  if (will === undefined) return false;
-  const { context, listener, remoteAddress } = client;
-  const { topic, qos, retain } = will;
-  const reasonCode = context.hooks.authorizePublish?.(
-    { clientId, listener, remoteAddress },
-    { topic, qos, retain },
-  );
-  if (reasonCode !== undefined) context.hub.log.warn('mqtt-will-refused', { clientId, reasonCode });
-  return reasonCode !== undefined;
-}
-
-function willOf({ packet: { will }, principal }: ConnectAttempt): StoredWill | undefined {
-  return will && toStoredWill(will, principal);
-}
-
 /** Encodes the CONNACK for an accepted client. Session Present is never set for MQTT 3.1, which lacks the flag. */
 function encodeSuccessConnack(
   { client, packet, clientId, expirySeconds, authenticationData }: ConnectAttempt,
@@ -373,25 +270,17 @@ function checkConnack(connect: ConnectAttempt): boolean {
   return false;
 }
 
-/** Sends CONNACK and starts the session. `isSessionPresent` is the Session Present flag [MQTT-3.2.2-3]. */
-function completeConnect(
-  connect: ConnectAttempt,
-  records: StoredRecords | undefined,
-  isSessionPresent: boolean,
-): void {
-  const { client } = connect;
+/** Sends CONNACK and starts the session. `isResumed` is the Session Present flag [MQTT-3.2.2-3]. */
+function completeConnect(connect: ConnectAttempt, { attachment, records, isResumed }: Grant): void {
+  const { client, clientId } = connect;
+  assert(!client.context.clients.has(clientId), 'the previous connection is closed before CONNACK');
   checkResumption(connect, records);
   client.context.counters.sent[PACKET_TYPE.CONNACK]!++;
-  client.output.write(encodeSuccessConnack(connect, isSessionPresent));
-  const accepted = newSession(connect);
+  client.output.write(encodeSuccessConnack(connect, isResumed));
+  const accepted = newSession(connect, attachment);
   client.accept(accepted);
+  attachment.restore(accepted.session, records);
   if (records === undefined) return;
-  const { sessions } = client.context;
-  if (sessions.isClustered) connect.attachment?.restore(accepted.session, records);
-  else
-    sessions.attach(accepted.session, records, (rejection) =>
-      client.fail(new MqttError('unstorable', REASON_BY_ERROR[rejection.refused], rejection.message)),
-    );
   client.context.shared.rejoin(accepted.session);
   resumeRetained(accepted.session, records.subscriptions, toRetainedContext(client.context));
 }
@@ -434,15 +323,8 @@ function effectiveKeepAlive(
   return { keepAliveSeconds: maxSeconds, keepAliveMaxSeconds: maxSeconds };
 }
 
-function newSession({
-  client,
-  callbacks,
-  packet,
-  clientId,
-  principal,
-  releaseWill,
-  attachment,
-}: ConnectAttempt): AcceptedConnection {
+function newSession(connect: ConnectAttempt, attachment: Attachment): AcceptedConnection {
+  const { client, callbacks, packet, clientId, principal } = connect;
   const { context, listener, remoteAddress } = client;
   const hookClient = { clientId, listener, remoteAddress };
   const { hub, options, counters } = context;
@@ -487,7 +369,6 @@ function newSession({
     session,
     publishes,
     will: packet.will,
-    releaseWill,
     attachment,
     isBridge: packet.isBridge,
     keepAliveMs: keepAliveSeconds * KEEP_ALIVE_MS_PER_SECOND,

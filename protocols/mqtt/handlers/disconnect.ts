@@ -3,8 +3,8 @@ import type { PacketHandler } from '../client.ts';
 import { protocolError } from '../errors.ts';
 import { readDisconnect } from '../packets/disconnect.ts';
 import { PACKET_TYPE } from '../packets/framing.ts';
+import { grantedExpirySeconds } from '../persistence/session-rules.ts';
 import { REASON } from '../reason-codes.ts';
-import { grantedExpirySeconds } from './connect.ts';
 
 export const disconnectHandler: PacketHandler = {
   type: PACKET_TYPE.DISCONNECT,

@@ -11,7 +11,6 @@ import { toHookClient } from '../client.ts';
 import { MqttError, protocolError } from '../errors.ts';
 import type { HookPublish } from '../hooks.ts';
 import { CACHED_TOPIC_BYTES_MAX, cacheEntriesPerClient } from '../limits/client-caches.ts';
-import { STAMP_ATTRIBUTE_BYTES, withStampAttribute } from '../order/stamp.ts';
 import { PACKET_TYPE } from '../packets/framing.ts';
 import { MessageProperties } from '../packets/message-properties.ts';
 import { PROPERTY_SCOPE } from '../packets/properties.ts';
@@ -28,7 +27,6 @@ import { checkSize, checkTopic, createTopic } from '../system/publish-checks.ts'
 const CACHED_CLIENT_ID_BYTES_MAX = 256;
 /** Approximate memory of a route, apart from up to three copies of its topic. */
 const ROUTE_BYTES = 512;
-const RECORD_FRAME_BYTES = 48;
 
 // Reused across packets, which is safe because handling is synchronous.
 const bounds: PublishBounds = publishBounds();
@@ -85,9 +83,7 @@ export const publishHandler: PacketHandler = {
     client.context.counters.publishesReceived++;
     client.context.counters.publishBytesReceived += payloadLength;
     if (bounds.qos === 2) client.session.durable?.recordQos2Append(bounds.packetId, partition, record.offset);
-    // Backpressure must begin before the forwarding queue, which holds whole records, is full.
-    const isForwarded = client.context.hub.cluster.multiNode !== undefined;
-    const heldBytes = isForwarded ? end - start + record.attributes.length + RECORD_FRAME_BYTES : end - start;
+    const heldBytes = client.context.unstored.sizeOf(end - start, record.attributes.length);
     client.publishes.add(logWrite, bounds.qos, bounds.packetId, heldBytes);
     if (bounds.retain) client.publishes.markRetained();
     if (client.context.hooks.published !== undefined) callPublishedHook(client, route, logWrite);
@@ -242,7 +238,6 @@ function prepareRecord(client: ConnectedClient, route: Route, partition: Partiti
       ? publishAttributes(client, route, { bytes, values: properties })
       : cachedAttributes(client, route);
   const { session, context } = client;
-  if (!context.order.isEnabled) return;
   if (context.order.stamp(record.attributes, partition, session.lastPublishedTo))
     record.attributesAreMutable = true;
   session.lastPublishedTo = partition;
@@ -258,7 +253,7 @@ function publishAttributes(
   const { clientIdBytes: clientId, owner } = session;
   const publish = { topic: route.key, clientId, qos, retain, owner, packetId, sessionNumber };
   const attributes = encodeAttributes(publish, messageProperties);
-  return context.order.isEnabled ? withStampAttribute(attributes) : attributes;
+  return context.order.withAttribute(attributes);
 }
 
 /** Attributes of a publish without properties. They are cached, since only the packet ID and stamp vary. */
@@ -273,8 +268,7 @@ function cachedAttributes(client: ConnectedClient, route: Route): Uint8Array {
   const variants = client.attributes.get(route) ?? addCacheEntry(client, route);
   const cached = variants[variant] ?? publishAttributes(client, route);
   variants[variant] = cached;
-  if (bounds.qos === 2)
-    patchPacketId(cached, bounds.packetId, client.context.order.isEnabled ? STAMP_ATTRIBUTE_BYTES : 0);
+  if (bounds.qos === 2) patchPacketId(cached, bounds.packetId, client.context.order.attributeBytes);
   return cached;
 }
 

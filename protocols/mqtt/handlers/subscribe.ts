@@ -31,11 +31,8 @@ export const subscribeHandler: PacketHandler = {
     const progress =
       progressByClient.get(client) ?? begin(client, readSubscribe(bytes, start, end, session.version));
     const { requests: all, packetId } = progress.packet;
-    const received = parseReplayRequests({
-      ...progress.packet,
-      requests: nextPortion(all, progress.codes.length),
-    });
-    const limited = client.context.sessions.isClustered ? withoutSharedQos2(received) : received;
+    const portion = { ...progress.packet, requests: nextPortion(all, progress.codes.length) };
+    const limited = parseRequests(portion, client.context.shared.qosMax);
     const packet = client.isBridge ? withBridgeOptions(limited) : limited;
     // A message that this client has just retained must reach the subscription as retained, not as live.
     if (client.publishes.hasRetained) return client.publishes.settled();
@@ -97,10 +94,11 @@ interface ReplayablePacket extends SubscribePacket {
   readonly requests: readonly ReplayableRequest[];
 }
 
-function parseReplayRequests(packet: SubscribePacket): ReplayablePacket {
+function parseRequests(packet: SubscribePacket, sharedQosMax: 1 | 2): ReplayablePacket {
   const requests = packet.requests.map((request) => {
     const { filter, from } = splitReplayFilter(request.filter);
-    return { ...request, filter, from: from ?? packet.from };
+    const qos = request.qos > sharedQosMax && isShared(filter) ? sharedQosMax : request.qos;
+    return { ...request, filter, qos, from: from ?? packet.from };
   });
   return { ...packet, requests };
 }
@@ -112,14 +110,6 @@ function withBridgeOptions(packet: ReplayablePacket): ReplayablePacket {
     noLocal: !isShared(request.filter),
     retainAsPublished: true,
   }));
-  return { ...packet, requests };
-}
-
-/** In a cluster a group can lend a message twice, so it grants at most QoS 1 (section 3.8.4). */
-function withoutSharedQos2(packet: ReplayablePacket): ReplayablePacket {
-  const requests = packet.requests.map((request) =>
-    request.qos === 2 && isShared(request.filter) ? { ...request, qos: 1 as const } : request,
-  );
   return { ...packet, requests };
 }
 

@@ -4,7 +4,7 @@
 // has an undispatched record with a lower stamp.
 import type { AppendRejected, Clock, Partition, Published, Timer } from '../../port/index.ts';
 import type { StampCeilingRecord } from '../state-records/stamp-record.ts';
-import { patchStamp } from './stamp.ts';
+import { patchStamp, STAMP_ATTRIBUTE_BYTES, withStampAttribute } from './stamp.ts';
 import { StampedItem, StampHeap } from './stamp-heap.ts';
 
 /** Stamps start at the wall clock or the stored ceiling, whichever is higher, so they keep increasing after a restart. */
@@ -50,6 +50,8 @@ export class OrderedPartition extends StampedItem {
 export class PublishOrder {
   /** False in a cluster, where records are not stamped and order is per partition. */
   readonly isEnabled: boolean;
+  /** The size of the attribute that {@link withAttribute} adds. */
+  readonly attributeBytes: number;
   readonly #clock: Clock;
   readonly #partitions = new WeakMap<Partition, OrderedPartition>();
   /** Partitions with undispatched stamped records, by whether their dispatcher is waiting for another partition. */
@@ -68,6 +70,7 @@ export class PublishOrder {
   constructor(clock: Clock, isEnabled: boolean) {
     this.#clock = clock;
     this.isEnabled = isEnabled;
+    this.attributeBytes = isEnabled ? STAMP_ATTRIBUTE_BYTES : 0;
     this.#stamp = isEnabled ? Math.floor(clock.now() * STAMPS_PER_MS) : 0;
   }
 
@@ -86,11 +89,17 @@ export class PublishOrder {
     if (failure !== undefined) this.#ceilingDueStamp = 0;
   }
 
+  /** Returns a publish's attributes with room for its stamp. */
+  withAttribute(attributes: Uint8Array): Uint8Array {
+    return this.isEnabled ? withStampAttribute(attributes) : attributes;
+  }
+
   /**
    * Writes the stamp into a publish's attributes. Returns whether they changed.
    * @param previous the partition of the publisher's last publish, if known
    */
   stamp(attributes: Uint8Array, partition: Partition, previous: Partition | undefined): boolean {
+    if (!this.isEnabled) return false;
     if (partition !== previous) this.#stamp++;
     else if (attributes === this.#lastStamped) return false;
     this.#lastStamped = attributes;

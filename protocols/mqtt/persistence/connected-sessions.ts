@@ -22,6 +22,10 @@ export class ConnectedSessions {
     this.#clock = clock;
   }
 
+  get size(): number {
+    return this.#sessions.size;
+  }
+
   add(session: DurableSession): void {
     this.#sessions.add(session);
     this.#refreshTimer ??= this.#clock.setTimer(REFRESH_INTERVAL_MS, () => this.#refresh());

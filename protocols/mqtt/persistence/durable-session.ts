@@ -1,11 +1,12 @@
 // Persists a connected session. It tracks state changes and holds back packets, in order, until the state they depend
 // on is on disk. Changes are batched, with one write in flight at a time.
-import type { AppendRejected, Partition, Principal } from '../../port/index.ts';
+import { assert } from '../../../storage/base/assert.ts';
+import type { AppendRejected, Partition } from '../../port/index.ts';
 import type { SessionPersistence } from '../session/session.ts';
 import type { CursorChange, CursorChanges } from '../state-records/cursor-changes.ts';
 import type { StoredDelivery, StoredInFlight } from '../state-records/delivery-record.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
-import type { StoredReceived, StoredWill } from '../state-records/session-records.ts';
+import type { StoredSession, StoredWill } from '../state-records/session-records.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
 import type { LogSource } from '../subscriptions/log-source.ts';
 import type { ReceivedState } from './received-state.ts';
@@ -26,11 +27,7 @@ interface LiveSessionState {
 type SentPosition = LogPosition & Pick<StoredInFlight, 'retain'>;
 
 interface DurableSessionOptions {
-  readonly clientId: string;
-  readonly sessionNumber: number;
-  readonly expirySeconds: number;
-  readonly will: StoredWill | undefined;
-  readonly owner: Principal | undefined;
+  readonly record: StoredSession;
   readonly received: ReceivedState;
   readonly cursors: CursorChanges;
   readonly subscriptions: SubscriptionChunks;
@@ -48,6 +45,8 @@ interface DurableSessionOptions {
   onWriteError(refused: AppendRejected): void;
   /** Called for a change that can wait for the periodic flush. */
   onDirty(session: DurableSession): void;
+  /** Called after the final changes have been taken. */
+  onClosed(): void;
 }
 
 export class DurableSession implements SessionPersistence {
@@ -72,17 +71,13 @@ export class DurableSession implements SessionPersistence {
 
   constructor(options: DurableSessionOptions) {
     this.#options = options;
-    this.sessionNumber = options.sessionNumber;
-    this.expirySeconds = options.expirySeconds;
-    this.will = options.will;
+    this.sessionNumber = options.record.sessionNumber;
+    this.expirySeconds = options.record.expirySeconds;
+    this.will = options.record.will;
     this.received = options.received;
     for (const { packetId, topicId, partition, offset, retain } of options.inFlight) {
       this.#positions.set(packetId, { topicId, partition, offset, retain });
     }
-  }
-
-  get clientId(): string {
-    return this.#options.clientId;
   }
 
   /** The write in flight. Await it before deleting the session, so that the index lists all of its records. */
@@ -195,12 +190,8 @@ export class DurableSession implements SessionPersistence {
   /** Writes the inbound QoS 2 state. Returns the positions of appends still pending, or undefined on failure. */
   async writeReceived(): Promise<readonly LogPosition[] | undefined> {
     const pendingAppends = this.received.pendingAppends();
-    const failure = await this.#options.write({ received: this.snapshotReceived() });
+    const failure = await this.#options.write({ received: this.received.snapshot() });
     return failure === undefined ? pendingAppends : undefined;
-  }
-
-  snapshotReceived(): StoredReceived {
-    return this.received.snapshot();
   }
 
   /**
@@ -208,17 +199,17 @@ export class DurableSession implements SessionPersistence {
    * state, because appends may still be pending.
    */
   close(disconnectedAtMs: number): SessionChanges {
+    assert(!this.#closed, 'a session is closed once');
     this.#closed = true;
     this.#heldPackets = [];
     // The base snapshot being written may fail, so the final write must not depend on it.
     if (this.#isWritingBase) this.#options.cursors.invalidateBase();
-    const { sessionNumber, expirySeconds, will } = this;
+    const { expirySeconds, will } = this;
     this.#writeAllCursors = true;
-    return {
-      session: { sessionNumber, expirySeconds, disconnectedAtMs, will, owner: this.#options.owner },
-      ...this.#takeSubscriptions(),
-      ...this.#takeDelivery(),
-    };
+    const session = { ...this.#options.record, expirySeconds, disconnectedAtMs, will };
+    const changes = { session, ...this.#takeSubscriptions(), ...this.#takeDelivery() };
+    this.#options.onClosed();
+    return changes;
   }
 
   #markDirty(): void {
@@ -239,7 +230,7 @@ export class DurableSession implements SessionPersistence {
     const changes: SessionChanges = {
       ...this.#takeSubscriptions(),
       ...(this.#deliveryChanged ? this.#takeDelivery() : {}),
-      ...(this.#receivedChanged ? { received: this.snapshotReceived() } : {}),
+      ...(this.#receivedChanged ? { received: this.received.snapshot() } : {}),
     };
     this.#receivedChanged = false;
     this.#isWritingBase = changes.base !== undefined;

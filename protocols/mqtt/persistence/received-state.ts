@@ -1,5 +1,5 @@
 // The QoS 2 publishes that await PUBREL: a connected session's view of them, and how a recovery scan recognises one.
-import type { Partition, RecordCursor } from '../../port/index.ts';
+import type { Partition, RecordCursor, RecordRange } from '../../port/index.ts';
 import { nameIs } from '../records/message-view.ts';
 import { ATTRIBUTE, PACKET_ID_BYTES, readPacketId } from '../records/record-mapping.ts';
 import type { ReceivedTracker } from '../session/session.ts';
@@ -14,10 +14,24 @@ export interface ReceivedState extends ReceivedTracker {
   snapshot(): StoredReceived;
 }
 
-/** Returns undefined unless the record is a QoS 2 publish from a persistent session. */
-export function readPublish(
-  cursor: RecordCursor,
-): { readonly clientId: string; readonly sessionNumber: number; readonly packetId: number } | undefined {
+interface LoggedPublish {
+  readonly clientId: string;
+  readonly sessionNumber: number;
+  readonly packetId: number;
+}
+
+/** Yields the QoS 2 publishes of persistent sessions, with the cursor at each one's record. */
+export function* readPublishes(cursor: RecordCursor, range: RecordRange): Generator<LoggedPublish> {
+  cursor.reset(range);
+  while (cursor.nextBatch()) {
+    while (!cursor.batchIsControl && cursor.nextRecord()) {
+      const publish = readPublish(cursor);
+      if (publish !== undefined) yield publish;
+    }
+  }
+}
+
+function readPublish(cursor: RecordCursor): LoggedPublish | undefined {
   if (cursor.attributeCount === 0) return undefined;
   let clientId: string | undefined;
   cursor.rewindAttributes();

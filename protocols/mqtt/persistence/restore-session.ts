@@ -1,4 +1,5 @@
 // Restores stored state into a live session, and starts to persist its changes.
+import { assert } from '../../../storage/base/assert.ts';
 import type { AppendRejected, Hub } from '../../port/index.ts';
 import type { Dispatchers } from '../delivery/dispatchers.ts';
 import type { Session } from '../session/session.ts';
@@ -25,24 +26,20 @@ interface SessionStorage {
   onWriteError(failure: AppendRejected): void;
 }
 
-/** Call directly after CONNACK. */
 export function restoreSession(
   session: Session,
   stored: StoredRecords,
   storage: SessionStorage,
   options: RestoreOptions,
 ): DurableSession {
+  assert(session.subscriptions.size === 0, 'a session is restored before it handles a packet');
   const { dispatchers } = options;
   const { delivery, received } = stored;
   session.inFlight.restore(delivery.inFlight, delivery.lastPacketId);
   session.lostToRetention = delivery.lostToRetention ?? 0;
   dispatchers.restore(session, stored.subscriptions, delivery.cursors ?? []);
   const durable = new DurableSession({
-    clientId: session.clientId,
-    sessionNumber: stored.session.sessionNumber,
-    expirySeconds: stored.session.expirySeconds,
-    will: stored.session.will,
-    owner: stored.session.owner,
+    record: stored.session,
     received: storage.received,
     cursors: new CursorChanges(dispatchers.cursorSources(session), stored.base, stored.overrides),
     subscriptions: new SubscriptionChunks(stored.chunkByFilter),
@@ -60,6 +57,11 @@ export function restoreSession(
     onWritten: () => session.onDrain(),
     onWriteError: storage.onWriteError,
     onDirty: (dirty) => storage.connectedSessions.markDirty(dirty),
+    onClosed: () => {
+      assert(!session.closed, "a session's final cursors are taken before it is unregistered");
+      storage.connectedSessions.delete(durable);
+      dispatchers.releaseDelivered(session);
+    },
   });
   session.durable = durable;
   storage.connectedSessions.add(durable);

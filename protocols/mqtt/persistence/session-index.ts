@@ -4,20 +4,16 @@ import { FairShare } from '../../../storage/base/fair-share.ts';
 import type { Principal } from '../../port/index.ts';
 import { stringBytes } from '../limits/strings.ts';
 import { countInFlight } from '../state-records/delivery-record.ts';
-import { decodeSession, NEVER_EXPIRES } from '../state-records/session-records.ts';
+import { decodeSession } from '../state-records/session-records.ts';
 import { countSubscriptions, decodeSubscriptionsKey } from '../state-records/subscription-record.ts';
+import { type Deadlines, deadlinesOf, NO_DEADLINES, type SessionTimes } from './session-rules.ts';
 
 /** The `…Offset` fields are offsets in the session's state partition; −1 if there is no such record. */
-export interface IndexEntry {
+export interface IndexEntry extends SessionTimes {
   sessionOffset: number;
   cursorsOffset: number;
   deliveryOffset: number;
   receivedOffset: number;
-  expirySeconds: number;
-  /** −1 if the client is connected, or was connected when the hub crashed. */
-  disconnectedAtMs: number;
-  /** −1 if no will is pending. */
-  willDelaySeconds: number;
   owner: Principal | undefined;
   /** Subscriptions embedded in a version 1 session record. */
   inlineSubscriptionCount: number;
@@ -30,6 +26,8 @@ export interface SessionSummary {
   readonly expirySeconds: number;
   readonly subscriptionCount: number;
   readonly inFlightCount: number;
+  /** Applies while the session is offline; Infinity if it never expires. */
+  readonly expiresAtMs: number;
 }
 
 /** Array elements per subscription record in {@link IndexEntry.chunks}. */
@@ -89,33 +87,17 @@ export class SessionIndex {
       if (sessionOffset < 0) this.#entries.delete(clientId);
   }
 
-  /**
-   * Expiry time of an offline session, in epoch milliseconds. If it was connected at a crash, it counts from startup.
-   * The session of a deleted user has expired.
-   */
-  deadlineMs(clientId: string): number {
+  deadlinesOf(clientId: string): Deadlines {
     const entry = this.#entries.get(clientId);
-    if (this.#isDeleted(entry?.owner)) return 0;
-    if (entry === undefined || entry.expirySeconds >= NEVER_EXPIRES) return Number.POSITIVE_INFINITY;
-    const fromMs = entry.disconnectedAtMs < 0 ? this.#startedAtMs : entry.disconnectedAtMs;
-    return fromMs + entry.expirySeconds * 1000;
-  }
-
-  /** When the delayed will is due, unless the client reconnects or the session ends first. */
-  willDeadlineMs(clientId: string): number {
-    const entry = this.#entries.get(clientId);
-    if (entry === undefined || entry.willDelaySeconds < 0) return Number.POSITIVE_INFINITY;
-    const fromMs = entry.disconnectedAtMs < 0 ? this.#startedAtMs : entry.disconnectedAtMs;
-    return fromMs + entry.willDelaySeconds * 1000;
+    return entry ? deadlinesOf(entry, this.#startedAtMs, this.#isDeleted(entry.owner)) : NO_DEADLINES;
   }
 
   summaryOf(clientId: string): SessionSummary | undefined {
     const entry = this.#entries.get(clientId);
     if (entry === undefined || entry.sessionOffset < 0) return undefined;
-    const { expirySeconds, inFlightCount, chunks } = entry;
-    let subscriptionCount = entry.inlineSubscriptionCount;
-    for (let at = 2; at < chunks.length; at += CHUNK_FIELDS) subscriptionCount += chunks[at] as number;
-    return { expirySeconds, subscriptionCount, inFlightCount };
+    const { expirySeconds, inFlightCount } = entry;
+    const { expiresAtMs } = this.deadlinesOf(clientId);
+    return { expirySeconds, subscriptionCount: subscriptionCountOf(entry), inFlightCount, expiresAtMs };
   }
 
   /** Marks the will as published, even if the stored record still contains it. */
@@ -183,12 +165,13 @@ export class SessionIndex {
   }
 
   #count(clientId: string, sign: 1 | -1): void {
-    const summary = this.summaryOf(clientId);
-    if (summary === undefined) return;
-    const owner = this.#entries.get(clientId)?.owner?.name;
+    const entry = this.#entries.get(clientId);
+    if (entry === undefined || entry.sessionOffset < 0) return;
+    const owner = entry.owner?.name;
+    const subscriptionCount = subscriptionCountOf(entry);
     this.sessions.take(owner, sign);
-    this.subscriptions.take(owner, sign * summary.subscriptionCount);
-    this.bytes.take(owner, sign * sessionBytes(clientId, summary.subscriptionCount));
+    this.subscriptions.take(owner, sign * subscriptionCount);
+    this.bytes.take(owner, sign * sessionBytes(clientId, subscriptionCount));
   }
 
   #clearOffset(clientId: string, field: 'cursorsOffset' | 'deliveryOffset' | 'receivedOffset'): void {
@@ -218,6 +201,12 @@ export class SessionIndex {
     this.#entries.set(clientId, entry);
     return entry;
   }
+}
+
+function subscriptionCountOf({ inlineSubscriptionCount, chunks }: IndexEntry): number {
+  let count = inlineSubscriptionCount;
+  for (let at = 2; at < chunks.length; at += CHUNK_FIELDS) count += chunks[at]!;
+  return count;
 }
 
 export interface ChunkLocation {

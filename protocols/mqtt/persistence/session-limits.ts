@@ -8,7 +8,7 @@ import type { MqttOptions } from '../options.ts';
 import { REASON } from '../reason-codes.ts';
 import { type SessionIndex, sessionBytes } from './session-index.ts';
 
-export type SessionLimitOptions = Pick<MqttOptions, 'sessionsMax' | 'sessionBytesTotalMax'>;
+type SessionLimitOptions = Pick<MqttOptions, 'sessionsMax' | 'sessionBytesTotalMax'>;
 
 export class SessionLimits {
   /** Every stored session. In a cluster, it follows the other coordinators with the delay of replication. */
@@ -31,7 +31,7 @@ export class SessionLimits {
   async admit<Result>(
     principal: Principal,
     clientId: string,
-    create: () => Promise<Result>,
+    create: () => Result | Promise<Result>,
   ): Promise<Result> {
     const owner = ownerOf(this.#hub.access, principal);
     const limit = isLocalBridge(principal) ? undefined : this.#exceededLimit(principal, owner, clientId);

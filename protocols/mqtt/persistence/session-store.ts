@@ -18,7 +18,7 @@ import {
   recordKey,
   SESSIONS_TOPIC,
 } from '../state-records/session-records.ts';
-import type { GroupChanges, GroupValues } from '../state-records/share-record.ts';
+import type { GroupChanges, GroupRecords, GroupValues } from '../state-records/share-record.ts';
 import {
   decodeStampCeiling,
   encodeStampCeiling,
@@ -59,6 +59,13 @@ export interface StoredRecords {
   readonly received: StoredReceived;
 }
 
+export interface SessionContents {
+  readonly subscriptions: readonly StoredSubscription[];
+  /** Partitions created since the last connection have no cursor. */
+  readonly cursors: readonly LogPosition[];
+  readonly lostToRetention: number;
+}
+
 const NO_DELIVERY: StoredDelivery = { cursors: undefined, lastPacketId: 0, inFlight: [] };
 const NO_RECEIVED: StoredReceived = { completeUpTo: [], publishes: [] };
 
@@ -78,7 +85,7 @@ export class SessionStore {
   readonly #log: Logger;
   /** QoS 2 recovery checkpoints by topic ID; see qos2-recovery.ts. */
   readonly #checkpoints = new Map<string, readonly LogPosition[]>();
-  /** Shared group records by filter, kept until {@link takeGroups}. */
+  /** Shared group records by filter, kept until they are taken. */
   #groups: Map<string, GroupValues> | undefined = new Map();
   /** Will records by ID, kept until they are taken. */
   #loadedWills: Map<string, Buffer> | undefined = new Map();
@@ -106,6 +113,15 @@ export class SessionStore {
       this.#openTable.write(this.#openTable.partitionOf(clientId), [
         { key: recordKey(RECORD_KIND.WILL, recordId), value },
       ]),
+  };
+
+  readonly groups: GroupRecords = {
+    take: () => {
+      const groups = this.#groups ?? [];
+      this.#groups = undefined;
+      return groups;
+    },
+    write: (filter, changes) => this.#writeGroup(filter, changes),
   };
 
   private constructor({ log, clock, users }: Hub, indexer: BacklogIndexer | undefined) {
@@ -197,6 +213,14 @@ export class SessionStore {
     };
   }
 
+  /** Like {@link read}, for the subscriptions and their positions. */
+  async peek(clientId: string): Promise<SessionContents | undefined> {
+    const stored = await this.read(clientId);
+    if (stored === undefined) return undefined;
+    const { cursors = [], lostToRetention = 0 } = stored.delivery;
+    return { subscriptions: stored.subscriptions, cursors, lostToRetention };
+  }
+
   /** Like {@link read}, for the session record alone. */
   async readSession(clientId: string): Promise<StoredSession | undefined> {
     const offset = this.index.get(clientId)?.sessionOffset ?? -1;
@@ -249,14 +273,7 @@ export class SessionStore {
     return this.#openTable.write(this.#openTable.partitionOf(topicId), [record]);
   }
 
-  /** Hands over the group records loaded at startup. The caller tracks later changes. */
-  takeGroups(): Iterable<readonly [string, GroupValues]> {
-    const groups = this.#groups ?? new Map<string, GroupValues>();
-    this.#groups = undefined;
-    return groups;
-  }
-
-  writeGroup(filter: string, { group, cursors }: GroupChanges): Promise<undefined | AppendRejected> {
+  #writeGroup(filter: string, { group, cursors }: GroupChanges): Promise<undefined | AppendRejected> {
     const records: StateRecord[] = [];
     if (cursors !== undefined) {
       records.push({ key: recordKey(RECORD_KIND.SHARED_CURSORS, filter), value: cursors });

@@ -1,26 +1,103 @@
-// The declarations that the sessions of a single node and of a cluster share.
+// Sessions as the rest of the front end sees them, on a single node (standalone/) or in a cluster (cluster/sessions/).
+import type { AppendRejected } from '../../port/index.ts';
 import type { BacklogIndexer } from '../delivery/backlog-indexer.ts';
+import type { Hooks } from '../hooks.ts';
+import type { MqttOptions } from '../options.ts';
+import type { PublishFlow } from '../publish/publish-flow.ts';
 import type { Session } from '../session/session.ts';
-import type { LogPosition } from '../state-records/log-positions.ts';
-import type { StoredWill } from '../state-records/session-records.ts';
-import type { StoredSubscription } from '../state-records/subscription-record.ts';
 import type { RestoreOptions } from './restore-session.ts';
-import type { SessionLimitOptions } from './session-limits.ts';
+import type { SessionSummary } from './session-index.ts';
+import type { SessionLimits } from './session-limits.ts';
+import type { ConnectFields } from './session-rules.ts';
+import type { SessionContents, StoredRecords } from './session-store.ts';
+
+/** In a cluster, the synchronous queries cover only the sessions that this node coordinates. */
+export interface Sessions {
+  readonly limits: SessionLimits;
+  /** Persistent sessions, connected or offline. */
+  readonly count: number;
+  readonly offlineCount: number;
+  /** How long a shutdown waits for a bridge to store its session; 0 for no limit. */
+  readonly stopWaitMs: number;
+  /** Takes the client ID from its previous connection. Undefined if the client has left or been rejected. @throws MqttError */
+  connect(request: ConnectRequest): Grant | undefined | Promise<Grant | undefined>;
+  /** Whether these packets after CONNECT must be handled although their client has closed the socket. */
+  keepsConnectAlive(bytes: Buffer, start: number, end: number): boolean;
+  /** Returns a promise if UNSUBSCRIBE must wait. */
+  prepareUnsubscribe(session: Session, publishes: PublishFlow): undefined | Promise<void>;
+  /** Whether this node manages the client ID's session. */
+  coordinates(clientId: string): boolean;
+  /** Reports most changes of {@link coordinates}. Self-fencing raises no event. */
+  onCoordinationChange(listener: () => void): void;
+  clientIds(): Iterable<string>;
+  summaryOf(clientId: string): SessionSummary | undefined;
+  /** The node that has the client's connection; undefined on a single node. */
+  connectedNodeOf(clientId: string): number | undefined;
+  /** Reads any stored session without changing it. Rejects if it is unavailable. */
+  peek(clientId: string): Promise<SessionContents | undefined>;
+  /** Disconnects and deletes any session. Returns false if there is none. */
+  terminate(clientId: string): Promise<boolean | AppendRejected>;
+  /** Waits for the final state of the client's closed connections to be stored. */
+  settled(clientId: string): Promise<void>;
+  /** Schedules the end of the sessions whose owner has been deleted. */
+  onUserDeleted(): void;
+  /** Finishes the pending writes. Call after all clients have disconnected. */
+  close(): Promise<void>;
+}
+
+/** The caller must restore or release the attachment, because later CONNECTs with its client ID may wait for that. */
+export interface Grant {
+  readonly attachment: Attachment;
+  /** Undefined for a session that ends with its connection. */
+  readonly records?: StoredRecords | undefined;
+  readonly isResumed: boolean;
+}
+
+/** One connection's hold on its client ID. */
+export interface Attachment {
+  /** Loads the granted records into the new session, and starts to save its changes. */
+  restore(session: Session, records: StoredRecords | undefined): void;
+  /** Stores the session's final state, and publishes, schedules or discards its will. */
+  release(keepsWill: boolean, publishes?: PublishFlow): void;
+}
+
+export interface ConnectRequest extends ConnectFields {
+  readonly client: SessionClient;
+  /** Rejects the client and returns false if CONNACK would exceed its Maximum Packet Size. */
+  checkConnack(): boolean;
+  /** @throws MqttError if the stored subscriptions do not fit in memory. */
+  checkResumption(records: StoredRecords | undefined): void;
+}
+
+/** The sessions' view of a connection. */
+export interface SessionClient {
+  readonly context: { readonly hooks: Hooks };
+  readonly listener: string;
+  readonly remoteAddress: string;
+  /** Undefined until CONNECT has been accepted. */
+  readonly session: Session | undefined;
+  /** True until CONNECT is accepted or the connection ends. */
+  readonly isAwaitingConnect: boolean;
+  /**
+   * True if the client is known to have closed the socket before CONNACK, so it may since have opened a newer connection.
+   * See also {@link Sessions.keepsConnectAlive}.
+   */
+  readonly isAbandoned: boolean;
+  /** Resolves when {@link isAbandoned} reflects all input that reached this host before the call. */
+  pollInput(): Promise<void>;
+  /** Disconnects the client because another connection uses its client ID. */
+  takeOver(): void;
+  /** Closes the connection with an error. */
+  fail(error: unknown): void;
+}
 
 export interface SessionsOptions extends RestoreOptions {
   /** Connected clients by client identifier. */
-  readonly clients: ReadonlyMap<string, { readonly session: Session | undefined }>;
+  readonly clients: ReadonlyMap<string, SessionClient>;
   readonly indexer: BacklogIndexer;
-  readonly limits: SessionLimitOptions;
-  /** Resolves when the will has been stored or has failed. Never rejects. */
-  publishWill(clientId: string, will: StoredWill): Promise<void>;
+  readonly settings: MqttOptions;
+  /** Discards a session's progress through retained messages. */
+  forgetRetained(clientId: string): void;
   /** Called after a session's records have been deleted. */
   onEnded(clientId: string): void;
-}
-
-export interface SessionContents {
-  readonly subscriptions: readonly StoredSubscription[];
-  /** Partitions created since the last connection have no cursor. */
-  readonly cursors: readonly LogPosition[];
-  readonly lostToRetention: number;
 }

@@ -9,14 +9,23 @@ import type { QoS } from '../packets/publish.ts';
 import { isFailure, REASON, REASON_BY_ERROR } from '../reason-codes.ts';
 import type { Session } from '../session/session.ts';
 
+const RECORD_FRAME_BYTES = 48;
+
 /** Packet bytes awaiting storage, across all connections. When it is full, users take turns. */
 export class UnstoredBytes {
   readonly #bytesMax: number;
   readonly #capacityWaiters = new FairQueue<() => void>();
+  readonly #isForwarded: boolean;
   #bytes = 0;
 
-  constructor(bytesMax: number) {
+  constructor(bytesMax: number, isForwarded = false) {
     this.#bytesMax = bytesMax;
+    this.#isForwarded = isForwarded;
+  }
+
+  /** Backpressure must begin before a cluster's forwarding queue, which holds whole records, is full. */
+  sizeOf(packetBytes: number, attributeBytes: number): number {
+    return this.#isForwarded ? packetBytes + attributeBytes + RECORD_FRAME_BYTES : packetBytes;
   }
 
   get isFull(): boolean {

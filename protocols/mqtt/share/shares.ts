@@ -12,6 +12,8 @@ export type SharesOptions = Omit<SharedGroupsOptions, 'records' | 'ownerOf'>;
 export type JoinRefusal = AppendRejected | 'full';
 
 export interface Shares {
+  /** The highest QoS that a shared subscription is granted (section 3.8.4). */
+  readonly qosMax: 1 | 2;
   readonly names: ShareNames;
   /** Whether creating this group is known to exceed the user's share of the group limit. */
   isFull(filter: string, owner: Owner): boolean;

@@ -14,6 +14,7 @@ import { type Origin, positionOfOrigin } from '../subscriptions/log-source.ts';
 import { isShared } from '../topic-filter.ts';
 
 export class LocalShares implements Shares {
+  readonly qosMax = 2;
   readonly names: ShareNames;
   readonly #groups: SharedGroups;
   readonly #hasEnded: (clientId: string) => boolean;

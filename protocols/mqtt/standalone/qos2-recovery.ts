@@ -1,18 +1,9 @@
 // After a crash, finds QoS 2 publishes that reached the log but not their session's state. Each such record carries its
 // packet ID and session number, so recovery scans every partition from a stored checkpoint; session state is complete
 // below it. A partition's checkpoint is on disk before its first such publish, and advances periodically.
-import type {
-  AppendRejected,
-  Clock,
-  Hub,
-  Logger,
-  Partition,
-  RecordCursor,
-  RecordRange,
-  Timer,
-} from '../../port/index.ts';
+import type { AppendRejected, Clock, Hub, Logger, Partition, Timer } from '../../port/index.ts';
 import { MqttError } from '../errors.ts';
-import { readPublish } from '../persistence/received-state.ts';
+import { readPublishes } from '../persistence/received-state.ts';
 import type { SessionStore, StoredRecords } from '../persistence/session-store.ts';
 import { REASON } from '../reason-codes.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
@@ -242,35 +233,21 @@ export class Qos2Recovery {
         });
         return fromOffset;
       }
-      this.#collect(cursor, range, partition, offset, recoveredPublishes);
-      range.release?.();
-      offset = range.nextOffset;
-    }
-    return offset;
-  }
-
-  #collect(
-    cursor: RecordCursor,
-    range: RecordRange,
-    { topicId, partition }: Partition,
-    fromOffset: number,
-    recoveredPublishes: Map<string, RecoveredPublish[]>,
-  ): void {
-    cursor.reset(range);
-    while (cursor.nextBatch()) {
-      if (cursor.batchIsControl) continue;
-      while (cursor.nextRecord()) {
-        if (cursor.offset < fromOffset) continue;
-        const publish = readPublish(cursor);
-        if (publish === undefined) continue;
-        const { clientId, sessionNumber, packetId } = publish;
-        if (!this.#mayHaveSession(clientId)) continue;
-        const position = { topicId, partition, offset: cursor.offset };
+      for (const { clientId, sessionNumber, packetId } of readPublishes(cursor, range)) {
+        if (cursor.offset < offset || !this.#mayHaveSession(clientId)) continue;
+        const position = {
+          topicId: partition.topicId,
+          partition: partition.partition,
+          offset: cursor.offset,
+        };
         const publishes = recoveredPublishes.get(clientId) ?? [];
         publishes.push({ sessionNumber, publish: { packetId, ...position } });
         recoveredPublishes.set(clientId, publishes);
       }
+      range.release?.();
+      offset = range.nextOffset;
     }
+    return offset;
   }
 
   /** Adds the publishes that the stored session does not yet include. */

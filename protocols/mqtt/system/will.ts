@@ -1,6 +1,6 @@
-// Publishes wills (section 3.1.2.5) when a connection closes without a normal DISCONNECT. A delayed will is due when
-// its delay elapses or its session ends (section 3.1.3.2.2); the sessions schedule those.
+// Publishes wills (section 3.1.2.5) when a connection closes without a normal DISCONNECT. The sessions decide when.
 
+import { assert } from '../../../storage/base/assert.ts';
 import type { Principal } from '../../port/index.ts';
 import { anonymousPrincipal, isDeleted } from '../../principals.ts';
 import type { MqttCounters } from '../counters.ts';
@@ -10,7 +10,6 @@ import type { WillPacket } from '../packets/connect.ts';
 import { MessageProperties } from '../packets/message-properties.ts';
 import { PROPERTY_SCOPE } from '../packets/properties.ts';
 import { isFailure, REASON, REASON_BY_ERROR } from '../reason-codes.ts';
-import type { Session } from '../session/session.ts';
 import type { StoredWill } from '../state-records/session-records.ts';
 import { decodeWillRecord, encodeWillRecord, type WillRecords } from '../state-records/will-record.ts';
 import type { Author, DirectPublishContext } from './direct-publish.ts';
@@ -69,7 +68,7 @@ export class Wills {
     for (const [recordId, value] of records.take()) {
       try {
         const { clientId, will } = decodeWillRecord(value);
-        this.#release(records, clientId, recordId, this.publish(clientId, will));
+        this.#release(clientId, recordId, this.publish(clientId, will));
       } catch (error) {
         this.#context.hub.log.error('mqtt-session-unreadable', { error });
       }
@@ -78,37 +77,24 @@ export class Wills {
   }
 
   /** Stores the will of a client without a persistent session. A failure is only logged, so the client still connects. */
-  async store(records: WillRecords, clientId: string, will: StoredWill): Promise<ReleaseWill> {
+  async store(clientId: string, will: StoredWill): Promise<ReleaseWill> {
     const recordId = this.#context.hub.random.uuid();
-    await this.#write(records, clientId, recordId, encodeWillRecord(clientId, will));
-    return (published) => this.#release(records, clientId, recordId, published);
+    await this.#write(clientId, recordId, encodeWillRecord(clientId, will));
+    return (published) => this.#release(clientId, recordId, published);
   }
 
-  #release(records: WillRecords, clientId: string, recordId: string, published = Promise.resolve()): void {
+  #release(clientId: string, recordId: string, published = Promise.resolve()): void {
     const deletion = published
-      .then(() => this.#write(records, clientId, recordId, null))
+      .then(() => this.#write(clientId, recordId, null))
       .finally(() => this.#pendingWrites.delete(deletion));
     this.#pendingWrites.add(deletion);
   }
 
-  async #write(
-    records: WillRecords,
-    clientId: string,
-    recordId: string,
-    value: Buffer | null,
-  ): Promise<void> {
-    const failure = await records.write(clientId, recordId, value);
+  async #write(clientId: string, recordId: string, value: Buffer | null): Promise<void> {
+    assert(this.#records !== undefined, 'the wills of a crash are recovered before others are stored');
+    const failure = await this.#records.write(clientId, recordId, value);
     if (failure !== undefined)
       this.#context.hub.log.error('mqtt-session-not-stored', { clientId, message: failure.message });
-  }
-
-  /** Publishes the will now, unless it is delayed. `will` is undefined after a normal DISCONNECT. */
-  connectionEnded(session: Session, will: WillPacket | undefined): Promise<void> | undefined {
-    const { durable } = session;
-    const delaySeconds = Math.min(will?.properties.willDelaySeconds ?? 0, durable?.expirySeconds ?? 0);
-    if (will !== undefined && delaySeconds > 0) return undefined;
-    if (durable !== undefined) durable.will = undefined;
-    return will && this.publish(session.clientId, toStoredWill(will, session.principal));
   }
 
   /** Resolves when the will is in the log, is refused for good or waits for a retry. Never rejects. */

@@ -1,17 +1,20 @@
 // One connection's hold on its client ID, from CONNECT until the coordinator has committed its end. Requests are sent
 // one at a time and repeated until a coordinator answers, so the connection survives a failover.
+import { assert } from '../../../../storage/base/assert.ts';
 import type { AppendRejected, Partition, StateRecord } from '../../../port/index.ts';
 import { MqttError, unavailableError } from '../../errors.ts';
 import type { ConnectedSessions } from '../../persistence/connected-sessions.ts';
 import type { DurableSession } from '../../persistence/durable-session.ts';
-import { type RestoreOptions, restoreSession } from '../../persistence/restore-session.ts';
+import { restoreSession } from '../../persistence/restore-session.ts';
+import type { ConnectFields } from '../../persistence/session-rules.ts';
 import { encodeChanges, type SessionChanges, type StoredRecords } from '../../persistence/session-store.ts';
+import type { Attachment, Grant, SessionClient, SessionsOptions } from '../../persistence/sessions.ts';
 import type { PublishFlow } from '../../publish/publish-flow.ts';
 import { REASON } from '../../reason-codes.ts';
 import type { Session } from '../../session/session.ts';
 import { SESSION_NUMBER_LIMIT } from '../../state-records/session-records.ts';
 import { type CoordinatorClient, REQUEST_TIMEOUT_MS } from './coordinator-client.ts';
-import type { ConnectFields, ConnectionRef, Ending, RevocationCause } from './messages.ts';
+import type { ConnectionRef, Ending, RevocationCause } from './messages.ts';
 import { NumberedPublishes, type PublishGate } from './numbered-publishes.ts';
 import { resolveTopics } from './publish-scanner.ts';
 
@@ -19,26 +22,17 @@ import { resolveTopics } from './publish-scanner.ts';
 const WRITE_STALL_MS = 15_000;
 const FENCED: AppendRejected = { refused: 'fenced-epoch', message: 'The connection has lost its session' };
 
-export interface AttachedClient {
-  readonly isAwaitingConnect: boolean;
-  readonly isAbandoned: boolean;
-  readonly session: Session | undefined;
-  pollInput(): Promise<void>;
-  takeOver(): void;
-  fail(error: unknown): void;
-}
-
 export interface AttachmentHost {
   readonly coordinator: CoordinatorClient;
   readonly connectedSessions: ConnectedSessions;
-  readonly restore: RestoreOptions;
-  onRelease(attachment: Attachment, released: Promise<void>): void;
+  readonly options: SessionsOptions;
+  onRelease(attachment: ClusterAttachment, released: Promise<void>): void;
 }
 
-export class Attachment implements PublishGate {
+export class ClusterAttachment implements Attachment, PublishGate {
   readonly ref: ConnectionRef;
   readonly partition: number;
-  readonly client: AttachedClient;
+  readonly client: SessionClient;
   /** Both are set when the connection ends. */
   ending: Ending | undefined;
   released: Promise<void> | undefined;
@@ -48,11 +42,9 @@ export class Attachment implements PublishGate {
   #mayBeStored = false;
   #sequence = 0;
   #lastWrite: Promise<unknown> = Promise.resolve();
-  #persistent:
-    | { readonly session: Session; readonly durable: DurableSession; readonly received: NumberedPublishes }
-    | undefined;
+  #persistent: { readonly durable: DurableSession; readonly received: NumberedPublishes } | undefined;
 
-  constructor(host: AttachmentHost, client: AttachedClient, clientId: string) {
+  constructor(host: AttachmentHost, client: SessionClient, clientId: string) {
     this.#host = host;
     this.client = client;
     this.ref = { clientId, connectionId: host.coordinator.hub.random.uuid() };
@@ -64,10 +56,7 @@ export class Attachment implements PublishGate {
   }
 
   /** Takes the client ID. Whatever the outcome, {@link release} must follow. @throws MqttError */
-  async attach(
-    fields: ConnectFields,
-    timeoutMs: number,
-  ): Promise<{ readonly isResumed: boolean; readonly records: StoredRecords | undefined }> {
+  async attach(fields: ConnectFields, timeoutMs: number): Promise<Grant> {
     const { coordinator } = this.#host;
     const request = coordinator.ask(
       'attach',
@@ -84,28 +73,29 @@ export class Attachment implements PublishGate {
     if ('reasonCode' in reply) throw new MqttError('refused', reply.reasonCode, reply.message);
     this.#brokerEpoch = reply.brokerEpoch;
     const { isResumed, records } = reply;
-    if (records === undefined) return { isResumed, records };
+    if (records === undefined) return { attachment: this, isResumed, records };
     const { cursors = [], inFlight } = records.delivery;
     const starts = records.subscriptions.flatMap((subscription) => subscription.starts);
+    const positions = [...cursors, ...inFlight, ...starts, ...records.received.publishes];
     // A position in a topic that this node has not yet seen would be dropped, and the topic delivered again.
-    if (
-      !(await resolveTopics(coordinator.hub, [
-        ...cursors,
-        ...inFlight,
-        ...starts,
-        ...records.received.publishes,
-      ]))
-    )
+    if (!(await resolveTopics(coordinator.hub, positions)))
       throw unavailableError('The cluster metadata is unavailable');
-    return { isResumed, records: { ...records, chunkByFilter: new Map(records.chunkByFilter) } };
+    return {
+      attachment: this,
+      isResumed,
+      records: { ...records, chunkByFilter: new Map(records.chunkByFilter) },
+    };
   }
 
-  /** Restores a persistent session. Call directly after CONNACK. */
-  restore(session: Session, records: StoredRecords): void {
-    const { connectedSessions, restore } = this.#host;
+  restore(session: Session, records: StoredRecords | undefined): void {
+    assert(this.#brokerEpoch !== undefined, 'a session starts only after its holder is committed');
+    const { connectedSessions, options } = this.#host;
+    // The session may have been on another node since this progress was saved.
+    options.forgetRetained(session.clientId);
+    if (records === undefined) return;
     const received = new NumberedPublishes(
       records.received,
-      restore.hub.random.below(SESSION_NUMBER_LIMIT),
+      options.hub.random.below(SESSION_NUMBER_LIMIT),
       this,
     );
     const storage = {
@@ -114,7 +104,7 @@ export class Attachment implements PublishGate {
       write: (changes: SessionChanges) => this.#write(encodeChanges(this.ref.clientId, changes)),
       onWriteError: () => this.client.fail(lostContactError()),
     };
-    this.#persistent = { session, received, durable: restoreSession(session, records, storage, restore) };
+    this.#persistent = { received, durable: restoreSession(session, records, storage, options) };
   }
 
   isRegistered(): boolean {
@@ -139,35 +129,20 @@ export class Attachment implements PublishGate {
 
   revoke(cause: RevocationCause): void {
     const wasConnecting = this.client.isAwaitingConnect;
+    const message = 'The session was ended by an administrator';
     if (cause === 'takeover') this.client.takeOver();
-    else
-      this.client.fail(
-        new MqttError(
-          'administrative',
-          REASON.ADMINISTRATIVE_ACTION,
-          'The session was ended by an administrator',
-        ),
-      );
+    else this.client.fail(new MqttError('administrative', REASON.ADMINISTRATIVE_ACTION, message));
     if (wasConnecting) this.release(false);
   }
 
-  /** Sends the final state to the coordinator, which publishes the will. Call before unregistering the session. */
+  /** Sends the final state to the coordinator, which publishes the will. */
   release(keepsWill: boolean, publishes?: PublishFlow): void {
     if (this.ending !== undefined) return;
     this.ending = { keepsWill, expirySeconds: this.#persistent?.durable.expirySeconds };
-    this.released = this.#sendRelease(this.ending, this.#takeFinalChanges(), publishes);
-    this.#host.onRelease(this, this.released);
-  }
-
-  #takeFinalChanges(): SessionChanges {
-    if (this.#persistent === undefined) return {};
-    const { connectedSessions, restore } = this.#host;
-    const { session, durable } = this.#persistent;
-    connectedSessions.delete(durable);
     // The coordinator writes the session record, with its own clock.
-    const { session: _record, ...changes } = durable.close(0);
-    restore.dispatchers.releaseDelivered(session);
-    return changes;
+    const { session: _record, ...changes } = this.#persistent?.durable.close(0) ?? {};
+    this.released = this.#sendRelease(this.ending, changes, publishes);
+    this.#host.onRelease(this, this.released);
   }
 
   async #sendRelease(

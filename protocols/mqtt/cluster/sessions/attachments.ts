@@ -1,14 +1,14 @@
 // The connections of this node. Answers their coordinators, and verifies them after an eviction or a failover.
 
 import { withDeadline } from '../../../../storage/base/timeout.ts';
-import type { Hub, MultiNode, Partition, Principal, Timer } from '../../../port/index.ts';
+import type { Hub, MultiNode, Partition, Timer } from '../../../port/index.ts';
 import { hasStaleSecurity } from '../../../stale-security.ts';
 import { isLocalBridge } from '../../bridge-names.ts';
 import { MqttError, unavailableError } from '../../errors.ts';
 import { ConnectedSessions } from '../../persistence/connected-sessions.ts';
-import type { RestoreOptions } from '../../persistence/restore-session.ts';
+import type { ConnectRequest, Grant, SessionsOptions } from '../../persistence/sessions.ts';
 import { REASON } from '../../reason-codes.ts';
-import { type AttachedClient, Attachment, type AttachmentHost, lostContactError } from './attachment.ts';
+import { type AttachmentHost, ClusterAttachment, lostContactError } from './attachment.ts';
 import { type CoordinatorClient, REQUEST_TIMEOUT_MS } from './coordinator-client.ts';
 import {
   type ConnectionStatus,
@@ -32,28 +32,28 @@ interface PartitionWork {
   /** Pending releases by client ID. */
   readonly releases: Map<string, Promise<unknown>>;
   releaseCount: number;
-  readonly unverified: Set<Attachment>;
+  readonly unverified: Set<ClusterAttachment>;
   verifierCount: number;
 }
 
 export class Attachments implements AttachmentHost {
   readonly coordinator: CoordinatorClient;
   readonly connectedSessions: ConnectedSessions;
-  readonly restore: RestoreOptions;
+  readonly options: SessionsOptions;
   readonly #hub: Hub;
   readonly #multiNode: MultiNode;
-  readonly #byConnectionId = new Map<string, Attachment>();
+  readonly #byConnectionId = new Map<string, ClusterAttachment>();
   readonly #work: readonly PartitionWork[];
   readonly #stopListening: (() => void)[];
   #timer: Timer | undefined;
   #tickCount = 0;
   #isolatedTicks = 0;
 
-  constructor(coordinator: CoordinatorClient, restore: RestoreOptions) {
+  constructor(coordinator: CoordinatorClient, options: SessionsOptions) {
     const { hub, multiNode, partitions } = coordinator;
     this.coordinator = coordinator;
     this.connectedSessions = new ConnectedSessions(hub.clock);
-    this.restore = restore;
+    this.options = options;
     this.#hub = hub;
     this.#multiNode = multiNode;
     this.#work = partitions.map(() => ({
@@ -77,18 +77,38 @@ export class Attachments implements AttachmentHost {
     ];
   }
 
-  /** @throws MqttError */
-  add(client: AttachedClient, clientId: string, principal: Principal): Attachment {
+  /** Obtains the client ID from its coordinator. */
+  async connect(request: ConnectRequest): Promise<Grant | undefined> {
+    const { client, clientId, principal, clean, expirySeconds } = request;
+    if (!request.checkConnack()) return undefined;
     if (this.#multiNode.operations.isDrained && !isLocalBridge(principal)) throw unavailableError(DRAINED);
-    const attachment = new Attachment(this, client, clientId);
+    const attachment = new ClusterAttachment(this, client, clientId);
     if (this.#isIsolated() || this.#work[attachment.partition]!.releaseCount >= RELEASES_MAX)
       throw unavailableError('This node cannot reach the session coordinator');
     this.#byConnectionId.set(attachment.ref.connectionId, attachment);
     this.#timer ??= this.#hub.clock.setTimer(TICK_MS, () => this.#tick());
-    return attachment;
+    try {
+      const fields = { clientId, principal, expirySeconds, clean, will: this.#allowedWill(request) };
+      // Leaves time to send a refusal before the CONNECT timeout closes the connection.
+      return await attachment.attach(fields, this.options.settings.connectTimeoutMs / 2);
+    } catch (error) {
+      attachment.release(false);
+      throw error;
+    }
   }
 
-  onRelease(attachment: Attachment, released: Promise<void>): void {
+  /** The coordinator publishes the will, and may not have this node's hooks. */
+  #allowedWill({ client, clientId, will }: ConnectRequest): ConnectRequest['will'] {
+    if (will === undefined) return undefined;
+    const { context, listener, remoteAddress } = client;
+    const publish = { topic: will.topic, qos: will.qos, retain: will.retain };
+    const reasonCode = context.hooks.authorizePublish?.({ clientId, listener, remoteAddress }, publish);
+    if (reasonCode === undefined) return will;
+    this.#hub.log.warn('mqtt-will-refused', { clientId, reasonCode });
+    return undefined;
+  }
+
+  onRelease(attachment: ClusterAttachment, released: Promise<void>): void {
     const { clientId, connectionId } = attachment.ref;
     const work = this.#work[attachment.partition]!;
     work.unverified.delete(attachment);
@@ -150,7 +170,7 @@ export class Attachments implements AttachmentHost {
     });
   }
 
-  #verify(isSelected: (attachment: Attachment) => boolean): void {
+  #verify(isSelected: (attachment: ClusterAttachment) => boolean): void {
     for (const attachment of this.#byConnectionId.values()) {
       if (attachment.ending !== undefined || !isSelected(attachment)) continue;
       const work = this.#work[attachment.partition]!;

@@ -1,12 +1,15 @@
 // Sessions in a cluster. A node has two roles: it holds the connections of its own clients (attachments.ts), and it
-// coordinates the client IDs of the state partitions that it leads (coordinators.ts). The synchronous queries cover
-// only the sessions that this node coordinates.
+// coordinates the client IDs of the state partitions that it leads (coordinators.ts).
 
+import { delay } from '../../../../storage/base/timeout.ts';
 import type { AppendRejected, MultiNode, StateTable, TailerHandle } from '../../../port/index.ts';
 import type { BacklogIndexer } from '../../delivery/backlog-indexer.ts';
+import { containsQos0Publish } from '../../packets/framing.ts';
 import { SessionIndex, type SessionSummary } from '../../persistence/session-index.ts';
 import { SessionLimits } from '../../persistence/session-limits.ts';
-import type { SessionsOptions } from '../../persistence/sessions.ts';
+import type { ConnectRequest, Grant, Sessions, SessionsOptions } from '../../persistence/sessions.ts';
+import type { PublishFlow } from '../../publish/publish-flow.ts';
+import type { Session } from '../../session/session.ts';
 import { Attachments } from './attachments.ts';
 import { CoordinatorClient } from './coordinator-client.ts';
 import { Coordinators, type PartitionListener } from './coordinators.ts';
@@ -14,14 +17,20 @@ import { followFilters } from './filter-follower.ts';
 import type { PeekedSession } from './messages.ts';
 import type { OfflineOptions } from './offline-sessions.ts';
 
+const DELIVERY_WAIT_MS = 1000;
+const DELIVERY_CHECK_MS = 5;
 const NO_COORDINATOR: AppendRejected = {
   refused: 'not-leader',
   message: 'The session coordinator is unavailable',
 };
 
-export class ClusterSessions {
-  readonly isClustered = true;
-  readonly attachments: Attachments;
+export class ClusterSessions implements Sessions {
+  /**
+   * Longer than a bridge's wait for acknowledgements, and well within the shutdown's limit for draining. A session
+   * cannot be stored while its partition is below the minimum ISR; the next owner then resumes from its last position.
+   */
+  readonly stopWaitMs = 800;
+  readonly #attachments: Attachments;
   readonly limits: SessionLimits;
   readonly #coordinators: Coordinators;
   readonly #client: CoordinatorClient;
@@ -38,7 +47,7 @@ export class ClusterSessions {
     this.limits = limits;
     this.#coordinators = coordinators;
     this.#client = new CoordinatorClient(hub, multiNode, coordinators.table);
-    this.attachments = new Attachments(this.#client, options);
+    this.#attachments = new Attachments(this.#client, options);
     this.#indexer = options.indexer;
     // Each node has its own index, so it is not stored.
     this.#indexer.open(undefined, () => Promise.resolve());
@@ -54,7 +63,7 @@ export class ClusterSessions {
   ): Promise<ClusterSessions> {
     const { hub } = options;
     const stored = new SessionIndex(hub.clock.now(), () => false);
-    const limits = new SessionLimits(hub, options.limits, stored, () => countSessions(coordinators));
+    const limits = new SessionLimits(hub, options.settings, stored, () => countSessions(coordinators));
     const coordinators: Coordinators = new Coordinators({
       hub,
       multiNode,
@@ -72,7 +81,7 @@ export class ClusterSessions {
   }
 
   /** Calls `listener` for the partitions that this node coordinates now, and on every later load and unload. */
-  onPartition(listener: PartitionListener): void {
+  onCoordinationChange(listener: PartitionListener): void {
     this.#coordinators.onPartition(listener);
   }
 
@@ -87,53 +96,77 @@ export class ClusterSessions {
     return count;
   }
 
+  connect(request: ConnectRequest): Promise<Grant | undefined> {
+    return this.#attachments.connect(request);
+  }
+
+  /** A paused node can hold a CONNECT indefinitely, so only a publish that is never repeated counts. */
+  keepsConnectAlive(bytes: Buffer, start: number, end: number): boolean {
+    return containsQos0Publish(bytes, start, end);
+  }
+
+  async prepareUnsubscribe(session: Session, publishes: PublishFlow): Promise<void> {
+    const { clock } = this.#client.hub;
+    // The subscription ends after this client's earlier publishes, whose offsets are known only once they commit.
+    await publishes.settled();
+    const deadlineMs = clock.monotonic() + DELIVERY_WAIT_MS;
+    while (isDeliveryDelayed(session) && clock.monotonic() < deadlineMs)
+      await delay(clock, DELIVERY_CHECK_MS);
+  }
+
+  coordinates(clientId: string): boolean {
+    const partition = this.table.partitionOf(clientId);
+    return this.table.stateOf(partition) === 'serving' && this.#client.partitions[partition]!.isLeader;
+  }
+
   *clientIds(): Iterable<string> {
     for (const { store } of this.#coordinators.states()) yield* store.index.clientIds();
   }
 
-  /** Schedules the end of the sessions whose owner has been deleted. */
   onUserDeleted(): void {
     this.#coordinators.onUserDeleted();
   }
 
   summaryOf(clientId: string): SessionSummary | undefined {
-    return this.#coordinators.stateOf(clientId)?.store.index.summaryOf(clientId);
-  }
-
-  /** Infinity if the session is connected or never expires. */
-  deadlineMs(clientId: string): number {
     const state = this.#coordinators.stateOf(clientId);
-    if (state === undefined || state.holders.has(clientId)) return Number.POSITIVE_INFINITY;
-    return state.store.index.deadlineMs(clientId);
+    const summary = state?.store.index.summaryOf(clientId);
+    const holder = state?.holders.get(clientId);
+    return summary && holder ? { ...summary, expiresAtMs: Number.POSITIVE_INFINITY } : summary;
   }
 
   connectedNodeOf(clientId: string): number | undefined {
     return this.#coordinators.stateOf(clientId)?.holders.get(clientId)?.nodeId;
   }
 
-  /** Reads the stored state of any session in the cluster. Rejects if its coordinator is unavailable. */
   async peek(clientId: string, { isLinearizable = false } = {}): Promise<PeekedSession | undefined> {
     const reply = await this.#client.ask('peek', { clientId, isLinearizable });
     if (reply === undefined) throw new Error(NO_COORDINATOR.message);
     return reply.session;
   }
 
-  /** Disconnects and deletes any session in the cluster. Returns false if there is none. */
   async terminate(clientId: string): Promise<boolean | AppendRejected> {
     return (await this.#client.ask('terminate', { clientId }))?.existed ?? NO_COORDINATOR;
   }
 
   settled(clientId: string): Promise<void> {
-    return this.attachments.settled(clientId);
+    return this.#attachments.settled(clientId);
   }
 
-  /** Call after all clients have disconnected. */
   async close(): Promise<void> {
-    await this.attachments.close();
+    await this.#attachments.close();
     this.#coordinators.close();
     for (const follower of this.#followers) follower.close();
     await this.#indexer.close();
   }
+}
+
+/**
+ * UNSUBSCRIBE discards a backlog. In a cluster even a fast client has one, while a new subscription waits for the
+ * retained index. A session without capacity cannot progress, because its acknowledgements are not read meanwhile.
+ */
+function isDeliveryDelayed({ closed, hasCapacity, retained, lag }: Session): boolean {
+  if (closed || !hasCapacity) return false;
+  return retained?.isSending === true || (lag?.laggingPartitions().length ?? 0) > 0;
 }
 
 function countSessions(coordinators: Coordinators): number {

@@ -1,13 +1,15 @@
 // Decides which connection holds each client ID of one state partition. Operations on a client ID are serialised, and
 // each sees the committed result of the previous one. Methods may throw RetryLater.
 
+import { assert } from '../../../../storage/base/assert.ts';
 import type { PeerIdentity, StateRecord } from '../../../port/index.ts';
 import { abandonedError, isStateClosed, MqttError, unavailableError } from '../../errors.ts';
 import { OperationQueues } from '../../persistence/operation-queues.ts';
 import type { SessionLimits } from '../../persistence/session-limits.ts';
+import { connectedSession, planConnect } from '../../persistence/session-rules.ts';
 import { EMPTY_RECORDS, encodeChanges, type StoredRecords } from '../../persistence/session-store.ts';
-import { TimerHeap } from '../../persistence/timer-heap.ts';
-import { checkOwner, ownerToStore } from '../../security/session-owner.ts';
+import { SessionTimers } from '../../persistence/session-timers.ts';
+import { checkOwner } from '../../security/session-owner.ts';
 import { encodeHolder, type Holder } from '../../state-records/holder-record.ts';
 import { RECORD_KIND, recordKey, SESSION_NUMBER_LIMIT } from '../../state-records/session-records.ts';
 import { encodeWillRecord } from '../../state-records/will-record.ts';
@@ -39,29 +41,31 @@ export class Coordinator {
   readonly #options: CoordinatorOptions;
   readonly #offline: OfflineSessions;
   readonly #nodes: HolderNodes;
-  readonly #operations = new OperationQueues((clientId) => this.#schedule(clientId));
-  readonly #timers: TimerHeap<string>;
+  readonly #operations = new OperationQueues((clientId) => this.#timers.schedule(clientId));
+  readonly #timers: SessionTimers;
   /** When the holders on evicted nodes count as disconnected. */
   readonly #graceEndsMs = new WeakMap<Holder, number>();
-  /** Client IDs whose timer ran without completing its work. */
-  readonly #retryAtMs = new Map<string, number>();
 
   constructor(state: PartitionState, options: CoordinatorOptions) {
     this.state = state;
     this.#options = options;
     this.#offline = new OfflineSessions(state, options);
     this.#nodes = new HolderNodes(options.hub, options.multiNode, state);
-    this.#timers = new TimerHeap(options.hub.clock, (clientId) => void this.#onTimer(clientId));
+    this.#timers = new SessionTimers(options.hub.clock, {
+      retryDelayMs: RETRY_DELAY_MS,
+      dueAtMs: (clientId) => this.#dueAtMs(clientId),
+      onDue: (clientId) => void this.#onTimer(clientId),
+    });
     state.store.index.removeOrphans();
-    for (const clientId of state.clientIds()) this.#schedule(clientId);
+    for (const clientId of state.clientIds()) this.#timers.schedule(clientId);
   }
 
   onBrokerEpochChange(): void {
-    for (const clientId of this.state.holders.keys()) this.#schedule(clientId);
+    for (const clientId of this.state.holders.keys()) this.#timers.schedule(clientId);
   }
 
   onUserDeleted(): void {
-    for (const clientId of this.state.store.index.abandonedClientIds()) this.#schedule(clientId);
+    for (const clientId of this.state.store.index.abandonedClientIds()) this.#timers.schedule(clientId);
   }
 
   close(): void {
@@ -104,13 +108,10 @@ export class Coordinator {
   }
 
   async peek({ clientId, isLinearizable }: PeekRequest): Promise<{ session: PeekedSession | undefined }> {
-    const stored = await this.#operations.run(clientId, () => this.state.store.read(clientId));
+    const stored = await this.#operations.run(clientId, () => this.state.store.peek(clientId));
     if (isLinearizable && !(await this.#options.confirm(this.state.partition)))
       throw new RetryLater('The coordinator may have moved');
-    if (stored === undefined) return { session: undefined };
-    const { cursors = [], lostToRetention = 0 } = stored.delivery;
-    const owner = this.state.store.index.get(clientId)?.owner;
-    return { session: { subscriptions: stored.subscriptions, cursors, lostToRetention, owner } };
+    return { session: stored && { ...stored, owner: this.state.store.index.get(clientId)?.owner } };
   }
 
   terminate({ clientId }: SessionRef): Promise<{ existed: boolean }> {
@@ -169,24 +170,26 @@ export class Coordinator {
     checkOwner(this.#options.hub.access, principal, holder?.user);
     checkOwner(this.#options.hub.access, principal, store.index.get(clientId)?.owner);
     if (holder !== undefined) return holder;
-    const addsSession = request.expirySeconds > 0 && !store.index.has(clientId);
+    const plan = planConnect(request, store.index.has(clientId));
     const connect = async () => {
-      if (request.clean) await this.#offline.end(clientId);
+      if (plan.discards) await this.#offline.end(clientId);
       return this.#connect(request, from, await this.#offline.readComplete(clientId));
     };
-    return addsSession ? this.#options.limits.admit(principal, clientId, connect) : connect();
+    return plan.needsAdmission ? this.#options.limits.admit(principal, clientId, connect) : connect();
   }
 
   /** Commits the holder together with its session or will. */
   async #connect(
-    { clientId, connectionId, principal, expirySeconds, will }: AttachRequest,
+    request: AttachRequest,
     { nodeId, brokerEpoch }: PeerIdentity,
     resumed: StoredRecords | undefined,
   ): Promise<Attached> {
+    const { clientId, connectionId, principal, will } = request;
+    assert(this.#operations.pending.has(clientId), 'a holder is added only within its queue');
     const { access, random } = this.#options.hub;
     const holder = { nodeId, brokerEpoch, connectionId, isResumed: resumed !== undefined, user: principal };
     const records = [holderRecord(clientId, holder)];
-    if (expirySeconds === 0 && resumed === undefined) {
+    if (!planConnect(request, resumed !== undefined).storesSession) {
       if (will)
         records.push({
           key: recordKey(RECORD_KIND.WILL, connectionId),
@@ -195,13 +198,8 @@ export class Coordinator {
       await this.state.commit(records);
       return toAttached(holder, undefined);
     }
-    const session = {
-      sessionNumber: resumed?.session.sessionNumber ?? random.below(SESSION_NUMBER_LIMIT),
-      expirySeconds,
-      disconnectedAtMs: -1,
-      will,
-      owner: ownerToStore(access, principal, resumed?.session),
-    };
+    const sessionNumber = resumed?.session.sessionNumber ?? random.below(SESSION_NUMBER_LIMIT);
+    const session = connectedSession(request, resumed?.session, sessionNumber, access.enforced);
     const scanned = resumed && this.state.unscanned.has(clientId) && { received: resumed.received };
     await this.state.commit([...records, ...encodeChanges(clientId, { session, ...scanned })]);
     return toAttached(holder, { ...(resumed ?? EMPTY_RECORDS), session });
@@ -222,6 +220,7 @@ export class Coordinator {
     { keepsWill, expirySeconds }: Ending,
     finalRecords: readonly StateRecord[],
   ): Promise<void> {
+    assert(this.#operations.pending.has(clientId), 'a holder is removed only within its queue');
     const records = [...finalRecords, holderRecord(clientId, undefined)];
     const stored = await this.state.store.readSession(clientId);
     if (stored !== undefined) {
@@ -236,12 +235,6 @@ export class Coordinator {
       records.push({ key: recordKey(RECORD_KIND.WILL, connectionId), value: null });
     }
     await this.state.commit(records);
-  }
-
-  #schedule(clientId: string): void {
-    const dueAtMs = this.#dueAtMs(clientId);
-    if (dueAtMs > this.#options.hub.clock.now()) this.#retryAtMs.delete(clientId);
-    this.#timers.set(clientId, Math.max(dueAtMs, this.#retryAtMs.get(clientId) ?? 0));
   }
 
   #dueAtMs(clientId: string): number {
@@ -263,7 +256,7 @@ export class Coordinator {
     return this.#operations.run(clientId, async () => {
       if (this.#dueAtMs(clientId) > clock.now()) return;
       await this.#runDue(clientId).catch((error: unknown) => this.report(clientId, error));
-      this.#retryAtMs.set(clientId, clock.now() + RETRY_DELAY_MS);
+      this.#timers.recordAttempt(clientId);
     });
   }
 

@@ -66,7 +66,7 @@ export class Coordinators {
 
   onPartition(listener: PartitionListener): void {
     this.#listeners.push(listener);
-    for (const state of this.states()) listener(state.partition, groupRecordsOf(state));
+    for (const state of this.states()) listener(state.partition, state.store.groups);
   }
 
   onUserDeleted(): void {
@@ -89,7 +89,7 @@ export class Coordinators {
   #start(partition: number): void {
     const state = this.#states.get(partition)!;
     this.#serving.set(partition, new Coordinator(state, this.#options));
-    for (const listener of this.#listeners) listener(partition, groupRecordsOf(state));
+    for (const listener of this.#listeners) listener(partition, state.store.groups);
   }
 
   #unload(partition: number): void {
@@ -122,8 +122,4 @@ export class Coordinators {
     };
     return this.#options.multiNode.peers.handle(peerMethod(name), handler);
   }
-}
-
-function groupRecordsOf({ store }: PartitionState): GroupRecords {
-  return { take: () => store.takeGroups(), write: (filter, changes) => store.writeGroup(filter, changes) };
 }

@@ -1,9 +1,8 @@
 // Requests between a session's coordinator and the node with its connection. Every request may be repeated or arrive
 // late. A coordinator replies with undefined if the caller must try again.
 import type { Principal, StateRecord } from '../../../port/index.ts';
-import type { StoredRecords } from '../../persistence/session-store.ts';
-import type { SessionContents } from '../../persistence/sessions.ts';
-import type { StoredWill } from '../../state-records/session-records.ts';
+import type { ConnectFields } from '../../persistence/session-rules.ts';
+import type { SessionContents, StoredRecords } from '../../persistence/session-store.ts';
 
 export interface SessionRef {
   readonly clientId: string;
@@ -11,13 +10,6 @@ export interface SessionRef {
 
 export interface ConnectionRef extends SessionRef {
   readonly connectionId: string;
-}
-
-export interface ConnectFields extends SessionRef {
-  readonly principal: Principal;
-  readonly clean: boolean;
-  readonly expirySeconds: number;
-  readonly will: StoredWill | undefined;
 }
 
 export interface AttachRequest extends ConnectFields, ConnectionRef {}

@@ -40,9 +40,9 @@ export class OfflineSessions {
 
   /** When {@link runDue} or {@link completeReceived} next has work; Infinity if never. */
   dueAtMs(clientId: string): number {
-    const { wills, unscanned } = this.#state;
+    const { wills, unscanned, store } = this.#state;
     if (wills.has(clientId) || unscanned.has(clientId)) return 0;
-    return Math.min(this.#expiresAtMs(clientId), this.#willDueAtMs(clientId));
+    return store.index.deadlinesOf(clientId).nextAtMs;
   }
 
   /** Publishes the wills that are due, and ends the session if it has expired. */
@@ -52,21 +52,18 @@ export class OfflineSessions {
       const deletion = [{ key: recordKey(RECORD_KIND.WILL, recordId), value: null }];
       await this.#publishAndDelete(clientId, await this.#state.readWill(offset), offset, deletion, trigger);
     }
-    if (this.#expiresAtMs(clientId) <= hub.clock.now()) {
+    const { endAtMs, willAtMs } = this.#state.store.index.deadlinesOf(clientId);
+    if (endAtMs <= hub.clock.now()) {
       const endsWithConnection = this.#state.store.index.get(clientId)?.expirySeconds === 0;
       await this.end(clientId, trigger);
       if (endsWithConnection) return;
       counters.sessionsExpired++;
       hub.log.info('mqtt-session-expired', { clientId });
-    } else if (this.#willDueAtMs(clientId) <= hub.clock.now()) {
+    } else if (willAtMs <= hub.clock.now()) {
       const session = (await this.#state.store.readForUpdate(clientId))?.session;
       if (session === undefined) throw new RetryLater('The session record is missing');
-      await this.#publishSessionWill(
-        clientId,
-        session.will,
-        { session: { ...session, will: undefined } },
-        trigger,
-      );
+      const changes = { session: { ...session, will: undefined } };
+      await this.#publishSessionWill(clientId, session.will, changes, trigger);
     }
   }
 
@@ -75,12 +72,8 @@ export class OfflineSessions {
     const { store } = this.#state;
     if (!store.index.has(clientId)) return;
     const session = await store.readSession(clientId);
-    await this.#publishSessionWill(
-      clientId,
-      session?.will,
-      { session: null, ...store.removals(clientId) },
-      trigger,
-    );
+    const deletion = { session: null, ...store.removals(clientId) };
+    await this.#publishSessionWill(clientId, session?.will, deletion, trigger);
     this.#options.onEnded(clientId);
   }
 
@@ -99,17 +92,6 @@ export class OfflineSessions {
     if (!this.#state.unscanned.has(clientId)) return;
     const received = (await this.readComplete(clientId))?.received ?? null;
     await this.#state.commit(encodeChanges(clientId, { received }));
-  }
-
-  /** An interval of 0 is due whatever the difference between this node's clock and the previous coordinator's. */
-  #expiresAtMs(clientId: string): number {
-    const { index } = this.#state.store;
-    return index.get(clientId)?.expirySeconds === 0 ? 0 : index.deadlineMs(clientId);
-  }
-
-  #willDueAtMs(clientId: string): number {
-    const { index } = this.#state.store;
-    return index.get(clientId)?.willDelaySeconds === 0 ? 0 : index.willDeadlineMs(clientId);
   }
 
   #publishSessionWill(

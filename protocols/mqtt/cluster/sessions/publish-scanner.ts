@@ -1,8 +1,8 @@
 // Finds the QoS 2 publishes that reached the log but not their session's state. Sessions that wait for the same
 // partition share one barrier and one pass.
 import { nextTurn } from '../../../../storage/base/event-loop.ts';
-import type { DataPlane, Hub, Partition, RecordCursor } from '../../../port/index.ts';
-import { readPublish } from '../../persistence/received-state.ts';
+import type { DataPlane, Hub, Partition, RecordCursor, RecordRange } from '../../../port/index.ts';
+import { readPublishes } from '../../persistence/received-state.ts';
 import type { LogPosition } from '../../state-records/log-positions.ts';
 import type { PublishScan, ReceivedPublish } from '../../state-records/session-records.ts';
 import { RetryLater } from './partition-state.ts';
@@ -77,8 +77,7 @@ export class PublishScanner {
     while (offset < endOffset) {
       const range = await partition.read({ offset, maxBytes: READ_BYTES, upTo: 'highWatermark' });
       if (range.refused !== undefined) throw new RetryLater(range.message);
-      cursor.reset(range);
-      collect(cursor, partition, pass);
+      collect(cursor, range, partition, pass);
       range.release?.();
       if (range.nextOffset <= offset) throw new RetryLater('The replica is behind');
       offset = range.nextOffset;
@@ -87,16 +86,16 @@ export class PublishScanner {
   }
 }
 
-function collect(cursor: RecordCursor, { topicId, partition }: Partition, pass: Pass): void {
-  while (cursor.nextBatch()) {
-    while (!cursor.batchIsControl && cursor.nextRecord()) {
-      const publish = readPublish(cursor);
-      if (publish === undefined) continue;
-      const { clientId, sessionNumber: number, packetId } = publish;
-      for (const { firstNumber, found } of pass.searchesByClient.get(clientId) ?? []) {
-        if (number >= firstNumber && number < firstNumber + NUMBER_RANGE)
-          found.push({ packetId, topicId, partition, offset: cursor.offset });
-      }
+function collect(
+  cursor: RecordCursor,
+  range: RecordRange,
+  { topicId, partition }: Partition,
+  pass: Pass,
+): void {
+  for (const { clientId, sessionNumber: number, packetId } of readPublishes(cursor, range)) {
+    for (const { firstNumber, found } of pass.searchesByClient.get(clientId) ?? []) {
+      if (number >= firstNumber && number < firstNumber + NUMBER_RANGE)
+        found.push({ packetId, topicId, partition, offset: cursor.offset });
     }
   }
 }

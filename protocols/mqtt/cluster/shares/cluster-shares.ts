@@ -28,6 +28,8 @@ type Handlers = {
 };
 
 export class ClusterShares implements Shares {
+  /** A group can lend a message twice. */
+  readonly qosMax = 1;
   readonly names: ShareNames;
   readonly #sessions: ClusterSessions;
   readonly #options: SharesOptions & { readonly multiNode: MultiNode };
@@ -43,7 +45,7 @@ export class ClusterShares implements Shares {
     this.#options = { ...options, multiNode };
     this.names = new ShareNames(options.hub);
     const { peers, dataPlane } = multiNode;
-    sessions.onPartition((partition, records) => this.#onPartition(partition, records));
+    sessions.onCoordinationChange((partition, records) => this.#onPartition(partition, records));
     this.#stopListening = [
       ...(['join', 'poll', 'settle', 'leave'] as const).map((name) => this.#serve(name)),
       peers.handle(SESSIONS_ENDED_METHOD, (clientIds: string[]) => {

@@ -1,0 +1,101 @@
+// The rules for a session's owner, clean start, limit, will delay and expiry, on a single node and in a cluster alike.
+// The functions are pure: stored records, request and time in, decision out.
+
+import type { Principal } from '../../port/index.ts';
+import { ANONYMOUS } from '../../principals.ts';
+import type { MqttOptions } from '../options.ts';
+import type { ConnectPacket } from '../packets/connect.ts';
+import { NEVER_EXPIRES, type StoredSession, type StoredWill } from '../state-records/session-records.ts';
+
+const NEVER = Number.POSITIVE_INFINITY;
+
+export interface ConnectFields {
+  readonly clientId: string;
+  readonly principal: Principal;
+  readonly clean: boolean;
+  readonly expirySeconds: number;
+  readonly will: StoredWill | undefined;
+}
+
+/** MQTT 3 has no expiry interval: a clean session gets 0, any other the maximum (3.1.1 section 3.1.2.4). */
+export function requestedExpirySeconds({ version, clean, sessionExpirySeconds }: ConnectPacket): number {
+  return version === 5 ? sessionExpirySeconds : clean ? 0 : NEVER_EXPIRES;
+}
+
+export function grantedExpirySeconds(requestedSeconds: number, options: MqttOptions): number {
+  return Math.min(requestedSeconds, options.sessionExpiryMaxSeconds);
+}
+
+/** While access rules are enforced, only a session's user may resume, take over or discard it. */
+export function isOwnedBy(owner: Pick<Principal, 'name' | 'inProcess'>, { name }: Principal): boolean {
+  return owner.name === name && owner.inProcess !== true;
+}
+
+/** @param hasSession whether the client ID has a stored session that has not expired */
+export function planConnect({ clean, expirySeconds }: ConnectFields, hasSession: boolean) {
+  return {
+    /** [MQTT-3.1.2-4] */
+    discards: hasSession && clean,
+    /** Otherwise the session ends with its connection, and only the will is stored. */
+    storesSession: expirySeconds > 0 || (hasSession && !clean),
+    /** Only an additional session is subject to the limits in session-limits.ts. */
+    needsAdmission: expirySeconds > 0 && !hasSession,
+  };
+}
+
+/**
+ * The session record to store at CONNECT. An anonymous client does not adopt an unowned session, so that a device can
+ * still resume it once it has been given credentials.
+ */
+export function connectedSession(
+  { principal, expirySeconds, will }: ConnectFields,
+  resumed: StoredSession | undefined,
+  sessionNumber: number,
+  isAccessEnforced: boolean,
+): StoredSession {
+  const staysUnowned = resumed !== undefined && resumed.owner === undefined && principal.name === ANONYMOUS;
+  const owner = isAccessEnforced && !staysUnowned ? principal : resumed?.owner;
+  return { sessionNumber, expirySeconds, disconnectedAtMs: -1, will, owner };
+}
+
+/** Whether a will waits after its connection has ended: for its delay or the session's end (section 3.1.3.2.2). */
+export function isWillDelayed({ delaySeconds }: StoredWill, expirySeconds: number): boolean {
+  return Math.min(delaySeconds, expirySeconds) > 0;
+}
+
+export interface SessionTimes {
+  expirySeconds: number;
+  /** −1 if the client is connected, or was connected when the hub crashed. */
+  disconnectedAtMs: number;
+  /** −1 if no will is pending. */
+  willDelaySeconds: number;
+}
+
+/** An offline session's deadlines in epoch milliseconds; Infinity if there is none. */
+export interface Deadlines {
+  readonly expiresAtMs: number;
+  /** When to end the session, which also publishes its will [MQTT-3.1.3-9]. */
+  readonly endAtMs: number;
+  readonly willAtMs: number;
+  /** The earlier of `endAtMs` and `willAtMs`. */
+  readonly nextAtMs: number;
+}
+
+export const NO_DEADLINES: Deadlines = {
+  expiresAtMs: NEVER,
+  endAtMs: NEVER,
+  willAtMs: NEVER,
+  nextAtMs: NEVER,
+};
+
+/** The session of a deleted user has expired. One that was connected at a crash counts from `startedAtMs`. */
+export function deadlinesOf(times: SessionTimes, startedAtMs: number, isOwnerDeleted: boolean): Deadlines {
+  const { expirySeconds, disconnectedAtMs, willDelaySeconds } = times;
+  const fromMs = disconnectedAtMs < 0 ? startedAtMs : disconnectedAtMs;
+  const after = (seconds: number) => fromMs + seconds * 1000;
+  const expiresAtMs = isOwnerDeleted ? 0 : expirySeconds >= NEVER_EXPIRES ? NEVER : after(expirySeconds);
+  // An interval of 0 is due even if the clock that recorded the disconnect was ahead of this one.
+  const endAtMs = expirySeconds === 0 ? 0 : expiresAtMs;
+  const willAtMs = willDelaySeconds < 0 ? NEVER : willDelaySeconds === 0 ? 0 : after(willDelaySeconds);
+  return { expiresAtMs, endAtMs, willAtMs, nextAtMs: Math.min(endAtMs, willAtMs) };
+}
