@@ -46,13 +46,14 @@ import type { Shares, SharesOptions } from './share/shares.ts';
 import { LocalSessions } from './standalone/local-sessions.ts';
 import { LocalShares } from './standalone/local-shares.ts';
 import { RetainedTailers } from './standalone/retained-tailers.ts';
+import type { Wills } from './standalone/wills.ts';
 import { NEVER_EXPIRES } from './state-records/session-records.ts';
 import { MatchCache } from './subscriptions/deliveries.ts';
 import { RecordTopics } from './subscriptions/record-topic.ts';
 import { SubscriptionTree } from './subscriptions/subscription-tree.ts';
 import { subscribeLocally } from './system/local-subscription.ts';
 import { SysTopics } from './system/sys-topics.ts';
-import { Wills } from './system/will.ts';
+import type { WillContext } from './system/will.ts';
 import type { IncomingStream } from './transports/listener.ts';
 import { MqttListener } from './transports/listener.ts';
 
@@ -340,8 +341,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     this.#indexer = indexer;
     const clients = new Map<string, Client>();
     const catchUpReader = createReader();
-    const wills = new Wills({ hub, order, routes, retained, counters, hooks: this.#hooks });
-    this.#wills = wills;
+    const willContext = { hub, order, routes, retained, counters, hooks: this.#hooks };
     const queueLimits = new QueueLimits({
       clock: hub.clock,
       log: hub.log,
@@ -355,7 +355,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       },
     });
     let shared: Shares | undefined;
-    const sessions = await openSessions(wills, {
+    const sessions = await openSessions(willContext, {
       onEnded: (clientId) => {
         shared?.removeClient(clientId);
         retained.pending.take(clientId);
@@ -379,8 +379,9 @@ class ListeningFrontEnd implements MqttFrontEnd {
       groupsByOwner: new FairShare(Number.POSITIVE_INFINITY),
     });
     if (sessions instanceof LocalSessions) {
+      this.#wills = sessions.wills;
       await order.continueFrom(sessions.store.stampCeiling);
-      await wills.recover(sessions.store.wills);
+      await sessions.wills.recover();
     }
     return {
       hub,
@@ -443,13 +444,13 @@ async function openNodeFilter({ cluster }: Hub, options: NodeFilterOptions): Pro
 }
 
 async function openSessions(
-  wills: Wills,
+  willContext: WillContext,
   options: SessionsOptions,
 ): Promise<LocalSessions | ClusterSessions> {
   const { multiNode } = options.hub.cluster;
-  if (multiNode === undefined) return LocalSessions.open(options, wills);
+  if (multiNode === undefined) return LocalSessions.open(options, willContext);
   const { ClusterSessions } = await import('./cluster/sessions/cluster-sessions.ts');
-  return ClusterSessions.open(multiNode, options, (clientId, will) => wills.tryPublish(clientId, will));
+  return ClusterSessions.open(multiNode, options, willContext);
 }
 
 async function openShares(

@@ -63,6 +63,16 @@ export function isWillDelayed({ delaySeconds }: StoredWill, expirySeconds: numbe
   return Math.min(delaySeconds, expirySeconds) > 0;
 }
 
+/** How long a will that cannot be stored may delay a request for its client ID, and how long it is kept otherwise. */
+const WILL_RETRY_MS = { request: 60_000, timer: 3_600_000 } as const;
+
+export type WillTrigger = keyof typeof WILL_RETRY_MS;
+
+/** An overdue will is dropped, because publishing it later would report a connected client as lost. */
+export function isWillOverdue(waitedMs: number, trigger: WillTrigger): boolean {
+  return waitedMs >= WILL_RETRY_MS[trigger];
+}
+
 export interface SessionTimes {
   expirySeconds: number;
   /** −1 if the client is connected, or was connected when the hub crashed. */

@@ -28,9 +28,10 @@ import { checkOwner } from '../security/session-owner.ts';
 import type { Session } from '../session/session.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 import { SESSION_NUMBER_LIMIT, type StoredSession } from '../state-records/session-records.ts';
-import type { ReleaseWill, Wills } from '../system/will.ts';
+import type { WillContext } from '../system/will.ts';
 import { Qos2Recovery } from './qos2-recovery.ts';
 import { ReceivedPublishes } from './received-publishes.ts';
+import { type ReleaseWill, Wills } from './wills.ts';
 
 const RETRY_DELAY_MS = 10_000;
 
@@ -38,8 +39,8 @@ export class LocalSessions implements Sessions {
   readonly stopWaitMs = 0;
   readonly limits: SessionLimits;
   readonly store: SessionStore;
+  readonly wills: Wills;
   readonly #hub: Hub;
-  readonly #wills: Wills;
   readonly #options: SessionsOptions;
   readonly #qos2Recovery: Qos2Recovery;
   readonly #timers: SessionTimers;
@@ -57,7 +58,7 @@ export class LocalSessions implements Sessions {
     const { hub, clients } = options;
     this.#hub = hub;
     this.store = store;
-    this.#wills = wills;
+    this.wills = wills;
     this.#options = options;
     this.limits = new SessionLimits(hub, options.settings, store.index, () => store.index.size);
     this.#connectedSessions = new ConnectedSessions(hub.clock);
@@ -70,9 +71,9 @@ export class LocalSessions implements Sessions {
   }
 
   /** Loads the stored sessions and runs crash recovery. */
-  static async open(options: SessionsOptions, wills: Wills): Promise<LocalSessions> {
+  static async open(options: SessionsOptions, willContext: WillContext): Promise<LocalSessions> {
     const store = await SessionStore.open(options.hub, options.indexer);
-    const sessions = new LocalSessions(store, wills, options);
+    const sessions = new LocalSessions(store, new Wills(willContext, store.wills), options);
     await sessions.#qos2Recovery.recover();
     for (const clientId of store.index.clientIds()) sessions.#timers.schedule(clientId);
     return sessions;
@@ -93,7 +94,7 @@ export class LocalSessions implements Sessions {
     const isBusy = this.#operations.pending.has(clientId) || this.#finalWrites.has(clientId);
     if (!needsState && !isBusy && !this.store.index.has(clientId)) {
       this.#takeOver(request);
-      if (!this.#wills.isDue(clientId))
+      if (!this.wills.isDue(clientId))
         return request.checkConnack() ? { attachment: this.#attach(request), isResumed: false } : undefined;
     }
     return new Promise((resolve, reject) => {
@@ -173,7 +174,7 @@ export class LocalSessions implements Sessions {
   /** Calls `grant` once the session or will is on disk, and holds the queue until the grant is used or released. */
   async #connect(request: ConnectRequest, grant: (grant: Grant) => void): Promise<void> {
     const { client, clientId, principal, will } = request;
-    const wills = this.#wills;
+    const { wills } = this;
     if (!this.store.isServing(clientId)) throw unavailableError('Session state is unavailable');
     this.#takeOver(request);
     await this.#finalWrites.get(clientId);
@@ -252,7 +253,7 @@ export class LocalSessions implements Sessions {
         onClaimed?.();
         const kept = keepsWill ? will : undefined;
         const isDelayed = kept !== undefined && isWillDelayed(kept, durable?.expirySeconds ?? 0);
-        const willWrite = kept && !isDelayed ? this.#wills.publish(clientId, kept) : undefined;
+        const willWrite = kept && !isDelayed ? this.wills.publish(clientId, kept) : undefined;
         releaseWill?.(willWrite);
         // An expired session that could not be deleted has no timer while its client ID is in use.
         if (durable === undefined) return this.#timers.schedule(clientId);
@@ -324,7 +325,7 @@ export class LocalSessions implements Sessions {
     try {
       const session = (await this.store.readForUpdate(clientId))?.session;
       // Publish before clearing the stored will, so that a crash can duplicate it but never lose it.
-      if (session?.will !== undefined) await this.#wills.publish(clientId, session.will);
+      if (session?.will !== undefined) await this.wills.publish(clientId, session.will);
       return session;
     } catch (error) {
       this.#hub.log.error('mqtt-session-unreadable', { clientId, error });

@@ -10,12 +10,12 @@ import { SessionLimits } from '../../persistence/session-limits.ts';
 import type { ConnectRequest, Grant, Sessions, SessionsOptions } from '../../persistence/sessions.ts';
 import type { PublishFlow } from '../../publish/publish-flow.ts';
 import type { Session } from '../../session/session.ts';
+import type { WillContext } from '../../system/will.ts';
 import { Attachments } from './attachments.ts';
 import { CoordinatorClient } from './coordinator-client.ts';
 import { Coordinators, type PartitionListener } from './coordinators.ts';
 import { followFilters } from './filter-follower.ts';
 import type { PeekedSession } from './messages.ts';
-import type { OfflineOptions } from './offline-sessions.ts';
 
 const DELIVERY_WAIT_MS = 1000;
 const DELIVERY_CHECK_MS = 5;
@@ -59,16 +59,14 @@ export class ClusterSessions implements Sessions {
   static async open(
     multiNode: MultiNode,
     options: SessionsOptions,
-    tryPublishWill: OfflineOptions['tryPublishWill'],
+    willContext: WillContext,
   ): Promise<ClusterSessions> {
     const { hub } = options;
     const stored = new SessionIndex(hub.clock.now(), () => false);
     const limits = new SessionLimits(hub, options.settings, stored, () => countSessions(coordinators));
     const coordinators: Coordinators = new Coordinators({
-      hub,
+      ...willContext,
       multiNode,
-      counters: options.resumption.counters,
-      tryPublishWill,
       onEnded: options.onEnded,
       limits,
     });

@@ -1,10 +1,10 @@
 // The coordinator's duties for client IDs without a connection: wills, expiry and completing QoS 2 state. Each step
 // follows from committed records, so the next coordinator continues it. Methods may throw RetryLater.
-import type { Hub, MultiNode, StateRecord } from '../../../port/index.ts';
-import type { MqttCounters } from '../../counters.ts';
+import type { MultiNode, StateRecord } from '../../../port/index.ts';
+import { isWillOverdue, type WillTrigger } from '../../persistence/session-rules.ts';
 import { encodeChanges, type SessionChanges, type StoredRecords } from '../../persistence/session-store.ts';
 import { RECORD_KIND, recordKey, type StoredWill } from '../../state-records/session-records.ts';
-import { WILL_RETRY_MS, type WillTrigger } from '../../system/will-retries.ts';
+import { tryPublishWill, type WillContext } from '../../system/will.ts';
 import { type PartitionState, RetryLater } from './partition-state.ts';
 import type { PublishScanner } from './publish-scanner.ts';
 
@@ -16,14 +16,10 @@ interface WillAttempt {
   isFinished: boolean;
 }
 
-export interface OfflineOptions {
-  readonly hub: Hub;
+export interface OfflineOptions extends WillContext {
   readonly multiNode: MultiNode;
-  readonly counters: MqttCounters;
   readonly scanner: PublishScanner;
   confirm(partition: number): Promise<boolean>;
-  /** Returns false if the will was not stored for a reason that may pass. */
-  tryPublishWill(clientId: string, will: StoredWill): Promise<boolean>;
   onEnded(clientId: string): void;
 }
 
@@ -117,9 +113,8 @@ export class OfflineSessions {
     this.#willAttempts.delete(clientId);
   }
 
-  /** An overdue will is dropped, because publishing it later would report a connected client as lost. */
   async #publish(clientId: string, will: StoredWill, offset: number, trigger: WillTrigger): Promise<void> {
-    const { hub, confirm, tryPublishWill } = this.#options;
+    const { hub, confirm } = this.#options;
     let attempt = this.#willAttempts.get(clientId);
     if (attempt?.offset === offset && attempt.isFinished) return;
     // The client may have returned through a newer coordinator.
@@ -127,8 +122,8 @@ export class OfflineSessions {
     if (!isCoordinator) throw new RetryLater('The coordinator may have moved');
     if (attempt?.offset !== offset) attempt = { offset, startedAtMs: hub.clock.now(), isFinished: false };
     this.#willAttempts.set(clientId, attempt);
-    if (!(await tryPublishWill(clientId, will))) {
-      if (hub.clock.now() - attempt.startedAtMs < WILL_RETRY_MS[trigger])
+    if (!(await tryPublishWill(this.#options, clientId, will))) {
+      if (!isWillOverdue(hub.clock.now() - attempt.startedAtMs, trigger))
         throw new RetryLater('The will was not published');
       hub.log.error('mqtt-will-refused', { clientId, topic: will.topic, dropped: true });
     }

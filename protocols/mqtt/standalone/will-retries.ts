@@ -1,12 +1,11 @@
 // Retries the wills that a single node could not append, for example on a full disk. In a cluster, the session's
 // coordinator does this.
-import type { Hub, Timer } from '../../port/index.ts';
+
+import type { Timer } from '../../port/index.ts';
+import { isWillOverdue, type WillTrigger } from '../persistence/session-rules.ts';
 import type { StoredWill } from '../state-records/session-records.ts';
-
-/** How long a will that cannot be stored may delay a request for its client ID, and how long it is kept otherwise. */
-export const WILL_RETRY_MS = { request: 60_000, timer: 3_600_000 } as const;
-
-export type WillTrigger = keyof typeof WILL_RETRY_MS;
+import { encodeWillRecord, type WillRecords } from '../state-records/will-record.ts';
+import { appendWill, type WillContext } from '../system/will.ts';
 
 const RETRY_INTERVAL_MS = 2000;
 /** A user with this many bytes of waiting wills cannot connect with another will. */
@@ -22,16 +21,9 @@ interface WaitingWill {
   attempt?: Promise<void> | undefined;
 }
 
-interface RetryOptions {
-  readonly hub: Hub;
-  /** Returns false if the will was not stored for a reason that may pass. Never rejects. */
-  tryPublish(clientId: string, will: StoredWill): Promise<boolean>;
-  /** Stores the will for the next start, or deletes it. Returns false on failure. Never rejects. */
-  write(clientId: string, recordId: string, will: StoredWill | null): Promise<boolean>;
-}
-
 export class WillRetries {
-  readonly #options: RetryOptions;
+  readonly #context: WillContext;
+  readonly #records: WillRecords;
   /** In the order in which they became due. A client ID has several only after a restart. */
   readonly #waiting = new Map<string, WaitingWill[]>();
   readonly #bytesByUser = new Map<string | undefined, number>();
@@ -39,8 +31,9 @@ export class WillRetries {
   #round: Promise<void> | undefined;
   #closed = false;
 
-  constructor(options: RetryOptions) {
-    this.#options = options;
+  constructor(context: WillContext, records: WillRecords) {
+    this.#context = context;
+    this.#records = records;
   }
 
   has(clientId: string): boolean {
@@ -53,7 +46,7 @@ export class WillRetries {
 
   /** Resolves when the will has a record of its own, so that the caller can delete its copy. */
   async add(clientId: string, will: StoredWill): Promise<void> {
-    const { hub } = this.#options;
+    const { hub } = this.#context;
     const entry = { will, sinceMs: hub.clock.monotonic(), recordId: hub.random.uuid(), isStored: false };
     await this.#store(clientId, entry);
     this.#waiting.set(clientId, [...(this.#waiting.get(clientId) ?? []), entry]);
@@ -85,14 +78,13 @@ export class WillRetries {
     return this.#waiting.get(clientId)?.[0];
   }
 
-  /** An overdue will is dropped, because publishing it later would report a connected client as lost. */
   async #attempt(clientId: string, entry: WaitingWill, trigger: WillTrigger): Promise<void> {
-    const { hub, tryPublish, write } = this.#options;
-    if (!(await tryPublish(clientId, entry.will))) {
-      if (hub.clock.monotonic() - entry.sinceMs < WILL_RETRY_MS[trigger]) return this.#store(clientId, entry);
+    const { hub } = this.#context;
+    if ((await appendWill(this.#context, clientId, entry.will)).isRetriable) {
+      if (!isWillOverdue(hub.clock.monotonic() - entry.sinceMs, trigger)) return this.#store(clientId, entry);
       hub.log.error('mqtt-will-refused', { clientId, topic: entry.will.topic, dropped: true });
     }
-    if (entry.isStored) await write(clientId, entry.recordId, null);
+    if (entry.isStored) await this.#records.write(clientId, entry.recordId, null);
     const entries = this.#waiting.get(clientId)!;
     entries.shift();
     if (entries.length === 0) this.#waiting.delete(clientId);
@@ -100,7 +92,9 @@ export class WillRetries {
   }
 
   async #store(clientId: string, entry: WaitingWill): Promise<void> {
-    entry.isStored ||= await this.#options.write(clientId, entry.recordId, entry.will);
+    if (entry.isStored) return;
+    const value = encodeWillRecord(clientId, entry.will);
+    entry.isStored = (await this.#records.write(clientId, entry.recordId, value)) === undefined;
   }
 
   #count({ principal, topic, payload, properties }: StoredWill, sign: 1 | -1): void {
@@ -112,7 +106,7 @@ export class WillRetries {
 
   #schedule(): void {
     if (this.#closed || this.#timer !== undefined || this.#waiting.size === 0) return;
-    this.#timer = this.#options.hub.clock.setTimer(RETRY_INTERVAL_MS, () => {
+    this.#timer = this.#context.hub.clock.setTimer(RETRY_INTERVAL_MS, () => {
       const retries = [...this.#waiting.keys()].map((clientId) => this.retry(clientId, 'timer'));
       this.#round = Promise.all(retries).then(() => {
         this.#timer = undefined;
