@@ -1,6 +1,7 @@
 // The inbound QoS 2 state of a session in a cluster, where a record's offset is unknown until it commits. Each record
 // carries a publish number instead. The stored state names the first number whose outcome it lacks and the partitions
 // that may hold such records, so that the coordinator can complete it (publish-scanner.ts).
+import { assert } from '../../../../storage/base/assert.ts';
 import type { Partition } from '../../../port/index.ts';
 import type { ReceivedState } from '../../persistence/received-state.ts';
 import type { LogPosition } from '../../state-records/log-positions.ts';
@@ -37,15 +38,19 @@ export class NumberedPublishes implements ReceivedState {
   }
 
   prepare(partition: Partition): undefined | Promise<void> {
-    const isOpen = (this.#partitions.get(partition) ?? 'opening') !== 'opening';
-    if (isOpen && this.#gate.isRegistered()) return undefined;
+    if (this.#isOpen(partition) && this.#gate.isRegistered()) return undefined;
     this.#partitions.set(partition, 'opening');
     return this.#gate.commitReceived().then((isCommitted) => {
       if (isCommitted && this.#partitions.has(partition)) this.#partitions.set(partition, 'used');
     });
   }
 
+  #isOpen(partition: Partition): boolean {
+    return (this.#partitions.get(partition) ?? 'opening') !== 'opening';
+  }
+
   recordAppend(packetId: number, partition: Partition): void {
+    assert(this.#isOpen(partition), 'the stored session names a partition before a QoS 2 append to it');
     this.#partitions.set(partition, 'used');
     this.#pending.set(packetId, { number: this.nextNumber++, partition, offset: partition.highWatermark });
   }
