@@ -249,7 +249,7 @@ function publishAttributes(
   messageProperties?: Parameters<typeof encodeAttributes>[1],
 ): Uint8Array {
   const { qos, retain, packetId } = bounds;
-  const sessionNumber = session.durable?.received.nextNumber ?? session.durable?.sessionNumber;
+  const sessionNumber = session.durable?.received.nextNumber;
   const { clientIdBytes: clientId, owner } = session;
   const publish = { topic: route.key, clientId, qos, retain, owner, packetId, sessionNumber };
   const attributes = encodeAttributes(publish, messageProperties);
@@ -258,11 +258,12 @@ function publishAttributes(
 
 /** Attributes of a publish without properties. They are cached, since only the packet ID and stamp vary. */
 function cachedAttributes(client: ConnectedClient, route: Route): Uint8Array {
-  const isNumbered = bounds.qos === 2 && client.session.durable?.received.nextNumber !== undefined;
+  const { durable } = client.session;
+  const hasOtherNumber = bounds.qos === 2 && durable?.received.nextNumber !== durable?.sessionNumber;
   const isLong =
     route.key.length > CACHED_TOPIC_BYTES_MAX ||
     client.session.clientIdBytes.length > CACHED_CLIENT_ID_BYTES_MAX;
-  if (isNumbered || isLong) return publishAttributes(client, route);
+  if (hasOtherNumber || isLong) return publishAttributes(client, route);
   // Slots 0 to 2 are the QoS levels without RETAIN, and 3 to 5 those with it.
   const variant = bounds.qos + (bounds.retain ? 3 : 0);
   const variants = client.attributes.get(route) ?? addCacheEntry(client, route);

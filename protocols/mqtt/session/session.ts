@@ -96,8 +96,8 @@ export interface RetainedRequest {
 
 /** Follows a persistent session's inbound QoS 2 publishes into the log. */
 export interface ReceivedTracker {
-  /** In a cluster, the next record carries this number in place of the session number. */
-  readonly nextNumber?: number;
+  /** Identifies the next record to a recovery scan: the session number, or in a cluster a number per publish. */
+  readonly nextNumber: number;
   /** Call before each append. Returns a promise while a recovery scan would miss the record; call again afterwards. */
   prepare(partition: Partition): undefined | Promise<unknown>;
   stored(packetId: number): void;

@@ -242,7 +242,11 @@ export class LocalSessions implements Sessions {
         if (records === undefined) return;
         const storage = {
           connectedSessions: this.#connectedSessions,
-          received: new ReceivedPublishes(records.received, this.#qos2Recovery),
+          received: new ReceivedPublishes(
+            records.received,
+            records.session.sessionNumber,
+            this.#qos2Recovery,
+          ),
           write: (changes: SessionChanges) => this.store.write(clientId, changes),
           onWriteError: ({ refused, message }: AppendRejected) =>
             client.fail(new MqttError('unstorable', REASON_BY_ERROR[refused], message)),

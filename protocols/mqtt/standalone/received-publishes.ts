@@ -11,12 +11,14 @@ type Publish = LogPosition & { isStored: boolean };
 type Checkpoints = Pick<Qos2Recovery, 'ensureCheckpoint' | 'scanStart'>;
 
 export class ReceivedPublishes implements ReceivedState {
+  readonly nextNumber: number;
   readonly #checkpoints: Checkpoints;
   readonly #publishes = new Map<number, Publish>();
   /** One past the last publish of this session, in each partition that it publishes to. */
   readonly #nextPositions = new Map<string, LogPosition>();
 
-  constructor(stored: StoredReceived, checkpoints: Checkpoints) {
+  constructor(stored: StoredReceived, sessionNumber: number, checkpoints: Checkpoints) {
+    this.nextNumber = sessionNumber;
     this.#checkpoints = checkpoints;
     for (const publish of stored.publishes)
       this.#publishes.set(publish.packetId, { ...publish, isStored: true });
