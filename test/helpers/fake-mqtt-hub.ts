@@ -1,5 +1,5 @@
 // An in-memory hub for MQTT front-end tests. Records use the real storage encoding; the test controls flushes, time and
-// rejections.
+// rejections. test/protocols/port-contract.test.ts keeps it in agreement with the real hub.
 
 import type {
   Access,
@@ -9,6 +9,7 @@ import type {
   Partition,
   Published,
   ReadOptions,
+  ReadRejected,
   ReadResult,
   RecordRange,
   RecordsDeleted,
@@ -24,6 +25,9 @@ import type {
   TopicView,
 } from '../../protocols/port/index.ts';
 import { partitionOfKey } from '../../src/hub/murmur2.ts';
+import type { HubPartition } from '../../src/hub/partition.ts';
+import { Tailer, type TailerOptions } from '../../src/hub/tailer.ts';
+import { illegalTopicName, isReservedTopicName } from '../../src/hub/topics/names.ts';
 import { SECURITY_DISABLED } from '../../src/security/disabled.ts';
 import { Histogram } from '../../storage/base/histogram.ts';
 import { createMemoryBudget } from '../../storage/base/memory-budget.ts';
@@ -32,8 +36,6 @@ import { BatchCursor } from '../../storage/format/batch-cursor.ts';
 import { BatchWriter } from '../../storage/write/batch-writer.ts';
 import { TestLog } from '../src/hub/test-log.ts';
 import { FakeStateLog, openFakeStateTable } from './fake-state-table.ts';
-
-type FollowOptions = Parameters<Hub['follow']>[1];
 
 /** A manually advanced clock. */
 export class FakeClock implements Clock {
@@ -81,6 +83,7 @@ export class FakePartition implements Partition {
   readonly confirmLeadership = async () => true;
   readonly isLeader = true;
   readonly isEpochCommitted = true;
+  readonly hasKnownEnd = true;
   readonly topic: string;
   readonly topicId: string;
   readonly partition: number;
@@ -104,10 +107,10 @@ export class FakePartition implements Partition {
   readonly #listeners = new Set<() => void>();
   #pending: Pending | undefined;
 
-  constructor(hub: FakeHub, topic: string, partition: number) {
+  constructor(hub: FakeHub, topic: string, topicId: string, partition: number) {
     this.#hub = hub;
     this.topic = topic;
-    this.topicId = `id-of-${topic}`;
+    this.topicId = topicId;
     this.partition = partition;
   }
 
@@ -144,6 +147,7 @@ export class FakePartition implements Partition {
   }
 
   publish(fill: (writer: RecordWriter) => void): Promise<Published | AppendRejected> {
+    if (this.deleted) return Promise.resolve({ refused: 'unknown-topic', message: 'deleted' });
     if (this.rejection) return Promise.resolve(this.rejection);
     const offset = this.#batches.length;
     const encoded = encodeBatch(offset, (writer) => {
@@ -162,7 +166,7 @@ export class FakePartition implements Partition {
     if (pending === undefined) return;
     this.#pending = undefined;
     this.highWatermark = this.#batches.length;
-    for (const listener of this.#listeners) listener();
+    this.#notify();
     pending.settle({});
   }
 
@@ -174,8 +178,13 @@ export class FakePartition implements Partition {
     pending?.settle(refused);
   }
 
-  async deleteRecords(beforeOffset: number): Promise<RecordsDeleted> {
-    this.logStartOffset = Math.max(this.logStartOffset, beforeOffset);
+  async deleteRecords(beforeOffset: number): Promise<RecordsDeleted | ReadRejected> {
+    if (beforeOffset < 0 || beforeOffset > this.highWatermark)
+      return { refused: 'offset-out-of-range', message: `offset ${beforeOffset}` };
+    if (beforeOffset > this.logStartOffset) {
+      this.logStartOffset = beforeOffset;
+      this.#notify();
+    }
     return { logStartOffset: this.logStartOffset };
   }
 
@@ -204,7 +213,11 @@ export class FakePartition implements Partition {
 
   delete(): void {
     this.deleted = true;
-    for (const listener of this.#listeners) listener();
+    this.#notify();
+  }
+
+  #notify(): void {
+    for (const listener of [...this.#listeners]) if (this.#listeners.has(listener)) listener();
   }
 
   onAdvance(listener: () => void): () => void {
@@ -305,8 +318,9 @@ export class FakeHub implements Hub {
     return partition.publish((writer) => writeRecord(writer, this.clock.now(), record));
   }
 
-  follow(partition: Partition, options: FollowOptions): TailerHandle {
-    return follow(asFake(partition), options);
+  follow(partition: Partition, options: TailerOptions): TailerHandle {
+    const context = { clock: this.clock, log: this.log, onClosed: () => undefined };
+    return new Tailer(partition as HubPartition, options, context);
   }
 
   /** A single node, which has no `peers`. */
@@ -349,6 +363,7 @@ export class FakeTopics implements Topics {
   ensureCalls = 0;
   readonly #hub: FakeHub;
   readonly #topics = new Map<string, TopicView>();
+  readonly #usedIds = new Set<string>();
   readonly #listeners = new Set<(change: Change) => void>();
 
   constructor(hub: FakeHub) {
@@ -360,7 +375,7 @@ export class FakeTopics implements Topics {
   }
 
   list(): readonly TopicView[] {
-    return [...this.#topics.values()];
+    return [...this.#topics.values()].sort((left, right) => (left.name < right.name ? -1 : 1));
   }
 
   partition(name: string, partition: number): Partition | undefined {
@@ -374,12 +389,16 @@ export class FakeTopics implements Topics {
   getOrCreate(name: string, internal = false): TopicView {
     const existing = this.#topics.get(name);
     if (existing) return existing;
+    const topicId = this.#usedIds.has(`id-of-${name}`)
+      ? `id-${this.#usedIds.size}-of-${name}`
+      : `id-of-${name}`;
+    this.#usedIds.add(topicId);
     const partitions = Array.from(
       { length: this.partitions },
-      (_, index) => new FakePartition(this.#hub, name, index),
+      (_, index) => new FakePartition(this.#hub, name, topicId, index),
     );
     const config = { ...CONFIG, maxMessageBytes: this.maxMessageBytes };
-    const topic: TopicView = { name, topicId: `id-of-${name}`, internal, partitions, config };
+    const topic: TopicView = { name, topicId, internal, partitions, config };
     this.#topics.set(name, topic);
     for (const listener of this.#listeners) listener({ kind: 'created', topic });
     return topic;
@@ -387,16 +406,20 @@ export class FakeTopics implements Topics {
 
   async ensure(name: string): Promise<TopicView | TopicError> {
     this.ensureCalls++;
+    const message = illegalTopicName(name);
+    if (message !== undefined) return { error: 'invalid-name', message };
+    if (isReservedTopicName(name)) return { error: 'internal-topic', message: `${name} is reserved` };
     await this.ensureBarrier;
     return this.ensureError ?? this.getOrCreate(name);
   }
 
-  async delete(name: string): Promise<undefined> {
+  async delete(name: string): Promise<undefined | TopicError> {
     const topic = this.#topics.get(name);
     this.#topics.delete(name);
-    if (!topic) return;
+    if (!topic) return { error: 'unknown-topic', message: `${name} does not exist` };
     for (const partition of topic.partitions) asFake(partition).delete();
     for (const listener of this.#listeners) listener({ kind: 'deleted', topic });
+    return undefined;
   }
 
   onChange(listener: (change: Change) => void): () => void {
@@ -432,8 +455,8 @@ export class FakeTopics implements Topics {
     return undefined;
   }
 
-  illegalName(): undefined {
-    return undefined;
+  illegalName(name: string): string | undefined {
+    return illegalTopicName(name);
   }
 }
 
@@ -490,39 +513,4 @@ function writeRecord(writer: RecordWriter, nowMs: number, record: Parameters<Fak
     writer.header(both, 0, nameBytes.length, isNull ? -1 : nameBytes.length, isNull ? -1 : both.length);
   }
   writer.endRecord(value ?? empty, value ? 0 : -1, value ? value.length : -1, null);
-}
-
-/** Tails a partition one range at a time, like the real hub. */
-function follow(partition: FakePartition, options: FollowOptions): TailerHandle {
-  let offset = options.fromOffset ?? partition.highWatermark;
-  let running = false;
-  let closed = false;
-  const run = async () => {
-    if (running || closed) return;
-    running = true;
-    while (!closed && (partition.deleted || offset < partition.highWatermark)) {
-      const maxBytes = options.maxBytes ?? 1 << 20;
-      const result = await partition.read({ offset, maxBytes, upTo: 'highWatermark' });
-      if (closed) break;
-      if (result.refused === undefined) {
-        offset = result.nextOffset;
-        await options.onRange(result);
-      } else if (result.refused === 'offset-out-of-range' && offset < partition.logStartOffset) {
-        options.onSkip?.(offset, partition.logStartOffset);
-        offset = partition.logStartOffset;
-      } else {
-        options.onError?.(result.refused, result.message);
-        closed = true;
-      }
-    }
-    running = false;
-  };
-  const stop = partition.onAdvance(() => void run());
-  void run();
-  return {
-    close: () => {
-      closed = true;
-      stop();
-    },
-  };
 }

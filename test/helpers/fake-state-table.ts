@@ -41,6 +41,8 @@ export function openFakeStateTable(
 ): StateTable {
   const apply = (partition: number, { key, value }: StateRecord, offset: number) =>
     options.apply(partition, Buffer.from(key), value && Buffer.from(value), offset, now());
+  /** Records that are in the log, but not yet visible to reads. */
+  const unflushed = new Set<StateRecord>();
   for (const [partition, records] of log.partitions.entries()) {
     options.onState?.(partition, 'loading');
     for (const [offset, record] of records.entries()) apply(partition, record, offset);
@@ -55,13 +57,15 @@ export function openFakeStateTable(
     confirm: async () => true,
     read: async (partition, offset) => {
       log.reads++;
-      return log.partitions[partition]?.[offset];
+      const record = log.partitions[partition]?.[offset];
+      return record === undefined || unflushed.has(record) ? undefined : record;
     },
     scan: async (partition, fromOffset, _maxBytes, onRecord) => {
       log.scans++;
       const records = log.partitions[partition] ?? [];
       const end = Math.min(records.length, fromOffset + SCAN_RECORDS);
       for (let offset = fromOffset; offset < end; offset++) {
+        if (unflushed.has(records[offset]!)) return offset;
         const { key, value } = records[offset]!;
         onRecord(Buffer.from(key), value && Buffer.from(value), offset);
       }
@@ -79,7 +83,9 @@ export function openFakeStateTable(
         value: value && Buffer.from(value),
       }));
       written.push(...copies);
+      for (const record of copies) unflushed.add(record);
       await gate;
+      for (const record of copies) unflushed.delete(record);
       for (const [index, record] of copies.entries()) apply(partition, record, baseOffset + index);
       return undefined;
     },

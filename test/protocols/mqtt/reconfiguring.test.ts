@@ -270,7 +270,7 @@ it('reloads mapping rules for topics already in use', async () => {
       .list()
       .filter(({ internal }) => !internal)
       .map(({ name }) => name),
-  ).toEqual(['plant', 'of-a']);
+  ).toEqual(['of-a', 'plant']);
   broker.frontEnd.reconfigure({ mappings: [{ ...rule, ...defaults, direction: 'out' }] });
   expect(await published(broker, 'plant/a')).toBe(0x90);
 });

@@ -7,6 +7,7 @@ import type {
   Appended,
   AppendRejected,
   Clock,
+  Hub,
   Partition,
   RecordRange,
   RecordWriter,
@@ -123,7 +124,7 @@ export async function append(partition: Partition, ...texts: string[]): Promise<
   return outcome.refused === undefined ? appended : outcome;
 }
 
-export function textsOf(hub: LocalHub, range: RecordRange): string[] {
+export function textsOf(hub: Hub, range: RecordRange): string[] {
   const cursor = hub.cursor();
   cursor.reset(range);
   const texts: string[] = [];
