@@ -1,5 +1,6 @@
 // Deletes records on a disk too full for the new manifest, with a power failure after each possible step.
 import { expect, it } from 'vitest';
+import { nextTurn } from '../../storage/base/event-loop.ts';
 import { FaultyFileSystem, seededRandom } from '../helpers/faulty-file-system.ts';
 import {
   append,
@@ -10,6 +11,7 @@ import {
   readAll,
   record,
 } from '../helpers/store-fixture.ts';
+import { turns } from '../helpers/turns.ts';
 
 const config = logConfig({ segmentBytes: 200 });
 
@@ -28,7 +30,7 @@ it.each([1, 2, 3, 4])(
       const files = FaultyFileSystem.of(image);
       const opened = await openStore({ ...options, fileSystem: files.process() });
       const reopened = await opened.store.openPartition({ ...PARTITION, leaderEpoch: 2, config });
-      for (let tick = 0; tick < 50; tick++) await new Promise((resolve) => setImmediate(resolve));
+      await turns(50);
       files.capacityBytes = files.usedBytes;
       reopened.deleteRecords(9).then(
         () => {
@@ -36,7 +38,7 @@ it.each([1, 2, 3, 4])(
         },
         () => {},
       );
-      for (let tick = 0; tick < steps; tick++) await new Promise((resolve) => setImmediate(resolve));
+      for (let tick = 0; tick < steps; tick++) await nextTurn();
       files.capacityBytes = Number.POSITIVE_INFINITY;
       files.crash('anything', random);
       const after = await openStore({ ...options, fileSystem: files.process() });

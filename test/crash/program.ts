@@ -1,6 +1,8 @@
 // Model-based storage test. A program is a seeded random sequence of appends, rolls, reads, injected faults, deletions,
 // shutdowns and crashes, on a file system that loses unsynced writes. After every recovery, acknowledged records must
 // exist, records already read must be unchanged, and the log must be a prefix of the appended records.
+
+import { nextTurn } from '../../storage/base/event-loop.ts';
 import { errorCodeOf } from '../../storage/errors.ts';
 import { parseSegmentFileName } from '../../storage/files/file-names.ts';
 import type { FileSystem } from '../../storage/files/file-system.ts';
@@ -825,6 +827,6 @@ class Program {
   }
 
   async #ticks(count: number): Promise<void> {
-    for (let tick = 0; tick < count; tick++) await new Promise((resolve) => setImmediate(resolve));
+    for (let tick = 0; tick < count; tick++) await nextTurn();
   }
 }

@@ -1,5 +1,6 @@
 // Topic quarantine and deletion under power failures.
 import { expect, it } from 'vitest';
+import { nextTurn } from '../../storage/base/event-loop.ts';
 import { FaultyFileSystem, seededRandom } from '../helpers/faulty-file-system.ts';
 import {
   append,
@@ -48,7 +49,7 @@ it.each(['nothing', 'everything', 'anything'] as const)(
         isDone = true;
       });
       work.catch(() => {});
-      for (let tick = 0; tick < steps; tick++) await new Promise((resolve) => setImmediate(resolve));
+      for (let tick = 0; tick < steps; tick++) await nextTurn();
       files.crash(keep, seededRandom(steps));
       const { store } = await open(files);
       if (isDeleted) expect(await store.diskLeaderEpoch('events', PARTITION.topicId, 0), `${steps}`).toBe(0);

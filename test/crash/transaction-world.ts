@@ -11,6 +11,7 @@ import type { Fields, StructInput, StructValue } from '../../protocols/kafka/wir
 import { WireWriter } from '../../protocols/kafka/wire/writer.ts';
 import type { Clock, Random } from '../../protocols/port/index.ts';
 import { type LocalHub, openHub } from '../../src/hub/hub.ts';
+import { nextTurn } from '../../storage/base/event-loop.ts';
 import { type LogStore, type MetaStore, openLogStore } from '../../storage/index.ts';
 import {
   type CrashMode,
@@ -178,7 +179,7 @@ export class TransactionWorld {
   }
 
   async ticks(count: number): Promise<void> {
-    for (let tick = 0; tick < count; tick++) await new Promise((resolve) => setImmediate(resolve));
+    for (let tick = 0; tick < count; tick++) await nextTurn();
   }
 
   #clockOf(isAlive: () => boolean): Clock {

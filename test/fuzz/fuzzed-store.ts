@@ -19,6 +19,7 @@ import {
   type TestRecord,
   write,
 } from '../helpers/store-fixture.ts';
+import { turns } from '../helpers/turns.ts';
 
 /** MessagePack: array of 2, "a", bin 1. */
 const ATTRIBUTES = Buffer.from([0x92, 0xa1, 0x61, 0xc4, 0x01, 0x78]);
@@ -78,7 +79,7 @@ export async function storedLog(end: 'stopped' | 'killed'): Promise<StoredLog> {
   await second.log.deleteRecords(1);
   if (end === 'stopped') await second.store.close();
   else {
-    await settled();
+    await turns(100);
     files.kill();
   }
   return { files: files.image(), rows: index.rows() };
@@ -172,9 +173,4 @@ async function readInto(records: Map<number, string>, log: PartitionLog): Promis
     }
     offset = range.nextOffset;
   }
-}
-
-/** Lets background work finish. */
-async function settled(): Promise<void> {
-  for (let tick = 0; tick < 100; tick++) await new Promise((resolve) => setImmediate(resolve));
 }

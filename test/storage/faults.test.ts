@@ -3,6 +3,7 @@ import { execFileSync } from 'node:child_process';
 import { closeSync, open as openFile, openSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
+import { nextTurn } from '../../storage/base/event-loop.ts';
 import { type FileSystem, nodeFileSystem } from '../../storage/files/file-system.ts';
 import { type Fault, FaultyFileSystem } from '../helpers/faulty-file-system.ts';
 import {
@@ -18,17 +19,12 @@ import {
   valuesOf,
   withDirectory,
 } from '../helpers/store-fixture.ts';
+import { turns } from '../helpers/turns.ts';
 
 async function openMachine(): Promise<StoreFixture & { readonly files: FaultyFileSystem }> {
   const files = new FaultyFileSystem(['/']);
   const options = { directory: '/data', fileSystem: files.process(), index: new MemoryIndex() };
   return { ...(await openStore(options)), files };
-}
-
-const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
-
-async function turns(count: number): Promise<void> {
-  for (let index = 0; index < count; index++) await turn();
 }
 
 describe('a write or flush that fails', () => {
@@ -49,7 +45,7 @@ describe('a write or flush that fails', () => {
       await append(partition, [record('kept')]).flushed;
       files.arm(fault);
       const inFlight = append(partition, [record('lost')]);
-      await turn();
+      await nextTurn();
       const waiting = append(partition, [record('lost too')]);
       expect((await inFlight.flushed)?.code).toBe(code);
       expect((await waiting.flushed)?.code).toBe(code);
@@ -104,7 +100,7 @@ describe('a flush that hangs', () => {
     await append(partition, [record('kept')]).flushed;
     files.arm({ kind: 'datasync-hangs' });
     const { flushed } = append(partition, [record('stuck')]);
-    while (files.isArmed) await turn();
+    while (files.isArmed) await nextTurn();
     clock.advance(29_999);
     expect(partition.failed).toBeUndefined();
     clock.advance(1);
@@ -126,7 +122,7 @@ describe('a flush that hangs', () => {
     const partition = await store.openPartition(PARTITION);
     files.arm({ kind: 'datasync-hangs' });
     const { flushed } = append(partition, [record('stuck')]);
-    while (files.isArmed) await turn();
+    while (files.isArmed) await nextTurn();
     clock.advance(30_000);
     expect(await flushed).toBeDefined();
     if (state === 'closed') await store.closePartition(partition);
@@ -146,7 +142,7 @@ describe('a flush that hangs', () => {
     const partition = await store.openPartition(PARTITION);
     for (let index = 0; index < 10; index++) {
       const { flushed } = append(partition, [record('x')]);
-      await turn();
+      await nextTurn();
       clock.advance(20_000);
       expect(await flushed).toBeUndefined();
     }
@@ -160,7 +156,7 @@ describe('a flush that hangs', () => {
     files.arm({ kind: 'datasync-hangs' });
     // The hang occurs in the flush of the old segment during the roll.
     const { flushed } = append(partition, [record('next segment')]);
-    while (files.isArmed) await turn();
+    while (files.isArmed) await nextTurn();
     clock.advance(30_000);
     expect(await flushed).toBeDefined();
     const segments = (): string[] => files.paths().filter((path) => path.endsWith('.log'));
@@ -212,7 +208,7 @@ describe('flushes that block libuv threads', () => {
       );
       const healthy = await store.openPartition({ ...PARTITION, logId: 3 });
       const stuck = hung.map((log) => append(log, [record('stuck')]).flushed);
-      while (hanging < 3) await turn();
+      while (hanging < 3) await nextTurn();
       expect(await append(healthy, [record('a')]).flushed).toBeUndefined();
       clock.advance(30_000);
       expect((await Promise.all(stuck)).map((error) => error?.code)).toEqual(['io', 'io', 'io']);
@@ -237,7 +233,7 @@ describe('a write that hangs', () => {
     // Each in a chunk of its own, so that the group takes two writes.
     append(partition, [record('x'.repeat(20_000))]);
     const { flushed } = append(partition, [record('y'.repeat(40_000))]);
-    while (files.isArmed) await turn();
+    while (files.isArmed) await nextTurn();
     clock.advance(30_000);
     expect((await flushed)?.code).toBe('io');
     files.releaseHanging();
@@ -297,7 +293,7 @@ describe('an internal error', () => {
       },
     });
     const appended = append(partition, [record('a')]);
-    await turn();
+    await nextTurn();
     const waiting = append(partition, [record('b')]);
     expect((await appended.flushed)?.code).toBe('io');
     expect((await waiting.committed)?.code).toBe('io');

@@ -1,5 +1,6 @@
 // Segment rolling, retention and maintenance cycles.
 import { describe, expect, it } from 'vitest';
+import { nextTurn } from '../../storage/base/event-loop.ts';
 import { DEFAULT_LOG_CONFIG, type LogConfig } from '../../storage/log-config.ts';
 import { type MaintainableLog, Maintenance } from '../../storage/maintenance.ts';
 import type { PartitionLog } from '../../storage/partition/partition-log.ts';
@@ -17,6 +18,7 @@ import {
   TestLogger,
   valuesOf,
 } from '../helpers/store-fixture.ts';
+import { turns } from '../helpers/turns.ts';
 
 const HOUR_MS = 3_600_000;
 const LOG = '/data/topics/events/0';
@@ -99,7 +101,7 @@ describe('a segment', () => {
     machine.clock.advance(HOUR_MS);
     await store.maintain();
     await machine.index.get(Buffer.alloc(0)); // closing writes in the background
-    for (let turns = 0; turns < 20; turns++) await new Promise((resolve) => setImmediate(resolve));
+    await turns(20);
     machine.files.crash('nothing', seededRandom(4));
     const { store: again, partition: opened } = await machine.open();
     expect(again.counters.recoveredBytes).toBe(0);
@@ -314,7 +316,7 @@ describe('maintenance cycles', () => {
     for (const current of logs) {
       current.work = async () => {
         expect(++running).toBe(1);
-        await new Promise((resolve) => setImmediate(resolve));
+        await nextTurn();
         running--;
         if (current.name === 'b') throw new Error('out of order');
       };
@@ -372,8 +374,8 @@ describe('maintenance cycles', () => {
     const ending = maintenance.run();
     for (let cycle = 1; cycle <= 3; cycle++) {
       void maintenance.run();
-      while (logs[0]!.cycles < cycle) await new Promise((resolve) => setImmediate(resolve));
-      while (!maintenance.isBetweenCycles) await new Promise((resolve) => setImmediate(resolve));
+      while (logs[0]!.cycles < cycle) await nextTurn();
+      while (!maintenance.isBetweenCycles) await nextTurn();
     }
     expect(compactions).toBe(1);
     finish();

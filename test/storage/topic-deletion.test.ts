@@ -1,6 +1,7 @@
 // Topic deletion: races, crashes, recreation and mass deletion.
 import { describe, expect, it, vi } from 'vitest';
 import { CoalescedWork } from '../../storage/base/coalesced-work.ts';
+import { nextTurn } from '../../storage/base/event-loop.ts';
 import type { FileSystem } from '../../storage/files/file-system.ts';
 import { OffsetIndex } from '../../storage/indexes/offset-index.ts';
 import type { LogStore } from '../../storage/log-store.ts';
@@ -16,6 +17,7 @@ import {
   record,
   valuesOf,
 } from '../helpers/store-fixture.ts';
+import { turns } from '../helpers/turns.ts';
 
 const config = logConfig({ segmentBytes: 30_000 });
 const LARGE = 'v'.repeat(5000);
@@ -41,8 +43,6 @@ async function openTopic(store: LogStore, topicId: string, logId: number): Promi
   }
   return partitions;
 }
-
-const nextTurn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
 describe('a deleted topic', () => {
   it.each(['present', 'missing'])('is not reopened by a read in flight (index entry %s)', async (entry) => {
@@ -154,7 +154,7 @@ describe('a deleted topic', () => {
       syncDirectory: async (path) => {
         if (path === '/data/topics') syncs++;
         // Make a sync much slower than a rename.
-        for (let turns = 0; turns < 100; turns++) await nextTurn();
+        await turns(100);
         await files.syncDirectory(path);
       },
       removeTree: async (path) => {

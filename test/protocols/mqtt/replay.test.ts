@@ -3,6 +3,7 @@ import type { IPublishPacket } from 'mqtt-packet';
 import { describe, expect, it } from 'vitest';
 import { parseReplayStart, splitReplayFilter } from '../../../protocols/mqtt/replay.ts';
 import type { FakePartition } from '../../helpers/fake-mqtt-hub.ts';
+import { turns } from '../../helpers/turns.ts';
 import type { Connected, Serving } from './front-end-fixture.ts';
 import { serve } from './front-end-fixture.ts';
 
@@ -76,7 +77,7 @@ async function values(client: Connected, count: number): Promise<string> {
 }
 
 async function expectNothingMore(client: Connected): Promise<void> {
-  for (let turn = 0; turn < 5; turn++) await new Promise<void>((resolve) => setImmediate(resolve));
+  await turns(5);
   client.send({ cmd: 'pingreq' });
   await client.expect('pingresp');
 }

@@ -28,6 +28,7 @@ import {
   TestClock,
   valuesOf,
 } from '../../helpers/store-fixture.ts';
+import { turns } from '../../helpers/turns.ts';
 
 /** A file system whose reads can be paused. */
 class PausableReads {
@@ -190,7 +191,7 @@ describe('read-ahead', () => {
       isClosed = true;
     });
     // Let close() progress as far as it can.
-    for (let turn = 0; turn < 20; turn++) await new Promise((resolve) => setImmediate(resolve));
+    await turns(20);
     expect(isClosed).toBe(false);
     pausable.open();
     await closing;

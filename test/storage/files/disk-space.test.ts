@@ -14,6 +14,7 @@ import {
   record,
   type StoreFixture,
 } from '../../helpers/store-fixture.ts';
+import { turns } from '../../helpers/turns.ts';
 
 const RESERVE = 100_000;
 
@@ -57,12 +58,6 @@ async function openMachine(freeBytes: number, options: Partial<LogStoreOptions> 
     internal: true,
   });
   return { ...fixture, files, partition, internal, measurements: () => measurements };
-}
-
-const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
-
-async function turns(count: number): Promise<void> {
-  for (let index = 0; index < count; index++) await turn();
 }
 
 /** Advances to the next free space measurement. */

@@ -1,5 +1,6 @@
 // DeleteRecords, including I/O failures and crashes.
 import { describe, expect, it } from 'vitest';
+import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { PartitionLog } from '../../../storage/partition/partition-log.ts';
 import { FaultyFileSystem, seededRandom } from '../../helpers/faulty-file-system.ts';
 import {
@@ -14,6 +15,7 @@ import {
   type StoreFixture,
   valuesOf,
 } from '../../helpers/store-fixture.ts';
+import { turns } from '../../helpers/turns.ts';
 
 const LOG = '/data/topics/events/0';
 
@@ -156,7 +158,7 @@ describe('deleting records', () => {
       const machine = new Machine();
       const { partition } = await machine.filled(8);
       const first = partition.deleteRecords(2);
-      for (let tick = 0; tick < ticks; tick++) await new Promise((resolve) => setImmediate(resolve));
+      for (let tick = 0; tick < ticks; tick++) await nextTurn();
       const second = partition.deleteRecords(5);
       expect(await first, `${ticks} turns`).toBeGreaterThanOrEqual(2);
       expect(await second, `${ticks} turns`).toBe(5);
@@ -262,7 +264,7 @@ describe('a manifest that a killed process has renamed and not flushed', () => {
       const machine = new Machine();
       const { partition } = await machine.filled(2);
       // Let background writes finish, since they would also sync the directory.
-      for (let turns = 0; turns < 50; turns++) await nextTurn();
+      await turns(50);
       void partition.deleteRecords(2).catch(() => {});
       while (!machine.files.bytesOf(`${LOG}/manifest.json`).includes('"logStartOffset":2')) await nextTurn();
       machine.files.kill();
@@ -275,7 +277,3 @@ describe('a manifest that a killed process has renamed and not flushed', () => {
     }
   });
 });
-
-function nextTurn(): Promise<void> {
-  return new Promise((resolve) => setImmediate(resolve));
-}

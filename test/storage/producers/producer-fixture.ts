@@ -1,5 +1,6 @@
 // A log with idempotent producers that can be crashed and reopened.
 
+import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { LogConfig } from '../../../storage/log-config.ts';
 import type { PartitionLog } from '../../../storage/partition/partition-log.ts';
 import type { LogStoreOptions } from '../../../storage/store-options.ts';
@@ -85,7 +86,7 @@ export class ProducerLog {
   }
 
   async ticks(count: number): Promise<void> {
-    for (let tick = 0; tick < count; tick++) await new Promise((resolve) => setImmediate(resolve));
+    for (let tick = 0; tick < count; tick++) await nextTurn();
   }
 
   send(producerId: number, baseSequence: number, options: ProducerBatchOptions = {}): Append {

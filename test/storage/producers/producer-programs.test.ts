@@ -2,6 +2,7 @@
 // with rolls, failed flushes, crashes, and lost, corrupt or stale snapshots. The model derives each result from the
 // batches in the log. POLYLOG_PRODUCER_RUNS sets the number of seeds, and POLYLOG_PRODUCER_SEED runs a single one.
 import { describe, expect, it } from 'vitest';
+import { nextTurn } from '../../../storage/base/event-loop.ts';
 import { StorageError } from '../../../storage/errors.ts';
 import { SEQUENCE_MAX } from '../../../storage/producers/producer-state.ts';
 import { type CrashMode, type RandomSource, seededRandom } from '../../helpers/faulty-file-system.ts';
@@ -201,7 +202,7 @@ class Program {
   }
 
   async #ticks(count: number): Promise<void> {
-    for (let tick = 0; tick < count; tick++) await new Promise((resolve) => setImmediate(resolve));
+    for (let tick = 0; tick < count; tick++) await nextTurn();
   }
 
   #randomBelow(bound: number): number {

@@ -1,5 +1,6 @@
 // Recovery from torn tails, bad checkpoints, corruption and newer formats.
 import { describe, expect, it } from 'vitest';
+import { nextTurn } from '../../../storage/base/event-loop.ts';
 import { encodeJsonFile } from '../../../storage/files/metadata-file.ts';
 import { batchByteLengthAt, batchChecksum, viewOf } from '../../../storage/format/frame.ts';
 import { CUT_ZEROS_MAX } from '../../../storage/limits.ts';
@@ -17,8 +18,8 @@ import {
   type StoreFixture,
   valuesOf,
 } from '../../helpers/store-fixture.ts';
+import { turns } from '../../helpers/turns.ts';
 
-const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 const LOG = '/data/topics/events/0';
 const FIRST = `${LOG}/00000001-00000000000000000000.log`;
 const CHECKPOINT = `${LOG}/recovery-checkpoint.json`;
@@ -181,7 +182,7 @@ describe('an empty segment', () => {
     const { partition, store } = await machine.open(200);
     await append(partition, [record('kept')]).flushed;
     // Let the metadata writes finish.
-    for (let turns = 0; turns < 50; turns++) await new Promise((resolve) => setImmediate(resolve));
+    await turns(50);
     // One group creates two segments. The second stays empty and the first is rolled back.
     machine.files.arm({ kind: 'directory-sync-fails', files: /./, after: 1 });
     const lost = [append(partition, [record('lost')]), append(partition, [record('lost too')])];
@@ -201,7 +202,7 @@ describe('a process that was killed', () => {
     await append(partition, [record('a')]).flushed;
     machine.files.arm({ kind: 'datasync-hangs' });
     append(partition, [record('b')]);
-    while (!machine.files.isHanging) await turn();
+    while (!machine.files.isHanging) await nextTurn();
     machine.files.kill();
     expect((await machine.open()).partition.flushedOffset).toBe(2);
     machine.files.crash('nothing', Math.random);

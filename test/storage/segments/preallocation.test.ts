@@ -1,6 +1,5 @@
 // Segment preallocation: it must never overwrite a batch or remain in a closed segment.
 import { describe, expect, it } from 'vitest';
-import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { FileSystem } from '../../../storage/files/file-system.ts';
 import { inspectBatches } from '../../../storage/inspect/batches.ts';
 import { dumpFrames, INVALID_REASONS } from '../../../storage/inspect/dump.ts';
@@ -19,6 +18,7 @@ import {
   type StoreFixture,
   valuesOf,
 } from '../../helpers/store-fixture.ts';
+import { turns } from '../../helpers/turns.ts';
 
 const LOG = '/data/topics/events/0';
 const FIRST = `${LOG}/00000001-00000000000000000000.log`;
@@ -50,10 +50,6 @@ const sizeOf = (files: FaultyFileSystem, path = FIRST): number => files.bytesOf(
 /** The end of the last batch, given that test values end in a non-zero byte. */
 const batchesEnd = (files: FaultyFileSystem, path = FIRST): number =>
   files.bytesOf(path).findLastIndex((byte) => byte !== 0) + 1;
-
-async function turns(count: number): Promise<void> {
-  for (let turn = 0; turn < count; turn++) await nextTurn();
-}
 
 /** Appends records, flushing each before the next. */
 async function appendEach(log: PartitionLog, count: number): Promise<void> {

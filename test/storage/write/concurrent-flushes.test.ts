@@ -15,6 +15,7 @@ import {
   type StoreFixture,
   valuesOf,
 } from '../../helpers/store-fixture.ts';
+import { turns } from '../../helpers/turns.ts';
 
 it('a log cannot be reopened while a queued flush hangs', async () => {
   const files = new FaultyFileSystem(['/']);
@@ -36,7 +37,7 @@ it('a log cannot be reopened while a queued flush hangs', async () => {
   await store.closePartition(log);
   expect(await codeOf(store.openPartition({ ...PARTITION, leaderEpoch: 2 }))).toBe('sticky');
   files.releaseHanging();
-  for (let i = 0; i < 20; i++) await nextTurn();
+  await turns(20);
   const again = await store.openPartition({ ...PARTITION, leaderEpoch: 2 });
   expect(valuesOf(await readAll(again))).toEqual(['a', 'b']);
 });
@@ -69,10 +70,6 @@ async function hanging(
   const { flushed } = append(log, [record('b')]);
   while (!files.isHanging) await nextTurn();
   return { files, fixture, log, flushed };
-}
-
-async function turns(count: number): Promise<void> {
-  for (let index = 0; index < count; index++) await nextTurn();
 }
 
 async function untilWritten(files: FaultyFileSystem, text: string): Promise<void> {

@@ -1,5 +1,6 @@
 // flush.messages and flush.ms: when records are acknowledged and flushed, and what a failure can lose.
 import { describe, expect, it } from 'vitest';
+import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { LogConfig } from '../../../storage/log-config.ts';
 import type { PartitionLog } from '../../../storage/partition/partition-log.ts';
 import type { LogStoreOptions } from '../../../storage/store-options.ts';
@@ -16,6 +17,7 @@ import {
   type StoreFixture,
   valuesOf,
 } from '../../helpers/store-fixture.ts';
+import { turns } from '../../helpers/turns.ts';
 
 interface Opened extends StoreFixture {
   readonly partition: PartitionLog;
@@ -51,16 +53,10 @@ class Machine {
   }
 }
 
-const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
-
-async function turns(count: number): Promise<void> {
-  for (let index = 0; index < count; index++) await turn();
-}
-
 /** Appends each value in its own write. */
 async function appendEach(log: PartitionLog, values: readonly string[]): Promise<void> {
   for (const value of values) expect(await append(log, [record(value)]).committed).toBeUndefined();
-  await turn();
+  await nextTurn();
 }
 
 const LAZY = { flushMessages: 1_000_000, flushMs: 1000 };
@@ -71,7 +67,7 @@ describe('flush.messages = 1', () => {
     const { partition, store } = await machine.open({});
     machine.files.arm({ kind: 'datasync-hangs' });
     const appended = append(partition, [record('a')]);
-    while (!machine.files.isHanging) await turn();
+    while (!machine.files.isHanging) await nextTurn();
     let isCommitted = false;
     void appended.committed.then(() => {
       isCommitted = true;
@@ -114,7 +110,7 @@ describe('flush.messages above 1', () => {
     const { partition, store, clock } = await new Machine().open(LAZY);
     const first = append(partition, [record('a')]);
     await first.committed;
-    await turn();
+    await nextTurn();
     clock.advance(600);
     const second = append(partition, [record('b')]);
     await second.committed;
@@ -154,7 +150,7 @@ describe('flush.messages above 1', () => {
     const { partition } = await machine.open({ ...LAZY, flushMs: 0 });
     machine.files.arm({ kind: 'datasync-hangs' });
     await appendEach(partition, ['a']);
-    while (machine.files.isArmed) await turn();
+    while (machine.files.isArmed) await nextTurn();
     expect([partition.highWatermark, partition.flushedOffset]).toEqual([1, 0]);
     machine.files.releaseHanging();
     await turns(5);
@@ -251,7 +247,7 @@ describe('changing flush.messages on an open log', () => {
     expect(partition.flushedOffset).toBe(1);
     machine.files.arm({ kind: 'datasync-hangs' });
     const after = append(partition, [record('b')]);
-    while (!machine.files.isHanging) await turn();
+    while (!machine.files.isHanging) await nextTurn();
     await turns(5);
     expect(partition.highWatermark).toBe(1);
     machine.files.releaseHanging();
@@ -262,7 +258,7 @@ describe('changing flush.messages on an open log', () => {
   it('to 1 also flushes a write in flight', async () => {
     const { partition } = await new Machine().open(LAZY);
     const { flushed } = append(partition, [record('a')]);
-    await turn();
+    await nextTurn();
     partition.setConfig(logConfig({}));
     expect(await flushed).toBeUndefined();
   });
@@ -310,12 +306,12 @@ describe('failures with deferred flushing', () => {
     const { partition, store, clock } = await machine.open(LAZY);
     const first = append(partition, [record('a')]);
     await first.committed;
-    await turn();
+    await nextTurn();
     clock.advance(1000);
     await first.flushed;
     const lost = append(partition, [record('b')]);
     await lost.committed;
-    await turn();
+    await nextTurn();
     machine.files.arm({ kind: 'datasync-fails' });
     clock.advance(1000);
     expect((await lost.flushed)?.code).toBe('io');
@@ -332,10 +328,10 @@ describe('failures with deferred flushing', () => {
     const { partition, store, clock } = await machine.open(LAZY);
     const { committed, flushed } = append(partition, [record('a')]);
     await committed;
-    await turn();
+    await nextTurn();
     machine.files.arm({ kind: 'datasync-hangs' });
     clock.advance(1000);
-    while (machine.files.isArmed) await turn();
+    while (machine.files.isArmed) await nextTurn();
     clock.advance(30_000);
     expect((await flushed)?.message).toContain('timed out after 30000 ms');
     await store.closePartition(partition);

@@ -13,15 +13,12 @@ import {
   record,
   type StoreFixture,
 } from '../../helpers/store-fixture.ts';
+import { turns } from '../../helpers/turns.ts';
 
 const DIRECTORY = '/data/topics/events/0';
 
 function openOn(fileSystem: FileSystem, options: Partial<LogStoreOptions> = {}): Promise<StoreFixture> {
   return openStore({ directory: '/data', fileSystem, index: new MemoryIndex(), ...options });
-}
-
-async function turns(count: number): Promise<void> {
-  for (let index = 0; index < count; index++) await nextTurn();
 }
 
 describe('a log that has failed and was closed', () => {

@@ -3,6 +3,7 @@
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { describe, expect, it } from 'vitest';
+import { turns } from '../../../helpers/turns.ts';
 import type { Connected, Serving } from '../front-end-fixture.ts';
 import { serve } from '../front-end-fixture.ts';
 import {
@@ -50,7 +51,7 @@ const collectGarbage = (): void => {
 async function advanceSeconds({ hub }: Serving, seconds: number): Promise<void> {
   for (let second = 0; second < seconds; second++) {
     hub.clock.advance(1000);
-    for (let turn = 0; turn < 3; turn++) await new Promise<void>((resolve) => setImmediate(resolve));
+    await turns(3);
   }
 }
 

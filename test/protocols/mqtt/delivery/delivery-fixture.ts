@@ -22,6 +22,7 @@ import { SubscriptionTree } from '../../../../protocols/mqtt/subscriptions/subsc
 import type { Clock } from '../../../../protocols/port/index.ts';
 import type { FakePartition } from '../../../helpers/fake-mqtt-hub.ts';
 import { FakeHub } from '../../../helpers/fake-mqtt-hub.ts';
+import { turns } from '../../../helpers/turns.ts';
 
 export const LEVELS_MAX = 16;
 export const QOS0_LAG_MAX_MS = 10_000;
@@ -29,7 +30,7 @@ export const OUTPUT_BYTES_MAX = 128 * 1024;
 
 /** Yields to the event loop so that pending deliveries finish. */
 export async function settle(): Promise<void> {
-  for (let turn = 0; turn < 4; turn++) await new Promise<void>((resolve) => setImmediate(resolve));
+  await turns(4);
 }
 
 export interface ClientOptions {

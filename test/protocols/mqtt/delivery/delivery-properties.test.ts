@@ -3,6 +3,7 @@ import fc from 'fast-check';
 import type { IPublishPacket } from 'mqtt-packet';
 import { expect, it } from 'vitest';
 import type { RawMqtt } from '../../../helpers/raw-mqtt.ts';
+import { turns } from '../../../helpers/turns.ts';
 import type { Serving } from '../front-end-fixture.ts';
 import { serve } from '../front-end-fixture.ts';
 import type { Expected, ModelRecord, ModelSubscription, QoS } from './delivery-model.ts';
@@ -106,7 +107,7 @@ class Client {
       this.acknowledge(Number.POSITIVE_INFINITY);
       const before = this.#connection?.received.length ?? 0;
       await this.#request({ cmd: 'pingreq' }, 'pingresp');
-      for (let turn = 0; turn < 10; turn++) await new Promise<void>((resolve) => setImmediate(resolve));
+      await turns(10);
       const after = this.#connection?.received.length ?? 0;
       quiet = after - before <= 1 ? quiet + 1 : 0;
     }

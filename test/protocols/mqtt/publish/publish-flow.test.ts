@@ -3,6 +3,7 @@ import { newCounters } from '../../../../protocols/mqtt/counters.ts';
 import { PublishFlow, UnstoredBytes } from '../../../../protocols/mqtt/publish/publish-flow.ts';
 import type { Session } from '../../../../protocols/mqtt/session/session.ts';
 import type { AppendRejected, Published } from '../../../../protocols/port/index.ts';
+import { nextTurn } from '../../../../storage/base/event-loop.ts';
 
 interface Deferred {
   readonly promise: Promise<Published | AppendRejected>;
@@ -45,7 +46,6 @@ function createFlow(
   return { flow, events, received, unstored, counters };
 }
 
-const tick = () => new Promise<void>((resolve) => setImmediate(resolve));
 const DISK_FULL: AppendRejected = { refused: 'disk-full', message: 'full' };
 
 describe('publish acknowledgements', () => {
@@ -53,10 +53,10 @@ describe('publish acknowledgements', () => {
     const { flow, events } = createFlow(4);
     const stored = deferred();
     flow.add(stored.promise, 1, 7, 0);
-    await tick();
+    await nextTurn();
     expect(events).toEqual([]);
     stored.settle({});
-    await tick();
+    await nextTurn();
     expect(events).toEqual(['PUBACK 7 0']);
   });
 
@@ -67,10 +67,10 @@ describe('publish acknowledgements', () => {
     flow.add(second.promise, 2, 2, 0);
     flow.add(first.promise, 1, 3, 0);
     second.settle({});
-    await tick();
+    await nextTurn();
     expect(events).toEqual([]);
     first.settle({});
-    await tick();
+    await nextTurn();
     expect(events).toEqual(['PUBACK 1 0', 'PUBREC 2 0', 'PUBACK 3 0']);
   });
 
@@ -86,7 +86,7 @@ describe('publish acknowledgements', () => {
       },
     });
     for (let packetId = 1; packetId <= 100; packetId++) flow.add(counting, 1, packetId, 0);
-    await tick();
+    await nextTurn();
     expect(subscriptions).toBe(1);
     expect(events).toHaveLength(100);
   });
@@ -97,10 +97,10 @@ describe('publish acknowledgements', () => {
     flow.add(stored.promise, 1, 1, 0);
     flow.reject(0x90, 'no', 1, 2);
     flow.add(Promise.resolve(DISK_FULL), 2, 3, 0);
-    await tick();
+    await nextTurn();
     expect(events).toEqual([]);
     stored.settle({});
-    await tick();
+    await nextTurn();
     expect(events).toEqual(['PUBACK 1 0', `PUBACK 2 ${0x90}`, `PUBREC 3 ${0x97}`]);
     expect(counters.publishesRefused).toBe(2);
   });
@@ -109,14 +109,14 @@ describe('publish acknowledgements', () => {
     const { flow, events } = createFlow(4);
     flow.add(Promise.resolve({}), 1, 1, 0);
     flow.add(Promise.resolve(DISK_FULL), 1, 2, 0);
-    await tick();
+    await nextTurn();
     expect(events).toEqual(['PUBACK 1 0', `close ${0x97}`]);
   });
 
   it('are not sent for a QoS 0 rejection, which is only counted', async () => {
     const { flow, events, counters } = createFlow(4);
     flow.add(Promise.resolve(DISK_FULL), 0, 0, 10);
-    await tick();
+    await nextTurn();
     expect(events).toEqual([]);
     expect(counters.publishesRefused).toBe(1);
   });
@@ -128,7 +128,7 @@ describe('publish acknowledgements', () => {
     flow.close();
     expect(unstored.isFull).toBe(true);
     stored.settle({});
-    await tick();
+    await nextTurn();
     expect(events).toEqual([]);
     expect(unstored.isFull).toBe(false);
   });
@@ -142,7 +142,7 @@ describe('a duplicate QoS 2 publish', () => {
     flow.acknowledgeDuplicate(9);
     expect(events).toEqual([]);
     stored.settle({});
-    await tick();
+    await nextTurn();
     expect(received.get(9)).toBe('stored');
     flow.acknowledgeDuplicate(9);
     expect(events).toEqual(['PUBREC 9 0', 'PUBREC 9 0']);
@@ -151,7 +151,7 @@ describe('a duplicate QoS 2 publish', () => {
   it('counts as new if the original was rejected', async () => {
     const { flow, received } = createFlow(5);
     flow.add(Promise.resolve(DISK_FULL), 2, 9, 0);
-    await tick();
+    await nextTurn();
     expect(received.has(9)).toBe(false);
   });
 });
@@ -165,7 +165,7 @@ describe('backpressure', () => {
     flow.add(stored.promise, 0, 0, 1);
     expect(flow.isFull).toBe(true);
     stored.settle({});
-    await tick();
+    await nextTurn();
     expect(flow.isFull).toBe(false);
   });
 
@@ -186,7 +186,7 @@ describe('backpressure', () => {
     unstored.waitForCapacity(undefined, () => flow.reject(0x90, 'no', 1, 3));
     second.settle({});
     first.settle({});
-    await tick();
+    await nextTurn();
     expect(events).toEqual(['PUBACK 1 0', 'PUBACK 2 0', `PUBACK 3 ${0x90}`]);
     expect(flow.isEmpty).toBe(true);
     expect(unstored.isFull).toBe(false);
@@ -201,7 +201,7 @@ describe('backpressure', () => {
     flow.add(stored.promise, 1, 1, 0);
     flow.add(stored.promise, 1, 2, 0);
     stored.settle(DISK_FULL);
-    await tick();
+    await nextTurn();
     expect(events).toEqual([`PUBACK 1 ${0x97}`, `PUBACK 2 ${0x97}`, `PUBACK 3 ${0x87}`]);
     expect(flow.isEmpty).toBe(true);
   });

@@ -2,6 +2,7 @@
 // 4.1).
 import type { IPublishPacket } from 'mqtt-packet';
 import { expect, it } from 'vitest';
+import { turns } from '../../../helpers/turns.ts';
 import type { Connected, Serving } from '../front-end-fixture.ts';
 import { eventually, serve } from '../front-end-fixture.ts';
 import { crash, PERSISTENT, ping, subscribe } from '../persistence/sessions-fixture.ts';
@@ -41,10 +42,6 @@ async function dropConnection(client: Connected, { frontEnd }: Serving): Promise
   const before = connections() ?? 0;
   client.socket.destroy();
   await eventually(() => connections() === before - 1);
-}
-
-async function settle(): Promise<void> {
-  for (let turn = 0; turn < 20; turn++) await new Promise<void>((resolve) => setImmediate(resolve));
 }
 
 const topicsOf = (packets: readonly IPublishPacket[]) => packets.map(({ topic }) => topic);
@@ -94,12 +91,12 @@ it('does not repeat a completed, checkpointed delivery after a crash', async () 
   await subscribe(first, '#', 1);
   await receive(first, TOPICS.length);
   await ping(first);
-  await settle();
+  await turns(20);
   broker.hub.clock.advance(1000);
-  await settle();
+  await turns(20);
   const connect = await crash(broker);
   const resumed = await connect('one');
-  await settle();
+  await turns(20);
   await ping(resumed);
 });
 
@@ -111,10 +108,10 @@ it('does not resume after UNSUBSCRIBE', async () => {
   first.send({ cmd: 'unsubscribe', messageId: 2, unsubscriptions: ['#'] });
   await first.expect('unsuback');
   first.send({ cmd: 'puback', messageId: inFlight.messageId! });
-  await settle();
+  await turns(20);
   await dropConnection(first, broker);
   const resumed = await broker.client(5, SMALL_WINDOW);
-  await settle();
+  await turns(20);
   await ping(resumed);
 });
 
@@ -126,7 +123,7 @@ it('does not resume at QoS 0', async () => {
   await subscribe(first, 'a', 0);
   await dropConnection(first, broker);
   const resumed = await broker.client(5, { clientId: 'one', ...PERSISTENT });
-  await settle();
+  await turns(20);
   await ping(resumed);
 });
 
@@ -137,6 +134,6 @@ it('does not resume after a clean start', async () => {
   await first.expect('publish');
   await dropConnection(first, broker);
   const resumed = await broker.client(5, { ...SMALL_WINDOW, clean: true });
-  await settle();
+  await turns(20);
   await ping(resumed);
 });

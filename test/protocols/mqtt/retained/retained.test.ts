@@ -1,6 +1,7 @@
 import type { IPublishPacket } from 'mqtt-packet';
 import { describe, expect, it } from 'vitest';
 import type { FakePartition } from '../../../helpers/fake-mqtt-hub.ts';
+import { turns } from '../../../helpers/turns.ts';
 import type { Connected, Serving } from '../front-end-fixture.ts';
 import { eventually, serve } from '../front-end-fixture.ts';
 
@@ -59,7 +60,7 @@ async function messages(client: Connected, count: number): Promise<IPublishPacke
 
 /** Uses a ping round trip to assert that no other packet is pending. */
 async function expectNothingMore(client: Connected): Promise<void> {
-  for (let turn = 0; turn < 5; turn++) await new Promise<void>((resolve) => setImmediate(resolve));
+  await turns(5);
   client.send({ cmd: 'pingreq' });
   await client.expect('pingresp');
 }

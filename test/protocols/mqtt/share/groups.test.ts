@@ -7,6 +7,7 @@ import type { MqttOptions } from '../../../../protocols/mqtt/options.ts';
 import { FakeHub } from '../../../helpers/fake-mqtt-hub.ts';
 import type { RawMqtt } from '../../../helpers/raw-mqtt.ts';
 import { rawMqtt } from '../../../helpers/raw-mqtt.ts';
+import { turns } from '../../../helpers/turns.ts';
 import { connectPacket } from '../front-end-fixture.ts';
 
 const GROUP = '$share/workers/jobs/#';
@@ -75,7 +76,7 @@ class TestBroker {
   }
 
   async settle(): Promise<void> {
-    for (let turn = 0; turn < 30; turn++) await new Promise<void>((resolve) => setImmediate(resolve));
+    await turns(30);
   }
 }
 

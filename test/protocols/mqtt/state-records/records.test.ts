@@ -25,6 +25,7 @@ import {
   decodeSubscriptions,
   encodeSubscriptions,
 } from '../../../../protocols/mqtt/state-records/subscription-record.ts';
+import { turns } from '../../../helpers/turns.ts';
 import type { Connected, Serving } from '../front-end-fixture.ts';
 import { eventually, serve } from '../front-end-fixture.ts';
 import {
@@ -61,7 +62,7 @@ const ack = (client: Connected, { messageId }: IPublishPacket) =>
 
 async function advanceSecond({ hub }: Serving): Promise<void> {
   hub.clock.advance(1000);
-  for (let turn = 0; turn < 10; turn++) await new Promise<void>((resolve) => setImmediate(resolve));
+  await turns(10);
 }
 
 describe('cursors of very many partitions', () => {

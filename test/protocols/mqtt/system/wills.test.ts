@@ -6,6 +6,7 @@ import type { Principal } from '../../../../protocols/port/index.ts';
 import { FakeHub } from '../../../helpers/fake-mqtt-hub.ts';
 import type { RawMqtt } from '../../../helpers/raw-mqtt.ts';
 import { rawMqtt } from '../../../helpers/raw-mqtt.ts';
+import { turns } from '../../../helpers/turns.ts';
 import { connectPacket, eventually } from '../front-end-fixture.ts';
 
 interface DeviceOptions {
@@ -69,7 +70,7 @@ class TestBroker {
   }
 
   async settle(): Promise<void> {
-    for (let turn = 0; turn < 20; turn++) await new Promise<void>((resolve) => setImmediate(resolve));
+    await turns(20);
   }
 
   async advanceSeconds(seconds: number): Promise<void> {

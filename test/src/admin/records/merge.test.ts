@@ -8,6 +8,7 @@ import { RecordFilter } from '../../../../src/admin/records/filter.ts';
 import { RecordMerge } from '../../../../src/admin/records/merge.ts';
 import { recordLines } from '../../../../src/admin/records/ndjson.ts';
 import { type ReadBudget, RecordSource } from '../../../../src/admin/records/source.ts';
+import { turns } from '../../../helpers/turns.ts';
 import { type AdminFixture, openAdmin } from '../admin-fixture.ts';
 
 const POLL_OPTIONS = { timeout: 15_000 };
@@ -207,7 +208,7 @@ it('applies backpressure when the client does not read', async () => {
   });
   const stream = Readable.from(lines, { objectMode: false });
   await once(stream, 'readable');
-  for (let iteration = 0; iteration < 100; iteration++) await new Promise((resolve) => setImmediate(resolve));
+  await turns(100);
   expect(source.offset).toBeLessThan(4);
   expect(stream.readableLength).toBeLessThan(1_000_000);
   stream.destroy();

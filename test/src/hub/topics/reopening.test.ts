@@ -2,6 +2,7 @@
 import { describe, expect, test } from 'vitest';
 import type { LocalHub } from '../../../../src/hub/hub.ts';
 import type { HubPartition } from '../../../../src/hub/partition.ts';
+import { nextTurn } from '../../../../storage/base/event-loop.ts';
 import { type Fault, FaultyFileSystem } from '../../../helpers/faulty-file-system.ts';
 import { TestClock } from '../../../helpers/store-fixture.ts';
 import {
@@ -37,13 +38,11 @@ async function openMachine(
   };
 }
 
-const yieldToEventLoop = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
-
 /** Advances the clock until the condition holds. */
 async function until({ clock }: Machine, condition: () => boolean): Promise<void> {
   for (let step = 0; !condition(); step++) {
     if (step % 100 === 99) clock.advance(1000);
-    await yieldToEventLoop();
+    await nextTurn();
   }
 }
 
@@ -120,7 +119,7 @@ describe('without a reserve', () => {
     files.capacityBytes += MIB;
     for (let step = 0; step < 3; step++) {
       machine.clock.advance(1000);
-      await yieldToEventLoop();
+      await nextTurn();
     }
     expect(partition.leaderEpoch).toBe(0);
     files.capacityBytes += 16 * MIB;
@@ -195,7 +194,7 @@ describe('without a reserve', () => {
     files.capacityBytes += 16 * MIB;
     for (let step = 0; step < 300; step++) {
       if (step % 100 === 0) machine.clock.advance(1000);
-      await yieldToEventLoop();
+      await nextTurn();
     }
     expect(partition.deleted).toBe(true);
     expect(files.paths().filter((path) => path.includes('/topics/'))).toEqual([]);
@@ -232,7 +231,7 @@ describe('any other failure', () => {
     await append(partition, 'lost');
     for (let step = 0; step < 300; step++) {
       if (step % 100 === 0) clock.advance(10_000);
-      await yieldToEventLoop();
+      await nextTurn();
     }
     expect(await append(partition, 'refused')).toMatchObject({ refused: 'storage' });
     expect(hub.faults()).toHaveLength(1);
