@@ -10,6 +10,7 @@ import { emptyInspectionTotals, Findings } from '../../storage/inspect/findings.
 import { planTruncation, truncateLog } from '../../storage/inspect/truncate.ts';
 import { verifyLog } from '../../storage/inspect/verify.ts';
 import { JOURNAL_CHECKPOINT_INTERVAL_MS } from '../../storage/limits.ts';
+import { TestClock } from '../helpers/clocks.ts';
 import {
   type CrashMode,
   type Fault,
@@ -22,7 +23,6 @@ import {
   MemoryIndex,
   openStore,
   type StoreFixture,
-  TestClock,
   type TestRecord,
 } from '../helpers/store-fixture.ts';
 import { check, readTo, TrackedLog } from './tracked-log.ts';
@@ -345,7 +345,7 @@ class Program {
     await this.#settle();
     for (let steps = this.#randomInt(8); steps > 0; steps--) {
       await this.#ticks(40);
-      this.#clock.advance(20_000);
+      this.#clock.jump(20_000);
     }
   }
 
@@ -415,7 +415,7 @@ class Program {
     });
     this.#inBackground(tracked.append([this.#record(), this.#record()], false));
     for (let ticks = 0; this.#files.isArmed && ticks < 1000; ticks++) await this.#ticks(1);
-    this.#clock.advance(60_000);
+    this.#clock.jump(60_000);
     await this.#ticks(1);
     check(
       tracked.log?.failed !== undefined || events.named('journal.failed').length > journalFailures,
@@ -458,7 +458,7 @@ class Program {
         this.#files.arm({ kind: kinds[this.#randomInt(kinds.length)]!, files: /journal/ });
       }
       this.trace.push(`periodic journal checkpoint${this.#faulty ? ' with a fault' : ''}`);
-      this.#clock.advance(JOURNAL_CHECKPOINT_INTERVAL_MS);
+      this.#clock.jump(JOURNAL_CHECKPOINT_INTERVAL_MS);
       await this.#ticks(this.#randomInt(60));
       if (this.#oneIn(8)) return this.#crash();
       await this.#appendToAll();

@@ -68,7 +68,7 @@ it('the model requires appends to be rejected exactly while disk space is low', 
   tracked.log = await store.openPartition(PARTITION);
   const setCapacity = async (bytes: number): Promise<void> => {
     files.capacityBytes = bytes;
-    clock.advance(DISK_CHECK_INTERVAL_MS);
+    clock.jump(DISK_CHECK_INTERVAL_MS);
     do await nextTurn();
     while (!files.isIdle);
   };

@@ -622,7 +622,7 @@ class Program {
     await this.#waitUntilIdle();
     await this.#world.waitForDiskIdle();
     this.#addTrace(`advance ${byMs} ms`);
-    this.#world.clock.advance(byMs);
+    this.#world.clock.jump(byMs);
     const isTimedOut = ({ transaction }: TransactionalId): boolean =>
       transaction?.state === 'open' &&
       transaction.startedAtMs + transaction.timeoutMs < this.#world.clock.now();

@@ -13,13 +13,14 @@ import type { Clock, Random } from '../../protocols/port/index.ts';
 import { type LocalHub, openHub } from '../../src/hub/hub.ts';
 import { nextTurn } from '../../storage/base/event-loop.ts';
 import { type LogStore, type MetaStore, openLogStore } from '../../storage/index.ts';
+import { TestClock } from '../helpers/clocks.ts';
 import {
   type CrashMode,
   type Fault,
   FaultyFileSystem,
   type RandomSource,
 } from '../helpers/faulty-file-system.ts';
-import { MemoryIndex, TestClock, TestLogger } from '../helpers/store-fixture.ts';
+import { MemoryIndex, TestLogger } from '../helpers/store-fixture.ts';
 import { type ApiMessages, readResponse } from '../protocols/kafka/kafka-fixture.ts';
 import { TOPIC_DEFAULTS } from '../src/hub/hub-fixture.ts';
 import { MemoryMetaStore } from './memory-meta-store.ts';

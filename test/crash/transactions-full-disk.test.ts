@@ -103,7 +103,7 @@ it.each<[string, Fault]>([
   await scenario.world.until(
     () => {
       // Fire the timers that reopen the log and retry the marker.
-      scenario.world.clock.advance(1_000);
+      scenario.world.clock.jump(1_000);
       return scenario.state === 'complete-commit';
     },
     () => `complete-commit (state is ${scenario.state})`,
@@ -121,7 +121,7 @@ it.each<[string, Fault]>([
   scenario.world.arm(JOURNAL_FAULT, fault);
   expect(await scenario.commit()).toBe('NONE');
   await scenario.world.ticks(200);
-  scenario.world.clock.advance(60_000);
+  scenario.world.clock.jump(60_000);
   await scenario.world.ticks(200);
   expect(scenario.state).toBe('prepare-commit');
   scenario.world.end('nothing');

@@ -8,6 +8,7 @@ import type { IndexRow } from '../../storage/indexes/database.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import type { PartitionLog } from '../../storage/partition/partition-log.ts';
 import type { LogStoreOptions } from '../../storage/store-options.ts';
+import { TestClock } from '../helpers/clocks.ts';
 import { FaultyFileSystem, type FileSystemImage } from '../helpers/faulty-file-system.ts';
 import {
   logConfig,
@@ -15,7 +16,6 @@ import {
   openStore,
   PARTITION,
   type StoreFixture,
-  TestClock,
   type TestRecord,
   write,
 } from '../helpers/store-fixture.ts';

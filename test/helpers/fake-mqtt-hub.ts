@@ -4,7 +4,6 @@
 import type {
   Access,
   AppendRejected,
-  Clock,
   Hub,
   Partition,
   Published,
@@ -17,7 +16,6 @@ import type {
   StateTable,
   StateTableOptions,
   TailerHandle,
-  Timer,
   TimestampedOffset,
   TopicChangeKind,
   TopicError,
@@ -35,44 +33,8 @@ import { Chunk } from '../../storage/cache/tail-cache.ts';
 import { BatchCursor } from '../../storage/format/batch-cursor.ts';
 import { BatchWriter } from '../../storage/write/batch-writer.ts';
 import { TestLog } from '../src/hub/test-log.ts';
+import { TestClock } from './clocks.ts';
 import { FakeStateLog, openFakeStateTable } from './fake-state-table.ts';
-
-/** A manually advanced clock. */
-export class FakeClock implements Clock {
-  #nowMs = 1_700_000_000_000;
-  readonly #timers = new Set<{ readonly dueMs: number; readonly callback: () => void }>();
-
-  now(): number {
-    return this.#nowMs;
-  }
-
-  monotonic(): number {
-    return this.#nowMs;
-  }
-
-  setTimer(delayMs: number, callback: () => void): Timer {
-    const timer = { dueMs: this.#nowMs + delayMs, callback };
-    this.#timers.add(timer);
-    return { cancel: () => this.#timers.delete(timer) };
-  }
-
-  advance(byMs: number): void {
-    const endMs = this.#nowMs + byMs;
-    for (;;) {
-      const due = [...this.#timers].filter(({ dueMs }) => dueMs <= endMs);
-      const next = due.sort((left, right) => left.dueMs - right.dueMs)[0];
-      if (!next) break;
-      this.#nowMs = next.dueMs;
-      this.#timers.delete(next);
-      next.callback();
-    }
-    this.#nowMs = endMs;
-  }
-
-  get timerCount(): number {
-    return this.#timers.size;
-  }
-}
 
 interface Pending {
   readonly promise: Promise<Published | AppendRejected>;
@@ -247,7 +209,7 @@ export class FakePartition implements Partition {
 }
 
 export class FakeHub implements Hub {
-  readonly clock = new FakeClock();
+  readonly clock = new TestClock(1_700_000_000_000);
   readonly log = new TestLog();
   readonly memory = createMemoryBudget(this.clock);
   readonly topics: FakeTopics;

@@ -1,8 +1,8 @@
-// Storage test helpers: a manual clock, a recording logger, an in-memory index, and append and read functions.
+// Storage test helpers: a recording logger, an in-memory index, and append and read functions.
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { Clock, Logger } from '../../storage/base/environment.ts';
+import type { Logger } from '../../storage/base/environment.ts';
 import type { BatchOptions, RecordRange } from '../../storage/base/log-types.ts';
 import { BatchCursor } from '../../storage/format/batch-cursor.ts';
 import type { IndexDatabase, IndexRow } from '../../storage/indexes/database.ts';
@@ -12,6 +12,7 @@ import type { PartitionLog } from '../../storage/partition/partition-log.ts';
 import type { LogStoreOptions } from '../../storage/store-options.ts';
 import type { BatchWriter } from '../../storage/write/batch-writer.ts';
 import type { Append } from '../../storage/write/write-group.ts';
+import { TestClock } from './clocks.ts';
 
 export interface TestRecord {
   readonly timestampMs: number;
@@ -50,39 +51,6 @@ export class TestLogger implements Logger {
 
   named(event: string): LogEvent[] {
     return this.events.filter((entry) => entry.event === event);
-  }
-}
-
-/** A manually advanced clock. */
-export class TestClock implements Clock {
-  #nowMs = 1_764_000_000_000;
-  /** Offset of the wall clock from the monotonic clock. */
-  skewMs = 0;
-  #timers: { readonly atMs: number; readonly callback: () => void }[] = [];
-
-  now(): number {
-    return this.#nowMs + this.skewMs;
-  }
-
-  monotonic(): number {
-    return this.#nowMs;
-  }
-
-  setTimer(delayMs: number, callback: () => void): { cancel(): void } {
-    const timer = { atMs: this.#nowMs + delayMs, callback };
-    this.#timers.push(timer);
-    return {
-      cancel: () => {
-        this.#timers = this.#timers.filter((entry) => entry !== timer);
-      },
-    };
-  }
-
-  advance(byMs: number): void {
-    this.#nowMs += byMs;
-    const due = this.#timers.filter(({ atMs }) => atMs <= this.#nowMs);
-    this.#timers = this.#timers.filter(({ atMs }) => atMs > this.#nowMs);
-    for (const { callback } of due) callback();
   }
 }
 

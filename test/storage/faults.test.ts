@@ -101,9 +101,9 @@ describe('a flush that hangs', () => {
     files.arm({ kind: 'datasync-hangs' });
     const { flushed } = append(partition, [record('stuck')]);
     while (files.isArmed) await nextTurn();
-    clock.advance(29_999);
+    clock.jump(29_999);
     expect(partition.failed).toBeUndefined();
-    clock.advance(1);
+    clock.jump(1);
     expect((await flushed)?.message).toContain('timed out after 30000 ms');
     expect(partition.failed?.code).toBe('sticky');
     expect(valuesOf(await readAll(partition))).toEqual(['kept']);
@@ -123,7 +123,7 @@ describe('a flush that hangs', () => {
     files.arm({ kind: 'datasync-hangs' });
     const { flushed } = append(partition, [record('stuck')]);
     while (files.isArmed) await nextTurn();
-    clock.advance(30_000);
+    clock.jump(30_000);
     expect(await flushed).toBeDefined();
     if (state === 'closed') await store.closePartition(partition);
     await store.deleteTopic(PARTITION.topic, PARTITION.topicId);
@@ -143,7 +143,7 @@ describe('a flush that hangs', () => {
     for (let index = 0; index < 10; index++) {
       const { flushed } = append(partition, [record('x')]);
       await nextTurn();
-      clock.advance(20_000);
+      clock.jump(20_000);
       expect(await flushed).toBeUndefined();
     }
     expect(partition.failed).toBeUndefined();
@@ -157,7 +157,7 @@ describe('a flush that hangs', () => {
     // The hang occurs in the flush of the old segment during the roll.
     const { flushed } = append(partition, [record('next segment')]);
     while (files.isArmed) await nextTurn();
-    clock.advance(30_000);
+    clock.jump(30_000);
     expect(await flushed).toBeDefined();
     const segments = (): string[] => files.paths().filter((path) => path.endsWith('.log'));
     const before = segments();
@@ -210,7 +210,7 @@ describe('flushes that block libuv threads', () => {
       const stuck = hung.map((log) => append(log, [record('stuck')]).flushed);
       while (hanging < 3) await nextTurn();
       expect(await append(healthy, [record('a')]).flushed).toBeUndefined();
-      clock.advance(30_000);
+      clock.jump(30_000);
       expect((await Promise.all(stuck)).map((error) => error?.code)).toEqual(['io', 'io', 'io']);
       expect(hung.map((log) => log.failed?.code)).toEqual(['sticky', 'sticky', 'sticky']);
       expect(await append(healthy, [record('b')]).flushed).toBeUndefined();
@@ -234,7 +234,7 @@ describe('a write that hangs', () => {
     append(partition, [record('x'.repeat(20_000))]);
     const { flushed } = append(partition, [record('y'.repeat(40_000))]);
     while (files.isArmed) await nextTurn();
-    clock.advance(30_000);
+    clock.jump(30_000);
     expect((await flushed)?.code).toBe('io');
     files.releaseHanging();
     await turns(10);

@@ -4,6 +4,7 @@ import { nextTurn } from '../../storage/base/event-loop.ts';
 import { DEFAULT_LOG_CONFIG, type LogConfig } from '../../storage/log-config.ts';
 import { type MaintainableLog, Maintenance } from '../../storage/maintenance.ts';
 import type { PartitionLog } from '../../storage/partition/partition-log.ts';
+import { TestClock } from '../helpers/clocks.ts';
 import { FaultyFileSystem, seededRandom } from '../helpers/faulty-file-system.ts';
 import {
   append,
@@ -14,7 +15,6 @@ import {
   readAll,
   record,
   type StoreFixture,
-  TestClock,
   TestLogger,
   valuesOf,
 } from '../helpers/store-fixture.ts';
@@ -69,9 +69,9 @@ describe('a segment', () => {
     const machine = new Machine();
     const { partition } = await machine.open({ segmentMs: HOUR_MS });
     await append(partition, [record('a')]).flushed;
-    machine.clock.advance(HOUR_MS - 1);
+    machine.clock.jump(HOUR_MS - 1);
     await append(partition, [record('b')]).flushed;
-    machine.clock.advance(1);
+    machine.clock.jump(1);
     await append(partition, [record('c')]).flushed;
     expect(machine.segments).toEqual([first, '00000001-00000000000000000002.log']);
   });
@@ -80,7 +80,7 @@ describe('a segment', () => {
     const machine = new Machine();
     const { partition, store } = await machine.open({ segmentMs: HOUR_MS });
     await append(partition, [record('a')]).flushed;
-    machine.clock.advance(HOUR_MS);
+    machine.clock.jump(HOUR_MS);
     expect(partition.maintenanceDue()).toBe(true);
     await store.maintain();
     expect(partition.maintenanceDue()).toBe(false);
@@ -98,7 +98,7 @@ describe('a segment', () => {
     const machine = new Machine();
     const { partition, store } = await machine.open({ segmentMs: HOUR_MS });
     for (let index = 0; index < 9; index++) await append(partition, [record('a')]).flushed;
-    machine.clock.advance(HOUR_MS);
+    machine.clock.jump(HOUR_MS);
     await store.maintain();
     await machine.index.get(Buffer.alloc(0)); // closing writes in the background
     await turns(20);
@@ -120,7 +120,7 @@ describe('a segment', () => {
     const machine = new Machine();
     const { partition, store } = await machine.open({ compacts: true, maxCompactionLagMs: HOUR_MS });
     await append(partition, [record('a')]).flushed;
-    machine.clock.advance(HOUR_MS);
+    machine.clock.jump(HOUR_MS);
     await store.maintain();
     await append(partition, [record('b')]).flushed;
     expect(machine.segments).toEqual([first, second]);
@@ -130,9 +130,9 @@ describe('a segment', () => {
     const machine = new Machine();
     const { partition, store } = await machine.open({ segmentMs: HOUR_MS });
     await append(partition, [record('a')]).flushed;
-    machine.clock.advance(HOUR_MS - 1);
+    machine.clock.jump(HOUR_MS - 1);
     const waiting = append(partition, [record('b')]);
-    machine.clock.advance(1);
+    machine.clock.jump(1);
     await store.maintain();
     expect(await waiting.flushed).toBeUndefined();
     await append(partition, [record('c')]).flushed;
@@ -145,10 +145,10 @@ describe('retention', () => {
     const machine = new Machine();
     const { partition, store } = await machine.open({ segmentMs: 100 * HOUR_MS, retentionMs: 2 * HOUR_MS });
     await append(partition, [record('a', machine.clock.now() - 50 * HOUR_MS)]).flushed;
-    machine.clock.advance(2 * HOUR_MS);
+    machine.clock.jump(2 * HOUR_MS);
     await store.maintain();
     expect(partition.logStartOffset).toBe(0);
-    machine.clock.advance(1);
+    machine.clock.jump(1);
     await store.maintain();
     expect([partition.logStartOffset, partition.logEndOffset]).toEqual([1, 1]);
     expect(machine.segments).toEqual([]);
@@ -184,7 +184,7 @@ describe('retention', () => {
     const machine = new Machine();
     const { partition, store } = await machine.open({ segmentBytes: 1 });
     for (const value of ['a', 'b']) await append(partition, [record(value, machine.clock.now())]).flushed;
-    machine.clock.advance(2 * HOUR_MS);
+    machine.clock.jump(2 * HOUR_MS);
     await append(partition, [record('c', machine.clock.now())]).flushed;
     await store.close();
     const { partition: again, store: opened } = await machine.open({ retentionMs: HOUR_MS });
@@ -206,7 +206,7 @@ describe('retention', () => {
     const { partition: again, store: opened } = await machine.open({ retentionMs: HOUR_MS });
     await opened.maintain();
     expect(again.logStartOffset).toBe(1);
-    machine.clock.advance(HOUR_MS + 1);
+    machine.clock.jump(HOUR_MS + 1);
     await opened.maintain();
     expect(again.logStartOffset).toBe(3);
   });
@@ -223,7 +223,7 @@ describe('retention', () => {
     const { partition: again, store: opened } = await machine.open({ retentionMs: HOUR_MS });
     await opened.maintain();
     expect(again.logStartOffset).toBe(0);
-    machine.clock.advance(HOUR_MS + 1);
+    machine.clock.jump(HOUR_MS + 1);
     await opened.maintain();
     expect(again.logStartOffset).toBe(2);
     expect(machine.segments).toEqual([]);
@@ -239,7 +239,7 @@ describe('retention', () => {
     const { partition: again, store: opened } = await machine.open({ retentionMs: HOUR_MS });
     await opened.maintain();
     expect(again.logStartOffset).toBe(0);
-    machine.clock.advance(HOUR_MS + 1);
+    machine.clock.jump(HOUR_MS + 1);
     await opened.maintain();
     expect(again.logStartOffset).toBe(1);
   });
@@ -324,13 +324,13 @@ describe('maintenance cycles', () => {
     const maintenance = maintenanceOf(logs);
     maintenance.start();
     for (let cycle = 1; cycle <= 3; cycle++) {
-      clock.advance(HOUR_MS);
+      clock.jump(HOUR_MS);
       await maintenance.run(); // joins the cycle that the timer started
       expect(logs.map(({ cycles }) => cycles)).toEqual([cycle, cycle, cycle]);
     }
     expect(log.named('log.not-maintained').length).toBe(3);
     await maintenance.stop();
-    clock.advance(5 * HOUR_MS);
+    clock.jump(5 * HOUR_MS);
     expect(logs[0]!.cycles).toBe(3);
   });
 
@@ -352,7 +352,7 @@ describe('maintenance cycles', () => {
     });
     maintenance.start();
     for (let cycle = 1; cycle <= 3; cycle++) {
-      clock.advance(HOUR_MS);
+      clock.jump(HOUR_MS);
       await maintenance.run();
     }
     await maintenance.stop();

@@ -13,7 +13,7 @@ import type { Message } from '../../../protocols/kafka/wire/message.ts';
 import { WireReader } from '../../../protocols/kafka/wire/reader.ts';
 import type { Fields, StructInput, StructValue } from '../../../protocols/kafka/wire/schema.ts';
 import { WireWriter } from '../../../protocols/kafka/wire/writer.ts';
-import type { Clock, Partition, Timer } from '../../../protocols/port/index.ts';
+import type { Clock, Partition } from '../../../protocols/port/index.ts';
 import type { TopicDefaults } from '../../../src/config/broker-config.ts';
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '../../../src/hub/clock.ts';
 import { type LocalHub, openHub } from '../../../src/hub/hub.ts';
@@ -264,40 +264,4 @@ export function whenCalled<Name extends string>(
       },
     });
   });
-}
-
-/** A real clock that can skip forward, firing the timers that become due. */
-export class SkippingClock implements Clock {
-  #skippedMs = 0;
-  readonly #timers = new Set<{ readonly dueMs: number; fire(): void }>();
-
-  now(): number {
-    return SYSTEM_CLOCK.now() + this.#skippedMs;
-  }
-
-  monotonic(): number {
-    return SYSTEM_CLOCK.monotonic() + this.#skippedMs;
-  }
-
-  setTimer(delayMs: number, callback: () => void): Timer {
-    const timer = {
-      dueMs: this.monotonic() + delayMs,
-      fire: () => {
-        cancel();
-        callback();
-      },
-    };
-    const real = SYSTEM_CLOCK.setTimer(delayMs, () => timer.fire());
-    const cancel = (): void => {
-      real.cancel();
-      this.#timers.delete(timer);
-    };
-    this.#timers.add(timer);
-    return { cancel };
-  }
-
-  skip(durationMs: number): void {
-    this.#skippedMs += durationMs;
-    for (const timer of [...this.#timers]) if (timer.dueMs <= this.monotonic()) timer.fire();
-  }
 }

@@ -3,7 +3,7 @@ import { connectAsync } from 'mqtt';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 import { HttpCounters } from '../../../src/admin/http/counters.ts';
 import { History, SAMPLE_INTERVAL_MS } from '../../../src/admin/monitoring/history.ts';
-import { TestClock } from '../../helpers/store-fixture.ts';
+import { TestClock } from '../../helpers/clocks.ts';
 import type { AdminFixture } from './admin-fixture.ts';
 import { addressOf, basic, listenerToml, openSecuredAdmin, PASSWORD } from './secured-fixture.ts';
 
@@ -175,10 +175,10 @@ it('keeps an hour of samples, each with the change since the previous one', asyn
   const counters = new HttpCounters(hub);
   const history = new History(target, counters);
   history.start();
-  for (let sample = 0; sample < 800; sample++) await clock.advance(SAMPLE_INTERVAL_MS);
+  for (let sample = 0; sample < 800; sample++) await clock.jump(SAMPLE_INTERVAL_MS);
   await admin.append('other', 0, [{ value: '1' }, { value: '2' }]);
   counters.recordsAppended += 2;
-  await clock.advance(SAMPLE_INTERVAL_MS);
+  await clock.jump(SAMPLE_INTERVAL_MS);
   expect(history.last(120)).toHaveLength(720);
   expect(history.last(1).slice(-2)).toMatchObject([
     { appended: { http: 0 }, busiest: [] },

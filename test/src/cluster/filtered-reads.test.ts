@@ -5,7 +5,7 @@ import type { ForwardingContext } from '../../../src/cluster/forwarding/context.
 import { METHOD, type ReadRequest } from '../../../src/cluster/forwarding/messages.ts';
 import { PeerFilters } from '../../../src/cluster/forwarding/peer-filters.ts';
 import { partitionKey } from '../../../src/cluster/metadata/records.ts';
-import { TestClock } from '../../helpers/store-fixture.ts';
+import { TestClock } from '../../helpers/clocks.ts';
 import { message, subscribe } from '../../protocols/mqtt/persistence/sessions-fixture.ts';
 import { RoamingCluster } from '../../protocols/mqtt/roaming/roaming-fixture.ts';
 import { createTopic, metricOf } from './records.ts';
@@ -104,7 +104,7 @@ it('yields to the event loop within a batch only if filtering is slow, and selec
     const filters = new PeerFilters({ clock, counters: { omittedBytes: 0 } } as unknown as ForwardingContext);
     let testedCount = 0;
     const testOf = () => () => {
-      clock.advance(msPerRecord);
+      clock.jump(msPerRecord);
       return ++testedCount % 10 === 0;
     };
     const testedAtYield = new Promise<number>((resolve) => setImmediate(() => resolve(testedCount)));

@@ -3,8 +3,8 @@ import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { CatchUpRate } from '../../../src/cluster/replication/catch-up-rate.ts';
 import { FollowerProgress } from '../../../src/cluster/replication/follower-progress.ts';
 import { delay } from '../../../storage/base/timeout.ts';
+import { PacedClock } from '../../helpers/clocks.ts';
 import { type ClusterOptions, startCluster, type TestCluster } from '../../helpers/cluster.ts';
-import { PacedClock } from '../../helpers/paced-clock.ts';
 import { api, Bytes, RawKafka } from '../../helpers/raw-kafka.ts';
 import { createTopic, metricOf, publish } from './records.ts';
 

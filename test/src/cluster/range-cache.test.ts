@@ -3,7 +3,7 @@ import type { RecordRange } from '../../../protocols/port/index.ts';
 import type { LeaderRoute } from '../../../src/cluster/forwarding/leader-route.ts';
 import { BATCH_OVERHEAD_BYTES, CACHED_RANGE_AGE_MAX_MS } from '../../../src/cluster/forwarding/limits.ts';
 import { RangeCache } from '../../../src/cluster/forwarding/range-cache.ts';
-import { TestClock } from '../../helpers/store-fixture.ts';
+import { TestClock } from '../../helpers/clocks.ts';
 
 it('frees expired ranges without further reads', () => {
   const clock = new TestClock();
@@ -15,9 +15,9 @@ it('frees expired ranges without further reads', () => {
       { offset, maxBytes: 100, upTo: 'highWatermark' },
       range,
     );
-    clock.advance(CACHED_RANGE_AGE_MAX_MS / 2);
+    clock.jump(CACHED_RANGE_AGE_MAX_MS / 2);
   }
   expect(cache.bytes).toBe(100 + BATCH_OVERHEAD_BYTES);
-  clock.advance(CACHED_RANGE_AGE_MAX_MS);
+  clock.jump(CACHED_RANGE_AGE_MAX_MS);
   expect(cache.bytes).toBe(0);
 });

@@ -1,6 +1,7 @@
 // A node that starts during an etcd election.
 import { afterEach, expect, it, vi } from 'vitest';
 import { PRODUCER_ID_BLOCK } from '../../../src/hub/limits.ts';
+import { PacedClock } from '../../helpers/clocks.ts';
 import {
   type ClusterOptions,
   SHARED_VOLUME_SETTINGS,
@@ -8,7 +9,6 @@ import {
   type TestCluster,
 } from '../../helpers/cluster.ts';
 import type { CallFault } from '../../helpers/memory-etcd.ts';
-import { PacedClock } from '../../helpers/paced-clock.ts';
 
 const SECURED = 'auth = ["plain"]\n[[user]]\nname = "local"\npassword = "plaintext-secret"\n';
 let cluster: TestCluster;

@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest';
 import { EventLoopDelay, SAMPLE_MS } from '../../../src/metrics/event-loop-delay.ts';
 import { Histogram } from '../../../storage/base/histogram.ts';
-import { TestClock } from '../../helpers/store-fixture.ts';
+import { TestClock } from '../../helpers/clocks.ts';
 
 const BOUNDS_SECONDS = [0.001, 0.01, 0.1];
 
@@ -14,25 +14,25 @@ function startSampling(): { readonly clock: TestClock; readonly delay: EventLoop
 
 it('records no delay when idle', () => {
   const { clock, counts } = startSampling();
-  for (let sample = 0; sample < 3; sample++) clock.advance(SAMPLE_MS);
+  for (let sample = 0; sample < 3; sample++) clock.jump(SAMPLE_MS);
   expect(counts()).toEqual([3, 0, 0, 0]);
 });
 
 it('records a stall once', () => {
   const { clock, delay, counts } = startSampling();
-  clock.advance(SAMPLE_MS + 50);
-  clock.advance(SAMPLE_MS);
+  clock.jump(SAMPLE_MS + 50);
+  clock.jump(SAMPLE_MS);
   expect(counts()).toEqual([1, 0, 1, 0]);
   expect(delay.seconds.sum).toBeCloseTo(0.05);
 });
 
 it('accumulates across reads and stops on close', () => {
   const { clock, delay, counts } = startSampling();
-  clock.advance(SAMPLE_MS + 500);
+  clock.jump(SAMPLE_MS + 500);
   expect(counts()).toEqual([0, 0, 0, 1]);
-  clock.advance(SAMPLE_MS);
+  clock.jump(SAMPLE_MS);
   expect(counts()).toEqual([1, 0, 0, 1]);
   delay.close();
-  clock.advance(SAMPLE_MS);
+  clock.jump(SAMPLE_MS);
   expect(counts()).toEqual([1, 0, 0, 1]);
 });

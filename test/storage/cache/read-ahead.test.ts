@@ -14,6 +14,7 @@ import { LogReader } from '../../../storage/read/log-reader.ts';
 import { Segment, SegmentList } from '../../../storage/segments/segment.ts';
 import type { StoreContext } from '../../../storage/store-context.ts';
 import type { StoreCounters } from '../../../storage/store-counters.ts';
+import { TestClock } from '../../helpers/clocks.ts';
 import { FaultyFileSystem, seededRandom } from '../../helpers/faulty-file-system.ts';
 import {
   append,
@@ -25,7 +26,6 @@ import {
   record,
   recordsOf,
   type StoreFixture,
-  TestClock,
   valuesOf,
 } from '../../helpers/store-fixture.ts';
 import { turns } from '../../helpers/turns.ts';
@@ -233,7 +233,7 @@ describe('the read-ahead budget', () => {
     expect(budget.bytes).toBe(READ_AHEAD_BYTES_MAX - READ_AHEAD_BLOCK_BYTES);
     expect(keptBytes).toBe(budget.bytes);
     expect(budget.ensureCapacity(2 * READ_AHEAD_BLOCK_BYTES)).toBe(false);
-    clock.advance(60_000);
+    clock.jump(60_000);
     expect(budget.ensureCapacity(2 * READ_AHEAD_BLOCK_BYTES)).toBe(true);
   });
 });

@@ -59,10 +59,10 @@ describe('compaction', () => {
     await writeClosed(disk, 'a=1', 'b=1', 'a');
     await disk.compact();
     expect(await disk.records()).toBe('1:b=1 2:a 3:last=1');
-    disk.fixture.clock.advance(HOUR_MS - 1);
+    disk.fixture.clock.jump(HOUR_MS - 1);
     await disk.compact();
     expect(await disk.records()).toBe('1:b=1 2:a 3:last=1');
-    disk.fixture.clock.advance(1);
+    disk.fixture.clock.jump(1);
     await disk.compact();
     expect(await disk.records()).toBe('1:b=1 3:last=1');
   });
@@ -79,7 +79,7 @@ describe('compaction', () => {
     await writeClosed(disk, 'a=1', 'a');
     await disk.compact();
     await disk.reopen();
-    disk.fixture.clock.advance(HOUR_MS);
+    disk.fixture.clock.jump(HOUR_MS);
     await disk.compact();
     expect(await disk.records()).toBe('2:last=1');
 
@@ -89,10 +89,10 @@ describe('compaction', () => {
     await lostCheckpoint.fixture.store.close();
     lostCheckpoint.files.overwrite(`${LOG_DIRECTORY}/compaction-checkpoint.json`, Buffer.from('{'));
     await lostCheckpoint.open();
-    lostCheckpoint.fixture.clock.advance(HOUR_MS);
+    lostCheckpoint.fixture.clock.jump(HOUR_MS);
     await lostCheckpoint.compact();
     expect(await lostCheckpoint.records()).toBe('1:a 2:last=1');
-    lostCheckpoint.fixture.clock.advance(HOUR_MS);
+    lostCheckpoint.fixture.clock.jump(HOUR_MS);
     await lostCheckpoint.compact();
     expect(await lostCheckpoint.records()).toBe('2:last=1');
   });
@@ -166,7 +166,7 @@ describe('compaction', () => {
     await disk.open({ minCompactionLagMs: HOUR_MS, segmentBytes: 1, maxCompactionLagMs: 2 * HOUR_MS });
     await disk.write('a=1');
     await disk.write('a=2');
-    disk.fixture.clock.advance(HOUR_MS);
+    disk.fixture.clock.jump(HOUR_MS);
     await disk.write('a=3');
     await disk.write('a=4');
     await disk.compact();
@@ -174,9 +174,9 @@ describe('compaction', () => {
     disk.log.setConfig({ ...disk.log.config, minCompactionLagMs: 0, minCleanableDirtyRatio: 1 });
     await disk.compact();
     expect(await disk.records()).toBe('1:a=2 2:a=3 3:a=4');
-    disk.fixture.clock.advance(HOUR_MS + 1);
+    disk.fixture.clock.jump(HOUR_MS + 1);
     await disk.compact();
-    disk.fixture.clock.advance(HOUR_MS);
+    disk.fixture.clock.jump(HOUR_MS);
     await disk.compact();
     expect(await disk.records()).toBe('3:a=4');
   });
@@ -285,7 +285,7 @@ describe('compaction with concurrent operations', () => {
     expect(disk.fixture.log.named('compaction.failed').length).toBe(1);
     expect(await disk.records()).toContain('0:a=1');
     disk.files.capacityBytes = 1 << 20;
-    disk.fixture.clock.advance(HOUR_MS);
+    disk.fixture.clock.jump(HOUR_MS);
     await disk.compact();
     expect(await disk.records()).not.toContain('0:a=1');
   });

@@ -36,7 +36,7 @@ async function prepared({ newest, segmentBytes }: Scenario): Promise<CompactedDi
   await disk.reopen({ segmentBytes: 1 });
   if (!newest) await disk.write('last=1');
   disk.log.setConfig({ ...disk.log.config, segmentBytes });
-  disk.fixture.clock.advance(HOUR_MS);
+  disk.fixture.clock.jump(HOUR_MS);
   return disk;
 }
 
@@ -72,7 +72,7 @@ describe('a compaction that a crash interrupts', () => {
         expect(await latest(disk)).toBe(expected);
         expect(disk.names('.cleaned')).toEqual([]);
         if (step % 3 !== 0) continue;
-        disk.fixture.clock.advance(HOUR_MS);
+        disk.fixture.clock.jump(HOUR_MS);
         await disk.compact();
         expect(await latest(disk)).toBe(expected);
         await disk.reopen({ segmentBytes: scenario.segmentBytes });
@@ -204,7 +204,7 @@ describe('a compaction in which an operation fails', () => {
           const { compactions } = disk.fixture.store.counters;
           await disk.compact();
           if (didFail) expect(disk.fixture.store.counters.compactions).toBe(compactions);
-          disk.fixture.clock.advance(HOUR_MS);
+          disk.fixture.clock.jump(HOUR_MS);
           await disk.compact();
           expect(await latest(disk)).toBe(expected);
           expect(disk.names('.cleaned')).toEqual([]);
@@ -225,7 +225,7 @@ describe('a compaction in which an operation fails', () => {
     disk.files.overwrite(path, bytes);
     await disk.compact();
     expect(disk.fixture.log.named('compaction.damaged').length).toBe(1);
-    disk.fixture.clock.advance(24 * HOUR_MS);
+    disk.fixture.clock.jump(24 * HOUR_MS);
     await disk.compact();
     expect(disk.fixture.log.named('compaction.damaged').length).toBe(1);
     expect(disk.names('.cleaned')).toEqual([]);

@@ -97,7 +97,7 @@ describe('a compacted log', () => {
               }
               await flushed;
             } else if (item.kind === 'compact') {
-              disk.fixture.clock.advance(item.afterMs);
+              disk.fixture.clock.jump(item.afterMs);
               await disk.compact();
             } else await disk.reopen({ ...config, segmentBytes: item.segmentBytes });
           }
@@ -105,7 +105,7 @@ describe('a compacted log', () => {
           await disk.reopen({ ...config, minCleanableDirtyRatio: 0 });
           await disk.compact();
           // Reopening resets the fake clock, so advance it past every earlier run.
-          disk.fixture.clock.advance(1_000_000);
+          disk.fixture.clock.jump(1_000_000);
           await disk.compact();
 
           const { log } = disk;

@@ -63,7 +63,7 @@ async function openMachine(freeBytes: number, options: Partial<LogStoreOptions> 
 /** Advances to the next free space measurement. */
 async function nextCheck({ clock }: Machine): Promise<void> {
   await turns(5);
-  clock.advance(1000);
+  clock.jump(1000);
   await turns(5);
 }
 
@@ -196,7 +196,7 @@ describe('free space measurement', () => {
     const partition = await store.openPartition(PARTITION);
     for (let index = 0; index < 3; index++) {
       await append(partition, [record('x')]).flushed;
-      clock.advance(1000);
+      clock.jump(1000);
       await turns(3);
     }
     expect(log.named('disk-space-unknown').length).toBe(1);

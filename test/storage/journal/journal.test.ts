@@ -111,7 +111,7 @@ class Machine {
 
   async checkpoint(): Promise<void> {
     await this.settle();
-    this.fixture.clock.advance(JOURNAL_CHECKPOINT_INTERVAL_MS);
+    this.fixture.clock.jump(JOURNAL_CHECKPOINT_INTERVAL_MS);
     await this.settle();
   }
 }
@@ -234,7 +234,7 @@ describe('the journal', () => {
       machine.files.arm({ kind: 'write-hangs', files: FIRST_SEGMENTS });
       const closed = machine.store.closePartition(machine.logs[1]!);
       await machine.settle();
-      machine.fixture.clock.advance(JOURNAL_WRITE_BACK_WAIT_MS);
+      machine.fixture.clock.jump(JOURNAL_WRITE_BACK_WAIT_MS);
       await machine.settle();
       expect(machine.journalFiles).not.toContain(original);
       await closed;
@@ -260,7 +260,7 @@ describe('the journal', () => {
     const { journalCommits } = counters;
     expect(await machine.commit('c', healthyLogs)).toEqual([undefined, undefined]);
     expect(counters).toMatchObject({ journalCommits: journalCommits + 2, journalCheckpoints: 0 });
-    machine.fixture.clock.advance(flushTimeoutMs);
+    machine.fixture.clock.jump(flushTimeoutMs);
     await machine.settle();
     expect(counters.journalCheckpoints).toBe(1);
     expect(await machine.recover()).toEqual(['ab', 'ab', 'ab']);
@@ -285,7 +285,7 @@ describe('the journal', () => {
       store.onLogClosed = () => closedLogs++;
       const closed = store.close();
       await machine.settle();
-      machine.fixture.clock.advance(MAINTENANCE_STOP_WAIT_MS);
+      machine.fixture.clock.jump(MAINTENANCE_STOP_WAIT_MS);
       await machine.settle();
       expect([files.isHanging, closedLogs]).toEqual([true, isOpening ? 3 : 2]);
       files.releaseHanging();

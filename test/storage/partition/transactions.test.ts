@@ -4,6 +4,7 @@ import { describe, expect, it } from 'vitest';
 import type { RecordRange } from '../../../storage/base/log-types.ts';
 import { BatchCursor } from '../../../storage/format/batch-cursor.ts';
 import type { PartitionLog } from '../../../storage/partition/partition-log.ts';
+import { TestClock } from '../../helpers/clocks.ts';
 import { FaultyFileSystem, type RandomSource, seededRandom } from '../../helpers/faulty-file-system.ts';
 import {
   append,
@@ -12,7 +13,6 @@ import {
   openStore,
   PARTITION,
   type StoreFixture,
-  TestClock,
 } from '../../helpers/store-fixture.ts';
 
 const RUNS = Number(process.env['POLYLOG_TRANSACTION_RUNS'] ?? 60);
@@ -173,7 +173,7 @@ class Program {
 
   async #maintain(): Promise<void> {
     await this.#log.flush();
-    if (this.#randomBelow(2) === 0) this.#clock.advance(3_600_000);
+    if (this.#randomBelow(2) === 0) this.#clock.jump(3_600_000);
     await this.#fixture.store.maintain();
     this.trace.push('maintained');
   }

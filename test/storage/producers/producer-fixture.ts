@@ -5,6 +5,7 @@ import type { LogConfig } from '../../../storage/log-config.ts';
 import type { PartitionLog } from '../../../storage/partition/partition-log.ts';
 import type { LogStoreOptions } from '../../../storage/store-options.ts';
 import type { Append } from '../../../storage/write/write-group.ts';
+import { TestClock } from '../../helpers/clocks.ts';
 import { type CrashMode, FaultyFileSystem, seededRandom } from '../../helpers/faulty-file-system.ts';
 import {
   append,
@@ -14,7 +15,6 @@ import {
   PARTITION,
   record,
   type StoreFixture,
-  TestClock,
 } from '../../helpers/store-fixture.ts';
 
 export const PARTITION_DIRECTORY = '/data/topics/events/0';

@@ -369,20 +369,20 @@ describe('the producer budget', () => {
     const producers = await ProducerLog.open({ checkIntervalMs: 0 });
     await producers.produce(1, 0);
     await producers.produce(2, 0, { transactional: true });
-    producers.clock.advance(DAY_MS / 2);
+    producers.clock.jump(DAY_MS / 2);
     await producers.produce(3, 0);
     await producers.reopen();
-    producers.clock.advance(DAY_MS / 2);
+    producers.clock.jump(DAY_MS / 2);
     await producers.fixture.store.maintain();
     expect(await producers.produce(1, 9)).toBe(3);
     expect(await producers.produce(3, 1)).toBe(4);
-    producers.clock.advance(DAY_MS);
+    producers.clock.jump(DAY_MS);
     await producers.fixture.store.maintain();
     expect([...(producers.log.producers?.all ?? [])].map(({ producerId }) => producerId)).toEqual([2]);
     expect(await producers.produce(2, 0, { transactional: true })).toBe('again 1');
     await producers.produce(3, 70);
     await producers.close();
-    producers.clock.advance(DAY_MS);
+    producers.clock.jump(DAY_MS);
     await producers.open();
     expect([...(producers.log.producers?.all ?? [])].map(({ producerId }) => producerId)).toEqual([2]);
     await producers.close();
@@ -421,7 +421,7 @@ describe('transactions', () => {
       else {
         await producers.close();
         if (scenario !== 'clean') await producers.files.process().unlink(SNAPSHOT);
-        if (scenario.endsWith('days later')) producers.clock.advance(7 * 24 * 3_600_000);
+        if (scenario.endsWith('days later')) producers.clock.jump(7 * 24 * 3_600_000);
         await producers.open();
       }
       expect(producers.log.firstUnstableOffset).toBe(2);
@@ -440,7 +440,7 @@ describe('transactions', () => {
       await producers.produce(2, 0, { transactional: true });
       for (let day = 0; day < 6; day++) {
         for (let count = 0; count < 6; count++) await append(producers.log, [record('plain')]).flushed;
-        producers.clock.advance(DAY_MS);
+        producers.clock.jump(DAY_MS);
         await producers.fixture.store.maintain();
       }
       return producers;

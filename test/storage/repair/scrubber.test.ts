@@ -16,7 +16,7 @@ async function scrubbedLog(): Promise<DamagedReplica> {
 async function secondsUntil({ fixture }: DamagedReplica, condition: () => boolean): Promise<number> {
   let seconds = 0;
   for (; !condition(); seconds++) {
-    fixture.clock.advance(1000);
+    fixture.clock.jump(1000);
     for (let turn = 0; turn < 10; turn++) await nextTurn();
   }
   return seconds;
@@ -36,7 +36,7 @@ describe('the scrubber', () => {
     let seconds = 0;
     await secondsUntil(replica, () => seconds++ === 200);
     expect(store.counters.verifiedBytes).toBe(replica.log.byteSize);
-    clock.advance(WEEK_MS);
+    clock.jump(WEEK_MS);
     await finishPass(replica, 2);
     expect(store.counters.verifiedBytes).toBe(2 * replica.log.byteSize);
   });

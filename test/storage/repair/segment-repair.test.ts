@@ -124,7 +124,7 @@ describe('a repair of a compacted log', () => {
   async function compact(replica: DamagedReplica, rounds: number): Promise<void> {
     for (let round = 0; round < rounds; round++) {
       await replica.fixture.store.maintain();
-      replica.fixture.clock.advance(2000);
+      replica.fixture.clock.jump(2000);
     }
   }
   const zeroAll = (bytes: Buffer) => bytes.fill(0);

@@ -5,6 +5,7 @@ import type { LogConfig, PartitionLog } from '../../../storage/index.ts';
 import { emptyInspectionTotals, Findings, verifyLog } from '../../../storage/inspect/index.ts';
 import { REPLICA_CUT_AGE_MAX_MS, REPLICA_CUTS_MAX } from '../../../storage/limits.ts';
 import { resetReplica, truncateReplica } from '../../../storage/replica/index.ts';
+import { TestClock } from '../../helpers/clocks.ts';
 import { FaultyFileSystem, seededRandom } from '../../helpers/faulty-file-system.ts';
 import {
   append,
@@ -15,7 +16,6 @@ import {
   PARTITION,
   readAll,
   record,
-  TestClock,
   valuesOf,
 } from '../../helpers/store-fixture.ts';
 
@@ -175,12 +175,12 @@ describe('a reopened replica', () => {
         removed,
       );
       await store.close();
-      machine.clock.advance(1);
+      machine.clock.jump(1);
       ({ store, log } = await machine.open(epoch));
     }
     expect(cutFiles()).toHaveLength(2 * REPLICA_CUTS_MAX);
     await store.close();
-    machine.clock.advance(REPLICA_CUT_AGE_MAX_MS);
+    machine.clock.jump(REPLICA_CUT_AGE_MAX_MS);
     await machine.open(99);
     expect(cutFiles()).toEqual([]);
   });

@@ -209,7 +209,7 @@ describe('preallocated space', () => {
     await turns(10);
     const { flushed } = append(log, [record(VALUE.repeat(20))]);
     await turns(10);
-    clock.advance(30_000);
+    clock.jump(30_000);
     expect((await flushed)?.code).toBe('io');
     await store.closePartition(log);
     expect(await codeOf(store.openPartition({ ...PARTITION, leaderEpoch: 2 }))).toBe('sticky');
@@ -230,7 +230,7 @@ describe('preallocated space', () => {
     expect(files.isHanging).toBe(true);
     const { flushed } = append(log, [record('late'.repeat(1500))]);
     await turns(10);
-    clock.advance(30_000);
+    clock.jump(30_000);
     expect((await flushed)?.code).toBe('io');
     await store.deleteTopic(PARTITION.topic, PARTITION.topicId);
     const successor = { ...PARTITION, topicId: 'incarnation-2', logId: 2 };
@@ -252,12 +252,12 @@ describe('preallocated space', () => {
     await appendEach(log, 1);
     await turns(10);
     expect(files.isHanging).toBe(true);
-    clock.advance(2000);
+    clock.jump(2000);
     void store.maintain(); // never rejects
     await turns(20);
     const { flushed } = append(log, [record('waits')]);
     await turns(10);
-    clock.advance(30_000);
+    clock.jump(30_000);
     expect((await flushed)?.code).toBe('io');
     files.releaseHanging();
   });
@@ -274,7 +274,7 @@ describe('preallocated space', () => {
     const ending =
       action === 'closed' ? store.closePartition(log) : store.deleteTopic(PARTITION.topic, PARTITION.topicId);
     await turns(20);
-    clock.advance(30_000);
+    clock.jump(30_000);
     await ending;
     files.releaseHanging();
   });
@@ -375,17 +375,17 @@ describe('preallocated space', () => {
 
   it('is released once the log is idle', async () => {
     const { files, fixture, log } = await openPreallocated();
-    fixture.clock.advance(30_000);
+    fixture.clock.jump(30_000);
     await fixture.store.maintain();
     expect(sizeOf(files)).toBeGreaterThan(batchesEnd(files));
-    fixture.clock.advance(30_000);
+    fixture.clock.jump(30_000);
     const maintained = fixture.store.maintain();
     const { flushed } = append(log, [record(VALUE)]);
     await maintained;
     expect(await flushed).toBeUndefined();
     await turns(20);
     expect(sizeOf(files)).toBeGreaterThan(batchesEnd(files));
-    fixture.clock.advance(60_000);
+    fixture.clock.jump(60_000);
     await fixture.store.maintain();
     expect([sizeOf(files), fixture.store.counters.preallocatedBytes]).toEqual([batchesEnd(files), 0]);
     expect((await readAll(log)).length).toBe(11);

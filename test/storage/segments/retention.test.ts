@@ -8,6 +8,7 @@ import {
   rollAfterMs,
   segmentAgeMs,
 } from '../../../storage/segments/retention.ts';
+import { TestClock } from '../../helpers/clocks.ts';
 import { FaultyFileSystem } from '../../helpers/faulty-file-system.ts';
 import {
   append,
@@ -17,7 +18,6 @@ import {
   PARTITION,
   readAll,
   record,
-  TestClock,
 } from '../../helpers/store-fixture.ts';
 
 const HOUR_MS = 3_600_000;
@@ -174,7 +174,7 @@ describe('retention with a jumping clock', () => {
         let startOffset = 0;
 
         for (const action of steps) {
-          if (action.kind === 'advance') clock.advance(action.ms);
+          if (action.kind === 'advance') clock.jump(action.ms);
           else if (action.kind === 'jump') clock.skewMs = action.skewMs;
           else if (action.kind === 'config') {
             const { retentionMs, retentionBytes, deletes } = action;

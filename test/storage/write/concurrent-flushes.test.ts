@@ -32,7 +32,7 @@ it('a log cannot be reopened while a queued flush hangs', async () => {
   const second = append(log, [record('c')]);
   expect(await first.flushed).toBeUndefined();
   while (files.isArmed) await nextTurn();
-  clock.advance(30_000);
+  clock.jump(30_000);
   expect((await second.flushed)?.code).toBe('io');
   await store.closePartition(log);
   expect(await codeOf(store.openPartition({ ...PARTITION, leaderEpoch: 2 }))).toBe('sticky');

@@ -66,7 +66,7 @@ describe('a log that has failed and was closed', () => {
     const log = await store.openPartition(PARTITION);
     const { flushed } = append(log, [record('stuck')]);
     while (!isCreating) await nextTurn();
-    clock.advance(30_000);
+    clock.jump(30_000);
     expect((await flushed)?.code).toBe('io');
     await store.closePartition(log);
     release();

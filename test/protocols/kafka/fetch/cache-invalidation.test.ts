@@ -5,8 +5,9 @@ import { encodeRanges } from '../../../../protocols/kafka/fetch/encoding.ts';
 import type { FetchItem } from '../../../../protocols/kafka/fetch/reading.ts';
 import { BatchEncoder } from '../../../../protocols/kafka/records/batch-encoder.ts';
 import { type FileSystem, nodeFileSystem } from '../../../../storage/files/file-system.ts';
+import { SkippingClock } from '../../../helpers/clocks.ts';
 import { recordBatch } from '../../../helpers/raw-kafka.ts';
-import { openTestKafka, SkippingClock } from '../kafka-fixture.ts';
+import { openTestKafka } from '../kafka-fixture.ts';
 import { api, fetchOf, produceOf } from '../kafka-requests.ts';
 import { readBatches } from '../records/read-batches.ts';
 

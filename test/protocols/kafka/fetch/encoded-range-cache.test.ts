@@ -10,9 +10,9 @@ import type { FetchItem } from '../../../../protocols/kafka/fetch/reading.ts';
 import { BatchEncoder } from '../../../../protocols/kafka/records/batch-encoder.ts';
 import { RecordReader } from '../../../../protocols/kafka/records/record-reader.ts';
 import type { Partition, Timer } from '../../../../protocols/port/index.ts';
+import { SkippingClock, TestClock } from '../../../helpers/clocks.ts';
 import { recordBatch } from '../../../helpers/raw-kafka.ts';
-import { TestClock } from '../../../helpers/store-fixture.ts';
-import { type KafkaSocket, openTestKafka, SkippingClock } from '../kafka-fixture.ts';
+import { type KafkaSocket, openTestKafka } from '../kafka-fixture.ts';
 import { api, fetchOf, produceOf } from '../kafka-requests.ts';
 
 const RANGE_BYTES = 64 * 1024;
@@ -164,9 +164,9 @@ test('entries expire without any fetches', () => {
     compactionCount: 0,
   };
   for (const _reader of [1, 2]) rangeCache.offer(partition, 'highWatermark', range);
-  clock.advance(60_000);
+  clock.jump(60_000);
   expect([rangeCache.byteLength, cachedBytes]).toEqual([RANGE_BYTES, RANGE_BYTES]);
-  clock.advance(60_000);
+  clock.jump(60_000);
   expect([rangeCache.byteLength, cachedBytes]).toEqual([0, 0]);
 });
 

@@ -5,8 +5,9 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { ERROR_CODES } from '../../../../protocols/kafka/error-codes.ts';
+import { SkippingClock } from '../../../helpers/clocks.ts';
 import { FaultyFileSystem } from '../../../src/hub/hub-fixture.ts';
-import { openKafka, openTestKafka, SkippingClock, type TestKafka } from '../kafka-fixture.ts';
+import { openKafka, openTestKafka, type TestKafka } from '../kafka-fixture.ts';
 import { api } from '../kafka-requests.ts';
 import { commit, committed, joinOf, stableMember } from './group-client.ts';
 

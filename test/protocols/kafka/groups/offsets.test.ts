@@ -5,7 +5,7 @@ import { GroupCoordinator } from '../../../../protocols/kafka/groups/coordinator
 import { GroupOffsets } from '../../../../protocols/kafka/groups/offsets.ts';
 import { kafkaSettings } from '../../../../protocols/kafka/settings.ts';
 import type { Hub, StateRecord, StateTable, StateTableOptions } from '../../../../protocols/port/index.ts';
-import { SkippingClock } from '../kafka-fixture.ts';
+import { SkippingClock } from '../../../helpers/clocks.ts';
 
 const TOPIC_ID = '00000000-0000-0000-0000-000000000001';
 const DAY_MS = 86_400_000;

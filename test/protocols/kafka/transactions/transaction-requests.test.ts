@@ -2,7 +2,8 @@
 
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest';
 import { errorName } from '../../../../protocols/kafka/error-codes.ts';
-import { openKafka, openTestKafka, SkippingClock, type TestKafka } from '../kafka-fixture.ts';
+import { SkippingClock } from '../../../helpers/clocks.ts';
+import { openKafka, openTestKafka, type TestKafka } from '../kafka-fixture.ts';
 import { api } from '../kafka-requests.ts';
 import { clientOn, committedView, type TransactionalClient } from './transaction-client.ts';
 

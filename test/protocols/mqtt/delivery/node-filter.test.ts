@@ -5,7 +5,7 @@ import { NodeFilter } from '../../../../protocols/mqtt/cluster/node-filter.ts';
 import { Mappings } from '../../../../protocols/mqtt/mapping/mappings.ts';
 import type { SessionSubscription } from '../../../../protocols/mqtt/session/session.ts';
 import { SubscriptionTree } from '../../../../protocols/mqtt/subscriptions/subscription-tree.ts';
-import { TestClock } from '../../../helpers/store-fixture.ts';
+import { TestClock } from '../../../helpers/clocks.ts';
 import { DeliveryFixture, settle } from './delivery-fixture.ts';
 
 const AFTER_NEXT_BUILD_MS = 60_000;
@@ -40,12 +40,12 @@ it('keeps its filter until a topic filter is new, and has none until the next bu
   const { clock, subscribe, current } = nodeWith(['a']);
   const first = current()!;
   subscribe('a', 'second');
-  clock.advance(AFTER_NEXT_BUILD_MS);
+  clock.jump(AFTER_NEXT_BUILD_MS);
   expect(current()).toBe(first);
   subscribe('b');
   expect(first.isOutdated()).toBe(true);
   expect(current()).toBeUndefined();
-  clock.advance(AFTER_NEXT_BUILD_MS);
+  clock.jump(AFTER_NEXT_BUILD_MS);
   expect(current()!.id).not.toBe(first.id);
 });
 
@@ -53,7 +53,7 @@ it('has no filter while a subscription matches everything', () => {
   const { clock, tree, current } = nodeWith(['a', '#']);
   expect(current()).toBeUndefined();
   tree.delete('#', 'first' as never);
-  clock.advance(AFTER_NEXT_BUILD_MS);
+  clock.jump(AFTER_NEXT_BUILD_MS);
   expect(current()).toBeDefined();
 });
 

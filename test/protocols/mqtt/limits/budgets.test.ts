@@ -7,7 +7,7 @@ import {
   STALLED_OUTPUT_MS,
 } from '../../../../protocols/mqtt/limits/output-budget.ts';
 import { STEPS_PER_TURN, WorkTurns } from '../../../../protocols/mqtt/limits/work-turns.ts';
-import { FakeClock } from '../../../helpers/fake-mqtt-hub.ts';
+import { TestClock } from '../../../helpers/clocks.ts';
 import { eventually, serve } from '../front-end-fixture.ts';
 import { disconnect, persistent, publish, receive, subscribe } from '../security/fixture.ts';
 
@@ -42,7 +42,7 @@ describe('the input budget', () => {
 
 describe('the output budget', () => {
   function fixture() {
-    const clock = new FakeClock();
+    const clock = new TestClock();
     const budget = new OutputBudget(clock, 1000 * KIB);
     const events: string[] = [];
     const hold = (owner: string, name: string, bytes: number) => {

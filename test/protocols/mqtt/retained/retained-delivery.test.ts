@@ -10,7 +10,7 @@ import { RetainedSnapshots } from '../../../../protocols/mqtt/retained/snapshots
 import { TableScan } from '../../../../protocols/mqtt/retained/table-scan.ts';
 import { TimeSlicer } from '../../../../protocols/mqtt/retained/time-slicer.ts';
 import { TopicIndex } from '../../../../protocols/mqtt/retained/topic-index.ts';
-import { FakeClock } from '../../../helpers/fake-mqtt-hub.ts';
+import { TestClock } from '../../../helpers/clocks.ts';
 import { eventually } from '../front-end-fixture.ts';
 
 const TOPICS = Array.from({ length: 100 }, (_, number) => `a/${number}`);
@@ -32,7 +32,7 @@ function fakeRetained({ isCached }: { isCached: boolean }) {
   const reads: { readonly concurrentReads: number; readonly inSlice: boolean }[] = [];
   let concurrentReads = 0;
   let slice = 0;
-  const slicer = new TimeSlicer(new FakeClock());
+  const slicer = new TimeSlicer(new TestClock());
   const storedOf = (topic: string): StoredMessage => ({
     topic: Buffer.from(topic),
     message: {
@@ -110,7 +110,7 @@ function deliveryTo(retained: object, { capacity }: { capacity: number }) {
     retained,
     routes: {},
     topics: { getById: () => ({ name: 't' }) },
-    clock: new FakeClock(),
+    clock: new TestClock(),
     log: { error: (_event: string, fields: { error: unknown }) => expect.fail(String(fields.error)) },
     counters: {},
     // Only the members that RetainedDelivery uses.

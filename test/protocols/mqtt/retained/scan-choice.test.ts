@@ -3,7 +3,7 @@ import { expect, it } from 'vitest';
 import { isScanCheaper, type ScanInputs } from '../../../../protocols/mqtt/retained/scan-choice.ts';
 import { TimeSlicer } from '../../../../protocols/mqtt/retained/time-slicer.ts';
 import { TopicIndex } from '../../../../protocols/mqtt/retained/topic-index.ts';
-import { FakeClock } from '../../../helpers/fake-mqtt-hub.ts';
+import { TestClock } from '../../../helpers/clocks.ts';
 
 const ENTRY = {
   statePartition: 0,
@@ -39,7 +39,7 @@ function scanInputs(devices: number, overrides: Partial<ScanInputs> = {}) {
     index.set(`site/${number}/hum`, ENTRY);
   }
   index.set('site/0/rare', ENTRY);
-  const slicer = new CountedSlices(new FakeClock());
+  const slicer = new CountedSlices(new TestClock());
   const walk = (filter: string) => index.walk(filter);
   return { count: index.size, logRatio: 1, isCached: false, walk, ...overrides, slicer };
 }

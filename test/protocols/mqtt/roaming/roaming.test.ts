@@ -3,7 +3,7 @@ import { DurableSession } from '../../../../protocols/mqtt/persistence/durable-s
 import { SessionStore } from '../../../../protocols/mqtt/persistence/session-store.ts';
 import { inProcessPrincipal } from '../../../../protocols/principals.ts';
 import { StorageError } from '../../../../storage/index.ts';
-import { PacedClock } from '../../../helpers/paced-clock.ts';
+import { PacedClock } from '../../../helpers/clocks.ts';
 import { rawMqtt } from '../../../helpers/raw-mqtt.ts';
 import { type Connected, connectPacket } from '../front-end-fixture.ts';
 import {

@@ -1,7 +1,7 @@
 // The cluster store on the in-memory etcd, with faults.
 import { beforeEach, expect, onTestFinished, test, vi } from 'vitest';
 import { openClusterStore } from '../../../../src/cluster/etcd/etcd-store.ts';
-import { FastForwardClock } from '../../../helpers/fast-forward-clock.ts';
+import { FastForwardClock } from '../../../helpers/clocks.ts';
 import { seededRandom } from '../../../helpers/faulty-file-system.ts';
 import { recordingLogger } from '../../../helpers/hub.ts';
 import { type CallFault, MemoryEtcd } from '../../../helpers/memory-etcd.ts';

@@ -5,7 +5,7 @@ import { MetadataView } from '../../../../src/cluster/metadata/view.ts';
 import { openPeerNetwork } from '../../../../src/cluster/peers/network.ts';
 import { SYSTEM_RANDOM } from '../../../../src/hub/clock.ts';
 import type { Clock } from '../../../../storage/index.ts';
-import { FastForwardClock } from '../../../helpers/fast-forward-clock.ts';
+import { FastForwardClock } from '../../../helpers/clocks.ts';
 import { seededRandom } from '../../../helpers/faulty-file-system.ts';
 import { recordingLogger } from '../../../helpers/hub.ts';
 import { MemoryEtcd } from '../../../helpers/memory-etcd.ts';

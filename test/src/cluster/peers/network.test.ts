@@ -2,7 +2,7 @@
 import { assert, expect, test, vi } from 'vitest';
 import { CHANNEL_LIMITS, type Frame, FrameCodec } from '../../../../src/cluster/peers/frames.ts';
 import { VERSIONS } from '../../../../src/cluster/peers/hello.ts';
-import { FastForwardClock } from '../../../helpers/fast-forward-clock.ts';
+import { FastForwardClock } from '../../../helpers/clocks.ts';
 import { seededRandom } from '../../../helpers/faulty-file-system.ts';
 import { MemoryNetwork } from '../../../helpers/memory-network.ts';
 import { peerGroup } from './peer-fixture.ts';

@@ -8,6 +8,7 @@ import { createReplicas } from '../../../../src/cluster/replication/replicas.ts'
 import { HubPartition } from '../../../../src/hub/partition.ts';
 import { nextTurn } from '../../../../storage/base/event-loop.ts';
 import type { BatchWriter, LogConfig } from '../../../../storage/index.ts';
+import { TestClock } from '../../../helpers/clocks.ts';
 import { FaultyFileSystem, seededRandom } from '../../../helpers/faulty-file-system.ts';
 import { MemoryEtcd } from '../../../helpers/memory-etcd.ts';
 import { MemoryNetwork, memoryAddressOf } from '../../../helpers/memory-network.ts';
@@ -17,7 +18,6 @@ import {
   openStore,
   readAll,
   record,
-  TestClock,
   TestLogger,
   type TestRecord,
   valuesOf,
@@ -184,7 +184,7 @@ export class ReplicaSet {
     const endMs = this.clock.monotonic() + WAIT_MAX_MS;
     while (!holds()) {
       if (this.clock.monotonic() > endMs) throw new Error(`timed out with ${JSON.stringify(this.record())}`);
-      if ([...this.disks.values()].every((disk) => disk.isIdle)) this.clock.advance(STEP_MS);
+      if ([...this.disks.values()].every((disk) => disk.isIdle)) this.clock.jump(STEP_MS);
       await nextTurn();
     }
   }

@@ -3,8 +3,8 @@ import { describe, expect, test } from 'vitest';
 import type { LocalHub } from '../../../../src/hub/hub.ts';
 import type { HubPartition } from '../../../../src/hub/partition.ts';
 import { nextTurn } from '../../../../storage/base/event-loop.ts';
+import { TestClock } from '../../../helpers/clocks.ts';
 import { type Fault, FaultyFileSystem } from '../../../helpers/faulty-file-system.ts';
-import { TestClock } from '../../../helpers/store-fixture.ts';
 import {
   append,
   createPartition,
@@ -41,7 +41,7 @@ async function openMachine(
 /** Advances the clock until the condition holds. */
 async function until({ clock }: Machine, condition: () => boolean): Promise<void> {
   for (let step = 0; !condition(); step++) {
-    if (step % 100 === 99) clock.advance(1000);
+    if (step % 100 === 99) clock.jump(1000);
     await nextTurn();
   }
 }
@@ -118,7 +118,7 @@ describe('without a reserve', () => {
     // Not enough free space to reopen.
     files.capacityBytes += MIB;
     for (let step = 0; step < 3; step++) {
-      machine.clock.advance(1000);
+      machine.clock.jump(1000);
       await nextTurn();
     }
     expect(partition.leaderEpoch).toBe(0);
@@ -193,7 +193,7 @@ describe('without a reserve', () => {
     expect(await hub.topics.delete('t')).toBeUndefined();
     files.capacityBytes += 16 * MIB;
     for (let step = 0; step < 300; step++) {
-      if (step % 100 === 0) machine.clock.advance(1000);
+      if (step % 100 === 0) machine.clock.jump(1000);
       await nextTurn();
     }
     expect(partition.deleted).toBe(true);
@@ -230,7 +230,7 @@ describe('any other failure', () => {
     files.arm(fault);
     await append(partition, 'lost');
     for (let step = 0; step < 300; step++) {
-      if (step % 100 === 0) clock.advance(10_000);
+      if (step % 100 === 0) clock.jump(10_000);
       await nextTurn();
     }
     expect(await append(partition, 'refused')).toMatchObject({ refused: 'storage' });

@@ -3,7 +3,7 @@ import type { Quota } from '../../../../protocols/port/index.ts';
 import { Budgets } from '../../../../src/security/quotas/budgets.ts';
 import { entityId } from '../../../../src/security/quotas/entities.ts';
 import { Meter } from '../../../../src/security/quotas/meter.ts';
-import { FakeClock } from '../../../helpers/fake-mqtt-hub.ts';
+import { TestClock } from '../../../helpers/clocks.ts';
 
 const KEY = 'producer_byte_rate';
 const rates = { [KEY]: 1000 };
@@ -11,7 +11,7 @@ const rates = { [KEY]: 1000 };
 function setUp(quotas: readonly Quota[], budgetsMax?: number) {
   const unused = () => ({ budgets: new Budgets(budgetsMax), throttles: 0, throttledMs: 0 });
   const source = {
-    clock: new FakeClock(),
+    clock: new TestClock(),
     version: 0,
     usage: { producer_byte_rate: unused(), consumer_byte_rate: unused(), producer_message_rate: unused() },
     find: (id: string) => quotas.find((quota) => entityId(quota) === id),

@@ -9,7 +9,7 @@ import type { QuotaEntity } from '../../../../protocols/port/index.ts';
 import { runCommandLine } from '../../../../src/cli/program.ts';
 import { readConfig } from '../../../../src/config/load.ts';
 import { QUOTA_KEYS } from '../../../../src/security/quotas/entities.ts';
-import { FakeClock } from '../../../helpers/fake-mqtt-hub.ts';
+import { TestClock } from '../../../helpers/clocks.ts';
 import { hubConfigText } from '../../../helpers/hub-process.ts';
 import { recordBatch } from '../../../helpers/raw-kafka.ts';
 import { rawMqtt } from '../../../helpers/raw-mqtt.ts';
@@ -26,7 +26,7 @@ const BATCH = recordBatch([{ key: null, value: Buffer.alloc(2929), headers: [] }
 /** The delay after one BATCH at 1000 bytes per second, with one second of burst. */
 const DELAY_MS = BATCH.length - 999;
 
-const clock = new FakeClock();
+const clock = new TestClock();
 const directory = mkdtempSync(join(tmpdir(), 'polylog-quotas-'));
 let running: SecureHub;
 

@@ -5,7 +5,7 @@ import {
   LoginQueue,
   PENDING_PER_ADDRESS_MAX,
 } from '../../../../src/security/users/login-queue.ts';
-import { TestClock } from '../../../helpers/store-fixture.ts';
+import { TestClock } from '../../../helpers/clocks.ts';
 
 const WRONG = { verify: async () => undefined };
 
@@ -16,7 +16,7 @@ function setUp() {
     queue.attempt({ address: 'nat', user: 'pump', verify: async () => 'ok', ...options });
   const advance = async (ms: number) => {
     await settle();
-    clock.advance(ms);
+    clock.jump(ms);
   };
   return { clock, queue, attempt, advance };
 }

@@ -13,9 +13,9 @@ import { Audit } from '../../../../src/security/audit.ts';
 import { openUsers } from '../../../../src/security/users/user-service.ts';
 import { openMetaStore } from '../../../../storage/index.ts';
 import { createCertificates } from '../../../helpers/certificates.ts';
+import { TestClock } from '../../../helpers/clocks.ts';
 import { recordingLogger } from '../../../helpers/hub.ts';
 import { TEST_ACTOR } from '../../../helpers/secure-hub.ts';
-import { TestClock } from '../../../helpers/store-fixture.ts';
 import { accepted, BASE, ORIGIN, REJECTED } from './fixture.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'polylog-tokens-'));
@@ -116,7 +116,7 @@ test('JWTs and API tokens expire', async () => {
     await logIn(first.sign({ exp: expiresAtMs / 1000 })),
     await authenticator.apiToken(ORIGIN, token),
   ].map(accepted);
-  clock.advance(1000);
+  clock.jump(1000);
   for (const login of logins) expect([login.expiresAtMs, login.isValid()]).toEqual([expiresAtMs, false]);
   expect(await authenticator.apiToken(ORIGIN, token)).toEqual(REJECTED);
 });
@@ -145,11 +145,11 @@ test('starts during a provider outage, keeps the last good keys and follows a ro
   );
   expect(await logIn(first.sign())).toEqual({ failed: 'busy' });
   body = first.jwks;
-  clock.advance(10_000);
+  clock.jump(10_000);
   const login = accepted(await logIn(first.sign()));
 
   for (body of ['null', '{"keys":[]}', second.jwks.padEnd(1024 ** 2 + 1)]) {
-    clock.advance(10_000);
+    clock.jump(10_000);
     requests = 0;
     expect([await logIn(second.sign()), await logIn(second.sign()), requests]).toEqual([
       REJECTED,
@@ -160,7 +160,7 @@ test('starts during a provider outage, keeps the last good keys and follows a ro
   }
 
   body = second.jwks;
-  clock.advance(300_000);
+  clock.jump(300_000);
   await new Promise<void>((resolve) => authenticator.onRevocation(resolve));
   expect(login.isValid()).toBe(false);
   accepted(await logIn(second.sign()));
