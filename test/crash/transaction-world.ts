@@ -20,8 +20,8 @@ import {
   FaultyFileSystem,
   type RandomSource,
 } from '../helpers/faulty-file-system.ts';
+import { type ApiMessages, readResponse } from '../helpers/kafka-socket.ts';
 import { MemoryIndex, TestLogger } from '../helpers/store-fixture.ts';
-import { type ApiMessages, readResponse } from '../protocols/kafka/kafka-fixture.ts';
 import { TOPIC_DEFAULTS } from '../src/hub/hub-fixture.ts';
 import { MemoryMetaStore } from './memory-meta-store.ts';
 

@@ -5,7 +5,7 @@ import { connect, type MqttClient } from 'mqtt';
 import { afterAll, beforeAll, expect, inject, it } from 'vitest';
 import { errorName } from '../../protocols/kafka/error-codes.ts';
 import { startHubProcess, temporaryDirectory } from '../helpers/hub-process.ts';
-import { KafkaSocket } from '../protocols/kafka/kafka-fixture.ts';
+import { KafkaSocket } from '../helpers/kafka-socket.ts';
 import { api, fetchOf } from '../protocols/kafka/kafka-requests.ts';
 import { rawBatch, simpleRecord } from '../protocols/kafka/records/raw-batch.ts';
 import { TransactionalClient } from '../protocols/kafka/transactions/transaction-client.ts';

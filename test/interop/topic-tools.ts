@@ -3,9 +3,10 @@ import { deepEqual, doesNotMatch, equal, match, rejects } from 'node:assert/stri
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { KafkaSocket } from '../helpers/kafka-socket.ts';
 import { RawKafka, recordBatch } from '../helpers/raw-kafka.ts';
 import { freshTopic, type InteropCase } from './case.ts';
-import { BrokerClient } from './differential/broker-client.ts';
+import { call } from './differential/broker-client.ts';
 import { kafkaTool } from './kafka-tools.ts';
 
 const TOPICS = 'org.apache.kafka.tools.TopicCommand';
@@ -116,12 +117,12 @@ const transactionsTool: InteropCase = {
     const topic = freshTopic('tools');
     const id = `${topic}-id`;
     await tool(TOPICS, '--create', '--topic', topic);
-    const client = await BrokerClient.connect(hub.kafkaPort);
+    const client = await KafkaSocket.open(hub.kafkaPort);
     const request = { transactionalId: id, transactionTimeoutMs: 60_000 };
-    const response = await client.call('initProducerId', 4, request);
+    const response = await call(client, 'initProducerId', 4, request);
     if (response === 'closed') throw new Error('the hub closed the connection');
     const { producerId, producerEpoch } = response;
-    await client.call('addPartitionsToTxn', 3, {
+    await call(client, 'addPartitionsToTxn', 3, {
       ...{ v3AndBelowTransactionalId: id, v3AndBelowProducerId: producerId },
       ...{ v3AndBelowProducerEpoch: producerEpoch, v3AndBelowTopics: [{ name: topic, partitions: [0] }] },
     });
@@ -132,7 +133,7 @@ const transactionsTool: InteropCase = {
     const url = `${hub.adminUrl}/api/v1/transactions/${id}:abort`;
     equal((await fetch(url, { method: 'POST' })).status, 200);
     match(await tool(TRANSACTIONS, 'list'), new RegExp(`^${id}\\s.*CompleteAbort`, 'm'));
-    client.close();
+    client.socket.destroy();
   },
 };
 

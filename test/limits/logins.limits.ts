@@ -2,7 +2,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { startConfiguredHub, temporaryDirectory } from '../helpers/hub-process.ts';
-import { KafkaSocket } from '../protocols/kafka/kafka-fixture.ts';
+import { KafkaSocket } from '../helpers/kafka-socket.ts';
 import { plain, send } from '../protocols/kafka/security/secure-kafka.ts';
 import { passwordOf } from '../protocols/mqtt/security/credentials.ts';
 import {

@@ -2,7 +2,7 @@
 import { ERROR_CODES, type ErrorName, errorName } from '../../protocols/kafka/error-codes.ts';
 import type { Fields, StructInput, StructValue } from '../../protocols/kafka/wire/schema.ts';
 import { committedRecords, decodeBatches, type FetchedRecord } from '../crash/record-batches.ts';
-import type { ApiMessages } from '../protocols/kafka/kafka-fixture.ts';
+import type { ApiMessages } from '../helpers/kafka-socket.ts';
 import { api, type FetchOptions, fetchOf, offsetsOf } from '../protocols/kafka/kafka-requests.ts';
 import { KafkaConnection } from './kafka-connection.ts';
 import type { NodeProcess } from './node.ts';

@@ -7,7 +7,7 @@ import { readRequestHeader, writeRequestFrame } from '../../protocols/kafka/wire
 import { WireReader } from '../../protocols/kafka/wire/reader.ts';
 import type { Fields, StructInput, StructValue } from '../../protocols/kafka/wire/schema.ts';
 import { WireWriter } from '../../protocols/kafka/wire/writer.ts';
-import type { ApiMessages } from '../protocols/kafka/kafka-fixture.ts';
+import type { ApiMessages } from '../helpers/kafka-socket.ts';
 import { api as messages } from '../protocols/kafka/kafka-requests.ts';
 import type { Actor } from './scheduler.ts';
 import type { World } from './world.ts';

@@ -1,7 +1,9 @@
 // A program is a declarative list of requests. In a request, `$name` is replaced by a value saved from an earlier
 // response, and `$id:TOPIC` by the topic ID.
+
+import { KafkaSocket } from '../../helpers/kafka-socket.ts';
 import type { ApiName, BrokerResponse } from './broker-client.ts';
-import { BrokerClient } from './broker-client.ts';
+import { call } from './broker-client.ts';
 
 export interface Request {
   readonly api: ApiName;
@@ -40,7 +42,7 @@ const ATTEMPTS = 200;
 const PAUSE_MS = 50;
 
 export async function runProgram(program: Program, port: number): Promise<StepResult[]> {
-  const clients = new Map<string, BrokerClient>();
+  const clients = new Map<string, KafkaSocket>();
   const variables = new Map<string, unknown>();
   const pending = new Map<string, { label: string; step: Request; response: Promise<BrokerResponse> }>();
   const results: StepResult[] = [];
@@ -52,11 +54,11 @@ export async function runProgram(program: Program, port: number): Promise<StepRe
   const sendStep = async (step: Request): Promise<BrokerResponse> => {
     const name = step.on ?? 'first';
     let client = clients.get(name);
-    if (client === undefined || client.closed) {
-      client = await BrokerClient.connect(port);
+    if (client === undefined || client.socket.closed) {
+      client = await KafkaSocket.open(port);
       clients.set(name, client);
     }
-    return client.call(step.api, step.version, substitute(step.send, variables) as Request['send']);
+    return call(client, step.api, step.version, substitute(step.send, variables) as Request['send']);
   };
 
   try {
@@ -77,7 +79,7 @@ export async function runProgram(program: Program, port: number): Promise<StepRe
     if (pending.size > 0) throw new Error(`${program.name}: ${[...pending.keys()]} is never awaited`);
     return results;
   } finally {
-    for (const client of clients.values()) client.close();
+    for (const client of clients.values()) client.socket.destroy();
   }
 }
 

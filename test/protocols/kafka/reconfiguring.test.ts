@@ -3,8 +3,9 @@
 import { expect, test, vi } from 'vitest';
 import { ERROR_CODES } from '../../../protocols/kafka/error-codes.ts';
 import type { KafkaOptions } from '../../../protocols/kafka/settings.ts';
+import { KafkaSocket, readResponse } from '../../helpers/kafka-socket.ts';
 import { recordBatch } from '../../helpers/raw-kafka.ts';
-import { KafkaSocket, openTestKafka, readResponse, type TestKafka } from './kafka-fixture.ts';
+import { openTestKafka, type TestKafka } from './kafka-fixture.ts';
 import { api, fetchOf, metadataOf, produceOf } from './kafka-requests.ts';
 
 const QUICK = { groupInitialRebalanceDelayMs: 0, groupMinSessionTimeoutMs: 50 };

@@ -5,8 +5,8 @@ import { QUEUED_BYTES_MAX } from '../../../src/cluster/forwarding/limits.ts';
 import { METHOD } from '../../../src/cluster/forwarding/messages.ts';
 import { DetachedBatch } from '../../../storage/write/detached-batch.ts';
 import { startCluster, type TestCluster } from '../../helpers/cluster.ts';
+import { KafkaSocket } from '../../helpers/kafka-socket.ts';
 import { recordBatch } from '../../helpers/raw-kafka.ts';
-import { KafkaSocket } from '../../protocols/kafka/kafka-fixture.ts';
 import { api, produceOf } from '../../protocols/kafka/kafka-requests.ts';
 import { metricOf } from './records.ts';
 

@@ -5,8 +5,8 @@ import { createServer } from 'node:net';
 import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { createCertificates } from '../../helpers/certificates.ts';
+import { KafkaSocket } from '../../helpers/kafka-socket.ts';
 import { mqttJsOn } from '../../helpers/mqtt-clients.ts';
-import { KafkaSocket } from '../../protocols/kafka/kafka-fixture.ts';
 import { api, metadataOf } from '../../protocols/kafka/kafka-requests.ts';
 import { startReloadable } from './reloadable-hub.ts';
 

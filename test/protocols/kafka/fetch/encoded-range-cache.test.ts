@@ -11,8 +11,9 @@ import { BatchEncoder } from '../../../../protocols/kafka/records/batch-encoder.
 import { RecordReader } from '../../../../protocols/kafka/records/record-reader.ts';
 import type { Partition, Timer } from '../../../../protocols/port/index.ts';
 import { SkippingClock, TestClock } from '../../../helpers/clocks.ts';
+import type { KafkaSocket } from '../../../helpers/kafka-socket.ts';
 import { recordBatch } from '../../../helpers/raw-kafka.ts';
-import { type KafkaSocket, openTestKafka } from '../kafka-fixture.ts';
+import { openTestKafka } from '../kafka-fixture.ts';
 import { api, fetchOf, produceOf } from '../kafka-requests.ts';
 
 const RANGE_BYTES = 64 * 1024;

@@ -4,8 +4,9 @@ import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { ERROR_CODES } from '../../../../protocols/kafka/error-codes.ts';
 import { checkLeaderEpoch } from '../../../../protocols/kafka/leadership.ts';
 import type { Partition } from '../../../../protocols/port/index.ts';
+import type { KafkaSocket } from '../../../helpers/kafka-socket.ts';
 import { recordBatch } from '../../../helpers/raw-kafka.ts';
-import { type KafkaSocket, openKafka, type TestKafka, whenCalled } from '../kafka-fixture.ts';
+import { openKafka, type TestKafka, whenCalled } from '../kafka-fixture.ts';
 import { api, type FetchOptions, fetchOf, produceOf } from '../kafka-requests.ts';
 
 const FOREVER_MS = 60_000;

@@ -8,8 +8,9 @@ import { WireReader, ZERO_UUID } from '../../../../protocols/kafka/wire/reader.t
 import { WireWriter } from '../../../../protocols/kafka/wire/writer.ts';
 import { ANONYMOUS, anonymousPrincipal } from '../../../../protocols/principals.ts';
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '../../../../src/hub/clock.ts';
+import type { KafkaSocket } from '../../../helpers/kafka-socket.ts';
 import { recordBatch } from '../../../helpers/raw-kafka.ts';
-import { type KafkaSocket, openKafka, type TestKafka, whenCalled } from '../kafka-fixture.ts';
+import { openKafka, type TestKafka, whenCalled } from '../kafka-fixture.ts';
 import { api, produceOf } from '../kafka-requests.ts';
 
 let kafka: TestKafka;

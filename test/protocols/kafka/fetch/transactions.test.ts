@@ -2,7 +2,8 @@
 
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { Partition } from '../../../../protocols/port/index.ts';
-import { type KafkaSocket, openKafka, type TestKafka } from '../kafka-fixture.ts';
+import type { KafkaSocket } from '../../../helpers/kafka-socket.ts';
+import { openKafka, type TestKafka } from '../kafka-fixture.ts';
 import { api, fetchOf, offsetsOf } from '../kafka-requests.ts';
 
 const READ_COMMITTED = 1;

@@ -8,8 +8,9 @@ import { ERROR_CODES } from '../../../../protocols/kafka/error-codes.ts';
 import { decodeAssignment } from '../../../../protocols/kafka/groups/consumer-protocol.ts';
 import { ZERO_UUID } from '../../../../protocols/kafka/wire/reader.ts';
 import { SkippingClock } from '../../../helpers/clocks.ts';
+import type { KafkaSocket } from '../../../helpers/kafka-socket.ts';
 import { FaultyFileSystem } from '../../../src/hub/hub-fixture.ts';
-import { type KafkaSocket, openKafka, openTestKafka, type TestKafka } from '../kafka-fixture.ts';
+import { openKafka, openTestKafka, type TestKafka } from '../kafka-fixture.ts';
 import { api } from '../kafka-requests.ts';
 import { commit, joinOf, stableMember, subscriptionTo } from './group-client.ts';
 

@@ -3,7 +3,8 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { ERROR_CODES } from '../../../../protocols/kafka/error-codes.ts';
 import { encodeAssignment } from '../../../../protocols/kafka/groups/consumer-protocol.ts';
-import { type KafkaSocket, openKafka, openTestKafka, type TestKafka } from '../kafka-fixture.ts';
+import type { KafkaSocket } from '../../../helpers/kafka-socket.ts';
+import { openKafka, openTestKafka, type TestKafka } from '../kafka-fixture.ts';
 import { api } from '../kafka-requests.ts';
 import { commit, committed, joinOf, stableMember, subscriptionTo } from './group-client.ts';
 

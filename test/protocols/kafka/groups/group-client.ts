@@ -2,7 +2,7 @@
 
 import { expect } from 'vitest';
 import { ERROR_CODES } from '../../../../protocols/kafka/error-codes.ts';
-import type { KafkaSocket } from '../kafka-fixture.ts';
+import type { KafkaSocket } from '../../../helpers/kafka-socket.ts';
 import { api } from '../kafka-requests.ts';
 
 export function joinOf(groupId: string, memberId = '', more: object = {}) {

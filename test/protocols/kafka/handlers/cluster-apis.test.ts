@@ -5,8 +5,9 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { ERROR_CODES } from '../../../../protocols/kafka/error-codes.ts';
+import type { KafkaSocket } from '../../../helpers/kafka-socket.ts';
 import { recordBatch } from '../../../helpers/raw-kafka.ts';
-import { type KafkaSocket, openKafka, openTestKafka, type TestKafka } from '../kafka-fixture.ts';
+import { openKafka, openTestKafka, type TestKafka } from '../kafka-fixture.ts';
 import { api, produceOf } from '../kafka-requests.ts';
 
 let kafka: TestKafka;

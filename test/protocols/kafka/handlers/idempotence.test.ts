@@ -7,7 +7,8 @@ import { afterAll, beforeAll, describe, expect, inject, onTestFinished, test, vi
 import { ERROR_CODES } from '../../../../protocols/kafka/error-codes.ts';
 import { SYSTEM_CLOCK } from '../../../../src/hub/clock.ts';
 import { startHubProcess, temporaryDirectory } from '../../../helpers/hub-process.ts';
-import { KafkaSocket, openKafka, type TestKafka } from '../kafka-fixture.ts';
+import { KafkaSocket } from '../../../helpers/kafka-socket.ts';
+import { openKafka, type TestKafka } from '../kafka-fixture.ts';
 import { api, fetchOf, produceOf } from '../kafka-requests.ts';
 import { type RawBatch, rawBatch, simpleRecord } from '../records/raw-batch.ts';
 

@@ -4,9 +4,10 @@ import { gzipSync } from 'node:zlib';
 import { crc32c } from '@node-rs/crc32';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { ERROR_CODES } from '../../../../protocols/kafka/error-codes.ts';
+import type { KafkaSocket } from '../../../helpers/kafka-socket.ts';
 import { recordBatch } from '../../../helpers/raw-kafka.ts';
 import { FaultyFileSystem } from '../../../src/hub/hub-fixture.ts';
-import { type KafkaSocket, openKafka, openTestKafka, type TestKafka } from '../kafka-fixture.ts';
+import { openKafka, openTestKafka, type TestKafka } from '../kafka-fixture.ts';
 import { api, fetchOf, offsetsOf, produceOf } from '../kafka-requests.ts';
 
 const T = 1_700_000_000_000;

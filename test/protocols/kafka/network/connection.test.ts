@@ -3,15 +3,9 @@
 import { connect } from 'node:net';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { ERROR_CODES } from '../../../../protocols/kafka/error-codes.ts';
+import { KafkaSocket, readResponse } from '../../../helpers/kafka-socket.ts';
 import { recordBatch } from '../../../helpers/raw-kafka.ts';
-import {
-  KafkaSocket,
-  openKafka,
-  openTestKafka,
-  readResponse,
-  type TestKafka,
-  whenCalled,
-} from '../kafka-fixture.ts';
+import { openKafka, openTestKafka, type TestKafka, whenCalled } from '../kafka-fixture.ts';
 import { api, fetchOf, metadataOf, offsetsOf, produceOf } from '../kafka-requests.ts';
 
 const batch = (...values: string[]): Buffer =>

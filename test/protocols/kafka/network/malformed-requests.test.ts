@@ -5,7 +5,8 @@ import path from 'node:path';
 import { fc } from '@fast-check/vitest';
 import { expect, test } from 'vitest';
 import { APIS } from '../../../../protocols/kafka/apis.ts';
-import { type KafkaSocket, openTestKafka, type TestKafka } from '../kafka-fixture.ts';
+import type { KafkaSocket } from '../../../helpers/kafka-socket.ts';
+import { openTestKafka, type TestKafka } from '../kafka-fixture.ts';
 import { api, metadataOf } from '../kafka-requests.ts';
 
 interface Vector {

@@ -1,7 +1,7 @@
 // Every API against every role, against minimal rules, and against clients that have not authenticated.
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { APIS } from '../../../../protocols/kafka/apis.ts';
-import type { KafkaSocket } from '../kafka-fixture.ts';
+import type { KafkaSocket } from '../../../helpers/kafka-socket.ts';
 import {
   expectedErrors,
   LOGIN_APIS,

@@ -5,8 +5,9 @@ import {
   LOGIN_REQUESTS_MAX,
   LOGIN_STEP_TIMEOUT_MS,
 } from '../../../../protocols/kafka/security/authentication.ts';
+import type { KafkaSocket } from '../../../helpers/kafka-socket.ts';
 import { TEST_ACTOR } from '../../../helpers/secure-hub.ts';
-import { type KafkaSocket, whenCalled } from '../kafka-fixture.ts';
+import { whenCalled } from '../kafka-fixture.ts';
 import { api, fetchOf, metadataOf, produceOf } from '../kafka-requests.ts';
 import { rawBatch, simpleRecord } from '../records/raw-batch.ts';
 import { ANY_ACL, authenticate, errorsIn, PASSWORD, plain, SecureKafka, send } from './secure-kafka.ts';

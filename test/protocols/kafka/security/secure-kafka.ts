@@ -8,8 +8,8 @@ import type { MessageInput, MessageValue } from '../../../../protocols/kafka/wir
 import type { Fields } from '../../../../protocols/kafka/wire/schema.ts';
 import type { AccessRule, Hub } from '../../../../protocols/port/index.ts';
 import { temporaryDirectory } from '../../../helpers/hub-process.ts';
+import { type ApiMessages, KafkaSocket } from '../../../helpers/kafka-socket.ts';
 import { type SecureHub, startSecureHub, TEST_ACTOR } from '../../../helpers/secure-hub.ts';
-import { type ApiMessages, KafkaSocket } from '../kafka-fixture.ts';
 import { ALL_MESSAGES } from '../messages/all-messages.ts';
 import { createTokenIssuer, type TokenIssuer } from './token-issuer.ts';
 

@@ -1,7 +1,8 @@
 // A low-level transactional producer. Each method sends one request and returns the error name or the new epoch.
 
 import { errorName } from '../../../../protocols/kafka/error-codes.ts';
-import type { KafkaSocket, TestKafka } from '../kafka-fixture.ts';
+import type { KafkaSocket } from '../../../helpers/kafka-socket.ts';
+import type { TestKafka } from '../kafka-fixture.ts';
 import { api, fetchOf } from '../kafka-requests.ts';
 import { type RawBatch, rawBatch, simpleRecord } from '../records/raw-batch.ts';
 

@@ -1,9 +1,9 @@
 // Probes of `[kafka]`. Each keeps one connection across the reload.
 import { expect } from 'vitest';
 import { ERROR_CODES } from '../../../../protocols/kafka/error-codes.ts';
+import type { KafkaSocket } from '../../../helpers/kafka-socket.ts';
 import { recordBatch } from '../../../helpers/raw-kafka.ts';
 import { gzipBatch } from '../../../limits/harness/kafka-requests.ts';
-import type { KafkaSocket } from '../../../protocols/kafka/kafka-fixture.ts';
 import { api, fetchOf, produceOf } from '../../../protocols/kafka/kafka-requests.ts';
 import { expiry, POLL, type ProbedHub, type Probes, probe } from './probe.ts';
 

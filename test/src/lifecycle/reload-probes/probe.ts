@@ -7,8 +7,8 @@ import type { IConnectPacket, IPublishPacket } from 'mqtt-packet';
 import { stringify } from 'smol-toml';
 import { expect } from 'vitest';
 import { SkippingClock } from '../../../helpers/clocks.ts';
+import { KafkaSocket } from '../../../helpers/kafka-socket.ts';
 import { type RawMqtt, rawMqtt } from '../../../helpers/raw-mqtt.ts';
-import { KafkaSocket } from '../../../protocols/kafka/kafka-fixture.ts';
 import { type ReloadableHub, startReloadable } from '../reloadable-hub.ts';
 
 /** Values by schema key. `*` is the one element that the probe adds to an array, as in `quota.*.user`. */

@@ -11,10 +11,11 @@ import { readConfig } from '../../../../src/config/load.ts';
 import { QUOTA_KEYS } from '../../../../src/security/quotas/entities.ts';
 import { TestClock } from '../../../helpers/clocks.ts';
 import { hubConfigText } from '../../../helpers/hub-process.ts';
+import { KafkaSocket } from '../../../helpers/kafka-socket.ts';
 import { recordBatch } from '../../../helpers/raw-kafka.ts';
 import { rawMqtt } from '../../../helpers/raw-mqtt.ts';
 import { type SecureHub, startSecureHub, TEST_ACTOR } from '../../../helpers/secure-hub.ts';
-import { KafkaSocket, whenCalled } from '../../../protocols/kafka/kafka-fixture.ts';
+import { whenCalled } from '../../../protocols/kafka/kafka-fixture.ts';
 import { api, fetchOf, produceOf } from '../../../protocols/kafka/kafka-requests.ts';
 
 const configOf = (extra = '') =>
