@@ -2,7 +2,6 @@
 // shutdowns and crashes, on a file system that loses unsynced writes. After every recovery, acknowledged records must
 // exist, records already read must be unchanged, and the log must be a prefix of the appended records.
 
-import { nextTurn } from '../../storage/base/event-loop.ts';
 import { errorCodeOf } from '../../storage/errors.ts';
 import { parseSegmentFileName } from '../../storage/files/file-names.ts';
 import type { FileSystem } from '../../storage/files/file-system.ts';
@@ -25,6 +24,7 @@ import {
   type StoreFixture,
   type TestRecord,
 } from '../helpers/store-fixture.ts';
+import { turns } from '../helpers/turns.ts';
 import { check, readTo, TrackedLog } from './tracked-log.ts';
 
 const DIRECTORY = '/data';
@@ -201,7 +201,7 @@ class Program {
       `${tracked.topic}: append to ${tracked.records.length}${mode === 'wait' ? ', wait' : ''}`,
     );
     if (mode === 'wait') await this.#settle();
-    else if (this.#oneIn(2)) await this.#ticks(1 + this.#randomInt(20));
+    else if (this.#oneIn(2)) await turns(1 + this.#randomInt(20));
   }
 
   /** Commits small batches to all logs at once, which is the load that the journal takes. */
@@ -210,7 +210,7 @@ class Program {
       const healthy = this.#logs.filter(({ log }) => log!.failed === undefined);
       const appends = healthy.map((tracked) => tracked.append([this.#record()], this.#oneIn(3)));
       for (const appending of appends) this.#inBackground(appending);
-      await (this.#oneIn(4) ? this.#ticks(1) : Promise.all(appends));
+      await (this.#oneIn(4) ? turns(1) : Promise.all(appends));
     }
     this.trace.push(`append to all: ${this.#logs.map(({ records }) => records.length)}`);
     await this.#repairAll();
@@ -309,7 +309,7 @@ class Program {
     this.#inBackground(this.#maintaining);
     if (this.#oneIn(2)) await this.#maintaining;
     else if (this.#oneIn(3)) {
-      await this.#ticks(this.#randomInt(10));
+      await turns(this.#randomInt(10));
       await this.#restart();
     }
   }
@@ -334,7 +334,7 @@ class Program {
     this.#inBackground(deleting);
     if (this.#oneIn(2)) await deleting;
     else if (this.#oneIn(3)) {
-      await this.#ticks(this.#randomInt(10));
+      await turns(this.#randomInt(10));
       await this.#restart();
     }
   }
@@ -344,7 +344,7 @@ class Program {
     this.#clearFaults();
     await this.#settle();
     for (let steps = this.#randomInt(8); steps > 0; steps--) {
-      await this.#ticks(40);
+      await turns(40);
       this.#clock.jump(20_000);
     }
   }
@@ -405,7 +405,7 @@ class Program {
     this.#clearFaults();
     tracked.config = { ...tracked.config, flushMessages: 1 };
     tracked.log!.setConfig(tracked.config);
-    await this.#ticks(40);
+    await turns(40);
     if (tracked.log!.failed !== undefined || this.#isDiskLow()) return;
     const events = this.#fixture!.log;
     const journalFailures = events.named('journal.failed').length;
@@ -414,16 +414,16 @@ class Program {
       files: new RegExp(`/${tracked.topic}/0/.*\\.log$|\\.journal$`),
     });
     this.#inBackground(tracked.append([this.#record(), this.#record()], false));
-    for (let ticks = 0; this.#files.isArmed && ticks < 1000; ticks++) await this.#ticks(1);
+    for (let ticks = 0; this.#files.isArmed && ticks < 1000; ticks++) await turns(1);
     this.#clock.jump(60_000);
-    await this.#ticks(1);
+    await turns(1);
     check(
       tracked.log?.failed !== undefined || events.named('journal.failed').length > journalFailures,
       () => 'the watchdog failed neither the log nor the journal',
     );
     if (this.#oneIn(3)) return this.#crash();
     this.#files.releaseHanging();
-    await this.#ticks(10);
+    await turns(10);
   }
 
   async #deleteTopic(): Promise<void> {
@@ -436,7 +436,7 @@ class Program {
     this.#deleting.push(deleting);
     const deletion = this.#attempt(this.#fixture!.store.deleteTopic(topic, topicId));
     if (this.#oneIn(3)) {
-      await this.#ticks(this.#randomInt(8));
+      await turns(this.#randomInt(8));
       return this.#restart();
     }
     if ((await deletion) !== 'done') return this.#restart();
@@ -451,7 +451,7 @@ class Program {
     for (let checkpoints = 1 + this.#randomInt(3); checkpoints > 0 && !this.#faulty; checkpoints--) {
       await this.#settle();
       await this.#maintaining;
-      while (!this.#files.isIdle) await this.#ticks(1);
+      while (!this.#files.isIdle) await turns(1);
       if (this.#oneIn(8)) {
         const kinds = ['truncate-fails', 'rename-fails', 'directory-sync-fails'] as const;
         this.#faulty = true;
@@ -459,7 +459,7 @@ class Program {
       }
       this.trace.push(`periodic journal checkpoint${this.#faulty ? ' with a fault' : ''}`);
       this.#clock.jump(JOURNAL_CHECKPOINT_INTERVAL_MS);
-      await this.#ticks(this.#randomInt(60));
+      await turns(this.#randomInt(60));
       if (this.#oneIn(8)) return this.#crash();
       await this.#appendToAll();
     }
@@ -477,7 +477,7 @@ class Program {
       // Stop during the checkpoint, at the latest when the files have just been removed.
       this.#inBackground(closing);
       for (let ticks = this.#randomInt(200); ticks > 0 && this.#journalFiles.length > 0; ticks--)
-        await this.#ticks(1);
+        await turns(1);
       return this.#restart();
     }
     await closing;
@@ -501,7 +501,7 @@ class Program {
       // Crash during shutdown.
       this.trace.push('interrupted shutdown');
       this.#inBackground(this.#fixture!.store.close().catch((error: unknown) => this.#tolerate(error)));
-      await this.#ticks(this.#randomInt(12));
+      await turns(this.#randomInt(12));
       this.#stopMachine();
       this.#lastStop = 'interrupted';
       return this.#open();
@@ -528,7 +528,7 @@ class Program {
           tracked.append([this.#record()], this.#oneIn(3)).catch((error: unknown) => this.#tolerate(error)),
         );
     }
-    if (!this.#oneIn(4)) await this.#ticks(this.#randomInt(14));
+    if (!this.#oneIn(4)) await turns(this.#randomInt(14));
     await this.#restart();
   }
 
@@ -588,7 +588,7 @@ class Program {
         opening.catch((error: unknown) => {
           failed = error;
         });
-        await this.#ticks(1 + this.#randomInt(60));
+        await turns(1 + this.#randomInt(60));
         if (failed !== undefined) throw failed;
         this.#stopMachine();
         this.#lastStop = 'interrupted';
@@ -667,7 +667,7 @@ class Program {
 
   async #checkNoRecoveryScan(): Promise<void> {
     const { store } = this.#fixture!;
-    await this.#ticks(1);
+    await turns(1);
     check(store.counters.recoveredBytes === 0, () => 'recovery scanned data after a clean shutdown');
   }
 
@@ -705,7 +705,7 @@ class Program {
       if (this.#oneIn(4)) return this.#crash();
       this.#files.releaseHanging();
       // The failed write must be rolled back before the log is reopened.
-      await this.#ticks(20);
+      await turns(20);
       await this.#fixture!.store.closePartition(log);
       tracked.log = undefined;
       this.#lossMode = 'crash';
@@ -824,9 +824,5 @@ class Program {
 
   #oneIn(count: number): boolean {
     return this.#random() * count < 1;
-  }
-
-  async #ticks(count: number): Promise<void> {
-    for (let tick = 0; tick < count; tick++) await nextTurn();
   }
 }

@@ -9,6 +9,7 @@ import {
   type RandomSource,
   seededRandom,
 } from '../helpers/faulty-file-system.ts';
+import { turns } from '../helpers/turns.ts';
 import { api, fetchOf } from '../protocols/kafka/kafka-requests.ts';
 import { rawBatch, simpleRecord } from '../protocols/kafka/records/raw-batch.ts';
 import type { FakeClient } from '../protocols/mqtt/delivery/delivery-fixture.ts';
@@ -224,7 +225,7 @@ class Program {
     if (!this.#traits.retains && this.#oneIn(8))
       this.#start(() => this.#world.process.store.maintain(), 'maintenance');
     if (!this.#oneIn(5)) return this.#waitUntilIdle();
-    await this.#world.ticks(this.#randomInt(25));
+    await turns(this.#randomInt(25));
     await this.#crash();
   }
 
@@ -239,7 +240,7 @@ class Program {
         await this.#end(id, id.owner!, this.#oneIn(3) ? 'abort' : 'commit');
       });
     }
-    await this.#world.ticks(this.#randomInt(this.#oneIn(2) ? 16 : 80));
+    await turns(this.#randomInt(this.#oneIn(2) ? 16 : 80));
     await this.#crash();
   }
 
@@ -252,7 +253,7 @@ class Program {
     this.#world.arm(...faults);
     for (const id of this.#ids) if (this.#oneIn(2)) this.#start(() => this.#act(id));
     if (this.#oneIn(2)) this.#start(() => this.#produceIdempotent());
-    await this.#world.ticks(10 + this.#randomInt(60));
+    await turns(10 + this.#randomInt(60));
     this.#count('disk faults');
     // A kill is not enough, because the page cache would keep the unsynced data.
     await this.#crash(this.#pick(['nothing', 'everything', 'anything'] as const));
@@ -631,7 +632,7 @@ class Program {
       expiresIds && producerId >= 0 && transaction === undefined;
     if (this.#oneIn(4)) {
       for (const id of this.#ids) if (isTimedOut(id) || isIdExpired(id)) id.inFlight = 'init';
-      await this.#world.ticks(this.#randomInt(10));
+      await turns(this.#randomInt(10));
       return this.#crash();
     }
     await this.#waitUntilIdle();
@@ -669,7 +670,7 @@ class Program {
       this.#setLogStart(partition, before);
     });
     if (!this.#oneIn(3)) return this.#waitUntilIdle();
-    await this.#world.ticks(this.#randomInt(8));
+    await turns(this.#randomInt(8));
     await this.#crash();
   }
 
@@ -684,7 +685,7 @@ class Program {
       for (const partition of this.#partitions) this.#verifyRetention(partition);
       return;
     }
-    await this.#world.ticks(this.#randomInt(60));
+    await turns(this.#randomInt(60));
     await this.#crash();
   }
 
@@ -723,7 +724,7 @@ class Program {
     }, 'deletion');
     this.#count('topic deleted');
     if (!this.#oneIn(3)) return this.#waitUntilIdle();
-    await this.#world.ticks(this.#randomInt(60));
+    await turns(this.#randomInt(60));
     await this.#crash();
   }
 
@@ -770,7 +771,7 @@ class Program {
     // Sometimes crash again during recovery.
     while (this.#oneIn(8)) {
       void this.#world.open().catch((error: unknown) => this.#addTrace(`opening: ${error}`));
-      await this.#world.ticks(this.#randomInt(60));
+      await turns(this.#randomInt(60));
       this.#addTrace('crash while opening');
       const nextMode = this.#pick(['kill', 'nothing', 'anything'] as const);
       this.#world.end(nextMode);
@@ -977,7 +978,7 @@ class Program {
         return `deliveries: ${this.#partitions.map(({ topicPartition, delivered }, index) => `${topicPartition}: ${delivered} of ${texts(index)}`).join('; ')}`;
       },
     );
-    await this.#world.ticks(2);
+    await turns(2);
     this.#takeDelivered();
     for (const [index, { topicPartition, delivered }] of this.#partitions.entries()) {
       const texts = expected[index]!.map(({ text }) => text);
@@ -1239,7 +1240,7 @@ class Program {
       () => !isPrepared(),
       () => 'prepared transactions to complete',
     );
-    await this.#world.ticks(1);
+    await turns(1);
   }
 
   #throwIfFailed(): void {

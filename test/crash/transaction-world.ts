@@ -11,7 +11,6 @@ import type { Fields, StructInput, StructValue } from '../../protocols/kafka/wir
 import { WireWriter } from '../../protocols/kafka/wire/writer.ts';
 import type { Clock, Random } from '../../protocols/port/index.ts';
 import { type LocalHub, openHub } from '../../src/hub/hub.ts';
-import { nextTurn } from '../../storage/base/event-loop.ts';
 import { type LogStore, type MetaStore, openLogStore } from '../../storage/index.ts';
 import { TestClock } from '../helpers/clocks.ts';
 import {
@@ -22,6 +21,7 @@ import {
 } from '../helpers/faulty-file-system.ts';
 import { type ApiMessages, readResponse } from '../helpers/kafka-socket.ts';
 import { MemoryIndex, TestLogger } from '../helpers/store-fixture.ts';
+import { turns } from '../helpers/turns.ts';
 import { TOPIC_DEFAULTS } from '../src/hub/hub-fixture.ts';
 import { MemoryMetaStore } from './memory-meta-store.ts';
 
@@ -175,12 +175,8 @@ export class TransactionWorld {
   async until(condition: () => boolean, describe: () => string): Promise<void> {
     for (let ticks = 0; !condition(); ticks++) {
       if (ticks === TICKS_MAX) throw new Error(`timed out waiting for: ${describe()}`);
-      await this.ticks(1);
+      await turns(1);
     }
-  }
-
-  async ticks(count: number): Promise<void> {
-    for (let tick = 0; tick < count; tick++) await nextTurn();
   }
 
   #clockOf(isAlive: () => boolean): Clock {

@@ -2,6 +2,7 @@
 import { expect, it } from 'vitest';
 import { errorName } from '../../protocols/kafka/error-codes.ts';
 import { type Fault, seededRandom } from '../helpers/faulty-file-system.ts';
+import { turns } from '../helpers/turns.ts';
 import { api, fetchOf } from '../protocols/kafka/kafka-requests.ts';
 import { rawBatch, simpleRecord } from '../protocols/kafka/records/raw-batch.ts';
 import { committedRecords, decodeBatches } from './record-batches.ts';
@@ -97,7 +98,7 @@ it.each<[string, Fault]>([
   await scenario.begin();
   scenario.world.arm(JOURNAL_FAULT, fault);
   expect(await scenario.commit()).toBe('NONE');
-  await scenario.world.ticks(200);
+  await turns(200);
   expect(scenario.state).toBe('prepare-commit');
   expect(scenario.world.process.kafka.transactions.markers.pending).toBe(1);
   await scenario.world.until(
@@ -120,9 +121,9 @@ it.each<[string, Fault]>([
   await scenario.begin();
   scenario.world.arm(JOURNAL_FAULT, fault);
   expect(await scenario.commit()).toBe('NONE');
-  await scenario.world.ticks(200);
+  await turns(200);
   scenario.world.clock.jump(60_000);
-  await scenario.world.ticks(200);
+  await turns(200);
   expect(scenario.state).toBe('prepare-commit');
   scenario.world.end('nothing');
   await scenario.world.open();

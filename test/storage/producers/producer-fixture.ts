@@ -1,6 +1,5 @@
 // A log with idempotent producers that can be crashed and reopened.
 
-import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { LogConfig } from '../../../storage/log-config.ts';
 import type { PartitionLog } from '../../../storage/partition/partition-log.ts';
 import type { LogStoreOptions } from '../../../storage/store-options.ts';
@@ -83,10 +82,6 @@ export class ProducerLog {
   async crash(keep: CrashMode = 'nothing'): Promise<void> {
     this.files.crash(keep, seededRandom(1));
     await this.open();
-  }
-
-  async ticks(count: number): Promise<void> {
-    for (let tick = 0; tick < count; tick++) await nextTurn();
   }
 
   send(producerId: number, baseSequence: number, options: ProducerBatchOptions = {}): Append {

@@ -2,10 +2,10 @@
 // with rolls, failed flushes, crashes, and lost, corrupt or stale snapshots. The model derives each result from the
 // batches in the log. POLYLOG_PRODUCER_RUNS sets the number of seeds, and POLYLOG_PRODUCER_SEED runs a single one.
 import { describe, expect, it } from 'vitest';
-import { nextTurn } from '../../../storage/base/event-loop.ts';
 import { StorageError } from '../../../storage/errors.ts';
 import { SEQUENCE_MAX } from '../../../storage/producers/producer-state.ts';
 import { type CrashMode, type RandomSource, seededRandom } from '../../helpers/faulty-file-system.ts';
+import { turns } from '../../helpers/turns.ts';
 import { CHECKPOINT, ProducerLog, SNAPSHOT } from './producer-fixture.ts';
 
 const RUNS = Number(process.env['POLYLOG_PRODUCER_RUNS'] ?? 40);
@@ -134,7 +134,7 @@ class Program {
       const { baseOffset, repeats, flushed } = send();
       const waitMode = this.#randomBelow(4);
       if (waitMode > 1) await flushed;
-      else if (waitMode === 1) await this.#ticks(this.#randomBelow(8));
+      else if (waitMode === 1) await turns(this.#randomBelow(8));
       return repeats === undefined ? `at ${baseOffset}` : `again ${baseOffset}`;
     } catch (error) {
       return (error as { code?: string }).code ?? String(error);
@@ -150,7 +150,7 @@ class Program {
     // The failed I/O may still be in flight.
     for (let tries = 0; tries < 50; tries++) {
       if (await this.#producers.openPartition().then(() => true, ignoreSticky)) break;
-      await this.#ticks(1);
+      await turns(1);
     }
     this.#syncModel({ producerId: PRODUCERS, offset: this.#end });
   }
@@ -199,10 +199,6 @@ class Program {
       else if (transactional && !open.has(producerId)) open.set(producerId, offset);
     }
     expect(log.firstUnstableOffset, this.#describe()).toBe(Math.min(...open.values()));
-  }
-
-  async #ticks(count: number): Promise<void> {
-    for (let tick = 0; tick < count; tick++) await nextTurn();
   }
 
   #randomBelow(bound: number): number {

@@ -3,6 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { readProducerSnapshot } from '../../../storage/producers/snapshot.ts';
 import { seededRandom } from '../../helpers/faulty-file-system.ts';
 import { append, record, write } from '../../helpers/store-fixture.ts';
+import { turns } from '../../helpers/turns.ts';
 import { CHECKPOINT, PARTITION_DIRECTORY, ProducerLog, SNAPSHOT } from './producer-fixture.ts';
 
 const DAY_MS = 24 * 3_600_000;
@@ -28,7 +29,7 @@ describe('a duplicate batch', () => {
     producers.files.arm({ kind: 'datasync-hangs' });
     const first = producers.send(7, 1);
     // Let the first write start, so that the second joins another group.
-    await producers.ticks(20);
+    await turns(20);
     const second = producers.send(7, 2);
     const [firstAgain, secondAgain, oldAgain] = [
       producers.send(7, 1),
@@ -39,7 +40,7 @@ describe('a duplicate batch', () => {
     for (const [name, item] of Object.entries({ first, second, firstAgain, secondAgain, oldAgain })) {
       item.committed.then(() => settled.push(name));
     }
-    await producers.ticks(20);
+    await turns(20);
     expect(settled).toEqual(['oldAgain']);
     producers.files.releaseHanging();
     await Promise.all([secondAgain.committed, secondAgain.flushed]);
@@ -230,14 +231,14 @@ describe('producer state', () => {
   it('is not snapshotted before its batches are flushed', async () => {
     const producers = await ProducerLog.open({ checkpointBytes: 1 });
     await producers.produce(7, 0);
-    await producers.ticks(50);
+    await turns(50);
     const first = producers.send(7, 1);
-    await producers.ticks(1);
+    await turns(1);
     producers.files.arm({ kind: 'datasync-hangs', files: /\.log$/, after: 1 });
     // This batch's flush hangs while the previous checkpoint is due.
     producers.send(7, 2);
     await first.flushed;
-    await producers.ticks(50);
+    await turns(50);
     const snapshot = await readProducerSnapshot(producers.files.process(), PARTITION_DIRECTORY);
     expect(snapshot?.logEndOffset).toBe(1);
     await producers.crash();
@@ -268,7 +269,7 @@ describe('producer state', () => {
       await producers.files.process().syncDirectory(PARTITION_DIRECTORY);
       await producers.open();
       void producers.log.deleteRecords(24);
-      await producers.ticks(ticks);
+      await turns(ticks);
       await producers.crash();
       expect(await producers.produce(7, 3), `${ticks} turns`).toBe('again 9');
       await producers.close();
@@ -282,9 +283,9 @@ describe('producer state', () => {
       log.setConfig({ ...log.config, segmentBytes: log.byteSize });
       files.arm({ kind: 'datasync-hangs', files: /24\.log$/ });
       producers.send(9, 0);
-      while (!files.isHanging) await producers.ticks(1);
+      while (!files.isHanging) await turns(1);
       const deleting = log.deleteRecords(24);
-      await producers.ticks(50);
+      await turns(50);
       if (isFlushed) {
         files.releaseHanging();
         await deleting;

@@ -2,20 +2,21 @@
 import { describe, expect, it } from 'vitest';
 import { seededRandom } from '../../helpers/faulty-file-system.ts';
 import { append, readAll, record } from '../../helpers/store-fixture.ts';
+import { turns } from '../../helpers/turns.ts';
 import { PARTITION_DIRECTORY, ProducerLog } from '../producers/producer-fixture.ts';
 
 /** Runs `work` for at most `steps` event loop turns, one file system operation each. Returns whether it ended. */
-async function runFor(machine: ProducerLog, steps: number, work: Promise<unknown>): Promise<boolean> {
+async function runFor(steps: number, work: Promise<unknown>): Promise<boolean> {
   let ended = false;
   void work.then(() => {
     ended = true;
   });
-  await machine.ticks(steps);
+  await turns(steps);
   return ended;
 }
 
 async function drain(machine: ProducerLog): Promise<void> {
-  do await machine.ticks(1);
+  do await turns(1);
   while (!machine.files.isIdle);
 }
 
@@ -36,7 +37,7 @@ describe('a producer whose records were deleted is still deduplicated after a po
           machine.send(8, 0);
           const deleting = machine.log.deleteRecords(1);
           machine.send(8, 1);
-          ended = await runFor(machine, steps, deleting);
+          ended = await runFor(steps, deleting);
           await losePower(machine, seed);
           expect(await machine.produce(7, 0), `seed ${seed}`).toBe('again 0');
           if (ended) expect(machine.log.logStartOffset).toBe(1);
