@@ -1,7 +1,7 @@
 // A node that resumes from SIGSTOP finds CONNECTs whose clients have since connected elsewhere.
 import { expect, test } from 'vitest';
+import { connectPacket } from '../helpers/mqtt-operations.ts';
 import { type RawMqtt, rawMqtt } from '../helpers/raw-mqtt.ts';
-import { connectPacket } from '../protocols/mqtt/front-end-fixture.ts';
 import { PERSISTENT, ping } from '../protocols/mqtt/persistence/sessions-fixture.ts';
 import type { HubNode } from './harness/hub-node.ts';
 import { ProcessCluster } from './harness/process-cluster.ts';

@@ -2,7 +2,8 @@
 // later one that was in flight.
 import { afterAll, beforeAll, expect, inject, it } from 'vitest';
 import { startHubProcess, temporaryDirectory } from '../helpers/hub-process.ts';
-import { type RawMqtt, rawMqtt } from '../helpers/raw-mqtt.ts';
+import { connect } from '../helpers/mqtt-operations.ts';
+import type { RawMqtt } from '../helpers/raw-mqtt.ts';
 
 const KILLS = 2;
 const TOPICS = 40;
@@ -16,21 +17,6 @@ beforeAll(() => expect(inject('buildError')).toBe(''));
 
 /** Valid retained payloads by topic: the last one acknowledged and any sent after it. Empty means cleared. */
 type AllowedPayloads = Map<string, string[]>;
-
-async function connectClient(port: number, clientId: string): Promise<RawMqtt> {
-  const client = await rawMqtt(port, 5);
-  client.send({
-    cmd: 'connect',
-    protocolId: 'MQTT',
-    protocolVersion: 5,
-    clientId,
-    clean: true,
-    keepalive: 0,
-    properties: { receiveMaximum: 1000 },
-  });
-  await client.expect('connack');
-  return client;
-}
 
 /** Publishes until ACKS_PER_KILL messages are acknowledged. PUBACKs arrive in publish order. */
 async function publishSome(client: RawMqtt, allowed: AllowedPayloads, next: () => number): Promise<void> {
@@ -74,7 +60,10 @@ it('acknowledged retained messages and deletions survive a kill', { timeout: 120
   let sequence = 0;
   for (let run = 0; run <= KILLS; run++) {
     const hub = await startHubProcess(directory.path, '', ['mqtt']);
-    const client = await connectClient(hub.mqttPort, `life-${run}`);
+    const client = await connect(hub.mqttPort, {
+      clientId: `life-${run}`,
+      properties: { receiveMaximum: 1000 },
+    });
     client.send({
       cmd: 'publish',
       topic: 'end',
@@ -85,7 +74,9 @@ it('acknowledged retained messages and deletions survive a kill', { timeout: 120
       retain: true,
     });
     await client.expect('puback');
-    const found = await readRetained(await connectClient(hub.mqttPort, `reader-${run}`));
+    const found = await readRetained(
+      await connect(hub.mqttPort, { clientId: `reader-${run}`, properties: { receiveMaximum: 1000 } }),
+    );
     for (const [topic, payloads] of allowed) {
       expect([topic, payloads.includes(found.get(topic) ?? '')]).toEqual([topic, true]);
       // Once observed, a value must not be rolled back.

@@ -1,16 +1,15 @@
 // Every change names its user in the audit log, on every protocol.
 import kafkajs from 'kafkajs';
 import { afterAll, expect, it, onTestFinished } from 'vitest';
+import { connect, publish } from '../helpers/mqtt-operations.ts';
 import { Bytes, RawKafka } from '../helpers/raw-kafka.ts';
 import { startSecureHub } from '../helpers/secure-hub.ts';
 import { passwordOf } from '../protocols/mqtt/security/credentials.ts';
 import {
-  connect,
   credentials,
   disconnect,
   listener,
   persistent,
-  publish,
   USERS_AND_RULES,
 } from '../protocols/mqtt/security/fixture.ts';
 

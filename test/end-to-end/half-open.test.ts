@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { connect, type Socket } from 'node:net';
 import { afterAll, beforeAll, expect, inject, it, onTestFinished } from 'vitest';
 import { type HubProcess, startHubProcess, temporaryDirectory } from '../helpers/hub-process.ts';
-import { rawMqtt } from '../helpers/raw-mqtt.ts';
+import { connect as connectMqtt } from '../helpers/mqtt-operations.ts';
 
 const CONNECTIONS = 1000;
 const BYTES_MAX = 20 * 1024 * 1024;
@@ -27,16 +27,7 @@ function residentBytes(): number {
 
 /** Completes a handshake, which shows that the hub has processed all earlier connections. */
 async function roundTrip(clientId: string): Promise<void> {
-  const client = await rawMqtt(hub.mqttPort, 4);
-  client.send({
-    cmd: 'connect',
-    protocolId: 'MQTT',
-    protocolVersion: 4,
-    clientId,
-    clean: true,
-    keepalive: 0,
-  });
-  await client.expect('connack');
+  await connectMqtt(hub.mqttPort, { clientId }, 4);
 }
 
 it('1,000 half-open connections use less than 20 MB and do not block other clients', async () => {

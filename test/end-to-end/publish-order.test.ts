@@ -2,14 +2,16 @@
 import { expect, it, onTestFinished } from 'vitest';
 import { startHub } from '../helpers/hub.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
-import { type RawMqtt, rawMqtt } from '../helpers/raw-mqtt.ts';
-import { connectPacket } from '../protocols/mqtt/front-end-fixture.ts';
-import { PERSISTENT, publishPacket } from '../protocols/mqtt/persistence/sessions-fixture.ts';
+import { connect, publishPacket } from '../helpers/mqtt-operations.ts';
+import type { RawMqtt } from '../helpers/raw-mqtt.ts';
+import { PERSISTENT } from '../protocols/mqtt/persistence/sessions-fixture.ts';
 
 const numbers = (from: number, to: number) => Array.from({ length: to - from }, (_, index) => from + index);
 
 async function publish(client: RawMqtt, values: readonly number[]): Promise<void> {
-  client.send(...values.map((value) => publishPacket(`t${value % 5}/set`, `${value}`)));
+  client.send(
+    ...values.map((value) => publishPacket(`t${value % 5}/set`, { payload: `${value}`, messageId: 7 })),
+  );
   for (const _value of values) await client.expect('puback');
 }
 
@@ -30,27 +32,22 @@ it.each([
   const directory = temporaryDirectory();
   let hub = await startHub(directory.path, config);
   onTestFinished(() => hub.stop().finally(directory.remove));
-  const connect = async (clientId: string) => {
-    const client = await rawMqtt(hub.mqttPort, 5);
-    const properties = { ...PERSISTENT.properties, receiveMaximum: 20 };
-    client.send(connectPacket(5, { clientId, clean: false, properties }));
-    await client.expect('connack');
-    return client;
-  };
-  const [live, offline] = [await connect('live'), await connect('offline')];
+  const properties = { ...PERSISTENT.properties, receiveMaximum: 20 };
+  const resume = (clientId: string) => connect(hub.mqttPort, { clientId, clean: false, properties });
+  const [live, offline] = [await resume('live'), await resume('offline')];
   for (const client of [live, offline]) {
     client.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: '+/set', qos: 1 }] });
     await client.expect('suback');
   }
   offline.send({ cmd: 'disconnect' });
   await offline.end();
-  await publish(await connect('publisher'), numbers(0, 60));
+  await publish(await resume('publisher'), numbers(0, 60));
   expect(await receive(live, 60)).toEqual(numbers(0, 60));
 
   await hub.stop();
   hub = await startHub(directory.path, config);
-  const publisher = await connect('publisher');
-  const received = connect('offline').then((client) => receive(client, 160));
+  const publisher = await resume('publisher');
+  const received = resume('offline').then((client) => receive(client, 160));
   for (let from = 60; from < 160; from += 10) await publish(publisher, numbers(from, from + 10));
   expect(await received).toEqual(numbers(0, 160));
 });

@@ -1,5 +1,10 @@
 // A common interface over MQTT.js (3.1.1 and 5). The external interop clients implement it too.
-import { connectAsync, type IClientPublishOptions, type MqttClient as MqttJs } from 'mqtt';
+import {
+  connectAsync,
+  type IClientOptions,
+  type IClientPublishOptions,
+  type MqttClient as MqttJs,
+} from 'mqtt';
 
 export interface MqttMessage {
   readonly topic: string;
@@ -23,11 +28,12 @@ export interface MqttClient {
   publish(port: number, message: MqttMessage, qos: 0 | 1 | 2): Promise<void>;
 }
 
-export function mqttJsOn(port: number, version: 4 | 5): Promise<MqttJs> {
+export function mqttJsOn(port: number, version: 4 | 5, options: IClientOptions = {}): Promise<MqttJs> {
   return connectAsync(`mqtt://127.0.0.1:${port}`, {
     protocolVersion: version,
     reconnectPeriod: 0,
     connectTimeout: 10_000,
+    ...options,
   });
 }
 

@@ -12,6 +12,7 @@ export class RawMqtt {
   readonly #parser: Parser;
   readonly #waiting = new Set<() => void>();
   #next = 0;
+  #packetIdCount = 0;
 
   constructor(socket: Socket, version: 3 | 4 | 5) {
     this.socket = socket;
@@ -33,6 +34,11 @@ export class RawMqtt {
 
   send(...packets: (Packet | Buffer | string)[]): void {
     this.socket.write(Buffer.concat(packets.map((packet) => this.encode(packet))));
+  }
+
+  /** Counts from 1000, above the IDs that tests write by hand. */
+  nextPacketId(): number {
+    return 1000 + (this.#packetIdCount++ % 64_000);
   }
 
   /** Strings are parsed as hex, ignoring spaces. */

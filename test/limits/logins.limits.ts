@@ -3,15 +3,10 @@ import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { startConfiguredHub, temporaryDirectory } from '../helpers/hub-process.ts';
 import { KafkaSocket } from '../helpers/kafka-socket.ts';
+import { connect } from '../helpers/mqtt-operations.ts';
 import { plain, send } from '../protocols/kafka/security/secure-kafka.ts';
 import { passwordOf } from '../protocols/mqtt/security/credentials.ts';
-import {
-  connect,
-  credentials,
-  disconnect,
-  listener,
-  persistent,
-} from '../protocols/mqtt/security/fixture.ts';
+import { credentials, disconnect, listener, persistent } from '../protocols/mqtt/security/fixture.ts';
 import { basicAuthorization, type LimitedHub } from './harness/limited-hub.ts';
 import { assertOthersServed } from './harness/ordinary-user.ts';
 import { startLimitedHub } from './harness/start.ts';

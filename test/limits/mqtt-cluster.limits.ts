@@ -1,15 +1,8 @@
 // The caps on stored MQTT state hold for a whole cluster, whichever node a client uses.
 import { expect, it, onTestFinished } from 'vitest';
+import { connect, publish, subscribe } from '../helpers/mqtt-operations.ts';
 import { RoamingCluster } from '../protocols/mqtt/roaming/roaming-fixture.ts';
-import {
-  connect,
-  credentials,
-  disconnect,
-  persistent,
-  publish,
-  subscribe,
-  USERS_AND_RULES,
-} from '../protocols/mqtt/security/fixture.ts';
+import { credentials, disconnect, persistent, USERS_AND_RULES } from '../protocols/mqtt/security/fixture.ts';
 import { QUOTA_EXCEEDED } from './harness/mqtt-socket.ts';
 
 const TOML = `${USERS_AND_RULES}

@@ -1,3 +1,5 @@
+// Sends any request in any version and decodes the full response with this project's codecs, so that every field can be
+// compared between brokers.
 import type { Fields } from '../../../protocols/kafka/wire/schema.ts';
 import type { ApiMessages, KafkaSocket } from '../../helpers/kafka-socket.ts';
 import { api } from '../../protocols/kafka/kafka-requests.ts';

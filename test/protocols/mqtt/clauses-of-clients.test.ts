@@ -1,50 +1,16 @@
 // Conformance as seen by a well-behaved client. Clause numbers refer to MQTT 5 unless stated otherwise.
-import type { IConnectPacket, IPublishPacket, ISubscription } from 'mqtt-packet';
+import type { IConnectPacket, IPublishPacket } from 'mqtt-packet';
 import { describe, expect, it } from 'vitest';
-import { type Connected, eventually, type Serving, serve } from './front-end-fixture.ts';
+import { type Connected, publish, subscribe, subscribeWith } from '../../helpers/mqtt-operations.ts';
+import { eventually, type Serving, serve } from './front-end-fixture.ts';
 
 type QoS = 0 | 1 | 2;
 const QOS = [0, 1, 2] as const;
 
-let nextPacketId = 100;
-
-async function subscribe(
-  client: Connected,
-  topic: string,
-  options: Partial<ISubscription> = {},
-  properties: { readonly subscriptionIdentifier?: number } = {},
-): Promise<number> {
-  const messageId = nextPacketId++;
-  const subscriptions = [{ topic, qos: 2 as const, ...options }];
-  client.send({ cmd: 'subscribe', messageId, subscriptions, properties });
-  const suback = await client.expect('suback');
-  expect(suback.messageId).toBe(messageId);
-  return Number(suback.granted[0]);
-}
-
 async function unsubscribe(client: Connected, ...unsubscriptions: string[]): Promise<void> {
-  const messageId = nextPacketId++;
+  const messageId = client.nextPacketId();
   client.send({ cmd: 'unsubscribe', messageId, unsubscriptions });
   expect(await client.expect('unsuback')).toMatchObject({ messageId });
-}
-
-/** Publishes and completes the acknowledgement flow for the QoS. */
-async function publish(
-  client: Connected,
-  topic: string,
-  payload: string,
-  overrides: Partial<IPublishPacket> = {},
-): Promise<void> {
-  const messageId = nextPacketId++;
-  const packet = { cmd: 'publish', topic, payload, qos: 1, dup: false, retain: false, ...overrides } as const;
-  client.send(packet.qos === 0 ? packet : { ...packet, messageId });
-  if (packet.qos === 0) await expectNoPackets(client);
-  else if (packet.qos === 1) expect(await client.expect('puback')).toMatchObject({ messageId });
-  else {
-    expect(await client.expect('pubrec')).toMatchObject({ messageId });
-    client.send({ cmd: 'pubrel', messageId });
-    expect(await client.expect('pubcomp')).toMatchObject({ messageId });
-  }
 }
 
 /** The next message, acknowledged. */
@@ -66,6 +32,16 @@ const summarize = ({ topic, payload, qos, retain }: IPublishPacket) => `${topic}
 async function expectNoPackets(client: Connected): Promise<void> {
   client.send({ cmd: 'pingreq' });
   await client.expect('pingresp');
+}
+
+/** QoS 0 has no acknowledgement, so a ping shows that the broker has read the message. */
+async function publishAndSync(
+  client: Connected,
+  topic: string,
+  fields: Partial<IPublishPacket>,
+): Promise<void> {
+  await publish(client, topic, fields);
+  if (fields.qos === 0) await expectNoPackets(client);
 }
 
 async function disconnect(client: Connected, properties: object = {}): Promise<void> {
@@ -91,8 +67,8 @@ describe.each([4, 5] as const)('a client at protocol level %i', (version) => {
   it('receives messages of each QoS, in order [MQTT-4.6.0-6] [MQTT-4.3.1-1] [MQTT-4.3.2-1] [MQTT-4.3.3-1]', async () => {
     const { client } = await serve();
     const [device, peer] = [await client(version), await client(version)];
-    expect(await subscribe(device, 'basic/#')).toBe(2);
-    for (const qos of QOS) await publish(peer, 'basic/x', `at ${qos}`, { qos });
+    expect(await subscribe(device, { topic: 'basic/#', qos: 2 })).toEqual([2]);
+    for (const qos of QOS) await publishAndSync(peer, 'basic/x', { payload: `at ${qos}`, qos });
     for (const qos of QOS) expect(summarize(await receive(device))).toBe(`basic/x at ${qos} ${qos} false`);
     await expectNoPackets(device);
   });
@@ -100,23 +76,24 @@ describe.each([4, 5] as const)('a client at protocol level %i', (version) => {
   it('receives retained messages on subscribing, until they are cleared [MQTT-3.3.1-5] [MQTT-3.3.1-6] [MQTT-3.3.1-8]', async () => {
     const { client } = await serve();
     const [device, peer] = [await client(version), await client(version)];
-    for (const qos of QOS) await publish(peer, `kept/${qos}`, `at ${qos}`, { qos, retain: true });
-    await subscribe(device, 'kept/+');
+    for (const qos of QOS)
+      await publishAndSync(peer, `kept/${qos}`, { payload: `at ${qos}`, qos, retain: true });
+    await subscribe(device, { topic: 'kept/+', qos: 2 });
     const seen: string[] = [];
     for (const _qos of QOS) seen.push(summarize(await receive(device)));
     expect(seen.sort()).toEqual(QOS.map((qos) => `kept/${qos} at ${qos} ${qos} true`));
     await unsubscribe(device, 'kept/+');
-    for (const qos of QOS) await publish(peer, `kept/${qos}`, '', { qos, retain: true });
-    await subscribe(device, 'kept/+');
+    for (const qos of QOS) await publishAndSync(peer, `kept/${qos}`, { payload: '', qos, retain: true });
+    await subscribe(device, { topic: 'kept/+', qos: 2 });
     await expectNoPackets(device);
   });
 
   it('receives only the latest retained message [MQTT-3.3.1-5]', async () => {
     const { client } = await serve();
     const device = await client(version);
-    for (const payload of ['first', 'second']) await publish(device, 'kept', payload, { retain: true });
-    await publish(device, 'kept', 'passing');
-    await subscribe(device, 'kept');
+    for (const payload of ['first', 'second']) await publish(device, 'kept', { payload, retain: true });
+    await publish(device, 'kept', { payload: 'passing' });
+    await subscribe(device, { topic: 'kept', qos: 2 });
     expect(summarize(await receive(device))).toBe('kept second 1 true');
     await expectNoPackets(device);
   });
@@ -125,10 +102,10 @@ describe.each([4, 5] as const)('a client at protocol level %i', (version) => {
     const { client } = await serve();
     const offline = await client(version, { ...PERSISTENT, clientId: 'away' });
     expect(offline.connack.sessionPresent).toBe(false);
-    await subscribe(offline, 'queue/+');
+    await subscribe(offline, { topic: 'queue/+', qos: 2 });
     await disconnect(offline);
     const peer = await client(version);
-    for (const qos of [1, 2] as const) await publish(peer, `queue/${qos}`, `at ${qos}`, { qos });
+    for (const qos of [1, 2] as const) await publish(peer, `queue/${qos}`, { payload: `at ${qos}`, qos });
     const resumed = await client(version, { ...PERSISTENT, clientId: 'away' });
     expect(resumed.connack.sessionPresent).toBe(true);
     const seen = [summarize(await receive(resumed)), summarize(await receive(resumed))];
@@ -139,20 +116,20 @@ describe.each([4, 5] as const)('a client at protocol level %i', (version) => {
   it('loses its previous session on a clean start [MQTT-3.1.2-4]', async () => {
     const { client } = await serve();
     const before = await client(version, { ...PERSISTENT, clientId: 'anew' });
-    await subscribe(before, 't');
+    await subscribe(before, { topic: 't', qos: 2 });
     await disconnect(before);
     const after = await client(version, { clientId: 'anew' });
     expect(after.connack.sessionPresent).toBe(false);
-    await publish(await client(version), 't', 'x');
+    await publish(await client(version), 't');
     await expectNoPackets(after);
   });
 
   it('receives one copy for overlapping filters, at the highest QoS [MQTT-3.3.4-2], 3.1.1 [MQTT-3.3.5-1]', async () => {
     const { client } = await serve();
     const device = await client(version);
-    await subscribe(device, 'over/#', { qos: 2 });
-    await subscribe(device, 'over/+', { qos: 1 });
-    await publish(await client(version), 'over/x', 'once', { qos: 2 });
+    await subscribe(device, { topic: 'over/#', qos: 2 });
+    await subscribe(device, { topic: 'over/+', qos: 1 });
+    await publish(await client(version), 'over/x', { payload: 'once', qos: 2 });
     expect(summarize(await receive(device))).toBe('over/x once 2 false');
     await expectNoPackets(device);
   });
@@ -160,7 +137,7 @@ describe.each([4, 5] as const)('a client at protocol level %i', (version) => {
   it('is disconnected after 1.5 idle keep alive intervals, triggering its will [MQTT-3.1.2-22] [MQTT-3.1.2-8]', async () => {
     const { client, hub } = await serve();
     const subscriber = await client(version);
-    await subscribe(subscriber, 'will');
+    await subscribe(subscriber, { topic: 'will', qos: 2 });
     const silent = await client(version, { keepalive: 5, ...willOf() });
     hub.clock.advance(7_499);
     await expectNoPackets(subscriber);
@@ -172,7 +149,7 @@ describe.each([4, 5] as const)('a client at protocol level %i', (version) => {
   it('discards its will with DISCONNECT [MQTT-3.1.2-10]', async () => {
     const broker = await serve();
     const subscriber = await broker.client(version);
-    await subscribe(subscriber, 'will');
+    await subscribe(subscriber, { topic: 'will', qos: 2 });
     await disconnect(await broker.client(version, willOf()));
     await broker.expectAlive();
     await expectNoPackets(subscriber);
@@ -181,21 +158,21 @@ describe.each([4, 5] as const)('a client at protocol level %i', (version) => {
   it('has its will retained if Will Retain is set [MQTT-3.1.2-15]', async () => {
     const broker = await serve();
     const subscriber = await broker.client(version);
-    await subscribe(subscriber, 'will');
+    await subscribe(subscriber, { topic: 'will', qos: 2 });
     await dropConnection(broker, await broker.client(version, willOf({ retain: true, qos: 2 })));
     expect(summarize(await receive(subscriber))).toBe('will gone 2 false');
     const later = await broker.client(version);
-    await subscribe(later, 'will');
+    await subscribe(later, { topic: 'will', qos: 2 });
     expect(summarize(await receive(later))).toBe('will gone 2 true');
   });
 
   it('receives unacknowledged messages again with the same packet IDs [MQTT-4.4.0-1] [MQTT-3.3.1-1]', async () => {
     const broker = await serve();
     const before = await broker.client(version, { ...PERSISTENT, clientId: 'again' });
-    await subscribe(before, 'again');
+    await subscribe(before, { topic: 'again', qos: 2 });
     const peer = await broker.client(version);
-    await publish(peer, 'again', 'one', { qos: 1 });
-    await publish(peer, 'again', 'two', { qos: 2 });
+    await publish(peer, 'again', { payload: 'one', qos: 1 });
+    await publish(peer, 'again', { payload: 'two', qos: 2 });
     const unacknowledged = [await before.expect('publish'), await before.expect('publish')];
     await dropConnection(broker, before);
     const after = await broker.client(version, { ...PERSISTENT, clientId: 'again' });
@@ -208,8 +185,8 @@ describe.each([4, 5] as const)('a client at protocol level %i', (version) => {
   it('is sent PUBREL again where its PUBCOMP is missing [MQTT-4.4.0-1]', async () => {
     const broker = await serve();
     const before = await broker.client(version, { ...PERSISTENT, clientId: 'released' });
-    await subscribe(before, 't');
-    await publish(await broker.client(version), 't', 'x', { qos: 2 });
+    await subscribe(before, { topic: 't', qos: 2 });
+    await publish(await broker.client(version), 't', { qos: 2 });
     const { messageId = 0 } = await before.expect('publish');
     before.send({ cmd: 'pubrec', messageId });
     await before.expect('pubrel');
@@ -223,7 +200,7 @@ describe.each([4, 5] as const)('a client at protocol level %i', (version) => {
   it('can resend a QoS 2 publish after reconnecting without duplicating it [MQTT-4.3.3-10] [MQTT-4.4.0-1]', async () => {
     const broker = await serve();
     const subscriber = await broker.client(version);
-    await subscribe(subscriber, 't');
+    await subscribe(subscriber, { topic: 't', qos: 2 });
     const packet = {
       cmd: 'publish',
       topic: 't',
@@ -248,9 +225,9 @@ describe.each([4, 5] as const)('a client at protocol level %i', (version) => {
   it('receives $ topics only through filters that start with $ [MQTT-4.7.2-1]', async () => {
     const { client, hub } = await serve({ sysIntervalMs: 1000 });
     const [all, device, system] = [await client(version), await client(version), await client(version)];
-    await subscribe(all, '#');
-    await subscribe(device, '+/broker/version');
-    await subscribe(system, '$SYS/broker/version');
+    await subscribe(all, { topic: '#', qos: 2 });
+    await subscribe(device, { topic: '+/broker/version', qos: 2 });
+    await subscribe(system, { topic: '$SYS/broker/version', qos: 2 });
     expect((await receive(system)).topic).toBe('$SYS/broker/version');
     hub.clock.advance(2000);
     await expectNoPackets(all);
@@ -260,9 +237,9 @@ describe.each([4, 5] as const)('a client at protocol level %i', (version) => {
   it('receives no messages for a filter after unsubscribing [MQTT-3.10.4-2] [MQTT-3.10.4-6]', async () => {
     const { client } = await serve();
     const [device, peer] = [await client(version), await client(version)];
-    for (const topic of ['a', 'b', 'c']) await subscribe(device, topic);
+    for (const topic of ['a', 'b', 'c']) await subscribe(device, { topic, qos: 2 });
     await unsubscribe(device, 'a', 'c');
-    for (const topic of ['a', 'b', 'c']) await publish(peer, topic, 'x');
+    for (const topic of ['a', 'b', 'c']) await publish(peer, topic);
     expect(summarize(await receive(device))).toBe('b x 1 false');
     await expectNoPackets(device);
   });
@@ -274,7 +251,7 @@ describe.each([4, 5] as const)('a client at protocol level %i', (version) => {
     device.send({ cmd: 'subscribe', messageId: 7, subscriptions });
     const { granted } = await device.expect('suback');
     expect(granted).toEqual([1, version === 5 ? 0x8f : 0x80, 1]);
-    await publish(await client(version), 'b', 'x');
+    await publish(await client(version), 'b');
     expect(summarize(await receive(device))).toBe('b x 1 false');
   });
 
@@ -320,19 +297,19 @@ describe('an MQTT 5 client', () => {
 
   it('receives payload format and content type unchanged [MQTT-3.3.2-4] [MQTT-3.3.2-20]', async () => {
     const { one: device, other: peer } = await connectPair();
-    await subscribe(device, 't');
+    await subscribe(device, { topic: 't', qos: 2 });
     const properties = { payloadFormatIndicator: true, contentType: 'text/x; a=☃' };
-    await publish(peer, 't', 'x', { properties });
+    await publish(peer, 't', { properties });
     expect((await receive(device)).properties).toEqual(properties);
   });
 
   it('receives a message with its remaining expiry interval, unless it has expired [MQTT-3.3.2-5] [MQTT-3.3.2-6]', async () => {
     const { one: device, other: peer, client, hub } = await connectPair({ ...PERSISTENT, clientId: 'late' });
-    await subscribe(device, 'life');
+    await subscribe(device, { topic: 'life', qos: 2 });
     await disconnect(device);
     for (const seconds of [5, 60])
-      await publish(peer, 'life', `${seconds}`, { properties: { messageExpiryInterval: seconds } });
-    await publish(peer, 'life', 'ever');
+      await publish(peer, 'life', { payload: `${seconds}`, properties: { messageExpiryInterval: seconds } });
+    await publish(peer, 'life', { payload: 'ever' });
     hub.clock.advance(10_000);
     const late = await client(5, { ...PERSISTENT, clientId: 'late' });
     expect(await receive(late)).toMatchObject({ properties: { messageExpiryInterval: 50 } });
@@ -342,20 +319,20 @@ describe('an MQTT 5 client', () => {
 
   it('receives a retained message with its remaining expiry interval, unless it has expired (3.3.2.3.3)', async () => {
     const { one: device, other: peer, hub } = await connectPair();
-    await publish(peer, 'kept', 'x', { retain: true, properties: { messageExpiryInterval: 20 } });
+    await publish(peer, 'kept', { retain: true, properties: { messageExpiryInterval: 20 } });
     hub.clock.advance(15_000);
-    await subscribe(device, 'kept');
+    await subscribe(device, { topic: 'kept', qos: 2 });
     expect(await receive(device)).toMatchObject({ retain: true, properties: { messageExpiryInterval: 5 } });
     hub.clock.advance(6_000);
-    await subscribe(peer, 'kept');
+    await subscribe(peer, { topic: 'kept', qos: 2 });
     await expectNoPackets(peer);
   });
 
   it('does not receive its own messages with No Local [MQTT-3.8.3-3]', async () => {
     const { one: device, other: peer } = await connectPair();
-    await subscribe(device, 'nl', { nl: true });
-    await publish(device, 'nl', 'own');
-    await publish(peer, 'nl', 'other');
+    await subscribe(device, { topic: 'nl', qos: 2, nl: true });
+    await publish(device, 'nl', { payload: 'own' });
+    await publish(peer, 'nl', { payload: 'other' });
     expect((await receive(device)).payload.toString()).toBe('other');
     await expectNoPackets(device);
   });
@@ -367,8 +344,8 @@ describe('an MQTT 5 client', () => {
     'with Retain As Published %s sees RETAIN %s live [MQTT-3.3.1-12] [MQTT-3.3.1-13]',
     async (rap, retain) => {
       const { one: device, other: peer } = await connectPair();
-      await subscribe(device, 'rap', { rap });
-      await publish(peer, 'rap', 'x', { retain: true });
+      await subscribe(device, { topic: 'rap', qos: 2, rap });
+      await publish(peer, 'rap', { retain: true });
       expect((await receive(device)).retain).toBe(retain);
     },
   );
@@ -381,9 +358,9 @@ describe('an MQTT 5 client', () => {
     'with Retain Handling %i is sent a retained message %i times by two SUBSCRIBE [MQTT-3.3.1-9] [MQTT-3.3.1-10] [MQTT-3.3.1-11]',
     async (rh, count) => {
       const { one: device, other: peer } = await connectPair();
-      await publish(peer, 'rh', 'x', { retain: true });
+      await publish(peer, 'rh', { retain: true });
       for (let time = 0; time < 2; time++) {
-        await subscribe(device, 'rh', { rh });
+        await subscribe(device, { topic: 'rh', qos: 2, rh });
         if (time < count) expect(summarize(await receive(device))).toBe('rh x 1 true');
         await expectNoPackets(device);
       }
@@ -392,11 +369,11 @@ describe('an MQTT 5 client', () => {
 
   it('receives the identifiers of all its filters that match [MQTT-3.3.4-3] [MQTT-3.3.4-4] [MQTT-3.3.4-5]', async () => {
     const { one: device, other: peer } = await connectPair();
-    await subscribe(device, 'id/#', {}, { subscriptionIdentifier: 1 });
-    await subscribe(device, 'id/+', {}, { subscriptionIdentifier: 456_789 });
-    await subscribe(device, 'id/none', {});
+    await subscribeWith(device, [{ topic: 'id/#', qos: 2 }], { subscriptionIdentifier: 1 });
+    await subscribeWith(device, [{ topic: 'id/+', qos: 2 }], { subscriptionIdentifier: 456_789 });
+    await subscribe(device, { topic: 'id/none', qos: 2 });
     const identifiersOf = async (topic: string) => {
-      await publish(peer, topic, 'x');
+      await publish(peer, topic);
       return [(await receive(device)).properties?.subscriptionIdentifier].flat().sort();
     };
     expect(await identifiersOf('id/x')).toEqual([1, 456_789]);
@@ -405,15 +382,17 @@ describe('an MQTT 5 client', () => {
 
   it('can do request/response with Response Topic and Correlation Data [MQTT-3.3.2-15] [MQTT-3.3.2-16]', async () => {
     const { one: device, other: peer } = await connectPair();
-    await subscribe(device, 'answer/one');
-    await subscribe(peer, 'ask');
+    await subscribe(device, { topic: 'answer/one', qos: 2 });
+    await subscribe(peer, { topic: 'ask', qos: 2 });
     const correlationData = Buffer.from([0, 255, 7]);
-    await publish(device, 'ask', 'how much', {
+    await publish(device, 'ask', {
+      payload: 'how much',
       properties: { responseTopic: 'answer/one', correlationData },
     });
     const { properties } = await receive(peer);
     expect(properties).toEqual({ responseTopic: 'answer/one', correlationData });
-    await publish(peer, properties!.responseTopic!, 'so much', {
+    await publish(peer, properties!.responseTopic!, {
+      payload: 'so much',
       properties: { correlationData: properties!.correlationData! },
     });
     expect(await receive(device)).toMatchObject({ topic: 'answer/one', properties: { correlationData } });
@@ -423,11 +402,11 @@ describe('an MQTT 5 client', () => {
     const { one: device, client } = await connectPair({ clientId: 'numbers' });
     expect(device.connack.properties?.topicAliasMaximum).toBeGreaterThan(0);
     const subscriber = await client(5);
-    await subscribe(subscriber, 'alias/+');
-    await publish(device, 'alias/a', '1', { properties: { topicAlias: 1 } });
-    await publish(device, '', '2', { properties: { topicAlias: 1 } });
-    await publish(device, 'alias/b', '3', { properties: { topicAlias: 1 } });
-    await publish(device, '', '4', { properties: { topicAlias: 1 } });
+    await subscribe(subscriber, { topic: 'alias/+', qos: 2 });
+    await publish(device, 'alias/a', { payload: '1', properties: { topicAlias: 1 } });
+    await publish(device, '', { payload: '2', properties: { topicAlias: 1 } });
+    await publish(device, 'alias/b', { payload: '3', properties: { topicAlias: 1 } });
+    await publish(device, '', { payload: '4', properties: { topicAlias: 1 } });
     const seen: string[] = [];
     for (let count = 0; count < 4; count++) seen.push((await receive(subscriber)).topic);
     expect(seen).toEqual(['alias/a', 'alias/a', 'alias/b', 'alias/b']);
@@ -447,11 +426,11 @@ describe('an MQTT 5 client', () => {
   it('receives topic aliases up to its Topic Alias Maximum [MQTT-3.1.2-26] [MQTT-3.1.2-27]', async () => {
     const { one: device, other: peer, client } = await connectPair({ properties: { topicAliasMaximum: 1 } });
     const withoutAliases = await client(5);
-    await subscribe(device, 'sent/+');
-    await subscribe(withoutAliases, 'sent/+');
+    await subscribe(device, { topic: 'sent/+', qos: 2 });
+    await subscribe(withoutAliases, { topic: 'sent/+', qos: 2 });
     const names = new Map<number, string>();
     for (const topic of ['sent/a', 'sent/b', 'sent/a', 'sent/b', 'sent/a']) {
-      await publish(peer, topic, 'x');
+      await publish(peer, topic);
       const { topic: name, properties } = await receive(device);
       const alias = properties?.topicAlias;
       expect(alias ?? 1).toBe(1);
@@ -472,8 +451,8 @@ describe('an MQTT 5 client', () => {
 
   it('misses only messages above its Maximum Packet Size [MQTT-3.1.2-24] [MQTT-3.1.2-25]', async () => {
     const { one: device, other: peer } = await connectPair({ properties: { maximumPacketSize: 64 } });
-    await subscribe(device, 't');
-    for (const length of [10, 100, 11]) await publish(peer, 't', 'x'.repeat(length));
+    await subscribe(device, { topic: 't', qos: 2 });
+    for (const length of [10, 100, 11]) await publish(peer, 't', { payload: 'x'.repeat(length) });
     expect((await receive(device)).payload.length).toBe(10);
     expect((await receive(device)).payload.length).toBe(11);
     await expectNoPackets(device);
@@ -491,9 +470,10 @@ describe('an MQTT 5 client', () => {
 
   it('has no more messages in flight than its Receive Maximum [MQTT-3.3.4-9]', async () => {
     const { one: device, other: peer } = await connectPair({ properties: { receiveMaximum: 2 } });
-    await subscribe(device, 't');
+    await subscribe(device, { topic: 't', qos: 2 });
     const levels: QoS[] = [1, 2, 1, 2, 1];
-    for (const [index, qos] of levels.entries()) await publish(peer, 't', `${index}`, { qos });
+    for (const [index, qos] of levels.entries())
+      await publishAndSync(peer, 't', { payload: `${index}`, qos });
     const first = await device.expect('publish');
     const second = await device.expect('publish');
     await expectNoPackets(device);
@@ -530,7 +510,7 @@ describe('an MQTT 5 client', () => {
   it('has its will published after the delay, or at the end of its session if that is sooner [MQTT-3.1.2-8] (3.1.3.2.2)', async () => {
     const broker = await serve();
     const subscriber = await broker.client(5);
-    await subscribe(subscriber, 'will/#');
+    await subscribe(subscriber, { topic: 'will/#', qos: 2 });
     const delayed = { properties: { willDelayInterval: 60 } };
     for (const [name, sessionExpiryInterval] of [
       ['late', 600],
@@ -553,7 +533,7 @@ describe('an MQTT 5 client', () => {
   it('cancels its will by reconnecting within the delay [MQTT-3.1.3-9]', async () => {
     const broker = await serve();
     const subscriber = await broker.client(5);
-    await subscribe(subscriber, 'will');
+    await subscribe(subscriber, { topic: 'will', qos: 2 });
     const will = willOf({ properties: { willDelayInterval: 60 } });
     await dropConnection(broker, await broker.client(5, { ...PERSISTENT, clientId: 'w', ...will }));
     await disconnect(await broker.client(5, { ...PERSISTENT, clientId: 'w' }));
@@ -564,7 +544,7 @@ describe('an MQTT 5 client', () => {
 
   it('triggers its will with DISCONNECT 0x04, with all its properties (3.14.2.1) [MQTT-3.1.3-10]', async () => {
     const { one: device, client } = await connectPair();
-    await subscribe(device, 'will');
+    await subscribe(device, { topic: 'will', qos: 2 });
     const properties = { contentType: 'c', responseTopic: 'r', userProperties: { a: ['1', '2'], b: '3' } };
     const leaving = await client(5, willOf({ properties }));
     leaving.send({ cmd: 'disconnect', reasonCode: 0x04 });
@@ -600,12 +580,12 @@ describe('an MQTT 5 client', () => {
   it('shares a subscription: each message goes to one member and to non-shared subscribers [MQTT-4.8.2-4] [MQTT-4.8.2-6]', async () => {
     const { one: device, other: peer, client } = await connectPair();
     const nonShared = await client(5);
-    await subscribe(device, '$share/g/shared/+');
-    await subscribe(peer, '$share/g/shared/+');
-    await subscribe(nonShared, 'shared/#');
+    await subscribe(device, { topic: '$share/g/shared/+', qos: 2 });
+    await subscribe(peer, { topic: '$share/g/shared/+', qos: 2 });
+    await subscribe(nonShared, { topic: 'shared/#', qos: 2 });
     const publisher = await client(5);
     const payloads = Array.from({ length: 8 }, (_none, index) => `${index}`);
-    for (const payload of payloads) await publish(publisher, 'shared/x', payload);
+    for (const payload of payloads) await publish(publisher, 'shared/x', { payload });
     const seen: string[] = [];
     for (const _payload of payloads) seen.push((await receive(nonShared)).payload.toString());
     expect(seen).toEqual(payloads);
@@ -639,7 +619,7 @@ describe('an MQTT 5 client', () => {
       ['b', '1'],
       ['a', '2'],
     ]);
-    await publish(peer, 't', 'x', { properties: { userProperties: { a: ['2', '1', '2'] } } });
+    await publish(peer, 't', { properties: { userProperties: { a: ['2', '1', '2'] } } });
     expect((await receive(device)).properties?.userProperties).toEqual({ a: ['2', '1', '2'] });
     device.send({
       cmd: 'unsubscribe',
@@ -677,7 +657,7 @@ describe('an MQTT 5 client', () => {
 
   it('receives 0x11 when unsubscribing from an unknown filter [MQTT-3.11.3-1] (3.11.3)', async () => {
     const { one: device } = await connectPair();
-    await subscribe(device, 'a');
+    await subscribe(device, { topic: 'a', qos: 2 });
     device.send({ cmd: 'unsubscribe', messageId: 5, unsubscriptions: ['b', 'a'] });
     expect(await device.expect('unsuback')).toMatchObject({ granted: [0x11, 0] });
   });

@@ -2,7 +2,8 @@
 import { Socket } from 'node:net';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import type { FakePartition } from '../../helpers/fake-mqtt-hub.ts';
-import { connectPacket, eventually, serve } from './front-end-fixture.ts';
+import { connectPacket } from '../../helpers/mqtt-operations.ts';
+import { eventually, serve } from './front-end-fixture.ts';
 
 const SUCCESS = 0;
 

@@ -1,5 +1,5 @@
 // Runs the MQTT front end on an ephemeral port over an in-memory hub, with packet-level clients.
-import type { IConnackPacket, IConnectPacket } from 'mqtt-packet';
+import type { IConnectPacket } from 'mqtt-packet';
 import { onTestFinished } from 'vitest';
 import type { MqttFrontEnd } from '../../../protocols/mqtt/front-end.ts';
 import { createMqttFrontEnd } from '../../../protocols/mqtt/front-end.ts';
@@ -7,6 +7,7 @@ import type { Hooks } from '../../../protocols/mqtt/hooks.ts';
 import type { MqttOptions } from '../../../protocols/mqtt/options.ts';
 import type { ListenerOptions } from '../../../protocols/port/index.ts';
 import { FakeHub } from '../../helpers/fake-mqtt-hub.ts';
+import { type Connected, connect } from '../../helpers/mqtt-operations.ts';
 import type { RawMqtt } from '../../helpers/raw-mqtt.ts';
 import { rawMqtt } from '../../helpers/raw-mqtt.ts';
 
@@ -22,14 +23,10 @@ export interface Serving {
   expectAlive(): Promise<void>;
 }
 
-export type Connected = RawMqtt & { readonly connack: IConnackPacket };
-
 /** Polls a condition once per event loop iteration. */
 export async function eventually(condition: () => boolean): Promise<void> {
   while (!condition()) await new Promise<void>((resolve) => setImmediate(resolve));
 }
-
-let clientCount = 0;
 
 export async function serve(
   options: Partial<MqttOptions> = {},
@@ -48,16 +45,8 @@ export async function serve(
   });
   onTestFinished(() => frontEnd.close());
   const raw = (version: 3 | 4 | 5, targetPort = port) => rawMqtt(targetPort, version);
-  const client = async (
-    version: 3 | 4 | 5,
-    connect: Partial<IConnectPacket> = {},
-    targetPort = port,
-  ): Promise<Connected> => {
-    const connection = await raw(version, targetPort);
-    connection.send(connectPacket(version, connect));
-    const connack = await connection.expect('connack');
-    return Object.assign(connection, { connack });
-  };
+  const client = (version: 3 | 4 | 5, fields: Partial<IConnectPacket> = {}, targetPort = port) =>
+    connect(targetPort, fields, version);
   const expectAlive = async () => {
     const newcomer = await client(4);
     newcomer.send({ cmd: 'pingreq' });
@@ -66,16 +55,4 @@ export async function serve(
     await newcomer.end();
   };
   return { hub, frontEnd, port, raw, client, expectAlive };
-}
-
-export function connectPacket(version: 3 | 4 | 5, connect: Partial<IConnectPacket> = {}): IConnectPacket {
-  return {
-    cmd: 'connect',
-    protocolId: version === 3 ? 'MQIsdp' : 'MQTT',
-    protocolVersion: version,
-    clientId: `client-${++clientCount}`,
-    clean: true,
-    keepalive: 0,
-    ...connect,
-  };
 }

@@ -16,8 +16,9 @@ import type { Version } from '../../../protocols/mqtt/packets/publish.ts';
 import { publishBounds, readPublish } from '../../../protocols/mqtt/packets/publish.ts';
 import { readSubscribe } from '../../../protocols/mqtt/packets/subscribe.ts';
 import { readUnsubscribe } from '../../../protocols/mqtt/packets/unsubscribe.ts';
+import { connectPacket } from '../../helpers/mqtt-operations.ts';
 import type { Serving } from './front-end-fixture.ts';
-import { connectPacket, serve } from './front-end-fixture.ts';
+import { serve } from './front-end-fixture.ts';
 
 /** One sample of each client packet type, with its optional fields. */
 const PACKETS: readonly Packet[] = [

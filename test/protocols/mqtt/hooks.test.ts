@@ -2,11 +2,10 @@ import { describe, expect, it } from 'vitest';
 import { guardHooks } from '../../../protocols/mqtt/guarded-hooks.ts';
 import type { HookClient, HookPublish, Hooks } from '../../../protocols/mqtt/hooks.ts';
 import { ALLOW_ALL } from '../../../protocols/mqtt/hooks.ts';
-import { connectPacket, eventually, serve } from './front-end-fixture.ts';
+import { connectPacket, publishPacket } from '../../helpers/mqtt-operations.ts';
+import { eventually, serve } from './front-end-fixture.ts';
 
 const serveWith = (hooks: Hooks) => serve({}, 1000, {}, hooks);
-const message = (topic: string, qos: 0 | 1 | 2 = 1) =>
-  ({ cmd: 'publish', topic, payload: 'x', qos, messageId: 1, dup: false, retain: false }) as const;
 const subscribe = (...topics: string[]) =>
   ({
     cmd: 'subscribe',
@@ -20,7 +19,7 @@ it('allows everything without hooks', async () => {
   const device = await client(5, { username: 'anybody', password: Buffer.from('anything') });
   device.send(subscribe('#'));
   expect((await device.expect('suback')).granted).toEqual([1]);
-  device.send(message('a', 0));
+  device.send(publishPacket('a', { qos: 0 }));
   expect(await device.expect('publish')).toMatchObject({ topic: 'a' });
   expect(frontEnd.counters.hookRefusals).toBe(0);
 });
@@ -132,7 +131,7 @@ describe('CONNECT', () => {
       });
       const device = await raw(5);
       device.send(connectPacket(5, { clientId: 'c' }));
-      device.send(message('a', qos));
+      device.send(publishPacket('a', { qos }));
       device.send({ cmd: 'disconnect' });
       await eventually(() => pending.length > 0);
       device.socket.end();
@@ -177,9 +176,9 @@ describe('a publish', () => {
       },
     });
     const device = await client(5);
-    device.send(message('no'));
+    device.send(publishPacket('no'));
     expect(await device.expect('puback')).toMatchObject({ reasonCode: 0x87 });
-    device.send(message('yes'));
+    device.send(publishPacket('yes'));
     expect(await device.expect('puback')).toMatchObject({ reasonCode: 0 });
     expect(calls[0]).toEqual({ topic: 'no', qos: 1, retain: false });
     expect(hub.topics.get('no')).toBeUndefined();
@@ -190,7 +189,7 @@ describe('a publish', () => {
     const stored: [HookClient, HookPublish][] = [];
     const { client } = await serveWith({ published: (...args) => stored.push(args) });
     const device = await client(4, { clientId: 'c' });
-    device.send(message('a/b'));
+    device.send(publishPacket('a/b'));
     await device.expect('puback');
     await eventually(() => stored.length === 1);
     expect(stored[0]).toEqual([
@@ -244,7 +243,7 @@ it('authorizeForward withholds a message from individual subscribers', async () 
   }
   const publisher = await client(5);
   for (const topic of ['a/1', 'a/2']) {
-    publisher.send(message(topic));
+    publisher.send(publishPacket(topic));
     await publisher.expect('puback');
   }
   expect(await device.expect('publish')).toMatchObject({ topic: 'a/1' });

@@ -2,7 +2,8 @@
 import { describe, expect, it } from 'vitest';
 import type { MqttCounters } from '../../../protocols/mqtt/counters.ts';
 import { TokenBucket } from '../../../protocols/net/token-bucket.ts';
-import { connectPacket, eventually, serve } from './front-end-fixture.ts';
+import { connectPacket } from '../../helpers/mqtt-operations.ts';
+import { eventually, serve } from './front-end-fixture.ts';
 
 const message = (topic: string, userProperties?: Record<string, string | string[]>) =>
   ({

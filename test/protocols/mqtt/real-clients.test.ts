@@ -1,10 +1,10 @@
 // MQTT.js in both versions over the real hub and its store.
 
 import type { IClientOptions, IPublishPacket, MqttClient } from 'mqtt';
-import { connectAsync } from 'mqtt';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { DEFAULT_OPTIONS } from '../../../protocols/mqtt/options.ts';
 import { startBroker } from '../../../src/broker.ts';
+import { mqttJsOn } from '../../helpers/mqtt-clients.ts';
 import { KAFKA_DEFAULTS } from '../../src/broker-fixture.ts';
 import { append, TOPIC_DEFAULTS, temporaryDirectory } from '../../src/hub/hub-fixture.ts';
 import { TestLog } from '../../src/hub/test-log.ts';
@@ -35,11 +35,7 @@ async function start(directory = temporaryDirectory(), partitions = 1) {
   onTestFinished(() => broker.stop());
   const { port } = broker.listeners()[0]!;
   const client = async (protocolVersion: 4 | 5, options: IClientOptions = {}) => {
-    const connected = await connectAsync(`mqtt://127.0.0.1:${port}`, {
-      protocolVersion,
-      reconnectPeriod: 0,
-      ...options,
-    });
+    const connected = await mqttJsOn(port, protocolVersion, options);
     onTestFinished(async () => void (await connected.endAsync(true)));
     return connected;
   };

@@ -1,6 +1,6 @@
 // Request Response Information and Request Problem Information (sections 3.1.2.11.6 and 3.1.2.11.7).
 import { expect, it } from 'vitest';
-import type { Connected } from './front-end-fixture.ts';
+import type { Connected } from '../../helpers/mqtt-operations.ts';
 import { serve } from './front-end-fixture.ts';
 
 async function rejectedPublish(client: Connected, qos: 1 | 2) {

@@ -1,46 +1,15 @@
 // Reloads each `[mqtt]` limit, the mapping rules and the listeners. New clients see the change, and existing clients
 // stay connected.
-import type { ISubackPacket } from 'mqtt-packet';
 import { expect, it, vi } from 'vitest';
 import { WebSocket } from 'ws';
 import type { MqttOptions } from '../../../protocols/mqtt/options.ts';
+import { type Connected, publish, publishPacket, subscribe } from '../../helpers/mqtt-operations.ts';
 import { validConfig } from '../../src/config/fixtures.ts';
-import { type Connected, eventually, type Serving, serve } from './front-end-fixture.ts';
+import { eventually, type Serving, serve } from './front-end-fixture.ts';
 
 const PERSISTENT = { clean: false, properties: { sessionExpiryInterval: 3600 } };
 
 const connack = async (broker: Serving) => (await broker.client(5)).connack.properties;
-
-async function granted(broker: Serving, ...topics: string[]): Promise<ISubackPacket['granted']> {
-  const client = await broker.client(5);
-  client.send({
-    cmd: 'subscribe',
-    messageId: 1,
-    subscriptions: topics.map((topic) => ({ topic, qos: 1 as const })),
-  });
-  return (await client.expect('suback')).granted;
-}
-
-const message = (topic: string, overrides: object = {}) => ({
-  cmd: 'publish' as const,
-  topic,
-  payload: 'x',
-  qos: 1 as const,
-  messageId: 1,
-  dup: false,
-  retain: false,
-  ...overrides,
-});
-
-async function published(
-  broker: Serving,
-  topic: string,
-  overrides: object = {},
-): Promise<number | undefined> {
-  const client = await broker.client(5);
-  client.send(message(topic, overrides));
-  return (await client.expect('puback')).reasonCode;
-}
 
 const userProperties = (value: string[]) => ({ properties: { userProperties: { a: value } } });
 
@@ -48,8 +17,7 @@ const userProperties = (value: string[]) => ({ properties: { userProperties: { a
 async function resumeWithBacklog(broker: Serving): Promise<Connected> {
   await broker.hub.produce('t', { value: 'before' });
   const client = await broker.client(5, { clientId: 'kept', ...PERSISTENT });
-  client.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: 't', qos: 1 }] });
-  await client.expect('suback');
+  await subscribe(client, 't');
   client.send({ cmd: 'disconnect' });
   await client.end();
   for (const value of ['1', '2', '3', '4']) {
@@ -71,7 +39,7 @@ const EFFECTS: Readonly<
       Object.defineProperty(broker.hub.access, 'enforced', { value: true });
       Object.assign(broker.hub.access, { allowsMqtt: () => false });
       const client = await broker.client(4);
-      client.send(message('t'));
+      client.send(publishPacket('t'));
       await client.expect('puback');
     },
   ],
@@ -154,38 +122,50 @@ const EFFECTS: Readonly<
       expect((await client.expect('publish')).payload.toString()).toBe('2');
     },
   ],
-  subscriptionsMax: [1, async (broker) => expect(await granted(broker, 'a', 'b')).toEqual([1, 0x97])],
+  subscriptionsMax: [
+    1,
+    async (broker) => expect(await subscribe(await broker.client(5), 'a', 'b')).toEqual([1, 0x97]),
+  ],
   sharedGroupsMax: [
     1,
-    async (broker) => expect(await granted(broker, '$share/g/a', '$share/g/b')).toEqual([1, 0x97]),
+    async (broker) =>
+      expect(await subscribe(await broker.client(5), '$share/g/a', '$share/g/b')).toEqual([1, 0x97]),
   ],
-  topicLevelsMax: [2, async (broker) => expect(await granted(broker, 'a/b/c')).toEqual([0x8f])],
-  topicBytesMax: [4, async (broker) => expect(await granted(broker, 'a/bcd')).toEqual([0x8f])],
-  wildcardsMax: [1, async (broker) => expect(await granted(broker, '+/#')).toEqual([0x8f])],
+  topicLevelsMax: [
+    2,
+    async (broker) => expect(await subscribe(await broker.client(5), 'a/b/c')).toEqual([0x8f]),
+  ],
+  topicBytesMax: [
+    4,
+    async (broker) => expect(await subscribe(await broker.client(5), 'a/bcd')).toEqual([0x8f]),
+  ],
+  wildcardsMax: [1, async (broker) => expect(await subscribe(await broker.client(5), '+/#')).toEqual([0x8f])],
   userPropertiesMax: [
     1,
-    async (broker) => expect(await published(broker, 't', userProperties(['1', '2']))).toBe(0x97),
+    async (broker) =>
+      expect(await publish(await broker.client(5), 't', userProperties(['1', '2']))).toBe(0x97),
   ],
   userPropertyBytesMax: [
     3,
-    async (broker) => expect(await published(broker, 't', userProperties(['123']))).toBe(0x97),
+    async (broker) => expect(await publish(await broker.client(5), 't', userProperties(['123']))).toBe(0x97),
   ],
   retainedCountMax: [
     1,
     async (broker) => {
-      expect(await published(broker, 'a', { retain: true })).toBe(0);
-      expect(await published(broker, 'b', { retain: true })).toBe(0x97);
+      expect(await publish(await broker.client(5), 'a', { retain: true })).toBe(0);
+      expect(await publish(await broker.client(5), 'b', { retain: true })).toBe(0x97);
     },
   ],
   retainedSizeMax: [
     1,
-    async (broker) => expect(await published(broker, 'a', { retain: true, payload: 'xyz' })).toBe(0x97),
+    async (broker) =>
+      expect(await publish(await broker.client(5), 'a', { retain: true, payload: 'xyz' })).toBe(0x97),
   ],
   publishRateMax: [
     1,
     async (broker) => {
       const client = await broker.client(5);
-      for (const messageId of [1, 2]) client.send(message('t', { messageId }));
+      for (const messageId of [1, 2]) client.send(publishPacket('t', { messageId }));
       await eventually(() => broker.frontEnd.counters.publishRateWaits === 1);
     },
   ],
@@ -208,8 +188,8 @@ const EFFECTS: Readonly<
       client.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: 't', qos: 1 }] });
       await client.expect('suback');
       const publisher = await broker.client(5);
-      const late = message('t', { qos: 0, payload: Buffer.alloc(20_000) });
-      publisher.send(message('t', { messageId: 1 }), message('t', { messageId: 2 }), late, late);
+      const late = publishPacket('t', { qos: 0, payload: Buffer.alloc(20_000) });
+      publisher.send(publishPacket('t', { messageId: 1 }), publishPacket('t', { messageId: 2 }), late, late);
       await eventually(() => broker.hub.topics.partition('t', 0)?.highWatermark === 4);
       broker.hub.clock.advance(2);
       for (let count = 0; count < 2; count++)
@@ -254,7 +234,7 @@ it('every MQTT configuration key has a reload test', () => {
 
 it('reloads mapping rules for topics already in use', async () => {
   const broker = await serve();
-  expect(await published(broker, 'plant/a')).toBe(0);
+  expect(await publish(await broker.client(5), 'plant/a')).toBe(0);
   const rule = {
     match: 'plant/{site}',
     topic: 'of-{site}',
@@ -264,7 +244,7 @@ it('reloads mapping rules for topics already in use', async () => {
   } as const;
   const defaults = { direction: 'both', isolation: 'read_committed', replay: true } as const;
   broker.frontEnd.reconfigure({ mappings: [{ ...rule, ...defaults }] });
-  expect(await published(broker, 'plant/a')).toBe(0);
+  expect(await publish(await broker.client(5), 'plant/a')).toBe(0);
   expect(
     broker.hub.topics
       .list()
@@ -272,7 +252,7 @@ it('reloads mapping rules for topics already in use', async () => {
       .map(({ name }) => name),
   ).toEqual(['of-a', 'plant']);
   broker.frontEnd.reconfigure({ mappings: [{ ...rule, ...defaults, direction: 'out' }] });
-  expect(await published(broker, 'plant/a')).toBe(0x90);
+  expect(await publish(await broker.client(5), 'plant/a')).toBe(0x90);
 });
 
 it('reloads the isolation level without duplicating records', async () => {
@@ -374,11 +354,11 @@ it.each([
   ['topicBytesMax', 4],
 ])('applies a reloaded %s to a topic that is already in use', async (key, value) => {
   const broker = await serve();
-  expect(await published(broker, 'a/b/c')).toBe(0);
+  expect(await publish(await broker.client(5), 'a/b/c')).toBe(0);
   broker.frontEnd.reconfigure({ [key]: value });
-  expect(await published(broker, 'a/b/c')).toBe(0x90);
+  expect(await publish(await broker.client(5), 'a/b/c')).toBe(0x90);
   broker.frontEnd.reconfigure({});
-  expect(await published(broker, 'a/b/c')).toBe(0);
+  expect(await publish(await broker.client(5), 'a/b/c')).toBe(0);
 });
 
 it('routes a header by the reloaded topicLevelsMax, as the record guard does', async () => {

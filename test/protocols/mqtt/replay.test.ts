@@ -3,8 +3,10 @@ import type { IPublishPacket } from 'mqtt-packet';
 import { describe, expect, it } from 'vitest';
 import { parseReplayStart, splitReplayFilter } from '../../../protocols/mqtt/replay.ts';
 import type { FakePartition } from '../../helpers/fake-mqtt-hub.ts';
+import type { Connected } from '../../helpers/mqtt-operations.ts';
+import { subscribeWith } from '../../helpers/mqtt-operations.ts';
 import { turns } from '../../helpers/turns.ts';
-import type { Connected, Serving } from './front-end-fixture.ts';
+import type { Serving } from './front-end-fixture.ts';
 import { serve } from './front-end-fixture.ts';
 
 const NOW_MS = 1_700_000_000_000;
@@ -56,14 +58,9 @@ async function history(): Promise<Serving> {
   return broker;
 }
 
-async function subscribe(client: Connected, topic: string, from?: string, qos: 0 | 1 = 1): Promise<number> {
-  client.send({
-    cmd: 'subscribe',
-    messageId: 7,
-    subscriptions: client.version === 5 ? [{ topic, qos, rh: 2 }] : [{ topic, qos }],
-    ...(from === undefined ? {} : { properties: { userProperties: { 'polylog.from': from } } }),
-  });
-  return (await client.expect('suback')).granted[0] as number;
+async function subscribe(client: Connected, topic: string, from?: string, qos: 0 | 1 = 1): Promise<unknown> {
+  const properties = from === undefined ? {} : { userProperties: { 'polylog.from': from } };
+  return (await subscribeWith(client, [{ topic, qos, rh: 2 }], properties))[0];
 }
 
 async function values(client: Connected, count: number): Promise<string> {

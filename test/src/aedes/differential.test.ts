@@ -5,7 +5,12 @@ import { Aedes } from 'aedes';
 import type { IConnectPacket, IPublishPacket } from 'mqtt-packet';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { type AedesHub, openAedesStore } from '../../../src/aedes/aedes-store.ts';
-import { type RawMqtt, rawMqtt } from '../../helpers/raw-mqtt.ts';
+import {
+  connect as connectTo,
+  publishPacket,
+  subscribe as subscribeTo,
+} from '../../helpers/mqtt-operations.ts';
+import type { RawMqtt } from '../../helpers/raw-mqtt.ts';
 import { openAedesFixture } from './aedes-fixture.ts';
 
 type Qos = 0 | 1 | 2;
@@ -31,16 +36,11 @@ async function startBroker(hub: AedesHub | undefined) {
     await new Promise<void>((resolve) => aedes.close(resolve));
     server.close();
   });
-  const connect = async (clientId: string, options: Partial<IConnectPacket> = {}) => {
-    const client = await rawMqtt((server.address() as AddressInfo).port, 4);
-    client.send({ cmd: 'connect', clientId, clean: false, ...options });
-    await client.expect('connack');
-    return client;
-  };
+  const connect = (clientId: string, options: Partial<IConnectPacket> = {}) =>
+    connectTo((server.address() as AddressInfo).port, { clientId, clean: false, ...options }, 4);
   const subscribe = async (clientId: string, qos: Qos = 2) => {
     const client = await connect(clientId);
-    client.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: 'plant/#', qos }] });
-    await client.expect('suback');
+    await subscribeTo(client, { topic: 'plant/#', qos });
     return client;
   };
   const publish = (packet: IPublishPacket) =>
@@ -51,7 +51,7 @@ async function startBroker(hub: AedesHub | undefined) {
 }
 
 function message(payload: string, qos: Qos, more: Partial<IPublishPacket> = {}): IPublishPacket {
-  return { cmd: 'publish', topic: 'plant/a', payload, qos, dup: false, retain: false, messageId: 1, ...more };
+  return publishPacket('plant/a', { payload, qos, ...more });
 }
 
 const numbers = (count: number): string[] => Array.from({ length: count }, (_, index) => `${index}`);

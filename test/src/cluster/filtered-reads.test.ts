@@ -6,7 +6,8 @@ import { METHOD, type ReadRequest } from '../../../src/cluster/forwarding/messag
 import { PeerFilters } from '../../../src/cluster/forwarding/peer-filters.ts';
 import { partitionKey } from '../../../src/cluster/metadata/records.ts';
 import { TestClock } from '../../helpers/clocks.ts';
-import { message, subscribe } from '../../protocols/mqtt/persistence/sessions-fixture.ts';
+import { subscribe } from '../../helpers/mqtt-operations.ts';
+import { message } from '../../protocols/mqtt/persistence/sessions-fixture.ts';
 import { RoamingCluster } from '../../protocols/mqtt/roaming/roaming-fixture.ts';
 import { createTopic, metricOf } from './records.ts';
 
@@ -62,7 +63,7 @@ const records =
 
 async function subscriber(nodeId: number, ...filters: string[]) {
   const client = await roaming.connect(nodeId, '', {});
-  for (const filter of filters) await subscribe(client, filter, 0);
+  for (const filter of filters) await subscribe(client, { topic: filter, qos: 0 });
   return async (): Promise<string[]> => {
     const payloads: string[] = [];
     while (payloads.at(-1) !== 'end') payloads.push(String((await message(client)).payload));

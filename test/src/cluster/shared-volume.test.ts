@@ -1,11 +1,11 @@
 import { mkdir, readdir } from 'node:fs/promises';
 import { join } from 'node:path';
-import { connectAsync } from 'mqtt';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 import { nextVolumeRecord } from '../../../src/cluster/controller/volume-election.ts';
 import type { Membership } from '../../../src/cluster/metadata/view.ts';
 import { mountProblems } from '../../../src/config/mounts.ts';
 import { SHARED_VOLUME_SETTINGS, startCluster, type TestCluster } from '../../helpers/cluster.ts';
+import { mqttJsOn } from '../../helpers/mqtt-clients.ts';
 
 let cluster: TestCluster;
 beforeAll(async () => {
@@ -25,10 +25,7 @@ async function http(nodeId: number, method: string, path: string, body?: object)
 }
 
 async function connect(nodeId: number) {
-  const client = await connectAsync(`mqtt://127.0.0.1:${cluster.node(nodeId).mqttPort}`, {
-    protocolVersion: 5,
-    reconnectPeriod: 0,
-  });
+  const client = await mqttJsOn(cluster.node(nodeId).mqttPort, 5);
   onTestFinished(() => client.endAsync(true));
   return client;
 }

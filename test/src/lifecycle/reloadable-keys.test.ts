@@ -5,6 +5,7 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vites
 import { configSchema } from '../../../src/config/schema.ts';
 import { schemaTree, schemaValues } from '../../../src/config/schema-tree.ts';
 import { startMockBroker } from '../../helpers/mock-broker.ts';
+import { publishPacket } from '../../helpers/mqtt-operations.ts';
 import { validConfig } from '../config/fixtures.ts';
 import { ORIGIN } from '../security/users/fixture.ts';
 import { KAFKA_PROBES, newTransactionalId } from './reload-probes/kafka.ts';
@@ -17,16 +18,7 @@ import {
   tlsRemote,
 } from './reload-probes/listeners.ts';
 import { MQTT_PROBES } from './reload-probes/mqtt.ts';
-import {
-  message,
-  messages,
-  POLL,
-  ProbedHub,
-  publish,
-  reasonOf,
-  removeFiles,
-  toToml,
-} from './reload-probes/probe.ts';
+import { messages, POLL, ProbedHub, publish, reasonOf, removeFiles, toToml } from './reload-probes/probe.ts';
 import { identityProvider, SECURITY_PROBES } from './reload-probes/security.ts';
 import { TOPIC_CONFIGS, TOPIC_PROBES } from './reload-probes/topics.ts';
 
@@ -184,7 +176,7 @@ describe('a reload', () => {
     await hub.set(bridge);
     await bridgeIs(hub);
     await hub.set({ ...bridge, 'mqtt.max_packet_size': '17MiB' });
-    remote.connections.at(-1)!.send(message('large', { payload: Buffer.alloc(16 * 1024 * 1024) }));
+    remote.connections.at(-1)!.send(publishPacket('large', { payload: Buffer.alloc(16 * 1024 * 1024) }));
     const list = () => hub.running.broker.messaging?.bridges?.list();
     await expect.poll(list, POLL).toMatchObject([{ received: 1, dropped: 0 }]);
   });

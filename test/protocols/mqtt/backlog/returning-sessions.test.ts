@@ -2,18 +2,13 @@
 import { expect, it, vi } from 'vitest';
 import { INDEX_DELAY_MS } from '../../../../protocols/mqtt/delivery/backlog-indexer.ts';
 import type { FakePartition } from '../../../helpers/fake-mqtt-hub.ts';
+import type { Connected } from '../../../helpers/mqtt-operations.ts';
+import { publishPacket, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { settle } from '../delivery/delivery-fixture.ts';
-import type { Connected, Serving } from '../front-end-fixture.ts';
+import type { Serving } from '../front-end-fixture.ts';
 import { serve } from '../front-end-fixture.ts';
 import { mappingRule } from '../mapping/rule-fixture.ts';
-import {
-  crash,
-  leave,
-  message,
-  PERSISTENT,
-  publishPacket,
-  subscribe,
-} from '../persistence/sessions-fixture.ts';
+import { crash, leave, message, PERSISTENT } from '../persistence/sessions-fixture.ts';
 
 const connect = (broker: Serving) => broker.client(5, { clientId: 'device', ...PERSISTENT });
 const partitionOf = ({ hub }: Serving) => hub.topics.partition('t', 0) as FakePartition;
@@ -21,7 +16,7 @@ const partitionOf = ({ hub }: Serving) => hub.topics.partition('t', 0) as FakePa
 async function serveOfflineSession(options: Parameters<typeof serve>[0] = {}): Promise<Serving> {
   const broker = await serve(options);
   const device = await connect(broker);
-  await subscribe(device, '+/set', 1);
+  await subscribe(device, '+/set');
   await leave(device);
   return broker;
 }
@@ -29,11 +24,11 @@ async function serveOfflineSession(options: Parameters<typeof serve>[0] = {}): P
 /** Queues a message, followed by 300 unrelated ones and 100 at QoS 0, and lets the indexer run. */
 async function queueAmongTraffic(broker: Serving, payload: string): Promise<void> {
   const publisher = await broker.client(5);
-  const notQueued = publisher.encode(publishPacket('t/set', 'QoS 0', { qos: 0 }));
+  const notQueued = publisher.encode(publishPacket('t/set', { payload: 'QoS 0', qos: 0 }));
   publisher.send(
-    publishPacket('t/set', payload),
+    publishPacket('t/set', { payload, messageId: 7 }),
     ...Array(100).fill(notQueued),
-    publishPacket('t/other', ''),
+    publishPacket('t/other', { payload: '', messageId: 7 }),
   );
   await publisher.expect('puback');
   await publisher.expect('puback');
@@ -84,7 +79,9 @@ it('keeps the order of publishes made before and after a restart', async () => {
   const broker = await serveOfflineSession();
   const publishAlternating = async (publisher: Connected, payloads: readonly string[]) => {
     publisher.send(
-      ...payloads.map((payload, index) => publishPacket(index % 2 ? 'all/set' : 'valve/set', payload)),
+      ...payloads.map((payload, index) =>
+        publishPacket(index % 2 ? 'all/set' : 'valve/set', { payload, messageId: 7 }),
+      ),
     );
     for (const _payload of payloads) await publisher.expect('puback');
   };
@@ -114,7 +111,7 @@ it("counts the session's own messages lost to retention, once, across reconnects
 it('keeps the order of its queue when the clock is set back across a restart', async () => {
   const broker = await serveOfflineSession();
   const publish = async (publisher: Connected, level: string) => {
-    publisher.send(publishPacket(`${level}/set`, level));
+    publisher.send(publishPacket(`${level}/set`, { payload: level, messageId: 7 }));
     await publisher.expect('puback');
   };
   await publish(await broker.client(5), 'first');
@@ -128,17 +125,17 @@ it('receives its queue, then the retained message of a repeated SUBSCRIBE, then 
   const broker = await serveOfflineSession();
   const publisher = await broker.client(5);
   const queued = ['1', '2', '3', '4'];
-  publisher.send(...queued.map((payload) => ({ ...publishPacket('t/set', payload), retain: true })), {
-    ...publishPacket('t/set', 'retained', { qos: 0 }),
-    retain: true,
-  });
+  publisher.send(
+    ...queued.map((payload) => publishPacket('t/set', { payload, retain: true })),
+    publishPacket('t/set', { payload: 'retained', qos: 0, retain: true }),
+  );
   for (const _payload of queued) await publisher.expect('puback');
-  await subscribe(publisher, 'unrelated', 0);
+  await subscribe(publisher, { topic: 'unrelated', qos: 0 });
   const properties = { ...PERSISTENT.properties, receiveMaximum: 1 };
   const device = await broker.client(5, { clientId: 'device', clean: false, properties });
   const packets = [await message(device)];
-  await subscribe(device, '+/set', 1);
-  publisher.send(publishPacket('other/set', 'live'));
+  await subscribe(device, '+/set');
+  publisher.send(publishPacket('other/set', { payload: 'live', messageId: 7 }));
   await publisher.expect('puback');
   while (packets.length < 6) {
     const { messageId } = packets.at(-1)!;

@@ -3,18 +3,12 @@
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { describe, expect, it } from 'vitest';
+import type { Connected } from '../../../helpers/mqtt-operations.ts';
+import { publishPacket, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { turns } from '../../../helpers/turns.ts';
-import type { Connected, Serving } from '../front-end-fixture.ts';
+import type { Serving } from '../front-end-fixture.ts';
 import { serve } from '../front-end-fixture.ts';
-import {
-  crash,
-  leave,
-  message,
-  PERSISTENT,
-  ping,
-  publishPacket,
-  subscribe,
-} from '../persistence/sessions-fixture.ts';
+import { crash, leave, message, PERSISTENT, ping } from '../persistence/sessions-fixture.ts';
 
 const TOPICS = 1000;
 const DELETED = 300;
@@ -22,7 +16,7 @@ const DELETED = 300;
 /** Publishes once to each of `count` new topics and waits for the acknowledgements. */
 async function publishToNewTopics(publisher: Connected, count = TOPICS): Promise<void> {
   for (let index = 0; index < count; index++) {
-    publisher.send(publishPacket(`storm-${index}/x`, `${index}`, { messageId: index + 1 }));
+    publisher.send(publishPacket(`storm-${index}/x`, { payload: `${index}`, messageId: index + 1 }));
   }
   for (let index = 0; index < count; index++) {
     expect(await publisher.expect('puback')).toMatchObject({ messageId: index + 1 });
@@ -59,10 +53,10 @@ describe('topics created in bulk', () => {
   it('deliver each message once to online and offline # subscribers', async () => {
     const broker = await serve();
     const offline = await broker.client(5, { clientId: 'away', ...PERSISTENT });
-    await subscribe(offline, '#', 1);
+    await subscribe(offline, '#');
     await leave(offline);
     const [online, publisher] = [await broker.client(5), await broker.client(5)];
-    await subscribe(online, '#', 1);
+    await subscribe(online, '#');
     await publishToNewTopics(publisher);
     const expected = Array.from({ length: TOPICS }, (_, index) => `storm-${index}/x`).sort();
     expect((await receiveAll(online, TOPICS)).sort()).toEqual(expected);
@@ -78,21 +72,21 @@ describe('topics created in bulk', () => {
     await hub.produce('stays', { value: 'before' });
     const options = { clientId: 'away', ...PERSISTENT };
     const offline = await broker.client(5, options);
-    await subscribe(offline, '#', 1);
+    await subscribe(offline, '#');
     await leave(offline);
     const slow = await broker.client(5, {
       clientId: 'slow',
       ...PERSISTENT,
       properties: { ...PERSISTENT.properties, receiveMaximum: 1 },
     });
-    await subscribe(slow, '#', 1);
+    await subscribe(slow, '#');
     const [online, publisher] = [
       await broker.client(5, { clientId: 'here', ...PERSISTENT }),
       await broker.client(5, { clientId: 'publisher', ...PERSISTENT }),
     ];
-    await subscribe(online, '#', 1);
+    await subscribe(online, '#');
     await publishToNewTopics(publisher, DELETED);
-    publisher.send(publishPacket('storm-7/x', 'exactly once', { qos: 2, messageId: 9 }));
+    publisher.send(publishPacket('storm-7/x', { payload: 'exactly once', qos: 2, messageId: 9 }));
     await publisher.expect('pubrec');
     publisher.send({ cmd: 'pubrel', messageId: 9 });
     await publisher.expect('pubcomp');
@@ -127,7 +121,7 @@ describe('topics created in bulk', () => {
     const publisher = await broker.client(5);
     await publishToNewTopics(publisher, 100);
     const client = await broker.client(5, { clientId: 'one', ...PERSISTENT });
-    await subscribe(client, '#', 1);
+    await subscribe(client, '#');
     await broker.hub.produce('storm-3', { value: 'in flight' });
     await message(client);
     await deleteAll(broker, 90);

@@ -2,6 +2,7 @@
 import { describe, expect, it } from 'vitest';
 import type { RecordCursor, RecordRange } from '../../../../protocols/port/index.ts';
 import type { FakeHub, FakePartition } from '../../../helpers/fake-mqtt-hub.ts';
+import { publishPacket } from '../../../helpers/mqtt-operations.ts';
 import type { RawMqtt } from '../../../helpers/raw-mqtt.ts';
 import { eventually, serve } from '../front-end-fixture.ts';
 
@@ -47,10 +48,6 @@ function recordsOf(hub: FakeHub, topic: string, index = 0): StoredRecord[] {
   return records;
 }
 
-function publish(client: RawMqtt, topic: string, payload: string, qos: 0 | 1 | 2, messageId = 0): void {
-  client.send({ cmd: 'publish', topic, payload, qos, messageId, dup: false, retain: false });
-}
-
 async function ping(client: RawMqtt): Promise<void> {
   client.send({ cmd: 'pingreq' });
   await client.expect('pingresp');
@@ -60,7 +57,7 @@ describe('a publish becomes a record', () => {
   it('with the topic as key, the broker timestamp and MQTT attributes', async () => {
     const { client, hub } = await serve();
     const device = await client(4, { clientId: 'device' });
-    publish(device, 'plant/1/temp', '21.5', 1, 1);
+    device.send(publishPacket('plant/1/temp', { payload: '21.5', messageId: 1 }));
     await device.expect('puback');
     expect(recordsOf(hub, 'plant')).toEqual([
       {
@@ -115,10 +112,10 @@ describe('a publish becomes a record', () => {
     const { client, hub } = await serve();
     const [a, b] = [await client(4, { clientId: 'a' }), await client(4, { clientId: 'b' })];
     for (const [index, device] of [a, b, a, b].entries()) {
-      publish(device, 't', String(index), 2, 100 + index);
+      device.send(publishPacket('t', { payload: String(index), qos: 2, messageId: 100 + index }));
       await device.expect('pubrec');
     }
-    publish(a, 't', '4', 0);
+    a.send(publishPacket('t', { payload: '4', qos: 0 }));
     await ping(a);
     const seen = recordsOf(hub, 't').map(({ attributes }) => attributes.slice(1).map(([, value]) => value));
     expect(seen).toEqual([
@@ -135,7 +132,7 @@ describe('a publish becomes a record', () => {
     hub.topics.partitions = 5;
     const device = await client(4);
     for (const [index, topic] of ['t/1', 't/2', 't/3', 't/4'].entries()) {
-      publish(device, topic, 'x', 1, index + 1);
+      device.send(publishPacket(topic, { messageId: index + 1 }));
       await device.expect('puback');
       const partition = hub.partitionFor(Buffer.from(topic), 5);
       expect(recordsOf(hub, 't', partition).map(({ key }) => key)).toContain(topic);
@@ -145,7 +142,7 @@ describe('a publish becomes a record', () => {
   it('with an empty payload as an empty value', async () => {
     const { client, hub } = await serve();
     const device = await client(4);
-    publish(device, 't', '', 1, 1);
+    device.send(publishPacket('t', { payload: '', messageId: 1 }));
     await device.expect('puback');
     expect(recordsOf(hub, 't')).toMatchObject([{ value: '' }]);
   });
@@ -153,7 +150,8 @@ describe('a publish becomes a record', () => {
   it('whether or not anybody is subscribed', async () => {
     const { client, hub } = await serve();
     const device = await client(5);
-    for (const qos of [0, 1, 2] as const) publish(device, 't', String(qos), qos, qos);
+    for (const qos of [0, 1, 2] as const)
+      device.send(publishPacket('t', { payload: String(qos), qos, messageId: qos }));
     expect(await device.expect('puback')).toMatchObject({ reasonCode: 0 });
     expect(await device.expect('pubrec')).toMatchObject({ reasonCode: 0 });
     expect(recordsOf(hub, 't').map(({ value }) => value)).toEqual(['0', '1', '2']);
@@ -166,9 +164,9 @@ describe('a publish', () => {
     hub.flushMode = 'manual';
     for (const topic of ['a', 'b']) hub.topics.getOrCreate(topic);
     const device = await client(4);
-    publish(device, 'a', 'x', 1, 5);
-    publish(device, 'b', 'x', 2, 3);
-    publish(device, 'a', 'x', 1, 9);
+    device.send(publishPacket('a', { messageId: 5 }));
+    device.send(publishPacket('b', { qos: 2, messageId: 3 }));
+    device.send(publishPacket('a', { messageId: 9 }));
     await ping(device);
     partitionOf(hub, 'b').flush();
     await ping(device);
@@ -187,9 +185,9 @@ describe('a publish', () => {
     hub.topics.getOrCreate('t');
     partitionOf(hub, 't').rejection = { refused, message: 'no' };
     const device = await client(5);
-    publish(device, 't', 'x', 1, 1);
+    device.send(publishPacket('t', { messageId: 1 }));
     expect(await device.expect('puback')).toMatchObject({ reasonCode });
-    publish(device, 't', 'x', 2, 2);
+    device.send(publishPacket('t', { qos: 2, messageId: 2 }));
     expect(await device.expect('pubrec')).toMatchObject({ reasonCode });
     await ping(device);
   });
@@ -203,7 +201,7 @@ describe('a publish', () => {
       [95, 0x97],
     ] as const) {
       // Topic, packet identifier and property length take six bytes.
-      publish(device, 't', 'x'.repeat(payloadBytes), 1, 1);
+      device.send(publishPacket('t', { payload: 'x'.repeat(payloadBytes), messageId: 1 }));
       expect(await device.expect('puback')).toMatchObject({ reasonCode });
     }
     expect(partitionOf(hub, 't').logEndOffset).toBe(1);
@@ -214,9 +212,9 @@ describe('a publish', () => {
     hub.topics.getOrCreate('t');
     partitionOf(hub, 't').rejection = { refused: 'disk-full', message: 'no' };
     const device = await client(4);
-    publish(device, 't', 'x', 0);
+    device.send(publishPacket('t', { qos: 0 }));
     await ping(device);
-    publish(device, 't', 'x', 1, 1);
+    device.send(publishPacket('t', { messageId: 1 }));
     expect(await device.end()).toEqual([]);
     expect(frontEnd.counters.publishesRefused).toBe(2);
   });
@@ -226,7 +224,7 @@ describe('a publish', () => {
     hub.flushMode = 'manual';
     hub.topics.getOrCreate('t');
     const device = await client(5);
-    publish(device, 't', 'x', 1, 1);
+    device.send(publishPacket('t', { messageId: 1 }));
     await ping(device);
     partitionOf(hub, 't').fail({ refused: 'storage', message: 'flush failed' });
     expect(await device.expect('puback')).toMatchObject({ reasonCode: 0x83 });
@@ -237,9 +235,9 @@ describe('a publish', () => {
     async (topic) => {
       const { client, hub } = await serve();
       const device = await client(5);
-      publish(device, topic, 'x', 1, 1);
+      device.send(publishPacket(topic, { messageId: 1 }));
       expect(await device.expect('puback')).toMatchObject({ reasonCode: 0x90 });
-      publish(device, topic, 'x', 0);
+      device.send(publishPacket(topic, { qos: 0 }));
       await ping(device);
       expect(hub.topics.list()).toEqual([]);
     },
@@ -248,9 +246,9 @@ describe('a publish', () => {
   it('with too many topic levels gets Topic Name Invalid', async () => {
     const { client } = await serve({ topicLevelsMax: 4 });
     const device = await client(5);
-    publish(device, 'a/b/c/d', 'x', 1, 1);
+    device.send(publishPacket('a/b/c/d', { messageId: 1 }));
     expect(await device.expect('puback')).toMatchObject({ reasonCode: 0 });
-    publish(device, 'a/b/c/d/e', 'x', 1, 2);
+    device.send(publishPacket('a/b/c/d/e', { messageId: 2 }));
     expect(await device.expect('puback')).toMatchObject({ reasonCode: 0x90 });
   });
 
@@ -258,7 +256,7 @@ describe('a publish', () => {
     const { client, hub } = await serve();
     hub.denied.add('write secret');
     const device = await client(5);
-    publish(device, 'secret/x', 'x', 1, 1);
+    device.send(publishPacket('secret/x', { messageId: 1 }));
     expect(await device.expect('puback')).toMatchObject({
       reasonCode: 0x87,
       properties: { reasonString: 'Not authorized to publish to "secret/x"' },
@@ -275,9 +273,9 @@ describe('topic auto-creation', () => {
       release = resolve;
     });
     const device = await client(4);
-    publish(device, 'new/1', '1', 1, 1);
-    publish(device, 'old', '2', 1, 2);
-    publish(device, 'new/2', '3', 1, 3);
+    device.send(publishPacket('new/1', { payload: '1', messageId: 1 }));
+    device.send(publishPacket('old', { payload: '2', messageId: 2 }));
+    device.send(publishPacket('new/2', { payload: '3', messageId: 3 }));
     await eventually(() => hub.topics.ensureCalls > 0);
     expect(partitionOf(hub, 'old').logEndOffset).toBe(0);
     release();
@@ -294,8 +292,8 @@ describe('topic auto-creation', () => {
     });
     const will = { topic: 'will', payload: Buffer.from('gone'), qos: 1 as const, retain: false };
     const device = await client(4, { will });
-    publish(device, 'new/1', '1', 0);
-    publish(device, 'new/2', '2', 0);
+    device.send(publishPacket('new/1', { payload: '1', qos: 0 }));
+    device.send(publishPacket('new/2', { payload: '2', qos: 0 }));
     device.send({ cmd: 'disconnect' });
     device.socket.end();
     await eventually(() => hub.topics.ensureCalls > 0);
@@ -319,10 +317,10 @@ describe('topic auto-creation', () => {
     const { client, hub } = await serve();
     hub.topics.ensureError = { error, message: 'no' };
     const device = await client(5);
-    publish(device, 't', '1', 1, 1);
+    device.send(publishPacket('t', { payload: '1', messageId: 1 }));
     expect(await device.expect('puback')).toMatchObject({ messageId: 1, reasonCode });
     hub.topics.ensureError = undefined;
-    publish(device, 't', '2', 1, 2);
+    device.send(publishPacket('t', { payload: '2', messageId: 2 }));
     expect(await device.expect('puback')).toMatchObject({ messageId: 2, reasonCode: 0 });
   });
 
@@ -330,7 +328,7 @@ describe('topic auto-creation', () => {
     const { client, hub } = await serve();
     hub.denied.add('create t');
     const device = await client(5);
-    publish(device, 't', '1', 1, 1);
+    device.send(publishPacket('t', { payload: '1', messageId: 1 }));
     expect(await device.expect('puback')).toMatchObject({ reasonCode: 0x87 });
     expect(hub.topics.ensureCalls).toBe(0);
   });
@@ -338,10 +336,10 @@ describe('topic auto-creation', () => {
   it('recreates a deleted topic', async () => {
     const { client, hub } = await serve();
     const device = await client(4);
-    publish(device, 't', '1', 1, 1);
+    device.send(publishPacket('t', { payload: '1', messageId: 1 }));
     await device.expect('puback');
     await hub.topics.delete('t');
-    publish(device, 't', '2', 1, 2);
+    device.send(publishPacket('t', { payload: '2', messageId: 2 }));
     await device.expect('puback');
     expect(recordsOf(hub, 't').map(({ value }) => value)).toEqual(['2']);
   });
@@ -364,7 +362,7 @@ describe('QoS 2', () => {
     const { client, hub } = await serve();
     const device = await client(4);
     for (const payload of ['1', '2', '3']) {
-      publish(device, 't', payload, 2, 7);
+      device.send(publishPacket('t', { payload, qos: 2, messageId: 7 }));
       await device.expect('pubrec');
       device.send({ cmd: 'pubrel', messageId: 7 });
       await device.expect('pubcomp');
@@ -383,10 +381,10 @@ describe('QoS 2', () => {
     const { client } = await serve({ receiveMaximum: 2 });
     const device = await client(5);
     for (const messageId of [1, 2]) {
-      publish(device, 't', 'x', 2, messageId);
+      device.send(publishPacket('t', { qos: 2, messageId }));
       await device.expect('pubrec');
     }
-    publish(device, 't', 'x', 2, 3);
+    device.send(publishPacket('t', { qos: 2, messageId: 3 }));
     expect(await device.expect('disconnect')).toMatchObject({ reasonCode: 0x93 });
   });
 });
@@ -398,8 +396,9 @@ describe('publish backpressure', () => {
     hub.topics.getOrCreate('t');
     const partition = partitionOf(hub, 't');
     const device = await client(4);
-    for (let index = 0; index < 1000; index++) publish(device, 't', 'x'.repeat(1000), 0);
-    publish(device, 't', 'last', 1, 1);
+    for (let index = 0; index < 1000; index++)
+      device.send(publishPacket('t', { payload: 'x'.repeat(1000), qos: 0 }));
+    device.send(publishPacket('t', { payload: 'last', messageId: 1 }));
     await eventually(() => partition.logEndOffset > 0);
     await expectAlive();
     expect(partition.logEndOffset).toBe(10);
@@ -416,7 +415,8 @@ describe('publish backpressure', () => {
     const partition = partitionOf(hub, 't');
     const [a, b] = [await client(4), await client(4)];
     for (const device of [a, b]) {
-      for (let index = 0; index < 10; index++) publish(device, 't', 'x'.repeat(1000), 1, index + 1);
+      for (let index = 0; index < 10; index++)
+        device.send(publishPacket('t', { payload: 'x'.repeat(1000), messageId: index + 1 }));
     }
     await eventually(() => partition.logEndOffset >= 3);
     await eventually(() => partition.logEndOffset >= 5);
@@ -439,8 +439,8 @@ describe('a disk that hangs', () => {
     await subscriber.expect('suback');
     hub.flushMode = 'manual';
     const device = await client(5, { keepalive: 10 });
-    publish(device, 't', 'x'.repeat(1000), 1, 1);
-    publish(device, 't', 'y', 1, 2);
+    device.send(publishPacket('t', { payload: 'x'.repeat(1000), messageId: 1 }));
+    device.send(publishPacket('t', { payload: 'y', messageId: 2 }));
     await eventually(() => partitionOf(hub, 't').logEndOffset === 1);
     await ping(subscriber);
     hub.clock.advance(60_000);

@@ -1,13 +1,7 @@
 // SUBSCRIBE and UNSUBSCRIBE over real sockets.
-import type { ISubscription } from 'mqtt-packet';
 import { describe, expect, it } from 'vitest';
-import type { RawMqtt } from '../../../helpers/raw-mqtt.ts';
+import { subscribe } from '../../../helpers/mqtt-operations.ts';
 import { serve } from '../front-end-fixture.ts';
-
-async function subscribe(client: RawMqtt, ...subscriptions: ISubscription[]): Promise<readonly unknown[]> {
-  client.send({ cmd: 'subscribe', messageId: 1, subscriptions });
-  return (await client.expect('suback')).granted;
-}
 
 describe('SUBSCRIBE', () => {
   it('grants the requested QoS for each filter, in order', async () => {

@@ -8,8 +8,9 @@ import {
 } from '../../../../protocols/mqtt/limits/output-budget.ts';
 import { STEPS_PER_TURN, WorkTurns } from '../../../../protocols/mqtt/limits/work-turns.ts';
 import { TestClock } from '../../../helpers/clocks.ts';
+import { publish, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { eventually, serve } from '../front-end-fixture.ts';
-import { disconnect, persistent, publish, receive, subscribe } from '../security/fixture.ts';
+import { disconnect, persistent, receive } from '../security/fixture.ts';
 
 const KIB = 1024;
 

@@ -4,17 +4,9 @@ import type { IConnectPacket } from 'mqtt-packet';
 import { expect, it, onTestFinished } from 'vitest';
 import { OVERFLOW_TOPIC } from '../../../../protocols/overflow-topic.ts';
 import { temporaryDirectory } from '../../../helpers/hub-process.ts';
+import { connect, publish, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { startSecureHub } from '../../../helpers/secure-hub.ts';
-import {
-  connect,
-  credentials,
-  disconnect,
-  listener,
-  persistent,
-  publish,
-  subscribe,
-  USERS_AND_RULES,
-} from '../security/fixture.ts';
+import { credentials, disconnect, listener, persistent, USERS_AND_RULES } from '../security/fixture.ts';
 
 const QUOTA_EXCEEDED = 0x97;
 const config = (extra: string) =>

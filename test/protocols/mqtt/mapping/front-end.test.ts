@@ -2,6 +2,7 @@
 import { describe, expect, it } from 'vitest';
 import type { RecordCursor } from '../../../../protocols/port/index.ts';
 import type { FakeHub, FakePartition } from '../../../helpers/fake-mqtt-hub.ts';
+import { publishPacket } from '../../../helpers/mqtt-operations.ts';
 import { serve } from '../front-end-fixture.ts';
 import { mappingRule } from './rule-fixture.ts';
 
@@ -31,9 +32,6 @@ async function produce(hub: FakeHub, topic: string, key: string, value: string):
   });
 }
 
-const message = (topic: string, qos: 0 | 1 | 2 = 1, messageId = 1) =>
-  ({ cmd: 'publish', topic, payload: 'x', qos, messageId, dup: false, retain: false }) as const;
-
 describe('a publish', () => {
   it('is stored in the mapped Kafka topic and delivered under its original MQTT topic', async () => {
     const { client, hub } = await serve({ mappings: [TELEMETRY, STATE] });
@@ -42,7 +40,7 @@ describe('a publish', () => {
     await subscriber.expect('suback');
     const publisher = await client(5);
     for (const topic of ['plant/berlin/7/telemetry/temp', 'device/42/state']) {
-      publisher.send(message(topic));
+      publisher.send(publishPacket(topic));
       expect(await publisher.expect('puback')).toMatchObject({ reasonCode: 0 });
     }
     expect(keysOf(hub, 'telemetry-berlin')).toEqual(['plant/berlin/7/telemetry/temp']);
@@ -54,7 +52,7 @@ describe('a publish', () => {
     const { client, hub } = await serve({ mappings: [BY_CLIENT] });
     const [first, second] = [await client(4, { clientId: 'one' }), await client(4, { clientId: 'other' })];
     for (const publisher of [first, second, first]) {
-      publisher.send(message('log/a'));
+      publisher.send(publishPacket('log/a'));
       await publisher.expect('puback');
     }
     expect(keysOf(hub, 'logs')).toEqual(['one', 'other', 'one']);
@@ -63,8 +61,8 @@ describe('a publish', () => {
   it('matching a direction = "out" rule is rejected, even at QoS 0', async () => {
     const { client, hub, frontEnd } = await serve({ mappings: [{ ...STATE, direction: 'out' }] });
     const publisher = await client(5);
-    publisher.send(message('device/1/state', 0));
-    publisher.send(message('device/1/state'));
+    publisher.send(publishPacket('device/1/state', { qos: 0 }));
+    publisher.send(publishPacket('device/1/state'));
     expect(await publisher.expect('puback')).toMatchObject({ reasonCode: 0x90 });
     expect(frontEnd.counters.publishesRefused).toBe(2);
     expect(hub.topics.get('states')).toBeUndefined();
@@ -73,7 +71,7 @@ describe('a publish', () => {
   it('that maps to an invalid Kafka topic name overflows', async () => {
     const { client, hub } = await serve({ mappings: [mappingRule({ match: 'x/{a}', topic: '{a}' })] });
     const publisher = await client(5);
-    publisher.send(message('x/..'));
+    publisher.send(publishPacket('x/..'));
     await publisher.expect('puback');
     expect(hub.topics.partition('__mqtt_overflow', 0)?.highWatermark).toBe(1);
   });
@@ -112,9 +110,9 @@ describe('a Kafka record', () => {
     subscriber.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: 'device/#', qos: 1 }] });
     await subscriber.expect('suback');
     const publisher = await client(4);
-    publisher.send(message('device/1/state'));
+    publisher.send(publishPacket('device/1/state'));
     await publisher.expect('puback');
-    publisher.send(message('device/1/other', 1, 2));
+    publisher.send(publishPacket('device/1/other', { qos: 1, messageId: 2 }));
     await publisher.expect('puback');
     expect(await subscriber.expect('publish')).toMatchObject({ topic: 'device/1/other' });
     expect(keysOf(hub, 'states')).toEqual(['1']);
@@ -125,12 +123,12 @@ describe('reloaded rules', () => {
   it('apply to the next publish, including one that uses a topic alias', async () => {
     const { client, hub, frontEnd } = await serve({ mappings: [STATE] });
     const publisher = await client(5);
-    const aliased = (topic: string) => ({ ...message(topic), properties: { topicAlias: 1 } });
+    const aliased = (topic: string) => publishPacket(topic, { properties: { topicAlias: 1 } });
     publisher.send(aliased('device/42/state'));
     await publisher.expect('puback');
     frontEnd.reconfigure?.({ mappings: [{ ...STATE, topic: 'elsewhere', key: '{clientId}' }] });
     for (const topic of ['', 'device/42/state']) {
-      publisher.send(topic === '' ? aliased(topic) : message(topic));
+      publisher.send(topic === '' ? aliased(topic) : publishPacket(topic));
       await publisher.expect('puback');
     }
     expect(keysOf(hub, 'states')).toEqual(['42']);

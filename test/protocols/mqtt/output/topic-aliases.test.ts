@@ -1,10 +1,10 @@
 // Topic aliases, in both directions.
 import { expect, it } from 'vitest';
+import { publishPacket, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { serve } from '../front-end-fixture.ts';
-import { publishPacket, subscribe } from '../persistence/sessions-fixture.ts';
 
 const aliased = (topic: string, alias: number) => ({
-  ...publishPacket(topic, 'x'),
+  ...publishPacket(topic, { messageId: 7 }),
   properties: { topicAlias: alias },
 });
 
@@ -37,7 +37,7 @@ it('aliases end with their connection [MQTT-3.3.2-7]', async () => {
 it('outbound aliases respect Topic Alias Maximum and include the topic on first use', async () => {
   const { client, hub } = await serve();
   const subscriber = await client(5, { properties: { topicAliasMaximum: 1 } });
-  await subscribe(subscriber, '#', 1);
+  await subscribe(subscriber, '#');
   for (const topic of ['a', 'a', 'b', 'a']) await hub.produce(topic, { value: topic });
   const received = [];
   for (let count = 0; count < 4; count++) {

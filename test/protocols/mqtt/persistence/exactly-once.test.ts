@@ -1,20 +1,11 @@
 // Inbound and outbound QoS 2 across reconnects and crashes.
 import { describe, expect, it } from 'vitest';
+import { publishPacket, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { eventually, serve } from '../front-end-fixture.ts';
-import {
-  crash,
-  leave,
-  message,
-  PERSISTENT,
-  ping,
-  publishPacket,
-  recordCount,
-  stateLogOf,
-  subscribe,
-} from './sessions-fixture.ts';
+import { crash, leave, message, PERSISTENT, ping, recordCount, stateLogOf } from './sessions-fixture.ts';
 
-const FIRST = publishPacket('t', 'once', { qos: 2, messageId: 5 });
-const DUPLICATE = publishPacket('t', 'once', { qos: 2, messageId: 5, dup: true });
+const FIRST = publishPacket('t', { payload: 'once', qos: 2, messageId: 5 });
+const DUPLICATE = publishPacket('t', { payload: 'once', qos: 2, messageId: 5, dup: true });
 
 describe('inbound QoS 2', () => {
   it('deduplicates an unreleased publish after a crash', async () => {
@@ -71,7 +62,7 @@ describe('inbound QoS 2', () => {
   it('deduplicates a publish that was unflushed when its connection closed', async () => {
     const broker = await serve();
     const client = await broker.client(5, { clientId: 'p', ...PERSISTENT });
-    client.send(publishPacket('t', 'first', { qos: 2, messageId: 1 }));
+    client.send(publishPacket('t', { payload: 'first', qos: 2, messageId: 1 }));
     await client.expect('pubrec');
     broker.hub.flushMode = 'manual';
     client.send(FIRST);
@@ -150,7 +141,7 @@ describe('inbound QoS 2', () => {
     const connect = await crash(broker);
     log.rejection = undefined;
     const other = await connect('other');
-    other.send(publishPacket('t', 'more', { qos: 2, messageId: 1 }));
+    other.send(publishPacket('t', { payload: 'more', qos: 2, messageId: 1 }));
     await other.expect('pubrec');
     const written = () => log.partitions.flat().filter(({ key }) => String(key) === 'rother').length;
     const before = written();
@@ -190,10 +181,10 @@ describe('outbound QoS 2', () => {
   it('does not resend a message after a crash if its redelivery got PUBREC', async () => {
     const broker = await serve();
     const client = await broker.client(5, { clientId: 's', ...PERSISTENT });
-    await subscribe(client, '#', 2);
+    await subscribe(client, { topic: '#', qos: 2 });
     await broker.hub.produce('t', { value: 'foreign' });
     const publisher = await broker.client(5);
-    publisher.send(publishPacket('t', 'x', { qos: 2 }));
+    publisher.send(publishPacket('t', { messageId: 7, qos: 2 }));
     await message(client);
     const { messageId } = await message(client);
     client.socket.destroy();
@@ -211,7 +202,7 @@ describe('outbound QoS 2', () => {
   it('stores the packet ID before PUBLISH and the PUBREC before PUBREL', async () => {
     const broker = await serve();
     const client = await broker.client(5, { clientId: 's', ...PERSISTENT });
-    await subscribe(client, '#', 2);
+    await subscribe(client, { topic: '#', qos: 2 });
     const publisher = await broker.client(5);
     const log = stateLogOf(broker);
     const blockWrites = () => {
@@ -225,7 +216,7 @@ describe('outbound QoS 2', () => {
       };
     };
     let release = blockWrites();
-    publisher.send(publishPacket('t', 'x', { qos: 2 }));
+    publisher.send(publishPacket('t', { messageId: 7, qos: 2 }));
     await publisher.expect('pubrec');
     await ping(client);
     release();
@@ -240,10 +231,10 @@ describe('outbound QoS 2', () => {
   it('resends PUBLISH after a crash, or PUBREL if PUBREC was received, with the same ID', async () => {
     const broker = await serve();
     const client = await broker.client(5, { clientId: 's', ...PERSISTENT });
-    await subscribe(client, '#', 2);
+    await subscribe(client, { topic: '#', qos: 2 });
     const publisher = await broker.client(5);
     for (const payload of ['1', '2'])
-      publisher.send(publishPacket('t', payload, { qos: 2, messageId: 1 + +payload }));
+      publisher.send(publishPacket('t', { payload, qos: 2, messageId: 1 + +payload }));
     const sent = [await message(client), await message(client)];
     client.send({ cmd: 'pubrec', messageId: sent[0]!.messageId! });
     await client.expect('pubrel');

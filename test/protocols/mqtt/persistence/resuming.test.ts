@@ -1,14 +1,11 @@
 import type { IPublishPacket } from 'mqtt-packet';
 import { describe, expect, it } from 'vitest';
-import type { Connected, Serving } from '../front-end-fixture.ts';
+import type { Connected } from '../../../helpers/mqtt-operations.ts';
+import { publish, subscribe } from '../../../helpers/mqtt-operations.ts';
+import type { Serving } from '../front-end-fixture.ts';
 import { eventually, serve } from '../front-end-fixture.ts';
 import { mappingRule } from '../mapping/rule-fixture.ts';
-import { crash, leave, PERSISTENT, ping, stateLogOf, subscribe } from './sessions-fixture.ts';
-
-async function publish(client: Connected, topic: string, payload: string, qos: 0 | 1 = 1): Promise<void> {
-  client.send({ cmd: 'publish', topic, payload, qos, messageId: 7, dup: false, retain: false });
-  if (qos === 1) await client.expect('puback');
-}
+import { crash, leave, PERSISTENT, ping, stateLogOf } from './sessions-fixture.ts';
 
 function ack(client: Connected, { messageId }: IPublishPacket): void {
   client.send({ cmd: 'puback', messageId: messageId! });
@@ -18,7 +15,7 @@ function ack(client: Connected, { messageId }: IPublishPacket): void {
 async function createOfflineSession(broker: Serving, filter: string, qos: 0 | 1 | 2 = 1): Promise<void> {
   const client = await broker.client(5, { clientId: 'kept', ...PERSISTENT });
   expect(client.connack.sessionPresent).toBe(false);
-  await subscribe(client, filter, qos);
+  await subscribe(client, { topic: filter, qos });
   await leave(client);
 }
 
@@ -29,8 +26,8 @@ describe('a persistent session', () => {
     const broker = await serve();
     await createOfflineSession(broker, 'a/#');
     const publisher = await broker.client(4);
-    for (const payload of ['1', '2', '3']) await publish(publisher, 'a/b', payload);
-    await publish(publisher, 'other', 'x');
+    for (const payload of ['1', '2', '3']) await publish(publisher, 'a/b', { payload });
+    await publish(publisher, 'other');
     const client = await connectPersistent(broker);
     expect(client.connack.sessionPresent).toBe(true);
     for (const payload of ['1', '2', '3']) {
@@ -38,16 +35,16 @@ describe('a persistent session', () => {
       expect(message).toMatchObject({ payload: Buffer.from(payload), qos: 1, dup: false });
       ack(client, message);
     }
-    await publish(publisher, 'a/b', '4');
+    await publish(publisher, 'a/b', { payload: '4' });
     expect(await client.expect('publish')).toMatchObject({ payload: Buffer.from('4') });
   });
 
   it('first receives unacknowledged messages again, in order, with DUP and the same IDs', async () => {
     const broker = await serve();
     const first = await connectPersistent(broker);
-    await subscribe(first, '#', 1);
+    await subscribe(first, '#');
     const publisher = await broker.client(4);
-    for (const payload of ['1', '2', '3']) await publish(publisher, 't', payload);
+    for (const payload of ['1', '2', '3']) await publish(publisher, 't', { payload });
     const sent = [
       await first.expect('publish'),
       await first.expect('publish'),
@@ -57,7 +54,7 @@ describe('a persistent session', () => {
     first.send({ cmd: 'pingreq' });
     await first.expect('pingresp');
     await leave(first);
-    await publish(publisher, 't', '4');
+    await publish(publisher, 't', { payload: '4' });
     const client = await connectPersistent(broker);
     const resent = [await client.expect('publish'), await client.expect('publish')];
     expect(resent.map(({ messageId, dup, payload }) => [messageId, dup, payload.toString()])).toEqual([
@@ -184,7 +181,7 @@ describe('a persistent session', () => {
   it('is taken over by the newest connection; the old one gets 0x8E [MQTT-3.1.4-3]', async () => {
     const broker = await serve();
     const older = await connectPersistent(broker);
-    await subscribe(older, '#', 1);
+    await subscribe(older, '#');
     const newer = await connectPersistent(broker);
     expect(newer.connack.sessionPresent).toBe(true);
     expect(await older.expect('disconnect')).toMatchObject({ reasonCode: 0x8e });
@@ -197,9 +194,9 @@ describe('a persistent session', () => {
     const broker = await serve();
     await createOfflineSession(broker, '#', 0);
     const publisher = await broker.client(4);
-    await publish(publisher, 't', 'missed');
+    await publish(publisher, 't', { payload: 'missed' });
     const client = await connectPersistent(broker);
-    await publish(publisher, 't', 'seen');
+    await publish(publisher, 't', { payload: 'seen' });
     expect(await client.expect('publish')).toMatchObject({ payload: Buffer.from('seen') });
     expect(broker.frontEnd.counters.droppedOffline).toBe(1);
   });
@@ -291,7 +288,7 @@ describe('a session backlog', () => {
   ])('is also limited by %s for a connected client that does not acknowledge', async (_name, limit) => {
     const broker = await serve(limit);
     const client = await broker.client(5, { properties: { receiveMaximum: 1 } });
-    await subscribe(client, 't', 1);
+    await subscribe(client, 't');
     await broker.hub.produce('t', { value: 'first' });
     const first = await client.expect('publish');
     for (const value of ['1', '2', '3', '4']) {
@@ -327,7 +324,7 @@ describe('a session backlog', () => {
   it('drops messages of a deleted topic and continues when it is recreated', async () => {
     const broker = await serve();
     const client = await connectPersistent(broker);
-    await subscribe(client, '#', 1);
+    await subscribe(client, '#');
     await broker.hub.produce('t', { value: 'in flight' });
     await client.expect('publish');
     await leave(client);
@@ -341,7 +338,7 @@ describe('a session backlog', () => {
   it('is resent within the Receive Maximum of the new connection', async () => {
     const broker = await serve();
     const client = await connectPersistent(broker);
-    await subscribe(client, '#', 1);
+    await subscribe(client, '#');
     for (const value of ['1', '2', '3']) await broker.hub.produce('t', { value });
     for (let count = 0; count < 3; count++) await client.expect('publish');
     await leave(client);
@@ -363,7 +360,7 @@ describe('a session backlog', () => {
     const broker = await serve();
     await broker.hub.produce('states', { key: '42', value: 'first' });
     const client = await connectPersistent(broker);
-    await subscribe(client, 'device/#', 1);
+    await subscribe(client, 'device/#');
     await broker.hub.produce('states', { key: '42', value: 'of nobody' });
     await ping(client);
     broker.hub.clock.advance(1);

@@ -6,13 +6,13 @@ import { TimerHeap } from '../../../../protocols/mqtt/persistence/timer-heap.ts'
 import { RECORD_KIND, SESSIONS_TOPIC } from '../../../../protocols/mqtt/state-records/session-records.ts';
 import { startCluster } from '../../../helpers/cluster.ts';
 import type { TestHub } from '../../../helpers/hub.ts';
+import { type Connected, connectPacket, publishPacket, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { rawMqtt } from '../../../helpers/raw-mqtt.ts';
 import { startSecureHub } from '../../../helpers/secure-hub.ts';
-import { type Connected, connectPacket } from '../front-end-fixture.ts';
 import { willOn } from '../roaming/roaming-fixture.ts';
 import { passwordOf } from '../security/credentials.ts';
 import { credentials, listener } from '../security/fixture.ts';
-import { leave, message, PERSISTENT, ping, publishPacket, subscribe } from './sessions-fixture.ts';
+import { leave, message, PERSISTENT, ping } from './sessions-fixture.ts';
 
 vi.setConfig({ testTimeout: 30_000, hookTimeout: 30_000 });
 
@@ -95,14 +95,14 @@ describe.each(MODES)('a session on $name', (mode) => {
 
   async function publish(topic: string, payload: string): Promise<void> {
     const publisher = await connect('', {});
-    publisher.send(publishPacket(topic, payload));
+    publisher.send(publishPacket(topic, { payload, messageId: 7 }));
     await publisher.expect('puback');
   }
 
   /** Returns a function that publishes a marker and returns the payloads before it. */
   async function watch(topic: string): Promise<() => Promise<string[]>> {
     const client = await connect('', {});
-    await subscribe(client, topic, 0);
+    await subscribe(client, { topic, qos: 0 });
     const next = async () => String((await message(client)).payload);
     return async () => {
       await publish(topic, 'end');
@@ -134,7 +134,7 @@ describe.each(MODES)('a session on $name', (mode) => {
 
   it('resumes with its backlog, and is discarded by a clean start', async () => {
     const first = await connect('resumed');
-    await subscribe(first, 't/resumed', 1);
+    await subscribe(first, 't/resumed');
     await leave(first);
     await publish('t/resumed', 'queued');
     const second = await connect('resumed');
@@ -244,11 +244,11 @@ describe.each(MODES)('a session on $name', (mode) => {
     const offset = partition.highWatermark;
     const first = await connect('once');
     const apply = vi.spyOn(SessionStore.prototype, 'apply');
-    first.send(publishPacket('t/once', 'one', { qos: 2 }));
+    first.send(publishPacket('t/once', { payload: 'one', messageId: 7, qos: 2 }));
     await first.expect('pubrec');
     expect(apply.mock.calls.map(([key]) => key[0])).toContain(mode.qos2RecordKind);
     const second = await connect('once');
-    second.send(publishPacket('t/once', 'one', { qos: 2, dup: true }));
+    second.send(publishPacket('t/once', { payload: 'one', messageId: 7, qos: 2, dup: true }));
     await second.expect('pubrec');
     expect(await received()).toEqual(['one']);
     const range = await partition.read({ offset, maxBytes: 1024, upTo: 'highWatermark' });

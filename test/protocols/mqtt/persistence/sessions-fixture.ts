@@ -3,18 +3,13 @@ import type { IPublishPacket } from 'mqtt-packet';
 import { onTestFinished } from 'vitest';
 import { createMqttFrontEnd } from '../../../../protocols/mqtt/front-end.ts';
 import type { MqttOptions } from '../../../../protocols/mqtt/options.ts';
-import { rawMqtt } from '../../../helpers/raw-mqtt.ts';
-import type { Connected, Serving } from '../front-end-fixture.ts';
-import { connectPacket } from '../front-end-fixture.ts';
+import type { Connected } from '../../../helpers/mqtt-operations.ts';
+import { connect } from '../../../helpers/mqtt-operations.ts';
+import type { Serving } from '../front-end-fixture.ts';
 
 export const PERSISTENT = { clean: false, properties: { sessionExpiryInterval: 3600 } };
 
 export const stateLogOf = ({ hub }: Serving) => hub.stateLog('__mqtt_sessions');
-
-export async function subscribe(client: Connected, topic: string, qos: 0 | 1 | 2): Promise<void> {
-  client.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic, qos }] });
-  await client.expect('suback');
-}
 
 export async function leave(client: Connected): Promise<void> {
   client.send({ cmd: 'disconnect' });
@@ -22,15 +17,6 @@ export async function leave(client: Connected): Promise<void> {
 }
 
 export const message = (client: Connected): Promise<IPublishPacket> => client.expect('publish');
-
-export function publishPacket(
-  topic: string,
-  payload: string,
-  options: { qos?: 0 | 1 | 2; messageId?: number; dup?: boolean } = {},
-): IPublishPacket {
-  const { qos = 1, messageId = 7, dup = false } = options;
-  return { cmd: 'publish', topic, payload, qos, dup, retain: false, ...(qos > 0 ? { messageId } : {}) };
-}
 
 /** Waits for a ping round trip, failing if another packet arrives first. */
 export async function ping(client: Connected): Promise<void> {
@@ -57,9 +43,5 @@ export async function crash(
   const frontEnd = createMqttFrontEnd(broker.hub, { closeTimeoutMs: 1000, ...options });
   const { port } = await frontEnd.listen({ name: 'again', host: '127.0.0.1', port: 0, connectionsMax: 100 });
   onTestFinished(() => frontEnd.close());
-  return async (clientId, connect = PERSISTENT) => {
-    const raw = await rawMqtt(port, 5);
-    raw.send(connectPacket(5, { clientId, ...connect }));
-    return Object.assign(raw, { connack: await raw.expect('connack') });
-  };
+  return (clientId, fields = PERSISTENT) => connect(port, { clientId, ...fields });
 }

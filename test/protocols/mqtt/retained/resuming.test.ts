@@ -2,10 +2,12 @@
 // 4.1).
 import type { IPublishPacket } from 'mqtt-packet';
 import { expect, it } from 'vitest';
+import type { Connected } from '../../../helpers/mqtt-operations.ts';
+import { publish, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { turns } from '../../../helpers/turns.ts';
-import type { Connected, Serving } from '../front-end-fixture.ts';
+import type { Serving } from '../front-end-fixture.ts';
 import { eventually, serve } from '../front-end-fixture.ts';
-import { crash, PERSISTENT, ping, subscribe } from '../persistence/sessions-fixture.ts';
+import { crash, PERSISTENT, ping } from '../persistence/sessions-fixture.ts';
 
 const TOPICS = ['a', 'b', 'c', 'd', 'e'];
 const SMALL_WINDOW = {
@@ -17,13 +19,8 @@ const SMALL_WINDOW = {
 async function serveWithRetained(): Promise<Serving> {
   const broker = await serve();
   const publisher = await broker.client(5);
-  for (const topic of TOPICS) await retain(publisher, topic, `of ${topic}`);
+  for (const topic of TOPICS) await publish(publisher, topic, { payload: `of ${topic}`, retain: true });
   return broker;
-}
-
-async function retain(client: Connected, topic: string, payload: string): Promise<void> {
-  client.send({ cmd: 'publish', topic, payload, qos: 1, messageId: 1, dup: false, retain: true });
-  await client.expect('puback');
 }
 
 /** Receives and acknowledges `count` messages. */
@@ -49,7 +46,7 @@ const topicsOf = (packets: readonly IPublishPacket[]) => packets.map(({ topic })
 it('resumes in order, repeating only the in-flight message', async () => {
   const broker = await serveWithRetained();
   const first = await broker.client(5, SMALL_WINDOW);
-  await subscribe(first, '#', 1);
+  await subscribe(first, '#');
   const sent = topicsOf(await receive(first, 2));
   const inFlight = await first.expect('publish');
   await dropConnection(first, broker);
@@ -64,10 +61,10 @@ it('resumes in order, repeating only the in-flight message', async () => {
 it('delivers only the new value of a message replaced while offline', async () => {
   const broker = await serveWithRetained();
   const first = await broker.client(5, SMALL_WINDOW);
-  await subscribe(first, '#', 1);
+  await subscribe(first, '#');
   await first.expect('publish');
   await dropConnection(first, broker);
-  await retain(await broker.client(5), 'd', 'new');
+  await publish(await broker.client(5), 'd', { payload: 'new', retain: true });
   const resumed = await broker.client(5, { ...SMALL_WINDOW, properties: PERSISTENT.properties });
   const received = await receive(resumed, 5);
   expect(received.filter(({ topic }) => topic === 'd').map(({ payload }) => `${payload}`)).toEqual(['new']);
@@ -77,7 +74,7 @@ it('delivers only the new value of a message replaced while offline', async () =
 it('delivers all retained messages after a crash during delivery', async () => {
   const broker = await serveWithRetained();
   const first = await broker.client(5, SMALL_WINDOW);
-  await subscribe(first, '#', 1);
+  await subscribe(first, '#');
   await first.expect('publish');
   const connect = await crash(broker);
   const resumed = await connect('one');
@@ -88,7 +85,7 @@ it('delivers all retained messages after a crash during delivery', async () => {
 it('does not repeat a completed, checkpointed delivery after a crash', async () => {
   const broker = await serveWithRetained();
   const first = await broker.client(5, { clientId: 'one', ...PERSISTENT });
-  await subscribe(first, '#', 1);
+  await subscribe(first, '#');
   await receive(first, TOPICS.length);
   await ping(first);
   await turns(20);
@@ -103,7 +100,7 @@ it('does not repeat a completed, checkpointed delivery after a crash', async () 
 it('does not resume after UNSUBSCRIBE', async () => {
   const broker = await serveWithRetained();
   const first = await broker.client(5, SMALL_WINDOW);
-  await subscribe(first, '#', 1);
+  await subscribe(first, '#');
   const inFlight = await first.expect('publish');
   first.send({ cmd: 'unsubscribe', messageId: 2, unsubscriptions: ['#'] });
   await first.expect('unsuback');
@@ -118,9 +115,9 @@ it('does not resume after UNSUBSCRIBE', async () => {
 it('does not resume at QoS 0', async () => {
   const broker = await serve({ outputBytesMax: 0 });
   const publisher = await broker.client(5);
-  await retain(publisher, 'a', 'x');
+  await publish(publisher, 'a', { retain: true });
   const first = await broker.client(5, { clientId: 'one', ...PERSISTENT });
-  await subscribe(first, 'a', 0);
+  await subscribe(first, { topic: 'a', qos: 0 });
   await dropConnection(first, broker);
   const resumed = await broker.client(5, { clientId: 'one', ...PERSISTENT });
   await turns(20);
@@ -130,7 +127,7 @@ it('does not resume at QoS 0', async () => {
 it('does not resume after a clean start', async () => {
   const broker = await serveWithRetained();
   const first = await broker.client(5, SMALL_WINDOW);
-  await subscribe(first, '#', 1);
+  await subscribe(first, '#');
   await first.expect('publish');
   await dropConnection(first, broker);
   const resumed = await broker.client(5, { ...SMALL_WINDOW, clean: true });

@@ -1,8 +1,10 @@
 import type { IPublishPacket } from 'mqtt-packet';
 import { describe, expect, it } from 'vitest';
 import type { FakePartition } from '../../../helpers/fake-mqtt-hub.ts';
+import type { Connected } from '../../../helpers/mqtt-operations.ts';
+import { publish, subscribe, subscribeWith } from '../../../helpers/mqtt-operations.ts';
 import { turns } from '../../../helpers/turns.ts';
-import type { Connected, Serving } from '../front-end-fixture.ts';
+import type { Serving } from '../front-end-fixture.ts';
 import { eventually, serve } from '../front-end-fixture.ts';
 
 interface Publish {
@@ -11,35 +13,9 @@ interface Publish {
   readonly properties?: NonNullable<IPublishPacket['properties']>;
 }
 
-let packetIds = 0;
-
 /** Publishes with RETAIN and waits until it is acknowledged. @returns the reason code */
 async function retain(client: Connected, topic: string, payload: string | Buffer, options: Publish = {}) {
-  const messageId = (packetIds++ % 65_000) + 1;
-  const { qos = 1, ...rest } = options;
-  client.send({ cmd: 'publish', topic, payload, qos, messageId, dup: false, retain: true, ...rest });
-  if (qos !== 1) return 0;
-  return (await client.expect('puback')).reasonCode ?? 0;
-}
-
-interface Subscribe {
-  readonly qos?: 0 | 1 | 2;
-  readonly rh?: 0 | 1 | 2;
-  readonly nl?: boolean;
-  readonly rap?: boolean;
-  readonly identifier?: number;
-}
-
-async function subscribe(client: Connected, topic: string, options: Subscribe = {}) {
-  const { qos = 1, rh = 0, nl = false, rap = false, identifier } = options;
-  const messageId = (packetIds++ % 65_000) + 1;
-  client.send({
-    cmd: 'subscribe',
-    messageId,
-    subscriptions: client.version === 5 ? [{ topic, qos, rh, nl, rap }] : [{ topic, qos }],
-    ...(identifier === undefined ? {} : { properties: { subscriptionIdentifier: identifier } }),
-  });
-  await client.expect('suback');
+  return (await publish(client, topic, { payload, retain: true, ...options })) ?? 0;
 }
 
 /** The next messages, acknowledged as they come. */
@@ -113,9 +89,9 @@ describe('a client that subscribes', () => {
     const { client, publisher } = await serveWithPublisher();
     await retain(publisher, 'a', 'at 1');
     const subscriber = await client(5);
-    await subscribe(subscriber, 'a', { qos: 0 });
+    await subscribe(subscriber, { topic: 'a', qos: 0 });
     expect((await messages(subscriber, 1))[0]!.qos).toBe(0);
-    await subscribe(subscriber, 'a', { qos: 2 });
+    await subscribe(subscriber, { topic: 'a', qos: 2 });
     expect((await messages(subscriber, 1))[0]!.qos).toBe(1);
   });
 
@@ -132,7 +108,7 @@ describe('a client that subscribes', () => {
     await retain(publisher, 'a', 'x', { properties });
     hub.clock.advance(40_000);
     const subscriber = await client(5);
-    await subscribe(subscriber, 'a', { identifier: 7 });
+    await subscribeWith(subscriber, [{ topic: 'a', qos: 1 }], { subscriptionIdentifier: 7 });
     const [message] = await messages(subscriber, 1);
     expect(message!.properties).toEqual({
       ...properties,
@@ -157,7 +133,7 @@ describe('a client that subscribes', () => {
   it('is not sent its own retained messages with No Local [MQTT-3.8.3-3]', async () => {
     const { publisher } = await serveWithPublisher();
     await retain(publisher, 'a', 'x');
-    await subscribe(publisher, 'a', { nl: true });
+    await subscribe(publisher, { topic: 'a', qos: 1, nl: true });
     await expectNothingMore(publisher);
     await subscribe(publisher, 'a');
     await messages(publisher, 1);
@@ -167,13 +143,13 @@ describe('a client that subscribes', () => {
     const { client, publisher } = await serveWithPublisher();
     await retain(publisher, 'a', 'x');
     const subscriber = await client(5);
-    await subscribe(subscriber, 'a', { rh: 2 });
+    await subscribe(subscriber, { topic: 'a', qos: 1, rh: 2 });
     await expectNothingMore(subscriber);
-    await subscribe(subscriber, 'a', { rh: 1 });
+    await subscribe(subscriber, { topic: 'a', qos: 1, rh: 1 });
     await expectNothingMore(subscriber);
-    await subscribe(subscriber, 'a', { rh: 0 });
+    await subscribe(subscriber, { topic: 'a', qos: 1, rh: 0 });
     await messages(subscriber, 1);
-    await subscribe(subscriber, '+', { rh: 1 });
+    await subscribe(subscriber, { topic: '+', qos: 1, rh: 1 });
     await messages(subscriber, 1);
     await expectNothingMore(subscriber);
   });
@@ -182,7 +158,7 @@ describe('a client that subscribes', () => {
     const { client, publisher } = await serveWithPublisher();
     const [plain, asPublished] = [await client(5), await client(5)];
     await subscribe(plain, 'a');
-    await subscribe(asPublished, 'a', { rap: true });
+    await subscribe(asPublished, { topic: 'a', qos: 1, rap: true });
     await retain(publisher, 'a', 'x');
     expect((await messages(plain, 1))[0]!.retain).toBe(false);
     expect((await messages(asPublished, 1))[0]!.retain).toBe(true);
@@ -251,7 +227,7 @@ describe('a retained message', () => {
     publisher.send({ cmd: 'pubrel', messageId: 9 });
     await publisher.expect('pubcomp');
     const subscriber = await client(5);
-    await subscribe(subscriber, '#', { qos: 2 });
+    await subscribe(subscriber, { topic: '#', qos: 2 });
     expect((await messages(subscriber, 2)).map(({ topic, qos }) => [topic, qos]).sort()).toEqual([
       ['a', 0],
       ['b', 2],
@@ -265,7 +241,7 @@ describe('a retained message', () => {
     });
     device.socket.destroy();
     const subscriber = await client(5);
-    await subscribe(subscriber, 'wills/#', { rap: true });
+    await subscribe(subscriber, { topic: 'wills/#', qos: 1, rap: true });
     expect((await messages(subscriber, 1))[0]).toMatchObject({ topic: 'wills/1', retain: true });
   });
 

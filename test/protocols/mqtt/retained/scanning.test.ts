@@ -1,9 +1,11 @@
 // A broad filter is served by scanning the retained table's log. Each message must still be delivered once.
 import type { IPublishPacket } from 'mqtt-packet';
 import { expect, it } from 'vitest';
-import type { Connected, Serving } from '../front-end-fixture.ts';
+import type { Connected } from '../../../helpers/mqtt-operations.ts';
+import { publishPacket, subscribe } from '../../../helpers/mqtt-operations.ts';
+import type { Serving } from '../front-end-fixture.ts';
 import { eventually, serve } from '../front-end-fixture.ts';
-import { PERSISTENT, ping, subscribe } from '../persistence/sessions-fixture.ts';
+import { PERSISTENT, ping } from '../persistence/sessions-fixture.ts';
 
 const TOPICS = Array.from({ length: 120 }, (_, number) => `site/${number % 10}/${number}`);
 /** Every message has to be read from the log. */
@@ -26,11 +28,8 @@ async function retainAll(broker: Serving): Promise<Connected> {
   return publisher;
 }
 
-let packetIds = 0;
-
 function send(client: Connected, topic: string, payload: string): void {
-  const messageId = (packetIds++ % 65_000) + 1;
-  client.send({ cmd: 'publish', topic, payload, qos: 1, dup: false, retain: true, messageId });
+  client.send(publishPacket(topic, { payload, retain: true, messageId: client.nextPacketId() }));
 }
 
 async function retain(client: Connected, topic: string, payload: string): Promise<void> {
@@ -62,7 +61,7 @@ it('delivers the latest message of each topic and skips cleared topics', async (
   const broker = await serve(UNCACHED);
   await retainAll(broker);
   const client = await broker.client(5);
-  await subscribe(client, 'site/#', 1);
+  await subscribe(client, 'site/#');
   const received = await receive(client, RETAINED_TOPICS.length);
   expect(topicsOf(received)).toEqual(RETAINED_TOPICS);
   const isNew = ({ payload }: IPublishPacket) => `${payload}` === 'new';
@@ -75,7 +74,7 @@ it('delivers only matching topics', async () => {
   const broker = await serve(UNCACHED);
   await retainAll(broker);
   const client = await broker.client(5);
-  await subscribe(client, 'site/7/+', 1);
+  await subscribe(client, 'site/7/+');
   const matching = RETAINED_TOPICS.filter((topic) => topic.startsWith('site/7/'));
   expect(topicsOf(await receive(client, matching.length))).toEqual(matching);
   expect(logOf(broker)).toMatchObject({ reads: 0 });
@@ -86,7 +85,7 @@ it('resumes after a reconnect, with the new values of replaced messages', async 
   const broker = await serve(UNCACHED);
   const publisher = await retainAll(broker);
   const first = await broker.client(5, SMALL_WINDOW);
-  await subscribe(first, '#', 1);
+  await subscribe(first, '#');
   const sent = await receive(first, 40);
   const inFlight = await first.expect('publish');
   await dropConnection(first, broker);
@@ -109,7 +108,7 @@ it('uses per-topic reads if the log is mostly obsolete records', async () => {
     for (let left = 10; left > 0; left--) await publisher.expect('puback');
   }
   const client = await broker.client(5);
-  await subscribe(client, '#', 1);
+  await subscribe(client, '#');
   expect((await receive(client, 10)).map(({ payload }) => `${payload}`)).toEqual(Array(10).fill('39'));
   expect(logOf(broker)).toMatchObject({ reads: 10, scans: 0 });
 });
@@ -118,7 +117,7 @@ it('delivers cached messages without reading the log', async () => {
   const broker = await serve();
   await retainAll(broker);
   const client = await broker.client(5);
-  await subscribe(client, '#', 1);
+  await subscribe(client, '#');
   expect(topicsOf(await receive(client, RETAINED_TOPICS.length))).toEqual(RETAINED_TOPICS);
   expect(logOf(broker)).toMatchObject({ reads: 0, scans: 0 });
 });
@@ -130,7 +129,7 @@ it.each([
   const broker = await serve(options);
   const publisher = await retainAll(broker);
   const client = await broker.client(5, SMALL_WINDOW);
-  await subscribe(client, '#', 1);
+  await subscribe(client, '#');
   publisher.send({ cmd: 'publish', topic: 'site/live', payload: 'live', qos: 0, dup: false, retain: false });
   const updatedTopics = TOPICS.slice(-30);
   for (const topic of updatedTopics) await retain(publisher, topic, 'later');

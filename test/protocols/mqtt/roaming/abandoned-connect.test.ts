@@ -10,9 +10,9 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'v
 import { WebSocket } from 'ws';
 import { nextTurn } from '../../../../storage/base/event-loop.ts';
 import { createCertificates } from '../../../helpers/certificates.ts';
+import { connectPacket, publishPacket } from '../../../helpers/mqtt-operations.ts';
 import { rawMqtt } from '../../../helpers/raw-mqtt.ts';
-import { connectPacket } from '../front-end-fixture.ts';
-import { PERSISTENT, ping, publishPacket } from '../persistence/sessions-fixture.ts';
+import { PERSISTENT, ping } from '../persistence/sessions-fixture.ts';
 import { LOST, RoamingCluster } from './roaming-fixture.ts';
 
 vi.setConfig({ testTimeout: 30_000, hookTimeout: 30_000 });
@@ -109,7 +109,7 @@ describe('an abandoned CONNECT', () => {
   it.each<[string, Packet]>([
     ['DISCONNECT', { cmd: 'disconnect' }],
     ['SUBSCRIBE', { cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: 't/a', qos: 1 }] }],
-    ['a QoS 2 publish', publishPacket('t/a', 'repeated', { qos: 2, messageId: 1 })],
+    ['a QoS 2 publish', publishPacket('t/a', { payload: 'repeated', qos: 2, messageId: 1 })],
   ])('followed by %s does not displace a connection', async (_, packet) => {
     const { id, first, second } = nodes.newClient();
     const current = await nodes.connect(first, id);
@@ -121,7 +121,14 @@ describe('an abandoned CONNECT', () => {
     const { id, topic, coordinator, first } = nodes.newClient();
     const watcher = await nodes.watch(first, topic);
     const previous = await nodes.connect(first, id);
-    await abandon(coordinator, id, 'mqtt', closed, { cmd: 'pingreq' }, publishPacket(topic, 'a', { qos: 0 }));
+    await abandon(
+      coordinator,
+      id,
+      'mqtt',
+      closed,
+      { cmd: 'pingreq' },
+      publishPacket(topic, { payload: 'a', qos: 0 }),
+    );
     expect(await watcher.next()).toBe('a');
     expect(await previous.end()).toMatchObject([{ cmd: 'disconnect', reasonCode: 0x8e }]);
   });

@@ -1,8 +1,8 @@
 import { expect, it, onTestFinished } from 'vitest';
+import { connectPacket, publishPacket, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { rawMqtt } from '../../../helpers/raw-mqtt.ts';
 import { startSecureHub } from '../../../helpers/secure-hub.ts';
-import { connectPacket } from '../front-end-fixture.ts';
-import { message, publishPacket, subscribe } from '../persistence/sessions-fixture.ts';
+import { message } from '../persistence/sessions-fixture.ts';
 import { RoamingCluster } from './roaming-fixture.ts';
 
 async function startBridgedCluster() {
@@ -32,13 +32,13 @@ it('runs a bridge on one node, and continues in both directions on another', asy
   const raw = await rawMqtt(remote.port('mqtt'), 5);
   raw.send(connectPacket(5, { clientId: 'cloud' }));
   const cloud = Object.assign(raw, { connack: await raw.expect('connack') });
-  await subscribe(cloud, 't/up', 0);
+  await subscribe(cloud, { topic: 't/up', qos: 0 });
   const device = await site.watch(survivor, 't/down');
   await site.publish(survivor, 't/up', 'before');
   expect(String((await message(cloud)).payload)).toBe('before');
 
   site.cluster.kill(owner);
-  cloud.send(publishPacket('t/down', 'command'));
+  cloud.send(publishPacket('t/down', { payload: 'command', messageId: 7 }));
   await site.publish(survivor, 't/up', 'during');
   expect(await device.next()).toBe('command');
   await expect

@@ -2,9 +2,8 @@
 import { expect, onTestFinished, vi } from 'vitest';
 import type { PeerResult } from '../../../../protocols/port/index.ts';
 import { type ClusterOptions, startCluster, type TestCluster } from '../../../helpers/cluster.ts';
-import { rawMqtt } from '../../../helpers/raw-mqtt.ts';
-import { type Connected, connectPacket } from '../front-end-fixture.ts';
-import { message, PERSISTENT, publishPacket, subscribe } from '../persistence/sessions-fixture.ts';
+import { type Connected, connect, publishPacket, subscribe } from '../../../helpers/mqtt-operations.ts';
+import { message, PERSISTENT } from '../persistence/sessions-fixture.ts';
 
 const mqttToml = (listenerKeys: string) => `
 anonymous = true
@@ -56,22 +55,20 @@ export class RoamingCluster {
     return { id, topic: `t/${id}`, coordinator, first, second };
   }
 
-  async connect(nodeId: number, clientId: string, fields: object = PERSISTENT): Promise<Connected> {
-    const raw = await rawMqtt(this.cluster.node(nodeId).mqttPort, 5);
-    raw.send(connectPacket(5, { clientId, ...fields }));
-    return Object.assign(raw, { connack: await raw.expect('connack') });
+  connect(nodeId: number, clientId: string, fields: object = PERSISTENT): Promise<Connected> {
+    return connect(this.cluster.node(nodeId).mqttPort, { clientId, ...fields });
   }
 
   async publish(nodeId: number, topic: string, payload: string, qos: 1 | 2 = 1): Promise<void> {
     const publisher = await this.connect(nodeId, '', {});
-    publisher.send(publishPacket(topic, payload, { qos }));
+    publisher.send(publishPacket(topic, { payload, messageId: 7, qos }));
     expect(await publisher.expect(qos === 1 ? 'puback' : 'pubrec')).toMatchObject({ reasonCode: 0 });
   }
 
   /** Subscribes to a topic. `rest` returns the payloads that have been committed but not yet read. */
   async watch(nodeId: number, topic: string) {
     const client = await this.connect(nodeId, '', {});
-    await subscribe(client, topic, 0);
+    await subscribe(client, { topic, qos: 0 });
     const next = async () => String((await message(client)).payload);
     const rest = async () => {
       await this.publish(nodeId, topic, 'end');

@@ -4,16 +4,9 @@ import { SessionStore } from '../../../../protocols/mqtt/persistence/session-sto
 import { inProcessPrincipal } from '../../../../protocols/principals.ts';
 import { StorageError } from '../../../../storage/index.ts';
 import { PacedClock } from '../../../helpers/clocks.ts';
+import { type Connected, connectPacket, publishPacket, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { rawMqtt } from '../../../helpers/raw-mqtt.ts';
-import { type Connected, connectPacket } from '../front-end-fixture.ts';
-import {
-  leave,
-  message,
-  PERSISTENT,
-  ping,
-  publishPacket,
-  subscribe,
-} from '../persistence/sessions-fixture.ts';
+import { leave, message, PERSISTENT, ping } from '../persistence/sessions-fixture.ts';
 import { passwordOf } from '../security/credentials.ts';
 import { credentials } from '../security/fixture.ts';
 import { LOST, RoamingCluster, willOn } from './roaming-fixture.ts';
@@ -45,7 +38,7 @@ const KINDS = [
 ] as const;
 
 async function publishQos2(client: Connected, topic: string, payload: string, messageId: number) {
-  client.send(publishPacket(topic, payload, { qos: 2, messageId }));
+  client.send(publishPacket(topic, { payload, qos: 2, messageId }));
   expect(await client.expect('pubrec')).toMatchObject({ messageId, reasonCode: 0 });
 }
 
@@ -168,7 +161,7 @@ describe('a persistent session in a cluster', () => {
   it('moves with its subscriptions, in-flight messages and backlog', async () => {
     const { id, topic, coordinator, first, second } = nodes.newClient();
     const previous = await nodes.connect(first, id);
-    await subscribe(previous, topic, 2);
+    await subscribe(previous, { topic, qos: 2 });
     for (const [payload, qos] of [
       ['done', 1],
       ['unacknowledged', 1],
@@ -192,7 +185,7 @@ describe('a persistent session in a cluster', () => {
   it('waits for an in-flight message that its new node cannot read yet', async () => {
     const { id, topic, first, second } = nodes.newClient();
     const previous = await nodes.connect(first, id);
-    await subscribe(previous, topic, 1);
+    await subscribe(previous, topic);
     await nodes.publish(first, topic, 'sent');
     await message(previous);
     const read = vi
@@ -229,8 +222,8 @@ describe('a persistent session in a cluster', () => {
       writes.push(send);
       return send();
     });
-    await subscribe(previous, 't/other', 1);
-    await subscribe(previous, topic, 1);
+    await subscribe(previous, 't/other');
+    await subscribe(previous, topic);
     await writes[0]!();
     const next = await nodes.connect(second, id);
     next.send({ cmd: 'unsubscribe', messageId: 1, unsubscriptions: [topic] });
@@ -240,7 +233,7 @@ describe('a persistent session in a cluster', () => {
   it('stores an acknowledgement that arrives during a slow write', async () => {
     const { id, topic, coordinator, first, second } = nodes.newClient();
     const client = await nodes.connect(first, id);
-    await subscribe(client, topic, 1);
+    await subscribe(client, topic);
     await nodes.publish(second, topic, 'one');
     await message(client);
     const flush = vi.spyOn(DurableSession.prototype, 'flush');
@@ -253,7 +246,7 @@ describe('a persistent session in a cluster', () => {
       await vi.waitUntil(() => flush.mock.calls.length > 0, 10_000);
       return reply;
     });
-    await subscribe(client, 't/other', 1);
+    await subscribe(client, 't/other');
     const { sessions } = nodes.cluster.node(coordinator).broker.messaging!;
     await vi.waitFor(() => expect(sessions.get(id)?.inflight).toBe(0), 10_000);
   });
@@ -286,7 +279,7 @@ describe('after the loss of a node', () => {
     for (const [kind, fields] of KINDS)
       await nodes.connect(first, `${id}-${kind}`, { ...fields, ...willOn(`${topic}/will`) });
     const subscriber = await nodes.connect(first, `${id}-subscriber`);
-    await subscribe(subscriber, topic, 2);
+    await subscribe(subscriber, { topic, qos: 2 });
     const publisher = await nodes.connect(first, id);
     await publishQos2(publisher, topic, 'released', 1);
     await release(publisher, 1);
@@ -343,7 +336,9 @@ describe('a write of unknown outcome', () => {
         .spyOn(nodes.hub(1), 'publish')
         .mockResolvedValueOnce({ refused: 'timeout', message: 'lost by the test', isUncertain: true });
       onTestFinished(() => publish.mockRestore());
-      client.send(...[1, 2].map((messageId) => publishPacket('t/unknown', 'payload', { messageId })));
+      client.send(
+        ...[1, 2].map((messageId) => publishPacket('t/unknown', { payload: 'payload', messageId })),
+      );
       expect(await client.end()).toMatchObject(packets);
     },
   );
@@ -356,7 +351,7 @@ describe('a wrongly evicted node', () => {
     const idle = await nodes.connect(first, `${id}-idle`, { ...PERSISTENT, ...willOn(topic) });
     const publisher = await nodes.connect(first, id);
     const restore = nodes.intercept(first, /partition.append/, (send) => send().then(() => LOST));
-    publisher.send(publishPacket(topic, 'uncertain', { qos: 2, messageId: 1 }));
+    publisher.send(publishPacket(topic, { payload: 'uncertain', qos: 2, messageId: 1 }));
     expect(await watcher.next()).toBe('uncertain');
     await nodes.evict(first);
     restore();

@@ -3,8 +3,9 @@ import { afterAll, beforeAll, expect, it, onTestFinished, vi } from 'vitest';
 import { SessionStore } from '../../../../protocols/mqtt/persistence/session-store.ts';
 import { Session } from '../../../../protocols/mqtt/session/session.ts';
 import { HubStateTable } from '../../../../src/hub/state-tables.ts';
-import type { Connected } from '../front-end-fixture.ts';
-import { leave, message, PERSISTENT, ping, subscribe } from '../persistence/sessions-fixture.ts';
+import type { Connected } from '../../../helpers/mqtt-operations.ts';
+import { subscribe } from '../../../helpers/mqtt-operations.ts';
+import { leave, message, PERSISTENT, ping } from '../persistence/sessions-fixture.ts';
 import { LOST, RoamingCluster } from './roaming-fixture.ts';
 
 let site: RoamingCluster;
@@ -20,7 +21,7 @@ function newGroup() {
   const [first, second] = [1, 2, 3].filter((nodeId) => nodeId !== coordinator) as [number, number];
   const join = async (nodeId: number, clientId = '', fields = {}, qos: 0 | 1 | 2 = 1) => {
     const client = await site.connect(nodeId, clientId, fields);
-    await subscribe(client, filter, qos);
+    await subscribe(client, { topic: filter, qos });
     return client;
   };
   const publish = async (...payloads: string[]) => {
@@ -73,7 +74,7 @@ it('asks the coordinator again when a refused subscription is repeated', async (
   member.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: filter, qos: 1 }] });
   const suback = await member.expect('suback').finally(() => spy.mockRestore());
   expect(suback).toMatchObject({ granted: [0x97] });
-  await subscribe(member, filter, 1);
+  await subscribe(member, filter);
   await publish('a');
   expect(await take(member)).toEqual(['a']);
 });
@@ -141,7 +142,7 @@ it('delivers other partitions while a message to reassign is unreadable', async 
   const coordinator = site.hub(1).cluster.coordinatorOf('session', filter);
   const join = async () => {
     const client = await site.connect(coordinator, '', { properties: { receiveMaximum: 1 } });
-    await subscribe(client, filter, 1);
+    await subscribe(client, filter);
     return client;
   };
   await site.publish(coordinator, 'u/unreadable', 'creates the topic');

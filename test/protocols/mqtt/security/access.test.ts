@@ -5,17 +5,15 @@ import { afterAll, describe, expect, it, onTestFinished } from 'vitest';
 import type { AccessRule } from '../../../../protocols/port/index.ts';
 import { startPolylog } from '../../../../src/polylog.ts';
 import { temporaryDirectory } from '../../../helpers/hub-process.ts';
+import { connect, publish, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { startSecureHub, TEST_ACTOR } from '../../../helpers/secure-hub.ts';
 import {
-  connect,
   credentials,
   disconnect,
   expectIdle,
   listener,
   persistent,
-  publish,
   receive,
-  subscribe,
   USERS_AND_RULES,
 } from './fixture.ts';
 

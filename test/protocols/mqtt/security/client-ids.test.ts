@@ -1,9 +1,10 @@
 // Access rules for MQTT client IDs.
 import { afterAll, expect, test } from 'vitest';
+import { connect } from '../../../helpers/mqtt-operations.ts';
 import { startSecureHub } from '../../../helpers/secure-hub.ts';
 import { userToml } from '../../../src/security/users/fixture.ts';
 import { passwordOf } from './credentials.ts';
-import { connect, credentials, disconnect, expectIdle, listener, USERS_AND_RULES } from './fixture.ts';
+import { credentials, disconnect, expectIdle, listener, USERS_AND_RULES } from './fixture.ts';
 
 const rule = (user: string, effect: string, clientId: string) =>
   `[[access]]\nuser = "${user}"\n${effect} = ["write"]\nclient_id = "${clientId}"\n`;

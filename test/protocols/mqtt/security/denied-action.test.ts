@@ -1,18 +1,10 @@
 // `mqtt.denied_action = "drop"`, and dead-letter copies by a user who may not publish to their original topic.
 import kafkajs from 'kafkajs';
 import { afterAll, expect, it } from 'vitest';
+import { connect, publish, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { startSecureHub } from '../../../helpers/secure-hub.ts';
 import { passwordOf } from './credentials.ts';
-import {
-  connect,
-  credentials,
-  expectIdle,
-  listener,
-  publish,
-  receive,
-  subscribe,
-  USERS_AND_RULES,
-} from './fixture.ts';
+import { credentials, expectIdle, listener, receive, USERS_AND_RULES } from './fixture.ts';
 
 const configWith = (copiedHeaders: string) => `
 ${listener('mqtt', 'auth = ["plain"]')}${listener('http', 'auth = ["plain"]', 'http')}${listener('kafka', 'auth = ["plain"]', 'kafka')}

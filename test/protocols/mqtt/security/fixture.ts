@@ -1,7 +1,5 @@
 // Configuration text and raw client operations for the MQTT security tests.
-import type { IConnectPacket, IPublishPacket } from 'mqtt-packet';
-import { type RawMqtt, rawMqtt } from '../../../helpers/raw-mqtt.ts';
-import { type Connected, connectPacket } from '../front-end-fixture.ts';
+import type { RawMqtt } from '../../../helpers/raw-mqtt.ts';
 import { passwordOf } from './credentials.ts';
 
 export const listener = (name: string, settings: string, protocol = 'mqtt'): string =>
@@ -30,44 +28,9 @@ export const persistent = (clientId: string) => ({
   properties: { sessionExpiryInterval: 600 },
 });
 
-export async function connect(
-  port: number,
-  options: Partial<IConnectPacket> = {},
-  version: 4 | 5 = 5,
-): Promise<Connected> {
-  const client = await rawMqtt(port, version);
-  client.send(connectPacket(version, options));
-  return Object.assign(client, { connack: await client.expect('connack') });
-}
-
 export async function disconnect(client: RawMqtt, reasonCode = 0): Promise<void> {
   client.send({ cmd: 'disconnect', reasonCode });
   await client.end();
-}
-
-/** Returns the PUBACK reason code. */
-export async function publish(
-  client: RawMqtt,
-  topic: string,
-  options: Partial<IPublishPacket> = {},
-): Promise<number | undefined> {
-  client.send({
-    cmd: 'publish',
-    topic,
-    payload: 'x',
-    qos: 1,
-    messageId: 1,
-    dup: false,
-    retain: false,
-    ...options,
-  });
-  return (await client.expect('puback')).reasonCode;
-}
-
-/** Returns the SUBACK reason codes. */
-export async function subscribe(client: RawMqtt, ...filters: string[]): Promise<unknown[]> {
-  client.send({ cmd: 'subscribe', messageId: 1, subscriptions: filters.map((topic) => ({ topic, qos: 1 })) });
-  return (await client.expect('suback')).granted;
 }
 
 /** Returns the topics of the next messages, without acknowledging them. */

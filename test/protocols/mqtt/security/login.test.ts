@@ -4,20 +4,11 @@ import type { IAuthPacket } from 'mqtt-packet';
 import { afterAll, describe, expect, it } from 'vitest';
 import { createCertificates } from '../../../helpers/certificates.ts';
 import { temporaryDirectory } from '../../../helpers/hub-process.ts';
+import { connect, connectPacket, publish, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { type RawMqtt, rawMqtt } from '../../../helpers/raw-mqtt.ts';
 import { startSecureHub, TEST_ACTOR } from '../../../helpers/secure-hub.ts';
-import { connectPacket } from '../front-end-fixture.ts';
 import { createIssuer, passwordOf, ScramClient } from './credentials.ts';
-import {
-  connect,
-  credentials,
-  expectIdle,
-  listener,
-  publish,
-  receive,
-  subscribe,
-  USERS_AND_RULES,
-} from './fixture.ts';
+import { credentials, expectIdle, listener, receive, USERS_AND_RULES } from './fixture.ts';
 
 const directory = temporaryDirectory();
 const certificates = await createCertificates(directory.path);

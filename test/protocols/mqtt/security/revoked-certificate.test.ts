@@ -4,9 +4,10 @@ import { connectAsync } from 'mqtt';
 import { expect, onTestFinished, test } from 'vitest';
 import { createCertificates } from '../../../helpers/certificates.ts';
 import { temporaryDirectory } from '../../../helpers/hub-process.ts';
+import { connect, publish, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { certify, revocationList } from '../../../helpers/pki.ts';
 import { startSecureHub } from '../../../helpers/secure-hub.ts';
-import { connect, credentials, listener, publish, receive, subscribe, USERS_AND_RULES } from './fixture.ts';
+import { credentials, listener, receive, USERS_AND_RULES } from './fixture.ts';
 
 test('a reload that revokes a certificate disconnects its clients with 0x87 and discards their wills', async () => {
   const { path, remove } = temporaryDirectory();

@@ -5,8 +5,9 @@ import { connectAsync } from 'mqtt';
 import { expect, it } from 'vitest';
 import type { Hooks } from '../../../../protocols/mqtt/hooks.ts';
 import type { Authenticator } from '../../../../protocols/port/index.ts';
-import { connectPacket, eventually, serve } from '../front-end-fixture.ts';
-import { credentials, expectIdle, publish, receive, subscribe } from './fixture.ts';
+import { connectPacket, publish, subscribe } from '../../../helpers/mqtt-operations.ts';
+import { eventually, serve } from '../front-end-fixture.ts';
+import { credentials, expectIdle, receive } from './fixture.ts';
 
 const LIFETIME_MS = 40 * 24 * 60 * 60 * 1000;
 

@@ -5,20 +5,12 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 
 import type { Hub } from '../../../../protocols/port/index.ts';
 import { startCluster, type TestCluster } from '../../../helpers/cluster.ts';
 import { temporaryDirectory } from '../../../helpers/hub-process.ts';
+import { connect, publish, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { type SecureHub, startSecureHub, TEST_ACTOR } from '../../../helpers/secure-hub.ts';
 import { userToml } from '../../../src/security/users/fixture.ts';
 import { willOn } from '../roaming/roaming-fixture.ts';
 import { passwordOf } from './credentials.ts';
-import {
-  connect,
-  credentials,
-  disconnect,
-  listener,
-  persistent,
-  publish,
-  receive,
-  subscribe,
-} from './fixture.ts';
+import { credentials, disconnect, listener, persistent, receive } from './fixture.ts';
 
 const SHARED = `${listener('mqtt', 'auth = ["plain"]')}${userToml('root', passwordOf('root'))}role = "admin"
 [[access]]\nuser = "*"\nallow = ["read", "write"]\nmqtt = "#"\n[[topic]]\nname = "t"\npartitions = 1\n`;

@@ -5,10 +5,10 @@ import type { MqttFrontEnd } from '../../../../protocols/mqtt/front-end.ts';
 import { createMqttFrontEnd } from '../../../../protocols/mqtt/front-end.ts';
 import type { MqttOptions } from '../../../../protocols/mqtt/options.ts';
 import { FakeHub } from '../../../helpers/fake-mqtt-hub.ts';
+import { connect, connectPacket, subscribe } from '../../../helpers/mqtt-operations.ts';
 import type { RawMqtt } from '../../../helpers/raw-mqtt.ts';
 import { rawMqtt } from '../../../helpers/raw-mqtt.ts';
 import { turns } from '../../../helpers/turns.ts';
-import { connectPacket } from '../front-end-fixture.ts';
 
 const GROUP = '$share/workers/jobs/#';
 
@@ -45,28 +45,24 @@ class TestBroker {
     this.frontEnd = frontEnd;
   }
 
-  async client({ clientId, durable = false, receiveMaximum, version = 5 }: Options = {}): Promise<RawMqtt> {
-    const client = await rawMqtt(this.#port, version);
+  client({ clientId, durable = false, receiveMaximum, version = 5 }: Options = {}): Promise<RawMqtt> {
     const properties = {
       sessionExpiryInterval: durable ? 1000 : 0,
       ...(receiveMaximum === undefined ? {} : { receiveMaximum }),
     };
-    client.send(
-      connectPacket(version, {
-        clientId: clientId ?? `member-${++this.#ids}`,
-        clean: !durable,
-        ...(version === 5 ? { properties } : {}),
-      }),
-    );
-    await client.expect('connack');
-    return client;
+    const fields = {
+      clientId: clientId ?? `member-${++this.#ids}`,
+      clean: !durable,
+      ...(version === 5 ? { properties } : {}),
+    };
+    return connect(this.#port, fields, version);
   }
 
   async member(
     options: Options & { readonly qos?: 0 | 1 | 2; readonly filter?: string } = {},
   ): Promise<RawMqtt> {
     const client = await this.client(options);
-    await subscribe(client, options.filter ?? GROUP, options.qos ?? 1);
+    await subscribe(client, { topic: options.filter ?? GROUP, qos: options.qos ?? 1 });
     return client;
   }
 
@@ -78,15 +74,6 @@ class TestBroker {
   async settle(): Promise<void> {
     await turns(30);
   }
-}
-
-async function subscribe(client: RawMqtt, topic: string, qos: 0 | 1 | 2 = 1): Promise<number> {
-  client.send({
-    cmd: 'subscribe',
-    messageId: 7,
-    subscriptions: client.version === 5 ? [{ topic, qos }] : [{ topic, qos }],
-  });
-  return (await client.expect('suback')).granted[0] as number;
 }
 
 /** Returns the payloads of pending messages, optionally acknowledging them. */
@@ -378,7 +365,7 @@ it('a group above the group limit is rejected with 0x97', async () => {
   const client = await rawMqtt(port, 5);
   client.send(connectPacket(5));
   await client.expect('connack');
-  expect(await subscribe(client, '$share/a/x')).toBe(1);
-  expect(await subscribe(client, '$share/b/x')).toBe(0x97);
-  expect(await subscribe(client, '$share/a/x', 2)).toBe(2);
+  expect(await subscribe(client, '$share/a/x')).toEqual([1]);
+  expect(await subscribe(client, '$share/b/x')).toEqual([0x97]);
+  expect(await subscribe(client, { topic: '$share/a/x', qos: 2 })).toEqual([2]);
 });

@@ -25,19 +25,12 @@ import {
   decodeSubscriptions,
   encodeSubscriptions,
 } from '../../../../protocols/mqtt/state-records/subscription-record.ts';
+import type { Connected } from '../../../helpers/mqtt-operations.ts';
+import { publishPacket, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { turns } from '../../../helpers/turns.ts';
-import type { Connected, Serving } from '../front-end-fixture.ts';
+import type { Serving } from '../front-end-fixture.ts';
 import { eventually, serve } from '../front-end-fixture.ts';
-import {
-  crash,
-  leave,
-  message,
-  PERSISTENT,
-  ping,
-  publishPacket,
-  stateLogOf,
-  subscribe,
-} from '../persistence/sessions-fixture.ts';
+import { crash, leave, message, PERSISTENT, ping, stateLogOf } from '../persistence/sessions-fixture.ts';
 
 const TOPICS = 200;
 
@@ -69,7 +62,7 @@ describe('cursors of very many partitions', () => {
   it('are written in full on SUBSCRIBE, then only for partitions with deliveries', async () => {
     const broker = await serveManyTopics();
     const client = await broker.client(5, { clientId: 'one', ...PERSISTENT });
-    await subscribe(client, '#', 1);
+    await subscribe(client, '#');
     expect(written(broker, 0).find(({ kind }) => kind === 'b')!.bytes).toBeGreaterThan(TOPICS * 3);
     const before = recordsOf(broker).length;
     for (let round = 0; round < 5; round++) {
@@ -86,8 +79,8 @@ describe('cursors of very many partitions', () => {
   it.each(['a crash', 'a stop', 'another connection'])('are restored after %s', async (scenario) => {
     const broker = await serveManyTopics();
     const client = await broker.client(5, { clientId: 'one', ...PERSISTENT });
-    await subscribe(client, 't1', 1);
-    await subscribe(client, 't2', 1);
+    await subscribe(client, 't1');
+    await subscribe(client, 't2');
     for (const topic of ['t1', 't3', 't2', 't1'])
       await broker.hub.produce(topic, { value: `first ${topic}` });
     for (const value of ['first t1', 'first t2', 'first t1']) {
@@ -114,10 +107,10 @@ describe('cursors of very many partitions', () => {
   it('do not replay older records for a newly added filter', async () => {
     const broker = await serveManyTopics();
     const client = await broker.client(5, { clientId: 'one', ...PERSISTENT });
-    await subscribe(client, 't1', 1);
+    await subscribe(client, 't1');
     await broker.hub.produce('t2', { value: 'before' });
     await broker.hub.produce('t3', { value: 'before' });
-    await subscribe(client, 't2', 1);
+    await subscribe(client, 't2');
     await broker.hub.produce('t2', { value: 'after' });
     ack(client, await message(client));
     await ping(client);
@@ -133,7 +126,7 @@ describe('cursors of very many partitions', () => {
   it('are checkpointed after a minute even without deliveries', async () => {
     const broker = await serveManyTopics();
     const client = await broker.client(5, { clientId: 'one', ...PERSISTENT });
-    await subscribe(client, 't1', 1);
+    await subscribe(client, 't1');
     const before = recordsOf(broker).length;
     for (let index = 2; index < TOPICS; index++) await broker.hub.produce(`t${index}`, { value: 'new' });
     for (let second = 0; second < 62; second++) await advanceSecond(broker);
@@ -149,8 +142,8 @@ describe('cursors of very many partitions', () => {
       await broker.client(5, { clientId: 'one', ...PERSISTENT }),
       await broker.client(5, { clientId: 'two', ...PERSISTENT }),
     ];
-    await subscribe(first, '#', 1);
-    await subscribe(second, '#', 1);
+    await subscribe(first, '#');
+    await subscribe(second, '#');
     const bases = recordsOf(broker).filter(({ key }) => key[0] === RECORD_KIND.CURSORS);
     expect(bases.map(({ value }) => decodeCursors(value!).id)).toEqual([
       decodeCursors(bases[0]!.value!).id,
@@ -196,7 +189,7 @@ describe('very many subscriptions', () => {
     }
     for (let index = 0; index < total; index++) await client.expect('suback');
     const before = recordsOf(broker).length;
-    await subscribe(client, 'the/last', 1);
+    await subscribe(client, 'the/last');
     const last = written(broker, before);
     expect(last.map(({ kind }) => kind).sort()).toEqual(['c', 'u']);
     for (const { bytes } of last) expect(bytes).toBeLessThan(64 * 40);
@@ -219,7 +212,7 @@ describe('very many subscriptions', () => {
   it('leave nothing behind when the session ends', async () => {
     const broker = await serve();
     const client = await broker.client(5, { clientId: 'one', ...PERSISTENT });
-    for (let index = 0; index < 150; index++) await subscribe(client, `a/${index}`, 1);
+    for (let index = 0; index < 150; index++) await subscribe(client, `a/${index}`);
     client.send({ cmd: 'disconnect', properties: { sessionExpiryInterval: 0 } });
     await client.end();
     await eventually(() => stateLogOf(broker).live.size === 0);
@@ -311,8 +304,8 @@ describe('state record codecs', () => {
     const broker = await serve();
     await broker.hub.produce('a', { value: 'old' });
     const client = await broker.client(5, { clientId: 'one', ...PERSISTENT });
-    await subscribe(client, 'a', 1);
-    await subscribe(client, 'b', 1);
+    await subscribe(client, 'a');
+    await subscribe(client, 'b');
     await leave(client);
     await eventually(() => stateLogOf(broker).live.size === 4);
     toVersionOne(broker, 'one');
@@ -321,7 +314,7 @@ describe('state record codecs', () => {
     const resumed = await connect('one');
     expect(resumed.connack.sessionPresent).toBe(true);
     expect((await message(resumed)).payload.toString()).toBe('new');
-    resumed.send(publishPacket('b', 'more', { qos: 0 }));
+    resumed.send(publishPacket('b', { payload: 'more', qos: 0 }));
     expect((await message(resumed)).topic).toBe('b');
     const kinds = [...stateLogOf(broker).live.keys()].map((key) => key[0]);
     // The publish also stored the ceiling of the order stamps, in a `y` record.

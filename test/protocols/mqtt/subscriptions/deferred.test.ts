@@ -6,9 +6,10 @@ import {
   type Subscription,
   SubscriptionTree,
 } from '../../../../protocols/mqtt/subscriptions/subscription-tree.ts';
+import { publish, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { DeliveryFixture, settle } from '../delivery/delivery-fixture.ts';
 import { serve } from '../front-end-fixture.ts';
-import { disconnect, expectIdle, persistent, publish, receive, subscribe } from '../security/fixture.ts';
+import { disconnect, expectIdle, persistent, receive } from '../security/fixture.ts';
 import { naiveMatches } from './naive-matcher.ts';
 
 /** Distinct shapes that all match `<prefix>/a/a/…/a`, with 12 levels after the prefix. */

@@ -6,13 +6,8 @@ import {
   packetsSent,
 } from '../../../../protocols/mqtt/counters.ts';
 import { LoadAverages } from '../../../../protocols/mqtt/system/sys-load.ts';
-import type { RawMqtt } from '../../../helpers/raw-mqtt.ts';
+import { subscribe } from '../../../helpers/mqtt-operations.ts';
 import { eventually, serve } from '../front-end-fixture.ts';
-
-async function subscribe(client: RawMqtt, topic: string): Promise<void> {
-  client.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic, qos: 2 }] });
-  await client.expect('suback');
-}
 
 const textOf = ({
   topic,
@@ -31,7 +26,7 @@ it.each([3, 4, 5] as const)(
   async (version) => {
     const { client, hub } = await serve({ sysIntervalMs: 10_000 });
     const device = await client(version);
-    await subscribe(device, '$SYS/broker/clients/connected');
+    await subscribe(device, { topic: '$SYS/broker/clients/connected', qos: 2 });
     expect(textOf(await device.expect('publish'))).toBe('$SYS/broker/clients/connected 1 0 true');
     hub.clock.advance(10_000);
     await client(4);
@@ -64,8 +59,8 @@ const NAMES = [
 it('has every name under $SYS/#, and none under #', async () => {
   const { client, hub } = await serve({ sysIntervalMs: 1000 });
   const [sysSubscriber, wildcardSubscriber] = [await client(5), await client(5)];
-  await subscribe(wildcardSubscriber, '#');
-  await subscribe(sysSubscriber, '$SYS/#');
+  await subscribe(wildcardSubscriber, { topic: '#', qos: 2 });
+  await subscribe(sysSubscriber, { topic: '$SYS/#', qos: 2 });
   const topics: string[] = [];
   for (let count = 0; count < NAMES.length; count++)
     topics.push((await sysSubscriber.expect('publish')).topic);
@@ -78,7 +73,7 @@ it('has every name under $SYS/#, and none under #', async () => {
 it('publishes nothing when disabled, and rejects client publishes to $SYS', async () => {
   const { client, hub } = await serve({ sysIntervalMs: 0 });
   const device = await client(5);
-  await subscribe(device, '$SYS/#');
+  await subscribe(device, { topic: '$SYS/#', qos: 2 });
   hub.clock.advance(100_000);
   device.send({
     cmd: 'publish',
@@ -95,7 +90,7 @@ it('publishes nothing when disabled, and rejects client publishes to $SYS', asyn
 it('counts sent packets and bytes', async () => {
   const { client, hub, frontEnd } = await serve({ sysIntervalMs: 1000 });
   const device = await client(5);
-  await subscribe(device, 'a');
+  await subscribe(device, { topic: 'a', qos: 2 });
   device.send({ cmd: 'publish', topic: 'a', payload: 'x', qos: 1, messageId: 2, dup: false, retain: false });
   const responses = [(await device.next()).cmd, (await device.next()).cmd];
   expect(responses.sort()).toEqual(['puback', 'publish']);
@@ -105,9 +100,9 @@ it('counts sent packets and bytes', async () => {
   expect(frontEnd.counters).toMatchObject({ messagesDelivered: 1, socketsOpened: 1 });
   expect(packetsSent(frontEnd.counters)).toBe(5);
   hub.clock.advance(1000);
-  await subscribe(device, '$SYS/broker/messages/sent');
+  await subscribe(device, { topic: '$SYS/broker/messages/sent', qos: 2 });
   expect(`${(await device.expect('publish')).payload}`).toBe('6'); // includes the second SUBACK
-  await subscribe(device, '$SYS/broker/bytes/sent');
+  await subscribe(device, { topic: '$SYS/broker/bytes/sent', qos: 2 });
   const bytes = Number((await device.expect('publish')).payload);
   expect(bytes).toBeGreaterThanOrEqual(40);
   expect(bytes).toBeLessThanOrEqual(device.socket.bytesRead);
@@ -129,7 +124,7 @@ it('counts a session that expires', async () => {
   device.send({ cmd: 'disconnect' });
   await device.end();
   const watcher = await client(5);
-  await subscribe(watcher, '$SYS/broker/clients/expired');
+  await subscribe(watcher, { topic: '$SYS/broker/clients/expired', qos: 2 });
   expect(`${(await watcher.expect('publish')).payload}`).toBe('0');
   hub.clock.advance(11_000);
   await eventually(() => {

@@ -4,10 +4,11 @@ import type { MqttFrontEnd } from '../../../../protocols/mqtt/front-end.ts';
 import { createMqttFrontEnd } from '../../../../protocols/mqtt/front-end.ts';
 import type { Principal } from '../../../../protocols/port/index.ts';
 import { FakeHub } from '../../../helpers/fake-mqtt-hub.ts';
+import { connectPacket } from '../../../helpers/mqtt-operations.ts';
 import type { RawMqtt } from '../../../helpers/raw-mqtt.ts';
 import { rawMqtt } from '../../../helpers/raw-mqtt.ts';
 import { turns } from '../../../helpers/turns.ts';
-import { connectPacket, eventually } from '../front-end-fixture.ts';
+import { eventually } from '../front-end-fixture.ts';
 
 interface DeviceOptions {
   readonly delaySeconds?: number;

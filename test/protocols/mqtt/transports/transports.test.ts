@@ -8,8 +8,9 @@ import { isOriginAllowed } from '../../../../protocols/mqtt/transports/websocket
 import { addressList } from '../../../../protocols/net/address-list.ts';
 import { readProxyHeader } from '../../../../protocols/net/proxy-protocol.ts';
 import type { ListenerOptions } from '../../../../protocols/port/index.ts';
+import { connectPacket } from '../../../helpers/mqtt-operations.ts';
 import type { Serving } from '../front-end-fixture.ts';
-import { connectPacket, eventually, serve } from '../front-end-fixture.ts';
+import { eventually, serve } from '../front-end-fixture.ts';
 
 async function listen(serving: Serving, options: Partial<ListenerOptions>): Promise<number> {
   const { port } = await serving.frontEnd.listen({

@@ -3,13 +3,8 @@ import { afterAll, beforeAll, expect, it, onTestFinished, vi } from 'vitest';
 import { runCommandLine } from '../../../../src/cli/program.ts';
 import { startCluster } from '../../../helpers/cluster.ts';
 import { kafkajsOn } from '../../../helpers/kafka-clients.ts';
-import {
-  leave,
-  message,
-  PERSISTENT,
-  ping,
-  subscribe,
-} from '../../../protocols/mqtt/persistence/sessions-fixture.ts';
+import { subscribe } from '../../../helpers/mqtt-operations.ts';
+import { leave, message, PERSISTENT, ping } from '../../../protocols/mqtt/persistence/sessions-fixture.ts';
 import { LOST, RoamingCluster } from '../../../protocols/mqtt/roaming/roaming-fixture.ts';
 
 const PASSWORD = 'correct horse battery';
@@ -119,7 +114,7 @@ it('lists, describes and disconnects MQTT clients', async () => {
   const { id, first, second } = site.newClient();
   const client = await site.connect(first, id);
   const filters = ['$share/g/t/1', 't/1', 't/2'];
-  for (const filter of filters) await subscribe(client, filter, 1);
+  for (const filter of filters) await subscribe(client, filter);
   expect(await list('mqtt/clients?search=client-')).toMatchObject([{ clientId: id, nodeId: first }]);
   expect(await list('mqtt/sessions')).toMatchObject([{ clientId: id, connected: true }]);
   expect(await list('mqtt/subscriptions')).toMatchObject(
@@ -140,7 +135,7 @@ it('lists, describes and disconnects MQTT clients', async () => {
 it('keeps a shared message for the offline member that may read it', async () => {
   const reader = await site.connect(1, 'reader', PERSISTENT);
   const guest = await site.connect(2, 'guest', { username: 'guest', password: Buffer.from(PASSWORD) });
-  for (const client of [reader, guest]) await subscribe(client, '$share/mixed/t/#', 1);
+  for (const client of [reader, guest]) await subscribe(client, '$share/mixed/t/#');
   await leave(reader);
   for (const topic of ['t/secret', 't/open']) await site.publish(3, topic, 'x');
   expect(await message(guest)).toMatchObject({ topic: 't/open' });

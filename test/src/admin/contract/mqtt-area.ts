@@ -1,5 +1,5 @@
 // Contract cases: MQTT clients, sessions, subscriptions, retained messages, publishing, and mapping rules.
-import { connectAsync } from 'mqtt';
+import { mqttJsOn } from '../../../helpers/mqtt-clients.ts';
 import type { AdminFixture } from '../admin-fixture.ts';
 import { type Area, invalidPaging, rejected } from './area.ts';
 
@@ -19,11 +19,9 @@ const IDS_TO_DELETE = ['goes', SPECIAL_ID];
 
 async function connectClient(admin: AdminFixture, clientId: string) {
   const port = admin.broker.listeners().find(({ name }) => name === 'mqtt')!.port;
-  const client = await connectAsync(`mqtt://127.0.0.1:${port}`, {
-    protocolVersion: 5,
+  const client = await mqttJsOn(port, 5, {
     clientId,
     clean: false,
-    reconnectPeriod: 0,
     properties: { sessionExpiryInterval: 3600 },
   });
   await client.subscribeAsync('m/#', { qos: 1 });

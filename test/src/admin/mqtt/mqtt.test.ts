@@ -2,12 +2,12 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { connectAsync, type IClientOptions, type MqttClient } from 'mqtt';
+import type { IClientOptions, MqttClient } from 'mqtt';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { RetainedMessages } from '../../../../protocols/mqtt/retained/retained-messages.ts';
 import { StorageError } from '../../../../storage/index.ts';
 import { startHub, type TestHub } from '../../../helpers/hub.ts';
-import { Queue } from '../../../helpers/mqtt-clients.ts';
+import { mqttJsOn, Queue } from '../../../helpers/mqtt-clients.ts';
 
 const RULES = `
 [[mapping]]
@@ -59,12 +59,7 @@ async function call(method: string, url: string, body?: unknown): Promise<JsonRe
 const get = (url: string): Promise<JsonResponse> => call('GET', url);
 
 async function client(clientId: string, options: IClientOptions = {}): Promise<MqttClient> {
-  const connected = await connectAsync(`mqtt://127.0.0.1:${hub.mqttPort}`, {
-    protocolVersion: 5,
-    reconnectPeriod: 0,
-    clientId,
-    ...options,
-  });
+  const connected = await mqttJsOn(hub.mqttPort, 5, { clientId, ...options });
   onTestFinished(() => void connected.end(true));
   return connected;
 }
@@ -189,12 +184,7 @@ describe('sessions', () => {
     const closed = new Promise((resolve) => live.once('close', () => resolve(undefined)));
     expect(await call('DELETE', '/mqtt/sessions/live')).toEqual({ status: 204, body: undefined });
     await closed;
-    const reconnected = await connectAsync(`mqtt://127.0.0.1:${hub.mqttPort}`, {
-      protocolVersion: 5,
-      clientId: 'live',
-      clean: false,
-      reconnectPeriod: 0,
-    });
+    const reconnected = await mqttJsOn(hub.mqttPort, 5, { clientId: 'live', clean: false });
     onTestFinished(() => void reconnected.end(true));
     expect(await get('/mqtt/sessions/live')).toMatchObject(errorResponse(404, 'not_found', 'client'));
   });

@@ -1,6 +1,7 @@
 // Probes of `[mqtt]` and `[[mapping]]`, with clients that stay connected across the reload.
 import type { IPublishPacket } from 'mqtt-packet';
 import { expect } from 'vitest';
+import { subscribe } from '../../../helpers/mqtt-operations.ts';
 import { recordBatch } from '../../../helpers/raw-kafka.ts';
 import type { RawMqtt } from '../../../helpers/raw-mqtt.ts';
 import { batchOf, produce } from './kafka.ts';
@@ -14,7 +15,6 @@ import {
   probe,
   publish,
   reasonOf,
-  subscribe,
 } from './probe.ts';
 
 const QUOTA_EXCEEDED = 0x97;
@@ -33,7 +33,9 @@ const publishing = (fields: Partial<IPublishPacket> = {}, protocolVersion: 4 | 5
   withClient((client, topic) => publish(client, `${topic}/a/b`, fields), protocolVersion);
 
 const subscribing = (prefix: string, suffix = '') =>
-  withClient((client, _topic, hub) => subscribe(client, `${prefix}${hub.newName()}${suffix}`));
+  withClient(
+    async (client, _topic, hub) => (await subscribe(client, `${prefix}${hub.newName()}${suffix}`))[0],
+  );
 
 const USER_PROPERTIES = { properties: { userProperties: { a: ['1', '2'] } } };
 
@@ -185,7 +187,9 @@ export const MQTT_PROBES: Probes = {
   'mapping.*.replay': probe(
     [true, false],
     [1, 0x9e],
-    withClient((client, _topic, hub) => subscribe(client, `$replay/earliest/unused/${hub.newName()}`)),
+    withClient(
+      async (client, _topic, hub) => (await subscribe(client, `$replay/earliest/unused/${hub.newName()}`))[0],
+    ),
     { 'mapping.*.match': 'unused/#' },
   ),
   'mapping.*.qos': probe(

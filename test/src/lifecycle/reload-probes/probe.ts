@@ -8,6 +8,7 @@ import { stringify } from 'smol-toml';
 import { expect } from 'vitest';
 import { SkippingClock } from '../../../helpers/clocks.ts';
 import { KafkaSocket } from '../../../helpers/kafka-socket.ts';
+import { publishPacket, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { type RawMqtt, rawMqtt } from '../../../helpers/raw-mqtt.ts';
 import { type ReloadableHub, startReloadable } from '../reloadable-hub.ts';
 
@@ -166,7 +167,7 @@ export class ProbedHub {
 
   async subscriber(filter: string, connect: Partial<IConnectPacket> = {}): Promise<RawMqtt> {
     const client = await this.mqtt(connect);
-    expect(await subscribe(client, filter)).toBe(1);
+    expect(await subscribe(client, filter)).toEqual([1]);
     return client;
   }
 }
@@ -175,19 +176,8 @@ export function removeFiles(): void {
   rmSync(FILES, { recursive: true });
 }
 
-export const message = (topic: string, fields: Partial<IPublishPacket> = {}): IPublishPacket => ({
-  cmd: 'publish',
-  topic,
-  payload: 'x',
-  qos: 1,
-  messageId: 1,
-  dup: false,
-  retain: false,
-  ...fields,
-});
-
 export const messages = (topic: string, count: number): IPublishPacket[] =>
-  Array.from({ length: count }, (_, index) => message(topic, { messageId: index + 1 }));
+  Array.from({ length: count }, (_, index) => publishPacket(topic, { messageId: index + 1 }));
 
 /** Returns the reason code of the next packet, or `closed`. */
 export async function reasonOf(client: RawMqtt): Promise<number | 'closed'> {
@@ -197,13 +187,8 @@ export async function reasonOf(client: RawMqtt): Promise<number | 'closed'> {
 }
 
 export function publish(client: RawMqtt, topic: string, fields: Partial<IPublishPacket> = {}) {
-  client.send(message(topic, fields));
+  client.send(publishPacket(topic, fields));
   return reasonOf(client);
-}
-
-export async function subscribe(client: RawMqtt, topic: string): Promise<unknown> {
-  client.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic, qos: 1 }] });
-  return (await client.expect('suback')).granted[0];
 }
 
 /** Returns the messages that arrive before the response to a PINGREQ. */

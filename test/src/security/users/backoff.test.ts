@@ -2,9 +2,9 @@
 import { once } from 'node:events';
 import { connect as connectTcp } from 'node:net';
 import { afterAll, expect, test } from 'vitest';
+import { connectPacket } from '../../../helpers/mqtt-operations.ts';
 import { rawMqtt } from '../../../helpers/raw-mqtt.ts';
 import { startSecureHub, TEST_ACTOR } from '../../../helpers/secure-hub.ts';
-import { connectPacket } from '../../../protocols/mqtt/front-end-fixture.ts';
 import { ScramClient } from '../../../protocols/mqtt/security/credentials.ts';
 import { credentials, listener } from '../../../protocols/mqtt/security/fixture.ts';
 import { basic } from '../../admin/secured-fixture.ts';
