@@ -1,111 +1,75 @@
 // Limits and timeouts of the MQTT front end. Most come from the `[mqtt]` configuration section.
 
 import type { BridgeOptions } from '../port/index.ts';
-import { type MemoryLimits, memoryLimits } from './limits/memory-limits.ts';
+import { memoryLimits } from './limits/memory-limits.ts';
 import type { CopiedHeaders } from './mapping/mappings.ts';
 import type { MappingRule } from './mapping/rule.ts';
 
-export interface MqttOptions extends MemoryLimits {
+export type MqttOptions = Readonly<typeof DEFAULT_OPTIONS>;
+
+export const DEFAULT_OPTIONS = {
+  ...memoryLimits({ totalBytes: 8 * 1024 ** 3, heapBytes: 4 * 1024 ** 3 }),
   /** Mapping rules in priority order, already validated by mapping/conflicts.ts. */
-  readonly mappings: readonly MappingRule[];
-  readonly bridges: readonly BridgeOptions[];
-  readonly copiedHeaders: CopiedHeaders;
+  mappings: [] as readonly MappingRule[],
+  bridges: [] as readonly BridgeOptions[],
+  copiedHeaders: 'follow' as CopiedHeaders,
   /** Applies to forbidden wills, and to forbidden publishes in MQTT 3, which has no negative acknowledgement. */
-  readonly deniedAction: 'disconnect' | 'drop';
+  deniedAction: 'disconnect' as 'disconnect' | 'drop',
   /** Largest accepted packet, including the fixed header. Advertised in CONNACK (section 3.2.2.3.6). */
-  readonly packetBytesMax: number;
+  packetBytesMax: 1024 * 1024,
   /**
    * Keep Alive imposed on MQTT 5 clients that request a longer one or disable it (section 3.2.2.3.14); 0 = no limit.
    */
-  readonly keepaliveMaxSeconds: number;
-  /** Inbound QoS 1 and 2 publishes per connection awaiting storage or PUBREL (section 3.2.2.3.3). */
-  readonly receiveMaximum: number;
-  /** Outbound in-flight messages per client. Caps the client's Receive Maximum. */
-  readonly inflightMax: number;
-  /** Caps the Session Expiry Interval; 0xffffffff = never expires. */
-  readonly sessionExpiryMaxSeconds: number;
-  /** Maximum number of persistent sessions, connected or offline; 0 = no limit. */
-  readonly sessionsMax: number;
-  /** Size and age limits of a session's backlog. The oldest messages are skipped; 0 = no limit. */
-  readonly queueCountMax: number;
-  readonly queueAgeMaxMs: number;
-  /** Lag after which a connected client loses QoS 0 messages of busy topics; 0 = no limit. */
-  readonly qos0LagMaxMs: number;
-  /** Inbound topic aliases per client (section 3.2.2.3.8). */
-  readonly topicAliasMaximum: number;
-  readonly subscriptionsMax: number;
-  readonly sharedGroupsMax: number;
-  readonly retainedCountMax: number;
-  /** Maximum bytes of payload and properties per retained message. */
-  readonly retainedSizeMax: number;
-  /** Size of the LRU cache of retained messages. */
-  readonly retainedCacheBytesMax: number;
-  /** Maximum number of levels in a topic name or filter. */
-  readonly topicLevelsMax: number;
-  /** Maximum bytes in a topic name or filter. The protocol limit is 65,535. */
-  readonly topicBytesMax: number;
-  /** Maximum number of `+` and `#` wildcards in one filter. */
-  readonly wildcardsMax: number;
-  /** User properties per message: their count, and the total bytes of names and values. */
-  readonly userPropertiesMax: number;
-  readonly userPropertyBytesMax: number;
-  /** Maximum number of connections from one IP address; 0 = no limit. */
-  readonly connectionsPerAddressMax: number;
-  /** Publishes per second above which a client is throttled; 0 = no limit. */
-  readonly publishRateMax: number;
-  /** Update interval of `$SYS/broker/…`; 0 disables these topics. */
-  readonly sysIntervalMs: number;
-  /** Size limit and deadline for CONNECT, which arrives before authentication. */
-  readonly connectBytesMax: number;
-  readonly connectTimeoutMs: number;
-  readonly clientIdBytesMax: number;
-  /** Packet bytes awaiting storage, per connection, above which reading pauses. */
-  readonly unstoredBytesMax: number;
-  /** Pending output above which message delivery to a client pauses. */
-  readonly outputBytesMax: number;
-  /** Pending output above which reading from a client pauses. Bounds unread responses. */
-  readonly unreadBytesMax: number;
-  /** Maximum bytes per log read when delivering to subscribers. */
-  readonly followBytesMax: number;
-  /** Time allowed for a client to read the final packet before its socket is destroyed. */
-  readonly closeTimeoutMs: number;
-}
-
-export const DEFAULT_OPTIONS: MqttOptions = {
-  ...memoryLimits({ totalBytes: 8 * 1024 ** 3, heapBytes: 4 * 1024 ** 3 }),
-  mappings: [],
-  bridges: [],
-  copiedHeaders: 'follow',
-  deniedAction: 'disconnect',
-  packetBytesMax: 1024 * 1024,
   keepaliveMaxSeconds: 0,
+  /** Inbound QoS 1 and 2 publishes per connection awaiting storage or PUBREL (section 3.2.2.3.3). */
   receiveMaximum: 1024,
+  /** Outbound in-flight messages per client. Caps the client's Receive Maximum. */
   inflightMax: 1024,
+  /** Caps the Session Expiry Interval; 0xffffffff = never expires. */
   sessionExpiryMaxSeconds: 0xffff_ffff,
+  /** Maximum number of persistent sessions, connected or offline; 0 = no limit. */
   sessionsMax: 0,
+  /** Size and age limits of a session's backlog. The oldest messages are skipped; 0 = no limit. */
   queueCountMax: 0,
   queueAgeMaxMs: 0,
+  /** Lag after which a connected client loses QoS 0 messages of busy topics; 0 = no limit. */
   qos0LagMaxMs: 10_000,
-  sharedGroupsMax: 1000,
+  /** Inbound topic aliases per client (section 3.2.2.3.8). */
   topicAliasMaximum: 32,
   subscriptionsMax: 10_000,
+  sharedGroupsMax: 1000,
   retainedCountMax: 1_000_000,
+  /** Maximum bytes of payload and properties per retained message. */
   retainedSizeMax: 1024 * 1024,
+  /** Size of the LRU cache of retained messages. */
   retainedCacheBytesMax: 16 * 1024 * 1024,
+  /** Maximum number of levels in a topic name or filter. */
   topicLevelsMax: 128,
+  /** Maximum bytes in a topic name or filter. The protocol limit is 65,535. */
   topicBytesMax: 65_535,
+  /** Maximum number of `+` and `#` wildcards in one filter. */
   wildcardsMax: 128,
+  /** User properties per message: their count, and the total bytes of names and values. */
   userPropertiesMax: 256,
   userPropertyBytesMax: 64 * 1024,
+  /** Maximum number of connections from one IP address; 0 = no limit. */
   connectionsPerAddressMax: 0,
+  /** Publishes per second above which a client is throttled; 0 = no limit. */
   publishRateMax: 0,
+  /** Update interval of `$SYS/broker/…`; 0 disables these topics. */
   sysIntervalMs: 10_000,
+  /** Size limit and deadline for CONNECT, which arrives before authentication. */
   connectBytesMax: 64 * 1024,
   connectTimeoutMs: 10_000,
   clientIdBytesMax: 1024,
+  /** Packet bytes awaiting storage, per connection, above which reading pauses. */
   unstoredBytesMax: 4 * 1024 * 1024,
+  /** Pending output above which message delivery to a client pauses. */
   outputBytesMax: 1024 * 1024,
+  /** Pending output above which reading from a client pauses. Bounds unread responses. */
   unreadBytesMax: 2 * 1024 * 1024,
+  /** Maximum bytes per log read when delivering to subscribers. */
   followBytesMax: 256 * 1024,
+  /** Time allowed for a client to read the final packet before its socket is destroyed. */
   closeTimeoutMs: 1000,
 };

@@ -3,8 +3,11 @@
 
 import type { AccessRule, BridgeOptions, ListenerSecurity, Quota } from '../../protocols/port/index.ts';
 import type { ClusterConfig } from './cluster.ts';
+import type { resolveKafka } from './kafka-schema.ts';
 import type { MappingConfig } from './mappings.ts';
 import type { AvailableMemory } from './memory.ts';
+import type { resolveMqtt } from './mqtt-schema.ts';
+import type { resolveStorage } from './storage-schema.ts';
 import type { AuthenticationConfig } from './users.ts';
 
 export interface BrokerConfig {
@@ -18,14 +21,14 @@ export interface BrokerConfig {
   /** In file order, without the peer listener. Names are unique. */
   readonly listeners: readonly ListenerConfig[];
   readonly authentication: AuthenticationConfig;
-  readonly storage: StorageConfig;
+  readonly storage: Readonly<ReturnType<typeof resolveStorage>>;
   readonly topics: TopicDefaults;
   /** Created or updated at startup and on reload; never deleted. */
   readonly declaredTopics: readonly DeclaredTopic[];
   readonly quotas?: readonly Quota[];
   /** The protocols that `consumer_byte_rate` covers. Defaults to `kafka`. */
   readonly consumerQuotaScope?: 'kafka' | 'all';
-  readonly kafka: KafkaConfig;
+  readonly kafka: Readonly<ReturnType<typeof resolveKafka>>;
   readonly mqtt: MqttConfig;
   readonly access?: readonly AccessRule[];
   /** The topics that `/metrics/detailed` reports when the request names none. */
@@ -53,19 +56,6 @@ export interface ListenerConfig extends ListenerSecurity {
   readonly origins?: readonly string[];
   /** Additional Host header values that the admin API accepts. */
   readonly hosts?: readonly string[];
-}
-
-export interface StorageConfig {
-  readonly flushTimeoutMs: number;
-  readonly journalBytes?: number;
-  readonly retentionBytes?: number;
-  readonly diskReserveBytes: number;
-  readonly checkIntervalMs: number;
-  readonly scrubIntervalMs?: number;
-  readonly scrubBytesPerSecond?: number;
-  readonly checkpointBytes: number;
-  readonly indexIntervalBytes: number;
-  readonly tailCacheBytes: number;
 }
 
 export interface TopicDefaults {
@@ -100,67 +90,7 @@ export interface DeclaredOrigin {
   readonly config: Readonly<Record<string, string>>;
 }
 
-export interface KafkaConfig {
-  /** The heap size from which the memory limits of requests and tables are derived. */
-  readonly heapBytes?: number;
-  readonly requestBytesMax: number;
-  /** Counted across all listeners; 0 = unlimited. */
-  readonly connectionsPerAddressMax: number;
-  readonly fetchMaxWaitMs: number;
-  readonly fetchBytesMax: number;
-  /** Largest size of a compressed batch after decompression. Defaults to 64 MiB. */
-  readonly decompressedBytesMax?: number;
-  readonly fetchSessionsMax: number;
-  /** 0 disables the timeout. */
-  readonly idleTimeoutMs: number;
-  readonly groupsMax: number;
-  readonly groupMembersMax: number;
-  readonly groupMinSessionTimeoutMs: number;
-  readonly groupMaxSessionTimeoutMs: number;
-  readonly groupInitialRebalanceDelayMs: number;
-  /** Applies to the consumer protocol (KIP-848), in which the broker sets the timeout. */
-  readonly groupConsumerSessionTimeoutMs: number;
-  readonly groupConsumerHeartbeatIntervalMs: number;
-  readonly offsetMetadataBytesMax: number;
-  readonly offsetsRetentionMs: number;
-  readonly transactionTimeoutMaxMs: number;
-  readonly transactionalIdsMax: number;
-  readonly transactionalIdExpirationMs: number;
-  readonly transactionAbortCheckMs: number;
-}
-
-export interface MqttConfig {
-  readonly copiedHeaders: 'follow' | 'ignore';
-  readonly deniedAction: 'disconnect' | 'drop';
-  readonly packetBytesMax: number;
-  readonly connectTimeoutMs: number;
-  /** 0 = unlimited. */
-  readonly keepaliveMaxSeconds: number;
-  readonly receiveMaximum: number;
-  readonly inflightMax: number;
-  readonly topicAliasMaximum: number;
-  /** 0xffffffff = unlimited. */
-  readonly sessionExpiryMaxSeconds: number;
-  /** 0 = unlimited, also for `queueCountMax` and `queueAgeMaxMs`. */
-  readonly sessionsMax: number;
-  readonly queueCountMax: number;
-  readonly queueAgeMaxMs: number;
-  readonly qos0LagMaxMs: number;
-  readonly subscriptionsMax: number;
-  readonly sharedGroupsMax: number;
-  readonly retainedCountMax: number;
-  readonly retainedSizeMax: number;
-  readonly topicLevelsMax: number;
-  readonly topicBytesMax: number;
-  readonly wildcardsMax: number;
-  readonly userPropertiesMax: number;
-  readonly userPropertyBytesMax: number;
-  readonly connectBytesMax: number;
-  /** 0 = unlimited, also for `publishRateMax`. */
-  readonly connectionsPerAddressMax: number;
-  readonly publishRateMax: number;
-  /** 0 disables the `$SYS/broker/` topics. */
-  readonly sysIntervalMs: number;
+export interface MqttConfig extends Readonly<ReturnType<typeof resolveMqtt>> {
   /** In priority order, already checked for conflicts. */
   readonly mappings: readonly MappingConfig[];
   readonly bridges?: readonly BridgeOptions[];

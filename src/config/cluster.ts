@@ -6,20 +6,7 @@ import type { Address } from './address.ts';
 import { expandHome } from './data-directory.ts';
 import { address, DAY_MS, duration, GIB, size } from './value-kinds.ts';
 
-export interface ClusterConfig {
-  readonly name: string;
-  readonly mode: 'replicated' | 'shared-volume';
-  /** An absolute path; set exactly in the `shared-volume` mode. */
-  readonly sharedDirectory?: string;
-  readonly leaseTtlMs: number;
-  readonly heartbeatIntervalMs: number;
-  readonly suspectAfterMs: number;
-  readonly replicaLagMaxMs: number;
-  /** Bytes per second; 0 = unlimited. */
-  readonly catchUpRateMax: number;
-  readonly etcd: EtcdConfig;
-  readonly peer: PeerListenerConfig;
-}
+export type ClusterConfig = Readonly<ReturnType<typeof resolveCluster>>;
 
 export interface EtcdConfig {
   readonly endpoints: readonly Address[];
@@ -134,30 +121,32 @@ export function resolveCluster(
   cluster: ValidatedCluster,
   listener: Omit<PeerListenerConfig, 'secrets'>,
   workingDirectory: string,
-): ClusterConfig {
+) {
   const { endpoints, tls, user, password } = cluster.etcd;
   const tlsFiles = Object.entries(tls ?? {}).flatMap(([setting, file]) =>
     file === undefined ? [] : [[setting, path.resolve(workingDirectory, expandHome(file))]],
   );
+  const etcd: EtcdConfig = {
+    endpoints,
+    ...(tls && { tls: Object.fromEntries(tlsFiles) }),
+    ...(user && password && { login: { user, password } }),
+  };
+  const secrets = [cluster.secret, cluster.previous_secret].filter((text) => text !== undefined);
+  const peer: PeerListenerConfig = { ...listener, secrets };
   return {
     name: cluster.name,
     mode: cluster.mode,
     ...(cluster.shared_dir && {
+      /** Set exactly in the `shared-volume` mode. */
       sharedDirectory: path.resolve(workingDirectory, expandHome(cluster.shared_dir)),
     }),
     leaseTtlMs: cluster.lease_ttl,
     heartbeatIntervalMs: cluster.heartbeat_interval,
     suspectAfterMs: cluster.suspect_after,
     replicaLagMaxMs: cluster.replica_lag_max,
+    /** Bytes per second; 0 = unlimited. */
     catchUpRateMax: cluster.catch_up_rate_max,
-    etcd: {
-      endpoints,
-      ...(tls && { tls: Object.fromEntries(tlsFiles) }),
-      ...(user && password && { login: { user, password } }),
-    },
-    peer: {
-      ...listener,
-      secrets: [cluster.secret, cluster.previous_secret].filter((text) => text !== undefined),
-    },
+    etcd,
+    peer,
   };
 }

@@ -1,4 +1,4 @@
-// The schema of the `[kafka]` section.
+// The `[kafka]` section: its schema and resolved form.
 import * as z from 'zod';
 import type { AvailableMemory } from './memory.ts';
 import { DAY_MS, duration, GIB, MIB, size } from './value-kinds.ts';
@@ -87,3 +87,29 @@ export const kafkaSchema = z
     }),
   })
   .prefault({});
+
+export function resolveKafka(kafka: z.output<typeof kafkaSchema>, memory: AvailableMemory) {
+  return {
+    heapBytes: memory.heapBytes,
+    requestBytesMax: kafka.request_size_max ?? kafkaDefaults(memory).request_size_max,
+    connectionsPerAddressMax: kafka.connections_per_address_max,
+    fetchMaxWaitMs: kafka.fetch_max_wait,
+    fetchBytesMax: kafka.fetch_size_max,
+    decompressedBytesMax: kafka.decompressed_size_max ?? kafkaDefaults(memory).decompressed_size_max,
+    fetchSessionsMax: kafka.fetch_sessions_max,
+    idleTimeoutMs: kafka.idle_timeout,
+    groupsMax: kafka.groups_max,
+    groupMembersMax: kafka.group_members_max,
+    groupMinSessionTimeoutMs: kafka.group_min_session_timeout,
+    groupMaxSessionTimeoutMs: kafka.group_max_session_timeout,
+    groupInitialRebalanceDelayMs: kafka.group_initial_rebalance_delay,
+    groupConsumerSessionTimeoutMs: kafka.group_consumer_session_timeout,
+    groupConsumerHeartbeatIntervalMs: kafka.group_consumer_heartbeat_interval,
+    offsetMetadataBytesMax: kafka.offset_metadata_size_max,
+    offsetsRetentionMs: kafka.offsets_retention,
+    transactionTimeoutMaxMs: kafka.transaction_max_timeout,
+    transactionalIdsMax: kafka.transactional_ids_max,
+    transactionalIdExpirationMs: kafka.transactional_id_expiration,
+    transactionAbortCheckMs: kafka.transaction_abort_check_interval,
+  };
+}

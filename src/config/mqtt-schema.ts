@@ -1,6 +1,11 @@
-// The schema of the `[mqtt]` section.
+// The `[mqtt]` section: its schema and resolved form.
 import * as z from 'zod';
 import { DAY_MS, duration, MIB, size } from './value-kinds.ts';
+
+/** The Session Expiry Interval of a session that never expires (MQTT 5, section 3.1.2.11.2). */
+const MQTT_SESSION_NEVER_EXPIRES = 0xffff_ffff;
+/** The largest Remaining Length. Paho rejects a CONNACK that announces a larger Maximum Packet Size. */
+const MQTT_PACKET_BYTES_MAX = 268_435_455;
 
 export function retainedSizeMax(mqtt: {
   readonly max_packet_size: number;
@@ -115,3 +120,35 @@ export const mqttSchema = z
   })
   .overwrite((mqtt) => ({ ...mqtt, retained_size_max: retainedSizeMax(mqtt) }))
   .prefault({});
+
+export function resolveMqtt(mqtt: z.output<typeof mqttSchema>) {
+  return {
+    packetBytesMax: Math.min(mqtt.max_packet_size, MQTT_PACKET_BYTES_MAX),
+    copiedHeaders: mqtt.copied_headers,
+    deniedAction: mqtt.denied_action,
+    connectTimeoutMs: mqtt.connect_timeout,
+    keepaliveMaxSeconds: Math.ceil(mqtt.keepalive_max / 1000),
+    receiveMaximum: mqtt.receive_maximum,
+    inflightMax: mqtt.inflight_max,
+    topicAliasMaximum: mqtt.topic_alias_maximum,
+    sessionExpiryMaxSeconds:
+      mqtt.session_expiry_max === 0 ? MQTT_SESSION_NEVER_EXPIRES : Math.ceil(mqtt.session_expiry_max / 1000),
+    sessionsMax: mqtt.sessions_max,
+    queueCountMax: mqtt.queue_count_max,
+    queueAgeMaxMs: mqtt.queue_age_max,
+    qos0LagMaxMs: mqtt.qos0_lag_max,
+    subscriptionsMax: mqtt.subscriptions_max,
+    sharedGroupsMax: mqtt.shared_groups_max,
+    retainedCountMax: mqtt.retained_count_max,
+    retainedSizeMax: retainedSizeMax(mqtt),
+    topicLevelsMax: mqtt.topic_levels_max,
+    topicBytesMax: mqtt.topic_length_max,
+    wildcardsMax: mqtt.wildcards_max,
+    userPropertiesMax: mqtt.user_properties_max,
+    userPropertyBytesMax: mqtt.user_properties_size_max,
+    connectBytesMax: mqtt.max_connect_size,
+    connectionsPerAddressMax: mqtt.connections_per_address_max,
+    publishRateMax: mqtt.publish_rate_max,
+    sysIntervalMs: mqtt.sys_interval,
+  };
+}

@@ -5,14 +5,15 @@ import { resolveAccess } from './access.ts';
 import { resolveBridge } from './bridges.ts';
 import type { BrokerConfig, DeclaredOrigin, DeclaredTopic, ListenerConfig } from './broker-config.ts';
 import { resolveCluster } from './cluster.ts';
-import { kafkaDefaults } from './kafka-schema.ts';
+import { resolveKafka } from './kafka-schema.ts';
 import { resolveListenerSecurity } from './listener-security.ts';
 import { resolveMapping } from './mappings.ts';
 import { availableMemory } from './memory.ts';
-import { retainedSizeMax } from './mqtt-schema.ts';
+import { resolveMqtt } from './mqtt-schema.ts';
 import { resolveQuota } from './quotas.ts';
 import type { ValidatedConfig, ValidatedListener, ValidatedTopic } from './schema.ts';
 import type { Path } from './schema-tree.ts';
+import { resolveStorage } from './storage-schema.ts';
 import { resolveAuthentication } from './users.ts';
 
 export interface LogConfig {
@@ -20,10 +21,6 @@ export interface LogConfig {
   readonly format: 'text' | 'json';
 }
 
-/** The Session Expiry Interval of a session that never expires (MQTT 5, section 3.1.2.11.2). */
-const MQTT_SESSION_NEVER_EXPIRES = 0xffff_ffff;
-/** The largest Remaining Length. Paho rejects a CONNACK that announces a larger Maximum Packet Size. */
-const MQTT_PACKET_BYTES_MAX = 268_435_455;
 /** The built-in default of `max.message.bytes`. */
 const KAFKA_DEFAULT_MESSAGE_BYTES = 1_048_588;
 
@@ -46,18 +43,7 @@ export function resolveBroker(
     listeners: listeners.filter((listener) => listener !== peer),
     ...(config.access.length === 0 ? {} : { access: config.access.map(resolveAccess) }),
     authentication: resolveAuthentication(config.user, config.security, workingDirectory),
-    storage: {
-      flushTimeoutMs: storage.flush_timeout,
-      journalBytes: storage.journal_size,
-      ...(storage.retention_size && { retentionBytes: storage.retention_size }),
-      diskReserveBytes: storage.disk_reserve_size,
-      checkIntervalMs: storage.check_interval,
-      scrubIntervalMs: storage.scrub_interval,
-      scrubBytesPerSecond: storage.scrub_rate_max,
-      checkpointBytes: storage.checkpoint_size,
-      indexIntervalBytes: storage.index_interval_size,
-      tailCacheBytes: storage.tail_cache_size,
-    },
+    storage: resolveStorage(storage),
     topics: {
       partitions: topics.partitions,
       partitionsMax: topics.partitions_max,
@@ -82,59 +68,9 @@ export function resolveBroker(
     consumerQuotaScope: config.security.consumer_quota_scope,
     publicMetrics: config.metrics.public,
     detailedTopics: config.metrics.detailed_topics,
-    kafka: {
-      heapBytes: memory.heapBytes,
-      requestBytesMax: kafka.request_size_max ?? kafkaDefaults(memory).request_size_max,
-      connectionsPerAddressMax: kafka.connections_per_address_max,
-      fetchMaxWaitMs: kafka.fetch_max_wait,
-      fetchBytesMax: kafka.fetch_size_max,
-      decompressedBytesMax: kafka.decompressed_size_max ?? kafkaDefaults(memory).decompressed_size_max,
-      fetchSessionsMax: kafka.fetch_sessions_max,
-      idleTimeoutMs: kafka.idle_timeout,
-      groupsMax: kafka.groups_max,
-      groupMembersMax: kafka.group_members_max,
-      groupMinSessionTimeoutMs: kafka.group_min_session_timeout,
-      groupMaxSessionTimeoutMs: kafka.group_max_session_timeout,
-      groupInitialRebalanceDelayMs: kafka.group_initial_rebalance_delay,
-      groupConsumerSessionTimeoutMs: kafka.group_consumer_session_timeout,
-      groupConsumerHeartbeatIntervalMs: kafka.group_consumer_heartbeat_interval,
-      offsetMetadataBytesMax: kafka.offset_metadata_size_max,
-      offsetsRetentionMs: kafka.offsets_retention,
-      transactionTimeoutMaxMs: kafka.transaction_max_timeout,
-      transactionalIdsMax: kafka.transactional_ids_max,
-      transactionalIdExpirationMs: kafka.transactional_id_expiration,
-      transactionAbortCheckMs: kafka.transaction_abort_check_interval,
-    },
+    kafka: resolveKafka(kafka, memory),
     mqtt: {
-      packetBytesMax: Math.min(mqtt.max_packet_size, MQTT_PACKET_BYTES_MAX),
-      copiedHeaders: mqtt.copied_headers,
-      deniedAction: mqtt.denied_action,
-      connectTimeoutMs: mqtt.connect_timeout,
-      keepaliveMaxSeconds: Math.ceil(mqtt.keepalive_max / 1000),
-      receiveMaximum: mqtt.receive_maximum,
-      inflightMax: mqtt.inflight_max,
-      topicAliasMaximum: mqtt.topic_alias_maximum,
-      sessionExpiryMaxSeconds:
-        mqtt.session_expiry_max === 0
-          ? MQTT_SESSION_NEVER_EXPIRES
-          : Math.ceil(mqtt.session_expiry_max / 1000),
-      sessionsMax: mqtt.sessions_max,
-      queueCountMax: mqtt.queue_count_max,
-      queueAgeMaxMs: mqtt.queue_age_max,
-      qos0LagMaxMs: mqtt.qos0_lag_max,
-      subscriptionsMax: mqtt.subscriptions_max,
-      sharedGroupsMax: mqtt.shared_groups_max,
-      retainedCountMax: mqtt.retained_count_max,
-      retainedSizeMax: retainedSizeMax(mqtt),
-      topicLevelsMax: mqtt.topic_levels_max,
-      topicBytesMax: mqtt.topic_length_max,
-      wildcardsMax: mqtt.wildcards_max,
-      userPropertiesMax: mqtt.user_properties_max,
-      userPropertyBytesMax: mqtt.user_properties_size_max,
-      connectBytesMax: mqtt.max_connect_size,
-      connectionsPerAddressMax: mqtt.connections_per_address_max,
-      publishRateMax: mqtt.publish_rate_max,
-      sysIntervalMs: mqtt.sys_interval,
+      ...resolveMqtt(mqtt),
       ...(config.bridge.length > 0 && {
         bridges: config.bridge.map((bridge) => resolveBridge(bridge, workingDirectory)),
       }),

@@ -1,7 +1,6 @@
 // The `[[user]]` and `[security]` sections: schemas, cross-field rules and resolved values.
 import path from 'node:path';
 import * as z from 'zod';
-import type { Role } from '../../protocols/port/index.ts';
 import {
   HASH_RULE,
   ITERATIONS_MAX,
@@ -20,29 +19,9 @@ import type { RuleViolation } from './rule-violation.ts';
 import { isTable, type RawTable, valueAt } from './sources.ts';
 import { DAY_MS, duration } from './value-kinds.ts';
 
-export interface AuthenticationConfig {
-  readonly users: readonly DeclaredUser[];
-  readonly iterations: number;
-  readonly backoffMaxMs: number;
-  readonly jwt: JwtConfig | undefined;
-}
-
-export interface DeclaredUser {
-  readonly name: string;
-  readonly role: Role | undefined;
-  readonly password: string | undefined;
-  readonly passwordHash: string | undefined;
-}
-
-export interface JwtConfig {
-  readonly issuer: string;
-  readonly audience: string;
-  readonly audienceClaim: string;
-  readonly jwks: { readonly url: string; readonly ca?: string } | { readonly file: string };
-  readonly userClaim: string;
-  readonly clockToleranceMs: number;
-  readonly refreshIntervalMs: number;
-}
+export type AuthenticationConfig = Readonly<ReturnType<typeof resolveAuthentication>>;
+export type DeclaredUser = Readonly<AuthenticationConfig['users'][number]>;
+export type JwtConfig = Readonly<NonNullable<AuthenticationConfig['jwt']>>;
 
 const userSchema = z.strictObject({
   name: z
@@ -200,7 +179,7 @@ export function resolveAuthentication(
   users: z.output<typeof usersSchema>,
   security: z.output<typeof securitySchema>,
   workingDirectory: string,
-): AuthenticationConfig {
+) {
   const { jwt } = security;
   const absolute = (file: string) => path.resolve(workingDirectory, expandHome(file));
   return {

@@ -1,0 +1,91 @@
+// The `[storage]` section: its schema and resolved form.
+import * as z from 'zod';
+import { DAY_MS, duration, GIB, MIB, size } from './value-kinds.ts';
+
+export const storageSchema = z
+  .strictObject({
+    flush_messages: z.int().min(1).prefault(1).meta({
+      description:
+        'Records per partition between flushes to disk. With 1, a batch is flushed before it is acknowledged. With more, a power failure can lose records acknowledged since the last flush.',
+    }),
+    flush_interval: duration(0, 365 * DAY_MS)
+      .prefault('1s')
+      .meta({
+        description: 'Maximum time that records remain unflushed when `flush_messages` is above 1.',
+      }),
+    flush_timeout: duration(100, DAY_MS).prefault('30s').meta({
+      restart: true,
+      description: 'If a flush takes longer than this, the partition rejects appends until it is reopened.',
+    }),
+    journal_size: size(0, 512 * MIB)
+      .prefault('64MiB')
+      .meta({
+        restart: true,
+        description:
+          'Size limit of the journal, in which small appends to different partitions share one flush. "0B": no journal; each partition flushes separately.',
+      }),
+    checkpoint_size: size(64 * 1024, 64 * GIB)
+      .prefault('64MiB')
+      .meta({
+        restart: true,
+        description:
+          'Bytes appended to a partition between recovery checkpoints. Bounds the data scanned after a crash.',
+      }),
+    index_interval_size: size(512, GIB).prefault('4KiB').meta({
+      restart: true,
+      description: 'Log bytes between offset index entries.',
+    }),
+    disk_reserve_size: size(0, 64 * 1024 * GIB)
+      .prefault('256MiB')
+      .meta({
+        restart: true,
+        description:
+          'Appends are rejected while free disk space is below this size. Reads, retention and deletion continue. "0B": no reserve.',
+      }),
+    retention_size: size(MIB, 64 * 1024 * GIB)
+      .optional()
+      .meta({
+        restart: true,
+        description:
+          'Limit on the total size of all logs. Each check deletes the oldest segments of the largest partitions, read or not, until they fit. Internal topics and topics that only compact count but are not deleted from. Unset: no limit.',
+      }),
+    check_interval: duration(100, 365 * DAY_MS)
+      .prefault('5m')
+      .meta({
+        restart: true,
+        description: 'Interval between retention and compaction checks.',
+      }),
+    scrub_interval: duration(0, 365 * DAY_MS)
+      .prefault('7d')
+      .meta({
+        restart: true,
+        description: 'Interval at which all stored records are verified in the background. "0s": never.',
+      }),
+    scrub_rate_max: size(1024, 1024 * GIB)
+      .prefault('8MiB')
+      .meta({ restart: true, description: 'Bytes per second that this verification reads.' }),
+    tail_cache_size: size(MIB, 64 * GIB)
+      .prefault('40MiB')
+      .meta({
+        restart: true,
+        description:
+          'Cache for the newest records of all partitions. Read-ahead buffers (up to 16 MiB) and cached encoded records (up to 36 MiB) may together use three quarters of it.',
+      }),
+  })
+  .prefault({});
+
+/** The log store's options. `flush_messages` and `flush_interval` become topic defaults instead. */
+export function resolveStorage(storage: z.output<typeof storageSchema>) {
+  return {
+    flushTimeoutMs: storage.flush_timeout,
+    journalBytes: storage.journal_size,
+    ...(storage.retention_size && { retentionBytes: storage.retention_size }),
+    diskReserveBytes: storage.disk_reserve_size,
+    checkIntervalMs: storage.check_interval,
+    scrubIntervalMs: storage.scrub_interval,
+    scrubBytesPerSecond: storage.scrub_rate_max,
+    checkpointBytes: storage.checkpoint_size,
+    indexIntervalBytes: storage.index_interval_size,
+    tailCacheBytes: storage.tail_cache_size,
+  };
+}
