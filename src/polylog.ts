@@ -3,12 +3,12 @@ import { stringify } from 'smol-toml';
 import type * as z from 'zod';
 import type { Hooks } from '../protocols/mqtt/hooks.ts';
 import type { ListenerView, Logger, MessagingDirectory } from '../protocols/port/index.ts';
-import { packageVersion } from './cli/package-files.ts';
 import type { configSchema } from './config/schema.ts';
 import { type ConfigIssue, formatIssue } from './config/sources.ts';
 import type { Hub } from './embedded/public-hub.ts';
 import type { PolylogClient } from './embedded/types.ts';
 import type { Broker } from './lifecycle/running-broker.ts';
+import { packageVersion } from './package-files.ts';
 
 export type {
   HookClient,

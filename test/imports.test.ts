@@ -17,6 +17,7 @@ const LAYERS = {
   'protocols/mqtt/':
     'admin bridge handlers transports cluster standalone system security share retained persistence delivery backlog order publish session state-records subscriptions output mapping records limits packets',
   'protocols/mqtt/cluster/': 'shares sessions retained',
+  'src/': 'dashboard aedes cli embedded admin lifecycle cluster backup security hub metrics logging config',
   'src/admin/':
     'dashboard cluster monitoring openapi node mqtt transactions groups tail records topics security auth http',
   'src/cluster/':
@@ -29,7 +30,7 @@ const PROTOCOL_IMPORTS = [
   [/^src\/broker\.ts$/, /./],
   [/^src\/polylog\.ts$/, /^protocols\/mqtt\/hooks\.ts$/],
   [/^src\/config\/mappings\.ts$/, /^protocols\/mqtt\/mapping\//],
-  [/^src\/config\/bridges\.ts$/, /^protocols\/mqtt\/topic-filter/],
+  [/^src\/config\/(bridges|definitions\/access-rule)\.ts$/, /^protocols\/mqtt\/topic-filter/],
   [
     /^src\/security\/rules\//,
     /^protocols\/mqtt\/(mapping\/|bridge-names|topic-filter|subscriptions\/record-topic)/,
@@ -124,6 +125,7 @@ describe('the checks', () => {
     ['protocols/kafka/a.ts', 'storage/index.ts'],
     ['src/hub/a.ts', 'storage/segments/b.ts'],
     ['src/hub/a.ts', 'protocols/kafka/b.ts'],
+    ['src/config/a.ts', 'src/security/b.ts'],
     ['src/a.ts', 'test/helpers/b.ts'],
   ])('reject %s → %s', (from, to) => {
     expect(brokenRule(from, to)).toBeDefined();

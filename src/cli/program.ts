@@ -1,6 +1,7 @@
 // Builds the command tree. Commands import their heavy dependencies lazily to keep startup fast.
 
 import { Command, CommanderError, InvalidArgumentError, Option } from 'commander';
+import { packageVersion } from '../package-files.ts';
 import { addAccessCommands } from './admin/access.ts';
 import { addBridgeCommands } from './admin/bridges.ts';
 import { addClientCommands } from './admin/clients.ts';
@@ -27,7 +28,6 @@ import { addLogCommands } from './log/commands.ts';
 import { addConsumeCommand } from './messages/consume.ts';
 import { addMqttClientCommands } from './messages/mqtt-client.ts';
 import { addProduceCommand } from './messages/produce.ts';
-import { packageVersion } from './package-files.ts';
 import type { CheckOptions } from './server/check.ts';
 import type { ConfigOptions } from './server/config-option.ts';
 import type { CommandLine } from './subcommands.ts';

@@ -1,9 +1,10 @@
 // Combines a node's configuration file with the cluster-wide settings, and keeps the hub's topic settings current.
+
+import { needsLevel2, RULES_NEED_UPGRADE } from '../config/definitions/access-rule.ts';
+import { isSecured } from '../config/security-mode.ts';
 import { checkDefaults, declareTopic, type LiveSettings } from '../hub/hub.ts';
 import { DeclaredTopics } from '../hub/topics/declared-topics.ts';
 import type { HubTopics } from '../hub/topics/topics.ts';
-import { isSecured } from '../security/mode.ts';
-import { needsLevel2, RULES_NEED_UPGRADE } from '../security/rules/rule.ts';
 import { awaitsLevel2, ClusterError } from './metadata/cluster-records.ts';
 import type { NodeContext } from './metadata/context.ts';
 import type { MemberConfig } from './metadata/initialize.ts';

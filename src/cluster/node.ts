@@ -3,7 +3,7 @@ import type { Clock, Endpoint, Logger, MetricSink, Random, Security } from '../.
 import { withDeadline } from '../../storage/base/timeout.ts';
 import type { LogStore } from '../../storage/index.ts';
 import { createTopics, LocalHub } from '../hub/hub.ts';
-import { SECURITY_DISABLED } from '../security/disabled.ts';
+import { SECURITY_DISABLED } from '../hub/security-disabled.ts';
 import { Controller } from './controller/controller.ts';
 import type { ClusterStore } from './etcd/cluster-store.ts';
 import { ClusterDataPlane } from './forwarding/data-plane.ts';

@@ -1,7 +1,7 @@
 // The schema, validation and resolution of `[[access]]` rules.
 import * as z from 'zod';
 import type { AccessRule } from '../../protocols/port/index.ts';
-import { CLUSTER_NAME, RULE_OPERATIONS, RULES_MAX, ruleProblem } from '../security/rules/rule.ts';
+import { CLUSTER_NAME, RULE_OPERATIONS, RULES_MAX, ruleProblem } from './definitions/access-rule.ts';
 import type { Indexed, RuleViolation } from './rule-violation.ts';
 
 const text = (description: string) => z.string().optional().meta({ description });

@@ -1,7 +1,6 @@
 // Holds the configuration of a running hub and reloads it. An invalid file changes nothing.
 import { auditChange } from '../../protocols/audit.ts';
 import type { Logger } from '../../protocols/port/index.ts';
-import { modeChangeProblem } from '../security/mode.ts';
 import type { BrokerConfig } from './broker-config.ts';
 import { tlsFileDigests } from './certificate-checks.ts';
 import { diffConfigs } from './changes.ts';
@@ -10,6 +9,7 @@ import type { Environment } from './interpolation.ts';
 import { type ConfigResult, type LoadedConfig, type LoadOptions, loadConfig, readConfig } from './load.ts';
 import { PartlyAppliedError } from './partly-applied.ts';
 import { type LogConfig, resolveBroker } from './resolve.ts';
+import { modeChangeProblem } from './security-mode.ts';
 import { type ConfigIssue, formatIssue, formatSource, sourceOf } from './sources.ts';
 
 export interface ReloadLists {

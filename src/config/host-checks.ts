@@ -3,10 +3,10 @@
 import { lookup } from 'node:dns/promises';
 import { readFile, statfs } from 'node:fs/promises';
 import path from 'node:path';
-import { probeListen } from '../lifecycle/listen-probe.ts';
 import { formatAddress, isLoopback } from './address.ts';
 import type { ListenerConfig } from './broker-config.ts';
 import { certificateWarnings } from './certificate-checks.ts';
+import { probeListen } from './listen-probe.ts';
 import type { LoadedConfig } from './load.ts';
 import { listeningPorts, lockHolder } from './processes.ts';
 import { listenersInFileOrder } from './resolve.ts';

@@ -7,7 +7,7 @@ import {
   needsAuthentication,
   QUOTA_KEYS,
   QUOTAS_MAX,
-} from '../security/quotas/entities.ts';
+} from './definitions/quota-entities.ts';
 import type { Indexed, RuleViolation } from './rule-violation.ts';
 import { GIB, size } from './value-kinds.ts';
 

@@ -2,11 +2,11 @@
 // does not hide others.
 
 import { isIP } from 'node:net';
-import { collisionKeyOf, isReservedTopicName } from '../hub/topics/names.ts';
 import { accessSchema, accessViolations } from './access.ts';
 import { type Address, formatAddress, isNetwork, isWildcard } from './address.ts';
 import { bridgeRules, bridgeSchema } from './bridges.ts';
 import { clusterRules } from './cluster-rules.ts';
+import { collisionKeyOf, isReservedTopicName } from './definitions/topic-names.ts';
 import { listenerSecurityRules } from './listener-security.ts';
 import { mappingRules, mappingSchema, type ValidatedMapping } from './mappings.ts';
 import { quotaRules, quotaSchema } from './quotas.ts';

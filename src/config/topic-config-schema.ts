@@ -1,6 +1,6 @@
 // The schema of `[topics.config]` and `[[topic]].config`.
 import * as z from 'zod';
-import { COMPRESSIONS, DEFINITION_BY_NAME } from '../hub/topics/config-definitions.ts';
+import { COMPRESSIONS, DEFINITION_BY_NAME } from './definitions/topic-configs.ts';
 import { DURATION_EXAMPLES, parseDuration, parseSize, SIZE_EXAMPLES } from './units.ts';
 
 const INT32_MAX = 2 ** 31 - 1;

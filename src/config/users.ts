@@ -1,20 +1,20 @@
 // The `[[user]]` and `[security]` sections: schemas, cross-field rules and resolved values.
 import path from 'node:path';
 import * as z from 'zod';
+import { expandHome } from './data-directory.ts';
 import {
   HASH_RULE,
   ITERATIONS_MAX,
   parseHashes,
   SCRAM_ITERATIONS_MIN,
-} from '../security/users/hash-format.ts';
+} from './definitions/password-hashes.ts';
 import {
   isValidPassword,
   PASSWORD_BYTES_MAX,
   ROLES,
   USERS_MAX,
   userNameProblem,
-} from '../security/users/names.ts';
-import { expandHome } from './data-directory.ts';
+} from './definitions/user-names.ts';
 import type { RuleViolation } from './rule-violation.ts';
 import { isTable, type RawTable, valueAt } from './sources.ts';
 import { DAY_MS, duration } from './value-kinds.ts';

@@ -25,7 +25,6 @@ import { BatchCursor, Histogram, type LogStore, type MetaStore } from '../../sto
 import type { DeclaredTopic, TopicDefaults } from '../config/broker-config.ts';
 import type { AvailableMemory } from '../config/memory.ts';
 import { PartlyAppliedError } from '../config/partly-applied.ts';
-import { SECURITY_DISABLED } from '../security/disabled.ts';
 import { SingleNodeCluster } from './cluster.ts';
 import { BlockIdAllocator } from './id-allocator.ts';
 import {
@@ -37,6 +36,7 @@ import {
 import { MirroredStateTable } from './mirrored-state.ts';
 import { partitionOfKey } from './murmur2.ts';
 import { HubPartition } from './partition.ts';
+import { SECURITY_DISABLED } from './security-disabled.ts';
 import { type HubStateTable, openStateTable, STATE_TOPIC_CONFIG } from './state-tables.ts';
 import { Tailer, type TailerOptions } from './tailer.ts';
 import type { TopicBackend } from './topics/backend.ts';

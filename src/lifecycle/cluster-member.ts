@@ -3,7 +3,6 @@ import { readFile } from 'node:fs/promises';
 import type { Clock, Logger } from '../../protocols/port/index.ts';
 import { openLogStore } from '../../storage/index.ts';
 import { SharedVolume } from '../../storage/volume/index.ts';
-import { packageVersion } from '../cli/package-files.ts';
 import type { ClusterStore } from '../cluster/etcd/cluster-store.ts';
 import { type Etcd, EtcdError } from '../cluster/etcd/etcd.ts';
 import { openClusterStore } from '../cluster/etcd/etcd-store.ts';
@@ -14,6 +13,7 @@ import { type ClusterNodeParts, openClusterNode } from '../cluster/node.ts';
 import { tcpTransport } from '../cluster/peers/tcp-transport.ts';
 import type { PeerTransport } from '../cluster/peers/transport.ts';
 import type { ClusterConfig } from '../config/cluster.ts';
+import { packageVersion } from '../package-files.ts';
 import { openSecurity, type RunningSecurity } from '../security/security.ts';
 import type { NodeEnvironment, OnClose, OpenNode } from './node.ts';
 

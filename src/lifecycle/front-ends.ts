@@ -4,7 +4,7 @@ import { readClientTlsFiles, readTlsFiles } from '../../protocols/net/tls-files.
 import type { FrontEnd, Hub, ListenerView, Logger } from '../../protocols/port/index.ts';
 import { settledWithin } from '../../storage/base/timeout.ts';
 import type { BrokerConfig, ListenerConfig } from '../config/broker-config.ts';
-import { probeListen } from './listen-probe.ts';
+import { probeListen } from '../config/listen-probe.ts';
 
 export interface OpenFrontEnd {
   readonly frontEnd: FrontEnd;

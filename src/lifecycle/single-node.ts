@@ -13,9 +13,9 @@ import {
 } from '../../storage/index.ts';
 import { Backups } from '../backup/backups.ts';
 import type { BrokerConfig } from '../config/broker-config.ts';
+import { isSecured } from '../config/security-mode.ts';
 import { openHub } from '../hub/hub.ts';
 import { checkForLostMeta } from '../hub/topics/topic-store.ts';
-import { isSecured } from '../security/mode.ts';
 import { type MappingRules, warnOfOpenedHistory } from '../security/rules/opened-history.ts';
 import { openSecurity } from '../security/security.ts';
 import type { NodeEnvironment, OnClose, OpenNode } from './node.ts';

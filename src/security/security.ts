@@ -2,9 +2,9 @@
 // `auth`.
 import type { Security } from '../../protocols/port/index.ts';
 import type { BrokerConfig } from '../config/broker-config.ts';
+import { isSecured, modeChangeProblem } from '../config/security-mode.ts';
+import { SECURITY_DISABLED } from '../hub/security-disabled.ts';
 import { Audit } from './audit.ts';
-import { SECURITY_DISABLED } from './disabled.ts';
-import { isSecured, modeChangeProblem } from './mode.ts';
 import { QuotaService } from './quotas/quota-service.ts';
 import {
   RULES_PREFIX,

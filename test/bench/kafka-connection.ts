@@ -12,7 +12,7 @@ import { writeRequestFrame } from '../../protocols/kafka/wire/headers.ts';
 import { WireWriter } from '../../protocols/kafka/wire/writer.ts';
 import { TurnScheduler } from '../../protocols/net/turn-scheduler.ts';
 import type { Appended, BatchOptions, Published, RecordWriter } from '../../protocols/port/index.ts';
-import { SECURITY_DISABLED } from '../../src/security/disabled.ts';
+import { SECURITY_DISABLED } from '../../src/hub/security-disabled.ts';
 import { createMemoryBudget } from '../../storage/base/memory-budget.ts';
 import { Chunk } from '../../storage/cache/tail-cache.ts';
 import { BatchWriter } from '../../storage/write/batch-writer.ts';

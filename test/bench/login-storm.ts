@@ -4,7 +4,7 @@ import { connect, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { generate } from 'mqtt-packet';
-import { formatScramHashes, SCRAM_ITERATIONS_MIN } from '../../src/security/users/hash-format.ts';
+import { formatScramHashes, SCRAM_ITERATIONS_MIN } from '../../src/config/definitions/password-hashes.ts';
 import { deriveScramHash } from '../../src/security/users/hashing.ts';
 import { mqttJsOn } from '../helpers/mqtt-clients.ts';
 import type { Probe } from './probe.ts';

@@ -1,6 +1,6 @@
 // The dashboard of a three-node cluster, which runs in the test process.
 import { expect, it, vi } from 'vitest';
-import { packageVersion } from '../../src/cli/package-files.ts';
+import { packageVersion } from '../../src/package-files.ts';
 import { startCluster, type TestCluster } from '../helpers/cluster.ts';
 import { Dashboard } from './dashboard.ts';
 

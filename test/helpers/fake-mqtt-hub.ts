@@ -22,11 +22,11 @@ import type {
   Topics,
   TopicView,
 } from '../../protocols/port/index.ts';
+import { illegalTopicName, isReservedTopicName } from '../../src/config/definitions/topic-names.ts';
 import { partitionOfKey } from '../../src/hub/murmur2.ts';
 import type { HubPartition } from '../../src/hub/partition.ts';
+import { SECURITY_DISABLED } from '../../src/hub/security-disabled.ts';
 import { Tailer, type TailerOptions } from '../../src/hub/tailer.ts';
-import { illegalTopicName, isReservedTopicName } from '../../src/hub/topics/names.ts';
-import { SECURITY_DISABLED } from '../../src/security/disabled.ts';
 import { Histogram } from '../../storage/base/histogram.ts';
 import { createMemoryBudget } from '../../storage/base/memory-budget.ts';
 import { Chunk } from '../../storage/cache/tail-cache.ts';

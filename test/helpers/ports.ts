@@ -1,7 +1,7 @@
 // Loopback ports for programs that must know their address before they start, or keep it across a restart.
 import { randomInt } from 'node:crypto';
 import { createSocket } from 'node:dgram';
-import { probeListen } from '../../src/lifecycle/listen-probe.ts';
+import { probeListen } from '../../src/config/listen-probe.ts';
 
 export const LOOPBACK = '127.0.0.1';
 

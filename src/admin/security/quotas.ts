@@ -1,7 +1,7 @@
 // Routes that manage quotas. The user and client ID are query parameters, because either can be absent.
 import * as z from 'zod';
 import type { QuotaEntity, QuotaView } from '../../../protocols/port/index.ts';
-import { checkEntity, entityId, QUOTA_KEYS } from '../../security/quotas/entities.ts';
+import { checkEntity, entityId, QUOTA_KEYS } from '../../config/definitions/quota-entities.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { pageQuery, pageSchema, paginate } from '../http/paging.ts';

@@ -2,7 +2,7 @@
 import { isIP } from 'node:net';
 import * as z from 'zod';
 import type { AccessRuleView } from '../../../protocols/port/index.ts';
-import { RULE_OPERATIONS } from '../../security/rules/rule.ts';
+import { RULE_OPERATIONS } from '../../config/definitions/access-rule.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { pageQuery, pageSchema, paginate } from '../http/paging.ts';
 import { errorResponses, sourceSchema } from '../http/schemas.ts';

@@ -2,7 +2,7 @@
 import { mkdir, open, readFile, rm } from 'node:fs/promises';
 import path from 'node:path';
 import { expandHome } from '../../config/data-directory.ts';
-import { packageFile } from '../package-files.ts';
+import { packageFile } from '../../package-files.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { type NewFile, type Setup, secureSetup } from './secure-setup.ts';
 

@@ -4,7 +4,7 @@ import path from 'node:path';
 import { type LoadedConfig, type LoadOptions, loadConfig } from '../../config/load.ts';
 import { checkPaths } from '../../config/paths.ts';
 import { formatIssue } from '../../config/sources.ts';
-import { packageFile } from '../package-files.ts';
+import { packageFile } from '../../package-files.ts';
 import type { CliIo } from '../terminal/cli-io.ts';
 
 export interface ConfigOptions {

@@ -5,7 +5,7 @@ import type { LoadedConfig } from '../../config/load.ts';
 import { formatIssue } from '../../config/sources.ts';
 import type { Broker } from '../../lifecycle/running-broker.ts';
 import { createLogger, type HubLogger } from '../../logging/logger.ts';
-import { packageVersion } from '../package-files.ts';
+import { packageVersion } from '../../package-files.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { banner } from './banner.ts';
 import { type ConfigOptions, configFromOptions, toLoadOptions } from './config-option.ts';

@@ -1,8 +1,8 @@
 // The part of the configuration that is stored in etcd and applies to every node.
 import { isDeepStrictEqual } from 'node:util';
 import type { BrokerConfig } from '../../config/broker-config.ts';
+import { isSecured } from '../../config/security-mode.ts';
 import type { DeclaredUser } from '../../config/users.ts';
-import { isSecured } from '../../security/mode.ts';
 import { RULES_PREFIX, USERS_PREFIX } from '../../security/service.ts';
 import type { ClusterStore } from '../etcd/cluster-store.ts';
 import { ClusterError, SETTINGS_KEY, unchanged } from './cluster-records.ts';

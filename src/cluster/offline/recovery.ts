@@ -5,7 +5,7 @@
 //   3. The last run chooses the leaders, raises epochs and counters, and removes the mark.
 import { counterKeyOf, type LogStore } from '../../../storage/index.ts';
 import { type LayoutCopy, readNodeIdentity, StoredTopics } from '../../../storage/replica/index.ts';
-import { isSecured } from '../../security/mode.ts';
+import { isSecured } from '../../config/security-mode.ts';
 import { LEASE_EXPIRY_MARGIN_MS } from '../membership/admission.ts';
 import { isLayoutKey, isSupplementKey, layoutRevisionOf } from '../membership/layout.ts';
 import { findRollback, UNCONFIRMED_MESSAGE } from '../membership/revision-floor.ts';

@@ -9,7 +9,7 @@ import {
   HIDDEN_DEFINITIONS,
   LONG_MAX_NUMBER,
   splitConfigList,
-} from './config-definitions.ts';
+} from '../../config/definitions/topic-configs.ts';
 
 export type ConfigValues = Readonly<Record<string, string>>;
 

@@ -1,10 +1,10 @@
 // Applies topic changes on a single node.
 import type { TopicError } from '../../../protocols/port/index.ts';
 import { KeyedMutex } from '../../../storage/base/keyed-mutex.ts';
+import { collisionKeyOf } from '../../config/definitions/topic-names.ts';
 import type { HubPartition } from '../partition.ts';
 import type { TopicBackend } from './backend.ts';
 import type { TopicRecord } from './meta-records.ts';
-import { collisionKeyOf } from './names.ts';
 import type { TopicRegistry } from './registry.ts';
 import type { HubTopic } from './topic.ts';
 import type { TopicStore } from './topic-store.ts';

@@ -7,9 +7,9 @@ import {
   StorageError,
   type TransactResult,
 } from '../../../storage/index.ts';
+import { isReservedTopicName } from '../../config/definitions/topic-names.ts';
 import { STATE_TOPIC_CONFIG } from '../state-tables.ts';
 import { type TopicRecord, topicKeyOf } from './meta-records.ts';
-import { isReservedTopicName } from './names.ts';
 
 export interface FoundTopic {
   readonly name: string;

@@ -1,6 +1,6 @@
 // The in-memory index of topics by name and ID, with change notification.
 import type { Logger, TopicChangeKind, TopicView } from '../../../protocols/port/index.ts';
-import { collisionKeyOf } from './names.ts';
+import { collisionKeyOf } from '../../config/definitions/topic-names.ts';
 import type { HubTopic } from './topic.ts';
 
 export type TopicChange = { readonly kind: TopicChangeKind; readonly topic: TopicView };

@@ -15,6 +15,7 @@ import type {
 } from '../../../protocols/port/index.ts';
 import { StorageError } from '../../../storage/index.ts';
 import type { DeclaredTopic, TopicDefaults } from '../../config/broker-config.ts';
+import { illegalTopicName, isReservedTopicName } from '../../config/definitions/topic-names.ts';
 import type { HubPartition } from '../partition.ts';
 import type { Assignments, TopicBackend } from './backend.ts';
 import { warnAboutConfigsWithoutEffect } from './config-warnings.ts';
@@ -27,7 +28,6 @@ import {
 import { TopicCreators } from './creators.ts';
 import { changesToMatchDeclaration, type DeclaredTopics } from './declared-topics.ts';
 import type { TopicRecord } from './meta-records.ts';
-import { illegalTopicName, isReservedTopicName } from './names.ts';
 import type { TopicChange, TopicRegistry } from './registry.ts';
 import {
   buildHubTopic,

@@ -1,7 +1,7 @@
 // Resolves the quotas of one client and caches its budgets until the quotas change.
 import type { Clock, Quota, QuotaKey, QuotaMeter } from '../../../protocols/port/index.ts';
+import { entityId, matchingEntities, NAME_LENGTH_MAX } from '../../config/definitions/quota-entities.ts';
 import type { Budget, Budgets } from './budgets.ts';
-import { entityId, matchingEntities, NAME_LENGTH_MAX } from './entities.ts';
 
 export interface KeyUsage {
   readonly budgets: Budgets;
@@ -16,12 +16,6 @@ export interface MeterSource {
   readonly usage: Readonly<Record<QuotaKey, KeyUsage>>;
   find(entityId: string): Quota | undefined;
 }
-
-export const UNLIMITED: QuotaMeter = {
-  rate: () => Number.POSITIVE_INFINITY,
-  charge: () => {},
-  throttle: () => 0,
-};
 
 export class Meter implements QuotaMeter {
   readonly #source: MeterSource;

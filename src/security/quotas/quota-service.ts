@@ -17,10 +17,6 @@ import type {
 } from '../../../protocols/port/index.ts';
 import { FairShare } from '../../../storage/base/fair-share.ts';
 import type { BrokerConfig } from '../../config/broker-config.ts';
-import type { Audit } from '../audit.ts';
-import type { SecurityContext, SecurityService } from '../service.ts';
-import { StoredMap } from '../stored-map.ts';
-import { Budgets } from './budgets.ts';
 import {
   checkChanges,
   checkEntity,
@@ -29,8 +25,13 @@ import {
   needsAuthentication,
   QUOTA_KEYS,
   QUOTAS_MAX,
-} from './entities.ts';
-import { type KeyUsage, Meter, type MeterSource, UNLIMITED } from './meter.ts';
+} from '../../config/definitions/quota-entities.ts';
+import { UNLIMITED } from '../../hub/security-disabled.ts';
+import type { Audit } from '../audit.ts';
+import type { SecurityContext, SecurityService } from '../service.ts';
+import { StoredMap } from '../stored-map.ts';
+import { Budgets } from './budgets.ts';
+import { type KeyUsage, Meter, type MeterSource } from './meter.ts';
 
 const QUOTAS_PREFIX = 'security/quota/';
 

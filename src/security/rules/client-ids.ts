@@ -1,7 +1,7 @@
 // Finds the MQTT client IDs that need a rule. An allow rule confines its user to the IDs that rules allow, and closes the
 // IDs that it names to users without such a rule. Every other ID is open.
 import type { AccessRule, Principal } from '../../../protocols/port/index.ts';
-import { expandName, isWildcardRule } from './rule.ts';
+import { expandName, isWildcardRule } from '../../config/definitions/access-rule.ts';
 import { subjectKey } from './subject-key.ts';
 
 export class ClientIdRestrictions {

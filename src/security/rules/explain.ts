@@ -9,8 +9,8 @@ import {
 } from '../../../protocols/mqtt/topic-filter.ts';
 import { OVERFLOW_TOPIC } from '../../../protocols/overflow-topic.ts';
 import type { AccessDecision, AccessRule } from '../../../protocols/port/index.ts';
+import { describeRule } from '../../config/definitions/access-rule.ts';
 import { isAllowed, needsLiteralRule, type Policy, type Verdict } from './policy.ts';
-import { describeRule } from './rule.ts';
 import type { Query } from './rule-set.ts';
 
 export function explain(

@@ -1,6 +1,6 @@
 // A tree of `mqtt` rules with one node per filter level.
 import type { AccessRuleView } from '../../../protocols/port/index.ts';
-import { PLACEHOLDER } from './rule.ts';
+import { PLACEHOLDER } from '../../config/definitions/access-rule.ts';
 
 interface Node {
   children?: Map<string, Node>;

@@ -4,8 +4,8 @@ import { intersects } from '../../../protocols/mqtt/mapping/pattern.ts';
 import { filterPattern } from '../../../protocols/mqtt/mapping/reach.ts';
 import type { AccessRule } from '../../../protocols/port/index.ts';
 import { ANONYMOUS } from '../../../protocols/principals.ts';
+import { PLACEHOLDER, RULES_MAX, ruleProblem, ruleView } from '../../config/definitions/access-rule.ts';
 import { FilterIndex, widestLevels } from './filter-index.ts';
-import { PLACEHOLDER, RULES_MAX, ruleProblem, ruleView } from './rule.ts';
 
 export interface AclMessage {
   /** Counted from 1. */

@@ -1,6 +1,6 @@
 // Finds the rules for a resource name with one map lookup per distinct prefix length.
 import type { AccessRuleView } from '../../../protocols/port/index.ts';
-import { isWildcardRule, PLACEHOLDER } from './rule.ts';
+import { isWildcardRule, PLACEHOLDER } from '../../config/definitions/access-rule.ts';
 
 export class NameIndex {
   readonly #literals = new Map<string, AccessRuleView[]>();

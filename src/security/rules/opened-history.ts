@@ -6,8 +6,8 @@ import { filterPattern } from '../../../protocols/mqtt/mapping/reach.ts';
 import { CompiledRule } from '../../../protocols/mqtt/mapping/rule.ts';
 import type { Hub } from '../../../protocols/port/index.ts';
 import type { BrokerConfig } from '../../config/broker-config.ts';
+import { coversOperation, describeRule } from '../../config/definitions/access-rule.ts';
 import { widestLevels } from './filter-index.ts';
-import { coversOperation, describeRule } from './rule.ts';
 
 export type MappingRules = BrokerConfig['mqtt']['mappings'];
 

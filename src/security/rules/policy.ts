@@ -21,7 +21,7 @@ import type {
   ResourceKind,
   Role,
 } from '../../../protocols/port/index.ts';
-import { isReservedTopicName } from '../../hub/topics/names.ts';
+import { isReservedTopicName } from '../../config/definitions/topic-names.ts';
 import { ClientIdRestrictions } from './client-ids.ts';
 import { type Query, RuleSet } from './rule-set.ts';
 

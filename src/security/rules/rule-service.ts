@@ -2,10 +2,10 @@
 import { Mappings } from '../../../protocols/mqtt/mapping/mappings.ts';
 import type { Access, RuleAdmin } from '../../../protocols/port/index.ts';
 import type { BrokerConfig } from '../../config/broker-config.ts';
+import { needsLevel2, RULES_NEED_UPGRADE } from '../../config/definitions/access-rule.ts';
 import type { Roles, SecurityContext, SecurityService } from '../service.ts';
 import { explain } from './explain.ts';
 import { Policy } from './policy.ts';
-import { needsLevel2, RULES_NEED_UPGRADE } from './rule.ts';
 import { RuleAccess } from './rule-access.ts';
 import { RuleStore } from './rule-store.ts';
 

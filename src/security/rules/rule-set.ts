@@ -12,9 +12,9 @@ import type {
   Principal,
   ResourceKind,
 } from '../../../protocols/port/index.ts';
+import { coversOperation, expandName, isWildcardRule } from '../../config/definitions/access-rule.ts';
 import { FilterIndex, widestLevels } from './filter-index.ts';
 import { NameIndex } from './name-index.ts';
-import { coversOperation, expandName, isWildcardRule } from './rule.ts';
 import { subjectKey } from './subject-key.ts';
 
 export interface Query {

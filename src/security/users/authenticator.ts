@@ -11,16 +11,16 @@ import type {
   ScramExchange,
   ScramMechanism,
 } from '../../../protocols/port/index.ts';
+import type { ScramHash } from '../../config/definitions/password-hashes.ts';
+import { isValidPassword, userNameProblem } from '../../config/definitions/user-names.ts';
 import type { SecurityContext } from '../service.ts';
 import { type Credential, type CredentialFactory, isScram } from './credentials.ts';
 import type { UserDirectory } from './directory.ts';
 import type { UserGenerations } from './generations.ts';
-import type { ScramHash } from './hash-format.ts';
 import { hashToken, verifyPassword } from './hashing.ts';
 import { findSigningKeys, verifyJwt } from './jwt.ts';
 import type { JwtKeys } from './jwt-keys.ts';
 import type { LoginQueue } from './login-queue.ts';
-import { isValidPassword, userNameProblem } from './names.ts';
 import { type Challenge, createChallenge, parseClientFirst, verifyClientFinal } from './scram.ts';
 
 const NONCE_BYTES = 24;

@@ -9,7 +9,7 @@ import {
   SCRAM_DIGESTS,
   SCRAM_MECHANISMS,
   type ScramHash,
-} from './hash-format.ts';
+} from '../../config/definitions/password-hashes.ts';
 import { deriveScramHash, SALT_BYTES, type ScramParameters } from './hashing.ts';
 
 const SALT_KEY_ENTRY = 'security/salt-key';

@@ -5,9 +5,9 @@ import { isDeepStrictEqual } from 'node:util';
 import * as z from 'zod';
 import { auditChange } from '../../../protocols/audit.ts';
 import type { Timer } from '../../../protocols/port/index.ts';
+import { USERS_MAX } from '../../config/definitions/user-names.ts';
 import type { SecurityContext } from '../service.ts';
 import { type Put, StoredMap } from '../stored-map.ts';
-import { USERS_MAX } from './names.ts';
 
 const GENERATIONS_PREFIX = 'security/generation/';
 const DECLARED_PREFIX = 'security/declared/';

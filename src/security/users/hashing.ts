@@ -9,7 +9,7 @@ import {
   SCRAM_ITERATIONS_MIN,
   SCRAM_MECHANISMS,
   type ScramHash,
-} from './hash-format.ts';
+} from '../../config/definitions/password-hashes.ts';
 
 export const SALT_BYTES = 16;
 

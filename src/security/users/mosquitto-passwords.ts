@@ -1,6 +1,6 @@
 // Parses a Mosquitto password file: one `name:hash` per line, with `#` comments.
-import { parseHashes } from './hash-format.ts';
-import { USERS_MAX, userNameProblem } from './names.ts';
+import { parseHashes } from '../../config/definitions/password-hashes.ts';
+import { USERS_MAX, userNameProblem } from '../../config/definitions/user-names.ts';
 
 export interface MosquittoUser {
   readonly line: number;

@@ -1,7 +1,7 @@
 // The server's SCRAM messages and proof check (RFC 5802, RFC 7677), without channel binding.
 import { isUtf8 } from 'node:buffer';
 import { createHash, createHmac, timingSafeEqual } from 'node:crypto';
-import { decodeBase64, SCRAM_DIGESTS, type ScramHash } from './hash-format.ts';
+import { decodeBase64, SCRAM_DIGESTS, type ScramHash } from '../../config/definitions/password-hashes.ts';
 import type { ScramParameters } from './hashing.ts';
 
 const MESSAGE_BYTES_MAX = 4096;

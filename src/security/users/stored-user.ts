@@ -1,7 +1,7 @@
 // The MetaStore entry of a user.
 import * as z from 'zod';
-import { parseHashes } from './hash-format.ts';
-import { ROLES } from './names.ts';
+import { parseHashes } from '../../config/definitions/password-hashes.ts';
+import { ROLES } from '../../config/definitions/user-names.ts';
 
 const storedTokenSchema = z.object({
   id: z.string(),

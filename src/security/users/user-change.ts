@@ -9,9 +9,14 @@ import {
   SCRAM_DIGESTS,
   SCRAM_ITERATIONS_MIN,
   SCRAM_MECHANISMS,
-} from './hash-format.ts';
+} from '../../config/definitions/password-hashes.ts';
+import {
+  isValidPassword,
+  PASSWORD_BYTES_MAX,
+  ROLES,
+  userNameProblem,
+} from '../../config/definitions/user-names.ts';
 import { scramHashOf } from './hashing.ts';
-import { isValidPassword, PASSWORD_BYTES_MAX, ROLES, userNameProblem } from './names.ts';
 
 type ScramChange = NonNullable<UserChange['scram']>;
 

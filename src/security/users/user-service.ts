@@ -1,6 +1,7 @@
 // Assembles users and authentication, and applies their configuration at startup and on reload.
 import type { Authenticator, Logger, UserAdmin } from '../../../protocols/port/index.ts';
 import type { BrokerConfig } from '../../config/broker-config.ts';
+import { USERS_MAX } from '../../config/definitions/user-names.ts';
 import type { DeclaredUser } from '../../config/users.ts';
 import {
   type Roles,
@@ -16,7 +17,6 @@ import { UserDirectory } from './directory.ts';
 import { UserGenerations } from './generations.ts';
 import { JwtKeys } from './jwt-keys.ts';
 import { hashingThreads, LoginQueue } from './login-queue.ts';
-import { USERS_MAX } from './names.ts';
 import { type StoredUser, storedUserSchema } from './stored-user.ts';
 import { HubUserAdmin } from './user-admin.ts';
 

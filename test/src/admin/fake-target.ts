@@ -15,7 +15,7 @@ import type {
 import type { AdminTarget } from '../../../src/admin/http/target.ts';
 import { startAdmin } from '../../../src/admin/start-admin.ts';
 import type { ListenerConfig } from '../../../src/config/broker-config.ts';
-import { SECURITY_DISABLED } from '../../../src/security/disabled.ts';
+import { SECURITY_DISABLED } from '../../../src/hub/security-disabled.ts';
 import { Histogram } from '../../../storage/base/histogram.ts';
 import { createMemoryBudget } from '../../../storage/base/memory-budget.ts';
 import { newCounters } from '../../../storage/store-counters.ts';

@@ -6,7 +6,7 @@ import { text } from 'node:stream/consumers';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { startAdmin } from '../../../src/admin/start-admin.ts';
 import type { ListenerConfig } from '../../../src/config/broker-config.ts';
-import { probeListen } from '../../../src/lifecycle/listen-probe.ts';
+import { probeListen } from '../../../src/config/listen-probe.ts';
 import { runBroker } from '../../../src/lifecycle/running-broker.ts';
 import { configOf, listener } from '../broker-fixture.ts';
 import { temporaryDirectory } from '../hub/hub-fixture.ts';

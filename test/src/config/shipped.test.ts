@@ -3,12 +3,12 @@ import { readFile } from 'node:fs/promises';
 import { expect, it } from 'vitest';
 import { kafkaSettings } from '../../../protocols/kafka/settings.ts';
 import { DEFAULT_OPTIONS } from '../../../protocols/mqtt/options.ts';
+import { DEFINITIONS } from '../../../src/config/definitions/topic-configs.ts';
 import { loadConfig } from '../../../src/config/load.ts';
 import { configSchema } from '../../../src/config/schema.ts';
 import { schemaTree, schemaValues } from '../../../src/config/schema-tree.ts';
 import { formatIssue, valueAt } from '../../../src/config/sources.ts';
 import { topicConfigSchema } from '../../../src/config/topic-config-schema.ts';
-import { DEFINITIONS } from '../../../src/hub/topics/config-definitions.ts';
 import {
   checkTopicConfig,
   effectiveLogConfig,

@@ -2,8 +2,8 @@
 
 import { once } from 'node:events';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
-import { packageVersion } from '../../../../src/cli/package-files.ts';
 import type { HubPartition } from '../../../../src/hub/partition.ts';
+import { packageVersion } from '../../../../src/package-files.ts';
 import { SHARED_VOLUME_SETTINGS, startCluster, type TestCluster } from '../../../helpers/cluster.ts';
 import { Queue } from '../../../helpers/mqtt-clients.ts';
 import { connectMqtt } from '../../../release/application.ts';

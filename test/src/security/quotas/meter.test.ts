@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import type { Quota } from '../../../../protocols/port/index.ts';
+import { entityId } from '../../../../src/config/definitions/quota-entities.ts';
 import { Budgets } from '../../../../src/security/quotas/budgets.ts';
-import { entityId } from '../../../../src/security/quotas/entities.ts';
 import { Meter } from '../../../../src/security/quotas/meter.ts';
 import { TestClock } from '../../../helpers/clocks.ts';
 

@@ -2,8 +2,8 @@
 import { fc, test } from '@fast-check/vitest';
 import { expect, it } from 'vitest';
 import { matchesFilter } from '../../../../protocols/mqtt/subscriptions/session-subscription.ts';
+import { describeRule, ruleProblem } from '../../../../src/config/definitions/access-rule.ts';
 import { parseMosquittoAcl } from '../../../../src/security/rules/mosquitto-acl.ts';
-import { describeRule, ruleProblem } from '../../../../src/security/rules/rule.ts';
 import { accessOf, ann } from './rule-fixture.ts';
 
 it('converts anonymous, user and pattern lines', () => {

@@ -2,8 +2,8 @@
 import { Mappings } from '../../../../protocols/mqtt/mapping/mappings.ts';
 import type { MappingRule } from '../../../../protocols/mqtt/mapping/rule.ts';
 import type { AccessRule, Principal, Role } from '../../../../protocols/port/index.ts';
+import { ruleView } from '../../../../src/config/definitions/access-rule.ts';
 import { Policy } from '../../../../src/security/rules/policy.ts';
-import { ruleView } from '../../../../src/security/rules/rule.ts';
 import { RuleAccess } from '../../../../src/security/rules/rule-access.ts';
 
 export const ann: Principal = { name: 'ann', listener: 'lan', remoteAddress: '10.0.0.1' };

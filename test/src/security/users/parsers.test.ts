@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { formatScramHashes, parseHashes } from '../../../../src/security/users/hash-format.ts';
+import { formatScramHashes, parseHashes } from '../../../../src/config/definitions/password-hashes.ts';
 import { deriveScramHash, verifyPassword } from '../../../../src/security/users/hashing.ts';
 import { parseMosquittoPasswords } from '../../../../src/security/users/mosquitto-passwords.ts';
 import {

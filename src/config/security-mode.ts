@@ -1,5 +1,5 @@
 // Whether a configuration turns security on.
-import type { BrokerConfig } from '../config/broker-config.ts';
+import type { BrokerConfig } from './broker-config.ts';
 
 export function isSecured({ listeners }: Pick<BrokerConfig, 'listeners'>): boolean {
   return listeners.some(({ auth }) => auth !== undefined && auth.length > 0);

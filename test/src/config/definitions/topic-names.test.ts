@@ -1,5 +1,9 @@
 import { expect, test } from 'vitest';
-import { collisionKeyOf, illegalTopicName, isReservedTopicName } from '../../../../src/hub/topics/names.ts';
+import {
+  collisionKeyOf,
+  illegalTopicName,
+  isReservedTopicName,
+} from '../../../../src/config/definitions/topic-names.ts';
 
 test.each(['a', 'A.b_c-9', '...', 'x'.repeat(249), '__mine'])('%s is a legal topic name', (name) => {
   expect(illegalTopicName(name)).toBeUndefined();

@@ -1,9 +1,14 @@
 // Security services for a hub whose listeners have no `auth`. Everything is allowed, and users and rules cannot be
 // stored, because they would not be enforced.
 
-import type { LoginFailure, Security, SecurityError } from '../../protocols/port/index.ts';
+import type { LoginFailure, QuotaMeter, Security, SecurityError } from '../../protocols/port/index.ts';
 import { FairShare } from '../../storage/base/fair-share.ts';
-import { UNLIMITED } from './quotas/meter.ts';
+
+export const UNLIMITED: QuotaMeter = {
+  rate: () => Number.POSITIVE_INFINITY,
+  charge: () => {},
+  throttle: () => 0,
+};
 
 const DISABLED: SecurityError = {
   error: 'disabled',

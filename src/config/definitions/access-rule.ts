@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import { isTopicFilter } from '../../../protocols/mqtt/topic-filter.ts';
 import type { AccessRule, AccessRuleView, Operation, Principal } from '../../../protocols/port/index.ts';
 import { ANONYMOUS } from '../../../protocols/principals.ts';
-import { isNetwork } from '../../config/address.ts';
+import { isNetwork } from '../address.ts';
 
 export const RULE_OPERATIONS = [
   'all',
