@@ -4,7 +4,6 @@ import { OVERFLOW_TOPIC } from '../../overflow-topic.ts';
 import { ownerOf } from '../../owners.ts';
 import type { AppendRejected, Hub, Partition, Principal, Published } from '../../port/index.ts';
 import type { PublishOrder } from '../order/publish-order.ts';
-import { withStampAttribute } from '../order/stamp.ts';
 import type { WillPacket } from '../packets/connect.ts';
 import type { PublishRejection, Route, Routes } from '../publish/routes.ts';
 import { REASON, REASON_BY_ERROR } from '../reason-codes.ts';
@@ -76,10 +75,8 @@ function publishTo(
   if (oversized !== undefined) return oversized;
   if (partition.topic === OVERFLOW_TOPIC) routes.reportOverflow(route, owner);
   const record = buildRecord(hub, author, message, route);
-  if (order.isEnabled) {
-    record.attributes = withStampAttribute(record.attributes);
-    order.stamp(record.attributes, partition, undefined);
-  }
+  record.attributes = order.withAttribute(record.attributes);
+  order.stamp(record.attributes, partition, undefined);
   if (!message.retain || route.ignoresRetain) {
     const stored = hub.publish(partition, record.fill);
     order.noteAppended(partition, stored);
