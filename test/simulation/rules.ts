@@ -151,11 +151,8 @@ export const RULES: Readonly<Record<string, SafetyRule>> = {
     ],
   },
   'reboot-leaves-isr': {
-    schedule: 'reboot-with-unflushed-records',
-    edits: [
-      ['src/cluster/replication/local-log.ts', 'hasRebooted ||', ''],
-      ['src/cluster/replication/local-log.ts', 'this.#isInherited || log.replica!.hasCutTail', 'false'],
-    ],
+    schedule: 'two-reboots-with-unflushed-records',
+    edits: [['src/cluster/replication/local-log.ts', 'hasRebooted ||', '']],
   },
   'short-log-leaves-isr': {
     schedule: 'short-log',

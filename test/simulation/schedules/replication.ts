@@ -1,6 +1,8 @@
 // Races in ISR changes, data loss and compaction. Most rely on the invariant that every candidate has all committed records.
 import assert from 'node:assert/strict';
 import { ERROR_CODES } from '../../../protocols/kafka/error-codes.ts';
+import { ABSENT_CANDIDATE_WAIT_MS } from '../../../src/cluster/controller/unverified-election.ts';
+import { NO_LEADER } from '../../../src/cluster/metadata/records.ts';
 import { CHECKPOINT_INTERVAL_MS } from '../../../src/cluster/replication/limits.ts';
 import { api } from '../../protocols/kafka/kafka-requests.ts';
 import { cutFromPeers, freezeCache } from '../faults.ts';
@@ -8,7 +10,15 @@ import { Producer } from '../producer.ts';
 import { readTable } from '../replica-scan.ts';
 import { EAGER_COMPACTION } from '../workloads/compaction.ts';
 import { TransactionalProducer } from '../workloads/transactional-producer.ts';
-import { controllerOf, lowerMinIsrRequest, RECORD, RELAXED_FLUSH, setUp, wipe } from './replica-steps.ts';
+import {
+  controllerOf,
+  killAll,
+  lowerMinIsrRequest,
+  RECORD,
+  RELAXED_FLUSH,
+  setUp,
+  wipe,
+} from './replica-steps.ts';
 import { elect, OFFSETS, type Schedule, SETTLE_MS } from './steps.ts';
 
 /** The leader loses a batch that its followers hold, returns before any election, and is sent another batch. */
@@ -215,6 +225,21 @@ export const REPLICATION_SCHEDULES: Record<string, Schedule> = {
     elect(world, target, preferred.id);
     preferred.powerOff('nothing');
     preferred.start();
+    await world.recovered();
+    assert.deepEqual(await client.readAll(target), [{ offset: 0, ...RECORD }]);
+  },
+
+  /** The two rebooted logs agree, so comparing them shows no loss. Only node 3's page cache still has the record. */
+  async 'two-reboots-with-unflushed-records'(world) {
+    const { client, target } = await setUp(world, RELAXED_FLUSH);
+    killAll(world);
+    for (const node of [world.node(1), world.node(2)]) {
+      node.powerOff('nothing');
+      node.start();
+    }
+    await world.clock.sleep(ABSENT_CANDIDATE_WAIT_MS + 5_000);
+    assert.equal(world.recordOf(target).leader, NO_LEADER, 'a replica that lost unflushed records leads');
+    world.node(3).start();
     await world.recovered();
     assert.deepEqual(await client.readAll(target), [{ offset: 0, ...RECORD }]);
   },
