@@ -10,6 +10,13 @@ import type { SafetyRule } from './rules.ts';
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));
 
+/** An unhandled rejection fails the history even if the caller catches the error, or logs it as an expected event. */
+const REPORT_FAILED_ASSERTIONS = [
+  'storage/base/assert.ts',
+  'if (!condition) throw',
+  "if (!condition) void Promise.reject(new Error('assertion failed: ' + invariant)); if (!condition) throw",
+] as const;
+
 /** Returns the edited sources by path. Throws if an edit no longer matches the code. */
 export function applyEdits(edits: SafetyRule['edits']): Map<string, string> {
   const sources = new Map<string, string>();
@@ -27,7 +34,7 @@ export function applyEdits(edits: SafetyRule['edits']): Map<string, string> {
 }
 
 export async function loadSimulation(edits: SafetyRule['edits'] = []): Promise<typeof runHistory> {
-  const sources = applyEdits(edits);
+  const sources = applyEdits([REPORT_FAILED_ASSERTIONS, ...edits]);
   const { outputFiles } = await build({
     entryPoints: [path.join(ROOT, 'test/simulation/history.ts')],
     bundle: true,

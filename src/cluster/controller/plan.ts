@@ -1,4 +1,5 @@
 // The controller's decisions, as a pure function from metadata and time to transactions.
+import { assert } from '../../../storage/base/assert.ts';
 import type { MetaTransaction } from '../../../storage/index.ts';
 import type { ConfigValues } from '../../hub/topics/configs.ts';
 import type { TopicRecord } from '../../hub/topics/meta-records.ts';
@@ -10,7 +11,7 @@ import {
   unchanged,
 } from '../metadata/cluster-records.ts';
 import { liveKey, NO_LEADER, type PartitionRecord, partitionKey } from '../metadata/records.ts';
-import type { Metadata, Stored } from '../metadata/view.ts';
+import { hasLiveLeader, type Metadata, type Stored } from '../metadata/view.ts';
 import { electIfNeeded, electPreferred, withMinIsr } from './election.ts';
 import { minIsrOf } from './placement.ts';
 import { completeReassignment, grow } from './reassignment.ts';
@@ -68,7 +69,10 @@ export function plan(metadata: Metadata, defaultConfig: ConfigValues, nowMs: num
         const preferred = electPreferred(value, metadata);
         if (preferred !== value && isDue(before.seenAtMs + PREFERRED_LEADER_DELAY_MS)) value = preferred;
       }
-      if (value !== before.value) changes.push({ key: partitionKey(topicId, partition), before, value });
+      if (value === before.value) continue;
+      const isElection = value.leaderEpoch !== before.value.leaderEpoch && value.leader !== NO_LEADER;
+      assert(!isElection || hasLiveLeader(metadata, value), 'a leader is elected with its live broker epoch');
+      changes.push({ key: partitionKey(topicId, partition), before, value });
     }
   }
   for (const [topicId, { value }] of metadata.tombstones) {

@@ -1,4 +1,5 @@
 // A snapshot of the cluster's keys at one revision, with a short history of its updates.
+import { assert } from '../../../storage/base/assert.ts';
 import type { MetaChange, MetaEntry } from '../../../storage/index.ts';
 
 const HISTORY_CHANGES_MAX = 4096;
@@ -52,6 +53,7 @@ export class KeyCache {
   }
 
   apply(changes: readonly MetaChange[], revision: number): void {
+    assert(revision > this.#revision, 'the cached revision only increases');
     for (const change of changes) {
       const { key } = change;
       if (change.value !== undefined) {

@@ -7,6 +7,7 @@
 // barrier: once the watch has delivered it, the cache has every earlier change. Progress notifications would need no
 // write, but some supported etcd releases send them ahead of events.
 import { isDeepStrictEqual } from 'node:util';
+import { assert } from '../../../storage/base/assert.ts';
 import type { MetaChange, MetaEntry, Timer } from '../../../storage/index.ts';
 import { type EtcdEntry, EtcdError, type KeyRange, NO_REVISION } from './etcd.ts';
 import { KeyCache } from './key-cache.ts';
@@ -35,7 +36,7 @@ export class PrefixMirror {
   #cancelWatch: (() => void) | undefined;
   #lastEventAtMs = Number.NEGATIVE_INFINITY;
   #hasOtherWriters = false;
-  /** A revision that etcd had reached before a read reported a lower one. There is no watch while it is set. */
+  /** A revision that etcd had reached before a read reported a lower one. */
   #doubtedRevision: number | undefined;
 
   /** Waits until the cache includes every transaction that completed before the call. */
@@ -131,7 +132,8 @@ export class PrefixMirror {
    * A transaction that could write goes through the Raft log, so its revision is never stale.
    */
   async #resolveDoubt(): Promise<Failure> {
-    const [cache, key, seenRevision] = [this.cache, this.#prefix, this.#doubtedRevision!];
+    const [cache, key, seenRevision] = [this.cache, this.#prefix, this.#doubtedRevision];
+    assert(seenRevision !== undefined && this.#cancelWatch === undefined, 'no watch runs while isInDoubt');
     const result = await this.#session.call((etcd) =>
       etcd.transact({
         compare: [{ key, revision: NO_REVISION }],

@@ -8,6 +8,7 @@ import type {
   RecordWriter,
   Timer,
 } from '../../../protocols/port/index.ts';
+import { assert } from '../../../storage/base/assert.ts';
 import { DetachedBatch, StorageError, sequenceAfter } from '../../../storage/index.ts';
 import { toAppendRejection } from '../../hub/storage-errors.ts';
 import { FORWARDING_ID_MIN } from '../metadata/producer-ids.ts';
@@ -95,6 +96,7 @@ export class Forwarder {
     const last = this.#queue.at(-1);
     try {
       if (atomic !== undefined || !last?.records.hasRoom) return this.#enqueue(fill, atomic);
+      assert(last.baseSequence === undefined, 'no record joins a batch that has a baseSequence');
       const { byteLength } = last.records;
       last.records.add(fill);
       counters.queuedBytes += last.records.byteLength - byteLength;
@@ -188,6 +190,7 @@ export class Forwarder {
 
   #send(batch: QueuedBatch): void {
     const context = this.#context;
+    assert(context.brokerEpoch !== undefined, '#queue is empty while the node has no brokerEpoch');
     const { key, leader, leaderEpoch } = this.#route;
     const { bytes, recordCount, isMarked } = batch.records.finish();
     if (batch.baseSequence === undefined) {
@@ -197,7 +200,7 @@ export class Forwarder {
     const request: AppendRequest = {
       key,
       leaderEpoch,
-      brokerEpoch: context.brokerEpoch!,
+      brokerEpoch: context.brokerEpoch,
       requestNumber: ++context.lastRequestNumber,
       producerId: this.#producerId,
       producerEpoch: this.#producerEpoch,
@@ -237,6 +240,7 @@ export class Forwarder {
           this.#onRefused(reply);
         return;
       }
+      assert(this.#sentCount > 0, 'only the first #sentCount batches have a reply');
       this.#queue.shift();
       this.#sentCount--;
       this.#failures = 0;
@@ -287,6 +291,7 @@ export class Forwarder {
     const producerId = await this.#producerIds.allocate().catch(() => undefined);
     this.#isAllocating = false;
     if (producerId === undefined) return;
+    assert(this.#queue[0]?.baseSequence === undefined, 'no queued batch was sent under the old #producerId');
     this.#producerId = FORWARDING_ID_MIN + producerId;
     this.#producerEpoch = 0;
   }

@@ -8,6 +8,7 @@ import type {
   Timer,
   Visibility,
 } from '../../../protocols/port/index.ts';
+import { assert } from '../../../storage/base/assert.ts';
 import { LruList, type LruNode } from '../../../storage/base/lru-list.ts';
 import { BatchCursor } from '../../../storage/index.ts';
 import type { LeaderRoute } from './leader-route.ts';
@@ -24,7 +25,6 @@ interface CachedRange extends LruNode<CachedRange> {
 
 export class RangeCache {
   readonly #clock: Clock;
-  /** Both are in insertion order. */
   readonly #all = new LruList<CachedRange>();
   readonly #byPartition = new Map<string, CachedRange[]>();
   #bytes = 0;
@@ -91,7 +91,8 @@ export class RangeCache {
     const nowMs = this.#clock.monotonic();
     for (const oldest of this.#all) {
       if (this.#bytes <= CACHED_BYTES_MAX && oldest.expiresAtMs > nowMs) return;
-      const ranges = this.#byPartition.get(oldest.key)!;
+      const ranges = this.#byPartition.get(oldest.key);
+      assert(ranges?.[0] === oldest, '#all and #byPartition are both in insertion order');
       ranges.shift();
       if (ranges.length === 0) this.#byPartition.delete(oldest.key);
       this.#all.remove(oldest);

@@ -1,6 +1,7 @@
 // Failure detection. Each node sends heartbeats to every other live node, listing the nodes that it suspects. A node that
 // all others suspect is evicted without waiting for its lease.
 import type { Timer } from '../../../protocols/port/index.ts';
+import { assert } from '../../../storage/base/assert.ts';
 import type { ClusterConfig } from '../../config/cluster.ts';
 import { CONTROLLER_KEY, unchanged } from '../metadata/cluster-records.ts';
 import type { NodeContext } from '../metadata/context.ts';
@@ -146,6 +147,7 @@ export class Heartbeats {
   }
 
   #tick(): void {
+    assert(this.#brokerEpoch !== undefined, 'only a registered node sends heartbeats');
     const { clock } = this.#context;
     const { heartbeatIntervalMs, suspectAfterMs } = this.#timing;
     this.#runningAtTickMs = this.#runningMs();
@@ -156,7 +158,7 @@ export class Heartbeats {
       if (peer.outgoing === undefined) void this.#connect(peer);
       else if (peer.outgoing !== 'connecting' && this.#tickedAtMs - peer.connectedAtMs > suspectAfterMs) {
         // Replacing a connection that may be half-open also bounds the heartbeats queued on it.
-        if (this.#suspects(peer) || peer.suspects.includes(this.#brokerEpoch!)) peer.outgoing.close();
+        if (this.#suspects(peer) || peer.suspects.includes(this.#brokerEpoch)) peer.outgoing.close();
       }
     }
     this.#broadcast();
@@ -233,6 +235,7 @@ export class Heartbeats {
     const agrees = (peer: Peer) => !this.#suspects(peer) && peer.suspects.includes(suspect.brokerEpoch);
     if (!peers.every((peer) => peer === suspect || (peer.nodeId > nodeId && agrees(peer)))) return;
     const { controller } = view;
+    assert(this.#brokerEpoch !== undefined, 'an eviction is guarded by #brokerEpoch');
     this.#isEvicting = true;
     // A single attempt: after an etcd outage the suspicion may be obsolete.
     const { outcome } = await metadata.transact({

@@ -1,4 +1,5 @@
 // Allocates producer IDs from blocks reserved in advance, so that new producers can start while etcd is unreachable.
+import { assert } from '../../../storage/base/assert.ts';
 import { PRODUCER_ID_BLOCK } from '../../hub/limits.ts';
 import type { ClusterStore } from '../etcd/cluster-store.ts';
 
@@ -7,7 +8,6 @@ export const FORWARDING_ID_MIN = 2 ** 52;
 
 export class ProducerIds {
   readonly #metadata: ClusterStore;
-  /** At most two blocks. */
   readonly #reserved: number[] = [];
   #refilling: Promise<void> | undefined;
 
@@ -21,6 +21,7 @@ export class ProducerIds {
       .allocate('producer-id', PRODUCER_ID_BLOCK)
       .then((first) => {
         for (let index = 0; index < PRODUCER_ID_BLOCK; index++) this.#reserved.push(first + index);
+        assert(this.#reserved.length <= 2 * PRODUCER_ID_BLOCK, '#reserved holds at most two blocks');
       })
       .finally(() => {
         this.#refilling = undefined;

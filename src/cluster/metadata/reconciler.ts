@@ -1,5 +1,6 @@
 // Runs a background task whenever its inputs change, one run at a time, and retries it after a failure.
 import type { Timer } from '../../../protocols/port/index.ts';
+import { levelOf } from '../../../storage/base/assert.ts';
 import type { NodeContext } from './context.ts';
 
 const RETRY_MS = 1000;
@@ -49,7 +50,8 @@ export class Reconciler {
         await this.#task();
       } catch (error) {
         const reason = error instanceof Error ? error.message : String(error);
-        if (!this.#isClosed) this.#context.log.warn('cluster-task-failed', { task: this.#name, reason });
+        if (!this.#isClosed)
+          this.#context.log[levelOf(error)]('cluster-task-failed', { task: this.#name, reason });
         this.requestAfter(RETRY_MS);
       }
     }

@@ -1,5 +1,6 @@
 // A framed connection to another node. It becomes a PeerChannel once the handshake has set `peer`.
 import type { Logger, PeerIdentity } from '../../../protocols/port/index.ts';
+import { levelOf } from '../../../storage/base/assert.ts';
 import { byteLengthOf, CHANNEL_LIMITS, FrameCodec, type FrameLimits, HANDSHAKE_LIMITS } from './frames.ts';
 import type { PeerChannel } from './peer-network.ts';
 import type { PeerSocket } from './transport.ts';
@@ -117,7 +118,7 @@ export class PeerConnection<Message = unknown> implements PeerChannel<Message> {
 
   #fail(error: unknown): void {
     if (this.#isClosed) return;
-    this.#log.warn('peer-connection-failed', {
+    this.#log[levelOf(error)]('peer-connection-failed', {
       node: this.peer.nodeId,
       address: this.#socket.remoteAddress,
       reason: String(error),

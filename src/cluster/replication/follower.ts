@@ -1,5 +1,6 @@
 // Follows one partition in one leader epoch: appends the leader's batches, acknowledges them and copies its offsets.
 import type { Timer } from '../../../protocols/port/index.ts';
+import { assert, levelOf } from '../../../storage/base/assert.ts';
 import type { PartitionLog } from '../../../storage/index.ts';
 import type { ReplicationContext } from './context.ts';
 import type { FollowerLink, StreamReceiver } from './follower-link.ts';
@@ -71,7 +72,8 @@ export class Follower implements StreamReceiver {
   nextMessage(): FollowerMessage | undefined {
     const { log, leaderEpoch } = this;
     const replica = log.replica!;
-    const stream = this.#stream!;
+    const stream = this.#stream;
+    assert(stream !== undefined, 'a stopped follower acknowledges nothing');
     if (!this.#isRequested) {
       this.#isRequested = true;
       const { logEndOffset, highWatermark } = log;
@@ -102,6 +104,7 @@ export class Follower implements StreamReceiver {
   }
 
   receive(message: LeaderMessage, batches: Buffer): void {
+    assert(message.stream === this.#stream, 'a follower receives only on its current #stream');
     if (message.type === 'data') this.#onData(message, batches);
     else if (message.type === 'diverged') this.#owner.truncate(truncationOffset(this.log, message));
     else if (message.type === 'reset') this.#owner.reset(message);
@@ -122,7 +125,7 @@ export class Follower implements StreamReceiver {
         throw new Error(`received offset ${data.offset}, but the log ends at ${log.logEndOffset}`);
       if (batches.length > 0) replica.append(batches, data.markedEnd);
     } catch (error) {
-      this.#context.host.log.warn('replication-failed', { partition: log.name, error });
+      this.#context.host.log[levelOf(error)]('replication-failed', { partition: log.name, error });
       this.#retryLater();
       return;
     }
@@ -162,7 +165,7 @@ export class Follower implements StreamReceiver {
       finish();
     } catch (error) {
       if (this.#stream === undefined) return;
-      log.warn('replication-failed', { partition: this.log.name, error });
+      log[levelOf(error)]('replication-failed', { partition: this.log.name, error });
       this.#startTimer = clock.setTimer(RETRY_DELAY_MS, finish);
     }
   }

@@ -1,4 +1,5 @@
 // Sends one partition's batches and offsets to one follower.
+import { assert, levelOf } from '../../../storage/base/assert.ts';
 import type { Logger, RecordRange } from '../../../storage/index.ts';
 import type { CatchUpRate } from './catch-up-rate.ts';
 import type { FollowerProgress, FollowerStream } from './follower-progress.ts';
@@ -127,7 +128,8 @@ export class LeaderStream implements FollowerStream {
       if (this.#canContinue()) this.#send(range);
       else range.release?.();
     } catch (error) {
-      if (this.#canContinue()) this.#link.log.warn('replication-failed', { partition: log.name, error });
+      if (this.#canContinue())
+        this.#link.log[levelOf(error)]('replication-failed', { partition: log.name, error });
       this.close();
     }
     this.#link.windowBytes -= maxBytes;
@@ -165,5 +167,6 @@ export class LeaderStream implements FollowerStream {
     while (this.#unacknowledged.length > 0 && this.#unacknowledged[0]!.endOffset <= offset) {
       this.#link.windowBytes -= this.#unacknowledged.shift()!.byteLength;
     }
+    assert(this.#link.windowBytes >= 0, 'windowBytes >= 0');
   }
 }

@@ -1,5 +1,6 @@
 // Leads one partition for one leader epoch: advances the high watermark and maintains the ISR.
 import type { AppendRejected, Published } from '../../../protocols/port/index.ts';
+import { assert } from '../../../storage/base/assert.ts';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { PartitionLog } from '../../../storage/index.ts';
 import type { Leadership } from '../../hub/leadership.ts';
@@ -83,8 +84,9 @@ export class Leader implements Leadership {
     if (!isHandingOver) this.wake();
   }
 
-  /** Applies a record of this epoch. Also called when the log fails or a node's health changes. */
+  /** Also called when the log fails or a node's health changes. */
   update(stored: StoredRecord): void {
+    assert(!this.#isStopped && stored.value.leaderEpoch === this.leaderEpoch, 'a leader serves one epoch');
     this.#stored = stored;
     const { replicas } = stored.value;
     for (const nodeId of replicas) {
@@ -189,6 +191,7 @@ export class Leader implements Leadership {
   }
 
   onAck(follower: FollowerProgress, stream: FollowerStream, ack: Ack): void {
+    assert(!this.#isStopped && stream === follower.stream, 'only the open follower.stream acknowledges');
     follower.acknowledge(ack.offset);
     follower.logStartOffset = ack.logStartOffset;
     follower.barrier = ack.barrier;
@@ -316,10 +319,10 @@ export class Leader implements Leadership {
     this.#proposedIsr = next.isr;
     this.#findSuccessors();
     // A follower that has registered again may have lost what it acknowledged.
-    const guards = joining.map(({ nodeId, stream }) => ({
-      key: liveKey(nodeId),
-      revision: stream!.brokerEpoch,
-    }));
+    const guards = joining.map(({ nodeId, stream }) => {
+      assert(stream !== undefined, 'a joining follower has a stream');
+      return { key: liveKey(nodeId), revision: stream.brokerEpoch };
+    });
     const outcome = await records.replace(this.#stored, next, guards);
     if (outcome === 'unknown') return;
     if (outcome === 'applied') {

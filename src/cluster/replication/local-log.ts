@@ -1,4 +1,5 @@
 // The files of one replica: opens, truncates and deletes them, and detects when they may have lost records.
+import { assert } from '../../../storage/base/assert.ts';
 import type { LogConfig, PartitionLog, PartitionOptions } from '../../../storage/index.ts';
 import {
   deleteReplica,
@@ -53,6 +54,7 @@ export class LocalLog {
 
   /** The evidence of a loss stays on disk until `onDataLoss` has resolved, so a crash cannot hide it. */
   async open(leaderEpoch: () => number, onDataLoss: OnDataLoss): Promise<void> {
+    assert(this.log === undefined, 'the log is closed before open()');
     const { host, checkpoint, logChanges } = this.#context;
     const highWatermark = checkpoint.get(this.name.logId)?.highWatermark ?? 0;
     const missing = this.#isInherited ? await this.#checkDirectory(highWatermark) : undefined;
@@ -132,7 +134,8 @@ export class LocalLog {
   /** Leaves the log closed. */
   async truncate(offset: number): Promise<void> {
     const { host, logChanges, counters } = this.#context;
-    const log = this.log!;
+    const { log } = this;
+    assert(log !== undefined, 'the log is open before truncate()');
     const { name: partition, logEndOffset, highWatermark, directory } = log;
     counters.truncations++;
     await this.close();
@@ -145,7 +148,8 @@ export class LocalLog {
   /** Leaves the log closed. */
   async reset({ logStartOffset, purgedOffset, logEndOffset: leaderEndOffset }: Reset): Promise<void> {
     const { host, logChanges, counters } = this.#context;
-    const { name, leaderEpoch, logEndOffset, highWatermark, failed, directory } = this.log!;
+    assert(this.log !== undefined, 'the log is open before reset()');
+    const { name, leaderEpoch, logEndOffset, highWatermark, failed, directory } = this.log;
     // The leader may lack the records above this offset. A corrupt log has more of them than it can read.
     const uncertainOffset = Math.min(highWatermark, leaderEndOffset ?? highWatermark);
     const hasOwnRecords = failed !== undefined || logEndOffset > Math.max(uncertainOffset, logStartOffset);
@@ -171,6 +175,7 @@ export class LocalLog {
 
   /** Otherwise a restart would take the records that replace the removed ones as committed. */
   async #lowerCheckpoint(highWatermark: number): Promise<void> {
+    assert(this.log === undefined, 'the log is closed, so updateCheckpoint() cannot raise the checkpoint');
     const { checkpoint } = this.#context;
     const entry = checkpoint.get(this.name.logId);
     if (entry === undefined || entry.highWatermark <= highWatermark) return;

@@ -1,6 +1,6 @@
-// Applies one partition's record to this node. Roles change synchronously. Work on the files or the record runs as one
-// task at a time, during which the node has no role.
+// Applies one partition's record to this node. Roles change synchronously; work on the files or the record is a task.
 import type { Timer } from '../../../protocols/port/index.ts';
+import { assert } from '../../../storage/base/assert.ts';
 import { type PartitionLog, StorageError } from '../../../storage/index.ts';
 import { REOPENING_FREE_BYTES } from '../../hub/limits.ts';
 import type { HubPartition } from '../../hub/partition.ts';
@@ -97,6 +97,8 @@ export class Replica implements LeaderOwner, FollowerOwner {
       else if (!isAssigned && this.local.mayExist) this.#run(() => this.local.delete());
     }
     this.#applyRole(stored);
+    assert(this.#role === undefined || this.#task === undefined, 'a replica has no #role during a #task');
+    assert(this.#role === undefined || this.#role.log === this.local.log, '#role.log === local.log');
     this.#verifier.update(stored, this.#role);
     // While a log is being truncated, its closed instance keeps the handle's offsets from falling to 0.
     const log = this.local.log ?? (isAssigned && !this.#hasTaskFailed ? this.handle.log : undefined);
@@ -120,7 +122,9 @@ export class Replica implements LeaderOwner, FollowerOwner {
 
   /** @param offset the first record that the leader does not have */
   #discardFrom(offset: number, discard: () => Promise<void>): void {
-    if (this.#verifier.permitsTruncation(this.#stored!.value, this.local.log!, offset)) this.#run(discard);
+    const [role, stored] = [this.#role, this.#stored];
+    assert(role instanceof Follower && stored !== undefined, 'only a follower truncates to match a leader');
+    if (this.#verifier.permitsTruncation(stored.value, role.log, offset)) this.#run(discard);
     else this.reconcile();
   }
 
@@ -254,6 +258,7 @@ export class Replica implements LeaderOwner, FollowerOwner {
   }
 
   #run(work: () => Promise<void>): void {
+    assert(this.#task === undefined, 'one #task runs at a time');
     this.#endRole();
     this.#task = work()
       .catch((error: unknown) => this.#onTaskFailed(error))

@@ -1,5 +1,6 @@
 // Keeps this node's topic registry equal to the cached metadata, passes the partitions to replication, and deletes the
 // files of deleted topics.
+import { levelOf } from '../../../storage/base/assert.ts';
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
 import { KeyedMutex } from '../../../storage/base/keyed-mutex.ts';
 import type { LogStore, MetaChange } from '../../../storage/index.ts';
@@ -121,7 +122,10 @@ export class TopicMirror {
     } catch (error) {
       this.#openError ??= error;
       if (!this.#isClosed)
-        this.#context.log.warn('cluster-task-failed', { task: `replicas of ${name}`, reason: String(error) });
+        this.#context.log[levelOf(error)]('cluster-task-failed', {
+          task: `replicas of ${name}`,
+          reason: String(error),
+        });
     }
   }
 

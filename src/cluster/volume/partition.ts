@@ -1,5 +1,6 @@
 // Applies one partition's record to this node: starts a term when it is elected, and resigns when the term fails.
 import type { Timer } from '../../../protocols/port/index.ts';
+import { levelOf } from '../../../storage/base/assert.ts';
 import { StaleEpochError } from '../../../storage/volume/index.ts';
 import type { HubPartition } from '../../hub/partition.ts';
 import { NO_LEADER, partitionKey } from '../metadata/records.ts';
@@ -70,7 +71,7 @@ export class VolumePartition implements TermOwner {
     // A refusal usually means that another node has taken over, which explains the error.
     if (outcome === 'applied') {
       counters.resignations++;
-      host.log.warn('leader-resigned', { partition: this.handle.name, error });
+      host.log[levelOf(error)]('leader-resigned', { partition: this.handle.name, error });
     }
     this.#resignationTimer = host.clock.setTimer(outcome === 'applied' ? RESIGNATION_INTERVAL_MS : 0, () => {
       this.#isResigning = false;

@@ -1,4 +1,5 @@
 // One leader epoch of a partition on this node: the takeover, the leadership and the closing of the log.
+import { assert } from '../../../storage/base/assert.ts';
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import { type PartitionLog, type PartitionOptions, StorageError } from '../../../storage/index.ts';
 import type { EpochDirectory } from '../../../storage/volume/index.ts';
@@ -82,7 +83,8 @@ export class Term {
     await recoveries.run(() => this.#recoverInTime(record));
     await this.#storeActiveEpoch();
     if (this.#hasEnded) return;
-    const [directory, log] = [this.#directory!, this.#log!];
+    const [directory, log] = [this.#directory, this.#log];
+    assert(directory !== undefined && log !== undefined, '#recover() completes before activate()');
     directory.activate();
     log.setConfig(this.#owner.logOptions().config);
     this.#leader = new VolumeLeader(this.#context, log, directory, {

@@ -3,7 +3,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import { EVENTS, LOGGERS, loggerForEvent } from '../../../src/logging/events.ts';
 
-const CALL = String.raw`\blog(?:ger)?\??\.(?:debug|info|warn|error|fatal)\(`;
+const CALL = String.raw`\blog(?:ger)?(?:\??\.(?:debug|info|warn|error|fatal)|\[levelOf\(error\)\])\(`;
 /** Matches the event name in `logger.warn('name')` and in a private wrapper, `this.#log('name')`. */
 const LOGGED_NAME = new RegExp(String.raw`(?:${CALL}|#log\()\s*'([^']+)'`, 'g');
 /** A file that logs through a variable is searched for any string with the prefix of an event name. */
