@@ -411,7 +411,13 @@ export const RULES: Readonly<Record<string, SafetyRule>> = {
   },
   'markers-keep-their-order': {
     schedule: 'late-marker',
-    edits: [['protocols/kafka/transactions/marker-router.ts', 'if (isOvertaken)', 'if (false)']],
+    edits: [
+      [
+        'protocols/kafka/transactions/marker-router.ts',
+        '!this.#fence.admit(from, request.sentAtMs)',
+        'false',
+      ],
+    ],
   },
   'marker-ends-deduplication': {
     schedule: 'reused-sequence',

@@ -4,6 +4,7 @@
 // therefore accepts a marker only in the leader epoch that it was sent to, and in the order that its sender used.
 
 import type { AppendRejection, Hub, Partition, PeerIdentity, TransactionEnd } from '../../port/index.ts';
+import { RequestFence } from '../../request-fence.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import type { VerificationGuards } from './guards.ts';
 
@@ -33,7 +34,7 @@ export class MarkerRouter {
   readonly #hub: Hub;
   readonly #offsets: OffsetMarkerTarget;
   readonly #guards: VerificationGuards;
-  readonly #latestByNode = new Map<number, { readonly brokerEpoch: number; readonly sentAtMs: number }>();
+  readonly #fence = new RequestFence();
   readonly #stopServing: (() => void) | undefined;
 
   constructor(hub: Hub, offsets: OffsetMarkerTarget, guards: VerificationGuards) {
@@ -78,16 +79,8 @@ export class MarkerRouter {
     return (await partition.endTransaction(end)).refused ?? ERROR_CODES.NONE;
   }
 
-  #receive(
-    request: MarkerRequest,
-    { nodeId, brokerEpoch }: PeerIdentity,
-  ): MarkerResult | Promise<MarkerResult> {
-    const { sentAtMs } = request;
-    const latest = this.#latestByNode.get(nodeId);
-    const isOvertaken =
-      latest !== undefined && (brokerEpoch - latest.brokerEpoch || sentAtMs - latest.sentAtMs) < 0;
-    if (isOvertaken) return 'timeout';
-    this.#latestByNode.set(nodeId, { brokerEpoch, sentAtMs });
+  #receive(request: MarkerRequest, from: PeerIdentity): MarkerResult | Promise<MarkerResult> {
+    if (!this.#fence.admit(from, request.sentAtMs)) return 'timeout';
     const partition = this.#hub.topics.getById(request.topicId)?.partitions[request.partition];
     if (partition === undefined) return 'not-leader';
     if (partition.leaderEpoch !== request.leaderEpoch) return 'fenced-epoch';

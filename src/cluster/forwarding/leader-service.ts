@@ -1,5 +1,6 @@
 // Serves other nodes' writes, reads and queries for the partitions that this node leads.
 import type { PeerIdentity } from '../../../protocols/port/index.ts';
+import { RequestFence } from '../../../protocols/request-fence.ts';
 import { copyBatch } from '../../../storage/index.ts';
 import type { LeaderQuery } from '../../hub/leader-proxy.ts';
 import type { HubPartition } from '../../hub/partition.ts';
@@ -32,8 +33,7 @@ export class LeaderService {
   readonly #context: ForwardingContext;
   readonly #find: (key: string) => HubPartition | undefined;
   readonly #filters: PeerFilters;
-  /** By node. */
-  readonly #latestRequests = new Map<number, Pick<Numbered, 'brokerEpoch' | 'requestNumber'>>();
+  readonly #fence = new RequestFence();
 
   constructor(
     context: ForwardingContext,
@@ -63,11 +63,8 @@ export class LeaderService {
 
   /** Refuses a request from an ended broker epoch, and one that was delayed on a connection that has been replaced. */
   #admit({ brokerEpoch, requestNumber }: Numbered, { nodeId }: PeerIdentity): boolean {
-    if (this.#context.view.live.get(nodeId) !== brokerEpoch) return false;
-    const latest = this.#latestRequests.get(nodeId);
-    if (latest?.brokerEpoch === brokerEpoch && requestNumber < latest.requestNumber) return false;
-    this.#latestRequests.set(nodeId, { brokerEpoch, requestNumber });
-    return true;
+    const isLive = this.#context.view.live.get(nodeId) === brokerEpoch;
+    return isLive && this.#fence.admit({ nodeId, brokerEpoch }, requestNumber);
   }
 
   async #append(request: AppendRequest, from: PeerIdentity): Promise<AppendReply | undefined> {

@@ -10,6 +10,7 @@ import type {
   PeerIdentity,
   StateRecord,
 } from '../../../port/index.ts';
+import { RequestFence } from '../../../request-fence.ts';
 import { RETAINED_TABLE, type RetainedTable, type TableWriter } from '../../retained/retained-table.ts';
 
 const WRITE_METHOD = 'mqtt.retained.write';
@@ -18,13 +19,10 @@ const WRITE_TIMEOUT_MS = 15_000;
 /** The partition whose records caused a change, and the epoch in which the sender leads it. */
 export type SourceLeadership = Pick<Partition, 'topicId' | 'partition' | 'leaderEpoch'>;
 
-interface RequestOrder {
+interface WriteRequest {
   readonly brokerEpoch: number;
   /** Increases with each request of the sender. */
   readonly requestNumber: number;
-}
-
-interface WriteRequest extends RequestOrder {
   readonly partition: number;
   readonly leaderEpoch: number;
   readonly source: SourceLeadership | undefined;
@@ -44,8 +42,7 @@ export class ForwardedWrites {
   readonly #hub: Hub;
   readonly #dataPlane: DataPlane;
   readonly #table: RetainedTable;
-  /** By node. */
-  readonly #latestRequests = new Map<number, RequestOrder>();
+  readonly #fence = new RequestFence();
   #lastRequestNumber = 0;
 
   constructor(hub: Hub, { peers, dataPlane }: MultiNode, table: RetainedTable) {
@@ -81,11 +78,12 @@ export class ForwardedWrites {
     };
   }
 
-  async #serve(request: WriteRequest, from: PeerIdentity): Promise<WriteReply | undefined> {
+  async #serve(request: WriteRequest, { nodeId }: PeerIdentity): Promise<WriteReply | undefined> {
     const { topics } = this.#hub;
-    const { partition, source, records } = request;
+    const { partition, source, records, brokerEpoch } = request;
     const handle = topics.partition(RETAINED_TABLE, partition);
-    if (handle?.leaderEpoch !== request.leaderEpoch || !this.#isLatest(request, from)) return undefined;
+    if (handle?.leaderEpoch !== request.leaderEpoch) return undefined;
+    if (!this.#fence.admit({ nodeId, brokerEpoch }, request.requestNumber)) return undefined;
     if (source !== undefined) {
       const sourceEpoch = topics.getById(source.topicId)?.partitions[source.partition]?.leaderEpoch ?? -1;
       if (sourceEpoch > source.leaderEpoch)
@@ -94,17 +92,5 @@ export class ForwardedWrites {
     }
     const failure = await this.#table.writeAsLeader(partition, records);
     return failure?.refused === 'not-leader' ? undefined : (failure ?? handle.highWatermark);
-  }
-
-  /** A request on a replaced connection can arrive after its own retry. */
-  #isLatest({ brokerEpoch, requestNumber }: RequestOrder, { nodeId }: PeerIdentity): boolean {
-    const latest = this.#latestRequests.get(nodeId);
-    if (
-      latest !== undefined &&
-      (brokerEpoch - latest.brokerEpoch || requestNumber - latest.requestNumber) < 0
-    )
-      return false;
-    this.#latestRequests.set(nodeId, { brokerEpoch, requestNumber });
-    return true;
   }
 }
