@@ -1,5 +1,6 @@
 // A shared subscription with connected members (section 4.8.2). Dispatchers treat it as one session with one cursor per
 // partition. It distributes messages round-robin and redelivers a departed member's unacknowledged QoS 1 messages.
+import { assert } from '../../../storage/base/assert.ts';
 import type { Hub, Principal } from '../../port/index.ts';
 import type { Dispatchers } from '../delivery/dispatchers.ts';
 import type { RecordReader } from '../delivery/record-reader.ts';
@@ -180,8 +181,10 @@ export class SharedGroup extends Session implements LeaseOwner {
     this.#isRedelivering = true;
     try {
       while (this.#redeliveries.length > 0 && this.hasCapacity && !this.closed) {
-        if (!(await this.#redeliverAt(this.#redeliveries[0]!))) break;
-        this.#redeliveries.shift();
+        const position = this.#redeliveries[0]!;
+        if (!(await this.#redeliverAt(position))) break;
+        const removed = this.#redeliveries.shift();
+        assert(removed === position, 'a redelivery stays first in the queue until it is sent');
       }
     } catch (error) {
       // Retried when a member frees capacity or joins.
@@ -223,6 +226,7 @@ export class SharedGroup extends Session implements LeaseOwner {
 
   /** Never rejects: the redelivery repeats a failed read and reports it. */
   async #postpone(source: LogSource, position: LogPosition): Promise<void> {
+    assert(!this.#postponed.has(source), 'a partition has one list of postponed redeliveries');
     const positions = [position];
     this.#postponed.set(source, positions);
     const range = await readDelivered(this.#options.hub, this, source.partition, position.offset).catch(

@@ -1,6 +1,7 @@
 // Manages shared subscriptions (section 4.8.2). A group is active while a member is connected; otherwise only its
 // cursors are kept. It is deleted when its last member unsubscribes or that member's session ends.
 
+import { assert } from '../../../storage/base/assert.ts';
 import { type FairShare, shareRefusal } from '../../../storage/base/fair-share.ts';
 import type { Owner } from '../../owners.ts';
 import type { AppendRejected, Hub, Principal, Timer } from '../../port/index.ts';
@@ -154,9 +155,10 @@ export class SharedGroups {
     return isAdded || this.#isClustered ? this.#write(filter) : undefined;
   }
 
-  /** Returns the active group, which a member must join at once. */
   activate(filter: string): SharedGroup {
-    return this.#groups.get(filter) ?? this.#open(filter);
+    const group = this.#groups.get(filter);
+    assert(group?.memberCount !== 0, 'a member joins a group in the step that activates it');
+    return group ?? this.#open(filter);
   }
 
   /** Removes a connected member. A persistent one remains an offline member. */

@@ -1,6 +1,7 @@
 // Keeps one connected client in one shared group: joins, polls for leases, settles them, and joins again whenever the
 // coordinator no longer knows the member.
 
+import { assert } from '../../../../storage/base/assert.ts';
 import { nextTurn } from '../../../../storage/base/event-loop.ts';
 import { delay } from '../../../../storage/base/timeout.ts';
 import type { MultiNode } from '../../../port/index.ts';
@@ -47,8 +48,9 @@ export class MemberLink implements Participation {
     this.joined = this.#join();
   }
 
-  /** Call once the session has the subscription. */
   start(): void {
+    const { session, filter } = this.#options;
+    assert(session.subscriptions.has(filter), 'a member polls only after its session has the subscription');
     if (!this.#isStarted) void this.#run();
     this.#isStarted = true;
   }
@@ -81,6 +83,7 @@ export class MemberLink implements Participation {
     if (reply === undefined || reply === 'full') return reply ?? NO_COORDINATOR;
     const sender: LeaseSender = new LeaseSender(this.#options, () => void this.#settle(registration));
     const registration = { memberId: reply.memberId, sender, lastLeaseId: 0, isSettling: false };
+    assert(this.#registration === undefined, 'a link has one member ID at a time');
     this.#registration = registration;
     return undefined;
   }

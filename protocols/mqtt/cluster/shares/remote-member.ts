@@ -1,4 +1,5 @@
 // The coordinator's record of a connected member: its leases and its pending poll.
+import { assert } from '../../../../storage/base/assert.ts';
 import type { Hub, PeerIdentity, Principal, Timer } from '../../../port/index.ts';
 import type { QoS } from '../../packets/publish.ts';
 import type { MessageView } from '../../records/message-view.ts';
@@ -65,6 +66,7 @@ export class RemoteMember implements GroupMember {
   }
 
   poll({ lastLeaseId, qos }: PollRequest): Promise<readonly Lease[]> {
+    assert(lastLeaseId <= this.#lastSentId, 'a lease counts as sent before its member receives it');
     this.#answerPoll();
     this.#qos = qos;
     this.#lastReceivedId = Math.max(this.#lastReceivedId, lastLeaseId);
