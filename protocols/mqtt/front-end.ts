@@ -40,7 +40,8 @@ import type { SessionsOptions } from './persistence/sessions.ts';
 import { SubscriptionLimits } from './persistence/subscription-limits.ts';
 import { UnstoredBytes } from './publish/publish-flow.ts';
 import { Routes, reroute } from './publish/routes.ts';
-import { RetainedMessages, type RetainedOptions } from './retained/retained-messages.ts';
+import type { IndexingOptions, RetainedIndexing } from './retained/indexing.ts';
+import { RetainedMessages } from './retained/retained-messages.ts';
 import type { Session, SessionSubscription } from './session/session.ts';
 import type { Shares, SharesOptions } from './share/shares.ts';
 import { LocalSessions } from './standalone/local-sessions.ts';
@@ -302,13 +303,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     mappings.onReplaced(() => {
       for (const connection of this.#connections) reroute(connection, routes);
     });
-    const retained = await RetainedMessages.open({
-      hub,
-      counters,
-      topics,
-      limits: options,
-      createIndexing: indexingFactory(hub),
-    });
+    const retained = await RetainedMessages.open({ hub, counters, topics, limits: options, openIndexing });
     this.#retained = retained;
     const order = new PublishOrder(hub.clock, hub.cluster.multiNode === undefined);
     const dispatchers: Dispatchers = new Dispatchers({
@@ -426,13 +421,11 @@ class ListeningFrontEnd implements MqttFrontEnd {
   }
 }
 
-function indexingFactory(hub: Hub): RetainedOptions['createIndexing'] {
-  const { multiNode } = hub.cluster;
-  return async (table, rules, recover) => {
-    if (multiNode === undefined) return new RetainedTailers(hub, table, rules, recover);
-    const { ClusterIndexing } = await import('./cluster/retained/cluster-indexing.ts');
-    return new ClusterIndexing(hub, multiNode, table, rules);
-  };
+async function openIndexing(options: IndexingOptions): Promise<RetainedIndexing> {
+  const { multiNode } = options.hub.cluster;
+  if (multiNode === undefined) return new RetainedTailers(options);
+  const { ClusterIndexing } = await import('./cluster/retained/cluster-indexing.ts');
+  return new ClusterIndexing(multiNode, options);
 }
 
 async function openNodeFilter({ cluster }: Hub, options: NodeFilterOptions): Promise<NodeFilter | undefined> {
@@ -463,7 +456,7 @@ async function openShares(
       (id) => sessions.hasEnded(id),
     );
   const { ClusterShares } = await import('./cluster/shares/cluster-shares.ts');
-  return new ClusterShares(options.hub.cluster.multiNode!, sessions, options);
+  return new ClusterShares(sessions, options);
 }
 
 const NOTHING_RETAINED: RetainedView = { count: 0, byteLength: 0, heldBytes: 0 };

@@ -12,17 +12,13 @@ import { createOperations } from './operations/operations.ts';
 
 interface PortClusterParts
   extends Pick<Cluster, 'clusterId' | 'allocateProducerId'>,
-    Pick<
-      MultiNode,
-      'peers' | 'dataPlane' | 'leaseTtlMs' | 'isIsolated' | 'hasStaleMetadata' | 'followerOffsetsOf'
-    > {
+    Pick<MultiNode, 'peers' | 'dataPlane' | 'leaseTtlMs'>,
+    Pick<MultiNode, 'isIsolated' | 'hasStaleMetadata' | 'followerOffsetsOf'> {
   readonly topics: HubTopics;
 }
 
-export function createPortCluster(
-  context: NodeContext,
-  { topics, clusterId, allocateProducerId, ...parts }: PortClusterParts,
-): Cluster {
+export function createPortCluster(context: NodeContext, options: PortClusterParts): Cluster {
+  const { topics, clusterId, allocateProducerId, ...parts } = options;
   const { nodeId, metadata, view } = context;
   const sortedNodes = () => [...view.nodes].sort(([a], [b]) => a - b);
   const multiNode: MultiNode = {

@@ -146,7 +146,7 @@ export const MQTT_RULES = {
     edits: [
       [
         'protocols/mqtt/cluster/retained/cluster-indexing.ts',
-        'await this.#dataPlane.commitTail(partition)',
+        'await this.#multiNode.dataPlane.commitTail(partition)',
         'partition.highWatermark',
       ],
     ],

@@ -48,16 +48,14 @@ function mayProduceIdempotently(call: Call): boolean {
   );
 }
 
-async function initIdempotentProducer({ kafka }: Call): Promise<InitProducerIdResponse> {
+async function initIdempotentProducer({ kafka: { hub } }: Call): Promise<InitProducerIdResponse> {
   try {
-    const producerId = await kafka.hub.cluster.allocateProducerId();
+    const producerId = await hub.cluster.allocateProducerId();
     return { errorCode: ERROR_CODES.NONE, producerId, producerEpoch: 0 };
   } catch (error) {
-    const code = reportInternalError(kafka.hub, 'InitProducerId', error);
+    const code = reportInternalError(hub, 'InitProducerId', error);
     // In a cluster, ids run out while the metadata store is down, and the producer should retry.
-    return failure(
-      kafka.hub.cluster.multiNode === undefined ? code : ERROR_CODES.COORDINATOR_LOAD_IN_PROGRESS,
-    );
+    return failure(hub.cluster.multiNode === undefined ? code : ERROR_CODES.COORDINATOR_LOAD_IN_PROGRESS);
   }
 }
 

@@ -31,13 +31,8 @@ export const listPartitionReassignments = defineApi({
       request.topics &&
       new Map(request.topics.map(({ name, partitionIndexes }) => [name, new Set(partitionIndexes)]));
     const byTopic = new Map<string, PartitionResult[]>();
-    for (const {
-      topic,
-      partition,
-      replicas,
-      adding,
-      removing,
-    } of cluster.multiNode?.operations.reassignments() ?? []) {
+    const reassignments = cluster.multiNode?.operations.reassignments() ?? [];
+    for (const { topic, partition, replicas, adding, removing } of reassignments) {
       if (selected !== null && !selected.get(topic)?.has(partition)) continue;
       const partitions = byTopic.get(topic) ?? [];
       partitions.push({

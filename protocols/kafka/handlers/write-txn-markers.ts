@@ -62,12 +62,8 @@ async function writeToPartition(
 ): Promise<ErrorCode> {
   const { hub, transactions } = call.kafka;
   const { producerId, producerEpoch, coordinatorEpoch } = marker;
-  if (
-    producerId < 0 ||
-    producerEpoch < 0 ||
-    hub.cluster.multiNode?.dataPlane.isReservedProducerId(producerId)
-  )
-    return ERROR_CODES.INVALID_REQUEST;
+  const isReserved = hub.cluster.multiNode?.dataPlane.isReservedProducerId(producerId);
+  if (producerId < 0 || producerEpoch < 0 || isReserved) return ERROR_CODES.INVALID_REQUEST;
   const outcome = marker.transactionResult ? 'commit' : 'abort';
   const end: TransactionEnd = { producerId, producerEpoch, outcome, coordinatorEpoch };
   if (!mayWrite(call, topic)) return ERROR_CODES.TOPIC_AUTHORIZATION_FAILED;

@@ -41,9 +41,8 @@ export class MarkerRouter {
     this.#hub = hub;
     this.#offsets = offsets;
     this.#guards = guards;
-    this.#stopServing = hub.cluster.multiNode?.peers.handle(METHOD, (request: MarkerRequest, from) =>
-      this.#receive(request, from),
-    );
+    const peers = hub.cluster.multiNode?.peers;
+    this.#stopServing = peers?.handle(METHOD, (request: MarkerRequest, from) => this.#receive(request, from));
   }
 
   close(): void {

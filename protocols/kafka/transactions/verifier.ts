@@ -38,9 +38,8 @@ export class TransactionVerifier {
     this.#hub = hub;
     this.#coordinator = coordinator;
     this.#guards = guards;
-    this.#stopServing = hub.cluster.multiNode?.peers.handle(METHOD, (request: VerifyRequest) =>
-      this.#receive(request),
-    );
+    const peers = hub.cluster.multiNode?.peers;
+    this.#stopServing = peers?.handle(METHOD, (request: VerifyRequest) => this.#receive(request));
   }
 
   close(): void {

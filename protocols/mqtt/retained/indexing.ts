@@ -1,7 +1,7 @@
 // The interface and checkpoints of retained indexing, which standalone/ and cluster/retained/ implement.
-import type { AppendRejected, Partition, Published } from '../../port/index.ts';
+import type { AppendRejected, Hub, Partition, Published } from '../../port/index.ts';
 import { encodePosition, positionKey } from './retained-record.ts';
-import type { RetainedChange } from './retained-table.ts';
+import type { RetainedChange, RetainedTable } from './retained-table.ts';
 import type { IndexBacklog } from './snapshots.ts';
 import type { RetainedTailerOptions } from './tailer.ts';
 import type { SourcePartition } from './topic-index.ts';
@@ -10,10 +10,13 @@ import type { SourcePartition } from './topic-index.ts';
 export const CHECKPOINT_INTERVAL_MS = 60_000;
 export const CHECKPOINT_BYTES = 256 * 1024 * 1024;
 
-export type ChangeRules = Pick<
-  RetainedTailerOptions,
-  'changeOf' | 'nameOf' | 'visibilityOf' | 'retainedFrom'
->;
+export interface IndexingOptions {
+  readonly hub: Hub;
+  readonly table: RetainedTable;
+  readonly rules: Pick<RetainedTailerOptions, 'changeOf' | 'nameOf' | 'visibilityOf' | 'retainedFrom'>;
+  /** Runs a replay of records that the table may already reflect. */
+  recover(replay: () => Promise<unknown> | undefined): void;
+}
 
 /** Brings the logs' retained records into the index. No promise rejects. */
 export interface RetainedIndexing {
@@ -32,9 +35,6 @@ export interface RetainedIndexing {
   delete(changes: readonly RetainedChange[]): Promise<undefined | AppendRejected>;
   close(): Promise<void>;
 }
-
-/** Runs a replay of records that the table may already reflect. */
-export type Recover = (replay: () => Promise<unknown> | undefined) => void;
 
 /** A topic's checkpoints share one state partition. */
 export function checkpointRecord(source: SourcePartition, position: number | null) {

@@ -17,7 +17,7 @@ import { MessageView } from '../records/message-view.ts';
 import { readUser } from '../records/record-mapping.ts';
 import type { Session } from '../session/session.ts';
 import type { RecordTopics } from '../subscriptions/record-topic.ts';
-import type { ChangeRules, Recover, RetainedIndexing } from './indexing.ts';
+import type { IndexingOptions, RetainedIndexing } from './indexing.ts';
 import { PendingRetained } from './pending-retained.ts';
 import { encodeRetained, retainedLength } from './retained-record.ts';
 import type { MatchedMessage, RetainedChange, StoredMessage } from './retained-table.ts';
@@ -38,12 +38,12 @@ const REPLAYED_TOPICS_MAX = 100_000;
 
 type RetainedLimits = Pick<MqttOptions, Extract<keyof MqttOptions, `retained${string}`>>;
 
-export interface RetainedOptions {
+interface RetainedOptions {
   readonly hub: Hub;
   readonly counters: MqttCounters;
   readonly topics: RecordTopics<Session>;
   readonly limits: RetainedLimits;
-  createIndexing(table: RetainedTable, rules: ChangeRules, recover: Recover): Promise<RetainedIndexing>;
+  openIndexing(options: IndexingOptions): Promise<RetainedIndexing>;
 }
 
 export interface RetainedPublish {
@@ -99,23 +99,20 @@ export class RetainedMessages {
     const { retainedCacheBytesMax, retainedCacheCountMax } = options.limits;
     const table = await RetainedTable.open(options.hub, retainedCacheBytesMax, retainedCacheCountMax);
     const retained = new RetainedMessages(options, table);
-    retained.#indexing = await options.createIndexing(
-      table,
-      retained.#changeRules(),
-      (replay) => void retained.#recover(replay),
-    );
+    retained.#indexing = await options.openIndexing(retained.#indexingOptions());
     await retained.#recover(() => retained.#indexing.start());
     retained.#scheduleSweep();
     return retained;
   }
 
-  #changeRules(): ChangeRules {
-    return {
+  #indexingOptions(): IndexingOptions {
+    const rules: IndexingOptions['rules'] = {
       nameOf: (kafkaTopic) => this.#topics.nameOf(kafkaTopic),
       visibilityOf: (kafkaTopic) => this.#topics.visibilityOf(kafkaTopic),
       retainedFrom: (topic) => this.#table.index.find(topic)?.entry,
       changeOf: (cursor, tailer) => this.#toTableChange(cursor, tailer),
     };
+    return { hub: this.#hub, table: this.#table, rules, recover: (replay) => void this.#recover(replay) };
   }
 
   async #recover(replay: () => Promise<unknown> | undefined): Promise<void> {

@@ -4,16 +4,14 @@ import type { AppendRejected, Hub, Partition, Published, Timer, TopicView } from
 import {
   CHECKPOINT_BYTES,
   CHECKPOINT_INTERVAL_MS,
-  type ChangeRules,
   checkpointRecord,
-  type Recover,
+  type IndexingOptions,
   type RetainedIndexing,
 } from '../retained/indexing.ts';
 import { MARKER_KEY, MARKER_VALUE } from '../retained/retained-record.ts';
 import type { RetainedChange, RetainedTable } from '../retained/retained-table.ts';
 import type { IndexBacklog } from '../retained/snapshots.ts';
-import type { RetainedTailerOptions } from '../retained/tailer.ts';
-import { RetainedTailer } from '../retained/tailer.ts';
+import { RetainedTailer, type RetainedTailerOptions } from '../retained/tailer.ts';
 import type { SourcePartition } from '../retained/topic-index.ts';
 
 const RELOADING: AppendRejected = { refused: 'storage', message: 'The retained messages are being reloaded' };
@@ -29,21 +27,21 @@ export class RetainedTailers implements RetainedIndexing {
   readonly #advancedTailers = new Set<RetainedTailer>();
   /** State partitions that are being loaded again, because a failed flush lost deferred changes. */
   readonly #reloadingPartitions = new Set<number>();
-  readonly #recover: Recover;
+  readonly #recover: IndexingOptions['recover'];
   #bytesSinceCheckpoint = 0;
   #timer: Timer | undefined;
   #checkpointWrite: Promise<undefined | AppendRejected> | undefined;
   #stopListening: () => void = () => undefined;
   #closed = false;
 
-  constructor(hub: Hub, table: RetainedTable, options: ChangeRules, recover: Recover) {
+  constructor({ hub, table, rules, recover }: IndexingOptions) {
     this.#recover = recover;
     this.#hub = hub;
     this.#table = table;
     this.#options = {
       hub,
       cursor: hub.cursor(),
-      ...options,
+      ...rules,
       write: (changes) => table.write(changes),
       onBehind: (tailer) => this.#laggingTailers.add(tailer),
       onMoved: (tailer, bytes) => this.#onMoved(tailer, bytes),

@@ -25,17 +25,13 @@ export async function askOtherNodes<Reply>(
   method: string,
   request: unknown,
 ): Promise<{ replies: NodeReply<Reply>[]; coverage: Coverage }> {
-  const others = cluster.multiNode?.members().filter(({ nodeId }) => nodeId !== cluster.nodeId) ?? [];
+  const { multiNode } = cluster;
+  const others = multiNode?.members().filter(({ nodeId }) => nodeId !== cluster.nodeId) ?? [];
   const results = await Promise.all(
     others.map(({ nodeId, state }) =>
       state === 'down'
         ? undefined
-        : cluster.multiNode?.peers.request<unknown, Reply | undefined>(
-            nodeId,
-            method,
-            request,
-            NODE_TIMEOUT_MS,
-          ),
+        : multiNode?.peers.request<unknown, Reply | undefined>(nodeId, method, request, NODE_TIMEOUT_MS),
     ),
   );
   const replies: NodeReply<Reply>[] = [];

@@ -3,17 +3,8 @@
 import { CoalescedWork } from '../../../../storage/base/coalesced-work.ts';
 import { mapConcurrently } from '../../../../storage/base/concurrently.ts';
 import { nextTurn } from '../../../../storage/base/event-loop.ts';
-import type {
-  AppendRejected,
-  DataPlane,
-  Hub,
-  MultiNode,
-  Partition,
-  Peers,
-  Published,
-  TopicView,
-} from '../../../port/index.ts';
-import { type ChangeRules, checkpointRecord, type RetainedIndexing } from '../../retained/indexing.ts';
+import type { AppendRejected, Hub, MultiNode, Partition, Published, TopicView } from '../../../port/index.ts';
+import { checkpointRecord, type IndexingOptions, type RetainedIndexing } from '../../retained/indexing.ts';
 import { RETAINED_TABLE, type RetainedChange, type RetainedTable } from '../../retained/retained-table.ts';
 import type { IndexBacklog } from '../../retained/snapshots.ts';
 import type { SourcePartition } from '../../retained/topic-index.ts';
@@ -45,8 +36,7 @@ const UNCONFIRMED: AppendRejected = {
 
 export class ClusterIndexing implements RetainedIndexing {
   readonly #hub: Hub;
-  readonly #peers: Peers;
-  readonly #dataPlane: DataPlane;
+  readonly #multiNode: MultiNode;
   readonly #table: RetainedTable;
   readonly #writes: ForwardedWrites;
   readonly #tailers: LeaderTailers;
@@ -65,13 +55,12 @@ export class ClusterIndexing implements RetainedIndexing {
   #unavailable: ReadonlySet<Partition> = new Set();
   #stopSteps: (() => void)[] = [];
 
-  constructor(hub: Hub, multiNode: MultiNode, table: RetainedTable, rules: ChangeRules) {
-    this.#hub = hub;
-    this.#peers = multiNode.peers;
-    this.#dataPlane = multiNode.dataPlane;
-    this.#table = table;
-    this.#writes = new ForwardedWrites(hub, multiNode, table);
-    this.#tailers = new LeaderTailers(hub, multiNode.dataPlane, table, this.#writes, rules);
+  constructor(multiNode: MultiNode, options: IndexingOptions) {
+    this.#hub = options.hub;
+    this.#multiNode = multiNode;
+    this.#table = options.table;
+    this.#writes = new ForwardedWrites({ ...options, multiNode });
+    this.#tailers = new LeaderTailers({ ...options, multiNode, writes: this.#writes });
   }
 
   async start(): Promise<void> {
@@ -79,11 +68,11 @@ export class ClusterIndexing implements RetainedIndexing {
     this.#stopSteps = [
       this.#writes.close,
       topics.onChange(({ kind, topic }) => (kind === 'deleted' ? this.#unwatch(topic) : this.#watch(topic))),
-      this.#peers.handle(WAIT_METHOD, (request: WaitRequest) => this.#serve(request)),
+      this.#multiNode.peers.handle(WAIT_METHOD, (request: WaitRequest) => this.#serve(request)),
     ];
     for (const topic of topics.list()) this.#watch(topic);
     // Readers that start at the end of a partition need to know where that is.
-    await this.#dataPlane.refreshOffsets();
+    await this.#multiNode.dataPlane.refreshOffsets();
   }
 
   get isSettled(): boolean {
@@ -98,12 +87,12 @@ export class ClusterIndexing implements RetainedIndexing {
 
   /** Without the barrier, a replaced leader that lacks the latest records could answer. */
   async confirmCopied(partition: Partition): Promise<Result> {
-    const endOffset = await this.#dataPlane.commitTail(partition);
+    const endOffset = await this.#multiNode.dataPlane.commitTail(partition);
     return endOffset === undefined ? NOT_RETAINED : this.waitForOffset(partition, endOffset - 1);
   }
 
   async settled(): Promise<void> {
-    this.#unavailable = new Set(await this.#dataPlane.refreshOffsets());
+    this.#unavailable = new Set(await this.#multiNode.dataPlane.refreshOffsets());
     await this.#catchUps.run();
   }
 
@@ -194,7 +183,7 @@ export class ClusterIndexing implements RetainedIndexing {
       const result = await this.#askLeader(partition, undefined, deadlineMs - clock.monotonic());
       if (result !== undefined && result.refused === undefined) copiedEnds.set(partition, highWatermark);
     });
-    const stale = await this.#dataPlane.refreshOffsets(RETAINED_TABLE);
+    const stale = await this.#multiNode.dataPlane.refreshOffsets(RETAINED_TABLE);
     const unconfirmed: number[] = [];
     for (const handle of topics.get(RETAINED_TABLE)!.partitions) {
       if (stale.includes(handle) || !(await this.#table.whenApplied(handle.partition, handle.highWatermark)))
@@ -209,7 +198,7 @@ export class ClusterIndexing implements RetainedIndexing {
 
   #askLeader(handle: Partition, offset: number | undefined, timeoutMs: number): Promise<Result | undefined> {
     const { topicId, partition } = handle;
-    return this.#dataPlane.askLeader<WaitRequest, Result>(
+    return this.#multiNode.dataPlane.askLeader<WaitRequest, Result>(
       handle,
       WAIT_METHOD,
       (leaderEpoch) => ({ topicId, partition, leaderEpoch, offset }),

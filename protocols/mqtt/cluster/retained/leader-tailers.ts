@@ -2,16 +2,11 @@
 import { CoalescedWork } from '../../../../storage/base/coalesced-work.ts';
 import { mapConcurrently } from '../../../../storage/base/concurrently.ts';
 import { delay } from '../../../../storage/base/timeout.ts';
-import type { AppendRejected, DataPlane, Hub, Partition, RecordCursor, Timer } from '../../../port/index.ts';
-import {
-  CHECKPOINT_BYTES,
-  CHECKPOINT_INTERVAL_MS,
-  type ChangeRules,
-  checkpointRecord,
-} from '../../retained/indexing.ts';
-import { RETAINED_TABLE, type RetainedTable } from '../../retained/retained-table.ts';
+import type { AppendRejected, Partition, RecordCursor, Timer } from '../../../port/index.ts';
+import { CHECKPOINT_BYTES, CHECKPOINT_INTERVAL_MS, checkpointRecord } from '../../retained/indexing.ts';
+import { RETAINED_TABLE } from '../../retained/retained-table.ts';
 import { RetainedTailer } from '../../retained/tailer.ts';
-import type { ForwardedWrites } from './forwarded-writes.ts';
+import type { ForwardedWrites, ForwardingOptions } from './forwarded-writes.ts';
 
 const TAKEOVER_RETRY_MS = 200;
 const CONCURRENT_CHECKPOINTS_MAX = 64;
@@ -25,12 +20,12 @@ interface Term {
 
 type Checkpoint = CoalescedWork<undefined | AppendRejected>;
 
+interface LeaderTailersOptions extends ForwardingOptions {
+  readonly writes: ForwardedWrites;
+}
+
 export class LeaderTailers {
-  readonly #hub: Hub;
-  readonly #dataPlane: DataPlane;
-  readonly #table: RetainedTable;
-  readonly #writes: ForwardedWrites;
-  readonly #rules: ChangeRules;
+  readonly #options: LeaderTailersOptions;
   readonly #cursor: RecordCursor;
   readonly #terms = new Map<Partition, Term>();
   readonly #takeovers = new CoalescedWork(() => this.#fenceEarlierLeaders());
@@ -38,19 +33,9 @@ export class LeaderTailers {
   #bytesSinceCheckpoint = 0;
   #checkpointTimer: Timer | undefined;
 
-  constructor(
-    hub: Hub,
-    dataPlane: DataPlane,
-    table: RetainedTable,
-    writes: ForwardedWrites,
-    rules: ChangeRules,
-  ) {
-    this.#hub = hub;
-    this.#dataPlane = dataPlane;
-    this.#table = table;
-    this.#writes = writes;
-    this.#rules = rules;
-    this.#cursor = hub.cursor();
+  constructor(options: LeaderTailersOptions) {
+    this.#options = options;
+    this.#cursor = options.hub.cursor();
   }
 
   tailerOf(partition: Partition): RetainedTailer | undefined {
@@ -80,32 +65,33 @@ export class LeaderTailers {
   async #takeOver(partition: Partition, term: Term): Promise<void> {
     const isLeading = () => this.#terms.get(partition) === term;
     while (term.leaderEpoch > 0 && isLeading() && !(await this.#takeovers.run()))
-      await delay(this.#hub.clock, TAKEOVER_RETRY_MS);
+      await delay(this.#options.hub.clock, TAKEOVER_RETRY_MS);
     if (isLeading()) term.tailer = this.#startTailer(partition);
   }
 
   /** Makes the table's leaders observe this node's elections, and indexes everything that they accepted before. */
   async #fenceEarlierLeaders(): Promise<boolean> {
+    const { hub, multiNode, table } = this.#options;
     const results = await Promise.all(
-      this.#hub.topics.get(RETAINED_TABLE)!.partitions.map(async (handle) => {
-        const endOffset = await this.#dataPlane.commitTail(handle);
-        return endOffset !== undefined && this.#table.whenApplied(handle.partition, endOffset);
+      hub.topics.get(RETAINED_TABLE)!.partitions.map(async (handle) => {
+        const endOffset = await multiNode.dataPlane.commitTail(handle);
+        return endOffset !== undefined && table.whenApplied(handle.partition, endOffset);
       }),
     );
     return results.every(Boolean);
   }
 
   #startTailer(partition: Partition): RetainedTailer {
-    const table = this.#table;
+    const { hub, table, writes, rules } = this.#options;
     const source = table.internSource(partition.topicId, partition.partition);
-    const writer = this.#writes.writerFor({ ...source, leaderEpoch: partition.leaderEpoch });
+    const writer = writes.writerFor({ ...source, leaderEpoch: partition.leaderEpoch });
     let position = Math.min(table.positions.get(source) ?? partition.logStartOffset, partition.highWatermark);
     const checkpoint = new CoalescedWork(() =>
       table.writeInternal([checkpointRecord(source, position)], writer),
     );
     return new RetainedTailer(partition, source, position, {
-      ...this.#rules,
-      hub: this.#hub,
+      ...rules,
+      hub,
       cursor: this.#cursor,
       write: async (changes, nextPosition) => {
         const failure = await table.write(changes, writer);
@@ -128,7 +114,7 @@ export class LeaderTailers {
     this.#bytesSinceCheckpoint += bytes;
     if (this.#bytesSinceCheckpoint >= CHECKPOINT_BYTES) this.#writeCheckpoints();
     else
-      this.#checkpointTimer ??= this.#hub.clock.setTimer(CHECKPOINT_INTERVAL_MS, () =>
+      this.#checkpointTimer ??= this.#options.hub.clock.setTimer(CHECKPOINT_INTERVAL_MS, () =>
         this.#writeCheckpoints(),
       );
   }

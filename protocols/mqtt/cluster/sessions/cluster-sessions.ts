@@ -32,6 +32,7 @@ export class ClusterSessions implements Sessions {
   readonly stopWaitMs = 800;
   readonly #attachments: Attachments;
   readonly limits: SessionLimits;
+  readonly multiNode: MultiNode;
   readonly #coordinators: Coordinators;
   readonly #client: CoordinatorClient;
   readonly #indexer: BacklogIndexer;
@@ -45,6 +46,7 @@ export class ClusterSessions implements Sessions {
   ) {
     const { hub } = options;
     this.limits = limits;
+    this.multiNode = multiNode;
     this.#coordinators = coordinators;
     this.#client = new CoordinatorClient(hub, multiNode, coordinators.table);
     this.#attachments = new Attachments(this.#client, options);

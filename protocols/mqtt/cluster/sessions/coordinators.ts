@@ -30,11 +30,8 @@ export class Coordinators {
 
   constructor(options: Omit<CoordinatorOptions, 'scanner' | 'confirm'>) {
     const confirm = (partition: number) => this.table.confirm(partition);
-    this.#options = {
-      ...options,
-      confirm,
-      scanner: new PublishScanner(options.hub, options.multiNode.dataPlane),
-    };
+    const scanner = new PublishScanner(options.hub, options.multiNode.dataPlane);
+    this.#options = { ...options, confirm, scanner };
   }
 
   async open(): Promise<void> {

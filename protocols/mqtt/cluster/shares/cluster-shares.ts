@@ -3,7 +3,7 @@
 import { FairShare } from '../../../../storage/base/fair-share.ts';
 import { withDeadline } from '../../../../storage/base/timeout.ts';
 import type { Owner } from '../../../owners.ts';
-import type { MultiNode, PeerIdentity } from '../../../port/index.ts';
+import type { PeerIdentity } from '../../../port/index.ts';
 import type { Session, SessionSubscription } from '../../session/session.ts';
 import { SharedMembership } from '../../share/share-membership.ts';
 import { ShareNames } from '../../share/share-names.ts';
@@ -31,8 +31,7 @@ export class ClusterShares implements Shares {
   /** A group can lend a message twice. */
   readonly qosMax = 1;
   readonly names: ShareNames;
-  readonly #sessions: ClusterSessions;
-  readonly #options: SharesOptions & { readonly multiNode: MultiNode };
+  readonly #options: SharesOptions & { readonly sessions: ClusterSessions };
   readonly #coordinators = new Map<number, ShareCoordinator>();
   /** Leave requests in progress, by filter. */
   readonly #departures = new Map<string, Promise<void>>();
@@ -40,11 +39,10 @@ export class ClusterShares implements Shares {
   readonly #stopListening: (() => void)[];
   readonly #links = new FairShare(LINKS_MAX);
 
-  constructor(multiNode: MultiNode, sessions: ClusterSessions, options: SharesOptions) {
-    this.#sessions = sessions;
-    this.#options = { ...options, multiNode };
+  constructor(sessions: ClusterSessions, options: SharesOptions) {
+    this.#options = { ...options, sessions };
     this.names = new ShareNames(options.hub);
-    const { peers, dataPlane } = multiNode;
+    const { peers, dataPlane } = sessions.multiNode;
     sessions.onCoordinationChange((partition, records) => this.#onPartition(partition, records));
     this.#stopListening = [
       ...(['join', 'poll', 'settle', 'leave'] as const).map((name) => this.#serve(name)),
@@ -85,10 +83,10 @@ export class ClusterShares implements Shares {
   removeClient(clientId: string): void {
     if (this.#endedClientIds.push(clientId) > 1) return;
     queueMicrotask(() => {
-      const { hub, multiNode } = this.#options;
+      const { hub, sessions } = this.#options;
       const clientIds = this.#endedClientIds.splice(0);
       for (const { nodeId } of hub.cluster.nodes())
-        void multiNode.peers.request(nodeId, SESSIONS_ENDED_METHOD, clientIds, REQUEST_TIMEOUT_MS);
+        void sessions.multiNode.peers.request(nodeId, SESSIONS_ENDED_METHOD, clientIds, REQUEST_TIMEOUT_MS);
     });
   }
 
@@ -110,7 +108,6 @@ export class ClusterShares implements Shares {
       ...this.#options,
       session,
       filter,
-      sessions: this.#sessions,
       mayJoin: this.names.createMembershipCheck(filter),
       departures: this.#departures.get(filter),
       onLeaving: (left) => this.#trackDeparture(filter, session.owner, left),
@@ -133,18 +130,14 @@ export class ClusterShares implements Shares {
     this.#coordinators.get(partition)?.close();
     this.#coordinators.delete(partition);
     if (records === undefined) return;
-    const options = { ...this.#options, records };
-    this.#coordinators.set(
-      partition,
-      new ShareCoordinator(options.multiNode.dataPlane, this.#sessions, options),
-    );
+    this.#coordinators.set(partition, new ShareCoordinator({ ...this.#options, records }));
   }
 
   #serve<Name extends keyof ShareMethods>(name: Name): () => void {
-    return this.#options.multiNode.peers.handle(shareMethod(name), (request: ShareRequest<Name>, from) => {
-      const handlers: Handlers | undefined = this.#coordinators.get(
-        this.#sessions.table.partitionOf(request.filter),
-      );
+    const { sessions } = this.#options;
+    return sessions.multiNode.peers.handle(shareMethod(name), (request: ShareRequest<Name>, from) => {
+      const partition = sessions.table.partitionOf(request.filter);
+      const handlers: Handlers | undefined = this.#coordinators.get(partition);
       return handlers?.[name](request, from);
     });
   }

@@ -4,7 +4,6 @@
 import { assert } from '../../../../storage/base/assert.ts';
 import { nextTurn } from '../../../../storage/base/event-loop.ts';
 import { delay } from '../../../../storage/base/timeout.ts';
-import type { MultiNode } from '../../../port/index.ts';
 import type { Participation } from '../../share/share-membership.ts';
 import type { JoinRefusal } from '../../share/shares.ts';
 import type { ClusterSessions } from '../sessions/cluster-sessions.ts';
@@ -20,7 +19,6 @@ const NO_COORDINATOR: JoinRefusal = {
 };
 
 interface MemberLinkOptions extends MemberOptions {
-  readonly multiNode: MultiNode;
   readonly sessions: ClusterSessions;
   /** Resolves when this node's earlier members have left the group. */
   readonly departures: Promise<unknown> | undefined;
@@ -145,9 +143,9 @@ export class MemberLink implements Participation {
     body: ShareMethods[Name][0],
     waitMs = 0,
   ): Promise<ShareMethods[Name][1] | undefined> {
-    const { hub, multiNode, sessions, filter } = this.#options;
+    const { hub, sessions, filter } = this.#options;
     const partition = hub.topics.partition(sessions.table.topic, sessions.table.partitionOf(filter))!;
-    return multiNode.dataPlane.askLeader(
+    return sessions.multiNode.dataPlane.askLeader(
       partition,
       shareMethod(name),
       () => ({ filter, body }),

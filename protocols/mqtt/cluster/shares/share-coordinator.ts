@@ -3,7 +3,7 @@
 import { mapConcurrently } from '../../../../storage/base/concurrently.ts';
 import { withDeadline } from '../../../../storage/base/timeout.ts';
 import { ownerOf } from '../../../owners.ts';
-import type { DataPlane, Hub, PeerIdentity, Principal, Timer } from '../../../port/index.ts';
+import type { PeerIdentity, Principal, Timer } from '../../../port/index.ts';
 import { isDeleted } from '../../../principals.ts';
 import { SharedGroups, type SharedGroupsOptions } from '../../share/share-groups.ts';
 import type { ClusterSessions } from '../sessions/cluster-sessions.ts';
@@ -15,11 +15,13 @@ const VERIFY_INTERVAL_MS = 60_000;
 const VERIFY_CONCURRENCY = 16;
 const VERIFY_WAIT_MS = 500;
 
+interface ShareCoordinatorOptions extends Omit<SharedGroupsOptions, 'ownerOf'> {
+  readonly sessions: ClusterSessions;
+}
+
 export class ShareCoordinator {
   readonly groups: SharedGroups;
-  readonly #hub: Hub;
-  readonly #dataPlane: DataPlane;
-  readonly #sessions: ClusterSessions;
+  readonly #options: ShareCoordinatorOptions;
   readonly #members = new Map<string, RemoteMember>();
   /** Persistent members by client ID. A join replaces the entry, which invalidates a verification in progress. */
   readonly #owners = new Map<string, { principal?: Principal | undefined }>();
@@ -27,14 +29,8 @@ export class ShareCoordinator {
   #verifyTimer: Timer | undefined;
   #isClosed = false;
 
-  constructor(
-    dataPlane: DataPlane,
-    sessions: ClusterSessions,
-    options: Omit<SharedGroupsOptions, 'ownerOf'>,
-  ) {
-    this.#hub = options.hub;
-    this.#dataPlane = dataPlane;
-    this.#sessions = sessions;
+  constructor(options: ShareCoordinatorOptions) {
+    this.#options = options;
     this.groups = new SharedGroups({ ...options, ownerOf: (id) => this.#owners.get(id)?.principal });
     for (const clientId of this.groups.persistentMemberIds()) this.#owners.set(clientId, {});
     void this.#verifyPeriodically();
@@ -45,10 +41,10 @@ export class ShareCoordinator {
     { filter, body }: ShareRequest<'join'>,
     node: PeerIdentity,
   ): Promise<ShareMethods['join'][1] | undefined> {
-    const hub = this.#hub;
+    const { hub, sessions } = this.#options;
     // A group whose last session has just ended must not pass its backlog to a new member.
     await withDeadline(hub.clock, VERIFY_WAIT_MS, this.#verifying);
-    if (!this.groups.has(filter)) await this.#dataPlane.refreshOffsets();
+    if (!this.groups.has(filter)) await sessions.multiNode.dataPlane.refreshOffsets();
     if (this.#isClosed) return undefined;
     const owner = ownerOf(hub.access, body.principal);
     if (this.groups.isFull(filter, owner)) return 'full';
@@ -96,7 +92,8 @@ export class ShareCoordinator {
   expelEvicted(): void {
     for (const [memberId, { options }] of this.#members) {
       const { nodeId, brokerEpoch } = options.node;
-      if (this.#dataPlane.brokerEpochOf(nodeId) !== brokerEpoch) this.#expel(memberId);
+      if (this.#options.sessions.multiNode.dataPlane.brokerEpochOf(nodeId) !== brokerEpoch)
+        this.#expel(memberId);
     }
   }
 
@@ -107,7 +104,8 @@ export class ShareCoordinator {
   }
 
   onUserDeleted(): void {
-    const deleted = [...this.#owners].filter(([, { principal }]) => isDeleted(this.#hub.users, principal));
+    const { users } = this.#options.hub;
+    const deleted = [...this.#owners].filter(([, { principal }]) => isDeleted(users, principal));
     this.verify(deleted.map(([clientId]) => clientId));
   }
 
@@ -144,7 +142,8 @@ export class ShareCoordinator {
   async #verifyPeriodically(): Promise<void> {
     await this.#verifyAll([...this.#owners.keys()]);
     if (this.#isClosed) return;
-    this.#verifyTimer = this.#hub.clock.setTimer(VERIFY_INTERVAL_MS, () => void this.#verifyPeriodically());
+    const { clock } = this.#options.hub;
+    this.#verifyTimer = clock.setTimer(VERIFY_INTERVAL_MS, () => void this.#verifyPeriodically());
   }
 
   /** A member is kept if its session cannot be read. Never rejects. */
@@ -155,15 +154,15 @@ export class ShareCoordinator {
   }
 
   async #verifyMember(clientId: string): Promise<void> {
+    const { hub, sessions } = this.#options;
     const owner = this.#owners.get(clientId);
     // The subscription of a connected member may not be stored yet.
     const filters = this.groups.filtersOf(clientId).filter((filter) => !this.#isConnected(clientId, filter));
-    const stored =
-      filters.length === 0 ? undefined : await this.#sessions.peek(clientId, { isLinearizable: true });
+    const stored = filters.length === 0 ? undefined : await sessions.peek(clientId, { isLinearizable: true });
     if (owner === undefined || this.#owners.get(clientId) !== owner) return;
     if (stored !== undefined) owner.principal = stored.owner;
     const subscriptions =
-      stored === undefined || isDeleted(this.#hub.users, stored.owner) ? [] : stored.subscriptions;
+      stored === undefined || isDeleted(hub.users, stored.owner) ? [] : stored.subscriptions;
     for (const filter of filters) {
       this.groups.adopt(filter, stored?.owner?.name);
       if (subscriptions.some((subscription) => subscription.filter === filter))
