@@ -24,6 +24,7 @@ import { type Identified, identify } from '../security/identify.ts';
 import { withGeneration } from '../security/session-owner.ts';
 import { authorizePublish } from '../security/topic-access.ts';
 import { Session } from '../session/session.ts';
+import { rejoinGroups } from '../share/shares.ts';
 import { subscriptionBytesMax } from '../subscriptions/subscription-tree.ts';
 import { toStoredWill } from '../system/will.ts';
 import { connectRejectionError } from '../transports/rejection.ts';
@@ -281,7 +282,7 @@ function completeConnect(connect: ConnectAttempt, { attachment, records, isResum
   client.accept(accepted);
   attachment.restore(accepted.session, records);
   if (records === undefined) return;
-  client.context.shared.rejoin(accepted.session);
+  rejoinGroups(client.context.shared, accepted.session);
   resumeRetained(accepted.session, records.subscriptions, toRetainedContext(client.context));
 }
 

@@ -5,6 +5,7 @@ import type { MessageView } from '../records/message-view.ts';
 import type { Session, SessionSubscription } from '../session/session.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
 import type { Origin } from '../subscriptions/log-source.ts';
+import { isShared } from '../topic-filter.ts';
 import type { SharedGroupsOptions } from './share-groups.ts';
 import type { ShareNames } from './share-names.ts';
 
@@ -21,8 +22,6 @@ export interface Shares {
   prepare(filter: string, session: Session): undefined | Promise<undefined | JoinRefusal>;
   /** Starts delivery, or replaces the subscription options. */
   join(session: Session, subscription: SessionSubscription): void;
-  /** Adds a resumed session to its groups again. */
-  rejoin(session: Session): void;
   /** Removes a member that has unsubscribed or whose subscription was rejected. */
   leave(session: Session, filter: string): void;
   /** Removes an ended session from all groups. */
@@ -30,6 +29,15 @@ export interface Shares {
   /** Removes the sessions of deleted users at once, so that no new member inherits a group's backlog from them. */
   onUserDeleted(): void;
   close(): Promise<void>;
+}
+
+/** Adds a resumed session to its groups again. */
+export function rejoinGroups(shares: Shares, session: Session): void {
+  for (const subscription of session.subscriptions.values()) {
+    if (!isShared(subscription.filter)) continue;
+    void shares.prepare(subscription.filter, session); // never rejects
+    shares.join(session, subscription);
+  }
 }
 
 export function toDelivery({

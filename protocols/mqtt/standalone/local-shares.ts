@@ -11,7 +11,6 @@ import { BLOCKED, type Shares, sendToMember, toDelivery } from '../share/shares.
 import type { LogPosition } from '../state-records/log-positions.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
 import { type Origin, positionOfOrigin } from '../subscriptions/log-source.ts';
-import { isShared } from '../topic-filter.ts';
 
 export class LocalShares implements Shares {
   readonly qosMax = 2;
@@ -44,14 +43,6 @@ export class LocalShares implements Shares {
     groups.set(subscription.filter, member);
     member.delivery = toDelivery(subscription);
     member.group.join(member);
-  }
-
-  rejoin(session: Session): void {
-    for (const subscription of session.subscriptions.values()) {
-      if (!isShared(subscription.filter)) continue;
-      void this.prepare(subscription.filter, session); // never rejects
-      this.join(session, subscription);
-    }
   }
 
   leave(session: Session, filter: string): void {

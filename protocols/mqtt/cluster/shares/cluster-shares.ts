@@ -9,7 +9,6 @@ import { SharedMembership } from '../../share/share-membership.ts';
 import { ShareNames } from '../../share/share-names.ts';
 import type { JoinRefusal, Shares, SharesOptions } from '../../share/shares.ts';
 import type { GroupRecords } from '../../state-records/share-record.ts';
-import { isShared } from '../../topic-filter.ts';
 import type { ClusterSessions } from '../sessions/cluster-sessions.ts';
 import { REQUEST_TIMEOUT_MS } from '../sessions/coordinator-client.ts';
 import { MemberLink } from './member-link.ts';
@@ -67,11 +66,6 @@ export class ClusterShares implements Shares {
 
   join(session: Session, { filter }: SessionSubscription): void {
     this.#ensureLink(session, filter).start();
-  }
-
-  rejoin(session: Session): void {
-    for (const subscription of session.subscriptions.values())
-      if (isShared(subscription.filter)) this.join(session, subscription);
   }
 
   leave(session: Session, filter: string): void {
