@@ -1,5 +1,5 @@
 // Cluster metadata for a single node.
-import type { Cluster, Endpoint, Node } from '../../protocols/port/index.ts';
+import type { Cluster, Endpoint } from '../../protocols/port/index.ts';
 import type { BlockIdAllocator } from './id-allocator.ts';
 import { partitionOfKey } from './murmur2.ts';
 import type { HubTopics } from './topics/topics.ts';
@@ -37,58 +37,26 @@ interface ClusterOptions {
   readonly advertised: (listener: string) => Endpoint | undefined;
 }
 
-export class SingleNodeCluster implements Cluster {
-  readonly clusterId: string;
-  readonly nodeId: number;
-  readonly #options: ClusterOptions;
-  readonly #nodes: readonly Node[];
-
-  constructor(options: ClusterOptions) {
-    this.clusterId = options.clusterId;
-    this.nodeId = options.nodeId;
-    this.#options = options;
-    this.#nodes = [{ nodeId: options.nodeId, rack: options.rack }];
-  }
-
-  nodes(): readonly Node[] {
-    return this.#nodes;
-  }
-
-  /** A partition whose log did not open has no leader. */
-  leaderOf(topic: string, partition: number): number {
-    const handle = this.#options.topics.partition(topic, partition);
-    return handle?.log === undefined ? NO_NODE : this.nodeId;
-  }
-
-  replicasOf(topic: string, partition: number): readonly number[] {
-    return this.#options.topics.partition(topic, partition) === undefined ? [] : [this.nodeId];
-  }
-
-  inSyncReplicasOf(topic: string, partition: number): readonly number[] {
-    return this.replicasOf(topic, partition);
-  }
-
-  eligibleReplicasOf(): readonly number[] {
-    return [];
-  }
-
-  sync(): Promise<boolean> {
-    return Promise.resolve(true);
-  }
-
-  controller(): number {
-    return this.nodeId;
-  }
-
-  coordinatorOf(kind: 'group' | 'transaction' | 'session', id: string): number {
-    return findCoordinator(this, this.#options.topics, kind, id);
-  }
-
-  endpoint(nodeId: number, listener: string): Endpoint | undefined {
-    return nodeId === this.nodeId ? this.#options.advertised(listener) : undefined;
-  }
-
-  allocateProducerId(): Promise<number> {
-    return this.#options.producerIds.allocate();
-  }
+export function createSingleNodeCluster(options: ClusterOptions): Cluster {
+  const { clusterId, nodeId, rack, topics, producerIds, advertised } = options;
+  const nodes = [{ nodeId, rack }];
+  const replicasOf = (topic: string, partition: number): readonly number[] =>
+    topics.partition(topic, partition) === undefined ? [] : [nodeId];
+  const cluster: Cluster = {
+    clusterId,
+    nodeId,
+    nodes: () => nodes,
+    // A partition whose log did not open has no leader.
+    leaderOf: (topic, partition) =>
+      topics.partition(topic, partition)?.log === undefined ? NO_NODE : nodeId,
+    replicasOf,
+    inSyncReplicasOf: replicasOf,
+    eligibleReplicasOf: () => [],
+    sync: () => Promise.resolve(true),
+    controller: () => nodeId,
+    coordinatorOf: (kind, id) => findCoordinator(cluster, topics, kind, id),
+    endpoint: (id, listener) => (id === nodeId ? advertised(listener) : undefined),
+    allocateProducerId: () => producerIds.allocate(),
+  };
+  return cluster;
 }

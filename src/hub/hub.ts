@@ -25,7 +25,7 @@ import { BatchCursor, Histogram, type LogStore, type MetaStore } from '../../sto
 import type { DeclaredTopic, TopicDefaults } from '../config/broker-config.ts';
 import type { AvailableMemory } from '../config/memory.ts';
 import { PartlyAppliedError } from '../config/partly-applied.ts';
-import { SingleNodeCluster } from './cluster.ts';
+import { createSingleNodeCluster } from './cluster.ts';
 import { BlockIdAllocator } from './id-allocator.ts';
 import {
   DEFAULT_REPLICATION_FACTOR,
@@ -109,7 +109,7 @@ export async function openHub(options: HubOptions): Promise<LocalHub> {
   const topics = createTopics(backend, declared, live, options);
   const reopener = new PartitionReopener({ topics, store, clock, log });
   for (const topic of options.declaredTopics) await declareTopic(topics, topic, log);
-  const cluster = new SingleNodeCluster({
+  const cluster = createSingleNodeCluster({
     clusterId: store.identity.clusterId,
     nodeId,
     rack: options.rack,

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import type { Endpoint } from '../../../protocols/port/index.ts';
-import { SingleNodeCluster } from '../../../src/hub/cluster.ts';
+import { createSingleNodeCluster } from '../../../src/hub/cluster.ts';
 import { BlockIdAllocator } from '../../../src/hub/id-allocator.ts';
 import type { MetaStore } from '../../../storage/index.ts';
 import { copyAsIfKilled, createTopic, openTestHub, temporaryDirectory } from './hub-fixture.ts';
@@ -20,7 +20,7 @@ test('reports the configured node as controller, leader and replica', async () =
 test('returns an endpoint only for listeners with an advertised address', async () => {
   const { hub, metaStore } = await openTestHub(temporaryDirectory());
   const endpoint: Endpoint = { host: 'broker.example', port: 9092 };
-  const cluster = new SingleNodeCluster({
+  const cluster = createSingleNodeCluster({
     clusterId: 'c',
     nodeId: 3,
     rack: 'a',
