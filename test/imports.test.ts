@@ -38,6 +38,10 @@ const PROTOCOL_IMPORTS = [
   [/^src\/cli\/bench\//, /^protocols\/kafka\/(wire\/|messages\/|records\/|error-codes)/],
 ];
 
+const MQTT_MODE_FOLDER = /^protocols\/mqtt\/(standalone|cluster)\//;
+/** The names that distinguish a single node from a cluster. */
+const MODE_NAME = /\b(multiNode|isClustered|isReplicated|order\.isEnabled)\b/;
+
 /** Returns the rule that an import breaks, if any. */
 function brokenRule(from, to) {
   for (const [parent, layers] of Object.entries(LAYERS)) {
@@ -49,6 +53,9 @@ function brokenRule(from, to) {
   }
   if (from.startsWith('src/dashboard/') !== to.startsWith('src/dashboard/'))
     return 'the dashboard and the hub share only the HTTP API';
+  const mode = MQTT_MODE_FOLDER.exec(to)?.[0];
+  if (mode !== undefined && !from.startsWith(mode) && from !== 'protocols/mqtt/front-end.ts')
+    return 'only front-end.ts imports the folder of a mode';
   if (to.startsWith('storage/base/')) return undefined;
   if (from.startsWith('storage/base/')) return 'the base layer imports nothing else';
   if (to.startsWith('storage/') && !from.startsWith('storage/')) {
@@ -103,6 +110,15 @@ describe('the source', () => {
     expect(cyclesOf(graph)).toEqual([]);
   });
 
+  it('does not test the mode in the MQTT handlers or connection', () => {
+    const files = [...graph.keys()].filter((file) =>
+      /^protocols\/mqtt\/(handlers\/|connection\.ts)/.test(file),
+    );
+    expect(files).toContain('protocols/mqtt/connection.ts');
+    expect(files).toContain('protocols/mqtt/handlers/connect.ts');
+    expect(files.filter((file) => MODE_NAME.test(readFileSync(file, 'utf8')))).toEqual([]);
+  });
+
   it('imports only declared runtime dependencies', () => {
     const { dependencies } = JSON.parse(readFileSync('package.json', 'utf8'));
     // The dashboard's libraries are bundled at build time.
@@ -122,6 +138,10 @@ describe('the checks', () => {
     ['storage/unlisted/a.ts', 'storage/write/b.ts'],
     ['storage/base/a.ts', 'storage/errors.ts'],
     ['protocols/kafka/a.ts', 'protocols/mqtt/b.ts'],
+    ['protocols/mqtt/handlers/a.ts', 'protocols/mqtt/cluster/sessions/b.ts'],
+    ['protocols/mqtt/client.ts', 'protocols/mqtt/standalone/b.ts'],
+    ['protocols/mqtt/cluster/a.ts', 'protocols/mqtt/standalone/b.ts'],
+    ['protocols/mqtt/standalone/a.ts', 'protocols/mqtt/cluster/b.ts'],
     ['protocols/kafka/a.ts', 'storage/index.ts'],
     ['src/hub/a.ts', 'storage/segments/b.ts'],
     ['src/hub/a.ts', 'protocols/kafka/b.ts'],
