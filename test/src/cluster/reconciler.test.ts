@@ -1,7 +1,8 @@
 import { expect, test } from 'vitest';
 import { Reconciler } from '../../../src/cluster/metadata/reconciler.ts';
 import { assert } from '../../../storage/base/assert.ts';
-import { TestClock, TestLogger } from '../../helpers/store-fixture.ts';
+import { TestClock } from '../../helpers/clocks.ts';
+import { TestLogger } from '../../helpers/store-fixture.ts';
 
 test.each([
   ['an outage', 'warn', () => Promise.reject(new Error('etcd is unreachable'))],
