@@ -266,6 +266,8 @@ function encodeSuccessConnack(
 /** Rejects the client and returns false if CONNACK would exceed its Maximum Packet Size. */
 function checkConnack(connect: ConnectAttempt): boolean {
   const { client, packet } = connect;
+  // Most clients set no limit, and encoding is a large part of a CONNECT's cost.
+  if (packet.packetBytesMax === Number.MAX_SAFE_INTEGER) return true;
   if (encodeSuccessConnack(connect, false).length <= packet.packetBytesMax) return true;
   client.reject(undefined, 'CONNACK is larger than the Maximum Packet Size [MQTT-3.1.2-24]');
   return false;
