@@ -30,7 +30,7 @@ const USAGE = `usage: npm run bench [-- ${Object.keys(SUITES).join('|')}|guard|l
 
 usage: npm run bench -- compare CHECKOUT [--only REGEX] [--pairs N]
   Compares this build with the build in CHECKOUT. Each row starts N pairs of hubs (default: 12), warms them up and
-  alternates short slices of load between the two. It prints this / other for throughput and for the hub's CPU time
+  loads both at once on one shared core. It prints this / other for throughput and for the hub's CPU time
   per operation, with 95% confidence intervals over the pairs. TMPDIR=/dev/shm excludes the disk and its noise.`;
 
 const EXIT_EVENT_DELAY_MS = 200;

@@ -1,11 +1,13 @@
 // `npm run bench -- compare CHECKOUT`: measures differences of a few percent between two builds on a noisy machine.
 //
-// A pair is one new hub of each build. Both are warmed up, and then take slices of load in the order ABBA, so that
-// changes in the machine's speed affect them equally. Two processes of one build also differ, because of JIT
-// compilation and memory layout. Each pair therefore counts as one sample, and the builds take turns to be A.
-// A pair's data is deleted when it ends.
-import { existsSync, writeFileSync } from 'node:fs';
+// A pair is one new hub of each build. Both are warmed up, confined to the same core, and loaded at the same time. The
+// kernel then alternates between them every few milliseconds, so changes in the machine's speed affect them equally.
+// (Alternating the load every 100 ms instead is about ten times as noisy.) Two processes of one build also differ,
+// because of JIT compilation and memory layout. Each pair therefore counts as one sample, and the builds take turns to
+// start first. A pair's data is deleted when it ends. Needs Linux and `taskset`.
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
+import { run } from '../../helpers/child.ts';
 import {
   hubConfigText,
   OWN_PROGRAM,
@@ -20,9 +22,10 @@ import { cpuMicroseconds } from '../scale/measured-hub.ts';
 import { formatNumber, median, ratioInterval } from '../statistics.ts';
 import { PAIRED_ROWS, type PairedRow } from './rows.ts';
 
-const WARM_UP_SLICES = 6;
-/** Even, so that each hub goes first equally often. */
-const SLICES = 10;
+/** Each has half of a row's operations. */
+const WARM_UP_RUNS = 3;
+/** The size of the runs with which a finished hub waits for the other, as a fraction of the row's operations. */
+const FILLER_FRACTION = 1 / 20;
 
 const MQTT_LISTENER = `
 [[listener]]
@@ -93,23 +96,38 @@ async function measurePair(
     await Promise.all(
       hubs.map(async (hub) => {
         await row.prepare?.(hub, generators);
-        for (let slice = 0; slice < WARM_UP_SLICES; slice++) await row.slice(hub, generators);
+        for (let count = 0; count < WARM_UP_RUNS; count++) await row.run(hub, generators, row.operations / 2);
       }),
     );
-    // CPU time includes the work that a hub defers until after its slice, such as garbage collection.
-    const sides = hubs.map((hub) => ({ hub, cpuBefore: cpuMicroseconds(hub.pid), seconds: 0 }));
-    for (let slice = 0; slice < SLICES; slice++) {
-      for (const side of slice % 2 === 0 ? sides : [...sides].reverse())
-        side.seconds += row.operations / (await row.slice(side.hub, generators));
-    }
-    const operations = SLICES * row.operations;
-    return sides.map(({ hub, cpuBefore, seconds }) => ({
-      perSecond: operations / seconds,
-      cpuMicroseconds: (cpuMicroseconds(hub.pid) - cpuBefore) / operations,
-    }));
+    for (const { pid } of hubs)
+      await run('taskset', ['--all-tasks', '--cpu-list', '--pid', lastCore(), `${pid}`]);
+    return await measureTogether(row, hubs, generators);
   } finally {
     for (const hub of hubs) await hub.stop();
   }
+}
+
+async function measureTogether(
+  row: PairedRow,
+  hubs: readonly Broker[],
+  generators: Generators,
+): Promise<Sample[]> {
+  const { operations } = row;
+  let unfinished = hubs.length;
+  return Promise.all(
+    hubs.map(async (hub) => {
+      const cpuBefore = cpuMicroseconds(hub.pid);
+      const perSecond = await row.run(hub, generators, operations).finally(() => unfinished--);
+      const sample = { perSecond, cpuMicroseconds: (cpuMicroseconds(hub.pid) - cpuBefore) / operations };
+      // The slower hub would otherwise get the whole core, which would hide half of the difference.
+      while (unfinished > 0) await row.run(hub, generators, operations * FILLER_FRACTION);
+      return sample;
+    }),
+  );
+}
+
+function lastCore(): string {
+  return /^Cpus_allowed_list:.*?(\d+)$/m.exec(readFileSync('/proc/self/status', 'latin1'))![1]!;
 }
 
 async function startBuild(program: string): Promise<Broker> {

@@ -1,69 +1,72 @@
-// The loads of `npm run bench -- compare`. A slice is a fixed amount of work, about 100 ms on two cores.
+// The loads of `npm run bench -- compare`.
 import type { Generators } from '../generators.ts';
 import type { Broker } from '../peers.ts';
 import { inParallel, MqttConnection } from '../scale/mqtt-work.ts';
 import type { Generator } from '../scenario.ts';
 
-/** Runs one slice of load and returns its operations per second. */
-type Slice = (broker: Broker, generators: Generators) => Promise<number>;
+/** Performs `operations` and returns their rate per second. */
+type Work = (broker: Broker, generators: Generators, operations: number) => Promise<number>;
 
 export interface PairedRow {
   readonly name: string;
-  /** Records, messages or connections in each slice. */
+  /** The records, messages or connections of one measurement, which take about a second of CPU time. */
   readonly operations: number;
   /** Runs once on each new hub. */
-  readonly prepare?: Slice;
-  readonly slice: Slice;
+  readonly prepare?: (broker: Broker, generators: Generators) => Promise<unknown>;
+  readonly run: Work;
 }
 
 const CONCURRENT_CONNECTS = 50;
-/** Larger than the caches, so that every slice reads and encodes the records again. */
+const CLIENT_IDS = 500;
+/** Larger than the caches, so that every lap reads and encodes the records again. */
 const BACKLOG_RECORDS = 500_000;
 
-function generated(name: string, generator: Generator, args: string, records: number): PairedRow {
-  // The default time limit would shorten a slice on a busy machine.
+function generated(generator: Generator, topic: string, args: string): Work {
+  // The default time limit would cut the work short on a busy machine.
   const load = { generator, args: [...args.split(' '), '--seconds', '100'] };
-  const topic = generator === 'mqtt-load' && !args.includes('--first-levels') ? 'paired/1/state' : 'paired';
-  return {
-    name,
-    operations: records,
-    async slice(broker, generators) {
-      return (await generators.run(load, { broker, topic, records })).recordsPerSecond!;
-    },
-  };
+  return async (broker, generators, records) =>
+    (await generators.run(load, { broker, topic, records })).recordsPerSecond!;
 }
 
-/** Connects and disconnects the same clients in every slice, so persistent sessions are resumed. */
-function connects(name: string, clients: number, expirySeconds: number): PairedRow {
-  return {
-    name,
-    operations: clients,
-    async slice({ mqttPort }) {
-      const startedMs = performance.now();
-      await inParallel(clients, CONCURRENT_CONNECTS, async (number) => {
-        const options = { clientId: `device-${number}`, expirySeconds, resumesSession: expirySeconds > 0 };
-        await (await MqttConnection.open(mqttPort!, options)).disconnect();
-      });
-      return (clients * 1_000) / (performance.now() - startedMs);
-    },
+const kafka = (args: string): Work => generated('kafka-load', 'paired', args);
+const mqtt = (args: string): Work => generated('mqtt-load', 'paired/1/state', args);
+
+const produceBatches = kafka('--batch 100 --connections 4');
+
+const fetchBacklog: Work = (broker, generators, records) => {
+  const laps = Math.ceil(records / BACKLOG_RECORDS);
+  return kafka(`--mode fetch --laps ${laps}`)(broker, generators, records / laps);
+};
+
+/** Connects and disconnects. Client IDs repeat, so persistent sessions are resumed. */
+function connects(expirySeconds: number): Work {
+  return async ({ mqttPort }, _generators, count) => {
+    const startedMs = performance.now();
+    await inParallel(count, CONCURRENT_CONNECTS, async (index) => {
+      const clientId = `device-${index % CLIENT_IDS}`;
+      const options = { clientId, expirySeconds, resumesSession: expirySeconds > 0 };
+      await (await MqttConnection.open(mqttPort!, options)).disconnect();
+    });
+    return (count * 1_000) / (performance.now() - startedMs);
   };
 }
 
 export const PAIRED_ROWS: readonly PairedRow[] = [
-  generated('produce 100 B × 100', 'kafka-load', '--batch 100 --connections 4', 100_000),
-  generated('produce 100 B × 10', 'kafka-load', '--batch 10 --connections 16', 40_000),
+  { name: 'produce 100 B × 100', operations: 800_000, run: produceBatches },
+  { name: 'produce 100 B × 10', operations: 320_000, run: kafka('--batch 10 --connections 16') },
   {
-    ...generated('fetch 100 B × 100', 'kafka-load', '--mode fetch', BACKLOG_RECORDS),
-    prepare: generated('backlog', 'kafka-load', '--batch 100 --connections 4', BACKLOG_RECORDS).slice,
+    name: 'fetch 100 B × 100',
+    operations: 6 * BACKLOG_RECORDS,
+    prepare: (broker, generators) => produceBatches(broker, generators, BACKLOG_RECORDS),
+    run: fetchBacklog,
   },
-  generated('publish QoS 0, 1 → 1', 'mqtt-load', '--qos 0', 40_000),
-  generated('publish QoS 1, 1 → 1', 'mqtt-load', '--qos 1', 30_000),
-  generated(
-    'publish QoS 1, 100 devices → 1',
-    'mqtt-load',
-    '--qos 1 --in-flight 1 --publishers 100 --first-levels 1',
-    4_000,
-  ),
-  connects('CONNECT, clean', 400, 0),
-  connects('CONNECT, persistent', 300, 3_600),
+  { name: 'publish QoS 0, 1 → 1', operations: 400_000, run: mqtt('--qos 0') },
+  { name: 'publish QoS 1, 1 → 1', operations: 300_000, run: mqtt('--qos 1') },
+  {
+    name: 'publish QoS 1, 100 devices → 1',
+    operations: 30_000,
+    run: generated('mqtt-load', 'paired', '--qos 1 --in-flight 1 --publishers 100 --first-levels 1'),
+  },
+  { name: 'CONNECT, clean', operations: 4_000, run: connects(0) },
+  { name: 'CONNECT, persistent', operations: 2_400, run: connects(3_600) },
 ];
