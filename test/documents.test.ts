@@ -63,3 +63,18 @@ it('README.md links to every page of the manual', () => {
   const linked = linksOf('README.md').map(({ target }) => target);
   expect(pages.filter((page) => page.startsWith('docs/') && !linked.includes(page))).toEqual([]);
 });
+
+it('docs/architecture.md names only existing source paths', () => {
+  // A file name without a folder is in the folder of the path before it.
+  const names = readProse('docs/architecture.md').matchAll(
+    /`((?:src|protocols|storage|test)\/[^`]*|[^`]+\.ts)`/g,
+  );
+  let folder = '';
+  const paths = [...names].map(([, name]) => {
+    const path = name!.includes('/') ? name! : `${folder}${name}`;
+    folder = path.slice(0, path.lastIndexOf('/') + 1);
+    return path;
+  });
+  expect(paths.length).toBeGreaterThan(50);
+  expect(paths.filter((path) => !files.some((file) => file.startsWith(path)))).toEqual([]);
+});
