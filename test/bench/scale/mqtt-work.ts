@@ -41,8 +41,9 @@ export class MqttConnection {
 
   /** Resolves on CONNACK. */
   static async open(port: number, options: MqttClientOptions): Promise<MqttConnection> {
-    const localAddress = addressOf(options.number ?? 0);
-    const socket = connect({ port, host: '127.0.0.1', localAddress, noDelay: true });
+    // Binding a source address becomes slow once many of its ports are in TIME_WAIT.
+    const source = options.number === undefined ? {} : { localAddress: addressOf(options.number) };
+    const socket = connect({ port, host: '127.0.0.1', noDelay: true, ...source });
     await new Promise<void>((resolve, reject) => socket.once('connect', resolve).once('error', reject));
     const connection = new MqttConnection(socket);
     await connection.#request({
