@@ -63,8 +63,7 @@ async function cases(): Promise<void> {
   totals.failed += Math.max(Number(failed), code === 0 ? 0 : 1);
 }
 
-/** Returns the description of a failure, which is printed after the long output of the cases. */
-async function faultRounds(): Promise<string> {
+async function faultRounds(): Promise<void> {
   const faults = options.faults.filter((name) => !(options.tls && FAULTS[name]!.needsProxies));
   const { rounds = faults.length, seed } = options;
   const workloads = options.workloads.map((name) => WORKLOADS[name]!);
@@ -78,18 +77,18 @@ async function faultRounds(): Promise<string> {
       keepFiles: options.keep,
     });
     totals.passed += 1;
-    return '';
   } catch (error) {
     totals.failed += 1;
-    return `The fault rounds with seed ${seed} failed: ${inspect(error)}\n`;
+    process.stdout.write(`The fault rounds with seed ${seed} failed: ${inspect(error)}\n`);
   }
 }
 
 // Exiting kills the child processes.
 for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => process.exit(1));
 await requireEtcd();
-// Both spend most of their time waiting, so they run together.
-const [failure] = await Promise.all([faultRounds(), process.argv.length === 2 && cases()]);
-process.stdout.write(`${failure}${totals.passed} passed, ${totals.failed} failed\n`, () =>
+// One after the other: on two cores, the cases take the CPU time that the rounds' clients need to make progress.
+if (process.argv.length === 2) await cases();
+await faultRounds();
+process.stdout.write(`${totals.passed} passed, ${totals.failed} failed\n`, () =>
   process.exit(totals.failed === 0 ? 0 : 1),
 );
