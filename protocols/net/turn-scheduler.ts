@@ -1,17 +1,18 @@
-// Shares each iteration of the event loop between owners. An owner may start requests for SLICE_MS after its first one
-// in the iteration. Its further requests wait for a later iteration, in FIFO order.
+// Shares each iteration of the event loop between owners. An owner may start requests and receive large ones for
+// SLICE_MS after its first work in the iteration. Its further work waits for a later iteration, in FIFO order.
 import type { Clock } from '../port/index.ts';
 
 const SLICE_MS = 4;
 
 interface Slice {
-  readonly startMs: number;
+  startMs: number;
   readonly waiters: (() => void)[];
 }
 
 export class TurnScheduler {
   readonly #clock: Pick<Clock, 'monotonic'>;
   #slices = new Map<string, Slice>();
+  #isEndScheduled = false;
 
   constructor(clock: Pick<Clock, 'monotonic'>) {
     this.#clock = clock;
@@ -37,25 +38,29 @@ export class TurnScheduler {
   }
 
   #begin(owner: string, slice: Slice): Slice {
-    if (this.#slices.size === 0) setImmediate(() => this.#endIteration());
+    if (!this.#isEndScheduled) setImmediate(() => void this.#endIteration());
+    this.#isEndScheduled = true;
     this.#slices.set(owner, slice);
     return slice;
   }
 
-  #endIteration(): void {
-    const ended = this.#slices;
+  /** Serves the waiting owners one after another, so that one owner's work does not use up another's slice. */
+  async #endIteration(): Promise<void> {
+    const waiting = [...this.#slices].filter(([, { waiters }]) => waiters.length > 0);
     this.#slices = new Map();
-    for (const [owner, { waiters }] of ended) {
-      if (waiters.length === 0) continue;
-      void this.#resume(this.#begin(owner, { startMs: this.#clock.monotonic(), waiters }));
+    this.#isEndScheduled = false;
+    for (const [owner, slice] of waiting) this.#begin(owner, slice);
+    for (const [owner, slice] of waiting) {
+      slice.startMs = this.#clock.monotonic();
+      let hasTime = true;
+      while (hasTime && slice.waiters.length > 0) {
+        slice.waiters.shift()?.();
+        // Lets the request's promises and its response run, so that their time counts.
+        await new Promise((resolve) => process.nextTick(resolve));
+        hasTime = this.#clock.monotonic() - slice.startMs < SLICE_MS;
+      }
+      // An owner that has caught up starts afresh. Its slice would otherwise expire while others run.
+      if (hasTime) this.#slices.delete(owner);
     }
-  }
-
-  async #resume({ startMs, waiters }: Slice): Promise<void> {
-    do {
-      waiters.shift()?.();
-      // Lets the request's promises and its response run, so that their time counts.
-      await new Promise((resolve) => process.nextTick(resolve));
-    } while (waiters.length > 0 && this.#clock.monotonic() - startMs < SLICE_MS);
   }
 }

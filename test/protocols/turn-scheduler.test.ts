@@ -1,5 +1,6 @@
 import { expect, it } from 'vitest';
 import { TurnScheduler } from '../../protocols/net/turn-scheduler.ts';
+import { nextTurn } from '../../storage/base/event-loop.ts';
 
 it('defers an owner that has used its time, in order, and not the others', async () => {
   let nowMs = 0;
@@ -16,4 +17,23 @@ it('defers an owner that has used its time, in order, and not the others', async
   await Promise.all([...greedy, other]);
   expect(order.filter((name) => name !== 'o')).toEqual(['g1', 'g2', 'g3']);
   expect(order.at(-1)).toBe('g3');
+});
+
+it('gives each waiting owner its own slice, and a new one when it has caught up', async () => {
+  let nowMs = 0;
+  const turns = new TurnScheduler({ monotonic: () => nowMs });
+  const served: string[] = [];
+  const defer = (owner: string, costMs: number): void =>
+    turns.defer(owner, () => {
+      served.push(owner);
+      nowMs += costMs;
+    });
+  for (let count = 0; count < 3; count++) {
+    defer('light', 1);
+    defer('greedy', 50);
+  }
+  await nextTurn();
+  expect(served).toEqual(['light', 'light', 'light', 'greedy']);
+  expect(turns.mayRun('light', nowMs)).toBe(true);
+  expect(turns.mayRun('greedy', nowMs)).toBe(false);
 });

@@ -34,7 +34,7 @@ import { ConnectionResources, type RequestResources } from './connection-resourc
 
 /** Bytes still read while dispatch is blocked, so that a disconnect is detected. */
 const READ_AHEAD_BYTES_MAX = 256 * 1024;
-/** Bytes of an incomplete request that are read even if the owner has no room, so that small requests never wait. */
+/** Bytes of an incomplete request that are read even if the owner has no room or time, so that small requests never wait. */
 const SMALL_REQUEST_BYTES = 64 * 1024;
 /** Limit on any response but Fetch, which has its own. It stops requests that name a large item many times. */
 const RESPONSE_BYTES_MAX = 64 * 1024 * 1024;
@@ -222,7 +222,9 @@ export class Connection {
       )
         break;
       const nowMs = this.#hub.clock.monotonic();
-      if (this.#waitsForTurn(this.#nextRequest.api, nowMs)) break;
+      // A producer with acks=0 may disconnect after its last request, which would be lost by waiting.
+      const mayWait = this.#nextRequest.api.overlaps !== 'same-api' || !this.#socket.readableEnded;
+      if (mayWait && this.#waitsForTurn(nowMs)) break;
       const request = this.#nextRequest;
       this.#nextRequest = undefined;
       this.#dispatch(request, nowMs);
@@ -248,9 +250,7 @@ export class Connection {
     );
   }
 
-  #waitsForTurn(api: Api, nowMs: number): boolean {
-    // A producer with acks=0 may disconnect after its last request, which would be lost by waiting.
-    if (api.overlaps === 'same-api' && this.#socket.readableEnded) return false;
+  #waitsForTurn(nowMs: number): boolean {
     if (this.#isWaitingForTurn) return true;
     const { turns } = this.#options;
     const { owner } = this.#resources;
@@ -289,8 +289,11 @@ export class Connection {
   #shouldPause(): boolean {
     const { heldBytes } = this.#frames;
     const { account } = this.#resources;
-    if (!this.#isBlocked() && !this.#isHandlerRunning)
-      return heldBytes >= SMALL_REQUEST_BYTES && !account.mayGrow(this.#onRoom);
+    if (!this.#isBlocked() && !this.#isHandlerRunning) {
+      if (heldBytes < SMALL_REQUEST_BYTES) return false;
+      // Node would otherwise read up to 2 MiB from each of the owner's sockets in one iteration.
+      return !account.mayGrow(this.#onRoom) || this.#waitsForTurn(this.#hub.clock.monotonic());
+    }
     if (heldBytes < LOGIN_BYTES_MAX) return false;
     return heldBytes >= READ_AHEAD_BYTES_MAX || !this.#authentication.isComplete || account.room() === 0;
   }
