@@ -1,10 +1,11 @@
 // Gives each caller of the admin API its share of the memory budget and the event loop.
+import type { IncomingMessage } from 'node:http';
 import { TurnScheduler } from '../../../protocols/net/turn-scheduler.ts';
 import { resourceOwner } from '../../../protocols/owners.ts';
 import type { Hub } from '../../../protocols/port/index.ts';
 import { AdminError } from './errors.ts';
 import type { HttpServer } from './http-server.ts';
-import { chargeConnections, memoryOf } from './request-memory.ts';
+import { chargeConnections, memoryOf, SMALL_BODY_BYTES } from './request-memory.ts';
 
 /** Call it after adding the hook that authenticates requests. */
 export function enforceFairUse(server: HttpServer, hub: Hub): void {
@@ -19,6 +20,7 @@ export function enforceFairUse(server: HttpServer, hub: Hub): void {
     memory.setOwner(owner);
     if (headers['transfer-encoding'] !== undefined) memory.admitChunkedBody();
     else memory.admitBody(Number(headers['content-length'] ?? 0));
+    paceBody(request.raw, turns, owner);
     await turns.wait(owner);
     // Routes release their concurrency slots on `close`. If the client has disconnected, they would miss that event.
     if (socket.destroyed) throw new AdminError('request_timeout', 'the client has disconnected');
@@ -28,5 +30,18 @@ export function enforceFairUse(server: HttpServer, hub: Hub): void {
     if (typeof payload === 'string' || Buffer.isBuffer(payload))
       memoryOf(request).hold('response', payload.length);
     done();
+  });
+}
+
+/** Receives a large body in its owner's turns. Node would otherwise read up to 2 MiB per socket in one iteration. */
+function paceBody(body: IncomingMessage, turns: TurnScheduler, owner: string): void {
+  let receivedBytes = 0;
+  // Unlike `on`, this does not start the flow before the body parser listens.
+  body.prependListener('data', ({ length }: Buffer | string) => {
+    receivedBytes += length;
+    const turn = receivedBytes > SMALL_BODY_BYTES ? turns.wait(owner) : undefined;
+    if (turn === undefined) return;
+    body.pause();
+    void turn.then(() => body.resume());
   });
 }

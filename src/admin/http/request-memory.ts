@@ -9,7 +9,7 @@ const UNAUTHENTICATED = '';
 /** Estimated size of the request and response objects. It bounds pipelining. */
 const REQUEST_BYTES = 8 * 1024;
 /** A body up to this size is accepted even if its owner has no room. */
-const SMALL_BODY_BYTES = 64 * 1024;
+export const SMALL_BODY_BYTES = 64 * 1024;
 
 type Use = 'head' | 'body' | 'response';
 

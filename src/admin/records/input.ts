@@ -2,7 +2,7 @@
 
 import * as z from 'zod';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
-import { decodeBody } from '../http/body-text.ts';
+import { decodeBody, requireUtf8 } from '../http/body-text.ts';
 import { textToBytes } from '../http/byte-text.ts';
 import { AdminError } from '../http/errors.ts';
 import { JSON_VALUE_BYTES, JSON_VALUES_MAX, requireJsonWithinLimits } from '../http/json-limits.ts';
@@ -13,7 +13,8 @@ import { type ByteEncoding, byteEncoding } from './json.ts';
 const RECORDS_MAX = 20_000;
 /** Records parsed between yields to the event loop, a few milliseconds of work. */
 const RECORDS_PER_YIELD = 500;
-const CHARACTERS_PER_YIELD = 256 * 1024;
+const BYTES_PER_YIELD = 256 * 1024;
+const LINE_FEED = 0x0a;
 const HEADERS_MAX = 1000;
 /** Maximum headers in all records of a request, for the same reason as RECORDS_MAX. */
 const REQUEST_HEADERS_MAX = 200_000;
@@ -97,19 +98,19 @@ export function parsingBytes({ length }: Buffer): number {
 
 /** Parses one record, or one per line. @throws AdminError naming the invalid record and field */
 export async function parseRecordBody(body: Buffer, isNdjson: boolean): Promise<RecordInput[]> {
-  const text = decodeBody(body);
-  if (!isNdjson) return [parseRecord(text, '')];
+  if (!isNdjson) return [parseRecord(decodeBody(body), '')];
+  const bytes = requireUtf8(body);
   const records: RecordInput[] = [];
   let headerCount = 0;
   let yieldedAt = 0;
-  for (let start = 0; start < text.length; ) {
-    if (start - yieldedAt >= CHARACTERS_PER_YIELD) {
+  for (let start = 0; start < bytes.length; ) {
+    if (start - yieldedAt >= BYTES_PER_YIELD) {
       yieldedAt = start;
       await nextTurn();
     }
-    const lineEnd = text.indexOf('\n', start);
-    const end = lineEnd < 0 ? text.length : lineEnd;
-    const line = text.slice(start, end);
+    const lineEnd = bytes.indexOf(LINE_FEED, start);
+    const end = lineEnd < 0 ? bytes.length : lineEnd;
+    const line = bytes.toString('utf8', start, end);
     start = end + 1;
     if (line.trim() === '') continue;
     if (records.length === RECORDS_MAX) throw tooMany(`${RECORDS_MAX} records`);
