@@ -48,6 +48,11 @@ export class HubAuthenticator implements Authenticator {
   readonly #counts = new Map<Mechanism, Counts>();
   readonly #fingerprintKey = randomBytes(32);
   readonly #credentialIds = new WeakMap<Credential, string>();
+  /**
+   * Digests of correct passwords, kept only while logins are queued. A user's logins are checked one at a time, so a
+   * burst of new connections would otherwise wait for one hash and one event-loop iteration each.
+   */
+  #verifiedDigests = new WeakMap<Credential, string>();
   #jwtsPending = 0;
 
   constructor(parts: AuthenticatorParts) {
@@ -73,9 +78,13 @@ export class HubAuthenticator implements Authenticator {
       fingerprint: () => `${digest}${this.#credentialId(user)}`,
       verify: async () => {
         const credential = this.#credentialsOf(user)[0] ?? this.#parts.factory.decoy(user, 'scram-sha-256');
-        return (await verifyPassword(candidate, await credential.hash())) ? credential : undefined;
+        if (this.#verifiedDigests.get(credential) === digest) return credential;
+        if (!(await verifyPassword(candidate, await credential.hash()))) return undefined;
+        this.#verifiedDigests.set(credential, digest);
+        return credential;
       },
     });
+    if (this.#parts.queue.pending === 0) this.#verifiedDigests = new WeakMap();
     if (matched === 'busy') return this.#busy('plain');
     if (matched === undefined) return this.#rejectPassword(origin, 'plain', user);
     return this.#accept(origin, 'plain', user, () => this.#credentialsOf(user).includes(matched));

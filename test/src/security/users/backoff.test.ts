@@ -1,7 +1,8 @@
 // The login backoff as the clients of a running hub see it.
+import { createHook } from 'node:async_hooks';
 import { once } from 'node:events';
 import { connect as connectTcp } from 'node:net';
-import { afterAll, expect, test } from 'vitest';
+import { afterAll, expect, onTestFinished, test } from 'vitest';
 import { connectPacket } from '../../../helpers/mqtt-operations.ts';
 import { rawMqtt } from '../../../helpers/raw-mqtt.ts';
 import { startSecureHub, TEST_ACTOR } from '../../../helpers/secure-hub.ts';
@@ -58,6 +59,19 @@ test('accepts a password that has failed once it becomes the right one', async (
   expect(await logIn('pump', 'last')).toEqual(REJECTED);
   await hub.users.put(TEST_ACTOR, 'pump', { password: 'last' }, 'update');
   accepted(await logIn('pump', 'last'));
+});
+
+test('hashes a correct password once for logins that are queued together, and then forgets it', async () => {
+  await hub.users.put(TEST_ACTOR, 'fleet', { password: 'right' }, 'create');
+  let hashes = 0;
+  const hook = createHook({ init: (_id, type) => (hashes += Number(type === 'PBKDF2REQUEST')) }).enable();
+  onTestFinished(() => void hook.disable());
+  const passwords = ['right', 'right', 'wrong', 'right'];
+  const logins = await Promise.all(passwords.map((password) => logIn('fleet', password)));
+  expect(logins.map(({ failed }) => failed)).toEqual([undefined, undefined, 'credentials', undefined]);
+  expect(hashes).toBe(2);
+  accepted(await logIn('fleet', 'right'));
+  expect(hashes).toBe(3);
 });
 
 test('takes the address of a login from a trusted proxy', async () => {
