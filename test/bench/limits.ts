@@ -1,6 +1,8 @@
 // `npm run bench -- limits`: the latency of a second user while another process runs a greedy load against a hub with
-// 1 GiB. An operation is one acknowledged write and, over MQTT, its delivery, on a connection that is already open.
+// 1 GiB. An operation is one acknowledged write and, over MQTT, its delivery. Kafka and MQTT use one open connection.
+// The HTTP client connects and logs in again whenever all its connections are busy.
 import { writeFileSync } from 'node:fs';
+import type { Socket } from 'node:net';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Child } from '../helpers/child.ts';
@@ -67,6 +69,8 @@ async function measureRow(name: string, durationMs: number) {
 
 async function openOperations(hub: LimitedHub): Promise<(() => Promise<unknown>)[]> {
   const [kafka, mqtt, batch] = [await hub.kafka('ordinary'), await hub.mqtt('ordinary'), plainBatch(100)];
+  // MQTT.js leaves Nagle's algorithm on. Its PUBACK gets no reply, so its next PUBLISH would wait 40 ms for a delayed ACK.
+  (mqtt.stream as Socket).setNoDelay();
   await mqtt.subscribeAsync('ordinary/bench', { qos: 1 });
   const deliveries: (() => void)[] = [];
   mqtt.on('message', () => deliveries.shift()?.());
