@@ -241,6 +241,13 @@ describe('producing', () => {
     }
   });
 
+  it('accepts a byte order mark and multi-byte text in JSON and NDJSON', async () => {
+    await topic('marked');
+    await post('marked', '\uFEFF{"value":"é"}', 'application/json');
+    await post('marked', `\uFEFF${lines({ value: '温度' }, { value: 'a' })}`, 'application/x-ndjson');
+    expect((await read('marked/records')).records.map(({ value }) => value)).toEqual(['é', '温度', 'a']);
+  });
+
   it('appends nothing if one line is invalid', async () => {
     await topic('whole');
     const response = await post(
