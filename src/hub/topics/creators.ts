@@ -1,7 +1,8 @@
 // Remembers who created each topic since startup, so that no user can use up the limits on topics and partitions.
 import { FairShare } from '../../../storage/base/fair-share.ts';
 
-type Resource = 'topics' | 'partitions';
+/** `exemptTopics` were created explicitly beyond the creator's share of `topics`, and do not count toward that limit. */
+type Resource = 'topics' | 'exemptTopics' | 'partitions';
 
 interface Charge {
   readonly creator: string;
@@ -10,8 +11,16 @@ interface Charge {
 }
 
 export class TopicCreators {
-  readonly #shares = { topics: new FairShare(0), partitions: new FairShare(0) };
+  readonly #shares = {
+    topics: new FairShare(0),
+    exemptTopics: new FairShare(0),
+    partitions: new FairShare(0),
+  };
   readonly #charges = new Map<string, Charge[]>();
+
+  get exemptTopicCount(): number {
+    return this.#shares.exemptTopics.total;
+  }
 
   /** Whether `amount` of the `free` units would come out of the reserve for other users. */
   isReserved(creator: string | undefined, resource: Resource, amount: number, free: number): boolean {

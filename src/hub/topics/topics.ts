@@ -111,7 +111,14 @@ export class HubTopics implements Topics {
     if (isReservedTopicName(request.name) && this.#registry.get(request.name) === undefined) {
       return internalTopicError(request.name);
     }
-    return this.#create(request, false);
+    const { name, creator, validateOnly } = request;
+    const created = await this.#create(request, false);
+    if (!('error' in created) && validateOnly !== true) {
+      // The limit on auto-creation never refuses an explicit creation, so that must not take the reserve.
+      const isExempt = this.#creators.isReserved(creator, 'topics', 1, this.#autoCreationsLeft() + 1);
+      this.#creators.charge(name, creator, isExempt ? 'exemptTopics' : 'topics', 1);
+    }
+    return created;
   }
 
   /** Returns an internal topic, creating it if needed. */
@@ -433,9 +440,8 @@ export class HubTopics implements Topics {
 
   /** Auto-creations in progress count toward the limit. */
   #autoCreationsLeft(): number {
-    return (
-      this.#options.defaults.autoCreateLimit - this.#registry.userTopicCount - this.#pendingAutoCreations.size
-    );
+    const counted = this.#registry.userTopicCount - this.#creators.exemptTopicCount;
+    return this.#options.defaults.autoCreateLimit - counted - this.#pendingAutoCreations.size;
   }
 
   #warnNearAutoCreateLimit(topic: string): void {
@@ -450,7 +456,10 @@ export class HubTopics implements Topics {
 
   async #autoCreate(name: string, creator: string | undefined): Promise<TopicView | TopicError> {
     this.#warnNearAutoCreateLimit(name);
-    const created = await this.create({ name, partitions: -1, replicationFactor: -1, config: {}, creator });
+    const created = await this.#create(
+      { name, partitions: -1, replicationFactor: -1, config: {}, creator },
+      false,
+    );
     return 'error' in created && created.error === 'exists' ? (this.#registry.get(name) ?? created) : created;
   }
 

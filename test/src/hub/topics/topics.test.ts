@@ -148,6 +148,21 @@ describe('auto-creation', () => {
     expect(await hub.topics.ensure('a')).toBe(hub.topics.get('a'));
   });
 
+  test("keeps the reserve for other users when one user's explicit topics exceed the limit", async () => {
+    const { hub } = await openTestHub(temporaryDirectory(), { topics: { autoCreateLimit: 10 } });
+    const create = (index: number) => hub.topics.create({ ...request(`a${index}`), creator: 'alice' });
+    const ensure = async (name: string, creator: string) => {
+      const result = await hub.topics.ensure(name, undefined, creator);
+      return 'error' in result ? result.error : result.name;
+    };
+    await Promise.all(Array.from({ length: 9 }, (_, index) => create(index)));
+    for (const index of [9, 10, 11]) expect(await create(index)).toMatchObject({ name: `a${index}` });
+    expect(await ensure('a', 'alice')).toBe('limit');
+    expect(await ensure('b', 'bob')).toBe('b');
+    await hub.topics.delete('a11');
+    expect(await ensure('c', 'carol')).toBe('limit');
+  });
+
   test.each([
     ['unknown-topic', 't', { autoCreate: false }],
     ['invalid-name', 'a b', {}],
