@@ -142,7 +142,8 @@ export const configSchema = z.strictObject({
         description: 'Creates topics automatically on first use.',
       }),
       auto_create_limit: z.int().min(0).max(1_000_000).prefault(10_000).meta({
-        description: 'Auto-creation stops when this many topics exist.',
+        description:
+          'Auto-creation stops when this many topics exist, apart from explicit ones beyond the share of their user.',
       }),
       state_partitions: z.int().min(1).max(1_000).prefault(16).meta({
         restart: true,
