@@ -88,10 +88,11 @@ export class Dispatchers {
     if (!this.#running) this.#start();
     const newSubscriptions: SessionSubscription[] = [];
     const replays = new Map<SessionSubscription, ReadonlyMap<Partition, number>>();
-    for (const { from, ...request } of requests) {
+    for (const request of requests) {
+      const { from } = request;
       const { subscriptions } = request.subscriber;
       const previous = from === undefined ? subscriptions.get(request.filter) : undefined;
-      const subscription = { ...request, starts: previous?.starts ?? new Map() };
+      const subscription = createSubscription(request.subscriber, request, previous?.starts);
       if (from !== undefined) replays.set(subscription, from);
       else if (!previous) newSubscriptions.push(subscription);
       subscriptions.set(subscription.filter, subscription);
@@ -217,8 +218,8 @@ export class Dispatchers {
     if (!this.#running) this.#start();
     const startsByFilter = new Map<string, Map<string, number>>();
     for (const { filter, starts } of subscriptions) startsByFilter.set(filter, offsetsByPartition(starts));
-    for (const { starts: _starts, isRetainedPending: _isPending, ...subscription } of subscriptions) {
-      const restored = { ...subscription, subscriber: session, starts: new Map<LogSource, number>() };
+    for (const subscription of subscriptions) {
+      const restored = createSubscription(session, subscription);
       session.subscriptions.set(restored.filter, restored);
       this.#options.tree.set(restored);
     }
@@ -314,4 +315,13 @@ function sessionCursor(session: Session, source: LogSource): number {
 
 function offsetsByPartition(positions: readonly LogPosition[]): Map<string, number> {
   return new Map(positions.map((position) => [topicPartitionKey(position), position.offset]));
+}
+
+/** Lists the fields because V8 gives each extended spread copy its own hidden class, which makes matching slow. */
+function createSubscription(
+  subscriber: Session,
+  { filter, qos, noLocal, retainAsPublished, identifier }: Omit<SessionSubscription, 'subscriber' | 'starts'>,
+  starts = new Map<LogSource, number>(),
+): SessionSubscription {
+  return { subscriber, filter, qos, noLocal, retainAsPublished, identifier, starts };
 }
