@@ -39,7 +39,8 @@ it('serves others while one device works through 8,000 wildcard filters, and giv
   const receiving = (async () => {
     for (const _ of topics) received.push((await greedy.next('publish'))?.topic);
   })();
-  await ordinary.publish(['ordinary/later']);
+  // QoS 0, because waiting for a PUBACK would skip a delivery that precedes it.
+  ordinary.send({ cmd: 'publish', topic: 'ordinary/later', payload: 'x', qos: 0, retain: false, dup: false });
   await ordinary.next('publish');
   expect(received.length).toBeLessThan(topics.length / 2);
   await assertOthersServed(hub);
