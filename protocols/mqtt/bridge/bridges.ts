@@ -22,7 +22,7 @@ export class Bridges implements MqttBridgeAdmin {
 
   constructor(host: BridgeHost) {
     this.#host = host;
-    host.context.sessions.onCoordinationChange(() => this.#checkOwnership());
+    host.context.sessions.onCoordinationChange?.(() => this.#checkOwnership());
   }
 
   /** Runs exactly these bridges. Unchanged ones stay connected, and stopped ones keep their backlog. Never rejects. */
@@ -56,7 +56,7 @@ export class Bridges implements MqttBridgeAdmin {
   #checkOwnership(): void {
     const { hub, sessions } = this.#host.context;
     this.#ownershipTimer?.cancel();
-    if (this.#configured.length > 0)
+    if (sessions.onCoordinationChange !== undefined && this.#configured.length > 0)
       this.#ownershipTimer = hub.clock.setTimer(OWNERSHIP_CHECK_INTERVAL_MS, () => this.#checkOwnership());
     const owned = this.#configured.filter(({ name }) => sessions.coordinates(BRIDGE_CLIENT_ID_PREFIX + name));
     if (isDeepStrictEqual(owned, this.#owned)) return;

@@ -27,8 +27,8 @@ export interface Sessions {
   prepareUnsubscribe(session: Session, publishes: PublishFlow): undefined | Promise<void>;
   /** Whether this node manages the client ID's session. */
   coordinates(clientId: string): boolean;
-  /** Reports most changes of {@link coordinates}. Self-fencing raises no event. */
-  onCoordinationChange(listener: () => void): void;
+  /** Reports most changes of {@link coordinates}. Self-fencing raises no event. Absent if it never changes. */
+  onCoordinationChange?(listener: () => void): void;
   clientIds(): Iterable<string>;
   summaryOf(clientId: string): SessionSummary | undefined;
   /** The node that has the client's connection; undefined on a single node. */

@@ -115,8 +115,6 @@ export class LocalSessions implements Sessions {
     return true;
   }
 
-  onCoordinationChange(): void {}
-
   clientIds(): Iterable<string> {
     return this.store.index.clientIds();
   }
