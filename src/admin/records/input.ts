@@ -11,8 +11,8 @@ import { type ByteEncoding, byteEncoding } from './json.ts';
 
 /** Maximum records per request. It bounds memory: a tiny record is far larger once parsed than in the body. */
 const RECORDS_MAX = 20_000;
-/** Records parsed between yields to the event loop, a few milliseconds of work. */
-const RECORDS_PER_YIELD = 500;
+/** Lines parsed between yields to the event loop, a few milliseconds of work. Blank lines count too. */
+const LINES_PER_YIELD = 500;
 const BYTES_PER_YIELD = 256 * 1024;
 const LINE_FEED = 0x0a;
 const HEADERS_MAX = 1000;
@@ -103,8 +103,8 @@ export async function parseRecordBody(body: Buffer, isNdjson: boolean): Promise<
   const records: RecordInput[] = [];
   let headerCount = 0;
   let yieldedAt = 0;
-  for (let start = 0; start < bytes.length; ) {
-    if (start - yieldedAt >= BYTES_PER_YIELD) {
+  for (let start = 0, lineNumber = 1; start < bytes.length; lineNumber++) {
+    if (lineNumber % LINES_PER_YIELD === 0 || start - yieldedAt >= BYTES_PER_YIELD) {
       yieldedAt = start;
       await nextTurn();
     }
@@ -118,7 +118,6 @@ export async function parseRecordBody(body: Buffer, isNdjson: boolean): Promise<
     headerCount += record.headers.length;
     if (headerCount > REQUEST_HEADERS_MAX) throw tooMany(`${REQUEST_HEADERS_MAX} record headers`);
     records.push(record);
-    if (records.length % RECORDS_PER_YIELD === 0) await nextTurn();
   }
   if (records.length === 0) throw new AdminError('invalid_request', 'the body is empty', { field: 'body' });
   return records;
