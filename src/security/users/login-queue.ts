@@ -14,6 +14,7 @@
 import { createHash } from 'node:crypto';
 import { availableParallelism } from 'node:os';
 import type { Clock } from '../../../protocols/port/index.ts';
+import { nextTurn } from '../../../storage/base/event-loop.ts';
 import { Semaphore } from '../../../storage/base/semaphore.ts';
 import { threadPoolSize } from '../../../storage/base/thread-pool.ts';
 import { type Budget, Budgets } from '../quotas/budgets.ts';
@@ -27,6 +28,8 @@ const WAIT_MAX_MS = 30_000;
 const BACKOFF_MIN_MS = 100;
 const FAILURES_BEFORE_DOUBLING = 3;
 const GUESSES_PER_ADDRESS_PER_SECOND = 20;
+/** A SCRAM proof or an already verified password needs no hashing thread, so a queue of them would never yield. */
+const CHECKS_PER_YIELD = 32;
 
 export interface Attempt<Result> {
   readonly address: string;
@@ -71,6 +74,7 @@ export class LoginQueue {
   readonly #guesses = new Budgets();
   readonly #pendingByAddress = new Map<string, number>();
   #pending = 0;
+  #checks = 0;
   #isClosed = false;
 
   constructor(clock: Clock, threads: number, backoffMaxMs: number) {
@@ -148,6 +152,7 @@ export class LoginQueue {
   }
 
   async #verify<Result>(attempt: Attempt<Result>, deadlineMs: number): Promise<Outcome<Result>> {
+    if (++this.#checks % CHECKS_PER_YIELD === 0) await nextTurn();
     const startedAtMs = this.#clock.monotonic();
     if (this.#isClosed || attempt.signal?.aborted || startedAtMs > deadlineMs) return BUSY;
     // The credential can change during the check.

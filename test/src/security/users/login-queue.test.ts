@@ -31,6 +31,14 @@ test('paces parallel wrong passwords with a growing delay, then admits the right
   expect(await right).toBe('ok');
 });
 
+test('lets the event loop run between queued checks that need no hashing thread', async () => {
+  const { queue, attempt } = setUp();
+  const logins = Array.from({ length: 500 }, () => attempt());
+  await settle();
+  expect(queue.pending).toBeGreaterThan(400);
+  expect(new Set(await Promise.all(logins))).toEqual(new Set(['ok']));
+});
+
 test('delays neither other users at the address nor the user at other addresses', async () => {
   const { attempt } = setUp();
   for (let count = 0; count < 50; count++) void attempt(WRONG);
