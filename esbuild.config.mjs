@@ -1,6 +1,6 @@
 // Bundles the compiled command (dist/src/main.js) into dist/command/main.cjs, because loading hundreds of modules
 // would dominate start-up time. The library entry points (`polylog`, `polylog/aedes`) are not bundled.
-// Also bundles the dashboard into dist/dashboard/.
+// Also bundles each worker thread's entry file next to the command, and the dashboard into dist/dashboard/.
 import fs from 'node:fs';
 import path from 'node:path';
 import { build } from 'esbuild';
@@ -27,10 +27,20 @@ const levelBinding = {
     ),
 };
 
+/** Found in the source, because dist/ keeps the output of deleted files. See storage/base/start-worker.ts. */
+const workers = ['src', 'protocols', 'storage'].flatMap((folder) =>
+  fs
+    .readdirSync(path.join(import.meta.dirname, folder), { recursive: true })
+    .filter((file) => file.endsWith('.worker.ts'))
+    .map((file) => path.join('dist', folder, file.replace(/ts$/, 'js'))),
+);
+
 const command = await build({
   absWorkingDir: import.meta.dirname,
-  entryPoints: ['dist/src/main.js'],
-  outfile: 'dist/command/main.cjs',
+  entryPoints: ['dist/src/main.js', ...workers],
+  outdir: 'dist/command',
+  entryNames: '[name]',
+  outExtension: { '.js': '.cjs' },
   write: false,
   bundle: true,
   platform: 'node',

@@ -1,0 +1,4 @@
+import { parentPort, workerData } from 'node:worker_threads';
+
+const data: unknown = workerData;
+parentPort?.postMessage(data);
