@@ -36,6 +36,7 @@ import {
 import { MirroredStateTable } from './mirrored-state.ts';
 import { partitionOfKey } from './murmur2.ts';
 import { HubPartition } from './partition.ts';
+import { ReadyTailers } from './ready-tailers.ts';
 import { SECURITY_DISABLED } from './security-disabled.ts';
 import { type HubStateTable, openStateTable, STATE_TOPIC_CONFIG } from './state-tables.ts';
 import { Tailer, type TailerOptions } from './tailer.ts';
@@ -182,6 +183,7 @@ export class LocalHub implements Hub {
   readonly #liveSettings: LiveSettings;
   readonly #store: LogStore;
   readonly #reopener: Reopener;
+  readonly #readyTailers = new ReadyTailers();
   readonly #tailers = new Set<Tailer>();
   readonly #tables: (HubStateTable | MirroredStateTable)[] = [];
 
@@ -242,6 +244,7 @@ export class LocalHub implements Hub {
 
   follow(partition: Partition, options: TailerOptions): TailerHandle {
     const tailer = new Tailer(asHubPartition(partition), options, {
+      ready: this.#readyTailers,
       clock: this.clock,
       log: this.log,
       onClosed: (closed) => this.#tailers.delete(closed),

@@ -17,6 +17,7 @@ import type {
   ReadRejected,
   ReadRejection,
   ReadResult,
+  RecordRange,
   RecordsDeleted,
   RecordWriter,
   SegmentView,
@@ -353,6 +354,14 @@ export class HubPartition implements Partition {
     return leader === undefined ? this.readLocal(options) : this.#readAsFollower(leader, options);
   }
 
+  /** A synchronous {@link read} from the tail cache. Returns undefined unless this node leads and has such records. */
+  readCached(offset: number, maxBytes: number, upTo: Visibility): RecordRange | undefined {
+    const log = this.#log;
+    if (log === undefined || this.#remoteLeader !== undefined) return undefined;
+    const end = visibleEndOffset(log, upTo);
+    return offset < end ? log.readCached(offset, maxBytes, end, isolationOf(upTo)) : undefined;
+  }
+
   async #readAsFollower(leader: LeaderProxy, options: ReadOptions): Promise<ReadResult> {
     const { offset, upTo } = options;
     const log = this.#log;
@@ -375,7 +384,7 @@ export class HubPartition implements Partition {
     if (log === undefined) return this.#unavailableRejection;
     const { offset, maxBytes } = options;
     const end = visibleEndOffset(log, options.upTo);
-    const isolation = options.upTo === 'lastStable' ? 'committed' : 'all';
+    const isolation = isolationOf(options.upTo);
     // An offset between the last stable offset and the high watermark is valid, but returns no records.
     let maxValidOffset = options.upTo === 'lastStable' ? log.highWatermark : end;
     // So is an offset that another replica may already have served.
@@ -500,6 +509,10 @@ function detach(log: PartitionLog): void {
 function lastStableOffsetOf(log: PartitionLog): number {
   // The start of an open transaction may already have been deleted.
   return Math.max(log.logStartOffset, Math.min(log.highWatermark, log.firstUnstableOffset));
+}
+
+function isolationOf(upTo: Visibility): 'committed' | 'all' {
+  return upTo === 'lastStable' ? 'committed' : 'all';
 }
 
 function visibleEndOffset(log: PartitionLog, upTo: Visibility): number {

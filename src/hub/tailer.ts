@@ -1,5 +1,6 @@
 // Tails a partition and passes its committed records to a callback, one read at a time. An idle tailer waits for a
-// notification instead of polling, and a slow callback keeps only one read in memory.
+// notification instead of polling, and a slow callback keeps only one read in memory. New records normally come straight
+// from the tail cache. Anything else, such as a backlog, a read from another node or an error, takes an asynchronous loop.
 
 import type {
   Clock,
@@ -19,6 +20,7 @@ import {
   TAILER_RETRY_MIN_MS,
 } from './limits.ts';
 import type { HubPartition } from './partition.ts';
+import type { ReadyTailers } from './ready-tailers.ts';
 
 export type TailerOptions = Parameters<Hub['follow']>[1];
 
@@ -26,6 +28,8 @@ export class Tailer implements TailerHandle {
   readonly #partition: HubPartition;
   readonly #options: TailerOptions;
   readonly #visibility: 'lastStable' | 'highWatermark';
+  readonly #maxBytes: number;
+  readonly #ready: ReadyTailers;
   readonly #clock: Clock;
   readonly #log: Logger;
   readonly #onClosed: (tailer: Tailer) => void;
@@ -41,6 +45,7 @@ export class Tailer implements TailerHandle {
     partition: HubPartition,
     options: TailerOptions,
     context: {
+      readonly ready: ReadyTailers;
       readonly clock: Clock;
       readonly log: Logger;
       readonly onClosed: (tailer: Tailer) => void;
@@ -48,11 +53,13 @@ export class Tailer implements TailerHandle {
   ) {
     this.#partition = partition;
     this.#options = options;
+    this.#maxBytes = options.maxBytes ?? TAILER_READ_BYTES;
+    this.#ready = context.ready;
     this.#clock = context.clock;
     this.#log = context.log;
     this.#onClosed = context.onClosed;
     this.#visibility = options.visibility ?? 'lastStable';
-    this.#offset = options.fromOffset ?? this.#endOffset;
+    this.#offset = options.fromOffset ?? this.#endOffset();
     this.#stopListening = partition.onAdvance(() => this.#onAdvance());
     this.#wake();
   }
@@ -78,31 +85,55 @@ export class Tailer implements TailerHandle {
     this.#clampToLogEnd();
     if (this.#isRunning || this.#isClosed || this.#retryTimer !== undefined || !this.#hasMore()) return;
     this.#isRunning = true;
-    void this.#catchUp(); // never rejects
+    this.#ready.add(this);
+  }
+
+  /** Delivers the new records. Called by {@link ReadyTailers}. */
+  run(): void {
+    if (this.#isClosed) return;
+    const range = this.#readCached();
+    const delivery = range && this.#deliver(range);
+    if (delivery === undefined && !this.#hasMore()) this.#isRunning = false;
+    else void this.#catchUp(delivery); // never rejects
+  }
+
+  #readCached(): RecordRange | undefined {
+    try {
+      return this.#partition.readCached(this.#offset, this.#maxBytes, this.#visibility);
+    } catch {
+      // `#read` repeats the read and reports its error.
+      return undefined;
+    }
   }
 
   /** A reopened log may have lost its unflushed tail. New records reuse those offsets and must be delivered. */
   #clampToLogEnd(): void {
     // A replica that is behind will receive the same records again.
     if (this.#partition.isReplicated) return;
-    const { logEndOffset, name } = this.#partition;
+    const { logEndOffset } = this.#partition;
     if (this.#isRunning || this.#partition.deleted || this.#offset <= logEndOffset) return;
-    this.#log.warn('follower-beyond-end', { partition: name, offset: this.#offset, logEndOffset });
+    this.#log.warn('follower-beyond-end', {
+      partition: this.#partition.name,
+      offset: this.#offset,
+      logEndOffset,
+    });
     this.#offset = logEndOffset;
   }
 
   #hasMore(): boolean {
-    return this.#partition.deleted || this.#offset < this.#endOffset;
+    return this.#partition.deleted || this.#offset < this.#endOffset();
   }
 
-  get #endOffset(): number {
-    return this.#partition[this.#visibility === 'lastStable' ? 'lastStableOffset' : 'highWatermark'];
+  #endOffset(): number {
+    return this.#visibility === 'lastStable'
+      ? this.#partition.lastStableOffset
+      : this.#partition.highWatermark;
   }
 
-  async #catchUp(): Promise<void> {
-    const maxBytes = this.#options.maxBytes ?? TAILER_READ_BYTES;
+  async #catchUp(delivery: Promise<void> | undefined): Promise<void> {
+    if (delivery !== undefined) await delivery;
     for (let rangeCount = 1; !this.#isClosed && this.#hasMore(); rangeCount++) {
-      const result = await this.#read(maxBytes);
+      const result = await this.#read();
       if (this.#isClosed) {
         if (result.refused === undefined) result.release?.();
         break;
@@ -118,10 +149,15 @@ export class Tailer implements TailerHandle {
   }
 
   /** Converts unexpected errors to results, so that they cannot end the process. */
-  async #read(maxBytes: number): Promise<ReadResult> {
+  async #read(): Promise<ReadResult> {
     try {
       const { filter } = this.#options;
-      return await this.#partition.read({ offset: this.#offset, maxBytes, upTo: this.#visibility, filter });
+      return await this.#partition.read({
+        offset: this.#offset,
+        maxBytes: this.#maxBytes,
+        upTo: this.#visibility,
+        filter,
+      });
     } catch (error) {
       this.#log.error('follower-read-failed', {
         partition: this.#partition.name,
@@ -132,7 +168,8 @@ export class Tailer implements TailerHandle {
     }
   }
 
-  async #deliver(range: RecordRange): Promise<void> {
+  /** Returns a promise, which never rejects, if the callback has not finished. */
+  #deliver(range: RecordRange): Promise<void> | undefined {
     this.#retryDelayMs = TAILER_RETRY_MIN_MS;
     const fromOffset = this.#offset;
     this.#offset = range.nextOffset;
@@ -140,12 +177,25 @@ export class Tailer implements TailerHandle {
     (range as { committedOnly?: boolean }).committedOnly = true;
     try {
       const handlerResult = this.#options.onRange(range);
-      if (handlerResult !== undefined) await handlerResult;
+      if (handlerResult !== undefined) return this.#awaitHandler(handlerResult, fromOffset);
     } catch (error) {
-      // A retry would fail again, and stopping would block all later records, so log the range and skip it.
-      const { name } = this.#partition;
-      this.#log.error('follower-failed', { partition: name, fromOffset, toOffset: range.nextOffset, error });
+      this.#reportSkipped(fromOffset, error);
     }
+    return undefined;
+  }
+
+  async #awaitHandler(handlerResult: Promise<void>, fromOffset: number): Promise<void> {
+    try {
+      await handlerResult;
+    } catch (error) {
+      this.#reportSkipped(fromOffset, error);
+    }
+  }
+
+  /** A range whose callback failed is skipped: a retry would fail again, and stopping would block all later records. */
+  #reportSkipped(fromOffset: number, error: unknown): void {
+    const { name } = this.#partition;
+    this.#log.error('follower-failed', { partition: name, fromOffset, toOffset: this.#offset, error });
   }
 
   /** Moves a position below the log start offset up to it. Returns whether it moved. */

@@ -25,6 +25,7 @@ import type {
 import { illegalTopicName, isReservedTopicName } from '../../src/config/definitions/topic-names.ts';
 import { partitionOfKey } from '../../src/hub/murmur2.ts';
 import type { HubPartition } from '../../src/hub/partition.ts';
+import { ReadyTailers } from '../../src/hub/ready-tailers.ts';
 import { SECURITY_DISABLED } from '../../src/hub/security-disabled.ts';
 import { Tailer, type TailerOptions } from '../../src/hub/tailer.ts';
 import { Histogram } from '../../storage/base/histogram.ts';
@@ -163,6 +164,14 @@ export class FakePartition implements Partition {
     return this.rangeFrom(offset, maxBytes);
   }
 
+  /** Misses whenever {@link read} would wait or fail. */
+  readCached(offset: number, maxBytes: number): RecordRange | undefined {
+    if (this.nextReadWaitsFor !== undefined || this.deleted || this.unreadable) return undefined;
+    if (offset < this.logStartOffset || offset >= this.highWatermark) return undefined;
+    this.reads++;
+    return this.rangeFrom(offset, maxBytes);
+  }
+
   rangeFrom(offset: number, maxBytes: number): RecordRange {
     let end = offset;
     for (let bytes = 0; end < this.highWatermark; end++) {
@@ -280,8 +289,15 @@ export class FakeHub implements Hub {
     return partition.publish((writer) => writeRecord(writer, this.clock.now(), record));
   }
 
+  readonly #readyTailers = new ReadyTailers();
+
   follow(partition: Partition, options: TailerOptions): TailerHandle {
-    const context = { clock: this.clock, log: this.log, onClosed: () => undefined };
+    const context = {
+      ready: this.#readyTailers,
+      clock: this.clock,
+      log: this.log,
+      onClosed: () => undefined,
+    };
     return new Tailer(partition as HubPartition, options, context);
   }
 

@@ -2,6 +2,7 @@ import { expect, test } from 'vitest';
 import type { Clock, RecordRange } from '../../../protocols/port/index.ts';
 import { SYSTEM_CLOCK } from '../../../src/hub/clock.ts';
 import { HubPartition } from '../../../src/hub/partition.ts';
+import { ReadyTailers } from '../../../src/hub/ready-tailers.ts';
 import { Tailer } from '../../../src/hub/tailer.ts';
 import { type PartitionLog, StorageError } from '../../../storage/index.ts';
 import { append, createPartition, openTestHub, temporaryDirectory, textsOf } from './hub-fixture.ts';
@@ -130,6 +131,35 @@ test('skips a range whose handler throws, and continues', async () => {
   expect(log.events('error')).toEqual(['follower-failed']);
 });
 
+test('serves the tailers of an advance in order, despite one that throws, rejects or is closed', async () => {
+  const { hub, log } = await openTestHub(temporaryDirectory());
+  const partition = await createPartition(hub, 't');
+  const calls: string[] = [];
+  const follow = (name: string, action: () => void | Promise<void>) =>
+    hub.follow(partition, {
+      onRange: (range) => {
+        calls.push(`${name} ${textsOf(hub, range)}`);
+        return action();
+      },
+    });
+  follow('throws', () => {
+    throw new Error('mine');
+  });
+  follow('rejects', () => Promise.reject(new Error('mine')));
+  follow('closes', () => closed.close());
+  const closed = follow('closed', () => undefined);
+  follow('last', () => undefined);
+  await append(partition, 'a');
+  expect(calls).toEqual(['throws a', 'rejects a', 'closes a', 'last a']);
+  await append(partition, 'b');
+  expect(calls.slice(4)).toEqual(['throws b', 'rejects b', 'closes b', 'last b']);
+  expect(log.events('error').slice(0, 3)).toEqual(['follower-failed', 'follower-failed', 'follower-failed']);
+});
+
+function contextOf(log: TestLog, clock: Clock = SYSTEM_CLOCK) {
+  return { ready: new ReadyTailers(), clock, log, onClosed: () => undefined };
+}
+
 const EMPTY_RANGE = { bytes: Buffer.alloc(0), start: 0, end: 0 };
 
 /** A partition whose log serves each read from the next step of a script. */
@@ -154,7 +184,7 @@ test('skips to the log start offset and calls onSkip', async () => {
   const range = await new Promise<RecordRange>((resolve) => {
     const onSkip = (from: number, to: number) => skips.push([from, to]);
     const options = { fromOffset: 2, onRange: resolve, onSkip };
-    new Tailer(partition, options, { clock: SYSTEM_CLOCK, log: new TestLog(), onClosed: () => undefined });
+    new Tailer(partition, options, contextOf(new TestLog()));
   });
   expect(skips).toEqual([[2, 5]]);
   expect(range.nextOffset).toBe(8);
@@ -193,7 +223,7 @@ test('rewinds to the log end offset after an unflushed tail is lost', async () =
   const { partition } = scriptedPartition(0, 8, [(offset) => ({ ...EMPTY_RANGE, nextOffset: offset + 1 })]);
   const seen: number[] = [];
   const onRange = (range: RecordRange) => void seen.push(range.nextOffset);
-  new Tailer(partition, { fromOffset: 9, onRange }, { clock: SYSTEM_CLOCK, log, onClosed: () => undefined });
+  new Tailer(partition, { fromOffset: 9, onRange }, contextOf(log));
   const shorter = scriptedPartition(0, 5, [(offset) => ({ ...EMPTY_RANGE, nextOffset: offset + 1 })]);
   partition.open(shorter.partition.log!);
   shorter.log.logEndOffset = 6;
@@ -231,7 +261,7 @@ test('reports a failed read and retries the same offset with backoff', async () 
   await new Promise<void>((resolve) => {
     const onRange = (range: RecordRange) => (range.nextOffset === 4 ? resolve() : undefined);
     const options = { fromOffset: 0, onRange, onError: (rejection: string) => errors.push(rejection) };
-    new Tailer(partition, options, { clock, log, onClosed: () => undefined });
+    new Tailer(partition, options, contextOf(log, clock));
   });
   expect({ readOffsets, errors, delays }).toEqual({
     readOffsets: [0, 1, 2, 3],
