@@ -3,6 +3,8 @@
 /** Complete batches in offset order. The bytes are valid until `release` is called. */
 export interface RecordRange {
   readonly bytes: Buffer;
+  /** A view of all of `bytes`, if one exists. Creating it costs more than decoding a short range. */
+  readonly view?: DataView | undefined;
   readonly start: number;
   readonly end: number;
   /** The offset to read next. For an empty range, the requested offset. */

@@ -27,6 +27,9 @@ export class Chunk implements LruNode<Chunk> {
   filledBytes = 0;
   writtenBytes = 0;
   flushedBytes = 0;
+  /** Where the furthest read ended, as a position and an offset. Live readers continue there. */
+  readBytes = 0;
+  readOffset = -1;
   /** Whether a batch is being encoded in this chunk. */
   hasOpenBatch = false;
   /** Number of unreleased ranges. */
@@ -71,6 +74,11 @@ export class ChunkRange implements RecordRange {
     this.nextOffset = nextOffset;
     this.#chunk = chunk;
     chunk.leases++;
+  }
+
+  /** A getter, so that a copy of this object with other bytes does not inherit it. */
+  get view(): DataView | undefined {
+    return this.#chunk?.view;
   }
 
   /** The segment and file position at which the range starts. Undefined after release. */

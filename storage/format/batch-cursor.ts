@@ -105,7 +105,7 @@ export class BatchCursor {
   reset(range: RecordRange): void {
     if (range.bytes !== this.bytes) {
       this.bytes = range.bytes;
-      this.#view = viewOf(range.bytes);
+      this.#view = range.view ?? viewOf(range.bytes);
     }
     this.#end = range.end;
     this.#batchEnd = range.start;

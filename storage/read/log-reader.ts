@@ -6,7 +6,7 @@ import { assert } from '../base/assert.ts';
 import type { RecordRange } from '../base/log-types.ts';
 import { FileBlock, FileRange } from '../cache/file-block.ts';
 import { ReadAhead } from '../cache/read-ahead.ts';
-import { ChunkRange, type PartitionTail } from '../cache/tail-cache.ts';
+import { type Chunk, ChunkRange, type PartitionTail } from '../cache/tail-cache.ts';
 import { StorageError, toStorageError } from '../errors.ts';
 import { batchByteLengthAt, batchLastOffsetAt } from '../format/frame.ts';
 import { type AbortedTransactions, transactionalSpan } from '../indexes/aborted-transactions.ts';
@@ -87,16 +87,8 @@ export class LogReader {
     // Chunks of a compacted segment stay cached until its replacement has been renamed.
     if (segment.isRemoved) return undefined;
     const { view } = chunk;
-    let at = 0;
-    this.#positions ??= new ReadPositionCache();
-    const slot = this.#positions.find(offset, segment);
-    const cachedPosition = slot < 0 ? -1 : this.#positions.positionAt(slot);
-    if (cachedPosition >= chunk.filePosition) {
-      at = cachedPosition - chunk.filePosition;
-    } else {
-      const entry = segment.index?.floor(offset);
-      if (typeof entry === 'object') at = Math.max(0, entry.position - chunk.filePosition);
-    }
+    const isLive = offset === (chunk.readBytes === 0 ? chunk.firstOffset : chunk.readOffset);
+    let at = isLive ? chunk.readBytes : this.#positionInChunk(chunk, segment, offset);
     // The batches of a chunk are contiguous and hold `offset`.
     while (batchLastOffsetAt(view, at) < offset) at += batchByteLengthAt(view, at);
 
@@ -113,10 +105,24 @@ export class LogReader {
       at = end;
       nextOffset = lastOffset + 1;
     }
-    if (at > start) this.#positions.put(nextOffset, segment, chunk.filePosition + at, 0);
+    if (at > start && at > chunk.readBytes) {
+      chunk.readBytes = at;
+      chunk.readOffset = nextOffset;
+    }
+    if (at > start && !isLive) this.#positions!.put(nextOffset, segment, chunk.filePosition + at, 0);
     const range = new ChunkRange(chunk, start, at, nextOffset);
     if (isolation === 'committed' && segment.hasTransactions) return this.#withAborted(range, segment);
     return range;
+  }
+
+  /** Returns the position of a batch at or before the one that holds `offset`. Creates `#positions`. */
+  #positionInChunk({ filePosition }: Chunk, segment: Segment, offset: number): number {
+    this.#positions ??= new ReadPositionCache();
+    const slot = this.#positions.find(offset, segment);
+    const cachedPosition = slot < 0 ? -1 : this.#positions.positionAt(slot);
+    if (cachedPosition >= filePosition) return cachedPosition - filePosition;
+    const entry = segment.index?.floor(offset);
+    return typeof entry === 'object' ? Math.max(0, entry.position - filePosition) : 0;
   }
 
   /** Sets `range.aborted` from memory. If the index database is needed, releases the range and returns undefined. */
