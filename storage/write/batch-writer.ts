@@ -380,7 +380,7 @@ export class BatchWriter {
     } else if (source === bytes) {
       copyWithin.call(bytes, to, start, end);
     } else {
-      bytes.set(source.subarray(start, end), to);
+      bytes.set(length === source.length ? source : source.subarray(start, end), to);
     }
   }
 }

@@ -2,6 +2,7 @@
 // their readers, until the log's next direct write flushes them in the segment.
 import type { DirtyRange } from '../cache/tail-cache.ts';
 import type { DirtyLog, Journal } from '../journal/journal.ts';
+import type { JournalFile } from '../journal/journal-file.ts';
 import { encodeTarget, type JournalTarget, type SegmentPatch } from '../journal/journal-format.ts';
 import { mergeExtents } from '../journal/replay.ts';
 import type { Segment } from '../segments/segment.ts';
@@ -23,6 +24,8 @@ export class JournalBacklog implements DirtyLog {
   #ranges: { readonly chunk: DirtyRange['chunk']; readonly start: number; end: number }[] = [];
   #byteLength = 0;
   #writeBack: LazyOutcome | undefined;
+  /** The last journal file that was told of the target. */
+  #file: JournalFile | undefined;
 
   /** @param startWrite called when a write-back becomes due */
   constructor(store: BacklogContext, segment: Segment, target: JournalTarget, startWrite: () => void) {
@@ -43,6 +46,13 @@ export class JournalBacklog implements DirtyLog {
 
   get isWriteBackDue(): boolean {
     return this.#writeBack !== undefined;
+  }
+
+  /** Must be called before each entry is added to `file`. */
+  registerWith(file: JournalFile): void {
+    if (file === this.#file) return;
+    file.addTarget(this.target);
+    this.#file = file;
   }
 
   /** Records a commit that the journal has flushed. */
@@ -83,6 +93,7 @@ export class JournalBacklog implements DirtyLog {
 
   /** Called once the bytes are flushed in the segment, or no longer needed. */
   clear(): void {
+    this.#file = undefined;
     if (this.#byteLength === 0) return;
     this.#store.journal.dirtyLogs.delete(this);
     this.#store.counters.journalBacklogBytes -= this.#byteLength;

@@ -87,20 +87,17 @@ export class JournalWriter {
   }
 
   /** Adds a commit to the block during `onJournalReady`. Returns false if it must be written directly. */
-  add(
-    client: JournalClient,
-    { target, encodedTarget }: JournalBacklog,
-    { ranges, byteLength }: InFlightWrite,
-  ): boolean {
+  add(client: JournalClient, backlog: JournalBacklog, { ranges, byteLength }: InFlightWrite): boolean {
     const { journal, journalBytes, cache } = this.#options;
     if (byteLength >= this.#commitBytesMax || !journal.isWritable) return false;
     const block = this.#block!; // set by `start`
+    const { encodedTarget } = backlog;
     const entryBytes = ENTRY_HEADER_BYTES + encodedTarget.length + byteLength;
     if (entryBytes > block.freeBytes || journal.byteSize + block.byteLength + entryBytes > journalBytes)
       return false;
     // Journaled chunks cannot be evicted, so this bounds memory while a checkpoint catches up.
     if (cache.bytes > cache.bytesMax + journalBytes / 4) return false;
-    journal.activeFile.addTarget(target);
+    backlog.registerWith(journal.activeFile);
     block.startEntry(encodedTarget, ranges[0]!.chunk.filePosition + ranges[0]!.start, byteLength);
     for (const { chunk, start, end } of ranges) block.addData(chunk.bytes, start, end);
     this.#clients.push(client);
