@@ -35,6 +35,7 @@ export class OrderedPartition extends StampedItem {
   pendingWrites = 0;
   /** For each recent flush: no record from `offset` on has a stamp below `stamp`. */
   readonly flushes: { readonly offset: number; readonly stamp: number }[] = [];
+  lastFlushStamp = 0;
   /** The dispatcher position at which the partition failed or stalled; −1 if it has not. */
   stalledAt = -1;
   /** Set while the dispatcher waits for other partitions. */
@@ -55,7 +56,7 @@ export class PublishOrder {
   readonly #clock: Clock;
   readonly #partitions = new WeakMap<Partition, OrderedPartition>();
   /** Partitions with undispatched stamped records, by whether their dispatcher is waiting for another partition. */
-  readonly #active = new StampHeap<OrderedPartition>();
+  readonly #active = new StampHeap<OrderedPartition>(false);
   readonly #waiting = new StampHeap<OrderedPartition>();
   /** At most one listener per lagging session. */
   readonly #progressListeners = new Set<() => void>();
@@ -121,7 +122,11 @@ export class PublishOrder {
       void this.#raiseCeiling(this.#ceilingRecord);
     ordered.lastWrite = write;
     ordered.pendingWrites++;
-    if (ordered.flushes.push({ offset, stamp: this.#stamp }) > FLUSHES_MAX) ordered.flushes.shift();
+    // A repeated stamp would not raise the partition's lower bound.
+    if (this.#stamp !== ordered.lastFlushStamp) {
+      ordered.lastFlushStamp = this.#stamp;
+      if (ordered.flushes.push({ offset, stamp: this.#stamp }) > FLUSHES_MAX) ordered.flushes.shift();
+    }
     if (ordered.heapIndex < 0) this.update(ordered);
     void write.then(() => {
       ordered.pendingWrites--;

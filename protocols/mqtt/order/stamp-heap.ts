@@ -1,4 +1,4 @@
-// A binary min-heap by order stamp. Items with equal stamps are served round-robin.
+// A binary min-heap by order stamp.
 
 export class StampedItem {
   /** A lower bound on the stamps of the item's remaining records. Call {@link StampHeap.set} after changing it. */
@@ -10,7 +10,13 @@ export class StampedItem {
 
 export class StampHeap<Item extends StampedItem> {
   readonly #items: Item[] = [];
+  readonly #isFair: boolean;
   #sequence = 0;
+
+  /** @param isFair serves equal stamps round-robin. Otherwise their order is arbitrary, and they cost no sifting. */
+  constructor(isFair = true) {
+    this.#isFair = isFair;
+  }
 
   get size(): number {
     return this.#items.length;
@@ -28,9 +34,9 @@ export class StampHeap<Item extends StampedItem> {
     return Math.min(items[1]?.stamp ?? none, items[2]?.stamp ?? none);
   }
 
-  /** Adds or repositions an item, behind the others with the same stamp. */
+  /** Adds or repositions an item. A fair heap puts it behind the others with the same stamp. */
   set(item: Item): void {
-    item.heapSequence = this.#sequence++;
+    item.heapSequence = this.#isFair ? this.#sequence++ : 0;
     this.#sift(item, item.heapIndex < 0 ? this.#items.push(item) - 1 : item.heapIndex);
   }
 

@@ -68,6 +68,7 @@ interface PublishBatch {
   message: string;
   count: number;
   bytes: number;
+  next: PublishBatch | undefined;
 }
 
 interface PublishFlowOptions extends PublishCallbacks {
@@ -89,7 +90,9 @@ export interface PublishCallbacks {
 
 export class PublishFlow {
   readonly #options: PublishFlowOptions;
-  readonly #batches: PublishBatch[] = [];
+  /** A linked queue, because an array that empties after each publish reallocates its elements every time. */
+  #firstBatch: PublishBatch | undefined;
+  #lastBatch: PublishBatch | undefined;
   /** Ring buffer of pending publishes, packed by {@link packEntry}. Its length is a power of two. */
   #entries = new Uint32Array(0);
   #headIndex = 0;
@@ -98,7 +101,7 @@ export class PublishFlow {
   #isCompleting = false;
   #hasRetained = false;
   #closed = false;
-  readonly #emptyWaiters: (() => void)[] = [];
+  #emptyWaiters: (() => void)[] | undefined;
 
   constructor(options: PublishFlowOptions) {
     this.#options = options;
@@ -127,7 +130,10 @@ export class PublishFlow {
   /** Resolves when no publishes are pending. */
   settled(): Promise<void> {
     if (this.isEmpty) return Promise.resolve();
-    return new Promise((resolve) => this.#emptyWaiters.push(resolve));
+    return new Promise((resolve) => {
+      this.#emptyWaiters ??= [];
+      this.#emptyWaiters.push(resolve);
+    });
   }
 
   /** Tracks a publish that has been appended to the log. */
@@ -136,7 +142,7 @@ export class PublishFlow {
     this.#bytes += bytes;
     this.#options.unstored.add(bytes);
     if (qos === 2) this.#options.session.received.set(packetId, 'storing');
-    const lastBatch = this.#batches.at(-1);
+    const lastBatch = this.#lastBatch;
     if (lastBatch !== undefined && lastBatch.logWrite === logWrite) {
       lastBatch.count++;
       lastBatch.bytes += bytes;
@@ -147,8 +153,15 @@ export class PublishFlow {
 
   /** Separate from {@link add}, which would otherwise allocate a closure context for every publish. */
   #startBatch(logWrite: Promise<Published | AppendRejected>, bytes: number): void {
-    const batch: PublishBatch = { logWrite, reasonCode: undefined, message: '', count: 1, bytes };
-    this.#batches.push(batch);
+    const batch: PublishBatch = {
+      logWrite,
+      reasonCode: undefined,
+      message: '',
+      count: 1,
+      bytes,
+      next: undefined,
+    };
+    this.#enqueue(batch);
     void logWrite.then((result) => {
       batch.reasonCode = result.refused === undefined ? REASON.SUCCESS : REASON_BY_ERROR[result.refused];
       batch.message = result.refused === undefined ? '' : result.message;
@@ -170,8 +183,14 @@ export class PublishFlow {
   }
 
   #addCompleted(reasonCode: number, message: string): void {
-    this.#batches.push({ logWrite: undefined, reasonCode, message, count: 1, bytes: 0 });
+    this.#enqueue({ logWrite: undefined, reasonCode, message, count: 1, bytes: 0, next: undefined });
     this.#acknowledgeCompleted();
+  }
+
+  #enqueue(batch: PublishBatch): void {
+    if (this.#lastBatch === undefined) this.#firstBatch = batch;
+    else this.#lastBatch.next = batch;
+    this.#lastBatch = batch;
   }
 
   /**
@@ -201,7 +220,8 @@ export class PublishFlow {
     if (this.#isCompleting || !this.#completeBatches()) return;
     if (this.isEmpty) {
       this.#hasRetained = false;
-      for (const resolve of this.#emptyWaiters.splice(0)) resolve();
+      if (this.#emptyWaiters !== undefined) for (const resolve of this.#emptyWaiters) resolve();
+      this.#emptyWaiters = undefined;
     }
     this.#options.onProgress();
   }
@@ -212,10 +232,11 @@ export class PublishFlow {
     this.#isCompleting = true;
     try {
       for (;;) {
-        const batch = this.#batches[0];
+        const batch = this.#firstBatch;
         if (batch?.reasonCode === undefined) break;
         // Remove it first, so that a re-entrant `add` cannot extend it.
-        this.#batches.shift();
+        this.#firstBatch = batch.next;
+        if (batch.next === undefined) this.#lastBatch = undefined;
         hasCompletedAny = true;
         this.#bytes -= batch.bytes;
         this.#completeBatch(batch, batch.reasonCode);
