@@ -219,14 +219,18 @@ export class PartitionTail implements ChunkOwner {
 
   /** Returns the unwritten ranges in order. The caller must write them. */
   takeDirty(): DirtyRange[] {
-    const ranges: DirtyRange[] = [];
+    // `push` on an empty array would reserve 17 elements for what is usually one range.
+    let ranges: DirtyRange[] | undefined;
     for (let index = this.#chunks.length - 1; index >= 0; index--) {
       const chunk = this.#chunks[index]!;
       if (chunk.filledBytes === 0) continue;
       if (chunk.writtenBytes === chunk.filledBytes) break;
-      ranges.push({ chunk, start: chunk.writtenBytes, end: chunk.filledBytes });
+      const range = { chunk, start: chunk.writtenBytes, end: chunk.filledBytes };
+      if (ranges === undefined) ranges = [range];
+      else ranges.push(range);
       chunk.writtenBytes = chunk.filledBytes;
     }
+    if (ranges === undefined) return [];
     return ranges.length > 1 ? ranges.reverse() : ranges;
   }
 
