@@ -3,7 +3,7 @@
 // Also bundles each worker thread's entry file next to the command, and the dashboard into dist/dashboard/.
 import fs from 'node:fs';
 import path from 'node:path';
-import { build } from 'esbuild';
+import { build, transform } from 'esbuild';
 
 /** Loaded from node_modules: packages with native code, and large ones that few commands need. */
 const EXTERNAL = [
@@ -27,6 +27,51 @@ const levelBinding = {
     ),
 };
 
+/**
+ * Gives each of the hub's modules a function scope, by rewriting it as CommonJS with destructured imports. Otherwise esbuild
+ * hoists the declarations of a lazily loaded module and assigns them later, so V8 cannot treat a constant or class as
+ * constant in optimized code. Destructuring is safe because there are no import cycles and no exported variables.
+ */
+const moduleScopes = {
+  name: 'module-scopes',
+  setup({ onResolve, onLoad }) {
+    const compiled = path.join(import.meta.dirname, 'dist', path.sep);
+    // Resolving a file here hides `"type": "module"`, under which esbuild would not accept CommonJS.
+    onResolve({ filter: /^\..*\.js$/ }, ({ path: file, resolveDir }) => {
+      const resolved = path.resolve(resolveDir, file);
+      return resolved.startsWith(compiled) ? { path: resolved } : undefined;
+    });
+    onLoad({ filter: /\.js$/ }, async ({ path: file }) =>
+      file.startsWith(compiled) ? { contents: await toCommonJs(file) } : undefined,
+    );
+  },
+};
+
+/** Imports of packages are left to esbuild, which drops their unused parts. */
+async function toCommonJs(file) {
+  const source = fs.readFileSync(file, 'utf8');
+  if (/^export (let|var) /m.test(source))
+    throw new Error(
+      `${file} exports a variable, whose changes importers would miss. Export a function instead.`,
+    );
+  // This conversion moves all exports into one final clause.
+  const { code } = await transform(source, {
+    format: 'esm',
+    sourcefile: file,
+    define: { 'import.meta.dirname': '__dirname', 'import.meta.url': '__filename' },
+  });
+  return code
+    .replace(/^(#!.*\n)?/, '$1"use strict";\n')
+    .replace(
+      /^import (\{[^}]*\}) from ("\.[^"]*");$/gm,
+      (_, names, from) => `const ${names.replaceAll(' as ', ': ')} = require(${from});`,
+    )
+    .replace(
+      /\nexport (\{[^}]*\});\n$/,
+      (_, names) => `\nmodule.exports = ${names.replace(/(\S+) as ([^\s,]+)/g, '$2: $1')};`,
+    );
+}
+
 /** Found in the source, because dist/ keeps the output of deleted files. See storage/base/start-worker.ts. */
 const workers = ['src', 'protocols', 'storage'].flatMap((folder) =>
   fs
@@ -47,8 +92,8 @@ const command = await build({
   target: 'node20',
   format: 'cjs',
   external: EXTERNAL,
-  plugins: [levelBinding],
-  define: { 'import.meta.dirname': '__dirname', 'import.meta.url': '__filename' },
+  plugins: [levelBinding, moduleScopes],
+  logOverride: { 'commonjs-variable-in-esm': 'error' },
   // Turns import() of an external package into require(), which avoids starting the ES module loader.
   supported: { 'dynamic-import': false },
   legalComments: 'none',

@@ -1,5 +1,13 @@
-// Runs esbuild.config.mjs on a one-line program and an empty dashboard.
-import { copyFileSync, mkdirSync, readdirSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
+// Runs esbuild.config.mjs on a tiny program and an empty dashboard.
+import {
+  copyFileSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import path from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { run } from '../helpers/child.ts';
@@ -11,8 +19,14 @@ const root = directory.path;
 const command = path.join(root, 'dist', 'command', 'main.cjs');
 
 async function build(output: string): Promise<void> {
-  const source = `#!/usr/bin/env node\nprocess.stdout.write('${output}');\n`;
-  writeFileSync(path.join(root, 'dist', 'src', 'main.js'), source);
+  const modules = {
+    'main.js': `#!/usr/bin/env node\nimport('./lazy.js').then(({ print }) => print());`,
+    'lazy.js': `import { OUTPUT as text } from './index.js';\nexport function print() { process.stdout.write(text); }`,
+    'index.js': `export { TEXT as OUTPUT } from './text.js';`,
+    'text.js': `export const TEXT = '${output}';`,
+  };
+  for (const [name, source] of Object.entries(modules))
+    writeFileSync(path.join(root, 'dist', 'src', name), source);
   await run(process.execPath, ['esbuild.config.mjs'], { workingDirectory: root });
 }
 
@@ -30,6 +44,10 @@ afterAll(() => directory.remove());
 it('produces one executable file and nothing specific to the Node version', async () => {
   expect(readdirSync(path.dirname(command))).toEqual(['main.cjs']);
   expect(`${await run(command, [])}`).toBe('first');
+});
+
+it('declares the constants of a lazily loaded module where it initializes them', () => {
+  expect(readFileSync(command, 'utf8')).toMatch(/(var|const)\sTEXT=/);
 });
 
 it('replaces the command only when its content changes', async () => {
