@@ -9,6 +9,7 @@ import { packageVersion } from '../../package-files.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { banner } from './banner.ts';
 import { type ConfigOptions, configFromOptions, toLoadOptions } from './config-option.ts';
+import { raiseInliningBudget } from './inlining.ts';
 import { limitOldGenerationGrowth } from './old-generation.ts';
 import { listenForSignals } from './signals.ts';
 import { startupProblem } from './startup-error.ts';
@@ -24,6 +25,7 @@ export async function start(flags: ConfigOptions, io: CliIo): Promise<number> {
   exitOnUncaughtError(log);
   limitYoungGeneration();
   limitOldGenerationGrowth();
+  raiseInliningBudget();
   retainTickShape();
   for (const warning of config.warnings) log.warn('config-warning', { problem: formatIssue(warning) });
   const signals = listenForSignals({ source: process, exit: (code) => process.exit(code), log });
