@@ -35,6 +35,7 @@ beforeAll(async () => {
   symlinkSync(path.join(repository, 'node_modules'), path.join(root, 'node_modules'));
   mkdirSync(path.join(root, 'dist', 'src'), { recursive: true });
   mkdirSync(path.join(root, 'src', 'dashboard', 'styles'), { recursive: true });
+  for (const folder of ['protocols', 'storage']) mkdirSync(path.join(root, folder));
   for (const file of ['main.tsx', 'styles/app.css', 'index.html', 'icon.svg'])
     writeFileSync(path.join(root, 'src', 'dashboard', file), '');
   await build('first');
