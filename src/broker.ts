@@ -5,20 +5,28 @@ import { guardHooks } from '../protocols/mqtt/guarded-hooks.ts';
 import type { Hooks } from '../protocols/mqtt/hooks.ts';
 import { memoryLimits } from '../protocols/mqtt/limits/memory-limits.ts';
 import type { Logger } from '../protocols/port/index.ts';
+import { startWorker } from '../storage/base/start-worker.ts';
 import type { BrokerConfig } from './config/broker-config.ts';
+import { automaticFetchThreads } from './config/kafka-schema.ts';
 import { availableMemory } from './config/memory.ts';
 import type { FrontEndFactory } from './lifecycle/front-ends.ts';
 import { type Broker, type BrokerOptions, runBroker } from './lifecycle/running-broker.ts';
 
 interface StartOptions extends BrokerOptions {
   readonly mqttHooks?: Hooks;
+  /** Whether fetch threads are used if `kafka.fetch_threads` is unset. */
+  readonly hasFetchThreads?: boolean;
 }
 
-const frontEnds = ({ mqttHooks = {} }: StartOptions): readonly FrontEndFactory[] => [
+const frontEnds = ({ mqttHooks = {}, hasFetchThreads = false }: StartOptions): readonly FrontEndFactory[] => [
   {
     protocol: 'kafka',
     create: async (hub, config) => {
-      const frontEnd = await (await importKafka()).createKafkaFrontEnd(hub, config.kafka);
+      const countMax =
+        config.kafka.fetchThreads ??
+        (hasFetchThreads ? automaticFetchThreads(config.memory ?? availableMemory()) : 0);
+      const threads = countMax > 0 ? { countMax, start: () => startWorker('src/fetch.worker') } : undefined;
+      const frontEnd = await (await importKafka()).createKafkaFrontEnd(hub, { ...config.kafka, threads });
       return { frontEnd, reconfigure: ({ kafka }) => frontEnd.reconfigure(kafka) };
     },
   },

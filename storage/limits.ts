@@ -116,6 +116,9 @@ export const ABORTED_CACHE_BYTES_MAX = 4 * 1024 * 1024;
 /** Size limit of the store-wide offset index cache. It covers about 8 GiB of log at 16 KiB per batch. */
 export const INDEX_CACHE_BYTES_MAX = 8 * 1024 * 1024;
 
+/** Records in the tail cache are read from the file by a worker thread only if this much of the file follows them. */
+export const THREAD_READ_LAG_BYTES_MIN = 4 * 1024 * 1024;
+
 /** Caps a client's requested read size. The first batch may exceed it. */
 export const FILE_READ_BYTES_MAX = 4 * 1024 * 1024;
 

@@ -28,6 +28,7 @@ const LAYERS = {
 /** The only imports from `src/` into a protocol's folder, as [importer, imported] patterns. */
 const PROTOCOL_IMPORTS = [
   [/^src\/broker\.ts$/, /./],
+  [/^src\/fetch\.worker\.ts$/, /^protocols\/kafka\/fetch\/span-encoding\.ts$/],
   [/^src\/polylog\.ts$/, /^protocols\/mqtt\/hooks\.ts$/],
   [/^src\/config\/mappings\.ts$/, /^protocols\/mqtt\/mapping\//],
   [/^src\/config\/(bridges|definitions\/access-rule)\.ts$/, /^protocols\/mqtt\/topic-filter/],

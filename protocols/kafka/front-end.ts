@@ -18,6 +18,7 @@ import type { KafkaContext } from './api.ts';
 import { APIS } from './apis.ts';
 import { EncodedRangeCache } from './fetch/encoded-range-cache.ts';
 import { FetchSessions } from './fetch/sessions.ts';
+import { FetchThreads } from './fetch/threads.ts';
 import { GroupAdministration } from './groups/administration.ts';
 import { GroupCoordinator } from './groups/coordinator.ts';
 import { createGroupAdmin } from './groups/group-admin.ts';
@@ -26,6 +27,7 @@ import { TransactionalOffsets } from './groups/transactional-offsets.ts';
 import {
   collectBuffers,
   collectCounters,
+  collectFetchThreads,
   collectTransactions,
   type KafkaCounters,
   newCounters,
@@ -73,6 +75,7 @@ export async function openKafkaContext(
     encoder: new BatchEncoder(),
     rangeCache: new EncodedRangeCache(hub.clock, undefined, (bytes) => hub.keepElsewhere(bytes)),
     cursor: hub.cursor(),
+    fetchThreads: options.threads && new FetchThreads(options.threads, hub.clock, hub.log),
     counters: newCounters(),
     timings: new RequestTimings(hub),
   };
@@ -185,6 +188,7 @@ export class KafkaFrontEnd implements FrontEnd {
   collect(sink: MetricSink): void {
     collectCounters(this.counters, sink);
     this.#kafka.timings.collect(sink);
+    collectFetchThreads(this.#kafka.fetchThreads?.statistics, sink);
     collectBuffers(this.#kafka.rangeCache, this.#kafka.hub.memory.buffers, sink);
     collectTransactions(this.transactionStatistics(), sink);
   }
@@ -211,6 +215,7 @@ export class KafkaFrontEnd implements FrontEnd {
     this.#kafka.transactions.close();
     for (const connection of this.#connections()) connection.abort('broker shutting down');
     this.#kafka.fetchSessions.close();
+    this.#kafka.fetchThreads?.close();
     this.#kafka.rangeCache.close();
     await this.#stopListeners();
   }

@@ -1,5 +1,6 @@
 // Counters, histograms and metric collection for the Kafka front end.
 import type { Histogram, Hub, MetricSink } from '../port/index.ts';
+import type { FetchThreadStatistics } from './fetch/threads.ts';
 import type { TransactionStatistics } from './transactions/statistics.ts';
 
 export interface KafkaCounters {
@@ -75,6 +76,12 @@ export function collectBuffers(rangeCache: BoundedBytes, connections: BoundedByt
 interface BoundedBytes {
   readonly byteLength: number;
   readonly bytesMax: number;
+}
+
+export function collectFetchThreads(statistics: FetchThreadStatistics | undefined, sink: MetricSink): void {
+  sink.add('fetch_threads', statistics?.running ?? 0);
+  sink.add('fetch_thread_bytes_total', statistics?.encodedBytes ?? 0);
+  sink.add('fetch_thread_failures_total', statistics?.failures ?? 0);
 }
 
 export function collectTransactions(statistics: TransactionStatistics, sink: MetricSink): void {

@@ -1,6 +1,7 @@
 // Options of the Kafka front end and their defaults.
 
 import type { FetchSessionLimits } from './fetch/sessions.ts';
+import type { FetchThreadOptions } from './fetch/threads.ts';
 import type { CoordinatorSettings } from './groups/coordinator.ts';
 import type { OffsetSettings } from './groups/offsets.ts';
 import type { PendingOffsetLimits } from './groups/transactional-offsets.ts';
@@ -24,6 +25,8 @@ export interface KafkaOptions {
   /** Caps the record bytes in a Fetch response. Larger batches are split. */
   readonly fetchBytesMax?: number;
   readonly fetchMaxWaitMs?: number;
+  /** Read only when the front end is created. If undefined, all records are encoded on the main thread. */
+  readonly threads?: FetchThreadOptions | undefined;
   readonly fetchSessionsMax?: number;
   /** Total memory for fetch sessions. */
   readonly fetchSessionBytesMax?: number;

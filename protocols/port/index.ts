@@ -8,8 +8,13 @@ export type { Clock, Logger, Timer } from '../../storage/base/environment.ts';
 export type {
   AbortedTransaction,
   EpochEnd,
+  FileSpan,
   RecordRange,
   SegmentView,
+  SpanProgress,
+  SpanRead,
+  SpanResult,
+  SpanSource,
   StatePartitionState,
   TimestampedOffset,
 } from '../../storage/base/log-types.ts';

@@ -5,6 +5,9 @@ import type {
   EpochEnd,
   RecordRange,
   SegmentView,
+  SpanProgress,
+  SpanRead,
+  SpanResult,
   TimestampedOffset,
 } from '../../storage/base/log-types.ts';
 import type { RecordWriter } from './records.ts';
@@ -186,6 +189,16 @@ export interface Partition {
    * end returns no records.
    */
   read(options: ReadOptions): Promise<ReadResult>;
+
+  /**
+   * Continues a sequential backlog read in a worker thread: keeps the file open while `read` runs, and then checks that
+   * its records are still in the log. Resolves with undefined if the caller must use {@link Partition.read} instead,
+   * which also reports any error.
+   */
+  readInThread<Result extends SpanProgress>(
+    options: Pick<ReadOptions, 'offset' | 'upTo'>,
+    read: SpanRead<Result>,
+  ): Promise<SpanResult<Result> | undefined>;
 
   /**
    * Durably advances the log start offset to `beforeOffset`. Fails with `offset-out-of-range` below 0 or above the high

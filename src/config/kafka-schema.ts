@@ -1,4 +1,5 @@
 // The `[kafka]` section: its schema and resolved form.
+import { availableParallelism } from 'node:os';
 import * as z from 'zod';
 import type { AvailableMemory } from './memory.ts';
 import { DAY_MS, duration, GIB, MIB, size } from './value-kinds.ts';
@@ -8,6 +9,14 @@ export function kafkaDefaults({ totalBytes }: AvailableMemory) {
   const fraction = (divisor: number, mebibytesMax: number): number =>
     Math.min(mebibytesMax, Math.max(8, Math.floor(totalBytes / divisor / MIB))) * MIB;
   return { request_size_max: fraction(32, 100), decompressed_size_max: fraction(64, 64) };
+}
+
+/** Two fetch threads encode as fast as the main thread can send. A small memory limit cannot spare one. */
+export function automaticFetchThreads(
+  { totalBytes }: AvailableMemory,
+  cores = availableParallelism(),
+): number {
+  return totalBytes < 512 * MIB ? 0 : Math.max(0, Math.min(2, Math.floor(cores) - 1));
 }
 
 export const kafkaSchema = z
@@ -24,6 +33,11 @@ export const kafkaSchema = z
     }),
     fetch_size_max: size(1024, GIB).prefault('16MiB').meta({
       description: 'Upper limit on the record bytes in a Fetch response. Larger batches are split.',
+    }),
+    fetch_threads: z.int().min(0).max(8).optional().meta({
+      restart: true,
+      description:
+        'Maximum [threads](architecture.md#kafka-fetch) that read and encode backlogs ahead of consumers; 0 leaves this to the main thread. Unset: 1 with two cores and 2 with more, but 0 with less than 512 MiB of memory and in an embedded hub.',
     }),
     decompressed_size_max: size(MIB, 256 * MIB)
       .optional()
@@ -95,6 +109,7 @@ export function resolveKafka(kafka: z.output<typeof kafkaSchema>, memory: Availa
     connectionsPerAddressMax: kafka.connections_per_address_max,
     fetchMaxWaitMs: kafka.fetch_max_wait,
     fetchBytesMax: kafka.fetch_size_max,
+    ...(kafka.fetch_threads === undefined ? {} : { fetchThreads: kafka.fetch_threads }),
     decompressedBytesMax: kafka.decompressed_size_max ?? kafkaDefaults(memory).decompressed_size_max,
     fetchSessionsMax: kafka.fetch_sessions_max,
     idleTimeoutMs: kafka.idle_timeout,

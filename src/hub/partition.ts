@@ -21,6 +21,9 @@ import type {
   RecordsDeleted,
   RecordWriter,
   SegmentView,
+  SpanProgress,
+  SpanRead,
+  SpanResult,
   TimestampedOffset,
   TransactionEnd,
   Visibility,
@@ -401,6 +404,24 @@ export class HubPartition implements Partition {
       );
     } catch (error) {
       if (error instanceof StorageError) return toReadRejection(error);
+      throw error;
+    }
+  }
+
+  async readInThread<Result extends SpanProgress>(
+    { offset, upTo }: Pick<ReadOptions, 'offset' | 'upTo'>,
+    read: SpanRead<Result>,
+  ): Promise<SpanResult<Result> | undefined> {
+    const log = this.#log;
+    if (log === undefined || this.#remoteLeader !== undefined) return undefined;
+    const end = visibleEndOffset(log, upTo);
+    if (offset < log.logStartOffset || offset >= end) return undefined;
+    try {
+      const isolation = upTo === 'lastStable' ? 'committed' : 'all';
+      const result = await log.reads.byOffset.readInThread(offset, end, isolation, read);
+      return log === this.#log && offset >= log.logStartOffset ? result : undefined;
+    } catch (error) {
+      if (error instanceof StorageError) return undefined;
       throw error;
     }
   }

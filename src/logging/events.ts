@@ -19,6 +19,8 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'kafka-connection-failed': 'A socket error ended a connection.',
     'kafka-connection-refused': 'A connection was refused because a connection limit was reached.',
     'kafka-fetch-refused': 'A partition in a Fetch request could not be read.',
+    'kafka-fetch-thread-failed':
+      'A fetch thread could not start or exited unexpectedly. The main thread does its work, and no thread starts for a minute.',
     'kafka-listener-failed': 'A listening socket reported an error.',
     'kafka-request-failed': 'A request failed with an internal error.',
     'kafka-topic-refused': 'A request to create a topic was rejected.',

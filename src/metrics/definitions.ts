@@ -42,6 +42,9 @@ export const METRICS = {
   records_delivered_total: counter('Records delivered to clients, counted once per delivery', 'sink'),
   dropped_total: counter('Messages not delivered to a subscriber, by reason', 'reason'),
   request_seconds: histogram('Time from receiving a request to writing its response', 'protocol', 'api'),
+  fetch_threads: gauge('Running fetch threads'),
+  fetch_thread_bytes_total: counter('Bytes of Kafka batches that fetch threads encoded'),
+  fetch_thread_failures_total: counter('Fetch threads that could not start or exited unexpectedly'),
   fetch_wait_seconds: histogram('Time that a Kafka fetch waited for records'),
 
   mqtt_packets_total: counter('MQTT packets sent and received', 'type', 'direction'),

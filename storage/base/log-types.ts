@@ -20,6 +20,42 @@ export interface RecordRange {
   release?(): void;
 }
 
+/**
+ * The flushed batches of a segment file from `offset` on. It is plain data, so that it can be sent to a worker thread.
+ * Only the store interprets it.
+ */
+export interface FileSpan {
+  readonly descriptor: number;
+  readonly position: number;
+  readonly endPosition: number;
+  readonly offset: number;
+  readonly upToOffset: number;
+}
+
+/** How far a {@link FileSpan} has been read. */
+export interface SpanProgress {
+  readonly nextOffset: number;
+  readonly position: number;
+  /** Base offsets of the first and last transactional data batches read. */
+  readonly transactional: { readonly first: number; readonly last: number } | undefined;
+}
+
+/** Reads a {@link FileSpan} in a worker thread. */
+export interface SpanSource {
+  readonly progress: SpanProgress;
+  /**
+   * Reads as many of the next batches as fit into `bytes` from `start` on, and verifies their checksums. Returns
+   * undefined at the end of the span, or if the next batch is too large, damaged or unreadable.
+   */
+  next(bytes: Buffer, start: number): RecordRange | undefined;
+}
+
+/** Has a worker thread read a span. It must not settle while the thread can still use the span's descriptor. */
+export type SpanRead<Result extends SpanProgress> = (span: FileSpan) => Promise<Result | undefined>;
+
+/** The result of a {@link SpanRead} that the log has found to be still current. */
+export type SpanResult<Result> = Result & Pick<RecordRange, 'aborted'>;
+
 export interface AbortedTransaction {
   readonly producerId: number;
   readonly firstOffset: number;

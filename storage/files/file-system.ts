@@ -46,6 +46,8 @@ export interface FileStatus {
 export interface OpenFile {
   /** Whether writes through this descriptor are durable when they resolve. */
   readonly isSynchronous?: boolean;
+  /** Set if another thread may read the file through this descriptor instead of calling `read`. */
+  readonly descriptor?: number;
   /** Reads up to `length` bytes; fewer only at the end of the file. */
   read(into: Buffer, at: number, length: number, position: number): Promise<number>;
   /** Writes all `length` bytes or rejects. */
@@ -140,10 +142,10 @@ export const nodeFileSystem: FileSystem = {
 /** Uses the callback API, which needs only one promise per call and no FileHandle finalizer. */
 class NodeFile implements OpenFile {
   readonly isSynchronous: boolean;
-  readonly #descriptor: number;
+  readonly descriptor: number;
 
   constructor(descriptor: number, isSynchronous: boolean) {
-    this.#descriptor = descriptor;
+    this.descriptor = descriptor;
     this.isSynchronous = isSynchronous;
   }
 
@@ -152,7 +154,7 @@ class NodeFile implements OpenFile {
       let bytesRead = 0;
       const readRemaining = (): void => {
         fs.read(
-          this.#descriptor,
+          this.descriptor,
           into,
           at + bytesRead,
           length - bytesRead,
@@ -174,7 +176,7 @@ class NodeFile implements OpenFile {
       let bytesWritten = 0;
       const writeRemaining = (): void => {
         fs.write(
-          this.#descriptor,
+          this.descriptor,
           bytes,
           at + bytesWritten,
           length - bytesWritten,
@@ -194,26 +196,26 @@ class NodeFile implements OpenFile {
 
   datasync(): Promise<void> {
     return new Promise((resolve, reject) => {
-      fs.fdatasync(this.#descriptor, (error) => (error ? reject(error) : resolve()));
+      fs.fdatasync(this.descriptor, (error) => (error ? reject(error) : resolve()));
     });
   }
 
   /** Also flushes metadata. Used for directories. */
   sync(): Promise<void> {
     return new Promise((resolve, reject) => {
-      fs.fsync(this.#descriptor, (error) => (error ? reject(error) : resolve()));
+      fs.fsync(this.descriptor, (error) => (error ? reject(error) : resolve()));
     });
   }
 
   truncate(size: number): Promise<void> {
     return new Promise((resolve, reject) => {
-      fs.ftruncate(this.#descriptor, size, (error) => (error ? reject(error) : resolve()));
+      fs.ftruncate(this.descriptor, size, (error) => (error ? reject(error) : resolve()));
     });
   }
 
   close(): Promise<void> {
     return new Promise((resolve, reject) => {
-      fs.close(this.#descriptor, (error) => (error ? reject(error) : resolve()));
+      fs.close(this.descriptor, (error) => (error ? reject(error) : resolve()));
     });
   }
 }

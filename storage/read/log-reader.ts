@@ -3,7 +3,7 @@
 // read restarts.
 
 import { assert } from '../base/assert.ts';
-import type { RecordRange } from '../base/log-types.ts';
+import type { RecordRange, SpanProgress, SpanRead, SpanResult } from '../base/log-types.ts';
 import { FileBlock, FileRange } from '../cache/file-block.ts';
 import { ReadAhead } from '../cache/read-ahead.ts';
 import { type Chunk, ChunkRange, type PartitionTail } from '../cache/tail-cache.ts';
@@ -18,6 +18,7 @@ import {
   READ_AHEAD_BLOCK_BYTES,
   READ_BYTES_MIN,
   SCAN_BYTES,
+  THREAD_READ_LAG_BYTES_MIN,
   UNINDEXED_BYTES_MAX,
 } from '../limits.ts';
 import type { Segment, SegmentList } from '../segments/segment.ts';
@@ -178,6 +179,51 @@ export class LogReader {
     }
     range.release();
     return false;
+  }
+
+  /**
+   * Lends the file to `read`, if `offset` starts a segment or is where an earlier read ended. Returns undefined if it is
+   * not, or if the segment changed meanwhile.
+   * @throws StorageError closed, deleted, io
+   */
+  async readInThread<Result extends SpanProgress>(
+    offset: number,
+    upToOffset: number,
+    isolation: Isolation,
+    read: SpanRead<Result>,
+  ): Promise<SpanResult<Result> | undefined> {
+    const { segments, tail } = this.#options;
+    this.#options.ensureOpen();
+    const segment = segments.all[segments.floorIndex(offset)];
+    const start = segment && this.#startWithoutIndex(segment, offset, 0);
+    if (segment === undefined || start === undefined || segment.isRemoved) return undefined;
+    const { path, flushedBytes } = segment;
+    const bytesMin = tail.find(offset) === undefined ? 1 : THREAD_READ_LAG_BYTES_MIN;
+    if (flushedBytes - start.position < bytesMin) return undefined;
+    const span = {
+      position: start.position,
+      endPosition: flushedBytes,
+      offset,
+      upToOffset: Math.min(upToOffset, segment.endOffset),
+    };
+    try {
+      const result = await this.#store.files.with(path, async ({ descriptor }) =>
+        descriptor === undefined ? undefined : read({ ...span, descriptor }),
+      );
+      if (result === undefined) return undefined;
+      this.#options.ensureOpen();
+      const aborted =
+        isolation === 'committed' && result.transactional !== undefined
+          ? await this.#options.aborted.find(segment, result.transactional)
+          : undefined;
+      const hasChanged = segment.isRemoved || segment.path !== path || segment.flushedBytes < flushedBytes;
+      if (hasChanged || aborted === 'segment-removed') return undefined;
+      this.#positions ??= new ReadPositionCache();
+      this.#positions.put(result.nextOffset, segment, result.position, start.sequentialReads + 1);
+      return { ...result, aborted };
+    } catch (error) {
+      throw toStorageError(error, `reading ${path}`);
+    }
   }
 
   /** Stops prefetching. */

@@ -151,6 +151,8 @@ export class FakePartition implements Partition {
     return { logStartOffset: this.logStartOffset };
   }
 
+  async readInThread(): Promise<undefined> {}
+
   async read({ offset, maxBytes }: ReadOptions): Promise<ReadResult> {
     this.reads++;
     const barrier = this.nextReadWaitsFor;

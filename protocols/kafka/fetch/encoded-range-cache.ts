@@ -47,6 +47,9 @@ export interface CachedRange extends EncodedRange {
   readonly ref: RefCountedBytes;
 }
 
+/** Resolves after `endPrefetch`, with the offset at which to continue prefetching, if any. Never rejects. */
+export type Prefetch = Promise<number | undefined>;
+
 /** Cache state for one partition and isolation level. */
 interface PartitionCache {
   readonly entries: Map<number, Entry>;
@@ -62,16 +65,18 @@ interface PartitionCache {
   readonly responseEndOffsets: number[];
   readonly sequentialCounts: number[];
   oldestEndIndex: number;
-  /** Start offsets of prefetches in progress. */
-  readonly prefetchOffsets: Set<number>;
+  /** Prefetches in progress, by start offset. Those that a fetch should wait for have a promise. */
+  readonly prefetches: Map<number, Prefetch | undefined>;
+  /** Entries that were prefetched for a single consumer and not yet used. */
+  readonly unusedEntries: Set<Entry>;
 }
 
 interface Entry {
   readonly cache: PartitionCache;
   readonly range: CachedRange;
   readonly cachedAtMs: number;
-  /** Prefetched for a single consumer and not yet used. */
-  isPrefetched: boolean;
+  /** The memory that the entry counts for. */
+  readonly byteLength: number;
   older: Entry | undefined;
   newer: Entry | undefined;
 }
@@ -89,7 +94,7 @@ export class EncodedRangeCache {
   #newest: Entry | undefined;
   #bytes = 0;
   #prefetchBytes = 0;
-  readonly #pool = new RefCountedPool(SPARE_BYTES_MAX);
+  readonly pool = new RefCountedPool(SPARE_BYTES_MAX);
   #sweepTimer: Timer | undefined;
 
   /** @param onResize receives each change in the cache size, in bytes */
@@ -123,10 +128,9 @@ export class EncodedRangeCache {
     const { range } = entry;
     if (range.nextOffset > end || range.bytes.length > bytesMax) return undefined;
     range.ref.retain();
-    if (!entry.isPrefetched) cache.insertionsLeft = UNUSED_ENTRIES_MAX;
+    if (!cache.unusedEntries.delete(entry)) cache.insertionsLeft = UNUSED_ENTRIES_MAX;
     else {
-      entry.isPrefetched = false;
-      this.#prefetchBytes -= range.bytes.length;
+      this.#prefetchBytes -= entry.byteLength;
       if (!detectSharedReads(cache, offset)) this.#evict(entry);
     }
     return range;
@@ -150,7 +154,7 @@ export class EncodedRangeCache {
     cache.insertionsLeft--;
     const cached = this.#copyToPool(range);
     cached.ref.retain();
-    this.#insert(cache, cached, false);
+    this.#insert(cache, cached, length, false);
     return cached;
   }
 
@@ -165,6 +169,10 @@ export class EncodedRangeCache {
     nextOffset: number,
   ): boolean {
     const cache = this.#getOrCreateCache(partition, upTo);
+    // Prefetched ranges that the consumer has passed would hold their capacity until they expire.
+    for (const entry of cache.unusedEntries) {
+      if (entry.range.firstOffset >= firstOffset && entry.range.firstOffset < nextOffset) this.#evict(entry);
+    }
     const { responseEndOffsets, sequentialCounts } = cache;
     const existingSlot = responseEndOffsets.indexOf(nextOffset);
     if (existingSlot >= 0) return sequentialCounts[existingSlot]! >= SEQUENTIAL_RESPONSES_MIN; // parallel arrays
@@ -184,46 +192,78 @@ export class EncodedRangeCache {
     this.#evictOldest();
     const cache = this.#getOrCreateCache(partition, upTo);
     const entry = cache.entries.get(offset);
-    const exists =
-      cache.prefetchOffsets.has(offset) || (entry !== undefined && this.#isValid(entry, partition));
+    const exists = cache.prefetches.has(offset) || (entry !== undefined && this.#isValid(entry, partition));
     if (exists || this.#prefetchBytes + bytesMax > Math.min(PREFETCH_BYTES_MAX, this.bytesMax)) return false;
     if (entry !== undefined) this.#evict(entry);
-    cache.prefetchOffsets.add(offset);
+    cache.prefetches.set(offset, undefined);
     this.#prefetchBytes += bytesMax;
     return true;
   }
 
+  /** Makes fetches wait for a prefetch that has begun, instead of repeating its work. */
+  sharePrefetch(partition: Partition, upTo: Visibility, offset: number, prefetch: Prefetch): void {
+    const { prefetches } = this.#getOrCreateCache(partition, upTo);
+    if (prefetches.has(offset)) prefetches.set(offset, prefetch);
+  }
+
+  /** The end offset of the range that is cached, or being prefetched, at `offset`. */
+  endOfRange(partition: Partition, upTo: Visibility, offset: number): number | Prefetch | undefined {
+    const cache = this.#partitions.get(partition)?.[upTo];
+    const entry = cache?.entries.get(offset);
+    if (entry !== undefined && this.#isValid(entry, partition)) return entry.range.nextOffset;
+    return cache?.prefetches.get(offset);
+  }
+
+  /** The shared prefetch that continues the cached ranges from `offset` on, unless they exceed `bytesMax`. */
+  pendingPrefetch(
+    partition: Partition,
+    upTo: Visibility,
+    offset: number,
+    bytesMax: number,
+  ): Prefetch | undefined {
+    const cache = this.#partitions.get(partition)?.[upTo];
+    if (cache === undefined || cache.prefetches.size === 0) return undefined;
+    for (let bytes = 0, nextOffset = offset; bytes <= bytesMax; ) {
+      const range = cache.entries.get(nextOffset)?.range;
+      if (range === undefined) return cache.prefetches.get(nextOffset);
+      bytes += range.bytes.length;
+      ({ nextOffset } = range);
+    }
+    return undefined;
+  }
+
+  /** @param range is copied, unless it is a `CachedRange`, which the caller must still release */
   endPrefetch(
     partition: Partition,
     upTo: Visibility,
     { offset, bytesMax }: { readonly offset: number; readonly bytesMax: number },
-    range: EncodedRange | undefined,
+    range: EncodedRange | CachedRange | undefined,
   ): void {
     this.#prefetchBytes -= bytesMax;
     const cache = this.#getOrCreateCache(partition, upTo);
-    cache.prefetchOffsets.delete(offset);
+    cache.prefetches.delete(offset);
     if (range === undefined || !isSameVersion(range, partition)) return;
     const { firstOffset, bytes } = range;
     if (bytes.length < RANGE_BYTES_MIN || bytes.length > bytesMax || cache.entries.has(firstOffset)) return;
     // With several consumers, the range is cached for all of them.
     const isPrefetched = cache.insertionsLeft === 0;
     if (!isPrefetched) cache.insertionsLeft--;
-    this.#insert(cache, this.#copyToPool(range), isPrefetched);
+    if ('ref' in range) this.#insert(cache, range, range.ref.retain().capacity, isPrefetched);
+    else this.#insert(cache, this.#copyToPool(range), bytes.length, isPrefetched);
   }
 
   #copyToPool(range: EncodedRange): CachedRange {
-    const ref = this.#pool.copy(range.bytes);
+    const ref = this.pool.copy(range.bytes);
     return { ...range, bytes: ref.bytes, ref };
   }
 
-  #insert(cache: PartitionCache, range: CachedRange, isPrefetched: boolean): void {
-    const { length } = range.bytes;
+  #insert(cache: PartitionCache, range: CachedRange, byteLength: number, isPrefetched: boolean): void {
     const cachedAtMs = this.#clock.monotonic();
     const entry: Entry = {
       cache,
       range,
       cachedAtMs,
-      isPrefetched,
+      byteLength,
       older: this.#newest,
       newer: undefined,
     };
@@ -231,9 +271,12 @@ export class EncodedRangeCache {
     if (this.#newest === undefined) this.#oldest = entry;
     else this.#newest.newer = entry;
     this.#newest = entry;
-    this.#bytes += length;
-    this.#onResize(length);
-    if (isPrefetched) this.#prefetchBytes += length;
+    this.#bytes += byteLength;
+    this.#onResize(byteLength);
+    if (isPrefetched) {
+      cache.unusedEntries.add(entry);
+      this.#prefetchBytes += byteLength;
+    }
     this.#evictOldest();
     this.#scheduleSweep();
   }
@@ -262,7 +305,8 @@ export class EncodedRangeCache {
       responseEndOffsets: [],
       sequentialCounts: [],
       oldestEndIndex: 0,
-      prefetchOffsets: new Set(),
+      prefetches: new Map(),
+      unusedEntries: new Set(),
     };
     return byIsolation[upTo];
   }
@@ -280,15 +324,16 @@ export class EncodedRangeCache {
       this.#evict(this.#oldest);
   }
 
-  #evict({ cache, range, isPrefetched, older, newer }: Entry): void {
+  #evict(entry: Entry): void {
+    const { cache, range, byteLength, older, newer } = entry;
     cache.entries.delete(range.firstOffset);
-    if (isPrefetched) this.#prefetchBytes -= range.bytes.length;
+    if (cache.unusedEntries.delete(entry)) this.#prefetchBytes -= byteLength;
     if (older === undefined) this.#oldest = newer;
     else older.newer = newer;
     if (newer === undefined) this.#newest = older;
     else newer.older = older;
-    this.#bytes -= range.bytes.length;
-    this.#onResize(-range.bytes.length);
+    this.#bytes -= byteLength;
+    this.#onResize(-byteLength);
     range.ref.release();
   }
 }

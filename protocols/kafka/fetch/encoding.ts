@@ -6,6 +6,7 @@ import { PRODUCER_ID_AT } from '../records/record-batch.ts';
 import { type EncodeOptions, encodeBatches } from '../records/record-mapping.ts';
 import type { EncodedRange, EncodedRangeCache } from './encoded-range-cache.ts';
 import type { FetchItem } from './reading.ts';
+import type { FetchThreads } from './threads.ts';
 
 export interface FetchContext {
   readonly hub: Hub;
@@ -13,6 +14,8 @@ export interface FetchContext {
   readonly encoder: BatchEncoder;
   readonly rangeCache: EncodedRangeCache;
   readonly cursor: RecordCursor;
+  /** Undefined if all records are encoded on the main thread. */
+  readonly fetchThreads: FetchThreads | undefined;
 }
 
 /** Encodes the records from `cachedEndOffset` on. The returned bytes are valid until the encoder is reset. */

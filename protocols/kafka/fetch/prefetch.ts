@@ -1,18 +1,24 @@
 // Encodes a sequential consumer's next range while it processes the current response. The Java consumer fetches only
 // when it has nearly run out of records, and would otherwise be idle during encoding. Only records already in the log
 // are prefetched.
+//
+// A fetch thread does this work if the log can lend it the file. The main thread does it otherwise, and reports any
+// error that stopped the thread.
 
-import type { Partition, Visibility } from '../../port/index.ts';
+import type { AbortedTransaction, Partition, Visibility } from '../../port/index.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import { reportInternalError } from '../internal-errors.ts';
-import type { EncodedRange } from './encoded-range-cache.ts';
-import { encodeRanges, type FetchContext } from './encoding.ts';
+import type { CachedRange, EncodedRange, EncodedRangeCache, Prefetch } from './encoded-range-cache.ts';
+import { addAborted, encodeRanges, type FetchContext } from './encoding.ts';
 import { needsRead } from './readable-end.ts';
 import { type FetchItem, type FetchReadContext, readItem, releaseItem } from './reading.ts';
+import type { FetchThreads } from './threads.ts';
 
 /** Smaller responses are cheap enough to encode on demand. */
 const PREFETCH_BYTES_MIN = 64 * 1024;
 const PREFETCH_BYTES_MAX = 1024 * 1024;
+/** A thread encodes the second range while the main thread sends the first. */
+const THREAD_RANGES_AHEAD = 2;
 
 export interface PrefetchTarget {
   readonly partition: Partition;
@@ -47,22 +53,46 @@ export function predictNextFetch(
 
 /** Call this after sending the preceding response, to avoid delaying it. Never rejects. */
 export async function prefetch(kafka: FetchContext, target: PrefetchTarget): Promise<void> {
-  const { rangeCache, encoder, cursor, hub } = kafka;
-  const { partition, upTo, offset, bytesMax } = target;
-  const hasRecords = !partition.deleted && needsRead(partition, offset, upTo);
-  if (!hasRecords || !rangeCache.beginPrefetch(partition, upTo, offset, bytesMax)) return;
+  const { rangeCache, fetchThreads } = kafka;
+  const { partition, upTo, bytesMax } = target;
+  const depth = fetchThreads === undefined ? 1 : THREAD_RANGES_AHEAD;
+  let offset: number | undefined = target.offset;
+  for (let index = 0; index < depth && offset !== undefined; index++) {
+    if (partition.deleted || !needsRead(partition, offset, upTo)) return;
+    if (rangeCache.beginPrefetch(partition, upTo, offset, bytesMax)) {
+      const running: Prefetch = prefetchRange(kafka, { ...target, offset }, index === 0);
+      if (fetchThreads !== undefined) rangeCache.sharePrefetch(partition, upTo, offset, running);
+      offset = await running;
+    } else {
+      offset = await rangeCache.endOfRange(partition, upTo, offset);
+    }
+  }
+}
+
+/** Completes a prefetch that has begun. Resolves with the range's end offset if a thread encoded it. */
+async function prefetchRange(
+  kafka: FetchContext,
+  target: PrefetchTarget,
+  mayUseMainThread: boolean,
+): Prefetch {
+  const { rangeCache, encoder, cursor, hub, fetchThreads } = kafka;
+  const { partition, upTo, bytesMax } = target;
   const item = createPrefetchItem(target);
+  let fromThread: CachedRange | undefined;
   let encoded: EncodedRange | undefined;
   try {
-    const readContext: FetchReadContext = {
-      items: [item],
-      upTo,
-      bytesMax,
-      isById: false,
-      cursor,
-      rangeCache,
-    };
-    await readItem(readContext, item, bytesMax, false);
+    if (fetchThreads !== undefined) fromThread = await encodeInThread(fetchThreads, rangeCache, target);
+    if (fromThread === undefined && mayUseMainThread) {
+      const readContext: FetchReadContext = {
+        items: [item],
+        upTo,
+        bytesMax,
+        isById: false,
+        cursor,
+        rangeCache,
+      };
+      await readItem(readContext, item, bytesMax, false);
+    }
     if (item.ranges.length > 0) {
       encoder.reset();
       encoded = encodeRanges(kafka, item, { bytesMax, atLeastOne: true });
@@ -71,7 +101,34 @@ export async function prefetch(kafka: FetchContext, target: PrefetchTarget): Pro
     reportInternalError(hub, `prefetching ${partition.topic}-${partition.partition}`, error);
   }
   releaseItem(item);
-  rangeCache.endPrefetch(partition, upTo, { offset, bytesMax }, encoded);
+  rangeCache.endPrefetch(partition, upTo, target, fromThread ?? encoded);
+  fromThread?.ref.release();
+  return fromThread?.nextOffset;
+}
+
+async function encodeInThread(
+  threads: FetchThreads,
+  { pool }: EncodedRangeCache,
+  { partition, upTo, offset, bytesMax }: PrefetchTarget,
+): Promise<CachedRange | undefined> {
+  const { leaderEpoch, compactionCount } = partition;
+  const result = await partition.readInThread({ offset, upTo }, (span) =>
+    threads.encode(span, bytesMax, pool),
+  );
+  if (result === undefined) return undefined;
+  const { ref, nextOffset, records } = result;
+  const aborted: AbortedTransaction[] = [];
+  addAborted(aborted, result.aborted, nextOffset);
+  return {
+    firstOffset: offset,
+    nextOffset,
+    bytes: ref.bytes,
+    ref,
+    records,
+    aborted,
+    leaderEpoch,
+    compactionCount,
+  };
 }
 
 function createPrefetchItem({ item, offset, bytesMax }: PrefetchTarget): FetchItem {

@@ -6,7 +6,7 @@ import type { Partition, RecordCursor, RecordRange, Visibility } from '../../por
 import { ERROR_CODES, type ErrorCode, READ_ERROR_CODES } from '../error-codes.ts';
 import { EMPTY_RANGE_SCAN_BYTES, hasRecordFrom } from '../records/empty-range.ts';
 import { SPLIT_BYTES_MIN } from '../records/record-mapping.ts';
-import type { CachedRange, EncodedRangeCache } from './encoded-range-cache.ts';
+import type { CachedRange, EncodedRangeCache, Prefetch } from './encoded-range-cache.ts';
 import { needsRead, readableEndOffset } from './readable-end.ts';
 import type { FetchedPartition } from './session.ts';
 
@@ -57,14 +57,27 @@ export async function readItems(fetch: FetchReadContext): Promise<number> {
   let bytes = 0;
   for (const item of fetch.items) {
     releaseItem(item);
-    if (
-      item.errorCode === ERROR_CODES.NONE &&
-      item.divergingEpoch === undefined &&
-      !isAtEnd(item, fetch.upTo)
-    )
-      bytes += await readItem(fetch, item, fetch.bytesMax - bytes, bytes > 0);
+    if (item.errorCode !== ERROR_CODES.NONE || item.divergingEpoch !== undefined || isAtEnd(item, fetch.upTo))
+      continue;
+    const bytesLeft = fetch.bytesMax - bytes;
+    for (let pending = pendingPrefetch(fetch, item, bytesLeft); pending !== undefined; ) {
+      await pending;
+      pending = pendingPrefetch(fetch, item, bytesLeft);
+    }
+    bytes += await readItem(fetch, item, bytesLeft, bytes > 0);
   }
   return bytes;
+}
+
+/** The prefetch in progress whose records {@link readItem} would otherwise read again. */
+function pendingPrefetch(
+  { rangeCache, upTo }: FetchReadContext,
+  { partition, request }: FetchItem,
+  bytesLeft: number,
+): Prefetch | undefined {
+  const maxBytes = Math.min(request.partitionMaxBytes, bytesLeft);
+  if (partition === undefined || maxBytes <= 0) return undefined;
+  return rangeCache.pendingPrefetch(partition, upTo, request.fetchOffset, maxBytes / 2);
 }
 
 /** The memory that {@link readItems} is expected to take; 0 if no item has records. An oversized batch can exceed it. */

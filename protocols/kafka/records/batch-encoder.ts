@@ -84,11 +84,11 @@ export interface RecordSlices {
 }
 
 export class BatchEncoder {
-  #arena: Buffer = Buffer.allocUnsafeSlow(ARENA_BYTES);
-  #view: DataView = new DataView(this.#arena.buffer);
+  #arena: Buffer;
+  #view: DataView;
   /** Output occupies [0, #position) and the staged source [#stagedStart, end). */
   #position = 0;
-  #stagedStart = ARENA_BYTES;
+  #stagedStart: number;
   /** Add this to a position in the source to get the position of its staged copy in the arena. */
   #sourceBase = 0;
   /** The source, if it is read in place instead of staged. */
@@ -99,6 +99,13 @@ export class BatchEncoder {
   #recordCount = 0;
   #baseTimestampMs = NO_TIMESTAMP;
   #maxTimestampMs = NO_TIMESTAMP;
+
+  /** @param arena must start at the beginning of its ArrayBuffer. It is replaced if the output outgrows it. */
+  constructor(arena: Buffer = Buffer.allocUnsafeSlow(ARENA_BYTES)) {
+    this.#arena = arena;
+    this.#view = new DataView(arena.buffer);
+    this.#stagedStart = arena.length;
+  }
 
   /** Discards the output and invalidates all slices. */
   reset(): void {
@@ -122,6 +129,12 @@ export class BatchEncoder {
   stage(bytes: Buffer, start: number, end: number): void {
     const byteLength = end - start;
     this.#borrowedSource = undefined;
+    // The caller may have read the source into the arena, behind the output.
+    if (bytes === this.#arena) {
+      this.#stagedStart = start;
+      this.#sourceBase = 0;
+      return;
+    }
     this.#stagedStart = this.#arena.length;
     // Make room for the source and its encoding, which is about as long. A new arena gets one more length as headroom.
     if (this.#position + 2 * byteLength > this.#arena.length) {

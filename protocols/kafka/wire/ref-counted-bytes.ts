@@ -15,11 +15,16 @@ export class RefCountedBytes {
   readonly #pool: RefCountedPool;
   #refCount = 1;
 
-  /** Use {@link RefCountedPool.copy}. */
+  /** @param memory a buffer from {@link RefCountedPool.acquire} */
   constructor(pool: RefCountedPool, memory: Buffer, byteLength: number) {
     this.#pool = pool;
     this.#memory = memory;
     this.bytes = memory.subarray(0, byteLength);
+  }
+
+  /** The size of the underlying buffer. */
+  get capacity(): number {
+    return this.#memory.length;
   }
 
   retain(): this {
@@ -47,18 +52,21 @@ export class RefCountedPool {
 
   /** Returns a copy with one reference, owned by the caller. */
   copy(bytes: Uint8Array): RefCountedBytes {
-    const memory = this.#acquire(bytes.length);
+    const memory = this.acquire(bytes.length);
     memory.set(bytes);
     return new RefCountedBytes(this, memory, bytes.length);
   }
 
+  /** A full pool drops its oldest buffers, whose sizes may no longer be in demand. */
   recycle(memory: Buffer): void {
-    if (memory.length < POOLED_BYTES_MIN || this.#freeBytes + memory.length > this.#bytesMax) return;
+    if (memory.length < POOLED_BYTES_MIN || memory.length > this.#bytesMax) return;
     this.#freeBuffers.push(memory);
     this.#freeBytes += memory.length;
+    while (this.#freeBytes > this.#bytesMax) this.#freeBytes -= this.#freeBuffers.shift()!.length;
   }
 
-  #acquire(byteLength: number): Buffer {
+  /** Returns an uninitialised buffer that has an ArrayBuffer of its own, and so can be transferred. */
+  acquire(byteLength: number): Buffer {
     const index = this.#freeBuffers.findIndex(
       ({ length }) => length >= byteLength && length <= OVERSIZE_RATIO_MAX * byteLength,
     );

@@ -70,6 +70,7 @@ async function openBroker(
   const importServer = () => import('../../admin/server.ts');
   try {
     return await startBroker(config.broker, log, {
+      hasFetchThreads: true,
       imports: config.broker.listeners.some(({ protocol }) => protocol === 'http') ? [importServer] : [],
       onStopProgress,
       startAdmin: async (target, listeners) => {

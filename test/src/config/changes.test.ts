@@ -98,6 +98,7 @@ describe('keys', () => {
       'storage.tail_cache_size',
       'topics.state_partitions',
       'security.password_iterations',
+      'kafka.fetch_threads',
       'log.format',
     ]);
   });

@@ -265,6 +265,16 @@ describe('prefetching', () => {
     expect(begin(1010)).toBe(true);
   });
 
+  test('frees the ranges that their consumer has passed', () => {
+    for (const offset of [10, 20]) {
+      begin(offset);
+      end(offset);
+    }
+    rangeCache.recordFullResponse(partition, 'highWatermark', 5, 20);
+    expect(rangeCache.byteLength).toBe(RANGE_BYTES);
+    expect(find(20)).toBeDefined();
+  });
+
   test('discards the range if the leader epoch changed', () => {
     begin(0);
     end(0, 2);

@@ -1,0 +1,138 @@
+// The fetch threads, which read, verify and encode backlog ranges (span-encoding.ts). A thread starts when a job finds
+// the others busy, and stops when it has been idle. The number of jobs is bounded by the limit on prefetched bytes.
+
+import type { Worker } from 'node:worker_threads';
+import type { Clock, FileSpan, Logger, Timer } from '../../port/index.ts';
+import { RefCountedBytes, type RefCountedPool } from '../wire/ref-counted-bytes.ts';
+import type { EncodedSpan, EncodeJob, EncodeReply } from './span-encoding.ts';
+
+/** A thread stops when it has had no job for one whole interval. */
+export const IDLE_CHECK_MS = 15_000;
+/** After a failure, no thread starts for this long. */
+export const RESTART_DELAY_MS = 60_000;
+
+export interface FetchThreadOptions {
+  readonly countMax: number;
+  /** Starts a worker that answers each EncodeJob with an EncodeReply, in order. */
+  start(): Worker;
+}
+
+export interface FetchThreadStatistics {
+  readonly running: number;
+  readonly encodedBytes: number;
+  readonly failures: number;
+}
+
+interface Thread {
+  readonly worker: Worker;
+  /** The callbacks of unanswered jobs, oldest first. */
+  readonly jobs: ((reply: EncodeReply | undefined) => void)[];
+  wasUsed: boolean;
+  idleTimer: Timer | undefined;
+}
+
+export class FetchThreads {
+  readonly #options: FetchThreadOptions;
+  readonly #clock: Clock;
+  readonly #log: Logger;
+  readonly #threads = new Set<Thread>();
+  #noStartBeforeMs = Number.NEGATIVE_INFINITY;
+  #failures = 0;
+  #encodedBytes = 0;
+
+  constructor(options: FetchThreadOptions, clock: Clock, log: Logger) {
+    this.#options = options;
+    this.#clock = clock;
+    this.#log = log;
+  }
+
+  /**
+   * Encodes up to `bytesMax` bytes into a buffer from `pool`, which the caller must release. Resolves only when no thread
+   * can use the span's descriptor any more, and with undefined if the main thread has to read the records.
+   */
+  async encode(
+    span: FileSpan,
+    bytesMax: number,
+    pool: RefCountedPool,
+  ): Promise<(EncodedSpan & { readonly ref: RefCountedBytes }) | undefined> {
+    const thread = this.#selectThread();
+    if (thread === undefined) return undefined;
+    const memory = pool.acquire(bytesMax).buffer as ArrayBuffer;
+    thread.worker.postMessage({ span, memory, bytesMax } satisfies EncodeJob, [memory]);
+    thread.wasUsed = true;
+    const reply = await new Promise<EncodeReply | undefined>((resolve) => thread.jobs.push(resolve));
+    if (reply === undefined) return undefined;
+    const { encoded } = reply;
+    if (encoded === undefined) {
+      pool.recycle(Buffer.from(reply.memory));
+      return undefined;
+    }
+    this.#encodedBytes += encoded.byteLength;
+    return { ...encoded, ref: new RefCountedBytes(pool, Buffer.from(reply.memory), encoded.byteLength) };
+  }
+
+  get statistics(): FetchThreadStatistics {
+    return { running: this.#threads.size, encodedBytes: this.#encodedBytes, failures: this.#failures };
+  }
+
+  close(): void {
+    this.#noStartBeforeMs = Number.POSITIVE_INFINITY;
+    for (const thread of this.#threads) this.#stop(thread);
+  }
+
+  #selectThread(): Thread | undefined {
+    let leastBusy: Thread | undefined;
+    for (const thread of this.#threads) {
+      if (leastBusy === undefined || thread.jobs.length < leastBusy.jobs.length) leastBusy = thread;
+    }
+    const mayStart =
+      this.#threads.size < this.#options.countMax && this.#clock.monotonic() >= this.#noStartBeforeMs;
+    if (leastBusy?.jobs.length === 0 || !mayStart) return leastBusy;
+    try {
+      return this.#start();
+    } catch (error) {
+      this.#onFailure(error);
+      return leastBusy;
+    }
+  }
+
+  #start(): Thread {
+    const worker = this.#options.start();
+    const thread: Thread = { worker, jobs: [], wasUsed: false, idleTimer: undefined };
+    let failure: unknown;
+    worker.on('message', (reply: EncodeReply) => thread.jobs.shift()?.(reply));
+    worker.on('error', (error) => {
+      failure = error;
+    });
+    worker.on('exit', (code) => {
+      thread.idleTimer?.cancel();
+      if (this.#threads.delete(thread)) this.#onFailure(failure ?? new Error(`exited with code ${code}`));
+      for (const resolve of thread.jobs.splice(0)) resolve(undefined);
+    });
+    // Adding a message listener references the worker, so this comes last.
+    worker.unref();
+    this.#threads.add(thread);
+    this.#scheduleIdleCheck(thread);
+    return thread;
+  }
+
+  #scheduleIdleCheck(thread: Thread): void {
+    thread.idleTimer = this.#clock.setTimer(IDLE_CHECK_MS, () => {
+      if (!thread.wasUsed && thread.jobs.length === 0) return this.#stop(thread);
+      thread.wasUsed = false;
+      this.#scheduleIdleCheck(thread);
+    });
+  }
+
+  #stop(thread: Thread): void {
+    this.#threads.delete(thread);
+    thread.idleTimer?.cancel();
+    void thread.worker.terminate();
+  }
+
+  #onFailure(error: unknown): void {
+    this.#failures++;
+    this.#noStartBeforeMs = Math.max(this.#noStartBeforeMs, this.#clock.monotonic() + RESTART_DELAY_MS);
+    this.#log.error('kafka-fetch-thread-failed', { error });
+  }
+}

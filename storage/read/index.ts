@@ -1,0 +1,3 @@
+// The part of the store that a worker thread needs to read a FileSpan. It does not load LevelDB.
+export { BatchCursor } from '../format/batch-cursor.ts';
+export { SpanReader } from './span-reader.ts';

@@ -1,0 +1,47 @@
+// Reads and verifies the batches of a FileSpan with blocking calls, for use in a worker thread. It reports nothing: it
+// stops before a batch that it cannot read or verify, and the log's own read of that batch handles the damage.
+
+import { readSync } from 'node:fs';
+import type { FileSpan, RecordRange, SpanProgress, SpanSource } from '../base/log-types.ts';
+import { batchByteLengthAt, batchLastOffsetAt, verifyBatch, viewOf } from '../format/frame.ts';
+import { transactionalSpan } from '../indexes/aborted-transactions.ts';
+
+export class SpanReader implements SpanSource {
+  readonly #span: FileSpan;
+  progress: SpanProgress;
+
+  constructor(span: FileSpan) {
+    this.#span = span;
+    this.progress = { nextOffset: span.offset, position: span.position, transactional: undefined };
+  }
+
+  next(bytes: Buffer, start: number): RecordRange | undefined {
+    const filledEnd = start + this.#read(bytes, start);
+    const view = viewOf(bytes);
+    let { nextOffset, position, transactional } = this.progress;
+    let end = start;
+    while (verifyBatch(bytes, view, end, filledEnd) === 'good') {
+      const lastOffset = batchLastOffsetAt(view, end);
+      if (lastOffset < nextOffset || lastOffset >= this.#span.upToOffset) break;
+      nextOffset = lastOffset + 1;
+      end += batchByteLengthAt(view, end);
+    }
+    if (end === start) return undefined;
+    const range = { bytes, start, end, nextOffset };
+    const added = transactionalSpan(range);
+    if (added !== undefined) transactional = { first: (transactional ?? added).first, last: added.last };
+    this.progress = { nextOffset, position: position + end - start, transactional };
+    return range;
+  }
+
+  /** Returns the number of bytes read, or 0 on an error. */
+  #read(bytes: Buffer, start: number): number {
+    const { position } = this.progress;
+    const length = Math.min(bytes.length - start, this.#span.endPosition - position);
+    try {
+      return readSync(this.#span.descriptor, bytes, start, length, position);
+    } catch {
+      return 0;
+    }
+  }
+}
