@@ -21,22 +21,31 @@ interface StartOptions extends BrokerOptions {
 const frontEnds = ({ mqttHooks = {}, hasFetchThreads = false }: StartOptions): readonly FrontEndFactory[] => [
   {
     protocol: 'kafka',
-    create: async (hub, config) => {
+    create: async (hub, config, source) => {
       const countMax =
         config.kafka.fetchThreads ??
         (hasFetchThreads ? automaticFetchThreads(config.memory ?? availableMemory()) : 0);
       const threads = countMax > 0 ? { countMax, start: () => startWorker('src/fetch.worker') } : undefined;
-      const frontEnd = await (await importKafka()).createKafkaFrontEnd(hub, { ...config.kafka, threads });
+      const frontEnd = await (await importKafka()).createKafkaFrontEnd(
+        hub,
+        { ...config.kafka, threads },
+        source,
+      );
       return { frontEnd, reconfigure: ({ kafka }) => frontEnd.reconfigure(kafka) };
     },
   },
   {
     protocol: 'mqtt',
     transports: ['mqtt-ws'],
-    create: async (hub, config) => {
+    create: async (hub, config, source) => {
       const hooks = guardHooks(mqttHooks, hub.log);
       const limits = memoryLimits(config.memory ?? availableMemory());
-      const frontEnd = (await importMqtt()).createMqttFrontEnd(hub, { ...limits, ...config.mqtt }, hooks);
+      const frontEnd = (await importMqtt()).createMqttFrontEnd(
+        hub,
+        { ...limits, ...config.mqtt },
+        hooks,
+        source,
+      );
       return { frontEnd, reconfigure: ({ mqtt }) => frontEnd.reconfigure({ ...limits, ...mqtt }) };
     },
   },

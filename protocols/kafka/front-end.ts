@@ -1,8 +1,8 @@
 // The Kafka front end: its listeners, connections and coordinators.
 
-import type { Socket } from 'node:net';
 import { AddressCounts } from '../net/address-counts.ts';
 import { Listener, type Peer } from '../net/listener.ts';
+import type { ClientSocket, SocketSource } from '../net/socket-source.ts';
 import { TurnScheduler } from '../net/turn-scheduler.ts';
 import type {
   FrontEnd,
@@ -47,8 +47,12 @@ import { WireWriter } from './wire/writer.ts';
 const IDLE_CHECKS_PER_TIMEOUT = 4;
 
 /** Resolves once group and transaction state is loaded. No listener is open yet. */
-export async function createKafkaFrontEnd(hub: Hub, options: KafkaOptions = {}): Promise<KafkaFrontEnd> {
-  return new KafkaFrontEnd(await openKafkaContext(hub, options));
+export async function createKafkaFrontEnd(
+  hub: Hub,
+  options: KafkaOptions = {},
+  source?: SocketSource,
+): Promise<KafkaFrontEnd> {
+  return new KafkaFrontEnd(await openKafkaContext(hub, options), source);
 }
 
 /** Creates the state that request handlers share. */
@@ -94,6 +98,7 @@ export class KafkaFrontEnd implements FrontEnd {
   readonly #writer = new WireWriter();
   readonly #turns: TurnScheduler;
   readonly #addresses: AddressCounts;
+  readonly #source: SocketSource | undefined;
   readonly #listeners = new Map<string, Listener>();
   readonly #listenerOptions = new Map<string, ListenerOptions>();
   /** Includes removed listeners that are still draining. */
@@ -102,7 +107,8 @@ export class KafkaFrontEnd implements FrontEnd {
   readonly #stopWatchingRules: () => void;
   #idleTimer: Timer | undefined;
 
-  constructor(kafka: Omit<KafkaContext, 'listeners'>) {
+  constructor(kafka: Omit<KafkaContext, 'listeners'>, source?: SocketSource) {
+    this.#source = source;
     this.#kafka = { ...kafka, listeners: () => this.listeners() };
     this.counters = kafka.counters;
     this.#apis = new ApiIndex(kafka.apis);
@@ -144,6 +150,7 @@ export class KafkaFrontEnd implements FrontEnd {
       protocol: this.protocol,
       clock,
       log,
+      source: this.#source,
       addresses: this.#addresses,
       onConnection: (socket, peer) =>
         this.#accept(this.#listenerOptions.get(name) ?? options, connections, socket, peer),
@@ -224,7 +231,7 @@ export class KafkaFrontEnd implements FrontEnd {
     return Promise.all([...this.#connectionsByListener.keys()].map((listener) => listener.stop()));
   }
 
-  #accept(listener: ListenerOptions, connections: Set<Connection>, socket: Socket, peer: Peer): void {
+  #accept(listener: ListenerOptions, connections: Set<Connection>, socket: ClientSocket, peer: Peer): void {
     const connection = new Connection({
       socket,
       listener: listener.name,

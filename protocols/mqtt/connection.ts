@@ -2,8 +2,9 @@
 // connection.
 
 import type { Duplex } from 'node:stream';
-import { nextTurn } from '../../storage/base/event-loop.ts';
+import { pollSockets } from '../../storage/base/event-loop.ts';
 import type { ConnectionSlot } from '../net/connection-slots.ts';
+import type { ClientSocket } from '../net/socket-source.ts';
 import type { Timer } from '../port/index.ts';
 import type {
   AcceptedConnection,
@@ -39,6 +40,7 @@ import { WebSocketStream } from './transports/websocket-stream.ts';
 interface ConnectionOptions {
   /** A TCP socket or a WebSocket stream. */
   readonly stream: Duplex;
+  readonly socket?: ClientSocket;
   readonly isWebSocket: boolean;
   readonly listener: string;
   readonly remoteAddress: string;
@@ -89,6 +91,7 @@ export class Connection implements Client, AuthChannel {
   topicError: PublishRejection | undefined;
 
   readonly #socket: Duplex;
+  readonly #clientSocket: ClientSocket | undefined;
   readonly #isWebSocket: boolean;
   #resolveClosed: () => void = () => undefined;
   readonly #input = new InputBuffer();
@@ -125,6 +128,7 @@ export class Connection implements Client, AuthChannel {
     this.output = new Output(socket, options.buffers, options.flushQueue);
     this.buffers = new ConnectionBuffers(this, context.budgets);
     this.#socket = socket;
+    this.#clientSocket = options.socket;
     this.#isWebSocket = options.isWebSocket;
     this.closed = new Promise((resolve) => {
       this.#resolveClosed = resolve;
@@ -256,9 +260,8 @@ export class Connection implements Client, AuthChannel {
     return !this.context.sessions.keepsConnectAlive(bytes, start, end);
   }
 
-  /** The first turn may end without polling. libuv stops at a short read, so data and EOF then take one poll each. */
-  async pollInput(): Promise<void> {
-    for (let turn = 0; turn < 3; turn++) await nextTurn();
+  pollInput(): Promise<void> {
+    return this.#clientSocket?.pollInput?.() ?? pollSockets();
   }
 
   takeOver(): void {

@@ -4,6 +4,7 @@ import type { Duplex } from 'node:stream';
 import { isDeepStrictEqual } from 'node:util';
 import { FairShare } from '../../storage/base/fair-share.ts';
 import { AddressCounts } from '../net/address-counts.ts';
+import type { SocketSource } from '../net/socket-source.ts';
 import type {
   FrontEnd,
   Hub,
@@ -80,8 +81,9 @@ export function createMqttFrontEnd(
   hub: Hub,
   options: Partial<MqttOptions> = {},
   hooks: Hooks = ALLOW_ALL,
+  source?: SocketSource,
 ): MqttFrontEnd {
-  return new ListeningFrontEnd(hub, { ...DEFAULT_OPTIONS, ...options }, hooks);
+  return new ListeningFrontEnd(hub, { ...DEFAULT_OPTIONS, ...options }, hooks, source);
 }
 
 /** How many connections over the per-address limit get an error CONNACK. Further ones are closed unread. */
@@ -97,6 +99,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
   /** Shared by reference and updated in place on reload. */
   readonly #options: MqttOptions;
   readonly #hooks: Hooks;
+  readonly #source: SocketSource | undefined;
   readonly #addresses: AddressCounts;
   #context: Context | undefined;
   #opening: Promise<Context> | undefined;
@@ -113,7 +116,8 @@ class ListeningFrontEnd implements MqttFrontEnd {
   #indexer: BacklogIndexer | undefined;
   #stopListening: (() => void)[] | undefined;
 
-  constructor(hub: Hub, options: MqttOptions, hooks: Hooks) {
+  constructor(hub: Hub, options: MqttOptions, hooks: Hooks, source: SocketSource | undefined) {
+    this.#source = source;
     this.#hub = hub;
     this.#options = options;
     this.#hooks = hooks;
@@ -151,6 +155,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       clock: this.#hub.clock,
       counters: this.counters,
       options: this.#options,
+      source: this.#source,
       addresses: this.#addresses,
       serve: (incoming) => this.#serve(context, incoming),
     });

@@ -1,14 +1,15 @@
 // The connect rate limit. Connections over the rate are queued, so a reconnect storm after an outage is admitted
 // gradually. They are rejected only when the queue is full.
-import type { Socket } from 'node:net';
+
 import type { Clock, Timer } from '../port/index.ts';
+import type { ClientSocket } from './socket-source.ts';
 import { TokenBucket } from './token-bucket.ts';
 
 /** The queue holds this many seconds' worth of connections. */
 const WAIT_SECONDS_MAX = 5;
 
 interface QueuedSocket {
-  readonly socket: Socket;
+  readonly socket: ClientSocket;
   readonly admit: () => void;
 }
 
@@ -32,7 +33,7 @@ export class ConnectRateLimiter {
   }
 
   /** Calls `admit` now or when the rate allows. Returns false, without calling it, if the queue is full. */
-  enter(socket: Socket, admit: () => void): boolean {
+  enter(socket: ClientSocket, admit: () => void): boolean {
     const { length } = this.#queue;
     if (length === 0 && (this.#bucket === undefined || this.#bucket.take(this.#clock.monotonic()) === 0)) {
       admit();

@@ -1,9 +1,10 @@
 // The open connections of a listener that have a verified client certificate.
-import type { Socket } from 'node:net';
+
 import type { ClientTrust, Invalidity, VerifiedClient } from './client-trust.ts';
+import type { ClientSocket } from './socket-source.ts';
 
 export interface CertifiedConnection {
-  readonly socket: Socket;
+  readonly socket: ClientSocket;
   readonly remoteAddress: string;
   readonly name: string | undefined;
   client: VerifiedClient;

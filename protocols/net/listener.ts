@@ -1,7 +1,7 @@
 // The TCP listener behind Kafka, MQTT, WebSocket and the admin API. An accepted socket passes these stages in order:
 // connection limit, PROXY header, per-address limit, connect rate limit, TLS handshake, hand-over to the protocol.
 
-import { type AddressInfo, createServer, type Server, type ServerOpts, type Socket } from 'node:net';
+import type { ServerOpts } from 'node:net';
 import type { Clock, ListenerOptions, ListenerSecurity, ListenerView, Logger, Timer } from '../port/index.ts';
 import type { AddressCounts } from './address-counts.ts';
 import { type AddressList, addressList, plainAddress } from './address-list.ts';
@@ -9,16 +9,10 @@ import { ConnectRateLimiter } from './admission.ts';
 import { CertifiedConnections } from './certified-connections.ts';
 import type { Invalidity } from './client-trust.ts';
 import { type ConnectionSlot, ConnectionSlots } from './connection-slots.ts';
-import { readProxyHeader } from './proxy-protocol.ts';
 import { invalidatesConnections } from './security-change.ts';
+import { type BoundPort, type ClientSocket, LOCAL_SOCKETS, type SocketSource } from './socket-source.ts';
 import type { ClientIdentity } from './tls-acceptor.ts';
 import { TlsReloader } from './tls-reloader.ts';
-
-/**
- * Connections waiting to be accepted; Linux lowers it to `net.core.somaxconn`. A reconnecting fleet overflows Node's
- * default of 511, and each dropped handshake is repeated only after a second or more.
- */
-const ACCEPT_BACKLOG = 65_535;
 
 const HANDSHAKE_TIMEOUT_MS = 10_000;
 /** Delay before connections invalidated by a reload are closed, so that the reload request gets its response. */
@@ -52,17 +46,19 @@ export interface ListenerHandler {
   readonly clock: Clock;
   readonly log: Logger;
   readonly socketOptions?: ServerOpts;
+  /** Defaults to sockets on the main thread, which are instances of `net.Socket`. */
+  readonly source?: SocketSource | undefined;
   /** Per-address limit, shared by the protocol's listeners. */
   readonly addresses?: AddressCounts;
   handshakeTimeoutMs?(): number;
   /** Called for every accepted socket, before any limit applies. */
   onAccepted?(): void;
   /** Takes ownership of a socket that passed all stages. */
-  onConnection(socket: Socket, peer: Peer): void;
+  onConnection(socket: ClientSocket, peer: Peer): void;
   /** Called when the listener closes a socket instead of handing it over. The listener logs `tls-handshake` itself. */
   onDropped(reason: DropReason, remoteAddress: string, detail?: string): void;
   /** Lets the protocol tell the client why. The listener destroys the socket shortly afterwards. */
-  onCertificateInvalid?(socket: Socket, invalidity: Invalidity): void;
+  onCertificateInvalid?(socket: ClientSocket, invalidity: Invalidity): void;
   onError(error: Error): void;
 }
 
@@ -72,14 +68,15 @@ export class Listener {
   #port: number;
   readonly #handler: ListenerHandler;
   readonly #rateLimiter: ConnectRateLimiter;
-  readonly #slots: ConnectionSlots<Socket>;
-  readonly #servers: Server[] = [];
+  readonly #slots: ConnectionSlots<ClientSocket>;
+  readonly #source: SocketSource;
+  readonly #boundPorts: BoundPort[] = [];
   readonly #tls: TlsReloader;
   readonly #certified = new CertifiedConnections();
   /** Maps each TCP socket to the TLS socket that wraps it, or else to itself. */
-  readonly #sockets = new Map<Socket, Socket>();
+  readonly #sockets = new Map<ClientSocket, ClientSocket>();
   /** The subset of `#sockets` not yet handed to the protocol. */
-  readonly #pendingSockets = new Set<Socket>();
+  readonly #pendingSockets = new Set<ClientSocket>();
   #security: ListenerSecurity;
   #connectionsMax = 0;
   #trustedProxies: AddressList | undefined;
@@ -91,6 +88,7 @@ export class Listener {
     this.#host = options.host;
     this.#port = options.port;
     this.#handler = handler;
+    this.#source = handler.source ?? LOCAL_SOCKETS;
     this.#slots = new ConnectionSlots(handler.clock);
     this.#rateLimiter = new ConnectRateLimiter(handler.clock);
     this.#tls = new TlsReloader(options.name, handler.clock, handler.log, () =>
@@ -123,18 +121,22 @@ export class Listener {
 
   /** Starts accepting connections. Call it again to bind another address with the same port and limits. */
   async bind(host = this.#host): Promise<void> {
-    const options = { noDelay: true, ...this.#handler.socketOptions };
-    const server = createServer(options, (socket) => this.#accept(socket));
-    await new Promise<void>((resolve, reject) =>
-      server.once('error', reject).listen(this.#port, host, ACCEPT_BACKLOG, resolve),
-    );
-    server.on('error', (error) => this.#handler.onError(error));
-    this.#port = (server.address() as AddressInfo).port;
-    this.#servers.push(server);
-    const tlsError = this.#servers.length === 1 ? this.#tls.configure(this.#security.tls) : undefined;
-    if (tlsError === undefined) return;
-    await this.stop();
-    throw tlsError;
+    const isFirst = this.#boundPorts.length === 0;
+    const socketOptions = { noDelay: true, ...this.#handler.socketOptions };
+    try {
+      // Before binding, because an I/O thread can accept a client while others are still starting.
+      const tlsError = isFirst ? this.#tls.configure(this.#security.tls) : undefined;
+      if (tlsError !== undefined) throw tlsError;
+      const bound = await this.#source.bind(
+        { host, port: this.#port, socketOptions },
+        { onSocket: (socket) => this.#accept(socket), onError: (error) => this.#handler.onError(error) },
+      );
+      this.#port = bound.port;
+      this.#boundPorts.push(bound);
+    } catch (error) {
+      if (isFirst) await this.stop();
+      throw error;
+    }
   }
 
   /** Rereads the certificates and applies the options to new connections. Stricter security closes the existing ones. */
@@ -180,7 +182,7 @@ export class Listener {
   /** Stops accepting and closes the sockets not yet handed over. Resolves when all sockets are closed. Idempotent. */
   async stop(): Promise<void> {
     this.#stopped ??= Promise.all([
-      ...this.#servers.map((server) => new Promise((resolve) => server.close(resolve))),
+      ...this.#boundPorts.map((bound) => bound.close()),
       ...[...this.#sockets.keys()].map((socket) => new Promise((resolve) => socket.once('close', resolve))),
     ]);
     this.#rateLimiter.close();
@@ -200,7 +202,7 @@ export class Listener {
   }
 
   /** Destroys the socket unless the returned timer is cancelled within the handshake timeout. */
-  handshakeDeadline(socket: Socket, onTimeout: (reason: string) => void): Timer {
+  handshakeDeadline(socket: ClientSocket, onTimeout: (reason: string) => void): Timer {
     const timeoutMs = this.#handler.handshakeTimeoutMs?.() ?? HANDSHAKE_TIMEOUT_MS;
     const timer = this.#handler.clock.setTimer(timeoutMs, () => {
       onTimeout(`handshake not completed within ${timeoutMs} ms`);
@@ -210,7 +212,7 @@ export class Listener {
     return timer;
   }
 
-  #accept(socket: Socket): void {
+  #accept(socket: ClientSocket): void {
     this.#handler.onAccepted?.();
     socket.on('error', ignoreError);
     const address = plainAddress(socket.remoteAddress ?? 'unknown');
@@ -233,25 +235,17 @@ export class Listener {
     else this.#drop(socket, 'untrusted-proxy', address);
   }
 
-  #readProxyHeader(socket: Socket, proxyAddress: string, slot: ConnectionSlot): void {
+  #readProxyHeader(socket: ClientSocket, proxyAddress: string, slot: ConnectionSlot): void {
     const drop = (detail: string) => this.#drop(socket, 'proxy-header', proxyAddress, detail);
     const deadline = this.handshakeDeadline(socket, drop);
-    let bytes = Buffer.alloc(0);
-    const onData = (chunk: Buffer) => {
-      bytes = Buffer.concat([bytes, chunk]);
-      const header = readProxyHeader(bytes);
-      if (header.kind === 'need-more') return;
+    this.#source.readProxyHeader(socket, (header) => {
       deadline.cancel();
-      socket.off('data', onData);
-      if (header.kind === 'malformed') return drop(header.reason);
-      socket.pause();
-      if (bytes.length > header.length) socket.unshift(bytes.subarray(header.length));
-      this.#admit(socket, header.address ?? proxyAddress, slot);
-    };
-    socket.on('data', onData);
+      if (header.kind === 'malformed') drop(header.reason);
+      else this.#admit(socket, header.address ?? proxyAddress, slot);
+    });
   }
 
-  #admit(socket: Socket, remoteAddress: string, slot: ConnectionSlot): void {
+  #admit(socket: ClientSocket, remoteAddress: string, slot: ConnectionSlot): void {
     const { addresses } = this.#handler;
     const decision = addresses?.add(remoteAddress);
     if (decision === 'drop') {
@@ -268,7 +262,7 @@ export class Listener {
     else if (!this.#rateLimiter.enter(socket, proceed)) proceed('connect-rate');
   }
 
-  #startTls(tcp: Socket, peer: Peer): void {
+  #startTls(tcp: ClientSocket, peer: Peer): void {
     const { remoteAddress, exceededLimit } = peer;
     const onFailed = (reason: string) => {
       this.#handler.log.warn('tls-handshake-failed', { listener: this.name, remoteAddress, reason });
@@ -284,7 +278,7 @@ export class Listener {
     // A client that disconnects during the handshake must not hold its slot until the deadline.
     const { allowHalfOpen } = tcp;
     tcp.allowHalfOpen = false;
-    acceptor.accept(tcp, {
+    acceptor.accept(this.#source, tcp, {
       onFailed,
       onSecure: (socket, identity) => {
         deadline.cancel();
@@ -315,13 +309,13 @@ export class Listener {
   }
 
   /** The only path to the protocol. None of the protocol's bytes have been consumed yet. */
-  #handOver(tcp: Socket, socket: Socket, peer: Peer): void {
+  #handOver(tcp: ClientSocket, socket: ClientSocket, peer: Peer): void {
     this.#pendingSockets.delete(tcp);
     this.#handler.onConnection(socket, peer);
     if (socket.isPaused()) socket.resume();
   }
 
-  #drop(socket: Socket, reason: DropReason, address: string, detail?: string): void {
+  #drop(socket: ClientSocket, reason: DropReason, address: string, detail?: string): void {
     this.#sockets.delete(socket);
     this.#handler.onDropped(reason, address, detail);
     socket.destroy();

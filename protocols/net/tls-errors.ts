@@ -1,6 +1,7 @@
 // Explains failed handshakes and rejected client certificates for the log.
 import type { TlsOptions } from '../port/index.ts';
 import type { TlsFiles } from './tls-files.ts';
+import type { HandshakeError } from './tls-handshaker.ts';
 
 const UNKNOWN_ISSUER = 'its issuer is not in tls.ca, or the client did not send an intermediate certificate';
 
@@ -28,11 +29,11 @@ export function certificateFailure(code: string): string {
 }
 
 export function handshakeFailure(
-  error: Error & { code?: string; reason?: string },
+  { code, reason, certificateErrorCode }: HandshakeError,
   { ciphers }: TlsOptions,
   { certificate }: TlsFiles,
 ): string {
-  const { code, reason = error.message } = error;
+  if (certificateErrorCode !== undefined) return certificateFailure(certificateErrorCode);
   if (code === 'ERR_SSL_WRONG_VERSION_NUMBER' || code === 'ERR_SSL_HTTP_REQUEST')
     return 'the client does not use TLS';
   if (code !== 'ERR_SSL_NO_SHARED_CIPHER' && code !== 'ERR_SSL_NO_SHARED_SIGNATURE_ALGORITHMS') return reason;

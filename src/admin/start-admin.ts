@@ -2,6 +2,7 @@
 // never loads it.
 
 import { lookup } from 'node:dns/promises';
+import type { Socket } from 'node:net';
 import { Listener } from '../../protocols/net/listener.ts';
 import type { Logger } from '../../protocols/port/index.ts';
 import type { ListenerConfig } from '../config/broker-config.ts';
@@ -100,7 +101,7 @@ async function openListener(
     clock: SYSTEM_CLOCK,
     log,
     socketOptions: { allowHalfOpen: true },
-    onConnection: (socket, peer) => {
+    onConnection: (socket: Socket, peer) => {
       peers.set(socket, peer);
       counters.connectionsAccepted++;
       server.server.emit('connection', socket);

@@ -3,6 +3,7 @@
 
 import type { AccessRule, BridgeOptions, ListenerSecurity, Quota } from '../../protocols/port/index.ts';
 import type { ClusterConfig } from './cluster.ts';
+import type { IoThreadsSetting } from './io-threads.ts';
 import type { resolveKafka } from './kafka-schema.ts';
 import type { MappingConfig } from './mappings.ts';
 import type { AvailableMemory } from './memory.ts';
@@ -16,6 +17,7 @@ export interface BrokerConfig {
   readonly rack?: string;
   /** Defaults to the detected memory. */
   readonly memory?: AvailableMemory;
+  readonly ioThreads?: IoThreadsSetting;
   /** Undefined on a single node. */
   readonly cluster?: ClusterConfig;
   /** In file order, without the peer listener. Names are unique. */

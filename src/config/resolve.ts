@@ -36,6 +36,7 @@ export function resolveBroker(
   const memory = availableMemory(server.memory_limit);
   return {
     memory,
+    ...(server.io_threads === undefined ? {} : { ioThreads: server.io_threads }),
     dataDirectory: path.resolve(workingDirectory, server.data_dir),
     nodeId: server.node_id,
     ...(server.rack === undefined ? {} : { rack: server.rack }),

@@ -5,6 +5,7 @@ import * as z from 'zod';
 import { accessListSchema } from './access.ts';
 import { bridgeSchema } from './bridges.ts';
 import { clusterSchema } from './cluster.ts';
+import { ioThreadsSchema } from './io-threads.ts';
 import { kafkaSchema } from './kafka-schema.ts';
 import { listenerSecuritySchema } from './listener-security.ts';
 import { mappingSchema } from './mappings.ts';
@@ -117,6 +118,12 @@ export const configSchema = z.strictObject({
           description:
             'Memory that the hub may use, from which the [default limits](limits.md) are derived. Unset: the limit of its cgroup, or else the physical memory.',
         }),
+      io_threads: ioThreadsSchema.optional().meta({
+        restart: true,
+        form: 'integer or "auto"',
+        description:
+          '[Threads](deployment.md#io-threads) that serve the sockets of the Kafka and MQTT listeners; 0 leaves them on the main thread. Unset: `"auto"`, or 0 in an embedded hub.',
+      }),
     })
     .prefault({}),
 

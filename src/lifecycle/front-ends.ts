@@ -1,10 +1,14 @@
 // Opens, changes and closes listeners at startup and on reload. A front end (the server for one protocol) is created
 // when its first listener opens.
+import type { SocketSource } from '../../protocols/net/socket-source.ts';
+import type { IoThreads } from '../../protocols/net/threads/io-threads.ts';
 import { readClientTlsFiles, readTlsFiles } from '../../protocols/net/tls-files.ts';
-import type { FrontEnd, Hub, ListenerView, Logger } from '../../protocols/port/index.ts';
+import type { FrontEnd, Hub, ListenerView, Logger, MetricSink } from '../../protocols/port/index.ts';
 import { settledWithin } from '../../storage/base/timeout.ts';
 import type { BrokerConfig, ListenerConfig } from '../config/broker-config.ts';
+import { automaticIoThreads, type IoThreadsSetting } from '../config/io-threads.ts';
 import { probeListen } from '../config/listen-probe.ts';
+import { availableMemory } from '../config/memory.ts';
 
 export interface OpenFrontEnd {
   readonly frontEnd: FrontEnd;
@@ -16,7 +20,8 @@ export interface FrontEndFactory {
   readonly protocol: string;
   /** See {@link FrontEnd.transports}. */
   readonly transports?: readonly string[];
-  create(hub: Hub, config: BrokerConfig): OpenFrontEnd | Promise<OpenFrontEnd>;
+  /** @param source undefined without I/O threads */
+  create(hub: Hub, config: BrokerConfig, source?: SocketSource): OpenFrontEnd | Promise<OpenFrontEnd>;
 }
 
 export interface AdminServer {
@@ -32,6 +37,7 @@ export interface AdminServer {
 
 interface FrontEndsOptions {
   readonly factories: readonly FrontEndFactory[];
+  readonly ioThreads: IoThreadsSetting;
   /** If undefined, admin listeners are not opened. */
   readonly startAdmin: ((listeners: readonly ListenerConfig[]) => Promise<AdminServer>) | undefined;
   readonly log: Logger;
@@ -61,6 +67,7 @@ export class FrontEnds {
   readonly #creations = new Map<FrontEndFactory, Promise<OpenFrontEnd>>();
   #config!: BrokerConfig;
   #admin: AdminServer | undefined;
+  #ioThreads: IoThreads | undefined;
   #isStopping = false;
 
   constructor(options: FrontEndsOptions) {
@@ -79,12 +86,25 @@ export class FrontEnds {
     return [...this.all.flatMap((frontEnd) => frontEnd.listeners()), ...(this.#admin?.listeners() ?? [])];
   }
 
+  collect(sink: MetricSink): void {
+    for (const frontEnd of this.all) frontEnd.collect?.(sink);
+    sink.add('io_threads', this.#ioThreads?.runningCount ?? 0);
+    sink.add('io_thread_failures_total', this.#ioThreads?.failures ?? 0);
+  }
+
   /**
    * Opens the client listeners in order, then the admin API. On a BrokerError, the caller must close what is open.
    * @param alwaysOpen protocols whose front ends are opened even without a listener
    */
   async start(hub: Hub, config: BrokerConfig, alwaysOpen: readonly string[] = []): Promise<void> {
     this.#config = config;
+    const { ioThreads } = this.#options;
+    const { totalBytes } = config.memory ?? availableMemory();
+    const threadCount = ioThreads === 'auto' ? automaticIoThreads(totalBytes) : ioThreads;
+    if (threadCount > 0) {
+      const { IoThreads } = await import('../../protocols/net/threads/io-threads.ts');
+      this.#ioThreads = new IoThreads(threadCount, hub.clock, hub.log);
+    }
     for (const protocol of alwaysOpen) {
       const { frontEnd } = await this.#create({ name: 'embedded', protocol }, hub, config);
       await frontEnd.open?.();
@@ -223,7 +243,7 @@ export class FrontEnds {
   }
 
   async #instantiate(factory: FrontEndFactory, hub: Hub, config: BrokerConfig): Promise<OpenFrontEnd> {
-    const openFrontEnd = await factory.create(hub, config);
+    const openFrontEnd = await factory.create(hub, config, this.#ioThreads);
     await this.#closeIfStopping(openFrontEnd.frontEnd);
     this.#openFrontEnds.push(openFrontEnd);
     return openFrontEnd;

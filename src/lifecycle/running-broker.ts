@@ -18,6 +18,7 @@ import { settledWithin } from '../../storage/base/timeout.ts';
 import type { FileSystem, ScrubStatus, StoreCounters } from '../../storage/index.ts';
 import type { Backups } from '../backup/backups.ts';
 import type { BrokerConfig, ListenerConfig } from '../config/broker-config.ts';
+import type { IoThreadsSetting } from '../config/io-threads.ts';
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '../hub/clock.ts';
 import type { LocalHub } from '../hub/hub.ts';
 import { warnOfOpenedHistory } from '../security/rules/opened-history.ts';
@@ -63,6 +64,8 @@ export interface BrokerOptions {
   readonly startAdmin?: (broker: Broker, listeners: readonly ListenerConfig[]) => Promise<AdminServer>;
   /** Protocols whose front ends are opened even without a listener, for embedded use. */
   readonly alwaysOpen?: readonly string[];
+  /** Applies if `server.io_threads` is unset. Defaults to 0. */
+  readonly defaultIoThreads?: IoThreadsSetting;
   /** Modules to preload while the stores wait for the disk. */
   readonly imports?: readonly (() => Promise<unknown>)[];
   /** Called whenever a log closes during shutdown, which restarts the time limit. */
@@ -156,6 +159,7 @@ class RunningBroker implements Broker {
     const { startAdmin } = options;
     this.#frontEnds = new FrontEnds({
       factories,
+      ioThreads: config.ioThreads ?? options.defaultIoThreads ?? 0,
       startAdmin: startAdmin && ((listeners) => startAdmin(this, listeners)),
       log,
     });
@@ -231,7 +235,7 @@ class RunningBroker implements Broker {
   }
 
   collect(sink: MetricSink): void {
-    for (const frontEnd of this.#frontEnds.all) frontEnd.collect?.(sink);
+    this.#frontEnds.collect(sink);
     this.#node?.security.collect(sink);
     this.#node?.collect?.(sink);
     for (const { use, bytes, bytesMax } of this.#components.node.store.buffers) {

@@ -160,6 +160,7 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
       "A log was truncated below a tailer's position. The tailer resumes at the new end.",
     'follower-failed': "A log tailer's callback threw an error. The tailer continues with later records.",
     'follower-read-failed': "A log tailer's read failed with an internal error.",
+    'io-thread-failed': 'An I/O thread exited unexpectedly. Its connections are closed, and it is replaced.',
     'listener-failed': 'A change callback threw an unexpected error.',
     'listener-not-closed': 'A listener removed by a reload did not close in time.',
     'listener-security-changed':

@@ -26,6 +26,8 @@ export const METRICS = {
 
   connections: gauge('Open connections', 'protocol', 'listener'),
   connections_total: counter('Connections accepted or refused', 'protocol', 'result'),
+  io_threads: gauge('Running I/O threads'),
+  io_thread_failures_total: counter('I/O threads that exited unexpectedly, which closed their connections'),
   tls_certificate_expiry_timestamp_seconds: gauge(
     'Unix time of the earliest expiry in the certificate chain',
     'listener',

@@ -4,3 +4,11 @@
 export function nextTurn(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }
+
+/**
+ * Resolves when this thread has read the input, including EOF, that its sockets have received so far. The first turn may
+ * end without polling. libuv stops at a short read, so data and EOF then take one poll each.
+ */
+export async function pollSockets(): Promise<void> {
+  for (let turn = 0; turn < 3; turn++) await nextTurn();
+}

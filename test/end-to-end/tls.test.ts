@@ -1,4 +1,5 @@
 // Runs a hub from the files of `polylog init --secure` and connects to each of its listeners.
+
 import { randomBytes, X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { chmodSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
@@ -20,6 +21,7 @@ import { formatIssue } from '../../src/config/sources.ts';
 import type { Broker } from '../../src/lifecycle/running-broker.ts';
 import { createCertificates } from '../helpers/certificates.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
+import { TEST_IO_THREADS } from '../helpers/io-threads.ts';
 import { Queue } from '../helpers/mqtt-clients.ts';
 import { certify, revocationList } from '../helpers/pki.ts';
 
@@ -43,6 +45,7 @@ beforeAll(async () => {
   const { config } = parse(`${toml}[kafka]\ngroup_initial_rebalance_delay = "0s"`);
   const log = { debug() {}, info() {}, warn() {}, error() {} };
   broker = await startBroker(config!.broker, log, {
+    defaultIoThreads: TEST_IO_THREADS,
     startAdmin: (target, listeners) => startAdmin({ target, listeners, version: 'test', log }),
   });
 });

@@ -1,9 +1,11 @@
 // Runs the built hub as a child process on ephemeral ports, for crash tests, interop tests and benchmarks. Requires an
 // up-to-date dist/ (see build-once.ts).
+
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Child, type Finished } from './child.ts';
+import { TEST_IO_THREADS } from './io-threads.ts';
 
 export const programOf = (checkout: string): string => join(checkout, 'dist', 'command', 'main.cjs');
 
@@ -81,6 +83,9 @@ export async function startConfiguredHub(
 ): Promise<HubProcess> {
   const child = new Child(process.execPath, [...nodeOptions, program, 'start', '--config', config], {
     workingDirectory: directory,
+    // Another checkout may not have the setting.
+    ...(TEST_IO_THREADS > 0 &&
+      program === OWN_PROGRAM && { environment: { POLYLOG__SERVER__IO_THREADS: String(TEST_IO_THREADS) } }),
     // Allows for half-hour benchmarks.
     timeoutMs: 3_600_000,
   });

@@ -1,4 +1,5 @@
 // Runs a complete hub in the test process, with every front end and the admin API on ephemeral ports.
+
 import { join } from 'node:path';
 import type { Logger } from '../../protocols/port/index.ts';
 import { startAdmin } from '../../src/admin/start-admin.ts';
@@ -6,6 +7,7 @@ import { startBroker } from '../../src/broker.ts';
 import { readConfig } from '../../src/config/load.ts';
 import type { Broker } from '../../src/lifecycle/running-broker.ts';
 import { hubConfigText } from './hub-process.ts';
+import { TEST_IO_THREADS } from './io-threads.ts';
 
 export interface TestHub {
   readonly broker: Broker;
@@ -31,6 +33,7 @@ export async function startHub(directory: string, extraToml = ''): Promise<TestH
   const logged: string[] = [];
   const log = recordingLogger(logged);
   const broker = await startBroker(config.broker, log, {
+    defaultIoThreads: TEST_IO_THREADS,
     startAdmin: (target, listeners) => startAdmin({ target, listeners, version: 'test', log }),
   });
   const portOf = (name: string): number =>

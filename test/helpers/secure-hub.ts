@@ -1,4 +1,5 @@
 // Runs a hub in the test process from configuration text that declares its own listeners, users and rules.
+
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -11,6 +12,7 @@ import { formatIssue } from '../../src/config/sources.ts';
 import { SYSTEM_CLOCK } from '../../src/hub/clock.ts';
 import type { Broker } from '../../src/lifecycle/running-broker.ts';
 import { recordingLogger } from './hub.ts';
+import { TEST_IO_THREADS } from './io-threads.ts';
 
 /** The actor for changes that a test makes directly through `hub.users` and `hub.rules`. */
 export const TEST_ACTOR: Principal = { name: 'test', listener: 'test', remoteAddress: '127.0.0.1' };
@@ -46,6 +48,7 @@ export async function startSecureHub(
   const logged: string[] = [];
   const log = recordingLogger(logged);
   const broker = await startBroker(config.broker, log, {
+    defaultIoThreads: TEST_IO_THREADS,
     clock,
     startAdmin: (target, listeners) => startAdmin({ target, listeners, version: 'test', log }),
   });

@@ -12,6 +12,7 @@ import { readTlsFiles, TlsFileError } from '../../protocols/net/tls-files.ts';
 import { TLS_POLL_MS } from '../../protocols/net/tls-reloader.ts';
 import type { ListenerOptions, TlsOptions } from '../../protocols/port/index.ts';
 import { createCertificates, type TestCertificates } from '../helpers/certificates.ts';
+import { testSocketSource } from '../helpers/io-threads.ts';
 import { certify, type Entity, revocationList } from '../helpers/pki.ts';
 
 let directory: string;
@@ -51,10 +52,12 @@ async function listen(tlsOptions: Partial<TlsOptions> = {}, extra: Partial<Liste
     tls: { ...certificates.server.files, clientAuth: 'request', ...tlsOptions },
     ...extra,
   };
+  const log = { debug: record, info: record, warn: record, error: record };
   const listener = new Listener(options, {
     protocol: 'echo',
     clock,
-    log: { debug: record, info: record, warn: record, error: record },
+    log,
+    source: testSocketSource({ clock, log }),
     socketOptions: { allowHalfOpen: true },
     onConnection(socket, { remoteAddress, certificateName, exceededLimit }) {
       socket.write(JSON.stringify({ remoteAddress, certificateName, exceededLimit }));
@@ -94,12 +97,13 @@ describe('handshake', () => {
     for (const maxVersion of ['TLSv1.2', 'TLSv1.3'] as const)
       expect((await connect({ maxVersion })).socket.getProtocol()).toBe(maxVersion);
     await connect({ minVersion: 'TLSv1', maxVersion: 'TLSv1.1', ciphers: 'DEFAULT@SECLEVEL=0' });
+    await connections(2);
     await once(tcp().end('GET / HTTP/1.1\r\n\r\n').resume(), 'close');
+    await connections(2);
     expect(logged).toEqual([
       'tls-handshake-failed unsupported protocol',
       'tls-handshake-failed the client does not use TLS',
     ]);
-    await connections(2);
   });
 
   test('applies the minimum version and the cipher list', async () => {
@@ -144,6 +148,7 @@ describe('handshake', () => {
   test('closes a stalled client at the deadline, and does not log a TCP health check', async () => {
     const { connect, tcp, fire, logged, connections } = await listen();
     await once(tcp().end(), 'close');
+    await connections(0);
     const { socket } = await connect();
     tcp().write(Buffer.from([0x16, 3, 1]));
     await connections(2);

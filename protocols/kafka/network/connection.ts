@@ -5,9 +5,9 @@
 // their responses. Pending requests, unread responses and read-ahead bytes are bounded. At a limit the connection stops
 // dispatching requests and then pauses the socket. They also count towards the owner's share of the memory budget.
 
-import type { Socket } from 'node:net';
 import { plainAddress } from '../../net/address-list.ts';
 import type { Peer } from '../../net/listener.ts';
+import type { ClientSocket } from '../../net/socket-source.ts';
 import type { TurnScheduler } from '../../net/turn-scheduler.ts';
 import { resourceOwner } from '../../owners.ts';
 import type { Histogram, Hub, ListenerSecurity } from '../../port/index.ts';
@@ -56,7 +56,7 @@ const RAW_TOKEN_HEADER: RequestHeader = {
 };
 
 export interface ConnectionOptions {
-  readonly socket: Socket;
+  readonly socket: ClientSocket;
   readonly listener: string;
   readonly peer: Peer;
   readonly kafka: KafkaContext;
@@ -101,7 +101,7 @@ interface DeferredGroup {
 type CancelListener = (reason: 'disconnected' | 'stopping') => void;
 
 export class Connection {
-  readonly #socket: Socket;
+  readonly #socket: ClientSocket;
   readonly #options: ConnectionOptions;
   readonly #hub: Hub;
   /** Each frame gets the current limit, which a reload can change. */
@@ -502,11 +502,11 @@ export class Connection {
 
   #writeResponses(): void {
     const socket = this.#socket;
-    if (!('encrypted' in socket)) {
+    if (!('encrypted' in socket) && socket.pollInput === undefined) {
       this.#options.writer.writeTo(socket);
       return;
     }
-    // A TLS write never completes synchronously, and a small one is not followed by `drain`.
+    // With TLS or an I/O thread, even a small write can complete later, and it is not followed by `drain`.
     socket.cork();
     this.#options.writer.writeTo(socket);
     socket.write('', () => {

@@ -1,11 +1,11 @@
 // Turns the sockets of a TCP listener into MQTT byte streams, directly or through a WebSocket upgrade.
 
-import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import type { WebSocket } from 'ws';
 import type { AddressCounts } from '../../net/address-counts.ts';
 import type { ConnectionSlot } from '../../net/connection-slots.ts';
 import { type DropReason, Listener, type Peer } from '../../net/listener.ts';
+import type { ClientSocket, SocketSource } from '../../net/socket-source.ts';
 import type { Clock, ListenerOptions, Logger, Timer } from '../../port/index.ts';
 import { countConnection, type MqttCounters } from '../counters.ts';
 import type { MqttOptions } from '../options.ts';
@@ -22,6 +22,8 @@ const FRAMING_BYTES_MAX = 64;
 /** A stream whose next bytes should be a CONNECT packet. */
 export interface IncomingStream {
   readonly stream: Duplex;
+  /** The socket under the stream; absent for a connection without a listener. */
+  readonly socket?: ClientSocket;
   readonly isWebSocket: boolean;
   readonly listener: string;
   readonly remoteAddress: string;
@@ -41,6 +43,7 @@ interface ListenerContext {
   readonly clock: Clock;
   readonly counters: MqttCounters;
   readonly options: MqttOptions;
+  readonly source: SocketSource | undefined;
   readonly addresses: AddressCounts;
   /** Returns undefined to reject the stream without reading it. */
   serve(incoming: IncomingStream): ConnectState | undefined;
@@ -54,7 +57,7 @@ export class MqttListener {
   /** Sockets whose WebSocket handshake is in progress. */
   readonly #pendingUpgrades = new Map<Duplex, { readonly peer: Peer; readonly deadline: Timer }>();
   /** The connections of clients with a certificate, by their TLS socket. */
-  readonly #certified = new WeakMap<Socket, ConnectState>();
+  readonly #certified = new WeakMap<ClientSocket, ConnectState>();
 
   constructor(options: ListenerOptions, context: ListenerContext) {
     this.#options = options;
@@ -64,6 +67,7 @@ export class MqttListener {
       clock: context.clock,
       log: context.log,
       socketOptions: { keepAlive: true, keepAliveInitialDelay: TCP_KEEP_ALIVE_MS },
+      source: context.source,
       addresses: context.addresses,
       handshakeTimeoutMs: () => context.options.connectTimeoutMs,
       onAccepted: () => context.counters.socketsOpened++,
@@ -93,7 +97,7 @@ export class MqttListener {
       host,
       origins,
       messageBytesMax: Math.max(packetBytesMax, connectBytesMax),
-      onWebSocket: (webSocket, socket) => this.#serveWebSocket(webSocket, socket as Socket),
+      onWebSocket: (webSocket, socket) => this.#serveWebSocket(webSocket, socket as ClientSocket),
       onRejected: (reason, socket) => this.#onUpgradeRejected(reason, socket),
     });
   }
@@ -104,7 +108,7 @@ export class MqttListener {
     return this.tcp.stop();
   }
 
-  #onConnection(socket: Socket, peer: Peer): void {
+  #onConnection(socket: ClientSocket, peer: Peer): void {
     if (this.#upgrade === undefined) {
       this.#serve(socket, socket, peer);
       return;
@@ -136,13 +140,14 @@ export class MqttListener {
   }
 
   #serve(
-    socket: Socket,
+    socket: ClientSocket,
     stream: Duplex,
     { remoteAddress, exceededLimit, certificateName, certificateSubject, slot }: Peer,
   ): ConnectState | undefined {
     const listener = this.tcp.name;
     const connection = this.#context.serve({
       stream,
+      socket,
       isWebSocket: stream !== socket,
       listener,
       remoteAddress,
@@ -155,7 +160,7 @@ export class MqttListener {
     return connection;
   }
 
-  #serveWebSocket(webSocket: WebSocket, socket: Socket): void {
+  #serveWebSocket(webSocket: WebSocket, socket: ClientSocket): void {
     const handshake = this.#pendingUpgrades.get(socket);
     if (handshake === undefined) return;
     this.#pendingUpgrades.delete(socket);

@@ -2,10 +2,10 @@
 // request gets an error status.
 import type { IncomingMessage } from 'node:http';
 import { createServer } from 'node:http';
-import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import type { WebSocket } from 'ws';
 import { WebSocketServer } from 'ws';
+import type { ClientSocket } from '../../net/socket-source.ts';
 import { isOriginAllowed, type OriginPolicy } from './websocket-origin.ts';
 
 /** In order of preference. MQTT 3.1 clients request the second. */
@@ -21,7 +21,7 @@ interface WebSocketUpgradeOptions extends OriginPolicy {
 }
 
 /** Starts the HTTP handshake on an unread socket. */
-export type WebSocketUpgrade = (socket: Socket) => void;
+export type WebSocketUpgrade = (socket: ClientSocket) => void;
 
 export function webSocketUpgrade(options: WebSocketUpgradeOptions): WebSocketUpgrade {
   const webSockets = new WebSocketServer({

@@ -2,7 +2,7 @@
 // a young-generation collection, so the limit lowers memory use. It also raises Kafka produce throughput by about 15%.
 //
 // --max-semi-space-size cannot be set in a running process, but the growth factor can. V8 resets that factor when a
-// worker thread starts; the hub starts none.
+// worker thread starts.
 import { PerformanceObserver } from 'node:perf_hooks';
 import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8';
 
@@ -18,6 +18,12 @@ export function limitYoungGeneration(): void {
   let isGrowing: boolean | undefined;
   updateGrowthFactor();
   setInterval(updateGrowthFactor, SHRINK_CHECK_INTERVAL_MS).unref();
+  process.on('worker', (worker) =>
+    worker.once('online', () => {
+      isGrowing = undefined;
+      updateGrowthFactor();
+    }),
+  );
 
   function updateGrowthFactor(): void {
     const bytes = getHeapSpaceStatistics().find((space) => space.space_name === 'new_space')?.space_size ?? 0;

@@ -12,6 +12,7 @@ import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '../../../src/hub/clock.ts';
 import { type LocalHub, openHub } from '../../../src/hub/hub.ts';
 import type { FileSystem } from '../../../storage/files/file-system.ts';
 import { type LogStore, openLogStore, openMetaStore } from '../../../storage/index.ts';
+import { testSocketSource } from '../../helpers/io-threads.ts';
 import { KafkaSocket } from '../../helpers/kafka-socket.ts';
 import { TOPIC_DEFAULTS } from '../../src/hub/hub-fixture.ts';
 import { TestLog } from '../../src/hub/test-log.ts';
@@ -64,7 +65,7 @@ export async function openKafka(options: KafkaFixtureOptions = {}): Promise<Test
     ...context,
   });
   const quick = { groupInitialRebalanceDelayMs: 0, groupMinSessionTimeoutMs: 50 };
-  const frontEnd = await createKafkaFrontEnd(hub, { ...quick, ...kafkaOptions });
+  const frontEnd = await createKafkaFrontEnd(hub, { ...quick, ...kafkaOptions }, testSocketSource(hub));
   const { port } = await frontEnd.listen({ name: 'kafka', host: '127.0.0.1', port: 0, connectionsMax: 50 });
   let closing: Promise<void> | undefined;
   const close = async (): Promise<void> => {

@@ -1,5 +1,6 @@
 // Connections over real sockets: CONNECT, takeover, keep alive, invalid packets and shutdown.
-import { Socket } from 'node:net';
+import type { Socket } from 'node:net';
+import { Readable } from 'node:stream';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import type { FakePartition } from '../../helpers/fake-mqtt-hub.ts';
 import { connectPacket } from '../../helpers/mqtt-operations.ts';
@@ -87,10 +88,10 @@ describe('CONNECT', () => {
   });
 
   it('must arrive within the connect timeout', async () => {
-    const { raw, hub } = await serve({ connectTimeoutMs: 5000 });
+    const { raw, hub, frontEnd } = await serve({ connectTimeoutMs: 5000 });
     const client = await raw(4);
     client.send('10');
-    await client.until(() => hub.clock.timerCount > 0);
+    await eventually(() => frontEnd.counters.socketsOpened > 0);
     hub.clock.advance(5000);
     expect(await client.end()).toEqual([]);
   });
@@ -292,7 +293,7 @@ describe('a client that does not read responses', () => {
   it('is paused until it does, without blocking other clients', async () => {
     const unreadBytesMax = 256 * 1024;
     const { client, expectAlive, port } = await serve({ unreadBytesMax });
-    const pause = vi.spyOn(Socket.prototype, 'pause');
+    const pause = vi.spyOn(Readable.prototype, 'pause');
     onTestFinished(() => pause.mockRestore());
     const paused = () => (pause.mock.contexts as Socket[]).find(({ localPort }) => localPort === port);
     const stalled = await client(5);

@@ -1,4 +1,5 @@
 // Runs the MQTT front end on an ephemeral port over an in-memory hub, with packet-level clients.
+
 import type { IConnectPacket } from 'mqtt-packet';
 import { onTestFinished } from 'vitest';
 import type { MqttFrontEnd } from '../../../protocols/mqtt/front-end.ts';
@@ -7,6 +8,7 @@ import type { Hooks } from '../../../protocols/mqtt/hooks.ts';
 import type { MqttOptions } from '../../../protocols/mqtt/options.ts';
 import type { ListenerOptions } from '../../../protocols/port/index.ts';
 import { FakeHub } from '../../helpers/fake-mqtt-hub.ts';
+import { testSocketSource } from '../../helpers/io-threads.ts';
 import { type Connected, connect } from '../../helpers/mqtt-operations.ts';
 import type { RawMqtt } from '../../helpers/raw-mqtt.ts';
 import { rawMqtt } from '../../helpers/raw-mqtt.ts';
@@ -35,7 +37,12 @@ export async function serve(
   hooks: Hooks = {},
 ): Promise<Serving> {
   const hub = new FakeHub();
-  const frontEnd = createMqttFrontEnd(hub, { closeTimeoutMs: 1000, ...options }, hooks);
+  const frontEnd = createMqttFrontEnd(
+    hub,
+    { closeTimeoutMs: 1000, ...options },
+    hooks,
+    testSocketSource(hub),
+  );
   const { port } = await frontEnd.listen({
     name: 'mqtt',
     host: '127.0.0.1',

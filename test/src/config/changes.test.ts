@@ -72,6 +72,7 @@ describe('keys', () => {
       'server.node_id',
       'server.rack',
       'server.memory_limit',
+      'server.io_threads',
       'cluster.name',
       'cluster.mode',
       'cluster.shared_dir',

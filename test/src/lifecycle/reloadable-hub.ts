@@ -1,4 +1,5 @@
 // An in-process hub with configuration reload, wired like `polylog start`.
+
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
@@ -11,6 +12,7 @@ import { loadConfig } from '../../../src/config/load.ts';
 import { formatIssue } from '../../../src/config/sources.ts';
 import type { Broker } from '../../../src/lifecycle/running-broker.ts';
 import { createLogger } from '../../../src/logging/logger.ts';
+import { TEST_IO_THREADS } from '../../helpers/io-threads.ts';
 
 export interface ReloadableHub {
   readonly broker: Broker;
@@ -57,6 +59,7 @@ export async function startReloadable(
     },
   });
   const broker = await startBroker(config.broker, log, {
+    defaultIoThreads: TEST_IO_THREADS,
     ...(clock && { clock }),
     startAdmin: (target, listeners) => {
       const operations = { configuration, levels: log.levels };

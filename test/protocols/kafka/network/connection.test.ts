@@ -213,10 +213,13 @@ describe('limits', () => {
   });
 
   test('closes an idle connection, but not one with a pending request', async () => {
-    const { connect } = await openWithTopic({ idleTimeoutMs: 40 });
+    const { connect, frontEnd, hub } = await openWithTopic();
     const idle = await connect();
     const waiting = await connect();
+    const parked = whenCalled(hub.topics.partition('t', 0)!, 'onAdvance');
     const polled = waiting.request(api.fetch, 11, fetchOf('t', 0, { maxWaitMs: 200, minBytes: 1 }));
+    await parked;
+    frontEnd.reconfigure({ idleTimeoutMs: 40 });
     await idle.closed;
     expect((await polled).responses[0]?.partitions[0]?.errorCode).toBe(0);
     await waiting.closed;

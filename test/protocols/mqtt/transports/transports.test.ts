@@ -164,6 +164,7 @@ describe('WebSocket', () => {
     await frames.opened();
     frames.socket.send(CONNECT);
     await frames.expect(new RegExp(`^${CONNACK}$`));
+    await eventually(() => serving.frontEnd.listeners()[1]?.connections === 3);
     serving.hub.clock.advance(5000);
     await Promise.all([silent.end(), partial.end()]);
     await eventually(() => serving.frontEnd.listeners()[1]?.connections === 1);

@@ -1,0 +1,84 @@
+// The socket operations of a listener. They run on the main thread, as here, or on I/O threads (threads/).
+import { type AddressInfo, createServer, type ServerOpts, type Socket } from 'node:net';
+import type { Duplex } from 'node:stream';
+import { type ProxyHeader, readProxyHeader } from './proxy-protocol.ts';
+import type { HandshakeHandler, TlsHandshaker } from './tls-handshaker.ts';
+
+/**
+ * Connections waiting to be accepted; Linux lowers it to `net.core.somaxconn`. A reconnecting fleet overflows Node's
+ * default of 511, and each dropped handshake is repeated only after a second or more.
+ */
+const ACCEPT_BACKLOG = 65_535;
+
+/** The part of a `net.Socket` that the protocols use. */
+export interface ClientSocket extends Duplex {
+  readonly remoteAddress?: string | undefined;
+  readonly localAddress?: string | undefined;
+  readonly localPort?: number | undefined;
+  readonly bytesRead: number;
+  readonly bytesWritten: number;
+  destroySoon(): void;
+  /** Present if another thread reads the socket. Resolves when the input that had reached the host has been emitted. */
+  pollInput?(): Promise<void>;
+}
+
+export interface BindOptions {
+  readonly host: string;
+  readonly port: number;
+  readonly socketOptions: ServerOpts;
+  /** Shares the port with other threads. */
+  readonly reusePort?: boolean;
+}
+
+export interface AcceptHandler<S> {
+  onSocket(socket: S): void;
+  onError(error: Error): void;
+}
+
+export interface BoundPort {
+  readonly port: number;
+  /** Stops accepting, and resolves when the accepted sockets have closed. */
+  close(): Promise<void>;
+}
+
+export type ProxyResult = Exclude<ProxyHeader, { kind: 'need-more' }>;
+
+/** A source takes only the sockets that it has accepted. */
+export interface SocketSource<S extends ClientSocket = ClientSocket> {
+  bind(options: BindOptions, handler: AcceptHandler<S>): Promise<BoundPort>;
+  /** Consumes the PROXY header and leaves the bytes behind it unread. */
+  readProxyHeader(socket: S, onResult: (result: ProxyResult) => void): void;
+  startTls(socket: S, handshaker: TlsHandshaker, handler: HandshakeHandler<S>): void;
+}
+
+/** The sockets of the calling thread. */
+export const LOCAL_SOCKETS: SocketSource<Socket> = {
+  async bind({ socketOptions, ...address }, handler) {
+    const server = createServer(socketOptions, (socket) => handler.onSocket(socket));
+    await new Promise<void>((resolve, reject) =>
+      server.once('error', reject).listen({ ...address, backlog: ACCEPT_BACKLOG }, resolve),
+    );
+    server.on('error', (error) => handler.onError(error));
+    return {
+      port: (server.address() as AddressInfo).port,
+      close: () => new Promise((resolve) => server.close(() => resolve())),
+    };
+  },
+
+  readProxyHeader(socket, onResult) {
+    let bytes = Buffer.alloc(0);
+    const onData = (chunk: Buffer) => {
+      bytes = Buffer.concat([bytes, chunk]);
+      const header = readProxyHeader(bytes);
+      if (header.kind === 'need-more') return;
+      socket.off('data', onData);
+      socket.pause();
+      if (header.kind === 'complete' && bytes.length > header.length)
+        socket.unshift(bytes.subarray(header.length));
+      onResult(header);
+    };
+    socket.on('data', onData);
+  },
+
+  startTls: (socket, handshaker, handler) => handshaker.accept(socket, handler),
+};

@@ -1,0 +1,147 @@
+// Assigns listeners to I/O threads, and replaces a thread that fails. A thread runs only while it has a listener.
+import type { Clock, Logger, Timer } from '../../port/index.ts';
+import {
+  type AcceptHandler,
+  type BindOptions,
+  type BoundPort,
+  LOCAL_SOCKETS,
+  type ProxyResult,
+  type SocketSource,
+} from '../socket-source.ts';
+import type { HandshakeHandler, TlsHandshaker } from '../tls-handshaker.ts';
+import { IoThread } from './io-thread.ts';
+import type { ThreadSocket } from './thread-socket.ts';
+
+const REBIND_RETRY_MS = 1000;
+
+/** The place of one thread and of its replacements. */
+interface Slot {
+  thread: IoThread | undefined;
+  readonly bindings: Set<Binding>;
+}
+
+/** A listener's socket on one thread. */
+interface Binding {
+  options: BindOptions;
+  readonly handler: AcceptHandler<ThreadSocket>;
+  bound: Promise<BoundPort>;
+  /** False while `bound` is pending or rejected. */
+  isBound: boolean;
+  retry?: Timer;
+}
+
+export class IoThreads implements SocketSource<ThreadSocket> {
+  /** Threads that exited unexpectedly. */
+  failures = 0;
+  readonly #slots: readonly Slot[];
+  readonly #clock: Clock;
+  readonly #log: Logger;
+
+  constructor(count: number, clock: Clock, log: Logger) {
+    this.#slots = Array.from({ length: count }, () => ({ thread: undefined, bindings: new Set() }));
+    this.#clock = clock;
+    this.#log = log;
+  }
+
+  get runningCount(): number {
+    return this.#slots.filter(({ thread }) => thread?.isRunning).length;
+  }
+
+  async bind(options: BindOptions, handler: AcceptHandler<ThreadSocket>): Promise<BoundPort> {
+    if (this.#slots.length === 1 || !hasReusePort()) {
+      const leastUsed = this.#slots.reduce((a, b) => (b.bindings.size < a.bindings.size ? b : a));
+      return this.#bindOn(leastUsed, options, handler);
+    }
+    // An exclusive bind selects the port, and fails if another process listens on it, which `reusePort` would allow.
+    const probe = await LOCAL_SOCKETS.bind(options, { ...handler, onSocket: (socket) => socket.destroy() });
+    await probe.close();
+    const shared = { ...options, port: probe.port, reusePort: true };
+    // The first thread accepts clients while the others are starting. A failure must not wait for them to leave.
+    let earlySockets: ThreadSocket[] | undefined = [];
+    const onSocket = (socket: ThreadSocket): void => {
+      earlySockets?.push(socket);
+      handler.onSocket(socket);
+    };
+    const results = await Promise.allSettled(
+      this.#slots.map((slot) => this.#bindOn(slot, shared, { ...handler, onSocket })),
+    );
+    const close = async (): Promise<void> => {
+      await Promise.all(results.map((result) => result.status === 'fulfilled' && result.value.close()));
+    };
+    const failure = results.find((result) => result.status === 'rejected');
+    if (failure === undefined) {
+      earlySockets = undefined;
+      return { port: probe.port, close };
+    }
+    const closed = close();
+    for (const socket of earlySockets) socket.destroy();
+    await closed;
+    throw failure.reason;
+  }
+
+  readProxyHeader(socket: ThreadSocket, onResult: (result: ProxyResult) => void): void {
+    socket.readProxyHeader(onResult);
+  }
+
+  startTls(socket: ThreadSocket, handshaker: TlsHandshaker, handler: HandshakeHandler<ThreadSocket>): void {
+    socket.startTls(handshaker, handler);
+  }
+
+  async #bindOn(slot: Slot, options: BindOptions, handler: AcceptHandler<ThreadSocket>): Promise<BoundPort> {
+    const binding: Binding = {
+      options,
+      handler,
+      bound: this.#bindThread(slot, options, handler),
+      isBound: false,
+    };
+    slot.bindings.add(binding);
+    const { port } = await binding.bound.catch((error: unknown) => {
+      slot.bindings.delete(binding);
+      throw error;
+    });
+    binding.options = { ...options, port };
+    binding.isBound = true;
+    const close = async (): Promise<void> => {
+      slot.bindings.delete(binding);
+      binding.retry?.cancel();
+      await (await binding.bound.catch(() => undefined))?.close();
+    };
+    return { port, close };
+  }
+
+  /** Async, so that a failure to create the thread is a rejection. */
+  async #bindThread(
+    slot: Slot,
+    options: BindOptions,
+    handler: AcceptHandler<ThreadSocket>,
+  ): Promise<BoundPort> {
+    if (!slot.thread?.isRunning)
+      slot.thread = new IoThread((error, connections) => {
+        this.failures++;
+        this.#log.error('io-thread-failed', { connections, error });
+        for (const binding of slot.bindings) if (binding.isBound) void this.#rebind(slot, binding);
+      });
+    return slot.thread.bind(options, handler);
+  }
+
+  async #rebind(slot: Slot, binding: Binding): Promise<void> {
+    binding.isBound = false;
+    binding.bound = this.#bindThread(slot, binding.options, binding.handler);
+    try {
+      await binding.bound;
+      binding.isBound = true;
+    } catch (error) {
+      if (!slot.bindings.has(binding)) return;
+      binding.handler.onError(error as Error);
+      binding.retry = this.#clock.setTimer(REBIND_RETRY_MS, () => void this.#rebind(slot, binding));
+    }
+  }
+}
+
+/** Node has the option since 22.12 and 23.1, and older versions ignore it. macOS and Windows do not support it. */
+function hasReusePort(): boolean {
+  const [major = 0, minor = 0] = process.versions.node.split('.').map(Number);
+  return (
+    process.platform === 'linux' && (major > 23 || (major === 23 ? minor >= 1 : major === 22 && minor >= 12))
+  );
+}

@@ -1,0 +1,153 @@
+// The I/O thread's side of a connection: carries out the main thread's commands and reports the socket's events.
+import type { Socket } from 'node:net';
+import { pollSockets } from '../../../storage/base/event-loop.ts';
+import { LOCAL_SOCKETS } from '../socket-source.ts';
+import type { TlsHandshaker } from '../tls-handshaker.ts';
+import { type BatchWriter, detached } from './batch.ts';
+import {
+  CHUNK_COST_BYTES,
+  type ErrorText,
+  errorText,
+  type IoEvent,
+  READ_WINDOW_BYTES_MAX,
+  READ_WINDOW_BYTES_MIN,
+  SHARED_READ_BYTES,
+  type SocketCommand,
+} from './messages.ts';
+
+/** The state that a thread's relays share. */
+export interface RelayContext {
+  readonly events: BatchWriter<IoEvent>;
+  /** The sum of the sockets' unconsumed input beyond their minimum window. */
+  sharedReadBytes: number;
+  onClosed(id: number): void;
+}
+
+export class SocketRelay {
+  readonly #id: number;
+  readonly #context: RelayContext;
+  readonly #handshaker: () => TlsHandshaker;
+  /** Replaced by the TLS socket after a handshake. */
+  #socket: Socket;
+  #unconsumedBytes = 0;
+  #isForwarding = false;
+  #isClosed = false;
+  #error: ErrorText | undefined;
+
+  /** @param socket accepted with `pauseOnConnect` */
+  constructor(id: number, socket: Socket, context: RelayContext, handshaker: () => TlsHandshaker) {
+    this.#id = id;
+    this.#socket = socket;
+    this.#context = context;
+    this.#handshaker = handshaker;
+    this.#reportClose(socket);
+  }
+
+  write(bytes: Buffer): void {
+    const socket = this.#socket;
+    socket.write(socket.writableLength === 0 ? bytes : detached(bytes));
+  }
+
+  handle(command: SocketCommand): void {
+    const id = this.#id;
+    const socket = this.#socket;
+    const { events } = this.#context;
+    if (socket.destroyed) return;
+    switch (command.type) {
+      case 'watch':
+        socket.read(0);
+        break;
+      case 'read-proxy-header':
+        LOCAL_SOCKETS.readProxyHeader(socket, (result) => events.send({ type: 'proxy-header', id, result }));
+        socket.resume();
+        break;
+      case 'start-tls':
+        this.#startTls();
+        break;
+      case 'forward':
+        this.#forward();
+        break;
+      case 'consumed':
+        this.#addUnconsumed(-command.bytes);
+        if (this.#hasWindow()) socket.resume();
+        break;
+      case 'confirm':
+        socket.write('', (error) => error || events.send({ type: 'confirmed', id }));
+        break;
+      case 'poll':
+        void pollSockets().then(() => events.send({ type: 'polled', id }));
+        break;
+      case 'end':
+        socket.once('finish', () => events.send({ type: 'finished', id })).end();
+        break;
+      case 'destroy':
+        socket.destroy();
+    }
+  }
+
+  #startTls(): void {
+    const id = this.#id;
+    const { events } = this.#context;
+    // A client that disconnects during the handshake must not hold its slot until the deadline.
+    this.#socket.allowHalfOpen = false;
+    this.#handshaker().accept(this.#socket, {
+      onFailed: (error) => events.send({ type: 'tls-failed', id, error }),
+      onSecure: (socket, presented) => {
+        this.#socket = socket;
+        this.#reportClose(socket);
+        events.send({ type: 'secure', id, presented });
+        // Without waiting for the command, because a reset would discard the input that is already decrypted.
+        this.#forward();
+      },
+    });
+  }
+
+  #forward(): void {
+    if (this.#isForwarding) return;
+    this.#isForwarding = true;
+    const id = this.#id;
+    const socket = this.#socket;
+    const { events } = this.#context;
+    // The main thread decides when to end.
+    socket.allowHalfOpen = true;
+    socket.on('data', (chunk: Buffer) => {
+      if (this.#isClosed) return;
+      this.#addUnconsumed(chunk.length + CHUNK_COST_BYTES);
+      events.moveBytes(id, chunk);
+      if (!this.#hasWindow()) socket.pause();
+    });
+    socket.on('end', () => this.#sendAfterInput({ type: 'ended', id }));
+    socket.resume();
+  }
+
+  #hasWindow(): boolean {
+    const isShort = this.#context.sharedReadBytes >= SHARED_READ_BYTES;
+    return this.#unconsumedBytes < (isShort ? READ_WINDOW_BYTES_MIN : READ_WINDOW_BYTES_MAX);
+  }
+
+  #addUnconsumed(bytes: number): void {
+    const before = Math.max(this.#unconsumedBytes, READ_WINDOW_BYTES_MIN);
+    this.#unconsumedBytes += bytes;
+    this.#context.sharedReadBytes += Math.max(this.#unconsumedBytes, READ_WINDOW_BYTES_MIN) - before;
+  }
+
+  #reportClose(socket: Socket): void {
+    socket.on('error', (error) => {
+      this.#error ??= errorText(error);
+    });
+    socket.on('close', () => {
+      // The TLS socket reports the close, because it may emit its last events after the TCP socket has closed.
+      if (socket !== this.#socket) return;
+      this.#isClosed = true;
+      this.#addUnconsumed(-this.#unconsumedBytes);
+      this.#context.onClosed(this.#id);
+      this.#sendAfterInput({ type: 'closed', id: this.#id, error: this.#error });
+    });
+  }
+
+  /** Starts a new batch, so that the main thread runs the ticks and promises of earlier input first, as after a read. */
+  #sendAfterInput(event: IoEvent): void {
+    this.#context.events.flush();
+    this.#context.events.send(event);
+  }
+}

@@ -1,0 +1,76 @@
+// Performs server-side TLS handshakes. Its settings and results are plain data, so that it can run on an I/O thread.
+import type { Socket } from 'node:net';
+import {
+  createServer,
+  type DetailedPeerCertificate,
+  type Server,
+  type TLSSocket,
+  type TlsOptions,
+} from 'node:tls';
+
+export interface PresentedCertificate {
+  readonly certificate: DetailedPeerCertificate;
+  /** OpenSSL's verification error; undefined if it accepted the certificate. */
+  readonly errorCode: string | undefined;
+}
+
+export interface HandshakeError {
+  readonly code: string | undefined;
+  readonly reason: string;
+  /** Set if the handshake failed because of the client's certificate. */
+  readonly certificateErrorCode: string | undefined;
+}
+
+export interface HandshakeHandler<S> {
+  /** @param presented undefined if the client sent no certificate */
+  onSecure(socket: S, presented: PresentedCertificate | undefined): void;
+  /** Not called for a client that only disconnects, such as a TCP health check. */
+  onFailed(error: HandshakeError): void;
+}
+
+export class TlsHandshaker {
+  /** Includes the session ticket keys, so a handshaker with these settings resumes the sessions of this one. */
+  readonly settings: TlsOptions;
+  /** Never listens. Node verifies client certificates only for sockets that a tls.Server has created. */
+  readonly #server: Server;
+  readonly #handshakes = new WeakMap<Socket, HandshakeHandler<Socket>>();
+
+  constructor(settings: TlsOptions) {
+    this.#server = createServer(settings);
+    this.settings = { ...settings, ticketKeys: this.#server.getTicketKeys() };
+    this.#server.on('secureConnection', (socket) => this.#onSecure(socket));
+    this.#server.on('tlsClientError', (error, socket) => this.#onError(error, socket));
+  }
+
+  accept(socket: Socket, handler: HandshakeHandler<Socket>): void {
+    this.#handshakes.set(socket, handler);
+    this.#server.emit('connection', socket);
+  }
+
+  #onSecure(socket: TLSSocket): void {
+    // Unlike a TCP socket, a TLS socket stays open after an error such as a corrupt record.
+    socket.on('error', () => socket.destroy());
+    const certificate = this.settings.requestCert ? socket.getPeerCertificate(true) : undefined;
+    const errorCode = socket.authorized ? undefined : String(socket.authorizationError);
+    // A resumed session is `authorized` even if it has no certificate.
+    const presented = certificate?.raw === undefined ? undefined : { certificate, errorCode };
+    this.#takeHandler(socket)?.onSecure(socket, presented);
+  }
+
+  #onError(error: Error & { code?: string; reason?: string }, socket: TLSSocket): void {
+    const handler = this.#takeHandler(socket);
+    const { code, reason = error.message } = error;
+    const certificateErrorCode = socket.authorizationError ? String(socket.authorizationError) : undefined;
+    socket.destroy();
+    if (certificateErrorCode !== undefined || code !== 'ECONNRESET')
+      handler?.onFailed({ code, reason, certificateErrorCode });
+  }
+
+  #takeHandler(socket: TLSSocket): HandshakeHandler<Socket> | undefined {
+    // Node has no public accessor for the TCP socket that a TLS socket wraps.
+    const { _parent: tcp } = socket as TLSSocket & { readonly _parent: Socket };
+    const handler = this.#handshakes.get(tcp);
+    this.#handshakes.delete(tcp);
+    return handler;
+  }
+}

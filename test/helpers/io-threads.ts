@@ -1,0 +1,10 @@
+// POLYLOG_TEST_IO_THREADS=N runs the listeners that the test helpers start on N I/O threads.
+import { IoThreads } from '../../protocols/net/threads/io-threads.ts';
+import type { Hub } from '../../protocols/port/index.ts';
+
+export const TEST_IO_THREADS = Number(process.env['POLYLOG_TEST_IO_THREADS'] ?? 0);
+
+/** For a front end or listener that a test creates without a broker. */
+export function testSocketSource({ clock, log }: Pick<Hub, 'clock' | 'log'>): IoThreads | undefined {
+  return TEST_IO_THREADS > 0 ? new IoThreads(TEST_IO_THREADS, clock, log) : undefined;
+}
