@@ -162,7 +162,14 @@ export class Output {
       slice.rangeNumber === this.#windowRange &&
       payloadStart >= this.#windowStart &&
       payloadEnd <= this.#windowEnd;
-    if (!isInWindow) this.#moveWindow(slice);
+    if (!isInWindow) {
+      // No other payload follows the last one of a range.
+      if (payloadEnd === slice.rangeEnd) {
+        copyBytes(payload, payloadStart, payloadEnd, this.bytes, at);
+        return;
+      }
+      this.#moveWindow(slice);
+    }
     const from = LARGE_CAPACITY + payloadStart - this.#windowStart;
     copyWithin.call(this.bytes, at, from, from + length);
   }
