@@ -104,6 +104,9 @@ export interface ConnectedClient extends Client {
   readonly isBridge: boolean;
   /** Encoded record attributes (`mqtt.topic` etc.), cached by route, then by QoS and retain flag. */
   readonly attributes: Map<Route, (Uint8Array | undefined)[]>;
+  /** The entry of `attributes` that was used last. A device usually keeps to one topic. */
+  lastRoute: Route | undefined;
+  lastAttributes: (Uint8Array | undefined)[] | undefined;
   readonly clientRoutes: ClientRoutes;
   /** Topic aliases set by the client. */
   readonly aliases: Map<number, Route>;

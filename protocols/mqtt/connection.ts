@@ -81,6 +81,8 @@ export class Connection implements Client, AuthChannel {
   readonly buffers: ConnectionBuffers;
   readonly authentication: Authentication;
   readonly attributes = new Map<Route, (Uint8Array | undefined)[]>();
+  lastRoute: Route | undefined;
+  lastAttributes: (Uint8Array | undefined)[] | undefined;
   readonly clientRoutes: ClientRoutes = new Map();
   readonly aliases = new Map<number, Route>();
   /** Resolves when the socket has closed and the session has been detached. */

@@ -6,6 +6,7 @@
 import { OVERFLOW_TOPIC } from '../../overflow-topic.ts';
 import type { AppendRejected, Partition, Published } from '../../port/index.ts';
 import { isBridgeStateTopic } from '../bridge-names.ts';
+import { keyEquals } from '../byte-keyed-cache.ts';
 import type { ConnectedClient, HandlerResult, PacketHandler } from '../client.ts';
 import { toHookClient } from '../client.ts';
 import { MqttError, protocolError } from '../errors.ts';
@@ -140,7 +141,11 @@ function toHookPublish(route: Route): HookPublish {
   return { topic: route.mqttTopic, qos: bounds.qos, retain: bounds.retain };
 }
 
-function resolveRoute({ context, session, clientRoutes }: ConnectedClient, bytes: Buffer): Route {
+function resolveRoute(client: ConnectedClient, bytes: Buffer): Route {
+  const { lastRoute } = client;
+  if (lastRoute !== undefined && keyEquals(lastRoute.key, bytes, bounds.topicStart, bounds.topicEnd))
+    return lastRoute;
+  const { context, session, clientRoutes } = client;
   const route = context.routes.find(bytes, bounds.topicStart, bounds.topicEnd);
   if (!route.usesClientId) return route;
   return route.forClient(
@@ -266,7 +271,11 @@ function cachedAttributes(client: ConnectedClient, route: Route): Uint8Array {
   if (hasOtherNumber || isLong) return publishAttributes(client, route);
   // Slots 0 to 2 are the QoS levels without RETAIN, and 3 to 5 those with it.
   const variant = bounds.qos + (bounds.retain ? 3 : 0);
-  const variants = client.attributes.get(route) ?? addCacheEntry(client, route);
+  if (route !== client.lastRoute) {
+    client.lastAttributes = client.attributes.get(route) ?? addCacheEntry(client, route);
+    client.lastRoute = route;
+  }
+  const variants = client.lastAttributes!; // set with `lastRoute`
   const cached = variants[variant] ?? publishAttributes(client, route);
   variants[variant] = cached;
   if (bounds.qos === 2) patchPacketId(cached, bounds.packetId, client.context.order.attributeBytes);

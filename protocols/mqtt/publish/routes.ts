@@ -209,12 +209,15 @@ export class Routes {
 interface CachedRoutes {
   readonly session: { readonly clientId: string } | undefined;
   readonly attributes: Map<Route, unknown>;
+  lastRoute: Route | undefined;
   readonly clientRoutes: ClientRoutes;
   readonly aliases: Map<number, Route>;
 }
 
 /** Refreshes a connection's routes after the mapping rules change. Topic aliases keep their MQTT topics. */
-export function reroute({ session, attributes, clientRoutes, aliases }: CachedRoutes, routes: Routes): void {
+export function reroute(connection: CachedRoutes, routes: Routes): void {
+  const { session, attributes, clientRoutes, aliases } = connection;
+  connection.lastRoute = undefined;
   attributes.clear();
   clientRoutes.clear();
   if (session === undefined) return;
