@@ -44,6 +44,7 @@ import type { LogConfig } from './log-config.ts';
 import { Maintenance } from './maintenance.ts';
 import { type OpenPartition, OpenPartitions } from './open-partitions.ts';
 import { PartitionLog } from './partition/partition-log.ts';
+import { RemovalGuards } from './partition/removal-guards.ts';
 import { ProducerBudget } from './producers/budget.ts';
 import { DirectoryScans } from './recovery/directory-scans.ts';
 import { highestLeaderEpoch, type LogFailure, recoverLog, scanLogDirectory } from './recovery/recovery.ts';
@@ -152,6 +153,7 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
       files,
       cache,
       pool,
+      removalGuards: new RemovalGuards(),
       gatheredWrites: new GatheredWrites(pool),
       readAhead: new ReadAheadBudget({
         files,

@@ -11,6 +11,7 @@ import type { OpenFiles } from './files/open-files.ts';
 import type { IndexDatabase } from './indexes/database.ts';
 import type { IndexCache } from './indexes/row-cache.ts';
 import type { Journal } from './journal/journal.ts';
+import type { RemovalGuards } from './partition/removal-guards.ts';
 import type { ProducerBudget } from './producers/budget.ts';
 import type { StoreCounters } from './store-counters.ts';
 import type { SharedVolume } from './volume/shared-volume.ts';
@@ -33,6 +34,7 @@ export interface StoreContext {
   readonly indexCache: IndexCache;
   readonly readAhead: ReadAheadBudget;
   readonly producers: ProducerBudget;
+  readonly removalGuards: RemovalGuards;
   /** Limits concurrent recovery and index scans, each of which holds a large buffer. */
   readonly scans: Semaphore;
   /** Limits concurrent background metadata writes. */

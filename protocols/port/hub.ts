@@ -1,6 +1,7 @@
 // The services that the hub provides to a front end.
 
 import type { Random as BaseRandom, Clock, Logger } from '../../storage/base/environment.ts';
+import type { RemovalGuard } from '../../storage/base/log-types.ts';
 import type { MemoryBudget } from '../../storage/base/memory-budget.ts';
 import type { Authenticator, UserAdmin } from './authentication.ts';
 import type { Cluster } from './cluster.ts';
@@ -101,6 +102,12 @@ export interface Hub extends Security {
       onError?(rejection: ReadRejection, message: string): void;
     },
   ): TailerHandle;
+
+  /**
+   * On a single node, makes every removal of records wait for `guard`, until the hub closes. Nothing is removed during
+   * startup, so a guard that a front end adds when it opens also covers the records of the previous run.
+   */
+  guardRemovals(guard: RemovalGuard): void;
 
   /** Opens an internal topic as a state table and replays it. Creates the topic if needed. */
   stateTable(options: StateTableOptions): Promise<StateTable>;

@@ -19,6 +19,7 @@ import type {
   StateTableOptions,
   TailerHandle,
 } from '../../protocols/port/index.ts';
+import type { RemovalGuard } from '../../storage/base/log-types.ts';
 import { createMemoryBudget, type MemoryBudget } from '../../storage/base/memory-budget.ts';
 import { delay } from '../../storage/base/timeout.ts';
 import { BatchCursor, Histogram, type LogStore, type MetaStore } from '../../storage/index.ts';
@@ -251,6 +252,10 @@ export class LocalHub implements Hub {
     });
     this.#tailers.add(tailer);
     return tailer;
+  }
+
+  guardRemovals(guard: RemovalGuard): void {
+    this.#store.context.removalGuards.add(guard);
   }
 
   async stateTable(options: StateTableOptions): Promise<StateTable> {

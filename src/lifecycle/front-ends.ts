@@ -116,6 +116,8 @@ export class FrontEnds {
       if (listener.protocol !== ADMIN_PROTOCOL) await this.#listen(listener, hub, config);
     }
     if (hub.cluster.multiNode !== undefined) await this.#joinMqttCluster(hub);
+    // Even without a listener, because the latest retained messages may be only in logs that retention will delete.
+    else if (hub.topics.get(MQTT_STATE_TOPIC) !== undefined) await this.#openMqtt(hub, config);
     // A cluster node also answers the admin requests of other nodes.
     if (admin.length > 0 || hub.cluster.multiNode !== undefined)
       this.#admin = await this.#options.startAdmin?.(admin);

@@ -5,6 +5,7 @@ import path from 'node:path';
 import type { Logger } from '../../protocols/port/index.ts';
 import {
   findTopicsOnDisk,
+  type LogStore,
   levelDatabaseExists,
   type MetaStore,
   nodeFileSystem,
@@ -45,7 +46,12 @@ export async function openSingleNode(
     resume?.();
     resume = undefined;
   };
-  onClose('log store', () => resumeMetadataWrites().then(() => store.close()));
+  const endStartup = holdRemovals(store);
+  onClose('log store', async () => {
+    endStartup('failed');
+    await resumeMetadataWrites();
+    await store.close();
+  });
   const metaStore = openedMetaStore!; // set by onOwned
   onClose('meta store', () => metaStore.close());
   const security = await openSecurity({ metaStore, ...environment }, config);
@@ -70,13 +76,26 @@ export async function openSingleNode(
     store,
     hub,
     security,
-    onListening: resumeMetadataWrites,
+    onListening: () => {
+      endStartup('started');
+      return resumeMetadataWrites();
+    },
     reconfigure: async (next) => {
       await hub.reconfigure(hubSettingsOf(next));
       await swapMappings(metaStore, next);
     },
     faults: () => hub.faults(),
   };
+}
+
+/** Delays the removal of records until the front ends have recovered their state from them. Only the first outcome counts. */
+function holdRemovals(store: LogStore): (outcome: 'started' | 'failed') => void {
+  let end!: (outcome: 'started' | 'failed') => void;
+  const outcome = new Promise<'started' | 'failed'>((resolve) => {
+    end = resolve;
+  });
+  store.context.removalGuards.add(async (_log, endOffset) => ((await outcome) === 'started' ? endOffset : 0));
+  return end;
 }
 
 const MAPPINGS_KEY = 'last-mappings';

@@ -129,3 +129,14 @@ export interface OffsetRange {
   readonly offset: number;
   readonly endOffset: number;
 }
+
+export interface LogIdentity {
+  readonly topicId: string;
+  readonly partition: number;
+}
+
+/**
+ * Called before retention, compaction or DeleteRecords removes records below `endOffset`, and with infinity before
+ * their topic is deleted. Resolves with the offset below which they may be removed. Must not reject.
+ */
+export type RemovalGuard = (log: LogIdentity, endOffset: number) => Promise<number>;

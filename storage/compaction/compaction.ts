@@ -112,7 +112,7 @@ export class Compaction {
   }
 
   async #compact(log: CompactedLog, stopped: () => boolean): Promise<void> {
-    const { fileSystem, clock } = this.#context;
+    const { fileSystem, clock, removalGuards } = this.#context;
     const { obsoleteFiles } = this.#getOrCreateState(log);
     await deleteObsoleteFiles(this.#context, log.directory, obsoleteFiles);
     const startedAtMs = clock.monotonic();
@@ -122,6 +122,8 @@ export class Compaction {
       // Plan again: the log may have changed, and the previous pass may have filled the map.
       const plan = await this.#plan(log);
       if (plan === undefined || stopped() || !log.isWritable()) break;
+      const plannedEnd = plan.segments.at(-1)?.endOffset ?? 0;
+      if ((await removalGuards.limit(log.partition, plannedEnd)) < plannedEnd) break;
       const previousCheckpoint = await this.#loadCheckpoint(log);
       const bytesBefore = plan.segments.reduce((bytes, { byteSize }) => bytes + byteSize, 0);
       map ??= new KeyOffsetMap(this.#options.mapBytes, plan.dirtyOffsets, this.#newHashKey());

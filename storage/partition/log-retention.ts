@@ -18,6 +18,8 @@ import type { LogAppender } from './appender.ts';
 import type { LogContext } from './log-context.ts';
 import type { LogMetadataFiles } from './metadata-files.ts';
 
+const NOT_COPIED = 'some of them could not be copied to an internal topic. Retry when it is writable';
+
 export class LogRetention {
   readonly #store: StoreContext;
   readonly #log: LogContext;
@@ -48,8 +50,8 @@ export class LogRetention {
   /**
    * Durably advances the log start offset. May wait for a flush, because the producer snapshot is written first and
    * must not be ahead of the log.
-   * @throws StorageError offset-out-of-range, closed; after io, disk-full or sticky, the offset has advanced in memory
-   * only
+   * @throws StorageError offset-out-of-range, closed; after io, disk-full or sticky, the offset may have advanced in
+   * memory only
    */
   async deleteRecords(beforeOffset: number): Promise<number> {
     const { name } = this.#log;
@@ -60,6 +62,11 @@ export class LogRetention {
         `${name}: cannot delete records before offset ${beforeOffset}; it must be between 0 and the high watermark ${highWatermark}`,
       );
     }
+    if (!this.#store.removalGuards.isEmpty && (await this.#removableEnd(beforeOffset)) < beforeOffset)
+      throw new StorageError(
+        'io',
+        `${name}: cannot delete records before offset ${beforeOffset}; ${NOT_COPIED}`,
+      );
     this.#advanceStartOffset(beforeOffset);
     await this.exclusively(() => this.#persistStart());
     if (this.#metadata.startOffset < beforeOffset) {
@@ -85,7 +92,10 @@ export class LogRetention {
     if (!this.#log.state.canAdvanceStart) return;
     if (this.#isRollDue(now)) await this.#appender.sealActive();
     else await this.#appender.trimIdlePreallocation(now.monotonicMs);
-    if (this.#appliesRetention) this.#advanceStartOffset(await this.#startAfterRetention(now));
+    if (this.#appliesRetention) {
+      const start = await this.#startAfterRetention(now);
+      this.#advanceStartOffset(this.#store.removalGuards.isEmpty ? start : await this.#removableEnd(start));
+    }
     await this.exclusively(() => this.#persistStart());
   }
 
@@ -119,6 +129,12 @@ export class LogRetention {
 
   get #appliesRetention(): boolean {
     return this.#appender.config.deletes && this.#log.partition.replica?.isLeader !== false;
+  }
+
+  async #removableEnd(offset: number): Promise<number> {
+    return offset <= this.#startOffset
+      ? offset
+      : this.#store.removalGuards.limit(this.#log.partition, offset);
   }
 
   #advanceStartOffset(offset: number): void {

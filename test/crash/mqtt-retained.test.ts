@@ -1,8 +1,9 @@
 // Kills the hub during retained publishes. After a restart, each topic must reflect its last acknowledged publish or a
 // later one that was in flight.
+import { join } from 'node:path';
 import { afterAll, beforeAll, expect, inject, it } from 'vitest';
 import { startHubProcess, temporaryDirectory } from '../helpers/hub-process.ts';
-import { connect } from '../helpers/mqtt-operations.ts';
+import { connect, publish } from '../helpers/mqtt-operations.ts';
 import type { RawMqtt } from '../helpers/raw-mqtt.ts';
 
 const KILLS = 2;
@@ -88,3 +89,19 @@ it('acknowledged retained messages and deletions survive a kill', { timeout: 120
   }
   expect(allowed.size).toBe(TOPICS);
 });
+
+it('a replaced message survives the deletion of its topic in a run without an MQTT listener', async () => {
+  const path = join(directory.path, 'without-listener');
+  const first = await startHubProcess(path, '', ['mqtt']);
+  const client = await connect(first.mqttPort);
+  await publish(client, 'site/1', { payload: 'old', retain: true });
+  await publish(client, 'site/1', { payload: 'new', retain: true });
+  await publish(client, 'end', { retain: true });
+  await first.kill();
+  const second = await startHubProcess(path, '', ['http']);
+  expect((await fetch(`${second.adminUrl}/api/v1/topics/site`, { method: 'DELETE' })).ok).toBe(true);
+  await second.kill();
+  const third = await startHubProcess(path, '', ['mqtt']);
+  expect(await readRetained(await connect(third.mqttPort))).toEqual(new Map([['site/1', 'new']]));
+  await third.kill();
+}, 120_000);

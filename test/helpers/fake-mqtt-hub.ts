@@ -323,6 +323,8 @@ export class FakeHub implements Hub {
   }
 
   /** Returns the backing log of a state table. */
+  guardRemovals(): void {}
+
   stateLog(topic: string): FakeStateLog {
     const log = this.#stateLogs.get(topic) ?? new FakeStateLog();
     this.#stateLogs.set(topic, log);

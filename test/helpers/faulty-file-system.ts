@@ -171,6 +171,19 @@ export class FaultyFileSystem {
     return image;
   }
 
+  /** Like {@link image}, with only what a power failure is certain to leave. The running process is unaffected. */
+  durableImage(): FileSystemImage {
+    const image = new Map<string, Buffer | undefined>();
+    const walk = (inode: Inode, path: string): void => {
+      for (const [name, child] of inode.durableEntries) {
+        image.set(`${path}/${name}`, child.isDirectory ? undefined : Buffer.from(child.durable.bytes));
+        walk(child, `${path}/${name}`);
+      }
+    };
+    walk(this.#root, '');
+    return image;
+  }
+
   static of(image: FileSystemImage, mtimeMs = 0): FaultyFileSystem {
     const directories = [...image].filter(([, bytes]) => bytes === undefined).map(([path]) => path);
     const files = new FaultyFileSystem(directories);

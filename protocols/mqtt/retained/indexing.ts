@@ -27,7 +27,7 @@ export interface RetainedIndexing {
   /** See {@link RetainedMessages.prepareSubscription}. */
   prepare?(): Promise<void>;
   backlog(): IndexBacklog | undefined;
-  /** Resolves when the table reflects a committed record. */
+  /** Resolves when the index reflects a committed record, and will after a crash. */
   waitForOffset(partition: Partition, offset: number): Promise<Published | AppendRejected>;
   /** See {@link RetainedMessages.confirmCopied}. */
   confirmCopied?(partition: Partition): Promise<Published | AppendRejected>;

@@ -194,7 +194,7 @@ export class RetainedDelivery implements RetainedSender {
     // A queued message is older than the retained one, so it must not be the last that the client sees.
     await session.lag?.sendQueueFirst();
     const useScan = await isScanCheaper(filter, retained, () => this.#isSubscribed(progress), session.owner);
-    const cursor = useScan ? retained.scan() : retained.walk(filter);
+    const cursor = (useScan ? await retained.scan() : undefined) ?? retained.walk(filter);
     // Without a cursor, the next connection starts the filter again, after the rest of its queue.
     if (!session.closed) progress.cursor = cursor;
     return cursor;

@@ -20,7 +20,7 @@ import type { RecordTopics } from '../subscriptions/record-topic.ts';
 import type { IndexingOptions, RetainedIndexing } from './indexing.ts';
 import { PendingRetained } from './pending-retained.ts';
 import { encodeRetained, retainedLength } from './retained-record.ts';
-import type { MatchedMessage, RetainedChange, StoredMessage } from './retained-table.ts';
+import type { MatchedMessage, RetainedChange, RetainedUpdate, StoredMessage } from './retained-table.ts';
 import { RetainedTable } from './retained-table.ts';
 import { indexBytesOf, type RetainedCharge } from './retained-usage.ts';
 import type { RetainedSnapshot } from './snapshots.ts';
@@ -58,7 +58,7 @@ export interface RetainedPublish {
 interface PublishBatch {
   readonly stored: Promise<Published | AppendRejected>;
   readonly topics: string[];
-  /** Held until the table has the messages. */
+  /** Held until the index has the messages. */
   readonly charges: RetainedCharge[];
   lastOffset: number;
   readonly retained: Promise<Published | AppendRejected>;
@@ -148,7 +148,7 @@ export class RetainedMessages {
 
   /**
    * Appends a retained publish, or returns the limit that it would exceed. `stored` resolves when the log has the message,
-   * and `retained` when the table has it too. Neither rejects, but exceptions from `fill` are propagated.
+   * and `retained` when the index has it too. Neither rejects, but exceptions from `fill` are propagated.
    */
   append(
     publish: RetainedPublish,
@@ -251,9 +251,9 @@ export class RetainedMessages {
     return this.#table.index.walk(filter);
   }
 
-  /** Starts a scan of all messages in log order. */
-  scan(): TableScan {
-    return this.#table.scan();
+  /** Starts a scan of all messages in log order. Returns undefined if some cannot be written to that log. */
+  async scan(): Promise<TableScan | undefined> {
+    return (await this.#table.writeBack()) === undefined ? this.#table.scan() : undefined;
   }
 
   /** Reads the next messages of a scan. Rejects if the log cannot be read. */
@@ -305,7 +305,7 @@ export class RetainedMessages {
   }
 
   /** Returns the table change for the cursor's current record, if any. */
-  #toTableChange(cursor: RecordCursor, tailer: RetainedTailer): RetainedChange | undefined {
+  #toTableChange(cursor: RecordCursor, tailer: RetainedTailer): RetainedChange | RetainedUpdate | undefined {
     const message = this.#message;
     const match = this.#topics.match(cursor, tailer.name);
     message.read(cursor, match.encodedTopic, this.#hub.clock.now());
@@ -323,22 +323,31 @@ export class RetainedMessages {
     const payload = message.payload.subarray(message.payloadStart, message.payloadEnd);
     const { clientId } = message;
     const owner = this.#hub.access.enforced ? readUser(cursor) : undefined;
+    // On a single node, a replayed publish may have been acknowledged without a copy, and under higher limits.
+    const wasAdmitted =
+      clientId !== undefined &&
+      cursor.offset < tailer.recoveryEnd &&
+      this.#hub.cluster.multiNode === undefined;
     const isTooLarge = properties.length + payload.length > this.#limits.retainedSizeMax;
-    if (isTooLarge || !this.#hasRoomFor(topic, clientId !== undefined)) {
+    if (!wasAdmitted && (isTooLarge || !this.#hasRoomFor(topic, clientId !== undefined))) {
       this.#reportNotRetained(topic);
       return undefined;
     }
+    const { source } = tailer;
+    const { offset: sourceOffset, timestampMs } = cursor;
     const value = encodeRetained({
       qos: message.qos,
       expiryAt: message.expiryAt,
-      timestampMs: cursor.timestampMs,
-      source: tailer.source,
-      sourceOffset: cursor.offset,
+      timestampMs,
+      source,
+      sourceOffset,
       clientId,
       properties,
       payload,
     });
-    return { topic, value, owner, defersFlush };
+    const expiresAtMs =
+      message.expiryAt < 0 ? Number.POSITIVE_INFINITY : timestampMs + message.expirySeconds * 1000;
+    return { topic, value, owner, defersFlush, source, sourceOffset, timestampMs, expiresAtMs };
   }
 
   #noteReplayed(topic: string, { timestampMs }: RecordCursor, { source }: RetainedTailer): void {

@@ -1,4 +1,6 @@
-// The state table of retained messages, with its in-memory index and message cache.
+// The state table of retained messages, with its in-memory index and message cache. On a single node, a message that
+// replaces another can stay unwritten: the index serves it from memory until `writeBack` stores the latest one.
+import { CoalescedWork } from '../../../storage/base/coalesced-work.ts';
 import type { Owner } from '../../owners.ts';
 import type { AppendRejected, Clock, Hub, StateRecord, StateTable } from '../../port/index.ts';
 import {
@@ -24,6 +26,16 @@ export const RETAINED_TABLE = '__mqtt_retained';
 const BATCH_BYTES = 8 * 1024;
 const BATCH_RECORDS = 64;
 const SCAN_BYTES = 32 * 1024;
+/** Memory for unwritten messages. A write-back is due at half of it, and further messages are written at once. */
+const UNWRITTEN_BYTES_MAX = 8 * 1024 * 1024;
+/** Estimated heap of an unwritten message, apart from its stored size. */
+const UNWRITTEN_OVERHEAD_BYTES = 256;
+const WRITE_BACK_TOPICS_PER_STEP = 1000;
+
+const NOT_WRITTEN_BACK: AppendRejected = {
+  refused: 'storage',
+  message: `${RETAINED_TABLE} could not be written`,
+};
 
 /** Sets a topic's retained message, or deletes it if `value` is null. */
 export interface RetainedChange {
@@ -32,6 +44,13 @@ export interface RetainedChange {
   readonly owner?: Owner;
   /** Set if no acknowledgement promises that the change is durable. Recovery copies it from the log again. */
   readonly defersFlush?: boolean;
+}
+
+/** A change that sets a message, with the fields of `value` that the index needs. */
+export interface RetainedUpdate
+  extends RetainedChange,
+    Pick<RetainedEntry, 'source' | 'sourceOffset' | 'timestampMs' | 'expiresAtMs'> {
+  readonly value: Buffer;
 }
 
 /** Writes to a partition of the table that another node may lead. */
@@ -72,6 +91,12 @@ export class RetainedTable {
   readonly #clock: Clock;
   /** Writes in flight by topic. The index does not reflect them yet. */
   readonly #writesInFlight = new TopicCounts();
+  readonly #pendingWrites = new Set<Promise<unknown>>();
+  /** State partitions whose last write failed. That write may still be applied, so later changes must follow it. */
+  readonly #failingPartitions = new Set<number>();
+  readonly #unwrittenTopics = new Set<RetainedTopic>();
+  readonly #writeBacks = new CoalescedWork(() => this.#writeUnwritten());
+  #unwrittenBytes = 0;
   /** Owners of topics without a message. An owner record precedes the message, by any distance after compaction. */
   readonly #earlyOwners = new Map<string, Owner>();
   #stopListening: () => void = () => undefined;
@@ -146,6 +171,82 @@ export class RetainedTable {
     );
   }
 
+  /**
+   * Indexes a message without writing it, or returns false. The stored message must be an earlier one of the same source
+   * and owner, so that recovery orders the two by offset, and no limit on new topics applies to the replay.
+   */
+  replaceInMemory(update: RetainedUpdate): boolean {
+    const topic = this.index.find(update.topic);
+    const replaced = topic?.entry;
+    if (topic === undefined || replaced === undefined) return false;
+    const { source, sourceOffset, timestampMs, expiresAtMs, owner, value } = update;
+    const { statePartition, stateOffset } = replaced;
+    if (replaced.source !== source || replaced.sourceOffset >= sourceOffset || replaced.owner !== owner)
+      return false;
+    if (this.isWriting(update.topic) || this.#failingPartitions.has(statePartition)) return false;
+    if (this.#unwrittenBytes + value.length > UNWRITTEN_BYTES_MAX) return false;
+    const byteLength = Buffer.byteLength(update.topic) + value.length;
+    if (replaced.unwritten === undefined) {
+      this.#cache.delete(replaced);
+      this.#unwrittenTopics.add(topic);
+      this.#unwrittenBytes += UNWRITTEN_OVERHEAD_BYTES + byteLength;
+    } else this.#unwrittenBytes += byteLength - replaced.byteLength;
+    this.snapshots.beforeReplace(topic);
+    this.index.replace(topic, {
+      statePartition,
+      stateOffset,
+      source,
+      sourceOffset,
+      timestampMs,
+      expiresAtMs,
+      byteLength,
+      owner,
+      unwritten: update,
+    });
+    return true;
+  }
+
+  /** False while writes fail, so that not every message starts another attempt. */
+  get isWriteBackDue(): boolean {
+    return this.#unwrittenBytes >= UNWRITTEN_BYTES_MAX / 2 && this.#failingPartitions.size === 0;
+  }
+
+  /** Stores every message that is unwritten now, or a later one of its topic. Never rejects. */
+  writeBack(): Promise<undefined | AppendRejected> {
+    return this.#writeBacks.run();
+  }
+
+  async #writeUnwritten(): Promise<undefined | AppendRejected> {
+    const topics = [...this.#unwrittenTopics];
+    while (topics.length > 0) {
+      const failure = await this.#writeBackStep(topics.splice(0, WRITE_BACK_TOPICS_PER_STEP));
+      if (failure !== undefined) return failure;
+    }
+    return undefined;
+  }
+
+  async #writeBackStep(topics: readonly RetainedTopic[]): Promise<undefined | AppendRejected> {
+    const byPartition = new Map<number, StateRecord[]>();
+    // A write in flight has a later change, which this message must not overwrite.
+    const superseded = new Map<RetainedTopic, number>();
+    for (const topic of topics) {
+      const { entry, version } = topic;
+      if (entry?.unwritten === undefined) continue;
+      const { topic: name, value } = entry.unwritten;
+      if (this.isWriting(name)) superseded.set(topic, version);
+      else append(byPartition, entry.statePartition, { key: Buffer.from(name), value });
+    }
+    const writes = [...byPartition].flatMap(([partition, records]) =>
+      this.#writeBatches(partition, records, false),
+    );
+    if (superseded.size > 0) await Promise.all(this.#pendingWrites);
+    const failure = (await Promise.all(writes)).find((result) => result !== undefined);
+    const isIncomplete = [...superseded].some(
+      ([topic, version]) => topic.version === version && this.#unwrittenTopics.has(topic),
+    );
+    return failure ?? (isIncomplete ? NOT_WRITTEN_BACK : undefined);
+  }
+
   /** Writes records that a node has forwarded. */
   writeAsLeader(partition: number, records: readonly StateRecord[]): Promise<undefined | AppendRejected> {
     const topics = records.map(({ key }) => key.toString('utf8'));
@@ -164,11 +265,14 @@ export class RetainedTable {
 
   #writeBatches(partition: number, records: readonly StateRecord[], defersFlush: boolean) {
     const table = this.#openTable;
-    return splitIntoBatches(records).map((batch) =>
-      defersFlush && table.writeDeferred
+    return splitIntoBatches(records).map(async (batch) => {
+      const failure = await (defersFlush && table.writeDeferred
         ? table.writeDeferred(partition, batch)
-        : table.write(partition, batch),
-    );
+        : table.write(partition, batch));
+      if (failure === undefined) this.#failingPartitions.delete(partition);
+      else this.#failingPartitions.add(partition);
+      return failure;
+    });
   }
 
   async #trackWrites(
@@ -176,7 +280,10 @@ export class RetainedTable {
     writes: readonly Promise<undefined | AppendRejected>[],
   ): Promise<undefined | AppendRejected> {
     for (const topic of topics) this.#writesInFlight.add(topic);
-    const failures = await Promise.all(writes);
+    const pending = Promise.all(writes);
+    this.#pendingWrites.add(pending);
+    const failures = await pending;
+    this.#pendingWrites.delete(pending);
     this.#writesInFlight.remove(topics);
     return failures.find((failure) => failure !== undefined);
   }
@@ -205,7 +312,7 @@ export class RetainedTable {
   /** Returns undefined if the message was removed or replaced. Rejects if the log cannot be read. */
   async read({ entry }: RetainedTopic): Promise<StoredMessage | undefined> {
     if (entry === undefined) return undefined;
-    const cached = this.#cache.get(entry);
+    const cached = unwrittenMessageOf(entry) ?? this.#cache.get(entry);
     if (cached !== undefined) return cached;
     const record = await this.#openTable.read(entry.statePartition, entry.stateOffset);
     if (record === undefined || record.value === null) return undefined;
@@ -216,7 +323,7 @@ export class RetainedTable {
     return stored;
   }
 
-  /** Starts a scan up to the table's current end; see {@link scanNext}. */
+  /** Starts a scan up to the table's current end; see {@link scanNext}. Call {@link writeBack} first. */
   scan(): TableScan {
     return new TableScan(
       Array.from({ length: this.#openTable.partitions }, (_, index) => this.#logStats.get(index)?.end ?? 0),
@@ -261,7 +368,7 @@ export class RetainedTable {
         const state = select(topic, name);
         // Skip the topic's other records.
         if (state?.entry?.stateOffset !== offset || state.entry.statePartition !== partition) return;
-        const message = decodeRetained(Buffer.from(value));
+        const message = decodeRetained(state.entry.unwritten?.value ?? Buffer.from(value));
         if (message === undefined) return;
         messages.push({ topic, version: state.version, stored: { topic: Buffer.from(key), message } });
       },
@@ -317,12 +424,21 @@ export class RetainedTable {
     const deadlineMs = expiresAtMs(message);
     const previous = this.index.find(topic);
     const replaced = previous?.entry;
-    if (previous !== undefined && replaced !== undefined) {
-      this.#cache.delete(replaced);
-      this.snapshots.beforeReplace(previous);
-    }
     const { topicId, partition } = message.source;
     const hasSameSource = replaced?.source.topicId === topicId && replaced.source.partition === partition;
+    if (previous !== undefined && replaced !== undefined) {
+      if (
+        replaced.unwritten !== undefined &&
+        hasSameSource &&
+        message.sourceOffset <= replaced.sourceOffset
+      ) {
+        this.#applyWriteBack(previous, { topic: key, message }, stateOffset);
+        return;
+      }
+      this.#cache.delete(replaced);
+      this.#dropUnwritten(previous);
+      this.snapshots.beforeReplace(previous);
+    }
     const entry: RetainedEntry = {
       statePartition,
       stateOffset,
@@ -340,10 +456,27 @@ export class RetainedTable {
     if (deadlineMs > this.#clock.now()) this.#cache.add(entry, { topic: key, message });
   }
 
+  /** The topic stays unwritten if its message was replaced again during the write. */
+  #applyWriteBack(topic: RetainedTopic, stored: StoredMessage, stateOffset: number): void {
+    const { sourceOffset, unwritten } = topic.entry!;
+    const isCurrent = stored.message.sourceOffset === sourceOffset;
+    if (isCurrent) this.#dropUnwritten(topic);
+    this.index.relocate(topic, { stateOffset, unwritten: isCurrent ? undefined : unwritten });
+    if (isCurrent) this.#cache.add(topic.entry!, stored);
+  }
+
+  /** Must be called before the topic's entry changes. */
+  #dropUnwritten(topic: RetainedTopic): void {
+    if (this.#unwrittenTopics.delete(topic))
+      this.#unwrittenBytes -= UNWRITTEN_OVERHEAD_BYTES + topic.entry!.byteLength;
+  }
+
   #remove(key: Buffer): void {
     const name = key.toString('utf8');
     const topic = this.index.find(name);
-    if (topic !== undefined) this.snapshots.beforeClear(topic);
+    if (topic === undefined) return;
+    this.snapshots.beforeClear(topic);
+    this.#dropUnwritten(topic);
     const removed = this.index.delete(name);
     if (removed !== undefined) this.#cache.delete(removed);
   }
@@ -383,6 +516,8 @@ export class RetainedTable {
   #unloadPartition(statePartition: number): void {
     this.#logStats.delete(statePartition);
     if (this.index.size === 0) return;
+    for (const topic of this.#unwrittenTopics)
+      if (topic.entry!.statePartition === statePartition) this.#dropUnwritten(topic);
     this.index.deletePartition(statePartition);
     this.#cache.clear();
   }
@@ -440,6 +575,10 @@ class MessageCache {
     this.#youngBytes = 0;
     this.#old.clear();
   }
+}
+
+function unwrittenMessageOf({ unwritten }: RetainedEntry): StoredMessage | undefined {
+  return unwritten && { topic: Buffer.from(unwritten.topic), message: decodeRetained(unwritten.value)! };
 }
 
 function append(byPartition: Map<number, StateRecord[]>, partition: number, record: StateRecord): void {

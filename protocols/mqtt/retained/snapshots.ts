@@ -4,6 +4,8 @@ import type { RetainedEntry, RetainedTopic, SourcePartition } from './topic-inde
 
 /** When this many replaced entries are kept, all are dropped, and open snapshots omit their topics. */
 const REPLACED_ENTRIES_MAX = 100_000;
+/** The same limit for the messages that replaced entries hold, because they were never written to the table. */
+const REPLACED_BYTES_MAX = 16 * 1024 * 1024;
 
 export interface RetainedSnapshot {
   /** Resolves when the index has every message of the snapshot. Undefined if it had them from the start. */
@@ -23,15 +25,18 @@ export interface IndexBacklog {
   /** Entries after this version of the index count only if they are below `endOffsets`. Defaults to the current one. */
   readonly version?: number | undefined;
   isWithheld?(statePartition: number): boolean;
+  /** Sources whose acknowledged messages the index may lack. Their entries are omitted. */
+  readonly staleSources?: ReadonlySet<SourcePartition>;
   /** Whether an entry that has been replaced may have been outdated already when the snapshot was opened. */
   mayBeStale?(entry: RetainedEntry): boolean;
 }
 
 export class RetainedSnapshots {
   readonly #index: { readonly version: number };
-  /** Earlier states of each topic, oldest first. They hold log positions, not payloads. */
+  /** Earlier states of each topic, oldest first. */
   readonly #replaced = new Map<RetainedTopic, RetainedTopic[]>();
   #replacedCount = 0;
+  #replacedBytes = 0;
   #openCount = 0;
   #unreadyCount = 0;
   /** No ready snapshot contains an entry above this version. */
@@ -50,6 +55,7 @@ export class RetainedSnapshots {
     const contains = ({ entry, version }: RetainedTopic) =>
       entry !== undefined &&
       !isWithheld(entry.statePartition) &&
+      !backlog?.staleSources?.has(entry.source) &&
       (version <= openedAtVersion || entry.sourceOffset < (backlog?.endOffsets.get(entry.source) ?? 0));
     return {
       ready: backlog?.indexed && this.#awaitBacklog(backlog),
@@ -72,16 +78,21 @@ export class RetainedSnapshots {
   /** Must be called before a topic's entry is replaced. */
   beforeReplace(topic: RetainedTopic): void {
     if (this.#openCount === 0 || (this.#unreadyCount === 0 && topic.version > this.#versionMax)) return;
-    if (this.#replacedCount === REPLACED_ENTRIES_MAX) this.#dropReplaced();
+    if (this.#replacedCount === REPLACED_ENTRIES_MAX || this.#replacedBytes > REPLACED_BYTES_MAX)
+      this.#dropReplaced();
     const states = this.#replaced.get(topic) ?? [];
     states.push({ entry: topic.entry, version: topic.version });
     this.#replaced.set(topic, states);
     this.#replacedCount++;
+    this.#replacedBytes += heldBytesOf(topic);
   }
 
   /** Must be called before a topic is cleared, so that its earlier values cannot reappear. */
   beforeClear(topic: RetainedTopic): void {
-    this.#replacedCount -= this.#replaced.get(topic)?.length ?? 0;
+    for (const state of this.#replaced.get(topic) ?? []) {
+      this.#replacedCount--;
+      this.#replacedBytes -= heldBytesOf(state);
+    }
     this.#replaced.delete(topic);
   }
 
@@ -95,5 +106,10 @@ export class RetainedSnapshots {
   #dropReplaced(): void {
     this.#replaced.clear();
     this.#replacedCount = 0;
+    this.#replacedBytes = 0;
   }
+}
+
+function heldBytesOf({ entry }: RetainedTopic): number {
+  return entry?.unwritten === undefined ? 0 : entry.byteLength;
 }

@@ -103,7 +103,7 @@ export class RetainedTailer {
     return this.#name;
   }
 
-  /** All records below this offset are reflected in the table. */
+  /** All records below this offset are reflected in the index. */
   get position(): number {
     return this.#position;
   }
@@ -111,6 +111,12 @@ export class RetainedTailer {
   /** Whether subscribers may have received records that the table does not reflect yet. */
   get isBehind(): boolean {
     return !this.#closed && !this.partition.deleted && this.#processedOffset < this.#readableEndOffset;
+  }
+
+  /** Whether recovery has stopped although the records are readable, because the tailer is closed or cannot write. */
+  get isRecoveryBlocked(): boolean {
+    const isRecovering = this.#processedOffset < Math.min(this.recoveryEnd, this.#readableEndOffset);
+    return isRecovering && (this.#closed || this.#failure !== undefined);
   }
 
   /** Resolves when the record at `offset` has been processed, or with the failure. Never rejects. */

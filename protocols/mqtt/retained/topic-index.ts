@@ -12,7 +12,7 @@ export interface SourcePartition {
 }
 
 export interface RetainedEntry {
-  /** The message's location in the state table. */
+  /** The location of the topic's latest record in the state table. It holds this message unless `unwritten` is set. */
   readonly statePartition: number;
   readonly stateOffset: number;
   readonly source: SourcePartition;
@@ -24,6 +24,8 @@ export interface RetainedEntry {
   readonly byteLength: number;
   /** The user who published the message, if known. */
   readonly owner?: Owner;
+  /** The message, while it is only in memory and in its source record. */
+  readonly unwritten?: { readonly topic: string; readonly value: Buffer } | undefined;
 }
 
 /** The read-only view of a trie node. */
@@ -118,6 +120,12 @@ export class TopicIndex {
     this.#count(node, node.entry!, -1);
     node.entry = { ...node.entry!, owner };
     this.#count(node, node.entry, 1);
+  }
+
+  /** Points an entry at a later record of the table. The version stays, because the message is the same. */
+  relocate(topic: RetainedTopic, location: Pick<RetainedEntry, 'stateOffset' | 'unwritten'>): void {
+    const node = topic as Node;
+    node.entry = { ...node.entry!, ...location };
   }
 
   /** Returns the removed entry. */

@@ -1,5 +1,7 @@
 // On a single node, runs a retained tailer for each partition. Their positions are checkpointed periodically and at
-// shutdown, which bounds the log that crash recovery reads again.
+// shutdown, which bounds the log that crash recovery reads again. A message that replaces another is written to the
+// table only by the next checkpoint. Until then its source record is the durable copy, and must not be removed.
+import { CoalescedWork } from '../../../storage/base/coalesced-work.ts';
 import type { AppendRejected, Hub, Partition, Published, Timer, TopicView } from '../../port/index.ts';
 import {
   CHECKPOINT_BYTES,
@@ -9,7 +11,7 @@ import {
   type RetainedIndexing,
 } from '../retained/indexing.ts';
 import { MARKER_KEY, MARKER_VALUE } from '../retained/retained-record.ts';
-import type { RetainedChange, RetainedTable } from '../retained/retained-table.ts';
+import type { RetainedChange, RetainedTable, RetainedUpdate } from '../retained/retained-table.ts';
 import type { IndexBacklog } from '../retained/snapshots.ts';
 import { RetainedTailer, type RetainedTailerOptions } from '../retained/tailer.ts';
 import type { SourcePartition } from '../retained/topic-index.ts';
@@ -27,10 +29,19 @@ export class RetainedTailers implements RetainedIndexing {
   readonly #advancedTailers = new Set<RetainedTailer>();
   /** State partitions that are being loaded again, because a failed flush lost deferred changes. */
   readonly #reloadingPartitions = new Set<number>();
+  /** State partitions that have been unloaded since the last rewind, and may therefore hold older messages. */
+  readonly #stalePartitions = new Set<number>();
+  /** Sources with messages that no checkpoint has covered. The value changes with every such write. */
+  readonly #heldSources = new Map<SourcePartition, number>();
+  /** Records below this offset may be removed at any time, so their messages are written at once. */
+  readonly #removalEnds = new WeakMap<SourcePartition, number>();
+  /** One at a time, so that an older position never overwrites a newer one. */
+  readonly #checkpoints = new CoalescedWork(() => this.#checkpoint());
   readonly #recover: IndexingOptions['recover'];
+  #reloadCount = 0;
   #bytesSinceCheckpoint = 0;
   #timer: Timer | undefined;
-  #checkpointWrite: Promise<undefined | AppendRejected> | undefined;
+  #isCheckpointing = false;
   #stopListening: () => void = () => undefined;
   #closed = false;
 
@@ -42,7 +53,7 @@ export class RetainedTailers implements RetainedIndexing {
       hub,
       cursor: hub.cursor(),
       ...rules,
-      write: (changes) => table.write(changes),
+      write: (changes) => this.#write(changes),
       onBehind: (tailer) => this.#laggingTailers.add(tailer),
       onMoved: (tailer, bytes) => this.#onMoved(tailer, bytes),
     };
@@ -58,6 +69,7 @@ export class RetainedTailers implements RetainedIndexing {
     for (const topic of this.#hub.topics.list()) this.#add(topic);
     this.#removeStaleCheckpoints();
     this.#table.onPartitionState = (partition, isServing) => this.#onPartitionState(partition, isServing);
+    this.#hub.guardRemovals((log, endOffset) => this.#beforeRemoval(log, endOffset));
     await this.settled();
   }
 
@@ -76,20 +88,29 @@ export class RetainedTailers implements RetainedIndexing {
     return catchUps.length === 0 ? undefined : Promise.all(catchUps);
   }
 
-  /** Returns undefined if all tailers have caught up. */
+  /** Returns undefined if the index is current. */
   backlog(): IndexBacklog | undefined {
-    const indexed = this.settled();
-    if (indexed === undefined) return undefined;
+    const settled = this.settled();
+    if (settled === undefined && this.#stalePartitions.size === 0) return undefined;
     const endOffsets = new Map<SourcePartition, number>();
     for (const { source, partition } of this.#laggingTailers) endOffsets.set(source, partition.highWatermark);
-    return { endOffsets, indexed };
+    const stalePartitions = [...this.#stalePartitions];
+    const staleSources = new Set<SourcePartition>();
+    const indexed = settled?.then(() => {
+      for (const tailer of this.#laggingTailers)
+        if (tailer.isRecoveryBlocked) staleSources.add(tailer.source);
+    });
+    return {
+      endOffsets,
+      indexed,
+      staleSources,
+      isWithheld: (partition) => stalePartitions.includes(partition),
+    };
   }
 
   async delete(changes: readonly RetainedChange[]): Promise<undefined | AppendRejected> {
     const failure = await this.#table.write(changes);
-    if (failure !== undefined) return failure;
-    while (this.#checkpointWrite !== undefined) await this.#checkpointWrite;
-    return this.#checkpoint();
+    return failure ?? this.#checkpoints.run();
   }
 
   /** Writes a final checkpoint, so that the next start reads nothing. */
@@ -99,11 +120,56 @@ export class RetainedTailers implements RetainedIndexing {
     this.#stopListening();
     this.#timer?.cancel();
     for (const tailer of this.#tailers.values()) tailer.close();
-    await this.#checkpointWrite;
-    await this.#checkpoint();
+    await this.#checkpoints.run();
+  }
+
+  async #write(changes: readonly RetainedChange[]): Promise<undefined | AppendRejected> {
+    const remaining: RetainedChange[] = [];
+    let source: SourcePartition | undefined;
+    let replayStart = 0;
+    for (const change of changes) {
+      if (isUpdate(change) && change.source !== source) {
+        source = change.source;
+        replayStart = this.#replayStartOf(source);
+      }
+      if (!isUpdate(change) || change.sourceOffset < replayStart || !this.#table.replaceInMemory(change))
+        remaining.push(change);
+    }
+    if (source !== undefined && remaining.length < changes.length)
+      this.#heldSources.set(source, (this.#heldSources.get(source) ?? 0) + 1);
+    if (this.#table.isWriteBackDue) this.#checkpointUnlessRunning();
+    return remaining.length === 0 ? undefined : this.#table.write(remaining);
+  }
+
+  /** The first offset that recovery is certain to read. A checkpoint can exceed the end of a log that lost its tail. */
+  #replayStartOf(source: SourcePartition): number {
+    if (!this.#table.hasMarker) return Number.POSITIVE_INFINITY;
+    return Math.max(this.#table.positions.get(source) ?? 0, this.#removalEnds.get(source) ?? 0);
+  }
+
+  /** Makes the table independent of the records below `endOffset`. If that fails, returns their last checkpoint. */
+  async #beforeRemoval({ topicId, partition }: SourcePartition, endOffset: number): Promise<number> {
+    const handle = this.#hub.topics.getById(topicId)?.partitions[partition];
+    const tailer = handle && this.#tailers.get(handle);
+    if (tailer === undefined) return endOffset;
+    const { source } = tailer;
+    this.#removalEnds.set(source, Math.max(endOffset, this.#removalEnds.get(source) ?? 0));
+    const checkpointed = (): number => this.#table.positions.get(source) ?? 0;
+    if (checkpointed() >= endOffset) return endOffset;
+    // The tailer would skip removed records, and their publishes be acknowledged without a copy. A read error ends the
+    // wait, so that a corrupt segment can expire.
+    if (tailer.isBehind) await tailer.settled();
+    if (tailer.isRecoveryBlocked) return checkpointed();
+    if (!this.#heldSources.has(source)) return endOffset;
+    const failure = await this.#checkpoints.run();
+    return failure === undefined && this.#tailers.get(tailer.partition) === tailer
+      ? endOffset
+      : checkpointed();
   }
 
   #onPartitionState(partition: number, isServing: boolean): void {
+    this.#reloadCount++;
+    this.#stalePartitions.add(partition);
     if (isServing) this.#reloadingPartitions.delete(partition);
     else this.#reloadingPartitions.add(partition);
     if (this.#reloadingPartitions.size === 0 && !this.#closed) this.#recover(() => this.#rewind());
@@ -114,6 +180,7 @@ export class RetainedTailers implements RetainedIndexing {
     for (const tailer of this.#tailers.values()) tailer.close(RELOADING);
     this.#tailers.clear();
     this.#laggingTailers.clear();
+    this.#stalePartitions.clear();
     for (const topic of this.#hub.topics.list()) this.#add(topic);
     return this.settled();
   }
@@ -173,19 +240,23 @@ export class RetainedTailers implements RetainedIndexing {
     if (!tailer.isBehind) this.#laggingTailers.delete(tailer);
     this.#advancedTailers.add(tailer);
     this.#bytesSinceCheckpoint += bytes;
-    if (this.#bytesSinceCheckpoint >= CHECKPOINT_BYTES)
-      void this.#checkpoint(); // never rejects
-    else if (!this.#closed) {
-      this.#timer ??= this.#hub.clock.setTimer(CHECKPOINT_INTERVAL_MS, () => void this.#checkpoint());
-    }
+    if (this.#bytesSinceCheckpoint >= CHECKPOINT_BYTES) this.#checkpointUnlessRunning();
+    if (this.#advancedTailers.size > 0) this.#scheduleCheckpoint();
   }
 
-  /** Only one write is in flight, so that an older position never overwrites a newer one. */
+  #scheduleCheckpoint(): void {
+    if (this.#closed) return;
+    this.#timer ??= this.#hub.clock.setTimer(CHECKPOINT_INTERVAL_MS, () => void this.#checkpoints.run());
+  }
+
+  #checkpointUnlessRunning(): void {
+    if (!this.#isCheckpointing) void this.#checkpoints.run(); // never rejects
+  }
+
   async #checkpoint(): Promise<undefined | AppendRejected> {
-    if (this.#checkpointWrite !== undefined) return undefined;
     this.#timer?.cancel();
     this.#timer = undefined;
-    if (this.#advancedTailers.size === 0) return undefined;
+    if (this.#advancedTailers.size === 0 && this.#heldSources.size === 0) return undefined;
     // Positions from before a rewind cover changes that were lost.
     if (this.#reloadingPartitions.size > 0) return RELOADING;
     const advancedTailers = [...this.#advancedTailers].filter(
@@ -193,13 +264,33 @@ export class RetainedTailers implements RetainedIndexing {
     );
     this.#advancedTailers.clear();
     this.#bytesSinceCheckpoint = 0;
-    this.#checkpointWrite = this.#table.writeInternal(
-      advancedTailers.map(({ source, position }) => checkpointRecord(source, position)),
-    );
-    const failure = await this.#checkpointWrite;
-    this.#checkpointWrite = undefined;
-    // A stale checkpoint only makes the next start slower.
-    if (failure !== undefined) for (const tailer of advancedTailers) this.#advancedTailers.add(tailer);
+    this.#isCheckpointing = true;
+    const failure = await this.#writeCheckpoint(advancedTailers);
+    this.#isCheckpointing = false;
+    if (failure === undefined) return undefined;
+    for (const tailer of advancedTailers) this.#advancedTailers.add(tailer);
+    this.#scheduleCheckpoint();
     return failure;
   }
+
+  /** Writes the unwritten messages, and then the positions that they cover. */
+  async #writeCheckpoint(tailers: readonly RetainedTailer[]): Promise<undefined | AppendRejected> {
+    const records = tailers.map(({ source, position }) => checkpointRecord(source, position));
+    const heldSources = [...this.#heldSources];
+    const reloadCount = this.#reloadCount;
+    const failure =
+      (await this.#table.writeBack()) ??
+      (reloadCount === this.#reloadCount ? await this.#table.writeInternal(records) : RELOADING);
+    if (failure !== undefined) {
+      if (heldSources.length > 0) this.#hub.log.error('mqtt-retained-not-written', { ...failure });
+      return failure;
+    }
+    for (const [source, writeCount] of heldSources)
+      if (this.#heldSources.get(source) === writeCount) this.#heldSources.delete(source);
+    return undefined;
+  }
+}
+
+function isUpdate(change: RetainedChange): change is RetainedUpdate {
+  return 'source' in change;
 }

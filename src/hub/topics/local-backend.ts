@@ -43,7 +43,7 @@ export class LocalTopicBackend implements TopicBackend {
   }
 
   async delete(topic: HubTopic): Promise<undefined | TopicError> {
-    const error = await this.#store.markDeleting(topic);
+    const error = (await this.#store.releaseRecords(topic)) ?? (await this.#store.markDeleting(topic));
     if (error !== undefined) return error;
     this.registry.remove(topic);
     return this.#store.finishDeletion(topic.name, topic.record);

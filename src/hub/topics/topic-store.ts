@@ -88,6 +88,17 @@ export class TopicStore {
     return this.finishDeletion(topic.name, topic.record);
   }
 
+  /** Waits until no removal guard needs the topic's records. */
+  async releaseRecords({ name, partitions }: HubTopic): Promise<undefined | TopicError> {
+    const { removalGuards } = this.#options.store.context;
+    const limits = await Promise.all(
+      partitions.map((partition) => removalGuards.limit(partition, Number.POSITIVE_INFINITY)),
+    );
+    if (!limits.some(Number.isFinite)) return undefined;
+    const message = `cannot delete topic ${name}; some of its records could not be copied to an internal topic. Retry when it is writable`;
+    return { error: 'storage', message };
+  }
+
   /** Durably marks the topic as deleted and invalidates its partition handles. */
   async markDeleting({ name, record, revision, partitions }: HubTopic): Promise<undefined | TopicError> {
     const result = await this.#options.metaStore.transact({

@@ -101,6 +101,8 @@ describe('after a crash', () => {
     const { hub, partition, table } = fixture;
     const first = await start(hub);
     await publish(hub, partition, 'plant/1', 'old');
+    await publish(hub, partition, 'plant/1', '');
+    await eventually(() => table.partitions.flat().some(({ value }) => value === null));
     await publish(hub, partition, 'plant/1', 'new');
     await eventually(() => payloadIn(fixture, 'plant/1', 3) === 'new' && first.retained.count === 1);
     const written = table.partitions.flat().length;
@@ -274,7 +276,7 @@ it('batches without retained messages are not read', async () => {
   expect(partition.reads).toBe(reads + 1);
 });
 
-it('copies a QoS 0 message again after a failed flush lost it from the table', async () => {
+it('restores an unwritten message after a failed flush lost the QoS 0 message that it replaced', async () => {
   const directory = temporaryDirectory();
   const files = new FaultyFileSystem([directory]);
   const { hub } = await openTestHub(directory, { fileSystem: files.process() });
@@ -282,8 +284,12 @@ it('copies a QoS 0 message again after a failed flush lost it from the table', a
   const frontEnd = await start(hub);
   await publish(hub, partition, 'plant/1', 'old');
   await eventually(() => frontEnd.retained.count === 1);
-  const expectedBytes = frontEnd.retained.byteLength + 'newer'.length - 'old'.length;
+  const expectedBytes = frontEnd.retained.byteLength + 'newest'.length - 'old'.length;
+  await publish(hub, partition, 'plant/1', '');
+  await eventually(() => frontEnd.retained.count === 0);
   await publish(hub, partition, 'plant/1', 'newer', 0);
+  await eventually(() => frontEnd.retained.count === 1);
+  await publish(hub, partition, 'plant/1', 'newest');
   await eventually(() => frontEnd.retained.byteLength === expectedBytes);
 
   const state = hub.topics

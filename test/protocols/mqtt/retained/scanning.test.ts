@@ -104,7 +104,7 @@ it('uses per-topic reads if the log is mostly obsolete records', async () => {
   const broker = await serve(UNCACHED);
   const publisher = await broker.client(5);
   for (let round = 0; round < 40; round++) {
-    for (const topic of TOPICS.slice(0, 10)) send(publisher, topic, `${round}`);
+    for (const topic of TOPICS.slice(0, 10)) send(publisher, topic, round % 2 === 0 ? '' : `${round}`);
     for (let left = 10; left > 0; left--) await publisher.expect('puback');
   }
   const client = await broker.client(5);
