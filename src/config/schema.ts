@@ -122,7 +122,7 @@ export const configSchema = z.strictObject({
         restart: true,
         form: 'integer or "auto"',
         description:
-          '[Threads](deployment.md#io-threads) that serve the sockets of the Kafka and MQTT listeners; 0 leaves them on the main thread. Unset: `"auto"`, or 0 in an embedded hub.',
+          '[Threads](deployment.md#io-threads) that serve the sockets of the Kafka and MQTT listeners; 0, or unset, leaves them on the main thread.',
       }),
     })
     .prefault({}),

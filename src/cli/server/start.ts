@@ -73,7 +73,6 @@ async function openBroker(
       hasFetchThreads: true,
       imports: config.broker.listeners.some(({ protocol }) => protocol === 'http') ? [importServer] : [],
       onStopProgress,
-      defaultIoThreads: 'auto',
       startAdmin: async (target, listeners) => {
         const { startAdmin } = await import('../../admin/start-admin.ts');
         return startAdmin({
