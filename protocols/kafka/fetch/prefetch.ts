@@ -19,12 +19,20 @@ const PREFETCH_BYTES_MIN = 64 * 1024;
 const PREFETCH_BYTES_MAX = 1024 * 1024;
 /** A thread encodes the second range while the main thread sends the first. */
 const THREAD_RANGES_AHEAD = 2;
+/**
+ * The fetch limits for which threads pay. Below them, messages between the threads cost too much. Above them, the main
+ * thread would still encode most of each response.
+ */
+const THREAD_LIMIT_BYTES_MIN = 512 * 1024;
+const THREAD_LIMIT_BYTES_MAX = THREAD_RANGES_AHEAD * PREFETCH_BYTES_MAX;
 
 export interface PrefetchTarget {
   readonly partition: Partition;
   readonly upTo: Visibility;
   readonly offset: number;
   readonly bytesMax: number;
+  /** Undefined if the main thread is to encode the range. */
+  readonly threads: FetchThreads | undefined;
   /** The item of the preceding response. */
   readonly item: FetchItem;
 }
@@ -34,7 +42,7 @@ export interface PrefetchTarget {
  * @param byteLength this partition's bytes in the response
  */
 export function predictNextFetch(
-  { rangeCache }: FetchContext,
+  { rangeCache, fetchThreads }: FetchContext,
   item: FetchItem,
   upTo: Visibility,
   {
@@ -48,20 +56,22 @@ export function predictNextFetch(
   if (byteLength < PREFETCH_BYTES_MIN || byteLength > bytesMax) return undefined;
   if (partition === undefined || !needsRead(partition, offset, upTo)) return undefined;
   if (!rangeCache.recordFullResponse(partition, upTo, request.fetchOffset, offset)) return undefined;
-  return { partition, upTo, offset, bytesMax: Math.min(bytesMax, PREFETCH_BYTES_MAX), item };
+  const suitsThreads = bytesMax >= THREAD_LIMIT_BYTES_MIN && bytesMax <= THREAD_LIMIT_BYTES_MAX;
+  const threads = suitsThreads ? fetchThreads : undefined;
+  return { partition, upTo, offset, bytesMax: Math.min(bytesMax, PREFETCH_BYTES_MAX), threads, item };
 }
 
 /** Call this after sending the preceding response, to avoid delaying it. Never rejects. */
 export async function prefetch(kafka: FetchContext, target: PrefetchTarget): Promise<void> {
-  const { rangeCache, fetchThreads } = kafka;
-  const { partition, upTo, bytesMax } = target;
-  const depth = fetchThreads === undefined ? 1 : THREAD_RANGES_AHEAD;
+  const { rangeCache } = kafka;
+  const { partition, upTo, bytesMax, threads } = target;
+  const depth = threads === undefined ? 1 : THREAD_RANGES_AHEAD;
   let offset: number | undefined = target.offset;
   for (let index = 0; index < depth && offset !== undefined; index++) {
     if (partition.deleted || !needsRead(partition, offset, upTo)) return;
     if (rangeCache.beginPrefetch(partition, upTo, offset, bytesMax)) {
       const running: Prefetch = prefetchRange(kafka, { ...target, offset }, index === 0);
-      if (fetchThreads !== undefined) rangeCache.sharePrefetch(partition, upTo, offset, running);
+      if (threads !== undefined) rangeCache.sharePrefetch(partition, upTo, offset, running);
       offset = await running;
     } else {
       offset = await rangeCache.endOfRange(partition, upTo, offset);
@@ -75,13 +85,13 @@ async function prefetchRange(
   target: PrefetchTarget,
   mayUseMainThread: boolean,
 ): Prefetch {
-  const { rangeCache, encoder, cursor, hub, fetchThreads } = kafka;
-  const { partition, upTo, bytesMax } = target;
+  const { rangeCache, encoder, cursor, hub } = kafka;
+  const { partition, upTo, bytesMax, threads } = target;
   const item = createPrefetchItem(target);
   let fromThread: CachedRange | undefined;
   let encoded: EncodedRange | undefined;
   try {
-    if (fetchThreads !== undefined) fromThread = await encodeInThread(fetchThreads, rangeCache, target);
+    if (threads !== undefined) fromThread = await encodeInThread(threads, rangeCache, target);
     if (fromThread === undefined && mayUseMainThread) {
       const readContext: FetchReadContext = {
         items: [item],

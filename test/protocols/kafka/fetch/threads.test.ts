@@ -22,8 +22,8 @@ import { readBatches } from '../records/read-batches.ts';
 const BATCHES = 120;
 const BATCH_RECORDS = 10;
 const RECORDS = BATCHES * BATCH_RECORDS;
-const VALUE_BYTES = 1000;
-const FETCH_BYTES = 128 * 1024;
+const VALUE_BYTES = 4000;
+const FETCH_BYTES = 512 * 1024;
 const READ_COMMITTED = 1;
 
 class InlineWorker extends EventEmitter {
@@ -190,7 +190,7 @@ test('a consumer crosses segments and a batch that is too large for a thread', a
     await appendBatch(partition, BATCHES, {}, 20 * BATCH_RECORDS);
     await appendAll(partition, BATCHES + 20);
   };
-  const { partition, consume, metric } = await openBacklog({ config: { 'segment.bytes': '1048576' }, fill });
+  const { partition, consume, metric } = await openBacklog({ config: { 'segment.bytes': '4194304' }, fill });
   expect(partition.segmentCount).toBeGreaterThan(1);
   expect((await consume()).values).toEqual(numbers(0, 2 * RECORDS + 20 * BATCH_RECORDS));
   expect(metric('fetch_thread_bytes_total')).toBeGreaterThan(RECORDS * VALUE_BYTES);
