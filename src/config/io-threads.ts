@@ -32,7 +32,7 @@ export function automaticIoThreads(memoryBytes: number, cores = availableCores()
 }
 
 /** Node 20 ignores a container's CPU quota, which cgroup v2 gives as "QUOTA PERIOD" or "max PERIOD". */
-function availableCores(): number {
+export function availableCores(): number {
   try {
     const [quota, period] = readFileSync('/sys/fs/cgroup/cpu.max', 'utf8').split(' ');
     return Math.min(availableParallelism(), Number(quota) / Number(period) || Number.POSITIVE_INFINITY);
