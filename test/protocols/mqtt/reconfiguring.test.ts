@@ -234,7 +234,8 @@ it('every MQTT configuration key has a reload test', () => {
 
 it('reloads mapping rules for topics already in use', async () => {
   const broker = await serve();
-  expect(await publish(await broker.client(5), 'plant/a')).toBe(0);
+  const device = await broker.client(5);
+  expect(await publish(device, 'plant/a')).toBe(0);
   const rule = {
     match: 'plant/{site}',
     topic: 'of-{site}',
@@ -244,7 +245,7 @@ it('reloads mapping rules for topics already in use', async () => {
   } as const;
   const defaults = { direction: 'both', isolation: 'read_committed', replay: true } as const;
   broker.frontEnd.reconfigure({ mappings: [{ ...rule, ...defaults }] });
-  expect(await publish(await broker.client(5), 'plant/a')).toBe(0);
+  expect(await publish(device, 'plant/a')).toBe(0);
   expect(
     broker.hub.topics
       .list()
@@ -253,6 +254,7 @@ it('reloads mapping rules for topics already in use', async () => {
   ).toEqual(['of-a', 'plant']);
   broker.frontEnd.reconfigure({ mappings: [{ ...rule, ...defaults, direction: 'out' }] });
   expect(await publish(await broker.client(5), 'plant/a')).toBe(0x90);
+  expect(await publish(device, 'plant/a')).toBe(0x90);
 });
 
 it('reloads the isolation level without duplicating records', async () => {
