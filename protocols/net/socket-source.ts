@@ -20,6 +20,8 @@ export interface ClientSocket extends Duplex {
   destroySoon(): void;
   /** Present if another thread reads the socket. Resolves when the input that had reached the host has been emitted. */
   pollInput?(): Promise<void>;
+  /** Present if chunks can share memory with other sockets' input. A reader that keeps many chunks must call it first. */
+  copyInput?(): void;
 }
 
 export interface BindOptions {

@@ -117,6 +117,8 @@ export class MqttListener {
     const deadline = this.tcp.handshakeDeadline(socket, (reason) => this.#onUpgradeRejected(reason, socket));
     this.#pendingUpgrades.set(socket, { peer, deadline });
     socket.once('close', () => this.#pendingUpgrades.delete(socket));
+    // `ws` keeps every chunk of an incomplete message, and only their lengths count towards the memory budget.
+    socket.copyInput?.();
     this.#upgrade(socket);
   }
 

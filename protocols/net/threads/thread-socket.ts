@@ -36,6 +36,7 @@ export class ThreadSocket extends Duplex implements ClientSocket {
   #receivedBytes = 0;
   #unconfirmedBytes = 0;
   #isForwarding = false;
+  #copiesInput = false;
   #hasEnded = false;
   #hasFinished = false;
   /** The thread's socket is closed. Input may still be buffered here. */
@@ -84,6 +85,10 @@ export class ThreadSocket extends Duplex implements ClientSocket {
     await nextTurn();
   }
 
+  copyInput(): void {
+    this.#copiesInput = true;
+  }
+
   destroySoon(): void {
     this.end(() => this.destroy());
   }
@@ -92,7 +97,7 @@ export class ThreadSocket extends Duplex implements ClientSocket {
     if (this.destroyed) return;
     this.bytesRead += bytes.length;
     this.#receivedBytes += bytes.length + CHUNK_COST_BYTES;
-    this.push(this.readableFlowing ? bytes : detached(bytes));
+    this.push(this.readableFlowing && !this.#copiesInput ? bytes : detached(bytes));
   }
 
   onEvent(event: SocketEvent): void {
