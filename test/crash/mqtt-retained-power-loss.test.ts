@@ -3,6 +3,7 @@
 import { expect, it, onTestFinished } from 'vitest';
 import { createMqttFrontEnd } from '../../protocols/mqtt/front-end.ts';
 import type { MqttOptions } from '../../protocols/mqtt/options.ts';
+import { partitionOfKey } from '../../src/hub/murmur2.ts';
 import { nextTurn } from '../../storage/base/event-loop.ts';
 import { FaultyFileSystem } from '../helpers/faulty-file-system.ts';
 import { connect, publish, publishPacket, subscribe } from '../helpers/mqtt-operations.ts';
@@ -147,6 +148,18 @@ it('withholds older messages and keeps the records while recovery cannot write t
   const restarted = await start(directory, files, {}, () => failTableWrites(files));
   expect(await restarted.retained('plant/1')).toBeUndefined();
   expect(await REMOVALS['DeleteRecords']!(restarted)).toBe(false);
+  expect(await (await start(...restarted.cutPower())).retained('plant/1')).toBe('newest');
+});
+
+it('a start that cannot load the initialisation marker does not skip unwritten messages', async () => {
+  const running = await startWithUnwrittenMessage();
+  const { length } = running.hub.topics.get('__mqtt_retained')!.partitions;
+  const markerLog = new RegExp(`__mqtt_retained.*/${partitionOfKey(Buffer.alloc(0), length)}/.*\\.log$`);
+  const [directory, files] = running.cutPower();
+  const restarted = await start(directory, files, {}, () =>
+    files.arm({ kind: 'read-fails', files: markerLog }),
+  );
+  expect(restarted.hub.faults()).toEqual([expect.stringContaining('is not loaded')]);
   expect(await (await start(...restarted.cutPower())).retained('plant/1')).toBe('newest');
 });
 

@@ -16,6 +16,7 @@ import type { IndexBacklog } from '../retained/snapshots.ts';
 import { RetainedTailer, type RetainedTailerOptions } from '../retained/tailer.ts';
 import type { SourcePartition } from '../retained/topic-index.ts';
 
+const MARKER_PARTITION_KEY = '';
 const RELOADING: AppendRejected = { refused: 'storage', message: 'The retained messages are being reloaded' };
 
 export class RetainedTailers implements RetainedIndexing {
@@ -65,7 +66,8 @@ export class RetainedTailers implements RetainedIndexing {
       if (kind === 'deleted') this.#remove(topic);
       else this.#add(topic);
     });
-    if (!this.#table.hasMarker) await this.#skipExistingRecords();
+    // The marker is also missing if its partition failed to load. Skipping records would then lose unwritten messages.
+    if (!this.#table.hasMarker && this.#table.leads(MARKER_PARTITION_KEY)) await this.#skipExistingRecords();
     for (const topic of this.#hub.topics.list()) this.#add(topic);
     this.#removeStaleCheckpoints();
     this.#table.onPartitionState = (partition, isServing) => this.#onPartitionState(partition, isServing);
@@ -223,7 +225,9 @@ export class RetainedTailers implements RetainedIndexing {
     }
     const failure = await this.#table.writeInternal(records);
     if (failure === undefined) {
-      await this.#table.writeInternal([{ partitionKey: '', key: MARKER_KEY, value: MARKER_VALUE }]);
+      await this.#table.writeInternal([
+        { partitionKey: MARKER_PARTITION_KEY, key: MARKER_KEY, value: MARKER_VALUE },
+      ]);
     }
   }
 
