@@ -70,6 +70,12 @@ it('writes only the latest message, once, and keeps its version', async () => {
   expect(table.index.find('a')!.version).toBe(version);
 });
 
+it('holds no more memory for an unwritten message than its size', async () => {
+  const { table } = await createFixture();
+  const { value } = table.index.find('a')!.entry!.unwritten!;
+  expect(value.buffer.byteLength).toBe(value.length);
+});
+
 it('keeps a message that arrives during a write-back for the next one', async () => {
   const { table, update, served, stored, holdWrites } = await createFixture();
   const release = holdWrites();
