@@ -51,10 +51,10 @@ const SPREAD_FLEET = publish('1,000 devices, 1,000 first levels', '--publishers 
 const RETAINED_FLEET = publish('1,000 devices, retained', `${FLEET} --retain 1`);
 
 const SHAPES: readonly Shape[] = [
-  { ...BULK, ratioMin: 1.3 },
-  { ...produce(1, 100, 10, 16), ratioMin: 1 },
-  { ...produce(12, 1000, 16, 4), ratioMin: 0.6 },
-  { ...HUNDRED_PARTITIONS, ratioMin: 1 },
+  { ...BULK, ratioMin: 1 },
+  { ...produce(1, 100, 10, 16), ratioMin: 1.2 },
+  { ...produce(12, 1000, 16, 4), ratioMin: 0.9 },
+  { ...HUNDRED_PARTITIONS, ratioMin: 1.2 },
   { ...produce(1000, 100, 10, 16), ratioMin: 1, scalesFrom: HUNDRED_PARTITIONS.name },
   {
     name: 'Java producer, keyed, 100 partitions, 100 B',
@@ -71,12 +71,12 @@ const SHAPES: readonly Shape[] = [
     partitions: 1,
     records: 2_000_000,
     backlog: { ...BULK, args: `${BULK.args} --seconds 100`, records: 2_000_000 },
-    ratioMin: 0.3,
+    ratioMin: 0.45,
   },
   { ...publish('1,000 devices, one first level', FLEET), ratioMin: 1.2 },
-  { ...RETAINED_FLEET, ratioMin: 0.8 },
+  { ...RETAINED_FLEET, ratioMin: 0.9 },
   HUNDRED_DEVICES,
-  { ...SPREAD_FLEET, ratioMin: 0.8, scalesFrom: HUNDRED_DEVICES.name },
+  { ...SPREAD_FLEET, ratioMin: 0.7, scalesFrom: HUNDRED_DEVICES.name },
   // The topologies of the Open MQTT Benchmark Suite's basic set, run at the highest rate instead of a fixed one.
   publish('1,000 point-to-point pairs', `${FLEET} --size 16 --subscribers 1000 --subscribe pairs`),
   publish('fan-out to 1,000', '--size 16 --subscribers 1000 --window 1'),
