@@ -6,32 +6,62 @@ type Rates = Pick<ReplicaHost, 'catchUpRateMax' | 'moveRateMax'>;
 
 /** `isMove` selects the additional limit for replicas that a reassignment adds. */
 export class CatchUpRate {
-  readonly #rates: Rates;
-  /** Bytes sent that the elapsed ticks have not yet paid for. */
-  #spentBytes = 0;
-  #movedBytes = 0;
+  readonly #catchUps: Budget;
+  readonly #moves: Budget;
 
   constructor(rates: Rates) {
-    this.#rates = rates;
+    this.#catchUps = new Budget(() => rates.catchUpRateMax);
+    this.#moves = new Budget(() => rates.moveRateMax ?? 0);
   }
 
   /** Can be negative, because batches are never split. */
   availableBytes(isMove: boolean): number {
-    const bytes = bytesPerTick(this.#rates.catchUpRateMax) - this.#spentBytes;
-    return isMove ? Math.min(bytes, bytesPerTick(this.#rates.moveRateMax) - this.#movedBytes) : bytes;
+    const bytes = this.#catchUps.availableBytes();
+    return isMove ? Math.min(bytes, this.#moves.availableBytes()) : bytes;
   }
 
   spend(bytes: number, isMove: boolean): void {
-    this.#spentBytes += bytes;
-    if (isMove) this.#movedBytes += bytes;
+    this.#catchUps.spend(bytes);
+    if (isMove) this.#moves.spend(bytes);
   }
 
   tick(): void {
-    this.#spentBytes = Math.max(0, this.#spentBytes - bytesPerTick(this.#rates.catchUpRateMax));
-    this.#movedBytes = Math.max(0, this.#movedBytes - bytesPerTick(this.#rates.moveRateMax));
+    this.#catchUps.tick();
+    this.#moves.tick();
   }
 }
 
-function bytesPerTick(rate = 0): number {
-  return rate === 0 ? Number.POSITIVE_INFINITY : Math.ceil((rate * TICK_MS) / 1000);
+class Budget {
+  /** Bytes per second; 0 for no limit. */
+  readonly #rate: () => number;
+  #bytesPerTick = Number.POSITIVE_INFINITY;
+  /** Bytes sent that the elapsed ticks have not yet paid for. */
+  #spentBytes = 0;
+
+  constructor(rate: () => number) {
+    this.#rate = rate;
+  }
+
+  availableBytes(): number {
+    this.#followRate();
+    return this.#bytesPerTick - this.#spentBytes;
+  }
+
+  spend(bytes: number): void {
+    this.#followRate();
+    this.#spentBytes += bytes;
+  }
+
+  tick(): void {
+    this.#followRate();
+    this.#spentBytes = Math.max(0, this.#spentBytes - this.#bytesPerTick);
+  }
+
+  /** A new rate starts without debt: at a much lower rate, paying for one earlier tick could take hours. */
+  #followRate(): void {
+    const rate = this.#rate();
+    const bytesPerTick = rate === 0 ? Number.POSITIVE_INFINITY : Math.ceil((rate * TICK_MS) / 1000);
+    if (bytesPerTick !== this.#bytesPerTick) this.#spentBytes = 0;
+    this.#bytesPerTick = bytesPerTick;
+  }
 }
