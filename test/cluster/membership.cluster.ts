@@ -27,9 +27,9 @@ afterAll(() => cluster.stop({ keepFiles }));
 
 async function storedKeys(): Promise<string> {
   const endpoint = `--endpoints=${addressOf(cluster.etcd.members[0]!.port)}`;
-  // Running nodes update their marks in the background.
+  // Running nodes update their marks in the background. The read barrier, whose key is the prefix, holds no metadata.
   return `${await run('etcdctl', [endpoint, 'get', '--prefix', '/polylog/'])}`.replace(
-    /^.*\/mark\/\d+\n.*\n/gm,
+    /^(?:.*\/mark\/\d+\n.*|\/polylog\/\w+\/\n0)\n/gm,
     '',
   );
 }
