@@ -11,6 +11,7 @@ import { batchSchema, errorResponses, offsetParam, partitionParam, topicParam } 
 import type { AdminTarget } from '../http/target.ts';
 import { offsetRangeHint, rejectionError, requireCurrentTopic, requirePartition } from '../topics/errors.ts';
 import { encodingQueries, recordJson, recordSchema } from './json.ts';
+import { ReadTurns } from './read-turns.ts';
 
 const recordWithBatchSchema = z
   .strictObject({
@@ -20,6 +21,7 @@ const recordWithBatchSchema = z
   .meta({ id: 'RecordInBatch', description: 'A record and its batch.' });
 
 export function recordRoute(server: HttpServer, { hub }: AdminTarget, { singleReads }: RequestLimits): void {
+  const turns = new ReadTurns(hub.clock);
   server.get('/api/v1/topics/:topic/records/:partition/:offset', {
     config: {
       role: 'user',
@@ -59,7 +61,7 @@ export function recordRoute(server: HttpServer, { hub }: AdminTarget, { singleRe
         await requireCurrentTopic(hub, params.topic, params.partition),
         params.partition,
       );
-      const range = await readRangeAt(partition, params.offset);
+      const range = await turns.run(principal, () => readRangeAt(partition, params.offset));
       try {
         const cursor = hub.cursor();
         findRecord(cursor, range, partition, params.offset);

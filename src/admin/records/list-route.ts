@@ -23,6 +23,7 @@ import { encodingQueries } from './json.ts';
 import { RecordMerge } from './merge.ts';
 import { recordLineSchema, recordLines } from './ndjson.ts';
 import { POSITION_FORMS, parseReadPosition, type ReadPosition, resolveReadPosition } from './position.ts';
+import { ReadTurns } from './read-turns.ts';
 import { type ReadBudget, RecordSource } from './source.ts';
 
 /** Limits on the log bytes that one response scans and buffers. */
@@ -101,6 +102,7 @@ export function recordRoutes(
   auth: HttpAuthenticator,
 ): void {
   const { hub } = target;
+  const turns = new ReadTurns(target.hub.clock);
   server.get('/api/v1/topics/:topic/records', {
     config: {
       role: 'user',
@@ -144,7 +146,8 @@ export function recordRoutes(
         budget,
       });
       const merge = new RecordMerge(sources, budget, BUFFERED_BYTES_MAX);
-      await merge.open();
+      await turns.run(principal, () => merge.open());
+      memoryOf(request).hold('response', budget.heldBytes);
       const lines = recordLines({
         topic: topic.name,
         topicId: topic.topicId,
