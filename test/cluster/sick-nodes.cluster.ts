@@ -50,8 +50,10 @@ const cluster = await startCluster(ENDLESS_LAG);
 const [one, two, three] = cluster.hubs as [HubNode, HubNode, HubNode];
 let keepFiles = false;
 beforeAll(() => settleLeaders(cluster));
-afterEach(({ task }) => {
-  keepFiles ||= task.result?.state === 'fail';
+afterEach(async ({ task }) => {
+  if (task.result?.state !== 'fail') return;
+  keepFiles = true;
+  await restore();
 });
 afterAll(() => cluster.stop({ keepFiles }));
 
@@ -119,6 +121,15 @@ test('a node that reaches only etcd stays unready, however often it registers', 
   const registrations = () => three.process.log.split('"node-registered"').length;
   cluster.links.separate(3, [1, 2]);
   await until('node 3 is unready', async () => equal(await readiness(three), 503));
+  // Node 3 may have shrunk its ISRs to itself. Its successor then refuses writes until the other node has joined it.
+  for (const hub of [one, two])
+    await until(`node ${hub.nodeId} knows that nodes 1 and 2 form every ISR`, async () => {
+      const { nodes, partitions } = await hub.status();
+      deepEqual(
+        nodes.map(({ inSyncReplicas }) => inSyncReplicas),
+        [partitions, partitions, 0],
+      );
+    });
   for (const end = registrations() + 2; registrations() < end; ) {
     expect(await Promise.all(cluster.hubs.map(readiness))).toEqual([200, 200, 503]);
     await writeEverywhere(one);
