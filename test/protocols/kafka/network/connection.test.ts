@@ -3,6 +3,7 @@
 import { connect } from 'node:net';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { ERROR_CODES } from '../../../../protocols/kafka/error-codes.ts';
+import { TestClock } from '../../../helpers/clocks.ts';
 import { KafkaSocket, readResponse } from '../../../helpers/kafka-socket.ts';
 import { recordBatch } from '../../../helpers/raw-kafka.ts';
 import { openKafka, openTestKafka, type TestKafka, whenCalled } from '../kafka-fixture.ts';
@@ -321,7 +322,8 @@ describe('shutdown', () => {
 });
 
 test('sends the responses of one tick in one write', async () => {
-  const client = await (await openWithTopic()).connect();
+  // With a real clock, the client's time slice could end between two of the requests.
+  const client = await (await openWithTopic({ clock: new TestClock() })).connect();
   await client.request(api.metadata, 1, metadataOf());
   let chunks = 0;
   client.socket.on('data', () => chunks++);
