@@ -3,6 +3,7 @@ import type { TLSSocket } from 'node:tls';
 import mqttPacket from 'mqtt-packet';
 import { expect, it, onTestFinished } from 'vitest';
 import { createCertificates } from '../helpers/certificates.ts';
+import { SkippingClock } from '../helpers/clocks.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { type MockBehaviour, type MockConnection, startMockBroker } from '../helpers/mock-broker.ts';
 import { connectPacket } from '../helpers/mqtt-operations.ts';
@@ -19,9 +20,9 @@ async function mockBroker(behaviour: MockBehaviour) {
   return broker;
 }
 
-async function bridged(behaviour: MockBehaviour, settings = BOTH_WAYS) {
+async function bridged(behaviour: MockBehaviour, settings = BOTH_WAYS, options = {}) {
   const remote = await mockBroker(behaviour);
-  const edge = await startReloadable(LISTENER + bridgeTo(remote.port, settings));
+  const edge = await startReloadable(LISTENER + bridgeTo(remote.port, settings), options);
   const metrics = async () => (await fetch(`${edge.adminUrl}/metrics`)).text();
   await reaches(edge, { state: 'connected' });
   return { remote, edge, metrics };
@@ -34,12 +35,19 @@ it.each([
 ] as const)(
   'skips a retained message that a broker without sessions refuses by %s',
   async (_title, refusal) => {
+    const clock = new SkippingClock();
     const { remote, edge } = await bridged(
       {
         connack: () => ({ sessionPresent: false }),
-        publish: ({ topic }) => (topic === 'plant/bad' ? refusal : 0),
+        publish({ topic }) {
+          if (topic !== 'plant/bad') return 0;
+          // With a short real timeout, a pause of this process would make the other messages fail too.
+          if (refusal === 'ignore') clock.skip(10_001);
+          return refusal;
+        },
       },
-      `${BOTH_WAYS}ack_timeout = "${refusal === 'ignore' ? '200ms' : '30s'}"`,
+      `${BOTH_WAYS}ack_timeout = "10s"\n[storage]\nflush_timeout = "1d"`,
+      { clock },
     );
     const device = await clientOf(edge);
     await device.publish('plant/a', 'before');
