@@ -116,12 +116,9 @@ async function pack(clone: string): Promise<string> {
 
 function checkPackedFiles(paths: readonly string[]): void {
   const needed = [
-    ...[
-      'dist/command/main.cjs',
-      'dist/src/polylog.js',
-      'dist/src/polylog.d.ts',
-      'dist/src/aedes/aedes-store.d.ts',
-    ],
+    ...['dist/command/main.cjs', 'dist/command/fetch.worker.cjs', 'dist/command/io.worker.cjs'],
+    ...['dist/src/polylog.js', 'dist/src/polylog.d.ts', 'dist/src/aedes/aedes-store.d.ts'],
+    ...['dist/src/fetch.worker.js', 'dist/protocols/net/threads/io.worker.js'],
     ...['config/polylog.toml', 'config/polylog.schema.json', 'config/deploy/polylog.service'],
     ...['README.md', 'LICENSE', 'CHANGELOG.md', 'package.json'],
   ];
