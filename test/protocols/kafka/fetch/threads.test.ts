@@ -196,7 +196,7 @@ test('a consumer crosses segments and a batch that is too large for a thread', a
   expect(metric('fetch_thread_bytes_total')).toBeGreaterThan(RECORDS * VALUE_BYTES);
 });
 
-test('a read_committed consumer is told of aborted transactions and stops at an open one', async () => {
+test('a read_committed fetch lists the aborted transactions and stops at an open one', async () => {
   const isAborted = (producerId: number): boolean => producerId % 3 === 0;
   const fill = async (partition: Partition): Promise<void> => {
     const written = numbers(0, BATCHES).flatMap((producerId) => {
