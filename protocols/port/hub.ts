@@ -13,6 +13,7 @@ import type {
   ReadOptions,
   ReadRange,
   ReadRejection,
+  ReadResult,
   TailerHandle,
 } from './partition.ts';
 import type { Quotas } from './quotas.ts';
@@ -97,6 +98,8 @@ export interface Hub extends Security {
       /** Upper bound of reads; 'lastStable' by default. Either way, cursors skip control and aborted batches. */
       readonly visibility?: 'lastStable' | 'highWatermark';
       readonly filter?: ReadOptions['filter'];
+      /** Replaces `partition.read`. Cached records within `maxBytes` are delivered without it. */
+      read?(options: ReadOptions): Promise<ReadResult>;
       onRange(range: ReadRange): void | Promise<void>;
       onSkip?(fromOffset: number, toOffset: number): void;
       onError?(rejection: ReadRejection, message: string): void;

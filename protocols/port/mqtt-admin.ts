@@ -203,6 +203,8 @@ export interface RetainedQuery extends NameQuery {
   readonly filter: string;
   /** Limit on a page's total payload bytes. The message that reaches the limit is still included. */
   readonly bytesMax: number;
+  /** Called with the size of the page's messages before they are read. If it returns false, the page is empty. */
+  reserve?(bytes: number): Promise<boolean>;
 }
 
 export interface RetainedPage {

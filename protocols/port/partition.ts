@@ -92,6 +92,11 @@ export interface ReadOptions {
   readonly offset: number;
   /** Limit in stored bytes. The first batch is returned whole even if it is larger. */
   readonly maxBytes: number;
+  /**
+   * Lets the caller reserve memory first. A larger batch is not read from a file or another node: the range is empty, and
+   * `withheldBytes` is the value to ask again with. A cache, or a leader of an earlier version, may return it anyway.
+   */
+  readonly batchBytesMax?: number | undefined;
   readonly upTo: Visibility;
   /** Lets a leader on another node omit records. Not called for a local read. */
   readonly filter?: (() => ReadFilter | undefined) | undefined;

@@ -170,8 +170,8 @@ function addRoutes(server: HttpServer, options: HttpServerOptions, auth: HttpAut
   mqttSessionRoutes(server, target);
   mqttSubscriptionRoutes(server, target);
   mqttBridgeRoutes(server, target);
-  topicTreeRoute(server, target);
-  mqttRetainedRoutes(server, target);
+  topicTreeRoute(server, target, limits);
+  mqttRetainedRoutes(server, target, limits);
   mqttPublishRoutes(server, target);
   mappingRoutes(server, target);
   openApiRoute(server, version, (documentServer) => addRoutes(documentServer, options, auth));

@@ -400,7 +400,8 @@ export class HubPartition implements Partition {
     if (offset >= end) return { bytes: NO_BYTES, start: 0, end: 0, nextOffset: offset };
     try {
       return (
-        log.readCached(offset, maxBytes, end, isolation) ?? (await log.read(offset, maxBytes, end, isolation))
+        log.readCached(offset, maxBytes, end, isolation) ??
+        (await log.read(offset, maxBytes, end, isolation, options.batchBytesMax))
       );
     } catch (error) {
       if (error instanceof StorageError) return toReadRejection(error);

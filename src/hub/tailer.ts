@@ -99,7 +99,15 @@ export class Tailer implements TailerHandle {
 
   #readCached(): RecordRange | undefined {
     try {
-      return this.#partition.readCached(this.#offset, this.#maxBytes, this.#visibility);
+      const range = this.#partition.readCached(this.#offset, this.#maxBytes, this.#visibility);
+      if (
+        this.#options.read === undefined ||
+        range === undefined ||
+        range.end - range.start <= this.#maxBytes
+      )
+        return range;
+      range.release?.();
+      return undefined;
     } catch {
       // `#read` repeats the read and reports its error.
       return undefined;
@@ -151,13 +159,9 @@ export class Tailer implements TailerHandle {
   /** Converts unexpected errors to results, so that they cannot end the process. */
   async #read(): Promise<ReadResult> {
     try {
-      const { filter } = this.#options;
-      return await this.#partition.read({
-        offset: this.#offset,
-        maxBytes: this.#maxBytes,
-        upTo: this.#visibility,
-        filter,
-      });
+      const { filter, read } = this.#options;
+      const options = { offset: this.#offset, maxBytes: this.#maxBytes, upTo: this.#visibility, filter };
+      return await (read === undefined ? this.#partition.read(options) : read(options));
     } catch (error) {
       this.#log.error('follower-read-failed', {
         partition: this.#partition.name,

@@ -9,6 +9,8 @@ export interface RecordRange {
   readonly end: number;
   /** The offset to read next. For an empty range, the requested offset. */
   readonly nextOffset: number;
+  /** Set on an empty range if the read stopped at a batch above its `batchBytesMax`: the size of that batch. */
+  readonly withheldBytes?: number | undefined;
   /** Aborted transactions that overlap the range, sorted by first offset. Set only by reads up to 'lastStable'. */
   readonly aborted?: readonly AbortedTransaction[] | undefined;
   /** Makes a cursor skip control batches and the transactions in `aborted`. Set by {@link Hub.follow}. */

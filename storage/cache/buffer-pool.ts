@@ -12,7 +12,7 @@ interface SizeClass {
 }
 
 export class BufferPool {
-  /** Serializes the reads of batches that are too large for the pool. No reader can budget for them in advance. */
+  /** Serializes the reads of batches that are too large for the pool. Most readers cannot budget for them in advance. */
   readonly oversizedReads = new Semaphore(1);
   readonly #bytesMax: number;
   /** Keyed by size, a power of two. */

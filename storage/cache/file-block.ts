@@ -25,6 +25,8 @@ export class FileBlock {
   readonly bytes: Buffer;
   /** Number of bytes read. `bytes` may be longer. */
   readonly length: number;
+  /** The size of the first batch if it is incomplete because it exceeds the `bytesMax` of `load`, otherwise 0. */
+  withheldBytes = 0;
   readonly #view: DataView;
   readonly #pool: BufferPool;
   /** Batches below this position have been verified. */
@@ -65,9 +67,11 @@ export class FileBlock {
     let bytes = pool.take(length);
     await readExactly(file, bytes, length, position);
     let view = viewOf(bytes);
+    let withheldBytes = 0;
     if (length >= BATCH_FRAME_BYTES && looksLikeBatch(view, 0)) {
       const requiredBytes = Math.min(batchByteLengthAt(view, 0), availableBytes);
-      if (requiredBytes > length && requiredBytes <= bytesMax) {
+      if (requiredBytes > Math.max(length, bytesMax)) withheldBytes = requiredBytes;
+      else if (requiredBytes > length) {
         pool.release(bytes);
         length = requiredBytes;
         const read = async (): Promise<Buffer> => {
@@ -79,7 +83,9 @@ export class FileBlock {
         view = viewOf(bytes);
       }
     }
-    return new FileBlock(pool, segment, position, bytes, view, length);
+    const block = new FileBlock(pool, segment, position, bytes, view, length);
+    block.withheldBytes = withheldBytes;
+    return block;
   }
 
   /** Verifies the batch at `at`. */

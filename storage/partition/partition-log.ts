@@ -294,6 +294,7 @@ export class PartitionLog implements FlusherHost {
     maxBytes: number,
     upTo: number,
     isolation: Isolation = 'all',
+    batchBytesMax?: number,
   ): Promise<RecordRange> {
     this.#state.ensureOpen();
     const upToOffset = Math.min(upTo, this.logEndOffset);
@@ -305,7 +306,7 @@ export class PartitionLog implements FlusherHost {
       );
     }
     const cached = this.readCached(offset, maxBytes, upToOffset, isolation);
-    return cached ?? this.reads.byOffset.read(offset, maxBytes, upToOffset, isolation);
+    return cached ?? this.reads.byOffset.read(offset, maxBytes, upToOffset, isolation, batchBytesMax);
   }
 
   /** A synchronous `read` from the tail cache. Returns undefined on a miss, or if `read` would throw. */

@@ -45,6 +45,7 @@ interface ReadRequest {
   readonly offset: number;
   readonly maxBytes: number;
   readonly upToOffset: number;
+  readonly batchBytesMax: number;
 }
 
 interface ReadStart {
@@ -139,14 +140,18 @@ export class LogReader {
     return range;
   }
 
-  /** Reads from the segment files. @throws StorageError offset-out-of-range, corrupt, io */
+  /**
+   * Reads from the segment files. Instead of allocating for a batch above `batchBytesMax`, returns its size as `withheldBytes`.
+   * @throws StorageError offset-out-of-range, corrupt, io
+   */
   async read(
     offset: number,
     maxBytes: number,
     upToOffset: number,
     isolation: Isolation,
+    batchBytesMax = BATCH_BYTES_MAX,
   ): Promise<RecordRange> {
-    const request = { offset, maxBytes: Math.min(maxBytes, FILE_READ_BYTES_MAX), upToOffset };
+    const request = { offset, maxBytes: Math.min(maxBytes, FILE_READ_BYTES_MAX), upToOffset, batchBytesMax };
     for (;;) {
       const range = await this.#readSegments(request);
       const isComplete =
@@ -326,8 +331,10 @@ export class LogReader {
     let { position, expectedOffset } = start;
     if (position >= segment.flushedBytes) return expectedOffset >= 0 ? 'mismatch' : undefined;
     for (;;) {
-      const block = await this.#load(segment, position, byteLength);
+      const block = await this.#load(segment, position, byteLength, request.batchBytesMax);
       if (segment.isRemoved) return releaseAndReturn(block, 'segment-removed');
+      const { withheldBytes } = block;
+      if (withheldBytes > 0) return releaseAndReturn(block, { ...emptyRange(request.offset), withheldBytes });
       let at = 0;
       let status = block.verifyBatchAt(at);
       if (expectedOffset >= 0 && (status !== 'good' || block.baseOffsetAt(at) !== expectedOffset)) {
@@ -356,7 +363,7 @@ export class LogReader {
     }
   }
 
-  #load(segment: Segment, position: number, byteLength: number): Promise<FileBlock> {
+  #load(segment: Segment, position: number, byteLength: number, batchBytesMax: number): Promise<FileBlock> {
     const block = this.#oversizedBlock?.deref();
     if (
       block?.segment === segment &&
@@ -370,7 +377,7 @@ export class LogReader {
     this.#options.ensureOpen();
     const { files, pool } = this.#store;
     return files.with(segment.path, (file) =>
-      FileBlock.load(pool, file, segment, position, byteLength, BATCH_BYTES_MAX),
+      FileBlock.load(pool, file, segment, position, byteLength, batchBytesMax),
     );
   }
 

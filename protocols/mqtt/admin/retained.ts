@@ -51,6 +51,12 @@ export function createRetainedAdmin({ hub, mappings, options, retained }: Contex
     };
   }
 
+  function pageBytes(names: readonly string[], bytesMax: number): number {
+    let bytes = 0;
+    for (const name of names) if (bytes < bytesMax) bytes += retained.find(name)?.entry?.byteLength ?? 0;
+    return bytes;
+  }
+
   async function find(query: Parameters<MqttRetainedAdmin['find']>[0]): Promise<RetainedPage> {
     const { filter, limit, bytesMax, principal } = query;
     if (hub.cluster.multiNode !== undefined) await retained.settled();
@@ -60,6 +66,8 @@ export function createRetainedAdmin({ hub, mappings, options, retained }: Contex
       if (matches(name) && allows(principal, 'read', name)) page.add(name);
     const names = page.sorted();
     const items: RetainedMessageView[] = [];
+    if ((await query.reserve?.(pageBytes(names.slice(0, limit), bytesMax))) === false)
+      return { items, hasMore: false };
     let bytes = 0;
     for (const [index, name] of names.slice(0, limit).entries()) {
       // The message may have been replaced since the walk.

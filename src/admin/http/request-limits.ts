@@ -2,6 +2,7 @@
 import type { Hub, Principal } from '../../../protocols/port/index.ts';
 import { FairShare } from '../../../storage/base/fair-share.ts';
 import { AdminError } from './errors.ts';
+import { LargeReads } from './large-reads.ts';
 
 export class ConcurrencyLimit {
   readonly #hub: Hub;
@@ -45,6 +46,7 @@ export interface RequestLimits {
   /** Reads of a single record. Each buffers one batch until its response is sent. */
   readonly singleReads: ConcurrencyLimit;
   readonly tails: ConcurrencyLimit;
+  readonly largeReads: LargeReads;
 }
 
 export function createRequestLimits(hub: Hub): RequestLimits {
@@ -52,5 +54,6 @@ export function createRequestLimits(hub: Hub): RequestLimits {
     reads: new ConcurrencyLimit(hub, 'range reads', 16),
     singleReads: new ConcurrencyLimit(hub, 'single-record reads', 16),
     tails: new ConcurrencyLimit(hub, 'tails', 32),
+    largeReads: new LargeReads(hub.clock),
   };
 }

@@ -11,7 +11,8 @@ const REQUEST_BYTES = 8 * 1024;
 /** A body up to this size is accepted even if its owner has no room. */
 export const SMALL_BODY_BYTES = 64 * 1024;
 
-type Use = 'head' | 'body' | 'response';
+/** `reserved` is memory set aside for the response, so only the larger of the two counts. */
+type Use = 'head' | 'body' | 'response' | 'reserved';
 
 class ConnectionMemory {
   readonly account: BufferAccount;
@@ -78,7 +79,7 @@ class ConnectionMemory {
 
 export class RequestMemory {
   readonly #connection: ConnectionMemory;
-  readonly #bytes: Record<Use, number> = { head: 0, body: 0, response: 0 };
+  readonly #bytes: Record<Use, number> = { head: 0, body: 0, response: 0, reserved: 0 };
   #isEnded = false;
   #isInUse = false;
 
@@ -93,9 +94,20 @@ export class RequestMemory {
   /** Records the current size of one part of the request. Over the budget, this can close the connection. */
   hold(use: Use, bytes: number): void {
     if (!this.#connection.requests.has(this)) return;
-    this.#connection.requestBytes += bytes - this.#bytes[use];
+    this.#connection.requestBytes -= this.#totalBytes;
     this.#bytes[use] = bytes;
+    this.#connection.requestBytes += this.#totalBytes;
     this.#connection.report();
+  }
+
+  get #totalBytes(): number {
+    const { head, body, response, reserved } = this.#bytes;
+    return head + body + Math.max(response, reserved);
+  }
+
+  /** Whether the owner may take more memory. While it may not, its stalled connections are closed. */
+  hasRoom(): boolean {
+    return this.#connection.account.room() > 0;
   }
 
   /** Call before reading a body. @throws AdminError `too_many_requests` */
@@ -107,7 +119,7 @@ export class RequestMemory {
 
   /** Call before reading a body of unknown length. @throws AdminError `too_many_requests` */
   admitChunkedBody(): void {
-    if (this.#connection.account.room() === 0) throw noMemory('a chunked body');
+    if (!this.hasRoom()) throw noMemory('a chunked body');
   }
 
   /** Keeps the request counted until `work` ends, even if the client disconnects. */
@@ -124,8 +136,7 @@ export class RequestMemory {
   end(): void {
     this.#isEnded = true;
     if (this.#isInUse || !this.#connection.requests.delete(this)) return;
-    const { head, body, response } = this.#bytes;
-    this.#connection.requestBytes -= head + body + response;
+    this.#connection.requestBytes -= this.#totalBytes;
     this.#connection.report();
   }
 }

@@ -2,6 +2,7 @@
 import type { Hub, Partition, RecordCursor } from '../../../protocols/port/index.ts';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
 import { RecordFilter } from '../records/filter.ts';
+import type { RecordReader } from '../records/reader.ts';
 import { RecordSource } from '../records/source.ts';
 
 /** The record and byte budgets of one call. Each is divided equally among the partitions. */
@@ -16,6 +17,7 @@ const OVERRUN_FACTOR = 4;
 /** Returns false if a partition could not be read to its end. */
 export async function visitRecentRecords(
   hub: Hub,
+  reader: RecordReader,
   partitions: readonly Partition[],
   visit: (cursor: RecordCursor, partition: Partition) => void,
 ): Promise<boolean> {
@@ -24,6 +26,7 @@ export async function visitRecentRecords(
     upTo: 'lastStable',
     filter: new RecordFilter(undefined, undefined),
     readBytes: READ_BYTES,
+    reader,
   } as const;
   const bytesMax = BYTES_MAX / partitions.length;
   let isComplete = true;

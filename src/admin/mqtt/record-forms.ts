@@ -10,6 +10,7 @@ import { count, errorResponses, offsetParam, partitionParam, topicParam } from '
 import type { AdminTarget } from '../http/target.ts';
 import { findRecord, readRangeAt } from '../records/get-route.ts';
 import { HEADERS_SHOWN_MAX, recordSchema } from '../records/json.ts';
+import { RecordReader } from '../records/reader.ts';
 import { requireCurrentTopic, requirePartition } from '../topics/errors.ts';
 import { mappingItem, mappingSchema } from './mappings.ts';
 
@@ -39,11 +40,7 @@ const formsSchema = z
   })
   .meta({ id: 'RecordForms', description: 'The fields of a record that depend on the protocol.' });
 
-export function recordFormsRoute(
-  server: HttpServer,
-  target: AdminTarget,
-  { singleReads }: RequestLimits,
-): void {
+export function recordFormsRoute(server: HttpServer, target: AdminTarget, limits: RequestLimits): void {
   const { hub } = target;
   server.get('/api/v1/topics/:topic/records/:partition/:offset/forms', {
     config: { role: 'user', errorCodes: ['not_found', 'too_many_requests', 'storage', 'not_ready'] },
@@ -54,12 +51,14 @@ export function recordFormsRoute(
       params: z.strictObject({ topic: topicParam, partition: partitionParam, offset: offsetParam }),
       response: { 200: formsSchema, ...errorResponses },
     },
-    handler: async ({ params, principal }, reply) => {
+    handler: async (request, reply) => {
+      const { params, principal } = request;
       requireAccess(hub.access, principal, 'read', 'topic', params.topic);
-      reply.raw.once('close', singleReads.acquire(principal));
+      reply.raw.once('close', limits.singleReads.acquire(principal));
       const topic = await requireCurrentTopic(hub, params.topic, params.partition);
       const partition = requirePartition(topic, params.partition);
-      const range = await readRangeAt(partition, params.offset);
+      const reader = new RecordReader(hub, limits, request, reply.raw);
+      const range = await readRangeAt(reader, partition, params.offset);
       try {
         const cursor = hub.cursor();
         findRecord(cursor, range, partition, params.offset);

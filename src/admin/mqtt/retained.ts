@@ -7,8 +7,10 @@ import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { nameQuery, nextCursor, pageQuery, pageSchema } from '../http/paging.ts';
 import { admitRead } from '../http/read-quota.ts';
+import type { RequestLimits } from '../http/request-limits.ts';
 import { booleanQuery, count, errorResponses, milliseconds } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
+import { RecordReader } from '../records/reader.ts';
 import { rejectionError } from '../topics/errors.ts';
 import { findRetained, finiteOrNull, requireMessaging } from './mqtt-admin.ts';
 
@@ -36,7 +38,7 @@ const clearedSchema = z
 
 const retainedPage = pageSchema(itemSchema, 'RetainedMessagePage', 'A page of retained messages, by topic.');
 
-export function mqttRetainedRoutes(server: HttpServer, target: AdminTarget): void {
+export function mqttRetainedRoutes(server: HttpServer, target: AdminTarget, limits: RequestLimits): void {
   server.get('/api/v1/mqtt/retained', {
     config: { role: 'user', errorCodes: ['not_found', 'quota_exceeded', 'storage', 'not_ready'] },
     schema: {
@@ -52,13 +54,14 @@ export function mqttRetainedRoutes(server: HttpServer, target: AdminTarget): voi
       }),
       response: { 200: retainedPage, ...errorResponses },
     },
-    handler: async (request) => {
+    handler: async (request, reply) => {
       const messaging = requireMessaging(target);
       const { filter = '#', valueEncoding, ...paging } = request.query;
       checkFilter(messaging.retained, filter);
       const query = { ...nameQuery(paging), filter, bytesMax: PAGE_BYTES_MAX, principal: request.principal };
       const quota = admitRead(target.hub, request.principal);
-      const page = await findRetained(messaging, query);
+      const reader = new RecordReader(target.hub, limits, request, reply.raw);
+      const page = await findRetained(messaging, { ...query, reserve: (bytes) => reader.reserve(bytes) });
       quota.charge(page.items.reduce((sum, { payload }) => sum + payload.length, 0));
       const names = page.items.map(({ topic }) => topic);
       return {

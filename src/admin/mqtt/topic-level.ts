@@ -8,6 +8,7 @@ import type {
   RecordCursor,
 } from '../../../protocols/port/index.ts';
 import { bytesToText, truncatedEnd } from '../http/byte-text.ts';
+import type { RecordReader } from '../records/reader.ts';
 import { visitRecentRecords } from './recent-records.ts';
 
 const PREVIEW_BYTES = 256;
@@ -24,6 +25,7 @@ interface TopicNode {
 /** Returns the sorted children of `parent`, a valid topic prefix, from the messages that the principal may read. */
 export async function readTopicLevel(
   hub: Hub,
+  reader: RecordReader,
   messaging: MessagingDirectory,
   principal: Principal,
   parent: string | undefined,
@@ -60,9 +62,9 @@ export async function readTopicLevel(
     if (latest === null || isSamePartition || cursor.timestampMs >= latest.timestampMs)
       node.latest = recordPreview(cursor, partition);
   };
-  const isComplete = await visitRecentRecords(hub, mapped.slice(0, PARTITIONS_MAX), visit);
+  const isComplete = await visitRecentRecords(hub, reader, mapped.slice(0, PARTITIONS_MAX), visit);
   // An `mqtt.topic` header can put a record of any topic under this parent.
-  await visitRecentRecords(hub, others.slice(0, Math.max(0, PARTITIONS_MAX - mapped.length)), visit);
+  await visitRecentRecords(hub, reader, others.slice(0, Math.max(0, PARTITIONS_MAX - mapped.length)), visit);
   return {
     nodes: [...nodes.values()].sort((left, right) => (left.topic < right.topic ? -1 : 1)),
     partial: !isComplete || mapped.length > PARTITIONS_MAX || retainedTopics > RETAINED_TOPICS_MAX,

@@ -5,9 +5,10 @@ import { textEncoding } from '../http/byte-text.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { pageQuery, paginate } from '../http/paging.ts';
-import { ConcurrencyLimit } from '../http/request-limits.ts';
+import { ConcurrencyLimit, type RequestLimits } from '../http/request-limits.ts';
 import { count, errorResponses, milliseconds } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
+import { RecordReader } from '../records/reader.ts';
 import { findRetained, requireMqttAdmin } from './mqtt-admin.ts';
 import { previewOf, readTopicLevel } from './topic-level.ts';
 
@@ -48,7 +49,7 @@ const levelSchema = z
   })
   .meta({ id: 'MqttTopicLevel', description: 'A page of child topics, by name.' });
 
-export function topicTreeRoute(server: HttpServer, target: AdminTarget): void {
+export function topicTreeRoute(server: HttpServer, target: AdminTarget, limits: RequestLimits): void {
   const scans = new ConcurrencyLimit(target.hub, 'topic tree requests', SCANS_MAX);
   server.get('/api/v1/mqtt/topics', {
     config: { role: 'viewer', errorCodes: ['not_found', 'too_many_requests', 'storage', 'not_ready'] },
@@ -67,14 +68,20 @@ export function topicTreeRoute(server: HttpServer, target: AdminTarget): void {
       }),
       response: { 200: levelSchema, ...errorResponses },
     },
-    handler: async ({ principal, query }) => {
+    handler: async (request, reply) => {
+      const { principal, query } = request;
       const messaging = requireMqttAdmin(target, principal, 'describe');
       const problem = query.parent && messaging.retained.illegalFilter(query.parent);
       if (problem) throw new AdminError('invalid_request', `parent: ${problem}`, { field: 'parent' });
+      const reader = new RecordReader(target.hub, limits, request, reply.raw);
       const release = scans.acquire(principal);
-      const { nodes, partial } = await readTopicLevel(target.hub, messaging, principal, query.parent).finally(
-        release,
-      );
+      const { nodes, partial } = await readTopicLevel(
+        target.hub,
+        reader,
+        messaging,
+        principal,
+        query.parent,
+      ).finally(release);
       const page = paginate(nodes, ({ topic }) => topic, query);
       const items = await mapConcurrently(page.items, READ_CONCURRENCY, async ({ isRetained, ...node }) => {
         const retainedPage = isRetained

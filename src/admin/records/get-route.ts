@@ -11,7 +11,7 @@ import { batchSchema, errorResponses, offsetParam, partitionParam, topicParam } 
 import type { AdminTarget } from '../http/target.ts';
 import { offsetRangeHint, rejectionError, requireCurrentTopic, requirePartition } from '../topics/errors.ts';
 import { encodingQueries, recordJson, recordSchema } from './json.ts';
-import { ReadTurns } from './read-turns.ts';
+import { RecordReader } from './reader.ts';
 
 const recordWithBatchSchema = z
   .strictObject({
@@ -20,8 +20,7 @@ const recordWithBatchSchema = z
   })
   .meta({ id: 'RecordInBatch', description: 'A record and its batch.' });
 
-export function recordRoute(server: HttpServer, { hub }: AdminTarget, { singleReads }: RequestLimits): void {
-  const turns = new ReadTurns(hub.clock);
+export function recordRoute(server: HttpServer, { hub }: AdminTarget, limits: RequestLimits): void {
   server.get('/api/v1/topics/:topic/records/:partition/:offset', {
     config: {
       role: 'user',
@@ -56,12 +55,13 @@ export function recordRoute(server: HttpServer, { hub }: AdminTarget, { singleRe
       const { params, query, principal } = request;
       requireAccess(hub.access, principal, 'read', 'topic', params.topic);
       const quota = admitRead(hub, principal);
-      reply.raw.once('close', singleReads.acquire(principal));
+      reply.raw.once('close', limits.singleReads.acquire(principal));
       const partition = requirePartition(
         await requireCurrentTopic(hub, params.topic, params.partition),
         params.partition,
       );
-      const range = await turns.run(principal, () => readRangeAt(partition, params.offset));
+      const reader = new RecordReader(hub, limits, request, reply.raw);
+      const range = await readRangeAt(reader, partition, params.offset);
       try {
         const cursor = hub.cursor();
         findRecord(cursor, range, partition, params.offset);
@@ -83,8 +83,12 @@ export function recordRoute(server: HttpServer, { hub }: AdminTarget, { singleRe
   });
 }
 
-export async function readRangeAt(partition: Partition, offset: number): Promise<RecordRange> {
-  const range = await partition.read({ offset, maxBytes: 1, upTo: 'highWatermark' });
+export async function readRangeAt(
+  reader: RecordReader,
+  partition: Partition,
+  offset: number,
+): Promise<RecordRange> {
+  const range = await reader.read(partition, { offset, maxBytes: 1, upTo: 'highWatermark' });
   if (range.refused !== undefined)
     throw rejectionError(range, { field: 'offset', hint: offsetRangeHint(partition) });
   return range;

@@ -23,7 +23,7 @@ import { encodingQueries } from './json.ts';
 import { RecordMerge } from './merge.ts';
 import { recordLineSchema, recordLines } from './ndjson.ts';
 import { POSITION_FORMS, parseReadPosition, type ReadPosition, resolveReadPosition } from './position.ts';
-import { ReadTurns } from './read-turns.ts';
+import { RecordReader } from './reader.ts';
 import { type ReadBudget, RecordSource } from './source.ts';
 
 /** Limits on the log bytes that one response scans and buffers. */
@@ -102,7 +102,6 @@ export function recordRoutes(
   auth: HttpAuthenticator,
 ): void {
   const { hub } = target;
-  const turns = new ReadTurns(target.hub.clock);
   server.get('/api/v1/topics/:topic/records', {
     config: {
       role: 'user',
@@ -129,7 +128,19 @@ export function recordRoutes(
       requireAccess(hub.access, principal, 'read', 'topic', request.params.topic);
       const quota = admitRead(hub, principal, reply.raw);
       const release = limits.reads.acquire(principal);
-      const budget: ReadBudget = { bytesLeft: SCANNED_BYTES_MAX, heldBytes: 0, isCancelled: false };
+      let stream: Readable | undefined;
+      const reportHeld = (chunkLength = 0): void => {
+        const unsentBytes = (stream?.readableLength ?? 0) + reply.raw.writableLength;
+        // A new chunk exists as text and as bytes.
+        memoryOf(request).hold('response', budget.heldBytes + Math.max(2 * chunkLength, unsentBytes));
+      };
+      const budget: ReadBudget = {
+        bytesLeft: SCANNED_BYTES_MAX,
+        heldBytes: 0,
+        isCancelled: false,
+        onHeld: reportHeld,
+      };
+      reply.raw.on('drain', reportHeld);
       reply.raw.once('close', () => {
         budget.isCancelled = true;
         release();
@@ -144,10 +155,10 @@ export function recordRoutes(
         upTo: isolationToVisibility(query),
         filter,
         budget,
+        reader: new RecordReader(hub, limits, request, reply.raw),
       });
       const merge = new RecordMerge(sources, budget, BUFFERED_BYTES_MAX);
-      await turns.run(principal, () => merge.open());
-      memoryOf(request).hold('response', budget.heldBytes);
+      await merge.open();
       const lines = recordLines({
         topic: topic.name,
         topicId: topic.topicId,
@@ -158,12 +169,12 @@ export function recordRoutes(
         limit: query.limit ?? Number.POSITIVE_INFINITY,
         counters: server.counters,
         encodings: query,
-        onChunk: (length) => memoryOf(request).hold('response', budget.heldBytes + 2 * length),
+        onChunk: reportHeld,
         isAuthorized: () =>
           isStillAdmitted(auth, request) && hub.access.allows(principal, 'read', 'topic', topic.name),
         onError: (error) => hub.log.error('admin-read-failed', { topic: topic.name, error }),
       });
-      const stream = Readable.from(hub.quotas.metersAllReads ? metered(lines, quota, reply.raw) : lines, {
+      stream = Readable.from(hub.quotas.metersAllReads ? metered(lines, quota, reply.raw) : lines, {
         objectMode: false,
       });
       return sendStream(reply, 'application/x-ndjson; charset=utf-8', stream);
@@ -264,6 +275,7 @@ function createSources(
     readonly upTo: Visibility;
     readonly filter: RecordFilter;
     readonly budget: ReadBudget;
+    readonly reader: RecordReader;
   },
 ): RecordSource[] {
   const bytesPerPartition = Math.floor(BUFFERED_BYTES_MAX / Math.max(1, spans.length));

@@ -5,6 +5,7 @@ import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { AdminError } from '../http/errors.ts';
 import { rejectionError } from '../topics/errors.ts';
 import type { RecordFilter } from './filter.ts';
+import { NO_RECORDS, type RecordReader } from './reader.ts';
 
 /** Byte accounting shared by the RecordSources of one read. */
 export interface ReadBudget {
@@ -14,6 +15,8 @@ export interface ReadBudget {
   heldBytes: number;
   /** Set when the client disconnects. */
   isCancelled: boolean;
+  /** Called when `heldBytes` changes. */
+  onHeld?(): void;
 }
 
 const READS_PER_YIELD = 8;
@@ -31,6 +34,7 @@ export class RecordSource {
   readonly #filter: RecordFilter;
   readonly #readBytes: number;
   readonly #budget: ReadBudget;
+  readonly #reader: Pick<RecordReader, 'readToBuffer'>;
   #range: RecordRange | undefined;
   #isInBatch = false;
 
@@ -43,6 +47,7 @@ export class RecordSource {
       readonly filter: RecordFilter;
       readonly readBytes: number;
       readonly budget: ReadBudget;
+      readonly reader: Pick<RecordReader, 'readToBuffer'>;
     },
   ) {
     this.partition = partition;
@@ -53,6 +58,7 @@ export class RecordSource {
     this.#filter = options.filter;
     this.#readBytes = options.readBytes;
     this.#budget = options.budget;
+    this.#reader = options.reader;
     if (span.from >= span.to) this.state = 'ended';
   }
 
@@ -93,14 +99,15 @@ export class RecordSource {
       if (!isReload && (budget.bytesLeft <= 0 || budget.isCancelled)) return;
       const range = await this.#read();
       if (range === undefined) break;
-      const { bytes, start, end, nextOffset } = range;
+      const { start, end, nextOffset } = range;
       if (!isReload) budget.bytesLeft -= end - start;
       if (start === end) break;
-      if (this.#filter.mayMatch(bytes, start, end)) {
+      if (this.#filter.mayMatch(range.bytes, start, end)) {
         // The range object is not shared, so it can be mutated.
         (range as { committedOnly?: boolean }).committedOnly = true;
         this.#range = range;
         budget.heldBytes += end - start;
+        budget.onHeld?.();
         this.cursor.reset(range);
         this.#isInBatch = false;
         if (this.#nextInRange() || this.hasEnded) return;
@@ -117,7 +124,9 @@ export class RecordSource {
     const range = this.#range;
     if (range === undefined) return;
     this.#budget.heldBytes -= range.end - range.start;
+    this.#budget.onHeld?.();
     this.#range = undefined;
+    this.cursor.reset(NO_RECORDS);
     range.release?.();
   }
 
@@ -156,7 +165,11 @@ export class RecordSource {
   async #read(): Promise<RecordRange | undefined> {
     for (;;) {
       const { partition, offset } = this;
-      const result = await partition.read({ offset, maxBytes: this.#readBytes, upTo: this.#upTo });
+      const result = await this.#reader.readToBuffer(partition, {
+        offset,
+        maxBytes: this.#readBytes,
+        upTo: this.#upTo,
+      });
       if (result.refused === undefined) return result;
       if (result.refused !== 'offset-out-of-range') throw this.#readError(result);
       // Either the log was truncated, or retention moved its start past this offset.

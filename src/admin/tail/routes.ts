@@ -24,6 +24,7 @@ import {
   visibleEndOffset,
 } from '../records/list-route.ts';
 import { POSITION_FORMS, resolveReadPosition } from '../records/position.ts';
+import { RecordReader } from '../records/reader.ts';
 import { requireCurrentTopic, selectPartitions } from '../topics/errors.ts';
 import { parseEventId, type TailPosition } from './position.ts';
 import { TailRateLimiter, type TailRates } from './rate-limit.ts';
@@ -114,6 +115,7 @@ export function tailRoute(
           topic: currentTopic,
           position,
           filter,
+          reader: new RecordReader(hub, limits, request, reply.raw),
           output,
           isAuthorized: () =>
             isStillAdmitted(auth, request) && hub.access.allows(principal, 'read', 'topic', topic.name),
@@ -129,6 +131,7 @@ export function tailRoute(
         () => tails.delete(tail),
       );
       tails.add(tail);
+      reply.raw.on('drain', () => tail.reportHeld());
       reply.header('x-accel-buffering', 'no');
       return sendStream(reply, 'text/event-stream; charset=utf-8', output);
     },

@@ -14,6 +14,7 @@ import type {
 import type { HttpCounters } from '../http/counters.ts';
 import type { RecordFilter } from '../records/filter.ts';
 import { type RecordEncodings, recordJson } from '../records/json.ts';
+import { NO_RECORDS, type RecordReader } from '../records/reader.ts';
 import { formatEventId, type TailPosition } from './position.ts';
 import type { TailRateLimiter } from './rate-limit.ts';
 
@@ -31,6 +32,7 @@ export interface TailOptions {
   readonly overflow: 'drop' | 'wait';
   readonly rateLimit: TailRateLimiter;
   readonly quota: ReadQuota;
+  readonly reader: Pick<RecordReader, 'read'>;
   readonly output: PassThrough;
   /** Checked before each partition read is sent, and every TICK_MS. The tail ends once it returns false. */
   isAuthorized(): boolean;
@@ -107,13 +109,14 @@ export class Tail {
   }
 
   #tailPartition(partition: Partition): void {
-    const { hub, position, visibility } = this.#options;
+    const { hub, position, visibility, reader } = this.#options;
     const partitionIndex = partition.partition;
     const cursor = hub.cursor();
     const tailer = hub.follow(partition, {
       fromOffset: position.get(partitionIndex) ?? 0,
       maxBytes: Math.min(READ_BYTES_MAX, Math.ceil(READS_BYTES / position.size)),
       visibility,
+      read: (options) => reader.read(partition, options),
       onRange: (range) => this.#sendRange(partitionIndex, cursor, range),
       onSkip: (fromOffset, toOffset) => {
         position.set(partitionIndex, toOffset);
@@ -130,20 +133,34 @@ export class Tail {
     // The next tick ends the tail. The position stays, so that a client can resume from it.
     if (!this.#checkAccess()) return range.release?.();
     cursor.reset(range);
-    if (this.#options.overflow === 'wait') return this.#sendWithBackpressure(partition, cursor, range);
+    // The reader's next large read waits for the release, so it must also follow an error.
+    const release = (): void => {
+      cursor.reset(NO_RECORDS);
+      range.release?.();
+    };
+    if (this.#options.overflow === 'wait')
+      return this.#sendWithBackpressure(partition, cursor, range).finally(release);
+    try {
+      this.#sendOrDrop(partition, cursor, range);
+    } finally {
+      release();
+    }
+  }
+
+  #sendOrDrop(partition: number, cursor: RecordCursor, range: RecordRange): void {
     let text = '';
     while (this.#nextMatch(partition, cursor)) {
       if (this.#canSend(text.length)) text += this.#recordEvent(partition, cursor);
       else this.#dropRecord(partition, cursor);
     }
-    this.#finishRange(partition, range);
+    this.#options.position.set(partition, range.nextOffset);
     this.#write(text);
   }
 
   async #sendWithBackpressure(partition: number, cursor: RecordCursor, range: RecordRange): Promise<void> {
     let text = '';
     this.#waitingBytes += range.end - range.start;
-    this.#reportHeld();
+    this.reportHeld();
     while (this.#nextMatch(partition, cursor)) {
       while (!this.#isEnded && !this.#canSend(text.length)) {
         this.#write(text);
@@ -155,12 +172,13 @@ export class Tail {
     }
     this.#waitingBytes -= range.end - range.start;
     if (!this.#isEnded) {
-      this.#finishRange(partition, range);
+      this.#options.position.set(partition, range.nextOffset);
       this.#write(text);
     }
   }
 
-  #reportHeld(): void {
+  /** Calls `onHeld`. */
+  reportHeld(): void {
     const { output, onHeld } = this.#options;
     // Output exists as text and as bytes.
     onHeld(this.#waitingBytes + 2 * (output.writableLength + output.readableLength));
@@ -204,11 +222,6 @@ export class Tail {
     this.#options.position.set(partition, cursor.offset + 1);
   }
 
-  #finishRange(partition: number, range: RecordRange): void {
-    this.#options.position.set(partition, range.nextOffset);
-    range.release?.();
-  }
-
   #droppedEvent(): string {
     if (this.#droppedRecords === 0) return '';
     const records = this.#droppedRecords;
@@ -250,7 +263,7 @@ export class Tail {
         const isIdle = hub.clock.monotonic() - this.#lastWriteAtMs >= KEEPALIVE_INTERVAL_MS;
         if (isIdle) this.#write(': still there\n\n');
       }
-      this.#reportHeld();
+      this.reportHeld();
       this.#tick();
     });
   }
@@ -269,7 +282,7 @@ export class Tail {
     // Clients can ignore `position` events, which only update the last event ID.
     const needsPositionEvent = position.size > ID_PER_RECORD_PARTITIONS_MAX;
     output.write(needsPositionEvent ? `${text}${this.#formatEvent('position', '{}')}` : text);
-    this.#reportHeld();
+    this.reportHeld();
     this.#lastWriteAtMs = hub.clock.monotonic();
   }
 }

@@ -111,18 +111,29 @@ export class LeaderService {
   async #read(request: ReadRequest, { nodeId }: PeerIdentity): Promise<ReadReply | undefined> {
     const handle = this.#ledPartition(request);
     if (handle === undefined) return undefined;
-    const { key, offset } = request;
+    const { key, offset, batchBytesMax } = request;
     const filter = this.#filters.resolve(request, nodeId);
     const upTo = request.upTo === 'lastStable' ? 'lastStable' : 'highWatermark';
     const range = await handle.readLocal({
       offset,
       maxBytes: Math.min(request.maxBytes, READ_BYTES_MAX),
+      batchBytesMax,
       upTo,
     });
     const report = reportOf(key, handle);
     if (range.refused !== undefined)
       return range.refused === 'not-leader' ? undefined : { result: range, report };
-    const { nextOffset, aborted } = range;
+    const { nextOffset, aborted, withheldBytes = range.end - range.start } = range;
+    if (
+      batchBytesMax !== undefined &&
+      (range.withheldBytes || withheldBytes > Math.max(batchBytesMax, request.maxBytes))
+    ) {
+      range.release?.();
+      return {
+        result: { bytes: Buffer.alloc(0), start: 0, end: 0, nextOffset: offset, withheldBytes },
+        report,
+      };
+    }
     const selected =
       typeof filter === 'object' ? await this.#filters.select(filter, handle.topic, range) : undefined;
     const bytes = selected ?? Buffer.from(range.bytes.subarray(range.start, range.end));

@@ -52,7 +52,7 @@ export interface OffsetReport extends Addressed {
   readonly isEpochCommitted: boolean;
 }
 
-/** A leader may ignore the filter, as one of an earlier version does. */
+/** A leader may ignore the filter and `batchBytesMax`, as one of an earlier version does. */
 export interface ReadRequest extends Addressed, Omit<ReadOptions, 'filter'> {
   readonly filterId?: string;
   /** Sent only after a reply with `isFilterUnknown`. */

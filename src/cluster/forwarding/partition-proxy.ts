@@ -110,7 +110,7 @@ export class PartitionProxy implements LeaderProxy {
     const filter = this.isInSync ? undefined : options.filter?.();
     const cached = ranges.find(this.route, options, filter);
     if (cached !== undefined) return cached;
-    const { offset, maxBytes, upTo } = options;
+    const { offset, maxBytes, batchBytesMax, upTo } = options;
     const { key, leader } = this.route;
     const request = (leaderEpoch: number): ReadRequest => ({
       key,
@@ -118,6 +118,7 @@ export class PartitionProxy implements LeaderProxy {
       offset,
       maxBytes,
       upTo,
+      ...(batchBytesMax !== undefined && { batchBytesMax }),
       ...(filter && { filterId: filter.id }),
       ...(filter &&
         leadersWithoutFilter.delete(this.route.leader) && { filterDefinition: filter.definition }),
@@ -127,7 +128,7 @@ export class PartitionProxy implements LeaderProxy {
       .run(() => this.#ask<ReadReply['result']>(METHOD.READ, request));
     if (reply === undefined) return this.#unavailable();
     const { result } = reply;
-    if (result.refused !== undefined) return result;
+    if (result.refused !== undefined || result.withheldBytes !== undefined) return result;
     if (result.isFilterUnknown) leadersWithoutFilter.add(this.route.leader);
     this.#context.counters.readBytes += result.end;
     const range = result.isFiltered ? { ...result, filteredBy: filter } : result;

@@ -214,3 +214,18 @@ it.each([
   );
   expect(result).not.toHaveProperty('reply.result.isFiltered');
 });
+
+it('reports the size of a large batch instead of sending it, until the reader asks for that much', async () => {
+  const partition = await createOnLeader('large');
+  const value = 'v'.repeat(500_000);
+  await roaming.hub(LEADER).publish(partition, records(['large/a', value]));
+  const remote = roaming.hub(READER).topics.partition('large', 0)!;
+  await roaming.hub(READER).cluster.multiNode!.dataPlane.refreshOffsets('large');
+  const options = { offset: 0, maxBytes: 1, upTo: 'highWatermark' } as const;
+  const withheld = await remote.read({ ...options, batchBytesMax: 1000 });
+  if (withheld.refused !== undefined) throw new Error(withheld.message);
+  expect(withheld).toMatchObject({ start: 0, end: 0, nextOffset: 0 });
+  expect(withheld.withheldBytes).toBeGreaterThan(value.length);
+  const range = await remote.read({ ...options, batchBytesMax: withheld.withheldBytes });
+  expect(range).toMatchObject({ start: 0, end: withheld.withheldBytes, nextOffset: 1 });
+});

@@ -4,6 +4,7 @@ import { connect } from 'node:net';
 import { Readable } from 'node:stream';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { ATTRIBUTE, encodeAttributes } from '../../../../protocols/mqtt/records/record-mapping.ts';
+import type { Partition, ReadOptions } from '../../../../protocols/port/index.ts';
 import { RecordFilter } from '../../../../src/admin/records/filter.ts';
 import { RecordMerge } from '../../../../src/admin/records/merge.ts';
 import { recordLines } from '../../../../src/admin/records/ndjson.ts';
@@ -12,6 +13,7 @@ import { turns } from '../../../helpers/turns.ts';
 import { type AdminFixture, openAdmin } from '../admin-fixture.ts';
 
 const POLL_OPTIONS = { timeout: 15_000 };
+const reader = { readToBuffer: (partition: Partition, options: ReadOptions) => partition.read(options) };
 
 let admin: AdminFixture;
 beforeAll(async () => {
@@ -48,7 +50,7 @@ async function readAll(
     pages++;
     const budget: ReadBudget = { bytesLeft: bounds.bytesMax, heldBytes: 0, isCancelled: false };
     const filter = new RecordFilter(undefined, contains === undefined ? undefined : Buffer.from(contains));
-    const shared = { upTo: 'highWatermark', filter, readBytes: 1, budget } as const;
+    const shared = { upTo: 'highWatermark', filter, readBytes: 1, budget, reader } as const;
     const sources = spans.map(
       (span) =>
         new RecordSource(partitions[span.partition]!, span, { ...shared, cursor: admin.hub.cursor() }),
@@ -184,7 +186,7 @@ it('applies backpressure when the client does not read', async () => {
   for (let index = 0; index < 8; index++)
     await admin.append('slow', 0, [{ value: Buffer.alloc(300_000, 'x') }]);
   const budget: ReadBudget = { bytesLeft: 1e9, heldBytes: 0, isCancelled: false };
-  const shared = { upTo: 'highWatermark', readBytes: 1, budget } as const;
+  const shared = { upTo: 'highWatermark', readBytes: 1, budget, reader } as const;
   const filter = new RecordFilter(undefined, undefined);
   const source = new RecordSource(
     partition,
@@ -270,6 +272,7 @@ it('releases a buffer whose read completes after the client has disconnected', a
     upTo: 'highWatermark',
     readBytes: 1,
     budget,
+    reader,
     filter,
     cursor: admin.hub.cursor(),
   } as const;
