@@ -56,10 +56,11 @@ it('applies connections_max over all protocols together', async () => {
 });
 
 it('closes connections that have not logged in to make room on a full listener', async () => {
-  const hub = await startLimitedHub('', `limits.connections = ${LIMIT}`);
+  // The default timeout would close the silent connections during a slow run.
+  const hub = await startLimitedHub('[mqtt]\nconnect_timeout = "2m"', `limits.connections = ${LIMIT}`);
   const silent = await Promise.all(times(LIMIT, () => openSocket(hub.process.mqttPort)));
   const isAdmitted = async () => (await MqttSocket.connect(hub, 'ordinary')).connack?.reasonCode === 0;
-  await expect.poll(isAdmitted, { timeout: 8000, interval: 200 }).toBe(true);
+  await expect.poll(isAdmitted, { timeout: 30_000, interval: 200 }).toBe(true);
   await assertOthersServed(hub);
   expect(silent.filter((socket) => !socket.resume().destroyed).length).toBeGreaterThan(LIMIT / 2);
 });

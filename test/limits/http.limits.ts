@@ -94,4 +94,5 @@ it('bounds the reads and tails of large records that a user does not consume', a
   await load.times(20, (index) => Promise.all(paths(index % 16).map(get)));
   await expect.poll(() => closedConnections(hub), { timeout: 60_000 }).toBeGreaterThan(0);
   await assertOthersServed(hub);
+  expect(hub.peakResidentBytes()).toBeLessThan(700 * MIB);
 });
