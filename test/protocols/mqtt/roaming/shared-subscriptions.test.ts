@@ -106,7 +106,8 @@ it('keeps the backlog of a roaming member until its session ends', async () => {
 it('grants QoS 1 for QoS 2, and reassigns the message of a displaced connection', async () => {
   const { id, topic, filter, second } = newGroup();
   const sessionCoordinator = site.hub(1).cluster.coordinatorOf('session', id);
-  const displaced = await site.connect((sessionCoordinator % 3) + 1, id);
+  const unreachable = (sessionCoordinator % 3) + 1;
+  const displaced = await site.connect(unreachable, id);
   displaced.send({
     cmd: 'subscribe',
     messageId: 1,
@@ -117,6 +118,8 @@ it('grants QoS 1 for QoS 2, and reassigns the message of a displaced connection'
   });
   expect((await displaced.expect('suback')).granted).toEqual([1, 2]);
   site.intercept(sessionCoordinator, /session.(revoke|verify)/, () => LOST);
+  // The reply to the session's periodic write would also report the takeover.
+  site.intercept(unreachable, /session.write/, () => LOST);
   const resumed = await site.connect(sessionCoordinator, id);
   await site.publish(second, topic, 'kept', 2);
   expect(await message(displaced)).toMatchObject({ qos: 1 });
