@@ -1,15 +1,24 @@
-import { expect, it, onTestFinished } from 'vitest';
+import { expect, it, onTestFinished, vi } from 'vitest';
+import { SYSTEM_CLOCK } from '../../../../src/hub/clock.ts';
+import type { Clock } from '../../../../storage/index.ts';
+import { PacedClock } from '../../../helpers/clocks.ts';
+import type { TestNode } from '../../../helpers/cluster.ts';
 import { connectPacket, publishPacket, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { rawMqtt } from '../../../helpers/raw-mqtt.ts';
 import { startSecureHub } from '../../../helpers/secure-hub.ts';
 import { message } from '../persistence/sessions-fixture.ts';
 import { RoamingCluster } from './roaming-fixture.ts';
 
-async function startBridgedCluster() {
-  const remote = await startSecureHub('[[listener]]\nname = "mqtt"\nprotocol = "mqtt"\nbind = "127.0.0.1:0"');
+// Each test also starts four hubs.
+vi.setConfig({ testTimeout: 60_000 });
+
+async function startBridgedCluster(clock: Clock = SYSTEM_CLOCK) {
+  const listener = '[[listener]]\nname = "mqtt"\nprotocol = "mqtt"\nbind = "127.0.0.1:0"';
+  const remote = await startSecureHub(listener, { clock });
   onTestFinished(() => remote.stop());
   const url = `mqtt://127.0.0.1:${remote.port('mqtt')}`;
   const site = await RoamingCluster.start({
+    clock,
     toml: `[[bridge]]\nname = "cloud"\nurl = "${url}"\nout = ["t/up"]\nin = ["t/down"]`,
   });
   onTestFinished(() => site.cluster.stop());
@@ -47,11 +56,27 @@ it('runs a bridge on one node, and continues in both directions on another', asy
   expect(await running()).toMatchObject([{ state: 'connected' }]);
 });
 
+/** Drives the shutdown's limits, which use real time, from the clock that times the waits within them. */
+async function stopOnClock(node: TestNode, clock: Clock): Promise<void> {
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] });
+  const tick = () => {
+    vi.advanceTimersByTime(10);
+    timer = clock.setTimer(10, tick);
+  };
+  let timer = clock.setTimer(10, tick);
+  await node.stop().finally(() => {
+    timer.cancel();
+    vi.useRealTimers();
+  });
+}
+
 it("stops the bridge's node cleanly when too few replicas remain to store its session", async () => {
-  const { site, owner, survivor } = await startBridgedCluster();
+  const clock = new PacedClock(1);
+  onTestFinished(() => clock.stop());
+  const { site, owner, survivor } = await startBridgedCluster(clock);
   site.cluster.kill((survivor % 3) + 1);
   await site.cluster.settled();
   const node = site.cluster.node(owner);
-  await node.stop();
+  await stopOnClock(node, clock);
   expect(node.logged.filter((line) => /stop-incomplete.*mqtt/.test(line))).toEqual([]);
 });
