@@ -118,7 +118,7 @@ describe('decoders', () => {
           }
         },
       ),
-      { numRuns: 1500 },
+      { seed: 1, numRuns: 1500 },
     );
   });
 
@@ -138,7 +138,7 @@ describe('decoders', () => {
           expect(followed).toBe(alone);
         }
       }),
-      { numRuns: 200 },
+      { seed: 1, numRuns: 200 },
     );
   });
 });
@@ -162,7 +162,7 @@ describe('a connection', () => {
         fc.boolean(),
         (bytes, version, connected) => send(broker, version, connected, bytes),
       ),
-      { numRuns: 150 },
+      { seed: 1, numRuns: 150 },
     );
     bystander.send({ cmd: 'pingreq' });
     await bystander.expect('pingresp');
@@ -246,7 +246,7 @@ describe('a connection', () => {
         );
         expect(cut).toBe(whole);
       }),
-      { numRuns: 60 },
+      { seed: 1, numRuns: 60 },
     );
     expect(hub.log.events('error')).toEqual([]);
     await expectAlive();

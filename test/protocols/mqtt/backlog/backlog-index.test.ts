@@ -21,6 +21,7 @@ it('matches topics by hash as the specification does by name', () => {
       const matches = filters.filter((text) => watched.match(topic).includes(watched.find(text)!));
       expect(matches).toEqual(filters.filter((text) => matchesFilter(text, topic)));
     }),
+    { seed: 1 },
   );
 });
 
@@ -35,6 +36,7 @@ it('keeps every offset and the total count when runs are merged', () => {
       expect(offsets.map((offset) => runs.next(offset))).toEqual(offsets);
       expect(runs.count(0, 100)).toBe(offsets.length + 1);
     }),
+    { seed: 1 },
   );
 });
 
@@ -60,6 +62,7 @@ it('finds and counts offsets at any distance, in any order of queries', () => {
       }
       expect(new OffsetRuns(runs.unpack()).unpack()).toEqual(runs.unpack());
     }),
+    { seed: 1 },
   );
 });
 

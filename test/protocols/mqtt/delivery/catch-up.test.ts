@@ -303,7 +303,7 @@ describe('catching up', () => {
           expect(client.payloads.filter((payload) => payload.startsWith(`${partition}:`))).toEqual(payloads);
         }
       }),
-      { numRuns: 60 },
+      { seed: 1, numRuns: 60 },
     );
   });
 });

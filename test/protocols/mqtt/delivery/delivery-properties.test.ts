@@ -370,6 +370,6 @@ it('every client receives the messages the model predicts, in order', { timeout:
         }
       },
     ),
-    { numRuns: Number(process.env['POLYLOG_PROPERTY_RUNS'] ?? RUNS) },
+    { seed: 1, numRuns: Number(process.env['POLYLOG_PROPERTY_RUNS'] ?? RUNS) },
   );
 });

@@ -350,7 +350,7 @@ describe('live delivery', () => {
           });
         });
       }),
-      { numRuns: 150 },
+      { seed: 1, numRuns: 150 },
     );
   });
 
@@ -392,7 +392,7 @@ describe('live delivery', () => {
           expect(client.publishes.map(summarize)).toEqual(expected);
         },
       ),
-      { numRuns: 100 },
+      { seed: 1, numRuns: 100 },
     );
   });
 });

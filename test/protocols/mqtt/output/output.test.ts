@@ -146,6 +146,7 @@ describe('Output', () => {
         expect(seen === expected).toBe(true);
         expect(sink.corked).toBe(0);
       }),
+      { seed: 1 },
     );
   });
 });

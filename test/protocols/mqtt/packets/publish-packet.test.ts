@@ -124,6 +124,7 @@ describe('reading PUBLISH', () => {
           });
         },
       ),
+      { seed: 1 },
     );
   });
 
@@ -205,6 +206,7 @@ describe('writing PUBLISH', () => {
             : {}),
         });
       }),
+      { seed: 1 },
     );
   });
 

@@ -71,6 +71,7 @@ describe('TopicIndex', () => {
           expect([index.size, index.heldBytes, index.retainedBytes]).toEqual([0, 0, 0]);
         },
       ),
+      { seed: 1 },
     );
   });
 
@@ -127,6 +128,7 @@ describe('TopicIndex', () => {
           expect(found.sort()).toEqual(stable.filter((topic) => naiveMatches(filter, topic)).sort());
         },
       ),
+      { seed: 1 },
     );
   });
 

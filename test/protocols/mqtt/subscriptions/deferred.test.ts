@@ -73,6 +73,7 @@ describe('the subscription tree', () => {
           0, 0, 0, 0,
         ]);
       }),
+      { seed: 1 },
     );
   });
 });

@@ -128,6 +128,7 @@ describe('the subscription tree', () => {
         for (const { filter, subscriber } of all.values()) tree.delete(filter, subscriber);
         expect(tree.heldBytes).toBe(0);
       }),
+      { seed: 1 },
     );
   });
 
@@ -138,6 +139,7 @@ describe('the subscription tree', () => {
         topics,
         (filter, topic) => matchesFilter(filter, topic) === naiveMatches(filter, topic),
       ),
+      { seed: 1 },
     );
   });
 
