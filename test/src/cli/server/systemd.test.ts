@@ -22,8 +22,9 @@ it('sends READY, WATCHDOG and STOPPING', async () => {
     { warn: () => undefined },
   );
   systemd.ready();
-  await vi.waitFor(() => expect(lines()).toContain('WATCHDOG=1'), { timeout: 10_000 });
-  expect(lines()).toContain('READY=1 STATUS=serving');
+  // Each message has its own process, so they can arrive in any order.
+  for (const line of ['READY=1 STATUS=serving', 'WATCHDOG=1'])
+    await vi.waitFor(() => expect(lines()).toContain(line), { timeout: 10_000 });
   systemd.stopping();
   await vi.waitFor(() => expect(lines()).toContain('STOPPING=1 STATUS=stopping'), { timeout: 10_000 });
 });
