@@ -111,10 +111,15 @@ const rateLimit = (title: string, excess: 'ignore' | 0x97, settings: string): In
   async run() {
     const count = 250;
     const times: number[] = [];
+    // A pause of this process makes paced messages look like a burst, so each counts from its earliest possible arrival.
+    let [previousTickMs, tickMs] = [performance.now(), performance.now()];
+    const ticker = setInterval(() => {
+      [previousTickMs, tickMs] = [tickMs, performance.now()];
+    }, 5);
     const remote = await startMockBroker({
       publish() {
         if (performance.now() - (times.at(-100) ?? Number.NEGATIVE_INFINITY) < 1000) return excess;
-        times.push(performance.now());
+        times.push(previousTickMs);
         return 0;
       },
     });
@@ -129,7 +134,10 @@ const rateLimit = (title: string, excess: 'ignore' | 0x97, settings: string): In
       if (excess === 0x97) equal(remote.connects.length, 1);
       if (settings.includes('rate_max')) equal(failures, 0);
       return `${remote.accepted.length} copies, ${failures} failures, ${remote.connects.length} connections`;
-    }).finally(remote.close);
+    }).finally(() => {
+      clearInterval(ticker);
+      remote.close();
+    });
   },
 });
 
