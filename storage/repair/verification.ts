@@ -2,6 +2,7 @@
 
 import type { OffsetRange } from '../base/log-types.ts';
 import { errorCodeOf, StorageError } from '../errors.ts';
+import { isCleanedFileName } from '../files/file-names.ts';
 import type { PartitionLog } from '../partition/partition-log.ts';
 import { type FilePart, readFileExtents } from '../segments/extents.ts';
 import type { Segment } from '../segments/segment.ts';
@@ -15,8 +16,8 @@ export function flushedPartOf(segment: Segment): FilePart {
 }
 
 /**
- * Returns the damaged ranges and records them in the segment. Returns undefined if the segment was removed, the log was
- * closed or `stopped` returned true.
+ * Returns the damaged ranges and records them in the segment. Returns undefined if the segment was removed or renamed,
+ * the log was closed or `stopped` returned true.
  * @throws StorageError format; file system errors
  */
 export async function verifySegment(
@@ -43,6 +44,8 @@ export async function verifySegment(
     }
   } catch (error) {
     if (!isCurrent()) return undefined;
+    // A compaction or repair updates `segment.path` only after its rename has completed.
+    if (errorCodeOf(error) === 'ENOENT' && isCleanedFileName(path)) return undefined;
     // On a shared volume, a successor can delete the file before this node learns of the takeover.
     if (errorCodeOf(error) === 'ENOENT' && !store.volume)
       log.reportDamage(segment, new StorageError('corrupt', `${path} is missing`));

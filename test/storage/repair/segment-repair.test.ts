@@ -1,8 +1,8 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
 import { BATCH_BYTE_LENGTH_AT } from '../../../storage/format/frame.ts';
-import { flushedPartOf } from '../../../storage/repair/verification.ts';
-import { truncateReplica } from '../../../storage/replica/index.ts';
+import { flushedPartOf, verifySegment } from '../../../storage/repair/verification.ts';
+import { Throttle, truncateReplica } from '../../../storage/replica/index.ts';
 import { readExtents } from '../../../storage/segments/extents.ts';
 import { seededRandom } from '../../helpers/faulty-file-system.ts';
 import { append, codeOf, PARTITION, record } from '../../helpers/store-fixture.ts';
@@ -38,6 +38,23 @@ describe('a repair', () => {
     await replica.repair(5, peer);
     expect(replica.log.damagedSegments).toEqual([]);
     expect(await replica.values()).toEqual([...VALUES, 'more']);
+  });
+
+  it('is not reported as a missing file by a verification that starts during the rename', async () => {
+    const [replica, peer] = await replicasOf(2);
+    const { log, fixture } = replica;
+    const { context } = fixture.store;
+    const { rename } = context.fileSystem;
+    const throttle = new Throttle(fixture.clock, Number.POSITIVE_INFINITY);
+    const verify = vi.fn(() => verifySegment(context, log, log.segments[0]!, throttle, () => false));
+    vi.spyOn(context.fileSystem, 'rename').mockImplementation(async (from, to) => {
+      await rename(from, to);
+      if (to.endsWith('.log')) await Promise.allSettled([verify()]);
+    });
+    replica.damage(5);
+    await replica.repair(5, peer);
+    expect(log.damagedSegments).toEqual([]);
+    expect(verify).toHaveResolvedWith(undefined);
   });
 
   it('closes and replaces the active segment', async () => {
