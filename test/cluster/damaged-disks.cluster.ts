@@ -47,10 +47,13 @@ const valuesIn = (text: string) => text.match(/record-\d+/g);
 async function expectEverywhere(topic: string, values: readonly string[]): Promise<void> {
   await cluster.recover();
   expect(valuesIn(await (await fetch(`${recordsUrl(topic)}?limit=10000`)).text())).toEqual(values);
-  for (const hub of cluster.hubs) {
-    const segments = filesOf(hub, topic, '.log').map((path) => readFileSync(path, 'latin1'));
-    expect(valuesIn(segments.join())).toEqual(values);
-  }
+  // A restarted replica is listed in the ISR until the new leader has compared its log.
+  for (const hub of cluster.hubs)
+    await until(`node ${hub.nodeId} has every record`, () => {
+      const segments = filesOf(hub, topic, '.log').map((path) => readFileSync(path, 'latin1'));
+      expect(valuesIn(segments.join())).toEqual(values);
+    });
+  await cluster.recover();
 }
 
 /** Copies node 1's data directory while it is stopped, and returns the function that puts the copy back. */
@@ -125,6 +128,12 @@ test('followers keep their records from a stale leader that has new ones, until 
         /"level":"error".*partitions recover forked:0.*replica-truncation-refused/,
       ),
     );
+  // The loss is accepted only for the followers that have stored their objection, which follows the log line.
+  await until('both objections are stored', async () =>
+    expect(await cluster.etcd.members[0]!.control('get', '--prefix', '/polylog/local/partition/')).toMatch(
+      /"diverged":\[\d,\d\]/,
+    ),
+  );
   await until('the status shows it', async () =>
     expect(await one.status()).toMatchObject({
       divergedPartitions: 1,

@@ -8,11 +8,15 @@ import { NO_FALSE_EVICTIONS, ProcessCluster } from './harness/process-cluster.ts
 import { settleLeaders } from './harness/settle-leaders.ts';
 import { until } from './harness/until.ts';
 
-/** Holds a read lease on each matching file, and prints a line whenever an open begins to wait for one. */
+/**
+ * Holds a read lease on the newest fence in each matching directory, and prints a line whenever an open begins to wait
+ * for one. The leaders may still be deleting the older fences.
+ */
 const LEASE_HOLDER = `
 import fcntl, glob, os, signal, sys
 signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGIO])
-for path in glob.glob(sys.argv[1]):
+for directory in glob.glob(sys.argv[1]):
+    path = max(glob.glob(directory + 'fence-*'))
     fcntl.fcntl(os.open(path, os.O_RDONLY), fcntl.F_SETLEASE, fcntl.F_RDLCK)
 print('leased', flush=True)
 while signal.sigwait([signal.SIGIO]):
@@ -53,7 +57,7 @@ test.skipIf(process.platform !== 'linux')(
       'python3',
       '-c',
       LEASE_HOLDER,
-      `${cluster.volumeDirectory}/logs/*/*/fence-*`,
+      `${cluster.volumeDirectory}/logs/*/*/`,
     ]);
     expect(await once(holder, 'line')).toEqual(['leased']);
     await Promise.all([once(holder, 'line'), victim.stop()]);

@@ -4,7 +4,7 @@ import { connectPacket } from '../helpers/mqtt-operations.ts';
 import { type RawMqtt, rawMqtt } from '../helpers/raw-mqtt.ts';
 import { PERSISTENT, ping } from '../protocols/mqtt/persistence/sessions-fixture.ts';
 import type { HubNode } from './harness/hub-node.ts';
-import { ProcessCluster } from './harness/process-cluster.ts';
+import { NO_FALSE_EVICTIONS, ProcessCluster } from './harness/process-cluster.ts';
 
 const CLIENT_IDS = Array.from({ length: 200 }, (_, index) => `client-${index}`);
 
@@ -15,7 +15,11 @@ async function sendConnect(hub: HubNode, clientId: string): Promise<RawMqtt> {
 }
 
 test('abandoned CONNECTs in a paused node displace no connection', async (context) => {
-  const cluster = await ProcessCluster.start({ etcdMembers: 1, listeners: { mqtt: {} } });
+  const cluster = await ProcessCluster.start({
+    etcdMembers: 1,
+    cluster: NO_FALSE_EVICTIONS,
+    listeners: { mqtt: {} },
+  });
   context.onTestFinished(({ task }) => cluster.stop({ keepFiles: task.result?.state === 'fail' }));
   const [paused, other] = cluster.hubs as [HubNode, HubNode];
   const current = await Promise.all(CLIENT_IDS.map((clientId) => sendConnect(other, clientId)));

@@ -45,6 +45,10 @@ test('two damaged replicas and a new disk end with every record, and the scrubbe
   const [first, second, third] = cluster.hubs as [HubNode, HubNode, HubNode];
   await cluster.createTopic(TOPIC, 1);
   await cluster.recover();
+  const servedRecords = () =>
+    until('the leader serves', () => withLeader(cluster, (kafka) => kafka.fetchAll(TOPIC, 0)));
+  // The metadata names the leader before it has created its log.
+  expect(await servedRecords()).toEqual([]);
   await withLeader(cluster, async (kafka) => {
     for (let start = 0; start < VALUES.length; start += BATCH_RECORDS) {
       const values = VALUES.slice(start, start + BATCH_RECORDS);
@@ -64,14 +68,11 @@ test('two damaged replicas and a new disk end with every record, and the scrubbe
   flipBit(second, VALUES[2000]!);
   await cluster.recover();
   await until('every disk has every record', () => expect(cluster.hubs.flatMap(missingValues)).toEqual([]));
-  const records = await until('the leader serves', () =>
-    withLeader(cluster, (kafka) => kafka.fetchAll(TOPIC, 0)),
-  );
-  expect(records.map(({ value }) => `${value}`)).toEqual(VALUES);
+  expect((await servedRecords()).map(({ value }) => `${value}`)).toEqual(VALUES);
 
   flipBit(third, VALUES[500]!);
   await until('the scrubber has repaired node 3', () => expect(missingValues(third)).toEqual([]));
-  await first.admin('scrub');
+  await until('no node lists damage', () => first.admin('scrub'));
 
   await Promise.all(cluster.hubs.map((hub) => hub.stop('SIGTERM')));
   for (const hub of cluster.hubs) flipBit(hub, VALUES[100]!);
