@@ -43,7 +43,7 @@ interface Owner {
 interface Account {
   owner: Owner;
   bytes: number;
-  /** The value of `#sequence` when the account last released memory or began to hold it. */
+  /** The value of `#sequence` when the account last released memory, began to hold it or stopped waiting. */
   progress: number;
   /** Undefined once the account is closed or evicted. */
   evict: (() => void) | undefined;
@@ -115,7 +115,9 @@ export class ClientBuffers {
   #set(account: Account, bytes: number): void {
     const { owner } = account;
     const change = bytes - account.bytes;
-    if (change < 0 || account.bytes === 0) account.progress = ++this.#sequence;
+    // A small request may have waited long for its reservation or its records.
+    const becomesLarge = account.bytes < STALLED_BYTES_MIN && bytes >= STALLED_BYTES_MIN;
+    if (change < 0 || account.bytes === 0 || becomesLarge) account.progress = ++this.#sequence;
     account.bytes = bytes;
     owner.bytes += change;
     this.#totalBytes += change;
@@ -166,13 +168,18 @@ export class ClientBuffers {
     const { owner } = account;
     if (this.#room(owner) === 0) owner.exempt ??= account;
     if (this.#freeBytes(owner) > 0 || owner.exempt === account) {
-      owner.waiters.delete(account);
+      this.#stopWaiting(account);
       return true;
     }
     if (!owner.waiters.has(account)) this.pauses++;
     owner.waiters.set(account, resume);
     this.#waitingOwners.add(owner);
     return false;
+  }
+
+  /** The wait was not the client's doing, so it does not count as a stall. */
+  #stopWaiting(account: Account): void {
+    if (account.owner.waiters.delete(account)) account.progress = ++this.#sequence;
   }
 
   #scheduleWake(): void {
@@ -187,7 +194,7 @@ export class ClientBuffers {
   #wake(owner: Owner): void {
     for (const [account, resume] of owner.waiters) {
       if (this.#freeBytes(owner) <= 0 && owner.exempt !== undefined) return;
-      owner.waiters.delete(account);
+      this.#stopWaiting(account);
       resume();
     }
     this.#waitingOwners.delete(owner);

@@ -70,6 +70,30 @@ describe('ClientBuffers', () => {
     expect(evicted).toEqual(['stalled']);
   });
 
+  it('does not count the wait for room as a stall', async () => {
+    const { evicted, open, passStallTime } = openBuffers();
+    const [first, second] = [open('user', 'first', 20 * MIB), open('user', 'second', 40 * MIB)];
+    const ask = (): boolean => second.mayGrow(ask);
+    expect([first.mayGrow(() => {}), ask()]).toEqual([true, false]);
+    first.set(0);
+    await Promise.resolve();
+    passStallTime();
+    expect(evicted).toEqual([]);
+    passStallTime();
+    expect(evicted).toEqual(['second']);
+  });
+
+  it('measures a stall from the time that an account becomes large', () => {
+    const { evicted, open, passStallTime } = openBuffers();
+    const queued = open('user', 'queued', 100);
+    open('user', 'stalled', 40 * MIB).room();
+    queued.set(40 * MIB);
+    passStallTime();
+    expect(evicted).toEqual(['stalled']);
+    passStallTime();
+    expect(evicted).toEqual(['stalled', 'queued']);
+  });
+
   it('moves the bytes of an account to its new owner', () => {
     const { buffers, open } = openBuffers();
     const [account, other] = [open('', 'a', 32 * MIB), open('user', 'b', 0)];
