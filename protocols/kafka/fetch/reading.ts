@@ -44,6 +44,9 @@ export interface FetchReadContext {
   readonly isById: boolean;
   readonly cursor: RecordCursor;
   readonly rangeCache: EncodedRangeCache;
+  /** A larger batch is not read from its file. Its size is stored in `withheldBytes` instead. */
+  readonly batchBytesMax?: number | undefined;
+  withheldBytes?: number | undefined;
 }
 
 /** The default `max.message.bytes`. A batch is read whole, however little the request asks for. */
@@ -116,13 +119,16 @@ export async function readItem(
     if (!isFirst && bytes >= maxBytes) break;
     const isSkipping = item.ranges.length === 0 && item.emptyEndOffset >= 0;
     const readBytes = Math.max(isSkipping ? EMPTY_RANGE_SCAN_BYTES : 1, maxBytes - bytes);
-    const range = await partition.read({ offset, maxBytes: readBytes, upTo: fetch.upTo });
+    const { upTo, batchBytesMax } = fetch;
+    const range = await partition.read({ offset, maxBytes: readBytes, upTo, batchBytesMax });
     if (range.refused !== undefined) {
       item.errorCode = READ_ERROR_CODES[range.refused];
       releaseItem(item);
       return 0;
     }
     const rangeBytes = range.end - range.start;
+    // A batch that follows other records of the partition is left to the next fetch.
+    if (bytes === 0) fetch.withheldBytes ??= range.withheldBytes;
     if (rangeBytes === 0) break;
     if (item.ranges.length === 0 && !hasRecordFrom(fetch.cursor, range, item.cachedEndOffset)) {
       range.release?.();

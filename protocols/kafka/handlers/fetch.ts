@@ -24,6 +24,7 @@ import {
 import type { FetchedPartition, FetchSession } from '../fetch/session.ts';
 import type { FetchPlan } from '../fetch/sessions.ts';
 import { type WatchedPartition, waitForBytes } from '../fetch/wait.ts';
+import { holdWhenRoom } from '../fetch/wait-for-room.ts';
 import { checkLeadership, leaderHint } from '../leadership.ts';
 import { FetchRequest, FetchResponse } from '../messages/fetch.ts';
 import { encodeEmptyRange } from '../records/empty-range.ts';
@@ -34,6 +35,8 @@ const READ_COMMITTED = 1;
 const ISOLATION_LEVELS: ReadonlySet<number> = new Set([0, READ_COMMITTED]);
 /** The response size that an owner without room still gets. */
 const SHORT_RESPONSE_BYTES = 64 * 1024;
+/** A larger batch is charged to the memory budget before it is read. */
+const UNRESERVED_BATCH_BYTES_MAX = 16 * 1024 * 1024;
 const NO_RECORDS = Buffer.alloc(0);
 
 /** Earlier versions have no top-level error code. */
@@ -60,6 +63,7 @@ interface Fetch extends FetchReadContext {
   items: readonly FetchItem[];
   /** Lowered before a read if the owner is short of memory. */
   bytesMax: number;
+  batchBytesMax: number | undefined;
   /** Ranges to prefetch after the response is sent. */
   readonly prefetchTargets: PrefetchTarget[];
 }
@@ -95,6 +99,8 @@ function handleFetch(request: FetchRequest, call: Call): FetchResponse | Deferre
     context,
     upTo,
     bytesMax,
+    batchBytesMax: undefined,
+    withheldBytes: undefined,
     items,
     cursor,
     rangeCache,
@@ -145,25 +151,36 @@ async function runFetch(fetch: Fetch): Promise<void> {
 }
 
 /** Reads under a lease of work memory. The records then count as the connection's until the client has read them. */
-async function readWithinBudget(fetch: Fetch): Promise<number> {
+async function readWithinBudget(fetch: Fetch, reservedBytes = 0): Promise<number> {
   const { kafka, owner, resources } = fetch.call;
+  fetch.batchBytesMax = reservedBytes === 0 ? UNRESERVED_BATCH_BYTES_MAX : undefined;
+  fetch.withheldBytes = undefined;
   const wantedBytes = readableBytesMax(fetch);
   if (wantedBytes === 0) return readItems(fetch);
   const reserved = kafka.hub.memory.work.reserve(owner, wantedBytes);
   const lease = reserved instanceof Promise ? await reserved : reserved;
+  let bytes: number;
   try {
     if (reserved !== lease) await resources.yieldIfDue();
     // A smaller response is backpressure that always makes progress.
-    fetch.bytesMax = Math.min(
-      fetch.bytesMax,
-      Math.max(SHORT_RESPONSE_BYTES, Math.floor(resources.room() / 4)),
-    );
-    const bytes = await readItems(fetch);
+    if (reservedBytes === 0) {
+      const roomBytes = Math.max(SHORT_RESPONSE_BYTES, Math.floor(resources.room() / 4));
+      fetch.bytesMax = Math.min(fetch.bytesMax, roomBytes);
+    }
+    bytes = await readItems(fetch);
     resources.hold(bytes);
-    return bytes;
   } finally {
     lease.release();
   }
+  return fetch.withheldBytes === undefined ? bytes : readOversized(fetch, fetch.withheldBytes, bytes);
+}
+
+/** Reads again, including a withheld batch. Without room for it, the response keeps the `bytes` already read. */
+async function readOversized(fetch: Fetch, batchBytes: number, bytes: number): Promise<number> {
+  const { call } = fetch;
+  if (bytes > 0 && call.resources.room() === 0) return bytes;
+  const isReserved = await holdWhenRoom(call.kafka.hub.clock, call, bytes + batchBytes);
+  return isReserved ? readWithinBudget(fetch, batchBytes) : bytes;
 }
 
 function movesConsumer({ errorCode, divergingEpoch }: FetchItem): boolean {
