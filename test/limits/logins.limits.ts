@@ -34,7 +34,8 @@ it('drops the queued Kafka logins of clients that hang up', async () => {
 });
 
 it('admits a fleet ahead of its devices that retry two old passwords', async () => {
-  const hub = await startLimitedHub();
+  // The correct login must end within this backoff, even on a busy machine.
+  const hub = await startLimitedHub('[security]\nlogin_backoff_max = "5s"');
   const retryAll = () =>
     Array.from({ length: 20 }, (_, index) =>
       connect(hub.process.mqttPort, credentials('ordinary', `old ${index % 2}`)),

@@ -3,6 +3,7 @@ import { expect, it, onTestFinished } from 'vitest';
 import { connect, publish, subscribe } from '../helpers/mqtt-operations.ts';
 import { RoamingCluster } from '../protocols/mqtt/roaming/roaming-fixture.ts';
 import { credentials, disconnect, persistent, USERS_AND_RULES } from '../protocols/mqtt/security/fixture.ts';
+import { metricOf } from '../src/cluster/records.ts';
 import { QUOTA_EXCEEDED } from './harness/mqtt-socket.ts';
 
 const TOML = `${USERS_AND_RULES}
@@ -30,6 +31,11 @@ it('applies caps on sessions, subscriptions and retained bytes on every node, al
   }
   await cluster.node(3).stop();
   await roaming.restart(3);
+  // Each node counts the stored sessions in the background, and the restarted one starts from nothing.
+  const sessionBytes = () => cluster.nodes.map((node) => metricOf(node, 'mqtt_memory_bytes', 'sessions'));
+  await expect
+    .poll(sessionBytes, { timeout: 30_000 })
+    .toSatisfy((bytes: number[]) => bytes.every((each) => each > 0 && each === bytes[0]));
   for (const nodeId of [3, 1, 2]) {
     const alice = await as('alice', nodeId);
     expect(await subscribe(alice, 'plant/alice/more')).toEqual([QUOTA_EXCEEDED]);
