@@ -9,7 +9,7 @@ import { ProcessCluster } from './harness/process-cluster.ts';
 
 test.each(CLUSTER_MODES)('a %s cluster of release a0536218 opens whole', async (mode) => {
   const cluster = await ProcessCluster.start({ ...clusterOptions(mode), initialize: async () => {} });
-  onTestFinished(() => cluster.stop());
+  onTestFinished(({ task }) => cluster.stop({ keepFiles: task.result?.state === 'fail' }));
   unpackFixture('a0536218', mode, cluster.directory);
   await cluster.etcd.restore(join(cluster.directory, 'etcd.db'));
   await cluster.recover();
