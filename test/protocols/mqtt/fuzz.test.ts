@@ -118,7 +118,7 @@ describe('decoders', () => {
           }
         },
       ),
-      { seed: 1, numRuns: 1500 },
+      { numRuns: 1500 },
     );
   });
 
@@ -138,7 +138,7 @@ describe('decoders', () => {
           expect(followed).toBe(alone);
         }
       }),
-      { seed: 1, numRuns: 200 },
+      { numRuns: 200 },
     );
   });
 });
@@ -162,7 +162,7 @@ describe('a connection', () => {
         fc.boolean(),
         (bytes, version, connected) => send(broker, version, connected, bytes),
       ),
-      { seed: 1, numRuns: 150 },
+      { numRuns: 150 },
     );
     bystander.send({ cmd: 'pingreq' });
     await bystander.expect('pingresp');
@@ -246,7 +246,7 @@ describe('a connection', () => {
         );
         expect(cut).toBe(whole);
       }),
-      { seed: 1, numRuns: 60 },
+      { numRuns: 60 },
     );
     expect(hub.log.events('error')).toEqual([]);
     await expectAlive();

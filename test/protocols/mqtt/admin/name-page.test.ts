@@ -14,19 +14,20 @@ function allPages(names: Iterable<string>, limit: number, search?: string): stri
 }
 
 describe('pageOfNames', () => {
-  test.prop(
-    [fc.uniqueArray(fc.string({ maxLength: 4 }), { maxLength: 60 }), fc.integer({ min: 1, max: 20 })],
-    { seed: 1 },
-  )('returns every name in sorted order across pages', (names, limit) => {
+  test.prop([
+    fc.uniqueArray(fc.string({ maxLength: 4 }), { maxLength: 60 }),
+    fc.integer({ min: 1, max: 20 }),
+  ])('returns every name in sorted order across pages', (names, limit) => {
     expect(allPages(names, limit)).toEqual([...names].sort(byCodeUnits));
   });
 
-  test.prop([fc.array(fc.constantFrom('Ab', 'aB', 'b', 'c', 'abc')), fc.integer({ min: 1, max: 4 })], {
-    seed: 1,
-  })('searches case-insensitively and removes duplicates', (names, limit) => {
-    const expected = [...new Set(names)].filter((name) => name.toLowerCase().includes('ab'));
-    expect(allPages(names, limit, 'AB')).toEqual(expected.sort(byCodeUnits));
-  });
+  test.prop([fc.array(fc.constantFrom('Ab', 'aB', 'b', 'c', 'abc')), fc.integer({ min: 1, max: 4 })])(
+    'searches case-insensitively and removes duplicates',
+    (names, limit) => {
+      const expected = [...new Set(names)].filter((name) => name.toLowerCase().includes('ab'));
+      expect(allPages(names, limit, 'AB')).toEqual(expected.sort(byCodeUnits));
+    },
+  );
 
   it('selects a page from 100,000 names in one pass', () => {
     let visited = 0;

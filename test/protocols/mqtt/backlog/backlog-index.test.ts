@@ -21,7 +21,6 @@ it('matches topics by hash as the specification does by name', () => {
       const matches = filters.filter((text) => watched.match(topic).includes(watched.find(text)!));
       expect(matches).toEqual(filters.filter((text) => matchesFilter(text, topic)));
     }),
-    { seed: 1 },
   );
 });
 
@@ -36,7 +35,6 @@ it('keeps every offset and the total count when runs are merged', () => {
       expect(offsets.map((offset) => runs.next(offset))).toEqual(offsets);
       expect(runs.count(0, 100)).toBe(offsets.length + 1);
     }),
-    { seed: 1 },
   );
 });
 
@@ -62,7 +60,6 @@ it('finds and counts offsets at any distance, in any order of queries', () => {
       }
       expect(new OffsetRuns(runs.unpack()).unpack()).toEqual(runs.unpack());
     }),
-    { seed: 1 },
   );
 });
 

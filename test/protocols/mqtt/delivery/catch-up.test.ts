@@ -303,7 +303,7 @@ describe('catching up', () => {
           expect(client.payloads.filter((payload) => payload.startsWith(`${partition}:`))).toEqual(payloads);
         }
       }),
-      { seed: 1, numRuns: 60 },
+      { numRuns: 60 },
     );
   });
 });

@@ -370,6 +370,6 @@ it('every client receives the messages the model predicts, in order', { timeout:
         }
       },
     ),
-    { seed: 1, numRuns: Number(process.env['POLYLOG_PROPERTY_RUNS'] ?? RUNS) },
+    { numRuns: Number(process.env['POLYLOG_PROPERTY_RUNS'] ?? RUNS) },
   );
 });

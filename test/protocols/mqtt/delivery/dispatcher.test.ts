@@ -350,7 +350,7 @@ describe('live delivery', () => {
           });
         });
       }),
-      { seed: 1, numRuns: 150 },
+      { numRuns: 150 },
     );
   });
 
@@ -392,7 +392,7 @@ describe('live delivery', () => {
           expect(client.publishes.map(summarize)).toEqual(expected);
         },
       ),
-      { seed: 1, numRuns: 100 },
+      { numRuns: 100 },
     );
   });
 });

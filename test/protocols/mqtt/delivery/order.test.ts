@@ -56,7 +56,7 @@ it("keeps each publisher's order for any flush order and client pace", async () 
         expect({ x: from('x'), y: from('y') }).toEqual(published);
       }
     }),
-    { seed: 1, numRuns: 40 },
+    { numRuns: 40 },
   );
 });
 

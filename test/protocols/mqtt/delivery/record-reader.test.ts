@@ -101,7 +101,7 @@ function decode(reader: RecordReader, isRead: boolean): unknown {
 describe('RecordReader', () => {
   const record = fc.record({ shape: fc.nat(SHAPES.length - 1), isRead: fc.boolean() });
 
-  test.prop([fc.array(record, { minLength: 1, maxLength: 40 })], { seed: 1 })(
+  test.prop([fc.array(record, { minLength: 1, maxLength: 40 })])(
     'decodes each record independently of the previous ones',
     (records) => {
       const range = rangeOf(records.map(({ shape }) => shape));

@@ -29,7 +29,7 @@ const filter = fc
   .filter((text) => text !== '');
 
 describe('a filter', () => {
-  test.prop([topic.filter((text) => text !== ''), filter], { seed: 1 })(
+  test.prop([topic.filter((text) => text !== ''), filter])(
     'reads the topic of every message that it matches',
     (text, topicFilter) => {
       fc.pre(naiveMatches(topicFilter, text));

@@ -157,7 +157,7 @@ describe('from Kafka to MQTT', () => {
     .map((levels) => levels.join('/'))
     .filter((name) => name !== '');
 
-  test.prop([topicName], { seed: 1 })('dotted names are valid and reversible', (topic) => {
+  test.prop([topicName])('dotted names are valid and reversible', (topic) => {
     const name = dottedName(topic);
     expect(name).toMatch(/^(?!\.{1,2}$)[A-Za-z0-9._-]+$/);
     expect(topicOfDottedName(name)).toBe(topic);
@@ -165,7 +165,7 @@ describe('from Kafka to MQTT', () => {
     if (toKafka(rules, topic)[0] === name) expect(toMqtt(rules, name, null)).toBe(topic);
   });
 
-  test.prop([fc.string({ unit: 'binary', maxLength: 20 }), fc.constantFrom('', '.', '-', 'x')], { seed: 1 })(
+  test.prop([fc.string({ unit: 'binary', maxLength: 20 }), fc.constantFrom('', '.', '-', 'x')])(
     'escaping round-trips',
     (text, extraEscapes) => {
       const wellFormed = Buffer.from(text).toString();
@@ -173,7 +173,7 @@ describe('from Kafka to MQTT', () => {
     },
   );
 
-  test.prop([level, level, fc.uuid()], { seed: 1 })(
+  test.prop([level, level, fc.uuid()])(
     'reverse mapping restores the original topic',
     (site, line, clientId) => {
       const topic = `${site}/alarm/${line}`;
@@ -200,14 +200,14 @@ describe('patterns', () => {
   );
   const toFilter = (text: string) => text.replaceAll('{x}', '+');
 
-  test.prop([filter, topics], { seed: 1 })('match as filters do', (text, names) => {
+  test.prop([filter, topics])('match as filters do', (text, names) => {
     for (const name of names) {
       const matches = matchPattern(patternOf(text), name.split('/')) !== undefined;
       expect([text, name, matches]).toEqual([text, name, naiveMatches(toFilter(text), name)]);
     }
   });
 
-  test.prop([filter, filter, topics], { seed: 1 })(
+  test.prop([filter, filter, topics])(
     'covers and intersects agree with the naive matcher',
     (left, right, names) => {
       const [leftPattern, rightPattern] = [patternOf(left), patternOf(right)];

@@ -146,7 +146,6 @@ describe('Output', () => {
         expect(seen === expected).toBe(true);
         expect(sink.corked).toBe(0);
       }),
-      { seed: 1 },
     );
   });
 });

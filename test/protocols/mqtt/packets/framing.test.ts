@@ -106,7 +106,6 @@ describe('the input buffer', () => {
         pieces.push(stream.subarray(offset));
         expect(framesOf(pieces)).toEqual(packets.map((packet) => packet.toString('hex')));
       }),
-      { seed: 1 },
     );
   });
 

@@ -133,7 +133,7 @@ describe('decodes packets encoded by mqtt-packet', () => {
           expirySeconds: messageExpiryInterval,
         });
       }),
-      { seed: 1, numRuns: 150 },
+      { numRuns: 150 },
     );
   });
 
@@ -169,7 +169,7 @@ describe('decodes packets encoded by mqtt-packet', () => {
           });
         },
       ),
-      { seed: 1, numRuns: 150 },
+      { numRuns: 150 },
     );
   });
 
@@ -191,7 +191,7 @@ describe('decodes packets encoded by mqtt-packet', () => {
           expect(read).toEqual({ packetId: messageId, filters: unsubscriptions });
         },
       ),
-      { seed: 1, numRuns: 100 },
+      { numRuns: 100 },
     );
   });
 
@@ -211,7 +211,7 @@ describe('decodes packets encoded by mqtt-packet', () => {
         );
         expect(fields).toEqual({ packetId: messageId, reasonCode: version === 5 ? kind.reasonCode : 0 });
       }),
-      { seed: 1, numRuns: 150 },
+      { numRuns: 150 },
     );
   });
 
@@ -227,7 +227,7 @@ describe('decodes packets encoded by mqtt-packet', () => {
         const read = readFrom(packet, 5, (bytes, start, end) => readDisconnect(bytes, start, end, 5));
         expect(read).toEqual({ reasonCode, sessionExpirySeconds: properties.sessionExpiryInterval });
       }),
-      { seed: 1, numRuns: 100 },
+      { numRuns: 100 },
     );
   });
 
@@ -243,7 +243,7 @@ describe('decodes packets encoded by mqtt-packet', () => {
           reasonCode,
         );
       }),
-      { seed: 1, numRuns: 100 },
+      { numRuns: 100 },
     );
   });
 });

@@ -124,7 +124,6 @@ describe('reading PUBLISH', () => {
           });
         },
       ),
-      { seed: 1 },
     );
   });
 
@@ -206,7 +205,6 @@ describe('writing PUBLISH', () => {
             : {}),
         });
       }),
-      { seed: 1 },
     );
   });
 

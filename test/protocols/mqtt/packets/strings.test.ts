@@ -51,7 +51,7 @@ describe('MQTT strings (section 1.5.4)', () => {
     );
     fc.assert(
       fc.property(bytes, (array) => accepts(Buffer.from(array)) === oracle(Buffer.from(array))),
-      { seed: 1, numRuns: 700 },
+      { numRuns: 700 },
     );
   });
 

@@ -43,7 +43,6 @@ describe('the Kafka topic of an MQTT topic', () => {
         const isLegal = /^[A-Za-z0-9._-]{1,249}$/.test(name) && name !== '.' && name !== '..';
         return isLegal && (isReservedTopic(mqttTopic) || !name.startsWith('__'));
       }),
-      { seed: 1 },
     );
   });
 
@@ -54,7 +53,6 @@ describe('the Kafka topic of an MQTT topic', () => {
       fc.property(levels.filter(needsEscaping), levels.filter(needsEscaping), (left, right) =>
         left === right ? true : kafkaTopicOf(left) !== kafkaTopicOf(right),
       ),
-      { seed: 1 },
     );
   });
 

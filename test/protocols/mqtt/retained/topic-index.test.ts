@@ -71,7 +71,6 @@ describe('TopicIndex', () => {
           expect([index.size, index.heldBytes, index.retainedBytes]).toEqual([0, 0, 0]);
         },
       ),
-      { seed: 1 },
     );
   });
 
@@ -128,7 +127,6 @@ describe('TopicIndex', () => {
           expect(found.sort()).toEqual(stable.filter((topic) => naiveMatches(filter, topic)).sort());
         },
       ),
-      { seed: 1 },
     );
   });
 

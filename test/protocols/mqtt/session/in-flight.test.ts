@@ -40,7 +40,6 @@ it('matches the contents and order of a Map after random operations', () => {
       }
       expect(inFlight.awaited()).toEqual(listed(model));
     }),
-    { seed: 1 },
   );
 });
 

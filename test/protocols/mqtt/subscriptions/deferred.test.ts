@@ -73,7 +73,6 @@ describe('the subscription tree', () => {
           0, 0, 0, 0,
         ]);
       }),
-      { seed: 1 },
     );
   });
 });

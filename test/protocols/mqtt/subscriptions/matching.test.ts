@@ -128,7 +128,6 @@ describe('the subscription tree', () => {
         for (const { filter, subscriber } of all.values()) tree.delete(filter, subscriber);
         expect(tree.heldBytes).toBe(0);
       }),
-      { seed: 1 },
     );
   });
 
@@ -139,7 +138,6 @@ describe('the subscription tree', () => {
         topics,
         (filter, topic) => matchesFilter(filter, topic) === naiveMatches(filter, topic),
       ),
-      { seed: 1 },
     );
   });
 
