@@ -4,6 +4,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { LAST_RELEASE, releasedProgram } from '../release/released-program.ts';
 import type { HubNode } from './harness/hub-node.ts';
 import { NO_FALSE_EVICTIONS } from './harness/process-cluster.ts';
+import { settleLeaders } from './harness/settle-leaders.ts';
 import { underLoad } from './operations-load.ts';
 import { checkPlacedRoutes, createPlacedResources } from './placed-routes.ts';
 import { awaitProgress, HUB_CONFIG } from './rounds/rounds.ts';
@@ -34,6 +35,8 @@ test.each([
 ])('a $mode cluster of the last release upgrades node by node under load', async ({ isSharedVolume }) => {
   await underLoad(
     async (cluster, workloads) => {
+      // kafkajs fails a transaction if the group's coordinator moves during it.
+      await settleLeaders(cluster);
       await createPlacedResources(cluster);
       for (const hub of cluster.hubs) {
         const released = await versionOf(hub);
