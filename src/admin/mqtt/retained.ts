@@ -61,7 +61,7 @@ export function mqttRetainedRoutes(server: HttpServer, target: AdminTarget, limi
       const query = { ...nameQuery(paging), filter, bytesMax: PAGE_BYTES_MAX, principal: request.principal };
       const quota = admitRead(target.hub, request.principal);
       const reader = new RecordReader(target.hub, limits, request, reply.raw);
-      const page = await findRetained(messaging, { ...query, reserve: (bytes) => reader.reserve(bytes) });
+      const page = await reader.withReservation((reserve) => findRetained(messaging, { ...query, reserve }));
       quota.charge(page.items.reduce((sum, { payload }) => sum + payload.length, 0));
       const names = page.items.map(({ topic }) => topic);
       return {

@@ -85,7 +85,9 @@ export function topicTreeRoute(server: HttpServer, target: AdminTarget, limits: 
       const page = paginate(nodes, ({ topic }) => topic, query);
       const items = await mapConcurrently(page.items, READ_CONCURRENCY, async ({ isRetained, ...node }) => {
         const retainedPage = isRetained
-          ? await findRetained(messaging, { filter: node.topic, limit: 1, bytesMax: 1, principal })
+          ? await reader.withReservation((reserve) =>
+              findRetained(messaging, { filter: node.topic, limit: 1, bytesMax: 1, principal, reserve }),
+            )
           : undefined;
         const message = retainedPage?.items[0];
         return { ...node, retained: message === undefined ? null : previewOf(message.payload) };

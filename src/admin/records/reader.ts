@@ -80,11 +80,22 @@ export class RecordReader {
   }
 
   /**
-   * Waits until `bytes` of records may be read, and reserves their memory until the response ends. A request that calls
-   * this must make no other large read. Returns false if the client has disconnected.
+   * Runs a read that does not go through a partition. It may call `reserve` once, which waits until that many bytes of
+   * records may be read, and returns false if the client has disconnected.
    */
-  async reserve(bytes: number): Promise<boolean> {
-    return bytes <= SMALL_READ_BYTES || this.#beginRead(bytes);
+  async withReservation<Result>(
+    read: (reserve: (bytes: number) => Promise<boolean>) => Promise<Result>,
+  ): Promise<Result> {
+    let isReserved = false;
+    try {
+      return await read(async (bytes) => {
+        if (bytes <= SMALL_READ_BYTES) return true;
+        isReserved = await this.#beginRead(bytes);
+        return isReserved;
+      });
+    } finally {
+      if (isReserved) void this.#endRead();
+    }
   }
 
   async #read(partition: Partition, options: ReadOptions, isBuffered: boolean): Promise<ReadResult> {

@@ -2,6 +2,7 @@
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { afterAll, afterEach, beforeAll, expect, it, onTestFinished, vi } from 'vitest';
+import { RetainedMessages } from '../../../../protocols/mqtt/retained/retained-messages.ts';
 import { LargeReads } from '../../../../src/admin/http/large-reads.ts';
 import { ClientBuffers } from '../../../../storage/base/client-buffers.ts';
 import { BufferPool } from '../../../../storage/cache/buffer-pool.ts';
@@ -11,13 +12,15 @@ import { type AdminFixture, openAdmin, withOverrides } from '../admin-fixture.ts
 const MIB = 1024 ** 2;
 const POLL = { timeout: 15_000, interval: 5 };
 const LARGE = 'v'.repeat(MIB);
+const RETAINED_BYTES = 300 * 1024;
+const MQTT_LISTENER = '[[listener]]\nname = "mqtt"\nprotocol = "mqtt"\nbind = "127.0.0.1:0"';
 /** One reservation of 3 MiB leaves its owner no room. The clock never advances, so nothing counts as stalled. */
 const buffers = new ClientBuffers(8 * MIB, new TestClock());
 
 let admin: AdminFixture;
 beforeAll(async () => {
   admin = await openAdmin({
-    toml: '[storage]\ntail_cache_size = "1MiB"',
+    toml: `[storage]\ntail_cache_size = "1MiB"\n${MQTT_LISTENER}`,
     wrap: (target) => {
       const hub = withOverrides(target.hub, { memory: () => ({ ...target.hub.memory, buffers }) });
       return withOverrides(target, { hub: () => hub });
@@ -29,6 +32,10 @@ beforeAll(async () => {
   await admin.append('stuck', 0, [{ value: LARGE }]);
   for (const partition of [0, 1])
     for (const value of ['small', LARGE, 'last']) await admin.append('mixed', partition, [{ value }]);
+  for (const topic of ['kept/a', 'kept/b']) {
+    const body = { topic, payload: 'r'.repeat(RETAINED_BYTES), retain: true };
+    await admin.call({ method: 'POST', path: '/api/v1/mqtt/publish', body });
+  }
 });
 afterEach(async () => {
   vi.restoreAllMocks();
@@ -102,6 +109,32 @@ it('completes pipelined reads of several partitions that together exceed the bud
   socket.on('data', (bytes) => (text += bytes));
   await expect.poll(() => text.match(/"end":\{"records":6,/g)?.length, POLL).toBe(3);
   expect(buffers.evictions).toBe(0);
+});
+
+it('delays a large page of retained messages while the owner has no room', async () => {
+  const stuck = await startStuckRead();
+  const queued = vi.spyOn(LargeReads.prototype, 'add');
+  const read = vi.spyOn(RetainedMessages.prototype, 'read');
+  const response = admin.call('/api/v1/mqtt/retained');
+  await expect.poll(() => queued.mock.calls.length, POLL).toBe(1);
+  expect(read).not.toHaveBeenCalled();
+  stuck.resume();
+  expect((await response).body).toMatchObject({ items: [{ topic: 'kept/a' }, { topic: 'kept/b' }] });
+});
+
+it.each([
+  ['retained', 2],
+  ['topics?parent=kept', 1],
+])('reads the retained messages of mqtt/%s with memory reserved for %i', async (path, messages) => {
+  const { read } = RetainedMessages.prototype;
+  const reservedMessages: number[] = [];
+  vi.spyOn(RetainedMessages.prototype, 'read').mockImplementation(function (this: RetainedMessages, topic) {
+    reservedMessages.push(Math.floor(buffers.byteLength / (3 * RETAINED_BYTES)));
+    return read.call(this, topic);
+  });
+  const { body } = await admin.call(`/api/v1/mqtt/${path}`);
+  expect(body).toMatchObject({ items: [{ topic: 'kept/a' }, { topic: 'kept/b' }] });
+  expect(reservedMessages).toEqual([messages, messages]);
 });
 
 it("starts one owner's reads in order as room appears, whatever other owners wait for", () => {
