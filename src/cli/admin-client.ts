@@ -122,7 +122,9 @@ export class AdminClient {
     try {
       const response = await this.#send('GET', path, request);
       for await (const chunk of response.setEncoding('utf8')) {
-        const lines = (partialLine + chunk).split('\n');
+        // Searching `partialLine` again for each chunk would take quadratic time for a large record.
+        const lines: string[] = chunk.split('\n');
+        lines[0] = partialLine + lines[0];
         partialLine = lines.pop() ?? '';
         yield* lines;
       }

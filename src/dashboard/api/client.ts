@@ -80,10 +80,19 @@ export async function loadSession(): Promise<void> {
 /** Yields the complete parts of a streamed body, one array per network chunk. */
 export async function* splitBody(response: Response, separator: string): AsyncGenerator<string[]> {
   const reader = response.body!.pipeThrough(new TextDecoderStream()).getReader();
-  let rest = '';
+  // Only the end of an incomplete part can begin a separator. Searching all of it again would take quadratic time.
+  let searched = '';
+  let overlap = '';
   for (let chunk = await reader.read(); !chunk.done; chunk = await reader.read()) {
-    const parts = (rest + chunk.value).split(separator);
-    rest = parts.pop()!;
+    const parts = (overlap + chunk.value).split(separator);
+    const rest = parts.pop()!;
+    if (parts.length > 0) {
+      parts[0] = searched + parts[0];
+      searched = '';
+    }
+    const overlapStart = Math.max(0, rest.length - separator.length + 1);
+    searched += rest.slice(0, overlapStart);
+    overlap = rest.slice(overlapStart);
     yield parts;
   }
 }
