@@ -118,7 +118,10 @@ export async function buildHttpServer(options: HttpServerOptions): Promise<HttpS
   });
   const routeMethods = new RouteMethods();
   guardEveryRequest(server, options, auth, routeMethods);
-  enforceFairUse(server, options.target.hub);
+  enforceFairUse(server, options.target.hub, (socket) => ({
+    listener: options.listener().name,
+    remote: options.peers.get(socket)?.remoteAddress,
+  }));
   closeQueuedResponses(server.server);
   addBodyParsers(server);
   measureRequests(server, options.counters);

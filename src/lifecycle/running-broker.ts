@@ -245,7 +245,7 @@ class RunningBroker implements Broker {
     const { buffers, work } = this.hub.memory;
     sink.add('buffer_bytes', work.byteLength, { use: 'request_work' });
     sink.add('buffer_bytes_max', work.bytesMax, { use: 'request_work' });
-    sink.add('memory_budget_actions_total', work.waits, { action: 'delayed' });
+    sink.add('memory_budget_actions_total', work.waits + buffers.delays, { action: 'delayed' });
     sink.add('memory_budget_actions_total', buffers.pauses, { action: 'paused' });
     sink.add('memory_budget_actions_total', buffers.evictions, { action: 'closed' });
   }

@@ -105,6 +105,7 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'mqtt-will-refused': 'A will could not be published.',
   },
   admin: {
+    'admin-connection-closed': 'The memory budget closed an HTTP connection.',
     'admin-listener-failed': 'A listening socket reported an error.',
     'admin-read-failed': 'A read failed while a response was streaming. The response ends early.',
     'admin-request-failed': 'An admin API request failed with an internal error.',

@@ -54,6 +54,8 @@ export class ClientBuffers {
   requestBytesMax = 0;
   evictions = 0;
   pauses = 0;
+  /** Reads that waited for their owner to have room. The caller that queues them counts them. */
+  delays = 0;
   readonly #limitBytes: number;
   readonly #clock: Pick<Clock, 'setTimer'>;
   readonly #owners = new Map<string, Owner>();

@@ -1,5 +1,6 @@
 // Gives each caller of the admin API its share of the memory budget and the event loop.
 import type { IncomingMessage } from 'node:http';
+import type { Socket } from 'node:net';
 import { TurnScheduler } from '../../../protocols/net/turn-scheduler.ts';
 import { resourceOwner } from '../../../protocols/owners.ts';
 import type { Hub } from '../../../protocols/port/index.ts';
@@ -8,9 +9,14 @@ import type { HttpServer } from './http-server.ts';
 import { chargeConnections, memoryOf, SMALL_BODY_BYTES } from './request-memory.ts';
 
 /** Call it after adding the hook that authenticates requests. */
-export function enforceFairUse(server: HttpServer, hub: Hub): void {
+export function enforceFairUse(server: HttpServer, hub: Hub, logFields: (socket: Socket) => object): void {
   const turns = new TurnScheduler(hub.clock);
-  chargeConnections(server.server, hub.memory.buffers);
+  chargeConnections(server.server, hub.memory.buffers, (socket) =>
+    hub.log.warn('admin-connection-closed', {
+      ...logFields(socket),
+      reason: 'memory budget exceeded by incomplete requests or unread responses',
+    }),
+  );
 
   // Runs after a route's own `onRequest` hook, in which it can refuse a caller before the body is read.
   server.addHook('preParsing', async (request) => {

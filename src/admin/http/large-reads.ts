@@ -19,10 +19,12 @@ interface OwnerReads {
 
 export class LargeReads {
   readonly #clock: Pick<Clock, 'setTimer'>;
+  readonly #counters: { delays: number };
   readonly #owners = new Map<string, OwnerReads>();
 
-  constructor(clock: Pick<Clock, 'setTimer'>) {
+  constructor(clock: Pick<Clock, 'setTimer'>, counters: { delays: number }) {
     this.#clock = clock;
+    this.#counters = counters;
   }
 
   /** Starts the read at once if possible. One read per owner starts even without room, which guarantees progress. */
@@ -31,6 +33,7 @@ export class LargeReads {
     this.#owners.set(owner, reads);
     reads.waiting.add(read);
     this.#startWaiting(owner, reads);
+    if (reads.waiting.has(read)) this.#counters.delays++;
   }
 
   /** Removes a waiting or started read. Release its memory first. */

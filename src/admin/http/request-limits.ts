@@ -54,6 +54,6 @@ export function createRequestLimits(hub: Hub): RequestLimits {
     reads: new ConcurrencyLimit(hub, 'range reads', 16),
     singleReads: new ConcurrencyLimit(hub, 'single-record reads', 16),
     tails: new ConcurrencyLimit(hub, 'tails', 32),
-    largeReads: new LargeReads(hub.clock),
+    largeReads: new LargeReads(hub.clock, hub.memory.buffers),
   };
 }

@@ -25,9 +25,10 @@ class ConnectionMemory {
   /** The latest request, if its body has no declared length. Such a body is charged as it arrives. */
   #upload: { readonly request: IncomingMessage; readonly memory: RequestMemory; bytes: number } | undefined;
 
-  constructor(buffers: ClientBuffers, socket: Socket) {
+  constructor(buffers: ClientBuffers, socket: Socket, onEvicted: (socket: Socket) => void) {
     this.#socket = socket;
     this.account = buffers.open(UNAUTHENTICATED, () => {
+      if (!socket.destroyed) onEvicted(socket);
       socket.destroy();
       this.#onClose();
     });
@@ -154,9 +155,16 @@ export function memoryOf(request: { readonly raw: IncomingMessage }): RequestMem
   return requests.get(request.raw) as RequestMemory;
 }
 
-export function chargeConnections(server: Server, buffers: ClientBuffers): void {
+/** @param onEvicted called before the budget closes a connection */
+export function chargeConnections(
+  server: Server,
+  buffers: ClientBuffers,
+  onEvicted: (socket: Socket) => void,
+): void {
   const connections = new WeakMap<Socket, ConnectionMemory>();
-  server.on('connection', (socket: Socket) => connections.set(socket, new ConnectionMemory(buffers, socket)));
+  server.on('connection', (socket: Socket) =>
+    connections.set(socket, new ConnectionMemory(buffers, socket, onEvicted)),
+  );
   server.prependListener('request', (request: IncomingMessage, response: ServerResponse) => {
     const memory = (connections.get(request.socket) as ConnectionMemory).begin(request);
     requests.set(request, memory);

@@ -14,7 +14,7 @@ it('charges a chunked body as it arrives, and refuses another only when its owne
   onTestFinished(() => {
     server.close().closeAllConnections();
   });
-  chargeConnections(server, buffers);
+  chargeConnections(server, buffers, () => {});
   await once(server, 'listening');
   const upload = async (bytes: number): Promise<void> => {
     const { port } = server.address() as AddressInfo;

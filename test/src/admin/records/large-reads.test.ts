@@ -4,7 +4,7 @@ import { connect, type Socket } from 'node:net';
 import { afterAll, afterEach, beforeAll, expect, it, onTestFinished, vi } from 'vitest';
 import { RetainedMessages } from '../../../../protocols/mqtt/retained/retained-messages.ts';
 import { LargeReads } from '../../../../src/admin/http/large-reads.ts';
-import { ClientBuffers } from '../../../../storage/base/client-buffers.ts';
+import { ClientBuffers, STALL_MS } from '../../../../storage/base/client-buffers.ts';
 import { BufferPool } from '../../../../storage/cache/buffer-pool.ts';
 import { TestClock } from '../../../helpers/clocks.ts';
 import { type AdminFixture, openAdmin, withOverrides } from '../admin-fixture.ts';
@@ -14,8 +14,9 @@ const POLL = { timeout: 15_000, interval: 5 };
 const LARGE = 'v'.repeat(MIB);
 const RETAINED_BYTES = 300 * 1024;
 const MQTT_LISTENER = '[[listener]]\nname = "mqtt"\nprotocol = "mqtt"\nbind = "127.0.0.1:0"';
-/** One reservation of 3 MiB leaves its owner no room. The clock never advances, so nothing counts as stalled. */
-const buffers = new ClientBuffers(8 * MIB, new TestClock());
+/** One reservation of 3 MiB leaves its owner no room. Nothing counts as stalled until a test advances the clock. */
+const stallClock = new TestClock();
+const buffers = new ClientBuffers(8 * MIB, stallClock);
 
 let admin: AdminFixture;
 beforeAll(async () => {
@@ -137,9 +138,37 @@ it.each([
   expect(reservedMessages).toEqual([messages, messages]);
 });
 
+it('counts a waiting read as delayed, and logs the close of the stalled read before it', async () => {
+  const warn = vi.spyOn(admin.hub.log, 'warn');
+  const { delays } = buffers;
+  const stuck = await startStuckRead();
+  const response = admin.call('/api/v1/topics/mixed/records/0/1?as=value');
+  await expect.poll(() => buffers.delays, POLL).toBe(delays + 1);
+  // The first period may have begun before the read did.
+  stallClock.advance(STALL_MS);
+  stallClock.advance(STALL_MS);
+  stuck.resume();
+  expect((await response).text === LARGE).toBe(true);
+  expect(warn.mock.calls.filter(([event]) => event === 'admin-connection-closed')).toEqual([
+    [
+      'admin-connection-closed',
+      { listener: 'admin', remote: '127.0.0.1', reason: expect.stringContaining('memory budget') },
+    ],
+  ]);
+});
+
+it('reports delayed reads in the metrics', async () => {
+  const { buffers: hubBuffers, work } = admin.hub.memory;
+  hubBuffers.delays = 7;
+  expect((await admin.call('/metrics')).text).toContain(
+    `polylog_memory_budget_actions_total{action="delayed"} ${work.waits + 7}\n`,
+  );
+});
+
 it("starts one owner's reads in order as room appears, whatever other owners wait for", () => {
   const clock = new TestClock();
-  const queue = new LargeReads(clock);
+  const counters = { delays: 0 };
+  const queue = new LargeReads(clock, counters);
   const started: string[] = [];
   let hasRoom = false;
   const add = (owner: string, name: string) => {
@@ -157,4 +186,5 @@ it("starts one owner's reads in order as room appears, whatever other owners wai
   hasRoom = true;
   clock.advance(100);
   expect(started).toEqual(['a1', 'b1', 'a2', 'a3']);
+  expect(counters.delays).toBe(2);
 });
