@@ -81,6 +81,7 @@ export class Listener {
   #connectionsMax = 0;
   #trustedProxies: AddressList | undefined;
   #closedSocketBytes = 0;
+  #reportedBytesSent = 0;
   #stopped: Promise<unknown> | undefined;
 
   constructor(options: ListenerOptions, handler: ListenerHandler) {
@@ -116,7 +117,9 @@ export class Listener {
   get bytesSent(): number {
     let bytes = this.#closedSocketBytes;
     for (const socket of this.#sockets.keys()) bytes += socket.bytesWritten;
-    return bytes;
+    // `bytesWritten` includes a queued write, but drops back while that write is sent in slices (tls-writes.ts).
+    this.#reportedBytesSent = Math.max(this.#reportedBytesSent, bytes);
+    return this.#reportedBytesSent;
   }
 
   /** Starts accepting connections. Call it again to bind another address with the same port and limits. */

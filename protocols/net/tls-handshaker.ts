@@ -7,6 +7,7 @@ import {
   type TLSSocket,
   type TlsOptions,
 } from 'node:tls';
+import { sliceLargeWrites } from './tls-writes.ts';
 
 export interface PresentedCertificate {
   readonly certificate: DetailedPeerCertificate;
@@ -50,6 +51,7 @@ export class TlsHandshaker {
   #onSecure(socket: TLSSocket): void {
     // Unlike a TCP socket, a TLS socket stays open after an error such as a corrupt record.
     socket.on('error', () => socket.destroy());
+    sliceLargeWrites(socket);
     const certificate = this.settings.requestCert ? socket.getPeerCertificate(true) : undefined;
     const errorCode = socket.authorized ? undefined : String(socket.authorizationError);
     // A resumed session is `authorized` even if it has no certificate.

@@ -1,6 +1,7 @@
 // A minimal Kafka client. It never retries, and it exposes the nulls, offset gaps and errors that full clients hide. It
 // shares no code with the Kafka front end.
 import { connect, type Socket } from 'node:net';
+import { connect as connectTls } from 'node:tls';
 import { crc32c } from '@node-rs/crc32';
 import type { PlainRecord } from './kafka-clients.ts';
 
@@ -29,6 +30,9 @@ export class RawKafka {
   /** Resolves when the broker has closed the connection. */
   readonly closed: Promise<void>;
   #received: Buffer = Buffer.alloc(0);
+  /** Follows `#received`. Joining a large response only once avoids quadratic copying. */
+  readonly #chunks: Buffer[] = [];
+  #missingBytes = 0;
   #correlationId = 0;
 
   private constructor(socket: Socket) {
@@ -44,9 +48,12 @@ export class RawKafka {
     socket.on('data', (bytes) => this.#onData(bytes));
   }
 
-  static connect(port: number): Promise<RawKafka> {
+  /** @param ca the authority of a TLS listener, as PEM text */
+  static connect(port: number, ca?: string): Promise<RawKafka> {
     return new Promise((resolve, reject) => {
-      const socket = connect({ port, host: '127.0.0.1', noDelay: true }, () => resolve(new RawKafka(socket)));
+      const options = { port, host: '127.0.0.1', noDelay: true };
+      const onOpen = (): void => resolve(new RawKafka(socket));
+      const socket = ca === undefined ? connect(options, onOpen) : connectTls({ ...options, ca }, onOpen);
       socket.once('error', reject);
     });
   }
@@ -156,13 +163,18 @@ export class RawKafka {
   }
 
   #onData(bytes: Buffer): void {
-    this.#received = Buffer.concat([this.#received, bytes]);
+    this.#chunks.push(bytes);
+    this.#missingBytes -= bytes.length;
+    if (this.#missingBytes > 0) return;
+    this.#received = Buffer.concat([this.#received, ...this.#chunks.splice(0)]);
     while (this.#received.length >= 4 && this.#received.length >= 4 + this.#received.readInt32BE(0)) {
       const end = 4 + this.#received.readInt32BE(0);
       const response = this.#received.subarray(8, end);
       this.#received = this.#received.subarray(end);
       this.#waiting.shift()?.resolve(response);
     }
+    const { length } = this.#received;
+    this.#missingBytes = length < 4 ? 0 : 4 + this.#received.readInt32BE(0) - length;
   }
 }
 

@@ -1,5 +1,8 @@
-import { expect, it } from 'vitest';
+import { expect, it, onTestFinished } from 'vitest';
 import { ERROR_CODES } from '../../protocols/kafka/error-codes.ts';
+import { createCertificates } from '../helpers/certificates.ts';
+import { temporaryDirectory } from '../helpers/hub-process.ts';
+import { addressOf, freePort } from '../helpers/ports.ts';
 import { Bytes, type RawKafka } from '../helpers/raw-kafka.ts';
 import { api } from '../protocols/kafka/kafka-requests.ts';
 import * as load from './harness/greedy-loads.ts';
@@ -36,6 +39,25 @@ it('stores and reads sixteen parallel batches of 60 MiB if the configuration all
   };
   (await load.kafkaClients(hub, 16)).forEach(fetchOne);
   await expect.poll(() => budgetActions(hub, 'closed'), { timeout: 60_000 }).toBeGreaterThan(0);
+  await assertOthersServed(hub);
+});
+
+it('keeps no copy of a large response for each idle TLS connection', async () => {
+  const directory = temporaryDirectory();
+  onTestFinished(directory.remove);
+  const { ca, toml } = await createCertificates(directory.path);
+  const port = await freePort();
+  const hub = await startLimitedHub(
+    `[[listener]]\nname = "tls"\nprotocol = "kafka"\nbind = "${addressOf(port)}"\nauth = ["plain"]\n${toml}`,
+  );
+  expect(await load.gzipBatches(hub, 1, 15 * MIB)).toEqual(OK);
+  // One copy per connection would be 1,200 MiB.
+  for (let count = 0; count < 80; count++) {
+    const client = await hub.kafka('greedy', { port, ca });
+    const { records } = await client.fetch('greedy', 0, 0);
+    expect(records.map(({ value }) => value?.length)).toEqual([15 * MIB]);
+  }
+  expect(await budgetActions(hub, 'closed')).toBe(0);
   await assertOthersServed(hub);
 });
 

@@ -39,8 +39,8 @@ export class HubClients {
   }
 
   /** Opens a Kafka connection and logs in with SASL/PLAIN. `disconnect` closes it. */
-  async kafka(user: string): Promise<RawKafka> {
-    const client = await RawKafka.connect(this.addresses.kafkaPort);
+  async kafka(user: string, tls?: { readonly port: number; readonly ca: string }): Promise<RawKafka> {
+    const client = await RawKafka.connect(tls?.port ?? this.addresses.kafkaPort, tls?.ca);
     this.#cleanups.push(() => client.close());
     await client.request(SASL_HANDSHAKE, 1, new Bytes().string('PLAIN').done());
     const token = new Bytes().bytes(Buffer.from(`\0${user}\0${passwordOf(user)}`)).done();
