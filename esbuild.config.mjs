@@ -15,6 +15,7 @@ const EXTERNAL = [
   'msgpackr-extract',
   'snappy',
   'mqtt',
+  'pg',
   'tar',
 ];
 
