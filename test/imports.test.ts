@@ -11,7 +11,7 @@ const LAYERS = {
   '': 'test src protocols storage',
   'storage/':
     'backup inspect replica repair volume state compaction partition recovery read write journal producers indexes cache segments leveldb files format base',
-  'protocols/': 'kafka mqtt net port',
+  'protocols/': 'sinks kafka mqtt net port',
   'protocols/kafka/':
     'network handlers requests quotas security configs fetch groups transactions records messages wire',
   'protocols/mqtt/':
@@ -31,7 +31,7 @@ const PROTOCOL_IMPORTS = [
   [/^src\/fetch\.worker\.ts$/, /^protocols\/kafka\/fetch\/span-encoding\.ts$/],
   [/^src\/polylog\.ts$/, /^protocols\/mqtt\/hooks\.ts$/],
   [/^src\/config\/mappings\.ts$/, /^protocols\/mqtt\/mapping\//],
-  [/^src\/config\/(bridges|definitions\/access-rule)\.ts$/, /^protocols\/mqtt\/topic-filter/],
+  [/^src\/config\/(bridges|sinks|definitions\/access-rule)\.ts$/, /^protocols\/mqtt\/topic-filter/],
   [
     /^src\/security\/rules\//,
     /^protocols\/mqtt\/(mapping\/|bridge-names|topic-filter|subscriptions\/record-topic)/,

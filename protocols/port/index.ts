@@ -34,5 +34,6 @@ export type * from './peers.ts';
 export type * from './quotas.ts';
 export type * from './records.ts';
 export type * from './security.ts';
+export type * from './sinks.ts';
 export type * from './state.ts';
 export type * from './topics.ts';

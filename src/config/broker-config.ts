@@ -1,7 +1,13 @@
 // The resolved broker configuration: durations and sizes are numbers, and paths are absolute. Code below src/broker.ts
 // never reads the file, the environment or flags. The schema files describe each setting.
 
-import type { AccessRule, BridgeOptions, ListenerSecurity, Quota } from '../../protocols/port/index.ts';
+import type {
+  AccessRule,
+  BridgeOptions,
+  ListenerSecurity,
+  Quota,
+  SinkOptions,
+} from '../../protocols/port/index.ts';
 import type { ClusterConfig } from './cluster.ts';
 import type { IoThreadsSetting } from './io-threads.ts';
 import type { resolveKafka } from './kafka-schema.ts';
@@ -32,6 +38,7 @@ export interface BrokerConfig {
   readonly consumerQuotaScope?: 'kafka' | 'all';
   readonly kafka: Readonly<ReturnType<typeof resolveKafka>>;
   readonly mqtt: MqttConfig;
+  readonly sinks?: readonly SinkOptions[];
   readonly access?: readonly AccessRule[];
   /** The topics that `/metrics/detailed` reports when the request names none. */
   readonly detailedTopics: readonly string[];

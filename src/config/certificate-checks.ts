@@ -1,4 +1,4 @@
-// Checks the certificate files that listeners and bridges name.
+// Checks the certificate files that listeners, bridges and sinks name.
 import { createHash } from 'node:crypto';
 import { statSync } from 'node:fs';
 import { isIP } from 'node:net';
@@ -21,12 +21,17 @@ const WORLD_READABLE = 0o004;
 
 /** Reports files that would prevent startup. */
 export function* certificateErrors(config: LoadedConfig): Generator<ConfigIssue> {
-  for (const [index, { tls }] of (config.broker.mqtt.bridges ?? []).entries()) {
+  const { mqtt, sinks = [] } = config.broker;
+  const clients = [
+    ...(mqtt.bridges ?? []).map(({ tls }, index) => ({ tls, path: ['bridge', index] })),
+    ...sinks.map(({ target }, index) => ({ tls: target.tls, path: ['sink', index] })),
+  ];
+  for (const { tls, path } of clients) {
     try {
-      readClientTlsFiles(tls);
+      if (tls !== undefined) readClientTlsFiles(tls);
     } catch (error) {
       if (!(error instanceof TlsFileError)) throw error;
-      yield issueAt(config, ['bridge', index], error.setting, error.message);
+      yield issueAt(config, path, error.setting, error.message);
     }
   }
   for (const [index, { tls }] of listenersInFileOrder(config).entries()) {

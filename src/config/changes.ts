@@ -33,6 +33,7 @@ export function diffConfigs(running: ValidatedConfig, next: ValidatedConfig): Co
     if (name === 'listener') merged[name] = mergeListeners(running.listener, next.listener, lists);
     else if (name === 'topic') merged[name] = compareByName(name, running.topic, next.topic, lists);
     else if (name === 'bridge') merged[name] = compareByName(name, running.bridge, next.bridge, lists);
+    else if (name === 'sink') merged[name] = compareByName(name, running.sink, next.sink, lists);
     else if (name === 'mapping') merged[name] = compareRules(running.mapping, next.mapping, lists);
     else if (name === 'cluster' && !(before && after)) merged[name] = defer(name, before, after, lists);
     else if (node.kind === 'table')

@@ -13,6 +13,7 @@ import { resolveMqtt } from './mqtt-schema.ts';
 import { resolveQuota } from './quotas.ts';
 import type { ValidatedConfig, ValidatedListener, ValidatedTopic } from './schema.ts';
 import type { Path } from './schema-tree.ts';
+import { resolveSink } from './sinks.ts';
 import { resolveStorage } from './storage-schema.ts';
 import { resolveAuthentication } from './users.ts';
 
@@ -69,6 +70,7 @@ export function resolveBroker(
     consumerQuotaScope: config.security.consumer_quota_scope,
     publicMetrics: config.metrics.public,
     detailedTopics: config.metrics.detailed_topics,
+    ...(config.sink.length > 0 && { sinks: config.sink.map((sink) => resolveSink(sink, workingDirectory)) }),
     kafka: resolveKafka(kafka, memory),
     mqtt: {
       ...resolveMqtt(mqtt),

@@ -20,6 +20,7 @@ import {
   type ValidatedTopic,
 } from './schema.ts';
 import type { Path } from './schema-tree.ts';
+import { sinkRules, sinkSchema } from './sinks.ts';
 import type { RawTable } from './sources.ts';
 import { authenticationRules } from './users.ts';
 import { NO_JIT } from './value-kinds.ts';
@@ -38,6 +39,7 @@ export function findRuleViolations(
 ): RuleViolation[] {
   const sections = validSections(values);
   const bridges = validElements(values['bridge'], (value) => bridgeSchema.safeParse(value, NO_JIT).data);
+  const sinks = validElements(values['sink'], (value) => sinkSchema.safeParse(value, NO_JIT).data);
   return [
     ...(isEmbedded ? [] : missingListener(values)),
     ...listenerRules(sections.listeners),
@@ -58,6 +60,8 @@ export function findRuleViolations(
     ...mappingRules(sections.mappings),
     ...duplicateNames('bridge', bridges),
     ...bridgeRules(bridges),
+    ...duplicateNames('sink', sinks),
+    ...sinkRules(sinks),
   ];
 }
 

@@ -11,6 +11,7 @@ import { listenerSecuritySchema } from './listener-security.ts';
 import { mappingSchema } from './mappings.ts';
 import { mqttSchema } from './mqtt-schema.ts';
 import { quotasSchema } from './quotas.ts';
+import { sinkSchema } from './sinks.ts';
 import { storageSchema } from './storage-schema.ts';
 import { topicConfigSchema } from './topic-config-schema.ts';
 import { securitySchema, usersSchema } from './users.ts';
@@ -165,6 +166,8 @@ export const configSchema = z.strictObject({
   mapping: z.array(mappingSchema).max(1000).prefault([]),
 
   bridge: z.array(bridgeSchema).max(64).prefault([]),
+
+  sink: z.array(sinkSchema).max(64).prefault([]),
 
   access: accessListSchema,
 

@@ -1,0 +1,10 @@
+// Selects a sink's writer. Each is imported on first use, so that its client library costs nothing otherwise.
+import { type SinkWriter, TargetOutage, type WriterContext } from './writer.ts';
+
+export async function createWriter(context: WriterContext): Promise<SinkWriter> {
+  const { target } = context.sink;
+  switch (target.kind) {
+    default:
+      throw new TargetOutage(`This build has no ${target.kind} writer.`);
+  }
+}

@@ -1,0 +1,289 @@
+// The schema, validation and resolution of `[[sink]]`.
+import path from 'node:path';
+import * as z from 'zod';
+import { isTopicFilter } from '../../protocols/mqtt/topic-filter.ts';
+import type { SinkOptions, SinkTarget } from '../../protocols/port/index.ts';
+import { expandHome } from './data-directory.ts';
+import { illegalTopicName, isReservedTopicName } from './definitions/topic-names.ts';
+import type { Indexed, RuleViolation } from './rule-violation.ts';
+import { parseSinkUrl, type SinkUrl } from './sink-url.ts';
+import { duration, MIB, size } from './value-kinds.ts';
+
+const text = z
+  .string()
+  .min(1)
+  .max(1024)
+  .refine((value) => !/\p{Cc}/u.test(value), 'must not contain control characters');
+const pemFile = (description: string) => z.string().min(1).optional().meta({ description, form: 'path' });
+
+const httpKeys = {
+  format: z.enum(['json', 'ndjson', 'raw']).optional().meta({
+    description:
+      'HTTP: the body is a JSON array of records, one JSON record per line, or the value of one record. Unset: `json`.',
+  }),
+  value_encoding: z.enum(['utf8', 'base64', 'json']).optional().meta({
+    description:
+      'HTTP: preferred encoding of values in JSON records; `json` embeds values that are valid JSON. Unset: `utf8`.',
+  }),
+  headers: z.array(z.string().max(8192)).max(64).optional().meta({
+    secret: true,
+    form: 'list of headers',
+    description: 'HTTP: additional request headers, each as "Name: value".',
+  }),
+  hmac_secret: z.string().min(1).max(1024).optional().meta({
+    secret: true,
+    description: 'HTTP: key for the HMAC-SHA256 signature of each request.',
+  }),
+};
+
+const postgresKeys = {
+  table: text.optional().meta({ description: 'PostgreSQL: table to write to, as "name" or "schema.name".' }),
+  columns: z
+    .array(
+      z.strictObject({
+        name: text.meta({ description: 'PostgreSQL: a column of an existing table.' }),
+        from: text.meta({ description: 'PostgreSQL: the part of the record that fills the column.' }),
+      }),
+    )
+    .max(1600)
+    .optional(),
+};
+
+const kafkaKeys = {
+  topic_prefix: z
+    .string()
+    .regex(/^[A-Za-z0-9._-]{0,200}$/, 'must be at most 200 characters from A-Z a-z 0-9 . _ -')
+    .optional()
+    .meta({ description: 'Kafka: prefix of the topic names on the target.' }),
+  compression: z
+    .enum(['none', 'gzip', 'snappy', 'lz4', 'zstd'])
+    .optional()
+    .meta({ description: 'Kafka: compression of the batches. Unset: `lz4`.' }),
+  mechanism: z
+    .enum(['plain', 'scram-sha-256', 'scram-sha-512'])
+    .optional()
+    .meta({ description: 'Kafka: SASL mechanism for `user`. Unset: `plain`.' }),
+};
+
+const WRITER_KEYS = { http: httpKeys, postgres: postgresKeys, kafka: kafkaKeys };
+
+export const sinkSchema = z.strictObject({
+  name: z
+    .string()
+    .regex(
+      /^[A-Za-z0-9](?:[A-Za-z0-9-]{0,62}[A-Za-z0-9])?$/,
+      'must be 1 to 64 letters, digits and inner hyphens',
+    )
+    .meta({ description: 'Unique name of a [sink](sinks.md). Its cursors are kept under this name.' }),
+  topics: z.array(z.string().max(250)).min(1).max(1000).meta({
+    form: 'list of topics',
+    description: 'Topics to copy: names, or prefixes such as "plant*".',
+  }),
+  mqtt: z.array(text).max(256).prefault([]).meta({
+    form: 'list of filters',
+    description: 'Copies only the records whose MQTT topic matches one of these filters. Empty: all records.',
+  }),
+  from: z.enum(['earliest', 'latest']).prefault('earliest').meta({
+    description: 'Where the sink starts in existing topics. Topics created later are always copied in full.',
+  }),
+  url: z.string().max(4096).meta({
+    secret: true,
+    description:
+      'Target: "postgres://user@host/database", "kafka://host:9092,host2:9092", "kafkas://…" for TLS, "https://…" or "http://…".',
+  }),
+  user: text.optional().meta({ description: 'User name on the target. Unset: the user in `url`.' }),
+  password: z.string().max(16_384).optional().meta({
+    secret: true,
+    description: 'Password of `user`. Take it from an environment variable.',
+  }),
+  tls: z
+    .strictObject({
+      ca: pemFile(
+        "PEM file with the authorities that sign the target's certificate. Unset: the public authorities.",
+      ),
+      cert: pemFile('PEM file with a client certificate.'),
+      key: pemFile('PEM file with the unencrypted private key of `cert`.'),
+      server_name: text.max(255).optional().meta({
+        description: "Name that the target's certificate must have. Unset: the host in `url`.",
+      }),
+    })
+    .optional(),
+  dead_letter_topic: z.string().max(249).optional().meta({
+    description:
+      'Topic for the records that the target rejects permanently. Unset: they are skipped and counted.',
+  }),
+  batch_records: z
+    .int()
+    .min(1)
+    .max(100_000)
+    .prefault(5000)
+    .meta({ description: 'Maximum records per write.' }),
+  batch_size: size(1024, 16 * MIB)
+    .prefault('1MiB')
+    .meta({ description: 'Maximum size of the records in a write. A larger record is sent alone.' }),
+  linger: duration(0, 60_000)
+    .prefault('20ms')
+    .meta({ description: 'How long a partition that has caught up collects new records before it writes.' }),
+  concurrency: z
+    .int()
+    .min(1)
+    .max(64)
+    .prefault(4)
+    .meta({ description: 'Maximum concurrent writes, each for a different partition.' }),
+  timeout: duration(100, 3_600_000)
+    .prefault('30s')
+    .meta({ description: 'A write that takes longer is aborted and retried.' }),
+  retry_delay_max: duration(10, 3_600_000)
+    .prefault('30s')
+    .meta({ description: 'The delay between attempts doubles from 250 ms up to this value.' }),
+  ...httpKeys,
+  ...postgresKeys,
+  ...kafkaKeys,
+});
+
+type ValidatedSink = z.output<typeof sinkSchema>;
+
+/** Requires that {@link sinkRules} found no violation. */
+export function resolveSink(sink: ValidatedSink, workingDirectory: string): SinkOptions {
+  return {
+    name: sink.name,
+    topics: [...new Set(sink.topics)],
+    mqttFilters: [...new Set(sink.mqtt)],
+    from: sink.from,
+    deadLetterTopic: sink.dead_letter_topic,
+    batchRecordsMax: sink.batch_records,
+    batchBytesMax: sink.batch_size,
+    lingerMs: sink.linger,
+    concurrency: sink.concurrency,
+    timeoutMs: sink.timeout,
+    retryDelayMaxMs: sink.retry_delay_max,
+    target: resolveTarget(sink, parseSinkUrl(sink.url)!, workingDirectory),
+  };
+}
+
+function resolveTarget(sink: ValidatedSink, url: SinkUrl, workingDirectory: string): SinkTarget {
+  const { tls } = sink;
+  const absolute = (file: string | undefined) => file && path.resolve(workingDirectory, expandHome(file));
+  const connection = {
+    url: url.withoutCredentials,
+    displayUrl: url.display,
+    user: sink.user ?? url.user,
+    password: sink.password ?? url.password,
+    tls:
+      url.isTls || tls !== undefined
+        ? {
+            ca: absolute(tls?.ca),
+            cert: absolute(tls?.cert),
+            key: absolute(tls?.key),
+            serverName: tls?.server_name,
+          }
+        : undefined,
+  };
+  switch (url.kind) {
+    case 'http':
+      return {
+        kind: 'http',
+        ...connection,
+        format: sink.format ?? 'json',
+        valueEncoding: sink.value_encoding ?? 'utf8',
+        headers: (sink.headers ?? []).map((header) => parseHeader(header)!),
+        hmacSecret: sink.hmac_secret,
+      };
+    case 'postgres':
+      return { kind: 'postgres', ...connection, table: sink.table!, columns: sink.columns ?? [] };
+    case 'kafka':
+      return {
+        kind: 'kafka',
+        ...connection,
+        brokers: url.hosts,
+        topicPrefix: sink.topic_prefix ?? '',
+        compression: sink.compression ?? 'lz4',
+        mechanism: sink.mechanism ?? 'plain',
+      };
+  }
+}
+
+function parseHeader(header: string): [name: string, value: string] | undefined {
+  const match = /^([\w!#$%&'*+.^`|~-]+):([ -~]*)$/.exec(header);
+  return match === null ? undefined : [match[1]!, match[2]!.trim()];
+}
+
+export function* sinkRules(sinks: readonly Indexed<ValidatedSink>[]): Generator<RuleViolation> {
+  for (const { index, value } of sinks) {
+    for (const found of [...sourceRules(value), ...targetRules(value)])
+      yield { ...found, path: ['sink', index, ...found.path] };
+  }
+}
+
+function violation(key: string, message: string, hint: string): RuleViolation {
+  return { path: key.split('.'), message, hint };
+}
+
+function* sourceRules({ topics, mqtt, dead_letter_topic }: ValidatedSink): Generator<RuleViolation> {
+  for (const pattern of topics) {
+    const reason = topicProblem(pattern.replace(/\*$/, 'x'));
+    if (reason !== undefined)
+      yield violation('topics', `${JSON.stringify(pattern)} cannot be copied`, reason);
+  }
+  for (const filter of mqtt) {
+    if (!isTopicFilter(filter) || /^\$(?:share|replay)\//.test(filter))
+      yield violation(
+        'mqtt',
+        `"${filter}" is not a plain topic filter`,
+        '+ and # must fill a level, # must be last, and $share and $replay do not apply',
+      );
+  }
+  if (dead_letter_topic === undefined) return;
+  const reason = topics.includes(dead_letter_topic)
+    ? 'the sink copies this topic; choose another'
+    : topicProblem(dead_letter_topic);
+  if (reason !== undefined) yield violation('dead_letter_topic', 'cannot take dead letters', reason);
+}
+
+function topicProblem(name: string): string | undefined {
+  return illegalTopicName(name) ?? (isReservedTopicName(name) ? 'the topic is internal' : undefined);
+}
+
+/** Headers that the HTTP writer must control. */
+const RESERVED_HEADER =
+  /^(?:content-length|transfer-encoding|connection|upgrade|expect|idempotency-key|polylog-.*)$/i;
+
+/** The messages quote neither the URL nor a header, which may contain secrets. */
+function* targetRules(sink: ValidatedSink): Generator<RuleViolation> {
+  const url = parseSinkUrl(sink.url);
+  if (url === undefined) {
+    yield violation(
+      'url',
+      'must be a postgres, kafka, kafkas, http or https URL',
+      'such as "postgres://hub@db/iot", "kafka://host:9092,host2:9092" or "https://example.com/hook"',
+    );
+    return;
+  }
+  for (const [kind, keys] of Object.entries(WRITER_KEYS)) {
+    for (const key of kind === url.kind ? [] : Object.keys(keys)) {
+      if (key in sink) yield violation(key, `applies only to ${kind} sinks`, 'remove it');
+    }
+  }
+  if (url.kind === 'postgres' && sink.table === undefined)
+    yield violation('table', 'is missing', 'name the table to write to');
+  if (url.kind === 'http' && !url.isTls && sink.tls !== undefined)
+    yield violation('tls', 'has no effect on an unencrypted URL', 'use https://');
+  if ((sink.password ?? url.password) !== undefined && (sink.user ?? url.user) === undefined)
+    yield violation('user', 'is missing', 'a password needs a user name');
+  if ((sink.tls?.cert === undefined) !== (sink.tls?.key === undefined))
+    yield violation(
+      sink.tls?.cert === undefined ? 'tls.cert' : 'tls.key',
+      'is missing',
+      'a client certificate needs both cert and key',
+    );
+  for (const [index, header] of (sink.headers ?? []).entries()) {
+    const [name] = parseHeader(header) ?? [];
+    if (name === undefined)
+      yield violation(
+        'headers',
+        `has an invalid header at position ${index + 1}`,
+        'write "Name: value" in ASCII',
+      );
+    else if (RESERVED_HEADER.test(name)) yield violation('headers', `cannot set ${name}`, 'the sink sets it');
+  }
+}
