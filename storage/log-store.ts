@@ -19,6 +19,7 @@ import { withDescriptorLimit } from './files/descriptor-budget.ts';
 import { DiskSpace } from './files/disk-space.ts';
 import { INDEX_DIRECTORY, MANIFEST_FILE } from './files/file-names.ts';
 import { nodeFileSystem } from './files/file-system.ts';
+import { FormatFeatures } from './files/format-features.ts';
 import { MetadataRevisionFile } from './files/metadata-revision.ts';
 import { OpenFiles } from './files/open-files.ts';
 import { TopicDirectories } from './files/topic-directories.ts';
@@ -115,8 +116,19 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
     const journalContents = await journal.load();
     // Opening the index rewrites its files, so it follows every check that can refuse the directory.
     index ??= await openCheckedIndex(join(directory, INDEX_DIRECTORY), log);
+    const features: FormatFeatures = new FormatFeatures(
+      identity.features ?? [],
+      options.allowsFormatFeatures ?? (() => options.clusterId === undefined),
+      () => topics.writeVersion(),
+    );
     const topics = new TopicDirectories(fileSystem, directory, log, (version) =>
-      writeIdentity(fileSystem, directory, identity, false, Math.max(version, journal.formatVersion)),
+      writeIdentity(
+        fileSystem,
+        directory,
+        { ...identity, features: features.listed },
+        false,
+        Math.max(version, journal.formatVersion),
+      ),
     );
     const disk = new DiskSpace({
       fileSystem,
@@ -146,6 +158,7 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
     };
     return new LogStore(directory, lock, identity, topics, maintenance, {
       fileSystem,
+      features,
       volume,
       disk,
       index,
@@ -521,7 +534,7 @@ export class LogStore {
       await writeIdentity(
         fileSystem,
         this.#directory,
-        this.identity,
+        { ...this.identity, features: this.#store.features.listed },
         isCleanStop,
         Math.max(this.#topics.layoutVersion, journal.formatVersion),
       );

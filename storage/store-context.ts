@@ -7,6 +7,7 @@ import type { ReadAheadBudget } from './cache/read-ahead.ts';
 import type { TailCache } from './cache/tail-cache.ts';
 import type { DiskSpace } from './files/disk-space.ts';
 import type { FileSystem } from './files/file-system.ts';
+import type { FormatFeatures } from './files/format-features.ts';
 import type { OpenFiles } from './files/open-files.ts';
 import type { IndexDatabase } from './indexes/database.ts';
 import type { IndexCache } from './indexes/row-cache.ts';
@@ -21,6 +22,7 @@ import type { GatheredWrites } from './write/segment-writes.ts';
 
 export interface StoreContext {
   readonly fileSystem: FileSystem;
+  readonly features: FormatFeatures;
   readonly volume?: SharedVolume | undefined;
   readonly disk: DiskSpace;
   readonly files: OpenFiles;

@@ -10,6 +10,8 @@ export interface LogStoreOptions {
   readonly nodeId: number;
   /** The cluster that the directory belongs to, or joins if it is empty. Absent for a single node. */
   readonly clusterId?: string;
+  /** Whether the features of format version 5 may be taken into use. Default: only on a single node. */
+  readonly allowsFormatFeatures?: () => boolean;
   /** Holds the logs in place of the data directory. Disables the journal, preallocation and relaxed flushing. */
   readonly volume?: SharedVolume | undefined;
   readonly clock: Clock;

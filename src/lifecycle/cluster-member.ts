@@ -6,7 +6,7 @@ import { SharedVolume } from '../../storage/volume/index.ts';
 import type { ClusterStore } from '../cluster/etcd/cluster-store.ts';
 import { type Etcd, EtcdError } from '../cluster/etcd/etcd.ts';
 import { openClusterStore } from '../cluster/etcd/etcd-store.ts';
-import { awaitsLevel2, ClusterError, nodeKey } from '../cluster/metadata/cluster-records.ts';
+import { awaitsLevel2, awaitsLevel3, ClusterError, nodeKey } from '../cluster/metadata/cluster-records.ts';
 import { checkTransactionLimit } from '../cluster/metadata/etcd-limits.ts';
 import { type MemberConfig, readClusterId } from '../cluster/metadata/initialize.ts';
 import { type ClusterNodeParts, openClusterNode } from '../cluster/node.ts';
@@ -52,7 +52,15 @@ export async function openClusterMember(
   const { sharedDirectory } = config.cluster;
   const volume =
     sharedDirectory === undefined ? undefined : new SharedVolume(sharedDirectory, environment.log);
-  const store = await openLogStore({ directory, nodeId, clusterId, volume, ...environment, ...storage });
+  const store = await openLogStore({
+    directory,
+    nodeId,
+    clusterId,
+    volume,
+    allowsFormatFeatures: () => !awaitsLevel3(metadata),
+    ...environment,
+    ...storage,
+  });
   onClose('log store', () => store.close());
   const tcp = tcpTransport(config.cluster);
   let security!: RunningSecurity;

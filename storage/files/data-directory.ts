@@ -4,12 +4,15 @@ import type { Random } from '../base/environment.ts';
 import { errorCodeOf, StorageError, toStorageError } from '../errors.ts';
 import { NODE_FILE, TOPICS_DIRECTORY } from './file-names.ts';
 import type { FileSystem } from './file-system.ts';
+import { FORMAT_FEATURES, type FormatFeature } from './format-features.ts';
 import { checkFormatVersion } from './manifest.ts';
 import { asFields, makeDirectory, readJsonFile, UNREADABLE, writeJsonFile } from './metadata-file.ts';
 
 const CLUSTER_MEMBER_VERSION = 4;
+/** States membership and the features in use as fields. */
+const FEATURES_VERSION = 5;
 /** The highest `formatVersion` in `node.json` that this release opens. */
-export const LAYOUT_VERSION_MAX = CLUSTER_MEMBER_VERSION;
+export const LAYOUT_VERSION_MAX = FEATURES_VERSION;
 
 export interface NodeIdentity {
   readonly clusterId: string;
@@ -17,6 +20,7 @@ export interface NodeIdentity {
   readonly diskId: string;
   readonly previousStopWasClean: boolean;
   readonly isClusterMember?: true;
+  readonly features?: readonly FormatFeature[];
 }
 
 /** Creates the directory if necessary. @throws StorageError data-directory */
@@ -112,12 +116,16 @@ async function hasTopics(fileSystem: FileSystem, directory: string): Promise<boo
 export function writeIdentity(
   fileSystem: FileSystem,
   directory: string,
-  { clusterId, nodeId, diskId, isClusterMember }: NodeIdentity,
+  { clusterId, nodeId, diskId, isClusterMember, features = [] }: NodeIdentity,
   cleanStop: boolean,
   layoutVersion: number,
 ): Promise<void> {
+  const format =
+    features.length > 0
+      ? { formatVersion: FEATURES_VERSION, features, clusterMember: isClusterMember === true }
+      : { formatVersion: isClusterMember ? CLUSTER_MEMBER_VERSION : layoutVersion };
   return writeJsonFile(fileSystem, join(directory, NODE_FILE), {
-    formatVersion: isClusterMember ? CLUSTER_MEMBER_VERSION : layoutVersion,
+    ...format,
     clusterId,
     nodeId,
     diskId,
@@ -159,10 +167,26 @@ export async function readNodeIdentity(
       `${path} is corrupt; restore it, or remove it to generate a new identity`,
     );
   }
-  const identity = { clusterId, nodeId, diskId, previousStopWasClean: cleanStop === true };
-  return fields['formatVersion'] === CLUSTER_MEMBER_VERSION
-    ? { ...identity, isClusterMember: true }
-    : identity;
+  const { formatVersion, clusterMember } = fields;
+  return {
+    clusterId,
+    nodeId,
+    diskId,
+    previousStopWasClean: cleanStop === true,
+    ...((formatVersion === CLUSTER_MEMBER_VERSION || clusterMember === true) && { isClusterMember: true }),
+    ...(formatVersion === FEATURES_VERSION && { features: parseFeatures(fields['features'], path) }),
+  };
+}
+
+function parseFeatures(stored: unknown, path: string): FormatFeature[] {
+  return (Array.isArray(stored) ? stored : [stored]).map((name: unknown) => {
+    const feature = FORMAT_FEATURES.find((known) => known === name);
+    if (feature !== undefined) return feature;
+    throw new StorageError(
+      'format',
+      `${path} needs the feature ${JSON.stringify(name)}, which this release does not support; upgrade to a newer release`,
+    );
+  });
 }
 
 function describe(error: unknown, directory: string): string {

@@ -30,11 +30,15 @@ export const nodeKey = (nodeId: number): string => `node/${nodeId}`;
 export const tombstoneKey = (topicId: string): string => `deleted/${topicId}`;
 
 /** The highest level of metadata and peer formats that this release supports. */
-export const FEATURE_LEVEL = 2;
+export const FEATURE_LEVEL = 3;
+
+const cachedFeatureLevel = (metadata: ClusterStore): number =>
+  (metadata.cached(CLUSTER_KEY)?.value as ClusterRecord | undefined)?.featureLevel ?? 0;
 
 /** Whether nodes of feature level 1 may still be members. They know neither user generations nor client ID rules. */
-export const awaitsLevel2 = (metadata: ClusterStore): boolean =>
-  ((metadata.cached(CLUSTER_KEY)?.value as ClusterRecord | undefined)?.featureLevel ?? 0) < 2;
+export const awaitsLevel2 = (metadata: ClusterStore): boolean => cachedFeatureLevel(metadata) < 2;
+/** Whether nodes below feature level 3 may still be members. They know neither compressed segments nor the volume pool. */
+export const awaitsLevel3 = (metadata: ClusterStore): boolean => cachedFeatureLevel(metadata) < 3;
 /** Keeps a transaction below etcd's limit of 128 conditions and 128 operations. */
 export const PARTITIONS_PER_TRANSACTION = 100;
 /** A transaction must have room for a condition on each node's broker epoch. */

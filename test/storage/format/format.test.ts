@@ -358,10 +358,10 @@ describe('a newer format is rejected with a clear message', () => {
     }
   };
   const message =
-    /(version 2, but this release supports up to 1|version 5, but this release supports up to 4|written in a newer format); upgrade to a newer release$/;
+    /(version 2, but this release supports up to 1|version 6, but this release supports up to 5|written in a newer format); upgrade to a newer release$/;
 
   it.each([
-    ['node.json', 5],
+    ['node.json', 6],
     ['topic.json', 2],
     ['manifest.json', 2],
   ])('%s', (file, formatVersion) =>
