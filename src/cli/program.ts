@@ -19,13 +19,14 @@ import { addSessionCommands } from './admin/sessions.ts';
 import { addOffsetsCommand, addTopicCommands } from './admin/topics.ts';
 import { addTransactionCommands } from './admin/transactions.ts';
 import { addUserCommands } from './admin/users.ts';
+import { addAliases } from './aliases.ts';
 import { outputOption } from './arguments.ts';
 import { addBackupCommands } from './backup/commands.ts';
 import { addBenchCommands } from './bench/command.ts';
 import { addCompletionCommand } from './completion.ts';
 import { addInitCommand } from './init/command.ts';
 import { addLogCommands } from './log/commands.ts';
-import { addConsumeCommand } from './messages/consume.ts';
+import { addConsumeCommands } from './messages/consume.ts';
 import { addMqttClientCommands } from './messages/mqtt-client.ts';
 import { addProduceCommand } from './messages/produce.ts';
 import type { CheckOptions } from './server/check.ts';
@@ -100,7 +101,7 @@ export async function runCommandLine(argv: readonly string[], io: CliIo): Promis
 
 /** Detects mosquitto_pub's `-h HOST -t TOPIC`, which would print help and exit 0 without publishing. */
 function usesHelpAsHost(argv: readonly string[]): boolean {
-  if (argv[0] !== 'pub' && argv[0] !== 'sub') return false;
+  if (!['pub', 'publish', 'sub', 'subscribe'].includes(argv[0] ?? '')) return false;
   return argv.some((argument, index) => argument === '-h' && /^[^-]/.test(argv[index + 1] ?? ''));
 }
 
@@ -147,7 +148,7 @@ function buildProgram(io: CliIo, finish: (exitCode: number) => void): Command {
   addTopicCommands(cli);
   addOffsetsCommand(cli);
   addGroupCommands(cli);
-  addConsumeCommand(cli);
+  addConsumeCommands(cli);
   addProduceCommand(cli);
   addClientCommands(cli);
   addSessionCommands(cli);
@@ -168,6 +169,7 @@ function buildProgram(io: CliIo, finish: (exitCode: number) => void): Command {
     .description('print the version')
     .action(() => io.out(`${packageVersion()}\n`));
   addTopicOptions(program);
+  addAliases(program);
   addUsageHints(program, 'polylog');
   return program;
 }

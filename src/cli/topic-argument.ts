@@ -11,7 +11,11 @@ export function addTopicOptions(command: Command): void {
   if (!/^(?:topic|filter)/.test(command.registeredArguments[0]?.name() ?? '')) return;
   const topics: string[] = [];
   command.option('-t, --topic <topic>', 'alternative to the first argument');
-  command.on('option:topic', (topic: string) => topics.push(topic));
+  command.on('option:topic', (topic: string) => {
+    // A second topic would become the next argument, such as the message of `pub`.
+    if (topics.push(topic) > 1 && !command.registeredArguments[0]!.variadic)
+      command.error(`error: '${command.name()}' takes only one --topic.`);
+  });
   const parseOptions = command.parseOptions.bind(command);
   command.parseOptions = (argv) => {
     const { operands, unknown } = parseOptions(argv);
@@ -19,12 +23,15 @@ export function addTopicOptions(command: Command): void {
   };
 }
 
+/** Whether the name has a character of MQTT topics and filters that no Kafka topic can have. */
+export const isMqttName = (name: string): boolean => /[/+#]/.test(name);
+
 /** Returns a hint about the Kafka topic to use instead, or undefined if none of `names` looks like an MQTT topic. */
 export async function mqttTopicHint(
   admin: AdminClient,
   names: readonly string[],
 ): Promise<string | undefined> {
-  const name = names.find((candidate) => /[/+#]/.test(candidate));
+  const name = names.find(isMqttName);
   if (name === undefined) return undefined;
   // The lookup fails for a filter, or without an MQTT listener. The general hint still applies then.
   const resolved = await admin

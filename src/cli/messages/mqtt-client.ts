@@ -54,7 +54,7 @@ Examples:
 
 const PUB_EXAMPLES = `
 Examples:
-  polylog pub plant/7/temp -m 21.5 --qos 1
+  polylog pub plant/7/temp 21.5 --qos 1
   polylog pub plant/7/state -m on --retain
   polylog pub plant/7/image -f picture.jpg
   tail -f readings.txt | polylog pub plant/7/temp --lines
@@ -66,30 +66,36 @@ them: MQTT does not report a rejected QoS 0 message.
 const EXIT_CODES = '\nExit codes: 0 success, 1 failure, 2 usage error, 3 the hub cannot be reached.\n';
 
 export function addMqttClientCommands({ program, io, finish }: CommandLine): void {
-  addOptions(program.command('sub'))
+  addOptions(program.command('sub').alias('subscribe'))
     .description('subscribe over MQTT and print messages')
     .argument('<filter...>', 'topic filters')
     .option('--from <position>', 'replay history from earliest, an offset, a time or -1h')
     .addOption(new Option('--from-beginning', 'same as --from earliest').implies({ from: 'earliest' }))
     .option('-c, --count <messages>', 'exit after this many messages', parsePositiveInteger)
     .option('--new-only', 'skip retained messages')
+    .option('-v, --verbose', 'accepted as in mosquitto_sub; the topic is always printed')
     .addOption(outputOption('text'))
     .addHelpText('after', SUB_EXAMPLES + EXIT_CODES)
     .action(async (filters: readonly string[], options: SubOptions) =>
       finish(await subscribe(filters, options, io)),
     );
-  addOptions(program.command('pub'))
-    .description('publish over MQTT; reads standard input unless -m or -f is given')
+  addOptions(program.command('pub').alias('publish'))
+    .description('publish over MQTT; reads standard input unless a message or -f is given')
     .argument('<topic>')
+    .argument('[message]', 'alternative to -m')
     .option('-m, --message <text>', 'message payload')
     .option('-f, --file <file>', 'read the payload from a file')
     .option('-l, --lines', 'publish each line of standard input as a message')
     .option('-r, --retain', 'set the retain flag')
     .option('--property <name=value>', 'add a user property (repeatable)', collect)
     .addHelpText('after', PUB_EXAMPLES + EXIT_CODES)
-    .action(async (topic: string, options: PubOptions, command: Command) => {
-      if (options.message === undefined && options.file === undefined) rejectPasswordStdin(command);
-      finish(await publish(topic, options, io));
+    .action(async (topic: string, argument: string | undefined, options: PubOptions, command: Command) => {
+      // The argument is then probably the rest of an unquoted value.
+      if (argument !== undefined && (options.message ?? options.file ?? options.lines) !== undefined)
+        command.error('error: a message argument cannot be combined with -m, -f or --lines.');
+      const message = argument ?? options.message;
+      if (message === undefined && options.file === undefined) rejectPasswordStdin(command);
+      finish(await publish(topic, message === undefined ? options : { ...options, message }, io));
     });
 }
 

@@ -229,7 +229,7 @@ it('the example of docs/embedding.md runs', async () => {
 
 it('docs/cli.md lists every command', async () => {
   const help = await polylog(['--help'], '');
-  const commands = [...help.matchAll(/^ {2}([a-z]+)(?: |$)/gm)].map(([, name]) => name!);
+  const commands = [...help.matchAll(/^ {2}([a-z]+)(?:[ |]|$)/gm)].map(([, name]) => name!);
   const mentioned = read('docs/cli.md')
     .split('\n## ')[0]!
     .match(/^\| `[^|]+/gm)!

@@ -123,6 +123,52 @@ it('consume --match takes text and keeps the --key encoding', async () => {
   });
 });
 
+describe('with MQTT messages in two topics', () => {
+  beforeAll(async () => {
+    await output('publish north/a:1/temp -5 -q 1');
+    await output('pub -t north/a:1/state on -q 1');
+    await output('pub south/b/temp 7 -q 1');
+  });
+
+  it.each([
+    ['consume north/a:1/temp', ['-5']],
+    ['consume north/#', ['-5', 'on']],
+    ['consume +/+/temp', ['-5', '7']],
+    ['consume +/+/temp -f -n 2', ['-5', '7']],
+    ['consume north -n 1', ['-5']],
+    ['tail north -n 1 -c 1', ['on']],
+    ['tail +/+/temp -f -c 2', ['-5', '7']],
+  ])('%s', async (command, values) => {
+    expect((await output(`${command} --format %v`)).trim().split('\n').sort()).toEqual(values);
+  });
+
+  it('the limit covers all topics of a filter', async () => {
+    for (const flags of ['-n 1', '-n 1 -f'])
+      expect(await output(`consume +/+/temp ${flags} --format %o`)).toBe('0\n');
+  });
+
+  it('a filter without a topic is an error', async () => {
+    expect(await runCommand(hub, 'consume east/#')).toMatchObject({
+      exitCode: 1,
+      err: expect.stringContaining('No topic stores'),
+    });
+  });
+
+  it.each([
+    ['topic ls --search north --json', 'topics list --search north --output json'],
+    ['group list --json', 'groups list --output json'],
+    ['consume south --json', 'consume south'],
+    ['subscribe south/# -v -c 1 --from earliest', 'sub south/# -c 1 --from earliest'],
+    ['sub south/# --json -c 1 --from earliest', 'sub south/# -o json -c 1 --from earliest'],
+  ])('%s is %s', async (alias, command) => {
+    expect(await output(alias)).toBe(await output(command));
+  });
+
+  it('produce --json describes only the input', async () => {
+    expect(await output('produce described --json', '{"value":"a"}')).toBe('1 record\n');
+  });
+});
+
 it('takes ls, version, host:port and --port', async () => {
   expect(await output(`topics ls -o json --search wide --admin ${new URL(hub.url).host}`)).toBe(
     await output('topics list --output json --search wide'),
@@ -140,20 +186,21 @@ it.each([
   ['pub -h localhost -t a -m x', /--url/],
   ['pub a/b -h localhost --message x', /--url/],
   ['pub a/b -h localhost', /--url/],
+  ['publish a/b -h localhost', /--url/],
+  ['pub a/b -m two words', /cannot be combined/],
+  ['pub -t a -t b', /only one --topic/],
+  ['consume a/#/b', /filter/],
+  ['consume a -n 0', /1 or more/],
 ])('%s is a usage error', async (command, message) => {
   expect(await runCommand(hub, command)).toMatchObject({ exitCode: 2, err: expect.stringMatching(message) });
 });
 
-it.each([
-  'consume',
-  'produce',
-  'offsets',
-  'topics describe',
-  'topics create',
-  'groups reset g --to earliest -t',
-])('%s names the Kafka topic when given an MQTT topic', async (command) => {
-  expect((await runCommand(hub, `${command} plant/7/temp`, 'x')).err).toContain('Kafka topic "plant"');
-});
+it.each(['produce', 'offsets', 'topics describe', 'topics create', 'groups reset g --to earliest -t'])(
+  '%s names the Kafka topic when given an MQTT topic',
+  async (command) => {
+    expect((await runCommand(hub, `${command} plant/7/temp`, 'x')).err).toContain('Kafka topic "plant"');
+  },
+);
 
 describe('control characters', () => {
   const text = '\x1b[2J\x9b\x7f';

@@ -1,0 +1,254 @@
+// Reads and prints records for `polylog consume` and `polylog tail`. Without --follow it stops at the end offsets that a
+// topic had when its read began.
+import { setMaxListeners } from 'node:events';
+import type { AdminClient, AdminOptions } from '../admin-client.ts';
+import { CommandError } from '../command-error.ts';
+import { queryString } from '../subcommands.ts';
+import { type CliIo, EXIT } from '../terminal/cli-io.ts';
+import { Progress } from '../terminal/progress.ts';
+import type { Range } from './range.ts';
+import { recordPrinter } from './record-printer.ts';
+
+export interface ConsumeOptions extends AdminOptions {
+  readonly partition?: number;
+  readonly offset?: Range;
+  readonly fromBeginning?: boolean;
+  readonly group?: string;
+  readonly follow?: boolean;
+  readonly limit?: number;
+  readonly key: Format;
+  readonly value: Format;
+  readonly format?: string;
+  readonly match?: string;
+  readonly contains?: string;
+  readonly uncommitted?: boolean;
+}
+
+export const FORMATS = ['text', 'json', 'base64', 'hex'] as const;
+type Format = (typeof FORMATS)[number];
+
+/** The encoding requested from the API, which defaults to text for valid UTF-8 and base64 otherwise. */
+const ENCODINGS: Readonly<Record<Format, string | undefined>> = {
+  text: undefined,
+  json: 'json',
+  base64: 'base64',
+  hex: 'base64',
+};
+
+interface Trailer {
+  readonly records: number;
+  readonly next: string | null;
+  readonly error?: { readonly message: string };
+}
+
+export interface Selection {
+  readonly topics: readonly string[];
+  readonly partition: string | undefined;
+  readonly mqttFilter?: string;
+}
+
+export class Consumer {
+  readonly #admin: AdminClient;
+  readonly #options: ConsumeOptions;
+  readonly #io: CliIo;
+  readonly #selection: Selection;
+  readonly #formatLine: (line: string) => string | Buffer;
+  readonly #progress: Progress;
+  #remainingRecords: number;
+  #printedRecords = 0;
+  #isOutputOpen = true;
+
+  constructor(admin: AdminClient, options: ConsumeOptions, selection: Selection, io: CliIo) {
+    this.#admin = admin;
+    this.#options = options;
+    this.#io = io;
+    this.#selection = selection;
+    this.#formatLine = recordPrinter(options);
+    // Show progress only when the output is redirected.
+    this.#progress = new Progress(io.columns === undefined ? io : {});
+    this.#remainingRecords = options.limit ?? Number.POSITIVE_INFINITY;
+  }
+
+  async run(range: Range): Promise<void> {
+    this.#remainingRecords = Math.min(this.#remainingRecords, range.limit ?? Number.POSITIVE_INFINITY);
+    const { group, follow } = this.#options;
+    if (group !== undefined && follow === true)
+      throw new CommandError('--group cannot be combined with --follow.', EXIT.usage);
+    try {
+      await (follow === true ? this.#followTopics(range.from) : this.#readTopics(range));
+    } finally {
+      this.#progress.end();
+    }
+    // Ctrl-C is the normal way to end --follow, but it leaves a range incomplete.
+    if (this.#isInterrupted && this.#options.follow !== true)
+      throw new CommandError(`interrupted after ${this.#printedRecords} records`);
+  }
+
+  get #isInterrupted(): boolean {
+    return this.#io.interrupted?.aborted === true;
+  }
+
+  async #readTopics(range: Range): Promise<void> {
+    const { group } = this.#options;
+    for (const topic of this.#selection.topics) {
+      if (this.#remainingRecords <= 0 || this.#isInterrupted || !this.#isOutputOpen) return;
+      if (group === undefined) await this.#read(topic, this.#selection.partition, range);
+      else await this.#consumeAsGroup(topic, group, range);
+    }
+  }
+
+  /** Reads and commits one partition at a time. */
+  async #consumeAsGroup(topic: string, group: string, { from, to }: Range): Promise<void> {
+    const committed = await this.#fetchCommittedOffsets(topic, group);
+    for (const partition of await this.#partitions(topic)) {
+      if (this.#remainingRecords <= 0 || this.#isInterrupted) return;
+      const offset = committed.get(partition);
+      const startPosition = offset === undefined ? from : String(offset);
+      const next = await this.#read(topic, String(partition), {
+        from: startPosition,
+        ...(to === undefined ? {} : { to }),
+      });
+      // After a failed write to stdout, some buffered records may not have been printed. A commit would skip them.
+      if (!this.#isOutputOpen || (await this.#io.flush?.()) === false) {
+        throw new CommandError(
+          `The output closed early, so partition ${partition} was not committed. Use --limit to read part of a topic.`,
+        );
+      }
+      if (next === undefined || next === offset) continue;
+      await this.#commit(topic, group, partition, next);
+    }
+  }
+
+  async #partitions(topic: string): Promise<readonly number[]> {
+    if (this.#selection.partition !== undefined) return [Number(this.#selection.partition)];
+    const { partitions } = await this.#admin.request<{ partitions: number }>('GET', topicPath(topic));
+    return Array.from({ length: partitions }, (_, partition) => partition);
+  }
+
+  async #fetchCommittedOffsets(topic: string, group: string): Promise<ReadonlyMap<number, number>> {
+    interface CommittedOffset {
+      readonly topic: string;
+      readonly partition: number;
+      readonly committed: number | null;
+    }
+    const path = `/api/v1/groups/${encodeURIComponent(group)}/offsets`;
+    const { partitions } = await this.#admin
+      .request<{ readonly partitions: readonly CommittedOffset[] }>('GET', path)
+      .catch((error: unknown) => {
+        // The first commit creates the group.
+        if (error instanceof CommandError && error.code === 'not_found') return { partitions: [] };
+        throw error;
+      });
+    const offsets = partitions.filter((entry) => entry.topic === topic);
+    return new Map(
+      offsets.flatMap(({ partition, committed }) => (committed === null ? [] : [[partition, committed]])),
+    );
+  }
+
+  async #commit(topic: string, group: string, partition: number, offset: number): Promise<void> {
+    const body = { to: `offset:${offset}`, partitions: [{ topic, partition }] };
+    await this.#admin.request('POST', `/api/v1/groups/${encodeURIComponent(group)}/offsets:reset`, { body });
+  }
+
+  /** Returns the offset after the last printed record. */
+  async #read(
+    topic: string,
+    partition: string | undefined,
+    { from, to }: Range,
+  ): Promise<number | undefined> {
+    let nextOffset: number | undefined;
+    let cursor: string | undefined;
+    do {
+      const limit = Number.isFinite(this.#remainingRecords) ? this.#remainingRecords : undefined;
+      const position = cursor === undefined ? { from, to, partition } : { cursor };
+      let end: Trailer | undefined;
+      for await (const text of this.#lines(
+        `${topicPath(topic)}/records${queryString({ ...position, limit, ...this.#filterParameters })}`,
+      )) {
+        end = parseTrailer(text);
+        if (end !== undefined) continue;
+        this.#isOutputOpen = await this.#io.write(this.#formatLine(text));
+        if (!this.#isOutputOpen) return nextOffset;
+        this.#remainingRecords--;
+        this.#printedRecords++;
+        nextOffset = parseRecordOffset(text) + 1;
+        if (this.#isInterrupted) return nextOffset;
+        this.#progress.update(() => `${this.#printedRecords} records`);
+      }
+      if (end === undefined) {
+        if (this.#isInterrupted) return nextOffset;
+        throw new CommandError('the response was truncated');
+      }
+      if (end.error !== undefined) throw new CommandError(end.error.message);
+      cursor = end.next ?? undefined;
+    } while (cursor !== undefined && this.#remainingRecords > 0);
+    return nextOffset;
+  }
+
+  /** The first stream that ends, for whatever reason, ends the others. */
+  async #followTopics(from: string): Promise<void> {
+    const ended = new AbortController();
+    const { interrupted } = this.#io;
+    const signal = interrupted === undefined ? ended.signal : AbortSignal.any([ended.signal, interrupted]);
+    setMaxListeners(0, signal);
+    const streams = this.#selection.topics.map((topic) => this.#follow(topic, from, signal));
+    await Promise.race(streams).finally(() => ended.abort());
+  }
+
+  async #follow(topic: string, from: string, signal: AbortSignal): Promise<void> {
+    const parameters = {
+      from,
+      partition: this.#selection.partition,
+      overflow: 'wait',
+      ...this.#filterParameters,
+    };
+    let event = '';
+    for await (const text of this.#admin.lines(`${topicPath(topic)}/tail${queryString(parameters)}`, {
+      signal,
+    })) {
+      if (text.startsWith('event: ')) event = text.slice('event: '.length);
+      else if (text.startsWith('data: ')) {
+        const data = text.slice('data: '.length);
+        if (event === 'record') {
+          // Counted before the write, during which another topic's record can arrive.
+          const remaining = --this.#remainingRecords;
+          if (remaining < 0 || !(await this.#io.write(this.#formatLine(data))) || remaining === 0) return;
+        } else if (event === 'end') throw new CommandError(`${event}: ${data}`);
+        else if (event !== 'start' && event !== 'position') this.#io.err(`${event}: ${data}\n`);
+      }
+    }
+    if (!signal.aborted) throw new CommandError('the connection was lost', EXIT.unreachable);
+  }
+
+  #lines(path: string): AsyncGenerator<string> {
+    // Passing a signal disables the request timeout.
+    const signal = this.#io.interrupted ?? new AbortController().signal;
+    return this.#admin.lines(path, { signal });
+  }
+
+  get #filterParameters(): Readonly<Record<string, string | undefined>> {
+    const { match, contains, uncommitted, key, value } = this.#options;
+    const keyEncoding = ENCODINGS[key];
+    return {
+      // The API applies keyEncoding to the key filter too.
+      key: match !== undefined && keyEncoding === 'base64' ? Buffer.from(match).toString('base64') : match,
+      contains,
+      mqttFilter: this.#selection.mqttFilter,
+      isolation: uncommitted === true ? 'read_uncommitted' : undefined,
+      keyEncoding,
+      valueEncoding: ENCODINGS[value],
+    };
+  }
+}
+
+const topicPath = (topic: string): string => `/api/v1/topics/${encodeURIComponent(topic)}`;
+
+/** Parses the last line of a response, which holds the continuation cursor. */
+function parseTrailer(text: string): Trailer | undefined {
+  return text.startsWith('{"end":') ? (JSON.parse(text) as { readonly end: Trailer }).end : undefined;
+}
+
+/** The offset field precedes the key and value, so the first match cannot be user data. */
+function parseRecordOffset(text: string): number {
+  return Number(/"offset":(\d+)/.exec(text)?.[1]);
+}
