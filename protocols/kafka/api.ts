@@ -52,6 +52,8 @@ export interface Call {
   readonly kafka: KafkaContext;
   readonly version: number;
   readonly clientId: string | null;
+  /** Whether the connection has had no other request, apart from ApiVersions. */
+  readonly isFirstRequest: boolean;
   readonly principal: Principal;
   readonly authentication: Pick<Authentication, 'mechanisms' | 'handshake' | 'step'>;
   readonly throttle: Throttle;

@@ -22,7 +22,8 @@ export const findCoordinator = defineApi({
     const isBatched = call.version >= BATCHED_VERSION_MIN;
     const keys = isBatched ? request.coordinatorKeys : [request.key];
     const coordinators = keys.map((key) => authorizeAndLookUp(call, request.keyType, key));
-    if (coordinators.some(({ nodeId }) => isIsolatedSelf(call, nodeId))) return CLOSE_CONNECTION;
+    if (!call.isFirstRequest && coordinators.some(({ nodeId }) => isIsolatedSelf(call, nodeId)))
+      return CLOSE_CONNECTION;
     if (isBatched) return { coordinators };
     const { key: _key, ...coordinator } = coordinators[0]!;
     return coordinator;
@@ -51,7 +52,7 @@ function authorizeAndLookUp(call: Call, keyType: number, key: string): Coordinat
 function lookUpCoordinator(call: Call, kind: 'group' | 'transaction', key: string): Coordinator {
   const nodeId = call.kafka.hub.cluster.coordinatorOf(kind, key);
   const broker = brokers(call).find((candidate) => candidate.nodeId === nodeId);
-  if (broker === undefined)
+  if (broker === undefined || (call.isFirstRequest && isIsolatedSelf(call, nodeId)))
     return failure(key, ERROR_CODES.COORDINATOR_NOT_AVAILABLE, `The ${kind} coordinator is not available.`);
   return {
     key,

@@ -42,9 +42,11 @@ export const metadata = defineApi({
       const topics = (request.topics ?? []).map((topic) => failure(call, topic, ERROR_CODES.INVALID_REQUEST));
       return { brokers: [], topics, errorCode: ERROR_CODES.INVALID_REQUEST };
     }
-    const topics = await describeTopics(request, call);
-    if (isIsolatedSelf(call, cluster.nodeId) && topics.some((topic) => claimsLostLeadership(call, topic)))
-      return CLOSE_CONNECTION;
+    let topics = await describeTopics(request, call);
+    if (isIsolatedSelf(call, cluster.nodeId) && topics.some((topic) => claimsLostLeadership(call, topic))) {
+      if (!call.isFirstRequest) return CLOSE_CONNECTION;
+      topics = topics.map((topic) => withoutLostLeadership(call, topic));
+    }
     return {
       topics,
       brokers: brokers(call),
@@ -58,11 +60,25 @@ export const metadata = defineApi({
 });
 
 /** An isolated node still leads the partitions that have no possible successor. */
-function claimsLostLeadership({ kafka: { hub } }: Call, { name, partitions }: TopicResult): boolean {
-  return partitions.some(
-    ({ leaderId, partitionIndex }) =>
-      leaderId === hub.cluster.nodeId && !hub.topics.partition(name ?? '', partitionIndex)?.isLeader,
+function isLostLeadership(
+  { kafka: { hub } }: Call,
+  { name }: TopicResult,
+  { leaderId, partitionIndex }: TopicResult['partitions'][number],
+): boolean {
+  return leaderId === hub.cluster.nodeId && !hub.topics.partition(name ?? '', partitionIndex)?.isLeader;
+}
+
+function claimsLostLeadership(call: Call, topic: TopicResult): boolean {
+  return topic.partitions.some((partition) => isLostLeadership(call, topic, partition));
+}
+
+function withoutLostLeadership(call: Call, topic: TopicResult): TopicResult {
+  const partitions = topic.partitions.map((partition) =>
+    isLostLeadership(call, topic, partition)
+      ? { ...partition, leaderId: -1, errorCode: ERROR_CODES.LEADER_NOT_AVAILABLE }
+      : partition,
   );
+  return { ...topic, partitions };
 }
 
 /** Each topic needs a name or, from version 12, an id. */

@@ -41,6 +41,7 @@ const RESPONSE_BYTES_MAX = 64 * 1024 * 1024;
 /** Responses are written in parts of about this size, so that the memory budget sees each part. */
 const FLUSH_BYTES_MAX = 1024 * 1024;
 const FETCH_API_KEY = 1;
+const API_VERSIONS_API_KEY = 18;
 /**
  * Time that a running request gets to respond after its login is revoked. That request may be the password change that
  * caused the revocation.
@@ -128,6 +129,7 @@ export class Connection {
   #isDispatching = false;
   #isWaitingForTurn = false;
   #hasUser = false;
+  #isFirstRequest = true;
   #isFlushScheduled = false;
   #isDraining = false;
   #isClosed = false;
@@ -342,6 +344,7 @@ export class Connection {
       kafka: this.#options.kafka,
       version: header.apiVersion,
       clientId: header.clientId,
+      isFirstRequest: this.#isFirstRequest,
       principal: this.#authentication.principal,
       authentication: this.#authentication,
       throttle: this.#throttle,
@@ -381,6 +384,7 @@ export class Connection {
     this.#responseQueue.push(slot);
     try {
       const outcome = api.handle(body, this.#createCall(header, slot.resources));
+      if (api.key !== API_VERSIONS_API_KEY) this.#isFirstRequest = false;
       slot.resources.addDecoded(body.decodedBytes);
       if (!(outcome instanceof Promise)) {
         this.#onHandled(api, slot, outcome);
@@ -496,7 +500,9 @@ export class Connection {
       setImmediate(() => this.#runSentCallbacks());
     const { failure } = this.#authentication;
     if (shouldClose || (failure !== undefined && this.#responseQueue.length === 0))
-      this.#closeAfterWrites(failure ?? 'a produce request with acks=0 failed');
+      this.#closeAfterWrites(
+        failure ?? 'a produce request with acks=0 failed, or a lookup reached an isolated node',
+      );
     this.#dispatchRequests();
   }
 

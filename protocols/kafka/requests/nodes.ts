@@ -32,6 +32,8 @@ export function brokerIds(call: Call): ReadonlySet<number> {
 /**
  * Whether `nodeId` is this node, and may have been replaced without learning by whom. The handler must then close the
  * connection instead of naming it: clients repeat a lookup on an open connection, and would never find the successor.
+ * A connection's first request gets a retriable error instead, because franz-go takes a close there for a missing login
+ * and fails its buffered records.
  */
 export function isIsolatedSelf(call: Call, nodeId: number | undefined): boolean {
   const { cluster } = call.kafka.hub;

@@ -9,9 +9,16 @@ export type Command = readonly [program: string, ...args: string[]];
 const LOG_TIMEOUT_MS = 60_000;
 
 const running = new Set<ChildProcess>();
-process.once('exit', () => {
+function killAll(): void {
   for (const child of running) child.kill('SIGKILL');
-});
+}
+process.once('exit', killAll);
+// Vitest ends its workers with SIGTERM, which skips exit listeners.
+if (process.env.VITEST)
+  process.once('SIGTERM', () => {
+    killAll();
+    process.kill(process.pid, 'SIGTERM');
+  });
 
 export class Service extends EventEmitter<{
   line: [line: string];

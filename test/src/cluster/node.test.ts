@@ -11,6 +11,8 @@ import { createTopic, metricOf, publish } from './records.ts';
 const POLL = { timeout: 15_000, interval: 10 };
 const FAST = ['cluster.heartbeat_interval=50ms', 'cluster.suspect_after=500ms', 'cluster.lease_ttl=2s'];
 const FIND_COORDINATOR = 10;
+const LEADER_NOT_AVAILABLE = 5;
+const COORDINATOR_NOT_AVAILABLE = 15;
 let cluster: TestCluster;
 let clock: PacedClock;
 
@@ -127,17 +129,27 @@ describe('a cluster', () => {
     const node = cluster.leaderOf('__consumer_offsets');
     const lookUp = async (apiKey: number, body: Bytes) => {
       const client = await RawKafka.connect(node.kafkaPort);
-      return client.request(apiKey, 0, body.done()).finally(() => client.close());
+      onTestFinished(() => void client.close());
+      await client.request(api.apiVersions, 0, Buffer.alloc(0));
+      const request = body.done();
+      return {
+        first: await client.request(apiKey, 0, request),
+        repeat: () => client.request(apiKey, 0, request),
+      };
     };
     await createTopic(node, 'sole', { assignments: [[node.nodeId]] });
     await cluster.settled();
     node.etcd.close();
     await expect.poll(() => node.broker.hub.cluster.multiNode!.isIsolated(), POLL).toBe(true);
-    await expect(lookUp(api.metadata, new Bytes().i32(1).string('__consumer_offsets'))).rejects.toThrow(
-      'closed',
-    );
-    await expect(lookUp(FIND_COORDINATOR, new Bytes().string('group'))).rejects.toThrow('closed');
-    expect(`${await lookUp(api.metadata, new Bytes().i32(1).string('sole'))}`).toContain('sole');
+    // A close in place of the first response is fatal to franz-go.
+    const metadata = await lookUp(api.metadata, new Bytes().i32(1).string('__consumer_offsets'));
+    expect(metadata.first.includes(new Bytes().i16(LEADER_NOT_AVAILABLE).i32(0).i32(-1).done())).toBe(true);
+    await expect(metadata.repeat()).rejects.toThrow('closed');
+    const coordinator = await lookUp(FIND_COORDINATOR, new Bytes().string('group'));
+    expect(coordinator.first.includes(new Bytes().i16(COORDINATOR_NOT_AVAILABLE).i32(-1).done())).toBe(true);
+    await expect(coordinator.repeat()).rejects.toThrow('closed');
+    const sole = await lookUp(api.metadata, new Bytes().i32(1).string('sole'));
+    expect(`${await sole.repeat()}`).toContain('sole');
   });
 
   it('moves leadership before a stopping node deregisters', async () => {

@@ -56,13 +56,16 @@ func main() {
 }
 
 func client(brokers []string, options ...kgo.Opt) *kgo.Client {
-	kafkaClient, err := kgo.NewClient(append(options, kgo.SeedBrokers(brokers...), kgo.RetryBackoffFn(backoff), quickMetadata)...)
+	kafkaClient, err := kgo.NewClient(append(options, kgo.SeedBrokers(brokers...), kgo.RetryBackoffFn(backoff), quickMetadata, survivesKill)...)
 	report.Check(err, "client")
 	return kafkaClient
 }
 
 // Find a new leader sooner than after the default 5 s.
 var quickMetadata = kgo.MetadataMinAge(250 * time.Millisecond)
+
+// A broker that is killed before its first response on a connection would otherwise count as a configuration error.
+var survivesKill = kgo.AlwaysRetryEOF()
 
 // Retry quickly: the broker is down for only a second or two.
 func backoff(int) time.Duration { return 100 * time.Millisecond }
@@ -85,7 +88,7 @@ func request(brokers []string, name string, duration, interval time.Duration) {
 }
 
 func work(brokers []string, name, number string) {
-	session, err := kgo.NewGroupTransactSession(kgo.SeedBrokers(brokers...), kgo.RetryBackoffFn(backoff), quickMetadata,
+	session, err := kgo.NewGroupTransactSession(kgo.SeedBrokers(brokers...), kgo.RetryBackoffFn(backoff), quickMetadata, survivesKill,
 		kgo.TransactionalID(name+"-"+number), kgo.ConsumerGroup(name), kgo.ConsumeTopics(name+"-requests"),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.RequireStableFetchOffsets(),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.RecordPartitioner(kgo.ManualPartitioner()),
