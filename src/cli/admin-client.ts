@@ -92,6 +92,11 @@ export class AdminClient {
     this.#io = io;
   }
 
+  /** Ends with a slash, and has no credentials. */
+  get baseUrl(): string {
+    return this.#baseUrl.origin + this.#baseUrl.pathname;
+  }
+
   /** Returns the JSON response body without validating it. `path` must be URL-encoded. */
   async request<Body>(method: Method, path: string, request: Request = {}): Promise<Body> {
     const response = await this.#send(method, path, request);

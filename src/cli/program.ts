@@ -16,6 +16,7 @@ import { addReloadCommand } from './admin/reload.ts';
 import { addRetainedCommands } from './admin/retained.ts';
 import { addScrubCommand } from './admin/scrub.ts';
 import { addSessionCommands } from './admin/sessions.ts';
+import { addStatusCommand } from './admin/status.ts';
 import { addOffsetsCommand, addTopicCommands } from './admin/topics.ts';
 import { addTransactionCommands } from './admin/transactions.ts';
 import { addUserCommands } from './admin/users.ts';
@@ -139,6 +140,7 @@ function buildProgram(io: CliIo, finish: (exitCode: number) => void): Command {
 
   const cli: CommandLine = { program, io: withTerminalEscaping(io), finish };
   addInitCommand(cli);
+  addStatusCommand(cli);
   addHealthCommand(cli);
   addScrubCommand(cli);
   addReloadCommand(cli);

@@ -14,6 +14,7 @@ const NAME = 'placed';
 
 const PATHS: Readonly<Record<string, string>> = {
   getOverview: 'overview',
+  listProblems: 'problems',
   getHistory: 'history',
   getScrub: 'scrub',
   listSegments: `topics/${NAME}/partitions/0/segments`,

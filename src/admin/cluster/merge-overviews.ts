@@ -1,9 +1,10 @@
-// Adds up the overviews and histories of the nodes. The first reply is this node's.
+// Adds up the overviews, problems and histories of the nodes. The first reply is this node's.
 import type { NodeReply } from '../http/nodes.ts';
 import type { Page } from '../http/paging.ts';
 import { largest } from '../http/ranking.ts';
 import { type ByProtocol, byProtocol } from '../monitoring/history.ts';
 import { type HistoryItem, LISTED_MAX, type Overview } from '../monitoring/overview-routes.ts';
+import { errorsFirst, type Problem } from '../monitoring/problems.ts';
 
 /** Every node already has the topics, record counts and topic rates of the whole cluster. */
 export function mergeOverviews(replies: readonly NodeReply<Overview>[]): Overview {
@@ -26,6 +27,14 @@ export function mergeOverviews(replies: readonly NodeReply<Overview>[]): Overvie
       LISTED_MAX,
     ),
   };
+}
+
+/** Problems of the whole cluster are taken from this node alone. */
+export function mergeProblems(replies: readonly NodeReply<Page<Problem>>[]): Page<Problem> {
+  const problems = replies.flatMap(({ reply }, index) =>
+    reply.items.filter(({ nodeId }) => index === 0 || nodeId !== undefined),
+  );
+  return { items: errorsFirst(problems), next: null };
 }
 
 /** Samples are aligned from the newest, so that the nodes' clocks need not agree. */

@@ -14,7 +14,7 @@ import { largest } from '../http/ranking.ts';
 import type { AdminTarget } from '../http/target.ts';
 import type { Consumer } from '../monitoring/consumers.ts';
 import type { NodeScrub } from '../node/scrub.ts';
-import { mergeHistories, mergeOverviews } from './merge-overviews.ts';
+import { mergeHistories, mergeOverviews, mergeProblems } from './merge-overviews.ts';
 import { mergePages, type PageOrder } from './merge-pages.ts';
 
 /** Runs on the node that owns the resource. */
@@ -71,6 +71,7 @@ function list<Item>(order: PageOrder<Item>): OnAllNodes {
 
 export const PLACEMENTS: Readonly<Record<string, OnOwner | OnAllNodes>> = {
   getOverview: { merge: mergeOverviews },
+  listProblems: { merge: mergeProblems },
   getHistory: { merge: mergeHistories },
   getScrub: {
     merge: (replies: readonly NodeReply<Page<NodeScrub>>[]) => ({

@@ -19,6 +19,7 @@ import { count, errorResponses, topicParam } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { requirePartition, requireTopic } from '../topics/errors.ts';
 import { groupError, requireGroup } from './errors.ts';
+import { recordsIn } from './lag.ts';
 import { parseResetTarget, RESET_FORMS, type ResetTarget, targetOffset } from './reset-target.ts';
 import { groupStateSchema } from './routes.ts';
 
@@ -268,7 +269,7 @@ async function resetItem(
   }
 }
 
-/** Lists the partitions that have a committed offset or an owner, sorted by topic and partition. */
+/** Lists the partitions of the group's topics that have a committed offset, an owner or records, in order. */
 export function partitionItems(
   offsets: readonly GroupOffset[],
   members: readonly GroupMemberView[],
@@ -276,9 +277,12 @@ export function partitionItems(
 ): ConsumedPartition[] {
   const commits = new Map(offsets.map((offset) => [partitionKey(offset), offset]));
   const owners = ownersByPartition(members);
-  const keys = new Set([...commits.keys(), ...owners.keys()]);
-  return [...keys]
-    .map((key) => partitionItem(commits.get(key), owners.get(key), topics))
+  const listed = new Map<string, GroupTopicPartition>([...commits, ...owners]);
+  for (const topic of new Set([...listed.values()].map(({ topic }) => topic)))
+    for (const partition of topics.get(topic)?.partitions ?? [])
+      if (recordsIn(partition) > 0) listed.set(partitionKey(partition), partition);
+  return [...listed]
+    .map(([key, partition]) => partitionItem(partition, commits.get(key), owners.get(key), topics))
     .sort((left, right) =>
       left.topic === right.topic ? left.partition - right.partition : left.topic < right.topic ? -1 : 1,
     );
@@ -302,11 +306,11 @@ function ownersByPartition(members: readonly GroupMemberView[]): Map<string, Own
 }
 
 function partitionItem(
+  { topic, partition }: GroupTopicPartition,
   commit: GroupOffset | undefined,
   owner: Owner | undefined,
   topics: Topics,
 ): ConsumedPartition {
-  const { topic, partition } = commit ?? owner!;
   const committed = commit !== undefined && commit.committed >= 0 ? commit.committed : null;
   const logEnd = topics.partition(topic, partition)?.highWatermark ?? null;
   return {

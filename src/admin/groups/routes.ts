@@ -3,10 +3,12 @@ import * as z from 'zod';
 import type { GroupMemberView, GroupView } from '../../../protocols/port/index.ts';
 import { requireAccess } from '../http/access.ts';
 import type { HttpServer } from '../http/http-server.ts';
+import { detailsQuery } from '../http/nodes.ts';
 import { pageQuery, pageSchema, paginate } from '../http/paging.ts';
 import { count, errorResponses } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { groupError, requireGroup } from './errors.ts';
+import { groupLag, uncommittedRecordsSchema } from './lag.ts';
 
 export const groupStateSchema = z.enum([
   'empty',
@@ -27,7 +29,12 @@ const commonSchema = z.strictObject({
 });
 
 const groupItemSchema = z
-  .strictObject({ ...commonSchema.shape, members: count })
+  .strictObject({
+    ...commonSchema.shape,
+    members: count,
+    lag: count.optional().meta({ description: 'Summed over the partitions with a committed offset.' }),
+    uncommittedRecords: uncommittedRecordsSchema,
+  })
   .meta({ id: 'GroupSummary', description: 'A consumer group.' });
 
 const groupPage = pageSchema(groupItemSchema, 'GroupPage', 'A page of groups, sorted by ID.');
@@ -61,9 +68,9 @@ export function groupRoutes(server: HttpServer, target: AdminTarget): void {
     config: { role: 'viewer' },
     schema: {
       operationId: 'listGroups',
-      summary: 'List consumer groups.',
+      summary: 'List consumer groups with their lag.',
       tags: ['groups'],
-      querystring: pageQuery,
+      querystring: pageQuery.extend({ details: detailsQuery('`lag` and `uncommittedRecords`') }),
       response: { 200: groupPage, ...errorResponses },
     },
     handler: (request) => {
@@ -72,7 +79,14 @@ export function groupRoutes(server: HttpServer, target: AdminTarget): void {
         .filter(({ groupId }) => hub.access.allows(request.principal, 'describe', 'group', groupId))
         .sort((left, right) => (left.groupId < right.groupId ? -1 : 1));
       const page = paginate(visibleGroups, ({ groupId }) => groupId, request.query);
-      const items = page.items.map((group) => ({ ...commonFields(group), members: group.members.length }));
+      const isVisible = ({ topic }: { topic: string }) =>
+        hub.access.allows(request.principal, 'describe', 'topic', topic);
+      const items = page.items.map((group) => ({
+        ...commonFields(group),
+        members: group.members.length,
+        ...(request.query.details === 'true' &&
+          groupLag(hub.topics, group, target.groups.offsets(group.groupId) ?? [], isVisible)),
+      }));
       return { items, next: page.next };
     },
   });

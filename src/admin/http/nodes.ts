@@ -50,3 +50,14 @@ export async function refreshView({ cluster, clock }: Hub, topic?: string): Prom
   if (cluster.multiNode !== undefined)
     await withDeadline(clock, REFRESH_TIMEOUT_MS, cluster.multiNode.dataPlane.refreshOffsets(topic));
 }
+
+/**
+ * A 0.2.0 node rejects unknown fields in the replies that it relays or merges. Its calls lack this parameter's default,
+ * so a placed handler adds newer fields only if the value is `true`.
+ */
+export function detailsQuery(omitted: string) {
+  return z
+    .enum(['true', 'false'])
+    .default('true')
+    .meta({ description: `With false, omits ${omitted}.` });
+}

@@ -2,15 +2,25 @@
 import * as z from 'zod';
 import type { Principal } from '../../../protocols/port/index.ts';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
+import { uncommittedRecordsSchema } from '../groups/lag.ts';
 import { requireAccess } from '../http/access.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
-import { encodeCursor, invalidCursorError, nameQuery, pageQuery, pageSchema } from '../http/paging.ts';
+import { detailsQuery } from '../http/nodes.ts';
+import {
+  encodeCursor,
+  invalidCursorError,
+  nameQuery,
+  pageQuery,
+  pageSchema,
+  sortQuery,
+} from '../http/paging.ts';
+import { largest } from '../http/ranking.ts';
 import { count, errorResponses, milliseconds, topicParam } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
-import { LISTED_SUBSCRIPTIONS_MAX, readConsumer } from './consumers.ts';
+import { LISTED_SUBSCRIPTIONS_MAX, readConsumer, withUncommittedRecords } from './consumers.ts';
 import { type History, RANKED_MAX, type Sample } from './history.ts';
-import { type ConsumerKey, mayDescribe } from './lag.ts';
+import { type ConsumerKey, laggingConsumers, mayDescribe } from './lag.ts';
 
 /** A page ends early after this many consumers or this much time. Each offline session costs a log read. */
 const EXAMINED_MAX = 1000;
@@ -29,6 +39,7 @@ const itemSchema = z
       .array(z.string())
       .meta({ description: `Up to ${LISTED_SUBSCRIPTIONS_MAX} Kafka topics or MQTT filters.` }),
     lag: count.meta({ description: 'Summed over partitions. For MQTT it includes non-matching records.' }),
+    uncommittedRecords: uncommittedRecordsSchema,
   })
   .meta({ id: 'ConsumerSummary', description: 'A consumer group or an MQTT subscriber.' });
 
@@ -44,6 +55,9 @@ const consumerSchema = z
         offset: count.nullable(),
         lag: count,
         owner: z.string().nullable().meta({ description: 'The client ID of the current reader.' }),
+        uncommittedRecords: count
+          .optional()
+          .meta({ description: 'The records in the partition, if `offset` is null.' }),
       }),
     ),
     history: z
@@ -52,8 +66,12 @@ const consumerSchema = z
   })
   .meta({ id: 'Consumer', description: 'A consumer with its positions and lag history.' });
 
+const details = detailsQuery('`uncommittedRecords`');
+
 const listQuery = z.strictObject({
   ...pageQuery.shape,
+  sort: sortQuery('lag'),
+  details,
   protocol: protocolSchema.optional(),
   topic: topicParam
     .optional()
@@ -75,20 +93,22 @@ export function consumerRoutes(server: HttpServer, target: AdminTarget, history:
     },
     handler: async ({ principal, query }) => {
       const { limit } = nameQuery(query);
-      const keys = candidates(target, principal, query);
+      const isRanked = query.sort === 'lag';
+      const keys = (isRanked ? rankingCandidates : candidates)(target, principal, query);
       const deadlineMs = hub.clock.monotonic() + PAGE_TIME_MS;
       const items: z.output<typeof itemSchema>[] = [];
       for await (const { index, key, consumer } of readInOrder(target, principal, keys, query.topic)) {
         if (consumer !== undefined) {
-          const { partitions, ...item } = consumer;
+          const { partitions, ...item } =
+            query.details === 'true' ? withUncommittedRecords(target, consumer) : consumer;
           if (query.topic === undefined || partitions.length > 0) items.push(item);
         }
-        const isFull =
-          items.length === limit || index + 1 === EXAMINED_MAX || hub.clock.monotonic() > deadlineMs;
-        if (isFull && index + 1 < keys.length)
+        const isSpent = index + 1 === EXAMINED_MAX || hub.clock.monotonic() > deadlineMs;
+        if (isRanked && isSpent) break;
+        if (!isRanked && (isSpent || items.length === limit) && index + 1 < keys.length)
           return { items, next: encodeCursor(`${key.protocol}/${key.id}`) };
       }
-      return { items, next: null };
+      return { items: isRanked ? largest(items, ({ lag }) => lag, limit) : items, next: null };
     },
   });
 
@@ -99,9 +119,10 @@ export function consumerRoutes(server: HttpServer, target: AdminTarget, history:
       summary: 'Get a consumer group or MQTT subscriber with its lag over time.',
       tags: ['groups'],
       params: z.strictObject({ protocol: protocolSchema, id: z.string() }),
+      querystring: z.object({ details }),
       response: { 200: consumerSchema, ...errorResponses },
     },
-    handler: async ({ principal, params }) => {
+    handler: async ({ principal, params, query }) => {
       if (params.protocol === 'kafka') requireAccess(hub.access, principal, 'describe', 'group', params.id);
       else requireAccess(hub.access, principal, 'describe', 'cluster', hub.cluster.clusterId);
       const consumer = await readConsumer(target, principal, params);
@@ -117,7 +138,10 @@ export function consumerRoutes(server: HttpServer, target: AdminTarget, history:
         ({ topic }) => !hub.access.allows(principal, 'describe', 'topic', topic),
       );
       const past = hasHiddenTopic ? [] : lagHistory(history.last(60), params, sampledSinceMs);
-      return { ...consumer, history: [...past, { atMs: hub.clock.now(), lag: consumer.lag }] };
+      return {
+        ...(query.details === 'true' ? withUncommittedRecords(target, consumer) : consumer),
+        history: [...past, { atMs: hub.clock.now(), lag: consumer.lag }],
+      };
     },
   });
 }
@@ -164,6 +188,25 @@ function candidates(
     ...groupIds.map((id) => ({ protocol: 'kafka' as const, id })),
     ...clientIds.map((id) => ({ protocol: 'mqtt' as const, id })),
   ].filter((key) => mayDescribe(hub, principal, key));
+}
+
+/** Puts the highest lags that are known from memory first, because the request may end before the last candidate. */
+function rankingCandidates(
+  target: AdminTarget,
+  principal: Principal,
+  query: z.output<typeof listQuery>,
+): ConsumerKey[] {
+  const search = query.search?.toLowerCase() ?? '';
+  const lagging = laggingConsumers(target, EXAMINED_MAX / 2, ({ topic }) => topic === (query.topic ?? topic))
+    .map(({ protocol, id }) => ({ protocol, id }))
+    .filter(
+      (key) =>
+        key.protocol === (query.protocol ?? key.protocol) &&
+        key.id.toLowerCase().includes(search) &&
+        mayDescribe(target.hub, principal, key),
+    );
+  const keys = [...lagging, ...candidates(target, principal, query)];
+  return [...new Map(keys.map((key) => [`${key.protocol}/${key.id}`, key])).values()];
 }
 
 /** A sampled consumer that is missing from a ranking had no lag, unless the ranking was full. */

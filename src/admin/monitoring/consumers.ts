@@ -1,9 +1,10 @@
 // One view of Kafka consumer groups and MQTT subscribers.
 import type { Principal } from '../../../protocols/port/index.ts';
+import { lagIn, recordsIn } from '../groups/lag.ts';
 import { partitionItems } from '../groups/offset-routes.ts';
 import { AdminError } from '../http/errors.ts';
 import type { AdminTarget } from '../http/target.ts';
-import { type ConsumerKey, type ConsumerLag, lagIn } from './lag.ts';
+import type { ConsumerKey, ConsumerLag } from './lag.ts';
 
 export const LISTED_SUBSCRIPTIONS_MAX = 20;
 
@@ -17,6 +18,7 @@ export interface Consumer extends ConsumerLag {
     offset: number | null;
     lag: number;
     owner: string | null;
+    uncommittedRecords?: number;
   }[];
 }
 
@@ -78,4 +80,17 @@ async function readSubscriber({ messaging }: AdminTarget, clientId: string, only
     owner: connected ? clientId : null,
   }));
   return { state: connected ? 'connected' : 'offline', persistent, filters, partitions };
+}
+
+/** Adds `uncommittedRecords` to a group and to its partitions without a committed offset. */
+export function withUncommittedRecords({ hub }: AdminTarget, consumer: Consumer): Consumer {
+  if (consumer.protocol !== 'kafka') return consumer;
+  let total = 0;
+  const partitions = consumer.partitions.map((position) => {
+    if (position.offset !== null) return position;
+    const uncommittedRecords = recordsIn(hub.topics.partition(position.topic, position.partition));
+    total += uncommittedRecords;
+    return { ...position, uncommittedRecords };
+  });
+  return { ...consumer, partitions, uncommittedRecords: total };
 }

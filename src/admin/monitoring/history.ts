@@ -19,6 +19,7 @@ interface Totals {
   readonly appended: ByProtocol;
   readonly delivered: ByProtocol;
   dropped: number;
+  failedLogins: number;
 }
 
 /** Counts cover the `seconds` since the previous sample. */
@@ -100,6 +101,7 @@ export class History {
       appended: byProtocol((name) => Math.max(0, totals.appended[name] - before.appended[name])),
       delivered: byProtocol((name) => totals.delivered[name] - before.delivered[name]),
       dropped: totals.dropped - before.dropped,
+      failedLogins: totals.failedLogins - before.failedLogins,
       connections: connectionCounts(this.#target),
       logBytes,
       busiest: isFirst ? [] : largest(appendsByTopic, ({ records }) => records, RANKED_MAX),
@@ -108,13 +110,19 @@ export class History {
   }
 
   #readTotals(): Totals {
-    const totals = { appended: byProtocol(() => 0), delivered: byProtocol(() => 0), dropped: 0 };
+    const totals = {
+      appended: byProtocol(() => 0),
+      delivered: byProtocol(() => 0),
+      dropped: 0,
+      failedLogins: 0,
+    };
     const sink: MetricSink = {
       add(name, value, labels = {}) {
         const protocol = (labels['source'] ?? labels['sink'] ?? '') as keyof ByProtocol;
         // Expired messages and QoS 0 messages for offline clients are dropped by design.
         if (name === 'dropped_total' && !['expired', 'offline'].includes(labels['reason'] ?? ''))
           totals.dropped += value;
+        if (name === 'logins_total' && labels['result'] === 'rejected') totals.failedLogins += value;
         if (!(protocol in totals.appended)) return;
         if (name === 'records_appended_total') totals.appended[protocol] += value;
         if (name === 'records_delivered_total') totals.delivered[protocol] += value;

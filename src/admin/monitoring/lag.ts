@@ -1,10 +1,11 @@
 // Ranks consumers by lag, from memory only. Offline MQTT sessions are left out, because their positions are on disk.
-import type { Hub, Partition, Principal } from '../../../protocols/port/index.ts';
+import type { Hub, Principal } from '../../../protocols/port/index.ts';
+import { groupLag } from '../groups/lag.ts';
 import { largest } from '../http/ranking.ts';
 import type { AdminTarget } from '../http/target.ts';
 
-/** Committed offsets examined per ranking. Later groups are left out. */
-const OFFSETS_MAX = 50_000;
+/** Partitions examined per ranking. Later groups are left out. */
+const PARTITIONS_MAX = 50_000;
 
 export interface ConsumerKey {
   readonly protocol: 'kafka' | 'mqtt';
@@ -13,12 +14,7 @@ export interface ConsumerKey {
 
 export interface ConsumerLag extends ConsumerKey {
   readonly lag: number;
-}
-
-export function lagIn(partition: Partition | undefined, offset: number | null): number {
-  return partition === undefined || offset === null || offset < 0
-    ? 0
-    : Math.max(0, partition.highWatermark - offset);
+  readonly uncommittedRecords?: number;
 }
 
 export function mayDescribe(
@@ -31,27 +27,37 @@ export function mayDescribe(
     : access.allows(principal, 'describe', 'cluster', cluster.clusterId);
 }
 
-/** Returns the consumers with a positive lag, highest first. `isVisible` selects the topics counted for a group. */
+/** Yields the lag of this node's groups, with the time of their last commit. */
+export function* groupLags({ hub, groups }: AdminTarget, isVisible: (item: { topic: string }) => boolean) {
+  let examined = 0;
+  const countVisible = (item: { topic: string }): boolean => {
+    examined += hub.topics.get(item.topic)?.partitions.length ?? 1;
+    return isVisible(item);
+  };
+  for (const group of groups.list()) {
+    const offsets = groups.offsets(group.groupId) ?? [];
+    const committedAtMs = offsets.reduce((last, offset) => Math.max(last, offset.committedAtMs), 0);
+    yield { group, committedAtMs, ...groupLag(hub.topics, group, offsets, countVisible) };
+    if (examined >= PARTITIONS_MAX) return;
+  }
+}
+
+/** Returns the consumers that may be behind, highest first. `isVisible` selects the topics counted for a group. */
 export function laggingConsumers(
-  { hub, groups, messaging }: AdminTarget,
+  target: AdminTarget,
   limit: number,
   isVisible: (offset: { topic: string }) => boolean = () => true,
 ): ConsumerLag[] {
+  const { messaging } = target;
   const lags: ConsumerLag[] = [];
-  let examined = 0;
-  for (const { groupId } of groups.list()) {
-    const offsets = groups.offsets(groupId) ?? [];
-    const lag = offsets
-      .filter(isVisible)
-      .reduce(
-        (sum, { topic, partition, committed }) =>
-          sum + lagIn(hub.topics.partition(topic, partition), committed),
-        0,
-      );
-    if (lag > 0) lags.push({ protocol: 'kafka', id: groupId, lag });
-    examined += offsets.length;
-    if (examined >= OFFSETS_MAX) break;
-  }
+  for (const { group, lag, uncommittedRecords } of groupLags(target, isVisible))
+    if (lag + uncommittedRecords > 0)
+      lags.push({
+        protocol: 'kafka',
+        id: group.groupId,
+        lag,
+        ...(uncommittedRecords > 0 && { uncommittedRecords }),
+      });
   for (const { clientId, backlog } of messaging?.clients.top('backlog', { limit }) ?? [])
     if (backlog > 0) lags.push({ protocol: 'mqtt', id: clientId, lag: backlog });
   return largest(lags, ({ lag }) => lag, limit);

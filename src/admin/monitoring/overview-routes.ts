@@ -1,10 +1,11 @@
 // Routes that summarize the hub's current state and its last hour.
 
 import * as z from 'zod';
-import type { DiskSpace, Principal } from '../../../protocols/port/index.ts';
+import type { Principal } from '../../../protocols/port/index.ts';
+import { uncommittedRecordsSchema } from '../groups/lag.ts';
 import { requireAccess } from '../http/access.ts';
 import type { HttpServer } from '../http/http-server.ts';
-import { unavailableNodesSchema } from '../http/nodes.ts';
+import { detailsQuery, unavailableNodesSchema } from '../http/nodes.ts';
 import { pageSchema } from '../http/paging.ts';
 import { largest } from '../http/ranking.ts';
 import { count, errorResponses, integerQuery, milliseconds } from '../http/schemas.ts';
@@ -20,10 +21,9 @@ import {
   type Sample,
 } from './history.ts';
 import { laggingConsumers, mayDescribe } from './lag.ts';
+import { clusterProblems, errorsFirst, nodeProblems, problemSchema } from './problems.ts';
 
 export const LISTED_MAX = 5;
-const LOW_DISK_RATIO = 0.1;
-const LONG_TRANSACTION_MS = 60_000;
 
 const perProtocol = z.strictObject({ kafka: z.number(), mqtt: z.number(), http: z.number() });
 
@@ -34,12 +34,21 @@ const overviewSchema = z
     logBytes: count,
     disk: z.strictObject({ totalBytes: z.number(), usableBytes: z.number() }).nullable(),
     connections: perProtocol,
-    problems: z.array(z.string()),
+    problems: z
+      .array(z.string())
+      .meta({ description: "The messages of each node's problems; see `listProblems`." }),
     busiestTopics: z
       .array(z.strictObject({ topic: z.string(), recordsPerSecond: z.number() }))
       .meta({ description: 'Over the last minute.' }),
     laggingConsumers: z
-      .array(z.strictObject({ protocol: z.enum(['kafka', 'mqtt']), id: z.string(), lag: count }))
+      .array(
+        z.strictObject({
+          protocol: z.enum(['kafka', 'mqtt']),
+          id: z.string(),
+          lag: count,
+          uncommittedRecords: uncommittedRecordsSchema,
+        }),
+      )
       .meta({ description: 'Consumer groups and connected MQTT clients.' }),
     unavailableNodes: unavailableNodesSchema,
   })
@@ -63,6 +72,8 @@ const historySchema = pageSchema(
   `A sample every ${SAMPLE_INTERVAL_MS / 1000} seconds, oldest first.`,
 );
 
+const problemPage = pageSchema(problemSchema, 'ProblemList', 'The current problems, errors first.');
+
 export function overviewRoutes(server: HttpServer, target: AdminTarget, history: History): void {
   const { hub } = target;
   const authorize = (principal: Principal) =>
@@ -74,23 +85,25 @@ export function overviewRoutes(server: HttpServer, target: AdminTarget, history:
       operationId: 'getOverview',
       summary: 'Get totals, current problems, the busiest topics and the highest lags.',
       tags: ['hub'],
+      querystring: z.object({ details: detailsQuery('`uncommittedRecords`') }),
       response: { 200: overviewSchema, ...errorResponses },
     },
-    handler: async ({ principal }) => {
+    handler: async ({ principal, query }) => {
       authorize(principal);
+      const lastMinute = history.last(1);
+      const problems = await nodeProblems({ target, principal, lastMinute });
       const disk = await hub.diskSpace();
       const isVisible = ({ topic }: { topic: string }) =>
         hub.access.allows(principal, 'describe', 'topic', topic);
       const all = hub.topics.list().map((topic) => topicItem(topic, hub.topics));
       const topics = all.filter((topic) => !topic.internal && isVisible(topic));
-      const lastMinute = history.last(1);
       return {
         topics: topics.length,
         records: topics.reduce((sum, { records }) => sum + records, 0),
         logBytes: all.reduce((sum, { bytes }) => sum + bytes, 0),
         disk: disk ?? null,
         connections: connectionCounts(target),
-        problems: problems(target, disk, lastMinute),
+        problems: problems.map(({ message }) => message),
         busiestTopics: largest(
           topicRates(lastMinute).filter(isVisible),
           (topic) => topic.recordsPerSecond,
@@ -98,8 +111,30 @@ export function overviewRoutes(server: HttpServer, target: AdminTarget, history:
         ),
         laggingConsumers: laggingConsumers(target, RANKED_MAX, isVisible)
           .filter((consumer) => mayDescribe(hub, principal, consumer))
-          .slice(0, LISTED_MAX),
+          .slice(0, LISTED_MAX)
+          .map((consumer) =>
+            query.details === 'true'
+              ? consumer
+              : { protocol: consumer.protocol, id: consumer.id, lag: consumer.lag },
+          ),
       };
+    },
+  });
+
+  server.get('/api/v1/problems', {
+    config: { role: 'viewer' },
+    schema: {
+      operationId: 'listProblems',
+      summary: 'List the current problems, each with a link to the dashboard.',
+      tags: ['hub'],
+      response: { 200: problemPage, ...errorResponses },
+    },
+    handler: async ({ principal }) => {
+      authorize(principal);
+      const { multiNode, nodeId } = hub.cluster;
+      const own = await nodeProblems({ target, principal, lastMinute: history.last(1) });
+      const located = multiNode === undefined ? own : own.map((problem) => ({ ...problem, nodeId }));
+      return { items: errorsFirst([...clusterProblems(target), ...located]), next: null };
     },
   });
 
@@ -143,20 +178,4 @@ function topicRates(samples: readonly Sample[]) {
   for (const { topic, records } of samples.flatMap(({ busiest }) => busiest))
     totals.set(topic, (totals.get(topic) ?? 0) + records);
   return [...totals].map(([topic, records]) => ({ topic, recordsPerSecond: rate(records, seconds) }));
-}
-
-function problems(target: AdminTarget, disk: DiskSpace | undefined, lastMinute: readonly Sample[]): string[] {
-  const messages = [...target.ready()];
-  if (disk !== undefined && disk.usableBytes < disk.totalBytes * LOW_DISK_RATIO)
-    messages.push(`less than ${LOW_DISK_RATIO * 100}% of the disk is free`);
-  const { damaged } = target.scrubStatus();
-  if (damaged.length > 0) messages.push(`segments with corrupt records: ${damaged.length}`);
-  const dropped = lastMinute.reduce((sum, sample) => sum + sample.dropped, 0);
-  if (dropped > 0) messages.push(`MQTT messages dropped in the last minute: ${dropped}`);
-  const cutoffMs = target.hub.clock.now() - LONG_TRANSACTION_MS;
-  const stalled = target.transactions
-    .list()
-    .filter(({ state, startedAtMs }) => state === 'ongoing' && startedAtMs < cutoffMs);
-  if (stalled.length > 0) messages.push(`transactions open for more than a minute: ${stalled.length}`);
-  return messages;
 }

@@ -102,10 +102,29 @@ export function clusterRoutes(server: HttpServer, hub: Hub, version: string): vo
 }
 
 async function clusterStatus(hub: Hub, principal: Principal, ownVersion: string): Promise<ClusterStatus> {
-  const { cluster, topics, clock } = hub;
+  const { cluster, clock } = hub;
   const current = (await withDeadline(clock, SYNC_TIMEOUT_MS, cluster.sync())) === true;
   const members: readonly (Node & Partial<Member>)[] =
     cluster.multiNode?.members() ?? cluster.nodes().map((node) => ({ ...node, version: ownVersion }));
+  const { nodes, counts, singleReplicaTopics } = partitionHealth(hub, members);
+  const controller = cluster.controller() < 0 ? null : cluster.controller();
+  return {
+    clusterId: cluster.clusterId,
+    nodeId: cluster.nodeId,
+    controller,
+    current,
+    etcdOutOfSpace: cluster.multiNode?.isMetadataFull() ?? false,
+    ...counts,
+    singleReplicaTopics: singleReplicaTopics.size,
+    singleReplicaTopicNames: [...singleReplicaTopics]
+      .filter((name) => hub.access.allows(principal, 'describe', 'topic', name))
+      .sort()
+      .slice(0, TOPIC_NAMES_MAX),
+    nodes,
+  };
+}
+
+export function partitionHealth({ cluster, topics }: Hub, members: readonly (Node & Partial<Member>)[]) {
   const nodes = members.map((member) => ({
     nodeId: member.nodeId,
     state: member.state ?? 'live',
@@ -145,19 +164,5 @@ async function clusterStatus(hub: Hub, principal: Principal, ownVersion: string)
     if (leader < 0 || cluster.multiNode?.awaitsTakeover(topic, partition)) counts.offlinePartitions++;
     if (cluster.multiNode?.hasDiverged(topic, partition)) counts.divergedPartitions++;
   }
-  const controller = cluster.controller() < 0 ? null : cluster.controller();
-  return {
-    clusterId: cluster.clusterId,
-    nodeId: cluster.nodeId,
-    controller,
-    current,
-    etcdOutOfSpace: cluster.multiNode?.isMetadataFull() ?? false,
-    ...counts,
-    singleReplicaTopics: singleReplicaTopics.size,
-    singleReplicaTopicNames: [...singleReplicaTopics]
-      .filter((name) => hub.access.allows(principal, 'describe', 'topic', name))
-      .sort()
-      .slice(0, TOPIC_NAMES_MAX),
-    nodes,
-  };
+  return { nodes, counts, singleReplicaTopics };
 }

@@ -18,6 +18,8 @@ interface GroupItem {
   readonly protocolType: string;
   readonly protocol: string | null;
   readonly members: number;
+  readonly lag?: number;
+  readonly uncommittedRecords?: number;
 }
 
 interface ConsumedPartition {
@@ -63,6 +65,7 @@ Examples:
   polylog groups reset billing --to earliest --topic orders
   polylog groups delete billing
 
+A lag such as >=500 is a lower bound: some partitions have records but no committed offset.
 reset requires an empty group: stop its consumers first.
 `;
 
@@ -79,13 +82,14 @@ export function addGroupCommands(cli: CommandLine): void {
         io,
         options,
         admin.items<GroupItem>('/api/v1/groups'),
-        ['GROUP', 'STATE', 'MEMBERS', 'TYPE', 'PROTOCOL'],
-        ({ groupId, state, members, protocolType, protocol }) => [
+        ['GROUP', 'STATE', 'MEMBERS', 'TYPE', 'PROTOCOL', 'LAG'],
+        ({ groupId, state, members, protocolType, protocol, lag, uncommittedRecords }) => [
           groupId,
           state,
           members,
           protocolType === '' ? null : protocolType,
           protocol,
+          uncommittedRecords ? `>=${lag}` : (lag ?? null),
         ],
       ),
     ),
@@ -100,7 +104,11 @@ export function addGroupCommands(cli: CommandLine): void {
       adminAction(cli, async (admin, options: AdminOptions, group: string) => {
         const response = await admin.request<GroupOffsets>('GET', `${groupPath(group)}/offsets`);
         print(io, options, response, ({ groupId, state, partitions }, columns) =>
-          table(['GROUP', 'STATE'], [[groupId, state]], columns).concat('\n', lagTable(partitions, columns)),
+          table(['GROUP', 'STATE'], [[groupId, state]], columns).concat(
+            '\n',
+            lagTable(partitions, columns),
+            totalLag(partitions),
+          ),
         );
       }),
     );
@@ -148,6 +156,14 @@ export function addGroupCommands(cli: CommandLine): void {
     resourcePath: groupPath,
     format: (group) => `Deleted group ${group}.`,
   });
+}
+
+function totalLag(partitions: readonly ConsumedPartition[]): string {
+  const total = partitions.reduce((sum, { lag }) => sum + (lag ?? 0), 0);
+  const { length } = partitions.filter(({ committed, logEnd }) => committed === null && logEnd);
+  return length === 0
+    ? ''
+    : `\nThe total lag is at least ${total}. Partitions without a committed offset: ${length}.\n`;
 }
 
 /** Formats the per-partition lag of a consumer group or an MQTT session. */

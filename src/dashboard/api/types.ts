@@ -93,6 +93,8 @@ export interface Consumer {
   id: string;
   state: string;
   lag: number;
+  /** Records in partitions without a commit. If positive, `lag` is a lower bound. */
+  uncommittedRecords?: number;
   /** Kafka topics or MQTT filters. */
   reads: string[];
 }

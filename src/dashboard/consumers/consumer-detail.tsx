@@ -6,9 +6,10 @@ import { formatCount } from '../format/numbers.ts';
 import { link, navigate } from '../state/route.ts';
 import { Chart } from '../ui/chart.tsx';
 import { Action, Confirm } from '../ui/dialog.tsx';
-import { Card, PageHeader, Stat } from '../ui/layout.tsx';
+import { Badge, Card, PageHeader, Stat } from '../ui/layout.tsx';
 import { Empty, Loaded } from '../ui/states.tsx';
 import { type Column, Table } from '../ui/table.tsx';
+import { formatLag } from './lag.ts';
 import { ResetOffsets } from './reset-offsets.tsx';
 
 interface Detail extends Consumer {
@@ -19,6 +20,7 @@ interface Detail extends Consumer {
     offset: number | null;
     lag: number;
     owner: string | null;
+    uncommittedRecords?: number;
   }[];
   history: { atMs: number; lag: number }[];
 }
@@ -34,12 +36,17 @@ const COLUMNS: Column<Detail['partitions'][number]>[] = [
     class: 'number',
     cell: ({ topic, partition, offset }) =>
       offset === null ? (
-        '–'
+        <Badge tone="warning">no commit</Badge>
       ) : (
         <a href={link('records', { topic, partition, seek: 'offset', at: offset })}>{formatCount(offset)}</a>
       ),
   },
-  { title: 'Lag', class: 'number', cell: ({ lag }) => formatCount(lag) },
+  {
+    title: 'Lag',
+    class: 'number',
+    cell: ({ lag, uncommittedRecords }) =>
+      uncommittedRecords ? `up to ${formatCount(uncommittedRecords)}` : formatCount(lag),
+  },
 ];
 
 export function ConsumerDetail({ protocol, id }: Pick<Consumer, 'protocol' | 'id'>) {
@@ -76,8 +83,8 @@ export function ConsumerDetail({ protocol, id }: Pick<Consumer, 'protocol' | 'id
               <Stat label="State" value={detail.state} />
               <Stat
                 label="Lag"
-                value={formatCount(detail.lag)}
-                note={isGroup ? '' : 'Includes non-matching records'}
+                value={formatLag(detail)}
+                note={isGroup ? uncommittedNote(detail) : 'Includes non-matching records'}
               />
               {!isGroup && detail.persistent && <LostToRetention id={id} />}
             </div>
@@ -92,6 +99,10 @@ export function ConsumerDetail({ protocol, id }: Pick<Consumer, 'protocol' | 'id
       </Loaded>
     </>
   );
+}
+
+function uncommittedNote({ uncommittedRecords }: Detail): string {
+  return uncommittedRecords ? `Up to ${formatCount(uncommittedRecords)} more without a commit` : '';
 }
 
 function LostToRetention({ id }: Pick<Consumer, 'id'>) {

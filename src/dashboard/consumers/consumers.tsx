@@ -3,7 +3,7 @@ import { Segmented } from '../ui/controls.tsx';
 import { Card, PageHeader, Tabs } from '../ui/layout.tsx';
 import { SearchBox } from '../ui/paged-table.tsx';
 import { ConsumerDetail } from './consumer-detail.tsx';
-import { ConsumerTable } from './consumer-table.tsx';
+import { ConsumerOrder, ConsumerTable } from './consumer-table.tsx';
 import { Transactions } from './transactions.tsx';
 
 const PROTOCOLS: Record<string, string> = { '': 'All', kafka: 'Kafka', mqtt: 'MQTT' };
@@ -22,6 +22,7 @@ export function Consumers() {
         value={protocol ?? ''}
         onChange={(value) => setParams({ protocol: value })}
       />
+      <ConsumerOrder />
       <SearchBox />
     </>
   );

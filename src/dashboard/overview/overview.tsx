@@ -1,5 +1,6 @@
 import { useApi } from '../api/hooks.ts';
 import type { Consumer, Page, Protocol } from '../api/types.ts';
+import { formatLag } from '../consumers/lag.ts';
 import { formatBytes, formatCompact, formatCount, formatTime, plural } from '../format/numbers.ts';
 import { link, setParams, useParams, withQuery } from '../state/route.ts';
 import { Segmented } from '../ui/controls.tsx';
@@ -8,6 +9,7 @@ import { Empty, Loaded } from '../ui/states.tsx';
 import { Table } from '../ui/table.tsx';
 import { FirstMessage } from './first-message.tsx';
 import { HistoryCharts, type Sample } from './history-charts.tsx';
+import { type Problem, Problems } from './problems.tsx';
 import { Scrub } from './scrub.tsx';
 
 interface Summary {
@@ -16,9 +18,8 @@ interface Summary {
   logBytes: number;
   disk: { totalBytes: number; usableBytes: number } | null;
   connections: Record<Protocol, number>;
-  problems: string[];
   busiestTopics: { topic: string; recordsPerSecond: number }[];
-  laggingConsumers: Pick<Consumer, 'protocol' | 'id' | 'lag'>[];
+  laggingConsumers: Pick<Consumer, 'protocol' | 'id' | 'lag' | 'uncommittedRecords'>[];
 }
 
 const RANGES: Record<string, string> = { 5: '5 min', 15: '15 min', 60: '1 hour' };
@@ -27,6 +28,7 @@ export function Overview() {
   const { minutes = '60' } = useParams<'minutes'>();
   const info = useApi<{ version: string; nodeId: number; startedAtMs: number }>('info').data;
   const summary = useApi<Summary>('overview');
+  const problems = useApi<Page<Problem> & { unavailableNodes?: number[] }>('problems').data;
   const history = useApi<Page<Sample>>(withQuery('history', { minutes }));
   return (
     <>
@@ -36,7 +38,7 @@ export function Overview() {
           info && `Polylog ${info.version} · node ${info.nodeId} · up since ${formatTime(info.startedAtMs)}`
         }
       >
-        {summary.data?.problems.length === 0 && <Badge tone="good">No problems</Badge>}
+        {problems?.items.length === 0 && !problems.unavailableNodes && <Badge tone="good">No problems</Badge>}
         <Segmented
           label="Time range"
           options={RANGES}
@@ -44,14 +46,10 @@ export function Overview() {
           onChange={(value) => setParams({ minutes: value })}
         />
       </PageHeader>
+      <Problems items={problems?.items ?? []} />
       <Loaded resource={summary}>
         {(data) => (
           <>
-            {data.problems.map((problem) => (
-              <div key={problem} class="notice warning">
-                <p class="sentence">{problem}</p>
-              </div>
-            ))}
             {data.records === 0 && <FirstMessage />}
             <Stats summary={data} latest={history.data?.items.at(-1)} />
             <Loaded resource={history}>{({ items }) => <HistoryCharts samples={items} />}</Loaded>
@@ -92,7 +90,7 @@ function Stats({ summary, latest }: { summary: Summary; latest: Sample | undefin
       />
       <Stat
         label="Worst lag"
-        value={formatCompact(worst?.lag ?? 0)}
+        value={formatLag(worst ?? { lag: 0 }, formatCompact)}
         note={worst?.id ?? 'Excludes offline sessions'}
       />
     </div>
@@ -131,7 +129,7 @@ function Rankings({ busiestTopics, laggingConsumers }: Summary) {
               cell: ({ protocol, id }) => <a href={link('consumers', { protocol, id })}>{id}</a>,
             },
             { title: 'Protocol', cell: ({ protocol }) => <ProtocolBadge protocol={protocol} /> },
-            { title: 'Lag', class: 'number', cell: ({ lag }) => formatCount(lag) },
+            { title: 'Lag', class: 'number', cell: (consumer) => formatLag(consumer) },
           ]}
         />
       </Card>

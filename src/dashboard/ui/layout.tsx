@@ -45,7 +45,10 @@ export function Stat({ label, value, note }: { label: string; value: string; not
   );
 }
 
-export function Badge({ tone, children }: Parent & { tone?: Protocol | 'good' | 'bad' | undefined }) {
+export function Badge({
+  tone,
+  children,
+}: Parent & { tone?: Protocol | 'good' | 'warning' | 'bad' | undefined }) {
   return <span class={`badge ${tone ?? ''}`}>{children}</span>;
 }
 

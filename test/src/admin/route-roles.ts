@@ -5,7 +5,7 @@ export const ROUTE_ROLES: Readonly<Record<string, string>> = {
     getGroupOffsets resetGroupOffsets publishMqttMessage listRetainedMessages getRecordForms`,
   viewer: `getReassignments getInfo getClusterStatus listListeners getMetrics getDetailedMetrics getConfig listLoggers getLogger listSegments
     getBatchPosition listGroups getGroup listTransactions getTransaction listMqttClients getMqttClient
-    listMqttSessions getMqttSession listMqttSubscriptions listMqttBridges listMappings resolveMapping getOverview getHistory
+    listMqttSessions getMqttSession listMqttSubscriptions listMqttBridges listMappings resolveMapping getOverview listProblems getHistory
     listPartitionReplicas getScrub listConsumers getConsumer listMqttTopics`,
   operator: `setLogger createTopic alterTopic deleteTopic addPartitions deleteRecordsBefore deleteGroup
     deleteGroupOffsets abortTransaction disconnectMqttClient endMqttSession clearRetainedMessages`,

@@ -90,13 +90,15 @@ async function expectEverywhere(path: string, expected: object): Promise<void> {
 }
 
 it('lists groups and their lag', async () => {
-  expect(await list('groups')).toMatchObject(GROUPS.map((groupId) => ({ groupId })));
+  expect(await list('groups')).toMatchObject(GROUPS.map((groupId) => ({ groupId, lag: 1 })));
   expect(await list('consumers')).toMatchObject(GROUPS.map((id) => ({ id, lag: 1 })));
   await expectEverywhere('groups/a', { coordinator: coordinatorOf('a') });
   await expectEverywhere('groups/a/offsets', { partitions: [{ committed: 0, lag: 1 }] });
   await expectEverywhere('consumers/kafka/a', { lag: 1 });
   await expectEverywhere('groups/missing', { status: 404, error: { field: 'group' } });
   await expectEverywhere('overview', { records: 1, laggingConsumers: Array(5).fill({ lag: 1 }) });
+  await expectEverywhere('consumers?sort=lag&limit=2', { items: [{ lag: 1 }, { lag: 1 }], next: null });
+  await expectEverywhere('problems', { status: 200 });
   await expectEverywhere('history', { status: 200 });
 });
 

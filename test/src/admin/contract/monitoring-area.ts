@@ -6,6 +6,7 @@ const PATH = '/api/v1';
 export const monitoringArea: Area = {
   routes: {
     [`GET ${PATH}/overview`]: { valid: [`${PATH}/overview`], invalid: [] },
+    [`GET ${PATH}/problems`]: { valid: [`${PATH}/problems`], invalid: [] },
     [`GET ${PATH}/history`]: {
       valid: [`${PATH}/history`, `${PATH}/history?minutes=1`],
       invalid: [rejected(`${PATH}/history?minutes=61`, 400, 'invalid_request', 'minutes')],

@@ -1,0 +1,164 @@
+// Finds the problems that the dashboard's Overview and `polylog status` list. Each check reads this node's state.
+import * as z from 'zod';
+import type { Principal } from '../../../protocols/port/index.ts';
+import type { AdminTarget } from '../http/target.ts';
+import { partitionHealth } from '../node/cluster.ts';
+import type { Sample } from './history.ts';
+import { groupLags } from './lag.ts';
+
+const LOW_DISK_RATIO = 0.1;
+const LONG_TRANSACTION_MS = 60_000;
+/** A consumer that assigns its own partitions is no member of its group, but it commits. */
+export const IDLE_GROUP_MS = 15_000;
+/** Fewer failures per minute are probably typing errors. */
+const FAILED_LOGINS_MIN = 3;
+/** Further problems of a check are only counted. */
+const PROBLEMS_PER_CHECK_MAX = 10;
+
+export const problemSchema = z
+  .strictObject({
+    kind: z.string().meta({ description: 'A stable identifier, such as `bridge-down`.' }),
+    severity: z.enum(['error', 'warning']),
+    message: z.string(),
+    link: z.string().meta({ description: "The dashboard page with the details, relative to the hub's URL." }),
+    nodeId: z.int().optional().meta({ description: 'In a cluster, the affected node, if there is one.' }),
+  })
+  .meta({ id: 'Problem', description: 'A condition that needs attention.' });
+
+export type Problem = z.output<typeof problemSchema>;
+
+export interface CheckContext {
+  readonly target: AdminTarget;
+  /** May describe the cluster. A check must hide the topics and groups that it may not describe. */
+  readonly principal: Principal;
+  readonly lastMinute: readonly Sample[];
+}
+
+type Check = (context: CheckContext) => Iterable<Problem> | AsyncIterable<Problem>;
+
+const NODE_CHECKS: readonly Check[] = [
+  readiness,
+  storage,
+  bridges,
+  idleGroups,
+  failedLogins,
+  droppedMessages,
+  stalledTransactions,
+];
+
+export async function nodeProblems(context: CheckContext): Promise<Problem[]> {
+  const problems: Problem[] = [];
+  for (const check of NODE_CHECKS) {
+    const found: Problem[] = [];
+    for await (const problem of check(context)) found.push(problem);
+    problems.push(...found.slice(0, PROBLEMS_PER_CHECK_MAX));
+    const next = found[PROBLEMS_PER_CHECK_MAX];
+    if (next === undefined) continue;
+    const message = `more problems of the kind ${next.kind}: ${found.length - PROBLEMS_PER_CHECK_MAX}`;
+    problems.push({ ...next, message, link: next.link.replace(/\?.*/, '') });
+  }
+  return problems;
+}
+
+/** Every node finds the same problems here. */
+export function* clusterProblems({ hub }: AdminTarget): Generator<Problem> {
+  const { multiNode } = hub.cluster;
+  if (multiNode === undefined) return;
+  const link = pageLink('cluster');
+  const members = multiNode.members();
+  for (const { nodeId, state } of members)
+    if (state === 'down') yield error('node-down', `node ${nodeId} is down`, link);
+  const { offlinePartitions: offline, underReplicatedPartitions: behind } = partitionHealth(
+    hub,
+    members,
+  ).counts;
+  if (offline > 0) yield error('partitions-offline', `partitions without a leader: ${offline}`, link);
+  if (behind > 0)
+    yield warning('partitions-under-replicated', `under-replicated partitions: ${behind}`, link);
+}
+
+export function errorsFirst(problems: readonly Problem[]): Problem[] {
+  return problems.toSorted((a, b) => Number(b.severity === 'error') - Number(a.severity === 'error'));
+}
+
+function* readiness({ target }: CheckContext): Generator<Problem> {
+  for (const reason of target.ready()) yield error('not-ready', reason, pageLink('cluster'));
+}
+
+async function* storage({ target }: CheckContext): AsyncGenerator<Problem> {
+  const disk = await target.hub.diskSpace();
+  if (disk !== undefined && disk.usableBytes < disk.totalBytes * LOW_DISK_RATIO) {
+    const message = `less than ${LOW_DISK_RATIO * 100}% of the disk is free`;
+    yield warning('disk-low', message, pageLink('topics', { sort: 'bytes' }));
+  }
+  const { length } = target.scrubStatus().damaged;
+  if (length > 0)
+    yield error('segments-damaged', `segments with corrupt records: ${length}`, pageLink('overview'));
+}
+
+async function* bridges({ target: { hub, messaging } }: CheckContext): AsyncGenerator<Problem> {
+  const link = pageLink('mqtt', { tab: 'bridges' });
+  for (const bridge of (await messaging?.bridges.list()) ?? []) {
+    const { name, nodeId, state, error: reason, refusedFilters = [] } = bridge;
+    if (hub.cluster.multiNode !== undefined && nodeId === undefined) continue;
+    if (state !== 'connected' && reason !== undefined)
+      yield error('bridge-down', `bridge "${name}" is down: ${reason}`, link);
+    for (const { filter } of refusedFilters)
+      yield warning('bridge-filter-refused', `bridge "${name}" cannot subscribe to "${filter}"`, link);
+  }
+}
+
+function* idleGroups({ target, principal }: CheckContext): Generator<Problem> {
+  const { access, clock } = target.hub;
+  const isVisible = ({ topic }: { topic: string }) => access.allows(principal, 'describe', 'topic', topic);
+  const cutoffMs = clock.now() - IDLE_GROUP_MS;
+  const idle = [...groupLags(target, isVisible)].filter(
+    ({ group, lag, uncommittedRecords, committedAtMs }) =>
+      group.members.length === 0 &&
+      lag + uncommittedRecords > 0 &&
+      committedAtMs <= cutoffMs &&
+      access.allows(principal, 'describe', 'group', group.groupId),
+  );
+  for (const { group, lag, uncommittedRecords } of idle.sort((a, b) => b.lag - a.lag)) {
+    const unknown =
+      uncommittedRecords > 0 ? `, plus ${uncommittedRecords} records in partitions without a commit` : '';
+    const message = `group "${group.groupId}" has no members and a lag of ${lag}${unknown}`;
+    yield warning('group-idle', message, pageLink('consumers', { protocol: 'kafka', id: group.groupId }));
+  }
+}
+
+function* failedLogins({ lastMinute }: CheckContext): Generator<Problem> {
+  const failed = lastMinute.reduce((sum, sample) => sum + sample.failedLogins, 0);
+  if (failed < FAILED_LOGINS_MIN) return;
+  const message = `failed logins in the last minute: ${failed} (see audit-login-failed in the log)`;
+  yield warning('logins-failing', message, pageLink('security'));
+}
+
+function* droppedMessages({ lastMinute }: CheckContext): Generator<Problem> {
+  const dropped = lastMinute.reduce((sum, sample) => sum + sample.dropped, 0);
+  if (dropped === 0) return;
+  const message = `MQTT messages dropped in the last minute: ${dropped}`;
+  yield warning('messages-dropped', message, pageLink('mqtt', { tab: 'clients', sort: 'dropped' }));
+}
+
+function* stalledTransactions({ target }: CheckContext): Generator<Problem> {
+  const cutoffMs = target.hub.clock.now() - LONG_TRANSACTION_MS;
+  const { length } = target.transactions
+    .list()
+    .filter(({ state, startedAtMs }) => state === 'ongoing' && startedAtMs < cutoffMs);
+  if (length === 0) return;
+  const message = `transactions open for more than a minute: ${length}`;
+  yield warning('transactions-stalled', message, pageLink('consumers', { tab: 'transactions' }));
+}
+
+function error(kind: string, message: string, link: string): Problem {
+  return { kind, severity: 'error', message, link };
+}
+
+function warning(kind: string, message: string, link: string): Problem {
+  return { kind, severity: 'warning', message, link };
+}
+
+function pageLink(screen: string, params?: Record<string, string>): string {
+  return params === undefined ? `#/${screen}` : `#/${screen}?${new URLSearchParams(params)}`;
+}

@@ -1,0 +1,24 @@
+export interface Problem {
+  kind: string;
+  severity: 'error' | 'warning';
+  message: string;
+  link: string;
+  nodeId?: number;
+}
+
+export function Problems({ items }: { items: readonly Problem[] }) {
+  if (items.length === 0) return null;
+  return (
+    <ul class="problems" aria-label="Problems">
+      {items.map(({ severity, message, link, nodeId }, index) => (
+        <li key={index} class={severity === 'error' ? 'notice bad' : 'notice warning'}>
+          <p class="sentence">
+            {nodeId !== undefined && `Node ${nodeId}: `}
+            {message}
+          </p>
+          <a href={`./${link}`}>Details</a>
+        </li>
+      ))}
+    </ul>
+  );
+}

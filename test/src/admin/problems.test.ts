@@ -1,0 +1,155 @@
+// The problem list, `polylog status` and the lag of groups with missing commits, on a secured hub.
+import { afterAll, beforeAll, expect, it, vi } from 'vitest';
+import { HttpCounters } from '../../../src/admin/http/counters.ts';
+import { History, SAMPLE_INTERVAL_MS } from '../../../src/admin/monitoring/history.ts';
+import { IDLE_GROUP_MS, nodeProblems } from '../../../src/admin/monitoring/problems.ts';
+import { runCommandLine } from '../../../src/cli/program.ts';
+import { TestClock } from '../../helpers/clocks.ts';
+import { closedAddress } from '../../helpers/ports.ts';
+import { type AdminFixture, openAdmin } from './admin-fixture.ts';
+import { basic, PASSWORD } from './secured-fixture.ts';
+
+const ODD_GROUP = 'a&b #\u001b[2J';
+
+let admin: AdminFixture;
+
+const get = async (path: string, user = 'admin') =>
+  (await admin.call({ path: `/api/v1/${path}`, headers: basic(user) })).body;
+
+async function run(...argv: string[]) {
+  let out = '';
+  const print = (text: string) => {
+    out += text;
+  };
+  const exitCode = await runCommandLine([...argv, '--admin', admin.url], {
+    out: print,
+    err: print,
+    write: async (text) => print(text) ?? true,
+    environment: { POLYLOG_USER: 'admin', POLYLOG_PASSWORD: PASSWORD },
+    workingDirectory: '/',
+  });
+  return { exitCode, out };
+}
+
+beforeAll(async () => {
+  const users = ['admin', 'viewer'].map(
+    (name) => `[[user]]\nname = "${name}"\npassword = "${PASSWORD}"\nrole = "${name}"\n`,
+  );
+  admin = await openAdmin({
+    listenerToml: 'auth = ["plain"]\n',
+    toml: `${users.join('')}
+[[access]]
+user = "viewer"
+deny = ["all"]
+group = "covert"
+[[access]]
+user = "viewer"
+deny = ["all"]
+topic = "vault"
+[[topic]]
+name = "orders"
+partitions = 3
+[[topic]]
+name = "vault"
+[[bridge]]
+name = "cloud"
+url = "mqtt://${await closedAddress()}"
+out = ["plant/#"]
+`,
+    // Ages every commit, except that the group `active` has always just committed.
+    wrap: (target) => {
+      const { groups } = target;
+      const offsets = (id: string) =>
+        groups.offsets(id)?.map((offset) => ({
+          ...offset,
+          committedAtMs: Date.now() + (id === 'active' ? 0 : -2 * IDLE_GROUP_MS),
+        }));
+      return new Proxy(target, {
+        get: (_, name) => (name === 'groups' ? { ...groups, offsets } : target[name]),
+      });
+    },
+  });
+  await admin.append('orders', 0, Array(5).fill({ value: 'x' }));
+  await admin.append('orders', 1, Array(7).fill({ value: 'x' }));
+  await admin.append('vault', 0, [{ value: 'x' }]);
+  await admin.commit(ODD_GROUP, 'orders', 0, 2);
+  for (const group of ['active', 'audit', 'covert']) await admin.commit(group, 'vault', 0, 0);
+  await admin.commit('covert', 'orders', 1, 0);
+  await admin.commit('done', 'vault', 0, 1);
+  await vi.waitFor(async () => expect((await get('problems')).items[0].kind).toBe('bridge-down'), 10_000);
+});
+
+afterAll(() => admin.close());
+
+const groupsWithProblems = async (user: string) =>
+  (await get('problems', user)).items
+    .filter(({ kind }) => kind === 'group-idle')
+    .map(({ link }) => new URLSearchParams(link.split('?')[1]).get('id'));
+
+it('lists idle groups by lag, without the groups and topics that the user may not describe', async () => {
+  expect(await groupsWithProblems('admin')).toEqual(['covert', ODD_GROUP, 'audit']);
+  expect(await groupsWithProblems('viewer')).toEqual([ODD_GROUP]);
+  expect(JSON.stringify(await get('overview', 'viewer'))).not.toMatch(/covert|audit/);
+});
+
+it('prints the problems with links and fails on an error', async () => {
+  const { exitCode, out } = await run('status');
+  expect(out).toMatch(/\nerror: bridge "cloud" is down: .*\n {2}http.*\/#\/mqtt\?tab=bridges\n/);
+  expect(out).toContain('has no members and a lag of 3, plus 7 records in partitions without a commit');
+  expect(out).not.toContain('\u001b');
+  expect(exitCode).toBe(1);
+});
+
+it('shows partitions without a commit and marks the total as a lower bound', async () => {
+  expect(await get(`consumers/kafka/${encodeURIComponent(ODD_GROUP)}`)).toMatchObject({
+    lag: 3,
+    uncommittedRecords: 7,
+    partitions: [
+      { partition: 0, lag: 3 },
+      { partition: 1, offset: null, uncommittedRecords: 7 },
+    ],
+  });
+  expect((await run('groups', 'list')).out).toMatch(/ LAG\n.* >=3\nactive .* 1\n/);
+  expect((await run('groups', 'describe', ODD_GROUP)).out).toContain('The total lag is at least 3.');
+});
+
+it.each(['groups', 'consumers', 'consumers/kafka/covert', 'overview'])(
+  'omits from %s the fields that a 0.2.0 node rejects',
+  async (path) => {
+    expect(JSON.stringify(await get(path))).toContain('uncommittedRecords');
+    expect(JSON.stringify(await get(`${path}?details=false`))).not.toContain('uncommittedRecords');
+  },
+);
+
+it('ranks consumers by lag', async () => {
+  expect(await get('consumers?sort=lag&protocol=kafka&limit=2')).toMatchObject({
+    items: [{ id: 'covert', lag: 8 }, { id: ODD_GROUP }],
+    next: null,
+  });
+});
+
+it('reports repeated failed logins for a minute', async () => {
+  const { broker, hub, groups } = admin;
+  const clock = new TestClock();
+  const sampled = {
+    hub: { clock, topics: hub.topics },
+    groups,
+    listeners: () => [],
+    collect: (sink) => broker.collect(sink),
+  };
+  const history = new History(sampled, new HttpCounters(hub));
+  const principal = { name: 'admin', listener: 'admin', remoteAddress: '127.0.0.1' };
+  const kindsAfterSample = async () => {
+    await clock.jump(SAMPLE_INTERVAL_MS);
+    return (await nodeProblems({ target: broker, principal, lastMinute: history.last(1) })).map(
+      ({ kind }) => kind,
+    );
+  };
+  history.start();
+  expect(await kindsAfterSample()).not.toContain('logins-failing');
+  for (const token of 'abc')
+    await admin.call({ path: '/api/v1/info', headers: { authorization: `Bearer ${token}` } });
+  expect(await kindsAfterSample()).toContain('logins-failing');
+  for (let sample = 0; sample < 11; sample++) await clock.jump(SAMPLE_INTERVAL_MS);
+  expect(await kindsAfterSample()).not.toContain('logins-failing');
+});
