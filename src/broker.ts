@@ -49,6 +49,16 @@ const frontEnds = ({ mqttHooks = {}, hasFetchThreads = false }: StartOptions): r
       return { frontEnd, reconfigure: ({ mqtt }) => frontEnd.reconfigure({ ...limits, ...mqtt }) };
     },
   },
+  {
+    protocol: 'sinks',
+    create: async (hub, config, _source, others) => {
+      const { createSinkFrontEnd } = await import('../protocols/sinks/front-end.ts');
+      const { recordJson } = await import('./admin/records/json.ts');
+      const mqttRecords = () => others().find(({ messaging }) => messaging !== undefined)?.messaging?.records;
+      const frontEnd = createSinkFrontEnd(hub, config.sinks ?? [], { recordJson, mqttRecords });
+      return { frontEnd, reconfigure: ({ sinks = [] }) => frontEnd.reconfigure(sinks) };
+    },
+  },
 ];
 
 const importKafka = () => import('../protocols/kafka/front-end.ts');

@@ -101,6 +101,32 @@ groups:
         annotations:
           summary: "Bridge {{ $labels.bridge }} on {{ $labels.instance }} may lack retained messages of its remote broker"
           description: "Run polylog bridges list for the reason."
+      - alert: PolylogSinkDown
+        expr: max by (job, sink) (polylog_sink_up) == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Sink {{ $labels.sink }} of {{ $labels.job }} is failing, or no node runs it"
+          description: "Records wait in the log until retention deletes them. Run polylog sinks list for the error."
+      - alert: PolylogSinkLagging
+        expr: min_over_time(polylog_sink_lag[10m]) > 100000
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Sink {{ $labels.sink }} on {{ $labels.instance }} is {{ $value }} records behind"
+          description: "The target takes fewer records than are written. Raise batch_records or concurrency, or speed up the target."
+      - alert: PolylogSinkRejecting
+        expr: increase(polylog_sink_records_total{result=~"dead_lettered|skipped"}[15m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "The target of sink {{ $labels.sink }} on {{ $labels.instance }} rejects records"
+          description: "Run polylog sinks list, or look for sink-record-rejected in the log."
+      - alert: PolylogSinkLosingRecords
+        expr: increase(polylog_sink_records_total{result="lost"}[15m]) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "Records were deleted before sink {{ $labels.sink }} on {{ $labels.instance }} read them"
+          description: "Repair the target, or extend the topic's retention. sink-records-lost in the log has the offsets."
       - alert: PolylogReloadFailed
         expr: increase(polylog_config_reload_total{result="refused"}[15m]) > 0
         labels: { severity: warning }

@@ -44,6 +44,8 @@ export interface MultiNode {
   readonly isReplicated: boolean;
   /** Whether this node is unregistered, or has neither a valid lease nor contact with a majority of the nodes. */
   isIsolated(): boolean;
+  /** The level of formats and features that every member supports. `cluster upgrade` raises it. */
+  featureLevel(): number;
   /** Whether etcd refuses writes because it has reached its quota. */
   isMetadataFull(): boolean;
   /** Whether the cluster may have evicted this node and changed users or rules without its knowledge. */

@@ -4,6 +4,7 @@ import type { AuthMechanism } from './authentication.ts';
 import type { GroupAdmin, TransactionAdmin } from './kafka-admin.ts';
 import type { MetricSink } from './metrics.ts';
 import type { MessagingDirectory } from './mqtt-admin.ts';
+import type { SinkAdmin } from './sinks.ts';
 
 export interface TlsOptions {
   /** Absolute paths of PEM files. */
@@ -71,6 +72,7 @@ export interface FrontEnd {
   collect?(sink: MetricSink): void;
   readonly groups?: GroupAdmin;
   readonly transactions?: TransactionAdmin;
+  readonly sinks?: SinkAdmin;
   /** Undefined until `listen` or `open` has completed. */
   readonly messaging?: MessagingDirectory | undefined;
   /** Stops accepting, finishes in-flight requests and disconnects clients gracefully. */

@@ -1,4 +1,5 @@
 // Sinks, which copy committed records to other systems. src/config/sinks.ts describes each setting.
+import type { Partition } from './partition.ts';
 
 export interface SinkOptions {
   readonly name: string;
@@ -58,4 +59,60 @@ export interface KafkaTarget extends TargetConnection {
   readonly topicPrefix: string;
   readonly compression: 'none' | 'gzip' | 'snappy' | 'lz4' | 'zstd';
   readonly mechanism: 'plain' | 'scram-sha-256' | 'scram-sha-512';
+}
+
+export interface SinkRejection {
+  readonly topic: string;
+  readonly partition: number;
+  readonly offset: number;
+  readonly reason: string;
+  readonly atMs: number;
+}
+
+/** src/admin/sinks/routes.ts describes the fields. */
+export interface SinkView {
+  readonly name: string;
+  readonly kind: SinkTarget['kind'];
+  readonly url: string;
+  readonly topics: string[];
+  /** Null unless this node runs the sink. */
+  readonly nodeId: number | null;
+  readonly state: 'waiting' | 'starting' | 'running' | 'retrying';
+  readonly sinceMs: number;
+  readonly error: string | null;
+  readonly partitions: number;
+  readonly lag: number | null;
+  readonly written: number;
+  readonly deadLettered: number;
+  readonly skipped: number;
+  readonly lost: number;
+  readonly failures: number;
+  readonly lastError: { readonly message: string; readonly atMs: number } | null;
+  readonly lastRejection: SinkRejection | null;
+}
+
+export interface SinkPosition {
+  readonly partition: Partition;
+  /** The next offset to send. */
+  readonly offset: number;
+}
+
+export interface SinkAdmin {
+  /** The sinks configured on this node, in name order. */
+  list(): readonly SinkView[];
+  /** The node that should run the sink, or -1 if there is none now. This node if sinks cannot run yet. */
+  ownerOf(name: string): number;
+  /** False if this node is the owner, there is none, or the owner lacks the sink's declaration. */
+  mayRunElsewhere(name: string): Promise<boolean>;
+  /** When this node last saw one of the sink's records rejected or lost. */
+  lastDropAtMs(name: string): number | undefined;
+  /** Checks the target from this node, without writing. Undefined for an unknown sink. */
+  test(name: string): Promise<{ readonly ok: boolean; readonly message: string } | undefined>;
+  /** Undefined unless this node runs the sink. */
+  positions(name: string): readonly SinkPosition[] | undefined;
+  /**
+   * Moves cursors durably, even during an outage of the target.
+   * @returns the reason if it failed
+   */
+  reset(name: string, positions: readonly SinkPosition[]): Promise<string | undefined>;
 }

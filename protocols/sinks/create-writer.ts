@@ -4,6 +4,8 @@ import { type SinkWriter, TargetOutage, type WriterContext } from './writer.ts';
 export async function createWriter(context: WriterContext): Promise<SinkWriter> {
   const { target } = context.sink;
   switch (target.kind) {
+    case 'http':
+      return new (await import('./writers/http.ts')).HttpWriter(context, target);
     default:
       throw new TargetOutage(`This build has no ${target.kind} writer.`);
   }

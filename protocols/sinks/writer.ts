@@ -33,8 +33,10 @@ export interface SinkRecord {
   readonly headers: readonly SinkHeader[];
   /** The fields of another protocol, such as `mqtt.qos`, which Kafka consumers see as headers. */
   readonly attributes: readonly SinkHeader[];
-  /** The MQTT topic that the record was published to, or on which MQTT subscribers receive it. */
+  /** The MQTT topic that the record was published to, or else the one that matched the sink's `mqtt` filters. */
   readonly mqttTopic: string | undefined;
+  /** The record in the admin API's form, if the writer has a `jsonValueEncoding`. */
+  readonly json?: string | undefined;
 }
 
 export interface SinkBatch {
@@ -54,6 +56,8 @@ export interface SinkBatch {
 export interface SinkWriter {
   /** Lowers the sink's `batch_records`. */
   readonly batchRecordsMax?: number;
+  /** Requests {@link SinkRecord.json}, with this preferred encoding of values. */
+  readonly jsonValueEncoding?: 'utf8' | 'base64' | 'json';
   /**
    * Called before a partition's first write, and again after every failure other than a rejection, because a failed
    * write may have committed. A writer that stores cursors fences all earlier writers of the partition here.

@@ -60,6 +60,7 @@ import { produceRoutes } from './records/produce-route.ts';
 import { quotaRoutes } from './security/quotas.ts';
 import { ruleRoutes } from './security/rules.ts';
 import { userRoutes } from './security/users.ts';
+import { sinkRoutes } from './sinks/routes.ts';
 import { tailRoute } from './tail/routes.ts';
 import { topicOffsetRoutes } from './topics/offset-routes.ts';
 import { topicPartitionRoutes } from './topics/partition-routes.ts';
@@ -177,6 +178,7 @@ function addRoutes(server: HttpServer, options: HttpServerOptions, auth: HttpAut
   mqttRetainedRoutes(server, target, limits);
   mqttPublishRoutes(server, target);
   mappingRoutes(server, target);
+  sinkRoutes(server, target);
   openApiRoute(server, version, (documentServer) => addRoutes(documentServer, options, auth));
 }
 

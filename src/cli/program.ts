@@ -16,6 +16,7 @@ import { addReloadCommand } from './admin/reload.ts';
 import { addRetainedCommands } from './admin/retained.ts';
 import { addScrubCommand } from './admin/scrub.ts';
 import { addSessionCommands } from './admin/sessions.ts';
+import { addSinkCommands } from './admin/sinks.ts';
 import { addStatusCommand } from './admin/status.ts';
 import { addOffsetsCommand, addTopicCommands } from './admin/topics.ts';
 import { addTransactionCommands } from './admin/transactions.ts';
@@ -155,6 +156,7 @@ function buildProgram(io: CliIo, finish: (exitCode: number) => void): Command {
   addClientCommands(cli);
   addSessionCommands(cli);
   addBridgeCommands(cli);
+  addSinkCommands(cli);
   addRetainedCommands(cli);
   addMappingCommands(cli);
   addMqttClientCommands(cli);

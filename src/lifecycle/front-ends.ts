@@ -20,8 +20,16 @@ export interface FrontEndFactory {
   readonly protocol: string;
   /** See {@link FrontEnd.transports}. */
   readonly transports?: readonly string[];
-  /** @param source undefined without I/O threads */
-  create(hub: Hub, config: BrokerConfig, source?: SocketSource): OpenFrontEnd | Promise<OpenFrontEnd>;
+  /**
+   * @param source undefined without I/O threads
+   * @param others returns the front ends that are open at the time of the call
+   */
+  create(
+    hub: Hub,
+    config: BrokerConfig,
+    source: SocketSource | undefined,
+    others: () => readonly FrontEnd[],
+  ): OpenFrontEnd | Promise<OpenFrontEnd>;
 }
 
 export interface AdminServer {
@@ -109,8 +117,9 @@ export class FrontEnds {
       const { frontEnd } = await this.#create({ name: 'embedded', protocol }, hub, config);
       await frontEnd.open?.();
     }
-    // Before any listener, so that a new bridge queues the first record.
+    // Before any listener, so that a new bridge or sink gets the first record.
     if (config.mqtt.bridges?.length) await this.#openMqtt(hub, config);
+    await this.#openSinks(hub, config, config);
     const admin = config.listeners.filter(({ protocol }) => protocol === ADMIN_PROTOCOL);
     for (const listener of config.listeners) {
       if (listener.protocol !== ADMIN_PROTOCOL) await this.#listen(listener, hub, config);
@@ -131,7 +140,7 @@ export class FrontEnds {
   /** Validates every listener's certificates and opens the listeners added in `next`, all or none. Throws BrokerError. */
   async openNewListeners(hub: Hub, running: BrokerConfig, next: BrokerConfig): Promise<readonly string[]> {
     for (const listener of next.listeners) checkCertificates(listener);
-    checkBridgeCertificates(next);
+    checkClientCertificates(next);
     const newListeners = next.listeners.filter(({ name }) =>
       running.listeners.every((existing) => existing.name !== name),
     );
@@ -150,6 +159,7 @@ export class FrontEnds {
       }
       // With the running configuration, because bridges must not start before the reload is certain.
       if (next.mqtt.bridges?.length) await this.#openMqtt(hub, running);
+      await this.#openSinks(hub, running, next);
       return openedNames;
     } catch (error) {
       await this.close(openedNames);
@@ -202,6 +212,16 @@ export class FrontEnds {
     await this.#closeIfStopping(frontEnd);
   }
 
+  /** Opens the front ends that the sinks of `next` need. Sinks start only once `running` has them. */
+  async #openSinks(hub: Hub, running: BrokerConfig, { sinks = [] }: BrokerConfig): Promise<void> {
+    // The MQTT front end derives a record's MQTT topic.
+    if (sinks.some(({ mqttFilters }) => mqttFilters.length > 0)) await this.#openMqtt(hub, running);
+    if (sinks.length === 0 || this.#frontEndFor('sinks') !== undefined) return;
+    const { frontEnd } = await this.#create({ name: 'sink', protocol: 'sinks' }, hub, running);
+    await frontEnd.open?.();
+    await this.#closeIfStopping(frontEnd);
+  }
+
   async #listen(listener: ListenerConfig, hub: Hub, config: BrokerConfig): Promise<void> {
     const { frontEnd } = this.#frontEndFor(listener.protocol) ?? (await this.#create(listener, hub, config));
     try {
@@ -245,7 +265,7 @@ export class FrontEnds {
   }
 
   async #instantiate(factory: FrontEndFactory, hub: Hub, config: BrokerConfig): Promise<OpenFrontEnd> {
-    const openFrontEnd = await factory.create(hub, config, this.#ioThreads);
+    const openFrontEnd = await factory.create(hub, config, this.#ioThreads, () => this.all);
     await this.#closeIfStopping(openFrontEnd.frontEnd);
     this.#openFrontEnds.push(openFrontEnd);
     return openFrontEnd;
@@ -269,12 +289,16 @@ function checkCertificates({ name, tls }: ListenerConfig): void {
   }
 }
 
-function checkBridgeCertificates({ mqtt }: BrokerConfig): void {
-  for (const { name, tls } of mqtt.bridges ?? []) {
+function checkClientCertificates({ mqtt, sinks = [] }: BrokerConfig): void {
+  const clients = [
+    ...(mqtt.bridges ?? []).map(({ name, tls }) => ({ subject: `bridge "${name}"`, tls })),
+    ...sinks.map(({ name, target }) => ({ subject: `sink "${name}"`, tls: target.tls })),
+  ];
+  for (const { subject, tls } of clients) {
     try {
-      readClientTlsFiles(tls);
+      if (tls !== undefined) readClientTlsFiles(tls);
     } catch (error) {
-      throw new BrokerError('listen', `bridge "${name}": ${(error as Error).message}`, error);
+      throw new BrokerError('listen', `${subject}: ${(error as Error).message}`, error);
     }
   }
 }

@@ -12,6 +12,7 @@ import type {
   MessagingDirectory,
   MetricSink,
   Random,
+  SinkAdmin,
   TransactionAdmin,
 } from '../../protocols/port/index.ts';
 import { settledWithin } from '../../storage/base/timeout.ts';
@@ -42,6 +43,8 @@ export interface Broker {
   readonly transactions: TransactionAdmin;
   /** Undefined unless the MQTT front end is open. */
   readonly messaging: MessagingDirectory | undefined;
+  /** Undefined until a sink is configured. */
+  readonly sinks: SinkAdmin | undefined;
   /** Reports the front ends' metrics and the store's buffer usage. */
   collect(sink: MetricSink): void;
   /** Listeners in configuration order, with their bound ports. */
@@ -232,6 +235,10 @@ class RunningBroker implements Broker {
 
   get messaging(): MessagingDirectory | undefined {
     return this.#frontEnds.all.find((frontEnd) => frontEnd.messaging !== undefined)?.messaging;
+  }
+
+  get sinks(): SinkAdmin | undefined {
+    return this.#frontEnds.all.find((frontEnd) => frontEnd.sinks !== undefined)?.sinks;
   }
 
   collect(sink: MetricSink): void {

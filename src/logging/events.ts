@@ -129,6 +129,15 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'leaders-elected': 'The controller elected partition leaders.',
     'node-changed': 'An operator drained, undrained or removed a node.',
     'reassignment-started': 'An operator started or cancelled reassignments.',
+    'sink-cursor-beyond-end':
+      "A sink's cursor was beyond the end of its partition, as after a restore, and was moved back.",
+    'sink-failed': 'A sink could not start, read, write or store its cursors. It retries with backoff.',
+    'sink-record-rejected':
+      "A sink's target rejected a record permanently. It was written to the dead-letter topic, or skipped.",
+    'sink-records-lost': 'Records were deleted from the log before a sink had read them.',
+    'sink-recovered': 'A sink that was retrying works again.',
+    'sink-started': 'A sink started on this node.',
+    'sink-stopped': 'A sink stopped on this node, for a shutdown, reload, reset or change of owner.',
     'unclean-leader-elected': 'An operator elected a replica that may lack committed records.',
     'node-evicted': 'This node ended the registration of a node that no other node can reach.',
     'node-halted':

@@ -77,6 +77,11 @@ export const METRICS = {
   ),
   mqtt_refused_total: counter('Rejected MQTT operations, by reason', 'reason'),
 
+  sink_up: gauge('1 if this node runs the sink and its last attempts succeeded', 'sink'),
+  sink_lag: gauge('Offsets that the sink has yet to read; 0 on nodes that do not run it', 'sink'),
+  sink_records_total: counter('Records that were written, dead-lettered, skipped or lost', 'sink', 'result'),
+  sink_failures_total: counter('Failed attempts of the sink, which are retried', 'sink'),
+
   groups: gauge('Consumer groups', 'state'),
   group_lag_max: gauge('Maximum partition lag in records, for the groups with the highest lag', 'group'),
 

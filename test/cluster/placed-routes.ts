@@ -32,6 +32,7 @@ const PATHS: Readonly<Record<string, string>> = {
   getMqttSession: `mqtt/sessions/${NAME}`,
   listMqttSubscriptions: 'mqtt/subscriptions',
   listMqttBridges: 'mqtt/bridges',
+  listSinks: 'sinks',
 };
 
 /** Creates the Kafka resources that the paths name. */
@@ -73,7 +74,8 @@ export async function checkPlacedRoutes(
         await until(`node ${hub.nodeId} answers ${operation}`, async () => {
           const body = await hub.request<{ items?: unknown[] }>('GET', `/api/v1/${path}`);
           if (!isNew) expect(body).not.toHaveProperty('unavailableNodes');
-          expect(body.items).not.toEqual([]);
+          // The last release rejects a configuration with a sink.
+          if (operation !== 'listSinks') expect(body.items).not.toEqual([]);
         });
       }
     }

@@ -4,6 +4,7 @@ import type {
   ClientView,
   GroupView,
   SessionView,
+  SinkView,
   SubscriptionView,
   TransactionView,
 } from '../../../protocols/port/index.ts';
@@ -123,4 +124,12 @@ export const PLACEMENTS: Readonly<Record<string, OnOwner | OnAllNodes>> = {
     keyOf: ({ name }) => name,
     priorityOf: ({ nodeId }) => Number(nodeId !== undefined),
   }),
+
+  listSinks: list<SinkView>({
+    keyOf: ({ name }) => name,
+    priorityOf: ({ nodeId }) => Number(nodeId !== null),
+  }),
+  resetSink: {
+    ownerOf: ({ hub, sinks }, { sink }: { sink: string }) => sinks?.ownerOf(sink) ?? hub.cluster.nodeId,
+  },
 };

@@ -20,7 +20,7 @@ import type { AdminTarget } from '../http/target.ts';
 import { requirePartition, requireTopic } from '../topics/errors.ts';
 import { groupError, requireGroup } from './errors.ts';
 import { recordsIn } from './lag.ts';
-import { parseResetTarget, RESET_FORMS, type ResetTarget, targetOffset } from './reset-target.ts';
+import { RESET_FORMS, type ResetTarget, readResetTarget, targetOffset } from './reset-target.ts';
 import { groupStateSchema } from './routes.ts';
 
 const PARTITIONS_MAX = 10_000;
@@ -217,13 +217,6 @@ function offsetOverrides({ partitions = [] }: z.output<typeof resetBody>): Map<s
   for (const { offset, ...partition } of partitions)
     if (offset !== undefined) overrides.set(partitionKey(partition), { kind: 'offset', count: offset });
   return overrides;
-}
-
-function readResetTarget(to: string, nowMs: number): ResetTarget {
-  const target = parseResetTarget(to, nowMs);
-  if ('message' in target)
-    throw new AdminError('invalid_request', `to: ${target.message}`, { field: 'to', hint: target.hint });
-  return target;
 }
 
 function committedByPartition(offsets: readonly GroupOffset[]): Map<string, number> {

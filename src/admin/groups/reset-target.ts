@@ -1,6 +1,7 @@
 // Parses and resolves offset reset targets: `earliest`, `latest`, `offset:N`, `time:T` and `shift:N`.
 import type { Partition } from '../../../protocols/port/index.ts';
 import type { InvalidTime } from '../../../protocols/time-spec.ts';
+import { AdminError } from '../http/errors.ts';
 import { parseTimeQuery } from '../http/time-query.ts';
 
 export type ResetTarget =
@@ -25,6 +26,14 @@ export function parseResetTarget(to: string, nowMs: number): ResetTarget | Requi
   if ('message' in time) return { hint: RESET_HINT, ...time };
   if (time.kind === 'time') return { kind: 'time', timestampMs: time.timestampMs };
   return time.kind === 'max-timestamp' ? invalidTarget : { kind: time.kind };
+}
+
+/** Like {@link parseResetTarget}. @throws AdminError `invalid_request` */
+export function readResetTarget(to: string, nowMs: number): ResetTarget {
+  const target = parseResetTarget(to, nowMs);
+  if ('message' in target)
+    throw new AdminError('invalid_request', `to: ${target.message}`, { field: 'to', hint: target.hint });
+  return target;
 }
 
 function isInteger(text: string): boolean {

@@ -9,6 +9,7 @@ const EXEMPT_OPERATIONS: ReadonlySet<string> = new Set([
   'checkConfig',
   'resolveMapping',
   'testAccess',
+  'testSink',
   'logIn',
   'logOut',
   // These write messages.

@@ -5,6 +5,7 @@ import type {
   ListenerView,
   MessagingDirectory,
   MetricSink,
+  SinkAdmin,
   TransactionAdmin,
 } from '../../../protocols/port/index.ts';
 import type { ScrubStatus, StoreCounters } from '../../../storage/index.ts';
@@ -24,6 +25,8 @@ export interface AdminTarget {
   readonly transactions: TransactionAdmin;
   /** Undefined if the MQTT front end is not running. */
   readonly messaging?: MessagingDirectory | undefined;
+  /** Undefined until a sink is configured. */
+  readonly sinks?: SinkAdmin | undefined;
   /** Adds the front ends' metrics. */
   collect(sink: MetricSink): void;
   /** Lists all listeners, including those of the admin API. */

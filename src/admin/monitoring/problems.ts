@@ -12,6 +12,8 @@ const LONG_TRANSACTION_MS = 60_000;
 export const IDLE_GROUP_MS = 15_000;
 /** Fewer failures per minute are probably typing errors. */
 const FAILED_LOGINS_MIN = 3;
+/** How long a sink's rejected or lost record is reported. */
+const RECENT_SINK_DROP_MS = 15 * 60_000;
 /** Further problems of a check are only counted. */
 const PROBLEMS_PER_CHECK_MAX = 10;
 
@@ -40,6 +42,7 @@ const NODE_CHECKS: readonly Check[] = [
   readiness,
   storage,
   bridges,
+  sinks,
   idleGroups,
   failedLogins,
   droppedMessages,
@@ -105,6 +108,18 @@ async function* bridges({ target: { hub, messaging } }: CheckContext): AsyncGene
       yield error('bridge-down', `bridge "${name}" is down: ${reason}`, link);
     for (const { filter } of refusedFilters)
       yield warning('bridge-filter-refused', `bridge "${name}" cannot subscribe to "${filter}"`, link);
+  }
+}
+
+async function* sinks({ target }: CheckContext): AsyncGenerator<Problem> {
+  const link = pageLink('sinks');
+  for (const { name, state, error: reason, deadLettered, skipped, lost } of target.sinks?.list() ?? []) {
+    if (state === 'retrying' || (state === 'waiting' && !(await target.sinks!.mayRunElsewhere(name))))
+      yield error('sink-down', `sink "${name}" is not copying: ${reason}`, link);
+    const dropAtMs = target.sinks!.lastDropAtMs(name);
+    if (dropAtMs === undefined || dropAtMs < target.hub.clock.now() - RECENT_SINK_DROP_MS) continue;
+    const counts = `${deadLettered} dead-lettered, ${skipped} skipped, ${lost} lost to retention`;
+    yield warning('sink-dropping', `sink "${name}" has not delivered some records: ${counts}`, link);
   }
 }
 

@@ -32,7 +32,7 @@ export const tombstoneKey = (topicId: string): string => `deleted/${topicId}`;
 /** The highest level of metadata and peer formats that this release supports. */
 export const FEATURE_LEVEL = 3;
 
-const cachedFeatureLevel = (metadata: ClusterStore): number =>
+export const cachedFeatureLevel = (metadata: ClusterStore): number =>
   (metadata.cached(CLUSTER_KEY)?.value as ClusterRecord | undefined)?.featureLevel ?? 0;
 
 /** Whether nodes of feature level 1 may still be members. They know neither user generations nor client ID rules. */

@@ -11,6 +11,7 @@ const RESERVED_NAMES: ReadonlySet<string> = new Set([
   '__cluster_metadata',
   '__consumer_offsets',
   '__share_group_state',
+  '__sink_cursors',
   '__transaction_state',
 ]);
 const RESERVED_PREFIX = '__mqtt_';

@@ -6,7 +6,7 @@ import { Form } from '../ui/form.tsx';
 import { Empty } from '../ui/states.tsx';
 import { type Column, Table } from '../ui/table.tsx';
 
-interface Change {
+export interface Change {
   topic: string;
   partition: number;
   before: number | null;
@@ -23,35 +23,59 @@ const COLUMNS: Column<Change>[] = [
   { title: 'After', class: 'number', cell: ({ after }) => formatCount(after) },
 ];
 
-/** A reset can be applied only after a preview of the same values. */
+interface ResetRequest {
+  to: string;
+  topics: string[] | undefined;
+}
+
+interface ResetFormProps {
+  note: string;
+  preview(request: ResetRequest): Promise<{ partitions: Change[] }>;
+  apply(request: ResetRequest, previewed: readonly Change[]): Promise<unknown>;
+  close(): void;
+}
+
 export function ResetOffsets({ group, close }: { group: string; close(): void }) {
-  const [values, bind] = useFields({ target: 'earliest', value: '', topic: '' });
-  const [preview, setPreview] = useState<{ values: object; partitions: Change[] }>();
-  const { target, value, topic } = values;
-  const isPreviewed = preview?.values === values;
   const url = path`groups/${group}/offsets:reset`;
-  const to = target in EXAMPLES ? `${target}:${value}` : target;
-  async function dryRun() {
-    const body = { to, topics: topic ? [topic] : undefined, dryRun: true };
-    const { partitions } = await send<{ partitions: Change[] }>('POST', url, body);
-    setPreview({ values, partitions });
-  }
   /** Sends the previewed offsets, because a target such as `latest` may have moved since. */
-  async function apply(changes: readonly Change[]) {
+  async function apply({ to }: ResetRequest, changes: readonly Change[]) {
     const partitions = changes
       .filter(({ after }) => after !== null)
       .map((change) => ({ topic: change.topic, partition: change.partition, offset: change.after }));
     if (partitions.length > 0) await send('POST', url, { to, partitions });
-    close();
+  }
+  return (
+    <ResetForm
+      note="Stop the group's consumers first."
+      preview={(request) => send<{ partitions: Change[] }>('POST', url, { ...request, dryRun: true })}
+      apply={apply}
+      close={close}
+    />
+  );
+}
+
+/** A reset can be applied only after a preview of the same values. */
+export function ResetForm({ note, preview: loadPreview, apply, close }: ResetFormProps) {
+  const [values, bind] = useFields({ target: 'earliest', value: '', topic: '' });
+  const [preview, setPreview] = useState<{ values: object; partitions: Change[] }>();
+  const { target, value, topic } = values;
+  const isPreviewed = preview?.values === values;
+  const request = {
+    to: target in EXAMPLES ? `${target}:${value}` : target,
+    topics: topic ? [topic] : undefined,
+  };
+  async function dryRun() {
+    const { partitions } = await loadPreview(request);
+    setPreview({ values, partitions });
   }
   return (
     <Form
       submit={isPreviewed ? 'Apply reset' : 'Preview'}
       kind={isPreviewed ? 'danger' : 'primary'}
-      onSubmit={isPreviewed ? () => apply(preview.partitions) : dryRun}
+      onSubmit={isPreviewed ? () => apply(request, preview.partitions).then(close) : dryRun}
       onCancel={close}
     >
-      <p class="muted">Stop the group's consumers first.</p>
+      <p class="muted">{note}</p>
       <div class="fields">
         <Input label="Topic" placeholder="All" {...bind('topic')} />
         <Select label="Reset to" options={TARGETS} {...bind('target')} />

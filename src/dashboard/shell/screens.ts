@@ -6,6 +6,7 @@ import { Overview } from '../overview/overview.tsx';
 import { Publish } from '../publish/publish.tsx';
 import { Records } from '../records/records.tsx';
 import { Security } from '../security/security.tsx';
+import { Sinks } from '../sinks/sinks.tsx';
 import { Topics } from '../topics/topics.tsx';
 
 /** `icon` is an SVG path on a 24 × 24 grid. */
@@ -39,6 +40,7 @@ const SCREENS = [
     role: 'viewer',
     icon: 'M5 4a15 15 0 0 1 15 15M5 11a8 8 0 0 1 8 8m-8-1v1h1',
   },
+  { id: 'sinks', title: 'Sinks', Screen: Sinks, role: 'viewer', icon: 'M10 4H4v16h6m5-13 5 5-5 5M9 12h11' },
   { id: 'publish', title: 'Publish', Screen: Publish, role: 'none', icon: 'M21 3 3 10l7 4 4 7zM10 14l5-5' },
   {
     id: 'cluster',

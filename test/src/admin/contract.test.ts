@@ -4,6 +4,7 @@
 import { Validator } from '@seriousme/openapi-schema-validator';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import * as z from 'zod';
+import { SinkEndpoint } from '../../helpers/sink-endpoint.ts';
 import { type AdminFixture, type AdminResponse, openAdmin } from './admin-fixture.ts';
 import type { Area, ValidCall } from './contract/area.ts';
 import { configArea } from './contract/config-area.ts';
@@ -15,6 +16,7 @@ import { MQTT_TOML, mqttArea } from './contract/mqtt-area.ts';
 import { quotasArea } from './contract/quotas-area.ts';
 import { recordsArea } from './contract/records-area.ts';
 import { securityArea } from './contract/security-area.ts';
+import { sinksArea, sinksToml } from './contract/sinks-area.ts';
 import { TOPICS_TOML, topicsArea } from './contract/topics-area.ts';
 import { TRANSACTIONS, transactionsArea } from './contract/transactions-area.ts';
 import { basic, openSecuredAdmin } from './secured-fixture.ts';
@@ -30,6 +32,7 @@ const AREAS: readonly Area[] = [
   metricsArea,
   monitoringArea,
   quotasArea,
+  sinksArea,
   securityArea,
 ];
 const ROUTES = Object.fromEntries(AREAS.flatMap(({ routes }) => Object.entries(routes)));
@@ -54,16 +57,22 @@ interface Document {
 
 let admin: AdminFixture;
 let secured: AdminFixture;
+let endpoint: SinkEndpoint;
 let document: Document;
 
 beforeAll(async () => {
-  admin = await openAdmin({ toml: TOPICS_TOML + MQTT_TOML, hidden: ['hidden'], transactions: TRANSACTIONS });
+  endpoint = await SinkEndpoint.start();
+  admin = await openAdmin({
+    toml: TOPICS_TOML + MQTT_TOML + sinksToml(endpoint.port),
+    hidden: ['hidden'],
+    transactions: TRANSACTIONS,
+  });
   secured = asAdmin(await openSecuredAdmin());
   for (const area of AREAS) await area.prepare?.(area.isSecured ? secured : admin);
   document = (await admin.call('/api/v1/openapi.json')).body as Document;
 });
 
-afterAll(() => Promise.all([admin.close(), secured.close()]));
+afterAll(() => Promise.all([admin.close(), secured.close(), endpoint.close()]));
 
 function asAdmin(fixture: AdminFixture): AdminFixture {
   const call: AdminFixture['call'] = (pathOrCall) => {

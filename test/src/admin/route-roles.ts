@@ -6,9 +6,9 @@ export const ROUTE_ROLES: Readonly<Record<string, string>> = {
   viewer: `getReassignments getInfo getClusterStatus listListeners getMetrics getDetailedMetrics getConfig listLoggers getLogger listSegments
     getBatchPosition listGroups getGroup listTransactions getTransaction listMqttClients getMqttClient
     listMqttSessions getMqttSession listMqttSubscriptions listMqttBridges listMappings resolveMapping getOverview listProblems getHistory
-    listPartitionReplicas getScrub listConsumers getConsumer listMqttTopics`,
+    listPartitionReplicas getScrub listConsumers getConsumer listMqttTopics listSinks`,
   operator: `setLogger createTopic alterTopic deleteTopic addPartitions deleteRecordsBefore deleteGroup
-    deleteGroupOffsets abortTransaction disconnectMqttClient endMqttSession clearRetainedMessages`,
+    deleteGroupOffsets abortTransaction disconnectMqttClient endMqttSession clearRetainedMessages testSink resetSink`,
   admin: `createBackup checkConfig reloadConfig listUsers createUser getUser alterUser deleteUser listTokens createToken
     deleteToken listAccessRules addAccessRules deleteAccessRule testAccess listQuotas setQuota deleteQuota
     drainNode undrainNode removeNode upgradeCluster movePartitions rebalancePartitions electPreferredLeaders recoverPartition`,

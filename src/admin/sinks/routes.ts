@@ -1,0 +1,231 @@
+// Routes that list, test and reset sinks.
+import * as z from 'zod';
+import type { SinkPosition } from '../../../protocols/port/index.ts';
+import { mapConcurrently } from '../../../storage/base/concurrently.ts';
+import { RESET_FORMS, type ResetTarget, readResetTarget, targetOffset } from '../groups/reset-target.ts';
+import { requireAccess } from '../http/access.ts';
+import { AdminError } from '../http/errors.ts';
+import type { HttpServer } from '../http/http-server.ts';
+import { pageQuery, pageSchema, paginate } from '../http/paging.ts';
+import { count, errorResponses, topicParam } from '../http/schemas.ts';
+import type { AdminTarget } from '../http/target.ts';
+
+const LOOKUP_CONCURRENCY = 32;
+
+const sinkParams = z.strictObject({ sink: z.string().max(64) });
+
+const sinkSchema = z
+  .strictObject({
+    name: z.string(),
+    kind: z.enum(['http', 'postgres', 'kafka']),
+    url: z.string().meta({ description: 'The target, without credentials, query or HTTP path.' }),
+    topics: z.array(z.string()).meta({ description: 'The configured names and prefixes.' }),
+    nodeId: z
+      .int()
+      .nullable()
+      .meta({ description: 'The node that runs the sink; null while it is waiting.' }),
+    state: z.enum(['waiting', 'starting', 'running', 'retrying']).meta({
+      description: '`waiting`: no node runs the sink. `retrying`: the last attempt of some partition failed.',
+    }),
+    sinceMs: count.meta({ description: 'When the sink entered this state.' }),
+    error: z.string().nullable().meta({ description: 'Why the sink is waiting or retrying.' }),
+    partitions: count,
+    lag: count.nullable().meta({
+      description: 'Offsets still to be read, including filtered records. Null until the sink has started.',
+    }),
+    written: count,
+    deadLettered: count.meta({ description: 'Rejected records that were written to the dead-letter topic.' }),
+    skipped: count.meta({ description: 'Rejected records that were dropped.' }),
+    lost: count.meta({ description: 'Offsets that were deleted from the log before the sink read them.' }),
+    failures: count.meta({ description: 'Failed attempts, which are retried.' }),
+    lastError: z.strictObject({ message: z.string(), atMs: count }).nullable(),
+    lastRejection: z
+      .strictObject({ topic: z.string(), partition: count, offset: count, reason: z.string(), atMs: count })
+      .nullable()
+      .meta({ description: 'Null if there is none, or if the caller may not read its topic.' }),
+  })
+  .meta({
+    id: 'Sink',
+    description: "A sink. The counters are those of its node, since that node's start.",
+    examples: [
+      {
+        name: 'warehouse',
+        kind: 'postgres',
+        url: 'postgres://db/iot',
+        topics: ['plant'],
+        nodeId: 1,
+        state: 'running',
+        sinceMs: 1_790_000_000_000,
+        error: null,
+        partitions: 4,
+        lag: 12,
+        written: 51_200,
+        deadLettered: 0,
+        skipped: 0,
+        lost: 0,
+        failures: 0,
+        lastError: null,
+        lastRejection: null,
+      },
+    ],
+  });
+
+const sinkPage = pageSchema(sinkSchema, 'SinkPage', 'A page of sinks, by name.');
+
+const testSchema = z.strictObject({ name: z.string(), ok: z.boolean(), message: z.string() }).meta({
+  id: 'SinkTest',
+  description: "The result of checking a sink's target.",
+  examples: [{ name: 'hook', ok: false, message: 'The server answered 401 Unauthorized.' }],
+});
+
+const resetBody = z
+  .strictObject({
+    to: z.string().max(256).meta({ description: RESET_FORMS }),
+    topics: z
+      .array(topicParam)
+      .min(1)
+      .max(1000)
+      .optional()
+      .meta({ description: "Default: all of the sink's." }),
+    dryRun: z.boolean().optional().meta({ description: 'Returns the result without applying it.' }),
+  })
+  .meta({
+    id: 'SinkReset',
+    description: "A request to move a sink's cursors.",
+    examples: [{ to: 'time:-1h', topics: ['plant'], dryRun: true }],
+  });
+
+const resetSchema = z
+  .strictObject({
+    name: z.string(),
+    dryRun: z.boolean(),
+    partitions: z.array(z.strictObject({ topic: z.string(), partition: count, before: count, after: count })),
+  })
+  .meta({
+    id: 'SinkResetResult',
+    description: 'The cursors before and after the reset.',
+    examples: [
+      {
+        name: 'warehouse',
+        dryRun: true,
+        partitions: [{ topic: 'plant', partition: 0, before: 700, after: 650 }],
+      },
+    ],
+  });
+
+export function sinkRoutes(server: HttpServer, target: AdminTarget): void {
+  const { hub } = target;
+
+  server.get('/api/v1/sinks', {
+    config: { role: 'viewer', errorCodes: [] },
+    schema: {
+      operationId: 'listSinks',
+      summary: 'List the sinks, with their state, lag and last error.',
+      tags: ['sinks'],
+      querystring: pageQuery,
+      response: { 200: sinkPage, ...errorResponses },
+    },
+    handler: ({ principal, query }) => {
+      requireAccess(hub.access, principal, 'describe', 'cluster', hub.cluster.clusterId);
+      // The target's reason can quote the record.
+      const items = (target.sinks?.list() ?? []).map((sink) =>
+        sink.lastRejection && hub.access.allows(principal, 'read', 'topic', sink.lastRejection.topic)
+          ? sink
+          : { ...sink, lastRejection: null },
+      );
+      return paginate(items, ({ name }) => name, query);
+    },
+  });
+
+  server.post('/api/v1/sinks/:sink(^.+)::test', {
+    config: { role: 'operator', errorCodes: ['not_found'] },
+    schema: {
+      operationId: 'testSink',
+      summary: "Check a sink's target from this node, without writing to it.",
+      tags: ['sinks'],
+      params: sinkParams,
+      response: { 200: testSchema, ...errorResponses },
+    },
+    handler: async ({ principal, params: { sink: name } }) => {
+      requireAccess(hub.access, principal, 'describe', 'cluster', hub.cluster.clusterId);
+      const result = await target.sinks?.test(name);
+      if (result === undefined) throw unknownSink(name);
+      return { name, ...result };
+    },
+  });
+
+  server.post('/api/v1/sinks/:sink(^.+)::reset', {
+    config: { role: 'operator', errorCodes: ['not_found', 'storage', 'not_ready'] },
+    schema: {
+      operationId: 'resetSink',
+      summary:
+        "Move a sink's cursors, to send records again or to skip them. Out-of-range offsets are clamped.",
+      tags: ['sinks'],
+      params: sinkParams,
+      body: resetBody,
+      response: { 200: resetSchema, ...errorResponses },
+    },
+    handler: async ({ principal, params: { sink: name }, body: { to, topics, dryRun = false } }) => {
+      requireAccess(hub.access, principal, 'describe', 'cluster', hub.cluster.clusterId);
+      const reset = readResetTarget(to, hub.clock.now());
+      for (const topic of topics ?? []) requireAccess(hub.access, principal, 'read', 'topic', topic);
+      const stale = new Set(await hub.cluster.multiNode?.dataPlane.refreshOffsets());
+      const before = selectPositions(target, name, topics);
+      for (const { partition } of before) {
+        requireAccess(hub.access, principal, 'read', 'topic', partition.topic);
+        // Offsets are clamped to the log, so a stale end would rewind the sink.
+        if (stale.has(partition) || partition.openError !== undefined)
+          throw new AdminError(
+            'not_ready',
+            `partition ${partition.topic}/${partition.partition} has no available leader`,
+          );
+      }
+      const after = await mapConcurrently(before, LOOKUP_CONCURRENCY, (position) => resolve(position, reset));
+      if (!dryRun) {
+        const problem = await target.sinks!.reset(name, after);
+        if (problem !== undefined) throw new AdminError('not_ready', problem, { hint: 'retry' });
+      }
+      const partitions = after.map(({ partition: { topic, partition }, offset }, index) => ({
+        topic,
+        partition,
+        before: before[index]!.offset,
+        after: offset,
+      }));
+      return { name, dryRun, partitions };
+    },
+  });
+}
+
+function unknownSink(name: string): AdminError {
+  return new AdminError('not_found', `sink "${name}" is not configured`, { field: 'sink' });
+}
+
+function selectPositions(
+  { sinks }: AdminTarget,
+  name: string,
+  topics: readonly string[] | undefined,
+): readonly SinkPosition[] {
+  const view = sinks?.list().find((sink) => sink.name === name);
+  if (view === undefined) throw unknownSink(name);
+  const positions = sinks!.positions(name);
+  if (positions === undefined)
+    throw new AdminError('not_ready', `sink "${name}" has not started`, { hint: view.error ?? 'retry' });
+  if (topics === undefined) return positions;
+  const copied = new Set(positions.map(({ partition }) => partition.topic));
+  const other = topics.find((topic) => !copied.has(topic));
+  if (other !== undefined)
+    throw new AdminError('not_found', `sink "${name}" does not copy topic "${other}"`, { field: 'topics' });
+  const selected = new Set(topics);
+  return positions.filter(({ partition }) => selected.has(partition.topic));
+}
+
+async function resolve({ partition, offset }: SinkPosition, reset: ResetTarget): Promise<SinkPosition> {
+  try {
+    return { partition, offset: (await targetOffset(partition, reset, offset))! };
+  } catch (cause) {
+    throw new AdminError('storage', `partition ${partition.topic}/${partition.partition} cannot be read`, {
+      field: 'to',
+      cause,
+    });
+  }
+}

@@ -1,0 +1,218 @@
+// The engine and the HTTP writer on one hub. Each case has its own topics, sink and endpoint.
+import { createHmac } from 'node:crypto';
+import { afterAll, afterEach, beforeAll, beforeEach, expect, it } from 'vitest';
+import { startHub, type TestHub } from '../../helpers/hub.ts';
+import { temporaryDirectory } from '../../helpers/hub-process.ts';
+import { mqttJsOn } from '../../helpers/mqtt-clients.ts';
+import { SinkEndpoint } from '../../helpers/sink-endpoint.ts';
+import { captureCommand } from '../../src/cli/run-command.ts';
+import { eventually, publish, reloadSinks, sinkToml, untilView, viewOf } from './sink-hub.ts';
+
+const directory = temporaryDirectory();
+let node: TestHub;
+let endpoint: SinkEndpoint;
+
+beforeAll(async () => {
+  node = await startHub(directory.path, '[topics]\nstate_partitions = 1\n');
+});
+beforeEach(async () => {
+  endpoint = await SinkEndpoint.start();
+});
+afterEach(async () => {
+  await reloadSinks(node.broker, '');
+  await endpoint.close();
+});
+afterAll(async () => {
+  await node.stop();
+  directory.remove();
+});
+
+/** Runs one sink, by default on the topic of the same name. */
+async function run(name: string, extra = '', topics = `["${name}"]`, url = endpoint.url): Promise<void> {
+  await reloadSinks(node.broker, sinkToml(name, url, topics, extra));
+  await eventually(() => expect(node.broker.sinks!.positions(name)).toBeDefined());
+}
+
+const write = (topic: string, ...values: (string | Buffer | null)[]) =>
+  publish(node.broker.hub, topic, values);
+const until = (name: string, expected: object) => untilView(node.broker, name, expected);
+const untilValues = (...values: string[]) => eventually(() => expect(endpoint.values).toEqual(values));
+const get = async (path: string) => (await fetch(node.adminUrl + path)).text();
+const recordsOf = async (topic: string) =>
+  (await get(`/api/v1/topics/${topic}/records?from=earliest`))
+    .match(/^\{"topic".*/gm)!
+    .map((line) => JSON.parse(line));
+const command = (line: string) => captureCommand(line, '', { environment: { POLYLOG_ADMIN: node.adminUrl } });
+
+it("sends records in the admin API's form, in batches of limited size", async () => {
+  await write('forms', '{"a":"\\u0000"}', Buffer.from([0xff, 0]), null, '', "'); DROP TABLE x; --");
+  await run('forms', 'batch_records = 2');
+  await until('forms', { state: 'running', written: 5, lag: 0 });
+  expect(endpoint.records).toEqual(await recordsOf('forms'));
+  expect(endpoint.accepted.map(({ headers }) => headers['polylog-offset'])).toEqual(['0', '2', '4']);
+  await run('forms', 'batch_size = "1KiB"\nformat = "ndjson"\nvalue_encoding = "json"');
+  await write('forms', `"${'x'.repeat(2000)}"`, '{"n":\n1}', '2');
+  await until('forms', { written: 8 });
+  const lines = endpoint.accepted.slice(3).map(({ body }) => body.toString().match(/.+\n/g)!);
+  expect(lines.map((batch) => batch.map((line) => JSON.parse(line).value))).toEqual([
+    ['x'.repeat(2000)],
+    [{ n: 1 }, 2],
+  ]);
+});
+
+it('sends raw values of matching MQTT topics with signed requests', async () => {
+  const settings = 'format = "raw"\nmqtt = ["plant/+/temp"]\nhmac_secret = "key"\nheaders = ["X-Site: 7"]';
+  await run('raw', settings, '["plant"]', endpoint.url.replace('//', '//hub:p%40ss@'));
+  const client = await mqttJsOn(node.mqttPort, 5);
+  await client.publishAsync('plant/1/rpm', 'filtered', { qos: 1 });
+  await client.publishAsync('plant/ü/temp', '21', { qos: 1, properties: { contentType: 'text/plain' } });
+  await client.publishAsync('plant/2/rpm', 'filtered', { qos: 1 });
+  await client.endAsync();
+  await until('raw', { written: 1, lag: 0 });
+  const [{ headers, body }] = endpoint.accepted as [(typeof endpoint.accepted)[0]];
+  expect(body.toString()).toBe('21');
+  expect(headers).toMatchObject({
+    authorization: `Basic ${btoa('hub:p@ss')}`,
+    'x-site': '7',
+    'content-type': 'text/plain',
+    'polylog-mqtt-topic': 'plant/%C3%BC/temp',
+  });
+  const [, seconds, signature] = /^t=(\d+),v1=(\w+)$/.exec(String(headers['polylog-signature']))!;
+  const signed = `${headers['idempotency-key']}.${seconds}.21`;
+  expect(signature).toBe(createHmac('sha256', 'key').update(signed).digest('hex'));
+});
+
+it('repeats the same batch through every kind of outage, and skips nothing', async () => {
+  const redirect = { status: 307, headers: { location: '/elsewhere' } };
+  const answers = [401, 404, 429, 500, 'disconnect', redirect] as const;
+  endpoint.answer = () => answers[endpoint.requests.length - 1] ?? 503;
+  await write('outage', 'a', 'b');
+  await run('outage');
+  await eventually(() => expect(endpoint.requests.length).toBeGreaterThan(answers.length));
+  await write('outage', 'c');
+  await until('outage', { state: 'retrying', error: expect.stringContaining('503'), lag: 3, written: 0 });
+  expect(await get('/api/v1/problems')).toContain('sink-down');
+  expect(await get('/metrics')).toContain('polylog_sink_up{sink="outage"} 0');
+  endpoint.answer = () => 200;
+  await until('outage', { state: 'running', error: null, written: 3, skipped: 0 });
+  expect(endpoint.values).toEqual(['a', 'b', 'c']);
+  const attempts = endpoint.requests
+    .slice(0, -1)
+    .map(({ path, headers }) => path + headers['idempotency-key']);
+  expect(new Set(attempts).size).toBe(1);
+});
+
+it('aborts a write that times out', async () => {
+  endpoint.answer = () => 'hang';
+  await write('slow', 'a');
+  await run('slow', 'timeout = "100ms"');
+  await until('slow', { state: 'retrying', error: 'The target did not respond within 100ms.', lag: 1 });
+});
+
+it('isolates rejected records, and copies neither its own dead letters nor theirs again', async () => {
+  endpoint.answer = ({ body }) => (body.includes('bad') ? { status: 422, body: 'no\r\ngood' } : 200);
+  await write('mixed', 'a', 'bad1', 'b', 'c', 'bad2', 'bad3', 'd');
+  const toml =
+    sinkToml('mixed', endpoint.url, '["mixed*"]', 'dead_letter_topic = "mixed-dead"') +
+    sinkToml('second', endpoint.url, '["mixed-dead"]', 'dead_letter_topic = "mixed-second"');
+  await reloadSinks(node.broker, toml);
+  await until('mixed', {
+    written: 4,
+    deadLettered: 3,
+    failures: 0,
+    partitions: 1,
+    lastRejection: { offset: 5 },
+  });
+  await until('second', { skipped: 3, deadLettered: 0, lag: 0 });
+  expect(endpoint.values).toEqual(['a', 'b', 'c', 'd']);
+  const letters = await recordsOf('mixed-dead');
+  expect(letters).toMatchObject([{ value: 'bad1' }, { value: 'bad2' }, { value: 'bad3' }]);
+  expect(letters[0].headers).toEqual(
+    expect.arrayContaining([
+      { name: 'polylog.dead-letter.offset', value: '1', valueEncoding: 'utf8' },
+      {
+        name: 'polylog.dead-letter.error',
+        value: '422 Unprocessable Entity: no good',
+        valueEncoding: 'utf8',
+      },
+    ]),
+  );
+  expect(await get('/api/v1/problems')).toContain('sink-dropping');
+});
+
+it('sends neither open nor aborted transactions', async () => {
+  await run('committed');
+  await write('committed', 'before');
+  const partition = node.broker.hub.topics.partition('committed', 0)!;
+  const begin = (producerId: number, value: Buffer) => {
+    const producer = { producerId, producerEpoch: 0, baseSequence: 0, recordCount: 1, transactional: true };
+    const appended = partition.append({ acks: 'flushed', ...producer }, (writer) => {
+      writer.startRecord(0, value, -1, -1, 0);
+      writer.endRecord(value, 0, value.length, null);
+    });
+    expect(appended.refused).toBeUndefined();
+  };
+  const end = (producerId: number, outcome: 'commit' | 'abort') =>
+    partition.endTransaction({ producerId, producerEpoch: 0, outcome, coordinatorEpoch: 0 });
+  begin(1, Buffer.from('aborted'));
+  begin(2, Buffer.from('committed'));
+  await write('committed', 'after');
+  await end(2, 'commit');
+  await untilValues('before');
+  await end(1, 'abort');
+  await until('committed', { written: 3, lag: 0 });
+  expect(endpoint.values).toEqual(['before', 'committed', 'after']);
+});
+
+it('applies `from` only to existing topics, and follows new, extended and re-created ones', async () => {
+  const { hub } = node.broker;
+  await write('new-a', 'old');
+  await run('new', 'from = "latest"', '["new-*"]');
+  await write('new-a', 'a');
+  await untilValues('a');
+  await reloadSinks(node.broker, '');
+  await write('new-b', 'b');
+  await run('new', 'from = "latest"', '["new-*"]');
+  await untilValues('a', 'b');
+  await hub.topics.addPartitions('new-a', 2);
+  await publish(hub, 'new-a', ['extended'], 1);
+  await untilValues('a', 'b', 'extended');
+  await hub.topics.delete('new-a');
+  await write('new-a', 'again');
+  await untilValues('a', 'b', 'extended', 'again');
+  await until('new', { partitions: 2, lost: 0, state: 'running' });
+});
+
+it('counts the records that were deleted during an outage', async () => {
+  endpoint.answer = () => 503;
+  await write('gap', 'a', 'b', 'c');
+  await run('gap');
+  await node.broker.hub.topics.partition('gap', 0)!.deleteRecords(2);
+  await until('gap', { lost: 2, lag: 1 });
+  endpoint.answer = () => 200;
+  await untilValues('c');
+  expect(node.logged.join('\n')).toMatch(/sink-records-lost .*"fromOffset":0,"toOffset":2/);
+});
+
+it('lists, tests and resets a sink from the command line without showing secrets', async () => {
+  endpoint.answer = ({ method, path, headers }) =>
+    method === 'HEAD' ? 401 : { status: 400, body: `${path} ${headers.authorization}` };
+  await write('cli', 'a');
+  await run(
+    'cli',
+    'headers = ["Authorization: Bearer header-secret"]',
+    '["cli"]',
+    `${endpoint.url}/path-secret?t=query-secret`,
+  );
+  await until('cli', { skipped: 1 });
+  const { out } = await command('sinks list');
+  expect(out).toContain('cli/0 offset 0: 400 Bad Request: *** ***');
+  expect(out + JSON.stringify(viewOf(node.broker, 'cli')) + node.logged.join()).not.toContain('-secret');
+  expect(await command('sinks test cli')).toMatchObject({ exitCode: 1, err: expect.stringContaining('401') });
+  endpoint.answer = () => 200;
+  expect(await command('sinks test cli')).toMatchObject({ exitCode: 0 });
+  expect((await command('sinks reset cli --to earliest --dry-run')).out).toMatch(/cli +0 +1 +0/);
+  expect(node.broker.sinks!.positions('cli')).toMatchObject([{ offset: 1 }]);
+  expect(await command('sinks reset cli --to earliest')).toMatchObject({ exitCode: 0 });
+  await untilValues('a');
+});

@@ -1,0 +1,36 @@
+// Contract cases: sinks.
+import { type Area, invalidPaging, rejected } from './area.ts';
+
+const PATH = '/api/v1/sinks';
+
+/** @param port of an endpoint that the test runs */
+export const sinksToml = (port: number): string =>
+  `[[sink]]\nname = "hook"\ntopics = ["copied"]\nurl = "http://127.0.0.1:${port}/"\n`;
+
+export const sinksArea: Area = {
+  async prepare({ hub }) {
+    await hub.topics.ensure('copied');
+  },
+  routes: {
+    [`GET ${PATH}`]: { valid: [PATH, `${PATH}?search=HOOK`], invalid: invalidPaging(PATH) },
+    [`POST ${PATH}/{sink}:test`]: {
+      valid: [`${PATH}/hook:test`],
+      invalid: [rejected(`${PATH}/none:test`, 404, 'not_found', 'sink')],
+    },
+    [`POST ${PATH}/{sink}:reset`]: {
+      valid: [
+        { path: `${PATH}/hook:reset`, body: { to: 'earliest', dryRun: true } },
+        { path: `${PATH}/hook:reset`, body: { to: 'time:-1h', topics: ['copied'] } },
+      ],
+      invalid: [
+        { ...rejected(`${PATH}/none:reset`, 404, 'not_found', 'sink'), body: { to: 'latest' } },
+        { ...rejected(`${PATH}/hook:reset`, 400, 'invalid_request', 'to'), body: { to: '7' } },
+        {
+          ...rejected(`${PATH}/hook:reset`, 404, 'not_found', 'topics'),
+          body: { to: 'latest', topics: ['other'] },
+        },
+        { ...rejected(`${PATH}/hook:reset`, 403, 'forbidden'), body: { to: 'latest', topics: ['hidden'] } },
+      ],
+    },
+  },
+};
