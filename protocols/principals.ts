@@ -13,7 +13,12 @@ export function inProcessPrincipal(listener: string): Principal {
   return { name: ANONYMOUS, listener, remoteAddress: '', inProcess: true };
 }
 
-/** Whether the owner of a session or will has been deleted, even if a new user has its name. */
+/**
+ * Whether the owner of a session or will has been deleted, even if a new user has its name. A user of the login service
+ * counts as deleted once a local user has its name.
+ */
 export function isDeleted(users: UserAdmin, owner: Principal | undefined): boolean {
-  return owner !== undefined && (owner.generation ?? 0) < users.generationOf(owner.name);
+  if (owner === undefined) return false;
+  if (owner.loginRules !== undefined && users.get(owner.name) !== undefined) return true;
+  return (owner.generation ?? 0) < users.generationOf(owner.name);
 }

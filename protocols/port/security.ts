@@ -12,6 +12,11 @@ export interface Principal {
   readonly generation?: number;
   /** The X.500 name in the certificate of an `mtls` login, which rules may use instead of `name`. */
   readonly subject?: string;
+  /**
+   * Set only for a user of the login service, who never has a role: the rules of this login, in a form that only
+   * `Access` reads.
+   */
+  readonly loginRules?: string;
   /** True only for calls from the embedding process, which no rule restricts. */
   readonly inProcess?: boolean;
 }

@@ -5,6 +5,7 @@ import { isTopicFilter } from '../../protocols/mqtt/topic-filter.ts';
 import type { SinkOptions, SinkTarget } from '../../protocols/port/index.ts';
 import { expandHome } from './data-directory.ts';
 import { illegalTopicName, isReservedTopicName } from './definitions/topic-names.ts';
+import { parseHeader } from './http-header.ts';
 import type { Indexed, RuleViolation } from './rule-violation.ts';
 import { parseSinkUrl, type SinkUrl } from './sink-url.ts';
 import { duration, MIB, size } from './value-kinds.ts';
@@ -201,11 +202,6 @@ function resolveTarget(sink: ValidatedSink, url: SinkUrl, workingDirectory: stri
         mechanism: sink.mechanism ?? 'plain',
       };
   }
-}
-
-function parseHeader(header: string): [name: string, value: string] | undefined {
-  const match = /^([\w!#$%&'*+.^`|~-]+):([ -~]*)$/.exec(header);
-  return match === null ? undefined : [match[1]!, match[2]!.trim()];
 }
 
 export function* sinkRules(sinks: readonly Indexed<ValidatedSink>[]): Generator<RuleViolation> {

@@ -15,6 +15,7 @@ import {
   USERS_MAX,
   userNameProblem,
 } from './definitions/user-names.ts';
+import { httpLoginRules, httpLoginsSchema, isTrustworthyUrl, resolveHttpLogins } from './http-logins.ts';
 import type { RuleViolation } from './rule-violation.ts';
 import { isTable, type RawTable, valueAt } from './sources.ts';
 import { DAY_MS, duration } from './value-kinds.ts';
@@ -113,18 +114,17 @@ export const securitySchema = z
         'The reads that `consumer_byte_rate` limits: Kafka fetches, or also MQTT deliveries and HTTP reads.',
     }),
     jwt: jwtSchema.optional(),
+    http: httpLoginsSchema.optional(),
   })
   .prefault({});
 
-function isTrustworthyUrl(text: string): boolean {
-  if (!URL.canParse(text)) return false;
-  const { protocol, hostname, username, password } = new URL(text);
-  const isLoopback = /^(?:localhost|127(?:\.\d+){3}|\[::1\])$/.test(hostname);
-  return username + password === '' && (protocol === 'https:' || (protocol === 'http:' && isLoopback));
-}
-
 export function authenticationRules(values: RawTable): RuleViolation[] {
-  return [...unenforcedSections(values), ...userRules(values), ...jwtRules(values)];
+  return [
+    ...unenforcedSections(values),
+    ...userRules(values),
+    ...jwtRules(values),
+    ...httpLoginRules(values, asTables(values['listener'])),
+  ];
 }
 
 function* unenforcedSections(values: RawTable): Generator<RuleViolation> {
@@ -180,7 +180,7 @@ export function resolveAuthentication(
   security: z.output<typeof securitySchema>,
   workingDirectory: string,
 ) {
-  const { jwt } = security;
+  const { jwt, http } = security;
   const absolute = (file: string) => path.resolve(workingDirectory, expandHome(file));
   return {
     users: users.map(({ name, role, password, password_hash }) => ({
@@ -191,6 +191,7 @@ export function resolveAuthentication(
     })),
     iterations: security.password_iterations,
     backoffMaxMs: security.login_backoff_max,
+    http: http && resolveHttpLogins(http, absolute),
     jwt: jwt && {
       issuer: jwt.issuer,
       audience: jwt.audience,

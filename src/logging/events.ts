@@ -285,6 +285,8 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'audit-login': 'A client logged in. Identical logins are logged once a minute.',
     'audit-login-failed': 'A login was rejected.',
     'jwks-refresh-failed': 'The JSON Web Key Set could not be read. The previous keys stay in use.',
+    'login-service-failed':
+      'The service of `[security.http]` gave no valid decision. The client was refused for a temporary reason.',
     'security-not-enforced': 'Stored users or access rules are not enforced, because no listener has `auth`.',
     'user-deletion-not-stored':
       'A change to the set of `[[user]]`s could not be stored, and is retried. A removed name cannot log in until then.',

@@ -171,7 +171,8 @@ export class SessionIndex {
     const subscriptionCount = subscriptionCountOf(entry);
     this.sessions.take(owner, sign);
     this.subscriptions.take(owner, sign * subscriptionCount);
-    this.bytes.take(owner, sign * sessionBytes(clientId, subscriptionCount));
+    const ruleBytes = entry.owner?.loginRules === undefined ? 0 : stringBytes(entry.owner.loginRules);
+    this.bytes.take(owner, sign * (sessionBytes(clientId, subscriptionCount) + ruleBytes));
   }
 
   #clearOffset(clientId: string, field: 'cursorsOffset' | 'deliveryOffset' | 'receivedOffset'): void {

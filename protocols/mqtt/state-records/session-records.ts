@@ -120,21 +120,34 @@ export function encodeSession(session: StoredSession): Buffer {
   return writer.finish();
 }
 
-/** Release 0.2.0 ignores the generation and the subject. */
-function packOwner({ name, listener, remoteAddress, generation = 0, subject }: Principal): Buffer {
-  const additions = subject ? [generation, subject] : generation ? [generation] : [];
+/** Release 0.2.0 ignores the fields after the address. */
+function packOwner({
+  name,
+  listener,
+  remoteAddress,
+  generation = 0,
+  subject,
+  loginRules,
+}: Principal): Buffer {
+  const additions = [generation, subject ?? null, loginRules];
+  while (additions.length > 0 && !additions.at(-1)) additions.pop();
   return pack([name, listener, remoteAddress, ...additions]);
 }
 
 /** These fields of a will's principal are stored outside the will: with the session's owner, or at the end of a will record. */
 export function withWillIdentity(
   will: StoredWill,
-  { generation, subject }: Pick<Principal, 'generation' | 'subject'> = {},
+  { generation, subject, loginRules }: Pick<Principal, 'generation' | 'subject' | 'loginRules'> = {},
 ): StoredWill {
   if (will.principal === undefined) return will;
   return {
     ...will,
-    principal: { ...will.principal, ...(generation && { generation }), ...(subject && { subject }) },
+    principal: {
+      ...will.principal,
+      ...(generation && { generation }),
+      ...(subject && { subject }),
+      ...(loginRules && { loginRules }),
+    },
   };
 }
 
@@ -163,7 +176,9 @@ export function decodeSession(value: Buffer): {
 
 function readOwner(parser: RecordParser): Principal {
   try {
-    const [name, listener, remoteAddress, generation, subject] = unpack(parser.bytes()) as unknown[];
+    const [name, listener, remoteAddress, generation, subject, loginRules] = unpack(
+      parser.bytes(),
+    ) as unknown[];
     if (typeof name === 'string' && typeof listener === 'string' && typeof remoteAddress === 'string') {
       return {
         name,
@@ -171,6 +186,7 @@ function readOwner(parser: RecordParser): Principal {
         remoteAddress,
         ...(typeof generation === 'number' && generation > 0 && { generation }),
         ...(typeof subject === 'string' && { subject }),
+        ...(typeof loginRules === 'string' && { loginRules }),
       };
     }
   } catch {

@@ -21,9 +21,10 @@ export function encodeWillRecord(clientId: string, will: StoredWill): Buffer {
   writer.string(clientId);
   writeWill(writer, will);
   // Release 0.2.0 ignores trailing bytes.
-  const { generation = 0, subject } = will.principal ?? {};
-  if (generation > 0 || subject) writer.integer(generation);
-  if (subject) writer.string(subject);
+  const { generation = 0, subject = '', loginRules } = will.principal ?? {};
+  if (generation > 0 || subject || loginRules) writer.integer(generation);
+  if (subject || loginRules) writer.string(subject);
+  if (loginRules) writer.string(loginRules);
   return writer.finish();
 }
 
@@ -33,5 +34,6 @@ export function decodeWillRecord(value: Buffer): { readonly clientId: string; re
   const will = readWill(parser, version);
   const generation = parser.remaining > 0 ? parser.integer() : 0;
   const subject = parser.remaining > 0 ? parser.string() : '';
-  return { clientId, will: withWillIdentity(will, { generation, subject }) };
+  const loginRules = parser.remaining > 0 ? parser.string() : '';
+  return { clientId, will: withWillIdentity(will, { generation, subject, loginRules }) };
 }

@@ -127,7 +127,8 @@ export function userRoutes(server: HttpServer, { hub }: AdminTarget): void {
     config: changeConfig,
     schema: {
       operationId: 'deleteUser',
-      summary: 'Delete a user and its tokens. Access rules that name it remain.',
+      summary:
+        'Delete a user and its tokens, or end the sessions of a user of the login service. Access rules that name it remain.',
       tags: ['users'],
       params: userParams,
       response: { 204: z.null().meta({ description: 'The user was deleted.' }), ...errorResponses },

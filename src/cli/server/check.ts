@@ -21,7 +21,11 @@ export async function check(options: CheckOptions, io: CliIo): Promise<number> {
     return EXIT.done;
   }
   const { config, issues } = await loadConfig(toLoadOptions(options, io));
-  const errors = issues ?? [...(await checkPaths(config)), ...(await checkJwksFile(config))];
+  const errors = issues ?? [
+    ...(await checkPaths(config)),
+    ...(await checkJwksFile(config)),
+    ...(await checkLoginServiceFiles(config)),
+  ];
   const warnings =
     errors.length > 0 || config === undefined ? [] : [...config.warnings, ...(await checkMachine(config))];
   if (options.print === true) printValues(config, errors, options, io);
@@ -44,6 +48,20 @@ async function checkJwksFile({ broker, raw }: LoadedConfig): Promise<ConfigIssue
     const key = ['security', 'jwt', 'file' in jwks ? 'jwks_file' : 'jwks_ca'];
     const message = `${'file' in jwks ? `cannot load ${jwks.file}: ` : ''}${(error as Error).message}`;
     return [{ source: sourceOf(raw, key), key: key.join('.'), message }];
+  }
+}
+
+async function checkLoginServiceFiles({ broker, raw }: LoadedConfig): Promise<ConfigIssue[]> {
+  const { http } = broker.authentication;
+  if (http === undefined) return [];
+  const { readClientTlsFiles, TlsFileError } = await import('../../../protocols/net/tls-files.ts');
+  try {
+    readClientTlsFiles(http.tls);
+    return [];
+  } catch (error) {
+    if (!(error instanceof TlsFileError)) throw error;
+    const key = ['security', 'http', 'tls', error.setting];
+    return [{ source: sourceOf(raw, key), key: key.join('.'), message: error.message }];
   }
 }
 

@@ -23,6 +23,7 @@ import type {
 } from '../../../protocols/port/index.ts';
 import { isReservedTopicName } from '../../config/definitions/topic-names.ts';
 import { ClientIdRestrictions } from './client-ids.ts';
+import { hasExceptions, overrides } from './login-rules.ts';
 import { type Query, RuleSet } from './rule-set.ts';
 
 /** The rule or role that decides a request. Undefined means denial by default. */
@@ -53,6 +54,7 @@ export class Policy {
   }
 
   roleOf(principal: Principal): Role | undefined {
+    if (principal.loginRules !== undefined) return undefined;
     return principal.inProcess === true ? 'admin' : this.#userRole(principal.name);
   }
 
@@ -108,8 +110,7 @@ export class Policy {
       query,
       'deny',
       mqttTopic,
-      (filter, { overridable }) =>
-        matches(filter) && !(overridable && this.#rules.hasOwnAllow(query, mqttTopic, matches)),
+      (filter, rule) => matches(filter) && !this.#rules.isOverridden(query, rule, mqttTopic, matches),
     );
     if (denial !== undefined) return denial;
     const kafkaTopic = this.#governingTopic(mqttTopic, storedIn);
@@ -174,18 +175,19 @@ export class Policy {
 
   #coveringDeny(query: Query, pattern: Pattern): AccessRuleView | undefined {
     const sample = sampleTopicOf(pattern);
-    const isOverridden = () =>
+    const isOverridden = (deny: AccessRuleView) =>
+      hasExceptions(deny) &&
       this.#rules.scan(
         query,
         'allow',
         'mqtt',
-        (name, { user }) => user !== '*' && intersects(filterPattern(name), pattern),
+        (name, allow) => overrides(allow, deny) && intersects(filterPattern(name), pattern),
       ) !== undefined;
     return this.#rules.byFilter(
       query,
       'deny',
       sample,
-      (name, { overridable }) => covers(filterPattern(name), pattern) && !(overridable && isOverridden()),
+      (name, rule) => covers(filterPattern(name), pattern) && !isOverridden(rule),
     );
   }
 

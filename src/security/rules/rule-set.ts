@@ -14,6 +14,7 @@ import type {
 } from '../../../protocols/port/index.ts';
 import { coversOperation, expandName, isWildcardRule } from '../../config/definitions/access-rule.ts';
 import { FilterIndex, widestLevels } from './filter-index.ts';
+import { decodeLoginRules, hasExceptions, overrides } from './login-rules.ts';
 import { NameIndex } from './name-index.ts';
 import { subjectKey } from './subject-key.ts';
 
@@ -46,6 +47,7 @@ export class RuleSet {
   readonly #users = new Map<string, UserGroups>();
   /** The rules of users written as X.500 names, by {@link subjectKey}. */
   readonly #subjects = new Map<string, UserGroups>();
+  readonly #logins = new WeakMap<Principal, UserGroups>();
   readonly #networks = new Map<string, AddressList>();
   readonly #mappings: readonly CompiledRule[];
 
@@ -115,13 +117,36 @@ export class RuleSet {
     const shared = this.#users.get('*')?.[effect][kind];
     const subject = this.#subjects.size > 0 && principal.subject ? subjectKey(principal.subject) : undefined;
     const certified = subject === undefined ? undefined : this.#subjects.get(subject)?.[effect][kind];
-    return (own && find(own)) ?? (certified && find(certified)) ?? (shared && find(shared));
+    const login = principal.loginRules === undefined ? undefined : this.#loginGroups(principal)[effect][kind];
+    return (
+      (own && find(own)) ??
+      (certified && find(certified)) ??
+      (login && find(login)) ??
+      (shared && find(shared))
+    );
   }
 
-  /** Whether an `mqtt` allow rule that names the user, unlike one for `*`, meets the condition. */
-  hasOwnAllow(query: Query, filter: string, condition: (name: string) => boolean): boolean {
+  #loginGroups(principal: Principal): UserGroups {
+    let groups = this.#logins.get(principal);
+    if (groups === undefined) {
+      groups = { allow: {}, deny: {} };
+      for (const rule of decodeLoginRules(principal)) addToGroups(groups, rule);
+      this.#logins.set(principal, groups);
+    }
+    return groups;
+  }
+
+  /** Whether an `mqtt` allow rule that takes precedence over the deny rule meets the condition. */
+  isOverridden(
+    query: Query,
+    deny: AccessRuleView,
+    filter: string,
+    condition: (name: string) => boolean,
+  ): boolean {
     return (
-      this.byFilter(query, 'allow', filter, (name, { user }) => user !== '*' && condition(name)) !== undefined
+      hasExceptions(deny) &&
+      this.byFilter(query, 'allow', filter, (name, allow) => overrides(allow, deny) && condition(name)) !==
+        undefined
     );
   }
 
@@ -131,10 +156,7 @@ export class RuleSet {
       if (!coversOperation(rule, operation)) return false;
       const name = expandName(rule.name, principal);
       if (name === undefined || !condition(name, rule) || !this.#coversAddress(rule, principal)) return false;
-      return !(
-        rule.overridable &&
-        this.hasOwnAllow(query, name, (own) => covers(filterPattern(own), filterPattern(name)))
-      );
+      return !this.isOverridden(query, rule, name, (own) => covers(filterPattern(own), filterPattern(name)));
     };
   }
 
@@ -150,10 +172,14 @@ export class RuleSet {
 
 function addRule(users: Map<string, UserGroups>, key: string, rule: AccessRuleView): void {
   const groups = users.get(key) ?? { allow: {}, deny: {} };
+  addToGroups(groups, rule);
+  users.set(key, groups);
+}
+
+function addToGroups(groups: UserGroups, rule: AccessRuleView): void {
   const group = groups[rule.effect][rule.kind] ?? { rules: [] };
   group.rules.push(rule);
   groups[rule.effect][rule.kind] = group;
-  users.set(key, groups);
 }
 
 function indexByTopic(rules: readonly AccessRuleView[], mappings: readonly CompiledRule[]): RulesByTopic {

@@ -13,6 +13,7 @@ import type {
 } from '../../../protocols/port/index.ts';
 import type { ScramHash } from '../../config/definitions/password-hashes.ts';
 import { isValidPassword, userNameProblem } from '../../config/definitions/user-names.ts';
+import type { LoginService } from '../http-logins/login-service.ts';
 import type { SecurityContext } from '../service.ts';
 import { type Credential, type CredentialFactory, isScram } from './credentials.ts';
 import type { UserDirectory } from './directory.ts';
@@ -26,7 +27,7 @@ import { type Challenge, createChallenge, parseClientFirst, verifyClientFinal } 
 const NONCE_BYTES = 24;
 const JWTS_PENDING_MAX = 10_000;
 
-type Mechanism = AuthMechanism | 'token';
+type Mechanism = AuthMechanism | 'token' | 'http';
 type Counts = Record<'accepted' | 'rejected' | 'busy', number>;
 
 interface AuthenticatorParts extends SecurityContext {
@@ -35,6 +36,8 @@ interface AuthenticatorParts extends SecurityContext {
   readonly factory: CredentialFactory;
   readonly queue: LoginQueue;
   readonly jwtKeys: JwtKeys;
+  /** Undefined without `[security.http]`. */
+  loginService(): LoginService | undefined;
   readonly revocationListeners: Set<() => void>;
 }
 
@@ -65,8 +68,11 @@ export class HubAuthenticator implements Authenticator {
     password: Buffer,
     signal?: AbortSignal,
   ): Promise<Login | LoginFailure> {
-    if (userNameProblem(user) !== undefined || !isValidPassword(password))
-      return this.#reject(origin, 'plain', 'malformed');
+    if (userNameProblem(user) !== undefined) return this.#reject(origin, 'plain', 'malformed');
+    const service = this.#parts.loginService();
+    if (service?.serves(origin.listener) && !this.#isLocal(user))
+      return this.#askService(service, origin, user, password, signal);
+    if (!isValidPassword(password)) return this.#reject(origin, 'plain', 'malformed');
     // The caller's buffer may be reused while the attempt is queued.
     const candidate = Buffer.from(password);
     const digest = createHmac('sha256', this.#fingerprintKey).update(candidate).digest('base64');
@@ -160,7 +166,34 @@ export class HubAuthenticator implements Authenticator {
       for (const [result, count] of Object.entries(counts))
         sink.add('logins_total', count, { mechanism, result });
     }
-    sink.add('logins_pending', this.#parts.queue.pending + this.#jwtsPending);
+    const { queue, loginService } = this.#parts;
+    sink.add('logins_pending', queue.pending + this.#jwtsPending + (loginService()?.pending ?? 0));
+  }
+
+  async #askService(
+    service: LoginService,
+    origin: Origin,
+    user: string,
+    password: Buffer,
+    signal: AbortSignal | undefined,
+  ): Promise<Login | LoginFailure> {
+    const { directory, generations, loginService } = this.#parts;
+    const generation = generations.of(user);
+    const permit = await service.verify({ origin, user, password, generation, signal });
+    if (permit === 'busy') return this.#busy('http');
+    if (typeof permit === 'string') return this.#reject(origin, 'http', permit);
+    const isCurrent = () =>
+      loginService() === service && !directory.users.has(user) && generations.of(user) === generation;
+    const login = this.#accept(origin, 'http', user, isCurrent, permit.expiresAtMs);
+    return login.failed
+      ? login
+      : { ...login, principal: { ...login.principal, loginRules: permit.loginRules } };
+  }
+
+  /** A local user's name is never sent to the login service, even if the user has no password. */
+  #isLocal(name: string): boolean {
+    const { directory, generations } = this.#parts;
+    return directory.users.has(name) || generations.isDeclaredByMember(name);
   }
 
   #startScram(mechanism: ScramMechanism, message: Buffer): ScramState | undefined {

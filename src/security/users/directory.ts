@@ -19,6 +19,8 @@ export interface User {
 }
 
 export class UserDirectory implements Roles {
+  /** Set while a login service is configured, because a new local user ends the service's logins of that name. */
+  revokesOnCreation = false;
   readonly #stored: StoredMap<StoredUser>;
   readonly #factory: CredentialFactory;
   readonly #onRevocation: () => void;
@@ -71,7 +73,7 @@ export class UserDirectory implements Roles {
       if (after === undefined) this.#users.delete(name);
       else this.#users.set(name, after);
       hasRoleChanged ||= before?.role !== after?.role;
-      mayRevoke ||= before !== undefined;
+      mayRevoke ||= before !== undefined || this.revokesOnCreation;
     }
     if (mayRevoke) this.#onRevocation();
     if (hasRoleChanged) for (const listener of this.#roleListeners) listener();

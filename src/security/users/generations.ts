@@ -4,7 +4,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import * as z from 'zod';
 import { auditChange } from '../../../protocols/audit.ts';
-import type { Timer } from '../../../protocols/port/index.ts';
+import type { SecurityError, Timer } from '../../../protocols/port/index.ts';
 import { USERS_MAX } from '../../config/definitions/user-names.ts';
 import type { SecurityContext } from '../service.ts';
 import { type Put, StoredMap } from '../stored-map.ts';
@@ -23,6 +23,7 @@ export class UserGenerations {
   readonly #nodeId: number;
   /** The names that each node last declared, which reveal a `[[user]]` that was removed while it was stopped. */
   readonly #declaredEntries: StoredMap<string[]>;
+  readonly #nameSets = new WeakMap<readonly string[], ReadonlySet<string>>();
   #declared: readonly string[];
   /** Removed `[[user]]`s whose generation is not stored yet. */
   readonly #pending = new Set<string>();
@@ -82,6 +83,28 @@ export class UserGenerations {
   /** Whether a stopped or removed node still lists the name, so that its deletion has not been recorded. */
   isDeclared(name: string): boolean {
     return this.#declaredBy(() => true).includes(name);
+  }
+
+  /** Whether the file of another cluster member lists the name. */
+  isDeclaredByMember(name: string): boolean {
+    for (const [key, names] of this.#declaredEntries.entries) {
+      const nodeId = Number.parseInt(key, 10);
+      if (nodeId === this.#nodeId || this.#context.isMember?.(nodeId) !== true) continue;
+      const nameSet = this.#nameSets.get(names) ?? new Set(names);
+      this.#nameSets.set(names, nameSet);
+      if (nameSet.has(name)) return true;
+    }
+    return false;
+  }
+
+  /** Records the deletion of a user who has no entry. */
+  async delete(name: string): Promise<SecurityError | undefined> {
+    if (this.#context.awaitsUpgrade?.() === true)
+      return {
+        error: 'invalid',
+        message: 'Run "polylog cluster upgrade" before deleting a user of the login service.',
+      };
+    return this.#generations.update(() => new Map([[name, this.#next(name)]]));
   }
 
   /** The writes that must be in the transaction that deletes a run-time user. */

@@ -1,7 +1,7 @@
 // Schedules password checks and applies the backoff after failed ones.
 //
 // A check acquires three semaphores in order:
-// 1. One per address and user name, with a single permit. It is held during the backoff, so parallel connections do not
+// 1. One per address and user name, by default with a single permit. It is held during the backoff, so parallel connections do not
 //    speed up guessing. No account is ever locked.
 // 2. One per address, so that a flood from one address does not queue ahead of others. The check also waits here while the
 //    address is over its budget of wrong passwords, which limits guessing across many names.
@@ -42,8 +42,8 @@ export interface Attempt<Result> {
    */
   readonly fingerprint?: () => string;
   readonly signal?: AbortSignal | undefined;
-  /** Resolves to undefined if the password is wrong. */
-  readonly verify: () => Promise<Result | undefined>;
+  /** Resolves to undefined if the password is wrong, and to `busy` if it could not be checked. */
+  readonly verify: () => Promise<Result | undefined | 'busy'>;
 }
 
 interface Outcome<Result> {
@@ -64,7 +64,7 @@ export function hashingThreads(): number {
 export class LoginQueue {
   backoffMaxMs: number;
   readonly #clock: Clock;
-  readonly #accounts = new KeyedSemaphore(1);
+  readonly #accounts: KeyedSemaphore;
   readonly #addresses: KeyedSemaphore;
   readonly #threads: Semaphore;
   readonly #retries = new KeyedSemaphore(1);
@@ -77,9 +77,16 @@ export class LoginQueue {
   #checks = 0;
   #isClosed = false;
 
-  constructor(clock: Clock, threads: number, backoffMaxMs: number) {
+  /** @param permits the concurrent checks for one address, and for one user name from one address */
+  constructor(
+    clock: Clock,
+    threads: number,
+    backoffMaxMs: number,
+    permits = { address: threads, account: 1 },
+  ) {
     this.#clock = clock;
-    this.#addresses = new KeyedSemaphore(threads);
+    this.#accounts = new KeyedSemaphore(permits.account);
+    this.#addresses = new KeyedSemaphore(permits.address);
     this.#threads = new Semaphore(threads);
     this.backoffMaxMs = backoffMaxMs;
   }
@@ -158,6 +165,7 @@ export class LoginQueue {
     // The credential can change during the check.
     const password = passwordKey(attempt);
     const result = await attempt.verify();
+    if (result === 'busy') return BUSY;
     if (result !== undefined) {
       this.#failedAccounts.delete(accountKey(attempt));
       this.#failedClients.delete(clientKey(attempt));

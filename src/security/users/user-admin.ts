@@ -8,6 +8,7 @@ import type {
   UserChange,
   UserView,
 } from '../../../protocols/port/index.ts';
+import { userNameProblem } from '../../config/definitions/user-names.ts';
 import type { SecurityContext } from '../service.ts';
 import type { StoredMap } from '../stored-map.ts';
 import { isScram } from './credentials.ts';
@@ -29,6 +30,7 @@ interface UserAdminParts extends SecurityContext {
   readonly generations: UserGenerations;
   readonly queue: LoginQueue;
   readonly iterations: number;
+  hasLoginService(): boolean;
 }
 
 export class HubUserAdmin implements UserAdmin {
@@ -91,10 +93,15 @@ export class HubUserAdmin implements UserAdmin {
   }
 
   async remove(actor: Principal, name: string): Promise<SecurityError | undefined> {
-    const error = await this.#update(name, (before) => {
+    const { generations, hasLoginService } = this.#parts;
+    let error = await this.#update(name, (before) => {
       if (before === undefined) return notFound(name);
       return before.source === 'file' ? declared(name) : undefined;
     });
+    // Any other valid name may be a user of the login service.
+    const isServiceName =
+      hasLoginService() && !userNameProblem(name) && !generations.isDeclaredByMember(name);
+    if (error?.error === 'not-found' && isServiceName) error = await generations.delete(name);
     if (error === undefined) this.#parts.audit.changed(actor, 'user-removed', { name });
     return error;
   }

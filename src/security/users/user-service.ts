@@ -3,6 +3,7 @@ import type { Authenticator, Logger, UserAdmin } from '../../../protocols/port/i
 import type { BrokerConfig } from '../../config/broker-config.ts';
 import { USERS_MAX } from '../../config/definitions/user-names.ts';
 import type { DeclaredUser } from '../../config/users.ts';
+import type { LoginService } from '../http-logins/login-service.ts';
 import {
   type Roles,
   SecurityConfigError,
@@ -45,6 +46,25 @@ export async function openUsers(context: SecurityContext, config: BrokerConfig):
   const directory = new UserDirectory(stored, factory, revoke);
   const jwtKeys = new JwtKeys(context, revoke);
   const queue = new LoginQueue(clock, hashingThreads(), backoffMaxMs);
+  let loginService: LoginService | undefined;
+  const prepareLoginService = async (next: BrokerConfig): Promise<() => void> => {
+    const { http } = next.authentication;
+    if (http === undefined) {
+      return () => {
+        if (loginService === undefined) return;
+        loginService.close();
+        loginService = undefined;
+        revoke();
+      };
+    }
+    const { LoginService } = await import('../http-logins/login-service.ts');
+    const nextService = loginService ?? new LoginService(context);
+    const apply = nextService.prepare(http, next);
+    return () => {
+      apply();
+      loginService = nextService;
+    };
+  };
   const authenticator = new HubAuthenticator({
     ...context,
     directory,
@@ -52,19 +72,31 @@ export async function openUsers(context: SecurityContext, config: BrokerConfig):
     factory,
     queue,
     jwtKeys,
+    loginService: () => loginService,
     revocationListeners,
   });
   const service: UserService = {
     authenticator,
-    users: new HubUserAdmin({ ...context, stored, directory, generations, queue, iterations }),
+    users: new HubUserAdmin({
+      ...context,
+      stored,
+      directory,
+      generations,
+      queue,
+      iterations,
+      hasLoginService: () => loginService !== undefined,
+    }),
     roles: directory,
     prepare: async (next) => {
       const { users, jwt } = next.authentication;
       const applyJwt = await jwtKeys.prepare(jwt);
+      const applyLoginService = await prepareLoginService(next);
       await generations.settled();
       requireDistinctNames(users, stored);
       return () => {
         queue.backoffMaxMs = next.authentication.backoffMaxMs;
+        applyLoginService();
+        directory.revokesOnCreation = loginService !== undefined;
         directory.declare(users);
         generations.declare(
           users.map(({ name }) => name),
@@ -76,11 +108,13 @@ export async function openUsers(context: SecurityContext, config: BrokerConfig):
     },
     collect: (sink) => {
       authenticator.collect(sink);
+      loginService?.collect(sink);
       sink.add('users', directory.users.size);
       sink.add('jwks_refresh_failures_total', jwtKeys.refreshFailures);
     },
     close: () => {
       queue.close();
+      loginService?.close();
       jwtKeys.close();
       generations.close();
       stored.close();

@@ -1,0 +1,166 @@
+// Verifies passwords with the service of `[security.http]`. It has its own login queue, so a slow service does not delay
+// local users, and guesses meet the same backoff as theirs.
+import { isUtf8 } from 'node:buffer';
+import { createHmac, randomBytes } from 'node:crypto';
+import { truncate } from '../../../protocols/audit.ts';
+import { TlsFileError } from '../../../protocols/net/tls-files.ts';
+import type { MetricSink, Origin } from '../../../protocols/port/index.ts';
+import type { BrokerConfig } from '../../config/broker-config.ts';
+import type { HttpLoginConfig } from '../../config/http-logins.ts';
+import { SecurityConfigError, type SecurityContext } from '../service.ts';
+import { LoginQueue } from '../users/login-queue.ts';
+import { PermitCache } from './permit-cache.ts';
+import { type Permit, parseResponse } from './response.ts';
+import { ServiceClient } from './service-client.ts';
+
+/** Leaves room for a token in the password field. */
+const PASSWORD_BYTES_MAX = 16 * 1024;
+/** Rules for a certificate subject must not apply to a client that merely takes it as its name. */
+const CERTIFICATE_SUBJECT = /(?:^|,)\s*CN=/i;
+
+export interface LoginRequest {
+  readonly origin: Origin;
+  readonly user: string;
+  readonly password: Buffer;
+  /** The user's generation, so that a deletion also invalidates the cache. */
+  readonly generation: number;
+  readonly signal: AbortSignal | undefined;
+}
+
+/** Replaced as a whole by a reload. */
+interface Settings {
+  readonly client: ServiceClient;
+  readonly cache: PermitCache;
+  readonly concurrency: number;
+  readonly queue: LoginQueue;
+  /** The protocol of each Kafka and MQTT listener. */
+  readonly protocols: ReadonlyMap<string, string>;
+}
+
+export class LoginService {
+  readonly #context: Pick<SecurityContext, 'clock' | 'log'>;
+  readonly #digestKey = randomBytes(32);
+  readonly #requests = { allowed: 0, denied: 0, failed: 0 };
+  #cacheHits = 0;
+  #settings: Settings | undefined;
+
+  constructor(context: Pick<SecurityContext, 'clock' | 'log'>) {
+    this.#context = context;
+  }
+
+  get pending(): number {
+    return this.#settings?.queue.pending ?? 0;
+  }
+
+  /** Returns the function that applies the configuration. @throws SecurityConfigError */
+  prepare(config: HttpLoginConfig, { listeners, authentication }: BrokerConfig): () => void {
+    const client = this.#createClient(config);
+    const served = listeners.filter(({ protocol }) => protocol !== 'http');
+    return () => {
+      const { concurrency } = config;
+      const queue =
+        this.#settings?.concurrency === concurrency ? this.#settings.queue : this.#replaceQueue(concurrency);
+      queue.backoffMaxMs = authentication.backoffMaxMs;
+      this.#settings?.client.retire();
+      this.#settings = {
+        client,
+        concurrency,
+        queue,
+        cache: new PermitCache(config.cacheTtlMs),
+        protocols: new Map(served.map(({ name, protocol }) => [name, protocol])),
+      };
+    };
+  }
+
+  serves(listener: string): boolean {
+    return this.#settings?.protocols.has(listener) === true;
+  }
+
+  /** Resolves to `busy` if the service gave no decision, and otherwise to the permit or a reason for the audit log. */
+  async verify(request: LoginRequest): Promise<Permit | 'busy' | 'denied' | 'malformed' | 'invalid-name'> {
+    const { origin, user, password, generation, signal } = request;
+    // An LDAP server behind the service may accept an empty password as an anonymous bind.
+    if (password.length === 0 || password.length > PASSWORD_BYTES_MAX || !isUtf8(password))
+      return 'malformed';
+    if (CERTIFICATE_SUBJECT.test(user)) return 'invalid-name';
+    if (this.#settings === undefined) return 'busy';
+    const { queue, protocols } = this.#settings;
+    const json = JSON.stringify({
+      username: user,
+      password: password.toString(),
+      clientid: origin.clientId ?? '',
+      peerhost: origin.remoteAddress,
+      listener: origin.listener,
+      protocol: protocols.get(origin.listener),
+    });
+    // The service may decide by any field, so all of them identify a cache entry.
+    const digest = createHmac('sha256', this.#digestKey).update(`${generation} ${json}`).digest('base64');
+    const result =
+      this.#cached(digest) ??
+      (await queue.attempt({
+        address: origin.remoteAddress,
+        user,
+        clientId: origin.clientId,
+        signal,
+        verify: async () => this.#cached(digest) ?? this.#ask(json, digest),
+      }));
+    return result ?? 'denied';
+  }
+
+  collect(sink: MetricSink): void {
+    for (const [result, count] of Object.entries(this.#requests))
+      sink.add('login_service_requests_total', count, { result });
+    sink.add('login_service_cache_hits_total', this.#cacheHits);
+  }
+
+  close(): void {
+    this.#settings?.queue.close();
+    this.#settings?.client.close();
+    this.#settings = undefined;
+  }
+
+  /** The logins that wait in the previous queue fail as busy. */
+  #replaceQueue(concurrency: number): LoginQueue {
+    this.#settings?.queue.close();
+    const address = Math.floor(concurrency / 2);
+    return new LoginQueue(this.#context.clock, concurrency, 0, { address, account: Math.ceil(address / 4) });
+  }
+
+  #createClient(config: HttpLoginConfig): ServiceClient {
+    try {
+      return new ServiceClient(config, this.#context.clock);
+    } catch (error) {
+      if (!(error instanceof TlsFileError)) throw error;
+      throw new SecurityConfigError(`security.http.tls.${error.setting}: ${error.message}`);
+    }
+  }
+
+  #cached(digest: string): Permit | undefined {
+    const { clock } = this.#context;
+    const permit = this.#settings?.cache.get(digest, clock.monotonic());
+    if (permit === undefined || clock.now() >= (permit.expiresAtMs ?? Number.POSITIVE_INFINITY))
+      return undefined;
+    this.#cacheHits++;
+    return permit;
+  }
+
+  /** A disconnect does not abort the request: the service would still do the work, outside the concurrency limit. */
+  async #ask(json: string, digest: string): Promise<Permit | undefined | 'busy'> {
+    if (this.#settings === undefined) return 'busy';
+    const { client, cache } = this.#settings;
+    const { clock, log } = this.#context;
+    try {
+      const { status, body } = await client.post(json);
+      const permit = parseResponse(status, body);
+      this.#requests[permit === undefined ? 'denied' : 'allowed']++;
+      if (permit !== undefined) cache.set(digest, permit, clock.monotonic());
+      return permit;
+    } catch (error) {
+      this.#requests.failed++;
+      // An AggregateError, from a host with several addresses, has only a code.
+      const { message, code } = error as NodeJS.ErrnoException;
+      log.warn('login-service-failed', { reason: truncate(message || String(code)) });
+      return 'busy';
+    }
+  }
+}
