@@ -36,11 +36,11 @@ export const METRICS = {
 
   logins_total: counter('Logins that were accepted, rejected or not verified (busy)', 'mechanism', 'result'),
   logins_pending: gauge('Logins that are queued, being verified or delayed by backoff'),
-  login_service_requests_total: counter(
+  logins_service_requests_total: counter(
     'Requests to the login service that were allowed, denied or failed',
     'result',
   ),
-  login_service_cache_hits_total: counter('Logins allowed by a cached response of the login service'),
+  logins_service_cache_hits_total: counter('Logins allowed by a cached response of the login service'),
   users: gauge('Users from the configuration and created at run time'),
   jwks_refresh_failures_total: counter('Failed reads of the JSON Web Key Set'),
 

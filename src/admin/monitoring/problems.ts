@@ -45,6 +45,7 @@ const NODE_CHECKS: readonly Check[] = [
   sinks,
   idleGroups,
   failedLogins,
+  loginService,
   droppedMessages,
   stalledTransactions,
 ];
@@ -147,6 +148,16 @@ function* failedLogins({ lastMinute }: CheckContext): Generator<Problem> {
   if (failed < FAILED_LOGINS_MIN) return;
   const message = `failed logins in the last minute: ${failed} (see audit-login-failed in the log)`;
   yield warning('logins-failing', message, pageLink('security'));
+}
+
+function* loginService({ target }: CheckContext): Generator<Problem> {
+  const reason = target.hub.authenticator.serviceFailure?.();
+  if (reason === undefined) return;
+  yield error(
+    'login-service-failing',
+    `the login service failed in the last minute: ${reason}`,
+    pageLink('security'),
+  );
 }
 
 function* droppedMessages({ lastMinute }: CheckContext): Generator<Problem> {

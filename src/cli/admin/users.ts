@@ -63,7 +63,8 @@ export function addUserCommands(cli: CommandLine): void {
   addChangeCommands(cli, users);
   addDeleteCommand(cli, users, {
     verb: 'delete',
-    description: 'delete a user and its tokens; its access rules remain',
+    description:
+      'delete a user and its tokens, or end the sessions of a login service user; access rules remain',
     argument: '<name>',
     example: 'pump7',
     resultKey: 'deleted',

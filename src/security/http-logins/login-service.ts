@@ -15,6 +15,7 @@ import { ServiceClient } from './service-client.ts';
 
 /** Leaves room for a token in the password field. */
 const PASSWORD_BYTES_MAX = 16 * 1024;
+const RECENT_FAILURE_MS = 60_000;
 /** Rules for a certificate subject must not apply to a client that merely takes it as its name. */
 const CERTIFICATE_SUBJECT = /(?:^|,)\s*CN=/i;
 
@@ -42,6 +43,7 @@ export class LoginService {
   readonly #digestKey = randomBytes(32);
   readonly #requests = { allowed: 0, denied: 0, failed: 0 };
   #cacheHits = 0;
+  #lastFailure: { readonly reason: string; readonly atMs: number } | undefined;
   #settings: Settings | undefined;
 
   constructor(context: Pick<SecurityContext, 'clock' | 'log'>) {
@@ -50,6 +52,13 @@ export class LoginService {
 
   get pending(): number {
     return this.#settings?.queue.pending ?? 0;
+  }
+
+  get recentFailure(): string | undefined {
+    const failure = this.#lastFailure;
+    return failure && this.#context.clock.monotonic() - failure.atMs < RECENT_FAILURE_MS
+      ? failure.reason
+      : undefined;
   }
 
   /** Returns the function that applies the configuration. @throws SecurityConfigError */
@@ -109,8 +118,8 @@ export class LoginService {
 
   collect(sink: MetricSink): void {
     for (const [result, count] of Object.entries(this.#requests))
-      sink.add('login_service_requests_total', count, { result });
-    sink.add('login_service_cache_hits_total', this.#cacheHits);
+      sink.add('logins_service_requests_total', count, { result });
+    sink.add('logins_service_cache_hits_total', this.#cacheHits);
   }
 
   close(): void {
@@ -159,7 +168,9 @@ export class LoginService {
       this.#requests.failed++;
       // An AggregateError, from a host with several addresses, has only a code.
       const { message, code } = error as NodeJS.ErrnoException;
-      log.warn('login-service-failed', { reason: truncate(message || String(code)) });
+      const reason = truncate(message || String(code));
+      this.#lastFailure = { reason, atMs: clock.monotonic() };
+      log.warn('login-service-failed', { reason });
       return 'busy';
     }
   }

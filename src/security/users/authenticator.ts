@@ -156,6 +156,10 @@ export class HubAuthenticator implements Authenticator {
     return login.failed || !subject ? login : { ...login, principal: { ...login.principal, subject } };
   }
 
+  serviceFailure(): string | undefined {
+    return this.#parts.loginService()?.recentFailure;
+  }
+
   onRevocation(listener: () => void): () => void {
     this.#parts.revocationListeners.add(listener);
     return () => void this.#parts.revocationListeners.delete(listener);

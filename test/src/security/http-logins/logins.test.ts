@@ -119,6 +119,19 @@ describe('the exchange', () => {
     expect(service.requestsOf(reason).filter(({ request }) => request.url === '/elsewhere')).toEqual([]);
   });
 
+  it('reports a failure in the problem list and the metrics', async () => {
+    service.replies.set('outage', status(503));
+    await logIn('outage');
+    const get = async (path: string) => {
+      const url = `http://127.0.0.1:${running.port('http')}${path}`;
+      return (await fetch(url, { headers: { authorization: `Basic ${btoa('root:local')}` } })).text();
+    };
+    expect(await get('/api/v1/problems')).toContain(
+      'the login service failed in the last minute: HTTP status 503',
+    );
+    expect(await get('/metrics')).toMatch(/logins_service_requests_total\{result="failed"\} [1-9]/);
+  });
+
   it('closes an MQTT connection without CONNACK when the response does not end in time', async () => {
     await reloadForTest(`${BASE}${service.toml}timeout = "20ms"\n`);
     service.replies.set('slow', (response: ServerResponse) => response.write('{'));
