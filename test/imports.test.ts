@@ -13,7 +13,7 @@ const LAYERS = {
     'backup inspect replica repair volume state compaction partition recovery read write journal producers indexes cache segments leveldb files format base',
   'protocols/': 'sinks kafka mqtt net port',
   'protocols/kafka/':
-    'network handlers requests quotas security configs fetch groups transactions records messages wire',
+    'client network handlers requests quotas security configs fetch groups transactions records messages wire',
   'protocols/mqtt/':
     'admin bridge handlers transports cluster standalone system security share retained persistence delivery backlog order publish session state-records subscriptions output mapping records limits packets',
   'protocols/mqtt/cluster/': 'shares sessions retained',
@@ -25,7 +25,7 @@ const LAYERS = {
   'src/cli/': 'backup bench log messages admin init server credentials terminal',
 };
 
-/** The only imports from `src/` into a protocol's folder, as [importer, imported] patterns. */
+/** The only imports into a protocol's folder from outside, as [importer, imported] patterns. */
 const PROTOCOL_IMPORTS = [
   [/^src\/broker\.ts$/, /./],
   [/^src\/fetch\.worker\.ts$/, /^protocols\/kafka\/fetch\/span-encoding\.ts$/],
@@ -36,7 +36,8 @@ const PROTOCOL_IMPORTS = [
     /^src\/security\/rules\//,
     /^protocols\/mqtt\/(mapping\/|bridge-names|topic-filter|subscriptions\/record-topic)/,
   ],
-  [/^src\/cli\/bench\//, /^protocols\/kafka\/(wire\/|messages\/|records\/|error-codes)/],
+  [/^src\/cli\/bench\//, /^protocols\/kafka\/(client\/|wire\/|messages\/|records\/|error-codes)/],
+  [/^protocols\/sinks\/writers\/kafka/, /^protocols\/kafka\/(client\/|messages\/|error-codes)/],
 ];
 
 const MQTT_MODE_FOLDER = /^protocols\/mqtt\/(standalone|cluster)\//;

@@ -1,7 +1,7 @@
 // Cluster metadata for a single node.
 import type { Cluster, Endpoint } from '../../protocols/port/index.ts';
+import { partitionOfKey } from '../../storage/base/murmur2.ts';
 import type { BlockIdAllocator } from './id-allocator.ts';
-import { partitionOfKey } from './murmur2.ts';
 import type { HubTopics } from './topics/topics.ts';
 
 /**

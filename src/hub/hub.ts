@@ -21,6 +21,7 @@ import type {
 } from '../../protocols/port/index.ts';
 import type { RemovalGuard } from '../../storage/base/log-types.ts';
 import { createMemoryBudget, type MemoryBudget } from '../../storage/base/memory-budget.ts';
+import { partitionOfKey } from '../../storage/base/murmur2.ts';
 import { delay } from '../../storage/base/timeout.ts';
 import { BatchCursor, Histogram, type LogStore, type MetaStore } from '../../storage/index.ts';
 import type { DeclaredTopic, TopicDefaults } from '../config/broker-config.ts';
@@ -35,7 +36,6 @@ import {
   PRODUCER_ID_BLOCK,
 } from './limits.ts';
 import { MirroredStateTable } from './mirrored-state.ts';
-import { partitionOfKey } from './murmur2.ts';
 import { HubPartition } from './partition.ts';
 import { ReadyTailers } from './ready-tailers.ts';
 import { SECURITY_DISABLED } from './security-disabled.ts';

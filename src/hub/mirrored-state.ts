@@ -9,8 +9,8 @@ import type {
   StateTableOptions,
   TailerHandle,
 } from '../../protocols/port/index.ts';
+import { partitionOfKey } from '../../storage/base/murmur2.ts';
 import { forEachStateRecord, StorageError, stateRecordAt, writeStateRecords } from '../../storage/index.ts';
-import { partitionOfKey } from './murmur2.ts';
 import type { HubPartition } from './partition.ts';
 import { toAppendRejection } from './storage-errors.ts';
 import type { HubTopic } from './topics/topic.ts';

@@ -8,8 +8,8 @@ import type {
   StateTable,
   StateTableOptions,
 } from '../../protocols/port/index.ts';
+import { partitionOfKey } from '../../storage/base/murmur2.ts';
 import { type PartitionLog, StateTable as StoredTable } from '../../storage/index.ts';
-import { partitionOfKey } from './murmur2.ts';
 import type { HubPartition } from './partition.ts';
 import { followLeadership } from './replicated-state.ts';
 import { toAppendRejection } from './storage-errors.ts';

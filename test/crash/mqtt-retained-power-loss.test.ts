@@ -3,8 +3,8 @@
 import { expect, it, onTestFinished } from 'vitest';
 import { createMqttFrontEnd } from '../../protocols/mqtt/front-end.ts';
 import type { MqttOptions } from '../../protocols/mqtt/options.ts';
-import { partitionOfKey } from '../../src/hub/murmur2.ts';
 import { nextTurn } from '../../storage/base/event-loop.ts';
+import { partitionOfKey } from '../../storage/base/murmur2.ts';
 import { FaultyFileSystem } from '../helpers/faulty-file-system.ts';
 import { connect, publish, publishPacket, subscribe } from '../helpers/mqtt-operations.ts';
 import { eventually } from '../protocols/mqtt/front-end-fixture.ts';

@@ -23,13 +23,13 @@ import type {
   TopicView,
 } from '../../protocols/port/index.ts';
 import { illegalTopicName, isReservedTopicName } from '../../src/config/definitions/topic-names.ts';
-import { partitionOfKey } from '../../src/hub/murmur2.ts';
 import type { HubPartition } from '../../src/hub/partition.ts';
 import { ReadyTailers } from '../../src/hub/ready-tailers.ts';
 import { SECURITY_DISABLED } from '../../src/hub/security-disabled.ts';
 import { Tailer, type TailerOptions } from '../../src/hub/tailer.ts';
 import { Histogram } from '../../storage/base/histogram.ts';
 import { createMemoryBudget } from '../../storage/base/memory-budget.ts';
+import { partitionOfKey } from '../../storage/base/murmur2.ts';
 import { Chunk } from '../../storage/cache/tail-cache.ts';
 import { BatchCursor } from '../../storage/format/batch-cursor.ts';
 import { BatchWriter } from '../../storage/write/batch-writer.ts';

@@ -6,7 +6,7 @@ import type {
   StateTable,
   StateTableOptions,
 } from '../../protocols/port/index.ts';
-import { partitionOfKey } from '../../src/hub/murmur2.ts';
+import { partitionOfKey } from '../../storage/base/murmur2.ts';
 
 const PARTITIONS = 4;
 /** Maximum records per scan call. */

@@ -1,19 +1,10 @@
 // A minimal Kafka client for `polylog bench`: one broker, non-flexible API versions and no compression.
 
-import { connect, type Socket } from 'node:net';
-import { connect as connectTls } from 'node:tls';
+import { ClientConnection, type SaslLogin } from '../../../protocols/kafka/client/connection.ts';
 import { FetchRequest, FetchResponse } from '../../../protocols/kafka/messages/fetch.ts';
 import { ListOffsetsRequest, ListOffsetsResponse } from '../../../protocols/kafka/messages/list-offsets.ts';
 import { MetadataRequest, MetadataResponse } from '../../../protocols/kafka/messages/metadata.ts';
 import { ProduceRequest, ProduceResponse } from '../../../protocols/kafka/messages/produce.ts';
-import {
-  SaslAuthenticateRequest,
-  SaslAuthenticateResponse,
-} from '../../../protocols/kafka/messages/sasl-authenticate.ts';
-import {
-  SaslHandshakeRequest,
-  SaslHandshakeResponse,
-} from '../../../protocols/kafka/messages/sasl-handshake.ts';
 import { BatchEncoder } from '../../../protocols/kafka/records/batch-encoder.ts';
 import {
   BATCH_HEADER_BYTES,
@@ -22,36 +13,15 @@ import {
   readRecordBatch,
 } from '../../../protocols/kafka/records/record-batch.ts';
 import { RecordReader } from '../../../protocols/kafka/records/record-reader.ts';
-import { FrameReader } from '../../../protocols/kafka/wire/framing.ts';
-import { writeRequestFrame } from '../../../protocols/kafka/wire/headers.ts';
-import type { Message } from '../../../protocols/kafka/wire/message.ts';
-import { WireReader } from '../../../protocols/kafka/wire/reader.ts';
-import type { Fields, StructInput, StructValue } from '../../../protocols/kafka/wire/schema.ts';
-import { WireWriter } from '../../../protocols/kafka/wire/writer.ts';
 import type { Credentials } from '../credentials/options.ts';
-import { ScramClient } from '../credentials/scram-client.ts';
 
 const PRODUCE = { key: 0, version: 3, request: ProduceRequest, response: ProduceResponse };
 const FETCH = { key: 1, version: 4, request: FetchRequest, response: FetchResponse };
 const LIST_OFFSETS = { key: 2, version: 1, request: ListOffsetsRequest, response: ListOffsetsResponse };
 const METADATA = { key: 3, version: 5, request: MetadataRequest, response: MetadataResponse };
-const SASL_HANDSHAKE = {
-  key: 17,
-  version: 1,
-  request: SaslHandshakeRequest,
-  response: SaslHandshakeResponse,
-};
-const SASL_AUTHENTICATE = {
-  key: 36,
-  version: 1,
-  request: SaslAuthenticateRequest,
-  response: SaslAuthenticateResponse,
-};
 const TOPIC_AUTHORIZATION_FAILED = 29;
-const ILLEGAL_SASL_STATE = 34;
 const TIMEOUT_MS = 30_000;
 const RESPONSE_BYTES_MAX = 256 << 20;
-const CORRELATION_ID_BYTES = 4;
 const LATEST_TIMESTAMP = -1;
 /** Returned while a topic is being created: UNKNOWN_TOPIC_OR_PARTITION and LEADER_NOT_AVAILABLE. */
 const RETRIABLE_ERRORS = [3, 5];
@@ -64,52 +34,41 @@ export interface KafkaTarget {
 }
 
 export class KafkaConnection {
-  readonly #socket: Socket;
-  readonly #frames = new FrameReader(RESPONSE_BYTES_MAX);
-  readonly #writer = new WireWriter();
-  /** In request order, which is also response order. */
-  readonly #inFlight: { resolve(frame: Buffer): void; reject(error: Error): void }[] = [];
-  #correlationId = 0;
+  readonly #connection: ClientConnection;
 
-  private constructor(socket: Socket) {
-    this.#socket = socket;
-    socket.on('data', (chunk: Buffer) => this.#onData(chunk));
-    socket.on('error', (error) => this.#rejectAll(error));
-    socket.on('close', () => this.#rejectAll(new Error('the hub closed the Kafka connection')));
+  private constructor(connection: ClientConnection) {
+    this.#connection = connection;
   }
 
-  static async open(target: KafkaTarget): Promise<KafkaConnection> {
-    const connection = await KafkaConnection.#connect(target);
+  static async open({ host, port, usesTls, credentials }: KafkaTarget): Promise<KafkaConnection> {
+    const connection = new ClientConnection({
+      host,
+      port,
+      tls: usesTls ? { ...credentials.tls } : undefined,
+      clientId: 'polylog-bench',
+      connectTimeoutMs: TIMEOUT_MS,
+      responseBytesMax: RESPONSE_BYTES_MAX,
+      hints: { address: '--kafka must name a Kafka listener', mechanism: 'See --mechanism.' },
+    });
     try {
-      await connection.#logIn(target);
-      return connection;
+      await connection.connected;
+      const login = loginOf(credentials, usesTls);
+      // The listener may have no SASL: in `bench bridge`, the credentials can be meant only for the MQTT listener.
+      if (login !== undefined) await connection.logIn(login);
+      return new KafkaConnection(connection);
     } catch (error) {
       connection.close();
       throw error;
     }
   }
 
-  static #connect({ host, port, usesTls, credentials }: KafkaTarget): Promise<KafkaConnection> {
-    return new Promise((resolve, reject) => {
-      const options = { host, port, timeout: TIMEOUT_MS };
-      const socket: Socket = usesTls ? connectTls({ ...options, ...credentials.tls }) : connect(options);
-      socket.setNoDelay();
-      socket.once('error', reject);
-      socket.once('timeout', () => socket.destroy(new Error('connection timed out')));
-      socket.once(usesTls ? 'secureConnect' : 'connect', () => {
-        socket.off('error', reject).setTimeout(0);
-        resolve(new KafkaConnection(socket));
-      });
-    });
-  }
-
   close(): void {
-    this.#socket.destroy();
+    this.#connection.close();
   }
 
   /** Returns undefined if the topic does not exist yet. The request may auto-create it. */
   async partitions(name: string): Promise<readonly number[] | undefined> {
-    const { topics } = await this.#request(METADATA, { topics: [{ name }] });
+    const { topics } = await this.#connection.request(METADATA, { topics: [{ name }] });
     const { errorCode, partitions } = topics[0]!;
     if (RETRIABLE_ERRORS.includes(errorCode)) return undefined;
     throwOnError(errorCode, `topic ${name}`);
@@ -118,7 +77,7 @@ export class KafkaConnection {
 
   async endOffset(name: string, partitionIndex: number): Promise<number> {
     const topics = [{ name, partitions: [{ partitionIndex, timestamp: LATEST_TIMESTAMP }] }];
-    const response = await this.#request(LIST_OFFSETS, { replicaId: -1, topics });
+    const response = await this.#connection.request(LIST_OFFSETS, { replicaId: -1, topics });
     const { errorCode, offset } = response.topics[0]!.partitions[0]!;
     throwOnError(errorCode, `${name}:${partitionIndex}`);
     return offset;
@@ -127,7 +86,11 @@ export class KafkaConnection {
   /** Produces with acks=all. */
   async produce(name: string, index: number, records: Buffer): Promise<void> {
     const topicData = [{ name, partitionData: [{ index, records }] }];
-    const { responses } = await this.#request(PRODUCE, { acks: -1, timeoutMs: TIMEOUT_MS, topicData });
+    const { responses } = await this.#connection.request(PRODUCE, {
+      acks: -1,
+      timeoutMs: TIMEOUT_MS,
+      topicData,
+    });
     throwOnError(responses[0]!.partitionResponses[0]!.errorCode, `${name}:${index}`);
   }
 
@@ -145,67 +108,25 @@ export class KafkaConnection {
       partitionMaxBytes,
     }));
     const topics = [{ topic, partitions }];
-    const { responses } = await this.#request(FETCH, { maxWaitMs, minBytes: 1, maxBytes: 16 << 20, topics });
+    const { responses } = await this.#connection.request(FETCH, {
+      maxWaitMs,
+      minBytes: 1,
+      maxBytes: 16 << 20,
+      topics,
+    });
     for (const { partitionIndex, errorCode, records } of responses[0]?.partitions ?? []) {
       throwOnError(errorCode, `${topic}:${partitionIndex}`);
       const nextOffset = records === null ? undefined : readBatches(records, onValue);
       if (nextOffset !== undefined) offsets.set(partitionIndex, nextOffset);
     }
   }
+}
 
-  async #logIn({ credentials, usesTls }: KafkaTarget): Promise<void> {
-    // By default, the password is never sent unencrypted.
-    const { user = '', password, token, mechanism = usesTls ? 'plain' : 'scram-sha-256' } = credentials;
-    if (password === undefined && token === undefined) return;
-    const name = token === undefined ? mechanism.toUpperCase() : 'OAUTHBEARER';
-    const { errorCode, mechanisms } = await this.#request(SASL_HANDSHAKE, { mechanism: name });
-    // The listener has no SASL. In `bench bridge`, the credentials may be meant only for the MQTT listener.
-    if (errorCode === ILLEGAL_SASL_STATE) return;
-    if (errorCode !== 0)
-      throw new Error(
-        `The Kafka listener accepts [${mechanisms.join(', ')}], but not ${name}. See --mechanism.`,
-      );
-    if (password === undefined) {
-      const failure = await this.#saslStep(`n,,\x01auth=Bearer ${token}\x01\x01`);
-      if (failure !== '') throw new Error(`Kafka login failed: ${failure}`);
-    } else if (mechanism === 'plain') {
-      await this.#saslStep(`\0${user}\0${password}`);
-    } else {
-      const scram = new ScramClient(mechanism, user, password);
-      const challenge = await this.#saslStep(scram.clientFirstMessage());
-      scram.verify(await this.#saslStep(scram.clientFinalMessage(challenge)));
-    }
-  }
-
-  async #saslStep(message: Buffer | string): Promise<string> {
-    const response = await this.#request(SASL_AUTHENTICATE, { authBytes: Buffer.from(message) });
-    if (response.errorCode !== 0) throw new Error(`Kafka login failed: ${response.errorMessage}`);
-    return response.authBytes.toString();
-  }
-
-  async #request<Request extends Fields, Response extends Fields>(
-    api: { key: number; version: number; request: Message<Request>; response: Message<Response> },
-    body: StructInput<Request>,
-  ): Promise<StructValue<Response>> {
-    if (this.#socket.destroyed) throw new Error('the hub closed the Kafka connection');
-    const correlationId = this.#correlationId++;
-    const header = { apiKey: api.key, apiVersion: api.version, correlationId, clientId: 'polylog-bench' };
-    writeRequestFrame(this.#writer, header, api.request, body);
-    this.#writer.writeTo(this.#socket);
-    const frame = await new Promise<Buffer>((resolve, reject) => this.#inFlight.push({ resolve, reject }));
-    return api.response.read(new WireReader(frame, CORRELATION_ID_BYTES), api.version);
-  }
-
-  #onData(chunk: Buffer): void {
-    const frames = this.#frames;
-    frames.push(chunk);
-    for (let frame = frames.next(); frame; frame = frames.next()) this.#inFlight.shift()?.resolve(frame);
-    if (frames.error) this.#socket.destroy(new Error('invalid response: --kafka must name a Kafka listener'));
-  }
-
-  #rejectAll(error: Error): void {
-    for (const { reject } of this.#inFlight.splice(0)) reject(error);
-  }
+function loginOf(credentials: Credentials, usesTls: boolean): SaslLogin | undefined {
+  // By default, the password is never sent unencrypted.
+  const { user = '', password, token, mechanism = usesTls ? 'plain' : 'scram-sha-256' } = credentials;
+  if (token !== undefined) return { mechanism: 'oauthbearer', token };
+  return password === undefined ? undefined : { mechanism, user, password };
 }
 
 function throwOnError(errorCode: number, resource: string): void {

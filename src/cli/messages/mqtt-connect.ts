@@ -1,9 +1,9 @@
 // Connects and logs in to an MQTT listener. MQTT.js is imported lazily.
 import type { IClientOptions, IConnackPacket, MqttClient } from 'mqtt';
+import { ScramClient, ScramError } from '../../../protocols/net/scram-client.ts';
 import { parseAddress, withoutUserInfo } from '../admin-client.ts';
 import { CommandError } from '../command-error.ts';
 import { type Credentials, describeConnectionError } from '../credentials/options.ts';
-import { ScramClient } from '../credentials/scram-client.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 
 export interface MqttTarget {
@@ -49,7 +49,7 @@ export async function connectMqtt(
     return client;
   } catch (error) {
     client.end(true);
-    if (error instanceof CommandError) throw error;
+    if (error instanceof ScramError) throw new CommandError(error.message);
     const { code, message } = error as { code?: string | number; message: string };
     if (typeof code === 'number') throw new CommandError(`${origin} rejected the connection: ${message}`);
     const mayNeedTls =
@@ -88,9 +88,9 @@ function waitForConnack(client: MqttClient, scram: ScramClient | undefined): Pro
     client.once('connect', resolve).on('error', reject);
     client.once('close', () => reject(new Error('the connection was closed')));
     if (scram === undefined) return;
-    client.handleAuth = ({ properties }, respond) => {
+    client.handleAuth = async ({ properties }, respond) => {
       try {
-        const authenticationData = scram.clientFinalMessage(String(properties?.authenticationData));
+        const authenticationData = await scram.clientFinalMessage(String(properties?.authenticationData));
         respond(undefined, {
           cmd: 'auth',
           reasonCode: CONTINUE_AUTHENTICATION,

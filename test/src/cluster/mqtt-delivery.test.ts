@@ -1,7 +1,7 @@
 import { connectAsync, type MqttClient } from 'mqtt';
 import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
 import { createClient } from '../../../src/embedded/client.ts';
-import { partitionOfKey } from '../../../src/hub/murmur2.ts';
+import { partitionOfKey } from '../../../storage/base/murmur2.ts';
 import { startCluster, type TestCluster } from '../../helpers/cluster.ts';
 import { mqttJsOn, Queue } from '../../helpers/mqtt-clients.ts';
 

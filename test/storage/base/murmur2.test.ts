@@ -1,7 +1,7 @@
 // The key hash against the vectors of Kafka's own partitioner.
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
-import { murmur2, partitionOfKey } from '../../../src/hub/murmur2.ts';
+import { murmur2, partitionOfKey } from '../../../storage/base/murmur2.ts';
 
 interface Vector {
   readonly key: string;

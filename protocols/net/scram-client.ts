@@ -1,10 +1,12 @@
 // The client side of a SCRAM exchange (RFC 5802), without channel binding.
-import { createHash, createHmac, pbkdf2Sync, randomUUID } from 'node:crypto';
-import type { ScramMechanism } from '../../../protocols/port/index.ts';
-import { CommandError } from '../command-error.ts';
+import { createHash, createHmac, pbkdf2, randomUUID } from 'node:crypto';
+import { promisify } from 'node:util';
+import type { ScramMechanism } from '../port/index.ts';
 
 const ITERATIONS_MIN = 4096;
 const ITERATIONS_MAX = 10_000_000;
+
+export class ScramError extends Error {}
 
 export class ScramClient {
   readonly #hash: 'sha256' | 'sha512';
@@ -23,15 +25,15 @@ export class ScramClient {
     return Buffer.from(`n,,${this.#clientFirstBare}`);
   }
 
-  clientFinalMessage(serverFirst: string): Buffer {
+  async clientFinalMessage(serverFirst: string): Promise<Buffer> {
     const [, nonce = '', salt = '', count] = /^r=([^,]+),s=([^,]+),i=(\d+)/.exec(serverFirst) ?? [];
     const iterations = Number(count);
     if (!nonce.startsWith(this.#nonce) || iterations < ITERATIONS_MIN || iterations > ITERATIONS_MAX)
-      throw new CommandError('The server sent an invalid SCRAM challenge.');
+      throw new ScramError('The server sent an invalid SCRAM challenge.');
     const hash = this.#hash;
     const hmac = (key: Buffer, text: string): Buffer => createHmac(hash, key).update(text).digest();
     const keyBytes = hash === 'sha256' ? 32 : 64;
-    const saltedPassword = pbkdf2Sync(
+    const saltedPassword = await promisify(pbkdf2)(
       this.#password,
       Buffer.from(salt, 'base64'),
       iterations,
@@ -47,9 +49,9 @@ export class ScramClient {
     return Buffer.from(`${clientFinalWithoutProof},p=${proof.toString('base64')}`);
   }
 
-  /** @throws CommandError unless the server proved that it holds the user's credential */
+  /** @throws ScramError unless the server proved that it holds the user's credential */
   verify(serverFinal: string): void {
     if (serverFinal !== this.#expectedServerFinal)
-      throw new CommandError("The server's SCRAM signature is invalid.");
+      throw new ScramError("The server's SCRAM signature is invalid.");
   }
 }
