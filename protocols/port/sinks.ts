@@ -42,6 +42,10 @@ export interface HttpTarget extends TargetConnection {
 
 export interface PostgresTarget extends TargetConnection {
   readonly kind: 'postgres';
+  /** A name, an address, or the directory of a Unix socket. */
+  readonly host: string;
+  readonly port: number;
+  readonly database: string | undefined;
   readonly table: string;
   /** If empty, the writer uses its default columns. */
   readonly columns: readonly PostgresColumn[];
@@ -49,8 +53,16 @@ export interface PostgresTarget extends TargetConnection {
 
 export interface PostgresColumn {
   readonly name: string;
-  readonly from: string;
+  readonly from: ColumnSource;
 }
+
+export type ColumnSource =
+  | { readonly part: 'topic' | 'partition' | 'offset' | 'time' | 'mqtt_topic' | 'headers' }
+  /** `path` leads to a JSON field. It is empty for the whole key or value. */
+  | { readonly part: 'key' | 'value'; readonly path: readonly string[] }
+  /** A level of the MQTT topic, counted from 1. */
+  | { readonly part: 'level'; readonly level: number }
+  | { readonly part: 'header'; readonly name: string };
 
 export interface KafkaTarget extends TargetConnection {
   readonly kind: 'kafka';

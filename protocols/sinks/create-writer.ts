@@ -1,12 +1,14 @@
 // Selects a sink's writer. Each is imported on first use, so that its client library costs nothing otherwise.
-import { type SinkWriter, TargetOutage, type WriterContext } from './writer.ts';
+import type { SinkWriter, WriterContext } from './writer.ts';
 
 export async function createWriter(context: WriterContext): Promise<SinkWriter> {
   const { target } = context.sink;
   switch (target.kind) {
     case 'http':
       return new (await import('./writers/http.ts')).HttpWriter(context, target);
-    default:
-      throw new TargetOutage(`This build has no ${target.kind} writer.`);
+    case 'postgres':
+      return new (await import('./writers/postgres.ts')).PostgresWriter(context, target);
+    case 'kafka':
+      return new (await import('./writers/kafka.ts')).KafkaWriter(context, target);
   }
 }

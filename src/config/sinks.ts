@@ -7,6 +7,7 @@ import { expandHome } from './data-directory.ts';
 import { illegalTopicName, isReservedTopicName } from './definitions/topic-names.ts';
 import { parseHeader } from './http-header.ts';
 import type { Indexed, RuleViolation } from './rule-violation.ts';
+import { parseColumnSource, parsePostgresUrl } from './sink-postgres.ts';
 import { parseSinkUrl, type SinkUrl } from './sink-url.ts';
 import { duration, MIB, size } from './value-kinds.ts';
 
@@ -43,7 +44,10 @@ const postgresKeys = {
     .array(
       z.strictObject({
         name: text.meta({ description: 'PostgreSQL: a column of an existing table.' }),
-        from: text.meta({ description: 'PostgreSQL: the part of the record that fills the column.' }),
+        from: text.meta({
+          description:
+            'PostgreSQL: the [part of the record](sinks.md#typed-columns) that fills the column, such as "value.temp" or "level.2".',
+        }),
       }),
     )
     .max(1600)
@@ -60,10 +64,9 @@ const kafkaKeys = {
     .enum(['none', 'gzip', 'snappy', 'lz4', 'zstd'])
     .optional()
     .meta({ description: 'Kafka: compression of the batches. Unset: `lz4`.' }),
-  mechanism: z
-    .enum(['plain', 'scram-sha-256', 'scram-sha-512'])
-    .optional()
-    .meta({ description: 'Kafka: SASL mechanism for `user`. Unset: `plain`.' }),
+  mechanism: z.enum(['plain', 'scram-sha-256', 'scram-sha-512']).optional().meta({
+    description: 'Kafka: SASL mechanism for `user`. Unset: `plain` with TLS, otherwise `scram-sha-256`.',
+  }),
 };
 
 const WRITER_KEYS = { http: httpKeys, postgres: postgresKeys, kafka: kafkaKeys };
@@ -165,13 +168,14 @@ export function resolveSink(sink: ValidatedSink, workingDirectory: string): Sink
 function resolveTarget(sink: ValidatedSink, url: SinkUrl, workingDirectory: string): SinkTarget {
   const { tls } = sink;
   const absolute = (file: string | undefined) => file && path.resolve(workingDirectory, expandHome(file));
+  const postgres = url.kind === 'postgres' ? parsePostgresUrl(url.withoutCredentials) : undefined;
   const connection = {
     url: url.withoutCredentials,
     displayUrl: url.display,
     user: sink.user ?? url.user,
     password: sink.password ?? url.password,
     tls:
-      url.isTls || tls !== undefined
+      url.isTls || postgres?.requiresTls || tls !== undefined
         ? {
             ca: absolute(tls?.ca),
             cert: absolute(tls?.cert),
@@ -190,8 +194,14 @@ function resolveTarget(sink: ValidatedSink, url: SinkUrl, workingDirectory: stri
         headers: (sink.headers ?? []).map((header) => parseHeader(header)!),
         hmacSecret: sink.hmac_secret,
       };
-    case 'postgres':
-      return { kind: 'postgres', ...connection, table: sink.table!, columns: sink.columns ?? [] };
+    case 'postgres': {
+      const { host, port, database } = postgres!;
+      const columns = (sink.columns ?? []).map(({ name, from }) => ({
+        name,
+        from: parseColumnSource(from)!,
+      }));
+      return { kind: 'postgres', ...connection, host, port, database, table: sink.table!, columns };
+    }
     case 'kafka':
       return {
         kind: 'kafka',
@@ -199,7 +209,7 @@ function resolveTarget(sink: ValidatedSink, url: SinkUrl, workingDirectory: stri
         brokers: url.hosts,
         topicPrefix: sink.topic_prefix ?? '',
         compression: sink.compression ?? 'lz4',
-        mechanism: sink.mechanism ?? 'plain',
+        mechanism: sink.mechanism ?? (connection.tls === undefined ? 'scram-sha-256' : 'plain'),
       };
   }
 }
@@ -240,6 +250,28 @@ function topicProblem(name: string): string | undefined {
   return illegalTopicName(name) ?? (isReservedTopicName(name) ? 'the topic is internal' : undefined);
 }
 
+function* postgresRules({ table, columns = [] }: ValidatedSink, url: SinkUrl): Generator<RuleViolation> {
+  if (parsePostgresUrl(url.withoutCredentials) === undefined)
+    yield violation(
+      'url',
+      'has an unsupported parameter or an invalid escape',
+      'the parameters are host and sslmode (disable, require, verify-ca or verify-full); certificates go in tls',
+    );
+  if (table === undefined) yield violation('table', 'is missing', 'name the table to write to');
+  else if (!/^[^.]+(?:\.[^.]+)?$/.test(table))
+    yield violation('table', `"${table}" is not a table name`, 'write "name" or "schema.name"');
+  for (const [index, { name, from }] of columns.entries()) {
+    if (columns.findIndex((other) => other.name === name) < index)
+      yield violation('columns', `lists "${name}" twice`, 'remove one');
+    if (parseColumnSource(from) === undefined)
+      yield violation(
+        'columns',
+        `cannot fill "${name}" from "${from}"`,
+        'use topic, partition, offset, time, mqtt_topic, level.N, headers, header.NAME, key, key.FIELD, value or value.FIELD',
+      );
+  }
+}
+
 /** Headers that the HTTP writer must control. */
 const RESERVED_HEADER =
   /^(?:content-length|transfer-encoding|connection|upgrade|expect|idempotency-key|polylog-.*)$/i;
@@ -260,8 +292,7 @@ function* targetRules(sink: ValidatedSink): Generator<RuleViolation> {
       if (key in sink) yield violation(key, `applies only to ${kind} sinks`, 'remove it');
     }
   }
-  if (url.kind === 'postgres' && sink.table === undefined)
-    yield violation('table', 'is missing', 'name the table to write to');
+  if (url.kind === 'postgres') yield* postgresRules(sink, url);
   if (url.kind === 'http' && !url.isTls && sink.tls !== undefined)
     yield violation('tls', 'has no effect on an unencrypted URL', 'use https://');
   if ((sink.password ?? url.password) !== undefined && (sink.user ?? url.user) === undefined)

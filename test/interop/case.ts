@@ -23,6 +23,8 @@ export type ProgramName =
   | 'systemd-notify'
   | 'kafka-tools'
   | 'kafka-broker'
+  | 'postgres'
+  | 'etcd'
   | 'java-clients'
   | 'java-mqtt'
   | 'python3'

@@ -16,6 +16,16 @@ const jars: JarSet = {
 /** Returns the reason if the broker is unavailable. */
 export const prepareKafkaBroker = (): Promise<string | undefined> => prepareJars(jars);
 
+export const KAFKA_CLUSTER_ID = 'cG9seWxvZy1kaWZmZXJlbg';
+
+/** For settings that name the ports. */
+export interface BrokerLayout {
+  readonly port?: number;
+  readonly controllerPort?: number;
+  /** Further arguments of kafka-storage format. */
+  readonly formatArguments?: readonly string[];
+}
+
 export interface KafkaBroker {
   readonly port: number;
   readonly pid: number;
@@ -29,9 +39,10 @@ export interface KafkaBroker {
 export async function startKafkaBroker(
   settings: Readonly<Record<string, string | number>>,
   jvmOptions?: readonly string[],
+  layout: BrokerLayout = {},
 ): Promise<KafkaBroker> {
   const directory = temporaryDirectory();
-  const [port, controllerPort] = [await freePort(), await freePort()];
+  const { port = await freePort(), controllerPort = await freePort(), formatArguments = [] } = layout;
   const logs = join(directory.path, 'data');
   mkdirSync(logs);
   const properties = join(directory.path, 'server.properties');
@@ -59,7 +70,7 @@ export async function startKafkaBroker(
   );
   const program = (className: string, ...args: string[]): string[] =>
     javaArguments([join(jars.directory, '*')], className, args, jvmOptions);
-  const format = ['format', '-t', 'cG9seWxvZy1kaWZmZXJlbg', '-c', properties];
+  const format = ['format', '-t', KAFKA_CLUSTER_ID, '-c', properties, ...formatArguments];
   await run('java', program('kafka.tools.StorageTool', ...format));
   const child = new Child(
     'java',

@@ -6,12 +6,14 @@ import { prepareJavaClients, prepareMqttJava } from './java.ts';
 import { prepareKafkaBroker } from './kafka-broker.ts';
 import { prepareKafkaTools } from './kafka-tools.ts';
 import { prepareSequences } from './mqtt-sequences/mqtt-sequences.ts';
+import { preparePostgres } from './postgres-server.ts';
 import { preparePython, preparePythonWithKafka, preparePythonWithMqtt } from './python.ts';
 
 /** Programs that must be fetched or built first. */
 type PreparedName =
   | 'kafka-tools'
   | 'kafka-broker'
+  | 'postgres'
   | 'java-clients'
   | 'java-mqtt'
   | 'python3'
@@ -26,6 +28,7 @@ const INSTALLED_BY: Readonly<Record<Exclude<ProgramName, PreparedName>, string>>
   mosquitto_pub: 'apt-get install mosquitto-clients',
   mosquitto: 'apt-get install mosquitto',
   curl: 'apt-get install curl',
+  etcd: 'apt-get install etcd-server etcd-client',
   nginx: 'apt-get install nginx-light',
   promtool: 'apt-get install prometheus',
   'systemd-analyze': 'apt-get install systemd',
@@ -35,6 +38,7 @@ const INSTALLED_BY: Readonly<Record<Exclude<ProgramName, PreparedName>, string>>
 const PREPARED_BY: Readonly<Record<PreparedName, () => Promise<string | undefined>>> = {
   'kafka-tools': prepareKafkaTools,
   'kafka-broker': prepareKafkaBroker,
+  postgres: preparePostgres,
   'java-clients': prepareJavaClients,
   'java-mqtt': prepareMqttJava,
   python3: preparePython,

@@ -17,6 +17,7 @@ import { secureInit } from './init.ts';
 import { javaClients } from './java-clients.ts';
 import { kafkaSecurity } from './kafka-security.ts';
 import { kafkaToMqtt } from './kafka-to-mqtt.ts';
+import { kafkaWriterCase } from './kafka-writer.ts';
 import { logFiles } from './log-files.ts';
 import { mqttClients } from './mqtt-clients.ts';
 import { mqttDelivery } from './mqtt-differential/delivery.ts';
@@ -28,6 +29,7 @@ import { mqttToKafka } from './mqtt-to-kafka.ts';
 import { nginxWebSocket } from './nginx.ts';
 import { offsets } from './offsets.ts';
 import { packageCases } from './package.ts';
+import { postgresWriterCases } from './postgres-writer.ts';
 import { missingPrograms } from './programs.ts';
 import { pythonClients } from './python-clients.ts';
 import { readmeTryIt } from './readme.ts';
@@ -68,6 +70,8 @@ const cases: readonly InteropCase[] = [
   ...restarts,
   ...bridges,
   ...bridgeLimits,
+  ...postgresWriterCases,
+  kafkaWriterCase,
   nginxWebSocket,
   streamsExactlyOnce,
   connectSource,

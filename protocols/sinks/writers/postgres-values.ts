@@ -1,0 +1,102 @@
+// Converts the parts of a record to PostgreSQL values, and a column of values to one array parameter.
+import { isUtf8 } from 'node:buffer';
+import type { SinkHeader } from '../writer.ts';
+
+/** The OIDs of the element types. */
+const ARRAY_TYPES = { bytea: 17, int8: 20, text: 25, timestamptz: 1184, jsonb: 3802 } as const;
+/** Dimensions, null flag, element type, length and lower bound. */
+const ARRAY_HEADER_BYTES = 5 * 4;
+const JSONB_VERSION = 1;
+const POSTGRES_EPOCH_MS = Date.UTC(2000, 0, 1);
+/** PostgreSQL parses JSON recursively, within `max_stack_depth`. */
+const JSON_DEPTH_MAX = 1000;
+/** Bounds a number's length and its exponent. Twice this is within the 16,383 decimals of `numeric`. */
+const JSON_DIGITS_MAX = 8000;
+
+export type ValueType = keyof typeof ARRAY_TYPES;
+/** A number is an `int8`, or a `timestamptz` in milliseconds. */
+export type Value = Buffer | string | number | null;
+
+/** Encodes a one-dimensional array in the binary format, in which nothing is escaped. */
+export function encodeArray(type: ValueType, values: readonly Value[]): Buffer {
+  const prefixBytes = type === 'jsonb' ? 1 : 0;
+  let byteLength = ARRAY_HEADER_BYTES + 4 * values.length;
+  for (const value of values)
+    if (value !== null) byteLength += typeof value === 'number' ? 8 : prefixBytes + Buffer.byteLength(value);
+  const array = Buffer.allocUnsafe(byteLength);
+  let position = 0;
+  for (const field of [1, Number(values.includes(null)), ARRAY_TYPES[type], values.length, 1])
+    position = array.writeInt32BE(field, position);
+  for (const value of values) {
+    const start = position + 4;
+    let end = start + (value === null ? 0 : prefixBytes);
+    if (end > start) array[start] = JSONB_VERSION;
+    if (typeof value === 'number') {
+      end = array.writeBigInt64BE(
+        type === 'int8' ? BigInt(value) : BigInt(value - POSTGRES_EPOCH_MS) * 1000n,
+        end,
+      );
+    } else if (typeof value === 'string') {
+      end += array.write(value, end);
+    } else if (value !== null) {
+      array.set(value, end);
+      end += value.length;
+    }
+    array.writeInt32BE(value === null ? -1 : end - start, position);
+    position = end;
+  }
+  return array;
+}
+
+/** Whether a `text` column can hold the bytes. */
+export function isText(bytes: Buffer): boolean {
+  return isUtf8(bytes) && !bytes.includes(0);
+}
+
+/** Whether the bytes are JSON that a `jsonb` column can hold. They are sent as they are, so numbers keep every digit. */
+export function isJsonb(bytes: Buffer): boolean {
+  if (!isUtf8(bytes)) return false;
+  const text = bytes.toString();
+  // Spares most plain text the cost of an exception.
+  if (!/^\s*(?:[[{"\d-]|true|false|null)/.test(text)) return false;
+  try {
+    JSON.parse(text);
+  } catch {
+    return false;
+  }
+  const isPlain = text.length <= JSON_DEPTH_MAX && !/\\u|\d[eE]/.test(text);
+  return isPlain || isWithinJsonbLimits(text);
+}
+
+/** Rejects NUL, unpaired surrogates, deep nesting and numbers beyond `numeric`. `json` must be valid. */
+function isWithinJsonbLimits(json: string): boolean {
+  const tokens =
+    /\\(?:u[dD][89abAB]..\\u[dD][c-fC-F]|(u0000|u[dD][89a-fA-F])|.)|["[\]{}]|\d[\d.]*(?:[eE]([+-]?\d+))?/g;
+  let isInString = false;
+  let depth = 0;
+  for (let match = tokens.exec(json); match !== null; match = tokens.exec(json)) {
+    const [token, invalidEscape, exponent = 0] = match;
+    if (invalidEscape !== undefined) return false;
+    if (token === '"') isInString = !isInString;
+    else if (isInString) continue;
+    else if (token === '[' || token === '{') depth++;
+    else if (token === ']' || token === '}') depth--;
+    else if (Math.max(token.length, Math.abs(Number(exponent))) > JSON_DIGITS_MAX) return false;
+    if (depth > JSON_DEPTH_MAX) return false;
+  }
+  return true;
+}
+
+/** An array keeps the order and duplicates. A value that is not text is in base64. */
+export function headersJson(headers: readonly SinkHeader[]): string {
+  if (headers.length === 0) return '[]';
+  return JSON.stringify(
+    headers.map((header) => {
+      const name = header.name.replaceAll('\0', '\ufffd');
+      const { value } = header;
+      return value === null || isText(value)
+        ? { name, value: value?.toString() ?? null }
+        : { name, value: value.toString('base64'), encoding: 'base64' };
+    }),
+  );
+}

@@ -1,0 +1,319 @@
+// The PostgreSQL writer against a real server. sink-faults.ts runs it inside a hub.
+import { deepEqual, equal, match, rejects } from 'node:assert/strict';
+import { until } from '../cluster/harness/until.ts';
+import { closedAddress } from '../helpers/ports.ts';
+import {
+  neverAborted,
+  SOURCE,
+  sinkRecord,
+  TIME_MS,
+  testTarget,
+  withWriter,
+  write,
+  writeOnce,
+} from '../helpers/sink-writer.ts';
+import type { InteropCase } from './case.ts';
+import { POSTGRES_PASSWORD, type PostgresServer, startPostgres } from './postgres-server.ts';
+
+const TIME = '2026-01-02 03:04:05.678+00';
+const SQL_TEXT = `'); DROP TABLE readings; -- "\\`;
+
+function postgresCase(
+  name: string,
+  run: (server: PostgresServer, keys: object) => Promise<void>,
+): InteropCase {
+  return {
+    name: `PostgreSQL sink ${name}`,
+    needs: ['postgres'],
+    async run() {
+      const server = await startPostgres();
+      try {
+        await run(server, { url: server.url, password: POSTGRES_PASSWORD, table: 'readings' });
+      } finally {
+        await server.stop();
+      }
+    },
+  };
+}
+
+const columnsOf = (sources: Record<string, string>) =>
+  Object.entries(sources).map(([name, from]) => ({ name, from }));
+const hex = (bytes: string | Buffer): string => `\\x${Buffer.from(bytes).toString('hex')}`;
+const nested = (depth: number): string => '['.repeat(depth) + ']'.repeat(depth);
+
+const defaultTable = postgresCase(
+  'creates its table and stores any bytes unchanged',
+  async (server, keys) => {
+    const json = [
+      '{"id": 12345678901234567890123, "pi": 3.14159265358979323846264338327950288}',
+      '21.50',
+      'null',
+      JSON.stringify(SQL_TEXT),
+      '"\\\\u0000 1e99999 [[["',
+      nested(1000),
+    ];
+    const notJson = [
+      '{"a":"\\u0000"}',
+      '{"a":"\0"}',
+      '"\\ud83d"',
+      '"\\ude00"',
+      '1e200000',
+      `0.${'1'.repeat(20_000)}`,
+      nested(100_000),
+      Buffer.from([0x22, 0xff, 0x22]),
+      '\ufeff{}',
+      '',
+      SQL_TEXT,
+    ];
+    const values = [...json, '"\\ud83d\\ude00"', '1E+3', ...notJson, null];
+    const records = values.map((value, offset) => sinkRecord(offset, value));
+    await writeOnce(keys, records);
+    deepEqual(await server.query('SELECT value, value_bytes FROM readings ORDER BY "offset"'), [
+      ...[...json, '"😀"', '1000'].map((value) => [value, null]),
+      ...notJson.map((value) => [null, hex(value)]),
+      [null, null],
+    ]);
+
+    const headers = [
+      { name: 'unit', value: Buffer.from('°C') },
+      { name: 'unit', value: null },
+      { name: 'a\0b', value: Buffer.from([0]) },
+    ];
+    const attributes = [
+      { name: 'mqtt.topic', value: Buffer.from('plant/7') },
+      { name: 'mqtt.qos', value: Buffer.from('1') },
+    ];
+    await server.query('CREATE SCHEMA "Plant"');
+    await writeOnce({ ...keys, table: `Plant.${SQL_TEXT}` }, [
+      sinkRecord(2 ** 40, '1', { key: Buffer.from(SQL_TEXT), mqttTopic: 'plant/7', headers, attributes }),
+      sinkRecord(2 ** 40 + 1, '2', { key: Buffer.from([0xff]), timestampMs: -1 }),
+      sinkRecord(2 ** 40 + 2, '3', { key: Buffer.from([0]), timestampMs: 2 ** 63 }),
+    ]);
+    const rows = await server.query(
+      `SELECT * FROM "Plant"."${SQL_TEXT.replaceAll('"', '""')}" ORDER BY "offset"`,
+    );
+    const headersJson =
+      '[{"name": "unit", "value": "°C"}, {"name": "unit", "value": null}, ' +
+      '{"name": "a\ufffdb", "value": "AA==", "encoding": "base64"}, {"name": "mqtt.qos", "value": "1"}]';
+    deepEqual(rows, [
+      ['plant', '0', '1099511627776', TIME, SQL_TEXT, null, 'plant/7', headersJson, '1', null],
+      ['plant', '0', '1099511627777', null, null, '\\xff', null, '[]', '2', null],
+      ['plant', '0', '1099511627778', null, null, '\\x00', null, '[]', '3', null],
+    ]);
+    deepEqual(
+      await server.query('SELECT sink, topic, partition, next_offset FROM "Plant".polylog_sink_cursors'),
+      [['out', 'plant', '0', '1099511627779']],
+    );
+  },
+);
+
+const typedColumns = postgresCase(
+  'fills typed columns and rejects only what they cannot hold',
+  async (server, keys) => {
+    await server.query('CREATE DOMAIN code AS varchar(3)');
+    await server.query(`CREATE TABLE readings (
+    id bigserial, device integer NOT NULL, total numeric CHECK (total >= 0), count bigint, "on" boolean, unit code,
+    at timestamptz, stored timestamp, tags text[], detail jsonb, odd char(2), raw bytea, position bigint UNIQUE)`);
+    const columns = columnsOf({
+      device: 'level.2',
+      total: 'value.meter.total',
+      count: 'value.counts.1',
+      on: 'value.on',
+      unit: 'header.unit',
+      at: 'value.at',
+      stored: 'time',
+      tags: 'value.tags',
+      detail: 'value.meter',
+      odd: `value."a.b'\\"`,
+      raw: 'key',
+      position: 'offset',
+    });
+    const reading = (offset: number, value: string | null, unit = 'kWh', mqttTopic = 'plant/7/meter') =>
+      sinkRecord(offset, value, {
+        mqttTopic,
+        key: Buffer.from([0xff]),
+        headers: [{ name: 'unit', value: Buffer.from(unit) }],
+      });
+    const total = '12345678901234567890.123456789';
+    match(await testTarget({ ...keys, columns }), /accepts the sink's columns/);
+    await withWriter({ ...keys, columns }, async (writer) => {
+      const partition = await writer.open(SOURCE, neverAborted());
+      await write(partition, [
+        reading(
+          0,
+          `{"meter":{"total":${total}},"counts":[0,9007199254740993],"on":true,"at":${TIME_MS},"tags":["a","b,c"],"a.b'\\\\":"xy"}`,
+        ),
+        reading(1, `{"at":${TIME_MS / 1000},"tags":null}`),
+        reading(2, '{"at":"2026-01-02T04:04:05.678+01:00"}'),
+        reading(3, null),
+      ]);
+      const row = (id: number, at: string | null) => [
+        ...[
+          `${id}`,
+          '7',
+          null,
+          null,
+          null,
+          'kWh',
+          at,
+          TIME.slice(0, -3),
+          null,
+          null,
+          null,
+          '\\xff',
+          `${id - 1}`,
+        ],
+      ];
+      deepEqual(await server.query('SELECT * FROM readings ORDER BY id'), [
+        [
+          ...['1', '7', total, '9007199254740993', 't', 'kWh', TIME, TIME.slice(0, -3)],
+          ...['{a,"b,c"}', `{"total": ${total}}`, 'xy', '\\xff', '0'],
+        ],
+        row(2, TIME),
+        row(3, TIME),
+        row(4, null),
+      ]);
+
+      const rejected = [
+        [reading(4, '{"meter":{"total":"many"}}'), /invalid input syntax for type numeric/],
+        [reading(4, `{"on":"${'x'.repeat(10_000)}"}`), /^.{300}… \(SQLSTATE 22P02\)$/],
+        [reading(4, '{"meter":{"total":-1}}'), /check constraint/],
+        [reading(4, '{"tags":1}'), /cannot extract elements/],
+        [reading(4, '{}', 'litres'), /too long/],
+        [reading(4, '{}', 'kWh', 'plant'), /not-null/],
+        [reading(4, '{}', '\0'), /header unit is not UTF-8 text/],
+        [reading(4, '{"a":"\\u0000"}'), /value is not JSON/],
+        [reading(3, '{}'), /duplicate key/],
+      ] as const;
+      for (const [record, message] of rejected)
+        await rejects(write(partition, [record]), { code: 'rejected', offset: record.offset, message });
+      const fraction = reading(5, '{"counts":[0,0.5]}');
+      await rejects(write(partition, [reading(4, '{}'), fraction]), { code: 'rejected', offset: undefined });
+      deepEqual(await server.query('SELECT count(*), max(next_offset) FROM readings, polylog_sink_cursors'), [
+        ['4', '4'],
+      ]);
+
+      await server.query('ALTER TABLE readings ALTER count TYPE numeric');
+      await write(partition, [fraction]);
+      deepEqual(await server.query('SELECT count FROM readings WHERE position = 5'), [['0.5']]);
+    });
+  },
+);
+
+const misconfiguration = postgresCase(
+  'treats a wrong password, address or table as an outage',
+  async (server, keys) => {
+    for (const sql of [
+      'CREATE TABLE required (n integer, owner text NOT NULL)',
+      'CREATE TABLE mistyped (n uuid)',
+      'CREATE TABLE private (n integer)',
+      'CREATE TABLE monthly (n integer) PARTITION BY RANGE (n)',
+      'CREATE TABLE triggered (LIKE required)',
+      'CREATE TRIGGER t BEFORE UPDATE ON triggered FOR EACH ROW EXECUTE FUNCTION suppress_redundant_updates_trigger()',
+      "CREATE ROLE guest LOGIN PASSWORD 'guest-password'",
+      'REVOKE CREATE ON SCHEMA public FROM PUBLIC',
+    ])
+      await server.query(sql);
+    match(await testTarget(keys), /^Connected to PostgreSQL [\d.]+\. Table readings will be created\.$/);
+    deepEqual(await server.query("SELECT to_regclass('readings'), to_regclass('polylog_sink_cursors')"), [
+      [null, null],
+    ]);
+
+    const columns = columnsOf({ n: 'value' });
+    const guest = { user: 'guest', password: 'guest-password' };
+    const records = [sinkRecord(0, '1')];
+    const wrong: readonly (readonly [object, RegExp])[] = [
+      [{ password: 'wrong' }, /password authentication failed/],
+      [{ password: undefined }, /requires a password/],
+      [{ url: `postgres://hub@${await closedAddress()}/postgres` }, /ECONNREFUSED/],
+      [{ url: `${server.url}2` }, /database "postgres2" does not exist/],
+      [{ url: `${server.url}?sslmode=require` }, /not trusted.*tls\.ca/],
+      [{ tls: { ca: server.caFile, server_name: 'other' } }, /does not match/],
+      [{ table: 'nowhere.readings' }, /schema "nowhere" does not exist/],
+      [{ columns }, /"readings" does not exist/],
+      [{ table: 'required' }, /has no column "topic"/],
+      [{ table: 'required', columns }, /"owner" of "required" is NOT NULL/],
+      [{ table: 'mistyped', columns: columnsOf({ n: 'time' }) }, /cannot cast/],
+      [guest, /permission denied|lacks CREATE/],
+      [{ ...guest, table: 'private', columns }, /permission denied/],
+    ];
+    for (const [overrides, message] of wrong) {
+      await rejects(testTarget({ ...keys, ...overrides }), { code: 'outage', message });
+      await rejects(writeOnce({ ...keys, ...overrides }, records), { code: 'outage', message });
+    }
+    await rejects(writeOnce({ ...keys, table: 'monthly', columns }, records), {
+      code: 'outage',
+      message: /no partition/,
+    });
+    await rejects(writeOnce({ ...keys, table: 'triggered', columns }, records), {
+      code: 'outage',
+      message: /"owner"/,
+    });
+    deepEqual(await server.query('SELECT next_offset FROM polylog_sink_cursors'), [[null]]);
+
+    await server.query(
+      'GRANT INSERT ON private TO guest; GRANT SELECT, INSERT, UPDATE ON polylog_sink_cursors TO guest',
+    );
+    const granted = { ...keys, ...guest, table: 'private', columns, tls: { ca: server.caFile } };
+    match(await testTarget(granted), /accepts/);
+    await writeOnce(granted, records);
+    deepEqual(await server.query('SELECT n FROM private'), [['1']]);
+  },
+);
+
+const fencing = postgresCase('fences a second writer, even during a write', (server, keys) =>
+  withWriter(keys, (first) =>
+    withWriter(keys, async (second) => {
+      const others = [1, 2, 3, 4].map((partition) => ({ ...SOURCE, partition }));
+      await Promise.all(
+        others.flatMap((source) => [first, second].map((writer) => writer.open(source, neverAborted()))),
+      );
+      const stale = await first.open(SOURCE, neverAborted());
+      equal(stale.cursor?.offset, undefined);
+      await write(stale, [sinkRecord(0, '0')]);
+      const current = await second.open(SOURCE, neverAborted());
+      equal(current.cursor?.offset, 1);
+      await rejects(write(stale, [sinkRecord(1, '1')]), { code: 'fenced' });
+      await rejects(stale.cursor!.store(9, neverAborted()), { code: 'fenced' });
+
+      // The trigger holds a write inside the server, where it can still commit after its client has given up.
+      await server.query(`CREATE FUNCTION hold() RETURNS trigger LANGUAGE plpgsql
+        AS 'BEGIN PERFORM pg_advisory_xact_lock(7); RETURN NEW; END';
+        CREATE TRIGGER hold BEFORE INSERT ON readings FOR EACH ROW EXECUTE FUNCTION hold()`);
+      const holder = await server.connect();
+      await holder.query('SELECT pg_advisory_lock(7)');
+      const awaitBlocked = (count: number) =>
+        until(`${count} statements wait for a lock`, async () =>
+          deepEqual(await server.query('SELECT count(*) FROM pg_locks WHERE NOT granted'), [[`${count}`]]),
+        );
+      const timeout = new AbortController();
+      const abandoned = rejects(write(current, [sinkRecord(1, '1')], timeout.signal), { code: 'outage' });
+      await awaitBlocked(1);
+      timeout.abort();
+      await abandoned;
+      const reopening = first.open(SOURCE, neverAborted());
+      await awaitBlocked(2);
+      await holder.end();
+      const reopened = await reopening;
+      equal(reopened.cursor?.offset, 2);
+
+      // A failover to a standby that lacks the last commit.
+      await server.query(
+        'DELETE FROM readings WHERE "offset" = 1; UPDATE polylog_sink_cursors SET next_offset = 1',
+      );
+      await rejects(write(reopened, [sinkRecord(2, '2')]), { code: 'fenced' });
+      deepEqual(await server.query('SELECT "offset" FROM readings'), [['0']]);
+      equal(
+        (await first.open({ ...SOURCE, topicId: 'recreated' }, neverAborted())).cursor?.offset,
+        undefined,
+      );
+    }),
+  ),
+);
+
+export const postgresWriterCases: readonly InteropCase[] = [
+  defaultTable,
+  typedColumns,
+  misconfiguration,
+  fencing,
+];
