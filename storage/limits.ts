@@ -207,3 +207,24 @@ export const VOLUME_CHECKPOINT_BYTES_MAX = 8 * 1024 * 1024;
 export const SCRUB_CHECK_INTERVAL_MS = 60_000;
 /** The scrubber saves its position after a segment, but not more often than this. */
 export const SCRUB_SAVE_INTERVAL_MS = 30_000;
+
+/** While a log is compressed, its segments close at this size or age, so that quiet topics benefit too. */
+export const COMPRESSED_SEGMENT_BYTES_MAX = 64 * 1024 * 1024;
+export const COMPRESSED_SEGMENT_AGE_MAX_MS = 24 * 3_600_000;
+/** A log with this many segments no longer closes them early. A shared volume's manifest lists at most 100,000 files. */
+export const EARLY_ROLL_SEGMENTS_MAX = 50_000;
+
+/** A segment is compressed only if that saves this fraction of its size. */
+export const COMPRESSION_SAVING_MIN = 0.1;
+/** Blocks that are compressed to estimate the saving. */
+export const COMPRESSION_SAMPLES = 8;
+/** Read size of compression, which also bounds the checksumming between two turns of the event loop. */
+export const COMPRESSION_READ_BYTES = 256 * 1024;
+/** Compression lets compaction run after this long. */
+export const COMPRESSION_ROUND_MS = 60_000;
+
+/** Most bytes that one call decompresses. */
+export const DECOMPRESSION_RUN_BYTES_MAX = 1024 * 1024;
+/** Size limit of the store-wide cache of block tables and decompressed blocks, and of a scan's own cache. */
+export const BLOCK_CACHE_BYTES_MAX = 8 * 1024 * 1024;
+export const SCAN_BLOCK_CACHE_BYTES_MAX = 1024 * 1024 + 1024;

@@ -17,6 +17,8 @@ export interface LogConfig {
   readonly deletes: boolean;
   readonly retentionMs: number;
   readonly retentionBytes: number;
+  /** Whether closed segments are compressed, if the store compresses. */
+  readonly compresses: boolean;
   /** Whether only the latest record of each key is kept. */
   readonly compacts: boolean;
   /** Fraction of uncompacted bytes that triggers compaction. */
@@ -41,6 +43,7 @@ export const DEFAULT_LOG_CONFIG: LogConfig = {
   deletes: true,
   retentionMs: Number.POSITIVE_INFINITY,
   retentionBytes: Number.POSITIVE_INFINITY,
+  compresses: true,
   compacts: false,
   minCleanableDirtyRatio: 0.5,
   minCompactionLagMs: 0,

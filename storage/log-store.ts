@@ -1,4 +1,5 @@
 // Opens the data directory, manages the partition logs in it and owns their shared resources.
+
 import { dirname, join } from 'node:path';
 import { assert } from './base/assert.ts';
 import { nextTurn } from './base/event-loop.ts';
@@ -8,6 +9,7 @@ import { BufferPool } from './cache/buffer-pool.ts';
 import { ReadAheadBudget } from './cache/read-ahead.ts';
 import { TailCache } from './cache/tail-cache.ts';
 import { Compaction, type CompactionOptions } from './compaction/compaction.ts';
+import { Compression, type CompressionOptions } from './compression/compression.ts';
 import { StorageError, toStorageError } from './errors.ts';
 import {
   loadNodeIdentity,
@@ -29,6 +31,7 @@ import { IndexCache } from './indexes/row-cache.ts';
 import { Journal } from './journal/journal.ts';
 import { type DirectoryLock, lockDirectory } from './leveldb/directory-lock.ts';
 import {
+  BLOCK_CACHE_BYTES_MAX,
   INDEX_CACHE_BYTES_MAX,
   LOG_CLOSES_MAX,
   MAINTENANCE_STOP_WAIT_MS,
@@ -50,6 +53,7 @@ import { ProducerBudget } from './producers/budget.ts';
 import { DirectoryScans } from './recovery/directory-scans.ts';
 import { highestLeaderEpoch, type LogFailure, recoverLog, scanLogDirectory } from './recovery/recovery.ts';
 import { Scrubber, type ScrubOptions, type ScrubStatus } from './repair/scrubber.ts';
+import { SegmentFiles } from './segments/segment-files.ts';
 import type { StoreContext } from './store-context.ts';
 import { newCounters, type StoreCounters } from './store-counters.ts';
 import { type LogStoreOptions, STORE_DEFAULTS } from './store-options.ts';
@@ -93,6 +97,7 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
   try {
     const pool = new BufferPool(POOL_BYTES_MAX);
     const files = new OpenFiles(rawFileSystem, OPEN_FILES_MAX);
+    const segmentFiles = new SegmentFiles(files);
     const cache = new TailCache(options.tailCacheBytes ?? STORE_DEFAULTS.tailCacheBytes, pool);
     const counters = newCounters();
     const identity = await loadNodeIdentity(
@@ -153,6 +158,11 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
       random: options.random,
       mapBytes: options.compactionMapBytes ?? STORE_DEFAULTS.compactionMapBytes,
       bytesPerSecond: options.compactionBytesPerSecond ?? STORE_DEFAULTS.compactionBytesPerSecond,
+      compression: {
+        blockBytes: options.compressionBlockBytes ?? STORE_DEFAULTS.compressionBlockBytes,
+        segmentBytesMin: options.compressionSegmentBytesMin ?? STORE_DEFAULTS.compressionSegmentBytesMin,
+        bytesPerSecond: options.compressionBytesPerSecond ?? STORE_DEFAULTS.compressionBytesPerSecond,
+      },
       scrubIntervalMs: options.scrubIntervalMs ?? STORE_DEFAULTS.scrubIntervalMs,
       scrubBytesPerSecond: options.scrubBytesPerSecond ?? STORE_DEFAULTS.scrubBytesPerSecond,
     };
@@ -164,12 +174,13 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
       index,
       indexCache: new IndexCache(INDEX_CACHE_BYTES_MAX),
       files,
+      segmentFiles,
       cache,
       pool,
       removalGuards: new RemovalGuards(),
       gatheredWrites: new GatheredWrites(pool),
       readAhead: new ReadAheadBudget({
-        files,
+        files: segmentFiles,
         pool,
         clock: options.clock,
         counters,
@@ -200,6 +211,7 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
       clock: options.clock,
       log,
       counters,
+      compression: options.compression ?? STORE_DEFAULTS.compression,
       indexIntervalBytes: options.indexIntervalBytes ?? STORE_DEFAULTS.indexIntervalBytes,
       checkpointBytes: Math.min(
         options.checkpointBytes ?? STORE_DEFAULTS.checkpointBytes,
@@ -246,7 +258,11 @@ export class LogStore {
     identity: NodeIdentity,
     topics: TopicDirectories,
     maintenance: CompactionOptions &
-      ScrubOptions & { readonly checkIntervalMs: number; readonly retentionBytes: number },
+      ScrubOptions & {
+        readonly checkIntervalMs: number;
+        readonly retentionBytes: number;
+        readonly compression: CompressionOptions;
+      },
     store: StoreContext,
   ) {
     this.#directory = directory;
@@ -257,6 +273,7 @@ export class LogStore {
     this.#scans = new DirectoryScans(store);
     this.#indexRemoval = new IndexRemoval(store.index);
     const compaction = new Compaction(store, maintenance);
+    const compression = new Compression(store, maintenance.compression);
     this.#maintenance = new Maintenance({
       clock: store.clock,
       log: store.log,
@@ -265,6 +282,7 @@ export class LogStore {
       maintainShared: () => store.producers.expire(store.clock.now()),
       limitSize: (logs, stopped) => limitTotalSize(logs, maintenance.retentionBytes, store.log, stopped),
       compact: (logs, stopped) => compaction.run(logs, stopped),
+      compress: (logs, stopped) => compression.run(logs, stopped),
     });
     this.#maintenance.start();
     this.#scrubber = new Scrubber(store, directory, maintenance, () => this.#partitions.opened());
@@ -305,10 +323,11 @@ export class LogStore {
   }
 
   get buffers(): readonly BufferUse[] {
-    const { cache, readAhead, pool } = this.#store;
+    const { cache, readAhead, segmentFiles, pool } = this.#store;
     return [
       { use: 'tail', bytes: cache.bytes, bytesMax: cache.bytesMax },
       { use: 'read_ahead', bytes: readAhead.bytes, bytesMax: READ_AHEAD_BYTES_MAX },
+      { use: 'blocks', bytes: segmentFiles.cachedBytes, bytesMax: BLOCK_CACHE_BYTES_MAX },
       { use: 'free', bytes: pool.bytes, bytesMax: POOL_BYTES_MAX },
     ];
   }

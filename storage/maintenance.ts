@@ -1,5 +1,5 @@
 // Periodic maintenance of open logs. Each cycle rolls segments and applies retention one log at a time, to limit its
-// impact on appends and reads. Compaction follows, and the next cycle does not wait for it.
+// impact on appends and reads. Compaction and then compression follow, and the next cycle does not wait for them.
 import type { Clock, Logger, Timer } from './base/environment.ts';
 import { nextTurn } from './base/event-loop.ts';
 import { MAINTENANCE_SLICE_MS } from './limits.ts';
@@ -24,6 +24,8 @@ interface MaintenanceOptions<T extends MaintainableLog> {
   limitSize?(logs: readonly T[], stopped: () => boolean): Promise<void>;
   /** Compacts eligible logs, dirtiest first, until `stopped` returns true. */
   compact(logs: readonly T[], stopped: () => boolean): Promise<void>;
+  /** Compresses closed segments for a limited time, and returns whether more are waiting. Never overlaps `compact`. */
+  compress?(logs: readonly T[], stopped: () => boolean): Promise<boolean>;
 }
 
 export class Maintenance<T extends MaintainableLog> {
@@ -57,7 +59,7 @@ export class Maintenance<T extends MaintainableLog> {
       });
     await this.#cycle;
     if (this.#stopped) return;
-    this.#compaction ??= this.#compactLogs().finally(() => {
+    this.#compaction ??= this.#rewriteSegments().finally(() => {
       this.#compaction = undefined;
     });
     await this.#compaction;
@@ -96,6 +98,16 @@ export class Maintenance<T extends MaintainableLog> {
       sliceStartMs = clock.monotonic();
     }
     await this.#options.limitSize?.(this.#options.logs(), () => this.#stopped);
+  }
+
+  async #rewriteSegments(): Promise<void> {
+    const { log, logs, compress } = this.#options;
+    try {
+      do await this.#compactLogs();
+      while (await compress?.(logs(), () => this.#stopped));
+    } catch (error) {
+      log.error('maintenance.failed', { error });
+    }
   }
 
   async #compactLogs(): Promise<void> {

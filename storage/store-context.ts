@@ -14,6 +14,7 @@ import type { IndexCache } from './indexes/row-cache.ts';
 import type { Journal } from './journal/journal.ts';
 import type { RemovalGuards } from './partition/removal-guards.ts';
 import type { ProducerBudget } from './producers/budget.ts';
+import type { SegmentFiles } from './segments/segment-files.ts';
 import type { StoreCounters } from './store-counters.ts';
 import type { SharedVolume } from './volume/shared-volume.ts';
 import type { FlushScheduler } from './write/flush-scheduler.ts';
@@ -26,6 +27,7 @@ export interface StoreContext {
   readonly volume?: SharedVolume | undefined;
   readonly disk: DiskSpace;
   readonly files: OpenFiles;
+  readonly segmentFiles: SegmentFiles;
   readonly cache: TailCache;
   readonly pool: BufferPool;
   readonly gatheredWrites: GatheredWrites;
@@ -44,6 +46,7 @@ export interface StoreContext {
   readonly clock: Clock;
   readonly log: Logger;
   readonly counters: StoreCounters;
+  readonly compression: 'zstd' | 'none';
   readonly indexIntervalBytes: number;
   readonly checkpointBytes: number;
   readonly flushTimeoutMs: number;

@@ -26,6 +26,8 @@ export interface StoreCounters {
   compactions: number;
   compactedRecords: number;
   compactedBytes: number;
+  /** Attempts to compress a segment, by outcome. */
+  readonly compressions: Record<'compressed' | 'unsuitable' | 'no-space' | 'failed', number>;
   /** Bytes that scrubbing and repairs have verified, and segments repaired from other replicas. */
   verifiedBytes: number;
   repairedSegments: number;
@@ -57,6 +59,7 @@ export function newCounters(): StoreCounters {
     compactions: 0,
     compactedRecords: 0,
     compactedBytes: 0,
+    compressions: { compressed: 0, unsuitable: 0, 'no-space': 0, failed: 0 },
     verifiedBytes: 0,
     repairedSegments: 0,
     cutBytes: 0,

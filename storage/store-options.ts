@@ -53,6 +53,14 @@ export interface LogStoreOptions {
   readonly compactionMapBytes?: number;
   /** Limit on compaction's combined reads and writes. `Infinity` disables it. */
   readonly compactionBytesPerSecond?: number;
+  /** Whether closed segments are compressed. Compressed segments are readable either way. */
+  readonly compression?: 'zstd' | 'none';
+  /** Uncompressed size of a block, which is the unit of reading and of damage. */
+  readonly compressionBlockBytes?: number;
+  /** Smaller segments are not compressed, because they occupy one disk block anyway. */
+  readonly compressionSegmentBytesMin?: number;
+  /** Limit on the uncompressed bytes that compression reads. `Infinity` disables it. */
+  readonly compressionBytesPerSecond?: number;
   /** Time between the starts of two verifications of all logs. 0 disables them. */
   readonly scrubIntervalMs?: number;
   readonly scrubBytesPerSecond?: number;
@@ -73,6 +81,10 @@ export const STORE_DEFAULTS = {
   checkIntervalMs: 300_000,
   compactionMapBytes: 32 * 1024 * 1024,
   compactionBytesPerSecond: 64 * 1024 * 1024,
+  compression: 'none',
+  compressionBlockBytes: 64 * 1024,
+  compressionSegmentBytesMin: 4 * 1024 + 1,
+  compressionBytesPerSecond: 64 * 1024 * 1024,
   scrubIntervalMs: 0,
   scrubBytesPerSecond: 8 * 1024 * 1024,
 } as const;

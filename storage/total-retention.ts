@@ -4,7 +4,7 @@ import type { Logger } from './base/environment.ts';
 
 interface SizedLog {
   readonly name: string;
-  readonly byteSize: number;
+  readonly diskBytes: number;
   /** Returns the bytes freed, or 0 if the log has no segment that retention may delete. */
   deleteOldestSegment(): Promise<number>;
 }
@@ -17,7 +17,7 @@ export async function limitTotalSize(
   stopped: () => boolean,
 ): Promise<void> {
   if (bytesMax === Number.POSITIVE_INFINITY) return;
-  const candidates = logs.map((log) => ({ log, bytes: log.byteSize }));
+  const candidates = logs.map((log) => ({ log, bytes: log.diskBytes }));
   let excessBytes = candidates.reduce((sum, { bytes }) => sum + bytes, -bytesMax);
   if (excessBytes <= 0) return;
   candidates.sort((a, b) => a.bytes - b.bytes);

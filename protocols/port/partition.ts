@@ -231,8 +231,9 @@ export interface Partition {
   /** Locates the batch that contains the offset or, in a compaction gap, the next batch below the high watermark. */
   positionOf(offset: number): Promise<BatchPosition | ReadRejected>;
 
-  /** Size on disk. */
+  /** Size of the stored records before compression. */
   readonly byteSize: number;
+  readonly diskBytes: number;
   readonly segmentCount: number;
 }
 

@@ -42,7 +42,7 @@ export class Backups {
     try {
       const description = await snapshot.take(
         () => this.#logs(),
-        () => this.#describe(),
+        () => this.#describe(snapshot.hasCompressedSegments ? BACKUP_VERSION : 1),
         signal,
       );
       await send(writeArchive(description, snapshot.files()), signal);
@@ -66,11 +66,11 @@ export class Backups {
       });
   }
 
-  async #describe(): Promise<BackupDescription> {
+  async #describe(formatVersion: BackupDescription['formatVersion']): Promise<BackupDescription> {
     const { clusterId, nodeId } = this.#store.identity;
     const createdAt = new Date(this.#hub.clock.now()).toISOString();
     // The local MetaStore reads its entries from memory during the call, so they belong to the cut.
     const metadata = (await this.#metaStore.list('')).map(({ key, value }) => ({ key, value }));
-    return { formatVersion: BACKUP_VERSION, createdAt, clusterId, nodeId, metadata };
+    return { formatVersion, createdAt, clusterId, nodeId, metadata };
   }
 }

@@ -1,7 +1,8 @@
 // The members of a backup archive. See docs/backup.md.
 import * as z from 'zod';
 
-export const BACKUP_VERSION = 1;
+/** Version 2 marks a backup with compressed segments. Any other has version 1, which older releases can restore. */
+export const BACKUP_VERSION = 2;
 /** The first member. */
 export const DESCRIPTION_FILE = 'backup.json';
 /** The last member, in the format of sha256sum. */
@@ -9,7 +10,7 @@ export const CHECKSUMS_FILE = 'SHA256SUMS';
 export const DESCRIPTION_BYTES_MAX = 256 * 1024 * 1024;
 
 export const descriptionSchema = z.object({
-  formatVersion: z.literal(BACKUP_VERSION),
+  formatVersion: z.literal([1, BACKUP_VERSION]),
   createdAt: z.iso.datetime(),
   clusterId: z.string(),
   nodeId: z.int(),

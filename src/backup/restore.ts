@@ -32,8 +32,9 @@ export async function restoreBackup(
     });
     await verifyLogs(logDirectories, options);
     await writeMetadata(target.metaDirectory, description);
-    const { clusterId, nodeId } = description;
-    await target.commit({ clusterId, nodeId, diskId: randomUUID(), previousStopWasClean: false });
+    const { clusterId, nodeId, formatVersion } = description;
+    const features = formatVersion === 1 ? [] : (['compression'] as const);
+    await target.commit({ clusterId, nodeId, diskId: randomUUID(), previousStopWasClean: false, features });
     return description;
   } catch (error) {
     await target.discard();

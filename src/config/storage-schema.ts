@@ -47,14 +47,19 @@ export const storageSchema = z
       .meta({
         restart: true,
         description:
-          'Limit on the total size of all logs. Each check deletes the oldest segments of the largest partitions, read or not, until they fit. Internal topics and topics that only compact count but are not deleted from. Unset: no limit.',
+          'Limit on the total size of all logs on disk. Each check deletes the oldest segments of the largest partitions, read or not, until they fit. Internal topics and topics that only compact count but are not deleted from. Unset: no limit.',
       }),
     check_interval: duration(100, 365 * DAY_MS)
       .prefault('5m')
       .meta({
         restart: true,
-        description: 'Interval between retention and compaction checks.',
+        description: 'Interval between retention, compaction and compression checks.',
       }),
+    compression: z.enum(['zstd', 'none']).prefault('none').meta({
+      restart: true,
+      description:
+        'Compression of closed segments, in the background. With `none`, segments that are already compressed stay so. A cluster compresses only after `polylog cluster upgrade`.',
+    }),
     scrub_interval: duration(0, 365 * DAY_MS)
       .prefault('7d')
       .meta({
@@ -82,6 +87,7 @@ export function resolveStorage(storage: z.output<typeof storageSchema>) {
     ...(storage.retention_size && { retentionBytes: storage.retention_size }),
     diskReserveBytes: storage.disk_reserve_size,
     checkIntervalMs: storage.check_interval,
+    compression: storage.compression,
     scrubIntervalMs: storage.scrub_interval,
     scrubBytesPerSecond: storage.scrub_rate_max,
     checkpointBytes: storage.checkpoint_size,

@@ -74,13 +74,15 @@ export const topicConfigSchema = z.strictObject({
     description: 'Deletes closed segments whose records are all older than this. -1: no time limit.',
   }),
   'retention.bytes': kafkaNumber(BYTES, -1).optional().meta({
-    description: 'Deletes the oldest closed segments when a partition exceeds this size. -1: no size limit.',
+    description:
+      'Deletes the oldest closed segments when a partition exceeds this size on disk. -1: no size limit.',
   }),
   'segment.bytes': kafkaNumber(BYTES, 1024, INT32_MAX).optional().meta({
-    description: 'Size at which a new segment is rolled.',
+    description: 'Size at which a new segment is rolled. At most 64 MiB while the topic is compressed.',
   }),
   'segment.ms': kafkaNumber(MILLISECONDS, 1).optional().meta({
-    description: 'Age at which a new segment is rolled, even if the active one is not full.',
+    description:
+      'Age at which a new segment is rolled, even if the active one is not full. At most a day while the topic is compressed.',
   }),
   'segment.index.bytes': kafkaNumber(BYTES, 4, INT32_MAX).optional().meta({
     description: 'Index size at which a new segment is rolled.',
@@ -125,7 +127,10 @@ export const topicConfigSchema = z.strictObject({
     description:
       'Replicas that must have a record before acks=all succeeds. Capped at the replica count. Unset: 2 with three or more replicas, otherwise 1.',
   }),
-  ...ignoredConfigs(z.enum(COMPRESSIONS), ['compression.type']),
+  'compression.type': z.enum(COMPRESSIONS).optional().meta({
+    description:
+      '`uncompressed` turns off the compression of closed segments. Any other value follows `storage.compression`.',
+  }),
   ...ignoredConfigs(z.int(), ['compression.gzip.level', 'compression.lz4.level', 'compression.zstd.level']),
   ...ignoredConfigs(kafkaNumber(MILLISECONDS, 0), ['file.delete.delay.ms', 'segment.jitter.ms']),
   ...ignoredConfigs(kafkaNumber(MILLISECONDS, -1), ['remote.copy.lag.ms']),

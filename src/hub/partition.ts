@@ -253,6 +253,10 @@ export class HubPartition implements Partition {
     return this.#log?.markedEnd ?? 0;
   }
 
+  get diskBytes(): number {
+    return this.#log?.diskBytes ?? 0;
+  }
+
   get byteSize(): number {
     return this.#log?.byteSize ?? 0;
   }

@@ -239,6 +239,8 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'compaction.failed': 'Compaction failed and will be retried.',
     'compaction.file-not-removed': 'A file made obsolete by compaction could not be removed.',
     'compaction.pass': 'A compaction pass finished.',
+    'compression.done': 'A segment was compressed, or skipped for the reason in `outcome`.',
+    'compression.failed': 'A segment could not be compressed. It is unchanged, and is retried.',
     'disk-space-back': 'Free disk space is above the reserve again. Appends are accepted.',
     'disk-space-short': 'Free disk space is below the reserve. Appends are rejected; reads continue.',
     'disk-space-unknown': 'Free disk space could not be determined.',

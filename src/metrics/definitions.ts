@@ -113,6 +113,7 @@ export const METRICS = {
   topics: gauge('Topics, including internal topics'),
   partitions: gauge('Partitions of all topics'),
   log_bytes: gauge('Bytes of all logs on disk'),
+  log_uncompressed_bytes: gauge('Bytes of all logs before compression'),
   log_segments: gauge('Segment files of all logs'),
   log_appended_records_total: counter('Records appended, including to internal topics'),
   log_appended_bytes_total: counter('Bytes appended, including to internal topics'),
@@ -126,6 +127,10 @@ export const METRICS = {
   log_room_bytes: gauge('Unused preallocated space in active segments'),
   log_room_made_bytes_total: counter('Bytes written to preallocate segments'),
   log_compactions_total: counter('Completed log compactions'),
+  log_compressions_total: counter(
+    'Attempts to compress a segment: compressed, unsuitable, no-space or failed',
+    'outcome',
+  ),
   log_verified_bytes_total: counter('Bytes that scrubbing and repairs have verified'),
   log_damaged_segments: gauge('Segments with corrupt records that are not repaired'),
   log_repaired_segments_total: counter('Segments repaired from other replicas'),
@@ -189,6 +194,7 @@ export const DETAILED_METRICS = {
   topic_last_stable_offset: gauge('Read limit for read_committed consumers', 'topic', 'partition'),
   topic_log_end_offset: gauge('Next offset to be assigned', 'topic', 'partition'),
   topic_log_bytes: gauge('Bytes on disk', 'topic', 'partition'),
+  topic_log_uncompressed_bytes: gauge('Bytes before compression', 'topic', 'partition'),
   topic_log_segments: gauge('Segment files', 'topic', 'partition'),
   topic_leader_epoch: gauge('Leader epoch, incremented at each startup', 'topic', 'partition'),
 } as const satisfies Readonly<Record<string, MetricDefinition>>;

@@ -66,6 +66,8 @@ function collectStore(target: MetricsTarget, sink: MetricSink): void {
   sink.add('log_room_bytes', counters.preallocatedBytes);
   sink.add('log_room_made_bytes_total', counters.totalPreallocatedBytes);
   sink.add('log_compactions_total', counters.compactions);
+  for (const [outcome, count] of Object.entries(counters.compressions))
+    sink.add('log_compressions_total', count, { outcome });
   sink.add('log_verified_bytes_total', counters.verifiedBytes);
   sink.add('log_damaged_segments', scrub.damaged.length);
   sink.add('log_repaired_segments_total', counters.repairedSegments);
@@ -75,18 +77,20 @@ function collectStore(target: MetricsTarget, sink: MetricSink): void {
 }
 
 function collectLogs(topics: Topics, sink: MetricSink): void {
-  let [partitions, bytes, segments] = [0, 0, 0];
+  let [partitions, bytes, uncompressedBytes, segments] = [0, 0, 0, 0];
   const allTopics = topics.list();
   for (const topic of allTopics) {
     for (const partition of topic.partitions) {
       partitions++;
-      bytes += partition.byteSize;
+      bytes += partition.diskBytes;
+      uncompressedBytes += partition.byteSize;
       segments += partition.segmentCount;
     }
   }
   sink.add('topics', allTopics.length);
   sink.add('partitions', partitions);
   sink.add('log_bytes', bytes);
+  sink.add('log_uncompressed_bytes', uncompressedBytes);
   sink.add('log_segments', segments);
 }
 
@@ -115,7 +119,8 @@ export function collectTopic({ name: topic, partitions }: TopicView, sink: Metri
     sink.add('topic_high_watermark', partition.highWatermark, labels);
     sink.add('topic_last_stable_offset', partition.lastStableOffset, labels);
     sink.add('topic_log_end_offset', partition.logEndOffset, labels);
-    sink.add('topic_log_bytes', partition.byteSize, labels);
+    sink.add('topic_log_bytes', partition.diskBytes, labels);
+    sink.add('topic_log_uncompressed_bytes', partition.byteSize, labels);
     sink.add('topic_log_segments', partition.segmentCount, labels);
     sink.add('topic_leader_epoch', partition.leaderEpoch, labels);
   }

@@ -15,7 +15,7 @@ import type { Segment } from '../segments/segment.ts';
 
 export interface LogCut {
   readonly log: PartitionLog;
-  /** The sizes include batches that are not in the files yet, and exclude preallocated space. */
+  /** The sizes are those on disk. They include batches that are not in the files yet, and exclude preallocated space. */
   readonly segments: readonly { readonly segment: Segment; readonly byteSize: number }[];
   /** Contents by file name. */
   readonly metadataFiles: Map<string, string | Buffer>;
@@ -46,6 +46,6 @@ export function cutLog(log: PartitionLog): LogCut {
   return {
     log,
     metadataFiles,
-    segments: segments.all.map((segment) => ({ segment, byteSize: segment.byteSize })),
+    segments: segments.all.map((segment) => ({ segment, byteSize: segment.diskBytes })),
   };
 }

@@ -1,6 +1,6 @@
 // A point-in-time view of a running store. Appends never wait for it.
 //
-// 1. Lock each log's segment list. Retention, compaction and topic deletion wait for this lock before changing files.
+// 1. Lock each log's segment list. Retention, compaction, compression and topic deletion wait for this lock before changing files.
 // 2. Without yielding, record the end of every log and the metadata. A crash just after flushing everything would leave
 //    the same state, so ordinary recovery makes transactions and state tables agree with the logs.
 // 3. Flush each log and its journaled bytes, hard-link its segments and unlock it. Flushed bytes never change in place.
@@ -81,6 +81,13 @@ export class StoreSnapshot {
     }
   }
 
+  /** Valid in `atCut`. */
+  get hasCompressedSegments(): boolean {
+    return [...this.#cuts].some(({ segments }) =>
+      segments.some(({ segment }) => segment.compressed !== undefined),
+    );
+  }
+
   /** Yields the files under `topics/`, once. Read each file before requesting the next. */
   async *files(): AsyncGenerator<SnapshotFile> {
     const { fileSystem } = this.#store.context;
@@ -125,6 +132,11 @@ export class StoreSnapshot {
     if (log.failed !== undefined) throw log.failed;
     for (const { segment, byteSize } of segments) {
       assert(segment.flushedBytes >= byteSize, `${segment.path} is flushed up to the cut`);
+      if (segment.compressed && (await this.#store.context.fileSystem.stat(segment.path)).size !== byteSize)
+        throw new StorageError(
+          'corrupt',
+          `${segment.path} does not have the ${byteSize} bytes that its header states`,
+        );
       await link(segment.path, this.#linkPath(log, segment.baseOffset));
     }
   }
@@ -163,5 +175,8 @@ function lockSegments(log: PartitionLog): Promise<() => void> {
 }
 
 function holdsDeletedSegments({ log, segments }: LogCut): boolean {
-  return !log.compacted.state.isOpen || segments.some(({ segment }) => segment.isRemoved);
+  return (
+    !log.compacted.state.isOpen ||
+    segments.some(({ segment, byteSize }) => segment.isRemoved || segment.diskBytes < byteSize)
+  );
 }

@@ -28,6 +28,8 @@ export interface RecordRange {
  */
 export interface FileSpan {
   readonly descriptor: number;
+  /** Set if the file is compressed. Positions are still those of the uncompressed segment. */
+  readonly blocks?: { readonly blockBytes: number; readonly byteSize: number; readonly table: Uint8Array };
   readonly position: number;
   readonly endPosition: number;
   readonly offset: number;
@@ -72,8 +74,10 @@ export interface SegmentView {
   readonly baseOffset: number;
   /** One past the last offset that the segment's batches cover. */
   readonly endOffset: number;
-  /** Size of the segment, including unflushed batches. */
+  /** Uncompressed size of the segment, including unflushed batches. */
   readonly byteSize: number;
+  /** Less than `byteSize` if the segment is compressed. */
+  readonly diskBytes: number;
   readonly flushedBytes: number;
   /** Undefined until the segment is indexed. */
   readonly firstTimestampMs: number | undefined;

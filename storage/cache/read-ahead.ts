@@ -3,7 +3,6 @@
 // is skipped.
 
 import type { Clock } from '../base/environment.ts';
-import type { OpenFiles } from '../files/open-files.ts';
 import {
   READ_AHEAD_BLOCK_BYTES,
   READ_AHEAD_BLOCK_BYTES_MAX,
@@ -13,12 +12,13 @@ import {
   READ_AHEADS_MAX,
 } from '../limits.ts';
 import type { Segment } from '../segments/segment.ts';
+import type { SegmentFiles } from '../segments/segment-files.ts';
 import type { StoreCounters } from '../store-counters.ts';
 import type { BufferPool } from './buffer-pool.ts';
 import { FileBlock } from './file-block.ts';
 
 interface ReadAheadOptions {
-  readonly files: OpenFiles;
+  readonly files: SegmentFiles;
   readonly pool: BufferPool;
   readonly clock: Clock;
   readonly counters: StoreCounters;
@@ -160,7 +160,7 @@ export class ReadAhead {
       block: undefined,
       loading: undefined,
     });
-    const load = files.with(segment.path, (file) =>
+    const load = files.read(segment, (file) =>
       FileBlock.load(pool, file, segment, position, READ_AHEAD_BLOCK_BYTES, READ_AHEAD_BLOCK_BYTES),
     );
     entry.loading = this.#budget.trackRead(load).then(

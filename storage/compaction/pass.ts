@@ -9,7 +9,7 @@ import type { OpenFile } from '../files/file-system.ts';
 import { AbortedBatches } from '../format/aborted-batches.ts';
 import type { BatchCursor } from '../format/batch-cursor.ts';
 import type { CompactedLog } from '../partition/compacted-log.ts';
-import type { Segment } from '../segments/segment.ts';
+import { modifiedAtMs, type Segment } from '../segments/segment.ts';
 import type { StoreContext } from '../store-context.ts';
 import type { Throttle } from '../throttle.ts';
 import { ClosedSegmentScan } from './closed-segment-scan.ts';
@@ -145,7 +145,7 @@ export class CompactionPass {
   /** Treats a read error on a removed segment as cancellation. */
   async #withSegmentFile(segment: Segment, use: (file: OpenFile) => Promise<void>): Promise<void> {
     try {
-      await this.#context.files.with(segment.path, use);
+      await this.#context.segmentFiles.read(segment, use);
     } catch (error) {
       throw segment.isRemoved ? this.#cancelledError() : error;
     }
@@ -274,7 +274,7 @@ export class CompactionPass {
     let latestMs = 0;
     for (const segment of segments) {
       const times = await indexBuilder.indexedTimes(segment);
-      const atMs = times?.appendedAtMs ?? (await this.#context.fileSystem.stat(segment.path)).mtimeMs;
+      const atMs = times?.appendedAtMs ?? (await modifiedAtMs(this.#context.fileSystem, segment));
       latestMs = Math.max(latestMs, atMs);
     }
     return latestMs;

@@ -26,6 +26,7 @@ export const PARTITION_METADATA_FILES: readonly string[] = [
 ];
 
 const CLEANED_SUFFIX = '.cleaned';
+const CONVERTED_SUFFIX = `.converted${CLEANED_SUFFIX}`;
 const SEGMENT_FILE_PATTERN = /^([0-9a-f]{8})-([0-9]{20})\.log$/;
 const CUT_FILE_PATTERN = /^([0-9a-f]{8}-[0-9]{20}\.log)\.([0-9]{1,16})\.cut$/;
 const REPLICA_CUT_FILE_PATTERN = /^[0-9a-f]{8}-[0-9]{20}\.log\.at-([0-9]{1,16})\.cut$/;
@@ -63,8 +64,14 @@ export function cleanedFileName(segmentName: string): string {
   return `${segmentName}${CLEANED_SUFFIX}`;
 }
 
+/** A segment that is being compressed or decompressed. It joins the log only when renamed over the segment. */
+export function convertedFileName(segmentName: string): string {
+  return `${segmentName}${CONVERTED_SUFFIX}`;
+}
+
+/** Whether this is the temporary output of a compaction, repair, compression or decompression. */
 export function isCleanedFileName(name: string): boolean {
-  return name.endsWith(`.log${CLEANED_SUFFIX}`);
+  return name.endsWith(`.log${CLEANED_SUFFIX}`) || name.endsWith(`.log${CONVERTED_SUFFIX}`);
 }
 
 /** The file that preserves the bytes truncated from a segment at `position`. */

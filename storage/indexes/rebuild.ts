@@ -9,7 +9,7 @@ import {
   readInt64,
 } from '../format/frame.ts';
 import { BatchScan } from '../segments/batch-scan.ts';
-import { type DamageListener, reportCorruptBatch, type Segment } from '../segments/segment.ts';
+import { type DamageListener, modifiedAtMs, reportCorruptBatch, type Segment } from '../segments/segment.ts';
 import { type IndexEntry, SegmentIndex, type SegmentTimes } from '../segments/segment-index.ts';
 import type { StoreContext } from '../store-context.ts';
 import type { OffsetIndex } from './offset-index.ts';
@@ -152,7 +152,7 @@ export class IndexBuilder {
     for (;;) {
       const { path } = segment;
       try {
-        return await this.#store.files.with(path, (file) => this.#complete(segment, file));
+        return await this.#store.segmentFiles.read(segment, (file) => this.#complete(segment, file));
       } catch (error) {
         if (segment.isRemoved) return undefined;
         // Retry if compaction renamed the file.
@@ -172,7 +172,7 @@ export class IndexBuilder {
       (await pointsToBatch(segment, file, lastEntry));
     const resumeEntry = canResume ? lastEntry : undefined;
     if (lastEntry !== undefined && resumeEntry === undefined) await this.#index.dropSegment(segment);
-    const { mtimeMs } = await this.#store.fileSystem.stat(segment.path);
+    const mtimeMs = await modifiedAtMs(this.#store.fileSystem, segment);
     const index = new SegmentIndex(this.#store.indexIntervalBytes, mtimeMs, resumeEntry);
     if (canResume) index.transactions = transactions;
     if (resumeEntry !== undefined)

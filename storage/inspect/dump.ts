@@ -1,5 +1,7 @@
 // Decodes the frames of a segment file for `polylog log dump`. 64-bit integers are bigints, so they stay exact.
+
 import { join } from 'node:path';
+import { decompressedView } from '../compressed/either-form.ts';
 import { toStorageError } from '../errors.ts';
 import { parseSegmentFileName } from '../files/file-names.ts';
 import type { FileSystem } from '../files/file-system.ts';
@@ -102,10 +104,11 @@ export async function listSegmentFiles(
 
 /** @throws StorageError io */
 export async function* dumpFrames(
-  fileSystem: FileSystem,
+  storedFiles: FileSystem,
   path: string,
   { fromOffset, toOffset }: DumpRange,
 ): AsyncGenerator<DumpedFrame, void, undefined> {
+  const fileSystem = decompressedView(storedFiles);
   const record = new RecordFrame();
   try {
     const { size } = await fileSystem.stat(path);

@@ -1,4 +1,12 @@
 // The offline tools behind `polylog log`.
+export { statSegment } from '../compressed/either-form.ts';
+export { readNodeIdentity } from '../files/data-directory.ts';
+export {
+  type CompressedSegment,
+  decompressLog,
+  findCompressedSegments,
+  unlistCompression,
+} from './decompress.ts';
 export {
   type DumpedBatch,
   type DumpedFrame,

@@ -1,5 +1,7 @@
 // Makes the journal's records available to the offline tools.
+
 import { join } from 'node:path';
+import { decompressedView } from '../compressed/either-form.ts';
 import { toStorageError } from '../errors.ts';
 import { JOURNAL_DIRECTORY } from '../files/file-names.ts';
 import type { FileSystem, OpenFile } from '../files/file-system.ts';
@@ -31,7 +33,14 @@ export async function viewWithJournal(
       const path = await segmentPathOf(fileSystem, dataDirectory, target);
       if (path !== undefined) extentsByPath.set(path, mergeExtents(extents));
     }
-    return { fileSystem: overlayFileSystem(fileSystem, extentsByPath), corruptBlocks };
+    // A running hub may compress a segment after its entries were read.
+    return {
+      fileSystem: overlayFileSystem(
+        extentsByPath.size > 0 ? decompressedView(fileSystem) : fileSystem,
+        extentsByPath,
+      ),
+      corruptBlocks,
+    };
   } catch (error) {
     throw toStorageError(error, `reading the journal of ${dataDirectory}`);
   }

@@ -2,8 +2,11 @@
 //
 // Index rows and checkpoints that refer to the removed range go first, then the segments, newest first. A crash at any
 // point therefore leaves a log that opens.
+
 import { basename, join } from 'node:path';
 import { readCompactionCheckpoint } from '../compaction/checkpoint.ts';
+import { decompressedView } from '../compressed/either-form.ts';
+import { expandSegment } from '../compressed/expand.ts';
 import { StorageError, toStorageError } from '../errors.ts';
 import {
   CHECKPOINT_FILE,
@@ -41,10 +44,11 @@ export interface TruncationPlan {
 
 /** Plans a truncation at `offset`. @throws StorageError offset-out-of-range, corrupt (before `offset`), format, io */
 export async function planTruncation(
-  fileSystem: FileSystem,
+  storedFiles: FileSystem,
   directory: string,
   offset: number,
 ): Promise<TruncationPlan> {
+  const fileSystem = decompressedView(storedFiles);
   try {
     const segments = await listSegments(fileSystem, directory);
     const manifest = await readManifest(fileSystem, directory);
@@ -96,6 +100,7 @@ export async function truncateLog(
 ): Promise<void> {
   const { directory, shortened, removed } = plan;
   try {
+    if (shortened !== undefined) await expandSegment(fileSystem, shortened.segment.path, 'keep');
     if (index !== undefined) await dropIndexRows(plan, new OffsetIndex(index.database, index.logId));
     await rewindCheckpoints(fileSystem, plan);
     for (const { path } of [...removed].reverse()) {

@@ -1,5 +1,7 @@
 // Verifies one partition's segments, metadata files and index. Read-only.
+
 import { basename, join } from 'node:path';
+import { decompressedView } from '../compressed/either-form.ts';
 import { toStorageError } from '../errors.ts';
 import { isCleanedFileName, parseSegmentFileName } from '../files/file-names.ts';
 import type { FileSystem } from '../files/file-system.ts';
@@ -44,7 +46,11 @@ export async function verifyLog(
 ): Promise<void> {
   totals.logs++;
   try {
-    await new LogCheck(options, findings, totals).run();
+    await new LogCheck(
+      { ...options, fileSystem: decompressedView(options.fileSystem) },
+      findings,
+      totals,
+    ).run();
   } catch (error) {
     const { message } = toStorageError(error, 'reading');
     findings.error('io', { path: options.directory }, message);
@@ -106,7 +112,8 @@ class LogCheck {
     for (const name of names) {
       const path = join(directory, name);
       if (isCleanedFileName(name)) {
-        const message = 'temporary file of an interrupted compaction; the next start removes it';
+        const message =
+          'temporary file of an interrupted compaction or compression; the next start removes it';
         this.#findings.warning('left-over', { path }, message);
       }
       const parsed = parseSegmentFileName(name);

@@ -22,7 +22,7 @@ import { JournalFile } from './journal-file.ts';
 import { type BlockWriter, blockOfPatch, type PartitionId, type SegmentPatch } from './journal-format.ts';
 import { applyPatch, ignoreMissing, type JournalContents, mergeExtents, readJournal } from './replay.ts';
 
-const JOURNAL_FORMAT_VERSION = 3;
+export const JOURNAL_FORMAT_VERSION = 3;
 
 interface JournalOptions {
   readonly fileSystem: FileSystem;

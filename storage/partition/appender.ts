@@ -18,6 +18,9 @@ import {
 import {
   BATCH_BYTES_MAX,
   BATCH_INITIAL_BYTES,
+  COMPRESSED_SEGMENT_AGE_MAX_MS,
+  COMPRESSED_SEGMENT_BYTES_MAX,
+  EARLY_ROLL_SEGMENTS_MAX,
   PREALLOCATION_IDLE_MS,
   SHARED_BATCH_BYTES_MAX,
   SHARED_BATCH_RECORDS_MAX,
@@ -127,7 +130,28 @@ export class LogAppender {
   /** Whether the active segment is due to roll by age. */
   isRollDueByAge(monotonicMs: number): boolean {
     const startMs = this.#activeSegment?.firstAppendMonotonicMs;
-    return startMs !== undefined && monotonicMs - startMs >= rollAfterMs(this.config);
+    if (startMs === undefined) return false;
+    const ageMs = monotonicMs - startMs;
+    return ageMs >= rollAfterMs(this.config) || (ageMs >= COMPRESSED_SEGMENT_AGE_MAX_MS && this.#rollsEarly);
+  }
+
+  /** Internal logs are small, and are read one record at a time. */
+  get isCompressing(): boolean {
+    const { compression, features } = this.#store;
+    return (
+      compression === 'zstd' && this.config.compresses && !this.#log.state.isInternal && features.isAllowed
+    );
+  }
+
+  get segmentBytes(): number {
+    return Math.min(
+      this.config.segmentBytes,
+      this.#rollsEarly ? COMPRESSED_SEGMENT_BYTES_MAX : Number.POSITIVE_INFINITY,
+    );
+  }
+
+  get #rollsEarly(): boolean {
+    return this.isCompressing && this.#log.segments.length < EARLY_ROLL_SEGMENTS_MAX;
   }
 
   /**
@@ -408,6 +432,7 @@ export class LogAppender {
     const { segmentBytes, indexBytesMax } = this.config;
     return (
       segment.byteSize + byteLength > segmentBytes ||
+      (segment.byteSize + byteLength > COMPRESSED_SEGMENT_BYTES_MAX && this.#rollsEarly) ||
       segment.index!.byteLength >= indexBytesMax ||
       segment.damage !== undefined ||
       this.isRollDueByAge(monotonicMs)

@@ -11,7 +11,7 @@ import {
   isExpired,
   readClocks,
 } from '../segments/retention.ts';
-import type { Segment } from '../segments/segment.ts';
+import { modifiedAtMs, type Segment } from '../segments/segment.ts';
 import type { SegmentTimes } from '../segments/segment-index.ts';
 import type { StoreContext } from '../store-context.ts';
 import type { LogAppender } from './appender.ts';
@@ -111,7 +111,7 @@ export class LogRetention {
     if (!this.#isClosed(oldest) || oldest.endOffset > partition.highWatermark || !state.canAdvanceStart)
       return 0;
     await this.deleteRecords(oldest.endOffset);
-    return oldest.isRemoved ? oldest.byteSize : 0;
+    return oldest.isRemoved ? oldest.diskBytes : 0;
   }
 
   /**
@@ -222,7 +222,7 @@ export class LogRetention {
     const { config } = this.#appender;
     if (!this.#appliesRetention) return false;
     if (Number.isFinite(config.retentionBytes)) {
-      if (excessSegmentCount([oldest.byteSize], segments.byteSize, config) > 0) return true;
+      if (excessSegmentCount([oldest.diskBytes], segments.diskBytes, config) > 0) return true;
     }
     if (!Number.isFinite(config.retentionMs)) return false;
     const times = oldest.index?.times ?? oldest.times;
@@ -241,8 +241,8 @@ export class LogRetention {
     }
     let start = this.#startOffset;
     if (Number.isFinite(config.retentionBytes)) {
-      const sizes = closedSegments.map(({ byteSize }) => byteSize);
-      const last = closedSegments[excessSegmentCount(sizes, segments.byteSize, config) - 1];
+      const sizes = closedSegments.map(({ diskBytes }) => diskBytes);
+      const last = closedSegments[excessSegmentCount(sizes, segments.diskBytes, config) - 1];
       if (last !== undefined) start = Math.max(start, last.endOffset);
     }
     if (!Number.isFinite(config.retentionMs)) return start;
@@ -269,7 +269,7 @@ export class LogRetention {
 
   /** Times of an unindexed segment. Skips the scan if the file's mtime already shows that it has expired. */
   async #unindexedTimes(segment: Segment, now: ClockReading, config: LogConfig): Promise<SegmentTimes> {
-    const { mtimeMs } = await this.#store.fileSystem.stat(segment.path);
+    const mtimeMs = await modifiedAtMs(this.#store.fileSystem, segment);
     const mtimeEstimate = {
       firstTimestampMs: -1,
       maxTimestampMs: -1,

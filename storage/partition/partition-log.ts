@@ -177,8 +177,23 @@ export class PartitionLog implements FlusherHost {
     return this.#appender.producers?.firstUnstableOffset ?? Number.POSITIVE_INFINITY;
   }
 
+  /** The uncompressed size. */
   get byteSize(): number {
     return this.#context.segments.byteSize;
+  }
+
+  get diskBytes(): number {
+    return this.#context.segments.diskBytes;
+  }
+
+  /** Whether closed segments are to be compressed. */
+  get isCompressing(): boolean {
+    return this.#appender.isCompressing;
+  }
+
+  /** Whether the segment can receive no further appends or writes. */
+  isClosed(segment: Segment): boolean {
+    return this.#appender.isClosed(segment);
   }
 
   /** Increases whenever compaction replaces segments. Starts at 0 when the log is opened. */
@@ -442,7 +457,7 @@ export class PartitionLog implements FlusherHost {
   }
 
   segmentBytes(): number {
-    return this.#appender.config.segmentBytes;
+    return this.#appender.segmentBytes;
   }
 
   async flushRecoveredSegment(): Promise<void> {

@@ -78,7 +78,7 @@ export class LogReads {
 }
 
 function describeSegment(segment: Segment, active: boolean): SegmentView {
-  const { path, leaderEpoch, baseOffset, endOffset, byteSize, flushedBytes } = segment;
+  const { path, leaderEpoch, baseOffset, endOffset, byteSize, diskBytes, flushedBytes } = segment;
   const times = segment.times ?? segment.index?.times;
   return {
     file: basename(path),
@@ -86,6 +86,7 @@ function describeSegment(segment: Segment, active: boolean): SegmentView {
     baseOffset,
     endOffset,
     byteSize,
+    diskBytes,
     flushedBytes,
     active,
     firstTimestampMs: times?.firstTimestampMs,

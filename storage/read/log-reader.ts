@@ -24,6 +24,7 @@ import {
 import type { Segment, SegmentList } from '../segments/segment.ts';
 import type { StoreContext } from '../store-context.ts';
 import { ReadPositionCache } from './read-position-cache.ts';
+import { spanSourceOf } from './span-file.ts';
 
 interface LogReaderOptions {
   readonly segments: SegmentList;
@@ -212,9 +213,10 @@ export class LogReader {
       upToOffset: Math.min(upToOffset, segment.endOffset),
     };
     try {
-      const result = await this.#store.files.with(path, async ({ descriptor }) =>
-        descriptor === undefined ? undefined : read({ ...span, descriptor }),
-      );
+      const result = await this.#store.segmentFiles.read(segment, async (file) => {
+        const source = await spanSourceOf(file);
+        return source && read({ ...span, ...source });
+      });
       if (result === undefined) return undefined;
       this.#options.ensureOpen();
       const aborted =
@@ -247,13 +249,14 @@ export class LogReader {
       if (segment.baseOffset >= request.upToOffset) break;
       const cachedStart = this.#startWithoutIndex(segment, request.offset, sequentialReads);
       sequentialReads = cachedStart?.sequentialReads ?? 0;
-      const { path, flushedBytes } = segment;
+      const { path, flushedBytes, compressed } = segment;
       try {
         const range = await this.#readSegment(segment, cachedStart, request);
         if (range !== undefined) return range;
       } catch (error) {
-        // Retry if the segment was removed or renamed.
-        if (segment.isRemoved || segment.path !== path) return 'segment-removed';
+        // Retry if the segment was removed, renamed or compressed.
+        if (segment.isRemoved || segment.path !== path || segment.compressed !== compressed)
+          return 'segment-removed';
         // Retry if a failed write was rolled back during the read.
         if (segment.flushedBytes < flushedBytes) return 'segment-removed';
         throw toStorageError(error, `reading ${path}`);
@@ -375,8 +378,8 @@ export class LogReader {
     }
     // A descriptor opened after the log has released its files would stay cached.
     this.#options.ensureOpen();
-    const { files, pool } = this.#store;
-    return files.with(segment.path, (file) =>
+    const { segmentFiles, pool } = this.#store;
+    return segmentFiles.read(segment, (file) =>
       FileBlock.load(pool, file, segment, position, byteLength, batchBytesMax),
     );
   }

@@ -1,17 +1,19 @@
 // Reads and verifies the batches of a FileSpan with blocking calls, for use in a worker thread. It reports nothing: it
 // stops before a batch that it cannot read or verify, and the log's own read of that batch handles the damage.
 
-import { readSync } from 'node:fs';
 import type { FileSpan, RecordRange, SpanProgress, SpanSource } from '../base/log-types.ts';
 import { batchByteLengthAt, batchLastOffsetAt, verifyBatch, viewOf } from '../format/frame.ts';
 import { transactionalSpan } from '../indexes/aborted-transactions.ts';
+import { openSpanFile, type SpanFile } from './span-file.ts';
 
 export class SpanReader implements SpanSource {
   readonly #span: FileSpan;
+  readonly #file: SpanFile;
   progress: SpanProgress;
 
   constructor(span: FileSpan) {
     this.#span = span;
+    this.#file = openSpanFile(span);
     this.progress = { nextOffset: span.offset, position: span.position, transactional: undefined };
   }
 
@@ -39,7 +41,7 @@ export class SpanReader implements SpanSource {
     const { position } = this.progress;
     const length = Math.min(bytes.length - start, this.#span.endPosition - position);
     try {
-      return readSync(this.#span.descriptor, bytes, start, length, position);
+      return this.#file(bytes, start, length, position);
     } catch {
       return 0;
     }

@@ -6,7 +6,10 @@
 //
 // Segments older than the producer expiry contribute only open transactions, which never expire, and are skipped if
 // below the checkpoint's stable offset. Age is relative to the newest segment, so downtime does not count.
+
 import { basename, dirname, join } from 'node:path';
+import type { CompressedHeader } from '../compressed/compressed-format.ts';
+import { openSegment } from '../compressed/either-form.ts';
 import { PRODUCER_SNAPSHOT_FILE } from '../files/file-names.ts';
 import type { RecoveryCheckpoint } from '../files/manifest.ts';
 import {
@@ -29,6 +32,7 @@ export interface SegmentFile {
   readonly baseOffset: number;
   readonly byteSize: number;
   readonly mtimeMs: number;
+  readonly compressed?: CompressedHeader | undefined;
 }
 
 interface ProducerRecoveryOptions {
@@ -190,7 +194,7 @@ export class ProducerRecovery {
   }
 
   async #replayFile(file: SegmentFile, endOffset: number): Promise<void> {
-    const handle = await this.#store.fileSystem.open(join(this.#options.directory, file.name), 'read');
+    const handle = await openSegment(this.#store.fileSystem, join(this.#options.directory, file.name));
     try {
       const bytes = Buffer.allocUnsafeSlow(Math.min(HEADER_SCAN_BYTES, file.byteSize));
       const view = viewOf(bytes);

@@ -1,7 +1,9 @@
 // Recovers a partition from its files. A segment is flushed before its successor is created, so only the newest one can
 // have a torn tail (see tail-recovery.ts).
+
 import { join } from 'node:path';
-import { StorageError } from '../errors.ts';
+import { type SegmentStatus, statSegment } from '../compressed/either-form.ts';
+import { errorCodeOf, StorageError } from '../errors.ts';
 import {
   CHECKPOINT_FILE,
   MANIFEST_FILE,
@@ -102,6 +104,14 @@ export async function recoverLog(
       `${directory} has leader epoch ${diskLeaderEpoch}, above ${leaderEpoch}`,
     );
   }
+  // The partition may have been copied from another directory, or `node.json` recreated.
+  const { features } = store;
+  if (
+    features.isAllowed &&
+    !features.listed.includes('compression') &&
+    files.some(({ compressed }) => compressed)
+  )
+    await features.require('compression');
   const [conflict] = conflicting;
   if (conflict !== undefined) {
     const contents = { directory, files, checkpoint, names, manifest };
@@ -125,6 +135,10 @@ export async function recoverLog(
   let tailResult: TailResult | undefined;
   if (newest === undefined) {
     await producers.begin(startOffset);
+  } else if (newest.compressed !== undefined) {
+    // The file was complete and flushed before it got its name, so it has no torn tail.
+    tailResult = { byteSize: newest.byteSize, endOffset: newest.compressed.endOffset, corrupt: undefined };
+    await producers.begin(tailResult.endOffset);
   } else {
     await producers.begin(startOfScan(newest, checkpoint).offset);
     const durableOffset = Math.max(manifest?.highWatermark ?? 0, checkpoint?.logEndOffset ?? 0);
@@ -144,12 +158,13 @@ export async function recoverLog(
         throw error;
       });
   }
-  const segments = files.map(({ leaderEpoch, baseOffset, byteSize }, index) => {
+  const segments = files.map(({ leaderEpoch, baseOffset, byteSize, compressed }, index) => {
     const next = files[index + 1];
     const end = tailResult !== undefined && next === undefined ? tailResult : undefined;
     return new Segment(directory, leaderEpoch, baseOffset, {
       byteSize: end?.byteSize ?? byteSize,
       endOffset: end?.endOffset ?? next?.baseOffset ?? baseOffset,
+      compressed,
     });
   });
   if (tailResult !== undefined && tailResult.byteSize === 0 && tailResult.corrupt === undefined) {
@@ -236,6 +251,7 @@ async function recoverUpToConflict(
       new Segment(directory, file.leaderEpoch, file.baseOffset, {
         byteSize: file.byteSize,
         endOffset: files[index + 1]?.baseOffset ?? baseOffset,
+        compressed: file.compressed,
       }),
   );
   const logStartOffset = Math.max(manifest?.logStartOffset ?? 0, files[0]?.baseOffset ?? baseOffset);
@@ -261,11 +277,24 @@ async function classifySegmentFiles(
   names: readonly string[],
 ): Promise<SegmentFiles> {
   const files: SegmentFile[] = [];
+  // Tail recovery must know the form of its file, and the last file may be empty.
+  const newestNames = names.filter(parseSegmentFileName).sort().slice(-2);
   for (const name of names) {
     const parsed = parseSegmentFileName(name);
     if (parsed === undefined) continue;
-    const { size, mtimeMs } = await store.fileSystem.stat(join(directory, name));
-    files.push({ name, ...parsed, byteSize: size, mtimeMs });
+    const path = join(directory, name);
+    const status: SegmentStatus = await statSegment(store.fileSystem, path).catch((error: unknown) => {
+      // An unreadable older segment must not keep the log closed. Reads and the scrubber report it.
+      if (errorCodeOf(error) !== 'EIO' || newestNames.includes(name)) throw error;
+      return store.fileSystem.stat(path);
+    });
+    files.push({
+      name,
+      ...parsed,
+      byteSize: status.size,
+      mtimeMs: status.mtimeMs,
+      compressed: status.compressed,
+    });
   }
   files.sort((a, b) => a.baseOffset - b.baseOffset || a.leaderEpoch - b.leaderEpoch);
   const nonEmpty = files.filter(({ byteSize }) => byteSize > 0);

@@ -1,8 +1,10 @@
 // Reads the batches that another replica needs for a repair. One leader wrote all batches of an epoch, so any file of that
 // epoch is a valid source, whether or not its replica is in sync.
+
 import { join } from 'node:path';
 import type { OffsetRange } from '../base/log-types.ts';
 import { readCompactionCheckpoint } from '../compaction/checkpoint.ts';
+import { statSegment } from '../compressed/either-form.ts';
 import { parseSegmentFileName } from '../files/file-names.ts';
 import { batchBaseOffsetAt, batchByteLengthAt, batchLastOffsetAt, viewOf } from '../format/frame.ts';
 import type { PartitionLog } from '../partition/partition-log.ts';
@@ -116,7 +118,7 @@ async function readFromCutFiles(
     const cut = name.endsWith('.cut') ? parseSegmentFileName(`${name.split('.')[0]}.log`) : undefined;
     if (cut?.leaderEpoch !== leaderEpoch || cut.baseOffset > wanted.offset) continue;
     const path = join(log.directory, name);
-    const { size } = await store.fileSystem.stat(path);
+    const { size } = await statSegment(store.fileSystem, path);
     const part = { leaderEpoch, offset: 0, endOffset, position: 0, endPosition: size, isPartial: true };
     const found = await readPart(store, path, part, wanted, false);
     if (typeof found !== 'object' || found.batches.length === 0) continue;

@@ -10,7 +10,7 @@ import { BatchCursor } from '../format/batch-cursor.ts';
 import { emptyBatch } from '../format/empty-batch.ts';
 import type { PartitionLog } from '../partition/partition-log.ts';
 import { readFileExtents } from '../segments/extents.ts';
-import type { Segment } from '../segments/segment.ts';
+import { modifiedAtMs, type Segment } from '../segments/segment.ts';
 import type { StoreContext } from '../store-context.ts';
 import type { Throttle } from '../throttle.ts';
 import { type CompactionState, compactionStateOf } from './intact-batches.ts';
@@ -82,7 +82,7 @@ async function rewrite(repair: Repair, copier: RangeCopier): Promise<void> {
     // The source's compaction may have removed the batch that marks the segment's end.
     if (endOffset < segment.endOffset) await append(emptyBatch(segment.endOffset - 1, segment.leaderEpoch));
     const times = await compacted.indexBuilder.indexedTimes(segment);
-    const appendedAtMs = times?.appendedAtMs ?? (await store.fileSystem.stat(segment.path)).mtimeMs;
+    const appendedAtMs = times?.appendedAtMs ?? (await modifiedAtMs(store.fileSystem, segment));
     const replacement = await file.finish([segment], appendedAtMs);
     ensureCurrent(repair);
     await recordCompactionState(repair, copier.state);

@@ -1,7 +1,10 @@
 // Truncates, empties or deletes a replica. Everything that refers to the removed records is durably dropped first, then
 // the segments, newest first. A crash at any step therefore leaves a valid prefix of the log.
+
 import { dirname, join } from 'node:path';
 import { readCompactionCheckpoint } from '../compaction/checkpoint.ts';
+import { openSegment } from '../compressed/either-form.ts';
+import { expandSegment } from '../compressed/expand.ts';
 import { errorCodeOf, StorageError } from '../errors.ts';
 import {
   CHECKPOINT_FILE,
@@ -67,6 +70,9 @@ export async function truncateReplica(
     offset > log.logStartOffset ? segments.findLast(({ baseOffset }) => baseOffset < offset) : undefined;
   const end = last && (await context.scans.run(() => findEnd(fileSystem, index, last, offset)));
   const endOffset = end?.logEndOffset ?? offset;
+  // First, because it needs disk space and may fail.
+  if (last !== undefined && end !== undefined && end.bytePosition < last.byteSize)
+    await expandSegment(fileSystem, last.path, 'keep');
 
   for (const segment of segments) {
     if (last === undefined || segment.endOffset > endOffset) await index.dropSegment(segment);
@@ -82,7 +88,7 @@ export async function truncateReplica(
     await writeManifest(fileSystem, directory, manifest, 'durable');
   } else if (end.bytePosition < last.byteSize) {
     const cutName = replicaCutFileName(segmentFileName(last.leaderEpoch, endOffset), nowMs);
-    await withFile(fileSystem, last.path, async (file) => {
+    await withFile(fileSystem.open(last.path, 'write'), async (file) => {
       const { bytePosition } = end;
       await backUpRange(context, join(directory, cutName), file, bytePosition, last.byteSize - bytePosition);
       await fileSystem.syncDirectory(directory);
@@ -142,7 +148,7 @@ async function findEnd(
   offset: number,
 ): Promise<RecoveryCheckpoint> {
   const entry = await index.floor(segment, offset - 1);
-  return withFile(fileSystem, segment.path, async (file) => {
+  return withFile(openSegment(fileSystem, segment.path), async (file) => {
     // Index entries are only hints.
     const isUsable = entry !== undefined && entry.position < segment.byteSize;
     const end =
@@ -247,11 +253,10 @@ async function removeSegments(
 }
 
 async function withFile<Result>(
-  fileSystem: FileSystem,
-  path: string,
+  opening: Promise<OpenFile>,
   use: (file: OpenFile) => Promise<Result>,
 ): Promise<Result> {
-  const file = await fileSystem.open(path, 'write');
+  const file = await opening;
   try {
     return await use(file);
   } finally {

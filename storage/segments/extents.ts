@@ -1,5 +1,7 @@
 // Divides a segment file into runs of intact batches and the damaged ranges between them.
+
 import type { OffsetRange } from '../base/log-types.ts';
+import { openSegment } from '../compressed/either-form.ts';
 import { errorCodeOf, StorageError } from '../errors.ts';
 import type { FileSystem, OpenFile } from '../files/file-system.ts';
 import {
@@ -80,7 +82,7 @@ export async function* readFileExtents(
   part: FilePart,
 ): AsyncGenerator<Extent, void> {
   if (part.endPosition === 0) return;
-  const file = await store.fileSystem.open(path, 'read');
+  const file = await openSegment(store.fileSystem, path);
   try {
     yield* readExtents(file, part);
   } finally {

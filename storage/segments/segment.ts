@@ -1,17 +1,20 @@
 // Segment files and their list. A segment holds one leader epoch, and only the log instance that created it appends to
 // it.
+
 import { join } from 'node:path';
 import { assert } from '../base/assert.ts';
 import type { OffsetRange } from '../base/log-types.ts';
+import type { CompressedHeader } from '../compressed/compressed-format.ts';
 import { StorageError } from '../errors.ts';
 import { segmentFileName } from '../files/file-names.ts';
+import type { FileSystem } from '../files/file-system.ts';
 import type { SegmentIndex, SegmentTimes } from './segment-index.ts';
 
 export class Segment {
   readonly leaderEpoch: number;
   readonly baseOffset: number;
   path: string;
-  /** Size of the segment, including unflushed batches. */
+  /** Uncompressed size of the segment, including unflushed batches. */
   byteSize: number;
   /** File reads never go past this position. */
   flushedBytes: number;
@@ -19,6 +22,8 @@ export class Segment {
   journaledBytes = 0;
   /** One past the last offset that the segment's batches cover. */
   endOffset: number;
+  /** Set once the file is compressed, or is about to be replaced by its compressed form. */
+  compressed: CompressedHeader | undefined;
   /** Set once deleted or replaced by compaction. Readers must check it after each await, and restart if it is set. */
   isRemoved = false;
   /** Set once a corrupt batch has been found. `ranges` lists all damaged offsets once the file has been verified. */
@@ -40,7 +45,11 @@ export class Segment {
     directory: string,
     leaderEpoch: number,
     baseOffset: number,
-    existing?: { readonly byteSize: number; readonly endOffset: number },
+    existing?: {
+      readonly byteSize: number;
+      readonly endOffset: number;
+      readonly compressed?: CompressedHeader | undefined;
+    },
   ) {
     this.leaderEpoch = leaderEpoch;
     this.baseOffset = baseOffset;
@@ -48,7 +57,18 @@ export class Segment {
     this.byteSize = existing?.byteSize ?? 0;
     this.flushedBytes = this.byteSize;
     this.endOffset = existing?.endOffset ?? baseOffset;
+    this.compressed = existing?.compressed;
   }
+
+  get diskBytes(): number {
+    return this.compressed?.fileBytes ?? this.byteSize;
+  }
+}
+
+/** The modification time of the segment's uncompressed file. */
+export async function modifiedAtMs(fileSystem: FileSystem, segment: Segment): Promise<number> {
+  const { mtimeMs } = await fileSystem.stat(segment.path);
+  return segment.compressed?.mtimeMs ?? mtimeMs;
 }
 
 export interface DamageListener {
@@ -92,6 +112,12 @@ export class SegmentList {
   get byteSize(): number {
     let bytes = 0;
     for (const segment of this.#segments) bytes += segment.byteSize;
+    return bytes;
+  }
+
+  get diskBytes(): number {
+    let bytes = 0;
+    for (const segment of this.#segments) bytes += segment.diskBytes;
     return bytes;
   }
 

@@ -21,6 +21,14 @@ const SYNCS: Readonly<Record<string, Sync>> = {
   'segment, fdatasync': ['datasync', /\.log$/, /ActiveFile\.datasync/],
   'segment, O_DSYNC': ['O_DSYNC', /\.log$/],
   'partition directory, after creating a segment': ['syncDirectory', /\/0$/, /createSegment/],
+  'compression, compressed file': ['datasync', /\.converted\.cleaned$/, /segment-compressor|open-files/],
+  'compression, decompressed file': ['datasync', /\.converted\.cleaned$/, /copyContent/],
+  'compression, directory after decompressing': ['syncDirectory', /\/0$/, /expandSegment/],
+  'compression, directory before decompressing': [
+    'syncDirectory',
+    /\/0$/,
+    /^(?!.*expandSegment).*decompressLog/s,
+  ],
 };
 
 function without([operation, paths, caller]: Sync, fileSystem: FileSystem): FileSystem {

@@ -1,11 +1,13 @@
-// Model-based storage test. A program is a seeded random sequence of appends, rolls, reads, injected faults, deletions,
+// Model-based storage test. A program is a seeded random sequence of appends, rolls, reads, compressions, injected faults, deletions,
 // shutdowns and crashes, on a file system that loses unsynced writes. After every recovery, acknowledged records must
 // exist, records already read must be unchanged, and the log must be a prefix of the appended records.
 
 import { errorCodeOf } from '../../storage/errors.ts';
 import { parseSegmentFileName } from '../../storage/files/file-names.ts';
 import type { FileSystem } from '../../storage/files/file-system.ts';
+import { decompressLog, unlistCompression } from '../../storage/inspect/decompress.ts';
 import { emptyInspectionTotals, Findings } from '../../storage/inspect/findings.ts';
+import { findInspectionTarget } from '../../storage/inspect/targets.ts';
 import { planTruncation, truncateLog } from '../../storage/inspect/truncate.ts';
 import { verifyLog } from '../../storage/inspect/verify.ts';
 import { JOURNAL_CHECKPOINT_INTERVAL_MS } from '../../storage/limits.ts';
@@ -28,6 +30,11 @@ import { turns } from '../helpers/turns.ts';
 import { check, readTo, TrackedLog } from './tracked-log.ts';
 
 const DIRECTORY = '/data';
+/** The first byte of a compressed segment. */
+const SKIPPABLE_FRAME_START = 0x5b;
+
+/** Programs whose seed is a multiple of this compress their segments. */
+export const COMPRESSING_SEED_STEP = 3;
 
 function describeConfig(config: TrackedLog['config']): string {
   const { segmentBytes, segmentMs, flushMessages, retentionMs, retentionBytes } = config;
@@ -73,6 +80,7 @@ class Program {
   /** Only some programs use producer state or compaction, because both slow the search for other bugs. */
   readonly #producing: boolean;
   readonly #compacting: boolean;
+  readonly #compressing: boolean;
   /** Whether most processes use the journal. They still write large and first commits directly. */
   readonly #journaling: boolean;
   #fixture: StoreFixture | undefined;
@@ -101,6 +109,7 @@ class Program {
     if (this.#oneIn(3)) this.#files.latencyTicks = () => 1 + this.#randomInt(4);
     this.#producing = this.#oneIn(3);
     this.#compacting = this.#oneIn(3);
+    this.#compressing = seed % COMPRESSING_SEED_STEP === 0;
     this.#journaling = this.#oneIn(2);
     const topics = this.#oneIn(this.#journaling ? 2 : 4) ? ['events', 'other'] : ['events'];
     this.#logs = topics.map((topic) => this.#newLog(topic));
@@ -153,6 +162,7 @@ class Program {
     for (const { event } of this.#fixture.log.events) add(event, 1);
     add('journaled commit', journalCommits);
     add('shared journal flush', journalCommits - journalFlushes);
+    add('compressed segment', this.#fixture.store.counters.compressions.compressed);
     add('journal checkpoint', journalCheckpoints);
     if (journalCommits > 0) add('direct commit beside the journal', flushes - journalCommits);
     check(
@@ -165,6 +175,9 @@ class Program {
     await this.#repairAll();
     if (this.#compacting && this.#oneIn(5)) return this.#maintain();
     if (this.#journaling && this.#oneIn(3)) await this.#appendToAll();
+    if (this.#compressing && this.#oneIn(4)) return this.#compress();
+    if (this.#compressedFiles.length > 0 && !this.#faulty && this.#oneIn(5))
+      return this.#oneIn(2) ? this.#decompress() : this.#closeAndTruncate();
     if (!this.#faulty && this.#journalFiles.length > 0 && this.#oneIn(6)) return this.#closeAndTruncate();
     if (!this.#faulty && this.#journalFiles.length > 0 && this.#oneIn(3)) return this.#recycleJournal();
     const choice = this.#randomInt(100);
@@ -284,6 +297,56 @@ class Program {
 
   /** Runs maintenance, sometimes concurrently with later steps or a crash. */
   async #maintain(): Promise<void> {
+    await this.#startMaintenance();
+    if (this.#oneIn(2)) await this.#maintaining;
+    else if (this.#oneIn(3)) {
+      await turns(this.#randomInt(10));
+      await this.#restart();
+    }
+  }
+
+  /** Runs maintenance up to a random point of a compression, which then meets a crash, a fault or the next step. */
+  async #compress(): Promise<void> {
+    await this.#append('wait');
+    await this.#startMaintenance();
+    let isDone = false;
+    const onDone = () => {
+      isDone = true;
+    };
+    this.#maintaining.then(onDone, onDone);
+    const isConverting = () => this.#files.paths().some((path) => path.endsWith('.converted.cleaned'));
+    while (!isDone && !isConverting()) await turns(1);
+    for (let ticks = this.#randomInt(80); ticks > 0 && isConverting(); ticks--) await turns(1);
+    if (this.#oneIn(2)) await this.#restart();
+    else if (this.#oneIn(3)) await this.#injectFault();
+  }
+
+  /** Stops the store and runs `polylog log decompress`, which may be killed and repeated, or meet a crash. */
+  async #decompress(): Promise<void> {
+    if (!(await this.#cleanStop())) return this.#restart();
+    do {
+      this.trace.push('decompress');
+      const fileSystem = this.#wrap(this.#files.process());
+      let isDone = false;
+      const run = async (): Promise<void> => {
+        const { logs } = await findInspectionTarget(fileSystem, DIRECTORY);
+        for (const { directory } of logs) await decompressLog(fileSystem, directory);
+        await unlistCompression(fileSystem, DIRECTORY);
+        check(this.#compressedFiles.length === 0, () => `decompression left ${this.#compressedFiles}`);
+        this.#eventCounts.set('decompression', 1);
+      };
+      this.#inBackground(run().finally(() => (isDone = true)));
+      const filesLeft = this.#oneIn(2) ? this.#randomInt(this.#compressedFiles.length) : -1;
+      let ticks = this.#oneIn(4) ? this.#randomInt(100) : Number.POSITIVE_INFINITY;
+      while (!isDone && ticks-- > 0 && this.#compressedFiles.length > filesLeft) await turns(1);
+      this.#files.kill();
+    } while (this.#oneIn(2));
+    this.#stopMachine();
+    this.#lastStop = 'interrupted';
+    await this.#open();
+  }
+
+  async #startMaintenance(): Promise<void> {
     await this.#maintaining;
     this.trace.push('maintain');
     const logs = this.#logs.filter(({ log }) => log !== undefined && log.failed === undefined);
@@ -307,11 +370,6 @@ class Program {
       }
     });
     this.#inBackground(this.#maintaining);
-    if (this.#oneIn(2)) await this.#maintaining;
-    else if (this.#oneIn(3)) {
-      await turns(this.#randomInt(10));
-      await this.#restart();
-    }
   }
 
   async #deleteRecords(): Promise<void> {
@@ -623,6 +681,12 @@ class Program {
       checkIntervalMs: 0,
       compactionMapBytes: this.#oneIn(3) ? 1 : 1 << 16,
       compactionBytesPerSecond: Number.POSITIVE_INFINITY,
+      ...(this.#compressing && {
+        compression: this.#oneIn(8) ? 'none' : 'zstd',
+        compressionBlockBytes: 256 << this.#randomInt(5),
+        compressionSegmentBytesMin: 1,
+        compressionBytesPerSecond: Number.POSITIVE_INFINITY,
+      }),
     });
     const { store } = this.#fixture;
     const { previousStopWasClean } = store.identity;
@@ -658,11 +722,22 @@ class Program {
     return this.#files.paths().filter((path) => path.endsWith('.journal'));
   }
 
-  /** Releases without a journal must refuse the directory whenever a journal file exists. */
+  get #compressedFiles(): string[] {
+    if (!this.#compressing) return [];
+    const isSegment = (path: string) => path.startsWith(`${DIRECTORY}/topics/`) && path.endsWith('.log');
+    return this.#files
+      .paths()
+      .filter((path) => isSegment(path) && this.#files.bytesOf(path)[0] === SKIPPABLE_FRAME_START);
+  }
+
+  /** Older releases must refuse the directory whenever it has a journal file or a compressed segment. */
   #checkFormatVersion(): void {
-    if (this.#journalFiles.length === 0) return;
+    const files = [...this.#journalFiles, ...this.#compressedFiles];
+    if (files.length === 0) return;
     const { formatVersion } = JSON.parse(this.#files.bytesOf(`${DIRECTORY}/node.json`).toString());
-    check(formatVersion === 3, () => `format version ${formatVersion} with ${this.#journalFiles}`);
+    const isRefused =
+      formatVersion === 3 ? this.#compressedFiles.length === 0 : formatVersion === 5 && this.#compressing;
+    check(isRefused, () => `format version ${formatVersion} with ${files}`);
   }
 
   async #checkNoRecoveryScan(): Promise<void> {

@@ -1,11 +1,13 @@
 // Shards the programs of program.ts across two workers. Seeds are fixed, so failures are reproducible.
 // POLYLOG_CRASH_RUNS sets the number of programs and POLYLOG_CRASH_SEED runs a single one.
+// POLYLOG_CRASH_ONLY=compression selects the programs that compress.
 import { expect } from 'vitest';
-import { type EventCounts, runProgram } from './program.ts';
+import { COMPRESSING_SEED_STEP, type EventCounts, runProgram } from './program.ts';
 
 const RUNS = Number(process.env['POLYLOG_CRASH_RUNS'] ?? 300);
 const FIRST_SEED = Number(process.env['POLYLOG_CRASH_FIRST'] ?? 1);
 const ONE_SEED = process.env['POLYLOG_CRASH_SEED'];
+const SEED_STEP = process.env['POLYLOG_CRASH_ONLY'] === 'compression' ? COMPRESSING_SEED_STEP : 1;
 const SHARDS = 2;
 
 /** Events that must occur in any run of at least PROGRAMS_MIN programs. */
@@ -21,6 +23,8 @@ const REQUIRED_EVENTS = [
   'direct commit beside the journal',
   'topic.set-aside',
   'compaction.done',
+  'compressed segment',
+  'decompression',
   'log.background-failed',
 ];
 const PROGRAMS_MIN = 150;
@@ -28,7 +32,7 @@ const PROGRAMS_MIN = 150;
 /** @param shard zero-based */
 export function seedsOf(shard: number): readonly number[] {
   if (ONE_SEED !== undefined) return shard === 0 ? [Number(ONE_SEED)] : [];
-  const seeds = Array.from({ length: RUNS }, (_, index) => FIRST_SEED + index);
+  const seeds = Array.from({ length: RUNS }, (_, index) => (FIRST_SEED + index) * SEED_STEP);
   return seeds.filter((_, index) => index % SHARDS === shard);
 }
 

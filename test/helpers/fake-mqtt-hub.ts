@@ -55,6 +55,7 @@ export class FakePartition implements Partition {
   logStartOffset = 0;
   highWatermark = 0;
   byteSize = 0;
+  diskBytes = 0;
   segmentCount = 1;
   markedEnd = 0;
   readonly compactionCount = 0;

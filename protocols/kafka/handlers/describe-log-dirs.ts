@@ -53,7 +53,7 @@ function describeTopic(call: Call, name: string, indexes: Iterable<number>): Top
     const partition = topics.partition(name, partitionIndex);
     if (partition === undefined || partition.openError !== undefined) continue;
     if (!cluster.replicasOf(name, partitionIndex).includes(cluster.nodeId)) continue;
-    partitions.push({ partitionIndex, partitionSize: partition.byteSize, offsetLag: 0, isFutureKey: false });
+    partitions.push({ partitionIndex, partitionSize: partition.diskBytes, offsetLag: 0, isFutureKey: false });
   }
   return { name, partitions };
 }

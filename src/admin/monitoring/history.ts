@@ -143,7 +143,7 @@ export class History {
       let end = 0;
       for (const partition of partitions) {
         end += partition.highWatermark;
-        logBytes += partition.byteSize;
+        logBytes += partition.diskBytes;
       }
       const records = internal ? 0 : end - (this.#ends.get(partitions[0]!) ?? 0);
       if (records <= 0) continue;

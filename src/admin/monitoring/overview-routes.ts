@@ -31,7 +31,8 @@ const overviewSchema = z
   .strictObject({
     topics: count.meta({ description: 'Excludes internal topics, as does `records`.' }),
     records: count,
-    logBytes: count,
+    logBytes: count.meta({ description: 'Size on disk.' }),
+    uncompressedLogBytes: count,
     disk: z.strictObject({ totalBytes: z.number(), usableBytes: z.number() }).nullable(),
     connections: perProtocol,
     problems: z
@@ -101,6 +102,7 @@ export function overviewRoutes(server: HttpServer, target: AdminTarget, history:
         topics: topics.length,
         records: topics.reduce((sum, { records }) => sum + records, 0),
         logBytes: all.reduce((sum, { bytes }) => sum + bytes, 0),
+        uncompressedLogBytes: all.reduce((sum, { uncompressedBytes }) => sum + uncompressedBytes, 0),
         disk: disk ?? null,
         connections: connectionCounts(target),
         problems: problems.map(({ message }) => message),

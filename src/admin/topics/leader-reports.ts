@@ -4,7 +4,7 @@ import { askOtherNodes, type Coverage } from '../http/nodes.ts';
 
 export const LEADER_REPORTS_METHOD = 'admin/leader-reports';
 
-export type LogSize = Pick<Partition, 'byteSize' | 'segmentCount'>;
+export type LogSize = Pick<Partition, 'byteSize' | 'diskBytes' | 'segmentCount'>;
 
 export interface LeaderReport extends LogSize, Pick<Partition, 'topicId' | 'partition' | 'logEndOffset'> {
   /** Includes the leader. */
@@ -25,8 +25,12 @@ export async function collectLeaderReports(
   const topicIds = [...new Set(topics.map(({ topicId }) => topicId))];
   const { replies, coverage } = await askOtherNodes<LeaderReport[]>(hub, LEADER_REPORTS_METHOD, topicIds);
   const remote = new Map<Partition | undefined, LeaderReport>();
+  // A release without compression reports only `byteSize`.
   for (const report of replies.flatMap(({ reply }) => reply))
-    remote.set(hub.topics.getById(report.topicId)?.partitions[report.partition], report);
+    remote.set(hub.topics.getById(report.topicId)?.partitions[report.partition], {
+      ...report,
+      diskBytes: report.diskBytes ?? report.byteSize,
+    });
   return {
     coverage,
     reportOf: (partition) => localReport(hub, partition) ?? remote.get(partition),
@@ -42,9 +46,9 @@ export function localReports(hub: Hub, topicIds: readonly string[]): LeaderRepor
 
 function localReport({ cluster }: Hub, handle: Partition): LeaderReport | undefined {
   if (!handle.isLeader) return undefined;
-  const { topicId, partition, byteSize, segmentCount, logStartOffset, logEndOffset } = handle;
+  const { topicId, partition, byteSize, diskBytes, segmentCount, logStartOffset, logEndOffset } = handle;
   const lags = [{ nodeId: cluster.nodeId, lag: 0 }];
   for (const [nodeId, offset] of cluster.multiNode?.followerOffsetsOf(handle) ?? [])
     lags.push({ nodeId, lag: Math.max(0, logEndOffset - Math.max(offset, logStartOffset)) });
-  return { topicId, partition, byteSize, segmentCount, logEndOffset, lags };
+  return { topicId, partition, byteSize, diskBytes, segmentCount, logEndOffset, lags };
 }

@@ -56,7 +56,8 @@ const offsetsSchema = z
         logEnd: count,
         highWatermark: count,
         lastStable: count,
-        bytes: count,
+        bytes: count.meta({ description: 'Size on disk.' }),
+        uncompressedBytes: count.meta({ description: 'Size before compression.' }),
         segments: count,
         at: z.array(lookupSchema),
       }),
@@ -145,7 +146,8 @@ function partitionSummary(partition: Partition, size: LogSize) {
     logEnd: partition.logEndOffset,
     highWatermark: partition.highWatermark,
     lastStable: partition.lastStableOffset,
-    bytes: size.byteSize,
+    bytes: size.diskBytes,
+    uncompressedBytes: size.byteSize,
     segments: size.segmentCount,
   };
 }

@@ -68,7 +68,8 @@ const segmentSchema = z
     leaderEpoch: z.int(),
     baseOffset: count,
     endOffset: count.meta({ description: 'One past the last offset that its batches cover.' }),
-    bytes: count,
+    bytes: count.meta({ description: 'Size on disk.' }),
+    uncompressedBytes: count.meta({ description: 'Size before compression.' }),
     flushedBytes: count.meta({ description: 'Bytes flushed to disk.' }),
     firstTimestampMs: milliseconds.nullable().meta({ description: 'Null if not yet indexed.' }),
     maxTimestampMs: milliseconds.nullable(),
@@ -224,16 +225,16 @@ export function topicPartitionRoutes(server: HttpServer, { hub }: AdminTarget): 
 }
 
 function segmentItem(segment: SegmentView): z.output<typeof segmentSchema> {
-  const { file, leaderEpoch, baseOffset, endOffset, byteSize, flushedBytes, active } = segment;
+  const { file, leaderEpoch, baseOffset, endOffset, byteSize, diskBytes, flushedBytes, active } = segment;
   const { firstTimestampMs = null, maxTimestampMs = null } = segment;
-  const bytes = byteSize;
   return {
     file,
     leaderEpoch,
     baseOffset,
     endOffset,
-    bytes,
-    flushedBytes,
+    bytes: diskBytes,
+    uncompressedBytes: byteSize,
+    flushedBytes: Math.min(flushedBytes, diskBytes),
     active,
     firstTimestampMs,
     maxTimestampMs,

@@ -16,6 +16,7 @@ export const topicItemSchema = z
     declared: z.boolean().meta({ description: 'Whether the configuration file manages the topic.' }),
     cleanupPolicy: z.enum(['delete', 'compact', 'compact,delete', 'none']),
     bytes: count.meta({ description: 'Size on disk.' }),
+    uncompressedBytes: count.meta({ description: 'Size before compression.' }),
     segments: count,
     records: count.meta({
       description:
@@ -49,6 +50,7 @@ export const topicSchema = z
         declared: false,
         cleanupPolicy: 'delete',
         bytes: 81920,
+        uncompressedBytes: 81920,
         segments: 12,
         records: 950,
         config: [{ name: 'retention.ms', value: '86400000', source: 'topic', default: '604800000' }],
@@ -62,11 +64,13 @@ export function topicItem(
   reports?: LeaderReports,
 ): z.output<typeof topicItemSchema> {
   let bytes = 0;
+  let uncompressedBytes = 0;
   let segments = 0;
   let records = 0;
   for (const partition of topic.partitions) {
     const size = reports?.sizeOf(partition) ?? partition;
-    bytes += size.byteSize;
+    bytes += size.diskBytes;
+    uncompressedBytes += size.byteSize;
     segments += size.segmentCount;
     records += Math.max(0, partition.highWatermark - partition.logStartOffset);
   }
@@ -78,6 +82,7 @@ export function topicItem(
     declared: topics.declaredAt(topic.name) !== undefined,
     cleanupPolicy: topic.config.cleanupPolicy,
     bytes,
+    uncompressedBytes,
     segments,
     records,
   };

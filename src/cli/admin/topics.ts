@@ -26,6 +26,7 @@ interface TopicItem {
   readonly partitions: number;
   readonly internal: boolean;
   readonly declared: boolean;
+  readonly uncompressedBytes: number;
   readonly cleanupPolicy: string;
   readonly bytes: number;
   readonly segments: number;
@@ -235,7 +236,11 @@ function topicCells(item: TopicItem) {
 
 function formatTopic(topic: Topic, columns?: number): string {
   const config = topic.config.map(({ name, value, source }) => [name, value, source]);
-  const summary = table(HEADINGS, [topicCells(topic)], columns);
+  const uncompressed =
+    topic.uncompressedBytes > topic.bytes
+      ? `Uncompressed size: ${formatByteCount(topic.uncompressedBytes)}\n`
+      : '';
+  const summary = table(HEADINGS, [topicCells(topic)], columns) + uncompressed;
   return config.length === 0
     ? summary
     : `${summary}\n${table(['CONFIG', 'VALUE', 'SOURCE'], config, columns)}`;

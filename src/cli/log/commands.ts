@@ -2,6 +2,7 @@
 import { InvalidArgumentError, Option } from 'commander';
 import { outputOption } from '../arguments.ts';
 import type { CommandLine } from '../subcommands.ts';
+import type { DecompressOptions } from './decompress.ts';
 import type { DumpOptions } from './dump.ts';
 import type { RebuildOptions } from './rebuild-meta.ts';
 import type { TruncateOptions } from './truncate.ts';
@@ -48,6 +49,15 @@ Removed data is saved in *.cut files in the partition directory. New records reu
 reset any consumer that had read past the new end.
 ${EXIT_CODES}`;
 
+const DECOMPRESS_HELP = `
+Examples:
+  polylog log decompress data --dry-run
+  polylog log decompress data
+
+Stop the hub first. Given a whole data directory, the command also lowers its format version, so that the
+previous release can open it. It can be interrupted and run again.
+${EXIT_CODES}`;
+
 const REBUILD_HELP = `
 Examples:
   polylog log rebuild-meta data --dry-run
@@ -64,6 +74,7 @@ Examples:
   polylog log dump data orders | head
   polylog log verify data
   polylog log truncate data orders:3 --at 1500 --dry-run
+  polylog log decompress data
   polylog log rebuild-meta data --dry-run
 
 Exit codes: 0 success, 1 failure or corruption found, 2 usage error.
@@ -125,6 +136,18 @@ export function addLogCommands({ program, io, finish }: CommandLine): void {
     .action(async (path: string, selection: string | undefined, options: TruncateOptions) => {
       const { truncate } = await import('./truncate.ts');
       finish(await truncate({ path, selection }, options, io));
+    });
+
+  log
+    .command('decompress')
+    .description('decompress all segments, as the previous release needs them')
+    .argument('<dir>', 'data, topic or partition directory')
+    .argument('[topic[:partition]]', 'topic or partition within a data directory')
+    .option('--dry-run', 'show the sizes without changing anything')
+    .addHelpText('after', DECOMPRESS_HELP)
+    .action(async (path: string, selection: string | undefined, options: DecompressOptions) => {
+      const { decompress } = await import('./decompress.ts');
+      finish(await decompress({ path, selection }, options, io));
     });
 
   log

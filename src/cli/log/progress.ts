@@ -1,7 +1,6 @@
 // Progress display for `polylog log`, in segment bytes read.
-import { stat } from 'node:fs/promises';
 import { nodeFileSystem } from '../../../storage/index.ts';
-import { type InspectionTarget, listSegmentFiles } from '../../../storage/inspect/index.ts';
+import { type InspectionTarget, listSegmentFiles, statSegment } from '../../../storage/inspect/index.ts';
 import { formatByteCount } from '../subcommands.ts';
 import type { CliIo } from '../terminal/cli-io.ts';
 import { Progress } from '../terminal/progress.ts';
@@ -44,5 +43,5 @@ export async function totalFileBytes(files: readonly string[]): Promise<number> 
 }
 
 export async function fileSizeOrZero(file: string): Promise<number> {
-  return (await stat(file).catch(() => undefined))?.size ?? 0;
+  return (await statSegment(nodeFileSystem, file).catch(() => undefined))?.size ?? 0;
 }

@@ -35,13 +35,10 @@ export const DEFINITIONS: readonly ConfigDefinition[] = [
   ]),
   ignored('compression.gzip.level', gzipLevel(), '-1', ['Compression level for gzip.']),
   ignored('compression.lz4.level', int(1n, 17n), '9', ['Compression level for lz4.']),
-  ignored(
-    'compression.type',
-    oneOf(...COMPRESSIONS),
-    'producer',
-    ['Compression of stored batches. Batches are always stored uncompressed.'],
-    'uncompressed',
-  ),
+  honoured('compression.type', oneOf(...COMPRESSIONS), 'producer', [
+    '"uncompressed" turns off the compression of closed segments. Any other value leaves it to the hub, which uses',
+    'zstd. Batches are always fetched uncompressed.',
+  ]),
   ignored('compression.zstd.level', int(-131072n, 22n), '3', ['Compression level for zstd.']),
   honoured('delete.retention.ms', long(0n, LONG_MAX), '86400000', [
     'How long a compacted topic keeps tombstones.',

@@ -22,6 +22,7 @@ export interface Topic {
   partitions: number;
   internal: boolean;
   declared: boolean;
+  uncompressedBytes: number;
   cleanupPolicy: string;
   bytes: number;
   records: number;

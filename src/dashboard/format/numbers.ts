@@ -29,3 +29,8 @@ export function formatTime(timeMs: number | null, precision: 's' | 'ms' = 's'): 
     .replace('T', ' ')
     .slice(0, precision === 's' ? -5 : -1);
 }
+
+/** A note for a size on disk. Empty if nothing is compressed. */
+export function formatUncompressed(diskBytes: number, uncompressedBytes: number): string {
+  return uncompressedBytes > diskBytes ? `${formatBytes(uncompressedBytes)} uncompressed` : '';
+}

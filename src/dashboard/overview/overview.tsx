@@ -1,7 +1,14 @@
 import { useApi } from '../api/hooks.ts';
 import type { Consumer, Page, Protocol } from '../api/types.ts';
 import { formatLag } from '../consumers/lag.ts';
-import { formatBytes, formatCompact, formatCount, formatTime, plural } from '../format/numbers.ts';
+import {
+  formatBytes,
+  formatCompact,
+  formatCount,
+  formatTime,
+  formatUncompressed,
+  plural,
+} from '../format/numbers.ts';
 import { link, setParams, useParams, withQuery } from '../state/route.ts';
 import { Segmented } from '../ui/controls.tsx';
 import { Badge, Card, PageHeader, ProtocolBadge, Stat } from '../ui/layout.tsx';
@@ -16,6 +23,7 @@ interface Summary {
   topics: number;
   records: number;
   logBytes: number;
+  uncompressedLogBytes: number;
   disk: { totalBytes: number; usableBytes: number } | null;
   connections: Record<Protocol, number>;
   busiestTopics: { topic: string; recordsPerSecond: number }[];
@@ -86,7 +94,12 @@ function Stats({ summary, latest }: { summary: Summary; latest: Sample | undefin
       <Stat
         label="Disk"
         value={formatBytes(summary.logBytes)}
-        note={disk ? `${formatBytes(disk.usableBytes)} free` : ''}
+        note={[
+          formatUncompressed(summary.logBytes, summary.uncompressedLogBytes),
+          disk && `${formatBytes(disk.usableBytes)} free`,
+        ]
+          .filter(Boolean)
+          .join(' · ')}
       />
       <Stat
         label="Worst lag"

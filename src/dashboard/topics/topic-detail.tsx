@@ -2,7 +2,7 @@ import { path, send } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
 import type { Topic } from '../api/types.ts';
 import { ConsumerTable } from '../consumers/consumer-table.tsx';
-import { formatBytes, formatCount } from '../format/numbers.ts';
+import { formatBytes, formatCount, formatUncompressed } from '../format/numbers.ts';
 import { link, navigate } from '../state/route.ts';
 import { Confirm } from '../ui/dialog.tsx';
 import { Card, PageHeader, Stat } from '../ui/layout.tsx';
@@ -41,7 +41,11 @@ export function TopicDetail({ topic }: { topic: string }) {
             )}
             <div class="stats">
               <Stat label="Records" value={formatCount(data.records)} />
-              <Stat label="Size" value={formatBytes(data.bytes)} />
+              <Stat
+                label="Size"
+                value={formatBytes(data.bytes)}
+                note={formatUncompressed(data.bytes, data.uncompressedBytes)}
+              />
               <Stat label="Partition count" value={formatCount(data.partitions)} />
               <Stat label="Cleanup policy" value={data.cleanupPolicy} />
             </div>

@@ -146,6 +146,7 @@ export function effectiveLogConfig(topic: ConfigValues, defaults: ConfigValues):
     deletes: policy === 'delete' || policy === 'compact,delete',
     retentionMs: parseLimit(effectiveValue('retention.ms')),
     retentionBytes: parseLimit(effectiveValue('retention.bytes')),
+    compresses: effectiveValue('compression.type') !== 'uncompressed',
     compacts: policy === 'compact' || policy === 'compact,delete',
     minCleanableDirtyRatio: Number(effectiveValue('min.cleanable.dirty.ratio')),
     minCompactionLagMs: parseLimit(effectiveValue('min.compaction.lag.ms')),

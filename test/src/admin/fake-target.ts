@@ -53,6 +53,7 @@ export function fakePartition(topic: string, partition: number, options: FakePar
     lastStableOffset: highWatermark,
     deleted: false,
     byteSize: 100,
+    diskBytes: 100,
     segmentCount: 2,
     offsetForTime: async (timestampMs: number) => recordAt(timesMs.findIndex((time) => time >= timestampMs)),
     offsetOfMaxTimestamp: async () => recordAt(timesMs.indexOf(Math.max(...timesMs))),

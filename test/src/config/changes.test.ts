@@ -94,6 +94,7 @@ describe('keys', () => {
       'storage.disk_reserve_size',
       'storage.retention_size',
       'storage.check_interval',
+      'storage.compression',
       'storage.scrub_interval',
       'storage.scrub_rate_max',
       'storage.tail_cache_size',

@@ -12,6 +12,7 @@ import { READ_AHEAD_BLOCK_BYTES, READ_AHEAD_BYTES_MAX, READ_AHEADS_MAX } from '.
 import type { PartitionLog } from '../../../storage/partition/partition-log.ts';
 import { LogReader } from '../../../storage/read/log-reader.ts';
 import { Segment, SegmentList } from '../../../storage/segments/segment.ts';
+import { SegmentFiles } from '../../../storage/segments/segment-files.ts';
 import type { StoreContext } from '../../../storage/store-context.ts';
 import type { StoreCounters } from '../../../storage/store-counters.ts';
 import { TestClock } from '../../helpers/clocks.ts';
@@ -271,17 +272,18 @@ describe('a read that races with segment removal', () => {
     };
     const pausable = new PausableReads(fileSystem);
     const openFiles = new OpenFiles(pausable.fileSystem, 10);
+    const segmentFiles = new SegmentFiles(openFiles);
     const pool = new BufferPool(0);
     const segments = new SegmentList([segment()]);
     const errors: unknown[] = [];
     const readAhead = new ReadAheadBudget({
-      files: openFiles,
+      files: segmentFiles,
       pool,
       clock: new TestClock(),
       counters: { readAheads: 0 } as StoreCounters,
       onSizeChange: () => {},
     });
-    const reader = new LogReader({ files: openFiles, pool, readAhead } as StoreContext, {
+    const reader = new LogReader({ segmentFiles, pool, readAhead } as StoreContext, {
       segments,
       tail: new PartitionTail(new TailCache(0, pool), () => {}),
       index: new OffsetIndex(new MemoryIndex(), 1),

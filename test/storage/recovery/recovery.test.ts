@@ -170,7 +170,8 @@ describe('a torn tail', () => {
     const machine = new Machine();
     await machine.killedAfterSix();
     machine.change(FIRST, (bytes) => bytes.subarray(0, bytes.length - 5));
-    machine.files.arm({ kind: 'read-fails' });
+    // The first read only checks whether the segment is compressed.
+    machine.files.arm({ kind: 'read-fails', after: 1 });
     expect(await codeOf(machine.open())).toBe('io');
     expect((await machine.open()).partition.logEndOffset).toBe(5);
   });

@@ -288,17 +288,22 @@ describe('a config in effect', () => {
   });
 
   test('a config without effect is stored and logged once', async () => {
-    const { name, client } = await topicOf({ 'compression.type': 'lz4', preallocate: 'false' });
+    const { name, client } = await topicOf({ 'compression.lz4.level': '1', preallocate: 'false' });
     await alter(client, TOPIC, name, [
-      ['compression.type', SET, 'zstd'],
+      ['compression.lz4.level', SET, '2'],
       ['segment.jitter.ms', SET, '5'],
     ]);
     expect(await produceCode(client, name, -1)).toMatchObject({ errorCode: 0 });
     expect(kafka.hub.topics.describeConfig(name)).toContainEqual(
-      expect.objectContaining({ name: 'compression.type', value: 'zstd', source: 'topic', hasEffect: false }),
+      expect.objectContaining({
+        name: 'compression.lz4.level',
+        value: '2',
+        source: 'topic',
+        hasEffect: false,
+      }),
     );
     expect(kafka.log.entries.filter(({ event }) => event === 'topic-config-without-effect')).toMatchObject([
-      { level: 'warn', fields: { topic: name, config: 'compression.type', value: 'lz4' } },
+      { level: 'warn', fields: { topic: name, config: 'compression.lz4.level', value: '1' } },
       { level: 'warn', fields: { topic: name, config: 'segment.jitter.ms', value: '5' } },
     ]);
   });

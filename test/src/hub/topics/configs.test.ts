@@ -22,15 +22,14 @@ test.each([
   ['retention.bytes', '-1'],
   ['flush.messages', '9223372036854775807'],
   ['min.cleanable.dirty.ratio', '0.1'],
+  ['compression.type', 'uncompressed'],
 ])('%s=%s is accepted and has an effect', (name, value) => {
   expect(checkTopicConfig({ [name]: value })).toBeUndefined();
   expect(isWithoutEffect(name, value)).toBe(false);
 });
 
 test.each([
-  ['compression.type', 'producer'],
   ['remote.storage.enable', 'FALSE'],
-  ['compression.type', 'uncompressed'],
   ['file.delete.delay.ms', '0'],
 ])('%s=%s is accepted and matches the actual behaviour', (name, value) => {
   expect(checkTopicConfig({ [name]: value })).toBeUndefined();
@@ -38,7 +37,7 @@ test.each([
 });
 
 test.each([
-  ['compression.type', 'zstd'],
+  ['compression.zstd.level', '1'],
   ['preallocate', 'true'],
   ['segment.jitter.ms', '1000'],
   ['index.interval.bytes', '0'],

@@ -1,0 +1,58 @@
+// Keeps the recently used tables and decompressed blocks of compressed files, so that memory does not grow with the log.
+import type { BlockTable } from './compressed-format.ts';
+
+/** Approximate memory of an entry besides its bytes. */
+const ENTRY_OVERHEAD_BYTES = 256;
+
+class SizedLru<Value> {
+  readonly #bytesMax: number;
+  readonly #bytesOf: (value: Value) => number;
+  /** Least recently used first. */
+  readonly #entries = new Map<string, Value>();
+  bytes = 0;
+
+  constructor(bytesMax: number, bytesOf: (value: Value) => number) {
+    this.#bytesMax = bytesMax;
+    this.#bytesOf = (value) => bytesOf(value) + ENTRY_OVERHEAD_BYTES;
+  }
+
+  get(key: string): Value | undefined {
+    const value = this.#entries.get(key);
+    if (value === undefined) return undefined;
+    this.#entries.delete(key);
+    this.#entries.set(key, value);
+    return value;
+  }
+
+  add(key: string, value: Value): void {
+    if (this.#entries.has(key)) return;
+    this.#entries.set(key, value);
+    this.bytes += this.#bytesOf(value);
+    for (const [oldestKey, oldest] of this.#entries) {
+      if (this.bytes <= this.#bytesMax) return;
+      this.#entries.delete(oldestKey);
+      this.bytes -= this.#bytesOf(oldest);
+    }
+  }
+}
+
+export class BlockCache {
+  readonly tables: SizedLru<BlockTable>;
+  readonly blocks: SizedLru<Buffer>;
+  #fileCount = 0;
+
+  /** Tables and blocks get half of `bytesMax` each, so that a scan does not evict the tables. */
+  constructor(bytesMax: number) {
+    this.tables = new SizedLru(bytesMax / 2, (table) => table.bytes.length);
+    this.blocks = new SizedLru(bytesMax / 2, (block) => block.length);
+  }
+
+  get bytes(): number {
+    return this.tables.bytes + this.blocks.bytes;
+  }
+
+  /** Keys belong to a descriptor and are never reused, so replacing a file needs no invalidation. */
+  newFileKey(): string {
+    return String(++this.#fileCount);
+  }
+}
