@@ -40,6 +40,7 @@ describe('topics/{topic}/offsets', () => {
           highWatermark: 124,
           lastStable: 124,
           bytes: 100,
+          uncompressedBytes: 100,
           segments: 2,
           at: [
             { query: 'earliest', timestampMs: null, offset: 120, recordTimestampMs: null, reason: 'found' },
