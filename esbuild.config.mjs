@@ -105,8 +105,8 @@ const command = await build({
   logLevel: 'warning',
 });
 
-/** The bundled browser libraries are MIT-licensed, which requires their notices in every copy. */
-const notices = ['preact', 'uplot', 'msgpackr'].map((name) => {
+/** The bundled browser libraries have licences that require their notices in every copy. */
+const notices = ['preact', 'uplot', 'msgpackr', 'cborg', 'fflate'].map((name) => {
   const license = fs.readFileSync(path.join(import.meta.dirname, 'node_modules', name, 'LICENSE'), 'utf8');
   return `/*! ${name}\n${license}*/`;
 });

@@ -39,7 +39,7 @@ export function testScreens(site: Site, ui: Dashboard): void {
     await ui.click('Edit', ui.row('retention.ms'));
     await ui.fill({ Value: '123456' });
     await ui.confirm('Save');
-    await ui.sees('retention.ms 123456 topic');
+    await ui.sees('retention.ms 123,456 ms topic');
     await ui.click('Delete topic');
     await ui.confirm('Cancel');
     expect(await site.api('topics/scratch')).toMatchObject({ partitions: 3 });

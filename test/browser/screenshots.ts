@@ -1,5 +1,5 @@
 // Saves every screen in both themes and at 360 px, from a hub with simulated traffic.
-// Run after a build: npx tsx test/browser/screenshots.ts DIRECTORY
+// Run after a build: npx tsx test/browser/screenshots.ts DIRECTORY [SCREEN...]
 import { join } from 'node:path';
 import { launchChromium } from './chromium.ts';
 import { PASSWORD, Site } from './site.ts';
@@ -10,12 +10,13 @@ const SCREENS = {
   consumers: '#/consumers',
   clients: '#/mqtt?tab=clients',
   tree: '#/mqtt',
+  search: '#/mqtt?search=temp',
   publish: '#/publish',
   cluster: '#/cluster',
   users: '#/security',
   rules: '#/security?tab=rules',
   tester: '#/security?tab=tester',
-  records: '#/records?topic=plant&plot=1&field=celsius',
+  records: '#/records?topic=plant&plot=1',
   record: '#/records?topic=states&record=0:3',
   consumer: '#/consumers?protocol=kafka&id=billing',
   reset: '#/consumers?protocol=kafka&id=billing',
@@ -40,6 +41,7 @@ const VARIANTS = [
 const HISTORY_WAIT_MS = 60_000;
 
 const directory = process.argv[2] ?? 'results/screenshots';
+const selected = process.argv.slice(3);
 const site = new Site(true);
 const browser = await launchChromium();
 const page = await browser.newPage();
@@ -58,7 +60,10 @@ async function capture(name: string): Promise<void> {
 
 async function startTraffic(): Promise<NodeJS.Timeout> {
   for (const topic of ['plant', 'orders']) await site.api('topics', { topic, partitions: 3 });
-  await site.api('groups/billing/offsets:reset', { to: 'earliest', topics: ['orders'] });
+  await site.api('groups/billing/offsets:reset', {
+    to: 'earliest',
+    partitions: [0, 1].map((partition) => ({ topic: 'orders', partition })),
+  });
   await site.api('users', { name: 'berlin', password: PASSWORD });
   await site.api('access/rules', {
     rules: [{ user: '*', effect: 'allow', operations: ['write'], kind: 'mqtt', name: 'plant/{user}/#' }],
@@ -75,7 +80,7 @@ async function startTraffic(): Promise<NodeJS.Timeout> {
     for (const [index, city] of ['berlin', 'lyon', 'porto'].entries())
       device.publish(
         `plant/${city}/temp`,
-        `{"celsius":${(20 + index + Math.sin(tick / 5 + index)).toFixed(2)}}`,
+        `{"ts":${Date.now()},"celsius":${(20 + index + Math.sin(tick / 5 + index)).toFixed(2)},"battery":${90 - index}}`,
       );
     device.publish('device/boiler-7/state', '{"mode":"heating","celsius":71.5,"serial":9007199254740993}', {
       qos: 1,
@@ -98,6 +103,7 @@ try {
   await capture('empty');
   traffic = await startTraffic();
   for (const [name, path] of Object.entries(SCREENS)) {
+    if (selected.length > 0 && !selected.includes(name)) continue;
     await page.goto(`${site.hub.adminUrl}/${path}`);
     for (const text of CLICKS[name] ?? []) await page.getByText(text, { exact: true }).click();
     if (name === 'overview') await page.waitForTimeout(HISTORY_WAIT_MS);

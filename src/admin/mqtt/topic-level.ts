@@ -19,34 +19,52 @@ interface TopicNode {
   readonly topic: string;
   hasChildren: boolean;
   isRetained: boolean;
+  topics: number;
+  recentMessages: number;
   latest: ReturnType<typeof recordPreview> | null;
 }
 
-/** Returns the sorted children of `parent`, a valid topic prefix, from the messages that the principal may read. */
+/**
+ * Returns the sorted children of `parent`, a valid topic prefix, from the messages that the principal may read.
+ * With `find`, it returns the matching topics at any depth instead.
+ */
 export async function readTopicLevel(
   hub: Hub,
   reader: RecordReader,
   messaging: MessagingDirectory,
   principal: Principal,
-  parent: string | undefined,
+  { parent, find }: { readonly parent?: string | undefined; readonly find?: string | undefined },
 ): Promise<{ nodes: TopicNode[]; partial: boolean }> {
   const prefix = parent === undefined ? '' : `${parent}/`;
   const nodes = new Map<string, TopicNode>();
+  const seen = new Set<string>();
+  const text = find?.toLowerCase();
 
   /** Adds the child of `parent` on the path to `topic`. Returns that child, or undefined if `topic` lies deeper. */
-  function add(topic: string): TopicNode | undefined {
-    const end = topic.indexOf('/', prefix.length);
+  function add(topic: string, messages: number): TopicNode | undefined {
+    if (text !== undefined && !topic.toLowerCase().includes(text)) return undefined;
+    const end = text === undefined ? topic.indexOf('/', prefix.length) : -1;
     const name = end < 0 ? topic : topic.slice(0, end);
-    const node = nodes.get(name) ?? { topic: name, hasChildren: false, isRetained: false, latest: null };
+    const node = nodes.get(name) ?? {
+      topic: name,
+      hasChildren: false,
+      isRetained: false,
+      topics: 0,
+      recentMessages: 0,
+      latest: null,
+    };
     nodes.set(name, node);
     node.hasChildren ||= end >= 0;
+    node.recentMessages += messages;
+    if (!seen.has(topic)) node.topics++;
+    seen.add(topic);
     return end < 0 ? node : undefined;
   }
 
   let retainedTopics = 0;
   for await (const topic of messaging.retained.topics(`${prefix}+/#`, principal, 'read')) {
     if (++retainedTopics > RETAINED_TOPICS_MAX) break;
-    const node = add(topic);
+    const node = add(topic, 0);
     if (node !== undefined) node.isRetained = true;
   }
 
@@ -55,7 +73,7 @@ export async function readTopicLevel(
     const topic = messaging.records.topicOf(cursor, partition.topic);
     if (!topic.startsWith(prefix) || !hub.access.allowsMqtt(principal, 'read', topic, partition.topic))
       return;
-    const node = add(topic);
+    const node = add(topic, 1);
     if (node === undefined) return;
     const { latest } = node;
     const isSamePartition = latest?.topic === partition.topic && latest.partition === partition.partition;

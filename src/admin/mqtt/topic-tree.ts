@@ -27,6 +27,14 @@ const levelSchema = z
       z.strictObject({
         topic: z.string(),
         hasChildren: z.boolean(),
+        topics: count.meta({ description: 'The topics found at or below this one.' }),
+        recentMessages: count.meta({
+          description: 'Their messages among the recent records that were searched.',
+        }),
+        kafkaTopic: z
+          .string()
+          .nullable()
+          .meta({ description: 'The Kafka topic with its history; null if it has only children.' }),
         latest: z
           .strictObject({
             topic: z.string(),
@@ -65,6 +73,15 @@ export function topicTreeRoute(server: HttpServer, target: AdminTarget, limits: 
           .regex(/^[^+#]*$/, 'must not contain + or #')
           .optional()
           .meta({ description: 'Default: the root. An empty string is the parent of `/a`.' }),
+        find: z
+          .string()
+          .min(1)
+          .max(256)
+          .optional()
+          .meta({
+            description:
+              'Lists the topics at any depth that contain this text, ignoring case, instead of one level.',
+          }),
       }),
       response: { 200: levelSchema, ...errorResponses },
     },
@@ -80,7 +97,7 @@ export function topicTreeRoute(server: HttpServer, target: AdminTarget, limits: 
         reader,
         messaging,
         principal,
-        query.parent,
+        query,
       ).finally(release);
       const page = paginate(nodes, ({ topic }) => topic, query);
       const items = await mapConcurrently(page.items, READ_CONCURRENCY, async ({ isRetained, ...node }) => {
@@ -90,7 +107,10 @@ export function topicTreeRoute(server: HttpServer, target: AdminTarget, limits: 
             )
           : undefined;
         const message = retainedPage?.items[0];
-        return { ...node, retained: message === undefined ? null : previewOf(message.payload) };
+        const mapping = isRetained ? messaging.mappings.ofTopic(node.topic, '') : '';
+        const kafkaTopic =
+          node.latest?.topic ?? (typeof mapping === 'string' ? null : (mapping.topic ?? null));
+        return { ...node, kafkaTopic, retained: message === undefined ? null : previewOf(message.payload) };
       });
       return { items, next: page.next, partial };
     },

@@ -18,6 +18,7 @@ import { errorResponses, integerQuery, partitionsQuery, topicParam } from '../ht
 import type { AdminTarget } from '../http/target.ts';
 import { requireCurrentTopic, requirePartition, selectPartitions } from '../topics/errors.ts';
 import { type PartitionSpan, readRecordCursor } from './cursor.ts';
+import { fieldCondition } from './field-condition.ts';
 import { headerCondition, type RecordCondition, RecordFilter } from './filter.ts';
 import { encodingQueries } from './json.ts';
 import { RecordMerge } from './merge.ts';
@@ -56,6 +57,9 @@ export const filterQueries = {
     .max(FILTER_LENGTH_MAX)
     .optional()
     .meta({ description: "Filters by the record's MQTT topic." }),
+  where: z.string().min(1).max(FILTER_LENGTH_MAX).optional().meta({
+    description: 'Filters by the fields of a JSON value, such as `battery < 20 and site.name = Lyon`.',
+  }),
   isolation: z
     .enum(['read_committed', 'read_uncommitted'])
     .optional()
@@ -184,15 +188,16 @@ export function recordRoutes(
 
 /** @throws AdminError */
 export function createRecordFilter(
-  query: Pick<RecordsQuery, 'key' | 'contains' | 'keyEncoding' | 'header' | 'mqttFilter'>,
+  query: Pick<RecordsQuery, 'key' | 'contains' | 'keyEncoding' | 'header' | 'mqttFilter' | 'where'>,
   topic: string,
   target: AdminTarget,
 ): RecordFilter {
-  const { key, contains, keyEncoding, header, mqttFilter } = query;
+  const { key, contains, keyEncoding, header, mqttFilter, where } = query;
   const keyBytes =
     key === undefined ? undefined : textToBytes(key, keyEncoding === 'base64' ? 'base64' : 'utf8', 'key');
   const conditions = header === undefined ? [] : [headerCondition(header)];
   if (mqttFilter !== undefined) conditions.push(mqttCondition(mqttFilter, topic, target));
+  if (where !== undefined) conditions.push(fieldCondition(where));
   return new RecordFilter(keyBytes, contains === undefined ? undefined : Buffer.from(contains), conditions);
 }
 

@@ -3,6 +3,7 @@
 import { createHash } from 'node:crypto';
 import * as z from 'zod';
 import type { Hub, Topics, TopicView } from '../../../protocols/port/index.ts';
+import { DEFINITION_BY_NAME } from '../../config/definitions/topic-configs.ts';
 import { unavailableNodesSchema } from '../http/nodes.ts';
 import { count } from '../http/schemas.ts';
 import { collectLeaderReports, type LeaderReports } from './leader-reports.ts';
@@ -35,6 +36,7 @@ export const topicSchema = z
         value: z.string().meta({ description: 'The effective value.' }),
         source: z.enum(['topic', 'hub', 'default']).meta({ description: 'The source of the value.' }),
         default: z.string().meta({ description: 'The value without a topic override.' }),
+        hasEffect: z.boolean().meta({ description: 'False if the hub only stores this config.' }),
       }),
     ),
   })
@@ -53,7 +55,9 @@ export const topicSchema = z
         uncompressedBytes: 81920,
         segments: 12,
         records: 950,
-        config: [{ name: 'retention.ms', value: '86400000', source: 'topic', default: '604800000' }],
+        config: [
+          { name: 'retention.ms', value: '86400000', source: 'topic', default: '604800000', hasEffect: true },
+        ],
       },
     ],
   });
@@ -96,6 +100,7 @@ export async function topicDetail(topic: TopicView, hub: Hub): Promise<z.output<
       value,
       source,
       default: hubValue ?? defaultValue,
+      hasEffect: DEFINITION_BY_NAME.get(name)?.honoured ?? true,
     }),
   );
   const reports = await collectLeaderReports(hub, [topic]);

@@ -34,3 +34,9 @@ export function formatTime(timeMs: number | null, precision: 's' | 'ms' = 's'): 
 export function formatUncompressed(diskBytes: number, uncompressedBytes: number): string {
   return uncompressedBytes > diskBytes ? `${formatBytes(uncompressedBytes)} uncompressed` : '';
 }
+
+/** Cuts the middle, because keys and topics often differ only near their end. */
+export function shorten(text: string, lengthMax: number): string {
+  const half = Math.floor(lengthMax / 2);
+  return text.length <= lengthMax ? text : `${text.slice(0, half)}…${text.slice(1 - half)}`;
+}

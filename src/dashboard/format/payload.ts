@@ -1,10 +1,20 @@
-// Renders bytes as text, JSON, hex or MessagePack. Integers never pass through a double, so they stay exact.
-import { Unpackr } from 'msgpackr/unpack-no-eval';
+// Renders bytes as text, JSON, hex, MessagePack or CBOR. Integers never pass through a double, so they stay exact.
 import type { EncodedValue } from '../api/types.ts';
+import { binaryToJson, detectBinary, gunzip, hex } from './binary.ts';
 
-export const VIEWS = { auto: 'Auto', text: 'Text', json: 'JSON', hex: 'Hex', msgpack: 'MessagePack' };
+export const VIEWS = {
+  auto: 'Auto',
+  text: 'Text',
+  json: 'JSON',
+  hex: 'Hex',
+  msgpack: 'MessagePack',
+  cbor: 'CBOR',
+};
 export type View = keyof typeof VIEWS;
 
+/** Limits on decompressed values: when one is opened, and for each one in a list or plot. */
+export const EXPANDED_BYTES_MAX = 4 * 1024 * 1024;
+const LISTED_EXPANDED_BYTES_MAX = 64 * 1024;
 const PREVIEW_CHARACTERS = 200;
 /** Without a limit, deeply nested input would grow quadratically. */
 const INDENT_MAX = 32;
@@ -28,42 +38,82 @@ export function editableValue(source: EncodedValue, control: 'input' | 'textarea
   return { value: btoa(binary), valueEncoding: 'base64' };
 }
 
-/** Returns undefined if the value is not valid in the view's format. */
-export function renderValue(value: EncodedValue, view: View): string | undefined {
-  switch (view) {
-    case 'auto':
-      if (value.valueEncoding === 'base64') return renderValue(value, 'hex');
-      return renderValue(value, 'json') ?? textOf(value);
-    case 'text':
-      return textOf(value);
-    case 'json':
-      return indentJson(textOf(value));
-    case 'hex':
-      return hexDump(bytesOf(value));
-    case 'msgpack':
-      return indentJson(messagePackToJson(value) ?? '');
-  }
+interface Content {
+  /** Undefined if the value is not valid in the view's format, or is binary in the Auto view. */
+  text: string | undefined;
+  /** After decompression. */
+  bytes: Uint8Array;
+  /** The formats that were decoded, outermost first. */
+  formats: string[];
+  /** Whether only the start of the value was decompressed. */
+  exceedsLimit?: boolean;
 }
 
-/** A single line for a table cell. */
+/** Every view but Hex decompresses gzip first. */
+export function decodeValue(value: EncodedValue, view: View, bytesMax = EXPANDED_BYTES_MAX): Content {
+  const stored = bytesOf(value);
+  const expanded = view === 'hex' ? undefined : gunzip(stored, bytesMax, value.valueBytes !== undefined);
+  const content = { bytes: stored, ...expanded, formats: expanded ? ['gzip'] : [] };
+  const { bytes, formats } = content;
+  if (view === 'hex') return { ...content, text: undefined };
+  if (view === 'msgpack' || view === 'cbor') return { ...content, text: binaryToJson(bytes, view) };
+  const isText = expanded ? startsAsUtf8(bytes) : value.valueEncoding !== 'base64';
+  if (view !== 'auto' || isText)
+    return { ...content, text: new TextDecoder('utf-8', { ignoreBOM: true }).decode(bytes) };
+  const detected = detectBinary(bytes);
+  return {
+    ...content,
+    text: detected?.json,
+    formats: detected ? [...formats, VIEWS[detected.format]] : formats,
+  };
+}
+
+/** Returns undefined if the value is not valid in the view's format. */
+export function renderValue(
+  value: EncodedValue,
+  view: View,
+  { text, bytes } = decodeValue(value, view),
+): string | undefined {
+  if (text === undefined) return view === 'auto' || view === 'hex' ? hexDump(bytes) : undefined;
+  if (view === 'text') return text;
+  return indentJson(text) ?? (view === 'auto' ? text : undefined);
+}
+
+/** A single line for a table cell, and the formats that were decoded for it. */
+export function previewOf(value: EncodedValue, view: View = 'auto'): { line: string; formats: string[] } {
+  if (value.value === null) return { line: 'null', formats: [] };
+  const { text, bytes, formats } = decodeValue(value, view, LISTED_EXPANDED_BYTES_MAX);
+  const isText = view !== 'hex' && value.valueEncoding !== 'base64';
+  const line = text ?? (isText ? value.value : hex(bytes.subarray(0, PREVIEW_CHARACTERS)));
+  return { line: line.length > PREVIEW_CHARACTERS ? `${line.slice(0, PREVIEW_CHARACTERS)}…` : line, formats };
+}
+
 export function previewValue(value: EncodedValue, view: View = 'auto'): string {
-  if (value.value === null) return 'null';
-  const decoded = view === 'msgpack' ? messagePackToJson(value) : undefined;
-  const isHex = view === 'hex' || (view !== 'text' && value.valueEncoding === 'base64');
-  const text = decoded ?? (isHex ? hex(bytesOf(value).subarray(0, PREVIEW_CHARACTERS)) : textOf(value));
-  return text.length > PREVIEW_CHARACTERS ? `${text.slice(0, PREVIEW_CHARACTERS)}…` : text;
+  return previewOf(value, view).line;
+}
+
+/** Returns undefined unless the value is JSON or decodes to it. The Hex and Text views decode like Auto. */
+export function jsonOf(value: EncodedValue, view: View): unknown {
+  const format = view === 'msgpack' || view === 'cbor' ? view : 'auto';
+  return parseJson(decodeValue(value, format, LISTED_EXPANDED_BYTES_MAX).text ?? '');
 }
 
 /** Returns the number at a dotted path such as `sensors.0.temp`. An empty path selects the whole value. */
 export function numberAt(value: EncodedValue, field: string, view: View): number | undefined {
-  let member = parseJson(view === 'msgpack' ? (messagePackToJson(value) ?? '') : textOf(value));
+  let member = jsonOf(value, view);
   for (const name of field === '' ? [] : field.split('.'))
     member = (member as Record<string, unknown> | null)?.[name];
   return typeof member === 'number' && Number.isFinite(member) ? member : undefined;
 }
 
-function textOf(value: EncodedValue): string {
-  return value.valueEncoding === 'base64' ? new TextDecoder().decode(bytesOf(value)) : (value.value ?? '');
+/** Allows an incomplete character at the end, where a value may have been cut. */
+function startsAsUtf8(bytes: Uint8Array): boolean {
+  try {
+    new TextDecoder('utf-8', { fatal: true }).decode(bytes, { stream: true });
+    return true;
+  } catch {
+    return false;
+  }
 }
 
 function parseJson(text: string): unknown {
@@ -85,30 +135,6 @@ function indentJson(text: string): string | undefined {
     if (token === ',') return token + newline(depth);
     return token === ':' ? ': ' : token.trim();
   });
-}
-
-function messagePackToJson(value: EncodedValue): string | undefined {
-  try {
-    const decoder = new Unpackr({ mapsAsObjects: false, int64AsType: 'bigint', structuredClone: false });
-    return toJson(decoder.unpack(bytesOf(value)));
-  } catch {
-    return undefined;
-  }
-}
-
-function toJson(value: unknown): string {
-  if (typeof value === 'bigint') return String(value);
-  if (typeof value === 'number' && !Number.isFinite(value)) return `"${value}"`;
-  if (value instanceof Uint8Array) return `"<${hex(value)}>"`;
-  if (Array.isArray(value)) return `[${value.map(toJson).join(',')}]`;
-  if (value === null || typeof value !== 'object' || value instanceof Date)
-    return JSON.stringify(value ?? null);
-  const entries = value instanceof Map ? [...value] : Object.entries(value);
-  return `{${entries.map(([name, item]) => `${JSON.stringify(String(name))}:${toJson(item)}`).join(',')}}`;
-}
-
-function hex(bytes: Uint8Array): string {
-  return Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join(' ');
 }
 
 function hexDump(bytes: Uint8Array): string {

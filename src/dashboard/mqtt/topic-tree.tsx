@@ -1,49 +1,82 @@
 // The MQTT topic hierarchy. Each level is loaded when it is expanded.
-import { useState } from 'preact/hooks';
-import { useApi } from '../api/hooks.ts';
+import { useEffect, useRef, useState } from 'preact/hooks';
+import { useApi, useDebounced } from '../api/hooks.ts';
 import type { EncodedValue, Page, Position } from '../api/types.ts';
-import { formatTime } from '../format/numbers.ts';
+import { formatTime, plural } from '../format/numbers.ts';
 import { previewValue } from '../format/payload.ts';
 import { recordLink } from '../records/query.ts';
 import { ValueViewer } from '../records/value-viewer.tsx';
-import { linkWith, setParams, useParams, withQuery } from '../state/route.ts';
+import { link, linkWith, navigate, setParams, useParams, withQuery } from '../state/route.ts';
 import { Input } from '../ui/controls.tsx';
 import { Dialog } from '../ui/dialog.tsx';
 import { Form } from '../ui/form.tsx';
 import { Badge, Card } from '../ui/layout.tsx';
-import { Pager, usePaging } from '../ui/paged-table.tsx';
+import { Pager, SearchBox } from '../ui/paged-table.tsx';
 import { Empty, Loaded } from '../ui/states.tsx';
+
+interface Preview extends EncodedValue {
+  bytes: number;
+}
 
 interface TreeNode {
   topic: string;
   hasChildren: boolean;
-  latest: (Position & EncodedValue & { timestampMs: number }) | null;
-  retained: EncodedValue | null;
+  topics: number;
+  recentMessages: number;
+  kafkaTopic: string | null;
+  latest: (Position & Preview & { timestampMs: number }) | null;
+  retained: Preview | null;
 }
 
 const POLL_MS = 5000;
+/** Each expanded level is polled, so expanding another one folds the oldest. */
+const OPEN_LEVELS_MAX = 30;
+
+/** With the `open` parameter, these restore the tree when the user comes back from another screen. */
+const cursorsByUrl = new Map<string, string[]>();
+let visitedTopic: string | undefined;
 
 export function TopicTree() {
-  const { root, retained } = useParams<'root' | 'retained'>();
+  const { root, retained, search } = useParams<'root' | 'retained' | 'search'>();
+  const find = useDebounced(search);
   const [draft, setDraft] = useState(root ?? '');
+  const url = withQuery('mqtt/topics', { parent: root, find });
   return (
-    <Card title="Retained and recently published topics">
+    <Card title="Retained and recently published topics" actions={<SearchBox />}>
       <Form inline submit="Go" onSubmit={() => setParams({ root: draft })}>
         <Input label="Start at" placeholder="The root, or plant/7" value={draft} onChange={setDraft} />
       </Form>
       <div class="tree">
-        <Level parent={root} />
+        <Level key={url} url={url} isSearch={find !== undefined} />
       </div>
       {retained && <RetainedMessage topic={retained} />}
     </Card>
   );
 }
 
-function Level({ parent }: { parent: string | undefined }) {
-  const url = withQuery('mqtt/topics', { parent });
-  const paging = usePaging(url);
+/** The URL lists the expanded topics, each followed by `+`, which no topic contains. */
+function useOpenState(topic: string): [boolean, () => void] {
+  const topics = (useParams<'open'>().open ?? '').split('+').slice(0, -1);
+  const isOpen = topics.includes(topic);
+  function toggle() {
+    const changed = isOpen ? topics.filter((other) => other !== topic) : [...topics, topic];
+    const open = changed
+      .slice(-OPEN_LEVELS_MAX)
+      .map((name) => `${name}+`)
+      .join('');
+    navigate(linkWith({ open }), 'replaceState');
+  }
+  return [isOpen, toggle];
+}
+
+function Level({ url, isSearch = false }: { url: string; isSearch?: boolean }) {
+  const [cursors, setCursors] = useState(cursorsByUrl.get(url) ?? []);
+  function turnPage(changed: string[]) {
+    cursorsByUrl.set(url, changed);
+    setCursors(changed);
+  }
   const page = useApi<Page<TreeNode> & { partial: boolean }>(
-    withQuery(url, { cursor: paging.cursors.at(-1) }),
+    withQuery(url, { cursor: cursors.at(-1) }),
     POLL_MS,
   );
   return (
@@ -51,11 +84,13 @@ function Level({ parent }: { parent: string | undefined }) {
       {({ items, next, partial }) => (
         <>
           {items.length === 0 && (
-            <Empty title="No topics here">Topics appear when a message is published or retained.</Empty>
+            <Empty title={isSearch ? 'No matching topics' : 'No topics here'}>
+              Topics appear when a message is published or retained.
+            </Empty>
           )}
           <ul>
             {items.map((node) => (
-              <Branch key={node.topic} {...node} />
+              <Branch key={node.topic} node={node} isSearch={isSearch} />
             ))}
           </ul>
           {partial && (
@@ -63,45 +98,73 @@ function Level({ parent }: { parent: string | undefined }) {
               This level is too large to search completely. Start at a deeper topic to see the rest.
             </p>
           )}
-          <Pager {...paging} next={next} />
+          <Pager cursors={cursors} onChange={turnPage} next={next} />
         </>
       )}
     </Loaded>
   );
 }
 
-function Branch({ topic, hasChildren, latest, retained }: TreeNode) {
-  const [isOpen, setOpen] = useState(false);
-  const name = topic.slice(topic.lastIndexOf('/') + 1) || '(empty level)';
+function Branch({ node, isSearch }: { node: TreeNode; isSearch: boolean }) {
+  const { topic, hasChildren, topics, recentMessages, kafkaTopic, latest, retained } = node;
+  const [isOpen, toggle] = useOpenState(topic);
+  const row = useRef<HTMLLIElement>(null);
+  useEffect(() => {
+    if (topic !== visitedTopic) return;
+    visitedTopic = undefined;
+    row.current?.scrollIntoView({ block: 'center' });
+  }, []);
+  const name = isSearch ? topic : topic.slice(topic.lastIndexOf('/') + 1) || '(empty level)';
+  const history = kafkaTopic && {
+    href: link('records', { topic: kafkaTopic, mqttFilter: topic, plot: 1 }),
+    title: 'Show the history and plot',
+    onClick: () => {
+      visitedTopic = topic;
+    },
+  };
   return (
-    <li>
+    <li ref={row}>
       <div class="node">
         {hasChildren ? (
-          <button type="button" class="level" aria-expanded={isOpen} onClick={() => setOpen(!isOpen)}>
+          <button type="button" class="level" aria-expanded={isOpen} onClick={toggle}>
             {name}
           </button>
         ) : (
-          <span class="level">{name}</span>
+          <a class="level" {...history}>
+            {name}
+          </a>
+        )}
+        {hasChildren && history && (
+          <a class="history" {...history}>
+            History
+          </a>
         )}
         {latest && (
           <a class="mono" title="Open the latest record" href={recordLink(latest)}>
-            {previewValue(latest) || '(empty)'}
+            {previewText(latest) || '(empty)'}
           </a>
         )}
         {retained && (
           <a class="mono muted retained" href={linkWith({ retained: topic })}>
-            <Badge tone="mqtt">retained</Badge> {retained.value !== latest?.value && previewValue(retained)}
+            <Badge tone="mqtt">retained</Badge> {retained.value !== latest?.value && previewText(retained)}
           </a>
         )}
+        {hasChildren && <small>{plural(topics, 'topic')}</small>}
+        <small class="optional">{plural(recentMessages, 'recent message')}</small>
         {latest && <small class="optional">{formatTime(latest.timestampMs)}</small>}
       </div>
       {isOpen && hasChildren && (
         <div class="children">
-          <Level parent={topic} />
+          <Level url={withQuery('mqtt/topics', { parent: topic })} />
         </div>
       )}
     </li>
   );
+}
+
+function previewText(preview: Preview): string {
+  // The value may be cut, which gzip tolerates only if it is told the full size.
+  return previewValue({ ...preview, valueBytes: preview.bytes });
 }
 
 function RetainedMessage({ topic }: { topic: string }) {

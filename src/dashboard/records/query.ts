@@ -12,7 +12,10 @@ export const QUERY_DEFAULTS = {
   header: '',
   contains: '',
   mqttFilter: '',
+  where: '',
 };
+
+export const FILTERS = ['key', 'header', 'contains', 'mqttFilter', 'where'] as const;
 
 export type RecordQuery = typeof QUERY_DEFAULTS;
 
@@ -25,12 +28,12 @@ export function useRecordQuery(): RecordQuery {
   return Object.fromEntries(entries);
 }
 
-export function hasFilter({ key, header, contains, mqttFilter }: RecordQuery): boolean {
-  return Boolean(key || header || contains || mqttFilter);
+export function hasFilter(query: RecordQuery): boolean {
+  return FILTERS.some((name) => query[name]);
 }
 
 export function queryUrl(query: RecordQuery, route: 'records' | 'tail', extra: Query): string {
-  const names = ['partition', 'key', 'header', 'contains', 'mqttFilter'] as const;
+  const names = ['partition', ...FILTERS] as const;
   const filters = Object.fromEntries(names.map((name) => [name, query[name] || undefined]));
   return withQuery(path`topics/${query.topic}/${route}`, { ...filters, ...extra });
 }

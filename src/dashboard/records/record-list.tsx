@@ -1,15 +1,19 @@
 import type { ComponentChildren } from 'preact';
+import { useMemo } from 'preact/hooks';
 import type { LogRecord } from '../api/types.ts';
-import { formatBytes, formatTime } from '../format/numbers.ts';
-import { parseView, previewValue, VIEWS } from '../format/payload.ts';
+import { formatBytes, formatTime, shorten } from '../format/numbers.ts';
+import { parseView, previewOf, VIEWS, type View } from '../format/payload.ts';
 import { linkWith, setParams, useParams } from '../state/route.ts';
 import { Checkbox, Segmented } from '../ui/controls.tsx';
 import { Form } from '../ui/form.tsx';
 import { Badge, Card, ProtocolBadge } from '../ui/layout.tsx';
 import { Table } from '../ui/table.tsx';
 import { downloadRecords } from './download.ts';
+import { keyText } from './measurements.ts';
 import { recordId } from './query.ts';
 import { RecordPlot } from './record-plot.tsx';
+
+const KEY_CHARACTERS = 160;
 
 /** @param children the status of the search or tail */
 export function RecordList({
@@ -71,28 +75,25 @@ export function RecordList({
           {
             title: 'Key',
             class: 'mono key',
-            cell: ({ key, keyEncoding }) =>
-              key === null ? (
-                <i class="muted">null</i>
-              ) : (
-                previewValue({ value: key, valueEncoding: keyEncoding })
-              ),
+            cell: (record) => {
+              const key = keyText(record);
+              return key === null ? <i class="muted">null</i> : <span>{shorten(key, KEY_CHARACTERS)}</span>;
+            },
           },
-          {
-            title: 'Value',
-            class: 'mono fill',
-            cell: (record) =>
-              record.value === null ? (
-                <i class="muted">null</i>
-              ) : (
-                <>
-                  {record.valueBytes && <Badge>{formatBytes(record.valueBytes)}</Badge>}{' '}
-                  {previewValue(record, view)}
-                </>
-              ),
-          },
+          { title: 'Value', class: 'mono fill', cell: (record) => <ValueCell record={record} view={view} /> },
         ]}
       />
     </Card>
+  );
+}
+
+function ValueCell({ record, view }: { record: LogRecord; view: View }) {
+  const { line, formats } = useMemo(() => previewOf(record, view), [record, view]);
+  if (record.value === null) return <i class="muted">null</i>;
+  const labels = record.valueBytes ? [formatBytes(record.valueBytes), ...formats] : formats;
+  return (
+    <>
+      {labels.length > 0 && <Badge>{labels.join(' · ')}</Badge>} {line}
+    </>
   );
 }

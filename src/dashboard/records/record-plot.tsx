@@ -1,50 +1,56 @@
+import { useMemo } from 'preact/hooks';
 import type { LogRecord } from '../api/types.ts';
-import { numberAt, renderValue, type View } from '../format/payload.ts';
+import { formatCount, shorten } from '../format/numbers.ts';
+import { numberAt, type View } from '../format/payload.ts';
 import { linkWith, navigate, useParams } from '../state/route.ts';
-import { Chart } from '../ui/chart.tsx';
+import { Chart, type Series } from '../ui/chart.tsx';
 import { Input } from '../ui/controls.tsx';
 import { Empty } from '../ui/states.tsx';
+import { keyText, lineKeys, numericFields, type Point } from './measurements.ts';
 
-const COLORS = ['kafka', 'mqtt', 'http', 'bad', 'muted'];
-const FIELD_SEARCH_RECORDS = 20;
+const LABEL_CHARACTERS = 60;
 
-/** The whole value if any value is a number, otherwise the first numeric top-level field. */
-function defaultField(records: readonly LogRecord[], view: View): string {
-  if (records.some((record) => numberAt(record, '', view) !== undefined)) return '';
-  for (const record of records.slice(0, FIELD_SEARCH_RECORDS)) {
-    const value: unknown = JSON.parse(renderValue(record, view === 'msgpack' ? view : 'json') ?? 'null');
-    for (const [name, member] of Object.entries(value ?? {}))
-      if (Number.isFinite(member) && !name.includes('.')) return name;
-  }
-  return '';
-}
-
-/** Plots the listed records: one line per key if there are few keys, otherwise a single line. */
+/** Plots the listed records with a line per key. Keys beyond the number of colours are drawn as dots. */
 export function RecordPlot({ records, view }: { records: readonly LogRecord[]; view: View }) {
   const { field: entered = '' } = useParams<'field'>();
-  const field = entered || defaultField(records, view);
-  const points = records
-    .toSorted((a, b) => a.timestampMs - b.timestampMs || a.offset - b.offset)
-    .map((record) => ({
-      atMs: record.timestampMs,
-      key: record.key,
-      value: numberAt(record, field, view) ?? null,
-    }))
-    .filter(({ atMs, value }) => value !== null && atMs >= 0);
-  const keys = [...new Set(points.map(({ key }) => key))].sort();
-  const series = (keys.length <= COLORS.length ? keys : [undefined]).map((key, index) => ({
-    label: key?.slice(0, 60) || field || 'Value',
-    color: COLORS[index]!,
-    values: points.map((point) => (key === undefined || point.key === key ? point.value : null)),
+  const fields = useMemo(() => numericFields(records, view), [records, view]);
+  const field = entered || (fields[0] ?? '');
+  const points = useMemo(() => pointsOf(records, field, view), [records, field, view]);
+  const keys = lineKeys(points);
+  const otherKeys = new Set(points.map(({ key }) => key).filter((key) => !keys.includes(key)));
+  const name = shorten(field, LABEL_CHARACTERS) || 'Value';
+  const series: Series[] = keys.map((key, index) => ({
+    label: shorten(key ?? '', LABEL_CHARACTERS) || name,
+    color: `series-${index}`,
+    values: points.map((point) => (point.key === key ? point.value : null)),
   }));
+  if (otherKeys.size > 0)
+    series.push({
+      label: keys.length === 0 ? name : `${formatCount(otherKeys.size)} more`,
+      color: 'muted',
+      isScattered: true,
+      values: points.map(({ key, value }) => (otherKeys.has(key) ? value : null)),
+    });
+  const choose = (value: string) => navigate(linkWith({ field: value }), 'replaceState');
   return (
     <>
-      <Input
-        label="Field to plot"
-        placeholder={`${field || 'The whole value'}, or a path such as sensor.temp`}
-        value={entered}
-        onChange={(value) => navigate(linkWith({ field: value }), 'replaceState')}
-      />
+      <div class="measurements">
+        <Input
+          label="Field to plot"
+          placeholder={`${field || 'The whole value'}, or a path such as sensor.temp`}
+          value={entered}
+          onChange={choose}
+        />
+        {fields.length > 1 && (
+          <fieldset class="segmented" aria-label="Numeric fields">
+            {fields.map((path) => (
+              <button key={path} type="button" aria-pressed={path === field} onClick={() => choose(path)}>
+                {shorten(path, LABEL_CHARACTERS) || 'Value'}
+              </button>
+            ))}
+          </fieldset>
+        )}
+      </div>
       {points.length === 0 ? (
         <Empty title="No numbers to plot">Enter the path of a numeric field.</Empty>
       ) : (
@@ -53,9 +59,27 @@ export function RecordPlot({ records, view }: { records: readonly LogRecord[]; v
           label="Values over time"
           timesMs={points.map(({ atMs }) => atMs)}
           series={series}
-          format={(value) => String(Number(value.toPrecision(7)))}
+          format={formatNumber}
         />
+      )}
+      {otherKeys.size > 0 && (
+        <small>Dots belong to keys without a line. Filter by key or MQTT topic, or list more records.</small>
       )}
     </>
   );
+}
+
+/** Hides binary rounding, but keeps close ticks of large numbers apart. */
+function formatNumber(value: number): string {
+  return String(Number(value.toPrecision(15)));
+}
+
+function pointsOf(records: readonly LogRecord[], field: string, view: View): Point[] {
+  return records
+    .toSorted((a, b) => a.timestampMs - b.timestampMs || a.offset - b.offset)
+    .flatMap((record) => {
+      const value = numberAt(record, field, view);
+      if (value === undefined || record.timestampMs < 0) return [];
+      return { atMs: record.timestampMs, key: keyText(record), value };
+    });
 }

@@ -2,7 +2,14 @@ import type { ComponentChildren } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
 import type { EncodedValue } from '../api/types.ts';
 import { formatBytes } from '../format/numbers.ts';
-import { parseView, renderValue, VIEWS, type View } from '../format/payload.ts';
+import {
+  decodeValue,
+  EXPANDED_BYTES_MAX,
+  parseView,
+  renderValue,
+  VIEWS,
+  type View,
+} from '../format/payload.ts';
 import { useParams } from '../state/route.ts';
 import { Segmented } from '../ui/controls.tsx';
 import { Card } from '../ui/layout.tsx';
@@ -19,7 +26,10 @@ export function ValueViewer({
   children?: ComponentChildren;
 }) {
   const [view, setView] = useState(parseView(useParams<'view'>().view));
-  const text = useMemo(() => renderValue(value, view), [value, view]);
+  const { text, formats, exceedsLimit } = useMemo(() => {
+    const decoded = decodeValue(value, view);
+    return { ...decoded, text: renderValue(value, view, decoded) };
+  }, [value, view]);
   function content() {
     if (value.value === null) return <Empty title="Null (tombstone)" />;
     if (value.value === '') return <Empty title="Empty" />;
@@ -38,6 +48,12 @@ export function ValueViewer({
         <div class="notice">
           Showing the start of {formatBytes(value.valueBytes)}.{children}
         </div>
+      )}
+      {formats.length > 0 && (
+        <small>
+          Decoded from {formats.join(' and ')}.
+          {exceedsLimit && ` Showing the first ${formatBytes(EXPANDED_BYTES_MAX)}.`}
+        </small>
       )}
       {content()}
     </Card>

@@ -1,3 +1,4 @@
+import { useState } from 'preact/hooks';
 import { Account } from '../security/login.tsx';
 import { link } from '../state/route.ts';
 import { useStore } from '../state/store.ts';
@@ -9,15 +10,19 @@ export function Sidebar({ current }: { current: string }) {
   const items = useScreens().map(({ id, title, icon }): Item => ({ id, title, icon, href: link(id) }));
   items.push({ id: 'docs', title: 'API', icon: 'm8 7-5 5 5 5m8-10 5 5-5 5', href: 'docs' });
   const isDark = useStore(theme) === 'dark';
+  const [isOpen, setOpen] = useState(false);
   return (
     <aside class="sidebar">
       <a class="brand" href={link('overview')}>
         <img src="assets/icon.svg" alt="" />
         Polylog
       </a>
+      <button type="button" class="fold" aria-expanded={isOpen} onClick={() => setOpen(!isOpen)}>
+        Menu
+      </button>
       <nav aria-label="Main">
         {items.map(({ id, title, icon, href }) => (
-          <a key={id} href={href} aria-current={id === current}>
+          <a key={id} href={href} aria-current={id === current} onClick={() => setOpen(false)}>
             <svg viewBox="0 0 24 24" aria-hidden="true">
               <path d={icon} />
             </svg>

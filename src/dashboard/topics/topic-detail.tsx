@@ -1,14 +1,15 @@
 import { path, send } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
 import type { Topic } from '../api/types.ts';
-import { ConsumerTable } from '../consumers/consumer-table.tsx';
+import { ConsumerOrder, ConsumerTable } from '../consumers/consumer-table.tsx';
 import { formatBytes, formatCount, formatUncompressed } from '../format/numbers.ts';
 import { link, navigate } from '../state/route.ts';
 import { Confirm } from '../ui/dialog.tsx';
 import { Card, PageHeader, Stat } from '../ui/layout.tsx';
 import { Loaded } from '../ui/states.tsx';
 import { Partitions } from './partitions.tsx';
-import { type ConfigEntry, TopicConfig } from './topic-config.tsx';
+import type { ConfigEntry } from './settings.ts';
+import { TopicConfig } from './topic-config.tsx';
 
 export function TopicDetail({ topic }: { topic: string }) {
   const url = path`topics/${topic}`;
@@ -49,11 +50,11 @@ export function TopicDetail({ topic }: { topic: string }) {
               <Stat label="Partition count" value={formatCount(data.partitions)} />
               <Stat label="Cleanup policy" value={data.cleanupPolicy} />
             </div>
+            <TopicConfig url={url} entries={data.config} isEditable={isEditable} />
             <Partitions topic={data} isEditable={isEditable} />
-            <Card title="Readers">
+            <Card title="Readers" actions={<ConsumerOrder />}>
               <ConsumerTable query={{ topic }} />
             </Card>
-            <TopicConfig url={url} entries={data.config} isEditable={isEditable} />
           </>
         )}
       </Loaded>

@@ -7,21 +7,33 @@ import { theme } from '../state/theme.ts';
 import { Empty } from './states.tsx';
 
 const HEIGHT = 150;
+const FITTED_HEIGHT = 230;
 const POWERS_OF_TWO = Array.from({ length: 54 }, (_, exponent) => 2 ** exponent);
+
+export interface Series {
+  label: string;
+  /** Names a CSS variable. */
+  color: string;
+  values: (number | null)[];
+  /** Draws dots without a line. */
+  isScattered?: boolean;
+}
 
 interface ChartProps {
   label: string;
   /** Ascending. */
   timesMs: readonly number[];
-  /** `color` names a CSS variable. */
-  series: readonly { label: string; color: string; values: (number | null)[] }[];
+  series: readonly Series[];
   format?(value: number): string;
   /** Fits the vertical axis to the data instead of starting it at zero. */
   fitted?: boolean;
 }
 
 export function Chart(props: ChartProps) {
-  if (props.timesMs.length < 2) return <Empty title="Collecting data">The chart needs two samples.</Empty>;
+  if (props.timesMs.length < 2)
+    return (
+      <Empty title={props.fitted ? 'Only one value' : 'Collecting data'}>The chart needs two samples.</Empty>
+    );
   return <Plot {...props} />;
 }
 
@@ -29,7 +41,7 @@ function Plot(props: ChartProps) {
   const container = useRef<HTMLElement>(null);
   const plot = useRef<uPlot>(null);
   const currentTheme = useStore(theme);
-  const labels = JSON.stringify(props.series.map(({ label }) => label));
+  const labels = JSON.stringify(props.series.map(({ label, color }) => [label, color]));
   const data: uPlot.AlignedData = [
     props.timesMs.map((ms) => ms / 1000),
     ...props.series.map(({ values }) => values),
@@ -38,7 +50,7 @@ function Plot(props: ChartProps) {
     const element = container.current!;
     const created = new uPlot(plotOptions(props, element), data, element);
     const observer = new ResizeObserver(() =>
-      created.setSize({ width: element.clientWidth, height: HEIGHT }),
+      created.setSize({ width: element.clientWidth, height: created.height }),
     );
     observer.observe(element);
     plot.current = created;
@@ -68,7 +80,7 @@ function plotOptions(
     };
   return {
     width: element.clientWidth,
-    height: HEIGHT,
+    height: fitted ? FITTED_HEIGHT : HEIGHT,
     padding: [8, 24, 0, 0],
     cursor: { y: false, drag: { x: false, y: false } },
     scales: fitted ? {} : { y: { range: (_plot, _min, max) => [0, Math.max(4, max * 1.1)] } },
@@ -94,6 +106,10 @@ function plotOptions(
         label: line.label,
         stroke: color(line.color),
         ...(fitted ? {} : { fill: `${color(line.color)}18`, points: { show: false } }),
+        ...(line.isScattered && {
+          paths: () => null,
+          points: { show: true, size: 3, fill: color(line.color) },
+        }),
         width: 2,
         spanGaps: true,
         value: legend(format),

@@ -86,17 +86,31 @@ it('lists a level of the tree with latest and retained values', async () => {
   expect(await get('mqtt/topics?parent=')).toMatchObject({ items: [{ topic: '/rooted' }] });
 });
 
-it.each(['mqtt/topics', 'mqtt/topics?parent=site', 'consumers', 'overview', 'topics?sort=bytes'])(
-  'hides denied names in %s',
-  async (path) => {
-    const denied = /private|vault|covert/;
-    expect((await call(path)).text).toMatch(denied);
-    expect(await call(path, 'viewer')).toMatchObject({
-      status: 200,
-      text: expect.not.stringMatching(denied),
-    });
-  },
-);
+it('counts the topics and messages that the caller may read, and finds topics at any depth', async () => {
+  const site = async (user: string) =>
+    (await get('mqtt/topics', user)).items.find(({ topic }) => topic === 'site');
+  expect(await site('admin')).toMatchObject({ topics: 3, recentMessages: 4, kafkaTopic: null });
+  expect(await site('viewer')).toMatchObject({ topics: 2, recentMessages: 3 });
+  expect((await get('mqtt/topics?find=E/A')).items).toMatchObject([
+    { topic: 'site/private/a', kafkaTopic: 'site' },
+  ]);
+});
+
+it.each([
+  'mqtt/topics',
+  'mqtt/topics?find=a',
+  'mqtt/topics?parent=site',
+  'consumers',
+  'overview',
+  'topics?sort=bytes',
+])('hides denied names in %s', async (path) => {
+  const denied = /private|vault|covert/;
+  expect((await call(path)).text).toMatch(denied);
+  expect(await call(path, 'viewer')).toMatchObject({
+    status: 200,
+    text: expect.not.stringMatching(denied),
+  });
+});
 
 it('counts in a dry run only what the caller may clear', async () => {
   const dryRun = async (user: string) =>

@@ -40,6 +40,7 @@ it('creates, describes and deletes a topic', async () => {
     name: 'retention.ms',
     value: '5000',
     source: 'topic',
+    hasEffect: true,
     default: '604800000',
   });
   expect((await admin.call({ method: 'DELETE', path: `${TOPICS}/whole` })).status).toBe(204);

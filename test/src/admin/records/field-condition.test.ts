@@ -1,0 +1,49 @@
+import { expect, it } from 'vitest';
+import { fieldCondition } from '../../../../src/admin/records/field-condition.ts';
+
+function matches(expression: string, value: string | null): boolean {
+  const bytes = Buffer.from(`key${value}`);
+  return fieldCondition(expression)({ bytes, valueStart: value === null ? -1 : 3, valueEnd: bytes.length });
+}
+
+const VALUE = `{"battery":17.5,"site":{"name":"New York and Lyon"},"tags":["a"],"ok":false,"note":null,
+  "zip":"10001","a.b":1,"at":"2026-09-01","id":9007199254740993}`;
+
+it.each([
+  ['battery<20', true],
+  ['battery >= 17.5 AND battery <= 1.75e1', true],
+  ['battery > 17.5', false],
+  ['battery < 20 and ok = true', false],
+  ['battery = "17.5"', false],
+  ['zip == 10001', true],
+  ['zip > 5', false],
+  ['site.name = "New York and Lyon"', true],
+  ['site.name ~ York', true],
+  ['tags.0 != b', true],
+  ['absent != b', false],
+  ['ok = false and note = null and note', true],
+  ['"a.b" = 1', true],
+  ['at > 2026-08-31', true],
+  ['id = 9007199254740993', true],
+  ['id = 9007199254740992', false],
+  ['constructor', false],
+  ['zip.length', false],
+])('evaluates %s as %s', (expression, expected) => {
+  expect(matches(expression, VALUE)).toBe(expected);
+});
+
+it.each([
+  ['a tombstone', null],
+  ['invalid JSON', '{"a":1'],
+  ['a value above 1 MiB', `{"a":"${'x'.repeat(2 ** 20)}"}`],
+  ['deep nesting', `{"a":${'['.repeat(2000)}${']'.repeat(2000)}}`],
+])('does not match %s', (_title, value) => {
+  expect(matches('a', value)).toBe(false);
+});
+
+it.each([' ', 'a =', 'a = b c', 'a = 1 and ', 'a => 1', 'a..b', 'a = "\\x"', `${'a and '.repeat(16)}a`])(
+  'rejects the expression "%s"',
+  (expression) => {
+    expect(() => fieldCondition(expression)).toThrow(/^where: /);
+  },
+);
