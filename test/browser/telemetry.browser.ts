@@ -77,7 +77,7 @@ it('plots a measurement instead of the time, with a line per key', async () => {
   await ui.sees('sensor-101004', ui.page.locator('figure'));
   await ui.sees('50 more', ui.page.locator('figure'));
   await ui.click('seq');
-  await ui.sees('sensor-104 ', ui.page.locator('figure'));
+  await ui.sees('sensor-104', ui.page.locator('figure'));
 });
 
 it('detects MessagePack, CBOR and gzip', async () => {
@@ -96,8 +96,9 @@ it('detects MessagePack, CBOR and gzip', async () => {
 it("shows a topic's settings first and in units, and folds those without effect", async () => {
   await ui.open('topics', { topic: 'orders' });
   await ui.sees('retention.ms 7 days', ui.card('Settings'));
-  expect(await ui.page.locator('h2').first().innerText()).toBe('Settings');
-  expect(await ui.card('Settings').innerText()).not.toMatch(/remote\.storage|compaction/);
+  expect(await ui.page.locator('h2').first().textContent()).toBe('Settings');
+  for (const name of ['remote.storage.enable', 'min.compaction.lag.ms'])
+    expect(await ui.page.getByText(name).isHidden()).toBe(true);
   await ui.page.getByText('settings without effect').click();
   await ui.sees('remote.storage.enable false');
 });

@@ -12,6 +12,8 @@ const CHARACTERS_MAX = 16 * 1024 * 1024;
 const BIGNUM_BYTES_MAX = 64;
 /** Deflate expands by up to about this factor. */
 const EXPANSION_MAX = 1024;
+/** The header, an empty block and the trailer. */
+const GZIP_BYTES_MIN = 20;
 /** Shorter values are too often valid by chance. */
 const DETECTED_BYTES_MIN = 3;
 
@@ -36,7 +38,7 @@ const CBOR_TAGS = new Proxy<Record<number, TagDecoder>>(
  * @param isTruncated whether `bytes` is only the start of the value
  */
 export function gunzip(bytes: Uint8Array, bytesMax: number, isTruncated: boolean) {
-  if (bytes[0] !== 0x1f || bytes[1] !== 0x8b) return undefined;
+  if (bytes.length < GZIP_BYTES_MIN || bytes[0] !== 0x1f || bytes[1] !== 0x8b) return undefined;
   const chunks: Uint8Array[] = [];
   let length = 0;
   const stream = new Gunzip((chunk) => {
