@@ -73,15 +73,10 @@ export function topicTreeRoute(server: HttpServer, target: AdminTarget, limits: 
           .regex(/^[^+#]*$/, 'must not contain + or #')
           .optional()
           .meta({ description: 'Default: the root. An empty string is the parent of `/a`.' }),
-        find: z
-          .string()
-          .min(1)
-          .max(256)
-          .optional()
-          .meta({
-            description:
-              'Lists the topics at any depth that contain this text, ignoring case, instead of one level.',
-          }),
+        find: z.string().min(1).max(256).optional().meta({
+          description:
+            'Lists the topics at any depth that contain this text, ignoring case, instead of one level.',
+        }),
       }),
       response: { 200: levelSchema, ...errorResponses },
     },

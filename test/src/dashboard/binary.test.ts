@@ -30,7 +30,7 @@ it('decompresses the start of a truncated value', () => {
 });
 
 it('stops decompressing at the limit', () => {
-  const bomb = Buffer.concat(Array(4096).fill(gzipSync(Buffer.alloc(2 ** 20, 'x'))));
+  const bomb = Buffer.concat(Array(256).fill(gzipSync(Buffer.alloc(2 ** 20, 'x'))));
   const { bytes, exceedsLimit } = decodeValue(binary(bomb), 'auto');
   expect([bytes.length, exceedsLimit]).toEqual([EXPANDED_BYTES_MAX, true]);
 });
