@@ -36,7 +36,7 @@ export function QueryForm({
         aria-expanded={isOpen}
         onClick={() => setUnfolded(!isUnfolded)}
       >
-        {[query.topic || 'Search', ...FILTERS.map((name) => query[name])].filter(Boolean).join(' · ')}
+        {[`Search ${query.topic}`, ...FILTERS.map((name) => query[name])].filter(Boolean).join(' · ')}
       </button>
       <Form inline submit="Search" onSubmit={search}>
         <div class="query">
