@@ -6,6 +6,7 @@ import type { Hooks } from '../protocols/mqtt/hooks.ts';
 import { memoryLimits } from '../protocols/mqtt/limits/memory-limits.ts';
 import type { Logger } from '../protocols/port/index.ts';
 import { startWorker } from '../storage/base/start-worker.ts';
+import { timers } from '../storage/base/timers.ts';
 import type { BrokerConfig } from './config/broker-config.ts';
 import { automaticFetchThreads } from './config/kafka-schema.ts';
 import { availableMemory } from './config/memory.ts';
@@ -82,7 +83,7 @@ const BETWEEN_IMPORTS_MS = 2;
 
 async function preload(imports: readonly (() => Promise<unknown>)[]): Promise<void> {
   for (const load of imports) {
-    await new Promise((resolve) => setTimeout(resolve, BETWEEN_IMPORTS_MS));
+    await new Promise((resolve) => timers.setTimeout(resolve, BETWEEN_IMPORTS_MS));
     // A failure is reported where the module is used.
     await load().catch(() => {});
   }

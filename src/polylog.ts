@@ -3,6 +3,8 @@ import { stringify } from 'smol-toml';
 import type * as z from 'zod';
 import type { Hooks } from '../protocols/mqtt/hooks.ts';
 import type { ListenerView, Logger, MessagingDirectory } from '../protocols/port/index.ts';
+// Loaded now, before an application's test installs fake timers.
+import '../storage/base/timers.ts';
 import type { configSchema } from './config/schema.ts';
 import { type ConfigIssue, formatIssue } from './config/sources.ts';
 import type { Hub } from './embedded/public-hub.ts';
@@ -65,6 +67,8 @@ export interface Polylog extends PolylogClient {
   ready(): readonly string[];
   /** Disconnects clients gracefully and flushes all data. Resolves within 5 s, unless logs are still closing. */
   close(): Promise<void>;
+  /** Calls {@link close}, for `await using`. */
+  [Symbol.asyncDispose](): Promise<void>;
 }
 
 /** An invalid configuration. The message has one line per issue. */
@@ -161,6 +165,10 @@ async function createPolylog(broker: Broker): Promise<Polylog> {
   const { createClient } = await import('./embedded/client.ts');
   const client = createClient(broker.hub, messaging);
   void broker.halted.then(() => client.close());
+  const close = (): Promise<void> => {
+    client.close();
+    return broker.stop();
+  };
   return {
     ...client,
     hub: broker.hub,
@@ -172,10 +180,8 @@ async function createPolylog(broker: Broker): Promise<Polylog> {
       return view.host.includes(':') ? `[${view.host}]:${view.port}` : `${view.host}:${view.port}`;
     },
     ready: () => broker.ready(),
-    close: () => {
-      client.close();
-      return broker.stop();
-    },
+    close,
+    [Symbol.asyncDispose]: close,
   };
 }
 

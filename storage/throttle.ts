@@ -1,5 +1,7 @@
 // Throttles background work with a byte rate limit and time slices.
+
 import type { Clock } from './base/environment.ts';
+import { nextTurn } from './base/event-loop.ts';
 import { THROTTLE_BURST_SECONDS, THROTTLE_PAUSE_MAX_MS, THROTTLE_SLICE_MS } from './limits.ts';
 
 export class Throttle {
@@ -36,7 +38,7 @@ export class Throttle {
   async pause(): Promise<void> {
     this.#refill();
     if (this.#creditBytes >= 0) {
-      await new Promise<void>((resolve) => setImmediate(resolve));
+      await nextTurn();
     } else {
       const waitMs = Math.ceil((-this.#creditBytes / this.#bytesPerSecond) * 1000);
       await new Promise<void>((resolve) => {

@@ -3,6 +3,7 @@
 import type { Duplex } from 'node:stream';
 import { isDeepStrictEqual } from 'node:util';
 import { FairShare } from '../../storage/base/fair-share.ts';
+import { timers } from '../../storage/base/timers.ts';
 import { AddressCounts } from '../net/address-counts.ts';
 import type { SocketSource } from '../net/socket-source.ts';
 import type {
@@ -107,7 +108,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
   #messaging: MessagingDirectory | undefined;
   readonly #buffers = new OutputBuffers();
   // Flushing after the event loop's I/O phase coalesces output into one write per client.
-  readonly #flushQueue = new FlushQueue((flush) => setImmediate(flush));
+  readonly #flushQueue = new FlushQueue((flush) => timers.setImmediate(flush));
   readonly #listeners: MqttListener[] = [];
   #removedListenerBytesSent = 0;
   readonly #connections = new Set<Connection>();

@@ -1,5 +1,6 @@
 // Shares each iteration of the event loop between owners. An owner may start requests and receive large ones for
 // SLICE_MS after its first work in the iteration. Its further work waits for a later iteration, in FIFO order.
+import { timers } from '../../storage/base/timers.ts';
 import type { Clock } from '../port/index.ts';
 
 const SLICE_MS = 4;
@@ -38,7 +39,7 @@ export class TurnScheduler {
   }
 
   #begin(owner: string, slice: Slice): Slice {
-    if (!this.#isEndScheduled) setImmediate(() => void this.#endIteration());
+    if (!this.#isEndScheduled) timers.setImmediate(() => void this.#endIteration());
     this.#isEndScheduled = true;
     this.#slices.set(owner, slice);
     return slice;

@@ -1,7 +1,8 @@
 // Reads a topic on demand. Partitions are read round-robin and one read is held at a time, so memory use depends
 // neither on the consumer's lag nor on the number of partitions.
-import { setImmediate } from 'node:timers/promises';
+
 import type { Hub, Partition, RecordCursor, RecordRange, Timer } from '../../protocols/port/index.ts';
+import { nextTurn } from '../../storage/base/event-loop.ts';
 import { rejectionError, requireCurrentTopic } from '../admin/topics/errors.ts';
 import { fromAdminError, PolylogError } from './errors.ts';
 import type { ConsumedRecord, ConsumeOptions } from './types.ts';
@@ -61,7 +62,7 @@ export class Consumer {
       }
       for (const position of readablePositions) {
         // Cached reads resolve without I/O and would starve the hub's sockets.
-        await setImmediate();
+        await nextTurn();
         if (this.#isClosed) return;
         yield* await this.#read(position);
       }

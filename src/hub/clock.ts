@@ -1,6 +1,8 @@
 // The system clock and random source. Other modules take them as arguments, so tests can replace them.
 import { randomInt, randomUUID } from 'node:crypto';
+import { performance } from 'node:perf_hooks';
 import type { Clock, Random, Timer } from '../../protocols/port/index.ts';
+import { timers } from '../../storage/base/timers.ts';
 
 /** Node fires longer timers immediately, so longer delays are split. */
 const TIMER_DELAY_MAX_MS = 2 ** 31 - 1;
@@ -29,16 +31,18 @@ class SystemTimer implements Timer {
   }
 
   cancel(): void {
-    clearTimeout(this.#handle);
+    timers.clearTimeout(this.#handle);
     this.#handle = undefined;
   }
 
   #arm(): void {
     const stepMs = Math.min(this.#remainingMs, TIMER_DELAY_MAX_MS);
     this.#remainingMs -= stepMs;
-    this.#handle = setTimeout(() => {
-      if (this.#remainingMs > 0) this.#arm();
-      else this.#callback();
-    }, stepMs).unref();
+    this.#handle = timers
+      .setTimeout(() => {
+        if (this.#remainingMs > 0) this.#arm();
+        else this.#callback();
+      }, stepMs)
+      .unref();
   }
 }

@@ -1,8 +1,9 @@
 // Cooperative scheduling for long-running work.
+import { timers } from './timers.ts';
 
 /** Resolves after pending I/O callbacks have run. */
 export function nextTurn(): Promise<void> {
-  return new Promise((resolve) => setImmediate(resolve));
+  return new Promise((resolve) => timers.setImmediate(resolve));
 }
 
 /**

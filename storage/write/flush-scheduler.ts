@@ -1,4 +1,5 @@
 // Defers writes to the end of the event-loop iteration, so that appends from all connections share them.
+import { timers } from '../base/timers.ts';
 
 export class FlushScheduler {
   #pending: Startable[] = [];
@@ -7,7 +8,7 @@ export class FlushScheduler {
   schedule(target: Startable): void {
     this.#pending.push(target);
     if (this.#pending.length > 1) return;
-    setImmediate(() => {
+    timers.setImmediate(() => {
       try {
         for (const pending of this.#pending) pending.start();
       } finally {

@@ -1,7 +1,9 @@
 // Virtual time. Events run one at a time, ordered by time and then by creation, and every microtask of an event runs
 // before the next event. The real event loop does not turn during a run, so nothing outside can change the order.
+
 import type { Clock, Timer } from '../../protocols/port/index.ts';
 import { delay } from '../../storage/base/timeout.ts';
+import { timers } from '../../storage/base/timers.ts';
 
 const START_TIME_MS = 1_764_000_000_000;
 const IMMEDIATE_DELAY_MS = 0.01;
@@ -112,6 +114,7 @@ export class Scheduler {
     process.on('unhandledRejection', onUnhandled);
     const setImmediate = (callback: () => void): Timer => this.current.setTimer(IMMEDIATE_DELAY_MS, callback);
     Object.assign(globalThis, { setImmediate });
+    timers.setImmediate = setImmediate;
     main().then(() => {
       this.#outcome ??= {};
     }, this.fail);
@@ -129,6 +132,7 @@ export class Scheduler {
       void resolved.then(requestStep);
     });
     globalThis.setImmediate = realSetImmediate;
+    timers.setImmediate = realSetImmediate;
     await new Promise((resolve) => realSetImmediate(resolve));
     process.off('unhandledRejection', onUnhandled);
     const error = unhandled[0] ?? this.#outcome?.error;

@@ -1,6 +1,7 @@
 // Commits, reads and expires offsets. A commit is durable and applied before it is acknowledged. Offsets are tied to
 // the topic id, so a recreated topic starts with none.
 
+import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { Hub, Timer, TopicView } from '../../port/index.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { ZERO_UUID } from '../wire/reader.ts';
@@ -110,7 +111,7 @@ export class GroupOffsets {
   ): Promise<ErrorCode[]> {
     const chunkWrites: Promise<ErrorCode[]>[] = [];
     for (let start = 0; start === 0 || start < items.length; start += COMMIT_CHUNK_ITEMS) {
-      if (start > 0) await new Promise((resolve) => setImmediate(resolve));
+      if (start > 0) await nextTurn();
       chunkWrites.push(this.#commitChunk(entry, identity, items.slice(start, start + COMMIT_CHUNK_ITEMS)));
     }
     return (await Promise.all(chunkWrites)).flat();

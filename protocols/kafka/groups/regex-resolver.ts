@@ -1,6 +1,7 @@
 // Resolves subscription regexes to topic names, excluding internal topics. Matching is time-sliced so that an expensive
 // regex does not block the event loop.
 
+import { nextTurn } from '../../../storage/base/event-loop.ts';
 import { KeyedMutex } from '../../../storage/base/keyed-mutex.ts';
 import type { Hub } from '../../port/index.ts';
 import { compileTopicRegex, type TopicPattern } from './consumer/topic-regex.ts';
@@ -56,7 +57,7 @@ export class RegexResolver {
         log.warn('topic-regex-too-slow', { regex, matched: matchingNames.length });
         break;
       }
-      await new Promise((resolve) => setImmediate(resolve));
+      await nextTurn();
       sliceStartMs = clock.monotonic();
     }
     return matchingNames;

@@ -5,6 +5,7 @@
 // their responses. Pending requests, unread responses and read-ahead bytes are bounded. At a limit the connection stops
 // dispatching requests and then pauses the socket. They also count towards the owner's share of the memory budget.
 
+import { timers } from '../../../storage/base/timers.ts';
 import { plainAddress } from '../../net/address-list.ts';
 import type { Peer } from '../../net/listener.ts';
 import type { ClientSocket } from '../../net/socket-source.ts';
@@ -497,7 +498,7 @@ export class Connection {
     this.#responseQueue.splice(0, writtenCount);
     if (writer.length > 0) this.#writeResponses();
     if (this.#sentCallbacks.length > 0 && this.#socket.writableLength === 0)
-      setImmediate(() => this.#runSentCallbacks());
+      timers.setImmediate(() => this.#runSentCallbacks());
     const { failure } = this.#authentication;
     if (shouldClose || (failure !== undefined && this.#responseQueue.length === 0))
       this.#closeAfterWrites(

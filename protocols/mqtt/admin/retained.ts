@@ -1,5 +1,5 @@
 // Admin API access to retained messages. Index walks yield to the event loop, and payloads are read one page at a time.
-import { setImmediate } from 'node:timers/promises';
+import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type {
   AppendRejected,
   MqttRetainedAdmin,
@@ -31,7 +31,7 @@ export function createRetainedAdmin({ hub, mappings, options, retained }: Contex
       const topic = walk.next(yieldAtStep - walk.steps);
       if (topic !== undefined) yield retained.nameOf(topic);
       if (walk.steps < yieldAtStep) continue;
-      await setImmediate();
+      await nextTurn();
       yieldAtStep = walk.steps + STEPS_PER_YIELD;
     }
   }

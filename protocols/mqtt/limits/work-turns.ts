@@ -1,6 +1,8 @@
 // Bounds the work that clients cause in one turn of the event loop. Work beyond the bound waits, and users take turns,
 // so a user who causes much of it mostly delays itself.
+
 import { FairQueue } from '../../../storage/base/fair-queue.ts';
+import { timers } from '../../../storage/base/timers.ts';
 import type { Owner } from '../../owners.ts';
 
 /** A step takes about 50 ns. A turn admits work until it has reached this many, so the last piece may be larger. */
@@ -30,7 +32,7 @@ export class WorkTurns {
     this.#steps += steps;
     if (this.#isScheduled) return;
     this.#isScheduled = true;
-    setImmediate(this.#startTurn);
+    timers.setImmediate(this.#startTurn);
   }
 
   readonly #startTurn = (): void => {

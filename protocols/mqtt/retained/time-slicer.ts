@@ -1,6 +1,8 @@
 // Splits long-running work into time slices, starting at most one per event-loop iteration across all callers. However
 // many clients fetch retained messages, other traffic waits for only one slice. Users take turns.
+
 import { FairQueue } from '../../../storage/base/fair-queue.ts';
+import { timers } from '../../../storage/base/timers.ts';
 import type { Owner } from '../../owners.ts';
 import type { Clock } from '../../port/index.ts';
 
@@ -40,7 +42,7 @@ export class TimeSlicer {
   #schedule(): void {
     if (this.#isScheduled || this.#waiters.isEmpty || this.#activeSlices >= ACTIVE_SLICES_MAX) return;
     this.#isScheduled = true;
-    setImmediate(() => {
+    timers.setImmediate(() => {
       this.#isScheduled = false;
       const next = this.#waiters.shift();
       if (next === undefined) return;

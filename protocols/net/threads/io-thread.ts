@@ -1,6 +1,8 @@
 // One I/O thread as the main thread sees it, from its start to its exit.
+
 import type { Worker } from 'node:worker_threads';
 import { startWorker } from '../../../storage/base/start-worker.ts';
+import { timers } from '../../../storage/base/timers.ts';
 import type { AcceptHandler, BindOptions, BoundPort } from '../socket-source.ts';
 import type { TlsHandshaker } from '../tls-handshaker.ts';
 import { type Batch, type BatchHandler, BatchWriter, readBatch } from './batch.ts';
@@ -97,7 +99,7 @@ export class IoThread {
 
   #receive(batch: Batch<IoEvent>): void {
     // Batches count as queued until the end of the iteration, so that input cannot starve timers and flushes.
-    if (this.#handledBatches++ === 0) setImmediate(this.#releaseBatches);
+    if (this.#handledBatches++ === 0) timers.setImmediate(this.#releaseBatches);
     readBatch(batch, this.#events);
   }
 

@@ -1,8 +1,9 @@
 // The route that produces records. It takes the raw body so that JSON values keep their original text.
-import { setImmediate as nextTurn } from 'node:timers/promises';
+
 import * as z from 'zod';
 import { ownerOf, resourceOwner } from '../../../protocols/owners.ts';
 import type { Principal, TopicView } from '../../../protocols/port/index.ts';
+import { nextTurn } from '../../../storage/base/event-loop.ts';
 import { auditDenial, requireAccess } from '../http/access.ts';
 import { AdminError, ERROR_STATUS } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';

@@ -1,5 +1,6 @@
 // Sends one partition's writes to its leader, which may be this node, as an idempotent producer. Replies are applied in
 // order, and a retry sends all unacknowledged batches again.
+
 import type {
   AppendRejected,
   AppendRejection,
@@ -9,6 +10,7 @@ import type {
   Timer,
 } from '../../../protocols/port/index.ts';
 import { assert } from '../../../storage/base/assert.ts';
+import { timers } from '../../../storage/base/timers.ts';
 import { DetachedBatch, StorageError, sequenceAfter } from '../../../storage/index.ts';
 import { toAppendRejection } from '../../hub/storage-errors.ts';
 import { FORWARDING_ID_MIN } from '../metadata/producer-ids.ts';
@@ -167,7 +169,7 @@ export class Forwarder {
   #sendSoon(): void {
     if (this.#isSendDue || this.#sentCount === this.#queue.length) return;
     this.#isSendDue = true;
-    setImmediate(() => {
+    timers.setImmediate(() => {
       this.#isSendDue = false;
       this.#sendQueued();
     });

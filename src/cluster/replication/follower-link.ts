@@ -1,5 +1,7 @@
 // The follower's end of the connection to one leader node. It reconnects for as long as it has streams.
+
 import type { Timer } from '../../../protocols/port/index.ts';
+import { timers } from '../../../storage/base/timers.ts';
 import type { PeerChannel } from '../peers/peer-network.ts';
 import { MESSAGES_PER_FRAME_MAX, RECONNECT_DELAY_MIN_MS, RETRY_DELAY_MS } from './limits.ts';
 import {
@@ -61,7 +63,7 @@ export class FollowerLink {
     this.#ready.add(stream);
     if (this.#isScheduled) return;
     this.#isScheduled = true;
-    setImmediate(() => this.#sendReady());
+    timers.setImmediate(() => this.#sendReady());
   }
 
   disconnect(): void {

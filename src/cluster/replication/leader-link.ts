@@ -1,4 +1,5 @@
 // The leader's end of the connection from one follower node. It serves the streams in turn, within a shared window.
+import { timers } from '../../../storage/base/timers.ts';
 import type { Logger, RecordRange } from '../../../storage/index.ts';
 import type { PeerChannel } from '../peers/peer-network.ts';
 import type { CatchUpRate } from './catch-up-rate.ts';
@@ -132,7 +133,7 @@ export class LeaderLink implements StreamCarrier {
   #schedulePump(): void {
     if (this.#isScheduled) return;
     this.#isScheduled = true;
-    setImmediate(() => this.#pump());
+    timers.setImmediate(() => this.#pump());
   }
 
   #pump(): void {

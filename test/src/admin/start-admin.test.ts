@@ -7,6 +7,7 @@ import { expect, it, onTestFinished, vi } from 'vitest';
 import { startAdmin } from '../../../src/admin/start-admin.ts';
 import type { ListenerConfig } from '../../../src/config/broker-config.ts';
 import { probeListen } from '../../../src/config/listen-probe.ts';
+import { SYSTEM_CLOCK } from '../../../src/hub/clock.ts';
 import { runBroker } from '../../../src/lifecycle/running-broker.ts';
 import { configOf, listener } from '../broker-fixture.ts';
 import { temporaryDirectory } from '../hub/hub-fixture.ts';
@@ -50,7 +51,7 @@ it('closes idle connections without waiting for the drain timeout', async () => 
   const socket = open();
   socket.write(REQUEST);
   await once(socket, 'data');
-  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
-  onTestFinished(() => void vi.useRealTimers());
+  const setTimer = vi.spyOn(SYSTEM_CLOCK, 'setTimer').mockReturnValue({ cancel() {} });
+  onTestFinished(() => setTimer.mockRestore());
   await Promise.all([once(socket, 'close'), admin.close()]);
 });

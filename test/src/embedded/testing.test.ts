@@ -1,0 +1,45 @@
+// The test fixture, and the embedded API under an application's fake timers.
+import { existsSync } from 'node:fs';
+import { expect, it, onTestFinished, vi } from 'vitest';
+import { startTestPolylog } from '../../../src/testing.ts';
+import { kafkajs } from '../../helpers/kafka-clients.ts';
+import { connect } from '../../helpers/mqtt-operations.ts';
+
+it('serves each protocol on a free port, and removes its directory when disposed', async () => {
+  const polylog = await startTestPolylog();
+  onTestFinished(polylog.close);
+  const port = (url: string) => Number(new URL(url).port);
+  await kafkajs.produce(port(`tcp://${polylog.kafkaBroker}`), 'orders', [
+    { key: null, value: null, headers: [] },
+  ]);
+  expect((await connect(port(polylog.mqttUrl))).connack.reasonCode).toBe(0);
+  expect((await fetch(`${polylog.adminUrl}/api/v1/topics/orders`)).status).toBe(200);
+  expect(existsSync(`${polylog.directory}/data`)).toBe(true);
+  await polylog[Symbol.asyncDispose]();
+  expect(existsSync(polylog.directory)).toBe(false);
+  await expect(polylog.offsets('orders')).rejects.toMatchObject({ code: 'closed' });
+});
+
+it('starts, writes, reads and closes under fake timers', async () => {
+  const now = Date.now() + 60_000;
+  vi.useFakeTimers({ now });
+  onTestFinished(() => void vi.useRealTimers());
+  const polylog = await startTestPolylog();
+  try {
+    const messages = await polylog.subscribe('plant/#');
+    await polylog.produce('orders', { value: 'paid' });
+    await polylog.publish('plant/7', 'on', { retain: true });
+    expect((await polylog.consume('orders').next()).value).toMatchObject({ offset: 0, timestampMs: now });
+    expect((await messages.next()).value).toMatchObject({ topic: 'plant/7' });
+    // This throws if periodic timers of the hub are among the fake ones.
+    vi.runAllTimers();
+  } finally {
+    await polylog.close();
+  }
+});
+
+it('names a missing listener', async () => {
+  const polylog = await startTestPolylog({ config: { listener: [] } });
+  onTestFinished(polylog.close);
+  expect(() => polylog.mqttUrl).toThrow('no mqtt listener');
+});
