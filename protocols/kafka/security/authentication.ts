@@ -155,7 +155,7 @@ export class Authentication {
       return this.#reject(failed, `the SASL message exceeds ${LOGIN_BYTES_MAX} bytes`);
     if (!this.isComplete) this.#deadline?.cancel();
     const result = await handshake.exchange.step(message);
-    if (result.failed === 'busy') this.#failure ??= 'too many login attempts';
+    if (result.failed === 'busy') this.#failure ??= 'too many login attempts, or the login service failed';
     if (this.#failure !== undefined) return undefined;
     if (result.failed !== undefined) return this.#reject(failed, 'invalid credentials');
     const { reply, login } = result;

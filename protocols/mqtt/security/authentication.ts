@@ -275,6 +275,10 @@ export class Authentication {
 
 function loginError({ failed }: LoginFailure): MqttError {
   return failed === 'busy'
-    ? new MqttError('authentication', REASON.SERVER_BUSY, 'Too many login attempts; try again later')
+    ? new MqttError(
+        'authentication',
+        REASON.SERVER_BUSY,
+        'Too many login attempts, or the login service failed; try again later',
+      )
     : new MqttError('authentication', REASON.BAD_USER_NAME_OR_PASSWORD, 'Invalid credentials');
 }
