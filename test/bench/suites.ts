@@ -13,6 +13,7 @@ import type { Scenario } from './probe.ts';
 import { productionScenarios } from './production-scenarios.ts';
 import { roamingScenarios } from './roaming-scenarios.ts';
 import { securityScenarios } from './security-scenarios.ts';
+import { sinkScenarios } from './sink-scenarios.ts';
 import { startUpScenarios } from './start-up-scenarios.ts';
 import { storageScenarios } from './storage-scenarios.ts';
 
@@ -30,6 +31,7 @@ export const SUITES = {
   cluster: { scenarios: clusterScenarios, hasBrokers: false },
   forwarding: { scenarios: forwardingScenarios, hasBrokers: false },
   bridge: { scenarios: bridgeScenarios, hasBrokers: true },
+  sinks: { scenarios: sinkScenarios, hasBrokers: false },
   security: { scenarios: securityScenarios, hasBrokers: false },
   memory: { scenarios: memoryScenarios, hasBrokers: false },
   'start-up': { scenarios: startUpScenarios, hasBrokers: false },

@@ -35,6 +35,7 @@ import { pythonClients } from './python-clients.ts';
 import { readmeTryIt } from './readme.ts';
 import { restarts } from './restarts.ts';
 import { reusedSequenceCase } from './reused-sequence.ts';
+import { sinkFaults } from './sink-faults.ts';
 import { streamsCases, streamsExactlyOnce } from './streams.ts';
 import { supervisionCases } from './supervision.ts';
 import { topicTools } from './topic-tools.ts';
@@ -72,6 +73,7 @@ const cases: readonly InteropCase[] = [
   ...bridgeLimits,
   ...postgresWriterCases,
   kafkaWriterCase,
+  sinkFaults,
   nginxWebSocket,
   streamsExactlyOnce,
   connectSource,
