@@ -15,8 +15,8 @@ const LAYERS = {
   'protocols/kafka/':
     'client network handlers requests quotas security configs fetch groups transactions records messages wire',
   'protocols/mqtt/':
-    'admin bridge handlers transports cluster standalone system security share retained persistence delivery backlog order publish session state-records subscriptions output mapping records limits packets',
-  'protocols/mqtt/cluster/': 'shares sessions retained',
+    'admin bridge handlers transports cluster standalone system security share retained persistence devices delivery backlog order publish session state-records subscriptions output mapping records limits packets',
+  'protocols/mqtt/cluster/': 'shares sessions devices retained',
   'src/': 'dashboard aedes cli embedded admin lifecycle cluster backup security hub metrics logging config',
   'src/admin/':
     'dashboard cluster monitoring openapi node sinks mqtt transactions groups tail records topics security auth http',

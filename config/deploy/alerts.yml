@@ -81,7 +81,7 @@ groups:
           summary: "Bridge {{ $labels.bridge }} on {{ $labels.instance }} is skipping refused messages"
           description: "Look for mqtt-bridge-message-refused in the log."
       - alert: PolylogBridgeLagging
-        expr: min_over_time(polylog_mqtt_bridge_lag[10m]) > 1000 or (min_over_time(polylog_mqtt_bridge_lag[10m]) > 0 and on (instance, bridge) increase(polylog_mqtt_bridge_send_failures_total[10m]) > 0 and on (instance, bridge) increase(polylog_mqtt_bridge_messages_total{direction="out"}[10m]) == 0)
+        expr: min_over_time(polylog_mqtt_bridge_queued[10m]) > 1000 or (min_over_time(polylog_mqtt_bridge_queued[10m]) > 0 and on (instance, bridge) increase(polylog_mqtt_bridge_send_failures_total[10m]) > 0 and on (instance, bridge) increase(polylog_mqtt_bridge_messages_total{direction="out"}[10m]) == 0)
         for: 5m
         labels: { severity: warning }
         annotations:

@@ -3,7 +3,10 @@
 import type { ConnectionSlot } from '../net/connection-slots.ts';
 import type { Hub } from '../port/index.ts';
 import type { MqttCounters } from './counters.ts';
+import type { BacklogIndexer } from './delivery/backlog-indexer.ts';
 import type { Dispatchers } from './delivery/dispatchers.ts';
+import type { Devices } from './devices/devices.ts';
+import type { DeviceDirectory } from './devices/directory.ts';
 import type { HookClient, Hooks } from './hooks.ts';
 import type { BufferBudgets, ConnectionBuffers } from './limits/connection-buffers.ts';
 import type { WillLimits } from './limits/will-limits.ts';
@@ -36,6 +39,9 @@ export interface Context {
   /** Subscriptions of connected clients and of shared groups with a connected member. */
   readonly tree: SubscriptionTree<SessionSubscription>;
   readonly dispatchers: Dispatchers;
+  readonly indexer: BacklogIndexer;
+  readonly devices: Devices;
+  readonly directory: DeviceDirectory;
   readonly retained: RetainedMessages;
   readonly order: PublishOrder;
   readonly queueLimits: QueueLimits;
@@ -61,6 +67,7 @@ export interface Client extends SessionClient {
   readonly authentication: Authentication;
   /** Arrival time of the bytes being handled, in epoch milliseconds. */
   readonly receivedAtMs: number;
+  readonly will: WillPacket | undefined;
   /** The error from auto-creating the current publish's topic. Cleared when read. */
   topicError: PublishRejection | undefined;
   /** Marks the client as connected. CONNACK has already been queued. */

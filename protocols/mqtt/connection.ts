@@ -16,6 +16,7 @@ import type {
 } from './client.ts';
 import { NOTHING_ANNOUNCED } from './client.ts';
 import { countConnection } from './counters.ts';
+import { activityOf, type Cause, causeOf } from './devices/departure.ts';
 import { MqttError, malformed, protocolError } from './errors.ts';
 import { handleConnect } from './handlers/connect.ts';
 import { HANDLERS } from './handlers/handlers.ts';
@@ -62,6 +63,10 @@ const VERIFICATION_TIMEOUT_MS = 60_000;
 /** Approximate memory per inbound QoS 2 publish that awaits PUBREL. */
 const RECEIVED_ID_BYTES = 96;
 
+const CLIENT_DISCONNECT: Cause = { reason: 'client-disconnect' };
+const CONNECTION_LOST: Cause = { reason: 'connection-lost' };
+const HUB_SHUTDOWN: Cause = { reason: 'hub-shutdown' };
+
 /** Receives the AUTH packet that a login is waiting for. */
 interface AuthReceiver {
   resolve(packet: AuthPacket): void;
@@ -101,6 +106,8 @@ export class Connection implements Client, AuthChannel {
   #state: State = 'awaiting-connect';
   #accepted: AcceptedConnection | undefined;
   #will: WillPacket | undefined;
+  /** Why the connection ends. */
+  #cause = CONNECTION_LOST;
   /** A handler has deferred the current packet. */
   #isPacketDeferred = false;
   /** The next PUBLISH is blocked by pending log writes, the rate limit or a quota. */
@@ -157,6 +164,10 @@ export class Connection implements Client, AuthChannel {
 
   get publishes(): PublishFlow | undefined {
     return this.#accepted?.publishes;
+  }
+
+  get will(): WillPacket | undefined {
+    return this.#will;
   }
 
   get isBridge(): boolean {
@@ -245,6 +256,7 @@ export class Connection implements Client, AuthChannel {
 
   handleDisconnect(withWill: boolean): void {
     if (!withWill) this.#will = undefined;
+    this.#cause = CLIENT_DISCONNECT;
     this.#end(undefined);
   }
 
@@ -279,11 +291,13 @@ export class Connection implements Client, AuthChannel {
       return;
     }
     this.#state = 'draining';
+    this.#cause = HUB_SHUTDOWN;
     this.#socket.pause();
     this.#disconnectWhenAcknowledged();
   }
 
   destroy(): void {
+    this.#cause = HUB_SHUTDOWN;
     this.#socket.destroy();
   }
 
@@ -506,6 +520,7 @@ export class Connection implements Client, AuthChannel {
     if (isMqttError)
       this.context.hub.log.warn('mqtt-disconnecting', { ...this.#logFields(), code: error.code, message });
     else this.context.hub.log.error('mqtt-connection-failed', { ...this.#logFields(), error });
+    this.#cause = causeOf(error);
     this.#end(this.#disconnectPacket(reasonCode, message));
   }
 
@@ -559,7 +574,8 @@ export class Connection implements Client, AuthChannel {
     const { clients, dispatchers } = this.context;
     // Another connection may have taken the identifier already.
     if (clients.get(session.clientId) === this) clients.delete(session.clientId);
-    this.#accepted?.attachment.release(this.#will !== undefined, this.publishes);
+    const departure = { ...this.#cause, activity: activityOf(session, this.receivedAtMs) };
+    this.#accepted?.attachment.release(this.#will !== undefined, this.publishes, departure);
     session.close();
     if (session.durable !== undefined) session.retained?.suspend();
     dispatchers.removeSession(session);

@@ -26,6 +26,8 @@ import { newCounters } from './counters.ts';
 import { BacklogIndexer } from './delivery/backlog-indexer.ts';
 import { Dispatchers } from './delivery/dispatchers.ts';
 import { RecordReader } from './delivery/record-reader.ts';
+import { Devices } from './devices/devices.ts';
+import type { DeviceDirectory } from './devices/directory.ts';
 import type { Hooks } from './hooks.ts';
 import { ALLOW_ALL } from './hooks.ts';
 import { InputBudget } from './limits/input-budget.ts';
@@ -46,6 +48,7 @@ import type { IndexingOptions, RetainedIndexing } from './retained/indexing.ts';
 import { RetainedMessages } from './retained/retained-messages.ts';
 import type { Session, SessionSubscription } from './session/session.ts';
 import type { Shares, SharesOptions } from './share/shares.ts';
+import { LocalDirectory } from './standalone/local-directory.ts';
 import { LocalSessions } from './standalone/local-sessions.ts';
 import { LocalShares } from './standalone/local-shares.ts';
 import { RetainedTailers } from './standalone/retained-tailers.ts';
@@ -171,14 +174,19 @@ class ListeningFrontEnd implements MqttFrontEnd {
 
   reconfigure(options: Partial<MqttOptions>): void {
     const newOptions = { ...DEFAULT_OPTIONS, ...options };
-    const changesRouting = ROUTING_OPTIONS.some(
-      (key) => !isDeepStrictEqual(newOptions[key], this.#options[key]),
-    );
+    const { clientEventsTopic } = this.#hub.settings;
+    const changesRouting =
+      clientEventsTopic !== this.#context?.mappings.clientEventsTopic ||
+      ROUTING_OPTIONS.some((key) => !isDeepStrictEqual(newOptions[key], this.#options[key]));
     const changesSysInterval = newOptions.sysIntervalMs !== this.#options.sysIntervalMs;
     Object.assign(this.#options, newOptions);
     // This also discards every cached route, match and read filter.
-    if (changesRouting) this.#context?.mappings.replace(newOptions.mappings, newOptions.copiedHeaders);
+    if (changesRouting && this.#context !== undefined) {
+      this.#context.mappings.clientEventsTopic = clientEventsTopic;
+      this.#context.mappings.replace(newOptions.mappings, newOptions.copiedHeaders);
+    }
     this.#indexer?.reconfigure();
+    this.#context?.devices.reconfigure();
     if (changesSysInterval) this.#context?.sys.intervalChanged();
     for (const connection of this.#connections) connection.optionsChanged();
     void this.#bridges?.run(this.#options.bridges);
@@ -275,6 +283,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     const context = await this.#opening?.catch(() => undefined);
     await this.#bridges?.close();
     context?.sys.close();
+    context?.directory.close();
     await context?.shared.close();
     await context?.sessions.close();
     await this.#wills?.close();
@@ -301,6 +310,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     const { counters } = this;
     const tree = new SubscriptionTree<SessionSubscription>(({ owner }) => owner);
     const mappings = new Mappings(options.mappings, options.copiedHeaders);
+    mappings.clientEventsTopic = hub.settings.clientEventsTopic;
     const matches = new MatchCache<Session>(tree, mappings, options.cachedMatchesMax);
     const topicLevelsMax = (): number => options.topicLevelsMax;
     const topics = new RecordTopics(matches, topicLevelsMax, mappings, hub.log);
@@ -355,6 +365,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
         return options.queueAgeMaxMs;
       },
     });
+    const devices = new Devices(hub, order, options.deviceHistoryBytesMax);
     let shared: Shares | undefined;
     const sessions = await openSessions(willContext, {
       onEnded: (clientId) => {
@@ -366,6 +377,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       clients,
       dispatchers,
       indexer,
+      devices,
       resumption: { hub, reader: catchUpReader, counters },
       queueLimits,
       settings: options,
@@ -382,6 +394,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     if (sessions instanceof LocalSessions) {
       this.#wills = sessions.wills;
       await order.continueFrom(sessions.store.stampCeiling);
+      devices.load(0, sessions.store.presence, [], 'hub-restarted').start();
       await sessions.wills.recover();
     }
     return {
@@ -407,6 +420,9 @@ class ListeningFrontEnd implements MqttFrontEnd {
       }),
       tree,
       dispatchers,
+      indexer,
+      devices,
+      directory: await openDirectory(hub, sessions, devices),
       order,
       queueLimits,
       budgets: {
@@ -463,6 +479,16 @@ async function openShares(
     );
   const { ClusterShares } = await import('./cluster/shares/cluster-shares.ts');
   return new ClusterShares(sessions, options);
+}
+
+async function openDirectory(
+  hub: Hub,
+  sessions: LocalSessions | ClusterSessions,
+  { history }: Devices,
+): Promise<DeviceDirectory> {
+  if (sessions instanceof LocalSessions) return new LocalDirectory(history);
+  const { ClusterDirectory } = await import('./cluster/devices/cluster-directory.ts');
+  return new ClusterDirectory(hub, sessions.multiNode, sessions.table, history);
 }
 
 const NOTHING_RETAINED: RetainedView = { count: 0, byteLength: 0, heldBytes: 0 };

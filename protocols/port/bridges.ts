@@ -1,4 +1,5 @@
 // Bridges from the hub to other MQTT brokers. src/config/bridges.ts describes each setting.
+import type { QueueSize } from './mqtt-inspector.ts';
 
 /** `out` is from the hub to the remote broker. */
 export type BridgeDirection = 'in' | 'out';
@@ -52,7 +53,7 @@ export interface RetainedCheckView {
 }
 
 /** src/admin/mqtt/bridges.ts describes the optional fields. A bridge that is not running has none of them. */
-export interface BridgeView {
+export interface BridgeView extends QueueSize {
   readonly name: string;
   readonly url: string;
   /** In a cluster, set by the node that runs the bridge. */

@@ -33,6 +33,8 @@ export interface HubSettings {
   /** 1 if absent. */
   readonly defaultReplicationFactor?: number;
   readonly autoCreate: boolean;
+  /** The topic of `mqtt.client_events_topic`. Every writer other than the MQTT front end's events must refuse it. */
+  readonly clientEventsTopic?: string | undefined;
   /** Partition count of each internal topic. */
   readonly statePartitions: number;
 }

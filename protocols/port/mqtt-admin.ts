@@ -1,12 +1,14 @@
 // Client, session and retained message administration, implemented by the MQTT front end.
 import type { MqttBridgeAdmin } from './bridges.ts';
-import type { MqttRecordReader, RecordMapping, SubscriberView } from './mqtt-inspector.ts';
+import type { MqttDeviceAdmin } from './devices.ts';
+import type { MqttRecordReader, QueueSize, RecordMapping, SubscriberView } from './mqtt-inspector.ts';
 import type { AppendRejected } from './partition.ts';
 import type { Principal } from './security.ts';
 
 /** MQTT operations for the admin API and embedding applications. A message's `topic` is its MQTT topic. */
 export interface MessagingDirectory {
   readonly clients: MqttClientAdmin;
+  readonly devices: MqttDeviceAdmin;
   readonly sessions: MqttSessionAdmin;
   readonly subscriptions: MqttSubscriptionAdmin;
   readonly retained: MqttRetainedAdmin;
@@ -79,7 +81,7 @@ export interface MqttClientAdmin {
   disconnect(clientId: string): Promise<boolean>;
 }
 
-export interface ClientView {
+export interface ClientView extends QueueSize {
   /** Set in a cluster. */
   readonly nodeId?: number;
   readonly clientId: string;
@@ -136,7 +138,7 @@ export interface SessionView {
   readonly inflight: number;
 }
 
-export interface SessionDetail extends SessionView {
+export interface SessionDetail extends SessionView, QueueSize {
   /** QoS 1 and 2 messages deleted before delivery, over the life of the session. An upper bound. */
   readonly lostToRetention: number;
   readonly filters: readonly SubscriptionView[];

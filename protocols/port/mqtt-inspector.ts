@@ -48,11 +48,20 @@ export interface RecordMessage extends Readonly<MessageProperties> {
   readonly retain: boolean;
 }
 
+/** Messages that a session has yet to receive or acknowledge. */
+export interface QueueSize {
+  readonly queued: number;
+  /** Whether `queued` is only an upper bound. */
+  readonly queuedIsEstimate: boolean;
+}
+
 /** A persistent session or a connected client. */
-export interface SubscriberView {
+export interface SubscriberView extends QueueSize {
   readonly connected: boolean;
   readonly persistent: boolean;
   readonly filters: readonly string[];
   /** The next offset to deliver in each partition that the filters map to. */
   readonly positions: readonly { readonly partition: Partition; readonly offset: number }[];
+  /** The queued messages, apart from those in flight, in the partitions that have any. */
+  readonly queuedByPartition: ReadonlyMap<Partition, number>;
 }

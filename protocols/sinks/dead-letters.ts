@@ -42,6 +42,7 @@ export async function writeDeadLetter(hub: Hub, topicName: string, rejected: Rej
 }
 
 async function ensureTopic(hub: Hub, name: string): Promise<TopicView> {
+  if (name === hub.settings.clientEventsTopic) throw unavailable(name, 'it is the mqtt.client_events_topic');
   const topic =
     hub.topics.get(name) ??
     (await hub.topics.create({ name, partitions: -1, replicationFactor: -1, config: {} }));

@@ -35,6 +35,8 @@ import type { History } from './monitoring/history.ts';
 import { overviewRoutes } from './monitoring/overview-routes.ts';
 import { mqttBridgeRoutes } from './mqtt/bridges.ts';
 import { mqttClientRoutes } from './mqtt/clients.ts';
+import { deviceMessagesRoute } from './mqtt/device-messages.ts';
+import { mqttDeviceRoutes } from './mqtt/devices.ts';
 import { mappingRoutes } from './mqtt/mappings.ts';
 import { mqttPublishRoutes } from './mqtt/publish.ts';
 import { recordFormsRoute } from './mqtt/record-forms.ts';
@@ -171,6 +173,8 @@ function addRoutes(server: HttpServer, options: HttpServerOptions, auth: HttpAut
   groupOffsetRoutes(server, target);
   transactionRoutes(server, target);
   mqttClientRoutes(server, target);
+  mqttDeviceRoutes(server, target);
+  deviceMessagesRoute(server, target, limits);
   mqttSessionRoutes(server, target);
   mqttSubscriptionRoutes(server, target);
   mqttBridgeRoutes(server, target);

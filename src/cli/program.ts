@@ -6,6 +6,7 @@ import { addAccessCommands } from './admin/access.ts';
 import { addBridgeCommands } from './admin/bridges.ts';
 import { addClientCommands } from './admin/clients.ts';
 import { addClusterCommands } from './admin/cluster.ts';
+import { addDeviceCommands } from './admin/devices.ts';
 import { addGroupCommands } from './admin/groups.ts';
 import { addHealthCommand } from './admin/health.ts';
 import { addMappingCommands } from './admin/mapping.ts';
@@ -153,6 +154,7 @@ function buildProgram(io: CliIo, finish: (exitCode: number) => void): Command {
   addGroupCommands(cli);
   addConsumeCommands(cli);
   addProduceCommand(cli);
+  addDeviceCommands(cli);
   addClientCommands(cli);
   addSessionCommands(cli);
   addBridgeCommands(cli);

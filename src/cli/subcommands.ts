@@ -34,12 +34,13 @@ export function addAdminCommand(
   name: string,
   description: string,
   examples: string | readonly string[],
+  { isDefault = false } = {},
 ): Command {
   const text =
     typeof examples === 'string'
       ? examples
       : ['\nExamples:', ...examples.map((line) => `  polylog ${line}`), ''].join('\n');
-  return addAdminOptions(parent.command(name))
+  return addAdminOptions(parent.command(name, { isDefault }))
     .aliases(name === 'list' ? ['ls'] : [])
     .description(description)
     .addHelpText('after', text + EXIT_CODES);

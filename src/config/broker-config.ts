@@ -73,6 +73,8 @@ export interface TopicDefaults {
   /** Defaults to 3, or the number of nodes if there are fewer. */
   readonly replicationFactor?: number;
   readonly autoCreate: boolean;
+  /** `mqtt.client_events_topic`. It is here because it is cluster-wide and concerns the writers of every protocol. */
+  readonly clientEventsTopic?: string;
   /** Auto-creation stops at this many topics, excluding internal topics. */
   readonly autoCreateLimit: number;
   /** Kafka topic configs, without units: `{ 'segment.bytes': '1073741824' }`. */

@@ -1,5 +1,6 @@
 // The `[mqtt]` section: its schema and resolved form.
 import * as z from 'zod';
+import { illegalTopicName } from './definitions/topic-names.ts';
 import { DAY_MS, duration, MIB, size } from './value-kinds.ts';
 
 /** The Session Expiry Interval of a session that never expires (MQTT 5, section 3.1.2.11.2). */
@@ -114,6 +115,17 @@ export const mqttSchema = z
     publish_rate_max: z.int().min(0).max(1_000_000).prefault(0).meta({
       description: 'Maximum messages per second from one client. Faster clients are throttled. 0: unlimited.',
     }),
+    client_events_topic: z
+      .string()
+      .superRefine((name, context) => {
+        const message = name.startsWith('__') ? 'must not start with "__"' : illegalTopicName(name);
+        if (message !== undefined) context.addIssue({ code: 'custom', message });
+      })
+      .optional()
+      .meta({
+        description:
+          'Topic that receives a JSON record, keyed by client ID, whenever an MQTT client connects or disconnects. Only the hub can write to it. Default: no events.',
+      }),
     sys_interval: duration(0, DAY_MS).prefault('10s').meta({
       description: 'Update interval of the $SYS/broker/ topics. "0s" disables them.',
     }),

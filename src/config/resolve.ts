@@ -51,6 +51,7 @@ export function resolveBroker(
       partitionsMax: topics.partitions_max,
       ...(topics.replication_factor && { replicationFactor: topics.replication_factor }),
       autoCreate: topics.auto_create,
+      ...(mqtt.client_events_topic && { clientEventsTopic: mqtt.client_events_topic }),
       autoCreateLimit: topics.auto_create_limit,
       config: {
         'flush.messages': String(storage.flush_messages),

@@ -368,6 +368,9 @@ function createSettingsView(live: LiveSettings, store: LogStore, cluster: Cluste
         Math.min(DEFAULT_REPLICATION_FACTOR, cluster.multiNode?.members().length ?? 1)
       );
     },
+    get clientEventsTopic() {
+      return live.defaults.clientEventsTopic;
+    },
     get autoCreate() {
       return live.defaults.autoCreate;
     },

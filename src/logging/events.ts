@@ -57,6 +57,7 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'mqtt-checkpoint-failed': 'The checkpoint of the QoS 2 recovery scan could not be stored.',
     'mqtt-backlog-not-indexed':
       'The backlog index could not be loaded or extended. Returning sessions scan the log instead.',
+    'mqtt-client-events-delayed': 'Client events could not be written. They are retried every second.',
     'mqtt-client-overtaken': 'Retention deleted messages before a lagging client received them.',
     'mqtt-connect-refused': 'A CONNECT was rejected.',
     'mqtt-connected': 'A client connected.',

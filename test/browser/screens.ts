@@ -147,18 +147,19 @@ export function testScreens(site: Site, ui: Dashboard): void {
     expect((await site.api('mqtt/retained')).items).toEqual([]);
   });
 
-  it('sorts clients by backlog and drops, and disconnects one', async () => {
+  it('sorts devices by queue and drops, and disconnects one', async () => {
     const small = await site.mqtt('small', { properties: { maximumPacketSize: 200 } });
     const stuck = await site.mqtt('stuck', { properties: { receiveMaximum: 1 }, customHandleAcks() {} });
     for (const client of [small, stuck]) await client.subscribeAsync('load', { qos: 1 });
     await producer.send({ topic: 'load', messages: Array(10).fill({ value: 'x'.repeat(300) }) });
-    await ui.click('Clients');
-    await ui.click('Most backlog');
-    await ui.seesColumn(7, ['9', '0', '0']);
-    await ui.click('Most drops');
-    await ui.seesColumn(8, ['10', '0', '0']);
+    // The address of the list that the Devices screen replaced.
+    await ui.open('mqtt', { tab: 'clients', sort: 'backlog' });
+    await ui.seesColumn(5, ['10', '0', '0']);
+    await ui.click('Drops');
+    await ui.seesColumn(7, ['10', '0', '0']);
     const disconnected = once(small, 'disconnect');
-    await ui.click('Disconnect', ui.row('small'));
+    await ui.click('small');
+    await ui.click('Disconnect');
     await ui.confirm('Disconnect');
     expect(await disconnected).toMatchObject([{ reasonCode: 0x98 }]);
   });
@@ -174,7 +175,7 @@ export function testScreens(site: Site, ui: Dashboard): void {
 
   it('summarizes traffic, lag and problems', async () => {
     await ui.click('Overview');
-    await ui.sees(`stuck MQTT 9 ${HTML} Kafka 2`, ui.card('Lagging consumers'));
+    await ui.sees(`stuck MQTT 10 ${HTML} Kafka 2`, ui.card('Lagging consumers'));
     await ui.sees('MQTT messages dropped in the last minute: 10');
     await ui.sees('load', ui.card('Busiest topics'));
     await expect.poll(() => ui.page.locator('canvas').count()).toBe(5);

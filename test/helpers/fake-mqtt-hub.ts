@@ -307,9 +307,7 @@ export class FakeHub implements Hub {
   /** A single node, which has no `peers`. */
   readonly cluster = {} as Hub['cluster'];
 
-  get settings(): never {
-    throw new Error('not implemented in FakeHub');
-  }
+  readonly settings = {} as Hub['settings'];
 
   keepElsewhere(): never {
     throw new Error('not implemented in FakeHub');

@@ -85,8 +85,8 @@ function mayWrite(call: Call, kind: 'topic' | 'transactional-id', name: string):
 
 function checkPartition(call: Call, { topic, partition }: TopicPartition): ErrorCode {
   const view = call.kafka.hub.topics.get(topic);
-  if (view?.internal === true || !mayWrite(call, 'topic', topic))
-    return ERROR_CODES.TOPIC_AUTHORIZATION_FAILED;
+  const isClosed = view?.internal === true || topic === call.kafka.hub.settings.clientEventsTopic;
+  if (isClosed || !mayWrite(call, 'topic', topic)) return ERROR_CODES.TOPIC_AUTHORIZATION_FAILED;
   return view?.partitions[partition] === undefined
     ? ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION
     : ERROR_CODES.NONE;

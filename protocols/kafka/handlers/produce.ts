@@ -383,7 +383,8 @@ function checkItem(
   if (!isTransactionAuthorized(state, item)) return ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
   if (item.topic === undefined) return ERROR_CODES.UNKNOWN_TOPIC_ID;
   if (!authorize(state.call, 'write', 'topic', item.topic)) return ERROR_CODES.TOPIC_AUTHORIZATION_FAILED;
-  if (topic?.internal === true) return ERROR_CODES.INVALID_TOPIC_EXCEPTION;
+  if (topic?.internal === true || item.topic === state.call.kafka.hub.settings.clientEventsTopic)
+    return ERROR_CODES.INVALID_TOPIC_EXCEPTION;
   if (topic === undefined || partition === undefined) return ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION;
   return checkLeadership(state.call.kafka.hub.cluster, partition);
 }

@@ -1,16 +1,15 @@
 // Admin API view of connected clients.
 import type { ClientView, MqttClientAdmin, SubscriptionView } from '../../port/index.ts';
 import type { Client, Context } from '../client.ts';
+import { VERSION_NAMES } from '../devices/departure.ts';
 import { disconnectedByAdmin } from '../errors.ts';
-import type { Version } from '../packets/publish.ts';
 import type { Session } from '../session/session.ts';
 import { NEVER_EXPIRES } from '../state-records/session-records.ts';
 import { nameMatcher, pageOfNames } from './name-page.ts';
+import type { QueueSizes } from './queue-sizes.ts';
 import { liveSubscriptions } from './subscriptions.ts';
 
-const VERSION_NAMES: Readonly<Record<Version, string>> = { 3: '3.1', 4: '3.1.1', 5: '5' };
-
-export function createClientAdmin({ hub, clients, sessions }: Context): MqttClientAdmin {
+export function createClientAdmin({ hub, clients, sessions }: Context, sizes: QueueSizes): MqttClientAdmin {
   const node = hub.cluster.multiNode && { nodeId: hub.cluster.nodeId };
   return {
     get count() {
@@ -19,7 +18,9 @@ export function createClientAdmin({ hub, clients, sessions }: Context): MqttClie
     ids: (query) => pageOfNames(clients.keys(), query),
     get(clientId): ClientView | undefined {
       const client = clients.get(clientId);
-      return client?.session === undefined ? undefined : { ...toClientView(client, client.session), ...node };
+      return client?.session === undefined
+        ? undefined
+        : { ...toClientView(client, client.session, sizes), ...node };
     },
     top(by, query): readonly ClientView[] {
       const matches = nameMatcher(query);
@@ -33,7 +34,7 @@ export function createClientAdmin({ hub, clients, sessions }: Context): MqttClie
       ranked.sort((left, right) => right.value - left.value);
       return ranked
         .slice(0, query.limit)
-        .map(({ client, session }) => ({ ...toClientView(client, session), ...node }));
+        .map(({ client, session }) => ({ ...toClientView(client, session, sizes), ...node }));
     },
     subscriptions(clientId): readonly SubscriptionView[] {
       const session = clients.get(clientId)?.session;
@@ -49,7 +50,12 @@ export function createClientAdmin({ hub, clients, sessions }: Context): MqttClie
   };
 }
 
-function toClientView({ listener, remoteAddress, output }: Client, session: Session): ClientView {
+function toClientView(
+  { listener, remoteAddress, output }: Client,
+  session: Session,
+  sizes: QueueSizes,
+): ClientView {
+  const { queued, queuedIsEstimate } = sizes.ofLive(session);
   const { clientId, version, connectInfo, durable, lag } = session;
   return {
     clientId,
@@ -65,6 +71,8 @@ function toClientView({ listener, remoteAddress, output }: Client, session: Sess
     partitionsBehind: lag?.laggingPartitions().length ?? 0,
     pendingBytes: output.pendingBytes + (durable?.heldBytes ?? 0),
     backlog: countBacklog(session),
+    queued,
+    queuedIsEstimate,
     dropped: session.dropped,
   };
 }

@@ -3,8 +3,10 @@
 import type { MessagingDirectory } from '../../port/index.ts';
 import type { Context } from '../client.ts';
 import { createClientAdmin } from './clients.ts';
+import { createDeviceAdmin } from './devices.ts';
 import { createMappingAdmin } from './mappings.ts';
 import { messagePublisher } from './publisher.ts';
+import { QueueSizes } from './queue-sizes.ts';
 import { createRecordReader } from './records.ts';
 import { createRetainedAdmin } from './retained.ts';
 import { createSessionAdmin } from './sessions.ts';
@@ -16,14 +18,16 @@ export function createMqttAdmin(
   subscribe: MessagingDirectory['subscribe'],
 ): Omit<MessagingDirectory, 'bridges'> {
   const mappings = createMappingAdmin(context);
+  const sizes = new QueueSizes(context, mappings);
   return {
-    clients: createClientAdmin(context),
-    sessions: createSessionAdmin(context),
+    clients: createClientAdmin(context, sizes),
+    devices: createDeviceAdmin(context, sizes),
+    sessions: createSessionAdmin(context, sizes),
     subscriptions: createSubscriptionAdmin(context),
     retained: createRetainedAdmin(context),
     publisher: messagePublisher(context),
     mappings,
-    subscribers: createSubscriberAdmin(context, mappings),
+    subscribers: createSubscriberAdmin(context, mappings, sizes),
     records: createRecordReader(context, mappings),
     subscribe,
   };

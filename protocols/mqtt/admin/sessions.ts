@@ -1,6 +1,7 @@
 // Admin API view of persistent sessions. Lists come from memory; details of an offline session are read from the log.
 import type {
   MqttSessionAdmin,
+  QueueSize,
   SessionDetail,
   SessionView,
   SubscriptionView,
@@ -13,9 +14,10 @@ import type { LogPosition } from '../state-records/log-positions.ts';
 import { topicPartitionKey } from '../state-records/log-positions.ts';
 import { reportedExpirySeconds } from './clients.ts';
 import { pageOfNames } from './name-page.ts';
+import type { QueueSizes } from './queue-sizes.ts';
 import { liveSubscriptions, storedSubscriptions } from './subscriptions.ts';
 
-export function createSessionAdmin(context: Context): MqttSessionAdmin {
+export function createSessionAdmin(context: Context, sizes: QueueSizes): MqttSessionAdmin {
   const { clients, dispatchers, hub, sessions } = context;
 
   function getSessionView(clientId: string): SessionView | undefined {
@@ -49,6 +51,7 @@ export function createSessionAdmin(context: Context): MqttSessionAdmin {
   }
 
   async function read(clientId: string): Promise<SessionDetail | undefined> {
+    await sizes.refresh();
     const view = getSessionView(clientId);
     if (view === undefined) return undefined;
     const connectedSession = liveSession(context, clientId);
@@ -58,6 +61,7 @@ export function createSessionAdmin(context: Context): MqttSessionAdmin {
       const unreached = countDeleted(subscriptions.values(), cursors);
       return toSessionDetail(
         view,
+        sizes.ofLive(connectedSession),
         liveSubscriptions(connectedSession),
         cursors,
         lostToRetention + unreached,
@@ -70,6 +74,7 @@ export function createSessionAdmin(context: Context): MqttSessionAdmin {
     const unreached = countDeleted(subscriptions, cursors);
     return toSessionDetail(
       view,
+      sizes.ofStored(storedSession),
       storedSubscriptions(clientId, subscriptions),
       cursors,
       lostToRetention + unreached,
@@ -117,6 +122,7 @@ function liveSession({ clients }: Pick<Context, 'clients'>, clientId: string): S
 
 function toSessionDetail(
   view: SessionView,
+  { queued, queuedIsEstimate }: QueueSize,
   filters: readonly SubscriptionView[],
   cursors: readonly LogPosition[],
   lostToRetention: number,
@@ -124,6 +130,8 @@ function toSessionDetail(
 ): SessionDetail {
   return {
     ...view,
+    queued,
+    queuedIsEstimate,
     filters,
     lostToRetention,
     cursors: filters.length === 0 ? [] : cursorViews(cursors, topics),

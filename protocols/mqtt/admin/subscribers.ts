@@ -5,6 +5,7 @@ import type { Session } from '../session/session.ts';
 import { type LogPosition, topicPartitionKey } from '../state-records/log-positions.ts';
 import { isShared } from '../topic-filter.ts';
 import { pageOfNames } from './name-page.ts';
+import type { QueueSizes } from './queue-sizes.ts';
 
 /** A client with more filters than this is treated as subscribed to `#`, to avoid resolving each filter. */
 const FILTERS_MAX = 64;
@@ -12,6 +13,7 @@ const FILTERS_MAX = 64;
 export function createSubscriberAdmin(
   { hub, clients, sessions, dispatchers }: Context,
   mappings: MqttMappingAdmin,
+  sizes: QueueSizes,
 ): MqttSubscriberAdmin {
   function* clientIds(): Generator<string> {
     yield* sessions.clientIds();
@@ -58,13 +60,20 @@ export function createSubscriberAdmin(
   return {
     ids: (query) => pageOfNames(clientIds(), query),
     async read(clientId, onlyTopic) {
+      await sizes.refresh();
       const session = clients.get(clientId)?.session;
       if (session !== undefined) {
         const filters = [...session.subscriptions.keys()];
         const positions = subscriberPositions(filters, onlyTopic, (partition) =>
           liveOffset(session, partition),
         );
-        return { connected: true, persistent: session.durable !== undefined, filters, positions };
+        return {
+          connected: true,
+          persistent: session.durable !== undefined,
+          filters,
+          positions,
+          ...sizes.ofLive(session),
+        };
       }
       const storedSession = await sessions.peek(clientId);
       if (storedSession === undefined) return undefined;
@@ -74,6 +83,7 @@ export function createSubscriberAdmin(
         persistent: true,
         filters,
         positions: subscriberPositions(filters, onlyTopic, offsetLookup(storedSession.cursors)),
+        ...sizes.ofStored(storedSession),
       };
     },
   };

@@ -95,6 +95,23 @@ export class BacklogQuery {
     return to - from - Math.max(0, coveredTo - coveredFrom - matches);
   }
 
+  /** Like {@link count}, but keeps the indexed `matches` apart from the `uncovered` offsets. */
+  measure(partition: Partition, from: number, to: number, selection: MessageSelection) {
+    const { start, end, lists } = this.#lookUp(partition, selection);
+    const coveredFrom = Math.max(from, start);
+    const coveredTo = Math.max(coveredFrom, Math.min(to, end));
+    const matching =
+      coveredFrom === coveredTo ? [] : lists.filter((runs) => runs.next(coveredFrom) < coveredTo);
+    const matches = matching.reduce((sum, runs) => sum + runs.count(coveredFrom, coveredTo), 0);
+    return {
+      matches: Math.min(matches, coveredTo - coveredFrom),
+      uncovered: Math.max(0, to - from - (coveredTo - coveredFrom)),
+      /** At least the number of filters with matches. */
+      filterCount: matching.length,
+      isExact: !matching.some((runs) => runs.splitsMergedRun(coveredFrom) || runs.splitsMergedRun(coveredTo)),
+    };
+  }
+
   /** The number of indexed messages of any QoS in `[from, to)`. */
   countIndexed(partition: Partition, from: number, to: number): number {
     if (from >= to) return 0;

@@ -74,6 +74,16 @@ export class OffsetRuns {
     return count;
   }
 
+  /** Whether `offset` divides a merged run, which makes a count from or to it an upper bound. */
+  splitsMergedRun(offset: number): boolean {
+    const { first, end, matches } = this.#find(offset) ?? {
+      first: this.#first,
+      end: this.#end,
+      matches: this.#matches,
+    };
+    return first < offset && offset < end && matches < end - first;
+  }
+
   /** Merges the runs that end at or below `offset` into one. */
   mergeBelow(offset: number): void {
     this.#gapMax = 0;

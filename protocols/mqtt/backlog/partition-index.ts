@@ -66,6 +66,7 @@ export class PartitionIndex {
   /** Adds a match. Returns whether it started a run. */
   add(filter: WatchedFilter, offset: number, isQos0: boolean): boolean {
     const byFilter = isQos0 ? this.qos0Runs : this.queuedRuns;
+    if (!isQos0) filter.queuedMatches++;
     const runs = byFilter.get(filter);
     if (runs !== undefined) return runs.add(offset, this.partition.logStartOffset);
     byFilter.set(filter, new OffsetRuns([offset, offset + 1, 1]));

@@ -32,6 +32,8 @@ export interface WatchedFilter {
   generation: number;
   /** The number of subscriptions; 0 once the filter is no longer watched. */
   references: number;
+  /** The QoS 1 and 2 matches that this process has indexed. */
+  queuedMatches: number;
 }
 
 export class WatchedFilters {
@@ -56,6 +58,10 @@ export class WatchedFilters {
     if (watched.length === 0) this.#byOwner.delete(owner);
     else this.#byOwner.set(owner, watched);
     for (const filter of previous) this.#release(filter);
+  }
+
+  of(owner: string): readonly WatchedFilter[] {
+    return this.#byOwner.get(owner) ?? NO_FILTERS;
   }
 
   find(filter: string): WatchedFilter | undefined {
@@ -97,7 +103,7 @@ export class WatchedFilters {
     const shapesMax = pattern.length > USUAL_LEVELS_MAX ? SHAPES_MAX / 2 : SHAPES_MAX;
     if (this.size >= FILTERS_MAX || (shapes.size >= shapesMax && !shapes.has(pattern))) return undefined;
     const shape = shapes.get(pattern) ?? { pattern, filters: new Map() };
-    const watched = { shape, hash, generation: ++this.generation, references: 0 };
+    const watched = { shape, hash, generation: ++this.generation, references: 0, queuedMatches: 0 };
     shapes.set(pattern, shape);
     shape.filters.set(hash, watched);
     this.size++;

@@ -45,7 +45,7 @@ export class Bridge {
   #retryTimer: Timer | undefined;
   #attempt: Promise<void> | undefined;
   #endConnection: ((error: unknown) => void) | undefined;
-  #lag = 0;
+  #backlog = { lag: 0, queued: 0, queuedIsEstimate: false };
   #lagTimer: Timer | undefined;
 
   constructor(host: BridgeHost, options: BridgeOptions) {
@@ -99,7 +99,7 @@ export class Bridge {
       ...(cluster.multiNode && { nodeId: cluster.nodeId }),
       ...this.#status,
       session: this.#session.clientId,
-      lag: this.#lag,
+      ...this.#backlog,
       sent: this.#outgoing.forwarded,
       received: this.#incoming.forwarded,
       dropped: drops.reduce((sum, count) => sum + count),
@@ -117,7 +117,8 @@ export class Bridge {
   collect(sink: MetricSink): void {
     const bridge = this.options.name;
     sink.add('mqtt_bridge_connected', Number(this.#status.state === 'connected'), { bridge });
-    sink.add('mqtt_bridge_lag', this.#lag, { bridge });
+    sink.add('mqtt_bridge_lag', this.#backlog.lag, { bridge });
+    sink.add('mqtt_bridge_queued', this.#backlog.queued, { bridge });
     sink.add('mqtt_bridge_send_failures_total', this.#outgoing.failures, { bridge });
     sink.add('mqtt_bridge_throttled', Number(this.#pacer.throttledRate !== undefined), { bridge });
     sink.add('mqtt_bridge_filters_refused', this.#subscriptions.refused.length, { bridge });
@@ -287,7 +288,7 @@ export class Bridge {
   /** Metrics are collected synchronously, but the position of an offline session is on disk. */
   async #sampleLag(): Promise<void> {
     // An unreadable session also fails the next attempt, which reports it.
-    this.#lag = await this.#session.measureLag().catch(() => this.#lag);
+    this.#backlog = await this.#session.measureLag().catch(() => this.#backlog);
     this.#lagTimer?.cancel();
     if (this.#isStopped) return;
     this.#lagTimer = this.#host.context.hub.clock.setTimer(

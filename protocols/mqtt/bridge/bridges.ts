@@ -72,7 +72,7 @@ export class Bridges implements MqttBridgeAdmin {
       owner < 0
         ? 'The session has no coordinator'
         : `Node ${owner} should run this bridge; check that it is available and has the same [[bridge]]`;
-    const counts = { lag: 0, sent: 0, received: 0, dropped: 0 };
+    const counts = { lag: 0, queued: 0, queuedIsEstimate: false, sent: 0, received: 0, dropped: 0 };
     return { name, url, session, state: 'disconnected', sinceMs: this.#configuredAtMs, error, ...counts };
   }
 

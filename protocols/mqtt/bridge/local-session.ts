@@ -1,7 +1,7 @@
 // A bridge's outbound queue: a persistent session on this hub, connected only while the remote broker is.
 import type { Duplex } from 'node:stream';
 import type { Packet } from 'mqtt-packet';
-import type { BridgeOptions, MqttSubscriberAdmin, Principal } from '../../port/index.ts';
+import type { BridgeOptions, BridgeView, MqttSubscriberAdmin, Principal } from '../../port/index.ts';
 import { inProcessPrincipal } from '../../principals.ts';
 import { BRIDGE_CLIENT_ID_PREFIX, BRIDGE_LISTENER } from '../bridge-names.ts';
 import type { Context } from '../client.ts';
@@ -109,18 +109,23 @@ export class LocalSession {
     await this.#host.context.sessions.settled(this.clientId);
   }
 
-  async measureLag(): Promise<number> {
+  async measureLag(): Promise<Pick<BridgeView, 'lag' | 'queued' | 'queuedIsEstimate'>> {
     const { context, subscribers } = this.#host;
     await context.sessions.settled(this.clientId);
-    const positions = (await subscribers.read(this.clientId))?.positions ?? [];
+    const {
+      positions = [],
+      queued = 0,
+      queuedIsEstimate = false,
+    } = (await subscribers.read(this.clientId)) ?? {};
     const inflight =
       context.clients.get(this.clientId)?.session?.inflightCount ??
       context.sessions.summaryOf(this.clientId)?.inFlightCount ??
       0;
-    return positions.reduce(
+    const lag = positions.reduce(
       (sum, { partition, offset }) => sum + Math.max(0, partition.highWatermark - offset),
       inflight,
     );
+    return { lag, queued, queuedIsEstimate };
   }
 
   #connect(receiveMaximum: number): LocalClient {

@@ -1,6 +1,7 @@
 // Builds and stores the backlog index. While any persistent subscription exists, it reads each new record once.
 
 import { nextTurn } from '../../../storage/base/event-loop.ts';
+import { withDeadline } from '../../../storage/base/timeout.ts';
 import type { Hub, Partition, ReadOptions, RecordRange, Timer, TopicView } from '../../port/index.ts';
 import type { BacklogIndex } from '../backlog/backlog-index.ts';
 import { encodeSnapshot, restoreSnapshot } from '../backlog/index-snapshot.ts';
@@ -15,6 +16,7 @@ import type { RecordReader } from './record-reader.ts';
 /** A partition is indexed once it has this many new records, or else after the delay. */
 const BATCH_RECORDS = 1024;
 export const INDEX_DELAY_MS = 100;
+const CATCH_UP_WAIT_MS = 200;
 const READ_BYTES = 1024 * 1024;
 const RUNS_PER_LIMIT_CHECK = 100_000;
 /** Log bytes between snapshots, which a crash makes the hub index again: a minimum, and a multiple of their size. */
@@ -41,6 +43,8 @@ interface FollowedPartition {
 }
 
 export class BacklogIndexer {
+  /** When indexing last started. Matches from before then are not in `queuedMatches`. */
+  startedAtMs = Number.POSITIVE_INFINITY;
   readonly #options: BacklogIndexerOptions;
   readonly #followed = new Map<Partition, FollowedPartition>();
   /** Partitions with new records that wait for the timer, and those to be read now. */
@@ -53,6 +57,7 @@ export class BacklogIndexer {
   #routing: string;
   #timer: Timer | undefined;
   #isIndexing = false;
+  #indexing = Promise.resolve();
   #newRuns = 0;
   #unsavedBytes = 0;
   #snapshotDueBytes = FIRST_SNAPSHOT_BYTES;
@@ -92,6 +97,22 @@ export class BacklogIndexer {
     this.#start();
   }
 
+  /** Indexes the records that wait for the timer, and waits a limited time for the result. */
+  async catchUp(): Promise<void> {
+    if (this.#delayed.size === 0 && !this.#isIndexing) return;
+    this.#indexDelayed();
+    await withDeadline(this.#options.hub.clock, CATCH_UP_WAIT_MS, this.#indexing);
+  }
+
+  /** Lowers `end` by the few records that are about to be indexed, which would make every count an upper bound. */
+  countableEnd(partition: Partition, end: number): number {
+    const followed = this.#followed.get(partition);
+    if (followed === undefined) return end;
+    const { position } = followed.index;
+    const isPending = this.#isIndexing || this.#delayed.has(followed);
+    return isPending && end - position < BATCH_RECORDS ? Math.min(end, position) : end;
+  }
+
   async close(): Promise<void> {
     if (this.#unsavedBytes > 0) this.#saveSnapshot();
     this.#store = undefined;
@@ -102,6 +123,7 @@ export class BacklogIndexer {
   #start(restored?: readonly PartitionIndex[]): void {
     const { hub, index } = this.#options;
     if (this.#store === undefined || this.#stopListening !== undefined || index.filters.size === 0) return;
+    this.startedAtMs = hub.clock.now();
     this.#stopListening = hub.topics.onChange(({ kind, topic }) => {
       if (kind === 'deleted') for (const partition of topic.partitions) this.#unfollow(partition);
       else this.#followTopic(topic, 'logStartOffset');
@@ -155,21 +177,28 @@ export class BacklogIndexer {
     if (partition.highWatermark === position) return;
     if (partition.highWatermark - position >= BATCH_RECORDS) {
       this.#due.add(followed);
-      void this.#indexDue();
+      this.#startIndexing();
       return;
     }
     this.#delayed.add(followed);
     this.#timer ??= this.#options.hub.clock.setTimer(INDEX_DELAY_MS, () => {
       this.#timer = undefined;
-      for (const delayed of this.#delayed) this.#due.add(delayed);
-      this.#delayed.clear();
-      void this.#indexDue();
+      this.#indexDelayed();
     });
+  }
+
+  #indexDelayed(): void {
+    for (const delayed of this.#delayed) this.#due.add(delayed);
+    this.#delayed.clear();
+    this.#startIndexing();
+  }
+
+  #startIndexing(): void {
+    if (!this.#isIndexing) this.#indexing = this.#indexDue();
   }
 
   /** Reads the due partitions round-robin. An unreadable one is retried when it next advances. Never rejects. */
   async #indexDue(): Promise<void> {
-    if (this.#isIndexing) return;
     this.#isIndexing = true;
     let bytesSinceYield = 0;
     for (const followed of this.#due) {

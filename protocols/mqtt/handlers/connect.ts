@@ -6,6 +6,7 @@ import { hasStaleSecurity, STALE_SECURITY_MESSAGE } from '../../stale-security.t
 import { BRIDGE_CLIENT_ID_PREFIX, isBridgeStateTopic, isLocalBridge } from '../bridge-names.ts';
 import type { AcceptedConnection, Client, Context } from '../client.ts';
 import { NOTHING_ANNOUNCED, toRetainedContext } from '../client.ts';
+import { shortened, userOf, VERSION_NAMES } from '../devices/departure.ts';
 import { abandonedError, MqttError, malformed, notAuthorized } from '../errors.ts';
 import { cacheEntriesPerClient } from '../limits/client-caches.ts';
 import type { ConnackProperties } from '../packets/cold-packets.ts';
@@ -43,13 +44,16 @@ export function handleConnect(
   end: number,
 ): undefined | Promise<void> {
   const progress: ConnectProgress = { version: undefined, packetBytesMax: Number.MAX_SAFE_INTEGER };
+  let clientId = '';
   const reject = (error: unknown): void => {
     if (!(error instanceof MqttError)) throw error;
+    recordRefusal(client, clientId, progress, error);
     const isSilent = isTemporary(error) && client.authentication.principal?.inProcess !== true;
     client.reject(isSilent ? undefined : encodeRejection(error, progress), error.message);
   };
   try {
     const packet = readConnect(bytes, start, end, progress);
+    clientId = packet.clientId;
     if (!hasValidFlags(firstByte, packet.version))
       throw malformed('Invalid fixed header flags in CONNECT [MQTT-2.1.3-1]');
     checkPacket(client, packet);
@@ -62,6 +66,28 @@ export function handleConnect(
     reject(error);
     return undefined;
   }
+}
+
+/** Only a verified user name is recorded, because a wrong one can be a misplaced password. */
+function recordRefusal(
+  client: Client,
+  clientId: string,
+  { version }: ConnectProgress,
+  error: MqttError,
+): void {
+  const { hub, options, directory } = client.context;
+  const { principal } = client.authentication;
+  const isDevice = clientId !== '' && clientId.length <= options.clientIdBytesMax && !principal?.inProcess;
+  if (!isDevice || !client.isAwaitingConnect) return;
+  directory.refused(clientId, {
+    atMs: hub.clock.now(),
+    reason: shortened(error.message),
+    user: userOf(principal),
+    address: client.remoteAddress,
+    listener: client.listener,
+    protocol: version && VERSION_NAMES[version],
+    nodeId: undefined,
+  });
 }
 
 /**
@@ -117,7 +143,7 @@ function checkPacket({ context, rejection }: Client, packet: ConnectPacket): voi
     throw badClientId(`Client ID exceeds ${context.options.clientIdBytesMax} bytes`);
   }
   if (will === undefined) return;
-  if (isReservedTopic(will.topic)) {
+  if (isReservedTopic(will.topic) || context.mappings.isClientEvent(will.topic)) {
     throw new MqttError('topic-name', REASON.TOPIC_NAME_INVALID, 'Will topic is reserved');
   }
   const { userPropertiesMax, userPropertyBytesMax } = context.options;
@@ -179,6 +205,7 @@ function startSession(connect: ConnectAttempt): undefined | Promise<void> {
     principal,
     expirySeconds,
     clean: packet.clean,
+    protocol: VERSION_NAMES[packet.version],
     will: packet.will && toStoredWill(packet.will, principal),
     checkConnack: () => checkConnack(connect),
     checkResumption: (records) => checkResumption(connect, records),

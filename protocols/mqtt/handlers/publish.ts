@@ -82,6 +82,7 @@ export const publishHandler: PacketHandler = {
     }
     client.context.order.noteAppended(partition, logWrite);
     client.context.counters.publishesReceived++;
+    client.session.published++;
     client.context.counters.publishBytesReceived += payloadLength;
     if (bounds.qos === 2) client.session.durable?.recordQos2Append(bounds.packetId, partition, record.offset);
     const heldBytes = client.context.unstored.sizeOf(end - start, record.attributes.length);

@@ -11,6 +11,8 @@ export interface MemoryLimits {
   readonly subscriptionBytesTotalMax: number;
   /** Limit on the estimated memory of all stored sessions. */
   readonly sessionBytesTotalMax: number;
+  /** Limit on the estimated memory of the history of offline devices. */
+  readonly deviceHistoryBytesMax: number;
   /** Limit on the wills of connected clients. */
   readonly willBytesTotalMax: number;
   /** Limits on what all connections hold of their input, and of their unread output. */
@@ -36,6 +38,7 @@ export function memoryLimits(memory: {
     retainedCacheCountMax: ofHeap(32 * 512),
     subscriptionBytesTotalMax: ofHeap(6),
     sessionBytesTotalMax: ofHeap(4),
+    deviceHistoryBytesMax: Math.min(ofHeap(32), 64 * MIB),
     willBytesTotalMax: ofTotal(32),
     inputBytesTotalMax: ofTotal(8),
     outputBytesTotalMax: ofTotal(8),

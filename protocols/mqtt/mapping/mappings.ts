@@ -35,6 +35,8 @@ const KEY_BYTES_MAX = 512;
 const SLASH = 0x2f;
 
 export class Mappings {
+  /** The topic of `mqtt.client_events_topic`. Call {@link replace} after a change. */
+  clientEventsTopic: string | undefined;
   #rules: readonly CompiledRule[];
   #copiedHeaders: CopiedHeaders;
   #version = 0;
@@ -72,6 +74,13 @@ export class Mappings {
 
   onReplaced(listener: () => void): void {
     this.#listeners.push(listener);
+  }
+
+  /** Whether the MQTT topic is in the tree that carries only the hub's client events. */
+  isClientEvent(mqttTopic: string): boolean {
+    const name = this.clientEventsTopic;
+    if (name === undefined || !mqttTopic.startsWith(name)) return false;
+    return mqttTopic.length === name.length || mqttTopic.charCodeAt(name.length) === SLASH;
   }
 
   findRule(mqttTopic: string): MappingRule | undefined {

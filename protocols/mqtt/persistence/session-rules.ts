@@ -15,6 +15,8 @@ export interface ConnectFields {
   readonly clean: boolean;
   readonly expirySeconds: number;
   readonly will: StoredWill | undefined;
+  /** The MQTT version. A node of release 0.2.0 does not send it. */
+  readonly protocol?: string | undefined;
 }
 
 /** MQTT 3 has no expiry interval: a clean session gets 0, any other the maximum (3.1.1 section 3.1.2.4). */

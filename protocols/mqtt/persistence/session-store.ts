@@ -7,7 +7,13 @@ import { decodeCursors, decodeDelivery, encodeDelivery } from '../state-records/
 import type { LogPosition } from '../state-records/log-positions.ts';
 import { decodePositions, encodePositions, mergePositions } from '../state-records/log-positions.ts';
 import type { PositionSnapshot } from '../state-records/position-snapshot.ts';
-import type { RecordKind, StoredReceived, StoredSession } from '../state-records/session-records.ts';
+import type { PresenceRecords } from '../state-records/presence-record.ts';
+import type {
+  RecordKind,
+  StoredReceived,
+  StoredSession,
+  StoredWill,
+} from '../state-records/session-records.ts';
 import {
   decodeReceived,
   decodeSession,
@@ -64,6 +70,9 @@ export interface SessionContents {
   /** Partitions created since the last connection have no cursor. */
   readonly cursors: readonly LogPosition[];
   readonly lostToRetention: number;
+  /** A node of release 0.2.0 reports neither of these. */
+  readonly inflight?: number;
+  readonly will?: StoredWill | undefined;
 }
 
 const NO_DELIVERY: StoredDelivery = { cursors: undefined, lastPacketId: 0, inFlight: [] };
@@ -89,6 +98,8 @@ export class SessionStore {
   #groups: Map<string, GroupValues> | undefined = new Map();
   /** Will records by ID, kept until they are taken. */
   #loadedWills: Map<string, Buffer> | undefined = new Map();
+  /** Presence records by client ID, kept until they are taken. */
+  #loadedPresence: Map<string, Buffer> | undefined = new Map();
   #table: SessionTable | undefined;
   readonly #indexer: BacklogIndexer | undefined;
   #backlogIndexOffset = -1;
@@ -112,6 +123,18 @@ export class SessionStore {
     write: (clientId, recordId, value) =>
       this.#openTable.write(this.#openTable.partitionOf(clientId), [
         { key: recordKey(RECORD_KIND.WILL, recordId), value },
+      ]),
+  };
+
+  readonly presence: PresenceRecords = {
+    take: () => {
+      const records = this.#loadedPresence ?? [];
+      this.#loadedPresence = undefined;
+      return records;
+    },
+    write: (clientId, value) =>
+      this.#openTable.write(this.#openTable.partitionOf(clientId), [
+        { key: recordKey(RECORD_KIND.PRESENCE, clientId), value },
       ]),
   };
 
@@ -217,8 +240,9 @@ export class SessionStore {
   async peek(clientId: string): Promise<SessionContents | undefined> {
     const stored = await this.read(clientId);
     if (stored === undefined) return undefined;
-    const { cursors = [], lostToRetention = 0 } = stored.delivery;
-    return { subscriptions: stored.subscriptions, cursors, lostToRetention };
+    const { cursors = [], lostToRetention = 0, inFlight } = stored.delivery;
+    const { will } = stored.session;
+    return { subscriptions: stored.subscriptions, cursors, lostToRetention, inflight: inFlight.length, will };
   }
 
   /** Like {@link read}, for the session record alone. */
@@ -332,6 +356,10 @@ export class SessionStore {
       case RECORD_KIND.WILL:
         if (value === null) this.#loadedWills?.delete(id);
         else this.#loadedWills?.set(id, value);
+        return;
+      case RECORD_KIND.PRESENCE:
+        if (value === null) this.#loadedPresence?.delete(id);
+        else this.#loadedPresence?.set(id, value);
         return;
       case RECORD_KIND.SHARED:
         this.#applyGroup(id, { group: value ?? undefined });

@@ -1,12 +1,14 @@
 // Sessions as the rest of the front end sees them, on a single node (standalone/) or in a cluster (cluster/sessions/).
 import type { AppendRejected } from '../../port/index.ts';
 import type { BacklogIndexer } from '../delivery/backlog-indexer.ts';
+import type { Departure } from '../devices/departure.ts';
+import type { Devices } from '../devices/devices.ts';
 import type { Hooks } from '../hooks.ts';
 import type { MqttOptions } from '../options.ts';
 import type { PublishFlow } from '../publish/publish-flow.ts';
 import type { Session } from '../session/session.ts';
 import type { RestoreOptions } from './restore-session.ts';
-import type { SessionSummary } from './session-index.ts';
+import type { IndexEntry, SessionSummary } from './session-index.ts';
 import type { SessionLimits } from './session-limits.ts';
 import type { ConnectFields } from './session-rules.ts';
 import type { SessionContents, StoredRecords } from './session-store.ts';
@@ -31,6 +33,7 @@ export interface Sessions {
   onCoordinationChange?(listener: () => void): void;
   clientIds(): Iterable<string>;
   summaryOf(clientId: string): SessionSummary | undefined;
+  entryOf(clientId: string): Readonly<IndexEntry> | undefined;
   /** The node that has the client's connection; undefined on a single node. */
   connectedNodeOf(clientId: string): number | undefined;
   /** Reads any stored session without changing it. Rejects if it is unavailable. */
@@ -58,7 +61,7 @@ export interface Attachment {
   /** Loads the granted records into the new session, and starts to save its changes. */
   restore(session: Session, records: StoredRecords | undefined): void;
   /** Stores the session's final state, and publishes, schedules or discards its will. */
-  release(keepsWill: boolean, publishes?: PublishFlow): void;
+  release(keepsWill: boolean, publishes?: PublishFlow, departure?: Departure): void;
 }
 
 export interface ConnectRequest extends ConnectFields {
@@ -95,6 +98,7 @@ export interface SessionsOptions extends RestoreOptions {
   /** Connected clients by client identifier. */
   readonly clients: ReadonlyMap<string, SessionClient>;
   readonly indexer: BacklogIndexer;
+  readonly devices: Devices;
   readonly settings: MqttOptions;
   /** Discards a session's progress through retained messages. */
   forgetRetained(clientId: string): void;

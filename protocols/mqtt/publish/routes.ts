@@ -198,6 +198,8 @@ export class Routes {
     const mapping = this.#mappings.map(topic);
     const isAllowed =
       !isReservedTopic(topic) &&
+      !this.#mappings.isClientEvent(topic) &&
+      mapping.kafkaTopic !== this.#mappings.clientEventsTopic &&
       levelCount(topic) <= this.#limits.topicLevelsMax &&
       key.length <= this.#limits.topicBytesMax &&
       mapping.rule?.rule.direction !== 'out';

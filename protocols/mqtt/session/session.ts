@@ -150,6 +150,9 @@ export class Session {
   lag: Lag | undefined;
   /** Messages lost on this connection, for the admin API. */
   dropped = 0;
+  /** Messages from and to the client on this connection. */
+  published = 0;
+  delivered = 0;
   /** QoS 1 and 2 messages that retention deleted before delivery, over the life of the session. */
   lostToRetention = 0;
   /** The partition of the client's last publish; see order/publish-order.ts. */
@@ -282,6 +285,7 @@ export class Session {
     if (!this.#mayHold(pendingBytes + length)) return this.#dropUnlessStored(qos, origin);
     if (this.#metering?.quotas.metersAllReads === true) this.#chargeQuota(this.#metering, length);
     this.#counters.messagesDelivered++;
+    this.delivered++;
     const { durable } = this;
     if (perClient.length > 0) {
       this.perClient.noteSent(message, perClient);

@@ -2,14 +2,16 @@
 // takeover sees the final state of the previous connection.
 
 import { assert } from '../../../storage/base/assert.ts';
+import { withDeadline } from '../../../storage/base/timeout.ts';
 import type { AppendRejected, Hub } from '../../port/index.ts';
 import { isDeleted } from '../../principals.ts';
+import { userOf } from '../devices/departure.ts';
 import { disconnectedByAdmin, MqttError, unavailableError } from '../errors.ts';
 import { ConnectedSessions } from '../persistence/connected-sessions.ts';
 import type { DurableSession } from '../persistence/durable-session.ts';
 import { OperationQueues } from '../persistence/operation-queues.ts';
 import { restoreSession } from '../persistence/restore-session.ts';
-import type { SessionSummary } from '../persistence/session-index.ts';
+import type { IndexEntry, SessionSummary } from '../persistence/session-index.ts';
 import { SessionLimits } from '../persistence/session-limits.ts';
 import { connectedSession, isWillDelayed, planConnect } from '../persistence/session-rules.ts';
 import type { SessionChanges, SessionContents, StoredRecords } from '../persistence/session-store.ts';
@@ -34,6 +36,8 @@ import { ReceivedPublishes } from './received-publishes.ts';
 import { type ReleaseWill, Wills } from './wills.ts';
 
 const RETRY_DELAY_MS = 10_000;
+/** A share of the shutdown's 5 s. The next start writes the client events that remain. */
+const EVENTS_WAIT_MS = 1000;
 
 export class LocalSessions implements Sessions {
   readonly stopWaitMs = 0;
@@ -133,6 +137,10 @@ export class LocalSessions implements Sessions {
     return this.store.index.summaryOf(clientId);
   }
 
+  entryOf(clientId: string): Readonly<IndexEntry> | undefined {
+    return this.store.index.get(clientId);
+  }
+
   connectedNodeOf(): undefined {}
 
   peek(clientId: string): Promise<SessionContents | undefined> {
@@ -159,7 +167,10 @@ export class LocalSessions implements Sessions {
     while (this.#finalWrites.size + this.#operations.pending.size > 0) {
       await Promise.all([...this.#finalWrites.values(), ...this.#operations.pending.values()]);
     }
-    await Promise.all([this.#qos2Recovery.close(), this.#options.indexer.close()]);
+    const { devices, indexer } = this.#options;
+    await withDeadline(this.#hub.clock, EVENTS_WAIT_MS, devices.settled());
+    devices.close();
+    await Promise.all([this.#qos2Recovery.close(), indexer.close()]);
   }
 
   /** Disconnects the same user's previous connection with this client ID [MQTT-3.1.4-3]. */
@@ -229,14 +240,20 @@ export class LocalSessions implements Sessions {
 
   /** @param releaseWill set if the will is stored apart from a persistent session */
   #attach(
-    { client, clientId, will }: ConnectRequest,
+    { client, clientId, principal, protocol, will }: ConnectRequest,
     releaseWill?: ReleaseWill,
     onClaimed?: () => void,
   ): Attachment {
+    const { devices } = this.#options;
     let durable: DurableSession | undefined;
     return {
       restore: (session, records) => {
         onClaimed?.();
+        if (!principal.inProcess) {
+          const { remoteAddress: address, listener } = client;
+          const origin = { user: userOf(principal), address, listener, protocol, nodeId: undefined };
+          devices.connected(clientId, { ...origin, connectedAtMs: session.connectInfo?.atMs });
+        }
         if (records === undefined) return;
         const storage = {
           connectedSessions: this.#connectedSessions,
@@ -251,8 +268,9 @@ export class LocalSessions implements Sessions {
         };
         durable = restoreSession(session, records, storage, this.#options);
       },
-      release: (keepsWill, publishes) => {
+      release: (keepsWill, publishes, departure) => {
         onClaimed?.();
+        if (departure !== undefined) devices.disconnected(clientId, departure);
         const kept = keepsWill ? will : undefined;
         const isDelayed = kept !== undefined && isWillDelayed(kept, durable?.expirySeconds ?? 0);
         const willWrite = kept && !isDelayed ? this.wills.publish(clientId, kept) : undefined;

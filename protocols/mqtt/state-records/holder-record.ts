@@ -12,9 +12,19 @@ export interface Holder extends PeerIdentity {
   /** The Session Present flag, kept for a repeated request. */
   readonly isResumed: boolean;
   readonly user: Pick<Principal, 'name' | 'inProcess'>;
+  /** Absent if release 0.2.0 wrote the record. That release ignores trailing bytes. */
+  readonly origin?: HolderOrigin | undefined;
 }
 
-export function encodeHolder({ nodeId, brokerEpoch, connectionId, isResumed, user }: Holder): Buffer {
+interface HolderOrigin {
+  readonly connectedAtMs: number;
+  readonly address: string;
+  readonly listener: string;
+  /** Empty if unknown. */
+  readonly protocol: string;
+}
+
+export function encodeHolder({ nodeId, brokerEpoch, connectionId, isResumed, user, origin }: Holder): Buffer {
   const writer = new RecordWriter();
   writer.byte(HOLDER_VERSION);
   writer.byte((isResumed ? FLAG.RESUMED : 0) | (user.inProcess ? FLAG.IN_PROCESS : 0));
@@ -22,6 +32,10 @@ export function encodeHolder({ nodeId, brokerEpoch, connectionId, isResumed, use
   writer.integer(brokerEpoch);
   writer.string(connectionId);
   writer.string(user.name);
+  if (origin !== undefined) {
+    writer.integer(origin.connectedAtMs);
+    for (const text of [origin.address, origin.listener, origin.protocol]) writer.string(text);
+  }
   return writer.finish();
 }
 
@@ -34,5 +48,13 @@ export function decodeHolder(value: Buffer): Holder {
     connectionId: parser.string(),
     isResumed: (flags & FLAG.RESUMED) !== 0,
     user: { name: parser.string(), inProcess: (flags & FLAG.IN_PROCESS) !== 0 },
+    ...(parser.remaining > 0 && {
+      origin: {
+        connectedAtMs: parser.integer(),
+        address: parser.string(),
+        listener: parser.string(),
+        protocol: parser.string(),
+      },
+    }),
   };
 }

@@ -8,6 +8,7 @@
 //   r  inbound QoS 2 publishes awaiting PUBREL, and the offsets up to which that list is complete
 //   w  the will of a connection without a persistent session (will-record.ts)
 //   o  in a cluster, the connection that holds the client ID (holder-record.ts)
+//   p  the last client event of a client ID (presence-record.ts)
 //   q  QoS 2 recovery checkpoints, keyed by topic ID (log-positions.ts)
 //   g, h  shared groups, keyed by filter (share-record.ts)
 //   x  the backlog index, with an empty ID (backlog/index-snapshot.ts)
@@ -34,6 +35,7 @@ export const RECORD_KIND = {
   QOS2_CHECKPOINT: 0x71,
   WILL: 0x77,
   HOLDER: 0x6f,
+  PRESENCE: 0x70,
   SHARED: 0x67,
   SHARED_CURSORS: 0x68,
   BACKLOG_INDEX: 0x78,

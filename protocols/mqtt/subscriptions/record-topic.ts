@@ -115,9 +115,12 @@ export class RecordTopics<Subscriber> {
 
   /** Returns undefined if the bytes are not a publishable topic name. */
   #validateAndMatch(bytes: Buffer, start: number, end: number): Match<Subscriber> | undefined {
-    const cached = this.#matches.getCached(bytes, start, end);
-    if (cached) return cached;
-    return this.#isTopic(bytes, start, end) ? this.#matches.find(bytes, start, end) : undefined;
+    const match =
+      this.#matches.getCached(bytes, start, end) ??
+      (this.#isTopic(bytes, start, end) ? this.#matches.find(bytes, start, end) : undefined);
+    if (match === undefined || !this.#mappings.isClientEvent(match.topic)) return match;
+    // The hub's own events have the topic as an attribute, so this header or key imitates one.
+    return { ...match, delivers: false, deliveries: [], deferred: undefined, bySubscriber: undefined };
   }
 
   #isTopic(bytes: Buffer, start: number, end: number): boolean {

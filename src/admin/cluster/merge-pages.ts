@@ -5,6 +5,8 @@ export interface PageOrder<Item> {
   keyOf(item: Item): string;
   /** If several nodes list an item, the one with the highest priority is kept. */
   priorityOf?(item: Item): number;
+  /** Replaces the value of the field that `sort` names. */
+  rankOf?(item: Item): number;
   /** Needed if a cursor does not simply encode a key. */
   readonly cursor?: { toKey(cursor: string): string; fromKey(key: string): string };
 }

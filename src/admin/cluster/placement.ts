@@ -15,6 +15,7 @@ import { largest } from '../http/ranking.ts';
 import type { AdminTarget } from '../http/target.ts';
 import type { Consumer } from '../monitoring/consumers.ts';
 import type { NodeScrub } from '../node/scrub.ts';
+import { mergeDevices } from './merge-devices.ts';
 import { mergeHistories, mergeOverviews, mergeProblems } from './merge-overviews.ts';
 import { mergePages, type PageOrder } from './merge-pages.ts';
 
@@ -65,7 +66,7 @@ function list<Item>(order: PageOrder<Item>): OnAllNodes {
       const { sort = 'name' } = query;
       if (sort === 'name') return mergePages(pages, limit, order);
       const { items } = mergePages(pages, Number.POSITIVE_INFINITY, order);
-      return { items: largest(items, (item) => Number(item[sort]), limit), next: null };
+      return { items: largest(items, order.rankOf ?? ((item) => Number(item[sort])), limit), next: null };
     },
   };
 }
@@ -97,6 +98,7 @@ export const PLACEMENTS: Readonly<Record<string, OnOwner | OnAllNodes>> = {
   listConsumers: list<Consumer>({
     keyOf: ({ protocol, id }) => `${protocol}/${id}`,
     priorityOf: ({ state }) => Number(state === 'connected'),
+    rankOf: ({ queued, lag }) => queued ?? lag,
   }),
   getConsumer: CONSUMER,
 
@@ -104,6 +106,7 @@ export const PLACEMENTS: Readonly<Record<string, OnOwner | OnAllNodes>> = {
     keyOf: ({ clientId }) => clientId,
     priorityOf: ({ connectedAtMs }) => connectedAtMs,
   }),
+  listMqttDevices: { merge: mergeDevices },
   getMqttClient: CLIENT,
   disconnectMqttClient: CLIENT,
   listMqttSessions: list<SessionView>({

@@ -92,3 +92,12 @@ export function partialErrors<Shape extends z.ZodRawShape>(shape: Shape, id: str
 }
 
 export const errorResponses = { '4xx': errorSchema, '5xx': errorSchema };
+
+/** The size of an MQTT session's queue. */
+export const queueFields = {
+  queued: count.meta({ description: 'MQTT messages that wait to be sent or acknowledged.' }),
+  queuedIsEstimate: z.boolean().meta({ description: 'Whether `queued` is only an upper bound.' }),
+};
+
+/** {@link queueFields} in a response that a node of release 0.2.0 may provide. */
+export const optionalQueueFields = z.strictObject(queueFields).partial().shape;

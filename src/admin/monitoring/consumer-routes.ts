@@ -16,9 +16,9 @@ import {
   sortQuery,
 } from '../http/paging.ts';
 import { largest } from '../http/ranking.ts';
-import { count, errorResponses, milliseconds, topicParam } from '../http/schemas.ts';
+import { count, errorResponses, milliseconds, optionalQueueFields, topicParam } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
-import { LISTED_SUBSCRIPTIONS_MAX, readConsumer, withUncommittedRecords } from './consumers.ts';
+import { LISTED_SUBSCRIPTIONS_MAX, readConsumer, withoutQueue, withUncommittedRecords } from './consumers.ts';
 import { type History, RANKED_MAX, type Sample } from './history.ts';
 import { type ConsumerKey, laggingConsumers, mayDescribe } from './lag.ts';
 
@@ -39,6 +39,7 @@ const itemSchema = z
       .array(z.string())
       .meta({ description: `Up to ${LISTED_SUBSCRIPTIONS_MAX} Kafka topics or MQTT filters.` }),
     lag: count.meta({ description: 'Summed over partitions. For MQTT it includes non-matching records.' }),
+    ...optionalQueueFields,
     uncommittedRecords: uncommittedRecordsSchema,
   })
   .meta({ id: 'ConsumerSummary', description: 'A consumer group or an MQTT subscriber.' });
@@ -54,19 +55,20 @@ const consumerSchema = z
         partition: count,
         offset: count.nullable(),
         lag: count,
+        queued: count.optional().meta({ description: 'MQTT messages that wait to be sent.' }),
         owner: z.string().nullable().meta({ description: 'The client ID of the current reader.' }),
         uncommittedRecords: count
           .optional()
           .meta({ description: 'The records in the partition, if `offset` is null.' }),
       }),
     ),
-    history: z
-      .array(z.strictObject({ atMs: milliseconds, lag: count }))
-      .meta({ description: 'The known samples of the last hour, then the current lag.' }),
+    history: z.array(z.strictObject({ atMs: milliseconds, lag: count })).meta({
+      description: 'The known samples of the last hour, then the current lag. For MQTT, the queued messages.',
+    }),
   })
   .meta({ id: 'Consumer', description: 'A consumer with its positions and lag history.' });
 
-const details = detailsQuery('`uncommittedRecords`');
+const details = detailsQuery('`uncommittedRecords`, `queued` and `queuedIsEstimate`');
 
 const listQuery = z.strictObject({
   ...pageQuery.shape,
@@ -100,7 +102,7 @@ export function consumerRoutes(server: HttpServer, target: AdminTarget, history:
       for await (const { index, key, consumer } of readInOrder(target, principal, keys, query.topic)) {
         if (consumer !== undefined) {
           const { partitions, ...item } =
-            query.details === 'true' ? withUncommittedRecords(target, consumer) : consumer;
+            query.details === 'true' ? withUncommittedRecords(target, consumer) : withoutQueue(consumer);
           if (query.topic === undefined || partitions.length > 0) items.push(item);
         }
         const isSpent = index + 1 === EXAMINED_MAX || hub.clock.monotonic() > deadlineMs;
@@ -108,7 +110,10 @@ export function consumerRoutes(server: HttpServer, target: AdminTarget, history:
         if (!isRanked && (isSpent || items.length === limit) && index + 1 < keys.length)
           return { items, next: encodeCursor(`${key.protocol}/${key.id}`) };
       }
-      return { items: isRanked ? largest(items, ({ lag }) => lag, limit) : items, next: null };
+      return {
+        items: isRanked ? largest(items, ({ lag, queued }) => queued ?? lag, limit) : items,
+        next: null,
+      };
     },
   });
 
@@ -139,8 +144,8 @@ export function consumerRoutes(server: HttpServer, target: AdminTarget, history:
       );
       const past = hasHiddenTopic ? [] : lagHistory(history.last(60), params, sampledSinceMs);
       return {
-        ...(query.details === 'true' ? withUncommittedRecords(target, consumer) : consumer),
-        history: [...past, { atMs: hub.clock.now(), lag: consumer.lag }],
+        ...(query.details === 'true' ? withUncommittedRecords(target, consumer) : withoutQueue(consumer)),
+        history: [...past, { atMs: hub.clock.now(), lag: consumer.queued ?? consumer.lag }],
       };
     },
   });

@@ -1,5 +1,5 @@
 // One view of Kafka consumer groups and MQTT subscribers.
-import type { Principal } from '../../../protocols/port/index.ts';
+import type { Principal, QueueSize } from '../../../protocols/port/index.ts';
 import { lagIn, recordsIn } from '../groups/lag.ts';
 import { partitionItems } from '../groups/offset-routes.ts';
 import { AdminError } from '../http/errors.ts';
@@ -8,7 +8,7 @@ import type { ConsumerKey, ConsumerLag } from './lag.ts';
 
 export const LISTED_SUBSCRIPTIONS_MAX = 20;
 
-export interface Consumer extends ConsumerLag {
+export interface Consumer extends ConsumerLag, Partial<QueueSize> {
   readonly state: string;
   readonly persistent: boolean;
   readonly reads: string[];
@@ -17,6 +17,7 @@ export interface Consumer extends ConsumerLag {
     partition: number;
     offset: number | null;
     lag: number;
+    queued?: number;
     owner: string | null;
     uncommittedRecords?: number;
   }[];
@@ -30,7 +31,9 @@ export async function readConsumer(
   onlyTopic?: string,
 ): Promise<Consumer | undefined> {
   const consumer =
-    key.protocol === 'kafka' ? readGroup(target, key.id) : await readSubscriber(target, key.id, onlyTopic);
+    key.protocol === 'kafka'
+      ? readGroup(target, key.id)
+      : await readSubscriber(target, principal, key.id, onlyTopic);
   if (consumer === undefined) return undefined;
   const { state, persistent, filters } = consumer;
   const partitions = consumer.partitions.filter(
@@ -46,6 +49,7 @@ export async function readConsumer(
     state,
     persistent,
     reads,
+    ...('queue' in consumer && consumer.queue),
     partitions,
     lag: partitions.reduce((sum, { lag }) => sum + lag, 0),
   };
@@ -66,20 +70,31 @@ function readGroup({ hub, groups }: AdminTarget, groupId: string) {
   return { state: group.state, persistent: true, filters: undefined, partitions };
 }
 
-async function readSubscriber({ messaging }: AdminTarget, clientId: string, onlyTopic: string | undefined) {
+async function readSubscriber(
+  { hub, messaging }: AdminTarget,
+  principal: Principal,
+  clientId: string,
+  onlyTopic: string | undefined,
+) {
   const subscriber = await messaging?.subscribers.read(clientId, onlyTopic).catch((cause: unknown) => {
     throw new AdminError('storage', `the session of ${clientId} cannot be read`, { cause });
   });
   if (subscriber === undefined) return undefined;
-  const { connected, persistent, filters, positions } = subscriber;
+  const { connected, persistent, filters, positions, queuedByPartition, queuedIsEstimate } = subscriber;
+  let { queued } = subscriber;
+  for (const [{ topic }, count] of queuedByPartition)
+    if (topic !== (onlyTopic ?? topic) || !hub.access.allows(principal, 'describe', 'topic', topic))
+      queued -= count;
+  const queue = { queued: Math.max(0, queued), queuedIsEstimate };
   const partitions = positions.map(({ partition, offset }) => ({
     topic: partition.topic,
     partition: partition.partition,
     offset,
     lag: lagIn(partition, offset),
+    queued: queuedByPartition.get(partition) ?? 0,
     owner: connected ? clientId : null,
   }));
-  return { state: connected ? 'connected' : 'offline', persistent, filters, partitions };
+  return { state: connected ? 'connected' : 'offline', persistent, filters, partitions, queue };
 }
 
 /** Adds `uncommittedRecords` to a group and to its partitions without a committed offset. */
@@ -93,4 +108,8 @@ export function withUncommittedRecords({ hub }: AdminTarget, consumer: Consumer)
     return { ...position, uncommittedRecords };
   });
   return { ...consumer, partitions, uncommittedRecords: total };
+}
+
+export function withoutQueue({ queued: _, queuedIsEstimate: __, ...consumer }: Consumer): Consumer {
+  return { ...consumer, partitions: consumer.partitions.map(({ queued: _, ...position }) => position) };
 }

@@ -58,7 +58,7 @@ export function laggingConsumers(
         lag,
         ...(uncommittedRecords > 0 && { uncommittedRecords }),
       });
-  for (const { clientId, backlog } of messaging?.clients.top('backlog', { limit }) ?? [])
-    if (backlog > 0) lags.push({ protocol: 'mqtt', id: clientId, lag: backlog });
+  for (const { clientId, queued } of messaging?.clients.top('backlog', { limit }) ?? [])
+    if (queued > 0) lags.push({ protocol: 'mqtt', id: clientId, lag: queued });
   return largest(lags, ({ lag }) => lag, limit);
 }

@@ -164,7 +164,7 @@ function* droppedMessages({ lastMinute }: CheckContext): Generator<Problem> {
   const dropped = lastMinute.reduce((sum, sample) => sum + sample.dropped, 0);
   if (dropped === 0) return;
   const message = `MQTT messages dropped in the last minute: ${dropped}`;
-  yield warning('messages-dropped', message, pageLink('mqtt', { tab: 'clients', sort: 'dropped' }));
+  yield warning('messages-dropped', message, pageLink('devices', { sort: 'dropped' }));
 }
 
 function* stalledTransactions({ target }: CheckContext): Generator<Problem> {

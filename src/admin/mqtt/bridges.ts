@@ -4,7 +4,7 @@ import type { BridgeView } from '../../../protocols/port/index.ts';
 import { requireAccess } from '../http/access.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { pageQuery, pageSchema, paginate } from '../http/paging.ts';
-import { count, errorResponses } from '../http/schemas.ts';
+import { count, errorResponses, optionalQueueFields } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 
 const messageProblem = z.strictObject({
@@ -36,6 +36,7 @@ const bridgeSchema = z
       .array(z.string())
       .optional()
       .meta({ description: 'The problems and results in the following fields, as text.' }),
+    ...optionalQueueFields,
     lastRefusal: messageProblem.optional().meta({ description: 'The last message that was skipped.' }),
     failures: count
       .optional()

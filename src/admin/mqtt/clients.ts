@@ -4,12 +4,14 @@ import type { ClientView } from '../../../protocols/port/index.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { nameQuery, pageQuery, pageSchema, sortQuery } from '../http/paging.ts';
-import { count, errorResponses, milliseconds } from '../http/schemas.ts';
+import { count, errorResponses, milliseconds, optionalQueueFields } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import {
   clientParams,
   finiteOrNull,
   pageOfViews,
+  queueItem,
+  queueQuery,
   requireMqttAdmin,
   subscriptionItem,
   subscriptionSchema,
@@ -35,6 +37,7 @@ const itemSchema = z
     backlog: count.meta({
       description: 'Offsets left to read, including records that match no subscription.',
     }),
+    ...optionalQueueFields,
     dropped: count.meta({ description: 'Messages that the hub dropped or skipped for this connection.' }),
   })
   .meta({ id: 'MqttClientSummary', description: 'A connected MQTT client.' });
@@ -52,17 +55,18 @@ export function mqttClientRoutes(server: HttpServer, target: AdminTarget): void 
       operationId: 'listMqttClients',
       summary: 'List connected MQTT clients.',
       tags: ['mqtt'],
-      querystring: pageQuery.extend({ sort: sortQuery('backlog', 'dropped') }),
+      querystring: pageQuery.extend({ sort: sortQuery('backlog', 'dropped'), ...queueQuery.shape }),
       response: { 200: clientPage, ...errorResponses },
     },
     handler: (request) => {
       const { clients } = requireMqttAdmin(target, request.principal, 'describe');
       const { sort = 'name' } = request.query;
-      const pageByName = pageOfViews(clients, request.query, toClientItem);
+      const toItem = (view: ClientView) => ({ ...toClientItem(view), ...queueItem(view, request.query) });
+      const pageByName = pageOfViews(clients, request.query, toItem);
       if (sort === 'name') return pageByName;
       const query = nameQuery(request.query);
       const rankedItems = [
-        ...clients.top(sort, query).map(toClientItem),
+        ...clients.top(sort, query).map(toItem),
         ...pageByName.items.filter((item) => item[sort] === 0),
       ];
       return { items: rankedItems.slice(0, query.limit), next: null };
@@ -76,6 +80,7 @@ export function mqttClientRoutes(server: HttpServer, target: AdminTarget): void 
       summary: 'Get a connected client and its subscriptions.',
       tags: ['mqtt'],
       params: clientParams,
+      querystring: queueQuery,
       response: { 200: clientSchema, ...errorResponses },
     },
     handler: (request) => {
@@ -83,7 +88,11 @@ export function mqttClientRoutes(server: HttpServer, target: AdminTarget): void 
       const { client: clientId } = request.params;
       const view = clients.get(clientId);
       if (view === undefined) throw notConnectedError(clientId);
-      return { ...toClientItem(view), filters: clients.subscriptions(clientId).map(subscriptionItem) };
+      return {
+        ...toClientItem(view),
+        ...queueItem(view, request.query),
+        filters: clients.subscriptions(clientId).map(subscriptionItem),
+      };
     },
   });
 

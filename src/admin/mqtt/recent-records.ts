@@ -14,12 +14,13 @@ const READ_BYTES = 64 * 1024;
  */
 const OVERRUN_FACTOR = 4;
 
-/** Returns false if a partition could not be read to its end. */
+/** Returns false if a partition could not be read to its end. @param endOffset leaves out the records from there on */
 export async function visitRecentRecords(
   hub: Hub,
   reader: RecordReader,
   partitions: readonly Partition[],
   visit: (cursor: RecordCursor, partition: Partition) => void,
+  endOffset = Number.POSITIVE_INFINITY,
 ): Promise<boolean> {
   const options = {
     cursor: hub.cursor(),
@@ -31,9 +32,13 @@ export async function visitRecentRecords(
   const bytesMax = BYTES_MAX / partitions.length;
   let isComplete = true;
   for (const partition of partitions) {
-    const { logStartOffset: start, lastStableOffset: to, byteSize } = partition;
+    const { logStartOffset: start, lastStableOffset, byteSize } = partition;
+    const to = Math.max(start, Math.min(lastStableOffset, endOffset));
     const count = Math.ceil(
-      Math.min(RECORDS_MAX / partitions.length, (bytesMax * (to - start)) / Math.max(1, byteSize)),
+      Math.min(
+        RECORDS_MAX / partitions.length,
+        (bytesMax * (lastStableOffset - start)) / Math.max(1, byteSize),
+      ),
     );
     const budget = { bytesLeft: bytesMax * OVERRUN_FACTOR, heldBytes: 0, isCancelled: false };
     const source = new RecordSource(

@@ -5,12 +5,14 @@ import { type ConsumedPartition, consumedPartitionSchema } from '../http/consume
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { pageQuery, pageSchema } from '../http/paging.ts';
-import { count, errorResponses, milliseconds } from '../http/schemas.ts';
+import { count, errorResponses, milliseconds, optionalQueueFields } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import {
   clientParams,
   finiteOrNull,
   pageOfViews,
+  queueItem,
+  queueQuery,
   requireMqttAdmin,
   subscriptionItem,
   subscriptionSchema,
@@ -34,6 +36,7 @@ const sessionPage = pageSchema(itemSchema, 'MqttSessionPage', 'A page of session
 const sessionSchema = z
   .strictObject({
     ...itemSchema.shape,
+    ...optionalQueueFields,
     lostToRetention: count.meta({
       description:
         'QoS 1 and 2 messages deleted before delivery, over the life of the session. An upper bound.',
@@ -66,9 +69,10 @@ export function mqttSessionRoutes(server: HttpServer, target: AdminTarget): void
     config: { role: 'viewer', errorCodes: ['not_found', 'storage', 'not_ready'] },
     schema: {
       operationId: 'getMqttSession',
-      summary: 'Get a session with its subscriptions and lag.',
+      summary: 'Get a session with its subscriptions, queue and positions.',
       tags: ['mqtt'],
       params: clientParams,
+      querystring: queueQuery,
       response: { 200: sessionSchema, ...errorResponses },
     },
     handler: async (request) => {
@@ -85,6 +89,7 @@ export function mqttSessionRoutes(server: HttpServer, target: AdminTarget): void
       ).filter(({ topic }) => target.hub.access.allows(request.principal, 'describe', 'topic', topic));
       return {
         ...toSessionItem(detail),
+        ...queueItem(detail, request.query),
         lostToRetention: detail.lostToRetention,
         filters: detail.filters.map(subscriptionItem),
         partitions,

@@ -38,6 +38,10 @@ export async function appendRecords(
   topic: TopicView,
   inputs: readonly RecordInput[],
 ): Promise<RecordOutcome[]> {
+  if (topic.name === hub.settings.clientEventsTopic)
+    throw new AdminError('internal_topic', `only the hub writes to topic "${topic.name}"`, {
+      hint: 'it is the mqtt.client_events_topic; choose another topic',
+    });
   const nowMs = hub.clock.now();
   checkRecords(topic, inputs, nowMs);
   const byPartition = groupByPartition(hub, topic, inputs);

@@ -1,6 +1,7 @@
 import { addCommandGroup, addListCommand, type CommandLine } from '../subcommands.ts';
+import { formatQueued, type QueueSize } from './clients.ts';
 
-interface BridgeItem {
+interface BridgeItem extends QueueSize {
   readonly name: string;
   readonly url: string;
   readonly state: string;
@@ -21,15 +22,15 @@ Examples:
 export function addBridgeCommands(cli: CommandLine): void {
   const bridges = addCommandGroup(cli, 'bridges', 'show bridges to other MQTT brokers', EXAMPLES);
   addListCommand<BridgeItem>(cli, bridges, {
-    description: 'list bridges with their state and lag',
+    description: 'list bridges with their state and queue',
     nameField: 'name',
     path: '/api/v1/mqtt/bridges',
-    headings: ['BRIDGE', 'URL', 'STATE', 'LAG', 'SENT', 'RECEIVED', 'DROPPED', 'ERROR'],
-    toCells: ({ name, url, state, lag, sent, received, dropped, error }) => [
+    headings: ['BRIDGE', 'URL', 'STATE', 'QUEUED', 'SENT', 'RECEIVED', 'DROPPED', 'ERROR'],
+    toCells: ({ name, url, state, lag, sent, received, dropped, error, ...queue }) => [
       name,
       url,
       state,
-      lag,
+      formatQueued(queue) ?? `<=${lag}`,
       sent,
       received,
       dropped,

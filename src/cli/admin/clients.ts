@@ -16,6 +16,12 @@ export interface Subscription {
   readonly qos: number;
 }
 
+/** A node of release 0.2.0 reports neither field. */
+export interface QueueSize {
+  readonly queued?: number;
+  readonly queuedIsEstimate?: boolean;
+}
+
 interface ClientItem {
   readonly clientId: string;
   readonly listener: string;
@@ -81,6 +87,10 @@ function clientCells(client: ClientItem): readonly Cell[] {
     subscriptions,
     inflight,
   ];
+}
+
+export function formatQueued({ queued, queuedIsEstimate }: QueueSize): Cell {
+  return queuedIsEstimate ? `<=${queued}` : (queued ?? null);
 }
 
 export function filterTable(filters: readonly Subscription[], columns?: number): string {

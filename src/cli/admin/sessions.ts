@@ -10,7 +10,7 @@ import {
   print,
 } from '../subcommands.ts';
 import { type Cell, table } from '../terminal/table.ts';
-import { filterTable, type Subscription } from './clients.ts';
+import { filterTable, formatQueued, type QueueSize, type Subscription } from './clients.ts';
 import { lagTable } from './groups.ts';
 
 interface SessionItem {
@@ -21,7 +21,7 @@ interface SessionItem {
   readonly inflight: number;
 }
 
-interface Session extends SessionItem {
+interface Session extends SessionItem, QueueSize {
   readonly lostToRetention: number;
   readonly filters: readonly Subscription[];
   readonly partitions: Parameters<typeof lagTable>[0];
@@ -31,7 +31,7 @@ const HEADINGS = ['CLIENT', 'CONNECTED', 'EXPIRES', 'SUBSCRIPTIONS', 'IN FLIGHT'
 const EXAMPLES = `
 Examples:
   polylog sessions list
-  polylog sessions show boiler-7       show subscriptions and lag per partition
+  polylog sessions show boiler-7       show subscriptions, queued messages and offsets
   polylog sessions delete boiler-7     pending messages are not delivered
 `;
 
@@ -47,7 +47,7 @@ export function addSessionCommands(cli: CommandLine): void {
   });
   addAdminCommand(sessions, 'show', "show a session's subscriptions and offsets", [
     'sessions show boiler-7',
-    "sessions show boiler-7 --output json | jq '[.partitions[].lag] | add'",
+    'sessions show boiler-7 --output json | jq .queued',
   ])
     .argument('<client>')
     .action(
@@ -59,8 +59,8 @@ export function addSessionCommands(cli: CommandLine): void {
         print(io, options, response, (session, columns) =>
           [
             table(
-              [...HEADINGS, 'LOST TO RETENTION'],
-              [[...sessionCells(session), session.lostToRetention]],
+              [...HEADINGS, 'LOST TO RETENTION', 'QUEUED'],
+              [[...sessionCells(session), session.lostToRetention, formatQueued(session)]],
               columns,
             ),
             filterTable(session.filters, columns),

@@ -94,6 +94,9 @@ export interface Consumer {
   id: string;
   state: string;
   lag: number;
+  /** For MQTT: the messages that wait, whereas `lag` includes the records of other topics. */
+  queued?: number;
+  queuedIsEstimate?: boolean;
   /** Records in partitions without a commit. If positive, `lag` is a lower bound. */
   uncommittedRecords?: number;
   /** Kafka topics or MQTT filters. */

@@ -19,6 +19,7 @@ interface Detail extends Consumer {
     partition: number;
     offset: number | null;
     lag: number;
+    queued?: number;
     owner: string | null;
     uncommittedRecords?: number;
   }[];
@@ -44,8 +45,8 @@ const COLUMNS: Column<Detail['partitions'][number]>[] = [
   {
     title: 'Lag',
     class: 'number',
-    cell: ({ lag, uncommittedRecords }) =>
-      uncommittedRecords ? `up to ${formatCount(uncommittedRecords)}` : formatCount(lag),
+    cell: ({ lag, queued, uncommittedRecords }) =>
+      uncommittedRecords ? `up to ${formatCount(uncommittedRecords)}` : formatCount(queued ?? lag),
   },
 ];
 
@@ -59,6 +60,11 @@ export function ConsumerDetail({ protocol, id }: Pick<Consumer, 'protocol' | 'id
   return (
     <>
       <PageHeader title={id} note={<a href={link('consumers')}>← All consumers</a>}>
+        {!isGroup && !id.startsWith('$bridge/') && (
+          <a class="button" href={link('devices', { id })}>
+            Device
+          </a>
+        )}
         {resource.data?.persistent && (
           <Confirm label={isGroup ? 'Delete group' : 'Delete session'} onConfirm={remove}>
             Delete <b>{id}</b> and its{' '}
@@ -82,9 +88,9 @@ export function ConsumerDetail({ protocol, id }: Pick<Consumer, 'protocol' | 'id
               />
               <Stat label="State" value={detail.state} />
               <Stat
-                label="Lag"
+                label={isGroup ? 'Lag' : 'Queued'}
                 value={formatLag(detail)}
-                note={isGroup ? uncommittedNote(detail) : 'Includes non-matching records'}
+                note={isGroup ? uncommittedNote(detail) : detail.queuedIsEstimate ? 'An estimate' : ''}
               />
               {!isGroup && detail.persistent && <LostToRetention id={id} />}
             </div>

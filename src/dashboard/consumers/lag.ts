@@ -1,10 +1,15 @@
 import type { Consumer } from '../api/types.ts';
-import { formatCount } from '../format/numbers.ts';
+import { formatCount, formatQueued } from '../format/numbers.ts';
 
-/** Marks the lag as a lower bound if some partitions have records but no commit. */
+/** Marks the lag as a lower bound if some partitions have records but no commit. For MQTT, shows the queued messages. */
 export function formatLag(
-  { lag, uncommittedRecords }: Pick<Consumer, 'lag' | 'uncommittedRecords'>,
+  {
+    lag,
+    uncommittedRecords,
+    ...queue
+  }: Pick<Consumer, 'lag' | 'uncommittedRecords' | 'queued' | 'queuedIsEstimate'>,
   format: (count: number) => string = formatCount,
 ): string {
+  if (queue.queued !== undefined) return formatQueued(queue);
   return uncommittedRecords ? `≥ ${format(lag)}` : format(lag);
 }

@@ -10,6 +10,11 @@ export function formatCompact(value: number): string {
   return COMPACT.format(value);
 }
 
+/** Marks an estimate, which is an upper bound. */
+export function formatQueued(queue: { queued?: number; queuedIsEstimate?: boolean }): string {
+  return `${queue.queuedIsEstimate ? '≤ ' : ''}${formatCount(queue.queued)}`;
+}
+
 export function plural(count: number, noun: string): string {
   return `${formatCount(count)} ${noun}${count === 1 ? '' : 's'}`;
 }

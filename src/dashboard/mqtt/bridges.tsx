@@ -1,4 +1,4 @@
-import { formatCount, formatTime } from '../format/numbers.ts';
+import { formatCount, formatQueued, formatTime } from '../format/numbers.ts';
 import { link } from '../state/route.ts';
 import { Badge, Card } from '../ui/layout.tsx';
 import { PagedTable } from '../ui/paged-table.tsx';
@@ -16,6 +16,8 @@ interface Bridge {
   error: string | null;
   session: string;
   lag: number;
+  queued?: number;
+  queuedIsEstimate?: boolean;
   sent: number;
   received: number;
   dropped: number;
@@ -45,7 +47,7 @@ const COLUMNS: Column<Bridge>[] = [
     ),
   },
   { title: 'Since', class: 'optional muted', cell: (bridge) => formatTime(bridge.sinceMs) },
-  { title: 'Lag', class: 'number', cell: (bridge) => formatCount(bridge.lag) },
+  { title: 'Queued', class: 'number', cell: (bridge) => formatQueued(bridge) },
   { title: 'Sent', class: 'number optional', cell: (bridge) => formatCount(bridge.sent) },
   { title: 'Received', class: 'number optional', cell: (bridge) => formatCount(bridge.received) },
   { title: 'Failures', class: 'number optional', cell: (bridge) => formatCount(bridge.failures ?? 0) },

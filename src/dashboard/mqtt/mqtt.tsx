@@ -2,13 +2,12 @@ import { Action } from '../ui/dialog.tsx';
 import { PageHeader, Tabs } from '../ui/layout.tsx';
 import { Bridges } from './bridges.tsx';
 import { ClearRetained } from './clear-retained.tsx';
-import { Clients } from './clients.tsx';
 import { TopicTree } from './topic-tree.tsx';
 
 export function Mqtt() {
   return (
     <>
-      <PageHeader title="MQTT" note="Topics, retained messages, connected clients and bridges.">
+      <PageHeader title="MQTT" note="Topics, retained messages and bridges.">
         <Action label="Clear retained" title="Clear retained messages">
           {(close) => <ClearRetained close={close} />}
         </Action>
@@ -16,7 +15,6 @@ export function Mqtt() {
       <Tabs
         tabs={[
           { id: 'tree', title: 'Topic tree', content: <TopicTree /> },
-          { id: 'clients', title: 'Clients', content: <Clients /> },
           { id: 'bridges', title: 'Bridges', content: <Bridges /> },
         ]}
       />

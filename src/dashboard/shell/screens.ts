@@ -1,6 +1,7 @@
 import { useRole } from '../api/hooks.ts';
 import { Cluster } from '../cluster/cluster.tsx';
 import { Consumers } from '../consumers/consumers.tsx';
+import { Devices } from '../devices/devices.tsx';
 import { Mqtt } from '../mqtt/mqtt.tsx';
 import { Overview } from '../overview/overview.tsx';
 import { Publish } from '../publish/publish.tsx';
@@ -32,6 +33,13 @@ const SCREENS = [
     Screen: Consumers,
     role: 'viewer',
     icon: 'M12 3v11m-4-4 4 4 4-4M4 14v6h16v-6',
+  },
+  {
+    id: 'devices',
+    title: 'Devices',
+    Screen: Devices,
+    role: 'viewer',
+    icon: 'M7 7h10v10H7zm3-4v4m4-4v4m-4 10v4m4-4v4M3 10h4m-4 4h4m10-4h4m-4 4h4',
   },
   {
     id: 'mqtt',

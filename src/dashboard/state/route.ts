@@ -8,7 +8,19 @@ addEventListener('hashchange', () => route.set(parseRoute()));
 
 function parseRoute() {
   const [, screen, query] = /^#\/(\w*)\??(.*)$/.exec(location.hash) ?? [];
-  return { screen: screen || 'overview', params: Object.fromEntries(new URLSearchParams(query)) };
+  const params = Object.fromEntries(new URLSearchParams(query));
+  if (screen === 'mqtt' && params['tab'] === 'clients')
+    return { screen: 'devices', params: deviceParams(params) };
+  return { screen: screen || 'overview', params };
+}
+
+/** Translates a bookmark of the MQTT screen's former list of connected clients. */
+function deviceParams({ sort, search }: Record<string, string>): Record<string, string> {
+  return {
+    state: 'connected',
+    ...(sort && { sort: sort.replace('backlog', 'queued') }),
+    ...(search && { search }),
+  };
 }
 
 /** Omits undefined parameters. */

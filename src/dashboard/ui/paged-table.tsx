@@ -8,13 +8,13 @@ import { Empty, Loaded } from './states.tsx';
 import { Table, type TableProps } from './table.tsx';
 
 /** Edits the `search` parameter, which PagedTable applies. */
-export function SearchBox() {
+export function SearchBox({ placeholder = 'Search' }: { placeholder?: string }) {
   const { search = '' } = useParams<'search'>();
   return (
     <input
       type="search"
       aria-label="Search"
-      placeholder="Search"
+      placeholder={placeholder}
       maxLength={256}
       value={search}
       onInput={(event) => navigate(linkWith({ search: event.currentTarget.value }), 'replaceState')}

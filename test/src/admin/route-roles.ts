@@ -5,6 +5,7 @@ export const ROUTE_ROLES: Readonly<Record<string, string>> = {
     getGroupOffsets resetGroupOffsets publishMqttMessage listRetainedMessages getRecordForms`,
   viewer: `getReassignments getInfo getClusterStatus listListeners getMetrics getDetailedMetrics getConfig listLoggers getLogger listSegments
     getBatchPosition listGroups getGroup listTransactions getTransaction listMqttClients getMqttClient
+    listMqttDevices getMqttDevice listMqttDeviceMessages
     listMqttSessions getMqttSession listMqttSubscriptions listMqttBridges listMappings resolveMapping getOverview listProblems getHistory
     listPartitionReplicas getScrub listConsumers getConsumer listMqttTopics listSinks`,
   operator: `setLogger createTopic alterTopic deleteTopic addPartitions deleteRecordsBefore deleteGroup

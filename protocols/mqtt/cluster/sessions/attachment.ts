@@ -2,6 +2,7 @@
 // one at a time and repeated until a coordinator answers, so the connection survives a failover.
 import { assert } from '../../../../storage/base/assert.ts';
 import type { AppendRejected, Partition, StateRecord } from '../../../port/index.ts';
+import type { Departure } from '../../devices/departure.ts';
 import { MqttError, unavailableError } from '../../errors.ts';
 import type { ConnectedSessions } from '../../persistence/connected-sessions.ts';
 import type { DurableSession } from '../../persistence/durable-session.ts';
@@ -136,9 +137,9 @@ export class ClusterAttachment implements Attachment, PublishGate {
   }
 
   /** Sends the final state to the coordinator, which publishes the will. */
-  release(keepsWill: boolean, publishes?: PublishFlow): void {
+  release(keepsWill: boolean, publishes?: PublishFlow, departure?: Departure): void {
     if (this.ending !== undefined) return;
-    this.ending = { keepsWill, expirySeconds: this.#persistent?.durable.expirySeconds };
+    this.ending = { keepsWill, expirySeconds: this.#persistent?.durable.expirySeconds, departure };
     // The coordinator writes the session record, with its own clock.
     const { session: _record, ...changes } = this.#persistent?.durable.close(0) ?? {};
     this.released = this.#sendRelease(this.ending, changes, publishes);

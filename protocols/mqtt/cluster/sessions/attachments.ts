@@ -79,7 +79,7 @@ export class Attachments implements AttachmentHost {
 
   /** Obtains the client ID from its coordinator. */
   async connect(request: ConnectRequest): Promise<Grant | undefined> {
-    const { client, clientId, principal, clean, expirySeconds } = request;
+    const { client, clientId, principal, clean, expirySeconds, protocol } = request;
     if (!request.checkConnack()) return undefined;
     if (this.#multiNode.operations.isDrained && !isLocalBridge(principal)) throw unavailableError(DRAINED);
     const attachment = new ClusterAttachment(this, client, clientId);
@@ -88,7 +88,14 @@ export class Attachments implements AttachmentHost {
     this.#byConnectionId.set(attachment.ref.connectionId, attachment);
     this.#timer ??= this.#hub.clock.setTimer(TICK_MS, () => this.#tick());
     try {
-      const fields = { clientId, principal, expirySeconds, clean, will: this.#allowedWill(request) };
+      const fields = {
+        clientId,
+        principal,
+        expirySeconds,
+        clean,
+        protocol,
+        will: this.#allowedWill(request),
+      };
       // Leaves time to send a refusal before the CONNECT timeout closes the connection.
       return await attachment.attach(fields, this.options.settings.connectTimeoutMs / 2);
     } catch (error) {

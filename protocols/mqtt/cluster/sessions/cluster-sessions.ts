@@ -1,11 +1,12 @@
 // Sessions in a cluster. A node has two roles: it holds the connections of its own clients (attachments.ts), and it
 // coordinates the client IDs of the state partitions that it leads (coordinators.ts).
 
-import { delay } from '../../../../storage/base/timeout.ts';
+import { delay, withDeadline } from '../../../../storage/base/timeout.ts';
 import type { AppendRejected, MultiNode, StateTable, TailerHandle } from '../../../port/index.ts';
 import type { BacklogIndexer } from '../../delivery/backlog-indexer.ts';
+import type { Devices } from '../../devices/devices.ts';
 import { containsQos0Publish } from '../../packets/framing.ts';
-import { SessionIndex, type SessionSummary } from '../../persistence/session-index.ts';
+import { type IndexEntry, SessionIndex, type SessionSummary } from '../../persistence/session-index.ts';
 import { SessionLimits } from '../../persistence/session-limits.ts';
 import type { ConnectRequest, Grant, Sessions, SessionsOptions } from '../../persistence/sessions.ts';
 import type { PublishFlow } from '../../publish/publish-flow.ts';
@@ -19,6 +20,8 @@ import type { PeekedSession } from './messages.ts';
 
 const DELIVERY_WAIT_MS = 1000;
 const DELIVERY_CHECK_MS = 5;
+/** A share of the shutdown's 5 s. The next coordinators write the client events that remain. */
+const EVENTS_WAIT_MS = 300;
 const NO_COORDINATOR: AppendRejected = {
   refused: 'not-leader',
   message: 'The session coordinator is unavailable',
@@ -36,6 +39,7 @@ export class ClusterSessions implements Sessions {
   readonly #coordinators: Coordinators;
   readonly #client: CoordinatorClient;
   readonly #indexer: BacklogIndexer;
+  readonly #devices: Devices;
   readonly #followers: readonly TailerHandle[];
 
   private constructor(
@@ -51,6 +55,7 @@ export class ClusterSessions implements Sessions {
     this.#client = new CoordinatorClient(hub, multiNode, coordinators.table);
     this.#attachments = new Attachments(this.#client, options);
     this.#indexer = options.indexer;
+    this.#devices = options.devices;
     // Each node has its own index, so it is not stored.
     this.#indexer.open(undefined, () => Promise.resolve());
     this.#followers = this.#client.partitions.map((partition) =>
@@ -66,12 +71,15 @@ export class ClusterSessions implements Sessions {
     const { hub } = options;
     const stored = new SessionIndex(hub.clock.now(), () => false);
     const limits = new SessionLimits(hub, options.settings, stored, () => countSessions(coordinators));
-    const coordinators: Coordinators = new Coordinators({
-      ...willContext,
-      multiNode,
-      onEnded: options.onEnded,
-      limits,
-    });
+    const coordinators: Coordinators = new Coordinators(
+      {
+        ...willContext,
+        multiNode,
+        onEnded: options.onEnded,
+        limits,
+      },
+      options.devices,
+    );
     await coordinators.open();
     return new ClusterSessions(multiNode, coordinators, limits, options);
   }
@@ -134,6 +142,10 @@ export class ClusterSessions implements Sessions {
     return summary && holder ? { ...summary, expiresAtMs: Number.POSITIVE_INFINITY } : summary;
   }
 
+  entryOf(clientId: string): Readonly<IndexEntry> | undefined {
+    return this.#coordinators.stateOf(clientId)?.store.index.get(clientId);
+  }
+
   connectedNodeOf(clientId: string): number | undefined {
     return this.#coordinators.stateOf(clientId)?.holders.get(clientId)?.nodeId;
   }
@@ -154,6 +166,7 @@ export class ClusterSessions implements Sessions {
 
   async close(): Promise<void> {
     await this.#attachments.close();
+    await withDeadline(this.#client.hub.clock, EVENTS_WAIT_MS, this.#devices.settled());
     this.#coordinators.close();
     for (const follower of this.#followers) follower.close();
     await this.#indexer.close();

@@ -3,6 +3,7 @@
 
 import { assert } from '../../../../storage/base/assert.ts';
 import type { PeerIdentity, StateRecord } from '../../../port/index.ts';
+import type { Departure } from '../../devices/departure.ts';
 import { abandonedError, isStateClosed, MqttError, unavailableError } from '../../errors.ts';
 import { OperationQueues } from '../../persistence/operation-queues.ts';
 import type { SessionLimits } from '../../persistence/session-limits.ts';
@@ -31,6 +32,7 @@ import { type OfflineOptions, OfflineSessions } from './offline-sessions.ts';
 import { type PartitionState, RetryLater } from './partition-state.ts';
 
 const RETRY_DELAY_MS = 1000;
+const REASON_BY_CAUSE = { takeover: 'taken-over', admin: 'administrator' } as const;
 
 export interface CoordinatorOptions extends OfflineOptions {
   readonly limits: SessionLimits;
@@ -143,7 +145,7 @@ export class Coordinator {
     const ending = await this.#nodes.revoke(outcome, cause);
     return this.#operations.run(clientId, async () => {
       const holder = this.state.holders.get(clientId);
-      if (holder?.connectionId === outcome.connectionId) await this.#fence(clientId, holder, ending);
+      if (holder?.connectionId === outcome.connectionId) await this.#fence(clientId, holder, ending, cause);
       const result = await operation();
       if (isHolder(result)) throw new RetryLater('Another connection has taken the client ID');
       return result;
@@ -186,8 +188,17 @@ export class Coordinator {
   ): Promise<Attached> {
     const { clientId, connectionId, principal, will } = request;
     assert(this.#operations.pending.has(clientId), 'a holder is added only within its queue');
-    const { access, random } = this.#options.hub;
-    const holder = { nodeId, brokerEpoch, connectionId, isResumed: resumed !== undefined, user: principal };
+    const { access, clock, random } = this.#options.hub;
+    const { remoteAddress: address, listener } = principal;
+    const origin = { connectedAtMs: clock.now(), address, listener, protocol: request.protocol ?? '' };
+    const holder = {
+      nodeId,
+      brokerEpoch,
+      connectionId,
+      isResumed: resumed !== undefined,
+      user: principal,
+      origin,
+    };
     const records = [holderRecord(clientId, holder)];
     if (!planConnect(request, resumed !== undefined).storesSession) {
       if (will)
@@ -206,10 +217,17 @@ export class Coordinator {
   }
 
   /** Ends a connection that its node has not released. `ending` is undefined if the node did not answer. */
-  async #fence(clientId: string, holder: Holder, ending: Ending | undefined): Promise<void> {
+  async #fence(
+    clientId: string,
+    holder: Holder,
+    ending: Ending | undefined,
+    cause?: RevocationCause,
+  ): Promise<void> {
     if (this.state.unscanned.has(clientId) && !(await this.#nodes.isEvicted(holder)))
       throw new RetryLater('The previous connection may still append QoS 2 publishes');
-    await this.#disconnect(clientId, holder, ending ?? { keepsWill: true }, []);
+    const isNodeLost = cause === undefined || (ending === undefined && this.#nodes.seemsEvicted(holder));
+    const departure: Departure = { reason: isNodeLost ? 'node-lost' : REASON_BY_CAUSE[cause] };
+    await this.#disconnect(clientId, holder, { keepsWill: true, departure, ...ending }, []);
     if (ending === undefined) void this.#nodes.reportFenced(holder.nodeId);
   }
 
@@ -217,10 +235,11 @@ export class Coordinator {
   async #disconnect(
     clientId: string,
     { connectionId }: Holder,
-    { keepsWill, expirySeconds }: Ending,
+    { keepsWill, expirySeconds, departure }: Ending,
     finalRecords: readonly StateRecord[],
   ): Promise<void> {
     assert(this.#operations.pending.has(clientId), 'a holder is removed only within its queue');
+    this.state.holders.get(clientId)!.departure = departure ?? { reason: 'unknown' };
     const records = [...finalRecords, holderRecord(clientId, undefined)];
     const stored = await this.state.store.readSession(clientId);
     if (stored !== undefined) {

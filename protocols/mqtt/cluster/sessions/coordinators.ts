@@ -1,7 +1,11 @@
 // Runs a coordinator for each partition of `__mqtt_sessions` that this node leads, and routes requests to it.
 import type { PeerIdentity, StatePartitionState, StateTable } from '../../../port/index.ts';
+import { type Arrival, userOf } from '../../devices/departure.ts';
+import type { Devices } from '../../devices/devices.ts';
+import type { Holder } from '../../state-records/holder-record.ts';
 import { SESSIONS_TOPIC } from '../../state-records/session-records.ts';
 import type { GroupRecords } from '../../state-records/share-record.ts';
+import { EventHandover } from '../devices/event-handover.ts';
 import { Coordinator, type CoordinatorOptions } from './coordinator.ts';
 import { type CoordinatorMethods, type CoordinatorRequest, peerMethod } from './messages.ts';
 import { PartitionState } from './partition-state.ts';
@@ -21,6 +25,8 @@ export class Coordinators {
   /** Set by {@link open}. */
   table!: StateTable;
   readonly #options: CoordinatorOptions;
+  readonly #devices: Devices;
+  readonly #handover: EventHandover;
   /** Loading and serving partitions. */
   readonly #states = new Map<number, PartitionState>();
   readonly #serving = new Map<number, Coordinator>();
@@ -28,7 +34,9 @@ export class Coordinators {
   #stopListening: (() => void)[] = [];
   #isOpen = false;
 
-  constructor(options: Omit<CoordinatorOptions, 'scanner' | 'confirm'>) {
+  constructor(options: Omit<CoordinatorOptions, 'scanner' | 'confirm'>, devices: Devices) {
+    this.#devices = devices;
+    this.#handover = new EventHandover(options.hub, options.multiNode);
     const confirm = (partition: number) => this.table.confirm(partition);
     const scanner = new PublishScanner(options.hub, options.multiNode.dataPlane);
     this.#options = { ...options, confirm, scanner };
@@ -72,6 +80,7 @@ export class Coordinators {
 
   close(): void {
     this.#isOpen = false;
+    this.#handover.close();
     for (const stop of this.#stopListening.splice(0)) stop();
     for (const partition of this.#states.keys()) this.#unload(partition);
   }
@@ -85,11 +94,29 @@ export class Coordinators {
 
   #start(partition: number): void {
     const state = this.#states.get(partition)!;
+    this.#trackDevices(state);
     this.#serving.set(partition, new Coordinator(state, this.#options));
     for (const listener of this.#listeners) listener(partition, state.store.groups);
   }
 
+  #trackDevices(state: PartitionState): void {
+    const { partition, holders, store } = state;
+    const devices = this.#devices;
+    const connected = [...holders].flatMap(([clientId, holder]) =>
+      holder.user.inProcess ? [] : [[clientId, arrivalOf(holder)] as const],
+    );
+    void this.#handover.begin(partition, devices.load(partition, store.presence, connected, 'unknown'));
+    state.onHolderChange = (clientId, ended, started) => {
+      if (ended !== undefined) devices.disconnected(clientId, ended.departure ?? { reason: 'unknown' });
+      if (started?.user.inProcess === false) devices.connected(clientId, arrivalOf(started), partition);
+    };
+  }
+
   #unload(partition: number): void {
+    if (this.#serving.has(partition)) {
+      this.#devices.unload(partition);
+      this.#handover.end(partition);
+    }
     const state = this.#states.get(partition);
     if (state !== undefined) state.isLoaded = false;
     this.#states.delete(partition);
@@ -119,4 +146,9 @@ export class Coordinators {
     };
     return this.#options.multiNode.peers.handle(peerMethod(name), handler);
   }
+}
+
+function arrivalOf({ nodeId, user, origin }: Holder): Arrival {
+  const { address, listener, protocol, connectedAtMs } = origin ?? {};
+  return { user: userOf(user), address, listener, protocol: protocol || undefined, nodeId, connectedAtMs };
 }

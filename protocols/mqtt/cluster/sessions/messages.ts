@@ -1,6 +1,7 @@
 // Requests between a session's coordinator and the node with its connection. Every request may be repeated or arrive
 // late. A coordinator replies with undefined if the caller must try again.
 import type { Principal, StateRecord } from '../../../port/index.ts';
+import type { Departure } from '../../devices/departure.ts';
 import type { ConnectFields } from '../../persistence/session-rules.ts';
 import type { SessionContents, StoredRecords } from '../../persistence/session-store.ts';
 
@@ -40,6 +41,8 @@ export interface Ending {
   readonly keepsWill: boolean;
   /** DISCONNECT can change the interval. */
   readonly expirySeconds?: number | undefined;
+  /** Absent if CONNACK was not sent, or the node runs release 0.2.0. */
+  readonly departure?: Departure | undefined;
 }
 
 /** Sent once none of the connection's QoS 2 publishes can still be appended. */

@@ -1,5 +1,6 @@
 // The committed contents of one partition of `__mqtt_sessions`, for one period of leadership.
 import type { Hub, StateRecord, StateTable } from '../../../port/index.ts';
+import type { Departure } from '../../devices/departure.ts';
 import { SessionStore, type SessionTable } from '../../persistence/session-store.ts';
 import { decodeHolder, type Holder } from '../../state-records/holder-record.ts';
 import {
@@ -18,6 +19,8 @@ export class RetryLater extends Error {
 export interface ActiveHolder extends Holder {
   /** The highest write sequence seen under this leader epoch. */
   sequence: number;
+  /** Set before the holder's deletion is written. */
+  departure?: Departure;
 }
 
 const UNLOADED = { refused: 'not-leader', message: 'The session coordinator has moved' } as const;
@@ -31,6 +34,8 @@ export class PartitionState {
   /** Offsets of will records, by client ID and record ID. */
   readonly wills = new Map<string, Map<string, number>>();
   isLoaded = true;
+  /** Called when a connection's start or end is committed. Not set during the replay. */
+  onHolderChange: ((clientId: string, ended?: ActiveHolder, started?: Holder) => void) | undefined;
   readonly #clientByWillId = new Map<string, string>();
   readonly #table: SessionTable;
 
@@ -73,14 +78,12 @@ export class PartitionState {
   }
 
   #applyHolder(clientId: string, value: Buffer | null): void {
-    if (value === null) {
-      this.holders.delete(clientId);
-      return;
-    }
-    const holder = decodeHolder(value);
     const previous = this.holders.get(clientId);
-    const sequence = previous?.connectionId === holder.connectionId ? previous.sequence : 0;
-    this.holders.set(clientId, { ...holder, sequence });
+    const holder = value === null ? undefined : decodeHolder(value);
+    const isSame = previous?.connectionId === holder?.connectionId;
+    if (holder === undefined) this.holders.delete(clientId);
+    else this.holders.set(clientId, { ...holder, sequence: isSame ? (previous?.sequence ?? 0) : 0 });
+    if (!isSame) this.onHolderChange?.(clientId, previous, holder);
   }
 
   #applyWill(recordId: string, value: Buffer | null, offset: number): void {

@@ -55,6 +55,23 @@ export const mqttArea: Area = {
       })),
       invalid: [rejected(`${PATH}/clients/none`, 404, 'not_found', 'client')],
     },
+    [`GET ${PATH}/devices`]: {
+      valid: ['', '?limit=1', '?search=C&state=connected', '?sort=queued'].map(
+        (query) => `${PATH}/devices${query}`,
+      ),
+      invalid: [
+        ...invalidPaging(`${PATH}/devices`),
+        rejected(`${PATH}/devices?state=asleep`, 400, 'invalid_request', 'state'),
+      ],
+    },
+    [`GET ${PATH}/devices/{client}`]: {
+      valid: [`${PATH}/devices/c`, `${PATH}/devices/${encodeURIComponent(SPECIAL_ID)}`],
+      invalid: [rejected(`${PATH}/devices/none`, 404, 'not_found', 'client')],
+    },
+    [`GET ${PATH}/devices/{client}/messages`]: {
+      valid: [`${PATH}/devices/c/messages`, `${PATH}/devices/none/messages`],
+      invalid: [rejected(`${PATH}/devices/%zz/messages`, 400, 'invalid_request', 'path')],
+    },
     [`GET ${PATH}/sessions`]: {
       valid: [`${PATH}/sessions`, `${PATH}/sessions?limit=1`, `${PATH}/sessions?search=C`],
       invalid: invalidPaging(`${PATH}/sessions`),

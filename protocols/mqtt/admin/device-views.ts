@@ -1,0 +1,113 @@
+// Builds a device's view from its history, its stored session and its open connection.
+import type { DeviceConnection, DeviceDetail, DeviceView, QueueSize } from '../../port/index.ts';
+import type { Context } from '../client.ts';
+import { userOf } from '../devices/departure.ts';
+import type { DeviceRecord } from '../devices/device-record.ts';
+import type { LiveDevice } from '../devices/directory.ts';
+import type { IndexEntry } from '../persistence/session-index.ts';
+import { toDeviceWill } from './live-devices.ts';
+import type { QueueSizes } from './queue-sizes.ts';
+import { storedSubscriptions } from './subscriptions.ts';
+
+/** At least one of `record` and `entry` is defined. */
+export interface KnownDevice {
+  readonly clientId: string;
+  readonly record: DeviceRecord | undefined;
+  readonly entry: Readonly<IndexEntry> | undefined;
+}
+
+const EMPTY_QUEUE: QueueSize = { queued: 0, queuedIsEstimate: false };
+/** For a connection whose node did not answer, or a session that cannot be read. */
+const UNKNOWN_QUEUE: QueueSize = { queued: 0, queuedIsEstimate: true };
+
+/** Without a connection in the history, a refusal or the stored session describes the device. */
+export function lastConnectionOf({ record, entry }: KnownDevice): DeviceConnection {
+  const connection = record?.connections[0];
+  if (connection !== undefined) return connection;
+  const refusal = record?.refusals[0];
+  const { owner, disconnectedAtMs = -1 } = entry ?? {};
+  return {
+    user: userOf(owner) ?? refusal?.user,
+    address: owner?.remoteAddress ?? refusal?.address,
+    listener: owner?.listener ?? refusal?.listener,
+    protocol: refusal?.protocol,
+    nodeId: undefined,
+    connectedAtMs: undefined,
+    disconnectedAtMs: disconnectedAtMs < 0 ? undefined : disconnectedAtMs,
+    disconnectReason: entry && (disconnectedAtMs < 0 ? 'hub-restarted' : 'unknown'),
+    disconnectDetail: undefined,
+  };
+}
+
+export async function readDeviceView(
+  { hub, sessions }: Context,
+  sizes: QueueSizes,
+  device: KnownDevice,
+  live: LiveDevice | undefined,
+): Promise<DeviceView> {
+  let queue = live ?? (device.record?.isConnected ? UNKNOWN_QUEUE : EMPTY_QUEUE);
+  if (live === undefined && device.entry !== undefined) {
+    const stored = await sessions.peek(device.clientId).catch(() => undefined);
+    queue = stored === undefined ? UNKNOWN_QUEUE : sizes.ofStored(stored);
+  }
+  return toDeviceView(device, live, queue, hub.clock.now());
+}
+
+/** Rejects if the session cannot be read. */
+export async function readDeviceDetail(
+  { hub, sessions }: Context,
+  sizes: QueueSizes,
+  device: KnownDevice,
+  live: LiveDevice | undefined,
+): Promise<DeviceDetail> {
+  const { clientId, record, entry } = device;
+  const stored = live === undefined && entry !== undefined ? await sessions.peek(clientId) : undefined;
+  const queue =
+    live ?? (stored && sizes.ofStored(stored)) ?? (record?.isConnected ? UNKNOWN_QUEUE : EMPTY_QUEUE);
+  const expiresAtMs = record?.isConnected ? undefined : sessions.summaryOf(clientId)?.expiresAtMs;
+  return {
+    ...toDeviceView(device, live, queue, hub.clock.now()),
+    keepaliveSeconds: undefined,
+    inflight: stored?.inflight ?? 0,
+    subscriptions: storedSubscriptions(clientId, stored?.subscriptions ?? []),
+    will: stored?.will && toDeviceWill(stored.will),
+    ...live?.detail,
+    expiresAtMs: Number.isFinite(expiresAtMs) ? expiresAtMs : undefined,
+    lastPublished: live?.lastPublished ?? record?.lastPublished,
+    connections: record?.connections ?? [],
+    refusals: record?.refusals ?? [],
+  };
+}
+
+function toDeviceView(
+  device: KnownDevice,
+  live: LiveDevice | undefined,
+  { queued, queuedIsEstimate }: QueueSize,
+  nowMs: number,
+): DeviceView {
+  const { clientId, record, entry } = device;
+  const connection = lastConnectionOf(device);
+  const connected = record?.isConnected === true;
+  const total = (name: 'published' | 'delivered' | 'dropped') =>
+    (record?.[name] ?? 0) + ((connected && live?.[name]) || 0);
+  return {
+    clientId,
+    connected,
+    persistent: entry !== undefined,
+    ...connection,
+    lastSeenMs: connected
+      ? (live?.lastSeenMs ?? connection.connectedAtMs)
+      : (record?.lastSeenMs ?? connection.disconnectedAtMs),
+    queued,
+    queuedIsEstimate,
+    reconnects: record?.reconnects(nowMs) ?? 0,
+    warnings: record?.warnings(nowMs) ?? [],
+    counters: {
+      connects: record?.connectCount ?? 0,
+      refusals: record?.refusalCount ?? 0,
+      published: total('published'),
+      delivered: total('delivered'),
+      dropped: total('dropped'),
+    },
+  };
+}

@@ -1,0 +1,137 @@
+// Admin API view of devices. A list is selected from memory, and only its page is read from the log or other nodes.
+import { mapConcurrently } from '../../../storage/base/concurrently.ts';
+import { nextTurn } from '../../../storage/base/event-loop.ts';
+import type {
+  DeviceDetail,
+  DevicePage,
+  DeviceQuery,
+  DeviceWarning,
+  MqttDeviceAdmin,
+} from '../../port/index.ts';
+import { BRIDGE_CLIENT_ID_PREFIX } from '../bridge-names.ts';
+import type { Context } from '../client.ts';
+import { type KnownDevice, lastConnectionOf, readDeviceDetail, readDeviceView } from './device-views.ts';
+import { liveDevices } from './live-devices.ts';
+import { byCodeUnits, SmallestNames } from './name-page.ts';
+import { QueueRanking, type Ranked } from './queue-ranking.ts';
+import type { QueueSizes } from './queue-sizes.ts';
+
+const DEVICES_PER_TURN = 10_000;
+const READ_CONCURRENCY = 16;
+
+export function createDeviceAdmin(context: Context, sizes: QueueSizes): MqttDeviceAdmin {
+  const { hub, options, sessions, devices, directory } = context;
+  const { records } = devices.history;
+  const ranking = new QueueRanking(context, sizes);
+
+  /** The sessions of this hub's own bridges are not devices. */
+  function isBridge(clientId: string): boolean {
+    return (
+      clientId.startsWith(BRIDGE_CLIENT_ID_PREFIX) &&
+      options.bridges.some(({ name }) => clientId === BRIDGE_CLIENT_ID_PREFIX + name)
+    );
+  }
+
+  function find(clientId: string): KnownDevice | undefined {
+    const device = { clientId, record: records.get(clientId), entry: sessions.entryOf(clientId) };
+    return (device.record ?? device.entry) === undefined || isBridge(clientId) ? undefined : device;
+  }
+
+  /** A copy of the IDs, because a record that changes during the scan moves to the end of the history. */
+  function allClientIds(): string[] {
+    const clientIds = [...records.keys()];
+    for (const clientId of sessions.clientIds()) if (!records.has(clientId)) clientIds.push(clientId);
+    return clientIds;
+  }
+
+  async function select(query: DeviceQuery) {
+    const nowMs = hub.clock.now();
+    const matches = deviceMatcher(query);
+    const totals = { connected: 0, offline: 0, flapping: 0, 'duplicate-id': 0, refused: 0 };
+    const selected: KnownDevice[] = [];
+    for (const [index, clientId] of allClientIds().entries()) {
+      if (index % DEVICES_PER_TURN === DEVICES_PER_TURN - 1) await nextTurn();
+      const device = find(clientId);
+      if (device === undefined) continue;
+      const warnings = device.record?.warnings(nowMs) ?? [];
+      totals[device.record?.isConnected ? 'connected' : 'offline']++;
+      for (const warning of warnings) totals[warning]++;
+      if (matches(device, warnings)) selected.push(device);
+    }
+    return { selected, totals };
+  }
+
+  /** Returns devices with their values, including those with the highest. */
+  async function rank(selected: readonly KnownDevice[], { sort, limit }: DeviceQuery) {
+    if (sort === 'name') return { ranked: [], isPartial: false };
+    const live = sort === 'reconnects' ? [] : await directory.live({ top: sort });
+    const liveValues = new Map(live.map((device) => [device.clientId, device[sort as 'queued' | 'dropped']]));
+    const nowMs = hub.clock.now();
+    const ranked: Ranked[] = [];
+    for (const { clientId, record } of selected) {
+      const past =
+        sort === 'reconnects' ? record?.reconnects(nowMs) : sort === 'dropped' ? record?.dropped : 0;
+      const value = (past ?? 0) + (liveValues.get(clientId) ?? 0);
+      if (value > 0) ranked.push({ clientId, value });
+    }
+    if (sort !== 'queued') return { ranked, isPartial: false };
+    const offline = selected.flatMap(({ clientId, record, entry }) =>
+      entry === undefined || record?.isConnected ? [] : [[clientId, entry] as const],
+    );
+    const stored = await ranking.top(offline, limit);
+    return {
+      ranked: ranked.concat(stored.ranked.filter(({ value }) => value > 0)),
+      isPartial: stored.isPartial,
+    };
+  }
+
+  async function list(query: DeviceQuery): Promise<DevicePage> {
+    await sizes.refresh();
+    const { selected, totals } = await select(query);
+    const { ranked, isPartial } = await rank(selected, query);
+    ranked.sort((left, right) => right.value - left.value || byCodeUnits(left.clientId, right.clientId));
+    const firstNames = new SmallestNames(query.limit);
+    for (const { clientId } of selected) firstNames.add(clientId);
+    const top = ranked.slice(0, query.limit).map(({ clientId }) => clientId);
+    const pageIds = [...new Set([...top, ...firstNames.sorted()])].slice(0, query.limit);
+    const live = await directory.live({ clientIds: pageIds.filter((id) => records.get(id)?.isConnected) });
+    const liveById = new Map(live.map((device) => [device.clientId, device]));
+    const items = await mapConcurrently(
+      pageIds.flatMap((clientId) => find(clientId) ?? []),
+      READ_CONCURRENCY,
+      (device) => readDeviceView(context, sizes, device, liveById.get(device.clientId)),
+    );
+    return { items, hasMore: query.sort === 'name' && selected.length > query.limit, isPartial, totals };
+  }
+
+  async function readCoordinated(clientId: string): Promise<DeviceDetail | undefined> {
+    await sizes.refresh();
+    const isConnected = records.get(clientId)?.isConnected;
+    const [live] = isConnected ? await directory.live({ clientIds: [clientId], withDetail: true }) : [];
+    const device = find(clientId);
+    return device && readDeviceDetail(context, sizes, device, live);
+  }
+
+  directory.serve({ live: (query) => liveDevices(context, sizes, query), read: readCoordinated });
+  return { list, read: (clientId) => directory.read(clientId) };
+}
+
+function deviceMatcher({ after, search, user, address, state }: DeviceQuery) {
+  const substring = search?.toLowerCase();
+  const hasState = ({ record }: KnownDevice, warnings: readonly DeviceWarning[]): boolean => {
+    if (state === undefined) return true;
+    if (state === 'connected' || state === 'offline')
+      return (state === 'connected') === Boolean(record?.isConnected);
+    return state === 'warning' ? warnings.length > 0 : warnings.includes(state);
+  };
+  return (device: KnownDevice, warnings: readonly DeviceWarning[]): boolean => {
+    if ((after !== undefined && device.clientId <= after) || !hasState(device, warnings)) return false;
+    if ((substring ?? user ?? address) === undefined) return true;
+    const last = lastConnectionOf(device);
+    return (
+      (user === undefined || last.user === user) &&
+      (address === undefined || last.address?.startsWith(address) === true) &&
+      [device.clientId, last.user, last.address].some((text) => text?.toLowerCase().includes(substring ?? ''))
+    );
+  };
+}

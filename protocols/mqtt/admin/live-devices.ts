@@ -1,0 +1,59 @@
+// The state of this node's open connections, for the device list.
+import type { DeviceWill } from '../../port/index.ts';
+import type { Client, Context } from '../client.ts';
+import { activityOf } from '../devices/departure.ts';
+import type { LiveDevice, LiveQuery } from '../devices/directory.ts';
+import type { StoredWill } from '../state-records/session-records.ts';
+import { toStoredWill } from '../system/will.ts';
+import type { QueueSizes } from './queue-sizes.ts';
+import { liveSubscriptions } from './subscriptions.ts';
+
+/** The largest page size. */
+const TOP_MAX = 1000;
+
+export async function liveDevices(
+  { clients }: Context,
+  sizes: QueueSizes,
+  query: LiveQuery,
+): Promise<LiveDevice[]> {
+  await sizes.refresh();
+  if ('clientIds' in query)
+    return query.clientIds.flatMap((id) => toLiveDevice(clients.get(id), sizes, query.withDetail) ?? []);
+  const devices: LiveDevice[] = [];
+  for (const client of clients.values()) {
+    const { dropped = 0, inflightCount = 0, lag } = client.session ?? {};
+    const mayRank =
+      query.top === 'dropped' ? dropped > 0 : inflightCount > 0 || lag?.laggingPartitions().length;
+    if (mayRank) devices.push(toLiveDevice(client, sizes)!);
+  }
+  return devices.sort((left, right) => right[query.top] - left[query.top]).slice(0, TOP_MAX);
+}
+
+function toLiveDevice(
+  client: Client | undefined,
+  sizes: QueueSizes,
+  withDetail = false,
+): LiveDevice | undefined {
+  const session = client?.session;
+  if (client === undefined || session === undefined) return undefined;
+  const { queued, queuedIsEstimate } = sizes.ofLive(session);
+  const device = {
+    clientId: session.clientId,
+    ...activityOf(session, client.receivedAtMs),
+    queued,
+    queuedIsEstimate,
+  };
+  if (!withDetail) return device;
+  const detail = {
+    keepaliveSeconds: session.connectInfo?.keepAliveSeconds,
+    inflight: session.inflightCount,
+    subscriptions: liveSubscriptions(session),
+    will: client.will && toDeviceWill(toStoredWill(client.will, session.principal)),
+  };
+  return { ...device, detail };
+}
+
+/** Omits the payload, which only readers of the topic may see. */
+export function toDeviceWill({ topic, qos, retain, delaySeconds, payload }: StoredWill): DeviceWill {
+  return { topic, qos, retain, delaySeconds, bytes: payload.length };
+}

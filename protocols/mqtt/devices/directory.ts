@@ -1,0 +1,33 @@
+// Access to the nodes that know a device. On a single node, every call is local.
+import type { DeviceDetail, DeviceRefusal, QueueSize } from '../../port/index.ts';
+import type { Activity } from './departure.ts';
+
+/** The state of an open connection, which only its node has. */
+export interface LiveDevice extends Activity, QueueSize {
+  readonly clientId: string;
+  /** Present if the query asked for it. */
+  readonly detail?: Pick<DeviceDetail, 'keepaliveSeconds' | 'inflight' | 'subscriptions' | 'will'>;
+}
+
+/** Selects connections by client ID, or those with the highest values. */
+export type LiveQuery =
+  | { readonly clientIds: readonly string[]; readonly withDetail?: boolean }
+  | { readonly top: 'queued' | 'dropped' };
+
+/** The answers of this node. */
+export interface LocalDevices {
+  live(query: LiveQuery): Promise<LiveDevice[]>;
+  /** For a client ID that this node coordinates. */
+  read(clientId: string): Promise<DeviceDetail | undefined>;
+}
+
+export interface DeviceDirectory {
+  /** Must be called before any query. */
+  serve(local: LocalDevices): void;
+  /** Leaves out the connections of nodes that do not answer. */
+  live(query: LiveQuery): Promise<LiveDevice[]>;
+  read(clientId: string): Promise<DeviceDetail | undefined>;
+  /** Adds a refusal to the device's history, if its coordinator can be reached. */
+  refused(clientId: string, refusal: DeviceRefusal): void;
+  close(): void;
+}

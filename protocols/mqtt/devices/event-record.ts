@@ -1,0 +1,56 @@
+// A client event, and its record in the topic that `mqtt.client_events_topic` names.
+import type { AppendRejected, DeviceConnection, Hub, Published, TopicView } from '../../port/index.ts';
+import type { PublishOrder } from '../order/publish-order.ts';
+import { PublishRecordWriter } from '../records/publish-record-writer.ts';
+import { encodeAttributes } from '../records/record-mapping.ts';
+
+const NO_CLIENT_ID = Buffer.alloc(0);
+
+/** An open connection stands for its `connected` event, and an ended one for its `disconnected` event. */
+export type ClientEvent = DeviceConnection;
+
+export function isConnectedEvent({ disconnectReason }: ClientEvent): boolean {
+  return disconnectReason === undefined;
+}
+
+/** MQTT subscribers receive the record on `TOPIC/CLIENT`, with the client ID escaped to form one level. */
+export function appendEvent(
+  hub: Hub,
+  order: PublishOrder,
+  topic: TopicView,
+  clientId: string,
+  event: ClientEvent,
+): Promise<Published | AppendRejected> {
+  const record = new PublishRecordWriter();
+  record.key = Buffer.from(clientId);
+  record.timestampMs = hub.clock.now();
+  record.payload = Buffer.from(toJson(clientId, event, record.timestampMs));
+  record.payloadEnd = record.payload.length;
+  const mqttTopic = Buffer.from(`${topic.name}/${clientId.replaceAll(/[%/+#]/g, encodeURIComponent)}`);
+  record.attributes = order.withAttribute(
+    encodeAttributes({ topic: mqttTopic, clientId: NO_CLIENT_ID, qos: 1, retain: false, packetId: 0 }),
+  );
+  const partition = topic.partitions[hub.partitionFor(record.key, topic.partitions.length)]!;
+  order.stamp(record.attributes, partition, undefined);
+  const stored = hub.publish(partition, record.fill);
+  order.noteAppended(partition, stored);
+  return stored;
+}
+
+function toJson(clientId: string, event: ClientEvent, nowMs: number): string {
+  const timestampMs = event.disconnectedAtMs ?? event.connectedAtMs ?? nowMs;
+  return JSON.stringify({
+    event: isConnectedEvent(event) ? 'connected' : 'disconnected',
+    clientId,
+    time: new Date(timestampMs).toISOString(),
+    timestampMs,
+    reason: event.disconnectReason,
+    detail: event.disconnectDetail,
+    user: event.user ?? null,
+    address: event.address,
+    listener: event.listener,
+    protocol: event.protocol,
+    nodeId: event.nodeId,
+    connectedAtMs: event.connectedAtMs,
+  });
+}

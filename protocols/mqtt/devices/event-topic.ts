@@ -1,0 +1,49 @@
+// The topic of the client events. It is created on first use, even if `topics.auto_create` is off.
+import type { AppendRejected, Hub, TopicError, TopicView } from '../../port/index.ts';
+import type { PublishOrder } from '../order/publish-order.ts';
+import { appendEvent, type ClientEvent } from './event-record.ts';
+
+export class EventTopic {
+  readonly counts = { pending: 0, written: 0, dropped: 0, failures: 0 };
+  readonly #hub: Hub;
+  readonly #order: PublishOrder;
+  #creation: Promise<TopicView | TopicError> | undefined;
+
+  constructor(hub: Hub, order: PublishOrder) {
+    this.#hub = hub;
+    this.#order = order;
+  }
+
+  /** Undefined if client events are off. */
+  get name(): string | undefined {
+    return this.#hub.settings.clientEventsTopic;
+  }
+
+  /** Resolves with the failure, if any. @param isCancelled is checked directly before the append */
+  async publish(
+    clientId: string,
+    event: ClientEvent,
+    isCancelled: () => boolean,
+  ): Promise<Pick<AppendRejected, 'message' | 'isUncertain'> | undefined> {
+    const { name } = this;
+    if (name === undefined) return undefined;
+    const topic = this.#hub.topics.get(name) ?? (await this.#create(name));
+    if ('error' in topic) return topic;
+    if (isCancelled()) return { message: 'The writer has stopped' };
+    const result = await appendEvent(this.#hub, this.#order, topic, clientId, event);
+    if (result.refused !== undefined) return result;
+    this.counts.written++;
+    return undefined;
+  }
+
+  async #create(name: string): Promise<TopicView | TopicError> {
+    const { topics } = this.#hub;
+    this.#creation ??= topics
+      .create({ name, partitions: -1, replicationFactor: -1, config: {} })
+      .finally(() => {
+        this.#creation = undefined;
+      });
+    const created = await this.#creation;
+    return topics.get(name) ?? created;
+  }
+}

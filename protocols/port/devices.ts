@@ -1,0 +1,136 @@
+// MQTT devices: connected clients, offline sessions and recently seen client IDs.
+import type { QueueSize } from './mqtt-inspector.ts';
+
+/**
+ * - `client-disconnect`: the client sent DISCONNECT.
+ * - `connection-lost`: the socket closed without it.
+ * - `hub-restarted`, `node-lost`: the process with the connection stopped without recording its end.
+ */
+export type DisconnectReason =
+  | 'client-disconnect'
+  | 'connection-lost'
+  | 'keep-alive-timeout'
+  | 'taken-over'
+  | 'administrator'
+  | 'not-authorized'
+  | 'protocol-error'
+  | 'limit-exceeded'
+  | 'hub-error'
+  | 'hub-shutdown'
+  | 'hub-restarted'
+  | 'node-lost'
+  | 'unknown';
+
+/**
+ * - `flapping`: it lost several connections in the last minutes.
+ * - `duplicate-id`: its connections keep taking each other over.
+ * - `refused`: it is offline, and its last CONNECT was refused.
+ */
+export type DeviceWarning = 'flapping' | 'duplicate-id' | 'refused';
+
+export interface DeviceOrigin {
+  /** Undefined for an anonymous client. */
+  readonly user: string | undefined;
+  readonly address: string | undefined;
+  readonly listener: string | undefined;
+  /** The MQTT version: 3.1, 3.1.1 or 5. */
+  readonly protocol: string | undefined;
+  /** Set in a cluster. */
+  readonly nodeId: number | undefined;
+}
+
+export interface DeviceConnection extends DeviceOrigin {
+  /** Undefined if a node of an earlier release recorded the connection. */
+  readonly connectedAtMs: number | undefined;
+  /** The remaining fields are undefined while the connection lasts. */
+  readonly disconnectedAtMs: number | undefined;
+  readonly disconnectReason: DisconnectReason | undefined;
+  readonly disconnectDetail: string | undefined;
+}
+
+export interface DeviceRefusal extends DeviceOrigin {
+  readonly atMs: number;
+  readonly reason: string;
+}
+
+/** Counted since the device entered the history. */
+export interface DeviceCounters {
+  readonly connects: number;
+  readonly refusals: number;
+  readonly published: number;
+  readonly delivered: number;
+  readonly dropped: number;
+}
+
+/** The fields of {@link DeviceConnection} describe the current or last connection. */
+export interface DeviceView extends DeviceConnection, QueueSize {
+  readonly clientId: string;
+  readonly connected: boolean;
+  readonly persistent: boolean;
+  readonly lastSeenMs: number | undefined;
+  /** In about the last hour. */
+  readonly reconnects: number;
+  readonly warnings: readonly DeviceWarning[];
+  readonly counters: DeviceCounters;
+}
+
+export interface DeviceWill {
+  readonly topic: string;
+  readonly qos: number;
+  readonly retain: boolean;
+  readonly delaySeconds: number;
+  readonly bytes: number;
+}
+
+/** The partition of a device's last publish, and its end offset when the device was last connected. */
+export interface LastPublished {
+  readonly topicId: string;
+  readonly partition: number;
+  readonly offset: number;
+}
+
+export interface DeviceDetail extends DeviceView {
+  /** Undefined while offline. */
+  readonly keepaliveSeconds: number | undefined;
+  /** Undefined unless an offline session will expire. */
+  readonly expiresAtMs: number | undefined;
+  readonly inflight: number;
+  readonly subscriptions: readonly { readonly filter: string; readonly qos: number }[];
+  readonly will: DeviceWill | undefined;
+  readonly lastPublished: LastPublished | undefined;
+  /** Newest first. */
+  readonly connections: readonly DeviceConnection[];
+  readonly refusals: readonly DeviceRefusal[];
+}
+
+export type DeviceOrder = 'name' | 'queued' | 'reconnects' | 'dropped';
+
+export interface DeviceQuery {
+  /** The last client ID of the previous page. */
+  readonly after?: string | undefined;
+  readonly limit: number;
+  /** A case-insensitive substring of the client ID, the user or the address. */
+  readonly search?: string | undefined;
+  readonly user?: string | undefined;
+  /** A prefix of the address. */
+  readonly address?: string | undefined;
+  readonly state?: 'connected' | 'offline' | 'warning' | DeviceWarning | undefined;
+  readonly sort: DeviceOrder;
+}
+
+export interface DevicePage {
+  readonly items: readonly DeviceView[];
+  /** Only in name order. */
+  readonly hasMore: boolean;
+  /** Whether an order by queue size ran out of time. Repeating the query continues the work. */
+  readonly isPartial: boolean;
+  /** All devices, whatever the query. */
+  readonly totals: Readonly<Record<'connected' | 'offline' | DeviceWarning, number>>;
+}
+
+export interface MqttDeviceAdmin {
+  /** In a cluster, lists the devices that this node coordinates. */
+  list(query: DeviceQuery): Promise<DevicePage>;
+  /** Asks the coordinator in a cluster. Rejects if the session cannot be read, with the code `closed` if that may pass. */
+  read(clientId: string): Promise<DeviceDetail | undefined>;
+}

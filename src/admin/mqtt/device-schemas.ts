@@ -1,0 +1,96 @@
+// The response schemas of the device routes.
+import * as z from 'zod';
+import { unavailableNodesSchema } from '../http/nodes.ts';
+import { count, milliseconds, queueFields } from '../http/schemas.ts';
+
+function orNull<Schema extends z.ZodType>(schema: Schema, description?: string) {
+  return schema.nullable().meta(description === undefined ? {} : { description });
+}
+
+export const WARNINGS = ['flapping', 'duplicate-id', 'refused'] as const;
+
+const originFields = {
+  user: orNull(z.string(), 'Null for an anonymous client.'),
+  address: orNull(z.string()),
+  listener: orNull(z.string()),
+  protocol: orNull(z.string(), 'The MQTT version: 3.1, 3.1.1 or 5.'),
+  nodeId: orNull(z.int(), 'In a cluster, the node with the connection.'),
+};
+
+const connectionFields = {
+  ...originFields,
+  connectedAtMs: orNull(milliseconds),
+  disconnectedAtMs: orNull(milliseconds),
+  disconnectReason: orNull(
+    z.string(),
+    'client-disconnect, connection-lost, keep-alive-timeout, taken-over, administrator, not-authorized, protocol-error, limit-exceeded, hub-error, hub-shutdown, hub-restarted, node-lost or unknown. Null while connected.',
+  ),
+  disconnectDetail: orNull(z.string(), 'The error message, if there was one.'),
+};
+
+const itemSchema = z
+  .strictObject({
+    clientId: z.string(),
+    connected: z.boolean(),
+    persistent: z.boolean().meta({ description: 'Whether the device has a persistent session.' }),
+    ...connectionFields,
+    lastSeenMs: orNull(milliseconds, 'When the device last sent a packet.'),
+    ...queueFields,
+    reconnects: count.meta({ description: 'In the last 50 to 60 minutes.' }),
+    warnings: z.array(z.enum(WARNINGS)).meta({
+      description:
+        '`flapping`: 3 connections were lost in 5 minutes. `duplicate-id`: 2 were taken over in 5 minutes. `refused`: it is offline, and its last CONNECT was refused.',
+    }),
+    counters: z
+      .strictObject({ connects: count, refusals: count, published: count, delivered: count, dropped: count })
+      .meta({ description: 'Since the device entered the history, which a restart or failover clears.' }),
+  })
+  .meta({ id: 'MqttDeviceSummary', description: 'A device with its current or last connection.' });
+
+export const devicePageSchema = z
+  .strictObject({
+    items: z.array(itemSchema),
+    next: z.string().nullable().meta({ description: 'Cursor of the next page; null on the last one.' }),
+    unavailableNodes: unavailableNodesSchema,
+    totals: z
+      .strictObject({
+        connected: count,
+        offline: count,
+        flapping: count,
+        'duplicate-id': count,
+        refused: count,
+      })
+      .meta({ description: 'All devices by state and warning, whatever the filters.' }),
+    partial: z.boolean().meta({
+      description:
+        'With `sort=queued`: not every offline session was examined. Repeat the request to continue.',
+    }),
+  })
+  .meta({ id: 'MqttDevicePage', description: 'A page of devices.' });
+
+export const deviceSchema = z
+  .strictObject({
+    ...itemSchema.shape,
+    keepaliveSeconds: orNull(count, 'Null while offline.'),
+    expiresAtMs: orNull(milliseconds, 'When the offline session expires.'),
+    inflight: count.meta({ description: 'Unacknowledged outgoing QoS 1 and 2 messages.' }),
+    subscriptions: z.array(z.strictObject({ filter: z.string(), qos: count })),
+    will: orNull(
+      z.strictObject({
+        topic: z.string(),
+        qos: count,
+        retain: z.boolean(),
+        delaySeconds: count,
+        bytes: count,
+      }),
+      'The will that has yet to be published.',
+    ),
+    connections: z.array(z.strictObject(connectionFields)).meta({ description: 'The last 5, newest first.' }),
+    refusals: z
+      .array(z.strictObject({ ...originFields, atMs: milliseconds, reason: z.string() }))
+      .meta({ description: 'The last 3 refused CONNECTs, newest first.' }),
+  })
+  .meta({ id: 'MqttDevice', description: 'A device with its subscriptions and history.' });
+
+export type DeviceItem = z.output<typeof itemSchema>;
+export type DeviceList = z.output<typeof devicePageSchema>;

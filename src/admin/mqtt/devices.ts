@@ -1,0 +1,133 @@
+// Routes that list and describe MQTT devices.
+import * as z from 'zod';
+import type {
+  DeviceConnection,
+  DeviceDetail,
+  DeviceOrigin,
+  DeviceView,
+  MessagingDirectory,
+} from '../../../protocols/port/index.ts';
+import { AdminError } from '../http/errors.ts';
+import type { HttpServer } from '../http/http-server.ts';
+import { nameQuery, nextCursor, pageQuery, sortQuery } from '../http/paging.ts';
+import { errorResponses } from '../http/schemas.ts';
+import type { AdminTarget } from '../http/target.ts';
+import { type DeviceItem, devicePageSchema, deviceSchema, WARNINGS } from './device-schemas.ts';
+import { clientParams, requireMqttAdmin } from './mqtt-admin.ts';
+
+const listQuery = pageQuery.extend({
+  search: pageQuery.shape.search.meta({
+    description: 'Case-insensitive substring of the client ID, the user or the address.',
+  }),
+  user: z.string().max(1024).optional().meta({ description: 'The exact user name.' }),
+  address: z.string().max(256).optional().meta({ description: 'The start of the address.' }),
+  state: z
+    .enum(['connected', 'offline', 'warning', ...WARNINGS])
+    .optional()
+    .meta({ description: '`warning` selects the devices with any warning.' }),
+  sort: sortQuery('queued', 'reconnects', 'dropped'),
+});
+
+export function mqttDeviceRoutes(server: HttpServer, target: AdminTarget): void {
+  server.get('/api/v1/mqtt/devices', {
+    config: { role: 'viewer', errorCodes: ['not_found'] },
+    schema: {
+      operationId: 'listMqttDevices',
+      summary: 'List connected clients, offline sessions and recently seen or refused client IDs.',
+      tags: ['mqtt'],
+      querystring: listQuery,
+      response: { 200: devicePageSchema, ...errorResponses },
+    },
+    handler: async ({ principal, query }) => {
+      const { devices } = requireMqttAdmin(target, principal, 'describe');
+      const { user, address, state, sort = 'name' } = query;
+      const page = await devices.list({ ...nameQuery(query), user, address, state, sort });
+      return {
+        items: page.items.map(toDeviceItem),
+        next: nextCursor({ names: page.items.map(({ clientId }) => clientId), hasMore: page.hasMore }),
+        totals: page.totals,
+        partial: page.isPartial,
+      };
+    },
+  });
+
+  server.get('/api/v1/mqtt/devices/:client', {
+    config: { role: 'viewer', errorCodes: ['not_found', 'storage', 'not_ready'] },
+    schema: {
+      operationId: 'getMqttDevice',
+      summary: 'Get a device with its subscriptions, will, and last connections and refusals.',
+      tags: ['mqtt'],
+      params: clientParams,
+      response: { 200: deviceSchema, ...errorResponses },
+    },
+    handler: async ({ principal, params: { client: clientId } }) => {
+      const device = await readDevice(requireMqttAdmin(target, principal, 'describe'), clientId);
+      if (device === undefined)
+        throw new AdminError('not_found', `device "${clientId}" has no session and was not seen recently`, {
+          field: 'client',
+        });
+      return {
+        ...toDeviceItem(device),
+        keepaliveSeconds: device.keepaliveSeconds ?? null,
+        expiresAtMs: device.expiresAtMs ?? null,
+        inflight: device.inflight,
+        subscriptions: device.subscriptions.map(({ filter, qos }) => ({ filter, qos })),
+        will: device.will ?? null,
+        connections: device.connections.map(toConnectionItem),
+        refusals: device.refusals.map((refusal) => ({
+          ...toOriginItem(refusal),
+          atMs: refusal.atMs,
+          reason: refusal.reason,
+        })),
+      };
+    },
+  });
+}
+
+/** @throws AdminError not_ready while the device has no coordinator, otherwise storage */
+export function readDevice(
+  { devices }: MessagingDirectory,
+  clientId: string,
+): Promise<DeviceDetail | undefined> {
+  return devices.read(clientId).catch((cause: Error & { readonly code?: string }) => {
+    throw cause.code === 'closed'
+      ? new AdminError('not_ready', 'no node coordinates this device now', { hint: 'retry', cause })
+      : new AdminError('storage', `the session of ${clientId} cannot be read`, { cause });
+  });
+}
+
+function toOriginItem({ user, address, listener, protocol, nodeId }: DeviceOrigin) {
+  return {
+    user: user ?? null,
+    address: address ?? null,
+    listener: listener ?? null,
+    protocol: protocol ?? null,
+    nodeId: nodeId ?? null,
+  };
+}
+
+function toConnectionItem(connection: DeviceConnection) {
+  return {
+    ...toOriginItem(connection),
+    connectedAtMs: connection.connectedAtMs ?? null,
+    disconnectedAtMs: connection.disconnectedAtMs ?? null,
+    disconnectReason: connection.disconnectReason ?? null,
+    disconnectDetail: connection.disconnectDetail ?? null,
+  };
+}
+
+function toDeviceItem(view: DeviceView): DeviceItem {
+  const { clientId, connected, persistent, queued, queuedIsEstimate, reconnects, counters } = view;
+  return {
+    clientId,
+    connected,
+    persistent,
+    ...toConnectionItem(view),
+    lastSeenMs: view.lastSeenMs ?? null,
+    queued,
+    queuedIsEstimate,
+    reconnects,
+    warnings: [...view.warnings],
+    counters,
+  };
+}

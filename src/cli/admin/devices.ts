@@ -1,0 +1,190 @@
+import { Option } from 'commander';
+import type { AdminClient, AdminOptions } from '../admin-client.ts';
+import {
+  addAdminCommand,
+  addCommandGroup,
+  adminAction,
+  type CommandLine,
+  formatTimestamp,
+  print,
+  printItems,
+  queryString,
+} from '../subcommands.ts';
+import { type Cell, table } from '../terminal/table.ts';
+import { filterTable, formatQueued, type QueueSize, type Subscription } from './clients.ts';
+
+interface Connection {
+  readonly user: string | null;
+  readonly address: string | null;
+  readonly protocol: string | null;
+  readonly nodeId: number | null;
+  readonly connectedAtMs: number | null;
+  readonly disconnectedAtMs: number | null;
+  readonly disconnectReason: string | null;
+  readonly disconnectDetail: string | null;
+}
+
+interface DeviceItem extends Connection, QueueSize {
+  readonly clientId: string;
+  readonly connected: boolean;
+  readonly lastSeenMs: number | null;
+  readonly reconnects: number;
+  readonly warnings: readonly string[];
+  readonly counters: Readonly<
+    Record<'connects' | 'refusals' | 'published' | 'delivered' | 'dropped', number>
+  >;
+}
+
+interface Device extends DeviceItem {
+  readonly subscriptions: readonly Subscription[];
+  readonly will: { readonly topic: string; readonly qos: number; readonly delaySeconds: number } | null;
+  readonly connections: readonly Connection[];
+  readonly refusals: readonly { readonly atMs: number; readonly address: string; readonly reason: string }[];
+}
+
+type ListOptions = AdminOptions & Partial<Record<'search' | 'byUser' | 'address' | 'state' | 'sort', string>>;
+
+const PATH = '/api/v1/mqtt/devices';
+const RANKED_MAX = 100;
+/** Each request continues the search for the longest queues. */
+const RANKING_REQUESTS_MAX = 200;
+const HEADINGS = [
+  'CLIENT',
+  'STATE',
+  'SINCE',
+  'REASON',
+  'USER',
+  'ADDRESS',
+  'QUEUED',
+  'RECONNECTS',
+  'WARNINGS',
+];
+const EXAMPLES = `
+Examples:
+  polylog devices                            list all devices
+  polylog devices --state offline            which are down, since when, and why
+  polylog devices --sort reconnects          the least stable first
+  polylog devices show boiler-7
+`;
+
+export function addDeviceCommands(cli: CommandLine): void {
+  const { io } = cli;
+  const devices = addCommandGroup(cli, 'devices', 'show connected and offline MQTT devices', EXAMPLES);
+  const states = ['connected', 'offline', 'warning', 'flapping', 'duplicate-id', 'refused'];
+  addAdminCommand(
+    devices,
+    'list',
+    'list devices; the default command',
+    [
+      'devices list --search boiler --state offline',
+      'devices list --sort queued',
+      'devices list --state warning --output json | jq -r .clientId',
+    ],
+    { isDefault: true },
+  )
+    .option('--search <text>', 'show only devices whose ID, user or address contains this text')
+    .option('--by-user <name>', 'show only the devices of this user')
+    .option('--address <prefix>', 'show only devices whose address starts with this text')
+    .addOption(new Option('--state <state>', 'show only devices in this state').choices(states))
+    .addOption(
+      new Option('--sort <order>', `orders other than name show the first ${RANKED_MAX}`).choices([
+        'name',
+        'queued',
+        'reconnects',
+        'dropped',
+      ]),
+    )
+    .action(
+      adminAction(cli, async (admin, options: ListOptions) => {
+        const { search, byUser: user, address, state, sort = 'name' } = options;
+        const filters = { search, user, address, state };
+        const items =
+          sort === 'name'
+            ? admin.items<DeviceItem>(PATH + queryString(filters))
+            : await rankedDevices(cli, admin, PATH + queryString({ ...filters, sort, limit: RANKED_MAX }));
+        await printItems(io, options, items, HEADINGS, deviceCells);
+      }),
+    );
+  addAdminCommand(devices, 'show', "show a device's subscriptions, will and last connections", [
+    'devices show boiler-7',
+    'devices show boiler-7 --output json | jq .connections',
+  ])
+    .argument('<client>')
+    .action(
+      adminAction(cli, async (admin, options: AdminOptions, id: string) => {
+        print(
+          io,
+          options,
+          await admin.request<Device>('GET', `${PATH}/${encodeURIComponent(id)}`),
+          formatDevice,
+        );
+      }),
+    );
+}
+
+async function rankedDevices({ io }: CommandLine, admin: AdminClient, path: string): Promise<DeviceItem[]> {
+  for (let requests = 1; ; requests++) {
+    const { items, partial } = await admin.request<{ items: DeviceItem[]; partial: boolean }>('GET', path);
+    if (partial && requests < RANKING_REQUESTS_MAX) continue;
+    if (partial) io.err('warning: not every offline session was examined; run the command again\n');
+    return items;
+  }
+}
+
+function deviceCells(device: DeviceItem): readonly Cell[] {
+  return [
+    device.clientId,
+    device.connected ? 'connected' : 'offline',
+    formatTimestamp(device.connected ? device.connectedAtMs : device.disconnectedAtMs),
+    device.disconnectReason,
+    device.user,
+    device.address,
+    formatQueued(device),
+    device.reconnects,
+    device.warnings.join(', ') || null,
+  ];
+}
+
+function formatDevice(device: Device, columns: number | undefined): string {
+  const { counters, will, connections, refusals, subscriptions } = device;
+  const section = (headings: readonly string[], rows: readonly (readonly Cell[])[]) =>
+    rows.length === 0 ? [] : table(headings, rows, columns);
+  return [
+    section(HEADINGS, [deviceCells(device)]),
+    section(
+      ['LAST SEEN', 'CONNECTS', 'REFUSALS', 'PUBLISHED', 'DELIVERED', 'DROPPED'],
+      [
+        [
+          formatTimestamp(device.lastSeenMs),
+          ...(['connects', 'refusals', 'published', 'delivered', 'dropped'] as const).map(
+            (name) => counters[name],
+          ),
+        ],
+      ],
+    ),
+    subscriptions.length === 0 ? [] : filterTable(subscriptions, columns),
+    section(
+      ['WILL TOPIC', 'QOS', 'DELAY'],
+      will === null ? [] : [[will.topic, will.qos, `${will.delaySeconds}s`]],
+    ),
+    section(
+      ['CONNECTED AT', 'DISCONNECTED AT', 'ADDRESS', 'MQTT', 'REASON', 'DETAIL'],
+      connections.map((connection) => [
+        formatTimestamp(connection.connectedAtMs),
+        formatTimestamp(connection.disconnectedAtMs),
+        connection.nodeId === null
+          ? connection.address
+          : `${connection.address} on node ${connection.nodeId}`,
+        connection.protocol,
+        connection.disconnectReason,
+        connection.disconnectDetail,
+      ]),
+    ),
+    section(
+      ['REFUSED AT', 'ADDRESS', 'REASON'],
+      refusals.map(({ atMs, address, reason }) => [formatTimestamp(atMs), address, reason]),
+    ),
+  ]
+    .flat()
+    .join('\n');
+}

@@ -1,0 +1,162 @@
+import { path } from '../api/client.ts';
+import { useApi } from '../api/hooks.ts';
+import { formatBytes, formatCount, formatQueued, formatTime, plural } from '../format/numbers.ts';
+import { link } from '../state/route.ts';
+import { Badge, Card, Facts, PageHeader, Stat } from '../ui/layout.tsx';
+import { Empty, Loaded } from '../ui/states.tsx';
+import { type Column, Table } from '../ui/table.tsx';
+import {
+  type Connection,
+  type Device,
+  formatAddress,
+  formatReason,
+  formatSpan,
+  type Origin,
+  sinceMsOf,
+  WARNINGS,
+} from './device.ts';
+import { DeviceActions } from './device-actions.tsx';
+import { DeviceMessages } from './device-messages.tsx';
+
+interface Detail extends Device {
+  keepaliveSeconds: number | null;
+  expiresAtMs: number | null;
+  inflight: number;
+  subscriptions: { filter: string; qos: number }[];
+  will: { topic: string; qos: number; retain: boolean; delaySeconds: number; bytes: number } | null;
+  connections: Connection[];
+  refusals: (Origin & { atMs: number; reason: string })[];
+}
+
+const CONNECTION_COLUMNS: Column<Connection>[] = [
+  { title: 'Connected', cell: ({ connectedAtMs }) => formatTime(connectedAtMs) },
+  {
+    title: 'Lasted',
+    class: 'number',
+    cell: ({ connectedAtMs, disconnectedAtMs }) =>
+      connectedAtMs === null ? '–' : formatSpan((disconnectedAtMs ?? Date.now()) - connectedAtMs),
+  },
+  { title: 'Address', class: 'optional muted', cell: formatAddress },
+  {
+    title: 'End',
+    class: 'fill wrap',
+    cell: (connection) => formatReason(connection) || <Badge tone="good">Connected</Badge>,
+  },
+];
+
+const REFUSAL_COLUMNS: Column<Detail['refusals'][number]>[] = [
+  { title: 'Time', cell: ({ atMs }) => formatTime(atMs) },
+  { title: 'Address', class: 'optional muted', cell: formatAddress },
+  { title: 'Reason', class: 'fill wrap', cell: ({ reason }) => reason },
+];
+
+const SUBSCRIPTION_COLUMNS: Column<Detail['subscriptions'][number]>[] = [
+  { title: 'Filter', class: 'fill mono', cell: ({ filter }) => filter },
+  { title: 'QoS', class: 'number', cell: ({ qos }) => qos },
+];
+
+export function DeviceDetail({ clientId }: { clientId: string }) {
+  const resource = useApi<Detail>(path`mqtt/devices/${clientId}`);
+  return (
+    <>
+      <PageHeader title={clientId} note={<a href={link('devices')}>← All devices</a>}>
+        {resource.data && <DeviceActions device={resource.data} />}
+      </PageHeader>
+      <Loaded resource={resource}>
+        {(device) => (
+          <>
+            {device.warnings.map((warning) => (
+              <div key={warning} class="notice bad">
+                {WARNINGS[warning].advice}
+              </div>
+            ))}
+            <Summary device={device} />
+            <div class="columns top">
+              <Card title="Details">
+                <Details device={device} />
+              </Card>
+              <Subscriptions device={device} />
+            </div>
+            <Card title="Connections">
+              <Table
+                rows={device.connections}
+                columns={CONNECTION_COLUMNS}
+                empty={<Empty title="No recent connections" />}
+              />
+            </Card>
+            {device.refusals.length > 0 && (
+              <Card title="Refusals">
+                <Table rows={device.refusals} columns={REFUSAL_COLUMNS} />
+              </Card>
+            )}
+            <DeviceMessages clientId={clientId} />
+          </>
+        )}
+      </Loaded>
+    </>
+  );
+}
+
+function Summary({ device }: { device: Detail }) {
+  const { counters } = device;
+  const sinceMs = sinceMsOf(device);
+  const since = sinceMs === null ? '' : `For ${formatSpan(Date.now() - sinceMs)}`;
+  return (
+    <div class="stats">
+      <Stat
+        label="State"
+        value={device.connected ? 'Connected' : 'Offline'}
+        note={[since, formatReason(device)].filter(Boolean).join(' · ')}
+      />
+      <Stat
+        label="Queued"
+        value={formatQueued(device)}
+        note={device.queuedIsEstimate ? 'An estimate' : `${formatCount(device.inflight)} in flight`}
+      />
+      <Stat label="Reconnects" value={formatCount(device.reconnects)} note="In the last hour" />
+      <Stat
+        label="Published"
+        value={formatCount(counters.published)}
+        note={`${formatCount(counters.delivered)} delivered, ${formatCount(counters.dropped)} dropped`}
+      />
+    </div>
+  );
+}
+
+function Details({ device }: { device: Detail }) {
+  const { will, expiresAtMs, keepaliveSeconds, counters } = device;
+  const expiry = expiresAtMs === null ? '' : `, expires ${formatTime(expiresAtMs)}`;
+  const willOptions = will && [
+    `QoS ${will.qos}`,
+    formatBytes(will.bytes),
+    ...(will.retain ? ['retained'] : []),
+    ...(will.delaySeconds > 0 ? [`after ${will.delaySeconds} s`] : []),
+  ];
+  return (
+    <Facts
+      rows={[
+        ['Last seen', formatTime(device.lastSeenMs)],
+        ['User', device.user ?? '–'],
+        ['Address', formatAddress(device)],
+        ['Listener', device.listener ?? undefined],
+        ['Protocol', device.protocol === null ? undefined : `MQTT ${device.protocol}`],
+        [
+          'Keep-alive',
+          keepaliveSeconds === null ? undefined : keepaliveSeconds ? `${keepaliveSeconds} s` : 'Off',
+        ],
+        ['Session', device.persistent ? `Persistent${expiry}` : 'Clean'],
+        ['Will', will ? `${will.topic} (${willOptions?.join(', ')})` : 'None'],
+        ['Attempts', `${plural(counters.connects, 'connection')}, ${plural(counters.refusals, 'refusal')}`],
+      ]}
+    />
+  );
+}
+
+function Subscriptions({ device: { clientId, subscriptions } }: { device: Detail }) {
+  const positions = <a href={link('consumers', { protocol: 'mqtt', id: clientId })}>Positions</a>;
+  return (
+    <Card title="Subscriptions" actions={subscriptions.length > 0 && positions}>
+      <Table rows={subscriptions} columns={SUBSCRIPTION_COLUMNS} empty={<Empty title="No subscriptions" />} />
+    </Card>
+  );
+}

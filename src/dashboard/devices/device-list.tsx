@@ -1,0 +1,131 @@
+import { useApi, useDebounced } from '../api/hooks.ts';
+import type { Page } from '../api/types.ts';
+import { formatCount, formatQueued, formatTime } from '../format/numbers.ts';
+import { link, setParams, useParams, withQuery } from '../state/route.ts';
+import { Segmented } from '../ui/controls.tsx';
+import { Badge, Card, PageHeader, Stat } from '../ui/layout.tsx';
+import { Pager, SearchBox, usePaging } from '../ui/paged-table.tsx';
+import { Empty, Loaded } from '../ui/states.tsx';
+import { type Column, Table } from '../ui/table.tsx';
+import {
+  type Device,
+  formatAddress,
+  formatReason,
+  formatSpan,
+  sinceMsOf,
+  WARNINGS,
+  type Warning,
+} from './device.ts';
+
+interface DevicePage extends Page<Device> {
+  totals: Record<'connected' | 'offline' | Warning, number>;
+  partial: boolean;
+}
+
+const STATES: Record<string, string> = {
+  '': 'All',
+  connected: 'Connected',
+  offline: 'Offline',
+  warning: 'Warnings',
+};
+const ORDERS: Record<string, string> = {
+  name: 'Name',
+  queued: 'Queue',
+  reconnects: 'Reconnects',
+  dropped: 'Drops',
+};
+
+const COLUMNS: Column<Device>[] = [
+  {
+    title: 'Client ID',
+    class: 'device-id',
+    cell: ({ clientId }) => (
+      <a class="row-link" href={link('devices', { id: clientId })}>
+        {clientId}
+      </a>
+    ),
+  },
+  { title: 'State', class: 'fill', cell: (device) => <State device={device} /> },
+  { title: 'User', class: 'optional muted device-id', cell: ({ user }) => user ?? '–' },
+  { title: 'Address', class: 'optional muted', cell: formatAddress },
+  { title: 'Queued', class: 'number', cell: (device) => formatQueued(device) },
+  { title: 'Reconnects', class: 'number optional', cell: ({ reconnects }) => formatCount(reconnects) },
+  { title: 'Drops', class: 'number optional', cell: ({ counters }) => formatCount(counters.dropped) },
+];
+
+function State({ device }: { device: Device }) {
+  const sinceMs = sinceMsOf(device);
+  const reason = formatReason(device);
+  return (
+    <span class="device-state">
+      <Badge tone={device.connected ? 'good' : undefined}>{device.connected ? 'Connected' : 'Offline'}</Badge>
+      {device.warnings.map((warning) => (
+        <Badge key={warning} tone="bad">
+          {WARNINGS[warning].label}
+        </Badge>
+      ))}
+      {sinceMs !== null && (
+        <span class="muted" title={formatTime(sinceMs)}>
+          {formatSpan(Date.now() - sinceMs)}
+          {reason && ` · ${reason}`}
+        </span>
+      )}
+    </span>
+  );
+}
+
+export function DeviceList() {
+  const params = useParams<'state' | 'sort' | 'search'>();
+  const { state, sort = 'name' } = params;
+  const search = useDebounced(params.search);
+  const listUrl = withQuery('mqtt/devices', { state, sort, search });
+  const paging = usePaging(listUrl);
+  const page = useApi<DevicePage>(withQuery(listUrl, { cursor: paging.cursors.at(-1) }));
+  const totals = page.data?.totals;
+  const actions = (
+    <>
+      <Segmented
+        label="State"
+        options={STATES}
+        value={state ?? ''}
+        onChange={(value) => setParams({ state: value })}
+      />
+      <Segmented
+        label="Sort by"
+        options={ORDERS}
+        value={sort}
+        onChange={(value) => setParams({ sort: value })}
+      />
+      <SearchBox placeholder="ID, user or address" />
+    </>
+  );
+  const empty =
+    (state ?? search) === undefined ? (
+      <Empty title="No devices yet">MQTT clients appear here when they connect.</Empty>
+    ) : (
+      <Empty title="No matches">No device matches this state and search.</Empty>
+    );
+  return (
+    <>
+      <PageHeader title="Devices" note="MQTT clients: which are down, since when, and why." />
+      <div class="stats device-totals">
+        <Stat label="Connected" value={formatCount(totals?.connected)} />
+        <Stat label="Offline" value={formatCount(totals?.offline)} />
+        {(Object.keys(WARNINGS) as Warning[]).map((warning) => (
+          <a key={warning} class={totals?.[warning] ? 'bad' : ''} href={link('devices', { state: warning })}>
+            <Stat label={WARNINGS[warning].label} value={formatCount(totals?.[warning])} />
+          </a>
+        ))}
+      </div>
+      <Card title={WARNINGS[state as Warning]?.label ?? 'All devices'} actions={actions}>
+        {page.data?.partial && <p class="muted">Still searching the offline sessions for longer queues…</p>}
+        <Loaded resource={page}>
+          {({ items }) => (
+            <Table rows={items} columns={COLUMNS} keyOf={({ clientId }) => clientId} empty={empty} />
+          )}
+        </Loaded>
+        <Pager {...paging} next={page.data?.next} />
+      </Card>
+    </>
+  );
+}

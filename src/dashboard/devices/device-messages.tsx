@@ -1,0 +1,47 @@
+import { path } from '../api/client.ts';
+import { useApi } from '../api/hooks.ts';
+import type { EncodedValue, Page, Position } from '../api/types.ts';
+import { formatBytes, formatTime } from '../format/numbers.ts';
+import { previewValue } from '../format/payload.ts';
+import { recordLink } from '../records/query.ts';
+import { Card } from '../ui/layout.tsx';
+import { Empty, Loaded } from '../ui/states.tsx';
+import { type Column, Table } from '../ui/table.tsx';
+
+/** Each poll scans the log. */
+const POLL_MS = 10_000;
+
+interface Message extends Position, EncodedValue {
+  mqttTopic: string;
+  timestampMs: number;
+  bytes: number;
+}
+
+const COLUMNS: Column<Message>[] = [
+  { title: 'Time', class: 'optional muted', cell: ({ timestampMs }) => formatTime(timestampMs, 'ms') },
+  {
+    title: 'Topic',
+    class: 'mono',
+    cell: (message) => (
+      <a class="row-link" href={recordLink(message)}>
+        {message.mqttTopic}
+      </a>
+    ),
+  },
+  { title: 'Payload', class: 'mono fill', cell: (message) => previewValue(message) },
+  { title: 'Size', class: 'number optional', cell: ({ bytes }) => formatBytes(bytes) },
+];
+
+export function DeviceMessages({ clientId }: { clientId: string }) {
+  const messages = useApi<Page<Message>>(path`mqtt/devices/${clientId}/messages`, POLL_MS);
+  const empty = (
+    <Empty title="No recent messages">None were found among the newest records that you may read.</Empty>
+  );
+  return (
+    <Card title="Recent messages">
+      <Loaded resource={messages}>
+        {({ items }) => <Table rows={items} columns={COLUMNS} empty={empty} />}
+      </Loaded>
+    </Card>
+  );
+}

@@ -1,0 +1,90 @@
+// A device as the API describes it, and its wording on screen.
+
+export type Warning = 'flapping' | 'duplicate-id' | 'refused';
+
+export interface Origin {
+  user: string | null;
+  address: string | null;
+  listener: string | null;
+  protocol: string | null;
+  nodeId: number | null;
+}
+
+export interface Connection extends Origin {
+  connectedAtMs: number | null;
+  disconnectedAtMs: number | null;
+  disconnectReason: string | null;
+  disconnectDetail: string | null;
+}
+
+export interface Device extends Connection {
+  clientId: string;
+  connected: boolean;
+  persistent: boolean;
+  lastSeenMs: number | null;
+  queued: number;
+  queuedIsEstimate: boolean;
+  reconnects: number;
+  warnings: Warning[];
+  counters: Record<'connects' | 'refusals' | 'published' | 'delivered' | 'dropped', number>;
+}
+
+export const WARNINGS: Readonly<Record<Warning, { label: string; advice: string }>> = {
+  flapping: {
+    label: 'Flapping',
+    advice: 'This device keeps losing its connection. The reasons are under Connections.',
+  },
+  'duplicate-id': {
+    label: 'Duplicate ID',
+    advice: 'Connections keep taking each other over. Two devices probably share this client ID.',
+  },
+  refused: {
+    label: 'Refused',
+    advice: 'The last attempt to connect was refused. The reason is under Refusals.',
+  },
+};
+
+const REASONS: Readonly<Record<string, string>> = {
+  'client-disconnect': 'Disconnected normally',
+  'connection-lost': 'Connection lost',
+  'keep-alive-timeout': 'Keep-alive timeout',
+  'taken-over': 'Taken over',
+  administrator: 'Disconnected by an administrator',
+  'not-authorized': 'Not authorized',
+  'protocol-error': 'Protocol error',
+  'limit-exceeded': 'Limit exceeded',
+  'hub-error': 'Hub error',
+  'hub-shutdown': 'Hub shut down',
+  'hub-restarted': 'Hub restarted',
+  'node-lost': 'Node lost',
+  unknown: 'Reason unknown',
+};
+
+/** Empty while the connection lasts. */
+export function formatReason({ disconnectReason: reason, disconnectDetail: detail }: Connection): string {
+  if (reason === null) return '';
+  const label = REASONS[reason] ?? reason;
+  return detail === null || detail === label ? label : `${label}: ${detail}`;
+}
+
+export function formatAddress({ address, nodeId }: Origin): string {
+  return `${address ?? '–'}${nodeId === null ? '' : ` on node ${nodeId}`}`;
+}
+
+/** When the device entered its current state. */
+export function sinceMsOf(device: Device): number | null {
+  return device.connected ? device.connectedAtMs : device.disconnectedAtMs;
+}
+
+const UNITS = [
+  [86_400_000, 'd'],
+  [3_600_000, 'h'],
+  [60_000, 'min'],
+  [1000, 's'],
+] as const;
+
+/** Rounds down to the largest unit that fits. */
+export function formatSpan(spanMs: number): string {
+  const [unitMs, unit] = UNITS.find(([unitMs]) => spanMs >= unitMs) ?? UNITS[3];
+  return `${Math.max(0, Math.floor(spanMs / unitMs))} ${unit}`;
+}
