@@ -41,6 +41,8 @@ export interface Authenticator {
   apiToken(origin: Origin, token: string): Promise<Login | LoginFailure>;
   /** `name` and `subject` come from a client certificate that the network layer has verified. */
   certificate(origin: Origin, name: string, subject?: string): Login | LoginFailure;
+  /** The source of the last rejected login. A long client ID is truncated. */
+  lastRejected?(): Pick<Origin, 'listener' | 'remoteAddress' | 'clientId'> | undefined;
   /** The reason why a request to the login service failed, if one did in the last minute. */
   serviceFailure?(): string | undefined;
   /** Calls the listener when a login may have been revoked. Returns a function that unsubscribes. */

@@ -143,11 +143,22 @@ function* idleGroups({ target, principal }: CheckContext): Generator<Problem> {
   }
 }
 
-function* failedLogins({ lastMinute }: CheckContext): Generator<Problem> {
+/** Omits the user and the reason, which would tell a viewer which users exist. */
+function* failedLogins({ target, lastMinute }: CheckContext): Generator<Problem> {
   const failed = lastMinute.reduce((sum, sample) => sum + sample.failedLogins, 0);
-  if (failed < FAILED_LOGINS_MIN) return;
-  const message = `failed logins in the last minute: ${failed} (see audit-login-failed in the log)`;
-  yield warning('logins-failing', message, pageLink('security'));
+  const last = target.hub.authenticator.lastRejected?.();
+  if (failed < FAILED_LOGINS_MIN || last === undefined) return;
+  const { listener, remoteAddress, clientId } = last;
+  const source = `${clientId ? `client "${clientId}" at ` : ''}${remoteAddress} on listener "${listener}"`;
+  const isMqtt = target
+    .listeners()
+    .some(({ name, protocol }) => name === listener && protocol.startsWith('mqtt'));
+  const link = isMqtt ? pageLink('devices', { state: 'refused' }) : pageLink('security');
+  yield warning(
+    'logins-failing',
+    `failed logins in the last minute: ${failed}, the last from ${source}`,
+    link,
+  );
 }
 
 function* loginService({ target }: CheckContext): Generator<Problem> {

@@ -1,6 +1,7 @@
 // Verifies logins for all protocols. Every attempt ends in `#accept`, `#reject` or `#busy`. All three count it, and the
 // first two also write to the audit log.
 import { createHmac, randomBytes, randomUUID } from 'node:crypto';
+import { truncate } from '../../../protocols/audit.ts';
 import type {
   Authenticator,
   AuthMechanism,
@@ -57,6 +58,7 @@ export class HubAuthenticator implements Authenticator {
    */
   #verifiedDigests = new WeakMap<Credential, string>();
   #jwtsPending = 0;
+  #lastRejected: Origin | undefined;
 
   constructor(parts: AuthenticatorParts) {
     this.#parts = parts;
@@ -154,6 +156,10 @@ export class HubAuthenticator implements Authenticator {
   certificate(origin: Origin, name: string, subject?: string): Login | LoginFailure {
     const login = this.#accept(origin, 'mtls', name, this.#untilDeleted(name));
     return login.failed || !subject ? login : { ...login, principal: { ...login.principal, subject } };
+  }
+
+  lastRejected(): Origin | undefined {
+    return this.#lastRejected;
   }
 
   serviceFailure(): string | undefined {
@@ -289,6 +295,8 @@ export class HubAuthenticator implements Authenticator {
   }
 
   #reject(origin: Origin, mechanism: Mechanism, reason: string, user?: string): LoginFailure {
+    const { listener, remoteAddress, clientId } = origin;
+    this.#lastRejected = { listener, remoteAddress, ...(clientId && { clientId: truncate(clientId) }) };
     this.#count(mechanism, 'rejected');
     this.#parts.audit.loginFailed(origin, mechanism, reason, user);
     return { failed: 'credentials' };

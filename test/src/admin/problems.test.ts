@@ -139,17 +139,17 @@ it('reports repeated failed logins for a minute', async () => {
   };
   const history = new History(sampled, new HttpCounters(hub));
   const principal = { name: 'admin', listener: 'admin', remoteAddress: '127.0.0.1' };
-  const kindsAfterSample = async () => {
+  const problemsAfterSample = async () => {
     await clock.jump(SAMPLE_INTERVAL_MS);
-    return (await nodeProblems({ target: broker, principal, lastMinute: history.last(1) })).map(
-      ({ kind }) => kind,
-    );
+    return (await nodeProblems({ target: broker, principal, lastMinute: history.last(1) }))
+      .map(({ message }) => message)
+      .join();
   };
   history.start();
-  expect(await kindsAfterSample()).not.toContain('logins-failing');
+  expect(await problemsAfterSample()).not.toMatch(/failed logins/);
   for (const token of 'abc')
     await admin.call({ path: '/api/v1/info', headers: { authorization: `Bearer ${token}` } });
-  expect(await kindsAfterSample()).toContain('logins-failing');
+  expect(await problemsAfterSample()).toContain('minute: 3, the last from 127.0.0.1 on listener "admin"');
   for (let sample = 0; sample < 11; sample++) await clock.jump(SAMPLE_INTERVAL_MS);
-  expect(await kindsAfterSample()).not.toContain('logins-failing');
+  expect(await problemsAfterSample()).not.toMatch(/failed logins/);
 });

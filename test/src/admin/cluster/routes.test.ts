@@ -173,6 +173,15 @@ it('reports sizes and segments on nodes without a replica', async () => {
   await expectEverywhere('cluster/partitions?search=single', { items: [{ leader: 3, logEnd: 1 }] });
 });
 
+it('lists the problems of another node', async () => {
+  const spy = vi.spyOn(site.hub(2), 'diskSpace').mockResolvedValue({ totalBytes: 1e12, usableBytes: 1e10 });
+  onTestFinished(() => spy.mockRestore());
+  for (const nodeId of NODES)
+    expect((await get(nodeId, 'problems')).items).toContainEqual(
+      expect.objectContaining({ kind: 'disk-low', nodeId: 2 }),
+    );
+});
+
 it('names a node that does not respond', async () => {
   const owner = coordinatorOf('a');
   const entry = otherThan(owner);
@@ -199,6 +208,13 @@ it('warns of a node that is down, and shows its replica lag', async () => {
   const { items } = await get(1, 'cluster/partitions?unhealthy=true&internal=false');
   expect(items).toMatchObject([{ topic: 'single', leader: null }, { topic: 't' }]);
   expect(items[1].replicas.filter(({ lag }) => lag > 0)).toMatchObject([{ nodeId: 3, inSync: false }]);
+  const problems = await get(1, 'problems');
+  expect(problems.unavailableNodes).toContain(3);
+  expect(problems.items.filter(({ nodeId }) => nodeId === undefined)).toMatchObject([
+    { kind: 'node-down', message: 'node 3 is down' },
+    { kind: 'partitions-offline' },
+    { kind: 'partitions-under-replicated' },
+  ]);
   const err = vi.fn();
   const io = {
     out() {},
