@@ -70,6 +70,11 @@ export class CursorTable {
     return this.#hub.topics.partition(CURSOR_TOPIC, this.#table.partitionOf(sink))?.isLeader === true;
   }
 
+  /** Confirms that no other node had taken the sink over when the call was made. */
+  confirm(sink: string): Promise<boolean> {
+    return this.#table.confirm(this.#table.partitionOf(sink));
+  }
+
   patternsOf(sink: string): readonly string[] {
     return (this.#entriesOf(sink)?.get(sink) as { topics: string[] } | undefined)?.topics ?? [];
   }

@@ -27,6 +27,8 @@ export interface CopierContext {
   readonly stopping: Cancellation;
   /** Calls the writer with the sink's timeout. Throws if this node may not act for the sink. */
   call<Result>(work: (signal: AbortSignal) => Promise<Result>): Promise<Result>;
+  /** Throws unless the cluster confirms that this node owns the sink. */
+  confirmOwner(): Promise<void>;
   decodingOf(partition: Partition): Decoding;
   deadLetterTopicOf(partition: Partition): string | undefined;
   /** Schedules the partition's cursor to be stored in the hub. */
@@ -139,6 +141,8 @@ export class PartitionCopier {
     const context = this.#context;
     const { topic, topicId, partition } = this.partition;
     const writer = await context.call((signal) => context.writer.open({ topic, topicId, partition }, signal));
+    // A deposed owner that has just fenced its successor must not move the cursor from outdated state.
+    if (writer.cursor !== undefined) await context.confirmOwner();
     const storedOffset = writer.cursor?.offset;
     if (this.#isReset) await this.#completeReset(writer);
     else if (storedOffset === undefined) this.#targetOffset = writer.cursor && this.#offset;

@@ -47,6 +47,7 @@ interface RunningSinkParts {
 const CURSOR_STORE_MS = 500;
 /** Time for the writes in progress to finish when the sink stops. An aborted write is repeated by the next run. */
 const STOP_GRACE_MS = 1000;
+const NOT_OWNER = 'This node cannot confirm that it still owns the sink.';
 
 export class RunningSink {
   readonly options: SinkOptions;
@@ -154,6 +155,9 @@ export class RunningSink {
       attempts: this.#attempts,
       stopping: this.#stopping,
       call: (work) => this.#call(work),
+      confirmOwner: async () => {
+        if (!(await this.#parts.table.confirm(options.name))) throw new Error(NOT_OWNER);
+      },
       decodingOf: (partition) => this.#decodingOf(writer, partition),
       // A dead letter is never dead-lettered again, so sinks that copy each other's cannot form a loop.
       deadLetterTopicOf: ({ topic }) =>
@@ -184,8 +188,7 @@ export class RunningSink {
   }
 
   async #call<Result>(work: (signal: AbortSignal) => Promise<Result>): Promise<Result> {
-    if (!this.isOwner || !this.#parts.table.mayAct(this.options.name))
-      throw new Error('This node cannot confirm that it still owns the sink.');
+    if (!this.isOwner || !this.#parts.table.mayAct(this.options.name)) throw new Error(NOT_OWNER);
     return this.#aborting.call(this.options.timeoutMs, work);
   }
 

@@ -24,7 +24,7 @@ const kafkaLoad = (...args: string[]): Load => ({
 });
 const PRODUCE = kafkaLoad('--mode', 'produce', '--connections', '4', '--in-flight', '5');
 
-const WORKLOADS: readonly Workload[] = [
+export const WORKLOADS: readonly Workload[] = [
   { name: 'Kafka produce', metric: 'recordsPerSecond', records: 1_000_000, load: PRODUCE },
   {
     name: 'Kafka fetch',
@@ -47,7 +47,7 @@ interface Variant {
   readonly generators?: Generators;
 }
 
-async function compare(
+export async function compare(
   bench: Bench,
   workload: Workload,
   variants: Record<string, Variant>,

@@ -3,6 +3,7 @@
 import { bridgeScenarios } from './bridge-scenarios.ts';
 import { clusterScenarios } from './cluster-scenarios.ts';
 import { dashboardScenarios } from './dashboard-scenarios.ts';
+import { deadSinkScenarios } from './dead-sink.ts';
 import { forwardingScenarios } from './forwarding-scenarios.ts';
 import { journalScenarios } from './journal-scenarios.ts';
 import { kafkaScenarios } from './kafka-scenarios.ts';
@@ -33,6 +34,7 @@ export const SUITES = {
   bridge: { scenarios: bridgeScenarios, hasBrokers: true },
   sinks: { scenarios: sinkScenarios, hasBrokers: false },
   security: { scenarios: securityScenarios, hasBrokers: false },
+  'dead-sink': { scenarios: deadSinkScenarios, hasBrokers: false },
   memory: { scenarios: memoryScenarios, hasBrokers: false },
   'start-up': { scenarios: startUpScenarios, hasBrokers: false },
   dashboard: { scenarios: dashboardScenarios, hasBrokers: false },

@@ -13,11 +13,14 @@ const USERS = ['admin', 'operator', 'viewer']
 
 export class Site {
   readonly isSecure: boolean;
+  readonly #toml: string;
   readonly #directory = temporaryDirectory();
   readonly #closers: (() => Promise<unknown>)[] = [];
   hub!: HubProcess;
 
-  constructor(isSecure: boolean) {
+  /** @param toml further sections of the configuration */
+  constructor(isSecure: boolean, toml = '') {
+    this.#toml = toml;
     this.isSecure = isSecure;
   }
 
@@ -31,7 +34,7 @@ export class Site {
     );
     this.hub = await startHubProcess(
       this.#directory.path,
-      listeners.join('') + MAPPING + (this.isSecure ? USERS : ''),
+      listeners.join('') + MAPPING + this.#toml + (this.isSecure ? USERS : ''),
       [],
     );
   }

@@ -19,3 +19,23 @@ tests:
           - { labels: '{alertname="PolylogDown",job="pods",instance="hub"}', value: 1 }
           - { labels: '{alertname="PolylogDown",job="polylog",instance="never-up"}', value: 1 }
           - { labels: '{alertname="PolylogEtcdOutOfSpace",job="edge"}', value: 1 }
+  - interval: 1m
+    input_series:
+      - { series: 'polylog_sink_up{job="edge",instance="one",sink="healthy"}', values: "1+0x20" }
+      - { series: 'polylog_sink_up{job="edge",instance="two",sink="healthy"}', values: "0+0x20" }
+      - { series: 'polylog_sink_up{job="edge",instance="one",sink="failing"}', values: "1 0+0x19" }
+      - { series: 'polylog_sink_up{job="edge",instance="two",sink="failing"}', values: "0+0x20" }
+      - {
+          series: 'polylog_sink_records_total{job="edge",instance="one",sink="failing",result="lost"}',
+          values: "0+0x15 9+0x4",
+        }
+      - {
+          series: 'polylog_sink_records_total{job="edge",instance="one",sink="healthy",result="written"}',
+          values: "0+9x20",
+        }
+    promql_expr_test:
+      - expr: count by (alertname, sink) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="PolylogSinkDown",sink="failing"}', value: 1 }
+          - { labels: '{alertname="PolylogSinkLosingRecords",sink="failing"}', value: 1 }

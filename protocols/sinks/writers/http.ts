@@ -2,6 +2,7 @@
 import { createHmac } from 'node:crypto';
 import http, { type IncomingHttpHeaders, type OutgoingHttpHeaders } from 'node:http';
 import https from 'node:https';
+import { isIP } from 'node:net';
 import { checkServerIdentity } from 'node:tls';
 import { readClientTlsFiles } from '../../net/tls-files.ts';
 import type { Clock, HttpTarget } from '../../port/index.ts';
@@ -164,6 +165,8 @@ function createAgent({ tls }: HttpTarget): http.Agent {
     ...options,
     ...readClientTlsFiles(tls),
     ...(serverName !== undefined && {
+      // SNI cannot carry an address.
+      servername: isIP(serverName) === 0 ? serverName : '',
       checkServerIdentity: (_host, certificate) => checkServerIdentity(serverName, certificate),
     }),
   });

@@ -92,7 +92,14 @@ it('repeats the same batch through every kind of outage, and skips nothing', asy
   await write('outage', 'c');
   await until('outage', { state: 'retrying', error: expect.stringContaining('503'), lag: 3, written: 0 });
   expect(await get('/api/v1/problems')).toContain('sink-down');
-  expect(await get('/metrics')).toContain('polylog_sink_up{sink="outage"} 0');
+  const metrics = await get('/metrics');
+  for (const sample of [
+    'up{sink="outage"} 0',
+    'lag{sink="outage"} 3',
+    'failures_total{sink="outage"}',
+    'records_total{sink="outage",result="lost"} 0',
+  ])
+    expect(metrics).toContain(`polylog_sink_${sample}`);
   endpoint.answer = () => 200;
   await until('outage', { state: 'running', error: null, written: 3, skipped: 0 });
   expect(endpoint.values).toEqual(['a', 'b', 'c']);

@@ -75,6 +75,7 @@ const HELP_ONLY_PAGES = [
   'docs/access-control.md',
   'docs/backup.md',
   'docs/deployment.md',
+  'docs/sinks.md',
 ];
 const runnable = documents.filter((file) => !HELP_ONLY_PAGES.includes(file) && commandsOf(file).length > 0);
 const notRun = HELP_ONLY_PAGES.flatMap(commandsOf).map(({ line }) => line);

@@ -1,0 +1,37 @@
+// The Sinks screen, with a target that fails and then recovers.
+import { afterAll, expect, it, vi } from 'vitest';
+import { SinkEndpoint } from '../helpers/sink-endpoint.ts';
+import { sinkToml } from '../protocols/sinks/sink-hub.ts';
+import { Dashboard, HTML } from './dashboard.ts';
+import { Site } from './site.ts';
+
+const endpoint = await SinkEndpoint.start();
+const site = new Site(false, sinkToml('hook', endpoint.url, '["orders"]'));
+const ui = new Dashboard(site);
+
+afterAll(() => endpoint.close());
+
+it("shows an outage and a target's text, and tests and resets the sink", async () => {
+  endpoint.answer = () => 503;
+  await site.api('topics', { topic: 'orders' });
+  await site.api('topics/orders/records', { value: 'first' });
+  await ui.open('sinks');
+  await ui.sees('The server answered 503 Service Unavailable.');
+  endpoint.answer = ({ method }) => (method === 'HEAD' ? 200 : { status: 422, body: HTML });
+  await ui.sees(`orders/0 offset 0: 422 Unprocessable Entity: ${HTML}`);
+
+  await ui.click('Test');
+  await ui.click('Run test');
+  await ui.sees('answered a HEAD request with 200 OK');
+  await ui.confirm('Cancel');
+
+  endpoint.answer = () => 200;
+  await ui.click('Reset');
+  await ui.click('Preview');
+  await ui.sees('orders 0 1 0');
+  await ui.confirm('Apply reset');
+  await vi.waitFor(() => expect(endpoint.values).toEqual(['first']), 15_000);
+
+  await ui.page.setViewportSize({ width: 360, height: 740 });
+  expect(await ui.page.evaluate('document.documentElement.scrollWidth')).toBeLessThanOrEqual(360);
+});

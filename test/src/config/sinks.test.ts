@@ -1,0 +1,43 @@
+import { expect, it } from 'vitest';
+import { configErrors, LISTENER, validConfig } from './fixtures.ts';
+
+const sink = (url: string, extra = '', topics = '["plant"]') =>
+  `${LISTENER}[[sink]]\nname = "out"\ntopics = ${topics}\nurl = "${url}"\n${extra}\n`;
+
+it.each([
+  [
+    'kafka://a.invalid,[::1]:9093',
+    '',
+    { kind: 'kafka', brokers: ['a.invalid:9092', '[::1]:9093'], tls: undefined },
+  ],
+  ['kafkas://a.invalid:1', '', { kind: 'kafka', tls: {} }],
+  [
+    'postgres://hub:p%2Fw@db.invalid/iot',
+    'table = "t"',
+    { kind: 'postgres', user: 'hub', password: 'p/w', url: 'postgres://db.invalid/iot' },
+  ],
+  ['https://a.invalid/token?key=1', '', { kind: 'http', displayUrl: 'https://a.invalid', tls: {} }],
+])('resolves %s', (url, extra, target) => {
+  expect(validConfig(sink(url, extra)).broker.sinks).toMatchObject([{ target }]);
+});
+
+const HTTP = 'http://a.invalid/hidden';
+
+it.each([
+  [sink('ftp://u:hidden@a.invalid'), 'must be a postgres, kafka'],
+  [sink('postgres://u:1/hidden@a.invalid/db', 'table = "t"'), 'must be a postgres, kafka'],
+  [sink('http://u:%hidden@a.invalid'), 'must be a postgres, kafka'],
+  [sink('postgres://a.invalid/db'), 'name the table'],
+  [sink(HTTP, 'table = "t"'), 'applies only to postgres sinks'],
+  [sink(HTTP, 'headers = ["X-Token: hidden\\r\\nX-Other: 1"]'), 'invalid header at position 1'],
+  [sink(HTTP, 'headers = ["Content-Length: 1"]'), 'cannot set Content-Length'],
+  [sink(HTTP, 'password = "hidden"'), 'a password needs a user name'],
+  [sink(HTTP, 'dead_letter_topic = "plant"'), 'the sink copies this topic'],
+  [sink(HTTP, 'mqtt = ["a/#/b"]'), 'is not a plain topic filter'],
+  [sink(HTTP, '', '["a*b"]'), 'cannot be copied'],
+  [sink(HTTP, '', '["__sink_cursors"]'), 'the topic is internal'],
+])('rejects case %# without quoting a secret', (text, message) => {
+  const errors = configErrors(text);
+  expect(errors).toEqual([expect.stringContaining(message)]);
+  expect(errors[0]).not.toContain('hidden');
+});
