@@ -9,7 +9,7 @@ import { prepareKafkaBroker, startKafkaBroker } from '../interop/kafka-broker.ts
 import { POSTGRES_PASSWORD, preparePostgres, startPostgres } from '../interop/postgres-server.ts';
 import { JVM_OPTIONS } from './peers.ts';
 import type { Probe } from './probe.ts';
-import { cpuSecondsOf } from './process-usage.ts';
+import { processCpuSeconds } from './process-usage.ts';
 import type { Load, Result } from './scenario.ts';
 
 const TOPIC = 'plant';
@@ -39,7 +39,7 @@ async function copyRunner(hub: HubProcess, records: number): Promise<() => Promi
   let copies = 1;
   await awaitWritten(hub, records);
   return async () => {
-    const before = { ms: performance.now(), cpuSeconds: cpuSecondsOf([hub]) };
+    const before = { ms: performance.now(), cpuSeconds: processCpuSeconds(hub.pid) };
     const response = await fetch(`${hub.adminUrl}/api/v1/sinks/out:reset`, {
       method: 'POST',
       headers: { 'content-type': 'application/json' },
@@ -47,7 +47,10 @@ async function copyRunner(hub: HubProcess, records: number): Promise<() => Promi
     });
     if (!response.ok) throw new Error(await response.text());
     await awaitWritten(hub, ++copies * records);
-    return { ...rateSince(before.ms, records), brokerCpuSeconds: cpuSecondsOf([hub]) - before.cpuSeconds };
+    return {
+      ...rateSince(before.ms, records),
+      brokerCpuSeconds: processCpuSeconds(hub.pid) - before.cpuSeconds,
+    };
   };
 }
 

@@ -30,7 +30,7 @@ export async function withWriter<Result>(
   const { config, issues } = readSink(keys);
   if (config === undefined) throw new Error(JSON.stringify(issues));
   const writer = await createWriter({
-    sink: config.broker.sinks[0]!,
+    sink: config.broker.sinks![0]!,
     clusterId: SOURCE_CLUSTER_ID,
     clock: SYSTEM_CLOCK,
     log: recordingLogger([]),

@@ -12,7 +12,7 @@ it.each([
   ],
   ['postgres://localhost?host=/run/postgresql', { host: '/run/postgresql', database: undefined }],
 ])('resolves %s', (url, target) => {
-  expect(readSink({ ...keys, url }).config?.broker.sinks[0]?.target).toMatchObject(target);
+  expect(readSink({ ...keys, url }).config?.broker.sinks?.[0]?.target).toMatchObject(target);
 });
 
 it.each([
