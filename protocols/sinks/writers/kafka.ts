@@ -15,8 +15,8 @@ import { type OutgoingRecord, PartitionProducer } from './kafka-producer.ts';
 
 /** Each hub that forwards a record appends this header with its cluster ID. */
 const ORIGIN_HEADER = 'polylog.origin';
-/** The largest double that fits an int64. A timestamp of 2^63 - 1 is read as 2^63. */
-const TIMESTAMP_MAX_MS = 2 ** 63 - 1024;
+/** Keeps the differences between the timestamps of a batch exact. */
+const TIMESTAMP_MAX_MS = Number.MAX_SAFE_INTEGER - 1;
 
 type Header = OutgoingRecord['headers'][number];
 
