@@ -10,6 +10,7 @@
  * - `disk-full`: ENOSPC, EDQUOT, or free space below the reserve.
  * - `locked`: another process has the data directory open.
  * - `data-directory`: the path is not a writable directory, or belongs to another node.
+ * - `offline`: the partition's pool volume is missing, foreign or unmounted, or lacks its directory.
  * - `format`: written by a newer version or another program.
  * - `closed`, `deleted`: the partition is closed, or its topic was deleted.
  * - `fenced-producer`, `fenced-coordinator`: the log has seen a higher producer or coordinator epoch.
@@ -30,6 +31,7 @@ export type StorageErrorCode =
   | 'disk-full'
   | 'locked'
   | 'data-directory'
+  | 'offline'
   | 'format'
   | 'closed'
   | 'deleted'

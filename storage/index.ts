@@ -19,7 +19,18 @@ export type { IndexDatabase } from './indexes/database.ts';
 export { findTopicsOnDisk, type TopicOnDisk } from './inspect/topics.ts';
 export { type DirectoryLock, lockDirectory } from './leveldb/directory-lock.ts';
 export { levelDatabaseExists } from './leveldb/verify.ts';
+export { MOVE_LIVE_PASSES_MAX, MOVE_REMAINDER_BYTES, MOVE_RETRY_MS } from './limits.ts';
 export { DEFAULT_LOG_CONFIG, type LogConfig } from './log-config.ts';
+export {
+  DEFAULT_LOG_DIR,
+  type LogDir,
+  type LogDirConfig,
+  type LogDirIdentities,
+  type MoveStatus,
+} from './log-dirs/log-dir.ts';
+export type { LogDirs } from './log-dirs/log-dirs.ts';
+export type { PartitionHost } from './log-dirs/partition-mover.ts';
+export type { PartitionName } from './log-dirs/placement-file.ts';
 export {
   type BufferUse,
   type LogStore,
@@ -52,6 +63,7 @@ export {
 } from './state/state-table.ts';
 export type { StoreCounters } from './store-counters.ts';
 export type { LogStoreOptions } from './store-options.ts';
+export { Throttle } from './throttle.ts';
 export type { BatchWriter } from './write/batch-writer.ts';
 export { copyBatch, DetachedBatch, type EncodedBatch } from './write/detached-batch.ts';
 export type { Append, WriteProgress } from './write/write-group.ts';

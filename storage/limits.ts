@@ -228,3 +228,13 @@ export const DECOMPRESSION_RUN_BYTES_MAX = 1024 * 1024;
 /** Size limit of the store-wide cache of block tables and decompressed blocks, and of a scan's own cache. */
 export const BLOCK_CACHE_BYTES_MAX = 8 * 1024 * 1024;
 export const SCAN_BLOCK_CACHE_BYTES_MAX = 1024 * 1024 + 1024;
+
+/** Interval at which each pool volume's identity file is read. */
+export const LOG_DIR_CHECK_INTERVAL_MS = 5000;
+export const MOVE_BLOCK_BYTES = 256 * 1024;
+/** A move closes the log after a pass that wrote at most this much, or after MOVE_LIVE_PASSES_MAX passes. */
+export const MOVE_REMAINDER_BYTES = 8 * 1024 * 1024;
+export const MOVE_LIVE_PASSES_MAX = 4;
+export const MOVE_RETRY_MS = 5000;
+/** Short-lived descriptors for the identity and topic files of pool volumes. */
+export const LOG_DIR_FILES_OPEN_MAX = 8;

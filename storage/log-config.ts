@@ -29,6 +29,8 @@ export interface LogConfig {
   readonly maxCompactionLagMs: number;
   /** How long a tombstone is kept after compaction has removed the earlier records for its key. */
   readonly deleteRetentionMs: number;
+  /** The pool volumes among which a new partition is placed. Default: those marked as defaults. */
+  readonly volumes?: readonly string[];
 }
 
 const HOUR_MS = 3_600_000;

@@ -1,6 +1,5 @@
 // Opens the data directory, manages the partition logs in it and owns their shared resources.
-
-import { dirname, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { assert } from './base/assert.ts';
 import { nextTurn } from './base/event-loop.ts';
 import { Semaphore } from './base/semaphore.ts';
@@ -18,7 +17,6 @@ import {
   writeIdentity,
 } from './files/data-directory.ts';
 import { withDescriptorLimit } from './files/descriptor-budget.ts';
-import { DiskSpace } from './files/disk-space.ts';
 import { INDEX_DIRECTORY, MANIFEST_FILE } from './files/file-names.ts';
 import { nodeFileSystem } from './files/file-system.ts';
 import { FormatFeatures } from './files/format-features.ts';
@@ -34,6 +32,7 @@ import {
   BLOCK_CACHE_BYTES_MAX,
   INDEX_CACHE_BYTES_MAX,
   LOG_CLOSES_MAX,
+  LOG_DIR_FILES_OPEN_MAX,
   MAINTENANCE_STOP_WAIT_MS,
   METADATA_FILES_OPEN_MAX,
   METADATA_WRITES_MAX,
@@ -45,6 +44,11 @@ import {
   VOLUME_CHECKPOINT_BYTES_MAX,
 } from './limits.ts';
 import type { LogConfig } from './log-config.ts';
+import { LocalPlacement } from './log-dirs/local-placement.ts';
+import { DEFAULT_LOG_DIR, type LogDir } from './log-dirs/log-dir.ts';
+import { LogDirs } from './log-dirs/log-dirs.ts';
+import { PartitionMover } from './log-dirs/partition-mover.ts';
+import { type PartitionName, PlacementFile } from './log-dirs/placement-file.ts';
 import { Maintenance } from './maintenance.ts';
 import { type OpenPartition, OpenPartitions } from './open-partitions.ts';
 import { PartitionLog } from './partition/partition-log.ts';
@@ -89,17 +93,34 @@ export interface PartitionOptions {
 /** @throws StorageError locked, data-directory, format, io */
 export async function openLogStore(options: LogStoreOptions): Promise<LogStore> {
   const { directory, log, volume, fileSystem: localFileSystem = nodeFileSystem } = options;
-  const rawFileSystem = volume?.mountIn(localFileSystem) ?? localFileSystem;
+  const { clock, random, flushTimeoutMs = STORE_DEFAULTS.flushTimeoutMs } = options;
+  const counters = newCounters();
+  const logDirs = new LogDirs(
+    {
+      fileSystem: volume?.fileSystem ?? localFileSystem,
+      clock,
+      log,
+      timeoutMs: flushTimeoutMs,
+      unwrittenBytes: () => counters.unflushedBytes,
+    },
+    {
+      path: volume?.directory ?? directory,
+      reserveBytes: options.diskReserveBytes ?? STORE_DEFAULTS.diskReserveBytes,
+      retentionBytes: options.retentionBytes,
+    },
+    options.logDirs ?? [],
+  );
+  const rawFileSystem = logDirs.guard(volume?.mountIn(localFileSystem) ?? localFileSystem);
   const fileSystem = withDescriptorLimit(rawFileSystem, METADATA_FILES_OPEN_MAX);
   await prepareDirectory(fileSystem, directory);
   const lock = options.index === undefined ? await lockDirectory(directory, 'hub') : undefined;
   let { index } = options;
+  let openedPlacement: LocalPlacement | undefined;
   try {
     const pool = new BufferPool(POOL_BYTES_MAX);
     const files = new OpenFiles(rawFileSystem, OPEN_FILES_MAX);
     const segmentFiles = new SegmentFiles(files);
     const cache = new TailCache(options.tailCacheBytes ?? STORE_DEFAULTS.tailCacheBytes, pool);
-    const counters = newCounters();
     const identity = await loadNodeIdentity(
       fileSystem,
       directory,
@@ -107,8 +128,9 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
       options.random,
       options.clusterId,
     );
+    const placementFile = await PlacementFile.load(fileSystem, directory);
+    if (identity.features?.includes('volumes')) placementFile.requireStored();
     await options.onOwned?.();
-    const { clock, random } = options;
     const journal: Journal = new Journal({
       fileSystem: rawFileSystem,
       dataDirectory: directory,
@@ -116,6 +138,7 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
       random,
       log,
       counters,
+      rootOf: (partition) => placement.rootOf(partition),
       writeFormatVersion: () => topics.writeVersion(),
     });
     const journalContents = await journal.load();
@@ -135,25 +158,32 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
         Math.max(version, journal.formatVersion),
       ),
     );
-    const disk = new DiskSpace({
-      fileSystem,
-      directory: volume?.directory ?? directory,
-      clock: options.clock,
+    const { disk } = logDirs.main;
+    const placement: LocalPlacement = new LocalPlacement({
+      // Unguarded, because it also inspects offline directories.
+      fileSystem: withDescriptorLimit(localFileSystem, LOG_DIR_FILES_OPEN_MAX),
+      dataDirectory: directory,
+      mainTopics: topics,
+      file: placementFile,
+      dirs: logDirs,
+      identity,
+      features,
+      random,
       log,
-      reserveBytes: options.diskReserveBytes ?? STORE_DEFAULTS.diskReserveBytes,
-      unwrittenBytes: () => counters.unflushedBytes,
+      lock: lock && ((path) => lockDirectory(path, 'hub')),
     });
+    openedPlacement = placement;
     const overwriteCheck = fileSystem.overwritesInPlace(directory).catch(() => false);
     const opening = [topics.open(), disk.open()];
     await Promise.allSettled(opening); // leave nothing in flight if one fails
     await Promise.all(opening);
+    if (volume === undefined) await placement.open();
     if (journalContents !== undefined) await journal.replay(journalContents);
     const scheduler = new FlushScheduler();
-    const flushTimeoutMs = options.flushTimeoutMs ?? STORE_DEFAULTS.flushTimeoutMs;
     const pendingWrites = new Set<object>();
-    const overwritesInPlace = await overwriteCheck;
+    logDirs.main.overwritesInPlace = await overwriteCheck;
     const maintenance = {
-      retentionBytes: options.retentionBytes ?? Number.POSITIVE_INFINITY,
+      moveBytesPerSecond: options.moveBytesPerSecond ?? STORE_DEFAULTS.moveBytesPerSecond,
       checkIntervalMs: options.checkIntervalMs ?? STORE_DEFAULTS.checkIntervalMs,
       random: options.random,
       mapBytes: options.compactionMapBytes ?? STORE_DEFAULTS.compactionMapBytes,
@@ -166,8 +196,9 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
       scrubIntervalMs: options.scrubIntervalMs ?? STORE_DEFAULTS.scrubIntervalMs,
       scrubBytesPerSecond: options.scrubBytesPerSecond ?? STORE_DEFAULTS.scrubBytesPerSecond,
     };
-    return new LogStore(directory, lock, identity, topics, maintenance, {
+    return new LogStore(directory, lock, identity, topics, placement, maintenance, {
       fileSystem,
+      logDirs,
       features,
       volume,
       disk,
@@ -221,12 +252,11 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
       pendingWrites,
       concurrentFlushBytes: options.concurrentFlushBytes ?? STORE_DEFAULTS.concurrentFlushBytes,
       zeroFills: { inFlight: 0 },
-      // Preallocation speeds up flushes only on file systems that overwrite in place.
-      preallocateAfterBytes: overwritesInPlace
-        ? (options.preallocateAfterBytes ?? STORE_DEFAULTS.preallocateAfterBytes)
-        : Number.POSITIVE_INFINITY,
+      preallocateAfterBytes: options.preallocateAfterBytes ?? STORE_DEFAULTS.preallocateAfterBytes,
     });
   } catch (error) {
+    await logDirs.close();
+    await openedPlacement?.close();
     await index?.close();
     await lock?.close();
     throw toStorageError(error, `opening ${directory}`);
@@ -235,12 +265,16 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
 
 export class LogStore {
   readonly identity: NodeIdentity;
+  /** Unused on a shared volume, where the cluster places and moves the partitions. */
+  readonly placement: LocalPlacement;
+  readonly mover: PartitionMover;
   /** Called whenever a log has closed, which lets a long shutdown be told from a hung one. */
   onLogClosed: (() => void) | undefined = undefined;
   readonly #directory: string;
   readonly #lock: DirectoryLock | undefined;
   readonly #topics: TopicDirectories;
   readonly #store: StoreContext;
+  readonly #contexts = new WeakMap<LogDir, StoreContext>();
   readonly #partitions = new OpenPartitions();
   readonly #indexRemoval: IndexRemoval;
   /** Keeps the deletion of thousands of topics from blocking the event loop. */
@@ -257,10 +291,11 @@ export class LogStore {
     lock: DirectoryLock | undefined,
     identity: NodeIdentity,
     topics: TopicDirectories,
+    placement: LocalPlacement,
     maintenance: CompactionOptions &
       ScrubOptions & {
         readonly checkIntervalMs: number;
-        readonly retentionBytes: number;
+        readonly moveBytesPerSecond: number;
         readonly compression: CompressionOptions;
       },
     store: StoreContext,
@@ -271,6 +306,15 @@ export class LogStore {
     this.#topics = topics;
     this.#store = store;
     this.#scans = new DirectoryScans(store);
+    this.placement = placement;
+    this.mover = new PartitionMover({
+      ...store,
+      dirs: store.logDirs,
+      placement,
+      bytesPerSecond: maintenance.moveBytesPerSecond,
+      settle: (partition, path) => this.#settle(partition, path),
+      onMoved: (from, to) => this.#onMoved(from, to),
+    });
     this.#indexRemoval = new IndexRemoval(store.index);
     const compaction = new Compaction(store, maintenance);
     const compression = new Compression(store, maintenance.compression);
@@ -280,7 +324,7 @@ export class LogStore {
       checkIntervalMs: maintenance.checkIntervalMs,
       logs: () => this.#partitions.opened(),
       maintainShared: () => store.producers.expire(store.clock.now()),
-      limitSize: (logs, stopped) => limitTotalSize(logs, maintenance.retentionBytes, store.log, stopped),
+      limitSize: (logs, stopped) => this.#limitSizes(logs, stopped),
       compact: (logs, stopped) => compaction.run(logs, stopped),
       compress: (logs, stopped) => compression.run(logs, stopped),
     });
@@ -309,9 +353,13 @@ export class LogStore {
     return this.#store;
   }
 
-  /** Only for storage/replica/. */
-  get topicDirectories(): TopicDirectories {
-    return this.#topics;
+  get logDirs(): LogDirs {
+    return this.#store.logDirs;
+  }
+
+  /** The name of a topic's directory in the data directory, which has one for every topic. */
+  topicDirectoryName(topic: string): string {
+    return basename(dirname(this.#topics.partitionDirectory(topic, 0)));
   }
 
   get counters(): Readonly<StoreCounters> {
@@ -348,26 +396,22 @@ export class LogStore {
   }
 
   /** Measures total and usable disk space. Resolves to undefined if the query fails, and never rejects. */
-  async diskSpace(): Promise<{ readonly totalBytes: number; readonly usableBytes: number } | undefined> {
-    try {
-      const [totalBytes, usableBytes] = await Promise.all([
-        this.#store.fileSystem.totalBytes(this.#directory),
-        this.#store.fileSystem.freeBytes(this.#directory),
-      ]);
-      return { totalBytes, usableBytes };
-    } catch {
-      return undefined;
-    }
+  diskSpace(): Promise<{ readonly totalBytes: number; readonly usableBytes: number } | undefined> {
+    return this.logDirs.space(DEFAULT_LOG_DIR);
   }
 
   /**
    * Creates or recovers a log, which must not be open. @throws StorageError fenced-epoch, sticky, corrupt, format, io,
-   * closed
+   * closed, offline
    */
   async openPartition(options: PartitionOptions): Promise<PartitionLog> {
+    if (this.#closing === undefined && !options.epochDirectory && this.placement.concerns(options)) {
+      await this.placement.prepare(options).catch((error: unknown) => {
+        throw toStorageError(error, `placing ${options.topic}-${options.partition}`);
+      });
+    }
     if (this.#closing !== undefined) throw new StorageError('closed', 'the store is closed');
-    const directory =
-      options.epochDirectory ?? this.#topics.partitionDirectory(options.topic, options.partition);
+    const directory = options.epochDirectory ?? this.placement.directoryOf(options);
     assert(!this.#partitions.has(directory), `${directory} is not already open`);
     const recovery = options.epochDirectory
       ? this.#openOnVolume(directory, options)
@@ -407,12 +451,13 @@ export class LogStore {
 
   /**
    * Returns the highest leader epoch on disk, or 0. The next open reuses the directory scan. @throws StorageError
-   * format, io
+   * format, io, offline
    */
   async diskLeaderEpoch(topic: string, topicId: string, partition: number): Promise<number> {
-    const directory = this.#topics.partitionDirectory(topic, partition);
+    const volume = this.placement.file.volumeOf({ topicId, partition });
+    const directory = this.placement.directoryOf({ topic, topicId, partition });
     try {
-      if (!(await this.#topics.has(topic, topicId))) return 0;
+      if (!(await this.placement.topicsOn(volume).has(topic, topicId))) return 0;
       // A failed log may still have a file creation in flight.
       const isCacheable = !this.#partitions.has(directory) && !this.#failures.has(directory);
       const scan = await (isCacheable
@@ -449,12 +494,17 @@ export class LogStore {
     }
     try {
       await this.#deletions.run(() => this.#abandon(partitions));
-      await (this.#store.volume?.deleteTopic(topicId) ?? this.#topics.delete(topic, topicId));
+      await this.#deleteFiles(topic, topicId);
       this.#store.journal.discardTopic(topicId);
       await this.#indexRemoval.remove([...logIds, ...partitions.map(({ logId }) => logId)]);
     } catch (error) {
       throw toStorageError(error, `deleting ${topic}`);
     }
+  }
+
+  /** Only for storage/replica/. See {@link LocalPlacement.deletePartition}. */
+  deletePlacedPartition(name: PartitionName): Promise<void> {
+    return this.mover.deleting(name.topicId, name.partition, () => this.placement.deletePartition(name));
   }
 
   /** Runs a maintenance cycle, or joins the current one. Never rejects: failures are logged and retried next cycle. */
@@ -473,20 +523,14 @@ export class LogStore {
     const { fileSystem, journal } = this.#store;
     const cachedScan = this.#scans.take(directory, topicId);
     // This call reserves `directory`. An await between choosing the path and this call would let another topic take it.
-    await this.#topics.ensure(topic, topicId);
+    await this.placement.topicsOn(this.placement.file.volumeOf(options)).ensure(topic, topicId);
     const scan = cachedScan ?? (await this.#scans.scan(directory));
     if (scan === undefined) await fileSystem.mkdir(directory);
     // Without a manifest the log was never fully opened, so its directory entry may not be durable yet.
     if (!scan?.names.includes(MANIFEST_FILE)) await fileSystem.syncDirectory(dirname(directory));
-    const failure = this.#failures.get(directory);
-    if (failure?.isSettled() === false) {
-      throw new StorageError(
-        'sticky',
-        `cannot reopen ${directory}: a write issued before the failure is still in flight`,
-      );
-    }
+    const failure = this.#settledFailure(directory);
     // Recovery needs complete segments, and may truncate or reuse the files of a failed or deleted log.
-    if (scan === undefined || failure !== undefined || journal.isRetaining(options))
+    if (!scan?.names.length || failure !== undefined || journal.isRetaining(options))
       await journal.release(options);
     const directoryScan = scan ?? { names: [], manifest: undefined };
     const recovered = await recoverLog(
@@ -499,7 +543,7 @@ export class LogStore {
       options.replica,
     );
     this.#failures.delete(directory);
-    const log = new PartitionLog(this.#store, { ...options, directory }, recovered);
+    const log = new PartitionLog(this.#contextAt(directory), { ...options, directory }, recovered);
     return log;
   }
 
@@ -509,7 +553,72 @@ export class LogStore {
     await this.#indexRemoval.remove([logId]);
     const scan = await scanLogDirectory(this.#store, directory);
     const recovered = await recoverLog(this.#store, directory, logId, scan, leaderEpoch, undefined);
-    return new PartitionLog(this.#store, { ...options, directory }, recovered);
+    return new PartitionLog(this.#contextAt(directory), { ...options, directory }, recovered);
+  }
+
+  async #deleteFiles(topic: string, topicId: string): Promise<void> {
+    const { volume } = this.#store;
+    if (volume === undefined) {
+      return this.mover.deleting(topicId, undefined, async () => {
+        await this.#topics.delete(topic, topicId);
+        await this.placement.deleteTopic(topic, topicId);
+      });
+    }
+    await volume.deleteTopic(topicId);
+    const deletions = volume.poolNames.map(async (name) => {
+      await this.logDirs.verified(name);
+      await volume.named(name).deleteTopic(topicId);
+    });
+    await Promise.allSettled(deletions); // an offline volume does not stop the others
+    await Promise.all(deletions);
+  }
+
+  #settledFailure(directory: string): LogFailure | undefined {
+    const failure = this.#failures.get(directory);
+    if (failure?.isSettled() !== false) return failure;
+    throw new StorageError(
+      'sticky',
+      `cannot reopen ${directory}: a write issued before the failure is still in flight`,
+    );
+  }
+
+  /** The context of the logs in one log directory. */
+  #contextAt(directory: string): StoreContext {
+    const dir = this.logDirs.containing(directory);
+    let context = this.#contexts.get(dir);
+    if (context === undefined) {
+      // Preallocation speeds up flushes only on file systems that overwrite in place.
+      const mayPreallocate = dir.overwritesInPlace && this.#store.volume === undefined;
+      const preallocateAfterBytes = mayPreallocate
+        ? this.#store.preallocateAfterBytes
+        : Number.POSITIVE_INFINITY;
+      context = { ...this.#store, disk: dir.disk, preallocateAfterBytes };
+      this.#contexts.set(dir, context);
+    }
+    return context;
+  }
+
+  async #settle(partition: PartitionName, directory: string): Promise<void> {
+    if (this.#partitions.has(directory)) throw new StorageError('busy', `${directory} is still open`);
+    this.#settledFailure(directory);
+    await this.#store.journal.release(partition);
+  }
+
+  #onMoved(from: string, to: string): void {
+    this.#scans.clear();
+    // Recovery must still cut off what the failed log never acknowledged.
+    const failure = this.#failures.get(from);
+    for (const directory of [from, to]) this.#failures.delete(directory);
+    if (failure !== undefined) this.#failures.set(to, failure);
+  }
+
+  async #limitSizes(logs: readonly PartitionLog[], stopped: () => boolean): Promise<void> {
+    for (const dir of this.logDirs.list()) {
+      const { retentionBytes } = dir.config;
+      if (retentionBytes === undefined) continue;
+      const held = logs.filter(({ directory }) => this.logDirs.containing(directory) === dir);
+      await limitTotalSize(held, retentionBytes, this.#store.log, stopped);
+    }
   }
 
   async #abandon(partitions: readonly OpenPartition[]): Promise<void> {
@@ -530,7 +639,11 @@ export class LogStore {
   async #close(): Promise<void> {
     const { fileSystem, index, files, journal, journalWriter, clock } = this.#store;
     // A log that hangs in maintenance or recovery must not keep the others from flushing and closing.
-    const maintenanceStopped = Promise.all([this.#maintenance.stop(), this.#scrubber.stop()]);
+    const maintenanceStopped = Promise.all([
+      this.mover.close(),
+      this.#maintenance.stop(),
+      this.#scrubber.stop(),
+    ]);
     await withDeadline(clock, MAINTENANCE_STOP_WAIT_MS, maintenanceStopped);
     const partitions = this.#partitions.all();
     const closes = new Semaphore(LOG_CLOSES_MAX);
@@ -545,7 +658,8 @@ export class LogStore {
     journalWriter.close();
     await this.#topics.settled();
     await files.close();
-    this.#store.disk.close();
+    await this.logDirs.close();
+    await this.placement.close();
     const failedClose = closeResults.find((result) => result.status === 'rejected');
     try {
       const isCleanStop =
@@ -553,7 +667,12 @@ export class LogStore {
       await writeIdentity(
         fileSystem,
         this.#directory,
-        { ...this.identity, features: this.#store.features.listed },
+        {
+          ...this.identity,
+          features: this.#store.features.listed.filter(
+            (name) => name !== 'volumes' || !this.placement.file.isUnused,
+          ),
+        },
         isCleanStop,
         Math.max(this.#topics.layoutVersion, journal.formatVersion),
       );

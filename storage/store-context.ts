@@ -12,6 +12,7 @@ import type { OpenFiles } from './files/open-files.ts';
 import type { IndexDatabase } from './indexes/database.ts';
 import type { IndexCache } from './indexes/row-cache.ts';
 import type { Journal } from './journal/journal.ts';
+import type { LogDirs } from './log-dirs/log-dirs.ts';
 import type { RemovalGuards } from './partition/removal-guards.ts';
 import type { ProducerBudget } from './producers/budget.ts';
 import type { SegmentFiles } from './segments/segment-files.ts';
@@ -25,6 +26,8 @@ export interface StoreContext {
   readonly fileSystem: FileSystem;
   readonly features: FormatFeatures;
   readonly volume?: SharedVolume | undefined;
+  readonly logDirs: LogDirs;
+  /** Of the default log directory, except in the context that a log in another one is given. */
   readonly disk: DiskSpace;
   readonly files: OpenFiles;
   readonly segmentFiles: SegmentFiles;

@@ -2,6 +2,7 @@
 import type { Clock, Logger, Random } from './base/environment.ts';
 import type { FileSystem } from './files/file-system.ts';
 import type { IndexDatabase } from './indexes/database.ts';
+import type { LogDirConfig } from './log-dirs/log-dir.ts';
 import type { SharedVolume } from './volume/shared-volume.ts';
 
 export interface LogStoreOptions {
@@ -14,6 +15,10 @@ export interface LogStoreOptions {
   readonly allowsFormatFeatures?: () => boolean;
   /** Holds the logs in place of the data directory. Disables the journal, preallocation and relaxed flushing. */
   readonly volume?: SharedVolume | undefined;
+  /** The volume pool. */
+  readonly logDirs?: readonly LogDirConfig[] | undefined;
+  /** Limit on the bytes that a move between log directories copies while its log is open. */
+  readonly moveBytesPerSecond?: number;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Logger;
@@ -45,7 +50,7 @@ export interface LogStoreOptions {
   readonly producersMax?: number;
   /** Idle time after which a producer's state expires. */
   readonly producerExpirationMs?: number;
-  /** Limit on the total size of all logs, enforced by each maintenance cycle. Default: none. */
+  /** Limit on the total size of the logs outside the pool, enforced by each maintenance cycle. Default: none. */
   readonly retentionBytes?: number;
   /** Interval between maintenance cycles. 0 disables the timer. */
   readonly checkIntervalMs?: number;
@@ -85,6 +90,7 @@ export const STORE_DEFAULTS = {
   compressionBlockBytes: 64 * 1024,
   compressionSegmentBytesMin: 4 * 1024 + 1,
   compressionBytesPerSecond: 64 * 1024 * 1024,
+  moveBytesPerSecond: Number.POSITIVE_INFINITY,
   scrubIntervalMs: 0,
   scrubBytesPerSecond: 8 * 1024 * 1024,
 } as const;

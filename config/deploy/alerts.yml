@@ -29,6 +29,13 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The disk of {{ $labels.instance }} will be full within a day at the current rate"
+      - alert: PolylogVolumeOffline
+        expr: polylog_pool_volume_online == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Volume {{ $labels.volume }} of {{ $labels.instance }} is offline"
+          description: "Run polylog volumes list for the reason."
       - alert: PolylogDamagedSegments
         expr: polylog_log_damaged_segments > 0
         for: 5m

@@ -5,6 +5,7 @@ import type { RemovalGuard } from '../../storage/base/log-types.ts';
 import type { MemoryBudget } from '../../storage/base/memory-budget.ts';
 import type { Authenticator, UserAdmin } from './authentication.ts';
 import type { Cluster } from './cluster.ts';
+import type { DiskSpace, LogDirs } from './log-dirs.ts';
 import type { Histogram } from './metrics.ts';
 import type {
   AppendRejected,
@@ -39,11 +40,6 @@ export interface HubSettings {
   readonly statePartitions: number;
 }
 
-export interface DiskSpace {
-  readonly totalBytes: number;
-  readonly usableBytes: number;
-}
-
 export interface Security {
   readonly access: Access;
   readonly authenticator: Authenticator;
@@ -56,6 +52,7 @@ export interface Hub extends Security {
   readonly topics: Topics;
   readonly settings: HubSettings;
   readonly cluster: Cluster;
+  readonly logDirs: LogDirs;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Logger;

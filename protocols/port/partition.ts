@@ -166,7 +166,9 @@ export interface Partition {
   /** Increases whenever compaction rewrites the log. Cached records are stale once this or `leaderEpoch` changes. */
   readonly compactionCount: number;
   readonly deleted: boolean;
-  /** The error message if the log could not be opened. All offsets then read as 0. */
+  /** Defined while a single node switches the log to another volume. Writers that cannot retry wait for it. Never rejects. */
+  readonly reopening?: Promise<void> | undefined;
+  /** The error message if the log could not be opened. All offsets then read as 0, unless it was open before. */
   readonly openError?: string | undefined;
 
   /** Confirms that no other node had taken over the partition when the call was made. Never rejects. */

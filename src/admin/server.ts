@@ -55,6 +55,7 @@ import { metricsRoutes } from './node/metrics.ts';
 import { operationRoutes } from './node/operations.ts';
 import { replicaRoutes } from './node/replicas.ts';
 import { scrubRoutes } from './node/scrub.ts';
+import { volumeRoutes } from './node/volumes.ts';
 import { openApiRoute } from './openapi/routes.ts';
 import { recordRoute } from './records/get-route.ts';
 import { recordRoutes } from './records/list-route.ts';
@@ -152,6 +153,7 @@ function addRoutes(server: HttpServer, options: HttpServerOptions, auth: HttpAut
   quotaRoutes(server, target);
   infoRoutes(server, target, version);
   scrubRoutes(server, target);
+  volumeRoutes(server, target);
   clusterRoutes(server, target.hub, version);
   replicaRoutes(server, target.hub);
   overviewRoutes(server, target, options.history);

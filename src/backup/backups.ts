@@ -57,8 +57,10 @@ export class Backups {
       .list()
       .flatMap(({ partitions }) => partitions)
       .filter(({ deleted }) => !deleted)
-      .map(({ name, log }) => {
-        if (log !== undefined && log.failed === undefined) return log;
+      .map(({ name, log, openError }) => {
+        if (log?.isOpen && log.failed === undefined) return log;
+        if (log?.isOpen === false && openError === undefined)
+          throw new StorageError('busy', `partition ${name} is being reopened; try again`);
         throw new StorageError(
           'sticky',
           `partition ${name} has failed; repair it, or stop the hub and copy its data directory`,

@@ -22,6 +22,7 @@ import { addStatusCommand } from './admin/status.ts';
 import { addOffsetsCommand, addTopicCommands } from './admin/topics.ts';
 import { addTransactionCommands } from './admin/transactions.ts';
 import { addUserCommands } from './admin/users.ts';
+import { addVolumeCommands } from './admin/volumes.ts';
 import { addAliases } from './aliases.ts';
 import { outputOption } from './arguments.ts';
 import { addBackupCommands } from './backup/commands.ts';
@@ -145,6 +146,7 @@ function buildProgram(io: CliIo, finish: (exitCode: number) => void): Command {
   addStatusCommand(cli);
   addHealthCommand(cli);
   addScrubCommand(cli);
+  addVolumeCommands(cli);
   addReloadCommand(cli);
   addClusterCommands(cli, addConfigOptions);
   addNodeCommands(cli);

@@ -244,7 +244,7 @@ class ClusterNode {
     this.#closeSteps.push(() => this.replicas.close());
     const mirror = new TopicMirror(context, store, this.replicas, live);
     this.#closeSteps.push(() => mirror.close());
-    const topics = createTopics(new Catalog(context, mirror, live), declared, live, {
+    const topics = createTopics(new Catalog(context, mirror, live, store), declared, live, {
       ...this.#parts,
       memory: this.config.memory,
     });
@@ -279,6 +279,7 @@ class ClusterNode {
     this.#closeSteps.push(() => this.hub.close());
     // A replica that may have lost data must leave the ISR and ELR before registration makes it electable.
     await mirror.recovered();
+    this.hub.logDirs.start(this.replicas.startPlacements());
   }
 
   async #register(): Promise<void> {

@@ -16,6 +16,7 @@ import type { AvailableMemory } from './memory.ts';
 import type { resolveMqtt } from './mqtt-schema.ts';
 import type { resolveStorage } from './storage-schema.ts';
 import type { AuthenticationConfig } from './users.ts';
+import type { resolveVolume } from './volumes.ts';
 
 export interface BrokerConfig {
   readonly dataDirectory: string;
@@ -30,6 +31,8 @@ export interface BrokerConfig {
   readonly listeners: readonly ListenerConfig[];
   readonly authentication: AuthenticationConfig;
   readonly storage: Readonly<ReturnType<typeof resolveStorage>>;
+  /** The volume pool. */
+  readonly logDirs?: readonly ReturnType<typeof resolveVolume>[];
   readonly topics: TopicDefaults;
   /** Created or updated at startup and on reload; never deleted. */
   readonly declaredTopics: readonly DeclaredTopic[];

@@ -34,6 +34,8 @@ export function diffConfigs(running: ValidatedConfig, next: ValidatedConfig): Co
     else if (name === 'topic') merged[name] = compareByName(name, running.topic, next.topic, lists);
     else if (name === 'bridge') merged[name] = compareByName(name, running.bridge, next.bridge, lists);
     else if (name === 'sink') merged[name] = compareByName(name, running.sink, next.sink, lists);
+    else if (name === 'volume' && node.kind === 'tables')
+      merged[name] = mergeVolumes(node.element, running.volume, next.volume, lists);
     else if (name === 'mapping') merged[name] = compareRules(running.mapping, next.mapping, lists);
     else if (name === 'cluster' && !(before && after)) merged[name] = defer(name, before, after, lists);
     else if (node.kind === 'table')
@@ -66,6 +68,23 @@ function compareByName<T extends { readonly name: string }>(
     elements.find((candidate) => candidate.name === name);
   for (const name of names) compare(`${section}.${name}`, find(before, name), find(after, name), lists);
   return after;
+}
+
+/** A volume keeps its path and reserve until a restart. */
+function mergeVolumes(
+  table: TableNode,
+  before: ValidatedConfig['volume'],
+  after: ValidatedConfig['volume'],
+  lists: KeyLists,
+): readonly Section[] {
+  for (const { name } of before)
+    if (!after.some((volume) => volume.name === name)) lists.applied.push(`volume.${name}`);
+  return after.map((volume) => {
+    const running = before.find(({ name }) => name === volume.name);
+    if (running !== undefined) return mergeTable(`volume.${volume.name}`, table, running, volume, lists);
+    lists.applied.push(`volume.${volume.name}`);
+    return volume;
+  });
 }
 
 type Rule = ValidatedConfig['mapping'][number];

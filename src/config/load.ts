@@ -28,6 +28,7 @@ import { decodeText, LONE_CARRIAGE_RETURN, NO_BREAK_SPACE } from './text-files.t
 import { locateKeys, pathKey } from './toml-positions.ts';
 import { disableUnconfiguredMechanisms } from './unconfigured-mechanisms.ts';
 import { NO_JIT } from './value-kinds.ts';
+import { overlappingVolumes } from './volumes.ts';
 
 export interface LoadedConfig {
   readonly file: string;
@@ -106,7 +107,13 @@ export function readConfig(text: string, options: LoadOptions): ConfigResult {
   for (const { path: keyPath, ...warning } of accessWarnings(parsed.data.access)) {
     warnings.push({ source: sourceOf(tree, keyPath), key: dottedKey(tree.values, keyPath), ...warning });
   }
-  return { config: resolve(parsed.data, tree, warnings, options) };
+  const config = resolve(parsed.data, tree, warnings, options);
+  const { logDirs = [], dataDirectory, cluster } = config.broker;
+  const others = { 'server.data_dir': dataDirectory, 'cluster.shared_dir': cluster?.sharedDirectory };
+  for (const { path: keyPath, ...violation } of overlappingVolumes(logDirs, others)) {
+    issues.push({ source: sourceOf(tree, keyPath), key: dottedKey(tree.values, keyPath), ...violation });
+  }
+  return issues.length > 0 ? { issues } : { config };
 }
 
 /** A quoted value that contains a no-break space looks valid in the message. */

@@ -10,6 +10,7 @@ export async function checkPaths(config: LoadedConfig): Promise<ConfigIssue[]> {
   return [
     ...(await checkDataDirectory(config)),
     ...(await checkSharedDirectory(config)),
+    ...(await checkSharedPool(config)),
     ...certificateErrors(config),
   ];
 }
@@ -32,6 +33,22 @@ async function sharedDirectoryProblems(directory: string, dataDirectory: string)
   const problem = await accessProblem(directory);
   if (problem !== undefined)
     return [problem === 'missing' ? 'does not exist; mount the volume and create it' : problem];
+  return unsafeMountOptions(directory);
+}
+
+/** A missing pool volume is no error, because it takes only its own partitions offline. */
+async function checkSharedPool({ broker, raw }: LoadedConfig): Promise<ConfigIssue[]> {
+  const issues: ConfigIssue[] = [];
+  if (broker.cluster?.sharedDirectory === undefined) return issues;
+  for (const [index, { name, path: directory }] of (broker.logDirs ?? []).entries()) {
+    const source = sourceOf(raw, ['volume', index, 'path']);
+    for (const problem of await unsafeMountOptions(directory).catch(() => []))
+      issues.push({ source, key: `volume.${name}.path`, message: `${directory} ${problem}` });
+  }
+  return issues;
+}
+
+async function unsafeMountOptions(directory: string): Promise<string[]> {
   // Only Linux has this file.
   const mountTable = await readFile('/proc/self/mounts', 'utf8').catch(() => '');
   return mountProblems(await realpath(directory), mountTable);

@@ -16,6 +16,7 @@ import type { Path } from './schema-tree.ts';
 import { resolveSink } from './sinks.ts';
 import { resolveStorage } from './storage-schema.ts';
 import { resolveAuthentication } from './users.ts';
+import { resolveVolume } from './volumes.ts';
 
 export interface LogConfig {
   readonly level: 'debug' | 'info' | 'warn' | 'error';
@@ -46,6 +47,11 @@ export function resolveBroker(
     ...(config.access.length === 0 ? {} : { access: config.access.map(resolveAccess) }),
     authentication: resolveAuthentication(config.user, config.security, workingDirectory),
     storage: resolveStorage(storage),
+    ...(config.volume.length > 0 && {
+      logDirs: config.volume.map((volume) =>
+        resolveVolume(volume, storage.disk_reserve_size, workingDirectory),
+      ),
+    }),
     topics: {
       partitions: topics.partitions,
       partitionsMax: topics.partitions_max,

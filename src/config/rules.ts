@@ -24,6 +24,7 @@ import { sinkRules, sinkSchema } from './sinks.ts';
 import type { RawTable } from './sources.ts';
 import { authenticationRules } from './users.ts';
 import { NO_JIT } from './value-kinds.ts';
+import { volumeSchema } from './volumes.ts';
 
 interface ValidSections {
   readonly listeners: readonly Indexed<ValidatedListener>[];
@@ -46,6 +47,10 @@ export function findRuleViolations(
     ...clusterRules(values, sections.listeners),
     ...authenticationRules(values),
     ...duplicateNames('topic', sections.declaredTopics),
+    ...duplicateNames(
+      'volume',
+      validElements(values['volume'], (value) => volumeSchema.safeParse(value, NO_JIT).data),
+    ),
     ...topicNameRules(sections.declaredTopics),
     ...topicRules(sections),
     ...kafkaRules(sections.kafka),

@@ -16,6 +16,7 @@ import { storageSchema } from './storage-schema.ts';
 import { topicConfigSchema } from './topic-config-schema.ts';
 import { securitySchema, usersSchema } from './users.ts';
 import { address, GIB, MIB, size } from './value-kinds.ts';
+import { VOLUMES_MAX, volumeSchema } from './volumes.ts';
 
 const INT32_MAX = 2 ** 31 - 1;
 const REPLICAS_MAX = 32;
@@ -133,6 +134,8 @@ export const configSchema = z.strictObject({
   listener: z.array(listenerSchema).max(64).prefault([]),
 
   storage: storageSchema,
+
+  volume: z.array(volumeSchema).max(VOLUMES_MAX).prefault([]),
 
   topics: z
     .strictObject({

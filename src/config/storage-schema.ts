@@ -47,7 +47,13 @@ export const storageSchema = z
       .meta({
         restart: true,
         description:
-          'Limit on the total size of all logs on disk. Each check deletes the oldest segments of the largest partitions, read or not, until they fit. Internal topics and topics that only compact count but are not deleted from. Unset: no limit.',
+          'Limit on the total size of all logs on disk, apart from those on pool volumes. Each check deletes the oldest segments of the largest partitions, read or not, until they fit. Internal topics and topics that only compact count but are not deleted from. Unset: no limit.',
+      }),
+    move_rate_max: size(1024, 1024 * GIB)
+      .prefault('128MiB')
+      .meta({
+        restart: true,
+        description: 'Bytes per second that a move between [volumes](volumes.md) copies.',
       }),
     check_interval: duration(100, 365 * DAY_MS)
       .prefault('5m')
@@ -86,6 +92,7 @@ export function resolveStorage(storage: z.output<typeof storageSchema>) {
     journalBytes: storage.journal_size,
     ...(storage.retention_size && { retentionBytes: storage.retention_size }),
     diskReserveBytes: storage.disk_reserve_size,
+    moveBytesPerSecond: storage.move_rate_max,
     checkIntervalMs: storage.check_interval,
     compression: storage.compression,
     scrubIntervalMs: storage.scrub_interval,

@@ -50,10 +50,10 @@ const kafkaNumber = (unit: KafkaUnit, min: number, max: number | bigint = INT64_
     .meta({ form: unit.form });
 
 /**
- * Builds optional schema keys for topic configs that are stored but have no effect. Each value must also pass the
- * `check` of its config definition.
+ * Builds optional schema keys that take their description from the config definition. Each value must also pass
+ * its `check`.
  */
-function ignoredConfigs<Schema extends z.ZodType, Name extends string>(
+function definedConfigs<Schema extends z.ZodType, Name extends string>(
   schema: Schema,
   names: readonly Name[],
 ) {
@@ -131,21 +131,22 @@ export const topicConfigSchema = z.strictObject({
     description:
       '`uncompressed` turns off the compression of closed segments. Any other value follows `storage.compression`.',
   }),
-  ...ignoredConfigs(z.int(), ['compression.gzip.level', 'compression.lz4.level', 'compression.zstd.level']),
-  ...ignoredConfigs(kafkaNumber(MILLISECONDS, 0), ['file.delete.delay.ms', 'segment.jitter.ms']),
-  ...ignoredConfigs(kafkaNumber(MILLISECONDS, -1), ['remote.copy.lag.ms']),
-  ...ignoredConfigs(kafkaNumber(MILLISECONDS, -2), ['local.retention.ms']),
-  ...ignoredConfigs(kafkaNumber(BYTES, 0, INT32_MAX), [
+  ...definedConfigs(z.string(), ['polylog.volumes']),
+  ...definedConfigs(z.int(), ['compression.gzip.level', 'compression.lz4.level', 'compression.zstd.level']),
+  ...definedConfigs(kafkaNumber(MILLISECONDS, 0), ['file.delete.delay.ms', 'segment.jitter.ms']),
+  ...definedConfigs(kafkaNumber(MILLISECONDS, -1), ['remote.copy.lag.ms']),
+  ...definedConfigs(kafkaNumber(MILLISECONDS, -2), ['local.retention.ms']),
+  ...definedConfigs(kafkaNumber(BYTES, 0, INT32_MAX), [
     'index.interval.bytes',
     'max.decompressed.message.bytes',
   ]),
-  ...ignoredConfigs(kafkaNumber(BYTES, -1), ['remote.copy.lag.bytes']),
-  ...ignoredConfigs(kafkaNumber(BYTES, -2), ['local.retention.bytes']),
-  ...ignoredConfigs(z.string(), [
+  ...definedConfigs(kafkaNumber(BYTES, -1), ['remote.copy.lag.bytes']),
+  ...definedConfigs(kafkaNumber(BYTES, -2), ['local.retention.bytes']),
+  ...definedConfigs(z.string(), [
     'follower.replication.throttled.replicas',
     'leader.replication.throttled.replicas',
   ]),
-  ...ignoredConfigs(z.boolean(), [
+  ...definedConfigs(z.boolean(), [
     'errors.deadletterqueue.group.enable',
     'preallocate',
     'remote.log.copy.disable',

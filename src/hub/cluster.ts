@@ -47,8 +47,10 @@ export function createSingleNodeCluster(options: ClusterOptions): Cluster {
     nodeId,
     nodes: () => nodes,
     // A partition whose log did not open has no leader.
-    leaderOf: (topic, partition) =>
-      topics.partition(topic, partition)?.log === undefined ? NO_NODE : nodeId,
+    leaderOf: (topic, partition) => {
+      const handle = topics.partition(topic, partition);
+      return handle?.log === undefined || handle.isVolumeOffline ? NO_NODE : nodeId;
+    },
     replicasOf,
     inSyncReplicasOf: replicasOf,
     eligibleReplicasOf: () => [],

@@ -35,6 +35,7 @@ import {
   PARTITIONS_MAX,
   PRODUCER_ID_BLOCK,
 } from './limits.ts';
+import { checkVolumes, HubLogDirs, localPlacements } from './log-dirs.ts';
 import { MirroredStateTable } from './mirrored-state.ts';
 import { HubPartition } from './partition.ts';
 import { ReadyTailers } from './ready-tailers.ts';
@@ -119,7 +120,7 @@ export async function openHub(options: HubOptions): Promise<LocalHub> {
     producerIds: new BlockIdAllocator(metaStore, 'producer-id', PRODUCER_ID_BLOCK),
     advertised: (listener) => live.advertised.get(listener),
   });
-  return new LocalHub({
+  const hub = new LocalHub({
     topics,
     declared,
     cluster,
@@ -132,6 +133,8 @@ export async function openHub(options: HubOptions): Promise<LocalHub> {
     log,
     memory: options.memory,
   });
+  hub.logDirs.start(localPlacements(store, backend));
+  return hub;
 }
 
 export function createTopics(
@@ -149,6 +152,7 @@ export function createTopics(
     clock,
     log,
     isDiskShort: () => store.isDiskSpaceLow,
+    checkVolumes: (names, isPlacing) => checkVolumes(store, names, isPlacing),
     get defaults() {
       return live.defaults;
     },
@@ -169,6 +173,7 @@ type Reopener = Pick<PartitionReopener, 'reopen' | 'close'>;
 export class LocalHub implements Hub {
   readonly topics: HubTopics;
   readonly cluster: Cluster;
+  readonly logDirs: HubLogDirs;
   readonly settings: HubSettings;
   readonly access: Security['access'];
   readonly authenticator: Security['authenticator'];
@@ -203,6 +208,7 @@ export class LocalHub implements Hub {
   }) {
     this.topics = options.topics;
     this.cluster = options.cluster;
+    this.logDirs = new HubLogDirs(options);
     this.settings = createSettingsView(options.live, options.store, options.cluster);
     this.access = options.security.access;
     this.authenticator = options.security.authenticator;
@@ -330,7 +336,7 @@ export class LocalHub implements Hub {
 
   /** Reasons why the hub is not ready; empty if it is. */
   faults(): readonly string[] {
-    const problems: string[] = [];
+    const problems = this.logDirs.faults();
     if (this.#store.isDiskSpaceLow)
       problems.push('appends are rejected: free disk space is below the reserve');
     for (const { partitions } of this.topics.list()) {
@@ -348,6 +354,7 @@ export class LocalHub implements Hub {
   /** Closes the tailers and state tables, but not the stores. Idempotent. */
   close(): void {
     this.#reopener.close();
+    this.logDirs.close();
     for (const tailer of this.#tailers) tailer.close();
     for (const table of this.#tables) table.close();
     this.#tables.length = 0;

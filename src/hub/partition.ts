@@ -28,6 +28,7 @@ import type {
   TransactionEnd,
   Visibility,
 } from '../../protocols/port/index.ts';
+import { withDeadline } from '../../storage/base/timeout.ts';
 import { type Append, type PartitionLog, StorageError } from '../../storage/index.ts';
 import { AdvanceListeners } from './advance-listeners.ts';
 import type { LeaderProxy, PartitionOffsets } from './leader-proxy.ts';
@@ -45,6 +46,8 @@ interface UnavailableRejection {
 
 const PUBLISHED: Published = {};
 const ALREADY_PUBLISHED: Promise<Published> = Promise.resolve(PUBLISHED);
+/** After this, a reopen that hangs stops holding up the connections that publish to the partition. */
+const REOPENING_WAIT_MAX_MS = 10_000;
 const NO_BYTES = Buffer.alloc(0);
 
 export class HubPartition implements Partition {
@@ -53,12 +56,14 @@ export class HubPartition implements Partition {
   readonly partition: number;
   /** Set in a cluster, until the topic is deleted. */
   proxy: LeaderProxy | undefined = undefined;
+  reopening: Promise<void> | undefined = undefined;
   readonly #clock: Clock;
   readonly #isInternal: boolean;
   #log: PartitionLog | undefined;
   /** Same as `#log`, but undefined on a follower and for internal topics, which only their state table writes to. */
   #writableLog: PartitionLog | undefined;
   #unavailableRejection: UnavailableRejection;
+  #openFailure: StorageError | undefined;
   #isDeleted = false;
   #leaderEpoch: number;
   #isReplicated = false;
@@ -175,6 +180,7 @@ export class HubPartition implements Partition {
     if (this.#log !== undefined) detach(this.#log);
     this.#log = log;
     this.#leaderEpoch = log.leaderEpoch;
+    this.#unavailableRejection = { refused: 'not-leader', message: `${this.name} is not open` };
     if (this.#isInternal) this.#rejectAsInternal();
     else this.#writableLog = log;
     log.onCommitted = (offset) => this.#advanceTo(log, offset);
@@ -185,8 +191,11 @@ export class HubPartition implements Partition {
     this.#advanceListeners.notify();
   }
 
-  /** Makes appends and reads report that the log could not be opened. */
+  /** Makes appends and reads report that the log could not be opened. A closed log keeps the offsets from falling. */
   failToOpen(error: StorageError): void {
+    this.#openFailure = error;
+    // A failed log that is being retried keeps giving its own, retriable errors.
+    if (error.code === 'offline' || this.#log?.failed === undefined) this.#writableLog = undefined;
     this.#unavailableRejection = {
       refused: 'storage',
       message: `${this.name} could not be opened: ${error.message}`,
@@ -204,9 +213,27 @@ export class HubPartition implements Partition {
   }
 
   get openError(): string | undefined {
-    return this.#log === undefined && this.#unavailableRejection.refused === 'storage'
+    return this.#unavailableRejection.refused === 'storage' &&
+      !this.#log?.isOpen &&
+      this.#writableLog === undefined
       ? this.#unavailableRejection.message
       : undefined;
+  }
+
+  /** Whether the log could not be opened because of a pool volume. */
+  get isVolumeOffline(): boolean {
+    return this.openError !== undefined && this.#openFailure?.code === 'offline';
+  }
+
+  /** Makes readers and waiting publishers pause during `work`, for a limited time. */
+  async whileReopening(work: () => Promise<void>): Promise<void> {
+    const done = work();
+    const end = (): void => {
+      if (this.reopening === reopening) this.reopening = undefined;
+    };
+    const reopening = withDeadline(this.#clock, REOPENING_WAIT_MAX_MS, done).then(end, end);
+    this.reopening = reopening;
+    await done;
   }
 
   get deleted(): boolean {
@@ -388,7 +415,7 @@ export class HubPartition implements Partition {
   /** Like {@link read}, but never asks another node. */
   async readLocal(options: ReadOptions): Promise<ReadResult> {
     const log = this.#log;
-    if (log === undefined) return this.#unavailableRejection;
+    if (log === undefined || this.openError !== undefined) return this.#unavailableRejection;
     const { offset, maxBytes } = options;
     const end = visibleEndOffset(log, options.upTo);
     const isolation = isolationOf(options.upTo);
@@ -408,8 +435,10 @@ export class HubPartition implements Partition {
         (await log.read(offset, maxBytes, end, isolation, options.batchBytesMax))
       );
     } catch (error) {
-      if (error instanceof StorageError) return toReadRejection(error);
-      throw error;
+      if (!(error instanceof StorageError)) throw error;
+      if (error.code === 'closed') await this.reopening;
+      const isReopened = error.code === 'closed' && !this.#isReplicated && this.#log !== log;
+      return isReopened ? this.readLocal(options) : toReadRejection(error);
     }
   }
 

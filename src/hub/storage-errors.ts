@@ -24,6 +24,7 @@ const REJECTIONS: Readonly<Record<StorageErrorCode, Rejections>> = {
   'disk-full': { append: 'disk-full', read: 'storage' },
   locked: { append: 'storage', read: 'storage' },
   'data-directory': { append: 'storage', read: 'storage' },
+  offline: { append: 'storage', read: 'storage' },
   format: { append: 'storage', read: 'storage' },
   // A log closes on loss of leadership or on shutdown, so the client should refresh its metadata.
   closed: { append: 'not-leader', read: 'not-leader' },

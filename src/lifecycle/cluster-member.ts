@@ -60,6 +60,7 @@ export async function openClusterMember(
     allowsFormatFeatures: () => !awaitsLevel3(metadata),
     ...environment,
     ...storage,
+    logDirs: config.logDirs,
   });
   onClose('log store', () => store.close());
   const tcp = tcpTransport(config.cluster);

@@ -332,9 +332,13 @@ class RunningBroker implements Broker {
     const applySecurity = await node.security.prepare(next);
     const openedListeners = await this.#frontEnds.openNewListeners(node.hub, currentConfig, next);
     try {
+      // First, because a declared topic may name a new volume.
+      await node.store.logDirs.configure(next.logDirs ?? []);
       await node.reconfigure(next);
       this.#requireStarted();
     } catch (error) {
+      // This fails only if a new volume has partitions by now, and it must then stay.
+      await node.store.logDirs.configure(currentConfig.logDirs ?? []).catch(() => {});
       await this.#frontEnds.close(openedListeners);
       throw error;
     }

@@ -37,6 +37,7 @@ export async function openSingleNode(
     nodeId,
     ...environment,
     ...storage,
+    logDirs: config.logDirs,
   }).catch(async (error: unknown) => {
     await openedMetaStore?.close();
     throw error;

@@ -143,6 +143,20 @@ export const METRICS = {
   log_recovered_bytes: gauge('Bytes scanned during recovery at startup'),
   disk_free_bytes: gauge('Free space on the data file system'),
   disk_total_bytes: gauge('Size of the data file system'),
+  pool_volume_online: gauge(
+    '1 if the volume is online. A node without a pool has no `pool_volume` metrics',
+    'volume',
+  ),
+  pool_volume_free_bytes: gauge("Free space on the volume's file system", 'volume'),
+  pool_volume_total_bytes: gauge("Size of the volume's file system", 'volume'),
+  pool_volume_reserve_bytes: gauge('Free space below which the volume rejects appends', 'volume'),
+  pool_volume_log_bytes: gauge("Bytes of this node's logs on the volume", 'volume'),
+  pool_volume_partitions: gauge("This node's partitions on the volume", 'volume'),
+  pool_volume_moves: gauge('Unfinished moves to the volume, `running` or `failing`', 'volume', 'state'),
+  pool_volume_move_remaining_bytes: gauge(
+    'Bytes that the moves in progress have yet to copy to the volume',
+    'volume',
+  ),
 
   buffer_bytes: gauge('Buffer memory for records, requests and responses, by use', 'use'),
   buffer_bytes_max: gauge('Buffer memory limit, by use', 'use'),

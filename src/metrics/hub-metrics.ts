@@ -3,6 +3,7 @@ import type {
   GroupAdmin,
   Hub,
   ListenerView,
+  LogDirs,
   MetricSink,
   Topics,
   TopicView,
@@ -45,10 +46,33 @@ export async function collectHub(target: MetricsTarget, version: string, sink: M
   collectLogs(hub.topics, sink);
   collectGroups(target.groups, hub.topics, sink);
   target.collect(sink);
+  await collectVolumes(hub.logDirs, sink);
   const disk = await hub.diskSpace();
   if (disk === undefined) return;
   sink.add('disk_free_bytes', disk.usableBytes);
   sink.add('disk_total_bytes', disk.totalBytes);
+}
+
+async function collectVolumes(logDirs: LogDirs, sink: MetricSink): Promise<void> {
+  const dirs = logDirs.list();
+  if (dirs.length === 1) return;
+  const allMoves = logDirs.moves();
+  for (const { name: volume, problem, reserveBytes, logBytes, partitions } of dirs) {
+    const moves = allMoves.filter(({ to }) => to === volume);
+    const failing = moves.filter(({ error }) => error !== undefined).length;
+    const remainingBytes = moves.reduce((sum, move) => sum + move.totalBytes - move.copiedBytes, 0);
+    sink.add('pool_volume_online', Number(problem === undefined), { volume });
+    sink.add('pool_volume_reserve_bytes', reserveBytes, { volume });
+    sink.add('pool_volume_log_bytes', logBytes, { volume });
+    sink.add('pool_volume_partitions', partitions, { volume });
+    sink.add('pool_volume_moves', moves.length - failing, { volume, state: 'running' });
+    sink.add('pool_volume_moves', failing, { volume, state: 'failing' });
+    sink.add('pool_volume_move_remaining_bytes', remainingBytes, { volume });
+    const space = await logDirs.space(volume);
+    if (space === undefined) continue;
+    sink.add('pool_volume_free_bytes', space.usableBytes, { volume });
+    sink.add('pool_volume_total_bytes', space.totalBytes, { volume });
+  }
 }
 
 function collectStore(target: MetricsTarget, sink: MetricSink): void {

@@ -5,7 +5,7 @@
 //    the same state, so ordinary recovery makes transactions and state tables agree with the logs.
 // 3. Flush each log and its journaled bytes, hard-link its segments and unlock it. Flushed bytes never change in place.
 import { link } from 'node:fs/promises';
-import { basename, dirname, join } from 'node:path';
+import { basename, join } from 'node:path';
 import { assert } from '../base/assert.ts';
 import { StorageError, toStorageError } from '../errors.ts';
 import {
@@ -33,14 +33,17 @@ export interface SnapshotFile {
 
 export class StoreSnapshot {
   readonly #store: LogStore;
-  /** Under `deleted/`, so that the next start removes the links after a crash. */
-  readonly #linkDirectory: string;
+  readonly #uuid: string;
+  /** One per log directory, since hard links cannot cross file systems. */
+  readonly #linkDirectories = new Set<string>();
   /** The logs that have not been read completely. */
   readonly #cuts = new Set<LogCut>();
+  /** By topic. The archive has the layout of a data directory without a pool. */
+  readonly #topicDirectories = new Map<string, string>();
 
   constructor(store: LogStore, uuid: string) {
     this.#store = store;
-    this.#linkDirectory = join(store.directory, DELETED_DIRECTORY, `backup-${uuid}`);
+    this.#uuid = uuid;
   }
 
   /**
@@ -56,7 +59,6 @@ export class StoreSnapshot {
   ): Promise<Result> {
     const unlocks = new Map<PartitionLog, () => void>();
     try {
-      await this.#store.context.fileSystem.mkdir(this.#linkDirectory);
       // Read first, because a compaction checkpoint may be older than its segments but never newer.
       const checkpoints = await this.#readCompactionCheckpoints(currentLogs());
       let logs = currentLogs();
@@ -64,7 +66,10 @@ export class StoreSnapshot {
       for (; logs.some((log) => !unlocks.has(log)); logs = currentLogs()) {
         for (const log of logs) if (!unlocks.has(log)) unlocks.set(log, await lockSegments(log));
       }
-      for (const log of logs) this.#cuts.add(cutLog(log));
+      for (const log of logs) {
+        this.#cuts.add(cutLog(log));
+        this.#topicDirectories.set(log.topic, this.#store.topicDirectoryName(log.topic));
+      }
       const result = await atCut();
       for (const cut of this.#cuts) {
         signal.throwIfAborted();
@@ -92,8 +97,8 @@ export class StoreSnapshot {
   async *files(): AsyncGenerator<SnapshotFile> {
     const { fileSystem } = this.#store.context;
     for (const cut of this.#cuts) {
-      const { directory, topicId, partition } = cut.log;
-      const topicPath = `${TOPICS_DIRECTORY}/${basename(dirname(directory))}`;
+      const { topic, topicId, partition } = cut.log;
+      const topicPath = `${TOPICS_DIRECTORY}/${this.#topicDirectories.get(topic)}`;
       if (partition === 0)
         yield fileOf(
           `${topicPath}/${TOPIC_FILE}`,
@@ -112,8 +117,8 @@ export class StoreSnapshot {
     }
   }
 
-  release(): Promise<void> {
-    return this.#store.context.fileSystem.removeTree(this.#linkDirectory);
+  async release(): Promise<void> {
+    for (const directory of this.#linkDirectories) await this.#store.context.fileSystem.removeTree(directory);
   }
 
   async #readCompactionCheckpoints(
@@ -130,6 +135,9 @@ export class StoreSnapshot {
   async #linkSegments({ log, segments }: LogCut): Promise<void> {
     await log.flushSegments();
     if (log.failed !== undefined) throw log.failed;
+    const directory = this.#linkDirectory(log);
+    if (!this.#linkDirectories.has(directory)) await this.#store.context.fileSystem.mkdir(directory);
+    this.#linkDirectories.add(directory);
     for (const { segment, byteSize } of segments) {
       assert(segment.flushedBytes >= byteSize, `${segment.path} is flushed up to the cut`);
       if (segment.compressed && (await this.#store.context.fileSystem.stat(segment.path)).size !== byteSize)
@@ -141,15 +149,23 @@ export class StoreSnapshot {
     }
   }
 
-  #linkPath({ topicId, partition }: PartitionLog, baseOffset: number): string {
-    return join(this.#linkDirectory, `${topicId}-${partition}-${baseOffset}`);
+  /** Under `deleted/`, so that the next start removes the links after a crash. */
+  #linkDirectory({ directory }: PartitionLog): string {
+    return join(directory, '..', '..', '..', DELETED_DIRECTORY, `backup-${this.#uuid}`);
+  }
+
+  #linkPath(log: PartitionLog, baseOffset: number): string {
+    return join(this.#linkDirectory(log), `${log.topicId}-${log.partition}-${baseOffset}`);
   }
 
   async *#read(path: string, byteSize: number): AsyncGenerator<Buffer> {
     const file = await this.#store.context.fileSystem.open(path, 'read');
     try {
       for (let position = 0; position < byteSize; position += READ_BYTES) {
-        if (this.#store.isDiskSpaceLow && [...this.#cuts].some(holdsDeletedSegments))
+        if (
+          this.#store.logDirs.list().some(({ disk }) => disk.isLow) &&
+          [...this.#cuts].some(holdsNeededSpace)
+        )
           throw new StorageError('disk-full', 'disk space is low, and the backup holds deleted segments');
         const chunk = Buffer.allocUnsafe(Math.min(READ_BYTES, byteSize - position));
         if ((await file.read(chunk, 0, chunk.length, position)) < chunk.length)
@@ -174,7 +190,8 @@ function lockSegments(log: PartitionLog): Promise<() => void> {
   });
 }
 
-function holdsDeletedSegments({ log, segments }: LogCut): boolean {
+function holdsNeededSpace({ log, segments }: LogCut): boolean {
+  if (!log.compacted.disk.isLow) return false;
   return (
     !log.compacted.state.isOpen ||
     segments.some(({ segment, byteSize }) => segment.isRemoved || segment.diskBytes < byteSize)

@@ -150,7 +150,7 @@ export class CompactedFile {
   async #write(): Promise<void> {
     const { bytes, length } = this.#compactor;
     if (length === 0) return;
-    this.#context.disk.recordAppend(length);
+    this.#context.logDirs.containing(this.#directory).disk.recordAppend(length);
     await this.#context.files.with(this.path, (file) => file.write(bytes, 0, length, this.#position));
     this.#compactor.reset(bytes);
     this.#position += length;

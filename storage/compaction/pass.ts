@@ -194,7 +194,7 @@ export class CompactionPass {
     const totalBytes = segments.reduce((bytes, { byteSize }) => bytes + byteSize, 0);
     const fileBytes = Math.max(log.config().segmentBytes, segments[0]?.byteSize ?? 0);
     const neededBytes = Math.min(totalBytes, fileBytes);
-    if (await this.#context.disk.hasSpaceFor(neededBytes)) return;
+    if (await log.disk.hasSpaceFor(neededBytes)) return;
     throw new StorageError(
       'disk-full',
       `compacting ${log.name} needs ${neededBytes} bytes of temporary disk space`,

@@ -69,12 +69,12 @@ export class SegmentCompressor {
 
   /** @throws StorageError corrupt, io, or closed if cancelled; file system errors */
   async run(): Promise<Outcome> {
-    const { fileSystem, files, segmentFiles, disk, features } = this.#store;
-    const { segment } = this.#job;
+    const { fileSystem, files, segmentFiles, features } = this.#store;
+    const { segment, log } = this.#job;
     if (!isValidLayout(this.#table.sizes)) return 'unsuitable';
     const estimatedBytes = await segmentFiles.read(segment, (source) => this.#estimateFileBytes(source));
     if (estimatedBytes > this.#fileBytesMax) return 'unsuitable';
-    if (!(await disk.hasSpaceFor(Math.min(2 * estimatedBytes, this.#fileBytesMax)))) return 'no-space';
+    if (!(await log.disk.hasSpaceFor(Math.min(2 * estimatedBytes, this.#fileBytesMax)))) return 'no-space';
     await features.require('compression');
     this.#ensureCurrent();
     let outcome: Outcome | undefined;
@@ -138,7 +138,7 @@ export class SegmentCompressor {
       const end = table.startOf(block);
       if (end + directoryBytes(table.sizes) > this.#fileBytesMax) return 'unsuitable';
       if (block < blockCount(table.sizes) && end - writtenEnd < COMPACTION_FLUSH_BYTES) continue;
-      if (!(await this.#store.disk.hasSpaceFor(end - writtenEnd))) return 'no-space';
+      if (!(await this.#job.log.disk.hasSpaceFor(end - writtenEnd))) return 'no-space';
       // Flushing in parts keeps an append's flush from waiting for much data.
       if (writtenEnd > table.startOf(0)) await this.#flush();
       await this.#write(Buffer.concat(frames), writtenEnd);
@@ -227,7 +227,7 @@ export class SegmentCompressor {
   }
 
   async #write(bytes: Buffer, position: number): Promise<void> {
-    this.#store.disk.recordAppend(bytes.length);
+    this.#job.log.disk.recordAppend(bytes.length);
     await this.#store.files.with(this.#temporaryPath, (file) => file.write(bytes, 0, bytes.length, position));
   }
 

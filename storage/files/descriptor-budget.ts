@@ -23,6 +23,7 @@ export function withDescriptorLimit(fileSystem: FileSystem, max: number): FileSy
     rename: (from, to) => fileSystem.rename(from, to),
     unlink: (path) => fileSystem.unlink(path),
     removeTree: (path) => fileSystem.removeTree(path),
+    setModifiedAt: async (path, atMs) => fileSystem.setModifiedAt?.(path, atMs),
     checkWritable: (path) => fileSystem.checkWritable(path),
     freeBytes: (path) => fileSystem.freeBytes(path),
     totalBytes: (path) => fileSystem.totalBytes(path),

@@ -149,14 +149,22 @@ export class DiskSpace {
     if (freeBytes < reserveBytes) this.#markLow();
     else if (this.#isLow && freeBytes >= reserveBytes + reserveBytes / 16) {
       this.#isLow = false;
-      this.#options.log.info('disk-space-back', { freeBytes, reserveBytes });
+      this.#options.log.info('disk-space-back', {
+        directory: this.#options.directory,
+        freeBytes,
+        reserveBytes,
+      });
     }
   }
 
   #markLow(): void {
     if (this.#isLow) return;
     this.#isLow = true;
-    const { log } = this.#options;
-    log.error('disk-space-short', { freeBytes: this.#freeBytes, reserveBytes: this.#reserveBytes });
+    const { log, directory } = this.#options;
+    log.error('disk-space-short', {
+      directory,
+      freeBytes: this.#freeBytes,
+      reserveBytes: this.#reserveBytes,
+    });
   }
 }

@@ -3,6 +3,9 @@
 export const NODE_FILE = 'node.json';
 export const REPLICAS_FILE = 'replicas.json';
 export const SCRUB_FILE = 'scrub.json';
+export const PLACEMENT_FILE = 'volumes.json';
+/** In the root of a pool volume. */
+export const LOG_DIR_IDENTITY_FILE = 'pool-volume.json';
 export const INDEX_DIRECTORY = 'index';
 export const JOURNAL_DIRECTORY = 'journal';
 export const TOPICS_DIRECTORY = 'topics';

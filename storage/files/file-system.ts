@@ -1,6 +1,6 @@
 // The store's file system interface, where tests inject faults and simulate crashes. Errors are Node's, unwrapped.
 import * as fs from 'node:fs';
-import { access, mkdir, readdir, rename, rmdir, stat, statfs, unlink } from 'node:fs/promises';
+import { access, mkdir, readdir, rename, rmdir, stat, statfs, unlink, utimes } from 'node:fs/promises';
 import { join } from 'node:path';
 import { errorCodeOf } from '../errors.ts';
 
@@ -29,6 +29,7 @@ export interface FileSystem {
   totalBytes(path: string): Promise<number>;
   /** Whether overwrites reuse the same disk blocks and so need no metadata update. */
   overwritesInPlace(path: string): Promise<boolean>;
+  setModifiedAt?(path: string, atMs: number): Promise<void>;
   /** Detected only on Linux. */
   isNfs?(path: string): Promise<boolean>;
 }
@@ -41,6 +42,8 @@ export interface FileStatus {
   readonly size: number;
   readonly isDirectory: boolean;
   readonly mtimeMs: number;
+  /** The last change of the contents or the inode (ctime), which no program can set. */
+  readonly changedAtMs?: number;
 }
 
 export interface OpenFile {
@@ -111,8 +114,10 @@ export const nodeFileSystem: FileSystem = {
   readdir,
   stat: async (path) => {
     const status = await stat(path);
-    return { size: status.size, isDirectory: status.isDirectory(), mtimeMs: status.mtimeMs };
+    const { size, mtimeMs, ctimeMs } = status;
+    return { size, isDirectory: status.isDirectory(), mtimeMs, changedAtMs: ctimeMs };
   },
+  setModifiedAt: (path, atMs) => utimes(path, atMs / 1000, atMs / 1000),
   mkdir: async (path, mode) => void (await mkdir(path, mode)),
   rename,
   unlink,

@@ -13,6 +13,7 @@ import {
   readJournal,
   segmentPathOf,
 } from '../journal/replay.ts';
+import { StoredPlacement } from '../log-dirs/stored-placement.ts';
 
 export interface JournalView {
   /** Shows segment files as they will be after replay. For reading only. */
@@ -29,8 +30,10 @@ export async function viewWithJournal(
   try {
     const { patches = [], corruptBlocks = [] } = (await readJournal(fileSystem, dataDirectory)) ?? {};
     const extentsByPath = new Map<string, readonly Extent[]>();
+    const placement = await StoredPlacement.read(fileSystem, dataDirectory);
     for (const { target, extents } of patches) {
-      const path = await segmentPathOf(fileSystem, dataDirectory, target);
+      const root = placement.rootOf(target);
+      const path = root && (await segmentPathOf(fileSystem, root, target));
       if (path !== undefined) extentsByPath.set(path, mergeExtents(extents));
     }
     // A running hub may compress a segment after its entries were read.
@@ -46,13 +49,15 @@ export async function viewWithJournal(
   }
 }
 
-/** Replays and removes the journal, so that segments can be changed. Requires the lock. @throws StorageError format, io */
+/** Replays and removes the journal, so that segments can be changed. Requires the lock. @throws StorageError format, io, offline */
 export async function emptyJournal(fileSystem: FileSystem, dataDirectory: string): Promise<void> {
   const directory = join(dataDirectory, JOURNAL_DIRECTORY);
   try {
     const contents = await readJournal(fileSystem, dataDirectory);
     if (contents === undefined) return;
-    for (const patch of contents.patches) await applyPatch(fileSystem, dataDirectory, patch);
+    const placement = await StoredPlacement.read(fileSystem, dataDirectory);
+    for (const patch of contents.patches)
+      await applyPatch(fileSystem, placement.requireRootOf(patch.target), patch);
     for (const name of contents.fileNames) await fileSystem.unlink(join(directory, name));
     await fileSystem.syncDirectory(directory);
   } catch (error) {

@@ -3,6 +3,7 @@ import { basename, dirname, join, relative, resolve } from 'node:path';
 import { errorCodeOf, StorageError, toStorageError } from '../errors.ts';
 import {
   INDEX_DIRECTORY,
+  LOG_DIR_IDENTITY_FILE,
   MANIFEST_FILE,
   NODE_FILE,
   parseSegmentFileName,
@@ -11,6 +12,9 @@ import {
   topicOfDirectoryName,
 } from '../files/file-names.ts';
 import type { FileSystem } from '../files/file-system.ts';
+import { readLogDirIdentity } from '../log-dirs/identity-file.ts';
+import { DEFAULT_LOG_DIR } from '../log-dirs/log-dir.ts';
+import { StoredPlacement } from '../log-dirs/stored-placement.ts';
 import { findVolumeRoot, viewVolume } from '../volume/offline-view.ts';
 import { findTopicsOnDisk } from './topics.ts';
 
@@ -22,6 +26,8 @@ export interface InspectionTarget {
   readonly dataDirectory: string | undefined;
   /** Sorted by topic and partition. Empty for a file. */
   readonly logs: readonly InspectedLog[];
+  /** The partitions that are missing from `logs` because their pool volume cannot be read. */
+  readonly offlineLogs?: readonly OfflineLog[];
   /** Set on a shared volume, whose logs must be read through their manifests. */
   readonly volumeView?: FileSystem;
 }
@@ -32,6 +38,12 @@ export interface InspectedLog {
   /** Derived from the directory names. */
   readonly topic: string | undefined;
   readonly partition: number | undefined;
+}
+
+export interface OfflineLog {
+  readonly topic: string;
+  readonly partition: number;
+  readonly reason: string;
 }
 
 interface LogSelection {
@@ -116,16 +128,14 @@ async function rejectWrongCase(
 
 async function directoryTarget(fileSystem: FileSystem, path: string): Promise<InspectionTarget> {
   const names = await fileSystem.readdir(path);
-  if (names.includes(TOPICS_DIRECTORY)) {
-    const topics = join(path, TOPICS_DIRECTORY);
-    const logs: InspectedLog[] = [];
-    for (const topic of [...(await fileSystem.readdir(topics))].sort()) {
-      if ((await fileSystem.stat(join(topics, topic))).isDirectory) {
-        for (const log of await listTopicLogs(fileSystem, join(topics, topic))) logs.push(log);
-      }
-    }
-    return { kind: 'data', path, dataDirectory: path, logs };
+  if (names.includes(LOG_DIR_IDENTITY_FILE)) {
+    const { dataDirectory } = (await readLogDirIdentity(fileSystem, path))!;
+    throw new StorageError(
+      'data-directory',
+      `${path} is a pool volume; give its data directory (${dataDirectory}), or a topic or partition directory`,
+    );
   }
+  if (names.includes(TOPICS_DIRECTORY)) return dataTarget(fileSystem, path);
   if (names.includes(MANIFEST_FILE) || names.some((name) => parseSegmentFileName(name) !== undefined)) {
     const dataDirectory = await findDataDirectory(fileSystem, path);
     const log = logAt(path);
@@ -147,6 +157,32 @@ async function directoryTarget(fileSystem: FileSystem, path: string): Promise<In
     };
   }
   throw new StorageError('data-directory', `${path} is not a data, topic or partition directory`);
+}
+
+/** Lists the copy of each partition that the hub would open, in the data directory or on a pool volume. */
+async function dataTarget(fileSystem: FileSystem, path: string): Promise<InspectionTarget> {
+  const stored = await StoredPlacement.read(fileSystem, path);
+  const logs: InspectedLog[] = [];
+  for (const [volume, root] of stored.roots) {
+    const topics = join(root, TOPICS_DIRECTORY);
+    for (const name of await fileSystem.readdir(topics)) {
+      if (!(await fileSystem.stat(join(topics, name))).isDirectory) continue;
+      for (const log of await listTopicLogs(fileSystem, join(topics, name)))
+        if (stored.holds(volume, log.topic!, log.partition!)) logs.push(log);
+    }
+  }
+  logs.sort((a, b) => (a.topic === b.topic ? a.partition! - b.partition! : a.topic! < b.topic! ? -1 : 1));
+  const found = new Set(logs.map(({ topic, partition }) => `${topic}:${partition}`));
+  const offlineLogs = stored.file.placements
+    .filter(
+      ({ topic, partition, volume }) => volume !== DEFAULT_LOG_DIR && !found.has(`${topic}:${partition}`),
+    )
+    .map(({ topic, partition, volume }) => ({
+      topic,
+      partition,
+      reason: stored.problems.get(volume) ?? `its directory is missing from volume "${volume}"`,
+    }));
+  return { kind: 'data', path, dataDirectory: path, logs, ...(offlineLogs.length > 0 && { offlineLogs }) };
 }
 
 async function listTopicLogs(fileSystem: FileSystem, directory: string): Promise<InspectedLog[]> {
@@ -176,6 +212,11 @@ async function select(
   const logs = target.logs.filter(
     (log) => log.topic === topic && (partition === undefined || log.partition === partition),
   );
+  const offline = target.offlineLogs?.find(
+    (log) => log.topic === topic && (partition ?? log.partition) === log.partition,
+  );
+  if (offline !== undefined)
+    throw new StorageError('offline', `${topic}:${offline.partition} cannot be read: ${offline.reason}`);
   const [first] = logs;
   if (first !== undefined) {
     const kind = partition === undefined ? 'topic' : 'partition';
@@ -189,13 +230,25 @@ async function select(
   throw new StorageError('data-directory', `${topic} has no partition ${partition ?? ''} in ${target.path}`);
 }
 
-/** Finds the ancestor that contains `path` under `topics/` and has a node file or an index. */
+/**
+ * Finds the ancestor that contains `path` under `topics/` and has a node file or an index, or the owner of a pool volume.
+ * A copy that a move has left or not yet committed has none, because the index and the journal describe the other copy.
+ */
 async function findDataDirectory(fileSystem: FileSystem, path: string): Promise<string | undefined> {
   for (let ancestor = dirname(path); ancestor !== dirname(ancestor); ancestor = dirname(ancestor)) {
-    const [first] = relative(ancestor, path).split('/');
+    const [first, topicDirectory = '', partition] = relative(ancestor, path).split('/');
     if (first !== TOPICS_DIRECTORY) continue;
     const names = await fileSystem.readdir(ancestor);
-    return names.includes(NODE_FILE) || names.includes(INDEX_DIRECTORY) ? ancestor : undefined;
+    const identity = names.includes(LOG_DIR_IDENTITY_FILE)
+      ? await readLogDirIdentity(fileSystem, ancestor)
+      : undefined;
+    if (identity === undefined && !names.includes(NODE_FILE) && !names.includes(INDEX_DIRECTORY))
+      return undefined;
+    const { name = DEFAULT_LOG_DIR, dataDirectory = ancestor } = identity ?? {};
+    const stored = await StoredPlacement.read(fileSystem, dataDirectory);
+    const isCurrent =
+      partition === undefined || stored.holds(name, topicOfDirectoryName(topicDirectory), Number(partition));
+    return isCurrent && stored.roots.get(name) === ancestor ? dataDirectory : undefined;
   }
   return undefined;
 }

@@ -3,6 +3,7 @@ import { errorCodeOf, toStorageError } from '../errors.ts';
 import { TOPIC_FILE, TOPICS_DIRECTORY, topicOfDirectoryName } from '../files/file-names.ts';
 import type { FileSystem } from '../files/file-system.ts';
 import { asFields, readJsonFile } from '../files/metadata-file.ts';
+import { PlacementFile } from '../log-dirs/placement-file.ts';
 
 export interface TopicOnDisk {
   readonly name: string;
@@ -12,7 +13,7 @@ export interface TopicOnDisk {
   readonly partitions: number;
 }
 
-/** Lists the topic directories in name order, without using the MetaStore. @throws StorageError io */
+/** Lists the topic directories in name order, without using the MetaStore. Counts the partitions on pool volumes too. @throws StorageError io */
 export async function findTopicsOnDisk(
   fileSystem: FileSystem,
   dataDirectory: string,
@@ -21,6 +22,10 @@ export async function findTopicsOnDisk(
   try {
     const names = (await fileSystem.readdir(directory)).toSorted();
     const topics: TopicOnDisk[] = [];
+    const pooled = new Map<string, { topicId: string; partitions: number }>();
+    for (const { topic, topicId, partition } of (await PlacementFile.load(fileSystem, dataDirectory))
+      .placements)
+      pooled.set(topic, { topicId, partitions: Math.max(partition + 1, pooled.get(topic)?.partitions ?? 0) });
     for (const name of names) {
       const topicDirectory = join(directory, name);
       if (!(await fileSystem.stat(topicDirectory)).isDirectory) continue;
@@ -28,10 +33,14 @@ export async function findTopicsOnDisk(
         .filter((entry) => /^[0-9]{1,9}$/.test(entry))
         .map(Number);
       const topicId = asFields(await readJsonFile(fileSystem, join(topicDirectory, TOPIC_FILE)))?.['topicId'];
+      const inPool = pooled.get(topicOfDirectoryName(name));
       topics.push({
         name: topicOfDirectoryName(name),
-        topicId: typeof topicId === 'string' ? topicId : undefined,
-        partitions: partitionNumbers.reduce((highest, number) => Math.max(highest, number), -1) + 1,
+        topicId: typeof topicId === 'string' ? topicId : inPool?.topicId,
+        partitions: partitionNumbers.reduce(
+          (highest, number) => Math.max(highest, number + 1),
+          inPool?.partitions ?? 0,
+        ),
       });
     }
     return topics;

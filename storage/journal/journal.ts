@@ -31,6 +31,8 @@ interface JournalOptions {
   readonly random: Random;
   readonly log: Logger;
   readonly counters: StoreCounters;
+  /** The log directory that holds a partition. Rejects while it is offline, so that its entries are retained. */
+  rootOf(partition: PartitionId): Promise<string>;
   /** Durably records {@link Journal.formatVersion} in `node.json`. */
   writeFormatVersion(): Promise<void>;
 }
@@ -118,11 +120,11 @@ export class Journal {
 
   /** Replays the result of `load`, before any log opens. A segment that cannot be written affects only its own log. */
   async replay({ patches, corruptBlocks }: JournalContents): Promise<void> {
-    const { fileSystem, dataDirectory, log } = this.#options;
+    const { log } = this.#options;
     for (const { path, position } of corruptBlocks) log.error('journal.damaged', { path, position });
     await mapConcurrently(patches, JOURNAL_REPLAYS_MAX, (patch) =>
       // Opening the log tries again and reports the error.
-      applyPatch(fileSystem, dataDirectory, patch).catch(() => this.retain(patch)),
+      this.#apply(patch).catch(() => this.retain(patch)),
     );
     log.info('journal.replayed', { segments: patches.length - this.#retainedPatches.size });
     await this.#tryCheckpoint();
@@ -156,9 +158,8 @@ export class Journal {
    * @throws StorageError io, disk-full
    */
   async release(id: PartitionId): Promise<void> {
-    const { fileSystem, dataDirectory } = this.#options;
     for (const patch of this.#retainedPatchesOf(id)) {
-      await applyPatch(fileSystem, dataDirectory, patch).catch((error: unknown) => {
+      await this.#apply(patch).catch((error: unknown) => {
         throw toStorageError(
           error,
           `replaying the journal into ${patch.target.topicDirectory}-${id.partition}`,
@@ -200,6 +201,13 @@ export class Journal {
     await this.#tryCheckpoint();
     for (const file of this.#files) await file.close();
     this.#mayHaveEntries = this.#files.length > 0;
+  }
+
+  async #apply(patch: SegmentPatch): Promise<void> {
+    const { fileSystem, rootOf } = this.#options;
+    await applyPatch(fileSystem, await rootOf(patch.target), patch);
+    // On a volume that was unmounted meanwhile, the segment would have looked deleted.
+    await rootOf(patch.target);
   }
 
   #retainedPatchesOf({ topicId, partition }: PartitionId): SegmentPatch[] {

@@ -67,22 +67,22 @@ async function readFile(fileSystem: FileSystem, path: string): Promise<Buffer> {
 /** Returns undefined if the topic's directory now belongs to another topic id. */
 export async function segmentPathOf(
   fileSystem: FileSystem,
-  dataDirectory: string,
+  root: string,
   target: JournalTarget,
 ): Promise<string | undefined> {
-  const directory = join(dataDirectory, TOPICS_DIRECTORY, target.topicDirectory);
+  const directory = join(root, TOPICS_DIRECTORY, target.topicDirectory);
   const topicId = await readTopicId(fileSystem, directory);
   if (topicId !== undefined && topicId !== target.topicId) return undefined;
   return join(directory, String(target.partition), segmentFileName(target.leaderEpoch, target.baseOffset));
 }
 
-/** Writes a patch to its segment and flushes it. */
+/** Writes a patch to its segment and flushes it. @param root the log directory that holds the partition */
 export async function applyPatch(
   fileSystem: FileSystem,
-  dataDirectory: string,
+  root: string,
   { target, extents }: SegmentPatch,
 ): Promise<void> {
-  const path = await segmentPathOf(fileSystem, dataDirectory, target);
+  const path = await segmentPathOf(fileSystem, root, target);
   // A segment file is durable before its first entry is journaled, so a missing one was deleted.
   const file = path === undefined ? undefined : await openIfExists(fileSystem, path, 'write');
   if (file === undefined) return;

@@ -3,6 +3,7 @@
 import type { RecordRange } from '../base/log-types.ts';
 import type { PartitionTail } from '../cache/tail-cache.ts';
 import type { StorageError } from '../errors.ts';
+import type { DiskSpace } from '../files/disk-space.ts';
 import type { AbortedTransactions } from '../indexes/aborted-transactions.ts';
 import type { OffsetIndex } from '../indexes/offset-index.ts';
 import type { IndexBuilder } from '../indexes/rebuild.ts';
@@ -44,6 +45,8 @@ export interface LogContext {
   /** Topic and partition number, such as `orders-3`, for errors and log events. */
   readonly name: string;
   readonly directory: string;
+  /** Of the log directory that holds this log. */
+  readonly disk: DiskSpace;
   readonly segments: SegmentList;
   readonly tail: PartitionTail;
   readonly index: OffsetIndex;

@@ -85,6 +85,7 @@ export class PartitionLog implements FlusherHost {
       state: this.#state,
       name: this.name,
       directory: options.directory,
+      disk: store.disk,
       segments,
       tail,
       index,

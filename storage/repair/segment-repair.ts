@@ -44,7 +44,7 @@ export async function repairSegment(repair: Repair): Promise<readonly OffsetRang
   // A trial spares the disk a copy of the segment on every attempt while a range is unavailable.
   const trial = new RangeCopier(sources, segment.leaderEpoch, state);
   for (const range of ranges) await trial.copy(range, log.logStartOffset, () => ensureCurrent(repair));
-  if (!(await store.disk.hasSpaceFor(segment.byteSize)))
+  if (!(await log.compacted.disk.hasSpaceFor(segment.byteSize)))
     throw new StorageError('disk-full', `the repair needs ${segment.byteSize} bytes of temporary disk space`);
   ensureCurrent(repair);
   const rewriting = rewrite(repair, new RangeCopier(sources, segment.leaderEpoch, state));

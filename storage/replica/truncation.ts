@@ -1,11 +1,10 @@
 // Truncates, empties or deletes a replica. Everything that refers to the removed records is durably dropped first, then
 // the segments, newest first. A crash at any step therefore leaves a valid prefix of the log.
-
 import { dirname, join } from 'node:path';
 import { readCompactionCheckpoint } from '../compaction/checkpoint.ts';
 import { openSegment } from '../compressed/either-form.ts';
 import { expandSegment } from '../compressed/expand.ts';
-import { errorCodeOf, StorageError } from '../errors.ts';
+import { StorageError } from '../errors.ts';
 import {
   CHECKPOINT_FILE,
   COMPACTION_CHECKPOINT_FILE,
@@ -37,14 +36,9 @@ import type { StoreContext } from '../store-context.ts';
 
 type ReplicaName = Pick<PartitionOptions, 'topic' | 'topicId' | 'partition' | 'logId'>;
 
-export async function replicaExists(store: LogStore, name: ReplicaName): Promise<boolean> {
-  if (!(await store.topicDirectories.has(name.topic, name.topicId))) return false;
-  try {
-    return (await store.context.fileSystem.stat(directoryOf(store, name))).isDirectory;
-  } catch (error) {
-    if (errorCodeOf(error) === 'ENOENT') return false;
-    throw error;
-  }
+/** @throws StorageError offline if its volume is, because the log may then be intact */
+export function replicaExists(store: LogStore, name: ReplicaName): Promise<boolean> {
+  return store.placement.exists(name);
 }
 
 /**
@@ -118,16 +112,22 @@ export async function resetReplica(
 
 /** Deletes a closed log, if it exists. */
 export async function deleteReplica(store: LogStore, name: ReplicaName): Promise<void> {
+  const { fileSystem, index, journal } = store.context;
+  if (store.placement.file.placementOf(name) !== undefined) {
+    await clearLogs(index, name.logId, name.logId);
+    await index.sync?.();
+    await store.deletePlacedPartition(name);
+    return journal.release(name);
+  }
   if (!(await replicaExists(store, name))) return;
-  const { fileSystem } = store.context;
   const directory = directoryOf(store, name);
   await removeRecords(store, name, Number.POSITIVE_INFINITY);
   await fileSystem.removeTree(directory);
   await fileSystem.syncDirectory(dirname(directory));
 }
 
-function directoryOf(store: LogStore, { topic, partition }: ReplicaName): string {
-  return store.topicDirectories.partitionDirectory(topic, partition);
+function directoryOf(store: LogStore, name: ReplicaName): string {
+  return store.placement.directoryOf(name);
 }
 
 async function removeRecords(store: LogStore, name: ReplicaName, fromOffset: number): Promise<string[]> {

@@ -93,6 +93,17 @@ export class EpochDirectory {
     return [...this.#files.keys()];
   }
 
+  /** The real directory, and the files behind some of the log's names, cut to the given lengths. */
+  storedPrefixes(lengths: ReadonlyMap<string, number>): { source: string; files: Required<StoredFile>[] } {
+    const files = [...lengths].flatMap(([name, length]) => {
+      const stored = this.#files.get(name);
+      return stored === undefined
+        ? []
+        : { file: stored.file, bytes: Math.min(stored.bytes ?? length, length) };
+    });
+    return { source: this.#options.directory, files };
+  }
+
   async stat(name: string): Promise<FileStatus> {
     const stored = this.#find(name);
     return validStatus(await this.#access(stored, (path) => this.#options.fileSystem.stat(path)), stored);

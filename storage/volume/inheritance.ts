@@ -46,9 +46,7 @@ export async function inherit(
       await fileSystem.syncDirectory(dirname(path));
     }
   }
-  const names = (await fileSystem.readdir(directory)).filter((name) => writerEpochOf(name) !== undefined);
-  const storedEpoch = names.reduce((highest, name) => Math.max(highest, writerEpochOf(name)!), NO_EPOCH);
-  if (storedEpoch >= leaderEpoch) throw new StaleEpochError(directory, storedEpoch);
+  const names = await namesBefore(fileSystem, directory, leaderEpoch);
   // Differs from `activeEpoch` only if the metadata was restored from a backup.
   const previousEpoch = await findActiveEpoch(opener, directory, names, activeEpoch);
   let files: Map<string, StoredFile>;
@@ -66,6 +64,22 @@ export async function inherit(
     const size = await currentSize(fileSystem, opener, join(directory, stored.file));
     stored.bytes = Math.min(stored.bytes ?? size, size);
   });
+  return inheritanceOf(files, names);
+}
+
+/** The files of the log in a directory, all of which must be of earlier epochs. @throws StaleEpochError */
+export async function namesBefore(
+  fileSystem: FileSystem,
+  directory: string,
+  leaderEpoch: number,
+): Promise<string[]> {
+  const names = (await fileSystem.readdir(directory)).filter((name) => writerEpochOf(name) !== undefined);
+  const storedEpoch = names.reduce((highest, name) => Math.max(highest, writerEpochOf(name)!), NO_EPOCH);
+  if (storedEpoch >= leaderEpoch) throw new StaleEpochError(directory, storedEpoch);
+  return names;
+}
+
+export function inheritanceOf(files: Map<string, StoredFile>, names: readonly string[]): Inheritance {
   const kept = new Set(Array.from(files.values(), ({ file }) => file));
   return { files, obsoleteFiles: names.filter((name) => !kept.has(name)) };
 }

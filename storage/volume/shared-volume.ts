@@ -15,19 +15,31 @@ import {
   writeJsonFile,
 } from '../files/metadata-file.ts';
 import { readTopicId } from '../files/topic-directories.ts';
+import { DEFAULT_LOG_DIR } from '../log-dirs/log-dir.ts';
 import { DelegationGuard } from './delegations.ts';
 import { EpochDirectory, epochEnded } from './epoch-directory.ts';
 import { VOLUME_FORMAT_VERSION } from './epoch-manifest.ts';
-import { inherit, type Succession } from './inheritance.ts';
+import { type CopyObserver, copyFiles, progressDirectoryOf } from './file-copy.ts';
+import { inherit, inheritanceOf, namesBefore, type Succession } from './inheritance.ts';
 import { LOGS_DIRECTORY, markerFileName } from './names.ts';
 
 /** Attempts to remove a directory that other nodes are removing too. */
 const REMOVAL_ATTEMPTS_MAX = 100;
 
-interface Takeover extends Succession {
-  readonly topic: string;
+interface PartitionDirectory {
   readonly topicId: string;
   readonly partition: number;
+  /** Rises with each move between pool volumes. Default 0. */
+  readonly generation?: number;
+}
+
+interface Takeover extends Succession, PartitionDirectory {
+  readonly topic: string;
+}
+
+interface MoveTarget extends CopyObserver {
+  readonly volume: SharedVolume;
+  readonly generation: number;
 }
 
 export class SharedVolume {
@@ -37,14 +49,58 @@ export class SharedVolume {
   readonly #fileSystem: FileSystem;
   readonly #guard: DelegationGuard;
   /** By {@link EpochDirectory.path}; at most one per partition. */
-  readonly #epochs = new Map<string, EpochDirectory>();
+  readonly #epochs: Map<string, EpochDirectory>;
+  /** The pool volumes that the cluster has marked, by name. Only the volume at `cluster.shared_dir` has any. */
+  readonly #pool = new Map<string, SharedVolume>();
 
-  constructor(directory: string, log: Logger, fileSystem = nodeFileSystem) {
+  /** @param main the volume at `cluster.shared_dir`, if this is a pool volume */
+  constructor(directory: string, log: Logger, fileSystem = nodeFileSystem, main?: SharedVolume) {
     this.directory = directory;
     this.#logsDirectory = join(directory, LOGS_DIRECTORY);
     this.#log = log;
     this.#fileSystem = fileSystem;
-    this.#guard = new DelegationGuard(fileSystem, threadPoolSize());
+    this.#guard = main ? main.#guard : new DelegationGuard(fileSystem, threadPoolSize());
+    this.#epochs = main ? main.#epochs : new Map();
+  }
+
+  poolVolume(directory: string): SharedVolume {
+    return new SharedVolume(directory, this.#log, this.#fileSystem, this);
+  }
+
+  addToPool(name: string, volume: SharedVolume): void {
+    this.#pool.set(name, volume);
+  }
+
+  removeFromPool(name: string): void {
+    this.#pool.delete(name);
+  }
+
+  get poolNames(): string[] {
+    return [...this.#pool.keys()];
+  }
+
+  /** @throws StorageError offline */
+  named(name: string): SharedVolume {
+    const volume = name === DEFAULT_LOG_DIR ? this : this.#pool.get(name);
+    if (volume === undefined) throw new StorageError('offline', `volume "${name}" is offline`);
+    return volume;
+  }
+
+  /** Allows only what other nodes leave while they mark the volume. @throws StorageError offline */
+  async requireUnused(): Promise<void> {
+    const names = await this.#fileSystem.readdir(this.directory).catch((error: unknown) => {
+      if (errorCodeOf(error) !== 'ENOENT') throw error;
+      throw new StorageError('offline', `${this.directory} does not exist; mount the volume and create it`);
+    });
+    if (names.some((name) => !/^(?:lost\+found|logs|volume-.+|\..+)$/.test(name)) || (await this.hasLogs()))
+      throw new StorageError(
+        'offline',
+        `${this.directory} is not empty; a new volume needs an empty directory`,
+      );
+  }
+
+  get fileSystem(): FileSystem {
+    return this.#fileSystem;
   }
 
   /** A marker distinguishes the cluster's volume from any other directory, such as an empty mount point. */
@@ -62,16 +118,16 @@ export class SharedVolume {
   }
 
   /** Also detects the type of the file system. @throws StorageError data-directory, format */
-  async checkMarker(volumeId: string): Promise<void> {
+  async checkMarker(volumeId: string, setting = 'cluster.shared_dir'): Promise<void> {
     const path = this.#markerPath(volumeId);
     const fields = asFields(await readJsonFile(this.#fileSystem, path));
     if (fields === undefined)
       throw new StorageError(
         'data-directory',
-        `${path} is missing or corrupt; mount the volume that the cluster's other nodes use at cluster.shared_dir`,
+        `${path} is missing or corrupt; mount the volume that the cluster's other nodes use at ${setting}`,
       );
     checkFormatVersion(fields['formatVersion'], path, VOLUME_FORMAT_VERSION);
-    this.#guard.isNfs = (await this.#fileSystem.isNfs?.(this.directory)) ?? false;
+    this.#guard.isNfs ||= (await this.#fileSystem.isNfs?.(this.directory)) ?? false;
   }
 
   /** Whether a cluster has stored logs on the volume. */
@@ -104,12 +160,33 @@ export class SharedVolume {
     await fileSystem.syncDirectory(root);
   }
 
-  /** Fences the partition's previous leader. Pass the result to {@link release} in the end. */
-  async takeOver(takeover: Takeover): Promise<EpochDirectory> {
-    const { topic, topicId, partition, leaderEpoch: epoch } = takeover;
+  /**
+   * Fences the partition's previous leader. Pass the result to {@link release} in the end.
+   * @param move copies the inherited files there, and continues the log in that directory
+   */
+  async takeOver(takeover: Takeover, move?: MoveTarget): Promise<EpochDirectory> {
+    const { topic, leaderEpoch: epoch } = takeover;
     const [fileSystem, guard] = [this.#fileSystem, this.#guard];
-    const directory = join(this.#topicDirectory(topicId), String(partition));
-    const inheritance = await inherit(fileSystem, guard.takeovers, directory, takeover);
+    const source = this.#partitionDirectory(takeover);
+    const directory = move
+      ? move.volume.#partitionDirectory({ ...takeover, generation: move.generation })
+      : source;
+    let inheritance = await inherit(fileSystem, guard.takeovers, source, takeover);
+    if (move !== undefined) {
+      const files = Array.from(inheritance.files.values(), ({ file, bytes }) => ({ file, bytes: bytes! })); // all measured
+      const { onProgress } = move;
+      await copyFiles({
+        fileSystem,
+        opener: guard.takeovers,
+        source,
+        target: directory,
+        files,
+        isLive: false,
+        onProgress,
+      });
+      inheritance = inheritanceOf(inheritance.files, await namesBefore(fileSystem, directory, epoch));
+      await this.#removeTree(progressDirectoryOf(directory));
+    }
     const opened = new EpochDirectory(
       { fileSystem, guard, log: this.#log, directory, topic, epoch },
       inheritance,
@@ -124,22 +201,59 @@ export class SharedVolume {
 
   /** Every node calls this after closing the topic's logs, which also removes whatever a delayed leader created. */
   async deleteTopic(topicId: string): Promise<void> {
+    await this.#removeTree(this.#topicDirectory(topicId));
+    for (const name of await this.#fileSystem.readdir(this.#logsDirectory)) {
+      if (name.startsWith(`${topicId}.`)) await this.#removeTree(join(this.#logsDirectory, name));
+    }
+    await this.#fileSystem.syncDirectory(this.#logsDirectory);
+  }
+
+  /** Copies the start of some files of an open log to this volume. @param lengths by the names that the log uses */
+  copyFrom(
+    open: EpochDirectory,
+    to: PartitionDirectory,
+    lengths: ReadonlyMap<string, number>,
+    { onProgress }: CopyObserver,
+  ): Promise<void> {
+    const [fileSystem, opener, target] = [
+      this.#fileSystem,
+      this.#guard.takeovers,
+      this.#partitionDirectory(to),
+    ];
+    return copyFiles({
+      fileSystem,
+      opener,
+      ...open.storedPrefixes(lengths),
+      target,
+      isLive: true,
+      onProgress,
+    });
+  }
+
+  /** Deletes a directory that a partition has left, or that a cancelled move was filling. */
+  async deletePartition(name: PartitionDirectory): Promise<void> {
+    const directory = this.#partitionDirectory(name);
+    for (const path of [progressDirectoryOf(directory), directory]) await this.#removeTree(path);
+    await this.#fileSystem.syncDirectory(dirname(directory)).catch((error: unknown) => {
+      if (errorCodeOf(error) !== 'ENOENT') throw error;
+    });
+  }
+
+  async #removeTree(path: string): Promise<void> {
     for (let attempt = 1; ; attempt++) {
       try {
-        await this.#fileSystem.removeTree(this.#topicDirectory(topicId));
-        break;
+        return await this.#fileSystem.removeTree(path);
       } catch (error) {
         const isConcurrent = ['ENOENT', 'ENOTEMPTY', 'ESTALE'].includes(errorCodeOf(error) ?? '');
         if (!isConcurrent || attempt === REMOVAL_ATTEMPTS_MAX) throw error;
       }
     }
-    await this.#fileSystem.syncDirectory(this.#logsDirectory);
   }
 
   /** Adds the epoch directories to a node's file system. Free space is the volume's, and nothing is preallocated. */
   mountIn(local: FileSystem): FileSystem {
-    const prefix = this.#logsDirectory + sep;
-    const isShared = (path: string) => path.startsWith(prefix);
+    const isShared = (path: string) =>
+      [this, ...this.#pool.values()].some((volume) => path.startsWith(volume.#logsDirectory + sep));
     const parentOf = (path: string) => this.#epochAt(dirname(path));
     return {
       open: async (path, mode, synchronous) => {
@@ -173,6 +287,13 @@ export class SharedVolume {
   #topicDirectory(topicId: string): string {
     assert(/^[\w-]+$/.test(topicId), `"${topicId}" is a valid topic id`);
     return join(this.#logsDirectory, topicId);
+  }
+
+  #partitionDirectory({ topicId, partition, generation = 0 }: PartitionDirectory): string {
+    return join(
+      this.#topicDirectory(topicId) + (generation === 0 ? '' : `.${generation}`),
+      String(partition),
+    );
   }
 
   #markerPath(volumeId: string): string {

@@ -17,6 +17,8 @@ const PATHS: Readonly<Record<string, string>> = {
   listProblems: 'problems',
   getHistory: 'history',
   getScrub: 'scrub',
+  listVolumes: 'volumes',
+  getTopicVolumes: `topics/${NAME}/volumes`,
   listSegments: `topics/${NAME}/partitions/0/segments`,
   getBatchPosition: `topics/${NAME}/partitions/0/position?offset=0`,
   listGroups: 'groups',

@@ -1,7 +1,9 @@
 // Checks that the storage programs depend on every sync of the commit path: `npx tsx test/crash/missing-syncs.ts`.
 // Each sync in turn is replaced by a no-op, and seeds run until a program fails that passes with the sync in place.
 import type { FileSystem } from '../../storage/files/file-system.ts';
+import { runMoveProgram } from './move-program.ts';
 import { runProgram } from './program.ts';
+import { runSharedMoveProgram } from './shared-move-program.ts';
 
 const SEEDS_MAX = 5000;
 
@@ -31,6 +33,22 @@ const SYNCS: Readonly<Record<string, Sync>> = {
   ],
 };
 
+const MOVE_SYNCS: Readonly<Record<string, Sync>> = {
+  'move, copied file': ['datasync', /./, /directory-copy/],
+  'move, target directory': ['syncDirectory', /./, /directory-copy/],
+  "move, target's parent": ['syncDirectory', /./, /createDirectory/],
+  'move, volumes.json': ['datasync', /volumes\.json\.new$/],
+  'move, directory of volumes.json': ['syncDirectory', /^\/data$/, /placement-file/],
+  "move, source's parent": ['syncDirectory', /\/events$/, /^(?!.*createDirectory).*local-placement/s],
+  'move, identity file': ['datasync', /pool-volume\.json\.new$/],
+};
+
+const SHARED_MOVE_SYNCS: Readonly<Record<string, Sync>> = {
+  'shared move, copied file': ['datasync', /./, /file-copy/],
+  'shared move, target directory before a mark': ['syncDirectory', /\/0$/, /copyFile /],
+  "shared move, target's parents": ['syncDirectory', /(?<!\/0)$/, /file-copy/],
+};
+
 function without([operation, paths, caller]: Sync, fileSystem: FileSystem): FileSystem {
   const skips = (attempted: Operation, path: string): boolean =>
     attempted === operation && paths.test(path) && (caller?.test(new Error().stack ?? '') ?? true);
@@ -50,24 +68,30 @@ function without([operation, paths, caller]: Sync, fileSystem: FileSystem): File
   };
 }
 
-async function firstFailure(sync: Sync): Promise<string | undefined> {
+async function firstFailure(sync: Sync, run: typeof runProgram): Promise<string | undefined> {
   for (let seed = 1; seed <= SEEDS_MAX; seed++) {
     try {
-      await runProgram(seed, new Map(), (fileSystem) => without(sync, fileSystem));
+      await run(seed, new Map(), (fileSystem) => without(sync, fileSystem));
     } catch (error) {
       const [message = ''] = (error as Error).message.split('\n');
       // A skipped sync cannot hang, which says nothing about durability.
       if (message.includes('watchdog')) continue;
-      await runProgram(seed);
+      await run(seed);
       return message;
     }
   }
   return undefined;
 }
 
-for (const [name, sync] of Object.entries(SYNCS)) {
-  if (!name.includes(process.argv[2] ?? '')) continue;
-  const failure = await firstFailure(sync);
-  console.log(`${name}: ${failure ?? `NOT DETECTED in ${SEEDS_MAX} seeds`}`);
-  if (failure === undefined) process.exitCode = 1;
+for (const [syncs, run] of [
+  [SYNCS, runProgram],
+  [MOVE_SYNCS, runMoveProgram],
+  [SHARED_MOVE_SYNCS, runSharedMoveProgram],
+] as const) {
+  for (const [name, sync] of Object.entries(syncs)) {
+    if (!name.includes(process.argv[2] ?? '')) continue;
+    const failure = await firstFailure(sync, run);
+    console.log(`${name}: ${failure ?? `NOT DETECTED in ${SEEDS_MAX} seeds`}`);
+    if (failure === undefined) process.exitCode = 1;
+  }
 }

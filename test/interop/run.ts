@@ -18,6 +18,7 @@ import { javaClients } from './java-clients.ts';
 import { kafkaSecurity } from './kafka-security.ts';
 import { kafkaToMqtt } from './kafka-to-mqtt.ts';
 import { kafkaWriterCase } from './kafka-writer.ts';
+import { logDirs } from './log-dirs.ts';
 import { logFiles } from './log-files.ts';
 import { mqttClients } from './mqtt-clients.ts';
 import { mqttDelivery } from './mqtt-differential/delivery.ts';
@@ -55,6 +56,7 @@ const cases: readonly InteropCase[] = [
   ...offsets,
   ...groupCases,
   ...topicTools,
+  logDirs,
   ...logFiles,
   ...packageCases,
   ...imageCases,

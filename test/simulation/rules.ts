@@ -496,8 +496,8 @@ export const RULES: Readonly<Record<string, SafetyRule>> = {
       ['storage/volume/inheritance.ts', 'await revokeFence(opener, directory, previousEpoch);', ''],
       [
         'storage/volume/inheritance.ts',
-        'const kept =',
-        'await revokeFence(opener, directory, previousEpoch); const kept =',
+        'return inheritanceOf(',
+        'await revokeFence(opener, directory, previousEpoch); return inheritanceOf(',
       ],
     ],
   },

@@ -54,6 +54,7 @@ export const publishHandler: PacketHandler = {
     if (client.context.hooks.authorizePublish !== undefined && !isAuthorized(client, route)) return undefined;
     const partition = route.partition(client.session.owner);
     if (partition === undefined) return awaitTopic(client, route);
+    if (partition.reopening !== undefined) return partition.reopening;
     if (partition.topic === OVERFLOW_TOPIC) client.context.routes.reportOverflow(route, client.session.owner);
     const oversized = checkSize(route, partition, end - start);
     if (oversized !== undefined) return reject(client, route, oversized);

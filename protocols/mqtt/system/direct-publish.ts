@@ -50,8 +50,9 @@ export function publishDirectly(
   const route = resolveRoute(context, author, message.topic);
   const refused = checkTopic(hub, author.principal, route, true);
   if (refused !== undefined) return refused;
-  if (route.partition(ownerOf(hub.access, author.principal)) !== undefined)
-    return publishTo(context, author, message, route);
+  const partition = route.partition(ownerOf(hub.access, author.principal));
+  if (partition?.reopening) return partition.reopening.then(() => publishTo(context, author, message, route));
+  if (partition !== undefined) return publishTo(context, author, message, route);
   return Promise.resolve(createTopic(hub, author.principal, route)).then(
     (failure) => failure ?? publishTo(context, author, message, route),
   );

@@ -14,7 +14,6 @@ import { decodeCursor, encodeCursor, nameQuery, type Page, type PageQuery } from
 import { largest } from '../http/ranking.ts';
 import type { AdminTarget } from '../http/target.ts';
 import type { Consumer } from '../monitoring/consumers.ts';
-import type { NodeScrub } from '../node/scrub.ts';
 import { mergeDevices } from './merge-devices.ts';
 import { mergeHistories, mergeOverviews, mergeProblems } from './merge-overviews.ts';
 import { mergePages, type PageOrder } from './merge-pages.ts';
@@ -58,6 +57,13 @@ const LEADER: OnOwner = {
     topics.partition(topic, partition) === undefined ? cluster.nodeId : cluster.leaderOf(topic, partition),
 };
 
+const BY_NODE: OnAllNodes = {
+  merge: (replies: readonly NodeReply<Page<{ readonly nodeId: number }>>[]) => ({
+    items: replies.flatMap(({ reply }) => reply.items).sort((a, b) => a.nodeId - b.nodeId),
+    next: null,
+  }),
+};
+
 function list<Item>(order: PageOrder<Item>): OnAllNodes {
   return {
     merge(replies: readonly NodeReply<Page<Item>>[], query: PageQuery & { sort?: keyof Item | 'name' }) {
@@ -75,12 +81,10 @@ export const PLACEMENTS: Readonly<Record<string, OnOwner | OnAllNodes>> = {
   getOverview: { merge: mergeOverviews },
   listProblems: { merge: mergeProblems },
   getHistory: { merge: mergeHistories },
-  getScrub: {
-    merge: (replies: readonly NodeReply<Page<NodeScrub>>[]) => ({
-      items: replies.flatMap(({ reply }) => reply.items).sort((a, b) => a.nodeId - b.nodeId),
-      next: null,
-    }),
-  },
+  getScrub: BY_NODE,
+  listVolumes: BY_NODE,
+  getTopicVolumes: BY_NODE,
+  moveToVolume: BY_NODE,
   listSegments: LEADER,
   getBatchPosition: LEADER,
 

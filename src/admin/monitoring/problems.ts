@@ -41,6 +41,7 @@ type Check = (context: CheckContext) => Iterable<Problem> | AsyncIterable<Proble
 const NODE_CHECKS: readonly Check[] = [
   readiness,
   storage,
+  volumes,
   bridges,
   sinks,
   idleGroups,
@@ -98,6 +99,26 @@ async function* storage({ target }: CheckContext): AsyncGenerator<Problem> {
   const { length } = target.scrubStatus().damaged;
   if (length > 0)
     yield error('segments-damaged', `segments with corrupt records: ${length}`, pageLink('overview'));
+}
+
+/** Readiness reports the volumes whose partitions are affected. */
+async function* volumes({ target: { hub }, principal }: CheckContext): AsyncGenerator<Problem> {
+  const link = pageLink('overview');
+  for (const { name, problem, partitions } of hub.logDirs.list().slice(1)) {
+    if (problem !== undefined && partitions === 0)
+      yield warning('volume-offline', `volume "${name}" is offline: ${problem}`, link);
+    const space = await hub.logDirs.space(name);
+    if (space !== undefined && space.usableBytes < space.totalBytes * LOW_DISK_RATIO)
+      yield warning('volume-low', `less than ${LOW_DISK_RATIO * 100}% of volume "${name}" is free`, link);
+  }
+  for (const { topic, partition, to, error } of hub.logDirs.moves()) {
+    if (error !== undefined && hub.access.allows(principal, 'describe', 'topic', topic))
+      yield warning(
+        'volume-move-failing',
+        `${topic}-${partition} cannot move to volume "${to}": ${error}`,
+        link,
+      );
+  }
 }
 
 async function* bridges({ target: { hub, messaging } }: CheckContext): AsyncGenerator<Problem> {

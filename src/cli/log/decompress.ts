@@ -1,4 +1,5 @@
 import { utimes } from 'node:fs/promises';
+import { join, sep } from 'node:path';
 import { lockDirectory, nodeFileSystem, StorageError } from '../../../storage/index.ts';
 import {
   type CompressedSegment,
@@ -21,42 +22,54 @@ const sum = (segments: readonly CompressedSegment[], size: 'byteSize' | 'fileByt
   segments.reduce((bytes, segment) => bytes + segment[size], 0);
 
 export function decompress(location: LogLocation, { dryRun }: DecompressOptions, io: CliIo): Promise<number> {
-  return withLogTarget(location, io, async ({ kind, dataDirectory, logs, path }) => {
-    if (kind === 'volume') {
-      io.err(`polylog: ${path} is on a shared volume, whose logs only their leaders may change.\n`);
-      return EXIT.failed;
-    }
-    if (kind === 'file') {
-      io.err(`polylog: ${path} is a file. Give a data, topic or partition directory.\n`);
-      return EXIT.usage;
-    }
-    const lock = dataDirectory === undefined ? undefined : await lockDirectory(dataDirectory, 'tool');
-    try {
-      // Refuses a directory of a newer format before anything changes.
-      if (dataDirectory !== undefined) await readNodeIdentity(nodeFileSystem, dataDirectory);
-      const segments: CompressedSegment[] = [];
-      for (const { directory } of logs)
-        for (const segment of await findCompressedSegments(nodeFileSystem, directory)) segments.push(segment);
-      if (!dryRun) {
-        await requireSpace(path, segments);
-        await decompressLogs(logs, new LogProgress(io, sum(segments, 'byteSize')));
+  return withLogTarget(
+    location,
+    io,
+    async ({ kind, dataDirectory, logs, path, offlineLogs: [offline] = [] }) => {
+      if (kind === 'volume') {
+        io.err(`polylog: ${path} is on a shared volume, whose logs only their leaders may change.\n`);
+        return EXIT.failed;
       }
-      const sizes = `${formatByteCount(sum(segments, 'fileBytes'))} to ${formatByteCount(sum(segments, 'byteSize'))}`;
-      const count = `${segments.length} segment${segments.length === 1 ? '' : 's'}`;
-      io.out(
-        `${displayPath(path, io)}: ${dryRun ? 'would decompress' : 'decompressed'} ${count} from ${sizes}\n`,
-      );
-      if (kind === 'data' && !dryRun) io.out(await lowerVersion(path));
-    } finally {
-      await lock?.close();
-    }
-    return EXIT.done;
-  });
+      if (kind === 'file') {
+        io.err(`polylog: ${path} is a file. Give a data, topic or partition directory.\n`);
+        return EXIT.usage;
+      }
+      // The version must not be lowered while a log may still hold compressed segments.
+      if (offline !== undefined)
+        throw new StorageError(
+          'offline',
+          `${offline.topic}:${offline.partition} cannot be read: ${offline.reason}`,
+        );
+      const lock = dataDirectory === undefined ? undefined : await lockDirectory(dataDirectory, 'tool');
+      try {
+        // Refuses a directory of a newer format before anything changes.
+        if (dataDirectory !== undefined) await readNodeIdentity(nodeFileSystem, dataDirectory);
+        const segments: CompressedSegment[] = [];
+        for (const { directory } of logs)
+          for (const segment of await findCompressedSegments(nodeFileSystem, directory))
+            segments.push(segment);
+        if (!dryRun) {
+          const roots = new Set(logs.map(({ directory }) => join(directory, '..', '..', '..')));
+          for (const root of roots) await requireSpace(root, segments);
+          await decompressLogs(logs, new LogProgress(io, sum(segments, 'byteSize')));
+        }
+        const sizes = `${formatByteCount(sum(segments, 'fileBytes'))} to ${formatByteCount(sum(segments, 'byteSize'))}`;
+        const count = `${segments.length} segment${segments.length === 1 ? '' : 's'}`;
+        io.out(
+          `${displayPath(path, io)}: ${dryRun ? 'would decompress' : 'decompressed'} ${count} from ${sizes}\n`,
+        );
+        if (kind === 'data' && !dryRun) io.out(await lowerVersion(path));
+      } finally {
+        await lock?.close();
+      }
+      return EXIT.done;
+    },
+  );
 }
 
 /** A segment exists in both forms until it is replaced. */
 async function requireSpace(directory: string, segments: readonly CompressedSegment[]): Promise<void> {
-  const local = segments.filter(({ path }) => path.startsWith(directory));
+  const local = segments.filter(({ path }) => path.startsWith(join(directory, sep)));
   const largestBytes = local.reduce((bytes, { fileBytes }) => Math.max(bytes, fileBytes), 0);
   const neededBytes = sum(local, 'byteSize') - sum(local, 'fileBytes') + largestBytes;
   const freeBytes = await nodeFileSystem.freeBytes(directory).catch(() => neededBytes);

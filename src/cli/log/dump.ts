@@ -39,13 +39,16 @@ export function dump(location: LogLocation, options: DumpOptions, io: CliIo): Pr
     );
     for (const { path, position } of corruptBlocks)
       io.err(`polylog: ${displayPath(path, io)} byte ${position}: corrupt journal block\n`);
+    const { offlineLogs = [] } = target;
+    for (const { topic, partition, reason } of offlineLogs)
+      io.err(`polylog: ${topic}:${partition} cannot be read: ${reason}\n`);
     const files = await selectSegmentFiles(target, options);
     // Show progress only when the output is redirected.
     const showsProgress = io.columns === undefined && io.progress !== undefined;
     const totalBytes = showsProgress ? await totalFileBytes(files.map(({ file }) => file)) : 0;
     const progress = new LogProgress(showsProgress ? io : {}, totalBytes);
     let completedFileBytes = 0;
-    let isCorrupt = corruptBlocks.length > 0;
+    let isCorrupt = corruptBlocks.length + offlineLogs.length > 0;
     for (const { file, isNewest } of files) {
       for await (const frame of dumpFrames(fileSystem, file, offsetRange(options))) {
         progress.update(completedFileBytes + frame.position);

@@ -130,6 +130,8 @@ async function verifyTarget(
 ): Promise<void> {
   if (target.kind === 'data') {
     await checkNodeFile(nodeFileSystem, target.path, findings);
+    for (const { topic, partition, reason } of target.offlineLogs ?? [])
+      findings.error('io', { path: target.path }, `${topic}:${partition} cannot be read: ${reason}`);
     if (context.topics !== undefined) checkPartitionsMatchMetadata(target, context.topics, findings);
   }
   let lastTopicDirectory: string | undefined;
@@ -163,18 +165,19 @@ async function verifyPartition(
 
 /** Warns about partitions that exist only in the MetaStore or only on disk, as after a crash during creation. */
 function checkPartitionsMatchMetadata(
-  { path: dataDirectory, logs }: InspectionTarget,
+  { path: dataDirectory, logs, offlineLogs = [] }: InspectionTarget,
   topics: StoredTopicsByName,
   findings: Findings,
 ): void {
   const partitionsOnDisk = new Map(
     logs.map(({ topic, partition, directory }) => [`${topic}:${partition}`, directory]),
   );
+  const offline = new Set(offlineLogs.map(({ topic, partition }) => `${topic}:${partition}`));
   const directories = new Map(logs.map(({ topic, directory }) => [topic, path.dirname(directory)]));
   for (const [name, { logIds }] of topics) {
     const directory = directories.get(name) ?? path.join(dataDirectory, 'topics', name);
     for (const partition of logIds.keys()) {
-      if (partitionsOnDisk.delete(`${name}:${partition}`)) continue;
+      if (partitionsOnDisk.delete(`${name}:${partition}`) || offline.has(`${name}:${partition}`)) continue;
       const message = `${name}:${partition} is in meta/ but not on disk; the next start creates it empty`;
       findings.warning('records-missing', { path: path.join(directory, `${partition}`) }, message);
     }

@@ -7,6 +7,7 @@ import {
   CLUSTER_KEY,
   type ClusterRecord,
   MOVE_RATE_KEY,
+  poolVolumeKey,
   SETTINGS_KEY,
   VOLUME_KEY,
 } from '../metadata/cluster-records.ts';
@@ -18,6 +19,7 @@ export const isLayoutKey = (key: string): boolean => /^(?:topic|partition|delete
 /** Users are left out, so that their credentials are stored only in etcd and a revoked one cannot return. */
 export const isSupplementKey = (key: string): boolean =>
   [SETTINGS_KEY, VOLUME_KEY, MOVE_RATE_KEY].includes(key) ||
+  key.startsWith(poolVolumeKey('')) ||
   /^security\/(?:rule|quota|generation|declared)\//.test(key);
 
 /**

@@ -18,6 +18,8 @@ export const CATALOG_WRITE = { key: CATALOG_KEY, value: {} } as const;
 export const MIGRATION_KEY = 'migration';
 /** Holds the ID in the name of the volume's marker file. A migration or the first node to start writes both. */
 export const VOLUME_KEY = 'volume';
+/** Holds the same for a pool volume of a shared-volume cluster. */
+export const poolVolumeKey = (name: string): string => `pool-volume/${name}`;
 /** Holds the rate limit of reassignments, in bytes per second. */
 export const MOVE_RATE_KEY = 'move-rate';
 

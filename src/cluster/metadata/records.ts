@@ -36,6 +36,27 @@ export interface PartitionRecord {
   /** Shared volume, where `replicas` holds only the latest leader. The controller chooses it unless `isPinned`. */
   readonly preferredLeader?: number;
   readonly isPinned?: boolean;
+  /** Shared volume: the directory of the partition's files. Default: generation 0 on `cluster.shared_dir`. */
+  readonly location?: VolumeLocation;
+  readonly move?: VolumeMove;
+  /** The generation of the latest move, whether or not it was completed. */
+  readonly lastGeneration?: number;
+  /** Directories of earlier locations and cancelled moves, which the leader deletes. */
+  readonly leftovers?: readonly VolumeLocation[];
+}
+
+export interface VolumeLocation {
+  readonly volume: string;
+  /** Each move copies to a directory of its own, so a delayed deletion cannot affect a partition that has returned. */
+  readonly generation: number;
+}
+
+export interface VolumeMove extends VolumeLocation {
+  /** Set once most bytes are copied. The next takeover then completes the move. */
+  readonly isCopied?: true;
+  /** The number of such takeovers that have failed, and the last reason. */
+  readonly failures?: number;
+  readonly error?: string;
 }
 
 export interface UncertainReplica {

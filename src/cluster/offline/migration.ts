@@ -141,6 +141,10 @@ async function findTopics(
 ): Promise<StoredTopics> {
   const local = await StoredTopics.open(fileSystem, config.dataDirectory);
   if (volume === undefined) return local;
+  if (local.hasPooledPartitions)
+    throw new ClusterError(
+      'some partitions are on pool volumes; move them to the volume "default" with `polylog volumes move` first',
+    );
   if (await volume.hasLogs())
     throw new ClusterError(
       `${volume.directory} already holds a cluster's logs; choose another cluster.shared_dir`,

@@ -24,6 +24,8 @@ export async function withStore<Result>(
   const { dataDirectory: directory, nodeId, storage } = config;
   const store = await openLogStore({
     ...storage,
+    // Without the shared volume, the store would take its pool for local disks.
+    logDirs: config.cluster.sharedDirectory === undefined ? config.logDirs : [],
     directory,
     nodeId,
     clusterId,

@@ -1,6 +1,7 @@
 // The boundary between replication and the node that hosts the replicas.
 import type { Clock, Logger, MetricSink, NodeCondition } from '../../../protocols/port/index.ts';
 import type { LogConfig, LogStore } from '../../../storage/index.ts';
+import type { Placements } from '../../hub/log-dirs.ts';
 import type { HubPartition } from '../../hub/partition.ts';
 import type { ClusterStore } from '../etcd/cluster-store.ts';
 import type { PeerNetwork } from '../peers/peer-network.ts';
@@ -42,6 +43,8 @@ export interface Replicas {
   remove(partition: HubPartition): Promise<void>;
   /** Reopens a failed log. Returns whether it works now. */
   reopen(partition: HubPartition): Promise<boolean>;
+  /** Call once, after the logs are recovered. */
+  startPlacements(): Placements;
   onBrokerEpochChanged(): void;
   /** Brackets the handover before a shutdown. */
   setHandingOver?(isHandingOver: boolean): void;

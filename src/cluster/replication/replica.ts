@@ -138,6 +138,21 @@ export class Replica implements LeaderOwner, FollowerOwner {
     return !this.#hasFailed;
   }
 
+  /** Closes the log and runs `work`. The log is opened again afterwards, and a leader gets a new epoch. */
+  async whileClosed(work: () => Promise<void>): Promise<void> {
+    while (this.#task !== undefined) await this.#task;
+    if (!this.#isStarted || this.#isStopped) return;
+    let outcome: Promise<void> | undefined;
+    this.#hasTaskFailed = false;
+    this.#run(async () => {
+      await this.local.close();
+      outcome = work();
+      await outcome.catch(() => {}); // the caller's failure, not the replica's
+    });
+    await this.#task;
+    await outcome;
+  }
+
   /** Cuts off a damaged batch that no other replica has received. It would otherwise block replication for good. */
   discardUncommitted(log: PartitionLog, offset: number): void {
     if (this.#task === undefined && !this.#isStopped && log === this.local.log)

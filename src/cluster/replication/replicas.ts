@@ -3,6 +3,7 @@ import type { MetricSink, Timer } from '../../../protocols/port/index.ts';
 import { Semaphore } from '../../../storage/base/semaphore.ts';
 import { type LogConfig, type MetaChange, type PartitionLog, StorageError } from '../../../storage/index.ts';
 import { ReplicaCheckpoint } from '../../../storage/replica/index.ts';
+import { localPlacements, type Placements } from '../../hub/log-dirs.ts';
 import type { HubPartition } from '../../hub/partition.ts';
 import { TOPIC_PREFIX, type TopicRecord } from '../../hub/topics/meta-records.ts';
 import { liveKey, partitionKey } from '../metadata/records.ts';
@@ -88,6 +89,13 @@ class NodeReplicas implements Replicas, ReplicaOwner {
 
   async reopen(handle: HubPartition): Promise<boolean> {
     return (await this.#replicaOf(handle)?.reopen()) ?? false;
+  }
+
+  startPlacements(): Placements {
+    return localPlacements(this.#host.store, {
+      whileClosed: async ({ topicId, partition }, work) =>
+        this.#replicas.get(partitionKey(topicId, partition))?.whileClosed(work),
+    });
   }
 
   onBrokerEpochChanged(): void {

@@ -4,12 +4,18 @@ import type { TopicError } from '../../../protocols/port/index.ts';
 import { KeyedMutex } from '../../../storage/base/keyed-mutex.ts';
 import { Semaphore } from '../../../storage/base/semaphore.ts';
 import { withDeadline } from '../../../storage/base/timeout.ts';
-import { type MetaTransaction, StorageError } from '../../../storage/index.ts';
+import {
+  DEFAULT_LOG_DIR,
+  type LogStore,
+  type MetaTransaction,
+  StorageError,
+} from '../../../storage/index.ts';
 import { collisionKeyOf } from '../../config/definitions/topic-names.ts';
 import type { LiveSettings } from '../../hub/hub.ts';
 import { BlockIdAllocator } from '../../hub/id-allocator.ts';
 import { DEFAULT_REPLICATION_FACTOR, LOG_ID_BLOCK } from '../../hub/limits.ts';
 import type { Assignments, TopicBackend } from '../../hub/topics/backend.ts';
+import { volumesOf } from '../../hub/topics/configs.ts';
 import { type TopicRecord, topicKeyOf } from '../../hub/topics/meta-records.ts';
 import type { TopicRegistry } from '../../hub/topics/registry.ts';
 import type { HubTopic } from '../../hub/topics/topic.ts';
@@ -24,7 +30,7 @@ import {
   unchanged,
 } from '../metadata/cluster-records.ts';
 import type { NodeContext } from '../metadata/context.ts';
-import { partitionKey } from '../metadata/records.ts';
+import { type PartitionRecord, partitionKey } from '../metadata/records.ts';
 import type { TopicMirror } from './mirror.ts';
 
 const TRANSACTION_TIMEOUT_MS = 10_000;
@@ -50,12 +56,14 @@ export class Catalog implements TopicBackend {
   readonly #context: NodeContext;
   readonly #mirror: TopicMirror;
   readonly #settings: LiveSettings;
+  readonly #store: LogStore;
   readonly #logIds: BlockIdAllocator;
   readonly #locks = new KeyedMutex();
   /** Concurrent transactions of one node would only refuse each other. */
   readonly #writer = new Semaphore(1);
 
-  constructor(context: NodeContext, mirror: TopicMirror, settings: LiveSettings) {
+  constructor(context: NodeContext, mirror: TopicMirror, settings: LiveSettings, store: LogStore) {
+    this.#store = store;
     this.registry = mirror.registry;
     this.#context = context;
     this.#mirror = mirror;
@@ -145,7 +153,10 @@ export class Catalog implements TopicBackend {
       const replicas = assignments?.[index] ?? placeReplicas(view, logId, factor);
       const minIsr = minIsrOf(record, this.#settings.defaults.config, replicas.length);
       const value = view.isSharedVolume
-        ? newVolumePartition(replicas[0]!, assignments !== undefined, view)
+        ? {
+            ...newVolumePartition(replicas[0]!, assignments !== undefined, view),
+            ...this.#locate(record, logId),
+          }
         : newPartition(replicas, minIsr, view);
       return { key: partitionKey(topicId, first + index), value };
     });
@@ -161,6 +172,14 @@ export class Catalog implements TopicBackend {
     if (error === undefined)
       await withDeadline(this.#context.clock, TRANSACTION_TIMEOUT_MS, this.#mirror.settled(name));
     return error;
+  }
+
+  /** Chooses a pool volume in a shared-volume cluster. A replica is placed by its own node instead. */
+  #locate({ internal, config }: TopicRecord, logId: number): Pick<PartitionRecord, 'location'> {
+    if (internal || !this.#store.context.features.isAllowed) return {};
+    const candidates = this.#store.logDirs.candidates(volumesOf(config, this.#settings.defaults.config));
+    const volume = candidates[logId % candidates.length]!.config.name;
+    return volume === DEFAULT_LOG_DIR ? {} : { location: { volume, generation: 0 } };
   }
 
   /** Each refusal means that another writer made progress. Partition records that are already written are kept. */

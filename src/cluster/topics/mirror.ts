@@ -3,7 +3,7 @@
 import { levelOf } from '../../../storage/base/assert.ts';
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
 import { KeyedMutex } from '../../../storage/base/keyed-mutex.ts';
-import type { LogStore, MetaChange } from '../../../storage/index.ts';
+import { type LogStore, type MetaChange, StorageError } from '../../../storage/index.ts';
 import type { LiveSettings } from '../../hub/hub.ts';
 import { PARTITION_OPEN_CONCURRENCY } from '../../hub/limits.ts';
 import { TOPIC_PREFIX } from '../../hub/topics/meta-records.ts';
@@ -143,13 +143,21 @@ export class TopicMirror {
 
   async #acknowledgeTombstones(): Promise<void> {
     const { nodeId, metadata, view } = this.#context;
+    let offlineError: StorageError | undefined;
     await mapConcurrently(
       this.#pendingTombstones(),
       PARTITION_OPEN_CONCURRENCY,
       async ([topicId, { value }]) => {
-        await this.#files.run(value.name, async () => {
-          if (!this.#isClosed) await this.#store.deleteTopic(value.name, topicId, value.logIds);
-        });
+        try {
+          await this.#files.run(value.name, async () => {
+            if (!this.#isClosed) await this.#store.deleteTopic(value.name, topicId, value.logIds);
+          });
+        } catch (error) {
+          // The tombstone stays until a shared pool volume returns, but the other topics are deleted meanwhile.
+          if (!(error instanceof StorageError) || error.code !== 'offline') throw error;
+          offlineError = error;
+          return;
+        }
         const stored = view.tombstones.get(topicId);
         if (stored === undefined || this.#isClosed) return;
         const key = tombstoneKey(topicId);
@@ -160,5 +168,6 @@ export class TopicMirror {
         });
       },
     );
+    if (offlineError !== undefined) throw offlineError;
   }
 }

@@ -5,6 +5,7 @@ import type { SharedVolume } from '../../../storage/volume/index.ts';
 import { ClusterError, VOLUME_KEY } from '../metadata/cluster-records.ts';
 import type { NodeContext } from '../metadata/context.ts';
 import { retryAtStartup } from '../metadata/startup-retry.ts';
+import { SharedPool } from './pool.ts';
 
 /** @throws ClusterError */
 export async function attachVolume(
@@ -24,6 +25,7 @@ export async function attachVolume(
   } catch (error) {
     throw new ClusterError(`cannot use the shared volume: ${(error as Error).message}`, { cause: error });
   }
+  await store.logDirs.start(new SharedPool(context, volume, store.identity.clusterId));
 }
 
 async function markVolume(

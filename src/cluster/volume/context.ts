@@ -10,6 +10,8 @@ export interface VolumeContext {
   readonly records: RecordWriter;
   /** Limits the logs that are being recovered. */
   readonly recoveries: Semaphore;
+  /** Limits the partitions that are being copied to another pool volume. */
+  readonly moves: Semaphore;
   /** Recoveries that have timed out and are still in flight. */
   readonly hungRecoveries: Set<Promise<void>>;
   readonly counters: { takeovers: number; resignations: number };

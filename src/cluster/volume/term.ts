@@ -4,10 +4,12 @@ import { withDeadline } from '../../../storage/base/timeout.ts';
 import { type PartitionLog, type PartitionOptions, StorageError } from '../../../storage/index.ts';
 import type { EpochDirectory } from '../../../storage/volume/index.ts';
 import type { HubPartition } from '../../hub/partition.ts';
-import type { PartitionRecord } from '../metadata/records.ts';
+import type { PartitionRecord, VolumeMove } from '../metadata/records.ts';
 import type { StoredRecord } from '../replication/record-writer.ts';
 import type { VolumeContext } from './context.ts';
 import { VolumeLeader } from './leader.ts';
+import { locationOf, withMoveCommitted } from './move-records.ts';
+import { Relocation } from './relocation.ts';
 
 /** A node whose previous log of the partition is still open after this long is assumed to have a hung mount. */
 const PREVIOUS_CLOSE_MS = 1000;
@@ -27,6 +29,10 @@ export class Term {
   /** Resolves when this term and all earlier ones have no I/O in flight. */
   readonly closed: Promise<void>;
   error: unknown;
+  /** Defined once the node leads. */
+  relocation: Relocation | undefined;
+  /** The move to another pool volume that this takeover completes. */
+  readonly #move: VolumeMove | undefined;
   readonly #context: VolumeContext;
   readonly #owner: TermOwner;
   #recovery: Promise<void> | undefined;
@@ -43,6 +49,7 @@ export class Term {
     previousClosed = Promise.resolve(),
   ) {
     this.leaderEpoch = record.leaderEpoch;
+    this.#move = record.move?.isCopied ? record.move : undefined;
     this.#context = context;
     this.#owner = owner;
     const ended = new Promise<void>((resolve) => {
@@ -63,6 +70,7 @@ export class Term {
     if (this.#hasEnded) return;
     this.#hasEnded = true;
     this.#leader?.stop();
+    this.relocation?.stop();
     this.#owner.handle.assign(undefined, this.leaderEpoch, undefined);
     this.#onEnded();
   }
@@ -80,7 +88,10 @@ export class Term {
     // The previous log could otherwise still write to the partition's index.
     if ((await withDeadline(this.#context.host.clock, PREVIOUS_CLOSE_MS, previousClosed)) === 'deadline')
       throw new StorageError('io', 'the log of an earlier epoch is still waiting for the shared volume');
+    await this.#verifyVolumes(record);
     await recoveries.run(() => this.#recoverInTime(record));
+    // A volume that was unmounted meanwhile could have looked empty.
+    await this.#verifyVolumes(record);
     await this.#storeActiveEpoch();
     if (this.#hasEnded) return;
     const [directory, log] = [this.#directory, this.#log];
@@ -93,6 +104,14 @@ export class Term {
     });
     counters.takeovers++;
     handle.assign(log, this.leaderEpoch, this.#leader);
+    this.relocation = new Relocation(this.#context, this.#owner, log, directory);
+    this.relocation.update();
+  }
+
+  async #verifyVolumes(record: PartitionRecord): Promise<void> {
+    const { logDirs } = this.#context.host.store;
+    await logDirs.verified(locationOf(record).volume);
+    if (this.#move !== undefined) await logDirs.verified(this.#move.volume);
   }
 
   /** After a timeout, the queued recoveries fail at once instead of timing out in turn. */
@@ -109,10 +128,22 @@ export class Term {
     throw new StorageError('io', `the takeover timed out after ${flushTimeoutMs} ms`);
   }
 
-  async #recover({ leaderEpoch, activeEpoch }: PartitionRecord): Promise<void> {
+  async #recover(record: PartitionRecord): Promise<void> {
     const { host, volume } = this.#context;
+    const { leaderEpoch, activeEpoch } = record;
+    const location = locationOf(record);
     const options = { ...this.#owner.logOptions(), leaderEpoch };
-    this.#directory = await volume.takeOver({ ...options, activeEpoch });
+    const move = this.#move && {
+      volume: volume.named(this.#move.volume),
+      generation: this.#move.generation,
+      onProgress: async () => {
+        if (this.#hasEnded) throw new StorageError('closed', 'the term has ended');
+      },
+    };
+    const { generation } = location;
+    this.#directory = await volume
+      .named(location.volume)
+      .takeOver({ ...options, activeEpoch, generation }, move);
     if (this.#hasEnded) return;
     this.#log = await host.store.openPartition({ ...options, epochDirectory: this.#directory.path });
     await this.#directory.propose();
@@ -125,7 +156,10 @@ export class Term {
       const { stored } = this.#owner;
       if (stored?.value.leaderEpoch !== activeEpoch) return this.end(false);
       if (stored.value.activeEpoch === activeEpoch) return;
-      const outcome = await this.#context.records.replace(stored, { ...stored.value, activeEpoch });
+      if (this.#move !== undefined && stored.value.move?.generation !== this.#move.generation)
+        throw new StorageError('closed', 'the move was cancelled');
+      const record = this.#move === undefined ? stored.value : withMoveCommitted(stored.value);
+      const outcome = await this.#context.records.replace(stored, { ...record, activeEpoch });
       if (outcome === 'unknown') this.end(false);
     }
   }

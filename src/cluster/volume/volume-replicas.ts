@@ -1,15 +1,17 @@
 // Manages a node's partitions in a shared-volume cluster. Only the leader opens a log, so only it runs retention and compaction.
 import type { MetricSink } from '../../../protocols/port/index.ts';
 import { Semaphore } from '../../../storage/base/semaphore.ts';
-import type { LogConfig } from '../../../storage/index.ts';
+import { type LogConfig, type PartitionName, StorageError } from '../../../storage/index.ts';
 import type { SharedVolume } from '../../../storage/volume/index.ts';
 import { PARTITION_OPEN_CONCURRENCY } from '../../hub/limits.ts';
+import type { Placements } from '../../hub/log-dirs.ts';
 import type { HubPartition } from '../../hub/partition.ts';
 import { partitionKey } from '../metadata/records.ts';
 import type { MetadataView } from '../metadata/view.ts';
 import { RecordWriter } from '../replication/record-writer.ts';
 import type { ReplicaHost, Replicas } from '../replication/replica-host.ts';
 import type { VolumeContext } from './context.ts';
+import { locationOf } from './move-records.ts';
 import { VolumePartition } from './partition.ts';
 
 export class VolumeReplicas implements Replicas {
@@ -27,6 +29,7 @@ export class VolumeReplicas implements Replicas {
       volume,
       records: new RecordWriter(host.metadata),
       recoveries: new Semaphore(PARTITION_OPEN_CONCURRENCY),
+      moves: new Semaphore(1),
       hungRecoveries: new Set(),
       counters: { takeovers: 0, resignations: 0 },
       liveNodeIds: [...view.live.keys()],
@@ -61,6 +64,18 @@ export class VolumeReplicas implements Replicas {
     if (log?.failed === undefined) return true;
     this.#partitions.get(partitionKey(topicId, partition))?.term?.fail(log.failed);
     return false;
+  }
+
+  startPlacements(): Placements {
+    const find = ({ topicId, partition }: PartitionName) =>
+      this.#partitions.get(partitionKey(topicId, partition));
+    return {
+      volumeOf: (name) => locationOf(find(name)?.stored?.value).volume,
+      moves: () => [...this.#partitions.values()].flatMap((partition) => partition.moveStatus ?? []),
+      requestMove: async (name, volume) => find(name)?.requestMove(volume),
+      reopen: async (name) =>
+        find(name)?.term?.fail(new StorageError('offline', 'its pool volume is offline')),
+    };
   }
 
   onBrokerEpochChanged(): void {

@@ -27,6 +27,9 @@ const SEGMENT_BYTES_MIN = 1024n;
 
 export const COMPRESSIONS = ['uncompressed', 'zstd', 'lz4', 'snappy', 'gzip', 'producer'] as const;
 
+export const VOLUME_NAME = /^[a-z0-9](?:[a-z0-9-]{0,62}[a-z0-9])?$/;
+export const VOLUMES_CONFIG = 'polylog.volumes';
+
 /** Sorted by name. */
 export const DEFINITIONS: readonly ConfigDefinition[] = [
   honoured('cleanup.policy', list('compact', 'delete'), 'delete', [
@@ -127,10 +130,13 @@ export const DEFINITIONS: readonly ConfigDefinition[] = [
   ]),
 ];
 
-/** Configs that Kafka accepts but describes only for topics that set them. */
+/** Configs that are described only where they are set: one that Kafka hides too, and Polylog's own. */
 export const HIDDEN_DEFINITIONS: readonly ConfigDefinition[] = [
   ignored('internal.segment.bytes', int(-INT_MAX - 1n, INT_MAX), '', [
     "Kafka's override for small segments in tests. Use segment.bytes, which accepts values from 1024.",
+  ]),
+  honoured(VOLUMES_CONFIG, volumeList(), '', [
+    'Pool volumes among which new partitions are placed, round-robin. Existing partitions do not move.',
   ]),
 ];
 
@@ -195,6 +201,17 @@ function list(...values: string[]): ConfigType {
       splitConfigList(value).every((item) => values.includes(item))
         ? undefined
         : `a list of ${values.join(', ')}`,
+  };
+}
+
+function volumeList(): ConfigType {
+  return {
+    type: 'list',
+    check: (value) => {
+      const names = splitConfigList(value);
+      const isValid = names.every((name) => VOLUME_NAME.test(name)) && new Set(names).size === names.length;
+      return isValid ? undefined : 'a list of distinct volume names';
+    },
   };
 }
 

@@ -18,6 +18,7 @@ import { FirstMessage } from './first-message.tsx';
 import { HistoryCharts, type Sample } from './history-charts.tsx';
 import { type Problem, Problems } from './problems.tsx';
 import { Scrub } from './scrub.tsx';
+import { Volumes } from './volumes.tsx';
 
 interface Summary {
   topics: number;
@@ -62,6 +63,7 @@ export function Overview() {
             <Stats summary={data} latest={history.data?.items.at(-1)} />
             <Loaded resource={history}>{({ items }) => <HistoryCharts samples={items} />}</Loaded>
             <Rankings {...data} />
+            <Volumes />
             <Scrub />
           </>
         )}

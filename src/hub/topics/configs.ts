@@ -9,6 +9,7 @@ import {
   HIDDEN_DEFINITIONS,
   LONG_MAX_NUMBER,
   splitConfigList,
+  VOLUMES_CONFIG,
 } from '../../config/definitions/topic-configs.ts';
 
 export type ConfigValues = Readonly<Record<string, string>>;
@@ -98,7 +99,9 @@ function subtractItems(items: readonly string[], removed: readonly string[]): re
 
 /** Describes every config with its effective value. */
 export function describeTopicConfig(topic: ConfigValues, defaults: ConfigValues): TopicConfigEntry[] {
-  const hiddenDefinitions = HIDDEN_DEFINITIONS.filter(({ name }) => Object.hasOwn(topic, name));
+  const hiddenDefinitions = HIDDEN_DEFINITIONS.filter(
+    ({ name }) => Object.hasOwn(topic, name) || Object.hasOwn(defaults, name),
+  );
   return [...DEFINITIONS, ...hiddenDefinitions].map(
     ({ name, type, default: defaultValue, documentation, honoured }) => {
       // A configured value that equals the built-in default is reported as the default.
@@ -137,6 +140,7 @@ export function effectiveTopicConfig(topic: ConfigValues, defaults: ConfigValues
 export function effectiveLogConfig(topic: ConfigValues, defaults: ConfigValues): LogConfig {
   const effectiveValue = (name: string) => valueInEffect(name, topic, defaults);
   const policy = parseCleanupPolicy(effectiveValue('cleanup.policy'));
+  const volumes = volumesOf(topic, defaults);
   return {
     segmentBytes: Number(effectiveValue('segment.bytes')),
     segmentMs: parseLimit(effectiveValue('segment.ms')),
@@ -152,7 +156,12 @@ export function effectiveLogConfig(topic: ConfigValues, defaults: ConfigValues):
     minCompactionLagMs: parseLimit(effectiveValue('min.compaction.lag.ms')),
     maxCompactionLagMs: parseLimit(effectiveValue('max.compaction.lag.ms')),
     deleteRetentionMs: parseLimit(effectiveValue('delete.retention.ms')),
+    ...(volumes.length > 0 && { volumes }),
   };
+}
+
+export function volumesOf(topic: ConfigValues, defaults: ConfigValues): string[] {
+  return splitConfigList(valueInEffect(VOLUMES_CONFIG, topic, defaults));
 }
 
 /** Long.MAX_VALUE and negative values mean "unlimited". */

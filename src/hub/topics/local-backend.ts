@@ -1,6 +1,7 @@
 // Applies topic changes on a single node.
 import type { TopicError } from '../../../protocols/port/index.ts';
 import { KeyedMutex } from '../../../storage/base/keyed-mutex.ts';
+import type { PartitionHost, PartitionName } from '../../../storage/index.ts';
 import { collisionKeyOf } from '../../config/definitions/topic-names.ts';
 import type { HubPartition } from '../partition.ts';
 import type { TopicBackend } from './backend.ts';
@@ -9,7 +10,7 @@ import type { TopicRegistry } from './registry.ts';
 import type { HubTopic } from './topic.ts';
 import type { TopicStore } from './topic-store.ts';
 
-export class LocalTopicBackend implements TopicBackend {
+export class LocalTopicBackend implements TopicBackend, PartitionHost {
   readonly registry: TopicRegistry;
   readonly nodeCount = 1;
   readonly #store: TopicStore;
@@ -61,6 +62,14 @@ export class LocalTopicBackend implements TopicBackend {
     if ('error' in extended) return extended;
     this.registry.replace(topic, extended, 'extended');
     return undefined;
+  }
+
+  whileClosed({ topic: name, topicId, partition }: PartitionName, work: () => Promise<void>): Promise<void> {
+    return this.exclusive(name, async () => {
+      const topic = this.registry.getById(topicId);
+      const handle = topic?.partitions[partition];
+      if (topic !== undefined && handle !== undefined) await this.#store.whileClosed(topic, handle, work);
+    });
   }
 
   /** Reopens failed partitions. Holds the topic's lock to exclude a concurrent deletion. */

@@ -190,26 +190,48 @@ export class TopicStore {
    * transaction. Throws if the epochs cannot be stored.
    */
   async reopen(topic: HubTopic, partitions: readonly HubPartition[]): Promise<void> {
-    const { store, log } = this.#options;
     const failedPartitions = partitions.filter(
-      ({ deleted, log }) => !deleted && (log === undefined || log.failed !== undefined),
+      ({ deleted, log }) => !deleted && (!log?.isOpen || log.failed !== undefined),
     );
     if (failedPartitions.length === 0) return;
     const leaderEpochs = await this.#incrementPartitionEpochs(topic, failedPartitions);
-    await mapConcurrently(failedPartitions, PARTITION_OPEN_CONCURRENCY, async (partition) => {
-      try {
-        if (partition.log !== undefined) await store.closePartition(partition.log);
-      } catch (error) {
-        // The log is closed despite the error, and recovery validates its contents.
-        log.warn('failed-log-not-closed', { partition: partition.name, error });
-      }
-      const leaderEpoch = leaderEpochs[partition.partition]!;
+    await mapConcurrently(failedPartitions, PARTITION_OPEN_CONCURRENCY, (partition) =>
+      this.#closeAndOpen(topic, partition, leaderEpochs[partition.partition]!),
+    );
+  }
+
+  /** Closes a partition's log, runs `work` and opens the log under the next leader epoch, even if `work` rejects. */
+  async whileClosed(topic: HubTopic, partition: HubPartition, work: () => Promise<void>): Promise<void> {
+    const leaderEpoch = (await this.#incrementPartitionEpochs(topic, [partition]))[partition.partition]!;
+    const run = () => this.#closeAndOpen(topic, partition, leaderEpoch, work);
+    const { logDirs, placement } = this.#options.store;
+    // Nobody should wait for a log that is closing because its volume is gone.
+    const isOnline = logDirs.get(placement.file.volumeOf(partition))?.problem === undefined;
+    await (isOnline ? partition.whileReopening(run) : run());
+  }
+
+  async #closeAndOpen(
+    topic: HubTopic,
+    partition: HubPartition,
+    leaderEpoch: number,
+    work?: () => Promise<void>,
+  ): Promise<void> {
+    const { store, log } = this.#options;
+    try {
+      if (partition.log !== undefined) await store.closePartition(partition.log);
+    } catch (error) {
+      // The log is closed despite the error, and recovery validates its contents.
+      log.warn('failed-log-not-closed', { partition: partition.name, error });
+    }
+    try {
+      await work?.();
+    } finally {
       await this.#open(topic, partition, leaderEpoch);
       if (partition.leaderEpoch === leaderEpoch) {
         const logEndOffset = partition.log?.logEndOffset;
         log.info('partition-reopened', { partition: partition.name, leaderEpoch, logEndOffset });
       }
-    });
+    }
   }
 
   /** Increments the epochs of `partitions` and returns the epochs of all the topic's partitions. */
@@ -300,6 +322,7 @@ export class TopicStore {
             partition,
           );
         } catch (error) {
+          if (error instanceof StorageError && error.code === 'offline') return;
           // If the resulting epoch is too low, opening the log fails and reports it.
           log.warn('disk-epoch-unknown', { partition: `${topic.name}-${partition}`, error });
         }

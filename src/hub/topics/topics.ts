@@ -24,6 +24,7 @@ import {
   checkConfigConflicts,
   checkTopicConfig,
   describeTopicConfig,
+  volumesOf,
 } from './configs.ts';
 import { TopicCreators } from './creators.ts';
 import { changesToMatchDeclaration, type DeclaredTopics } from './declared-topics.ts';
@@ -48,6 +49,8 @@ interface TopicsOptions extends HubTopicContext {
   readonly totalPartitionsMax: number;
   /** Whether free disk space is below the reserve. */
   readonly isDiskShort: () => boolean;
+  /** Returns an error message for a value of `polylog.volumes`. @param isPlacing whether partitions are being created */
+  readonly checkVolumes: (names: readonly string[], isPlacing: boolean) => string | undefined;
 }
 
 type AlterOptions = NonNullable<Parameters<Topics['alterConfig']>[2]>;
@@ -224,7 +227,10 @@ export class HubTopics implements Topics {
       const overrides = others === 'kept' ? topic.record.config : {};
       const changed = applyConfigChanges(overrides, this.#options.defaultConfig, changes);
       if ('problem' in changed) return { error: 'invalid-config', message: changed.problem };
-      const rejection = checkDeclared(changed.config);
+      const volumes = volumesOf(changed.config, {});
+      const isRebound = !isDeepStrictEqual(volumes, volumesOf(topic.record.config, {}));
+      const rejection =
+        checkDeclared(changed.config) ?? (isRebound ? this.#checkVolumes(volumes, false) : undefined);
       if (rejection !== undefined || validateOnly) return rejection;
       return this.#options.backend.setConfig(topic, changed.config);
     });
@@ -243,7 +249,8 @@ export class HubTopics implements Topics {
       const rejection =
         checkDeclared() ??
         this.#checkPartitionCount(topic, total) ??
-        this.#checkPartitionsFit(count, creator);
+        this.#checkPartitionsFit(count, creator) ??
+        this.#checkVolumes(topic.logConfig.volumes ?? [], true);
       if (rejection !== undefined || validateOnly) return rejection;
       return this.#withPlanned({ name, partitions: count, creator }, () =>
         this.#options.backend.addPartitions(topic, count, assignments),
@@ -344,7 +351,17 @@ export class HubTopics implements Topics {
         message: `topic "${name}" collides with existing topic "${collidingName}"`,
       };
     }
-    return internal || name === OVERFLOW_TOPIC ? undefined : this.#checkPartitionsFit(partitions, creator);
+    if (internal || name === OVERFLOW_TOPIC) return undefined;
+    return (
+      this.#checkPartitionsFit(partitions, creator) ??
+      this.#checkVolumes(volumesOf(config, this.#options.defaultConfig), true)
+    );
+  }
+
+  #checkVolumes(names: readonly string[], isPlacing: boolean): TopicError | undefined {
+    const problem = this.#options.checkVolumes(names, isPlacing);
+    if (problem === undefined) return undefined;
+    return { error: 'invalid-config', message: `topic config "polylog.volumes": ${problem}` };
   }
 
   #checkPartitionsFit(count: number, creator: string | undefined): TopicError | undefined {

@@ -5,6 +5,7 @@ import * as addPartitionsToTxn from '../../../protocols/kafka/messages/add-parti
 import * as alterClientQuotas from '../../../protocols/kafka/messages/alter-client-quotas.ts';
 import * as alterConfigs from '../../../protocols/kafka/messages/alter-configs.ts';
 import * as alterPartitionReassignments from '../../../protocols/kafka/messages/alter-partition-reassignments.ts';
+import * as alterReplicaLogDirs from '../../../protocols/kafka/messages/alter-replica-log-dirs.ts';
 import * as alterUserScramCredentials from '../../../protocols/kafka/messages/alter-user-scram-credentials.ts';
 import * as apiVersions from '../../../protocols/kafka/messages/api-versions.ts';
 import * as consumerGroupDescribe from '../../../protocols/kafka/messages/consumer-group-describe.ts';
@@ -120,6 +121,11 @@ export const api = {
     key: 61,
     request: describeProducers.DescribeProducersRequest,
     response: describeProducers.DescribeProducersResponse,
+  },
+  alterReplicaLogDirs: {
+    key: 34,
+    request: alterReplicaLogDirs.AlterReplicaLogDirsRequest,
+    response: alterReplicaLogDirs.AlterReplicaLogDirsResponse,
   },
   describeLogDirs: {
     key: 35,

@@ -27,7 +27,7 @@ it('keeps a cluster member from starting alone', async () => {
   const store = await start(files, { clusterId: 'c', allowsFormatFeatures: () => isUpgraded });
   expect([store.context.features.isAllowed, nodeFile(files).formatVersion]).toEqual([false, 4]);
   isUpgraded = true;
-  await store.context.features.require('volumes');
+  await store.context.features.require('compression');
   await store.close();
   expect(nodeFile(files).formatVersion).toBe(5);
   await expect(start(files)).rejects.toThrow('cannot start alone');

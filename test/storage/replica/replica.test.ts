@@ -230,7 +230,7 @@ describe('a power failure at any step', () => {
       machine.disk.crash(isDone ? 'nothing' : 'anything', random);
       machine.index.crash(random);
 
-      const directory = store.topicDirectories.partitionDirectory(PARTITION.topic, PARTITION.partition);
+      const directory = store.placement.directoryOf(PARTITION);
       const checkpoint = await readCheckpoint(machine.disk.process(), directory);
       const recovered = (await machine.open(4)).log;
       expect(checkpoint?.logEndOffset ?? 0).toBeLessThanOrEqual(recovered.logEndOffset);

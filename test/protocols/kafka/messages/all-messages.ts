@@ -21,6 +21,10 @@ import {
   AlterPartitionReassignmentsResponse,
 } from '../../../../protocols/kafka/messages/alter-partition-reassignments.ts';
 import {
+  AlterReplicaLogDirsRequest,
+  AlterReplicaLogDirsResponse,
+} from '../../../../protocols/kafka/messages/alter-replica-log-dirs.ts';
+import {
   AlterUserScramCredentialsRequest,
   AlterUserScramCredentialsResponse,
 } from '../../../../protocols/kafka/messages/alter-user-scram-credentials.ts';
@@ -181,6 +185,8 @@ export const ALL_MESSAGES = {
   AlterConfigsResponse,
   AlterPartitionReassignmentsRequest,
   AlterPartitionReassignmentsResponse,
+  AlterReplicaLogDirsRequest,
+  AlterReplicaLogDirsResponse,
   AlterUserScramCredentialsRequest,
   AlterUserScramCredentialsResponse,
   ApiVersionsRequest,

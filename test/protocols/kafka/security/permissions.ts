@@ -147,6 +147,9 @@ export const PROBES: readonly Probe[] = [
     ];
   }),
   probe('ListConfigResources', ['describe-configs cluster'], {}),
+  probe('AlterReplicaLogDirs', ['alter cluster'], {
+    dirs: [{ path: '/nowhere', topics: [{ name: 'a', partitions: [0] }] }],
+  }),
   probe('DescribeLogDirs', ['describe cluster'], { topics: null }),
   probe('ElectLeaders', ['alter cluster'], { topicPartitions: [{ topic, partitions: [0] }] }),
   probe('AlterPartitionReassignments', ['alter cluster'], { topics: [] }),

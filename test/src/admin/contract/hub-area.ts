@@ -36,6 +36,7 @@ export const hubArea: Area = {
     ...Object.fromEntries(CLUSTER_CHANGES),
     'GET /api/v1/info': { valid: ['/api/v1/info'], invalid: [] },
     'GET /api/v1/listeners': { valid: ['/api/v1/listeners'], invalid: [] },
+    'GET /api/v1/volumes': { valid: ['/api/v1/volumes'], invalid: [] },
     'GET /api/v1/scrub': { valid: ['/api/v1/scrub'], invalid: [] },
     'GET /api/v1/openapi.json': { valid: ['/api/v1/openapi.json'], invalid: [] },
   },

@@ -12,6 +12,7 @@ const deleteBefore = (
   path: `${PATH}/${topic}/records:delete-before`,
   body: { partitions: partitions.map(([partition, offset]) => ({ partition, offset })) },
 });
+const moveTo = (topic: string, body: object) => ({ path: `${PATH}/${topic}/volumes`, body });
 
 export const TOPICS_TOML =
   '[[topic]]\nname = "declared"\npartitions = 1\nconfig = { "retention.ms" = "1d" }\n';
@@ -142,6 +143,21 @@ export const topicsArea: Area = {
         rejected(`${PATH}/a/offsets?at=${'latest,'.repeat(16)}latest`, 400, 'invalid_request', 'at'),
         rejected(`${PATH}/hidden/offsets`, 403, 'forbidden'),
         rejected(`${PATH}/%zz/offsets`, 400, 'invalid_request', 'path'),
+      ],
+    },
+    [`GET ${PATH}/{topic}/volumes`]: {
+      valid: [`${PATH}/a/volumes`],
+      invalid: [
+        rejected(`${PATH}/none/volumes`, 404, 'not_found', 'topic'),
+        rejected(`${PATH}/hidden/volumes`, 403, 'forbidden'),
+      ],
+    },
+    [`POST ${PATH}/{topic}/volumes`]: {
+      valid: [moveTo('a', { volume: 'default' })],
+      invalid: [
+        { ...moveTo('a', { volume: 'cold' }), rejected: [400, 'invalid_request', 'volume'] },
+        { ...moveTo('a', { volume: 'default', partitions: [7] }), rejected: [404, 'not_found', 'partition'] },
+        { ...moveTo('none', { volume: 'default' }), rejected: [404, 'not_found', 'topic'] },
       ],
     },
     [`GET ${PATH}/{topic}/partitions/{partition}/segments`]: {
