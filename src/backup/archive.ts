@@ -39,6 +39,7 @@ export function writeArchive(
 export async function readArchive(
   input: AsyncIterable<Uint8Array>,
   onLogFile?: (file: SnapshotFile) => Promise<void>,
+  onDescription?: (description: BackupDescription) => void,
 ): Promise<BackupDescription> {
   // Hashing the expected list detects missing and renamed members in constant memory.
   const expectedChecksums = createHash('sha256');
@@ -47,8 +48,10 @@ export async function readArchive(
   for await (const file of readTar(input, DESCRIPTION_FILE)) {
     const hash = createHash('sha256');
     const chunks = hashed(file, hash);
-    if (description === undefined) description = await readDescription(file.byteSize, chunks);
-    else if (!isVerified && isLogFilePath(file.path)) await onLogFile?.({ ...file, chunks });
+    if (description === undefined) {
+      description = await readDescription(file.byteSize, chunks);
+      onDescription?.(description);
+    } else if (!isVerified && isLogFilePath(file.path)) await onLogFile?.({ ...file, chunks });
     else if (isVerified || file.path !== CHECKSUMS_FILE)
       throw new BackupError('damaged', `unexpected member ${JSON.stringify(file.path.slice(0, 400))}`);
     for await (const _unread of chunks);

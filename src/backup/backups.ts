@@ -1,5 +1,11 @@
 // Takes backups of a running single node, one at a time.
-import { type LogStore, type MetaStore, type PartitionLog, StorageError } from '../../storage/index.ts';
+import {
+  DEFAULT_LOG_DIR,
+  type LogStore,
+  type MetaStore,
+  type PartitionLog,
+  StorageError,
+} from '../../storage/index.ts';
 import type { LocalHub } from '../hub/hub.ts';
 import { BACKUP_VERSION, type BackupDescription, BackupError } from './format.ts';
 
@@ -71,8 +77,18 @@ export class Backups {
   async #describe(formatVersion: BackupDescription['formatVersion']): Promise<BackupDescription> {
     const { clusterId, nodeId } = this.#store.identity;
     const createdAt = new Date(this.#hub.clock.now()).toISOString();
+    const placements = this.#store.placement.file.placements.flatMap(({ target: _, ...placement }) =>
+      placement.volume === DEFAULT_LOG_DIR ? [] : placement,
+    );
     // The local MetaStore reads its entries from memory during the call, so they belong to the cut.
     const metadata = (await this.#metaStore.list('')).map(({ key, value }) => ({ key, value }));
-    return { formatVersion, createdAt, clusterId, nodeId, metadata };
+    return {
+      formatVersion,
+      createdAt,
+      clusterId,
+      nodeId,
+      metadata,
+      ...(placements.length > 0 && { placements }),
+    };
   }
 }

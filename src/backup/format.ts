@@ -15,6 +15,12 @@ export const descriptionSchema = z.object({
   clusterId: z.string(),
   nodeId: z.int(),
   metadata: z.array(z.object({ key: z.string().regex(/^[!-~]{1,512}$/), value: z.unknown() })),
+  /** The partitions that were on pool volumes. A release that ignores this restores them to the data directory. */
+  placements: z
+    .array(
+      z.object({ topic: z.string(), topicId: z.string(), partition: z.int().min(0), volume: z.string() }),
+    )
+    .optional(),
 });
 
 export type BackupDescription = z.infer<typeof descriptionSchema>;

@@ -13,6 +13,8 @@ const SKIPPED_PRODUCER_IDS = 1_000_000_000;
 export interface RestoreOptions {
   /** Called with the first error of each log that was corrupt before the backup. Throw to refuse the backup. */
   onCorruptLog(finding: Finding): void;
+  /** Absolute paths of empty directories, by the name of the pool volume that each replaces. */
+  readonly volumes?: ReadonlyMap<string, string>;
   onVerifying?(bytes: number): void;
 }
 
@@ -23,13 +25,17 @@ export async function restoreBackup(
   options: RestoreOptions,
 ): Promise<BackupDescription> {
   const directory = path.resolve(dataDirectory);
-  const target = await RestoreTarget.open(directory);
+  const target = await RestoreTarget.open(directory, options.volumes);
   try {
     const logDirectories = new Set<string>();
-    const description = await readArchive(input, (file) => {
-      if (file.path.endsWith('.log')) logDirectories.add(path.join(directory, path.dirname(file.path)));
-      return target.write(file);
-    });
+    const description = await readArchive(
+      input,
+      async (file) => {
+        const written = await target.write(file);
+        if (written.endsWith('.log')) logDirectories.add(path.dirname(written));
+      },
+      ({ placements = [] }) => target.pool.plan(placements),
+    );
     await verifyLogs(logDirectories, options);
     await writeMetadata(target.metaDirectory, description);
     const { clusterId, nodeId, formatVersion } = description;

@@ -6,9 +6,10 @@ import { StorageError } from '../errors.ts';
 import { type NodeIdentity, prepareDirectory, writeIdentity } from '../files/data-directory.ts';
 import * as names from '../files/file-names.ts';
 import { nodeFileSystem } from '../files/file-system.ts';
-import { encodeJsonFile } from '../files/metadata-file.ts';
+import { encodeJsonFile, removeIfExists } from '../files/metadata-file.ts';
 import { TopicLayout } from '../files/topic-layout.ts';
 import { type DirectoryLock, LOCK_DIRECTORY, lockDirectory } from '../leveldb/directory-lock.ts';
+import { RestoredPool } from './restored-pool.ts';
 import type { SnapshotFile } from './snapshot.ts';
 
 const LOG_PATH_PATTERN = /^topics\/(?!\.\.?\/)[\w.-]{1,249}(?:\+[1-9]\d{0,4})?\/(\d{1,10}\/)?([^/]+)$/;
@@ -24,27 +25,37 @@ export function isLogFilePath(path: string): boolean {
 
 export class RestoreTarget {
   readonly metaDirectory: string;
+  readonly pool: RestoredPool;
   readonly #directory: string;
   readonly #topicsDirectory: string;
   readonly #lock: DirectoryLock | undefined;
   readonly #createdDirectories = new Set<string>();
 
-  private constructor(directory: string, lock: DirectoryLock | undefined) {
+  private constructor(directory: string, lock: DirectoryLock | undefined, pool: RestoredPool) {
+    this.pool = pool;
     this.metaDirectory = join(directory, 'meta');
     this.#directory = directory;
     this.#topicsDirectory = join(directory, names.TOPICS_DIRECTORY);
     this.#lock = lock;
   }
 
-  /** Creates, locks and marks the directory. @throws StorageError data-directory if it is not empty */
-  static async open(directory: string): Promise<RestoreTarget> {
+  /**
+   * Creates, locks and marks the directory.
+   * @param volumes absolute paths of pool volumes, by name
+   * @throws StorageError data-directory if one of them is not empty
+   */
+  static async open(
+    directory: string,
+    volumes: ReadonlyMap<string, string> = new Map(),
+  ): Promise<RestoreTarget> {
+    const pool = await RestoredPool.open(volumes);
     await prepareDirectory(nodeFileSystem, directory);
     if ((await fs.readdir(directory)).some((name) => !IGNORED_ENTRIES.includes(name)))
       throw new StorageError(
         'data-directory',
         `${directory} is not empty; restore into a new or empty directory`,
       );
-    const target = new RestoreTarget(directory, await lockDirectory(directory, 'hub'));
+    const target = new RestoreTarget(directory, await lockDirectory(directory, 'hub'), pool);
     try {
       const marker = encodeJsonFile({ restoring: true });
       await fs.writeFile(join(directory, names.NODE_FILE), marker, { flag: 'wx', flush: true });
@@ -58,9 +69,9 @@ export class RestoreTarget {
     }
   }
 
-  /** Writes a file whose path satisfies {@link isLogFilePath}. Never overwrites. */
-  async write({ path, chunks, mtimeMs }: SnapshotFile): Promise<void> {
-    const destination = join(this.#directory, path);
+  /** Writes a file whose path satisfies {@link isLogFilePath}, and returns where. Never overwrites. */
+  async write({ path, chunks, mtimeMs }: SnapshotFile): Promise<string> {
+    const destination = join(this.pool.rootOf(path) ?? this.#directory, path);
     await this.#makeDirectory(dirname(destination));
     const file = await fs.open(destination, 'wx');
     try {
@@ -71,18 +82,20 @@ export class RestoreTarget {
     } finally {
       await file.close();
     }
+    return destination;
   }
 
   /** Makes the contents durable, and then the directory usable. */
   async commit(identity: NodeIdentity): Promise<void> {
     for (const directory of [...this.#createdDirectories, this.#directory])
       await nodeFileSystem.syncDirectory(directory);
+    const hasPool = await this.pool.commit(this.#directory, identity);
     const layout = new TopicLayout(this.#topicsDirectory);
     layout.load(await fs.readdir(this.#topicsDirectory));
     await writeIdentity(
       nodeFileSystem,
       this.#directory,
-      identity,
+      hasPool ? { ...identity, features: [...(identity.features ?? []), 'volumes'] } : identity,
       identity.previousStopWasClean,
       layout.version,
     );
@@ -90,6 +103,8 @@ export class RestoreTarget {
 
   /** Removes the restored files, then the marker and the lock's directory. */
   async discard(): Promise<void> {
+    await this.pool.discard();
+    await removeIfExists(nodeFileSystem, join(this.#directory, names.PLACEMENT_FILE));
     await nodeFileSystem.removeTree(this.metaDirectory);
     await nodeFileSystem.removeTree(this.#topicsDirectory);
     await nodeFileSystem.syncDirectory(this.#directory);
@@ -104,7 +119,8 @@ export class RestoreTarget {
 
   /** Fails on an existing directory, so that a case-insensitive file system cannot merge two topics. */
   async #makeDirectory(path: string): Promise<void> {
-    if (path === this.#directory || this.#createdDirectories.has(path)) return;
+    const isRoot = path === this.#directory || [...this.pool.roots.values()].includes(path);
+    if (isRoot || this.#createdDirectories.has(path)) return;
     await this.#makeDirectory(dirname(path));
     await fs.mkdir(path, 0o700);
     this.#createdDirectories.add(path);

@@ -198,10 +198,14 @@ it('includes pool volumes in backups and in the offline tools', async () => {
   for (const partition of [0, 1, 2])
     for (const value of ['a', 'b']) await produce(hub, 'spread', partition, value);
   const cold = volumesOf('spread').indexOf('cold');
+  for (const name of ['copy', 'copy/cold']) mkdirSync(at(name));
   await hub.broker.backups!.run(async (archive) => {
-    await restoreBackup(archive, at('data-2'), { onCorruptLog: expect.unreachable });
+    await restoreBackup(archive, at('copy/data'), {
+      onCorruptLog: expect.unreachable,
+      volumes: new Map([['cold', at('copy/cold')]]),
+    });
   });
-  expect(segmentsUnder(at('data-2'), 'spread')).toHaveLength(3);
+  expect(['copy/data', 'copy/cold'].map((root) => segmentsUnder(at(root), 'spread').length)).toEqual([2, 1]);
 
   await restart(POOL, async () => {
     const run = async (command: string): Promise<string> => {
@@ -217,6 +221,11 @@ it('includes pool volumes in backups and in the offline tools', async () => {
     expect(await run('rebuild-meta data')).toContain('spread: 3 partitions');
   });
   expect(await consume(hub, 'spread', cold)).toEqual(['a']);
+
+  await hub.stop();
+  hub = await startHub(at('copy'), BASE + volume('cold'));
+  for (const partition of [0, 1, 2]) expect(await consume(hub, 'spread', partition)).toEqual(['a', 'b']);
+  expect(volumesOf('spread')[cold]).toBe('cold');
 });
 
 it('applies the reserve and the size limit of each volume to its own partitions', async () => {

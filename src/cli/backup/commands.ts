@@ -1,5 +1,5 @@
 // Defines `polylog backup` and `polylog restore`.
-import { Option } from 'commander';
+import { InvalidArgumentError, Option } from 'commander';
 import type { AdminOptions } from '../admin-client.ts';
 import { outputOption } from '../arguments.ts';
 import { addAdminCommand, adminAction, type CommandLine } from '../subcommands.ts';
@@ -12,6 +12,12 @@ Examples:
 
 Exit codes: 0 success, 1 failure, 2 usage error.
 `;
+
+function parseVolume(text: string, previous: RestoreFlags['volume'] = []): RestoreFlags['volume'] {
+  const [, name, path] = /^([^=]+)=(.+)$/.exec(text) ?? [];
+  if (name === undefined || path === undefined) throw new InvalidArgumentError('Use NAME=PATH.');
+  return [...previous, { name, path }];
+}
 
 export function addBackupCommands(cli: CommandLine): void {
   const { program, io, finish } = cli;
@@ -37,6 +43,14 @@ export function addBackupCommands(cli: CommandLine): void {
       new Option('--allow-corrupt-logs', 'accept logs that were already corrupt on the hub').conflicts(
         'verifyOnly',
       ),
+    )
+    .addOption(
+      new Option(
+        '--volume <name=path>',
+        "restore a pool volume's partitions to this empty directory (repeatable)",
+      )
+        .argParser(parseVolume)
+        .conflicts('verifyOnly'),
     )
     .addOption(outputOption('table'))
     .addHelpText('after', RESTORE_EXAMPLES)

@@ -3,6 +3,7 @@ import fs from 'node:fs/promises';
 import path from 'node:path';
 import { readArchive } from '../../backup/archive.ts';
 import { type RestoreOptions, restoreBackup } from '../../backup/restore.ts';
+import { overlappingVolumes } from '../../config/volumes.ts';
 import { CommandError } from '../command-error.ts';
 import { formatByteCount, print } from '../subcommands.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
@@ -11,6 +12,7 @@ import { Progress } from '../terminal/progress.ts';
 export interface RestoreFlags {
   readonly verifyOnly?: boolean;
   readonly allowCorruptLogs?: boolean;
+  readonly volume?: readonly { readonly name: string; readonly path: string }[] | undefined;
   readonly output: 'table' | 'json';
 }
 
@@ -22,7 +24,19 @@ export async function restore(
   io: CliIo,
 ): Promise<number> {
   const progress = new Progress(io);
+  const volumes = (flags.volume ?? []).map((volume) => ({
+    ...volume,
+    path: path.resolve(io.workingDirectory, volume.path),
+  }));
+  const [overlap] = overlappingVolumes(volumes, {
+    'the data directory': directory && path.resolve(io.workingDirectory, directory),
+  });
+  if (overlap !== undefined) {
+    io.err(`polylog: a --volume ${overlap.message}\n`);
+    return EXIT.usage;
+  }
   const options: RestoreOptions = {
+    volumes: new Map(volumes.map((volume) => [volume.name, volume.path])),
     onVerifying: (bytes) => progress.update(() => `verified ${formatByteCount(bytes)}`),
     onCorruptLog(finding) {
       const problem = `${finding.path}: ${finding.message}`;
