@@ -59,7 +59,7 @@ it('hides changes from a viewer, and the hub refuses them', async () => {
   await switchTo('viewer');
   await ui.open('topics', { topic: 'plant' });
   await ui.sees('retention.ms');
-  expect(await ui.page.locator('main button').allInnerTexts()).toEqual(['Look up']);
+  expect(await ui.page.locator('main button').allInnerTexts()).toEqual(['Look up', 'Lag', 'Name']);
   const refusal = await ui.page.evaluate(async () => {
     const { csrfToken } = await (await fetch('api/v1/auth/session')).json();
     return (
@@ -72,7 +72,7 @@ it('hides changes from a viewer, and the hub refuses them', async () => {
 it('shows an operator changes but not Security', async () => {
   await switchTo('operator');
   await ui.sees('Delete topic');
-  await ui.sees('MQTT Publish Cluster API', navigation());
+  await ui.sees('MQTT Sinks Publish Cluster API', navigation());
 });
 
 it('revokes a token, and edits and deletes a user and a rule', async () => {
