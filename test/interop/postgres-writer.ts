@@ -92,6 +92,8 @@ const defaultTable = postgresCase(
       sinkRecord(2 ** 40, '1', { key: Buffer.from(SQL_TEXT), mqttTopic: 'plant/7', headers, attributes }),
       sinkRecord(2 ** 40 + 1, '2', { key: Buffer.from([0xff]), timestampMs: -1 }),
       sinkRecord(2 ** 40 + 2, '3', { key: Buffer.from([0]), timestampMs: 2 ** 63 }),
+      sinkRecord(2 ** 40 + 3, '4', { timestampMs: 1 }),
+      sinkRecord(2 ** 40 + 4, '5', { timestampMs: Date.UTC(9999, 11, 31, 23, 59, 59, 999) }),
     ]);
     const rows = await server.query(
       `SELECT * FROM "Plant"."${SQL_TEXT.replaceAll('"', '""')}" ORDER BY "offset"`,
@@ -103,10 +105,12 @@ const defaultTable = postgresCase(
       ['plant', '0', '1099511627776', TIME, SQL_TEXT, null, 'plant/7', headersJson, '1', null],
       ['plant', '0', '1099511627777', null, null, '\\xff', null, '[]', '2', null],
       ['plant', '0', '1099511627778', null, null, '\\x00', null, '[]', '3', null],
+      ['plant', '0', '1099511627779', '1970-01-01 00:00:00.001+00', null, null, null, '[]', '4', null],
+      ['plant', '0', '1099511627780', '9999-12-31 23:59:59.999+00', null, null, null, '[]', '5', null],
     ]);
     deepEqual(
       await server.query('SELECT sink, topic, partition, next_offset FROM "Plant".polylog_sink_cursors'),
-      [['out', 'plant', '0', '1099511627779']],
+      [['out', 'plant', '0', '1099511627781']],
     );
   },
 );

@@ -21,8 +21,6 @@ export interface ColumnType {
   readonly isArray: boolean;
 }
 
-const textOrNull = (bytes: Buffer | null): Buffer | null => (bytes !== null && isText(bytes) ? bytes : null);
-
 const FIELDS = {
   topic: { type: 'text', read: (_record, { topic }) => topic },
   partition: { type: 'int8', read: (_record, { partition }) => partition },
@@ -61,19 +59,16 @@ export class Insert {
   static ofDefaultColumns(): Insert {
     const insert = new Insert();
     for (const [name, input] of Object.entries(FIELDS)) insert.#fill(name, insert.#input(name, input));
-    const key = insert.#input('key', { type: 'text', read: ({ key }) => textOrNull(key) });
-    insert.#fill('key', key);
-    const keyBytes = ({ key }: SinkRecord): Value => (key === null || isText(key) ? null : key);
-    insert.#fill('key_bytes', insert.#input('key_bytes', { type: 'bytea', read: keyBytes }));
-    // Both columns need the same test, which is the most expensive step.
-    const isJson = new WeakMap<SinkRecord, boolean>();
-    const valueIf = (wantsJson: boolean) => (record: SinkRecord) => {
-      const found = isJson.get(record) ?? (record.value !== null && isJsonb(record.value));
-      isJson.set(record, found);
-      return found === wantsJson ? record.value : null;
-    };
-    insert.#fill('value', insert.#input('value', { type: 'jsonb', read: valueIf(true) }));
-    insert.#fill('value_bytes', insert.#input('value_bytes', { type: 'bytea', read: valueIf(false) }));
+    for (const [part, type, fits] of [
+      ['key', 'text', isText],
+      ['value', 'jsonb', isJsonb],
+    ] as const) {
+      const bytes = insert.#bytes(part, (record) => record[part], 'bytea');
+      const read = ({ [part]: found }: SinkRecord): Value => found !== null && fits(found);
+      const isReadable = insert.#input(`${part} fits`, { type: 'bool', read });
+      insert.#fill(part, `CASE WHEN ${isReadable} THEN convert_from(${bytes}, 'UTF8')::${type} END`);
+      insert.#fill(`${part}_bytes`, `CASE WHEN NOT ${isReadable} THEN ${bytes} END`);
+    }
     return insert;
   }
 

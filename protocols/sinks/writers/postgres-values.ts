@@ -3,10 +3,11 @@ import { isUtf8 } from 'node:buffer';
 import type { SinkHeader } from '../writer.ts';
 
 /** The OIDs of the element types. */
-const ARRAY_TYPES = { bytea: 17, int8: 20, text: 25, timestamptz: 1184, jsonb: 3802 } as const;
+const ARRAY_TYPES = { bool: 16, bytea: 17, int8: 20, text: 25, timestamptz: 1184, jsonb: 3802 } as const;
 /** Dimensions, null flag, element type, length and lower bound. */
 const ARRAY_HEADER_BYTES = 5 * 4;
 const JSONB_VERSION = 1;
+const TWO_TO_32 = 2 ** 32;
 const POSTGRES_EPOCH_MS = Date.UTC(2000, 0, 1);
 /** PostgreSQL parses JSON recursively, within `max_stack_depth`. */
 const JSON_DEPTH_MAX = 1000;
@@ -15,37 +16,52 @@ const JSON_DIGITS_MAX = 8000;
 
 export type ValueType = keyof typeof ARRAY_TYPES;
 /** A number is an `int8`, or a `timestamptz` in milliseconds. */
-export type Value = Buffer | string | number | null;
+export type Value = Buffer | string | number | boolean | null;
 
 /** Encodes a one-dimensional array in the binary format, in which nothing is escaped. */
 export function encodeArray(type: ValueType, values: readonly Value[]): Buffer {
   const prefixBytes = type === 'jsonb' ? 1 : 0;
   let byteLength = ARRAY_HEADER_BYTES + 4 * values.length;
-  for (const value of values)
-    if (value !== null) byteLength += typeof value === 'number' ? 8 : prefixBytes + Buffer.byteLength(value);
-  const array = Buffer.allocUnsafe(byteLength);
+  for (const value of values) if (value !== null) byteLength += prefixBytes + valueByteLength(value);
+  const array = Buffer.allocUnsafeSlow(byteLength);
+  const view = new DataView(array.buffer);
   let position = 0;
   for (const field of [1, Number(values.includes(null)), ARRAY_TYPES[type], values.length, 1])
     position = array.writeInt32BE(field, position);
   for (const value of values) {
     const start = position + 4;
-    let end = start + (value === null ? 0 : prefixBytes);
-    if (end > start) array[start] = JSONB_VERSION;
-    if (typeof value === 'number') {
-      end = array.writeBigInt64BE(
-        type === 'int8' ? BigInt(value) : BigInt(value - POSTGRES_EPOCH_MS) * 1000n,
-        end,
-      );
-    } else if (typeof value === 'string') {
+    let end = start;
+    if (value !== null && prefixBytes > 0) array[end++] = JSONB_VERSION;
+    if (typeof value === 'string') {
       end += array.write(value, end);
+    } else if (typeof value === 'boolean') {
+      array[end++] = Number(value);
+    } else if (typeof value === 'number') {
+      if (type === 'int8') setInt64(view, end, value, 1);
+      else setInt64(view, end, value - POSTGRES_EPOCH_MS, 1000);
+      end += 8;
     } else if (value !== null) {
       array.set(value, end);
       end += value.length;
     }
-    array.writeInt32BE(value === null ? -1 : end - start, position);
+    view.setInt32(position, value === null ? -1 : end - start);
     position = end;
   }
   return array;
+}
+
+function valueByteLength(value: NonNullable<Value>): number {
+  if (typeof value === 'object') return value.length;
+  if (typeof value === 'string') return Buffer.byteLength(value);
+  return typeof value === 'number' ? 8 : 1;
+}
+
+/** Writes `value * factor` exactly, even above 2^53, without the cost of a BigInt. */
+function setInt64(view: DataView, position: number, value: number, factor: number): void {
+  const high = Math.floor(value / TWO_TO_32);
+  const low = (value - high * TWO_TO_32) * factor;
+  view.setInt32(position, high * factor + Math.floor(low / TWO_TO_32));
+  view.setUint32(position + 4, low % TWO_TO_32);
 }
 
 /** Whether a `text` column can hold the bytes. */
