@@ -80,6 +80,7 @@ export async function openClusterMember(
         {
           metaStore: metadata,
           awaitsUpgrade: () => awaitsLevel2(metadata),
+          awaitsLoginRules: () => awaitsLevel3(metadata),
           isMember: (id) => metadata.cached(nodeKey(id)) !== undefined,
           ...environment,
         },

@@ -14,6 +14,8 @@ export interface SecurityContext {
   readonly audit: Audit;
   /** In a cluster, whether nodes of release 0.2.0 may still be members. */
   readonly awaitsUpgrade?: () => boolean;
+  /** In a cluster, whether nodes that ignore `Principal.loginRules` may still be members. */
+  readonly awaitsLoginRules?: () => boolean;
   /** In a cluster, whether a node is a member, even if it is stopped. */
   readonly isMember?: (nodeId: number) => boolean;
 }

@@ -19,6 +19,8 @@ const RECENT_FAILURE_MS = 60_000;
 /** Rules for a certificate subject must not apply to a client that merely takes it as its name. */
 const CERTIFICATE_SUBJECT = /(?:^|,)\s*CN=/i;
 
+type Context = Pick<SecurityContext, 'clock' | 'log' | 'awaitsLoginRules'>;
+
 export interface LoginRequest {
   readonly origin: Origin;
   readonly user: string;
@@ -39,14 +41,14 @@ interface Settings {
 }
 
 export class LoginService {
-  readonly #context: Pick<SecurityContext, 'clock' | 'log'>;
+  readonly #context: Context;
   readonly #digestKey = randomBytes(32);
   readonly #requests = { allowed: 0, denied: 0, failed: 0 };
   #cacheHits = 0;
   #lastFailure: { readonly reason: string; readonly atMs: number } | undefined;
   #settings: Settings | undefined;
 
-  constructor(context: Pick<SecurityContext, 'clock' | 'log'>) {
+  constructor(context: Context) {
     this.#context = context;
   }
 
@@ -93,6 +95,9 @@ export class LoginService {
       return 'malformed';
     if (CERTIFICATE_SUBJECT.test(user)) return 'invalid-name';
     if (this.#settings === undefined) return 'busy';
+    // An older node would decide wills and shared messages without the login's deny rules, and drop them from its session.
+    if (this.#context.awaitsLoginRules?.() === true)
+      return this.#fail('it is not used until "polylog cluster upgrade" has run');
     const { queue, protocols } = this.#settings;
     const json = JSON.stringify({
       username: user,
@@ -157,7 +162,7 @@ export class LoginService {
   async #ask(json: string, digest: string): Promise<Permit | undefined | 'busy'> {
     if (this.#settings === undefined) return 'busy';
     const { client, cache } = this.#settings;
-    const { clock, log } = this.#context;
+    const { clock } = this.#context;
     try {
       const { status, body } = await client.post(json);
       const permit = parseResponse(status, body);
@@ -168,10 +173,13 @@ export class LoginService {
       this.#requests.failed++;
       // An AggregateError, from a host with several addresses, has only a code.
       const { message, code } = error as NodeJS.ErrnoException;
-      const reason = truncate(message || String(code));
-      this.#lastFailure = { reason, atMs: clock.monotonic() };
-      log.warn('login-service-failed', { reason });
-      return 'busy';
+      return this.#fail(truncate(message || String(code)));
     }
+  }
+
+  #fail(reason: string): 'busy' {
+    this.#lastFailure = { reason, atMs: this.#context.clock.monotonic() };
+    this.#context.log.warn('login-service-failed', { reason });
+    return 'busy';
   }
 }
