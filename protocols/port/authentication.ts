@@ -99,6 +99,8 @@ export interface UserAdmin {
     mode: 'create' | 'update' | 'upsert',
   ): Promise<UserView | SecurityError>;
   remove(actor: Principal, name: string): Promise<SecurityError | undefined>;
+  /** Ends the connections, sessions and wills of a user without an entry: one of the login service, a JWT or a certificate. */
+  removeExternal(actor: Principal, name: string): Promise<SecurityError | undefined>;
   /** The secret is returned once; only its hash is stored. */
   createToken(
     actor: Principal,

@@ -48,6 +48,7 @@ export const SECURITY_DISABLED: Security = {
     onDeletion: () => ignore,
     put: rejectChange,
     remove: rejectChange,
+    removeExternal: rejectChange,
     createToken: rejectChange,
     removeToken: rejectChange,
   },

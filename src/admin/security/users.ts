@@ -4,7 +4,14 @@ import type { TokenView, UserView } from '../../../protocols/port/index.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { pageQuery, pageSchema, paginate } from '../http/paging.ts';
-import { count, errorResponses, milliseconds, roleSchema, sourceSchema } from '../http/schemas.ts';
+import {
+  booleanQuery,
+  count,
+  errorResponses,
+  milliseconds,
+  roleSchema,
+  sourceSchema,
+} from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { CHANGE_ERRORS, requireSuccess } from './errors.ts';
 
@@ -127,14 +134,20 @@ export function userRoutes(server: HttpServer, { hub }: AdminTarget): void {
     config: changeConfig,
     schema: {
       operationId: 'deleteUser',
-      summary:
-        'Delete a user and its tokens, or end the sessions of a user of the login service. Access rules that name it remain.',
+      summary: 'Delete a user and its tokens. Access rules that name it remain.',
       tags: ['users'],
       params: userParams,
+      querystring: z.object({
+        external: booleanQuery(
+          'With true, ends the connections, sessions and wills of a user of the login service, a JWT or a certificate.',
+        ),
+      }),
       response: { 204: z.null().meta({ description: 'The user was deleted.' }), ...errorResponses },
     },
-    handler: async ({ principal, params }, reply) => {
-      requireSuccess(await hub.users.remove(principal, params.name));
+    handler: async ({ principal, params: { name }, query: { external } }, reply) => {
+      requireSuccess(
+        await (external ? hub.users.removeExternal(principal, name) : hub.users.remove(principal, name)),
+      );
       return reply.code(204).send(null);
     },
   });

@@ -9,7 +9,6 @@ import { readNewPassword } from '../credentials/password.ts';
 import {
   addAdminCommand,
   addCommandGroup,
-  addDeleteCommand,
   addListCommand,
   adminAction,
   type CommandLine,
@@ -25,6 +24,10 @@ interface UserOptions extends AdminOptions {
   readonly role?: Role | 'none';
   readonly withoutPassword?: boolean;
   readonly passwordHash?: string;
+}
+
+interface DeleteOptions extends AdminOptions {
+  readonly external?: boolean;
 }
 
 interface ImportOptions extends AdminOptions {
@@ -61,16 +64,19 @@ export function addUserCommands(cli: CommandLine): void {
     toCells: userCells,
   });
   addChangeCommands(cli, users);
-  addDeleteCommand(cli, users, {
-    verb: 'delete',
-    description:
-      'delete a user and its tokens, or end the sessions of a login service user; access rules remain',
-    argument: '<name>',
-    example: 'pump7',
-    resultKey: 'deleted',
-    resourcePath: userPath,
-    format: (name) => `Deleted user ${name}.`,
-  });
+  addAdminCommand(users, 'delete', 'delete a user and its tokens; its access rules remain', [
+    'users delete pump7',
+    'users delete pump7 --external',
+  ])
+    .argument('<name>')
+    .option('--external', 'end the sessions of a user of the login service, a JWT or a certificate')
+    .action(
+      adminAction(cli, async (admin, options: DeleteOptions, name: string) => {
+        await admin.request('DELETE', userPath(name) + (options.external ? '?external=true' : ''));
+        const text = options.external ? `Ended any sessions of user ${name}.` : `Deleted user ${name}.`;
+        print(io, options, { deleted: name }, () => `${text}\n`);
+      }),
+    );
   addTokenCommands(cli, users);
   users
     .command('hash')

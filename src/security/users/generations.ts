@@ -102,7 +102,7 @@ export class UserGenerations {
     if (this.#context.awaitsUpgrade?.() === true)
       return {
         error: 'invalid',
-        message: 'Run "polylog cluster upgrade" before deleting a user of the login service.',
+        message: 'Run "polylog cluster upgrade" before deleting an external user.',
       };
     return this.#generations.update(() => new Map([[name, this.#next(name)]]));
   }

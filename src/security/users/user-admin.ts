@@ -8,7 +8,6 @@ import type {
   UserChange,
   UserView,
 } from '../../../protocols/port/index.ts';
-import { userNameProblem } from '../../config/definitions/user-names.ts';
 import type { SecurityContext } from '../service.ts';
 import type { StoredMap } from '../stored-map.ts';
 import { isScram } from './credentials.ts';
@@ -23,6 +22,8 @@ const TOKENS_PER_USER_MAX = 100;
 const LABEL_LENGTH_MAX = 256;
 /** Lets secret scanners recognize a token. */
 const TOKEN_PREFIX = 'polylog_';
+
+const EXTERNAL_HINT = ' For a user of the login service, use "polylog users delete --external".';
 
 interface UserAdminParts extends SecurityContext {
   readonly stored: StoredMap<StoredUser>;
@@ -93,16 +94,22 @@ export class HubUserAdmin implements UserAdmin {
   }
 
   async remove(actor: Principal, name: string): Promise<SecurityError | undefined> {
-    const { generations, hasLoginService } = this.#parts;
-    let error = await this.#update(name, (before) => {
-      if (before === undefined) return notFound(name);
+    const error = await this.#update(name, (before) => {
+      if (before === undefined) return notFound(name, this.#parts.hasLoginService() ? EXTERNAL_HINT : '');
       return before.source === 'file' ? declared(name) : undefined;
     });
-    // Any other valid name may be a user of the login service.
-    const isServiceName =
-      hasLoginService() && !userNameProblem(name) && !generations.isDeclaredByMember(name);
-    if (error?.error === 'not-found' && isServiceName) error = await generations.delete(name);
     if (error === undefined) this.#parts.audit.changed(actor, 'user-removed', { name });
+    return error;
+  }
+
+  async removeExternal(actor: Principal, name: string): Promise<SecurityError | undefined> {
+    const { directory, generations, audit } = this.#parts;
+    const problem = changeProblem(name, {});
+    if (problem !== undefined) return { error: 'invalid', message: problem };
+    if (directory.users.has(name) || generations.isDeclaredByMember(name))
+      return { error: 'invalid', message: `User "${name}" is a local user. Leave out --external.` };
+    const error = await generations.delete(name);
+    if (error === undefined) audit.changed(actor, 'user-removed', { name, external: true });
     return error;
   }
 
@@ -196,8 +203,8 @@ function tokenView({ id, label, createdAtMs, expiresAtMs }: StoredToken): TokenV
   return { id, label, createdAtMs, expiresAtMs };
 }
 
-function notFound(name: string): SecurityError {
-  return { error: 'not-found', message: `User "${name}" does not exist.` };
+function notFound(name: string, hint = ''): SecurityError {
+  return { error: 'not-found', message: `User "${name}" does not exist.${hint}` };
 }
 
 function declared(name: string): SecurityError {

@@ -223,6 +223,22 @@ describe('local users', () => {
     expect(await logIn('heir')).toEqual(REJECTED);
   });
 
+  it('deleting an unknown name fails unless it is marked as external', async () => {
+    const remove = async (path: string) => {
+      const headers = { authorization: `Basic ${btoa('root:local')}` };
+      const url = `http://127.0.0.1:${running.port('http')}/api/v1/users/${path}`;
+      const response = await fetch(url, { method: 'DELETE', headers });
+      return `${response.status} ${await response.text()}`;
+    };
+    const login = accepted(await logIn('leaver'));
+    expect(await remove('leaver')).toMatch(/^404 .*--external/);
+    expect(await remove('root?external=true')).toMatch(/^400 .*local user/);
+    expect(await remove('ANONYMOUS?external=true')).toMatch(/^400 /);
+    expect(login.isValid()).toBe(true);
+    expect(await remove('leaver?external=true')).toBe('204 ');
+    expect(login.isValid()).toBe(false);
+  });
+
   it('removing the section ends its logins', async () => {
     const login = accepted(await logIn('removed'));
     await reloadForTest(BASE);

@@ -91,7 +91,7 @@ describe.each([
   it('deleting a user ends its connections, sessions and cached logins', async () => {
     await disconnect(await connectTo(0, device('meter')));
     const connected = await connectTo(0, device('meter', 'meter-2'));
-    expect(await running.nodes[1]!.hub.users.remove(TEST_ACTOR, 'meter')).toBeUndefined();
+    expect(await running.nodes[1]!.hub.users.removeExternal(TEST_ACTOR, 'meter')).toBeUndefined();
     expect(await connected.expect('disconnect')).toMatchObject({ reasonCode: 0x87 });
     const requests = service.requestsOf('meter').length;
     const { connack } = await connectTo(0, device('meter'));
