@@ -13,6 +13,7 @@ import { cpuMicroseconds } from './scale/measured-hub.ts';
 
 const BUNDLE = join(import.meta.dirname, '..', '..', 'dist', 'dashboard');
 const TOPICS = 10_000;
+const FLEET_TOPICS = 100;
 const SESSIONS = 100_000;
 /** A start is followed by a manifest write per partition, so the measurement waits for a quiet window. */
 const SETTLE = { windowMs: 5000, windowsMax: 24, quietPercent: 1 };
@@ -27,7 +28,16 @@ const LISTS = {
   consumers: ['consumers', 'tbody tr:nth-child(50)'],
   'consumer search': ['consumers?search=99', 'tbody tr'],
   'topic readers': ['topics?topic=site-1', '[aria-label=Readers] tbody tr'],
+  devices: ['devices', 'tbody tr:nth-child(50)'],
   'topic tree': ['mqtt', '.node'],
+} as const;
+
+/** The baseline is a page load that does not depend on the number of sessions. */
+const DEVICE_LISTS = {
+  topics: ['topics', 'tbody tr'],
+  hub: ['devices', 'tbody tr:nth-child(50)'],
+  search: ['devices?search=99', 'tbody tr'],
+  'by queue': ['devices?sort=queued', 'tbody tr:nth-child(50)'],
 } as const;
 
 export const dashboardScenarios: readonly Probe[] = [
@@ -48,7 +58,13 @@ export const dashboardScenarios: readonly Probe[] = [
     name: 'slowest list with 10,000 topics and 100,000 sessions',
     metric: 'ms',
     targets: [{ metric: 'ms', atMost: 1000 }],
-    open: openLists,
+    open: (bench) => openLists(bench, LISTS),
+  },
+  {
+    name: 'device list with 100,000 sessions',
+    metric: 'ms',
+    targets: [{ metric: 'ms', atMost: 1000 }],
+    open: (bench) => openLists(bench, DEVICE_LISTS, FLEET_TOPICS),
   },
   {
     name: "the tab's timer delay while tailing 10,000 records/s",
@@ -71,10 +87,10 @@ export const dashboardScenarios: readonly Probe[] = [
 ];
 
 /** Fills the suite's hub on first use. */
-async function startLargeHub({ suiteDirectory, scale }: Bench): Promise<HubProcess> {
-  const directory = join(suiteDirectory, 'large');
+async function startLargeHub({ suiteDirectory, scale }: Bench, topics = TOPICS): Promise<HubProcess> {
+  const directory = join(suiteDirectory, `large-${topics}`);
   if (!existsSync(directory)) {
-    const counts = [TOPICS, SESSIONS].map((count) => String(Math.ceil(count * scale)));
+    const counts = [topics, SESSIONS].map((count) => String(Math.ceil(count * scale)));
     execFileSync(process.execPath, [
       ...process.execArgv,
       join(import.meta.dirname, 'dashboard-data.ts'),
@@ -85,16 +101,16 @@ async function startLargeHub({ suiteDirectory, scale }: Bench): Promise<HubProce
   return startHubProcess(directory);
 }
 
-/** Times a full page load of each list. The row's result is the slowest. */
-async function openLists(bench: Bench): Promise<ProbeRun> {
+/** Times a full page load of each list. Without a list named `hub`, the row's result is the slowest. */
+async function openLists(bench: Bench, lists: Readonly<Record<string, readonly [string, string]>>, topics = TOPICS): Promise<ProbeRun> {
   const browser = await launchChromium();
-  const hub = await startLargeHub(bench).catch(async (error: unknown) => {
+  const hub = await startLargeHub(bench, topics).catch(async (error: unknown) => {
     await browser.close();
     throw error;
   });
   const page = await browser.newPage();
   const runners: Record<string, Runner> = {};
-  for (const [name, [route, selector]] of Object.entries(LISTS)) {
+  for (const [name, [route, selector]] of Object.entries(lists)) {
     runners[name] = async () => {
       await page.goto('about:blank');
       await page.goto(`${hub.adminUrl}/#/${route}`);
@@ -107,7 +123,7 @@ async function openLists(bench: Bench): Promise<ProbeRun> {
       return { ms };
     };
   }
-  runners['hub'] = async (round) => ({
+  runners['hub'] ??= async (round) => ({
     ms: Math.max(...Object.values(round).map((result) => result?.ms ?? 0)),
   });
   return { runners, close: async () => void (await Promise.all([browser.close(), hub.stop()])) };

@@ -8,7 +8,9 @@ const SCREENS = {
   topics: '#/topics',
   topic: '#/topics?topic=plant&time=-5s',
   consumers: '#/consumers',
-  clients: '#/mqtt?tab=clients',
+  devices: '#/devices',
+  device: '#/devices?id=boiler-7',
+  flapping: '#/devices?id=pump-3',
   tree: '#/mqtt',
   search: '#/mqtt?search=temp',
   publish: '#/publish',
@@ -58,6 +60,20 @@ async function capture(name: string): Promise<void> {
   }
 }
 
+/** Adds devices that are offline, flapping, duplicated and refused. */
+async function addDevices(): Promise<void> {
+  const session = { clean: false, properties: { sessionExpiryInterval: 86_400 } };
+  for (const [index, clientId] of ['meter-11', 'meter-12', 'pump-3', 'pump-3', 'pump-3', 'pump-3'].entries()) {
+    const device = await site.mqtt(clientId, session);
+    await device.subscribeAsync(`commands/${clientId}`, { qos: 1 });
+    await device.publishAsync(`device/${clientId}/state`, `{"uptime":${index}}`, { qos: 1 });
+    await device.endAsync(index > 0);
+    await site.api('mqtt/publish', { topic: 'commands/meter-12', payload: 'reset', qos: 1 });
+  }
+  for (let count = 0; count < 3; count++) await site.mqtt('esp32-client');
+  await site.mqtt('valve-9', { password: 'outdated' }).catch(() => undefined);
+}
+
 async function startTraffic(): Promise<NodeJS.Timeout> {
   for (const topic of ['plant', 'orders']) await site.api('topics', { topic, partitions: 3 });
   await site.api('groups/billing/offsets:reset', {
@@ -102,6 +118,7 @@ try {
   await page.getByText('Send your first message').waitFor();
   await capture('empty');
   traffic = await startTraffic();
+  await addDevices();
   for (const [name, path] of Object.entries(SCREENS)) {
     if (selected.length > 0 && !selected.includes(name)) continue;
     await page.goto(`${site.hub.adminUrl}/${path}`);

@@ -13,6 +13,9 @@ import { isShared } from '../topic-filter.ts';
 /** With more filters, any two may overlap and every partition is taken to be subscribed. */
 const FILTERS_MAX = 64;
 
+/** Without `to`, the range reaches the partition's end. */
+type Range = readonly [partition: Partition, from: number, to?: number];
+
 export interface MeasuredQueue extends QueueSize {
   /** The partitions with messages, apart from those in flight. */
   readonly queuedByPartition: ReadonlyMap<Partition, number>;
@@ -39,16 +42,16 @@ export class QueueSizes {
   }
 
   ofStored({ subscriptions, cursors, inflight = 0 }: SessionContents): MeasuredQueue {
-    const { hub, mappings, options } = this.#context;
+    const { hub, options } = this.#context;
     const offsets = new Map<Partition | undefined, number>();
     for (const { topicId, partition, offset } of cursors)
       offsets.set(hub.topics.getById(topicId)?.partitions[partition], offset);
-    const ranges: (readonly [Partition, number, number])[] = [];
+    const ranges: Range[] = [];
     for (const { internal, partitions } of subscriptions.length === 0 ? [] : hub.topics.list()) {
       for (const partition of internal ? [] : partitions) {
         const offset = offsets.get(partition) ?? 0;
         if (offset < partition.highWatermark)
-          ranges.push([partition, offset, readableEndOf(partition, mappings)]);
+          ranges.push([partition, offset]);
       }
     }
     const measured = this.#measure(subscriptions, ranges, 'queued', inflight);
@@ -60,13 +63,13 @@ export class QueueSizes {
 
   #measure(
     subscriptions: Iterable<QueriedSubscription & { readonly noLocal: boolean }>,
-    ranges: readonly (readonly [partition: Partition, from: number, to: number])[],
+    ranges: readonly Range[],
     selection: MessageSelection,
     inflight: number,
   ): MeasuredQueue {
     const queuedByPartition = new Map<Partition, number>();
     if (ranges.length === 0) return { queued: inflight, queuedIsEstimate: false, queuedByPartition };
-    const { dispatchers, indexer, hub } = this.#context;
+    const { dispatchers, indexer, hub, mappings } = this.#context;
     const own = [...subscriptions].filter(
       ({ filter, qos }) => !isShared(filter) && (qos > 0 || selection === 'all'),
     );
@@ -75,8 +78,13 @@ export class QueueSizes {
     let mayOverlap: boolean | undefined;
     let queued = inflight;
     let queuedIsEstimate = false;
-    for (const [partition, offset, end] of own.length === 0 ? [] : ranges) {
+    for (const [partition, offset, position] of own.length === 0 ? [] : ranges) {
+      if (!query.mayHaveMatches(partition)) {
+        isMapped ??= this.#mappedPartitions(own);
+        if (!isMapped(partition)) continue;
+      }
       const from = Math.max(offset, partition.logStartOffset);
+      const end = position ?? readableEndOf(partition, mappings);
       const found = query.measure(partition, from, indexer.countableEnd(partition, end), selection);
       if (found.uncovered > 0) isMapped ??= this.#mappedPartitions(own);
       const uncovered = isMapped?.(partition) ? found.uncovered : 0;

@@ -95,6 +95,12 @@ export class BacklogQuery {
     return to - from - Math.max(0, coveredTo - coveredFrom - matches);
   }
 
+  /** False if the index has no match of any filter in the partition. */
+  mayHaveMatches(partition: Partition): boolean {
+    const index = this.#partitions.get(partition);
+    return index !== undefined && index.qos0Runs.size + index.queuedRuns.size > 0;
+  }
+
   /** Like {@link count}, but keeps the indexed `matches` apart from the `uncovered` offsets. */
   measure(partition: Partition, from: number, to: number, selection: MessageSelection) {
     const { start, end, lists } = this.#lookUp(partition, selection);
