@@ -102,7 +102,11 @@ async function startLargeHub({ suiteDirectory, scale }: Bench, topics = TOPICS):
 }
 
 /** Times a full page load of each list. Without a list named `hub`, the row's result is the slowest. */
-async function openLists(bench: Bench, lists: Readonly<Record<string, readonly [string, string]>>, topics = TOPICS): Promise<ProbeRun> {
+async function openLists(
+  bench: Bench,
+  lists: Readonly<Record<string, readonly [string, string]>>,
+  topics = TOPICS,
+): Promise<ProbeRun> {
   const browser = await launchChromium();
   const hub = await startLargeHub(bench, topics).catch(async (error: unknown) => {
     await browser.close();

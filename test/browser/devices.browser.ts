@@ -17,12 +17,18 @@ it('lists the devices, and marks those that need attention', async () => {
   await site.api('access/rules', {
     rules: [{ user: '*', effect: 'allow', operations: ['read', 'write'], kind: 'mqtt', name: 'plant/#' }],
   });
-  const will = { topic: `plant/will${HTML}`, payload: Buffer.from(HTML), properties: { willDelayInterval: 600 } };
+  const will = {
+    topic: `plant/will${HTML}`,
+    payload: Buffer.from(HTML),
+    properties: { willDelayInterval: 600 },
+  };
   const device = await site.mqtt(HTML, { ...PERSISTENT, username: HTML, will });
   await device.subscribeAsync(`plant/set${HTML}`, { qos: 1 });
   await device.publishAsync(`plant/state${HTML}`, HTML, { qos: 1 });
   device.stream.destroy();
-  await expect.poll(() => site.api(`mqtt/devices/${encodeURIComponent(HTML)}`)).toMatchObject({ connected: false });
+  await expect
+    .poll(() => site.api(`mqtt/devices/${encodeURIComponent(HTML)}`))
+    .toMatchObject({ connected: false });
   for (const topic of [`set${HTML}`, 'other', `set${HTML}`])
     await site.api('mqtt/publish', { topic: `plant/${topic}`, payload: 'x', qos: 1 });
   for (let count = 0; count < 3; count++) {

@@ -154,7 +154,7 @@ export function testScreens(site: Site, ui: Dashboard): void {
     await producer.send({ topic: 'load', messages: Array(10).fill({ value: 'x'.repeat(300) }) });
     // The address of the list that the Devices screen replaced.
     await ui.open('mqtt', { tab: 'clients', sort: 'backlog' });
-    await ui.seesColumn(5, ['10', '0', '0']);
+    await ui.seesColumn(5, ['≤ 10', '0', '0']);
     await ui.click('Drops');
     await ui.seesColumn(7, ['10', '0', '0']);
     const disconnected = once(small, 'disconnect');

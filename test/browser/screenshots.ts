@@ -63,7 +63,14 @@ async function capture(name: string): Promise<void> {
 /** Adds devices that are offline, flapping, duplicated and refused. */
 async function addDevices(): Promise<void> {
   const session = { clean: false, properties: { sessionExpiryInterval: 86_400 } };
-  for (const [index, clientId] of ['meter-11', 'meter-12', 'pump-3', 'pump-3', 'pump-3', 'pump-3'].entries()) {
+  for (const [index, clientId] of [
+    'meter-11',
+    'meter-12',
+    'pump-3',
+    'pump-3',
+    'pump-3',
+    'pump-3',
+  ].entries()) {
     const device = await site.mqtt(clientId, session);
     await device.subscribeAsync(`commands/${clientId}`, { qos: 1 });
     await device.publishAsync(`device/${clientId}/state`, `{"uptime":${index}}`, { qos: 1 });

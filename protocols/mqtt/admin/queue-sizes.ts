@@ -50,8 +50,7 @@ export class QueueSizes {
     for (const { internal, partitions } of subscriptions.length === 0 ? [] : hub.topics.list()) {
       for (const partition of internal ? [] : partitions) {
         const offset = offsets.get(partition) ?? 0;
-        if (offset < partition.highWatermark)
-          ranges.push([partition, offset]);
+        if (offset < partition.highWatermark) ranges.push([partition, offset]);
       }
     }
     const measured = this.#measure(subscriptions, ranges, 'queued', inflight);
