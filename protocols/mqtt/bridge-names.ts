@@ -6,6 +6,14 @@ export const BRIDGE_CLIENT_ID_PREFIX = '$bridge/';
 
 export const BRIDGE_LISTENER = 'bridge';
 
+/** Whether the client ID is reserved for the local session of one of these bridges. */
+export function isBridgeSession(bridges: readonly { readonly name: string }[], clientId: string): boolean {
+  return (
+    clientId.startsWith(BRIDGE_CLIENT_ID_PREFIX) &&
+    bridges.some(({ name }) => clientId === BRIDGE_CLIENT_ID_PREFIX + name)
+  );
+}
+
 /** Whether a connection is the local session of one of this hub's bridges. Other clients may have the same ID prefix. */
 export function isLocalBridge({ inProcess, listener }: Principal): boolean {
   return inProcess === true && listener === BRIDGE_LISTENER;

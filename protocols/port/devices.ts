@@ -70,6 +70,7 @@ export interface DeviceView extends DeviceConnection, QueueSize {
   readonly lastSeenMs: number | undefined;
   /** In about the last hour. */
   readonly reconnects: number;
+  readonly lastRefusal: DeviceRefusal | undefined;
   readonly warnings: readonly DeviceWarning[];
   readonly counters: DeviceCounters;
 }
@@ -133,4 +134,6 @@ export interface MqttDeviceAdmin {
   list(query: DeviceQuery): Promise<DevicePage>;
   /** Asks the coordinator in a cluster. Rejects if the session cannot be read, with the code `closed` if that may pass. */
   read(clientId: string): Promise<DeviceDetail | undefined>;
+  /** Why some of this node's client events cannot be written now. */
+  eventProblem(): string | undefined;
 }

@@ -115,7 +115,8 @@ export function testScreens(site: Site, ui: Dashboard): void {
 
   it("lists groups and sessions together, and as a topic's readers", async () => {
     const away = await site.mqtt(`away/${HTML}`, { protocolVersion: 4, clean: false });
-    await away.subscribeAsync(`plant/${HTML}`, { qos: 1 });
+    // An unacknowledged retained message would count as queued.
+    await Promise.all([once(away, 'message'), away.subscribeAsync(`plant/${HTML}`, { qos: 1 })]);
     await away.endAsync();
     await producer.send({ topic: 'plant', messages: [{ key: `plant/${HTML}`, value: 'newer' }] });
     await site.api(`groups/${encodeURIComponent(HTML)}/offsets:reset`, { to: 'earliest', topics: ['plant'] });

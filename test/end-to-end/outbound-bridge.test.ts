@@ -105,7 +105,7 @@ it('keeps its backlog, whatever the session limits, until the remote broker acce
   const device = await clientOf(edge);
   for (const payload of ['first', 'x'.repeat(500), 'denied', 'last'])
     await device.publish('plant/a', payload);
-  expect(await listBridges(edge)).toMatchObject([{ state: 'connecting', lag: 4 }]);
+  expect(await listBridges(edge)).toMatchObject([{ state: 'connecting', lag: 4, queued: 4 }]);
   const session = await fetch(`${edge.adminUrl}/api/v1/mqtt/sessions/%24bridge%2Fup`);
   expect(await session.json()).toMatchObject({ connected: false, expiresAtMs: null });
   const metrics = await (await fetch(`${edge.adminUrl}/metrics`)).text();

@@ -48,7 +48,7 @@ export async function readDeviceView(
   let queue = live ?? (device.record?.isConnected ? UNKNOWN_QUEUE : EMPTY_QUEUE);
   if (live === undefined && device.entry !== undefined) {
     const stored = await sessions.peek(device.clientId).catch(() => undefined);
-    queue = stored === undefined ? UNKNOWN_QUEUE : sizes.ofStored(stored);
+    queue = stored === undefined ? UNKNOWN_QUEUE : sizes.ofStored(device.clientId, stored);
   }
   return toDeviceView(device, live, queue, hub.clock.now());
 }
@@ -63,7 +63,9 @@ export async function readDeviceDetail(
   const { clientId, record, entry } = device;
   const stored = live === undefined && entry !== undefined ? await sessions.peek(clientId) : undefined;
   const queue =
-    live ?? (stored && sizes.ofStored(stored)) ?? (record?.isConnected ? UNKNOWN_QUEUE : EMPTY_QUEUE);
+    live ??
+    (stored && sizes.ofStored(clientId, stored)) ??
+    (record?.isConnected ? UNKNOWN_QUEUE : EMPTY_QUEUE);
   const expiresAtMs = record?.isConnected ? undefined : sessions.summaryOf(clientId)?.expiresAtMs;
   return {
     ...toDeviceView(device, live, queue, hub.clock.now()),
@@ -101,6 +103,7 @@ function toDeviceView(
     queued,
     queuedIsEstimate,
     reconnects: record?.reconnects(nowMs) ?? 0,
+    lastRefusal: record?.refusals[0],
     warnings: record?.warnings(nowMs) ?? [],
     counters: {
       connects: record?.connectCount ?? 0,

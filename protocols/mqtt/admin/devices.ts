@@ -8,7 +8,7 @@ import type {
   DeviceWarning,
   MqttDeviceAdmin,
 } from '../../port/index.ts';
-import { BRIDGE_CLIENT_ID_PREFIX } from '../bridge-names.ts';
+import { isBridgeSession } from '../bridge-names.ts';
 import type { Context } from '../client.ts';
 import { type KnownDevice, lastConnectionOf, readDeviceDetail, readDeviceView } from './device-views.ts';
 import { liveDevices } from './live-devices.ts';
@@ -25,16 +25,11 @@ export function createDeviceAdmin(context: Context, sizes: QueueSizes): MqttDevi
   const ranking = new QueueRanking(context, sizes);
 
   /** The sessions of this hub's own bridges are not devices. */
-  function isBridge(clientId: string): boolean {
-    return (
-      clientId.startsWith(BRIDGE_CLIENT_ID_PREFIX) &&
-      options.bridges.some(({ name }) => clientId === BRIDGE_CLIENT_ID_PREFIX + name)
-    );
-  }
-
   function find(clientId: string): KnownDevice | undefined {
     const device = { clientId, record: records.get(clientId), entry: sessions.entryOf(clientId) };
-    return (device.record ?? device.entry) === undefined || isBridge(clientId) ? undefined : device;
+    return (device.record ?? device.entry) === undefined || isBridgeSession(options.bridges, clientId)
+      ? undefined
+      : device;
   }
 
   /** A copy of the IDs, because a record that changes during the scan moves to the end of the history. */
@@ -113,7 +108,7 @@ export function createDeviceAdmin(context: Context, sizes: QueueSizes): MqttDevi
   }
 
   directory.serve({ live: (query) => liveDevices(context, sizes, query), read: readCoordinated });
-  return { list, read: (clientId) => directory.read(clientId) };
+  return { list, read: (clientId) => directory.read(clientId), eventProblem: () => devices.eventProblem };
 }
 
 function deviceMatcher({ after, search, user, address, state }: DeviceQuery) {

@@ -85,7 +85,7 @@ export class QueueRanking {
     const { sessionOffset } = entry;
     const stored = await this.#context.sessions.peek(clientId).catch(() => undefined);
     if (stored === undefined) return { clientId, value: 0 };
-    const { queued } = this.#sizes.ofStored(stored);
+    const { queued } = this.#sizes.ofStored(clientId, stored);
     const { startedAtMs: indexStartedAtMs } = this.#context.indexer;
     const base = queued - this.#matchesOf(clientId, entry);
     this.#measurements.set(entry, { sessionOffset, indexStartedAtMs, base });

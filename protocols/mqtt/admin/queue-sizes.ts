@@ -2,6 +2,7 @@
 // messages if the session's filters map to their partition, which makes the result an upper bound.
 import type { MqttMappingAdmin, Partition, QueueSize } from '../../port/index.ts';
 import type { MessageSelection, QueriedSubscription } from '../backlog/backlog-index.ts';
+import { isBridgeSession } from '../bridge-names.ts';
 import type { Context } from '../client.ts';
 import { readableEndOf } from '../delivery/log-reads.ts';
 import { intersects } from '../mapping/pattern.ts';
@@ -41,7 +42,7 @@ export class QueueSizes {
     return this.#measure(session.subscriptions.values(), ranges, 'all', session.inflightCount);
   }
 
-  ofStored({ subscriptions, cursors, inflight = 0 }: SessionContents): MeasuredQueue {
+  ofStored(clientId: string, { subscriptions, cursors, inflight = 0 }: SessionContents): MeasuredQueue {
     const { hub, options } = this.#context;
     const offsets = new Map<Partition | undefined, number>();
     for (const { topicId, partition, offset } of cursors)
@@ -54,6 +55,7 @@ export class QueueSizes {
       }
     }
     const measured = this.#measure(subscriptions, ranges, 'queued', inflight);
+    if (isBridgeSession(options.bridges, clientId)) return measured;
     // The limits are applied when the client returns.
     const queued = Math.min(measured.queued, inflight + (options.queueCountMax || Number.POSITIVE_INFINITY));
     const mayBeTooOld = options.queueAgeMaxMs > 0 && queued > inflight;

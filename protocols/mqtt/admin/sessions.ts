@@ -74,7 +74,7 @@ export function createSessionAdmin(context: Context, sizes: QueueSizes): MqttSes
     const unreached = countDeleted(subscriptions, cursors);
     return toSessionDetail(
       view,
-      sizes.ofStored(storedSession),
+      sizes.ofStored(clientId, storedSession),
       storedSubscriptions(clientId, subscriptions),
       cursors,
       lostToRetention + unreached,

@@ -83,7 +83,7 @@ export function createSubscriberAdmin(
         persistent: true,
         filters,
         positions: subscriberPositions(filters, onlyTopic, offsetLookup(storedSession.cursors)),
-        ...sizes.ofStored(storedSession),
+        ...sizes.ofStored(clientId, storedSession),
       };
     },
   };

@@ -22,6 +22,7 @@ interface ClientQueue {
   /** While either is set, the first event cannot be withdrawn. */
   isWriting: boolean;
   mayBePublished: boolean;
+  hasFailed: boolean;
 }
 
 export class ClientEvents {
@@ -34,12 +35,19 @@ export class ClientEvents {
   readonly #failed = new Set<string>();
   readonly #writers = new Set<Promise<void>>();
   #retryTimer: Timer | undefined;
+  #lastFailure: string | undefined;
   #state: 'waiting' | 'writing' | 'closed' = 'waiting';
 
   constructor(hub: Hub, topic: EventTopic, records: PresenceRecords) {
     this.#hub = hub;
     this.#topic = topic;
     this.#records = records;
+  }
+
+  /** The last failure, while an event that has failed is still waiting. */
+  get problem(): string | undefined {
+    for (const { hasFailed } of this.#queues.values()) if (hasFailed) return this.#lastFailure;
+    return undefined;
   }
 
   /**
@@ -80,7 +88,13 @@ export class ClientEvents {
       queue.events.push(event);
       return;
     }
-    this.#queues.set(clientId, { events: [event], step: 'store', isWriting: false, mayBePublished: false });
+    this.#queues.set(clientId, {
+      events: [event],
+      step: 'store',
+      isWriting: false,
+      mayBePublished: false,
+      hasFailed: false,
+    });
     this.#ready.add(clientId);
     this.#startWriters();
   }
@@ -132,6 +146,7 @@ export class ClientEvents {
     queue.isWriting = true;
     const problem = await this.#writeFirst(clientId, queue).catch(String);
     queue.isWriting = false;
+    queue.hasFailed = problem !== undefined;
     if (this.#state === 'closed') return;
     if (problem !== undefined) return this.#retryLater(clientId, problem);
     queue.events.shift();
@@ -162,6 +177,7 @@ export class ClientEvents {
 
   #retryLater(clientId: string, message: string): void {
     this.#failed.add(clientId);
+    this.#lastFailure = message;
     this.#topic.counts.failures++;
     if (this.#retryTimer !== undefined) return;
     this.#hub.log.warn('mqtt-client-events-delayed', { message });

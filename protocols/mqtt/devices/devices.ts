@@ -25,6 +25,10 @@ export class Devices {
     this.#topicName = this.#topic.name;
   }
 
+  get eventProblem(): string | undefined {
+    return [...this.#events.values()].map(({ problem }) => problem).find(Boolean);
+  }
+
   /**
    * Takes over a state partition. The caller starts the returned writer.
    * @param connected its open connections by client ID

@@ -3,7 +3,7 @@
 import { assert } from '../../../storage/base/assert.ts';
 import { ownerOf } from '../../owners.ts';
 import { hasStaleSecurity, STALE_SECURITY_MESSAGE } from '../../stale-security.ts';
-import { BRIDGE_CLIENT_ID_PREFIX, isBridgeStateTopic, isLocalBridge } from '../bridge-names.ts';
+import { isBridgeSession, isBridgeStateTopic, isLocalBridge } from '../bridge-names.ts';
 import type { AcceptedConnection, Client, Context } from '../client.ts';
 import { NOTHING_ANNOUNCED, toRetainedContext } from '../client.ts';
 import { shortened, userOf, VERSION_NAMES } from '../devices/departure.ts';
@@ -176,8 +176,7 @@ function accept(
     expirySeconds: grantedExpirySeconds(requestedExpirySeconds(packet), context.options),
   });
   client.authentication.claimClientId(connect.principal);
-  const isReserved = context.options.bridges.some(({ name }) => clientId === BRIDGE_CLIENT_ID_PREFIX + name);
-  if (isReserved && !isLocalBridge(principal))
+  if (isBridgeSession(context.options.bridges, clientId) && !isLocalBridge(principal))
     throw badClientId('The client ID is reserved for a bridge of this server');
   claimSlot(connect);
   const { will } = connect.packet;

@@ -48,6 +48,7 @@ const NODE_CHECKS: readonly Check[] = [
   failedLogins,
   loginService,
   droppedMessages,
+  clientEvents,
   stalledTransactions,
 ];
 
@@ -119,6 +120,12 @@ async function* volumes({ target: { hub }, principal }: CheckContext): AsyncGene
         link,
       );
   }
+}
+
+function* clientEvents({ target: { messaging } }: CheckContext): Generator<Problem> {
+  const reason = messaging?.devices.eventProblem();
+  if (reason !== undefined)
+    yield warning('client-events-delayed', `client events cannot be written: ${reason}`, pageLink('devices'));
 }
 
 async function* bridges({ target: { hub, messaging } }: CheckContext): AsyncGenerator<Problem> {

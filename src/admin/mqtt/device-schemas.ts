@@ -37,6 +37,10 @@ const itemSchema = z
     lastSeenMs: orNull(milliseconds, 'When the device last sent a packet.'),
     ...queueFields,
     reconnects: count.meta({ description: 'In the last 50 to 60 minutes.' }),
+    lastRefusal: orNull(
+      z.strictObject({ atMs: milliseconds, reason: z.string() }),
+      'The last refused CONNECT.',
+    ),
     warnings: z.array(z.enum(WARNINGS)).meta({
       description:
         '`flapping`: 3 connections were lost in 5 minutes. `duplicate-id`: 2 were taken over in 5 minutes. `refused`: it is offline, and its last CONNECT was refused.',

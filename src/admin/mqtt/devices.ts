@@ -117,7 +117,8 @@ function toConnectionItem(connection: DeviceConnection) {
 }
 
 function toDeviceItem(view: DeviceView): DeviceItem {
-  const { clientId, connected, persistent, queued, queuedIsEstimate, reconnects, counters } = view;
+  const { clientId, connected, persistent, queued, queuedIsEstimate, reconnects, counters, lastRefusal } =
+    view;
   return {
     clientId,
     connected,
@@ -127,6 +128,7 @@ function toDeviceItem(view: DeviceView): DeviceItem {
     queued,
     queuedIsEstimate,
     reconnects,
+    lastRefusal: lastRefusal === undefined ? null : { atMs: lastRefusal.atMs, reason: lastRefusal.reason },
     warnings: [...view.warnings],
     counters,
   };

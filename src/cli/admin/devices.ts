@@ -29,6 +29,7 @@ interface DeviceItem extends Connection, QueueSize {
   readonly connected: boolean;
   readonly lastSeenMs: number | null;
   readonly reconnects: number;
+  readonly lastRefusal: { readonly reason: string } | null;
   readonly warnings: readonly string[];
   readonly counters: Readonly<
     Record<'connects' | 'refusals' | 'published' | 'delivered' | 'dropped', number>
@@ -136,7 +137,7 @@ function deviceCells(device: DeviceItem): readonly Cell[] {
     device.clientId,
     device.connected ? 'connected' : 'offline',
     formatTimestamp(device.connected ? device.connectedAtMs : device.disconnectedAtMs),
-    device.disconnectReason,
+    device.warnings.includes('refused') ? device.lastRefusal!.reason : device.disconnectReason,
     device.user,
     device.address,
     formatQueued(device),

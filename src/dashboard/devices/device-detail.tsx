@@ -9,6 +9,7 @@ import {
   type Connection,
   type Device,
   formatAddress,
+  formatCause,
   formatReason,
   formatSpan,
   type Origin,
@@ -29,7 +30,7 @@ interface Detail extends Device {
 }
 
 const CONNECTION_COLUMNS: Column<Connection>[] = [
-  { title: 'Connected', cell: ({ connectedAtMs }) => formatTime(connectedAtMs) },
+  { title: 'Connected', class: 'device-time', cell: ({ connectedAtMs }) => formatTime(connectedAtMs) },
   {
     title: 'Lasted',
     class: 'number',
@@ -45,7 +46,7 @@ const CONNECTION_COLUMNS: Column<Connection>[] = [
 ];
 
 const REFUSAL_COLUMNS: Column<Detail['refusals'][number]>[] = [
-  { title: 'Time', cell: ({ atMs }) => formatTime(atMs) },
+  { title: 'Time', class: 'device-time', cell: ({ atMs }) => formatTime(atMs) },
   { title: 'Address', class: 'optional muted', cell: formatAddress },
   { title: 'Reason', class: 'fill wrap', cell: ({ reason }) => reason },
 ];
@@ -106,7 +107,7 @@ function Summary({ device }: { device: Detail }) {
       <Stat
         label="State"
         value={device.connected ? 'Connected' : 'Offline'}
-        note={[since, formatReason(device)].filter(Boolean).join(' · ')}
+        note={[since, formatCause(device)].filter(Boolean).join(' · ')}
       />
       <Stat
         label="Queued"

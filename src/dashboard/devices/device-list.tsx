@@ -1,6 +1,6 @@
 import { useApi, useDebounced } from '../api/hooks.ts';
 import type { Page } from '../api/types.ts';
-import { formatCount, formatQueued, formatTime } from '../format/numbers.ts';
+import { formatCount, formatQueued } from '../format/numbers.ts';
 import { link, setParams, useParams, withQuery } from '../state/route.ts';
 import { Segmented } from '../ui/controls.tsx';
 import { Badge, Card, PageHeader, Stat } from '../ui/layout.tsx';
@@ -10,7 +10,7 @@ import { type Column, Table } from '../ui/table.tsx';
 import {
   type Device,
   formatAddress,
-  formatReason,
+  formatCause,
   formatSpan,
   sinceMsOf,
   WARNINGS,
@@ -48,14 +48,14 @@ const COLUMNS: Column<Device>[] = [
   { title: 'State', class: 'fill', cell: (device) => <State device={device} /> },
   { title: 'User', class: 'optional muted device-id', cell: ({ user }) => user ?? '–' },
   { title: 'Address', class: 'optional muted', cell: formatAddress },
-  { title: 'Queued', class: 'number', cell: (device) => formatQueued(device) },
+  { title: 'Queued', class: 'number device-queue', cell: (device) => formatQueued(device) },
   { title: 'Reconnects', class: 'number optional', cell: ({ reconnects }) => formatCount(reconnects) },
   { title: 'Drops', class: 'number optional', cell: ({ counters }) => formatCount(counters.dropped) },
 ];
 
 function State({ device }: { device: Device }) {
   const sinceMs = sinceMsOf(device);
-  const reason = formatReason(device);
+  const note = [sinceMs !== null && formatSpan(Date.now() - sinceMs), formatCause(device)];
   return (
     <span class="device-state">
       <Badge tone={device.connected ? 'good' : undefined}>{device.connected ? 'Connected' : 'Offline'}</Badge>
@@ -64,12 +64,7 @@ function State({ device }: { device: Device }) {
           {WARNINGS[warning].label}
         </Badge>
       ))}
-      {sinceMs !== null && (
-        <span class="muted" title={formatTime(sinceMs)}>
-          {formatSpan(Date.now() - sinceMs)}
-          {reason && ` · ${reason}`}
-        </span>
-      )}
+      <span class="muted">{note.filter(Boolean).join(' · ')}</span>
     </span>
   );
 }
@@ -117,7 +112,10 @@ export function DeviceList() {
           </a>
         ))}
       </div>
-      <Card title={WARNINGS[state as Warning]?.label ?? 'All devices'} actions={actions}>
+      <Card
+        title={WARNINGS[state as Warning]?.label ?? (state ? STATES[state] : undefined) ?? 'All devices'}
+        actions={actions}
+      >
         {page.data?.partial && <p class="muted">Still searching the offline sessions for longer queues…</p>}
         <Loaded resource={page}>
           {({ items }) => (

@@ -18,7 +18,6 @@ interface Message extends Position, EncodedValue {
 }
 
 const COLUMNS: Column<Message>[] = [
-  { title: 'Time', class: 'optional muted', cell: ({ timestampMs }) => formatTime(timestampMs, 'ms') },
   {
     title: 'Topic',
     class: 'mono',
@@ -29,6 +28,7 @@ const COLUMNS: Column<Message>[] = [
     ),
   },
   { title: 'Payload', class: 'mono fill', cell: (message) => previewValue(message) },
+  { title: 'Time', class: 'optional muted', cell: ({ timestampMs }) => formatTime(timestampMs, 'ms') },
   { title: 'Size', class: 'number optional', cell: ({ bytes }) => formatBytes(bytes) },
 ];
 

@@ -25,6 +25,7 @@ export interface Device extends Connection {
   queued: number;
   queuedIsEstimate: boolean;
   reconnects: number;
+  lastRefusal: { atMs: number; reason: string } | null;
   warnings: Warning[];
   counters: Record<'connects' | 'refusals' | 'published' | 'delivered' | 'dropped', number>;
 }
@@ -65,6 +66,11 @@ export function formatReason({ disconnectReason: reason, disconnectDetail: detai
   if (reason === null) return '';
   const label = REASONS[reason] ?? reason;
   return detail === null || detail === label ? label : `${label}: ${detail}`;
+}
+
+/** Why the device is offline; empty if it is connected. */
+export function formatCause(device: Device): string {
+  return device.warnings.includes('refused') ? device.lastRefusal!.reason : formatReason(device);
 }
 
 export function formatAddress({ address, nodeId }: Origin): string {

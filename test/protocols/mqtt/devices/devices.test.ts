@@ -125,8 +125,10 @@ it("bounds a client's waiting events without delaying other clients or losing it
   await events.settled();
   expect(site.log).toEqual(['b 1 up']);
   expect(site.counts).toMatchObject({ pending: 65, dropped: 136 });
+  expect(events.problem).toBe('failed');
   site.blocked = '';
   site.clock.fire();
   await events.settled();
   expect(site.log.slice(-2)).toEqual(['a 32 connection-lost', 'a 101 up']);
+  expect(events.problem).toBeUndefined();
 });
