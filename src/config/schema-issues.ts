@@ -43,7 +43,7 @@ function toIssue(tree: RawConfig, schema: SchemaNode, path: Path, issue: z.core.
   const location = { source: sourceOf(tree, path), key: dottedKey(tree.values, path) };
   const node = nodeAt(schema, path);
   if (value === undefined) return { ...location, message: 'is missing', hint: formHint(node) };
-  if (isSecret(node) && issue.code !== 'custom') return { ...location, message: 'must be a quoted string' };
+  if (isSecret(node) && issue.code !== 'custom') return { ...location, message: secretRule(node) };
   switch (issue.code) {
     case 'invalid_value': {
       const choices = issue.values.map(String);
@@ -75,6 +75,13 @@ function toIssue(tree: RawConfig, schema: SchemaNode, path: Path, issue: z.core.
         hint: formHint(node),
       };
   }
+}
+
+/** The message about a secret cannot quote its value. */
+function secretRule(node: SchemaNode | undefined): string {
+  return node?.kind === 'value' && node.form === 'list of headers'
+    ? 'must be a list of quoted strings, such as ["Name: value"]'
+    : 'must be a quoted string';
 }
 
 function customHint(issue: z.core.$ZodIssueCustom): string | undefined {

@@ -295,6 +295,8 @@ it.each([
   [`${LISTENERS}[security.http]\nurl = "http://auth.example/a-secret"`, 'unencrypted'],
   [`${LISTENERS}[security.http]\nurl = "https://u:a-secret@auth.example"`, 'without credentials'],
   [`${LISTENERS}[security.http]\nurl = "https://auth.example"\nheaders = ["a-secret"]`, 'Name: value'],
+  [`${LISTENERS}[security.http]\nurl = "https://auth.example"\nheaders = { Key = "a-secret" }`, 'a list of'],
+  [`${LISTENERS}[security.http]\nurl = "https://auth.example"\nheaders = "Key: a-secret"`, 'a list of'],
   [`${LISTENERS}[security.http]\nurl = "https://auth.example"\ntls.cert = "a.pem"`, 'both cert and key'],
   ['[security.http]\nurl = "https://auth.example"', 'would not be used'],
 ])('rejects an invalid section (%#)', (toml, message) => {
