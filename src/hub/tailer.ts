@@ -116,8 +116,8 @@ export class Tailer implements TailerHandle {
 
   /** A reopened log may have lost its unflushed tail. New records reuse those offsets and must be delivered. */
   #clampToLogEnd(): void {
-    // A replica that is behind will receive the same records again.
-    if (this.#partition.isReplicated) return;
+    // A replica that is behind will receive the same records again, and a log that is not open has no known end.
+    if (this.#partition.isReplicated || this.#partition.openError !== undefined) return;
     const { logEndOffset } = this.#partition;
     if (this.#isRunning || this.#partition.deleted || this.#offset <= logEndOffset) return;
     this.#log.warn('follower-beyond-end', {

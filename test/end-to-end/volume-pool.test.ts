@@ -1,9 +1,12 @@
 // The volume pool of a single node, through Kafka, MQTT, the admin API and the command line.
+import { once } from 'node:events';
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import mqtt from 'mqtt';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { restoreBackup } from '../../src/backup/restore.ts';
 import { readConfig } from '../../src/config/load.ts';
+import { METRICS } from '../../src/metrics/definitions.ts';
 import { startHub, type TestHub } from '../helpers/hub.ts';
 import { hubConfigText, temporaryDirectory } from '../helpers/hub-process.ts';
 import { runLog } from '../helpers/inspect.ts';
@@ -80,9 +83,10 @@ it('places new partitions round-robin, and follows reloads', async () => {
   await expect(polylog(hub, 'volumes move plain cold')).rejects.toThrow('is cordoned');
   await expect(reload(POOL)).rejects.toThrow('cannot remove volume "fast"');
   expect(await polylog(hub, 'volumes list')).toMatch(/cold +online,cordoned +2 /);
-  expect(await (await fetch(`${hub.adminUrl}/metrics`)).text()).toContain(
-    'polylog_pool_volume_partitions{volume="warm"} 4',
-  );
+  const metrics = await (await fetch(`${hub.adminUrl}/metrics`)).text();
+  for (const name of Object.keys(METRICS).filter((name) => name.startsWith('pool_volume_')))
+    expect(metrics).toContain(`polylog_${name}{volume="warm"`);
+  expect(metrics).toContain('polylog_pool_volume_partitions{volume="warm"} 4');
   expect(read(`${BASE}[[volume]]\nname = "a"\npath = "data/a"`).issues?.[0]?.message).toContain(
     'overlaps with server.data_dir',
   );
@@ -238,9 +242,10 @@ it('applies the reserve and the size limit of each volume to its own partitions'
     hub,
     'topics create large --config segment.bytes=1024 --config compression.type=uncompressed',
   );
-  await restart(
-    `${BASE}${volume('cold', 'disk_reserve_size = "65536GiB"')}${volume('warm', 'retention_size = "1MiB"')}[storage]\ncheck_interval = "100ms"\n`,
-  );
+  const limited = (warm: string) =>
+    `${BASE}${volume('cold', 'disk_reserve_size = "65536GiB"')}${volume('warm', warm)}[storage]\ncheck_interval = "100ms"\n`;
+  await restart(limited(''));
+  await reload(limited('retention_size = "1MiB"'));
   expect(await produce(hub, 'full', 0, 'refused')).toBe(56);
   expect(hub.broker.ready()).toEqual([expect.stringContaining('volume "cold" rejects appends')]);
   for (const topic of ['large', 'large', 'large', 'small', 'small'])
@@ -248,4 +253,46 @@ it('applies the reserve and the size limit of each volume to its own partitions'
   const startOf = (topic: string) => hub.broker.hub.topics.partition(topic, 0)?.logStartOffset;
   await expect.poll(() => startOf('small'), WAIT).toBe(1);
   expect(startOf('large')).toBe(0);
+});
+
+it('keeps the place of an MQTT session, and retained messages, through a start without the volume', async () => {
+  const toml = BASE + volume('cold', 'default = true');
+  const received: string[] = [];
+  const connect = async (clientId: string) => {
+    const client = mqtt.connect(`mqtt://127.0.0.1:${hub.mqttPort}`, {
+      clientId,
+      clean: false,
+      reconnectPeriod: 0,
+    });
+    client.on('message', (_topic, payload) => received.push(`${clientId} ${payload}`));
+    await once(client, 'connect');
+    return client;
+  };
+  await restart(toml);
+  const [reader, writer] = [await connect('reader'), await connect('writer')];
+  await reader.subscribeAsync('plant/#', { qos: 1 });
+  await writer.publishAsync('plant/a', 'read', { qos: 1, retain: true });
+  await expect.poll(() => received, WAIT).toEqual(['reader read']);
+  // The response follows the PUBACK on the same connection.
+  await reader.unsubscribeAsync('other');
+  await reader.endAsync();
+  await writer.publishAsync('plant/b', 'queued', { qos: 1 });
+  await writer.endAsync();
+
+  let mount!: () => void;
+  await restart(toml, () => {
+    mount = unmount(at('cold'));
+  });
+  const resumed = await connect('reader');
+  const early = await connect('early');
+  await early.subscribeAsync('plant/b', { qos: 1 });
+  mount();
+  await checkVolumes(hub);
+  await expect.poll(() => received, WAIT).toEqual(['reader read', 'reader queued']);
+  const late = await connect('late');
+  await late.subscribeAsync('plant/#', { qos: 1 });
+  await expect.poll(() => received.at(-1), WAIT).toBe('late read');
+  await late.publishAsync('plant/b', 'new', { qos: 1 });
+  await expect.poll(() => received.slice(3).sort(), WAIT).toEqual(['early new', 'late new', 'reader new']);
+  await Promise.all([resumed.endAsync(), early.endAsync(), late.endAsync()]);
 });

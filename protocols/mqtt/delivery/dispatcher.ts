@@ -138,9 +138,12 @@ export class Dispatcher implements LogSource {
   startSubscriptions(subscriptions: readonly SessionSubscription[]): void {
     const { cluster } = this.#hub;
     const { topic, partition, leaderEpoch, hasKnownEnd } = this.partition;
-    if (cluster.multiNode !== undefined && !hasKnownEnd && cluster.leaderOf(topic, partition) < 0)
+    if (!hasKnownEnd && cluster.leaderOf(topic, partition) < 0) {
+      // A single node has no evicted leader that could still append, so the epoch alone decides.
+      const atMs = cluster.multiNode === undefined ? Number.POSITIVE_INFINITY : this.#hub.clock.now();
       for (const { starts, subscriber } of subscriptions)
-        this.#leaderlessStarts.set(starts, { subscriber, leaderEpoch, atMs: this.#hub.clock.now() });
+        this.#leaderlessStarts.set(starts, { subscriber, leaderEpoch, atMs });
+    }
     const start = this.readableEnd;
     for (const subscription of subscriptions) {
       if (start <= this.#position && subscription.subscriber.lag?.isLagging(this) !== true) return;

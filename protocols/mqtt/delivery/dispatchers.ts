@@ -228,7 +228,8 @@ export class Dispatchers {
     for (const dispatcher of this.#dispatchers.values()) {
       const key = topicPartitionKey(dispatcher.partition);
       // A crash may have truncated a log that is not flushed after every batch. In a cluster, this node may be behind.
-      const end = isClustered ? Number.POSITIVE_INFINITY : dispatcher.partition.logEndOffset;
+      const isEndUnknown = isClustered || dispatcher.partition.openError !== undefined;
+      const end = isEndUnknown ? Number.POSITIVE_INFINITY : dispatcher.partition.logEndOffset;
       const cursor = Math.min(offsets.get(key) ?? 0, end);
       session.lag?.restoreCursor(dispatcher, cursor);
       for (const [filter, starts] of startsByFilter) {

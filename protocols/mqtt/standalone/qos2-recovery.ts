@@ -169,8 +169,9 @@ export class Qos2Recovery {
     for (const [topicId, positions] of this.#store.checkpoints()) {
       const partitions = this.#hub.topics.getById(topicId)?.partitions ?? [];
       for (const { partition } of positions) {
-        const end = partitions[partition]?.highWatermark;
-        if (end !== undefined) ends.push({ topicId, partition, offset: end });
+        const handle = partitions[partition];
+        if (handle !== undefined && handle.openError === undefined)
+          ends.push({ topicId, partition, offset: handle.highWatermark });
       }
     }
     const pendingAppends = await this.#checkpointSessions();

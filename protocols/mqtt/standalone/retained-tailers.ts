@@ -193,7 +193,9 @@ export class RetainedTailers implements RetainedIndexing {
       if (this.#tailers.has(partition)) continue;
       const source = this.#table.internSource(topic.topicId, partition.partition);
       const position = this.#table.positions.get(source) ?? partition.logStartOffset;
-      const fromOffset = Math.min(position, partition.highWatermark);
+      // The end of a partition whose volume is offline is not known yet.
+      const fromOffset =
+        partition.openError === undefined ? Math.min(position, partition.highWatermark) : position;
       const tailer = new RetainedTailer(partition, source, fromOffset, this.#options);
       this.#tailers.set(partition, tailer);
     }

@@ -104,6 +104,10 @@ export class Term {
     });
     counters.takeovers++;
     handle.assign(log, this.leaderEpoch, this.#leader);
+    if (this.#move !== undefined) {
+      const [from, to] = [locationOf(record).volume, this.#move.volume];
+      this.#context.host.log.info('volume.moved', { partition: handle.name, from, to, bytes: log.diskBytes });
+    }
     this.relocation = new Relocation(this.#context, this.#owner, log, directory);
     this.relocation.update();
   }

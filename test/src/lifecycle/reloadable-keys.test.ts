@@ -21,6 +21,7 @@ import { MQTT_PROBES } from './reload-probes/mqtt.ts';
 import { messages, POLL, ProbedHub, publish, reasonOf, removeFiles, toToml } from './reload-probes/probe.ts';
 import { identityProvider, SECURITY_PROBES } from './reload-probes/security.ts';
 import { TOPIC_CONFIGS, TOPIC_PROBES } from './reload-probes/topics.ts';
+import { VOLUME_PROBES } from './reload-probes/volumes.ts';
 
 const ENTRIES = Object.entries({
   ...TOPIC_PROBES,
@@ -29,6 +30,7 @@ const ENTRIES = Object.entries({
   ...BRIDGE_PROBES,
   ...SECURITY_PROBES,
   ...KAFKA_PROBES,
+  ...VOLUME_PROBES,
 });
 const TOPIC_CONFIG_TABLES = ['topics.config', 'topic.*.config'];
 /** These only permit other settings, and the running hub never sees them. */

@@ -39,7 +39,7 @@ describe('/metrics', () => {
       .filter(
         ([name]) => !GROUP_METRICS.has(name) && !SECURITY_METRIC.test(name) && !CLUSTER_METRIC.test(name),
       )
-      .filter(([, { labels }]) => !labels.includes('bridge') && !labels.includes('sink'))
+      .filter(([, { labels }]) => !['bridge', 'sink', 'volume'].some((label) => labels.includes(label)))
       .filter(([name, { type }]) => !lines.includes(`# TYPE ${PREFIX}${name} ${type}`));
     expect(missing.map(([name]) => name)).toEqual([]);
   });

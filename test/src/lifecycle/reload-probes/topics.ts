@@ -82,6 +82,7 @@ export const TOPIC_CONFIGS = {
   'segment.ms': 3_600_000,
   'segment.index.bytes': 100_000,
   'cleanup.policy': 'compact,delete',
+  'polylog.volumes': 'default',
   'min.cleanable.dirty.ratio': 0.25,
   'min.compaction.lag.ms': 1000,
   'max.compaction.lag.ms': 100_000,
