@@ -223,6 +223,9 @@ export const COMPRESSION_READ_BYTES = 256 * 1024;
 /** Compression lets compaction run after this long. */
 export const COMPRESSION_ROUND_MS = 60_000;
 
+/** Segments of one log whose headers recovery reads concurrently. */
+export const SEGMENT_PROBES_MAX = 4;
+
 /** Most bytes that one call decompresses. */
 export const DECOMPRESSION_RUN_BYTES_MAX = 1024 * 1024;
 /** Size limit of the store-wide cache of block tables and decompressed blocks, and of a scan's own cache. */

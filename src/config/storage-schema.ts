@@ -61,7 +61,7 @@ export const storageSchema = z
         restart: true,
         description: 'Interval between retention, compaction and compression checks.',
       }),
-    compression: z.enum(['zstd', 'none']).prefault('none').meta({
+    compression: z.enum(['zstd', 'none']).prefault('zstd').meta({
       restart: true,
       description:
         'Compression of closed segments, in the background. With `none`, segments that are already compressed stay so. A cluster compresses only after `polylog cluster upgrade`.',

@@ -48,15 +48,12 @@ export class CompressedFile implements OpenFile {
   hasReadDamage = false;
   readonly #cache: BlockCache;
   readonly #key: string;
-  readonly #isBackground: boolean;
 
-  /** @param isBackground decompresses even single blocks on the thread pool, at the cost of latency */
-  constructor(stored: OpenFile, header: CompressedHeader, cache: BlockCache, isBackground = false) {
+  constructor(stored: OpenFile, header: CompressedHeader, cache: BlockCache) {
     this.stored = stored;
     this.header = header;
     this.#cache = cache;
     this.#key = cache.newFileKey();
-    this.#isBackground = isBackground;
   }
 
   /** Undefined if both copies are damaged. */
@@ -120,11 +117,7 @@ export class CompressedFile implements OpenFile {
     let end = first;
     while (end < runEnd && table.matches(end, frames.subarray(frameAt(end), frameAt(end + 1)))) end++;
     if (end === first) return undefined;
-    const content = await decompress(
-      frames.subarray(0, frameAt(end)),
-      table.contentBytes(first, end),
-      this.#isBackground,
-    );
+    const content = await decompress(frames.subarray(0, frameAt(end)), table.contentBytes(first, end));
     if (content === undefined) return end - first > 1 ? this.#load(first, first + 1) : undefined;
     // A sequential reader continues in the last block. The copy keeps the cache from holding the whole run.
     if (end === endBlock) {

@@ -26,13 +26,8 @@ export async function compress(content: Buffer): Promise<Buffer> {
 }
 
 /** Decodes consecutive frames. Returns undefined unless they are valid and hold `contentBytes` bytes. */
-export async function decompress(
-  frames: Buffer,
-  contentBytes: number,
-  isBackground = false,
-): Promise<Buffer | undefined> {
-  if (contentBytes <= (isBackground ? SYNC_ENCODE_BYTES_MAX : SYNC_DECODE_BYTES_MAX))
-    return decompressSync(frames, contentBytes);
+export async function decompress(frames: Buffer, contentBytes: number): Promise<Buffer | undefined> {
+  if (contentBytes <= SYNC_DECODE_BYTES_MAX) return decompressSync(frames, contentBytes);
   const content = await loadCodec()
     .decoder.decode(frames)
     .catch(() => undefined);

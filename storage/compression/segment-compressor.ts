@@ -195,8 +195,7 @@ export class SegmentCompressor {
 
   async #verify(stored: OpenFile, { fileBytes, byteSize }: CompressedHeader): Promise<void> {
     const header = await readCompressedHeader(stored, this.#temporaryPath, () => fileBytes);
-    const file =
-      header && new CompressedFile(stored, header, new BlockCache(SCAN_BLOCK_CACHE_BYTES_MAX), true);
+    const file = header && new CompressedFile(stored, header, new BlockCache(SCAN_BLOCK_CACHE_BYTES_MAX));
     const bytes = Buffer.allocUnsafeSlow(Math.min(byteSize, COMPRESSION_READ_BYTES));
     let checksum = 0;
     for (let position = 0; file !== undefined && position < byteSize; position += bytes.length) {

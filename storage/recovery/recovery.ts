@@ -2,6 +2,7 @@
 // have a torn tail (see tail-recovery.ts).
 
 import { join } from 'node:path';
+import { mapConcurrently } from '../base/concurrently.ts';
 import { type SegmentStatus, statSegment } from '../compressed/either-form.ts';
 import { errorCodeOf, StorageError } from '../errors.ts';
 import {
@@ -11,6 +12,7 @@ import {
   parseSegmentFileName,
 } from '../files/file-names.ts';
 import { type Manifest, type RecoveryCheckpoint, readCheckpoint, readManifest } from '../files/manifest.ts';
+import { SEGMENT_PROBES_MAX } from '../limits.ts';
 import type { ProducerStates } from '../producers/producer-states.ts';
 import { Segment } from '../segments/segment.ts';
 import type { StoreContext } from '../store-context.ts';
@@ -276,26 +278,23 @@ async function classifySegmentFiles(
   directory: string,
   names: readonly string[],
 ): Promise<SegmentFiles> {
-  const files: SegmentFile[] = [];
+  const segmentNames = names.filter(parseSegmentFileName);
   // Tail recovery must know the form of its file, and the last file may be empty.
-  const newestNames = names.filter(parseSegmentFileName).sort().slice(-2);
-  for (const name of names) {
-    const parsed = parseSegmentFileName(name);
-    if (parsed === undefined) continue;
-    const path = join(directory, name);
-    const status: SegmentStatus = await statSegment(store.fileSystem, path).catch((error: unknown) => {
-      // An unreadable older segment must not keep the log closed. Reads and the scrubber report it.
-      if (errorCodeOf(error) !== 'EIO' || newestNames.includes(name)) throw error;
-      return store.fileSystem.stat(path);
-    });
-    files.push({
-      name,
-      ...parsed,
-      byteSize: status.size,
-      mtimeMs: status.mtimeMs,
-      compressed: status.compressed,
-    });
-  }
+  const newestNames = segmentNames.toSorted().slice(-2);
+  const files = await mapConcurrently(
+    segmentNames,
+    SEGMENT_PROBES_MAX,
+    async (name): Promise<SegmentFile> => {
+      const path = join(directory, name);
+      const status: SegmentStatus = await statSegment(store.fileSystem, path).catch((error: unknown) => {
+        // An unreadable older segment must not keep the log closed. Reads and the scrubber report it.
+        if (errorCodeOf(error) !== 'EIO' || newestNames.includes(name)) throw error;
+        return store.fileSystem.stat(path);
+      });
+      const { size: byteSize, mtimeMs, compressed } = status;
+      return { name, ...parseSegmentFileName(name)!, byteSize, mtimeMs, compressed };
+    },
+  );
   files.sort((a, b) => a.baseOffset - b.baseOffset || a.leaderEpoch - b.leaderEpoch);
   const nonEmpty = files.filter(({ byteSize }) => byteSize > 0);
   const empty = files.filter(({ byteSize }) => byteSize === 0);

@@ -66,7 +66,7 @@ export async function truncateReplica(
   const endOffset = end?.logEndOffset ?? offset;
   // First, because it needs disk space and may fail.
   if (last !== undefined && end !== undefined && end.bytePosition < last.byteSize)
-    await expandSegment(fileSystem, last.path, 'keep');
+    await context.scans.run(() => expandSegment(fileSystem, last.path, 'keep'));
 
   for (const segment of segments) {
     if (last === undefined || segment.endOffset > endOffset) await index.dropSegment(segment);

@@ -93,13 +93,13 @@ async function fill(log: PartitionLog, records: number, keys: number): Promise<v
   }
 }
 
-function forMs(durationMs: number): () => boolean {
+export function forMs(durationMs: number): () => boolean {
   const endMs = clock.monotonic() + durationMs;
   return () => clock.monotonic() < endMs;
 }
 
 /** Returns the sorted latencies, in milliseconds, of single-record appends with one in flight per appender. */
-async function latencies(
+export async function latencies(
   log: PartitionLog,
   appenders: number,
   shouldContinue: () => boolean,

@@ -18,6 +18,7 @@ export const METRICS = {
   moreMs: 'ms extra',
   readKiB: 'KiB read',
   writtenKiB: 'KiB written',
+  bytesPerRecord: 'B/record',
   indexPercent: '% of the log',
   brokerResidentMiB: 'MiB',
   peakResidentMiB: 'MiB peak',

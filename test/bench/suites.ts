@@ -2,6 +2,7 @@
 
 import { bridgeScenarios } from './bridge-scenarios.ts';
 import { clusterScenarios } from './cluster-scenarios.ts';
+import { compressionScenarios } from './compression-scenarios.ts';
 import { dashboardScenarios } from './dashboard-scenarios.ts';
 import { deadSinkScenarios } from './dead-sink.ts';
 import { forwardingScenarios } from './forwarding-scenarios.ts';
@@ -27,6 +28,7 @@ export interface Suite {
 export const SUITES = {
   production: { scenarios: productionScenarios, hasBrokers: false },
   storage: { scenarios: [...storageScenarios, ...journalScenarios], hasBrokers: false },
+  compression: { scenarios: compressionScenarios, hasBrokers: false },
   kafka: { scenarios: kafkaScenarios, hasBrokers: true },
   mqtt: { scenarios: [...mqttScenarios, ...catchUpScenarios], hasBrokers: true },
   cluster: { scenarios: clusterScenarios, hasBrokers: false },

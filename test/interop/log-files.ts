@@ -10,7 +10,10 @@ import { python } from './python.ts';
 
 const script = join(import.meta.dirname, 'read-log.py');
 const program = join(import.meta.dirname, '..', '..', 'dist', 'src', 'main.js');
-const fixtures = join(import.meta.dirname, '..', 'fixtures', 'format-1');
+const fixtures = ['format-1', 'format-5'].flatMap((format) => {
+  const root = join(import.meta.dirname, '..', 'fixtures', format);
+  return readdirSync(root).map((name) => join(root, name, 'directory'));
+});
 
 type Line = Readonly<Record<string, unknown>>;
 
@@ -59,9 +62,9 @@ export const logFiles: readonly InteropCase[] = [
     needs: ['python3'],
     async run() {
       let records = 0;
-      for (const fixture of readdirSync(fixtures)) {
-        const topics = join(fixtures, fixture, 'directory', 'topics');
-        const all = await dumpRecords(join(fixtures, fixture, 'directory'));
+      for (const fixture of fixtures) {
+        const topics = join(fixture, 'topics');
+        const all = await dumpRecords(fixture);
         for (const topic of readdirSync(topics)) {
           for (const partition of readdirSync(join(topics, topic)).filter((name) => /^[0-9]+$/.test(name))) {
             records += (await compareReaders(join(topics, topic, partition), all)).length;

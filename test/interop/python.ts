@@ -8,7 +8,10 @@ interface Environment {
   readonly packages: readonly string[];
 }
 
-const msgpack: Environment = { directory: join(cacheDirectory, 'python'), packages: ['msgpack==1.2.4'] };
+const msgpack: Environment = {
+  directory: join(cacheDirectory, 'python-log-reader'),
+  packages: ['msgpack==1.2.4', 'zstandard==0.25.0'],
+};
 const kafka: Environment = {
   directory: join(cacheDirectory, 'python-kafka'),
   packages: [

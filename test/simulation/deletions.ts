@@ -1,4 +1,13 @@
 // Reports the intact batches that a process removes from its segment files.
+import {
+  BlockTable,
+  blockCount,
+  decodeHeader,
+  HEADER_BYTES,
+  tableBytes,
+  tablePositions,
+} from '../../storage/compressed/compressed-format.ts';
+import { decompressSync } from '../../storage/compressed/zstd.ts';
 import type { FileSystem } from '../../storage/files/file-system.ts';
 import { batchByteLengthAt, verifyBatch, viewOf } from '../../storage/format/frame.ts';
 import type { FaultyFileSystem } from '../helpers/faulty-file-system.ts';
@@ -15,7 +24,7 @@ export function observeDeletions(
   observe: DeletionObserver,
 ): FileSystem {
   async function watch(path: string, position: number, remove: () => Promise<void>): Promise<void> {
-    const bytes = RECORD_FILE.test(path) && files.has(path) ? files.bytesOf(path) : undefined;
+    const bytes = RECORD_FILE.test(path) && files.has(path) ? contentOf(files.bytesOf(path)) : undefined;
     await remove();
     if (bytes !== undefined) observe(path, intactBatches(bytes.subarray(position)));
   }
@@ -28,6 +37,24 @@ export function observeDeletions(
       return { ...file, truncate: (size) => watch(path, size, () => file.truncate(size)) };
     },
   };
+}
+
+/** The frames in a file of either form. A damaged block reads as zeros. */
+export function contentOf(bytes: Buffer): Buffer {
+  const header =
+    decodeHeader(bytes.subarray(8, 8 + HEADER_BYTES), '') ?? decodeHeader(bytes.subarray(-HEADER_BYTES), '');
+  if (header === undefined) return bytes;
+  const tables = tablePositions(header).map((at) =>
+    BlockTable.decode(header, bytes.subarray(at, at + tableBytes(header))),
+  );
+  const table = tables[0] ?? tables[1];
+  const content = Buffer.alloc(header.byteSize);
+  for (let block = 0; table !== undefined && block < blockCount(header); block++) {
+    const frame = bytes.subarray(table.startOf(block), table.startOf(block + 1));
+    if (table.matches(block, frame))
+      decompressSync(frame, table.contentBytes(block))?.copy(content, block * header.blockBytes);
+  }
+  return content;
 }
 
 /** Includes those behind damage. */

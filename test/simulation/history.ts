@@ -19,6 +19,8 @@ const LASTING_FAULT_HOLD_MS = 2_000;
 
 export interface HistoryOptions {
   readonly sharedVolume?: boolean | undefined;
+  /** Compresses closed segments, beside the random workloads. */
+  readonly compression?: boolean | undefined;
   /** Replaces the random choice of workloads. */
   readonly workload?: string | undefined;
   /** Replaces the random workloads and faults. The seed still selects the delays and the store's options. */
@@ -37,6 +39,7 @@ export interface History {
 export async function runHistory(seed: number, options: HistoryOptions = {}): Promise<History> {
   const world = new World(seed);
   if (options.sharedVolume) world.useSharedVolume();
+  if (options.compression) world.useCompression();
   const invariants = new Invariants(world);
   const schedule =
     options.schedule === undefined
@@ -76,9 +79,12 @@ async function runRandomly(world: World, options: HistoryOptions): Promise<void>
     world.trace(`WORKLOAD ${name}`);
     running.push(await world.finish(`the setup of ${name}`, WORKLOADS[name]!(world)));
   }
+  const maintainAll = async (): Promise<void> => {
+    for (const node of world.nodes) node.maintain();
+  };
   await runRounds(
     world,
-    running.flatMap(({ clients }) => clients),
+    [...running.flatMap(({ clients }) => clients), ...(options.compression ? [maintainAll] : [])],
     options,
   );
   await world.recovered();

@@ -15,6 +15,7 @@ import {
   viewOf,
 } from '../../storage/format/frame.ts';
 import { KEY_PREFIX } from './config.ts';
+import { contentOf } from './deletions.ts';
 import type { NodeProcess } from './node.ts';
 import { scanReplica } from './replica-scan.ts';
 import type { World } from './world.ts';
@@ -140,7 +141,7 @@ export class Invariants {
       const isCommitted = ledger.fingerprints.get(offset) === fingerprintOf(batch, 0, false);
       if (!isCommitted || batchLastOffsetAt(view, 0) < ledger.startOffset) continue;
       copies ??= world.nodes.flatMap(({ files }) =>
-        [...files.image().values()].flatMap((bytes) => bytes ?? []),
+        [...files.image().values()].flatMap((bytes) => (bytes ? contentOf(bytes) : [])),
       );
       if (!copies.some((bytes) => bytes.includes(batch)))
         world.scheduler.fail(

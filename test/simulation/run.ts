@@ -13,6 +13,7 @@ const { values } = parseArgs({
     faults: text,
     schedule: text,
     without: text,
+    compression: { type: 'boolean' },
     trace: { type: 'boolean' },
     'shared-volume': { type: 'boolean' },
   },
@@ -35,6 +36,7 @@ async function runSeeds(label: string, rule?: SafetyRule): Promise<number> {
   const count = integerOption('count') ?? (values.trace ? 1 : 1_000);
   const options = {
     sharedVolume: values['shared-volume'] ?? rule?.sharedVolume,
+    compression: values.compression,
     workload: values.workload ?? rule?.workload,
     schedule: values.schedule ?? rule?.schedule,
     faults: values.faults?.split(',') ?? rule?.faults,

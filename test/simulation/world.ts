@@ -88,6 +88,12 @@ export class World {
     this.expectedErrors.add('log.failed');
   }
 
+  /** Call before {@link start}. Blocks this small are compressed on the calling thread, which keeps runs repeatable. */
+  useCompression(): void {
+    const sizes = { compressionBlockBytes: 512, compressionSegmentBytesMin: 1 };
+    this.storeOptions = { ...this.storeOptions, compression: 'zstd', ...sizes };
+  }
+
   /** Initializes the cluster and starts all nodes. */
   async start(): Promise<void> {
     const log = this.loggerOf('init');

@@ -11,7 +11,7 @@ import type { TopicDefaults } from '../../../src/config/broker-config.ts';
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '../../../src/hub/clock.ts';
 import { type LocalHub, openHub } from '../../../src/hub/hub.ts';
 import type { FileSystem } from '../../../storage/files/file-system.ts';
-import { type LogStore, openLogStore, openMetaStore } from '../../../storage/index.ts';
+import { type LogStore, type LogStoreOptions, openLogStore, openMetaStore } from '../../../storage/index.ts';
 import { testSocketSource } from '../../helpers/io-threads.ts';
 import { KafkaSocket } from '../../helpers/kafka-socket.ts';
 import { TOPIC_DEFAULTS } from '../../src/hub/hub-fixture.ts';
@@ -23,6 +23,7 @@ export interface KafkaFixtureOptions extends KafkaOptions {
   readonly clock?: Clock;
   /** A data directory that is kept after closing. */
   readonly directory?: string;
+  readonly storage?: Partial<LogStoreOptions>;
 }
 
 export interface TestKafka {
@@ -43,7 +44,7 @@ export interface TestKafka {
 
 /** The caller must close it. Use this to share a broker between tests. */
 export async function openKafka(options: KafkaFixtureOptions = {}): Promise<TestKafka> {
-  const { topics, fileSystem, clock = SYSTEM_CLOCK, ...kafkaOptions } = options;
+  const { topics, fileSystem, storage, clock = SYSTEM_CLOCK, ...kafkaOptions } = options;
   const directory = options.directory ?? mkdtempSync(path.join(tmpdir(), 'polylog-kafka-'));
   const log = new TestLog();
   const context = { clock, random: SYSTEM_RANDOM, log };
@@ -51,6 +52,7 @@ export async function openKafka(options: KafkaFixtureOptions = {}): Promise<Test
     directory,
     nodeId: 7,
     ...context,
+    ...storage,
     ...(fileSystem === undefined ? {} : { fileSystem }),
   });
   const metaStore = await openMetaStore(path.join(directory, 'meta'));

@@ -1,5 +1,5 @@
 // Leads a partition of a shared volume without a cluster.
-import type { FileSystem } from '../../../storage/index.ts';
+import type { FileSystem, LogStoreOptions } from '../../../storage/index.ts';
 import { SharedVolume } from '../../../storage/volume/index.ts';
 import { FaultyFileSystem } from '../../helpers/faulty-file-system.ts';
 import {
@@ -21,6 +21,7 @@ export async function takeOver(
   leaderEpoch: number,
   activeEpoch?: number,
   root = '/volume',
+  storeOptions: Partial<LogStoreOptions> = {},
 ) {
   const volume = new SharedVolume(root, new TestLogger(), fileSystem);
   const local = new FaultyFileSystem(['/']).process(queueMicrotask);
@@ -31,6 +32,7 @@ export async function takeOver(
     volume,
     compactionMapBytes: 4096,
     compactionBytesPerSecond: Number.POSITIVE_INFINITY,
+    ...storeOptions,
   });
   const config = logConfig({
     segmentBytes: 1024,

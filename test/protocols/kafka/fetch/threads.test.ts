@@ -84,10 +84,11 @@ interface BacklogOptions {
   readonly config?: Record<string, string>;
   fill?(partition: Partition): Promise<unknown>;
   start?(): Worker;
+  readonly isCompressed?: boolean;
 }
 
 /** A topic that was written before a restart, so that the tail cache has none of it. */
-async function openBacklog({ config = {}, fill = appendAll, start }: BacklogOptions = {}) {
+async function openBacklog({ config = {}, fill = appendAll, start, isCompressed }: BacklogOptions = {}) {
   const directory = mkdtempSync(join(tmpdir(), 'polylog-backlog-'));
   onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
   const writing = await openKafka({ directory });
@@ -97,7 +98,9 @@ async function openBacklog({ config = {}, fill = appendAll, start }: BacklogOpti
   const clock = new SkippingClock();
   const worker = new InlineWorker();
   const threads = { countMax: 1, start: vi.fn(start ?? (() => worker as unknown as Worker)) };
-  const kafka = await openTestKafka({ directory, clock, threads });
+  const storage = { compression: 'zstd', compressionBytesPerSecond: Number.POSITIVE_INFINITY } as const;
+  const kafka = await openTestKafka({ directory, clock, threads, ...(isCompressed && { storage }) });
+  if (isCompressed) await kafka.store.maintain();
   const partition = kafka.hub.topics.partition('t', 0)!;
   const client = await kafka.connect();
 
@@ -156,6 +159,26 @@ test('a real thread serves a backlog, and the main thread takes over when it die
   expect([metric('fetch_threads'), metric('fetch_thread_failures_total')]).toEqual([0, 1]);
   expect(kafka.log.events('error')).toEqual(['kafka-fetch-thread-failed']);
 }, 30_000);
+
+test('a thread decompresses a backlog, and leaves a damaged block to the main thread', async () => {
+  const { kafka, partition, consume, metric } = await openBacklog({ isCompressed: true });
+  expect(partition.diskBytes).toBeLessThan(partition.byteSize / 10);
+  expect((await consume()).values).toEqual(numbers(0, RECORDS));
+  expect(metric('fetch_thread_bytes_total')).toBeGreaterThan((RECORDS * VALUE_BYTES) / 2);
+
+  const path = join(kafka.directory, 'topics/t/0', (await partition.segments())[0]!.file);
+  const bytes = readFileSync(path);
+  bytes[bytes.length >> 1]! ^= 1;
+  writeFileSync(path, bytes);
+  const progress = await partition.readInThread({ offset: 0, upTo: 'highWatermark' }, async (span) => {
+    const reader = new SpanReader(span);
+    const buffer = Buffer.allocUnsafeSlow(FETCH_BYTES);
+    while (reader.next(buffer, 0) !== undefined);
+    return reader.progress;
+  });
+  expect(progress!.nextOffset).toBeGreaterThan(RECORDS * 0.4);
+  expect(progress!.nextOffset).toBeLessThan(RECORDS * 0.6);
+});
 
 test('a span is encoded to the same bytes as ordinary reads of its batches', async () => {
   const { kafka, partition } = await openBacklog();

@@ -1,0 +1,167 @@
+// Compression in a cluster, and what the last release makes of a compressed directory.
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, onTestFinished, test } from 'vitest';
+import { Child, run } from '../helpers/child.ts';
+import {
+  hubConfigText,
+  OWN_PROGRAM,
+  startConfiguredHub,
+  startHubProcess,
+  temporaryDirectory,
+} from '../helpers/hub-process.ts';
+import { RawKafka, recordBatch } from '../helpers/raw-kafka.ts';
+import { LAST_RELEASE, releasedProgram } from '../release/released-program.ts';
+import type { HubNode } from './harness/hub-node.ts';
+import { NO_FALSE_EVICTIONS, ProcessCluster } from './harness/process-cluster.ts';
+import { until } from './harness/until.ts';
+
+const TOPIC = 'readings';
+const VALUES = Array.from({ length: 2000 }, (_, index) => `reading ${index}`.padEnd(100));
+const TOML =
+  '[storage]\ncheck_interval = "100ms"\nscrub_interval = "1s"\n[topics.config]\n"retention.ms" = -1\n"segment.bytes" = 200000\n';
+
+async function withKafka<Result>(port: number, use: (kafka: RawKafka) => Promise<Result>): Promise<Result> {
+  const kafka = await RawKafka.connect(port);
+  return use(kafka).finally(() => kafka.close());
+}
+
+async function produce(kafka: RawKafka): Promise<void> {
+  for (let start = 0; start < VALUES.length; start += 100) {
+    const records = VALUES.slice(start, start + 100).map((value) => ({
+      key: null,
+      value: Buffer.from(value),
+      headers: [],
+    }));
+    expect((await kafka.produce(TOPIC, 0, recordBatch(records))).error).toBe(0);
+  }
+}
+
+const fetchValues = async (kafka: RawKafka) =>
+  (await kafka.fetchAll(TOPIC, 0)).map(({ value }) => `${value}`);
+const formatVersionOf = (directory: string): number =>
+  JSON.parse(readFileSync(join(directory, 'node.json'), 'utf8')).formatVersion;
+
+function firstSegment(dataDirectory: string): string {
+  const directory = join(dataDirectory, 'topics', TOPIC, '0');
+  return join(
+    directory,
+    readdirSync(directory)
+      .filter((name) => name.endsWith('.log'))
+      .sort()[0]!,
+  );
+}
+
+async function leaderOf({ hubs }: ProcessCluster, asked = hubs[0]!): Promise<HubNode> {
+  const { items } = await asked.request<{ items: { leader: number }[] }>(
+    'GET',
+    `/api/v1/cluster/partitions?search=${TOPIC}`,
+  );
+  return hubs[items[0]!.leader - 1]!;
+}
+
+async function compressedBytes(hub: HubNode): Promise<number> {
+  const topic = await hub.request<{ bytes: number; uncompressedBytes: number }>(
+    'GET',
+    `/api/v1/topics/${TOPIC}`,
+  );
+  return topic.uncompressedBytes - topic.bytes;
+}
+
+test.each([
+  { mode: 'replicated', isSharedVolume: false },
+  { mode: 'shared-volume', isSharedVolume: true },
+])(
+  'a $mode cluster compresses only after its upgrade, and then survives a lost node',
+  async ({ isSharedVolume }) => {
+    const program = await releasedProgram(LAST_RELEASE);
+    const toml = TOML.replace('scrub_interval = "1s"\n', '');
+    const cluster = await ProcessCluster.start({
+      etcdMembers: 1,
+      cluster: NO_FALSE_EVICTIONS,
+      toml,
+      program,
+      isSharedVolume,
+    });
+    onTestFinished(({ task }) => cluster.stop({ keepFiles: task.result?.state === 'fail' }));
+    await cluster.createTopic(TOPIC, 1);
+    await cluster.recover();
+    const served = () =>
+      until('the leader serves', async () => withKafka((await leaderOf(cluster)).port('kafka'), fetchValues));
+    expect(await served()).toEqual([]);
+    await withKafka((await leaderOf(cluster)).port('kafka'), produce);
+    await Promise.all(cluster.hubs.map((hub) => hub.stop('SIGTERM')));
+    for (const hub of cluster.hubs) hub.upgrade();
+    await cluster.recover();
+    expect(await served()).toEqual(VALUES);
+    expect(cluster.hubs.map(({ dataDirectory }) => formatVersionOf(dataDirectory))).toEqual([4, 4, 4]);
+
+    await cluster.hubs[0]!.admin('cluster upgrade');
+    await until('the leader has compressed', async () =>
+      expect(await compressedBytes(cluster.hubs[0]!)).toBeGreaterThan(200_000),
+    );
+    const leader = await leaderOf(cluster);
+    expect(formatVersionOf(leader.dataDirectory)).toBe(5);
+    await (isSharedVolume ? leader.stop('SIGTERM') : leader.stop('SIGTERM').then(() => leader.wipe()));
+    await cluster.recover();
+    expect(await served()).toEqual(VALUES);
+  },
+  600_000,
+);
+
+test('the scrubber repairs a damaged block from another replica', async () => {
+  const cluster = await ProcessCluster.start({ etcdMembers: 1, cluster: NO_FALSE_EVICTIONS, toml: TOML });
+  onTestFinished(({ task }) => cluster.stop({ keepFiles: task.result?.state === 'fail' }));
+  await cluster.createTopic(TOPIC, 1);
+  await cluster.recover();
+  await until('the leader serves', async () =>
+    withKafka((await leaderOf(cluster)).port('kafka'), fetchValues),
+  );
+  await withKafka((await leaderOf(cluster)).port('kafka'), produce);
+  const paths = cluster.hubs.map(({ dataDirectory }) => firstSegment(dataDirectory));
+  await until('every replica has compressed', () =>
+    expect(paths.map((path) => readFileSync(path, 'latin1').slice(8, 11))).toEqual(['PLZ', 'PLZ', 'PLZ']),
+  );
+  // The header and its copy hold the replica's own modification time.
+  const blocksOf = (path: string) => readFileSync(path).subarray(48, -40);
+  const bytes = readFileSync(paths[2]!);
+  bytes[bytes.length >> 1]! ^= 1;
+  writeFileSync(paths[2]!, bytes, { flag: 'r+' });
+  await until('the block is repaired', () =>
+    expect(blocksOf(paths[2]!).equals(blocksOf(paths[0]!))).toBe(true),
+  );
+});
+
+test('the last release refuses a compressed directory and its backup, and opens it after log decompress', async () => {
+  const program = await releasedProgram(LAST_RELEASE);
+  const { path: directory, remove } = temporaryDirectory();
+  onTestFinished(remove);
+  const hub = await startHubProcess(directory, TOML);
+  onTestFinished(() => hub.kill());
+  await withKafka(hub.kafkaPort, (kafka) => kafka.ensureTopic(TOPIC).then(() => produce(kafka)));
+  await until('a segment is compressed', async () =>
+    expect(await (await fetch(`${hub.adminUrl}/metrics`)).text()).toContain('{outcome="compressed"} 1'),
+  );
+  const archive = join(directory, 'hub.tar');
+  await run(process.execPath, [OWN_PROGRAM, 'backup', archive, '--admin', hub.adminUrl]);
+  await hub.kill();
+
+  const config = join(directory, 'released.toml');
+  writeFileSync(config, hubConfigText(hub.dataDirectory));
+  const refusal = async (...args: string[]): Promise<string> => {
+    const child = new Child(process.execPath, [program, ...args], { workingDirectory: directory });
+    expect((await child.finished).code).not.toBe(0);
+    return child.output;
+  };
+  const compressed = readFileSync(firstSegment(hub.dataDirectory));
+  expect(await refusal('start', '--config', config)).toContain(
+    'format version 5, but this release supports up to 4',
+  );
+  expect(await refusal('restore', archive, 'restored')).toContain('the backup has format version 2');
+  expect(readFileSync(firstSegment(hub.dataDirectory)).equals(compressed)).toBe(true);
+
+  await run(process.execPath, [OWN_PROGRAM, 'log', 'decompress', hub.dataDirectory]);
+  const released = await startConfiguredHub(directory, config, [], program);
+  onTestFinished(() => released.kill());
+  expect(await withKafka(released.kafkaPort, fetchValues)).toEqual(VALUES);
+}, 600_000);
