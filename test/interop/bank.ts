@@ -84,7 +84,7 @@ async function subscribe(hub: DedicatedHub, topic: string, ledger: Ledger): Prom
 async function lagOf(hub: DedicatedHub, name: string): Promise<number> {
   const url = `http://127.0.0.1:${hub.adminPort}/api/v1/groups/${name}/offsets`;
   const response = (await (await fetch(url)).json()) as { partitions?: { lag: number }[] };
-  const lags = (response.partitions ?? []).filter(({ lag }) => lag !== null);
+  const lags = response.partitions ?? [];
   return lags.length < PARTITIONS ? Number.POSITIVE_INFINITY : lags.reduce((sum, { lag }) => sum + lag, 0);
 }
 

@@ -13,6 +13,10 @@ export function mergeOverviews(replies: readonly NodeReply<Overview>[]): Overvie
   return {
     ...overviews[0]!,
     logBytes: sum(overviews, 'logBytes'),
+    uncompressedLogBytes: overviews.reduce(
+      (total, node) => total + (node.uncompressedLogBytes ?? node.logBytes),
+      0,
+    ),
     disk:
       disks.length === 0
         ? null
@@ -50,6 +54,8 @@ export function mergeHistories(replies: readonly NodeReply<Page<HistoryItem>>[])
       connections: sumByProtocol(samples, 'connections'),
       logBytes: sum(samples, 'logBytes'),
       worstLag: Math.max(...samples.map(({ worstLag }) => worstLag)),
+      // A 0.2.0 node reports only `worstLag`.
+      worstUnread: Math.max(...samples.map(({ worstLag, worstUnread }) => worstUnread ?? worstLag)),
     };
   });
   return { items, next: null };

@@ -14,6 +14,7 @@ import { decodeCursor, encodeCursor, nameQuery, type Page, type PageQuery } from
 import { largest } from '../http/ranking.ts';
 import type { AdminTarget } from '../http/target.ts';
 import type { Consumer } from '../monitoring/consumers.ts';
+import { unread } from '../monitoring/lag.ts';
 import { mergeDevices } from './merge-devices.ts';
 import { mergeHistories, mergeOverviews, mergeProblems } from './merge-overviews.ts';
 import { mergePages, type PageOrder } from './merge-pages.ts';
@@ -102,7 +103,7 @@ export const PLACEMENTS: Readonly<Record<string, OnOwner | OnAllNodes>> = {
   listConsumers: list<Consumer>({
     keyOf: ({ protocol, id }) => `${protocol}/${id}`,
     priorityOf: ({ state }) => Number(state === 'connected'),
-    rankOf: ({ queued, lag }) => queued ?? lag,
+    rankOf: unread,
   }),
   getConsumer: CONSUMER,
 

@@ -1,4 +1,5 @@
 // A consumer group's total lag, and the part of it that is unknown for lack of commits.
+import * as z from 'zod';
 import type { GroupOffset, GroupView, Partition, Topics } from '../../../protocols/port/index.ts';
 import { count } from '../http/schemas.ts';
 
@@ -12,13 +13,20 @@ export const uncommittedRecordsSchema = count.optional().meta({
     "Records in the partitions of a group's topics that have no committed offset. If positive, `lag` is a lower bound.",
 });
 
+const uncommittedPartitionSchema = z.strictObject({ topic: z.string(), partition: count, records: count });
+
+export const uncommittedPartitionsSchema = z.array(uncommittedPartitionSchema).optional().meta({
+  description:
+    "The partitions of a group's topics that have records but no committed offset. `partitions` lists them only if a member owns them.",
+});
+
 export function lagIn(partition: Partition | undefined, offset: number | null): number {
   return partition === undefined || offset === null || offset < 0
     ? 0
     : Math.max(0, partition.highWatermark - offset);
 }
 
-export function recordsIn(partition: Partition | undefined): number {
+function recordsIn(partition: Partition | undefined): number {
   return lagIn(partition, partition?.logStartOffset ?? null);
 }
 
@@ -44,4 +52,20 @@ export function groupLag(
     }
   }
   return totals;
+}
+
+/** @param listed the group's partitions that have a commit or an owner, sorted by topic */
+export function uncommittedPartitions(
+  topics: Topics,
+  listed: readonly { topic: string; partition: number; committed: number | null }[],
+): z.output<typeof uncommittedPartitionSchema>[] {
+  const committedKeys = new Set(
+    listed
+      .filter(({ committed }) => committed !== null)
+      .map(({ topic, partition }) => `${topic}/${partition}`),
+  );
+  return [...new Set(listed.map(({ topic }) => topic))]
+    .flatMap((topic) => topics.get(topic)?.partitions ?? [])
+    .map((log) => ({ topic: log.topic, partition: log.partition, records: recordsIn(log) }))
+    .filter(({ topic, partition, records }) => records > 0 && !committedKeys.has(`${topic}/${partition}`));
 }

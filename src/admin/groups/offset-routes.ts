@@ -15,11 +15,12 @@ import { requireAccess } from '../http/access.ts';
 import { type ConsumedPartition, consumedPartitionSchema } from '../http/consumed-partition.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
+import { detailsQuery } from '../http/nodes.ts';
 import { count, errorResponses, topicParam } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { requirePartition, requireTopic } from '../topics/errors.ts';
 import { groupError, requireGroup } from './errors.ts';
-import { recordsIn } from './lag.ts';
+import { uncommittedPartitions, uncommittedPartitionsSchema } from './lag.ts';
 import { RESET_FORMS, type ResetTarget, readResetTarget, targetOffset } from './reset-target.ts';
 import { groupStateSchema } from './routes.ts';
 
@@ -37,6 +38,7 @@ const groupOffsetsSchema = z
     groupId: z.string(),
     state: groupStateSchema,
     partitions: z.array(consumedPartitionSchema),
+    uncommittedPartitions: uncommittedPartitionsSchema,
   })
   .meta({ id: 'GroupOffsets', description: "A group's committed offset and lag per partition." });
 
@@ -101,18 +103,22 @@ export function groupOffsetRoutes(server: HttpServer, target: AdminTarget): void
       summary: "Get a group's committed offsets, lag and partition owners.",
       tags: ['groups'],
       params: groupParams,
+      querystring: z.object({ details: detailsQuery('`uncommittedPartitions`') }),
       response: { 200: groupOffsetsSchema, ...errorResponses },
     },
     handler: (request) => {
       const groupId = request.params.group;
       requireAccess(hub.access, request.principal, 'describe', 'group', groupId);
       const { state, members } = requireGroup(target.groups, groupId);
+      const partitions = partitionItems(target.groups.offsets(groupId) ?? [], members, hub.topics).filter(
+        ({ topic }) => hub.access.allows(request.principal, 'describe', 'topic', topic),
+      );
+      if (request.query.details !== 'true') return { groupId, state, partitions };
       return {
         groupId,
         state,
-        partitions: partitionItems(target.groups.offsets(groupId) ?? [], members, hub.topics).filter(
-          ({ topic }) => hub.access.allows(request.principal, 'describe', 'topic', topic),
-        ),
+        partitions,
+        uncommittedPartitions: uncommittedPartitions(hub.topics, partitions),
       };
     },
   });
@@ -262,7 +268,7 @@ async function resetItem(
   }
 }
 
-/** Lists the partitions of the group's topics that have a committed offset, an owner or records, in order. */
+/** Lists the partitions that have a committed offset or an owner, sorted by topic and partition. */
 export function partitionItems(
   offsets: readonly GroupOffset[],
   members: readonly GroupMemberView[],
@@ -270,12 +276,9 @@ export function partitionItems(
 ): ConsumedPartition[] {
   const commits = new Map(offsets.map((offset) => [partitionKey(offset), offset]));
   const owners = ownersByPartition(members);
-  const listed = new Map<string, GroupTopicPartition>([...commits, ...owners]);
-  for (const topic of new Set([...listed.values()].map(({ topic }) => topic)))
-    for (const partition of topics.get(topic)?.partitions ?? [])
-      if (recordsIn(partition) > 0) listed.set(partitionKey(partition), partition);
-  return [...listed]
-    .map(([key, partition]) => partitionItem(partition, commits.get(key), owners.get(key), topics))
+  const keys = new Set([...commits.keys(), ...owners.keys()]);
+  return [...keys]
+    .map((key) => partitionItem(commits.get(key), owners.get(key), topics))
     .sort((left, right) =>
       left.topic === right.topic ? left.partition - right.partition : left.topic < right.topic ? -1 : 1,
     );
@@ -299,11 +302,11 @@ function ownersByPartition(members: readonly GroupMemberView[]): Map<string, Own
 }
 
 function partitionItem(
-  { topic, partition }: GroupTopicPartition,
   commit: GroupOffset | undefined,
   owner: Owner | undefined,
   topics: Topics,
 ): ConsumedPartition {
+  const { topic, partition } = commit ?? owner!;
   const committed = commit !== undefined && commit.committed >= 0 ? commit.committed : null;
   const logEnd = topics.partition(topic, partition)?.highWatermark ?? null;
   return {

@@ -2,7 +2,7 @@
 import * as z from 'zod';
 import type { Principal } from '../../../protocols/port/index.ts';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
-import { uncommittedRecordsSchema } from '../groups/lag.ts';
+import { uncommittedPartitionsSchema, uncommittedRecordsSchema } from '../groups/lag.ts';
 import { requireAccess } from '../http/access.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
@@ -20,7 +20,7 @@ import { count, errorResponses, milliseconds, optionalQueueFields, topicParam } 
 import type { AdminTarget } from '../http/target.ts';
 import { LISTED_SUBSCRIPTIONS_MAX, readConsumer, withoutQueue, withUncommittedRecords } from './consumers.ts';
 import { type History, RANKED_MAX, type Sample } from './history.ts';
-import { type ConsumerKey, laggingConsumers, mayDescribe } from './lag.ts';
+import { type ConsumerKey, laggingConsumers, mayDescribe, unread } from './lag.ts';
 
 /** A page ends early after this many consumers or this much time. Each offline session costs a log read. */
 const EXAMINED_MAX = 1000;
@@ -57,18 +57,18 @@ const consumerSchema = z
         lag: count,
         queued: count.optional().meta({ description: 'MQTT messages that wait to be sent.' }),
         owner: z.string().nullable().meta({ description: 'The client ID of the current reader.' }),
-        uncommittedRecords: count
-          .optional()
-          .meta({ description: 'The records in the partition, if `offset` is null.' }),
       }),
     ),
-    history: z.array(z.strictObject({ atMs: milliseconds, lag: count })).meta({
-      description: 'The known samples of the last hour, then the current lag. For MQTT, the queued messages.',
-    }),
+    uncommittedPartitions: uncommittedPartitionsSchema,
+    history: z
+      .array(z.strictObject({ atMs: milliseconds, lag: count, queued: count.optional() }))
+      .meta({ description: 'The known samples of the last hour, then the current lag.' }),
   })
   .meta({ id: 'Consumer', description: 'A consumer with its positions and lag history.' });
 
-const details = detailsQuery('`uncommittedRecords`, `queued` and `queuedIsEstimate`');
+const details = detailsQuery(
+  '`uncommittedRecords`, `uncommittedPartitions`, `queued` and `queuedIsEstimate`',
+);
 
 const listQuery = z.strictObject({
   ...pageQuery.shape,
@@ -101,8 +101,11 @@ export function consumerRoutes(server: HttpServer, target: AdminTarget, history:
       const items: z.output<typeof itemSchema>[] = [];
       for await (const { index, key, consumer } of readInOrder(target, principal, keys, query.topic)) {
         if (consumer !== undefined) {
-          const { partitions, ...item } =
-            query.details === 'true' ? withUncommittedRecords(target, consumer) : withoutQueue(consumer);
+          const {
+            partitions,
+            uncommittedPartitions: _,
+            ...item
+          } = query.details === 'true' ? withUncommittedRecords(target, consumer) : withoutQueue(consumer);
           if (query.topic === undefined || partitions.length > 0) items.push(item);
         }
         const isSpent = index + 1 === EXAMINED_MAX || hub.clock.monotonic() > deadlineMs;
@@ -111,7 +114,7 @@ export function consumerRoutes(server: HttpServer, target: AdminTarget, history:
           return { items, next: encodeCursor(`${key.protocol}/${key.id}`) };
       }
       return {
-        items: isRanked ? largest(items, ({ lag, queued }) => queued ?? lag, limit) : items,
+        items: isRanked ? largest(items, unread, limit) : items,
         next: null,
       };
     },
@@ -143,9 +146,11 @@ export function consumerRoutes(server: HttpServer, target: AdminTarget, history:
         ({ topic }) => !hub.access.allows(principal, 'describe', 'topic', topic),
       );
       const past = hasHiddenTopic ? [] : lagHistory(history.last(60), params, sampledSinceMs);
+      const points = [...past, { atMs: hub.clock.now(), lag: consumer.lag, queued: consumer.queued ?? 0 }];
+      const hasQueue = query.details === 'true' && params.protocol === 'mqtt';
       return {
         ...(query.details === 'true' ? withUncommittedRecords(target, consumer) : withoutQueue(consumer)),
-        history: [...past, { atMs: hub.clock.now(), lag: consumer.queued ?? consumer.lag }],
+        history: hasQueue ? points : points.map(({ atMs, lag }) => ({ atMs, lag })),
       };
     },
   });
@@ -219,6 +224,6 @@ function lagHistory(samples: readonly Sample[], key: ConsumerKey, sampledSinceMs
   return samples.flatMap(({ atMs, lagging }) => {
     const ranked = lagging.find(({ protocol, id }) => protocol === key.protocol && id === key.id);
     const isKnown = ranked !== undefined || (atMs >= sampledSinceMs && lagging.length < RANKED_MAX);
-    return isKnown ? [{ atMs, lag: ranked?.lag ?? 0 }] : [];
+    return isKnown ? [{ atMs, lag: ranked?.lag ?? 0, queued: ranked?.queued ?? 0 }] : [];
   });
 }

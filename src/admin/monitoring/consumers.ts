@@ -1,6 +1,6 @@
 // One view of Kafka consumer groups and MQTT subscribers.
-import type { Principal, QueueSize } from '../../../protocols/port/index.ts';
-import { lagIn, recordsIn } from '../groups/lag.ts';
+import type { Principal } from '../../../protocols/port/index.ts';
+import { lagIn, uncommittedPartitions } from '../groups/lag.ts';
 import { partitionItems } from '../groups/offset-routes.ts';
 import { AdminError } from '../http/errors.ts';
 import type { AdminTarget } from '../http/target.ts';
@@ -8,7 +8,7 @@ import type { ConsumerKey, ConsumerLag } from './lag.ts';
 
 export const LISTED_SUBSCRIPTIONS_MAX = 20;
 
-export interface Consumer extends ConsumerLag, Partial<QueueSize> {
+export interface Consumer extends ConsumerLag {
   readonly state: string;
   readonly persistent: boolean;
   readonly reads: string[];
@@ -19,8 +19,8 @@ export interface Consumer extends ConsumerLag, Partial<QueueSize> {
     lag: number;
     queued?: number;
     owner: string | null;
-    uncommittedRecords?: number;
   }[];
+  readonly uncommittedPartitions?: ReturnType<typeof uncommittedPartitions>;
 }
 
 /** Counts only the topics that the principal may describe. @throws AdminError `storage` */
@@ -97,17 +97,15 @@ async function readSubscriber(
   return { state: connected ? 'connected' : 'offline', persistent, filters, partitions, queue };
 }
 
-/** Adds `uncommittedRecords` to a group and to its partitions without a committed offset. */
+/** Adds a group's partitions without a committed offset, and their total. */
 export function withUncommittedRecords({ hub }: AdminTarget, consumer: Consumer): Consumer {
   if (consumer.protocol !== 'kafka') return consumer;
-  let total = 0;
-  const partitions = consumer.partitions.map((position) => {
-    if (position.offset !== null) return position;
-    const uncommittedRecords = recordsIn(hub.topics.partition(position.topic, position.partition));
-    total += uncommittedRecords;
-    return { ...position, uncommittedRecords };
-  });
-  return { ...consumer, partitions, uncommittedRecords: total };
+  const uncommitted = uncommittedPartitions(
+    hub.topics,
+    consumer.partitions.map(({ topic, partition, offset }) => ({ topic, partition, committed: offset })),
+  );
+  const uncommittedRecords = uncommitted.reduce((sum, { records }) => sum + records, 0);
+  return { ...consumer, uncommittedRecords, uncommittedPartitions: uncommitted };
 }
 
 export function withoutQueue({ queued: _, queuedIsEstimate: __, ...consumer }: Consumer): Consumer {

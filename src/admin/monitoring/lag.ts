@@ -1,5 +1,5 @@
 // Ranks consumers by lag, from memory only. Offline MQTT sessions are left out, because their positions are on disk.
-import type { Hub, Principal } from '../../../protocols/port/index.ts';
+import type { Hub, Principal, QueueSize } from '../../../protocols/port/index.ts';
 import { groupLag } from '../groups/lag.ts';
 import { largest } from '../http/ranking.ts';
 import type { AdminTarget } from '../http/target.ts';
@@ -12,9 +12,14 @@ export interface ConsumerKey {
   readonly id: string;
 }
 
-export interface ConsumerLag extends ConsumerKey {
+export interface ConsumerLag extends ConsumerKey, Partial<QueueSize> {
   readonly lag: number;
   readonly uncommittedRecords?: number;
+}
+
+/** A group's lag, or an MQTT subscriber's queued messages: its lag includes other subscribers' records. */
+export function unread({ lag, queued }: { lag: number; queued?: number | undefined }): number {
+  return queued ?? lag;
 }
 
 export function mayDescribe(
@@ -58,7 +63,9 @@ export function laggingConsumers(
         lag,
         ...(uncommittedRecords > 0 && { uncommittedRecords }),
       });
-  for (const { clientId, queued } of messaging?.clients.top('backlog', { limit }) ?? [])
-    if (queued > 0) lags.push({ protocol: 'mqtt', id: clientId, lag: queued });
+  for (const { clientId, backlog, queued, queuedIsEstimate } of messaging?.clients.top('backlog', {
+    limit,
+  }) ?? [])
+    if (backlog > 0) lags.push({ protocol: 'mqtt', id: clientId, lag: backlog, queued, queuedIsEstimate });
   return largest(lags, ({ lag }) => lag, limit);
 }

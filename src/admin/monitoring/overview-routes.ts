@@ -8,7 +8,7 @@ import type { HttpServer } from '../http/http-server.ts';
 import { detailsQuery, unavailableNodesSchema } from '../http/nodes.ts';
 import { pageSchema } from '../http/paging.ts';
 import { largest } from '../http/ranking.ts';
-import { count, errorResponses, integerQuery, milliseconds } from '../http/schemas.ts';
+import { count, errorResponses, integerQuery, milliseconds, optionalQueueFields } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { topicItem } from '../topics/views.ts';
 import {
@@ -20,7 +20,7 @@ import {
   SAMPLE_INTERVAL_MS,
   type Sample,
 } from './history.ts';
-import { laggingConsumers, mayDescribe } from './lag.ts';
+import { laggingConsumers, mayDescribe, unread } from './lag.ts';
 import { clusterProblems, errorsFirst, nodeProblems, problemSchema } from './problems.ts';
 
 export const LISTED_MAX = 5;
@@ -47,6 +47,7 @@ const overviewSchema = z
           protocol: z.enum(['kafka', 'mqtt']),
           id: z.string(),
           lag: count,
+          ...optionalQueueFields,
           uncommittedRecords: uncommittedRecordsSchema,
         }),
       )
@@ -62,6 +63,9 @@ const sampleSchema = z.strictObject({
   connections: perProtocol,
   logBytes: count,
   worstLag: count,
+  worstUnread: count
+    .optional()
+    .meta({ description: 'Like `worstLag`, but with the queued messages of MQTT clients.' }),
 });
 
 export type Overview = z.output<typeof overviewSchema>;
@@ -86,7 +90,9 @@ export function overviewRoutes(server: HttpServer, target: AdminTarget, history:
       operationId: 'getOverview',
       summary: 'Get totals, current problems, the busiest topics and the highest lags.',
       tags: ['hub'],
-      querystring: z.object({ details: detailsQuery('`uncommittedRecords`') }),
+      querystring: z.object({
+        details: detailsQuery('`uncommittedRecords`, `queued` and `queuedIsEstimate`'),
+      }),
       response: { 200: overviewSchema, ...errorResponses },
     },
     handler: async ({ principal, query }) => {
@@ -147,7 +153,10 @@ export function overviewRoutes(server: HttpServer, target: AdminTarget, history:
       summary:
         'Get up to an hour of history of throughput, connections, log size and lag. A restart clears the history.',
       tags: ['hub'],
-      querystring: z.strictObject({ minutes: integerQuery(1, 60, 'Length of the period. Default: 60.') }),
+      querystring: z.strictObject({
+        minutes: integerQuery(1, 60, 'Length of the period. Default: 60.'),
+        details: detailsQuery('`worstUnread`'),
+      }),
       response: { 200: historySchema, ...errorResponses },
     },
     handler: ({ principal, query }) => {
@@ -155,14 +164,15 @@ export function overviewRoutes(server: HttpServer, target: AdminTarget, history:
       const items = history.last(query.minutes ?? 60).map((sample) => {
         const { atMs, seconds, connections, logBytes, lagging } = sample;
         const rates = (counts: ByProtocol) => byProtocol((name) => rate(counts[name], seconds));
-        const worstLag = lagging.find((consumer) => mayDescribe(hub, principal, consumer))?.lag ?? 0;
+        const visible = lagging.filter((consumer) => mayDescribe(hub, principal, consumer));
         return {
           atMs,
           appended: rates(sample.appended),
           delivered: rates(sample.delivered),
           connections,
           logBytes,
-          worstLag,
+          worstLag: visible[0]?.lag ?? 0,
+          ...(query.details === 'true' && { worstUnread: Math.max(0, ...visible.map(unread)) }),
         };
       });
       return { items, next: null };

@@ -37,6 +37,11 @@ interface GroupOffsets {
   readonly groupId: string;
   readonly state: string;
   readonly partitions: readonly ConsumedPartition[];
+  readonly uncommittedPartitions?: readonly {
+    readonly topic: string;
+    readonly partition: number;
+    readonly records: number;
+  }[];
 }
 
 interface OffsetResetResult {
@@ -107,7 +112,7 @@ export function addGroupCommands(cli: CommandLine): void {
           table(['GROUP', 'STATE'], [[groupId, state]], columns).concat(
             '\n',
             lagTable(partitions, columns),
-            totalLag(partitions),
+            uncommittedTable(response, columns),
           ),
         );
       }),
@@ -158,12 +163,19 @@ export function addGroupCommands(cli: CommandLine): void {
   });
 }
 
-function totalLag(partitions: readonly ConsumedPartition[]): string {
+function uncommittedTable(
+  { partitions, uncommittedPartitions = [] }: GroupOffsets,
+  columns?: number,
+): string {
+  if (uncommittedPartitions.length === 0) return '';
   const total = partitions.reduce((sum, { lag }) => sum + (lag ?? 0), 0);
-  const { length } = partitions.filter(({ committed, logEnd }) => committed === null && logEnd);
-  return length === 0
-    ? ''
-    : `\nThe total lag is at least ${total}. Partitions without a committed offset: ${length}.\n`;
+  return `\nThe total lag is at least ${total}. These partitions have no committed offset:\n`.concat(
+    table(
+      ['TOPIC', 'PARTITION', 'RECORDS'],
+      uncommittedPartitions.map(({ topic, partition, records }) => [topic, partition, records]),
+      columns,
+    ),
+  );
 }
 
 /** Formats the per-partition lag of a consumer group or an MQTT session. */

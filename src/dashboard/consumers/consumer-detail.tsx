@@ -12,23 +12,27 @@ import { type Column, Table } from '../ui/table.tsx';
 import { formatLag } from './lag.ts';
 import { ResetOffsets } from './reset-offsets.tsx';
 
+interface Position {
+  topic: string;
+  partition: number;
+  offset: number | null;
+  lag: number;
+  queued?: number;
+  owner: string | null;
+  /** Set if the partition has records but no commit. */
+  records?: number;
+}
+
 interface Detail extends Consumer {
   persistent: boolean;
-  partitions: {
-    topic: string;
-    partition: number;
-    offset: number | null;
-    lag: number;
-    queued?: number;
-    owner: string | null;
-    uncommittedRecords?: number;
-  }[];
-  history: { atMs: number; lag: number }[];
+  partitions: Position[];
+  uncommittedPartitions?: { topic: string; partition: number; records: number }[];
+  history: { atMs: number; lag: number; queued?: number }[];
 }
 
 const HISTORY_MS = 3_600_000;
 
-const COLUMNS: Column<Detail['partitions'][number]>[] = [
+const COLUMNS: Column<Position>[] = [
   { title: 'Topic', class: 'fill', cell: ({ topic }) => <a href={link('topics', { topic })}>{topic}</a> },
   { title: 'Assigned to', class: 'optional', cell: ({ owner }) => owner ?? '–' },
   { title: 'Partition', class: 'number', cell: ({ partition }) => partition },
@@ -45,8 +49,8 @@ const COLUMNS: Column<Detail['partitions'][number]>[] = [
   {
     title: 'Lag',
     class: 'number',
-    cell: ({ lag, queued, uncommittedRecords }) =>
-      uncommittedRecords ? `up to ${formatCount(uncommittedRecords)}` : formatCount(queued ?? lag),
+    cell: ({ lag, queued, records }) =>
+      records ? `up to ${formatCount(records)}` : formatCount(queued ?? lag),
   },
 ];
 
@@ -98,13 +102,22 @@ export function ConsumerDetail({ protocol, id }: Pick<Consumer, 'protocol' | 'id
               <LagChart {...detail} />
             </Card>
             <Card title="Positions">
-              <Table rows={detail.partitions} columns={COLUMNS} empty={<Empty title="No positions yet" />} />
+              <Table rows={positions(detail)} columns={COLUMNS} empty={<Empty title="No positions yet" />} />
             </Card>
           </>
         )}
       </Loaded>
     </>
   );
+}
+
+function positions({ partitions, uncommittedPartitions = [] }: Detail): Position[] {
+  const rows = new Map(partitions.map((row) => [`${row.topic}/${row.partition}`, row]));
+  for (const row of uncommittedPartitions) {
+    const key = `${row.topic}/${row.partition}`;
+    rows.set(key, { ...row, offset: null, lag: 0, owner: rows.get(key)?.owner ?? null });
+  }
+  return [...rows.values()].sort((a, b) => a.topic.localeCompare(b.topic) || a.partition - b.partition);
 }
 
 function uncommittedNote({ uncommittedRecords }: Detail): string {
@@ -134,7 +147,9 @@ function LagChart({ history, protocol }: Detail) {
     <Chart
       label="Lag over time"
       timesMs={points.current.map(({ atMs }) => atMs)}
-      series={[{ label: 'Lag', color: protocol, values: points.current.map(({ lag }) => lag) }]}
+      series={[
+        { label: 'Lag', color: protocol, values: points.current.map(({ lag, queued }) => queued ?? lag) },
+      ]}
     />
   );
 }

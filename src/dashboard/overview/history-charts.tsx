@@ -8,7 +8,7 @@ type ProtocolMetric = 'appended' | 'delivered' | 'connections';
 export interface Sample extends Record<ProtocolMetric, Record<Protocol, number>> {
   atMs: number;
   logBytes: number;
-  worstLag: number;
+  worstUnread: number;
 }
 
 export function HistoryCharts({ samples }: { samples: readonly Sample[] }) {
@@ -19,7 +19,7 @@ export function HistoryCharts({ samples }: { samples: readonly Sample[] }) {
       color: protocol,
       values: samples.map((sample) => sample[metric][protocol]),
     }));
-  const single = (label: string, metric: 'logBytes' | 'worstLag') => [
+  const single = (label: string, metric: 'logBytes' | 'worstUnread') => [
     { label, color: 'accent', values: samples.map((sample) => sample[metric]) },
   ];
   const charts = [
@@ -27,7 +27,7 @@ export function HistoryCharts({ samples }: { samples: readonly Sample[] }) {
     { label: 'Outgoing records per second', series: byProtocol('delivered') },
     { label: 'Connections', series: byProtocol('connections') },
     { label: 'Log size', series: single('Size', 'logBytes'), format: formatBytes },
-    { label: 'Highest lag', series: single('Records', 'worstLag') },
+    { label: 'Highest lag', series: single('Records', 'worstUnread') },
   ].map((chart) => (
     <Card key={chart.label} title={chart.label}>
       <Chart timesMs={timesMs} {...chart} />

@@ -28,7 +28,10 @@ interface Summary {
   disk: { totalBytes: number; usableBytes: number } | null;
   connections: Record<Protocol, number>;
   busiestTopics: { topic: string; recordsPerSecond: number }[];
-  laggingConsumers: Pick<Consumer, 'protocol' | 'id' | 'lag' | 'uncommittedRecords'>[];
+  laggingConsumers: Pick<
+    Consumer,
+    'protocol' | 'id' | 'lag' | 'uncommittedRecords' | 'queued' | 'queuedIsEstimate'
+  >[];
 }
 
 const RANGES: Record<string, string> = { 5: '5 min', 15: '15 min', 60: '1 hour' };
@@ -72,12 +75,16 @@ export function Overview() {
   );
 }
 
+/** The API ranks MQTT clients by offsets, which include other clients' records. */
+function byUnread(consumers: Summary['laggingConsumers']): Summary['laggingConsumers'] {
+  return consumers
+    .filter(({ queued }) => queued !== 0)
+    .sort((a, b) => (b.queued ?? b.lag) - (a.queued ?? a.lag));
+}
+
 function Stats({ summary, latest }: { summary: Summary; latest: Sample | undefined }) {
-  const {
-    connections,
-    disk,
-    laggingConsumers: [worst],
-  } = summary;
+  const { connections, disk } = summary;
+  const [worst] = byUnread(summary.laggingConsumers);
   const rate = (rates?: Record<Protocol, number>) =>
     rates ? `${formatCompact(rates.kafka + rates.mqtt + rates.http)}/s` : '–';
   return (
@@ -135,7 +142,7 @@ function Rankings({ busiestTopics, laggingConsumers }: Summary) {
       </Card>
       <Card title="Lagging consumers">
         <Table
-          rows={laggingConsumers}
+          rows={byUnread(laggingConsumers)}
           empty={<Empty title="All groups and connected clients are up to date" />}
           columns={[
             {

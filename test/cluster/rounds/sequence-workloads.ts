@@ -33,10 +33,7 @@ async function committedOffsets(cluster: ProcessCluster, groupId: string): Promi
   const { partitions } = await cluster.hubs[0]!.request<{
     partitions: { partition: number; committed: number }[];
   }>('GET', `/api/v1/groups/${groupId}/offsets`);
-  return partitions
-    .filter(({ committed }) => committed !== null)
-    .toSorted((a, b) => a.partition - b.partition)
-    .map(({ committed }) => committed);
+  return partitions.toSorted((a, b) => a.partition - b.partition).map(({ committed }) => committed);
 }
 
 async function start(

@@ -101,23 +101,26 @@ it('prints the problems with links and fails on an error', async () => {
 });
 
 it('shows partitions without a commit and marks the total as a lower bound', async () => {
+  const uncommittedPartitions = [{ topic: 'orders', partition: 1, records: 7 }];
   expect(await get(`consumers/kafka/${encodeURIComponent(ODD_GROUP)}`)).toMatchObject({
     lag: 3,
     uncommittedRecords: 7,
-    partitions: [
-      { partition: 0, lag: 3 },
-      { partition: 1, offset: null, uncommittedRecords: 7 },
-    ],
+    partitions: [{ partition: 0, lag: 3 }],
+    uncommittedPartitions,
+  });
+  expect(await get(`groups/${encodeURIComponent(ODD_GROUP)}/offsets`)).toMatchObject({
+    partitions: [{ partition: 0, lag: 3 }],
+    uncommittedPartitions,
   });
   expect((await run('groups', 'list')).out).toMatch(/ LAG\n.* >=3\nactive .* 1\n/);
-  expect((await run('groups', 'describe', ODD_GROUP)).out).toContain('The total lag is at least 3.');
+  expect((await run('groups', 'describe', ODD_GROUP)).out).toMatch(/is at least 3\..*\n.*\norders +1 +7\n$/);
 });
 
-it.each(['groups', 'consumers', 'consumers/kafka/covert', 'overview'])(
+it.each(['groups', 'groups/covert/offsets', 'consumers', 'consumers/kafka/covert', 'overview'])(
   'omits from %s the fields that a 0.2.0 node rejects',
   async (path) => {
-    expect(JSON.stringify(await get(path))).toContain('uncommittedRecords');
-    expect(JSON.stringify(await get(`${path}?details=false`))).not.toContain('uncommittedRecords');
+    expect(JSON.stringify(await get(path))).toContain('uncommitted');
+    expect(JSON.stringify(await get(`${path}?details=false`))).not.toContain('uncommitted');
   },
 );
 

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { mergeHistories } from '../../../../src/admin/cluster/merge-overviews.ts';
+import { mergeHistories, mergeOverviews } from '../../../../src/admin/cluster/merge-overviews.ts';
 import { mergePages } from '../../../../src/admin/cluster/merge-pages.ts';
 import { paginate } from '../../../../src/admin/http/paging.ts';
 
@@ -40,6 +40,15 @@ it('adds the shorter history of a restarted node to the newest samples', () => {
   };
   expect(mergeHistories([history(1, 10), history(2, 1, 2)]).items).toMatchObject([
     { atMs: 1, appended: { kafka: 1 }, logBytes: 1, worstLag: 1 },
-    { atMs: 2, appended: { kafka: 12 }, logBytes: 12, worstLag: 10 },
+    { atMs: 2, appended: { kafka: 12 }, logBytes: 12, worstLag: 10, worstUnread: 10 },
   ]);
+});
+
+it('adds up the sizes before compression, which a 0.2.0 node does not report', () => {
+  const common = { disk: null, connections: {}, problems: [], laggingConsumers: [] };
+  const merged = mergeOverviews([
+    { nodeId: 1, reply: { ...common, logBytes: 10, uncompressedLogBytes: 50 } },
+    { nodeId: 2, reply: { ...common, logBytes: 7 } },
+  ]);
+  expect(merged).toMatchObject({ logBytes: 17, uncompressedLogBytes: 57 });
 });

@@ -76,10 +76,7 @@ it("lists an active group's members and protects its offsets", async () => {
   expect(await reset('busy', { to: 'earliest' })).toMatchObject({ error: { code: 'group_not_empty' } });
   const deletion = await admin.call({ method: 'DELETE', path: '/api/v1/groups/busy/offsets/t' });
   expect(deletion.body).toMatchObject({ error: { code: 'group_subscribed' } });
-  expect(await committed('busy')).toEqual([
-    [0, 5, 5],
-    [1, null, null],
-  ]);
+  expect(await committed('busy')).toEqual([[0, 5, 5]]);
 });
 
 it('deletes a group and its offsets', async () => {

@@ -88,6 +88,7 @@ it("counts a session's queued messages, not its neighbours' records", async () =
     lag: 8,
     queued: 0,
     partitions: [{ queued: 0 }],
+    history: [{ lag: 8, queued: 0 }],
   });
   expect(await api('consumers/mqtt/q-idle?details=false')).not.toHaveProperty('queued');
   expect(await api('mqtt/sessions/q-busy')).toMatchObject({ queued: 3, queuedIsEstimate: false });

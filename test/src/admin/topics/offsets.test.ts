@@ -193,7 +193,6 @@ describe('groups/{group}/offsets', () => {
       partitions: [
         { topic: 'gone', partition: 0, committed: 5, logEnd: null, lag: null, memberId: null },
         { topic: 's', partition: 0, committed: 3, logEnd: 3, lag: 0 },
-        { topic: 't', partition: 0, committed: null, logEnd: 10, lag: null },
         { topic: 't', partition: 1, committed: 99, logEnd: 4, lag: 0 },
       ],
     });
