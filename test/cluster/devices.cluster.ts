@@ -35,7 +35,7 @@ const forAll = (events: string[]) => Object.fromEntries(CLIENT_IDS.map((clientId
 test('a cluster reports devices from any node, through takeovers and the loss of a node', async (context) => {
   const options = {
     etcdMembers: 1,
-    cluster: { ...NO_FALSE_EVICTIONS, lease_ttl: '3s' },
+    cluster: NO_FALSE_EVICTIONS,
     listeners: { mqtt: {} },
     toml: TOML,
   };

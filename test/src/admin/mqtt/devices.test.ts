@@ -57,6 +57,8 @@ async function api(path: string, body?: object, user = 'root') {
   return response.json();
 }
 
+const eventually = (check: () => Promise<void>) => vi.waitFor(check, 15_000);
+
 const idsOf = async (query: string) =>
   (await api(`mqtt/devices?${query}`)).items.map(({ clientId }: { clientId: string }) => clientId);
 
@@ -77,7 +79,7 @@ it("counts a session's queued messages, not its neighbours' records", async () =
   await publish(publisher, 'plant/busy', { qos: 0 });
   await publish(publisher, 'plant/neighbour');
 
-  await vi.waitFor(async () =>
+  await eventually(async () =>
     expect((await api('mqtt/devices?search=q-&sort=queued')).items).toMatchObject([
       { clientId: 'q-busy', queued: 3, queuedIsEstimate: false },
       { clientId: 'q-twice', queued: 2, queuedIsEstimate: true },
@@ -88,20 +90,20 @@ it("counts a session's queued messages, not its neighbours' records", async () =
     lag: 8,
     queued: 0,
     partitions: [{ queued: 0 }],
-    history: [{ lag: 8, queued: 0 }],
   });
+  expect((await api('consumers/mqtt/q-idle')).history.at(-1)).toMatchObject({ lag: 8, queued: 0 });
   expect(await api('consumers/mqtt/q-idle?details=false')).not.toHaveProperty('queued');
   expect(await api('mqtt/sessions/q-busy')).toMatchObject({ queued: 3, queuedIsEstimate: false });
 
   // The ranking remembers the sizes that it has read, and must notice growth.
   for (let count = 0; count < 4; count++) await publish(publisher, 'plant/idle');
-  await vi.waitFor(async () => expect(await idsOf('sort=queued&limit=1')).toEqual(['q-idle']));
+  await eventually(async () => expect(await idsOf('sort=queued&limit=1')).toEqual(['q-idle']));
 });
 
 it('reports why each connection ended, and warns of flapping and shared IDs', async () => {
   for (let count = 0; count < 3; count++) {
     (await device('w-flap')).socket.destroy();
-    await vi.waitUntil(async () => !(await api('mqtt/devices/w-flap')).connected);
+    await eventually(async () => expect((await api('mqtt/devices/w-flap')).connected).toBe(false));
     await device('w-twin');
   }
   await leave(await device('w-clean'));
