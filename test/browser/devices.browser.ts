@@ -88,6 +88,10 @@ it('fits into 360 px', async () => {
     await ui.sees(text);
     expect(await ui.page.evaluate('document.documentElement.scrollWidth'), text).toBeLessThanOrEqual(360);
   }
+  await ui.open('devices');
+  await ui.sees('twin');
+  const isCut = (link: Element) => link.scrollWidth > link.parentElement!.clientWidth;
+  expect(await ui.page.getByRole('link', { name: FLAPPER }).evaluate(isCut)).toBe(false);
 });
 
 it('deletes a session', async () => {

@@ -156,7 +156,7 @@ export function testScreens(site: Site, ui: Dashboard): void {
     // The address of the list that the Devices screen replaced.
     await ui.open('mqtt', { tab: 'clients', sort: 'backlog' });
     await ui.seesColumn(5, ['≤ 10', '0', '0']);
-    await ui.click('Drops');
+    await ui.click('Dropped');
     await ui.seesColumn(7, ['10', '0', '0']);
     const disconnected = once(small, 'disconnect');
     await ui.click('small');

@@ -28,6 +28,7 @@ interface Session extends SessionItem, QueueSize {
 }
 
 const HEADINGS = ['CLIENT', 'CONNECTED', 'EXPIRES', 'SUBSCRIPTIONS', 'IN FLIGHT'];
+const LAG_NOTE = 'LAG includes records that match no subscription. QUEUED counts the waiting messages.\n';
 const EXAMPLES = `
 Examples:
   polylog sessions list
@@ -65,6 +66,7 @@ export function addSessionCommands(cli: CommandLine): void {
             ),
             filterTable(session.filters, columns),
             lagTable(session.partitions, columns),
+            ...(session.partitions.some(({ lag }) => lag) ? [LAG_NOTE] : []),
           ].join('\n'),
         );
       }),

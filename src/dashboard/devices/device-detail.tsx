@@ -146,7 +146,10 @@ function Details({ device }: { device: Detail }) {
           keepaliveSeconds === null ? undefined : keepaliveSeconds ? `${keepaliveSeconds} s` : 'Off',
         ],
         ['Session', device.persistent ? `Persistent${expiry}` : 'Clean'],
-        ['Will', will ? `${will.topic} (${willOptions?.join(', ')})` : 'None'],
+        [
+          'Will',
+          will ? `${will.topic} (${willOptions?.join(', ')})` : device.connected ? 'None' : 'None pending',
+        ],
         ['Attempts', `${plural(counters.connects, 'connection')}, ${plural(counters.refusals, 'refusal')}`],
       ]}
     />

@@ -32,13 +32,13 @@ const ORDERS: Record<string, string> = {
   name: 'Name',
   queued: 'Queue',
   reconnects: 'Reconnects',
-  dropped: 'Drops',
+  dropped: 'Dropped',
 };
 
 const COLUMNS: Column<Device>[] = [
   {
     title: 'Client ID',
-    class: 'device-id',
+    class: 'key',
     cell: ({ clientId }) => (
       <a class="row-link" href={link('devices', { id: clientId })}>
         {clientId}
@@ -46,11 +46,11 @@ const COLUMNS: Column<Device>[] = [
     ),
   },
   { title: 'State', class: 'fill', cell: (device) => <State device={device} /> },
-  { title: 'User', class: 'optional muted device-id', cell: ({ user }) => user ?? '–' },
+  { title: 'User', class: 'optional muted device-user', cell: ({ user }) => user ?? '–' },
   { title: 'Address', class: 'optional muted', cell: formatAddress },
   { title: 'Queued', class: 'number device-queue', cell: (device) => formatQueued(device) },
   { title: 'Reconnects', class: 'number optional', cell: ({ reconnects }) => formatCount(reconnects) },
-  { title: 'Drops', class: 'number optional', cell: ({ counters }) => formatCount(counters.dropped) },
+  { title: 'Dropped', class: 'number optional', cell: ({ counters }) => formatCount(counters.dropped) },
 ];
 
 function State({ device }: { device: Device }) {

@@ -20,7 +20,7 @@ interface Message extends Position, EncodedValue {
 const COLUMNS: Column<Message>[] = [
   {
     title: 'Topic',
-    class: 'mono',
+    class: 'mono key',
     cell: (message) => (
       <a class="row-link" href={recordLink(message)}>
         {message.mqttTopic}
