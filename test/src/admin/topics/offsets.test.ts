@@ -179,6 +179,7 @@ describe('groups/{group}/offsets', () => {
         { topic: 't', partition: 0, logEnd: 10, ...committed, ...owner },
         { topic: 't', partition: 1, logEnd: 4, ...uncommitted, ...owner },
       ],
+      uncommittedPartitions: [{ topic: 't', partition: 1, records: 4 }],
     });
   });
 
