@@ -10,11 +10,13 @@ import { errorText } from './error-text.ts';
 import { type Decoding, PendingRecords } from './pending-records.ts';
 import type { SinkStatus } from './sink-status.ts';
 import {
+  DoubtfulRejection,
   type PartitionWriter,
   RecordRejected,
   type SinkBatch,
   type SinkRecord,
   type SinkWriter,
+  TargetOutage,
 } from './writer.ts';
 
 /** The parts of a running sink that its partitions share. */
@@ -42,6 +44,8 @@ const TURN_MS = 1000;
 /** Minimum interval between writes to the target that only move its cursor past filtered records. */
 const CURSOR_ONLY_WRITE_MS = 1000;
 const EMPTY_READ_DELAY_MS = 50;
+const REJECTS_EVERYTHING =
+  'The target rejects every record, so none is skipped. Check url, the credentials and format, or set dead_letter_topic.';
 
 export class PartitionCopier {
   readonly partition: Partition;
@@ -57,6 +61,10 @@ export class PartitionCopier {
   /** Records in the next batch. It shrinks to isolate a rejected record, and doubles after each success. */
   #batchRecords: number;
   readonly #batchRecordsMax: number;
+  /** Where the search for a record that the target accepts continues, after a doubtful rejection. */
+  #probeOffset = 0;
+  /** The record that the search delivered ahead of the cursor. Rejections before it are final. */
+  #acceptedOffset = -1;
 
   constructor(context: CopierContext, partition: Partition, cursor: Cursor) {
     this.#context = context;
@@ -131,7 +139,8 @@ export class PartitionCopier {
       await this.#jumpTo(writer, toOffset);
       this.#context.status.lose(partition, fromOffset, toOffset);
     }
-    const pending = this.#offset < partition.lastStableOffset ? await this.#read() : undefined;
+    this.#seenEndOffset = partition.lastStableOffset;
+    const pending = await this.#read(this.#offset);
     if (pending !== undefined) await this.#send(writer, pending);
     if (this.#isTargetCursorBehind && this.#context.hub.clock.monotonic() >= this.#cursorWriteDueMs)
       await this.#jumpTo(writer, this.#offset);
@@ -184,11 +193,10 @@ export class PartitionCopier {
   }
 
   /** Returns undefined if there is nothing to send in this turn. */
-  async #read(): Promise<PendingRecords | undefined> {
+  async #read(offset: number): Promise<PendingRecords | undefined> {
     const { hub, options, stopping } = this.#context;
     const { partition } = this;
-    const offset = this.#offset;
-    this.#seenEndOffset = partition.lastStableOffset;
+    if (offset >= partition.lastStableOffset) return undefined;
     const range = await partition.read({ offset, maxBytes: options.batchBytesMax, upTo: 'lastStable' });
     if (range.refused !== undefined) {
       if (range.refused === 'offset-out-of-range' && offset < partition.logStartOffset) return undefined;
@@ -222,8 +230,9 @@ export class PartitionCopier {
   /** Returns the number of records that are finished, which is 0 if a smaller batch must be tried. */
   async #write(writer: PartitionWriter, batch: SinkBatch): Promise<number> {
     const { records } = batch;
+    const isDelivered = records.length === 1 && records[0]!.offset === this.#acceptedOffset;
     try {
-      await this.#context.call((signal) => writer.write(batch, signal));
+      if (!isDelivered) await this.#context.call((signal) => writer.write(batch, signal));
     } catch (error) {
       // A retry has the same records, so that the target can recognize it.
       this.#batchRecords = records.length;
@@ -231,23 +240,64 @@ export class PartitionCopier {
       const index = records.length === 1 ? 0 : records.findIndex(({ offset }) => offset === error.offset);
       this.#batchRecords = index > 0 ? index : Math.ceil(records.length / 2);
       if (index !== 0) return 0;
-      await this.#reject(writer, records[0]!, error);
-      return 1;
+      return this.#reject(writer, records[0]!, error);
     }
+    // If a record before the probed one was accepted after all, the probed one is repeated to restore their order.
+    this.#acceptedOffset = -1;
+    this.#probeOffset = 0;
     this.#batchRecords = Math.min(2 * this.#batchRecords, this.#batchRecordsMax);
     this.#context.status.counters.written += records.length;
     this.#moveTo(writer, batch.nextOffset);
     return records.length;
   }
 
-  async #reject(writer: PartitionWriter, record: SinkRecord, error: RecordRejected): Promise<void> {
+  /** Returns 1 if the record is finished, and 0 if it must be tried again. */
+  async #reject(writer: PartitionWriter, record: SinkRecord, error: RecordRejected): Promise<number> {
     const { hub, options, status } = this.#context;
     const reason = errorText(error, options.target);
     const topic = this.#context.deadLetterTopicOf(this.partition);
+    if (error instanceof DoubtfulRejection && topic === undefined && record.offset > this.#acceptedOffset) {
+      status.showRejection(this.partition, record.offset, reason);
+      this.#acceptedOffset = await this.#probe(writer, record.offset + 1);
+      // The target may have been repaired since it rejected the record.
+      return 0;
+    }
     if (topic !== undefined)
       await writeDeadLetter(hub, topic, { sink: options.name, source: this.partition, record, reason });
     await this.#jumpTo(writer, record.offset + 1);
     status.reject(this.partition, record.offset, reason, topic);
+    return 1;
+  }
+
+  /**
+   * Sends later records one at a time, without moving the cursor, and returns the offset of the first that is accepted.
+   * Throws if the turn or the log ends first. The next search omits the records that this one tried.
+   */
+  async #probe(writer: PartitionWriter, fromOffset: number): Promise<number> {
+    const { hub, attempts } = this.#context;
+    const turnEndMs = hub.clock.monotonic() + TURN_MS;
+    this.#probeOffset = Math.max(this.#probeOffset, fromOffset);
+    let pending: PendingRecords | undefined;
+    do {
+      pending ??= await this.#read(this.#probeOffset);
+      if (pending === undefined) break;
+      const batch = pending.peek(1);
+      const [record] = batch.records;
+      if (record === undefined) {
+        pending = undefined;
+        await nextTurn();
+      } else {
+        try {
+          await this.#context.call((signal) => writer.write(batch, signal));
+          return record.offset;
+        } catch (error) {
+          if (!(error instanceof RecordRejected)) throw error;
+        }
+        pending.consume(1);
+      }
+      this.#probeOffset = batch.nextOffset;
+    } while (!this.#hasEnded && !attempts.isPaused && hub.clock.monotonic() < turnEndMs);
+    throw new TargetOutage(REJECTS_EVERYTHING);
   }
 
   /** Moves the cursor without writing records, first in the target. */

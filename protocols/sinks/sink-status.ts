@@ -56,6 +56,11 @@ export class SinkStatus {
     this.#sinceMs = nowMs;
   }
 
+  /** Shows the target's reason for a record that has not been given up. */
+  showRejection({ topic, partition }: Partition, offset: number, reason: string): void {
+    this.#lastRejection = { topic, partition, offset, reason, atMs: this.#hub.clock.now() };
+  }
+
   reject({ topic, partition }: Partition, offset: number, reason: string, deadLetterTopic?: string): void {
     const rejection = { topic, partition, offset, reason };
     this.counters[deadLetterTopic === undefined ? 'skipped' : 'deadLettered']++;

@@ -117,6 +117,12 @@ export class RecordRejected extends Error {
   }
 }
 
+/**
+ * A rejection that a wrong URL or credential could also cause. The engine skips the record only after the target has
+ * accepted a later one. Only for writers without a cursor, because that record is written out of order.
+ */
+export class DoubtfulRejection extends RecordRejected {}
+
 /** Another writer has opened the partition, and nothing was stored. The engine reopens it if this node still owns the sink. */
 export class WriterFenced extends Error {
   readonly code = 'fenced';

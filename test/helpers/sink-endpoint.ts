@@ -1,6 +1,7 @@
 // An HTTP server that records what a sink sends, and answers as a test tells it to.
 import { once } from 'node:events';
-import { createServer, type IncomingHttpHeaders, type OutgoingHttpHeaders } from 'node:http';
+import http, { type IncomingHttpHeaders, type OutgoingHttpHeaders, type RequestListener } from 'node:http';
+import https from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { buffer } from 'node:stream/consumers';
 
@@ -29,7 +30,8 @@ export class SinkEndpoint {
   /** The POST requests that were answered with 200. */
   readonly accepted: SinkRequest[] = [];
   answer: (request: SinkRequest) => Answer = () => 200;
-  readonly #server = createServer(async (incoming, response) => {
+  readonly #server: http.Server;
+  readonly #respond: RequestListener = async (incoming, response) => {
     const body = await buffer(incoming).catch(() => undefined);
     if (body === undefined) return;
     const request = { method: incoming.method!, path: incoming.url!, headers: incoming.headers, body };
@@ -39,10 +41,14 @@ export class SinkEndpoint {
     if (answer === 'disconnect') response.destroy();
     else if (typeof answer === 'number') response.writeHead(answer).end();
     else if (answer !== 'hang') response.writeHead(answer.status, answer.headers).end(answer.body);
-  });
+  };
 
-  static async start(): Promise<SinkEndpoint> {
-    const endpoint = new SinkEndpoint();
+  private constructor(tls: https.ServerOptions | undefined) {
+    this.#server = tls ? https.createServer(tls, this.#respond) : http.createServer(this.#respond);
+  }
+
+  static async start(tls?: https.ServerOptions): Promise<SinkEndpoint> {
+    const endpoint = new SinkEndpoint(tls);
     await once(endpoint.#server.listen(0, '127.0.0.1'), 'listening');
     return endpoint;
   }
@@ -52,7 +58,7 @@ export class SinkEndpoint {
   }
 
   get url(): string {
-    return `http://127.0.0.1:${this.port}`;
+    return `${this.#server instanceof https.Server ? 'https' : 'http'}://127.0.0.1:${this.port}`;
   }
 
   /** The accepted records of a sink with the JSON format, in order of arrival. */

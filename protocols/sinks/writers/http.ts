@@ -7,6 +7,7 @@ import { checkServerIdentity } from 'node:tls';
 import { readClientTlsFiles } from '../../net/tls-files.ts';
 import type { Clock, HttpTarget } from '../../port/index.ts';
 import {
+  DoubtfulRejection,
   type PartitionWriter,
   RecordRejected,
   type SinkBatch,
@@ -16,6 +17,7 @@ import {
   TargetOutage,
   type WriterContext,
 } from '../writer.ts';
+import { describeFailure } from './connection-pool.ts';
 
 interface Response {
   readonly status: number;
@@ -26,6 +28,8 @@ interface Response {
 
 /** The statuses that blame the body. Any other failure may be a wrong URL or credential, which must skip nothing. */
 const REJECTIONS = [400, 413, 422];
+/** Some servers also use this status for a wrong path or token. */
+const BAD_REQUEST = 400;
 const CONTENT_TYPES = {
   json: 'application/json',
   ndjson: 'application/x-ndjson',
@@ -47,6 +51,8 @@ export class HttpWriter implements SinkWriter {
   readonly #agent: http.Agent;
   /** The configured headers, which take precedence over the default content type. */
   readonly #headers: OutgoingHttpHeaders = { 'user-agent': 'polylog' };
+  /** Whether the endpoint has accepted a request since the start, and since it last rejected a single record. */
+  #isAccepting = false;
 
   constructor({ sink, clock }: WriterContext, target: HttpTarget) {
     this.#target = target;
@@ -83,7 +89,9 @@ export class HttpWriter implements SinkWriter {
     const { format, hmacSecret } = this.#target;
     const first = records[0]!;
     const body = encodeBody(format, records);
-    const id = `${this.#sink}:${source.topicId}:${source.partition}:${first.offset}-${records.at(-1)!.offset}`;
+    const last = records.at(-1)!;
+    // A restored hub assigns offsets again, and the timestamp keeps the endpoint from dropping those records as repeats.
+    const id = `${this.#sink}:${source.topicId}:${source.partition}:${first.offset}-${last.offset}:${last.timestampMs}`;
     const headers: OutgoingHttpHeaders = {
       'content-type': CONTENT_TYPES[format],
       ...(format === 'raw' && recordHeaders(first)),
@@ -104,9 +112,14 @@ export class HttpWriter implements SinkWriter {
     }
     const response = await this.#request('POST', headers, body, signal);
     const { status, text } = response;
-    if (status >= 200 && status < 300) return;
+    if (status >= 200 && status < 300) {
+      this.#isAccepting = true;
+      return;
+    }
     if (!REJECTIONS.includes(status)) throw this.#outage(response);
-    throw new RecordRejected(`${statusText(status)}${text === '' ? '' : `: ${text}`}`);
+    const Rejection = status === BAD_REQUEST && !this.#isAccepting ? DoubtfulRejection : RecordRejected;
+    if (records.length === 1) this.#isAccepting = false;
+    throw new Rejection(`${statusText(status)}${text === '' ? '' : `: ${text}`}`);
   }
 
   /** Omits the response's body, which may quote records that not every viewer of the error may read. */
@@ -131,7 +144,7 @@ export class HttpWriter implements SinkWriter {
     const { url, tls } = this.#target;
     return new Promise((resolve, reject) => {
       const request = (tls ? https : http).request(url, { method, headers, signal, agent: this.#agent });
-      request.on('error', reject);
+      request.on('error', (error) => reject(new TargetOutage(describeFailure(error))));
       request.on('response', (response) => {
         const chunks: Buffer[] = [];
         let byteLength = 0;

@@ -147,6 +147,40 @@ it('isolates rejected records, and copies neither its own dead letters nor their
   expect(await get('/api/v1/problems')).toContain('sink-dropping');
 });
 
+it('skips nothing while the endpoint answers 400 to everything', async () => {
+  endpoint.answer = () => ({ status: 400, body: 'wrong key' });
+  await write('denied', 'a', 'b', 'c');
+  await run('denied');
+  await until('denied', {
+    state: 'retrying',
+    error: expect.stringContaining('rejects every record'),
+    lastRejection: { offset: 0, reason: '400 Bad Request: wrong key' },
+    lag: 3,
+  });
+  await run('denied', 'headers = ["X-Key: right"]');
+  endpoint.answer = () => 200;
+  await until('denied', { state: 'running', written: 3, skipped: 0 });
+  expect(endpoint.values.slice(-3)).toEqual(['a', 'b', 'c']);
+});
+
+it('restores the order if the endpoint recovers while later records are tried', async () => {
+  endpoint.answer = () => (endpoint.requests.length === 1 ? 400 : 200);
+  await write('repaired', 'a', 'b', 'c');
+  await run('repaired', 'batch_records = 1');
+  await until('repaired', { written: 3, skipped: 0 });
+  expect(endpoint.values).toEqual(['b', 'a', 'b', 'c']);
+});
+
+it('skips records for a 400 once the endpoint accepts a later one', async () => {
+  endpoint.answer = ({ body }) => (body.includes('bad') ? 400 : 200);
+  await write('picky', 'bad', 'bad');
+  await run('picky');
+  await until('picky', { state: 'retrying', skipped: 0, lag: 2 });
+  await write('picky', 'a', 'bad', 'bad', 'bad', 'b', 'c', 'bad');
+  await until('picky', { state: 'running', written: 3, skipped: 6, lag: 0 });
+  expect(endpoint.values).toEqual(['a', 'b', 'c']);
+});
+
 it('sends neither open nor aborted transactions', async () => {
   await run('committed');
   await write('committed', 'before');
@@ -176,7 +210,7 @@ it('applies `from` only to existing topics, and follows new, extended and re-cre
   await write('new-a', 'old');
   await run('new', 'from = "latest"', '["new-*"]');
   await write('new-a', 'a');
-  await untilValues('a');
+  await until('new', { written: 1 });
   await reloadSinks(node.broker, '');
   await write('new-b', 'b');
   await run('new', 'from = "latest"', '["new-*"]');
@@ -203,7 +237,7 @@ it('counts the records that were deleted during an outage', async () => {
 
 it('lists, tests and resets a sink from the command line without showing secrets', async () => {
   endpoint.answer = ({ method, path, headers }) =>
-    method === 'HEAD' ? 401 : { status: 400, body: `${path} ${headers.authorization}` };
+    method === 'HEAD' ? 401 : { status: 422, body: `${path} ${headers.authorization}` };
   await write('cli', 'a');
   await run(
     'cli',
@@ -213,7 +247,7 @@ it('lists, tests and resets a sink from the command line without showing secrets
   );
   await until('cli', { skipped: 1 });
   const { out } = await command('sinks list');
-  expect(out).toContain('cli/0 offset 0: 400 Bad Request: *** ***');
+  expect(out).toContain('cli/0 offset 0: 422 Unprocessable Entity: *** ***');
   expect(out + JSON.stringify(viewOf(node.broker, 'cli')) + node.logged.join()).not.toContain('-secret');
   expect(await command('sinks test cli')).toMatchObject({ exitCode: 1, err: expect.stringContaining('401') });
   endpoint.answer = () => 200;
