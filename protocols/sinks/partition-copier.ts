@@ -55,6 +55,11 @@ export class PartitionCopier {
   #writer: PartitionWriter | undefined;
   /** The target's cursor, if the writer has one. It lags behind `#offset` after filtered records. */
   #targetOffset: number | undefined;
+  /**
+   * Until the first `open`, a higher cursor in the target belongs to a tail that the log has lost, even if the log has
+   * grown past it meanwhile. A cluster has no such bound, because the previous owner may still be writing.
+   */
+  #targetOffsetMax = Number.POSITIVE_INFINITY;
   #cursorWriteDueMs = 0;
   /** The end of the log at the last read. Once the cursor reaches it, the partition has caught up. */
   #seenEndOffset = 0;
@@ -71,6 +76,8 @@ export class PartitionCopier {
     this.partition = partition;
     this.#offset = cursor.offset;
     this.#isReset = cursor.isReset === true;
+    if (context.hub.cluster.multiNode === undefined && partition.openError === undefined)
+      this.#targetOffsetMax = partition.highWatermark;
     const { batchRecordsMax } = context.options;
     this.#batchRecordsMax = Math.min(batchRecordsMax, context.writer.batchRecordsMax ?? batchRecordsMax);
     this.#batchRecords = this.#batchRecordsMax;
@@ -155,11 +162,12 @@ export class PartitionCopier {
     const storedOffset = writer.cursor?.offset;
     if (this.#isReset) await this.#completeReset(writer);
     else if (storedOffset === undefined) this.#targetOffset = writer.cursor && this.#offset;
-    else if (await this.#isBeyondEnd(storedOffset)) {
+    else if (storedOffset > this.#targetOffsetMax || (await this.#isBeyondEnd(storedOffset))) {
       // The hub was restored from a backup. Its own cursor is as old as its log, so it skips no new record.
       this.#warnOfLostTail(storedOffset);
       await this.#jumpTo(writer, this.#offset);
     } else this.#moveTo(writer, storedOffset);
+    this.#targetOffsetMax = Number.POSITIVE_INFINITY;
     this.#writer = writer;
     return writer;
   }

@@ -58,7 +58,7 @@ function keyTable(): string {
 function keyRows(node: SchemaNode, key: string): string[][] {
   // These would repeat the rows of topics.config.
   if (key === '[[topic]].config') return [];
-  if (node.kind === 'tables') return keyRows(node.element, `[[${key}]]`);
+  if (node.kind === 'tables') return keyRows(node.element, `[[${key.replace(/[[\]]/g, '')}]]`);
   if (node.kind === 'table') {
     // Topic configs without effect have their own section.
     const listed = [...node.keys].filter(

@@ -102,7 +102,9 @@ export function addSinkCommands(cli: CommandLine): void {
     );
 }
 
-function* notesOf({ error, lastError, lastRejection: rejection }: SinkView): Generator<string> {
+function* notesOf(sink: SinkView): Generator<string> {
+  const { partitions, topics, error, lastError, lastRejection: rejection } = sink;
+  if (partitions === 0) yield `No topic matches ${topics.join(', ')} yet.`;
   if (error !== null) yield error;
   else if (lastError !== null)
     yield `Last error, at ${new Date(lastError.atMs).toISOString()}: ${lastError.message}`;

@@ -1,6 +1,9 @@
 // The engine and the HTTP writer on one hub. Each case has its own topics, sink and endpoint.
 import { createHmac } from 'node:crypto';
-import { afterAll, afterEach, beforeAll, beforeEach, expect, it } from 'vitest';
+import { rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, afterEach, beforeAll, beforeEach, expect, it, onTestFinished } from 'vitest';
+import { createCertificates } from '../../helpers/certificates.ts';
 import { startHub, type TestHub } from '../../helpers/hub.ts';
 import { temporaryDirectory } from '../../helpers/hub-process.ts';
 import { mqttJsOn } from '../../helpers/mqtt-clients.ts';
@@ -8,12 +11,13 @@ import { SinkEndpoint } from '../../helpers/sink-endpoint.ts';
 import { captureCommand } from '../../src/cli/run-command.ts';
 import { eventually, publish, reloadSinks, sinkToml, untilView, viewOf } from './sink-hub.ts';
 
+const STATE_TOML = '[topics]\nstate_partitions = 1\n';
 const directory = temporaryDirectory();
 let node: TestHub;
 let endpoint: SinkEndpoint;
 
 beforeAll(async () => {
-  node = await startHub(directory.path, '[topics]\nstate_partitions = 1\n');
+  node = await startHub(directory.path, STATE_TOML);
 });
 beforeEach(async () => {
   endpoint = await SinkEndpoint.start();
@@ -107,6 +111,53 @@ it('repeats the same batch through every kind of outage, and skips nothing', asy
     .slice(0, -1)
     .map(({ path, headers }) => path + headers['idempotency-key']);
   expect(new Set(attempts).size).toBe(1);
+});
+
+it('verifies an HTTPS endpoint, and presents a client certificate', async () => {
+  const certificates = await createCertificates(directory.path);
+  const { cert, key, ca } = certificates.server;
+  await endpoint.close();
+  endpoint = await SinkEndpoint.start({ cert, key, ca, requestCert: true });
+  const { files } = await certificates.client('hub');
+  const tls = Object.entries(files).map(([name, file]) => `tls.${name} = ${JSON.stringify(file)}\n`);
+  await write('secure', 'a');
+  await run('secure');
+  await until('secure', { error: expect.stringContaining('name its authority in tls.ca') });
+  await run('secure', `${tls.join('')}tls.server_name = "other.invalid"`);
+  await until('secure', { error: expect.stringContaining('other.invalid') });
+  expect(endpoint.requests).toEqual([]);
+  await run('secure', tls.join(''));
+  await untilValues('a');
+});
+
+it('resumes at the cursors of a backup, with new idempotency keys for reused offsets', async () => {
+  const copy = temporaryDirectory();
+  const succeed = async (line: string) =>
+    expect(await captureCommand(line, '', { workingDirectory: copy.path })).toMatchObject({ exitCode: 0 });
+  const original = await startHub(copy.path, STATE_TOML);
+  let running = original;
+  onTestFinished(() => running.stop().then(copy.remove));
+  const toml = sinkToml('saved', endpoint.url, '["saved"]', 'batch_records = 1');
+  await publish(original.broker.hub, 'saved', ['sent']);
+  await reloadSinks(original.broker, toml);
+  await untilView(original.broker, 'saved', { written: 1 });
+  // Stopping the sink stores its cursor.
+  await reloadSinks(original.broker, '');
+  await publish(original.broker.hub, 'saved', ['unsent']);
+  await succeed(`backup hub.tar --admin ${original.adminUrl}`);
+  await publish(original.broker.hub, 'saved', ['not in the backup']);
+  await reloadSinks(original.broker, toml);
+  await untilValues('sent', 'unsent', 'not in the backup');
+  await original.stop();
+
+  rmSync(join(copy.path, 'data'), { recursive: true });
+  await succeed('restore hub.tar data');
+  running = await startHub(copy.path, STATE_TOML + toml);
+  await publish(running.broker.hub, 'saved', ['new']);
+  await untilValues('sent', 'unsent', 'not in the backup', 'unsent', 'new');
+  expect(endpoint.records.map(({ offset }) => offset)).toEqual([0, 1, 2, 1, 2]);
+  const keys = endpoint.accepted.map(({ headers }) => headers['idempotency-key']);
+  expect(keys.map((key) => keys.indexOf(key))).toEqual([0, 1, 2, 1, 4]);
 });
 
 it('aborts a write that times out', async () => {
@@ -233,6 +284,11 @@ it('counts the records that were deleted during an outage', async () => {
   endpoint.answer = () => 200;
   await untilValues('c');
   expect(node.logged.join('\n')).toMatch(/sink-records-lost .*"fromOffset":0,"toOffset":2/);
+});
+
+it('says so if no topic matches', async () => {
+  await run('typo');
+  expect((await command('sinks list')).out).toContain('typo: No topic matches typo yet.');
 });
 
 it('lists, tests and resets a sink from the command line without showing secrets', async () => {

@@ -127,3 +127,10 @@ it("falls back to the hub's cursor if the target's is beyond the end of the log"
   await untilTarget(1, ['a']);
   expect(node.logged.join()).toContain('sink-cursor-beyond-end');
 });
+
+it("skips nothing if a restored log grows past the target's cursor during an outage", async () => {
+  await start('regrown', ['a'], { offset: 2, isDown: true });
+  await publish(node.broker.hub, 'regrown', ['b', 'c']);
+  target.isDown = false;
+  await untilTarget(3, ['a', 'b', 'c']);
+});
