@@ -29,6 +29,7 @@ const PATHS: Readonly<Record<string, string>> = {
   listConsumers: 'consumers',
   getConsumer: `consumers/kafka/${NAME}`,
   listMqttClients: 'mqtt/clients',
+  listMqttDevices: 'mqtt/devices',
   getMqttClient: `mqtt/clients/${NAME}`,
   listMqttSessions: 'mqtt/sessions',
   getMqttSession: `mqtt/sessions/${NAME}`,

@@ -13,7 +13,14 @@ const versionOf = async (hub: HubNode) =>
   (await hub.request<{ version: string }>('GET', '/api/v1/info')).version;
 
 /** The placed admin operations that the last release lacks. */
-const NEW_OPERATIONS = ['listVolumes', 'getTopicVolumes', 'getScrub', 'listSinks'];
+const NEW_OPERATIONS = [
+  'listVolumes',
+  'getTopicVolumes',
+  'getScrub',
+  'listSinks',
+  'listProblems',
+  'listMqttDevices',
+];
 
 /** Gives a bridge an error to report. */
 const failingBroker = createServer((socket) => socket.destroy());

@@ -113,7 +113,13 @@ export const MQTT_RULES = {
   'lost-connection-keeps-will': {
     workload: 'mqtt-wills',
     faults: ['crash'],
-    edits: [[COORDINATOR, 'ending ?? { keepsWill: true }', 'ending ?? { keepsWill: false }']],
+    edits: [
+      [
+        COORDINATOR,
+        '{ keepsWill: true, departure, ...ending }',
+        '{ keepsWill: false, departure, ...ending }',
+      ],
+    ],
   },
   'will-waits-after-eviction': {
     workload: 'mqtt-wills',

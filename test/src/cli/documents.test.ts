@@ -202,7 +202,7 @@ async function expectCommandExists(span: string): Promise<void> {
   const command = argv[0]!.split(/[·.,|]/)[0]!;
   if (command.startsWith('--')) return;
   const help = await polylog([command, '--help'], '');
-  const subcommand = argv[1]?.split(/[·,]/)[0] ?? '';
+  const subcommand = argv[1]?.startsWith('-') ? '' : (argv[1]?.split(/[·,]/)[0] ?? '');
   const hasSubcommand = new RegExp(`^  ${subcommand.replace(/[^\w-]/g, '') || '-'}\\b`, 'm').test(help);
   const commandHelp = hasSubcommand ? await polylog([command, subcommand, '--help'], '') : help;
   if (/^Commands:$/m.test(help) && /^[a-z-]+$/.test(subcommand))
