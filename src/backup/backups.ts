@@ -63,8 +63,10 @@ export class Backups {
       .list()
       .flatMap(({ partitions }) => partitions)
       .filter(({ deleted }) => !deleted)
-      .map(({ name, log, openError }) => {
+      .map(({ name, log, openError, isVolumeOffline }) => {
         if (log?.isOpen && log.failed === undefined) return log;
+        // The advice below would give a copy without this partition.
+        if (isVolumeOffline) throw new StorageError('sticky', `partition ${openError}`);
         if (log?.isOpen === false && openError === undefined)
           throw new StorageError('busy', `partition ${name} is being reopened; try again`);
         throw new StorageError(

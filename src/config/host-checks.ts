@@ -1,7 +1,7 @@
 // Checks the configuration against the host: ports in use, free disk space and DNS. These conditions can change, so
 // they are reported as warnings.
 import { lookup } from 'node:dns/promises';
-import { readFile, statfs } from 'node:fs/promises';
+import { readdir, readFile, statfs } from 'node:fs/promises';
 import path from 'node:path';
 import { formatAddress, isLoopback } from './address.ts';
 import type { ListenerConfig } from './broker-config.ts';
@@ -22,6 +22,7 @@ export async function checkMachine(config: LoadedConfig): Promise<ConfigIssue[]>
   const issues = await Promise.all([
     checkDataDirectory(config, hubPid),
     checkDisk(config),
+    checkVolumes(config),
     ...listeners.map((listener, index) => checkPort(config, listener, index, hubPorts)),
     ...listeners.map((listener, index) => checkAdvertised(config, listener, index)),
   ]);
@@ -65,6 +66,44 @@ async function readStoredNodeId(dataDirectory: string): Promise<number | undefin
     return isNode && typeof node.nodeId === 'number' ? node.nodeId : undefined;
   } catch {
     return undefined;
+  }
+}
+
+/** Finds the pool volumes that would be offline because they are not mounted or no longer configured. */
+async function checkVolumes(config: LoadedConfig): Promise<ConfigIssue[]> {
+  const { dataDirectory, logDirs = [] } = config.broker;
+  const stored = await readVolumeNames(dataDirectory);
+  const issues: ConfigIssue[] = [];
+  for (const [index, { name, path: root }] of logDirs.entries()) {
+    const keyPath = ['volume', index, 'path'];
+    const entries = await readdir(root).catch(() => undefined);
+    if (entries === undefined)
+      issues.push(
+        issueAt(config, keyPath, `${root} is not a readable directory`, 'mount the disk and create it'),
+      );
+    else if (stored.known.includes(name) && !entries.includes('pool-volume.json'))
+      issues.push(issueAt(config, keyPath, `${root} does not hold volume "${name}"`, 'mount its disk'));
+  }
+  for (const name of new Set(stored.used)) {
+    if (name === 'default' || logDirs.some((dir) => dir.name === name)) continue;
+    const message = `volume "${name}" holds partitions but is not configured`;
+    issues.push(issueAt(config, ['server', 'data_dir'], message, 'add its [[volume]] section again'));
+  }
+  return issues;
+}
+
+/** Empty if volumes.json is missing or unreadable. Startup reports an unreadable file. */
+async function readVolumeNames(dataDirectory: string): Promise<{ known: string[]; used: string[] }> {
+  try {
+    const stored: { volumes: { name: string }[]; partitions: { volume: string }[] } = JSON.parse(
+      await readFile(path.join(dataDirectory, 'volumes.json'), 'utf8'),
+    );
+    return {
+      known: stored.volumes.map(({ name }) => name),
+      used: stored.partitions.map(({ volume }) => volume),
+    };
+  } catch {
+    return { known: [], used: [] };
   }
 }
 

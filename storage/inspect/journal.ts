@@ -2,8 +2,8 @@
 
 import { join } from 'node:path';
 import { decompressedView } from '../compressed/either-form.ts';
-import { toStorageError } from '../errors.ts';
-import { JOURNAL_DIRECTORY } from '../files/file-names.ts';
+import { errorCodeOf, toStorageError } from '../errors.ts';
+import { JOURNAL_DIRECTORY, TOPICS_DIRECTORY } from '../files/file-names.ts';
 import type { FileSystem, OpenFile } from '../files/file-system.ts';
 import type { Extent } from '../journal/journal-format.ts';
 import {
@@ -13,6 +13,7 @@ import {
   readJournal,
   segmentPathOf,
 } from '../journal/replay.ts';
+import { missingDirectory } from '../log-dirs/log-dir.ts';
 import { StoredPlacement } from '../log-dirs/stored-placement.ts';
 
 export interface JournalView {
@@ -56,8 +57,18 @@ export async function emptyJournal(fileSystem: FileSystem, dataDirectory: string
     const contents = await readJournal(fileSystem, dataDirectory);
     if (contents === undefined) return;
     const placement = await StoredPlacement.read(fileSystem, dataDirectory);
-    for (const patch of contents.patches)
-      await applyPatch(fileSystem, placement.requireRootOf(patch.target), patch);
+    for (const patch of contents.patches) {
+      const { target } = patch;
+      const root = placement.requireRootOf(target);
+      // Replay takes a missing segment for a deleted one, but this directory may yet be restored.
+      if (root !== dataDirectory) {
+        const path = join(root, TOPICS_DIRECTORY, target.topicDirectory, String(target.partition));
+        await fileSystem.stat(path).catch((error: unknown) => {
+          throw errorCodeOf(error) === 'ENOENT' ? missingDirectory(path) : error;
+        });
+      }
+      await applyPatch(fileSystem, root, patch);
+    }
     for (const name of contents.fileNames) await fileSystem.unlink(join(directory, name));
     await fileSystem.syncDirectory(directory);
   } catch (error) {

@@ -4,12 +4,12 @@
 // has stopped naming it. A named directory that is missing is therefore an error, and is not created empty.
 import { dirname } from 'node:path';
 import { KeyedMutex } from '../base/keyed-mutex.ts';
-import { errorCodeOf, StorageError } from '../errors.ts';
+import { errorCodeOf } from '../errors.ts';
 import type { FormatFeatures } from '../files/format-features.ts';
 import { makeDirectory } from '../files/metadata-file.ts';
 import type { TopicDirectories } from '../files/topic-directories.ts';
 import { LocalRoots, type LocalRootsOptions } from './local-roots.ts';
-import { DEFAULT_LOG_DIR } from './log-dir.ts';
+import { DEFAULT_LOG_DIR, missingDirectory } from './log-dir.ts';
 import type { LogDirs } from './log-dirs.ts';
 import type { Leftover, PartitionKey, PartitionName, PlacementFile } from './placement-file.ts';
 
@@ -69,11 +69,12 @@ export class LocalPlacement {
     return this.topicsOn(volume).partitionDirectory(name.topic, name.partition);
   }
 
-  /** The path of the log directory that holds a partition. @throws StorageError offline */
+  /** The path of the log directory that holds a partition. @throws StorageError offline, also if its files are missing */
   async rootOf(partition: PartitionKey): Promise<string> {
     const volume = this.file.volumeOf(partition);
     if (volume === DEFAULT_LOG_DIR) return this.#options.dataDirectory;
-    return (await this.#options.dirs.verified(volume)).config.path;
+    await this.#requireDirectory(this.file.placementOf(partition)!);
+    return this.#options.dirs.online(volume).config.path;
   }
 
   /** @throws StorageError offline, or a file system error */
@@ -105,10 +106,7 @@ export class LocalPlacement {
     if (isPlaced) {
       // A replica reports the loss to the cluster, and copies the records from its leader.
       if (replica !== undefined) return this.file.save();
-      throw new StorageError(
-        'offline',
-        `${this.directoryOf(partition)} is missing; restore it, or create the directory to accept the loss of its records`,
-      );
+      throw missingDirectory(this.directoryOf(partition));
     }
     if (internal || !features.isAllowed) return this.file.save();
     const candidates = dirs.candidates(config.volumes ?? []);
@@ -196,12 +194,19 @@ export class LocalPlacement {
     this.#backgroundSweeps.add(sweeping);
   }
 
+  async #requireDirectory(name: PartitionName): Promise<void> {
+    if (!(await this.exists(name))) throw missingDirectory(this.directoryOf(name));
+  }
+
   #remove(leftover: Leftover): Promise<void> {
     const { dirs, fileSystem } = this.#options;
     const { volume, topic, topicId, partition } = leftover;
     return this.#sweeps.run(volume, async () => {
       if (this.file.hasLeftover(leftover)) {
         await this.file.save();
+        // While the current copy cannot be reached, this may be the only one.
+        const current = partition === undefined ? undefined : this.file.placementOf({ topicId, partition });
+        if (current !== undefined) await this.#requireDirectory(current);
         await dirs.verified(volume);
         const topics = this.topicsOn(volume);
         if (partition === undefined) await topics.delete(topic, topicId);

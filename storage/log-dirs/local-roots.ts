@@ -98,7 +98,13 @@ export class LocalRoots implements LogDirIdentities {
       throw new StorageError('offline', `${path} does not exist; mount the disk and create the directory`);
     });
     const found = await readLogDirIdentity(fileSystem, path);
-    if (found?.diskId === node.diskId && found.name === name) return found;
+    if (found?.diskId === node.diskId) {
+      if (found.name === name) return found;
+      throw new StorageError(
+        'offline',
+        `${path} is this node's volume "${found.name}", and a volume cannot be renamed; use that name`,
+      );
+    }
     if (found !== undefined) throw foreignVolume(path, found);
     if (entries.some((entry) => !IGNORED_ENTRIES.includes(entry)))
       throw new StorageError('offline', `${path} is not empty; a new volume needs an empty directory`);

@@ -1,5 +1,6 @@
 // A root directory that holds partition logs: a `[[volume]]` of the pool, or the node's default directory. The code uses
 // Kafka's term, log directory, because "volume" also names the directory of a shared-volume cluster.
+import { StorageError } from '../errors.ts';
 import type { DiskSpace } from '../files/disk-space.ts';
 
 /** The name of the data directory or, in a shared-volume cluster, of `cluster.shared_dir`. */
@@ -49,4 +50,12 @@ export interface MoveStatus {
   readonly totalBytes: number;
   /** The reason why the last attempt failed. The move is retried. */
   readonly error: string | undefined;
+}
+
+/** The hub must be stopped, because it would otherwise open a partly restored log. */
+export function missingDirectory(path: string): StorageError {
+  return new StorageError(
+    'offline',
+    `${path} is missing; restore it while the hub is stopped, or create the directory then to accept the loss of its records`,
+  );
 }

@@ -116,7 +116,9 @@ export class PlacementFile {
 
   /** Whether a release without the pool would find every log, and nothing else, in the data directory. */
   get isUnused(): boolean {
-    return this.#placements.size + this.#leftovers.size === 0 && this.#savedChangeCount === this.#changeCount;
+    if (this.#placements.size > 0 || this.#savedChangeCount < this.#changeCount) return false;
+    // The leftovers on a lost disk stay listed for good.
+    return this.leftovers.every(({ volume }) => volume !== DEFAULT_LOG_DIR);
   }
 
   volume(name: string): KnownVolume | undefined {

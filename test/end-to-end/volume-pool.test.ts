@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import mqtt from 'mqtt';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { restoreBackup } from '../../src/backup/restore.ts';
+import { checkMachine } from '../../src/config/host-checks.ts';
 import { readConfig } from '../../src/config/load.ts';
 import { METRICS } from '../../src/metrics/definitions.ts';
 import { startHub, type TestHub } from '../helpers/hub.ts';
@@ -113,6 +114,11 @@ it('takes only the partitions of an absent volume offline, and never recreates t
       expect(await runLog([command, 'data'], directory.path), command).toMatchObject({ exitCode: 1 });
   });
   await expectOffline('pool-volume.json is missing');
+  await expect(hub.broker.backups!.run(async () => {})).rejects.toThrow('volume "cold" is offline');
+  const warnings = async (toml: string) =>
+    (await checkMachine(read(toml).config!)).map(({ message }) => message).join('\n');
+  expect(await warnings(POOL)).toContain('does not hold volume "cold"');
+  expect(await warnings(BASE + volume('tape'))).toMatch(/tape is not a readable.*"cold" holds partitions/s);
   await polylog(hub, 'topics delete doomed');
   mount();
   await checkVolumes(hub);
