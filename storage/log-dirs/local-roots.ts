@@ -105,6 +105,11 @@ export class LocalRoots implements LogDirIdentities {
         `${path} is this node's volume "${found.name}", and a volume cannot be renamed; use that name`,
       );
     }
+    if (found?.dataDirectory === dataDirectory)
+      throw new StorageError(
+        'offline',
+        `${path} belongs to the earlier contents of ${dataDirectory}, as after a restore; move its files aside`,
+      );
     if (found !== undefined) throw foreignVolume(path, found);
     if (entries.some((entry) => !IGNORED_ENTRIES.includes(entry)))
       throw new StorageError('offline', `${path} is not empty; a new volume needs an empty directory`);

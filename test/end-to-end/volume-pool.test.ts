@@ -217,6 +217,9 @@ it('includes pool volumes in backups and in the offline tools', async () => {
   });
   expect(['copy/data', 'copy/cold'].map((root) => segmentsUnder(at(root), 'spread').length)).toEqual([2, 1]);
 
+  // Raises the leader epoch in the files above any that the rebuilt metadata would reach.
+  for (const name of ['warm', 'cold']) await polylog(hub, `volumes move spread ${name} --partition ${cold}`);
+  let mount!: () => void;
   await restart(POOL, async () => {
     const run = async (command: string): Promise<string> => {
       const { exitCode, out, err } = await runLog(command.split(' '), directory.path);
@@ -228,8 +231,12 @@ it('includes pool volumes in backups and in the offline tools', async () => {
     expect(await run('decompress data')).toContain('still needs format version 5 for: volumes');
     await run(`truncate cold/topics/spread/${cold} --at 1`);
     rmSync(at('data/meta'), { recursive: true });
+    mount = unmount(at('cold'));
     expect(await run('rebuild-meta data')).toContain('spread: 3 partitions');
   });
+  mount();
+  await checkVolumes(hub);
+  await expect.poll(() => hub.broker.ready(), WAIT).toEqual([]);
   expect(await consume(hub, 'spread', cold)).toEqual(['a']);
 
   await hub.stop();

@@ -2,7 +2,13 @@
 // last, so it can be resumed after a crash.
 import type { TopicError } from '../../../protocols/port/index.ts';
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
-import { type LogStore, type MetaStore, StorageError, type TransactResult } from '../../../storage/index.ts';
+import {
+  type LogStore,
+  type MetaStore,
+  type PartitionName,
+  StorageError,
+  type TransactResult,
+} from '../../../storage/index.ts';
 import { BlockIdAllocator } from '../id-allocator.ts';
 import { LOG_ID_BLOCK, PARTITION_OPEN_CONCURRENCY } from '../limits.ts';
 import type { HubPartition } from '../partition.ts';
@@ -240,11 +246,15 @@ export class TopicStore {
     partitions: readonly HubPartition[],
   ): Promise<readonly number[]> {
     const { metaStore, nodeId } = this.#options;
+    // The files may have been offline since the start, and be newer than rebuilt metadata.
+    const diskEpochs = new Map<HubPartition, number>();
+    for (const handle of partitions)
+      if (handle.log === undefined) diskEpochs.set(handle, await this.#diskEpochOf(handle));
     const key = leadersKeyOf(topic.topicId);
     const entry = await metaStore.get(key);
     const newLeaders = topic.partitions.map((handle): Leadership => {
       const before = entry === undefined ? undefined : readLeadersEntry(entry)[handle.partition];
-      const leaderEpoch = Math.max(before?.leaderEpoch ?? 0, handle.leaderEpoch);
+      const leaderEpoch = Math.max(before?.leaderEpoch ?? 0, handle.leaderEpoch, diskEpochs.get(handle) ?? 0);
       return { nodeId, leaderEpoch: partitions.includes(handle) ? leaderEpoch + 1 : leaderEpoch };
     });
     const condition =
@@ -306,7 +316,6 @@ export class TopicStore {
 
   /** The highest leader epoch on disk, by topic and partition. */
   async #readDiskEpochs(storedTopics: readonly StoredTopic[]): Promise<readonly (readonly number[])[]> {
-    const { store, log } = this.#options;
     const epochs = storedTopics.map(({ record }) => record.logIds.map(() => 0));
     const topicPartitions = storedTopics.flatMap((topic, index) =>
       topic.record.logIds.map((_, partition) => ({ topic, index, partition })),
@@ -315,20 +324,27 @@ export class TopicStore {
       topicPartitions,
       PARTITION_OPEN_CONCURRENCY,
       async ({ topic, index, partition }) => {
-        try {
-          epochs[index]![partition] = await store.diskLeaderEpoch(
-            topic.name,
-            topic.record.topicId,
-            partition,
-          );
-        } catch (error) {
-          if (error instanceof StorageError && error.code === 'offline') return;
-          // If the resulting epoch is too low, opening the log fails and reports it.
-          log.warn('disk-epoch-unknown', { partition: `${topic.name}-${partition}`, error });
-        }
+        const { name, record } = topic;
+        epochs[index]![partition] = await this.#diskEpochOf({
+          topic: name,
+          topicId: record.topicId,
+          partition,
+        });
       },
     );
     return epochs;
+  }
+
+  /** 0 if it cannot be read. If the resulting epoch is too low, opening the log fails and reports it. */
+  async #diskEpochOf({ topic, topicId, partition }: PartitionName): Promise<number> {
+    const { store, log } = this.#options;
+    try {
+      return await store.diskLeaderEpoch(topic, topicId, partition);
+    } catch (error) {
+      if (!(error instanceof StorageError && error.code === 'offline'))
+        log.warn('disk-epoch-unknown', { partition: `${topic}-${partition}`, error });
+      return 0;
+    }
   }
 
   async #openAll(topics: readonly HubTopic[]): Promise<void> {
