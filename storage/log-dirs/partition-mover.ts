@@ -121,6 +121,8 @@ export class PartitionMover {
   async close(): Promise<void> {
     this.#isClosed = true;
     const moves = [...this.#moves.values()];
+    // A move leaves the list before its commit is written, and that write must not outlive the directory's lock.
+    if (this.#current !== undefined) moves.push(this.#current);
     for (const move of moves) move.isStopped = true;
     for (const { name } of moves) await this.#changes.run(name.topicId, () => this.#stop(keyOf(name)));
   }

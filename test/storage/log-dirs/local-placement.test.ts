@@ -1,4 +1,4 @@
-// What a store keeps while a pool volume, or a partition's directory on it, is away.
+// Data safety of a store while a pool volume, or a partition's directory on it, is missing.
 import { expect, it } from 'vitest';
 import type { FileSystem, LogStore } from '../../../storage/index.ts';
 import { emptyJournal } from '../../../storage/inspect/index.ts';
@@ -13,6 +13,7 @@ import {
   record,
   valuesOf,
 } from '../../helpers/store-fixture.ts';
+import { turns } from '../../helpers/turns.ts';
 
 const ON_COLD = { ...PARTITION, config: logConfig({ volumes: ['cold'] }) };
 const IDENTITY = '/cold/pool-volume.json';
@@ -99,6 +100,30 @@ it.each([IDENTITY, '/cold/topics/events/0'])(
     expect(files.has(source)).toBe(false);
   },
 );
+
+it('does not close before the commit of a move is written', async () => {
+  const { files, start } = pool();
+  const inner = files.process();
+  let closing: Promise<void> | undefined;
+  let isWriting = false;
+  const rename = async (from: string, to: string): Promise<void> => {
+    if (closing === undefined && to.endsWith('volumes.json') && isMoved()) {
+      isWriting = true;
+      closing = store.close().then(() => expect(isWriting).toBe(false));
+      await turns(1000);
+    }
+    await inner.rename(from, to);
+    if (to.endsWith('volumes.json')) isWriting = false;
+  };
+  let isMoved = (): boolean => false;
+  const { store } = await start(['cold'], { ...inner, rename });
+  isMoved = () => store.placement.file.volumeOf(PARTITION) === 'cold';
+  const log = await write(store, PARTITION, ['a']);
+  store.mover.start({ whileClosed: (_name, work) => store.closePartition(log).then(work) });
+  await store.mover.request(PARTITION, 'cold');
+  await expect.poll(() => closing !== undefined, WAIT).toBe(true);
+  await closing;
+});
 
 it('lowers the format version once the topics of a lost disk are deleted', async () => {
   const { files, start, takeAway } = pool();
