@@ -316,8 +316,8 @@ export class LogStore {
       onMoved: (from, to) => this.#onMoved(from, to),
     });
     this.#indexRemoval = new IndexRemoval(store.index);
-    const compaction = new Compaction(store, maintenance);
     const compression = new Compression(store, maintenance.compression);
+    const compaction = new Compaction(store, maintenance, compression);
     this.#maintenance = new Maintenance({
       clock: store.clock,
       log: store.log,

@@ -2,10 +2,11 @@
 // skipped until it is repaired.
 
 import type { Random } from '../base/environment.ts';
+import type { Compression } from '../compression/compression.ts';
 import { toStorageError } from '../errors.ts';
 import { COMPACTION_RETRY_MAX_MS, COMPACTION_RETRY_MIN_MS } from '../limits.ts';
-import type { LogConfig } from '../log-config.ts';
 import type { CompactedLog, CompactionCheckpoint } from '../partition/compacted-log.ts';
+import type { PartitionLog } from '../partition/partition-log.ts';
 import { readClocks } from '../segments/retention.ts';
 import type { StoreContext } from '../store-context.ts';
 import { Throttle } from '../throttle.ts';
@@ -29,11 +30,6 @@ export interface CompactionOptions {
   readonly bytesPerSecond: number;
 }
 
-interface Compactable {
-  readonly config: LogConfig;
-  readonly compacted: CompactedLog;
-}
-
 interface LogState {
   /** Replaced segment files that have not been deleted yet. */
   readonly obsoleteFiles: string[];
@@ -44,34 +40,37 @@ interface LogState {
 export class Compaction {
   readonly #context: StoreContext;
   readonly #options: CompactionOptions;
+  readonly #compression: Compression;
   readonly #throttle: Throttle;
   readonly #states = new WeakMap<CompactedLog, LogState>();
 
-  constructor(context: StoreContext, options: CompactionOptions) {
+  constructor(context: StoreContext, options: CompactionOptions, compression: Compression) {
     this.#context = context;
     this.#options = options;
+    this.#compression = compression;
     this.#throttle = new Throttle(context.clock, options.bytesPerSecond);
   }
 
   /** Compacts eligible logs, overdue ones first and then the dirtiest. Never rejects. */
-  async run(logs: readonly Compactable[], stopped: () => boolean): Promise<void> {
-    const dueLogs: { readonly log: CompactedLog; readonly plan: CompactionPlan }[] = [];
+  async run(logs: readonly PartitionLog[], stopped: () => boolean): Promise<void> {
+    const dueLogs: { readonly partition: PartitionLog; readonly plan: CompactionPlan }[] = [];
     for (const candidate of logs) {
       if (stopped()) return;
       if (!candidate.config.compacts) continue;
       const log = candidate.compacted;
       if (!log.isWritable()) continue;
       const plan = await this.#runWithBackoff(log, () => this.#plan(log));
-      if (plan !== undefined) dueLogs.push({ log, plan });
+      if (plan !== undefined) dueLogs.push({ partition: candidate, plan });
       if (this.#throttle.shouldPause()) await this.#throttle.pause();
     }
     dueLogs.sort(
       (a, b) => Number(b.plan.isOverdue) - Number(a.plan.isOverdue) || b.plan.dirtyRatio - a.plan.dirtyRatio,
     );
-    for (const { log } of dueLogs) {
+    for (const { partition } of dueLogs) {
       if (stopped()) return;
+      const log = partition.compacted;
       // Closing the log cancels this work and waits for it.
-      const compacting = this.#runWithBackoff(log, () => this.#compact(log, stopped)).then(() => {});
+      const compacting = this.#runWithBackoff(log, () => this.#compact(partition, stopped)).then(() => {});
       log.background.add('compacting', compacting);
       await compacting;
     }
@@ -111,7 +110,8 @@ export class Compaction {
     return planCompaction(log, checkpoint, now, (segment) => log.indexBuilder.loadOrScanTimes(segment));
   }
 
-  async #compact(log: CompactedLog, stopped: () => boolean): Promise<void> {
+  async #compact(partition: PartitionLog, stopped: () => boolean): Promise<void> {
+    const log = partition.compacted;
     const { fileSystem, clock, removalGuards } = this.#context;
     const { obsoleteFiles } = this.#getOrCreateState(log);
     await deleteObsoleteFiles(this.#context, log.directory, obsoleteFiles);
@@ -144,6 +144,8 @@ export class Compaction {
         tombstonesExpireBelow: tombstoneExpiryOffset,
         tombstonesTrackedBelow: previousCheckpoint.rounds.at(-1)?.endOffset ?? 0,
         obsoleteFiles,
+        segmentBytes: partition.segmentBytes(),
+        recompress: (segment) => this.#compression.compressNow(partition, segment, stopped),
         stopped,
       });
       const { endOffset, keptTombstones } = await pass.run();

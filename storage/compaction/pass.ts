@@ -33,6 +33,10 @@ interface PassOptions {
   readonly tombstonesTrackedBelow: number;
   /** Collects replaced files that could not be deleted. */
   readonly obsoleteFiles: string[];
+  /** Limit on the uncompressed size of the segments that are merged into one. */
+  readonly segmentBytes: number;
+  /** Compresses the replacement of compressed segments. Never rejects. */
+  recompress(segment: Segment): Promise<void>;
   /** Polled to cancel the pass. */
   stopped(): boolean;
 }
@@ -42,6 +46,12 @@ interface PassResult {
   readonly endOffset: number;
   /** Whether the pass kept tombstones or transaction markers that the checkpoint does not track yet. */
   readonly keptTombstones: boolean;
+}
+
+interface CompactedGroup {
+  readonly group: readonly Segment[];
+  /** Absent if the group is one segment with nothing to remove. */
+  readonly replacement?: Segment;
 }
 
 interface ChangeCounts {
@@ -64,7 +74,13 @@ export class CompactionPass {
   async run(): Promise<PassResult> {
     this.#endOffset = await this.#mapKeys();
     let segments = this.#options.segments.filter(({ baseOffset }) => baseOffset < this.#endOffset);
-    while (segments.length > 0) segments = segments.slice(await this.#compactGroup(segments));
+    while (segments.length > 0) {
+      const { group, replacement } = await this.#compactGroup(segments);
+      // Otherwise a pass would expand the whole log, which could fill the disk or trigger retention by size.
+      if (replacement !== undefined && group.some(({ compressed }) => compressed !== undefined))
+        await this.#options.recompress(replacement);
+      segments = segments.slice(group.length);
+    }
     return { endOffset: this.#endOffset, keptTombstones: this.#keptTombstones };
   }
 
@@ -151,9 +167,9 @@ export class CompactionPass {
     }
   }
 
-  /** Rewrites as many leading segments as fit in one file, and returns their count. */
-  async #compactGroup(segments: readonly Segment[]): Promise<number> {
-    const { log, throttle, obsoleteFiles } = this.#options;
+  /** Rewrites as many leading segments as fit in one file. */
+  async #compactGroup(segments: readonly Segment[]): Promise<CompactedGroup> {
+    const { log, throttle, obsoleteFiles, segmentBytes } = this.#options;
     const { counters } = this.#context;
     const first = segments[0]!;
     await this.#requireFreeSpace(segments);
@@ -163,7 +179,7 @@ export class CompactionPass {
       const group: Segment[] = [];
       const changes = { records: 0, batches: 0 };
       for (const segment of segments) {
-        const fits = file.byteSize + segment.byteSize <= log.config().segmentBytes;
+        const fits = file.byteSize + segment.byteSize <= segmentBytes;
         if (group.length > 0 && (segment.leaderEpoch !== first.leaderEpoch || !fits)) break;
         const { records, batches } = await this.#compactSegment(segment, file);
         changes.records += records;
@@ -176,7 +192,7 @@ export class CompactionPass {
         if (!(await replaceSegments(this.#context, log, group, replacement, obsoleteFiles)))
           throw this.#cancelledError();
         counters.compactedRecords += changes.records;
-        return group.length;
+        return { group, replacement };
       }
     } catch (error) {
       await file.discard();
@@ -185,14 +201,14 @@ export class CompactionPass {
       file.release();
     }
     await file.discard();
-    return 1;
+    return { group: [first] };
   }
 
   /** Throws `disk-full` unless the compacted file fits beside the segments that it will replace. */
   async #requireFreeSpace(segments: readonly Segment[]): Promise<void> {
-    const { log } = this.#options;
+    const { log, segmentBytes } = this.#options;
     const totalBytes = segments.reduce((bytes, { byteSize }) => bytes + byteSize, 0);
-    const fileBytes = Math.max(log.config().segmentBytes, segments[0]?.byteSize ?? 0);
+    const fileBytes = Math.max(segmentBytes, segments[0]?.byteSize ?? 0);
     const neededBytes = Math.min(totalBytes, fileBytes);
     if (await log.disk.hasSpaceFor(neededBytes)) return;
     throw new StorageError(

@@ -39,7 +39,7 @@ export class Compression {
       if (stopped()) return false;
       if (clock.monotonic() >= endMs) return true;
       this.#queue.delete(log);
-      const segment = this.#nextSegment(log);
+      const segment = this.#nextSegment(log, log.segments);
       if (segment !== undefined) {
         // Closing the log cancels this work and waits for it.
         const compressing = this.#compress(log, segment, stopped);
@@ -54,14 +54,19 @@ export class Compression {
     return false;
   }
 
+  /** Compresses a segment out of turn, if it is eligible. Closing the log must wait for the caller. Never rejects. */
+  async compressNow(log: PartitionLog, segment: Segment, stopped: () => boolean): Promise<void> {
+    if (this.#nextSegment(log, [segment]) !== undefined) await this.#compress(log, segment, stopped);
+  }
+
   /** Only committed records are compressed, so that a replica rarely has to truncate a compressed segment. */
-  #nextSegment(log: PartitionLog): Segment | undefined {
+  #nextSegment(log: PartitionLog, candidates: readonly Segment[]): Segment | undefined {
     if (
       !log.isCompressing ||
       this.#store.clock.monotonic() < (this.#backoffs.get(log)?.retryAtMs ?? -Infinity)
     )
       return undefined;
-    const segment = log.segments.find(
+    const segment = candidates.find(
       (candidate) =>
         candidate.compressed === undefined &&
         candidate.damage === undefined &&

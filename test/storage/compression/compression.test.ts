@@ -77,6 +77,24 @@ describe('a compressed segment', () => {
     expect(await machine.values()).toEqual([...readings(5), ...readings(20, 20)]);
   });
 
+  it('is compressed again before compaction rewrites the next one', async () => {
+    const machine = await new CompressingLog({ segmentBytes: 7000, minCleanableDirtyRatio: 0 }).open();
+    const values = readings(100);
+    // Key 0 recurs in every segment, so compaction rewrites them all.
+    for (const [index, value] of values.entries())
+      append(machine.log, [{ ...record(value), key: Buffer.of(index % 20 === 0 ? 0 : index) }]);
+    await (await machine.fill([])).compress();
+    expect(machine.forms).toEqual(Array(5).fill('zstd'));
+    let plainMax = 0;
+    machine.onOperation = () => {
+      plainMax = Math.max(plainMax, machine.forms.filter((form) => form === 'plain').length);
+    };
+    machine.log.setConfig({ ...machine.log.config, compacts: true });
+    await machine.compress();
+    expect([plainMax, machine.forms.includes('plain'), machine.problems]).toEqual([1, false, []]);
+    expect(await machine.values()).toEqual(values.filter((_, index) => index % 20 > 0 || index === 80));
+  });
+
   it('counts with its size on disk towards retention', async () => {
     const machine = await filledLog(VALUES, {}, { retentionBytes: 30_000 });
     for (const _ of [1, 2, 3]) await (await machine.compress()).fill(VALUES);
