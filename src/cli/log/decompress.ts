@@ -18,6 +18,9 @@ export interface DecompressOptions {
   readonly dryRun?: boolean;
 }
 
+const RETENTION_WARNING =
+  'polylog: warning: retention.bytes and storage.retention_size count the decompressed size. If you use them, raise them before the next start, or the hub deletes the oldest records.\n';
+
 const sum = (segments: readonly CompressedSegment[], size: 'byteSize' | 'fileBytes'): number =>
   segments.reduce((bytes, segment) => bytes + segment[size], 0);
 
@@ -58,6 +61,7 @@ export function decompress(location: LogLocation, { dryRun }: DecompressOptions,
         io.out(
           `${displayPath(path, io)}: ${dryRun ? 'would decompress' : 'decompressed'} ${count} from ${sizes}\n`,
         );
+        if (segments.length > 0) io.err(RETENTION_WARNING);
         if (kind === 'data' && !dryRun) io.out(await lowerVersion(path));
       } finally {
         await lock?.close();

@@ -109,7 +109,9 @@ it('log decompress restores the original bytes, time and format version', async 
   const data = await restore('decompressed');
   const dump = await runLog(['dump', '.', 'plant'], data);
   expect([dump.exitCode, (await inspect(data)).errors]).toEqual([0, []]);
-  expect((await runLog(['decompress', '.', '--dry-run'], data)).out).toContain('would decompress 1 segment');
+  const dryRun = await runLog(['decompress', '.', '--dry-run'], data);
+  expect(dryRun.out).toContain('would decompress 1 segment');
+  expect(dryRun.err).toContain('retention.bytes');
   expect((await runLog(['decompress', '.', 'plain'], data)).out).toContain('decompressed 0 segments');
   expect(nodeFile(data).formatVersion).toBe(5);
   const startedAtMs = Date.now();
