@@ -8,6 +8,7 @@ import { startMockBroker } from '../../helpers/mock-broker.ts';
 import { publishPacket } from '../../helpers/mqtt-operations.ts';
 import { validConfig } from '../config/fixtures.ts';
 import { ORIGIN } from '../security/users/fixture.ts';
+import { HTTP_LOGIN_PROBES, loginService } from './reload-probes/http-logins.ts';
 import { KAFKA_PROBES, newTransactionalId } from './reload-probes/kafka.ts';
 import {
   BRIDGE,
@@ -20,6 +21,7 @@ import {
 import { MQTT_PROBES } from './reload-probes/mqtt.ts';
 import { messages, POLL, ProbedHub, publish, reasonOf, removeFiles, toToml } from './reload-probes/probe.ts';
 import { identityProvider, SECURITY_PROBES } from './reload-probes/security.ts';
+import { SINK_PROBES, sinkEndpoint } from './reload-probes/sinks.ts';
 import { TOPIC_CONFIGS, TOPIC_PROBES } from './reload-probes/topics.ts';
 import { VOLUME_PROBES } from './reload-probes/volumes.ts';
 
@@ -31,10 +33,12 @@ const ENTRIES = Object.entries({
   ...SECURITY_PROBES,
   ...KAFKA_PROBES,
   ...VOLUME_PROBES,
+  ...HTTP_LOGIN_PROBES,
+  ...SINK_PROBES,
 });
 const TOPIC_CONFIG_TABLES = ['topics.config', 'topic.*.config'];
 /** These only permit other settings, and the running hub never sees them. */
-const VALIDATION_KEYS = ['listener.*.insecure_auth', 'bridge.*.insecure_auth'];
+const VALIDATION_KEYS = ['listener.*.insecure_auth', 'bridge.*.insecure_auth', 'security.http.insecure_auth'];
 
 let hub: ProbedHub;
 
@@ -45,6 +49,7 @@ beforeAll(async () => {
 afterAll(async () => {
   await hub.stop();
   for (const server of [remote, tlsRemote, identityProvider]) server.close();
+  await Promise.all([loginService.close(), sinkEndpoint.close()]);
   removeFiles();
 });
 
@@ -108,6 +113,7 @@ it.each(VALIDATION_KEYS)('%s has no effect on a running hub', (key) => {
     'listener.*.protocol': 'mqtt',
     'listener.*.bind': '127.0.0.1:0',
     'listener.*.auth': ['plain'],
+    'security.http.url': loginService.url,
   };
   const [off, on] = [false, true].map(
     (value) => validConfig(toToml({ ...BRIDGE, ...listener, [key]: value }, {}).replace(/^.*\n/, '')).broker,

@@ -77,6 +77,10 @@ const storing = async (hub: ProbedHub) => {
 const RULE = { 'mapping.*.match': 'plant/{site}' };
 
 export const MQTT_PROBES: Probes = {
+  'mqtt.client_events_topic': {
+    file: 'src/admin/mqtt/devices.test.ts',
+    title: 'announces the connected devices when a reload names another topic',
+  },
   'mqtt.max_packet_size': probe(
     ['1MiB', '1KiB'],
     [0, 'closed'],

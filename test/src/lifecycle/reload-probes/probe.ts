@@ -84,17 +84,18 @@ export function toToml(settings: Settings, config = baseConfig()): string {
     const [table = '', topicConfig] = key.split(/(?<=\.config)\./);
     const steps = [...table.split('.'), ...(topicConfig === undefined ? [] : [topicConfig])];
     let parent = config;
-    if (steps[1] === '*') {
-      const [section = ''] = steps.splice(0, 2);
-      if (!elements.has(section)) {
-        elements.set(section, {});
-        config[section] = [...((config[section] as object[] | undefined) ?? []), elements.get(section)];
+    for (const [index, step] of steps.slice(0, -1).entries()) {
+      if (steps[index + 1] === '*') {
+        const array = steps.slice(0, index + 1).join('.');
+        if (!elements.has(array)) {
+          elements.set(array, {});
+          parent[step] = [...((parent[step] as object[] | undefined) ?? []), elements.get(array)];
+        }
+        parent = elements.get(array) as typeof parent;
+      } else if (step !== '*') {
+        parent[step] ??= {};
+        parent = parent[step] as typeof parent;
       }
-      parent = elements.get(section) as typeof parent;
-    }
-    for (const step of steps.slice(0, -1)) {
-      parent[step] ??= {};
-      parent = parent[step] as typeof parent;
     }
     parent[steps.at(-1)!] = value;
   }

@@ -1,5 +1,6 @@
 // Logins against a mock service: the exchange, failures, limits, rules and the separation from local users.
 import type { ServerResponse } from 'node:http';
+import type { TLSSocket } from 'node:tls';
 import { Kafka, logLevel } from 'kafkajs';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { readConfig } from '../../../../src/config/load.ts';
@@ -141,16 +142,23 @@ describe('the exchange', () => {
     expect(running.logged.join()).toContain('no response in 20 ms');
   });
 
-  it('verifies the certificate of the service', async () => {
+  it('verifies the certificate of the service, and presents a client certificate', async () => {
     const directory = temporaryDirectory();
     onTestFinished(directory.remove);
     const certificates = await createCertificates(directory.path);
-    const secure = await startMockService({ cert: certificates.server.cert, key: certificates.server.key });
+    const { ca, cert, key } = certificates.server;
+    const secure = await startMockService({ ca, cert, key, requestCert: true, rejectUnauthorized: false });
     onTestFinished(secure.close);
     await reloadForTest(BASE + secure.toml);
     expect(await logIn('tls')).toEqual(BUSY);
     await running.reload(`${BASE}${secure.toml}tls.ca = ${JSON.stringify(certificates.caFile)}\n`);
     accepted(await logIn('tls'));
+    const { files } = await certificates.client('hub');
+    const tls = Object.entries(files).map(([name, file]) => `tls.${name} = ${JSON.stringify(file)}\n`);
+    await running.reload(BASE + secure.toml + tls.join(''));
+    accepted(await logIn('tls'));
+    const sockets = secure.requestsOf('tls').map(({ request }) => request.socket as TLSSocket);
+    expect(sockets.map(({ authorized }) => authorized)).toEqual([false, true]);
   });
 });
 

@@ -31,6 +31,7 @@ export async function startMockService(tls?: ServerOptions) {
   const url = `${tls ? 'https' : 'http'}://127.0.0.1:${(server.address() as AddressInfo).port}/auth?key=url-secret`;
   return {
     replies,
+    url,
     toml: `[security.http]\nurl = "${url}"\n`,
     requestsOf: (user: string) => received.filter(({ body }) => body.username === user),
     close: async () => {
