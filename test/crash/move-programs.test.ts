@@ -15,7 +15,7 @@ const LOCAL_EVENTS = [
 
 it.each([
   ['local', runMoveProgram, LOCAL_EVENTS],
-  ['shared', runSharedMoveProgram, ['shared move']],
+  ['shared', runSharedMoveProgram, ['shared move', 'compressed']],
 ])(
   'moves between %s volumes lose nothing in crashes',
   async (_kind, run, requiredEvents) => {

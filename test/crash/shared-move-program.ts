@@ -19,6 +19,7 @@ import {
   valuesOf,
 } from '../helpers/store-fixture.ts';
 import { turns } from '../helpers/turns.ts';
+import { COMPRESSING } from '../storage/compression/compressing-log.ts';
 import type { EventCounts } from './program.ts';
 
 const TERMS = 6;
@@ -45,6 +46,7 @@ export async function runSharedMoveProgram(
       fileSystem: local,
       index: new MemoryIndex(),
       volume,
+      ...COMPRESSING,
     });
     const leaderEpoch = stored.leaderEpoch + 1;
     stored = { ...stored, leaderEpoch };
@@ -77,6 +79,7 @@ export async function runSharedMoveProgram(
       }
     };
     await write();
+    log.setHighWatermark(log.flushedOffset);
     if (stored.move === undefined || below(4) === 0)
       stored = withMoveTo(stored, below(2) ? 'cold' : 'default');
     const { move: next } = stored;
@@ -85,7 +88,9 @@ export async function runSharedMoveProgram(
     await Promise.all([
       volume.named(next.volume).copyFrom(directory, { ...PARTITION, ...next }, lengths, NO_PROGRESS),
       write(),
+      below(2) === 0 && store.maintain(),
     ]);
+    if (log.diskBytes < log.byteSize) events.set('compressed', (events.get('compressed') ?? 0) + 1);
     stored = { ...stored, move: { ...next, isCopied: true } };
   }
 
