@@ -317,7 +317,7 @@ export class LogStore {
     });
     this.#indexRemoval = new IndexRemoval(store.index);
     const compression = new Compression(store, maintenance.compression);
-    const compaction = new Compaction(store, maintenance, compression);
+    const compaction = new Compaction(store, maintenance, (...job) => compression.compressNow(...job));
     this.#maintenance = new Maintenance({
       clock: store.clock,
       log: store.log,

@@ -2,12 +2,12 @@
 // skipped until it is repaired.
 
 import type { Random } from '../base/environment.ts';
-import type { Compression } from '../compression/compression.ts';
 import { toStorageError } from '../errors.ts';
 import { COMPACTION_RETRY_MAX_MS, COMPACTION_RETRY_MIN_MS } from '../limits.ts';
 import type { CompactedLog, CompactionCheckpoint } from '../partition/compacted-log.ts';
 import type { PartitionLog } from '../partition/partition-log.ts';
 import { readClocks } from '../segments/retention.ts';
+import type { Segment } from '../segments/segment.ts';
 import type { StoreContext } from '../store-context.ts';
 import { Throttle } from '../throttle.ts';
 import {
@@ -30,6 +30,9 @@ export interface CompactionOptions {
   readonly bytesPerSecond: number;
 }
 
+/** Compresses a segment that compaction has written. Never rejects. */
+type Recompress = (log: PartitionLog, segment: Segment, stopped: () => boolean) => Promise<void>;
+
 interface LogState {
   /** Replaced segment files that have not been deleted yet. */
   readonly obsoleteFiles: string[];
@@ -40,14 +43,14 @@ interface LogState {
 export class Compaction {
   readonly #context: StoreContext;
   readonly #options: CompactionOptions;
-  readonly #compression: Compression;
+  readonly #recompress: Recompress;
   readonly #throttle: Throttle;
   readonly #states = new WeakMap<CompactedLog, LogState>();
 
-  constructor(context: StoreContext, options: CompactionOptions, compression: Compression) {
+  constructor(context: StoreContext, options: CompactionOptions, recompress: Recompress) {
     this.#context = context;
     this.#options = options;
-    this.#compression = compression;
+    this.#recompress = recompress;
     this.#throttle = new Throttle(context.clock, options.bytesPerSecond);
   }
 
@@ -145,7 +148,7 @@ export class Compaction {
         tombstonesTrackedBelow: previousCheckpoint.rounds.at(-1)?.endOffset ?? 0,
         obsoleteFiles,
         segmentBytes: partition.segmentBytes(),
-        recompress: (segment) => this.#compression.compressNow(partition, segment, stopped),
+        recompress: (segment) => this.#recompress(partition, segment, stopped),
         stopped,
       });
       const { endOffset, keptTombstones } = await pass.run();
