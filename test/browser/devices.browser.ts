@@ -90,8 +90,8 @@ it('fits into 360 px', async () => {
   }
   await ui.open('devices');
   await ui.sees('twin');
-  const isCut = (link: Element) => link.scrollWidth > link.parentElement!.clientWidth;
-  expect(await ui.page.getByRole('link', { name: FLAPPER }).evaluate(isCut)).toBe(false);
+  const isCut = (cell: Element) => cell.scrollWidth > cell.clientWidth;
+  expect(await ui.page.getByRole('cell', { name: FLAPPER, exact: true }).evaluate(isCut)).toBe(false);
 });
 
 it('deletes a session', async () => {
