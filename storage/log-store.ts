@@ -390,11 +390,6 @@ export class LogStore {
     return this.#store.disk.isLow;
   }
 
-  /** Measures free disk space. Resolves to undefined if the query fails, and never rejects. */
-  freeBytes(): Promise<number | undefined> {
-    return this.#store.disk.measure();
-  }
-
   /** Measures total and usable disk space. Resolves to undefined if the query fails, and never rejects. */
   diskSpace(): Promise<{ readonly totalBytes: number; readonly usableBytes: number } | undefined> {
     return this.logDirs.space(DEFAULT_LOG_DIR);

@@ -174,6 +174,13 @@ export class LogDirs {
     return space === 'deadline' ? undefined : space;
   }
 
+  /** Whether a directory is above its reserve and has `bytes` free. Space that cannot be measured counts as free. */
+  async hasFreeSpace({ config, disk }: LogDir, bytes: number): Promise<boolean> {
+    if (disk.isLow) return false;
+    const space = await this.space(config.name);
+    return space === undefined || space.usableBytes >= bytes;
+  }
+
   /** Checks every pool directory, as a timer does periodically. Never rejects. */
   async checkAll(): Promise<void> {
     if (this.#pool.size === 0 || this.#isClosed) return;

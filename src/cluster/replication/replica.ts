@@ -360,14 +360,14 @@ export class Replica implements LeaderOwner, FollowerOwner {
     this.notifyReaders();
     const cause = log.failed?.cause;
     if (cause instanceof StorageError && cause.code === 'disk-full')
-      this.#retryLater(() => this.#reopenIfSpaceIsFree());
+      this.#retryLater(() => this.#reopenIfSpaceIsFree(log));
   }
 
-  async #reopenIfSpaceIsFree(): Promise<void> {
-    const { store } = this.#context.host;
-    const freeBytes = (await store.freeBytes()) ?? Number.POSITIVE_INFINITY;
-    if (freeBytes >= REOPENING_FREE_BYTES && !store.isDiskSpaceLow) await this.reopen();
-    else this.#retryLater(() => this.#reopenIfSpaceIsFree());
+  async #reopenIfSpaceIsFree(log: PartitionLog): Promise<void> {
+    const { logDirs } = this.#context.host.store;
+    if (await logDirs.hasFreeSpace(logDirs.containing(log.directory), REOPENING_FREE_BYTES))
+      await this.reopen();
+    else this.#retryLater(() => this.#reopenIfSpaceIsFree(log));
   }
 
   /** @param retry must not reject */

@@ -59,25 +59,34 @@ export class PartitionReopener {
 
   async #attemptReopen(): Promise<void> {
     this.#isRunning = true;
-    if (await this.#hasFreeSpace()) await this.#reopenWaiting();
+    const partitions = await this.#waitingWithFreeSpace();
+    if (partitions.length > 0) await this.#reopenWaiting(partitions);
     this.#isRunning = false;
     this.#schedule();
   }
 
-  async #hasFreeSpace(): Promise<boolean> {
-    const { store } = this.#options;
-    if (store.isDiskSpaceLow) return false;
-    const freeBytes = await store.freeBytes();
-    return freeBytes === undefined || freeBytes >= REOPENING_FREE_BYTES;
+  /** Measures each volume once. */
+  async #waitingWithFreeSpace(): Promise<HubPartition[]> {
+    const { logDirs } = this.#options.store;
+    const hasSpaceByVolume = new Map<string, boolean>();
+    const partitions: HubPartition[] = [];
+    for (const partition of this.#waitingPartitions) {
+      const dir = partition.log === undefined ? logDirs.main : logDirs.containing(partition.log.directory);
+      const { name } = dir.config;
+      if (!hasSpaceByVolume.has(name))
+        hasSpaceByVolume.set(name, await logDirs.hasFreeSpace(dir, REOPENING_FREE_BYTES));
+      if (hasSpaceByVolume.get(name)) partitions.push(partition);
+    }
+    return partitions;
   }
 
-  async #reopenWaiting(): Promise<void> {
-    await this.#reopenAll([...this.#waitingPartitions]);
+  async #reopenWaiting(partitions: readonly HubPartition[]): Promise<void> {
+    await this.#reopenAll(partitions);
     for (const partition of this.#waitingPartitions) {
       if (partition.deleted || partition.log?.failed === undefined) this.#waitingPartitions.delete(partition);
     }
     // Back off, because every attempt increments the leader epoch and the failure may be permanent.
-    const isDone = this.#waitingPartitions.size === 0;
+    const isDone = !partitions.some((partition) => this.#waitingPartitions.has(partition));
     this.#delayMs = isDone ? REOPENING_DELAY_MIN_MS : Math.min(2 * this.#delayMs, REOPENING_DELAY_MAX_MS);
   }
 

@@ -19,6 +19,7 @@ import type { HubPartition } from '../../../src/hub/partition.ts';
 import type { HubTopic } from '../../../src/hub/topics/topic.ts';
 import { type FileSystem, nodeFileSystem, type OpenFile } from '../../../storage/files/file-system.ts';
 import { type LogStore, type MetaStore, openLogStore, openMetaStore } from '../../../storage/index.ts';
+import type { LogDirConfig } from '../../../storage/log-dirs/log-dir.ts';
 import { TestLog } from './test-log.ts';
 
 export interface TestHub {
@@ -30,6 +31,7 @@ export interface TestHub {
 }
 
 export interface TestHubOptions {
+  readonly logDirs?: readonly LogDirConfig[];
   readonly topics?: Partial<TopicDefaults>;
   readonly declaredTopics?: readonly DeclaredTopic[];
   readonly fileSystem?: FileSystem;
@@ -70,6 +72,7 @@ export async function openTestHub(directory: string, options: TestHubOptions = {
     directory,
     nodeId: 7,
     diskReserveBytes,
+    logDirs: options.logDirs ?? [],
     ...environment,
     ...(fileSystem === undefined ? {} : { fileSystem }),
   });

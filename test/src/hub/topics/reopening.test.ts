@@ -184,6 +184,35 @@ describe('without a reserve', () => {
     expect(partitions.map(({ leaderEpoch }) => leaderEpoch)).toEqual([1, 1, 1, 1, 1]);
   });
 
+  test('a partition on a pool volume waits for the free space of that volume alone', async () => {
+    const [directory, path] = [temporaryDirectory(), temporaryDirectory()];
+    const files = new FaultyFileSystem([directory, path]);
+    const free = { data: 100 * MIB, cold: 0 };
+    let coldMeasurements = 0;
+    const freeBytes = async (measured: string): Promise<number> => {
+      if (measured !== path) return free.data;
+      coldMeasurements++;
+      return free.cold;
+    };
+    const fileSystem = { ...files.process(), freeBytes, totalBytes: async () => 100 * MIB };
+    const clock = new TestClock();
+    const logDirs = [{ name: 'cold', path, isDefault: true, isCordoned: false, reserveBytes: 0 }];
+    const opened = await openTestHub(directory, { fileSystem, clock, logDirs });
+    const machine = { ...opened, files, clock };
+    const partition = await createPartition(machine.hub, 't');
+    expect(machine.hub.logDirs.nameOf(partition)).toBe('cold');
+    await append(partition, 'kept');
+    files.arm({ kind: 'write-fails', code: 'ENOSPC', afterBytes: 10 });
+    expect(await append(partition, 'lost')).toMatchObject({ refused: 'disk-full' });
+
+    coldMeasurements = 0;
+    await until(machine, () => coldMeasurements >= 2 || partition.leaderEpoch > 0);
+    expect(partition.leaderEpoch).toBe(0);
+    Object.assign(free, { data: 0, cold: 100 * MIB });
+    await until(machine, () => partition.leaderEpoch === 1);
+    expect(await append(partition, 'again')).toMatchObject({ baseOffset: 1 });
+  });
+
   test('does not reopen a deleted topic', async () => {
     const machine = await openMachine();
     const { hub, files } = machine;
