@@ -309,3 +309,60 @@ it('keeps the place of an MQTT session, and retained messages, through a start w
   await expect.poll(() => received.slice(3).sort(), WAIT).toEqual(['early new', 'late new', 'reader new']);
   await Promise.all([resumed.endAsync(), early.endAsync(), late.endAsync()]);
 });
+
+it('starts subscriptions and shared groups that were made without the volume after its history', async () => {
+  const toml = BASE + volume('cold', 'default = true');
+  const received = new Map<string, string[]>();
+  const connect = async (clientId: string) => {
+    const client = mqtt.connect(`mqtt://127.0.0.1:${hub.mqttPort}`, {
+      clientId,
+      clean: false,
+      reconnectPeriod: 0,
+    });
+    client.on('message', (_topic, payload) =>
+      received.set(clientId, [...(received.get(clientId) ?? []), `${payload}`]),
+    );
+    await once(client, 'connect');
+    return client;
+  };
+  const publish = async (payload: string): Promise<void> => {
+    const writer = await mqttJsOn(hub.mqttPort, 5);
+    await writer.publishAsync('plant/a', payload, { qos: 1 });
+    await writer.endAsync();
+  };
+  const expectReceived = async (clientIds: string[], payloads: string[]): Promise<void> => {
+    for (const clientId of clientIds) {
+      await expect.poll(() => received.get(clientId)?.at(-1), WAIT).toBe(payloads.at(-1));
+      expect(received.get(clientId), clientId).toEqual(payloads);
+    }
+  };
+  await restart(toml);
+  await publish('old');
+  let mount!: () => void;
+  await restart(toml, () => {
+    mount = unmount(at('cold'));
+  });
+  // The clients return before the volume, after it, and after a further restart.
+  const both = (name: string) => [name, `${name}-member`];
+  for (const clientId of ['before', 'after', 'restarted'].flatMap(both)) {
+    const client = await connect(clientId);
+    await client.subscribeAsync(clientId.endsWith('member') ? `$share/${clientId}/plant/#` : 'plant/#', {
+      qos: 1,
+    });
+    await client.endAsync();
+  }
+  const clients = await Promise.all(both('before').map(connect));
+  mount();
+  await checkVolumes(hub);
+  await expect.poll(() => hub.broker.ready(), WAIT).toEqual([]);
+  await publish('new');
+  clients.push(...(await Promise.all(both('after').map(connect))));
+  await expectReceived(['before', 'after'].flatMap(both), ['new']);
+  await Promise.all(clients.map((client) => client.endAsync()));
+
+  await restart(toml);
+  await publish('newer');
+  const restarted = await Promise.all(both('restarted').map(connect));
+  await expectReceived(both('restarted'), ['new', 'newer']);
+  await Promise.all(restarted.map((client) => client.endAsync()));
+});

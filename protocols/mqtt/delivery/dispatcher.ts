@@ -19,6 +19,8 @@ import type { RecordReader } from './record-reader.ts';
 
 /** Deliveries plus matching steps after which the dispatcher yields to the event loop. */
 const STEPS_PER_YIELD = 10_000;
+/** The time of a leaderless start that ignores timestamps. */
+const EPOCH_ONLY_MS = Number.POSITIVE_INFINITY;
 
 export interface DispatcherOptions {
   readonly hub: Hub;
@@ -140,7 +142,7 @@ export class Dispatcher implements LogSource {
     const { topic, partition, leaderEpoch, hasKnownEnd } = this.partition;
     if (!hasKnownEnd && cluster.leaderOf(topic, partition) < 0) {
       // A single node has no evicted leader that could still append, so the epoch alone decides.
-      const atMs = cluster.multiNode === undefined ? Number.POSITIVE_INFINITY : this.#hub.clock.now();
+      const atMs = cluster.multiNode === undefined ? EPOCH_ONLY_MS : this.#hub.clock.now();
       for (const { starts, subscriber } of subscriptions)
         this.#leaderlessStarts.set(starts, { subscriber, leaderEpoch, atMs });
     }
@@ -149,6 +151,21 @@ export class Dispatcher implements LogSource {
       if (start <= this.#position && subscription.subscriber.lag?.isLagging(this) !== true) return;
       this.startAt(subscription, start);
     }
+  }
+
+  /** Excludes the records up to a leader epoch from a restored subscription, while the partition's end is unknown. */
+  startAfterEpoch({ subscriber, starts }: SessionSubscription, leaderEpoch: number): void {
+    this.#leaderlessStarts.set(starts, { subscriber, leaderEpoch, atMs: EPOCH_ONLY_MS });
+  }
+
+  get hasLeaderlessStarts(): boolean {
+    return this.#leaderlessStarts.size > 0;
+  }
+
+  /** The leader epoch after which a subscription starts, until the offset is known. */
+  startEpochOf({ starts }: SessionSubscription): number | undefined {
+    const start = this.#leaderlessStarts.get(starts);
+    return start?.atMs === EPOCH_ONLY_MS ? start.leaderEpoch : undefined;
   }
 
   /** Excludes the records below `start` from a subscription. */
@@ -210,7 +227,9 @@ export class Dispatcher implements LogSource {
     const cursor = this.#hub.cursor();
     for (const [starts, start] of this.#leaderlessStarts) {
       const { endOffset, isFinal } = findEarlierBatches(cursor, range, start, this.#hub.clock.now());
-      if (endOffset !== undefined) this.startAt({ subscriber: start.subscriber, starts }, endOffset);
+      // A restored subscription may already start later, at its session's cursor.
+      if (endOffset !== undefined && endOffset > (starts.get(this) ?? 0))
+        this.startAt({ subscriber: start.subscriber, starts }, endOffset);
       if (isFinal) this.#leaderlessStarts.delete(starts);
     }
   }

@@ -5,6 +5,7 @@ import { BacklogIndex } from '../backlog/backlog-index.ts';
 import { WorkTurns } from '../limits/work-turns.ts';
 import type { Session, SessionSubscription } from '../session/session.ts';
 import type { CursorSources } from '../state-records/cursor-changes.ts';
+import { fromEpochStart, isEpochStart, toEpochStart } from '../state-records/epoch-starts.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 import { topicPartitionKey } from '../state-records/log-positions.ts';
 import { PositionSnapshots, toLogPosition } from '../state-records/position-snapshot.ts';
@@ -145,9 +146,14 @@ export class Dispatchers {
     return existed;
   }
 
-  /** The position at which a new subscription starts. Under read_committed, it precedes any open transaction. */
+  /**
+   * The position at which a new subscription starts. Under read_committed, it precedes any open transaction.
+   * It is an epoch start if a single node does not know the partition's end.
+   */
   startPosition(handle: Partition): LogPosition {
-    const { topicId, partition } = handle;
+    const { topicId, partition, hasKnownEnd, leaderEpoch } = handle;
+    if (!hasKnownEnd && this.#options.hub.cluster.multiNode === undefined)
+      return toEpochStart(handle, leaderEpoch);
     return { topicId, partition, offset: readableEndOf(handle, this.#options.mappings) };
   }
 
@@ -183,6 +189,9 @@ export class Dispatchers {
   /** Returns the given subscriptions in stored form, with the start offsets that are still ahead of the cursors. */
   storedSubscriptions(session: Session, filters: readonly string[]): StoredSubscription[] {
     const stored: StoredSubscription[] = [];
+    const leaderless: Dispatcher[] = [];
+    for (const dispatcher of this.#dispatchers.values())
+      if (dispatcher.hasLeaderlessStarts) leaderless.push(dispatcher);
     for (const name of filters) {
       const subscription = session.subscriptions.get(name);
       if (subscription === undefined) continue;
@@ -190,6 +199,10 @@ export class Dispatchers {
       const starts: LogPosition[] = [];
       for (const [source, offset] of subscription.starts) {
         if (offset > sessionCursor(session, source)) starts.push(toLogPosition(source, offset));
+      }
+      for (const dispatcher of leaderless) {
+        const leaderEpoch = dispatcher.startEpochOf(subscription);
+        if (leaderEpoch !== undefined) starts.push(toEpochStart(dispatcher.partition, leaderEpoch));
       }
       const isPending = session.retained?.isPending(filter) === true;
       stored.push({
@@ -217,11 +230,21 @@ export class Dispatchers {
     if (subscriptions.length === 0) return;
     if (!this.#running) this.#start();
     const startsByFilter = new Map<string, Map<string, number>>();
-    for (const { filter, starts } of subscriptions) startsByFilter.set(filter, offsetsByPartition(starts));
+    /** The partitions in which some subscription had an epoch start. */
+    const resolvedKeys = new Set<string>();
     for (const subscription of subscriptions) {
       const restored = createSubscription(session, subscription);
       session.subscriptions.set(restored.filter, restored);
       this.#options.tree.set(restored);
+      const starts = offsetsByPartition(subscription.starts);
+      for (const epochStart of subscription.starts.filter(isEpochStart)) {
+        const position = this.#resolveEpochStart(restored, epochStart);
+        if (position === undefined) continue;
+        const key = topicPartitionKey(position);
+        starts.set(key, Math.max(starts.get(key) ?? 0, position.offset));
+        resolvedKeys.add(key);
+      }
+      startsByFilter.set(restored.filter, starts);
     }
     const offsets = offsetsByPartition(cursors);
     const isClustered = this.#options.hub.cluster.multiNode !== undefined;
@@ -230,7 +253,9 @@ export class Dispatchers {
       // A crash may have truncated a log that is not flushed after every batch. In a cluster, this node may be behind.
       const isEndUnknown = isClustered || dispatcher.partition.openError !== undefined;
       const end = isEndUnknown ? Number.POSITIVE_INFINITY : dispatcher.partition.logEndOffset;
-      const cursor = Math.min(offsets.get(key) ?? 0, end);
+      // Records before every subscription's start are no backlog, and must not count as dropped.
+      const firstStart = resolvedKeys.has(key) ? lowestStart(startsByFilter.values(), key) : 0;
+      const cursor = Math.min(Math.max(offsets.get(key) ?? 0, firstStart), end);
       session.lag?.restoreCursor(dispatcher, cursor);
       for (const [filter, starts] of startsByFilter) {
         // The session goes live at once if its cursor is ahead of the dispatcher, so the cursor becomes a start offset.
@@ -238,6 +263,20 @@ export class Dispatchers {
         if (start > 0) dispatcher.startAt(session.subscriptions.get(filter)!, Math.min(start, end));
       }
     }
+  }
+
+  /** Returns the position of an epoch start. While the partition's end is unknown, its dispatcher finds it instead. */
+  #resolveEpochStart(subscription: SessionSubscription, epochStart: LogPosition): LogPosition | undefined {
+    const { topicId, partition, leaderEpoch } = fromEpochStart(epochStart);
+    const handle = this.#options.hub.topics.getById(topicId)?.partitions[partition];
+    // Rebuilt metadata can have a lower epoch, and new records must not be excluded then.
+    if (handle === undefined || handle.leaderEpoch < leaderEpoch) return undefined;
+    if (!handle.hasKnownEnd) {
+      this.#dispatchers.get(handle)?.startAfterEpoch(subscription, leaderEpoch);
+      return undefined;
+    }
+    const end = handle.leaderEpoch > leaderEpoch ? handle.endOfEpoch(leaderEpoch) : undefined;
+    return end && { topicId, partition, offset: end.endOffset };
   }
 
   /** Returns the source for a topic-partition, or undefined if the topic was deleted. */
@@ -312,6 +351,12 @@ export class Dispatchers {
 /** The session's next offset in a partition, whether live or lagging. */
 function sessionCursor(session: Session, source: LogSource): number {
   return session.lag?.offsetOf(source) ?? source.position;
+}
+
+function lowestStart(startsOfFilters: Iterable<ReadonlyMap<string, number>>, key: string): number {
+  let lowest = Number.POSITIVE_INFINITY;
+  for (const starts of startsOfFilters) lowest = Math.min(lowest, starts.get(key) ?? 0);
+  return lowest;
 }
 
 function offsetsByPartition(positions: readonly LogPosition[]): Map<string, number> {

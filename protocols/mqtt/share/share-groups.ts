@@ -14,6 +14,7 @@ import { FlushQueue, Output, OutputBuffers } from '../output/output.ts';
 import type { CursorChange } from '../state-records/cursor-changes.ts';
 import { CursorChanges } from '../state-records/cursor-changes.ts';
 import type { StoredCursors } from '../state-records/delivery-record.ts';
+import { isEpochStart } from '../state-records/epoch-starts.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 import { decodePositions, encodePositions } from '../state-records/log-positions.ts';
 import type { GroupRecords } from '../state-records/share-record.ts';
@@ -56,6 +57,8 @@ interface GroupState {
   baseId: string | undefined;
   /** Cursors that differ from the base snapshot. */
   overrides: readonly LogPosition[];
+  /** The group's starts in partitions whose end was unknown when it was created. */
+  readonly epochStarts: readonly LogPosition[];
   unacknowledged: readonly LogPosition[];
   /** Client IDs of members with persistent sessions. */
   readonly memberIds: Set<string>;
@@ -96,6 +99,7 @@ export class SharedGroups {
           encodedCursors: encodePositions(storedGroup.cursors),
           baseId: storedGroup.base?.id,
           overrides: storedGroup.overrides,
+          epochStarts: storedGroup.epochStarts,
           unacknowledged: storedGroup.unacknowledged,
           memberIds: new Set(storedGroup.memberIds),
           isStored: true,
@@ -234,15 +238,19 @@ export class SharedGroups {
 
   #create(filter: string): GroupState {
     const cursors: LogPosition[] = [];
+    const epochStarts: LogPosition[] = [];
     for (const topic of this.#options.hub.topics.list()) {
       if (topic.internal) continue;
-      for (const partition of topic.partitions)
-        cursors.push(this.#options.dispatchers.startPosition(partition));
+      for (const partition of topic.partitions) {
+        const start = this.#options.dispatchers.startPosition(partition);
+        (isEpochStart(start) ? epochStarts : cursors).push(start);
+      }
     }
     const state: GroupState = {
       encodedCursors: encodePositions(cursors),
       baseId: undefined,
       overrides: cursors,
+      epochStarts,
       unacknowledged: [],
       memberIds: new Set(),
       isStored: false,
@@ -291,7 +299,7 @@ export class SharedGroups {
       noLocal: false,
       retainAsPublished: false,
       identifier: 0,
-      starts: cursors,
+      starts: [...cursors, ...state.epochStarts],
     } as const;
     dispatchers.restore(group, [subscription], cursors);
     const base: StoredCursors | undefined =
@@ -376,10 +384,10 @@ export class SharedGroups {
     // An inactive group with an unknown base writes every cursor as an override, which is valid against any base.
     if (group === undefined && state.baseId === UNKNOWN_BASE)
       state.overrides = decodePositions(state.encodedCursors);
-    const { unacknowledged, memberIds } = state;
+    const { epochStarts, unacknowledged, memberIds } = state;
     const overrides = change?.cursors ?? state.overrides;
     if (writeAll) state.overrides = overrides;
-    const value = encodeGroup({ overrides, unacknowledged, memberIds });
+    const value = encodeGroup({ overrides, epochStarts, unacknowledged, memberIds });
     return this.#trackWrite(
       this.#options.records.write(filter, { group: value, cursors: base?.encode() }),
       state,

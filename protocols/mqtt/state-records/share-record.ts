@@ -1,12 +1,13 @@
 // Shared group records in `__mqtt_sessions`. A key is `g` or `h`, followed by the full `$share/group/filter`.
 //
-//   g: version = 2; cursor overrides; positions of unacknowledged messages; client IDs of persistent members
+//   g: version = 2; cursor overrides and epoch starts; positions of unacknowledged messages; client IDs of persistent members
 //   h: base cursors, in the format of delivery-record.ts
 //
 // Version 1 lists every cursor in `g`, and its earliest form has no unacknowledged messages.
 import type { AppendRejected } from '../../port/index.ts';
 import type { StoredCursors } from './delivery-record.ts';
 import { decodeCursors } from './delivery-record.ts';
+import { isEpochStart } from './epoch-starts.ts';
 import type { LogPosition } from './log-positions.ts';
 import { decodePositions, encodePositions, mergePositions, openRecord } from './log-positions.ts';
 import type { RecordParser } from './record-bytes.ts';
@@ -27,20 +28,22 @@ export interface GroupChanges {
 
 export interface GroupRecord {
   readonly overrides: readonly LogPosition[];
+  readonly epochStarts?: readonly LogPosition[];
   readonly unacknowledged: readonly LogPosition[];
   readonly memberIds: ReadonlySet<string>;
 }
 
 interface StoredGroup extends GroupRecord {
+  readonly epochStarts: readonly LogPosition[];
   /** The base merged with the overrides. */
   readonly cursors: readonly LogPosition[];
   readonly base: StoredCursors | undefined;
 }
 
-export function encodeGroup({ overrides, unacknowledged, memberIds }: GroupRecord): Buffer {
+export function encodeGroup({ overrides, epochStarts = [], unacknowledged, memberIds }: GroupRecord): Buffer {
   const writer = new RecordWriter();
   writer.byte(VERSION);
-  writer.bytes(encodePositions(overrides));
+  writer.bytes(encodePositions([...overrides, ...epochStarts]));
   writer.bytes(encodePositions(unacknowledged));
   writer.integer(memberIds.size);
   for (const clientId of memberIds) writer.string(clientId);
@@ -51,7 +54,15 @@ export function encodeGroup({ overrides, unacknowledged, memberIds }: GroupRecor
 export function decodeGroup(value: Buffer, cursors: Buffer | undefined): StoredGroup {
   const group = readGroup(value);
   const base = cursors === undefined ? undefined : decodeCursors(cursors);
-  return { ...group, base, cursors: mergePositions(base?.positions ?? [], group.overrides) };
+  const epochStarts = group.overrides.filter(isEpochStart);
+  const overrides = group.overrides.filter((position) => !isEpochStart(position));
+  return {
+    ...group,
+    overrides,
+    epochStarts,
+    base,
+    cursors: mergePositions(base?.positions ?? [], overrides),
+  };
 }
 
 function readGroup(value: Buffer): GroupRecord {

@@ -19,7 +19,7 @@ export interface StoredSubscription {
   readonly identifier: number;
   /** Retained messages of the filter have not all been sent. */
   readonly isRetainedPending?: boolean;
-  /** The subscription's first offset in partitions where the session's cursor may be earlier. */
+  /** The subscription's first offset in partitions where the session's cursor may be earlier, and its epoch starts. */
   readonly starts: readonly LogPosition[];
 }
 
