@@ -74,6 +74,7 @@ const HELP_ONLY_PAGES = [
   'docs/security.md',
   'docs/access-control.md',
   'docs/backup.md',
+  'docs/compression.md',
   'docs/deployment.md',
   'docs/sinks.md',
 ];

@@ -201,9 +201,12 @@ it('publishes client events in order, and refuses every other writer', async () 
 });
 
 it('announces the connected devices when a reload names another topic', async () => {
-  const watcher = await device('watcher');
-  await subscribe(watcher, { topic: 'fleet/watcher', qos: 0 });
+  const [before, after] = [await device('before'), await device('after')];
+  await subscribe(before, { topic: 'presence/pump', qos: 0 });
+  await subscribe(after, { topic: 'fleet/pump', qos: 0 });
+  const pump = await device('pump');
+  await message(before);
   await site.reload(toml('fleet'));
-  expect(JSON.parse(String((await message(watcher)).payload))).toMatchObject({ event: 'connected' });
-  expect([await publish(watcher, 'fleet/x'), await publish(watcher, 'alias/x')]).toEqual([0x90, 0]);
+  expect(JSON.parse(String((await message(after)).payload))).toMatchObject({ event: 'connected' });
+  expect([await publish(pump, 'fleet/x'), await publish(pump, 'alias/x')]).toEqual([0x90, 0]);
 });
