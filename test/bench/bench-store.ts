@@ -1,13 +1,15 @@
 // Opens a log store with the system clock for the storage benchmarks.
 import { join } from 'node:path';
 import { type LogStore, openLogStore } from '../../storage/index.ts';
+import { THROTTLE_PAUSE_MAX_MS } from '../../storage/limits.ts';
 
 export const clock = {
   now: () => Date.now(),
   monotonic: () => performance.now(),
   setTimer: (delayMs: number, callback: () => void) => {
     const timer = setTimeout(callback, delayMs);
-    timer.unref();
+    // A throttle's pause may be the only pending work. Periodic timers must not keep the process alive.
+    if (delayMs > THROTTLE_PAUSE_MAX_MS) timer.unref();
     return { cancel: () => clearTimeout(timer) };
   },
 };
