@@ -29,7 +29,13 @@ export interface RecordRange {
 export interface FileSpan {
   readonly descriptor: number;
   /** Set if the file is compressed. Positions are still those of the uncompressed segment. */
-  readonly blocks?: { readonly blockBytes: number; readonly byteSize: number; readonly table: Uint8Array };
+  readonly blocks?: {
+    /** Unique among the files that this process has opened. */
+    readonly key: string;
+    readonly blockBytes: number;
+    readonly byteSize: number;
+    readonly table: Uint8Array;
+  };
   readonly position: number;
   readonly endPosition: number;
   readonly offset: number;

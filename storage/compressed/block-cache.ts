@@ -1,5 +1,6 @@
 // Keeps the recently used tables and decompressed blocks of compressed files, so that memory does not grow with the log.
 import type { BlockTable } from './compressed-format.ts';
+import { freeBuffer } from './free-buffer.ts';
 
 /** Approximate memory of an entry besides its bytes. */
 const ENTRY_OVERHEAD_BYTES = 256;
@@ -7,11 +8,13 @@ const ENTRY_OVERHEAD_BYTES = 256;
 class SizedLru<Value> {
   readonly #bytesMax: number;
   readonly #bytesOf: (value: Value) => number;
+  readonly #onEvicted: ((value: Value) => void) | undefined;
   /** Least recently used first. */
   readonly #entries = new Map<string, Value>();
   bytes = 0;
 
-  constructor(bytesMax: number, bytesOf: (value: Value) => number) {
+  constructor(bytesMax: number, bytesOf: (value: Value) => number, onEvicted?: (value: Value) => void) {
+    this.#onEvicted = onEvicted;
     this.#bytesMax = bytesMax;
     this.#bytesOf = (value) => bytesOf(value) + ENTRY_OVERHEAD_BYTES;
   }
@@ -32,27 +35,23 @@ class SizedLru<Value> {
       if (this.bytes <= this.#bytesMax) return;
       this.#entries.delete(oldestKey);
       this.bytes -= this.#bytesOf(oldest);
+      this.#onEvicted?.(oldest);
     }
   }
 }
 
 export class BlockCache {
   readonly tables: SizedLru<BlockTable>;
+  /** Eviction frees a block, so a caller must not keep one across an `await` or an `add`. */
   readonly blocks: SizedLru<Buffer>;
-  #fileCount = 0;
 
   /** Tables and blocks get half of `bytesMax` each, so that a scan does not evict the tables. */
   constructor(bytesMax: number) {
     this.tables = new SizedLru(bytesMax / 2, (table) => table.bytes.length);
-    this.blocks = new SizedLru(bytesMax / 2, (block) => block.length);
+    this.blocks = new SizedLru(bytesMax / 2, (block) => block.length, freeBuffer);
   }
 
   get bytes(): number {
     return this.tables.bytes + this.blocks.bytes;
-  }
-
-  /** Keys belong to a descriptor and are never reused, so replacing a file needs no invalidation. */
-  newFileKey(): string {
-    return String(++this.#fileCount);
   }
 }

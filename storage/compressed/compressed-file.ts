@@ -3,7 +3,6 @@
 import { errorCodeOf } from '../errors.ts';
 import type { OpenFile } from '../files/file-system.ts';
 import { BATCH_MARK, BATCH_MARK_AT } from '../format/frame.ts';
-import { DECOMPRESSION_RUN_BYTES_MAX } from '../limits.ts';
 import type { BlockCache } from './block-cache.ts';
 import {
   BlockTable,
@@ -14,10 +13,13 @@ import {
   tableBytes,
   tablePositions,
 } from './compressed-format.ts';
+import { freeBuffer } from './free-buffer.ts';
 import { decompress } from './zstd.ts';
 
 /** Not zero, which could pass for preallocated space. */
 const DAMAGE_FILLER = 0xff;
+
+let fileCount = 0;
 
 /**
  * Returns undefined if the file is not compressed.
@@ -46,25 +48,25 @@ export class CompressedFile implements OpenFile {
   readonly stored: OpenFile;
   /** Whether a read has returned filler. */
   hasReadDamage = false;
+  /** Identifies the descriptor in caches. Keys are never reused, so replacing a file needs no invalidation. */
+  readonly key = String(++fileCount);
   readonly #cache: BlockCache;
-  readonly #key: string;
 
   constructor(stored: OpenFile, header: CompressedHeader, cache: BlockCache) {
     this.stored = stored;
     this.header = header;
     this.#cache = cache;
-    this.#key = cache.newFileKey();
   }
 
   /** Undefined if both copies are damaged. */
   async table(): Promise<BlockTable | undefined> {
-    let table = this.#cache.tables.get(this.#key);
+    let table = this.#cache.tables.get(this.key);
     if (table !== undefined) return table;
     for (const position of tablePositions(this.header)) {
       const bytes = await readBytes(this.stored, tableBytes(this.header), position).catch(ignoreBadSector);
       table = bytes && BlockTable.decode(this.header, bytes);
       if (table === undefined) continue;
-      this.#cache.tables.add(this.#key, table);
+      this.#cache.tables.add(this.key, table);
       return table;
     }
     return undefined;
@@ -77,7 +79,8 @@ export class CompressedFile implements OpenFile {
     const endBlock = Math.ceil(end / blockBytes);
     for (let next = position; next < end; ) {
       const block = Math.floor(next / blockBytes);
-      const content = this.#cache.blocks.get(`${this.#key}:${block}`) ?? (await this.#load(block, endBlock));
+      const cached = this.#cache.blocks.get(`${this.key}:${block}`);
+      const content = cached ?? (await this.#load(block, endBlock));
       const start = block * blockBytes;
       const count = Math.min(end, start + (content?.length ?? blockBytes)) - next;
       const target = at + next - position;
@@ -85,6 +88,7 @@ export class CompressedFile implements OpenFile {
       else content.copy(into, target, next - start, next - start + count);
       this.hasReadDamage ||= content === undefined;
       next += count;
+      if (content !== undefined && content !== cached) this.#retire(content, block, next - start);
     }
     return end - position;
   }
@@ -109,22 +113,28 @@ export class CompressedFile implements OpenFile {
   async #load(first: number, endBlock: number): Promise<Buffer | undefined> {
     const table = await this.table();
     if (table === undefined) return undefined;
-    const { blockBytes } = this.header;
-    const runEnd = Math.min(endBlock, first + Math.ceil(DECOMPRESSION_RUN_BYTES_MAX / blockBytes));
-    const start = table.startOf(first);
-    const frames = await readBytes(this.stored, table.startOf(runEnd) - start, start);
-    const frameAt = (block: number): number => table.startOf(block) - start;
-    let end = first;
-    while (end < runEnd && table.matches(end, frames.subarray(frameAt(end), frameAt(end + 1)))) end++;
+    const runEnd = table.runEnd(first, endBlock);
+    const frames = await readBytes(this.stored, table.frameBytes(first, runEnd), table.startOf(first));
+    const end = table.intactEnd(first, runEnd, frames);
     if (end === first) return undefined;
-    const content = await decompress(frames.subarray(0, frameAt(end)), table.contentBytes(first, end));
-    if (content === undefined) return end - first > 1 ? this.#load(first, first + 1) : undefined;
-    // A sequential reader continues in the last block. The copy keeps the cache from holding the whole run.
-    if (end === endBlock) {
-      const last = content.subarray((end - 1 - first) * blockBytes);
-      this.#cache.blocks.add(`${this.#key}:${end - 1}`, end - first === 1 ? last : Buffer.from(last));
+    const content = await decompress(
+      frames.subarray(0, table.frameBytes(first, end)),
+      table.contentBytes(first, end),
+    );
+    freeBuffer(frames);
+    return content === undefined && end - first > 1 ? this.#load(first, first + 1) : content;
+  }
+
+  /** Frees loaded blocks, but caches the one in which a read has ended, because a sequential reader continues there. */
+  #retire(content: Buffer, first: number, readBytes: number): void {
+    const { blockBytes } = this.header;
+    const last = Math.floor(readBytes / blockBytes);
+    if (readBytes < content.length) {
+      const block = last === 0 ? content : Buffer.from(content.subarray(last * blockBytes));
+      this.#cache.blocks.add(`${this.key}:${first + last}`, block);
+      if (block === content) return;
     }
-    return content;
+    freeBuffer(content);
   }
 }
 

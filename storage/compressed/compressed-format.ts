@@ -6,7 +6,7 @@
 // stored twice, because losing them would lose every block.
 import { crc32c } from '../base/crc32c.ts';
 import { StorageError } from '../errors.ts';
-import { SEGMENT_BYTES_MAX } from '../limits.ts';
+import { DECOMPRESSION_RUN_BYTES_MAX, SEGMENT_BYTES_MAX } from '../limits.ts';
 
 const SKIPPABLE_MAGIC = 0x184d2a5b;
 const HEADER_MARK = 0x504c5a; // "PLZ"
@@ -131,6 +131,25 @@ export class BlockTable {
   contentBytes(first: number, end = first + 1): number {
     const { blockBytes, byteSize } = this.sizes;
     return Math.min(end * blockBytes, byteSize) - first * blockBytes;
+  }
+
+  /** The stored size of the blocks from `first` up to `end`. */
+  frameBytes(first: number, end: number): number {
+    return this.startOf(end) - this.startOf(first);
+  }
+
+  /** Limits the blocks from `first` up to `end` to those that one call may decompress. */
+  runEnd(first: number, end: number): number {
+    return Math.min(end, first + Math.ceil(DECOMPRESSION_RUN_BYTES_MAX / this.sizes.blockBytes));
+  }
+
+  /** Returns the first block that does not match in `frames`, which starts with block `first`, or else `end`. */
+  intactEnd(first: number, end: number, frames: Buffer): number {
+    for (let block = first; block < end; block++) {
+      const frame = frames.subarray(this.frameBytes(first, block), this.frameBytes(first, block + 1));
+      if (!this.matches(block, frame)) return block;
+    }
+    return end;
   }
 
   /** Blocks must be added in order. */

@@ -18,6 +18,7 @@ import {
   isValidLayout,
 } from '../compressed/compressed-format.ts';
 import { statSegment } from '../compressed/either-form.ts';
+import { freeBuffer } from '../compressed/free-buffer.ts';
 import { compress } from '../compressed/zstd.ts';
 import { StorageError } from '../errors.ts';
 import { convertedFileName, segmentFileName } from '../files/file-names.ts';
@@ -141,7 +142,9 @@ export class SegmentCompressor {
       if (!(await this.#job.log.disk.hasSpaceFor(end - writtenEnd))) return 'no-space';
       // Flushing in parts keeps an append's flush from waiting for much data.
       if (writtenEnd > table.startOf(0)) await this.#flush();
-      await this.#write(Buffer.concat(frames), writtenEnd);
+      const bytes = Buffer.concat(frames);
+      await this.#write(bytes, writtenEnd);
+      for (const written of [bytes, ...frames]) freeBuffer(written);
       writtenEnd = end;
       frames = [];
     }

@@ -3,6 +3,8 @@ import { randomBytes } from 'node:crypto';
 import { Decoder } from '@toondepauw/node-zstd';
 import { describe, expect, it, vi } from 'vitest';
 import { BlockCache } from '../../../storage/compressed/block-cache.ts';
+import { freeBuffer } from '../../../storage/compressed/free-buffer.ts';
+import { compress, decompressSync } from '../../../storage/compressed/zstd.ts';
 import { COMPACTION_RETRY_MIN_MS } from '../../../storage/limits.ts';
 import { seededRandom } from '../../helpers/faulty-file-system.ts';
 import { append, codeOf, MemoryIndex, readAll, record } from '../../helpers/store-fixture.ts';
@@ -224,4 +226,13 @@ it('the block cache evicts the least recently used blocks to stay within its lim
   }
   expect(cache.bytes).toBeLessThanOrEqual(50_000);
   expect([cache.blocks.get('1'), cache.blocks.get('99')?.length]).toEqual([undefined, 10_000]);
+});
+
+it('freeing a buffer releases its own memory, but never memory that it shares', async () => {
+  const content = Buffer.alloc(65_536, 'a');
+  const decompressed = decompressSync(await compress(content), content.length)!;
+  freeBuffer(decompressed.subarray(1));
+  expect(decompressed.equals(content)).toBe(true);
+  freeBuffer(decompressed);
+  expect(decompressed.length).toBe(0);
 });
