@@ -27,7 +27,7 @@ export interface StoreContext {
   readonly features: FormatFeatures;
   readonly volume?: SharedVolume | undefined;
   readonly logDirs: LogDirs;
-  /** Of the default log directory, except in the context that a log in another one is given. */
+  /** The data directory's free space. A log on a pool volume gets a context with that volume's instead. */
   readonly disk: DiskSpace;
   readonly files: OpenFiles;
   readonly segmentFiles: SegmentFiles;

@@ -45,7 +45,7 @@ export interface LogContext {
   /** Topic and partition number, such as `orders-3`, for errors and log events. */
   readonly name: string;
   readonly directory: string;
-  /** Of the log directory that holds this log. */
+  /** The free space of the log directory that holds this log. */
   readonly disk: DiskSpace;
   readonly segments: SegmentList;
   readonly tail: PartitionTail;
