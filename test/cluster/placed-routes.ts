@@ -78,7 +78,9 @@ export async function checkPlacedRoutes(
           const body = await hub.request<{ items?: unknown[] }>('GET', `/api/v1/${path}`);
           if (!isNew) expect(body).not.toHaveProperty('unavailableNodes');
           // The last release rejects a configuration with a sink.
-          if (operation !== 'listSinks') expect(body.items).not.toEqual([]);
+          if (operation === 'listSinks') return;
+          // A new operation lacks the items of the nodes that do not have it.
+          if (!('unavailableNodes' in body)) expect(body.items).not.toEqual([]);
         });
       }
     }

@@ -7,6 +7,7 @@ import { mapConcurrently } from '../../../storage/base/concurrently.ts';
 import { requireAccess } from '../http/access.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
+import { detailsQuery } from '../http/nodes.ts';
 import { pageQuery, pageSchema, paginate } from '../http/paging.ts';
 import {
   batchSchema,
@@ -69,7 +70,7 @@ const segmentSchema = z
     baseOffset: count,
     endOffset: count.meta({ description: 'One past the last offset that its batches cover.' }),
     bytes: count.meta({ description: 'Size on disk.' }),
-    uncompressedBytes: count.meta({ description: 'Size before compression.' }),
+    uncompressedBytes: count.optional().meta({ description: 'Size before compression.' }),
     flushedBytes: count.meta({ description: 'Bytes flushed to disk.' }),
     firstTimestampMs: milliseconds.nullable().meta({ description: 'Null if not yet indexed.' }),
     maxTimestampMs: milliseconds.nullable(),
@@ -170,7 +171,7 @@ export function topicPartitionRoutes(server: HttpServer, { hub }: AdminTarget): 
       summary: "List a partition's segments, oldest first.",
       tags: ['topics'],
       params: partitionParams,
-      querystring: pageQuery,
+      querystring: pageQuery.extend({ details: detailsQuery('`uncompressedBytes`') }),
       response: { 200: segmentPage, ...errorResponses },
     },
     handler: async (request) => {
@@ -180,7 +181,8 @@ export function topicPartitionRoutes(server: HttpServer, { hub }: AdminTarget): 
       });
       // File names are zero-padded epochs and offsets, so they are already sorted.
       const page = paginate(files, ({ file }) => file, request.query);
-      return { items: page.items.map(segmentItem), next: page.next };
+      const hasDetails = request.query.details === 'true';
+      return { items: page.items.map((segment) => segmentItem(segment, hasDetails)), next: page.next };
     },
   });
 
@@ -224,7 +226,7 @@ export function topicPartitionRoutes(server: HttpServer, { hub }: AdminTarget): 
   }
 }
 
-function segmentItem(segment: SegmentView): z.output<typeof segmentSchema> {
+function segmentItem(segment: SegmentView, hasDetails: boolean): z.output<typeof segmentSchema> {
   const { file, leaderEpoch, baseOffset, endOffset, byteSize, diskBytes, flushedBytes, active } = segment;
   const { firstTimestampMs = null, maxTimestampMs = null } = segment;
   return {
@@ -233,7 +235,7 @@ function segmentItem(segment: SegmentView): z.output<typeof segmentSchema> {
     baseOffset,
     endOffset,
     bytes: diskBytes,
-    uncompressedBytes: byteSize,
+    ...(hasDetails && { uncompressedBytes: byteSize }),
     flushedBytes: Math.min(flushedBytes, diskBytes),
     active,
     firstTimestampMs,

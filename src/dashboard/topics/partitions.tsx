@@ -17,7 +17,7 @@ interface Offsets {
   lastStable: number;
   highWatermark: number;
   bytes: number;
-  uncompressedBytes: number;
+  uncompressedBytes?: number;
   segments: number;
   at: [{ offset: number; reason: 'found' | 'end' }];
 }
@@ -74,7 +74,11 @@ function columns(topic: string, time: string | undefined): Column<Offsets>[] {
     { title: 'End', class: 'number', cell: (row) => formatCount(row.highWatermark) },
     { title: 'Segments', class: 'number optional', cell: (row) => formatCount(row.segments) },
     { title: 'Size', class: 'number', cell: (row) => formatBytes(row.bytes) },
-    { title: 'Uncompressed', class: 'number', cell: (row) => formatBytes(row.uncompressedBytes) },
+    {
+      title: 'Uncompressed',
+      class: 'number',
+      cell: (row) => formatBytes(row.uncompressedBytes ?? row.bytes),
+    },
   ];
 }
 
