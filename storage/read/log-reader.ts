@@ -329,7 +329,9 @@ export class LogReader {
     request: ReadRequest,
   ): Promise<RecordRange | 'segment-removed' | 'mismatch' | undefined> {
     const isSequential = start.sequentialReads > 0 && this.#canReadAhead();
-    const byteLengthMin = isSequential ? READ_AHEAD_BLOCK_BYTES : READ_BYTES_MIN;
+    // Reading past the next index entry could decompress another block for nothing.
+    const randomBytesMin = segment.compressed !== undefined && start.byteLength > 0 ? 0 : READ_BYTES_MIN;
+    const byteLengthMin = isSequential ? READ_AHEAD_BLOCK_BYTES : randomBytesMin;
     let byteLength = Math.max(request.maxBytes, Math.min(start.byteLength, SCAN_BYTES), byteLengthMin);
     let { position, expectedOffset } = start;
     if (position >= segment.flushedBytes) return expectedOffset >= 0 ? 'mismatch' : undefined;
