@@ -59,7 +59,8 @@ it('hides changes from a viewer, and the hub refuses them', async () => {
   await switchTo('viewer');
   await ui.open('topics', { topic: 'plant' });
   await ui.sees('retention.ms');
-  expect(await ui.page.locator('main button').allInnerTexts()).toEqual(['Look up', 'Lag', 'Name']);
+  // The table of consumers loads separately.
+  await expect.poll(() => ui.page.locator('main button').allInnerTexts()).toEqual(['Look up', 'Lag', 'Name']);
   const refusal = await ui.page.evaluate(async () => {
     const { csrfToken } = await (await fetch('api/v1/auth/session')).json();
     return (

@@ -14,6 +14,7 @@ import { RawKafka, recordBatch } from '../helpers/raw-kafka.ts';
 import { LAST_RELEASE, releasedProgram } from '../release/released-program.ts';
 import type { HubNode } from './harness/hub-node.ts';
 import { NO_FALSE_EVICTIONS, ProcessCluster } from './harness/process-cluster.ts';
+import { settleLeaders } from './harness/settle-leaders.ts';
 import { until } from './harness/until.ts';
 
 const TOPIC = 'readings';
@@ -86,25 +87,30 @@ test.each([
     onTestFinished(({ task }) => cluster.stop({ keepFiles: task.result?.state === 'fail' }));
     await cluster.createTopic(TOPIC, 1);
     await cluster.recover();
-    const served = () =>
-      until('the leader serves', async () => withKafka((await leaderOf(cluster)).port('kafka'), fetchValues));
-    expect(await served()).toEqual([]);
+    // A new leader's high watermark is behind until its followers have reported.
+    const awaitServed = (values: readonly string[]) =>
+      until('the leader serves every record', async () =>
+        expect(await withKafka((await leaderOf(cluster)).port('kafka'), fetchValues)).toEqual(values),
+      );
+    await awaitServed([]);
     await withKafka((await leaderOf(cluster)).port('kafka'), produce);
     await Promise.all(cluster.hubs.map((hub) => hub.stop('SIGTERM')));
     for (const hub of cluster.hubs) hub.upgrade();
-    await cluster.recover();
-    expect(await served()).toEqual(VALUES);
+    await settleLeaders(cluster);
+    await awaitServed(VALUES);
     expect(cluster.hubs.map(({ dataDirectory }) => formatVersionOf(dataDirectory))).toEqual([4, 4, 4]);
 
     await cluster.hubs[0]!.admin('cluster upgrade');
-    await until('the leader has compressed', async () =>
-      expect(await compressedBytes(cluster.hubs[0]!)).toBeGreaterThan(200_000),
-    );
     const leader = await leaderOf(cluster);
+    // Each replica compresses on its own schedule.
+    await until('the leader has compressed', async () => {
+      for (const hub of [cluster.hubs[0]!, leader])
+        expect(await compressedBytes(hub)).toBeGreaterThan(200_000);
+    });
     expect(formatVersionOf(leader.dataDirectory)).toBe(5);
     await (isSharedVolume ? leader.stop('SIGTERM') : leader.stop('SIGTERM').then(() => leader.wipe()));
     await cluster.recover();
-    expect(await served()).toEqual(VALUES);
+    await awaitServed(VALUES);
   },
   600_000,
 );

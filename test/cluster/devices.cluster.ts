@@ -6,6 +6,7 @@ import { connect, publish, subscribe } from '../helpers/mqtt-operations.ts';
 import { leave, PERSISTENT } from '../protocols/mqtt/persistence/sessions-fixture.ts';
 import type { HubNode } from './harness/hub-node.ts';
 import { NO_FALSE_EVICTIONS, ProcessCluster } from './harness/process-cluster.ts';
+import { settleLeaders } from './harness/settle-leaders.ts';
 import { until } from './harness/until.ts';
 
 const TOML = '[mqtt]\nclient_events_topic = "presence"\n';
@@ -44,7 +45,8 @@ test('a cluster reports devices from any node, through takeovers and the loss of
   const [first, second, third] = cluster.hubs as [HubNode, HubNode, HubNode];
   await cluster.createTopic('presence', 3);
   await cluster.createTopic('plant', 1);
-  await cluster.recover();
+  // A change of coordinator would reset the counts of reconnects.
+  await settleLeaders(cluster);
   const list = (query: string) => first.request<DeviceList>('GET', `/api/v1/mqtt/devices?${query}`);
   const events = () => readEvents(`http://${first.address('http')}`);
 

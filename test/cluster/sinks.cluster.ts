@@ -49,6 +49,13 @@ function untilDelivered(count: number): Promise<void> {
 async function openCluster(toml: string): Promise<TestCluster> {
   const cluster = await startCluster({ toml });
   onTestFinished(() => cluster.stop());
+  // The controller creates declared topics in the background.
+  await eventually(() => {
+    for (const { broker } of cluster.nodes) expect(broker.hub.topics.get('plant')).toBeDefined();
+  });
+  if (toml.includes(sink)) await soleOwner(cluster);
+  await cluster.settled();
+  await cluster.electPreferred();
   return cluster;
 }
 
@@ -58,7 +65,9 @@ const produce = ({ broker }: TestNode, from: number, to: number) =>
 const soleOwner = (cluster: TestCluster): Promise<TestNode> =>
   eventually(() => {
     const running = cluster.nodes.filter(({ broker }) => broker.sinks!.positions('hook') !== undefined);
-    expect(running.map(({ nodeId }) => nodeId)).toEqual([cluster.nodes[0]!.broker.sinks!.ownerOf('hook')]);
+    // A node that has not opened the cursor table yet names itself, and reports the sink as down.
+    for (const { broker } of cluster.nodes)
+      expect(running.map(({ nodeId }) => nodeId)).toEqual([broker.sinks!.ownerOf('hook')]);
     return running[0]!;
   });
 

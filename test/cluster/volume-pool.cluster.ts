@@ -15,12 +15,14 @@ import {
 
 const NODE_IDS = [1, 2];
 let cluster: TestCluster;
+let nextSequence: number;
 
 afterEach(() => cluster.stop());
 
 /** @param pathOf the directory of the volume `cold`, relative to the cluster's */
 async function start(pathOf: (nodeId: number) => string, settings: readonly string[] = []) {
   cluster = await startCluster({ nodes: 0, settings });
+  nextSequence = 0;
   const at = (nodeId: number): string => join(cluster.directory, pathOf(nodeId));
   const startNode = (nodeId: number) =>
     cluster.start(
@@ -37,8 +39,11 @@ async function start(pathOf: (nodeId: number) => string, settings: readonly stri
   return { at, startNode };
 }
 
-const append = (value: string) =>
-  expect.poll(() => produce(cluster.leaderOf('events'), 'events', 0, value), WAIT).toBe(0);
+/** Idempotent, because an attempt that meets a move may be stored despite its error. */
+async function append(value: string): Promise<void> {
+  const sequence = nextSequence++;
+  await expect.poll(() => produce(cluster.leaderOf('events'), 'events', 0, value, sequence), WAIT).toBe(0);
+}
 const expectRecords = (...values: string[]) =>
   expect.poll(() => consume(cluster.leaderOf('events'), 'events', 0), WAIT).toEqual(values);
 
@@ -77,7 +82,10 @@ it('a partition on a shared pool volume goes offline with it, and moves in both 
   const main = join(cluster.directory, 'volume');
   const { topicId } = cluster.node(1).broker.hub.topics.get('events')!;
   await append('a');
-  expect([segmentsUnder(at(1), topicId).length, segmentsUnder(main, topicId).length]).toEqual([1, 0]);
+  // A listing fails if it meets the removal of an earlier leader's directory.
+  await expect
+    .poll(() => [at(1), main].map((root) => segmentsUnder(root, topicId).length), WAIT)
+    .toEqual([1, 0]);
 
   for (const [volume, left] of [
     ['default', at(1)],

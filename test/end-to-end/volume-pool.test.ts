@@ -160,10 +160,11 @@ it('moves a partition while an MQTT client publishes, and lowers the format vers
   isMoving = false;
   await publishing;
   await client.endAsync();
+  // The file also has no leftovers before the last move's commit is written, so the deletions are awaited first.
+  await expect.poll(() => [...segmentsUnder(at('cold')), ...segmentsUnder(at('warm'))], WAIT).toEqual([]);
   await expect
     .poll(() => JSON.parse(readFileSync(at('data/volumes.json'), 'utf8')).leftovers, WAIT)
     .toEqual([]);
-  expect([...segmentsUnder(at('cold')), ...segmentsUnder(at('warm'))]).toEqual([]);
   await restart(BASE, () => expect(formatVersion()).toBeLessThan(5));
   expect(await consume(hub, topic, 0)).toEqual(sent);
 });

@@ -34,17 +34,19 @@ export function unmount(path: string): () => void {
 /** A reload checks the volumes at once. */
 export const checkVolumes = ({ broker }: TestHub): Promise<void> => broker.reconfigure(broker.config);
 
-/** Returns the Kafka error code. */
+/** Returns the Kafka error code. @param sequence makes the request idempotent */
 export async function produce(
   hub: TestHub,
   topic: string,
   partition: number,
   value: string,
+  sequence?: number,
 ): Promise<number> {
   const kafka = await RawKafka.connect(hub.kafkaPort);
   try {
     const batch = recordBatch([{ key: null, value: Buffer.from(value), headers: [] }], {
       timestampsMs: [Date.now()],
+      ...(sequence !== undefined && { producer: { id: 1_000_000, epoch: 0, sequence } }),
     });
     return (await kafka.produce(topic, partition, batch)).error;
   } finally {

@@ -1,14 +1,15 @@
 // The Kafka writer against Apache Kafka. sink-faults.ts runs it inside a hub.
-import { deepEqual, match, rejects } from 'node:assert/strict';
+import { deepEqual, equal, match, rejects } from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { Partitioners } from 'kafkajs';
+import { type ITopicConfig, Partitioners } from 'kafkajs';
+import { until } from '../cluster/harness/until.ts';
 import { createCertificates } from '../helpers/certificates.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { kafkajsOn } from '../helpers/kafka-clients.ts';
 import { addressOf, closedAddress, freePort } from '../helpers/ports.ts';
-import { type FetchedRecord, RawKafka } from '../helpers/raw-kafka.ts';
+import { Bytes, type FetchedRecord, RawKafka } from '../helpers/raw-kafka.ts';
 import {
   neverAborted,
   SOURCE,
@@ -25,6 +26,7 @@ import { KAFKA_CLUSTER_ID, startKafkaBroker } from './kafka-broker.ts';
 
 const PASSWORD = 'kafka-password';
 const PARTITIONS = 3;
+const INIT_PRODUCER_ID = 22;
 const CODECS = ['none', 'gzip', 'snappy', 'lz4', 'zstd'];
 const ORIGIN = ['polylog.origin', Buffer.from(SOURCE_CLUSTER_ID)] as const;
 
@@ -81,13 +83,14 @@ async function withTarget(use: (target: Target) => Promise<void>): Promise<void>
   const reader = await RawKafka.connect(port);
   try {
     const strict = Object.entries({ 'max.message.bytes': '5000', 'cleanup.policy': 'compact' });
-    await admin.createTopics({
-      topics: [
-        ...[...CODECS, 'login'].map((prefix) => ({ topic: `${prefix}.plant` })),
-        { topic: 'plant', numPartitions: PARTITIONS },
-        { topic: 'strict.plant', configEntries: strict.map(([name, value]) => ({ name, value })) },
-      ],
-    });
+    const topics: ITopicConfig[] = [
+      ...[...CODECS, 'login'].map((prefix) => ({ topic: `${prefix}.plant` })),
+      { topic: 'plant', numPartitions: PARTITIONS },
+      { topic: 'strict.plant', configEntries: strict.map(([name, value]) => ({ name, value })) },
+    ];
+    // KafkaJS's own wait fails if the broker has not yet learned of a topic from the controller.
+    await admin.createTopics({ topics, waitForLeaders: false });
+    await awaitWritable(reader, topics);
     await use({
       port,
       securePort,
@@ -101,6 +104,17 @@ async function withTarget(use: (target: Target) => Promise<void>): Promise<void>
     await broker.stop();
     directory.remove();
   }
+}
+
+/** A new broker may need longer for this than a writer retries without the engine. */
+async function awaitWritable(kafka: RawKafka, topics: readonly ITopicConfig[]): Promise<void> {
+  for (const { topic, numPartitions = 1 } of topics)
+    for (let partition = 0; partition < numPartitions; partition++)
+      await until(`${topic}:${partition} has a leader`, () => kafka.fetchAll(topic, partition));
+  await until('the broker has producer IDs', async () => {
+    const response = await kafka.request(INIT_PRODUCER_ID, 0, new Bytes().i16(-1).i32(-1).done());
+    equal(response.readInt16BE(4), 0);
+  });
 }
 
 async function checkRecords({ plain, read }: Target): Promise<void> {

@@ -5,6 +5,7 @@ import { Kafka, logLevel, Partitioners } from 'kafkajs';
 import { stringify } from 'smol-toml';
 import type { SinkView } from '../../protocols/port/index.ts';
 import { NO_FALSE_EVICTIONS, ProcessCluster } from '../cluster/harness/process-cluster.ts';
+import { settleLeaders } from '../cluster/harness/settle-leaders.ts';
 import { until } from '../cluster/harness/until.ts';
 import { addressOf, freePort } from '../helpers/ports.ts';
 import { RawKafka } from '../helpers/raw-kafka.ts';
@@ -112,16 +113,20 @@ async function runCluster(targets: Targets): Promise<string> {
       return owner;
     });
   try {
+    for (const hub of cluster.hubs)
+      await until('the declared topic exists', () => hub.request('GET', '/api/v1/topics/cluster'));
+    // KafkaJS does not retry the end of a transaction, so no coordinator may move while it produces.
+    await settleLeaders(cluster);
     await workload.begin(source);
     for (const name of ['warehouse', 'cloud']) {
       const owner = await ownerOf(name);
       await workload.duringWrite(source, () => owner.stop());
-      await cluster.recover();
+      await settleLeaders(cluster);
     }
     // The resumed node still has its connections and its batches.
     const paused = await ownerOf('warehouse');
     await workload.duringWrite(source, async () => paused.process.pause());
-    await cluster.recover();
+    await settleLeaders(cluster);
     await workload.produce(source);
     return await workload.verify();
   } finally {

@@ -141,8 +141,9 @@ it('resumes at the cursors of a backup, with new idempotency keys for reused off
   await publish(original.broker.hub, 'saved', ['sent']);
   await reloadSinks(original.broker, toml);
   await untilView(original.broker, 'saved', { written: 1 });
-  // Stopping the sink stores its cursor.
+  // The sink stops in the background, which stores its cursor.
   await reloadSinks(original.broker, '');
+  await eventually(() => expect(original.broker.sinks!.positions('saved')).toBeUndefined());
   await publish(original.broker.hub, 'saved', ['unsent']);
   await succeed(`backup hub.tar --admin ${original.adminUrl}`);
   await publish(original.broker.hub, 'saved', ['not in the backup']);

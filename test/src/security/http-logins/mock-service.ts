@@ -19,7 +19,9 @@ export async function startMockService(tls?: ServerOptions) {
   /** By user name: further fields of the allowing response, or a function that responds. */
   const replies = new Map<string, object | ((response: ServerResponse) => void)>();
   const handle = async (request: IncomingMessage, response: ServerResponse): Promise<void> => {
-    const body = (await json(request)) as Received['body'];
+    // The hub aborts a request that times out.
+    const body = (await json(request).catch(() => undefined)) as Received['body'] | undefined;
+    if (body === undefined) return;
     received.push({ request, body });
     const reply = replies.get(body.username);
     if (typeof reply === 'function') return void reply(response);
