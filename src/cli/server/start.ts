@@ -8,6 +8,7 @@ import { createLogger, type HubLogger } from '../../logging/logger.ts';
 import { packageVersion } from '../../package-files.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { banner } from './banner.ts';
+import { enableBufferTransfer } from './buffer-transfer.ts';
 import { type ConfigOptions, configFromOptions, toLoadOptions } from './config-option.ts';
 import { raiseInliningBudget } from './inlining.ts';
 import { limitOldGenerationGrowth } from './old-generation.ts';
@@ -26,6 +27,7 @@ export async function start(flags: ConfigOptions, io: CliIo): Promise<number> {
   limitYoungGeneration();
   limitOldGenerationGrowth();
   raiseInliningBudget();
+  enableBufferTransfer();
   retainTickShape();
   for (const warning of config.warnings) log.warn('config-warning', { problem: formatIssue(warning) });
   const signals = listenForSignals({ source: process, exit: (code) => process.exit(code), log });
