@@ -8,7 +8,7 @@ export default defineConfig({
     include: ['test/**/*.test.ts'],
     exclude: ['test/interop/**', 'test/bench/**', 'node_modules/**'],
     globalSetup: ['test/build-once.ts'],
-    setupFiles: ['test/property-seed.ts'],
+    setupFiles: ['test/property-seed.ts', 'test/buffer-transfer.ts'],
     reporters: ['default', new CountReporter()],
     testTimeout: 20_000,
     hookTimeout: 30_000,

@@ -2,7 +2,6 @@
 import { randomBytes } from 'node:crypto';
 import { Decoder } from '@toondepauw/node-zstd';
 import { describe, expect, it, vi } from 'vitest';
-import { enableBufferTransfer } from '../../../src/cli/server/buffer-transfer.ts';
 import { BlockCache } from '../../../storage/compressed/block-cache.ts';
 import { freeBuffer } from '../../../storage/compressed/free-buffer.ts';
 import { compress, decompressSync } from '../../../storage/compressed/zstd.ts';
@@ -10,8 +9,6 @@ import { COMPACTION_RETRY_MIN_MS } from '../../../storage/limits.ts';
 import { seededRandom } from '../../helpers/faulty-file-system.ts';
 import { append, codeOf, MemoryIndex, readAll, record } from '../../helpers/store-fixture.ts';
 import { CompressingLog, filledLog, readings } from './compressing-log.ts';
-
-enableBufferTransfer();
 
 const VALUES = readings(40);
 const DAY_MS = 24 * 3_600_000;
