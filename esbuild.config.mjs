@@ -7,15 +7,19 @@ import { build, transform } from 'esbuild';
 
 /** Loaded from node_modules: packages with native code, and large ones that few commands need. */
 const EXTERNAL = [
+  '@bufbuild/protobuf',
   '@grpc/grpc-js',
   '@grpc/proto-loader',
   '@node-rs/crc32',
   '@toondepauw/node-zstd',
+  'ajv',
+  'avsc',
   'lz4-napi',
   'msgpackr-extract',
   'snappy',
   'mqtt',
   'pg',
+  'protobufjs',
   'tar',
 ];
 

@@ -40,12 +40,17 @@ const PROTOCOL_IMPORTS = [
   [/^protocols\/sinks\/writers\/kafka/, /^protocols\/kafka\/(client\/|messages\/|error-codes)/],
 ];
 
+const SCHEMA_FORMATS = 'protocols/schemas/formats/';
 const MQTT_MODE_FOLDER = /^protocols\/mqtt\/(standalone|cluster)\//;
 /** The names that distinguish a single node from a cluster. */
 const MODE_NAME = /\b(multiNode|isClustered|isReplicated|order\.isEnabled)\b/;
 
 /** Returns the rule that an import breaks, if any. */
 function brokenRule(from, to) {
+  // The schema formats are pure, so the port and everything above it may use them.
+  if (to.startsWith(SCHEMA_FORMATS) && !/^(storage|src\/dashboard)\//.test(from)) return undefined;
+  if (from.startsWith(SCHEMA_FORMATS) && !to.startsWith('storage/base/'))
+    return 'the schema formats import only the base layer';
   for (const [parent, layers] of Object.entries(LAYERS)) {
     const folders = [from, to].map((path) => new RegExp(`^${parent}([^/]+)/`).exec(path)?.[1]);
     if (folders.includes(undefined)) continue;

@@ -1,0 +1,70 @@
+// The interface that the three schema formats implement.
+
+export const SCHEMA_TYPES = ['AVRO', 'JSON', 'PROTOBUF'] as const;
+export type SchemaType = (typeof SCHEMA_TYPES)[number];
+
+/** A schema that another one refers to, with its own references. */
+export interface ResolvedReference {
+  /** The Avro type name, the JSON Schema `$ref` or the Protobuf import path. */
+  readonly name: string;
+  readonly text: string;
+  readonly references: readonly ResolvedReference[];
+}
+
+export interface SchemaFormat {
+  /**
+   * Protobuf accepts `.proto` text or a base64 FileDescriptorProto, in `text` and in the references.
+   * @throws SchemaError with the code `INVALID_SCHEMA`.
+   */
+  parse(text: string, references?: readonly ResolvedReference[]): ParsedSchema;
+}
+
+export interface Violation {
+  /** A path such as `readings[2].unit`; empty for the value as a whole. It may contain text from the payload. */
+  readonly field: string;
+  /** For example, `must be number`. It does not repeat the field. */
+  readonly message: string;
+}
+
+/** An integer is a bigint if its type has 64 bits or, in JSON, if a number cannot hold it. Objects may lack a prototype. */
+export type DecodedValue =
+  | null
+  | boolean
+  | number
+  | bigint
+  | string
+  | Uint8Array
+  | DecodedValue[]
+  | { [field: string]: DecodedValue };
+
+/** Payloads exclude the wire prefix. `messageIndexes` selects a Protobuf message and defaults to the first. */
+export interface ParsedSchema {
+  readonly type: SchemaType;
+  /** The text to store and serve. Equal schemas have the same text, whatever their whitespace or Protobuf form. */
+  readonly canonical: string;
+  /** The text for `normalize=true`, which also ignores order and spelling that have no meaning. It can be parsed. */
+  readonly normalized: string;
+  /** Protobuf only: the base64 FileDescriptorProto, for `format=serialized`. */
+  readonly serialized: string | undefined;
+  /** The reasons why this schema cannot read data written with `writer`. Empty if it can. */
+  incompatibilities(writer: ParsedSchema): string[];
+  /** Returns the first violation, if any. Never throws. */
+  validate(payload: Uint8Array, messageIndexes?: readonly number[]): Violation | undefined;
+  /** @throws SchemaError with the code `INVALID_PAYLOAD`. JSON is only parsed, not validated. */
+  decode(payload: Uint8Array, messageIndexes?: readonly number[]): DecodedValue;
+}
+
+export class SchemaError extends Error {
+  override readonly name = 'SchemaError';
+  readonly code: 'INVALID_SCHEMA' | 'INVALID_PAYLOAD';
+
+  constructor(code: SchemaError['code'], message: string) {
+    super(message);
+    this.code = code;
+  }
+}
+
+/** A violation as one phrase, such as `field "unit" must be string`. */
+export function describeViolation({ field, message }: Violation): string {
+  return field === '' ? `the value ${message}` : `field ${JSON.stringify(field)} ${message}`;
+}

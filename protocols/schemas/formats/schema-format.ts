@@ -1,0 +1,19 @@
+// The entry to the schema formats. They do no I/O, and each loads its libraries on first use.
+
+import { SchemaError, type SchemaFormat, type SchemaType } from './parsed-schema.ts';
+
+export {
+  type DecodedValue,
+  describeViolation,
+  type ParsedSchema,
+  type ResolvedReference,
+  SCHEMA_TYPES,
+  SchemaError,
+  type SchemaFormat,
+  type SchemaType,
+  type Violation,
+} from './parsed-schema.ts';
+
+export async function loadFormat(type: SchemaType): Promise<SchemaFormat> {
+  throw new SchemaError('INVALID_SCHEMA', `Schemas of type ${type} are not supported.`);
+}
