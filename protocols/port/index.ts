@@ -35,6 +35,7 @@ export type * from './partition.ts';
 export type * from './peers.ts';
 export type * from './quotas.ts';
 export type * from './records.ts';
+export type * from './schemas.ts';
 export type * from './security.ts';
 export type * from './sinks.ts';
 export type * from './state.ts';

@@ -1,0 +1,74 @@
+// The schema registry. Every node holds all of it in memory, so lookups are synchronous once it is loaded.
+
+import type { Principal } from './security.ts';
+
+export type SchemaType = 'AVRO' | 'JSON' | 'PROTOBUF';
+
+export interface SchemaReference {
+  /** The name by which the schema refers to the other: an Avro full name, a `$ref` or an import path. */
+  readonly name: string;
+  readonly subject: string;
+  readonly version: number;
+}
+
+/** Immutable. Equal schemas share one ID across subjects, and an ID never passes to another schema. */
+export interface RegisteredSchema {
+  readonly id: number;
+  /** A UUID in lower case, with hyphens. */
+  readonly guid: string;
+  readonly type: SchemaType;
+  readonly text: string;
+  readonly references: readonly SchemaReference[];
+}
+
+export interface SubjectVersion {
+  readonly subject: string;
+  readonly version: number;
+  readonly schema: RegisteredSchema;
+  /** A soft-deleted version's schema can still be read by ID. */
+  readonly isDeleted: boolean;
+}
+
+/** The part of a parsed schema that reads values. `payload` excludes the wire prefix. */
+export interface SchemaReader {
+  /** Returns the first violation, or undefined if the payload is valid. */
+  validate(
+    payload: Buffer,
+    messageIndexes?: readonly number[],
+  ): { readonly field: string; readonly message: string } | undefined;
+  /** Returns plain values, with 64-bit integers as bigint. Throws if the payload is malformed. */
+  decode(payload: Buffer, messageIndexes?: readonly number[]): unknown;
+}
+
+/**
+ * `Hub.schemas`. Lookups find nothing until `isReady`. Reading never creates the registry's topic: a hub without one has
+ * an empty registry. No promise rejects.
+ */
+export interface Schemas {
+  readonly isReady: boolean;
+  /** Increases with every change, and when the registry becomes ready. A cached lookup is valid for one revision. */
+  readonly revision: number;
+  /** Loads the registry on first use. False if it cannot be read within a few seconds; the call can be repeated. */
+  ready(): Promise<boolean>;
+  /**
+   * Like {@link ready}, and also waits for every change that any node acknowledged before the call. Use it before
+   * reporting that an ID or subject does not exist. Concurrent calls share their requests.
+   */
+  catchUp(): Promise<boolean>;
+  byId(id: number): RegisteredSchema | undefined;
+  byGuid(guid: string): RegisteredSchema | undefined;
+  /** In ascending order, including soft-deleted versions. */
+  versions(subject: string): readonly SubjectVersion[];
+  /** The highest version that is not deleted. */
+  latest(subject: string): SubjectVersion | undefined;
+  /** The versions of all subjects that have this schema, including soft-deleted ones. */
+  usesOf(id: number): readonly SubjectVersion[];
+  /** The parsed schema, if it is cached. Otherwise call {@link loadReader}. The cache is bounded. */
+  reader(id: number): SchemaReader | undefined;
+  /** Loads the format's library and parses the schema. Undefined if the ID is unknown or its schema does not parse. */
+  loadReader(id: number): Promise<SchemaReader | undefined>;
+  /** Whether the principal may read a subject that has this schema, or that refers to it. */
+  mayRead(principal: Principal, id: number): boolean;
+  /** Calls `listener` after `revision` has increased. Returns a function that unsubscribes. */
+  onChange(listener: () => void): () => void;
+}
