@@ -60,6 +60,15 @@ const frontEnds = ({ mqttHooks = {}, hasFetchThreads = false }: StartOptions): r
       return { frontEnd, reconfigure: ({ sinks = [] }) => frontEnd.reconfigure(sinks) };
     },
   },
+  {
+    protocol: 'delayed',
+    create: async (hub, config, _source, others) => {
+      const { createDelayFrontEnd } = await import('../protocols/delayed/front-end.ts');
+      const messaging = () => others().find((other) => other.messaging !== undefined)?.messaging;
+      const frontEnd = await createDelayFrontEnd(hub, config.delayed, messaging);
+      return { frontEnd, reconfigure: ({ delayed }) => frontEnd.reconfigure(delayed) };
+    },
+  },
 ];
 
 const importKafka = () => import('../protocols/kafka/front-end.ts');

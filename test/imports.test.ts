@@ -11,7 +11,7 @@ const LAYERS = {
   '': 'test src protocols storage',
   'storage/':
     'backup inspect replica repair volume log-dirs state compression compaction partition recovery read write journal producers indexes cache segments compressed leveldb files format base',
-  'protocols/': 'sinks kafka mqtt net port',
+  'protocols/': 'delayed sinks kafka mqtt net port',
   'protocols/kafka/':
     'client network handlers requests quotas security configs fetch groups transactions records messages wire',
   'protocols/mqtt/':
@@ -19,7 +19,7 @@ const LAYERS = {
   'protocols/mqtt/cluster/': 'shares sessions devices retained',
   'src/': 'dashboard aedes cli embedded admin lifecycle cluster backup security hub metrics logging config',
   'src/admin/':
-    'dashboard cluster monitoring openapi node sinks mqtt transactions groups tail records topics security auth http',
+    'dashboard cluster monitoring openapi node delayed sinks mqtt transactions groups tail records topics security auth http',
   'src/cluster/':
     'offline operations topics forwarding volume replication controller membership metadata peers etcd',
   'src/cli/': 'backup bench log messages admin init server credentials terminal',

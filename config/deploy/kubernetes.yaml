@@ -49,6 +49,7 @@ data:
 
     [mqtt]
     copied_headers = "ignore"
+    delayed_publish = true
     denied_action = "drop"
 
     [log]

@@ -222,4 +222,7 @@ export const RECORDS_ERROR_CODES = {
   'unsupported-compression': ERROR_CODES.UNSUPPORTED_COMPRESSION_TYPE,
   'invalid-timestamp': ERROR_CODES.INVALID_TIMESTAMP,
   'too-large': ERROR_CODES.MESSAGE_TOO_LARGE,
+  forbidden: ERROR_CODES.TOPIC_AUTHORIZATION_FAILED,
+  limit: ERROR_CODES.POLICY_VIOLATION,
+  unavailable: ERROR_CODES.NOT_ENOUGH_REPLICAS,
 } as const satisfies Record<RecordsErrorCode, ErrorCode>;

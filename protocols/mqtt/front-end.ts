@@ -93,7 +93,13 @@ export function createMqttFrontEnd(
 /** How many connections over the per-address limit get an error CONNACK. Further ones are closed unread. */
 const REJECTING_PER_ADDRESS_MAX = 8;
 
-const ROUTING_OPTIONS = ['mappings', 'copiedHeaders', 'topicLevelsMax', 'topicBytesMax'] as const;
+const ROUTING_OPTIONS = [
+  'mappings',
+  'copiedHeaders',
+  'delayedPublish',
+  'topicLevelsMax',
+  'topicBytesMax',
+] as const;
 
 class ListeningFrontEnd implements MqttFrontEnd {
   readonly protocol = 'mqtt';

@@ -13,6 +13,8 @@ export const DEFAULT_OPTIONS = {
   mappings: [] as readonly MappingRule[],
   bridges: [] as readonly BridgeOptions[],
   copiedHeaders: 'follow' as CopiedHeaders,
+  /** Whether `$delayed/<seconds>/<topic>` delays a publish. */
+  delayedPublish: false,
   /** Applies to forbidden wills, and to forbidden publishes in MQTT 3, which has no negative acknowledgement. */
   deniedAction: 'disconnect' as 'disconnect' | 'drop',
   /** Largest accepted packet, including the fixed header. Advertised in CONNACK (section 3.2.2.3.6). */

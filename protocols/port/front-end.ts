@@ -1,6 +1,7 @@
 // The interface that a protocol front end implements.
 
 import type { AuthMechanism } from './authentication.ts';
+import type { DelayQueue } from './delayed.ts';
 import type { GroupAdmin, TransactionAdmin } from './kafka-admin.ts';
 import type { MetricSink } from './metrics.ts';
 import type { MessagingDirectory } from './mqtt-admin.ts';
@@ -73,6 +74,7 @@ export interface FrontEnd {
   readonly groups?: GroupAdmin;
   readonly transactions?: TransactionAdmin;
   readonly sinks?: SinkAdmin;
+  readonly delayQueue?: DelayQueue;
   /** Undefined until `listen` or `open` has completed. */
   readonly messaging?: MessagingDirectory | undefined;
   /** Stops accepting, finishes in-flight requests and disconnects clients gracefully. */

@@ -5,6 +5,7 @@ import type { RemovalGuard } from '../../storage/base/log-types.ts';
 import type { MemoryBudget } from '../../storage/base/memory-budget.ts';
 import type { Authenticator, UserAdmin } from './authentication.ts';
 import type { Cluster } from './cluster.ts';
+import type { Delays } from './delayed.ts';
 import type { DiskSpace, LogDirs } from './log-dirs.ts';
 import type { Histogram } from './metrics.ts';
 import type {
@@ -58,6 +59,8 @@ export interface Hub extends Security {
   readonly log: Logger;
   /** The memory for requests and responses, which the Kafka front end and the admin API share. */
   readonly memory: MemoryBudget;
+  /** Set by the broker before it opens a front end. */
+  delays?: Delays;
 
   cursor(): RecordCursor;
 

@@ -1,5 +1,7 @@
 // Client, session and retained message administration, implemented by the MQTT front end.
+
 import type { MqttBridgeAdmin } from './bridges.ts';
+import type { DelayedPublish, DelayResolution } from './delayed.ts';
 import type { MqttDeviceAdmin } from './devices.ts';
 import type { MqttRecordReader, QueueSize, RecordMapping, SubscriberView } from './mqtt-inspector.ts';
 import type { AppendRejected } from './partition.ts';
@@ -17,6 +19,8 @@ export interface MessagingDirectory {
   readonly subscribers: MqttSubscriberAdmin;
   readonly records: MqttRecordReader;
   readonly bridges: MqttBridgeAdmin;
+  /** Routes and checks a delayed message that is due, like a publish of its sender. */
+  resolveDelayed(message: DelayedPublish): DelayResolution;
   /**
    * Subscribes from inside the process; access rules apply, hooks do not. Resolves once the subscription is active.
    * @param from where a replay of stored messages starts; undefined for retained and live messages

@@ -53,6 +53,8 @@ export interface StateTable {
 
 export interface StateTableOptions {
   readonly topic: string;
+  /** The partition count of a new topic. Defaults to `settings.statePartitions`. */
+  readonly partitions?: number;
   /** In a cluster, every node applies and can read all partitions, and `onState` is not called. Only leaders write. */
   readonly isMirrored?: boolean;
   apply(partition: number, key: Buffer, value: Buffer | null, offset: number, timestampMs: number): void;

@@ -13,6 +13,7 @@ import { admitRequest, challenges } from './auth/guard.ts';
 import { authRoutes } from './auth/routes.ts';
 import type { ClusterRouter } from './cluster/router.ts';
 import { dashboardRoutes } from './dashboard/routes.ts';
+import { delayedRoutes } from './delayed/routes.ts';
 import { groupOffsetRoutes } from './groups/offset-routes.ts';
 import { groupRoutes } from './groups/routes.ts';
 import { auditRoute } from './http/audit.ts';
@@ -185,6 +186,7 @@ function addRoutes(server: HttpServer, options: HttpServerOptions, auth: HttpAut
   mqttPublishRoutes(server, target);
   mappingRoutes(server, target);
   sinkRoutes(server, target);
+  delayedRoutes(server, target);
   openApiRoute(server, version, (documentServer) => addRoutes(documentServer, options, auth));
 }
 

@@ -6,6 +6,7 @@ import { addAccessCommands } from './admin/access.ts';
 import { addBridgeCommands } from './admin/bridges.ts';
 import { addClientCommands } from './admin/clients.ts';
 import { addClusterCommands } from './admin/cluster.ts';
+import { addDelayedCommands } from './admin/delayed.ts';
 import { addDeviceCommands } from './admin/devices.ts';
 import { addGroupCommands } from './admin/groups.ts';
 import { addHealthCommand } from './admin/health.ts';
@@ -161,6 +162,7 @@ function buildProgram(io: CliIo, finish: (exitCode: number) => void): Command {
   addSessionCommands(cli);
   addBridgeCommands(cli);
   addSinkCommands(cli);
+  addDelayedCommands(cli);
   addRetainedCommands(cli);
   addMappingCommands(cli);
   addMqttClientCommands(cli);

@@ -4,6 +4,7 @@
 import type {
   AccessRule,
   BridgeOptions,
+  DelayLimits,
   ListenerSecurity,
   Quota,
   SinkOptions,
@@ -42,6 +43,7 @@ export interface BrokerConfig {
   readonly kafka: Readonly<ReturnType<typeof resolveKafka>>;
   readonly mqtt: MqttConfig;
   readonly sinks?: readonly SinkOptions[];
+  readonly delayed: DelayLimits;
   readonly access?: readonly AccessRule[];
   /** The topics that `/metrics/detailed` reports when the request names none. */
   readonly detailedTopics: readonly string[];

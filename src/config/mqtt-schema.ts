@@ -31,6 +31,10 @@ export const mqttSchema = z
       description:
         'Handling of a forbidden MQTT 3 publish, and of a forbidden will in any version. "disconnect": closes the connection or refuses the CONNECT. "drop" (recommended): accepts it, discards the message and audits the denial, as Mosquitto does.',
     }),
+    delayed_publish: z.boolean().prefault(false).meta({
+      description:
+        'Whether a publish to `$delayed/<seconds>/<topic>` is [delayed](delayed.md) (recommended). Otherwise that is an ordinary topic name.',
+    }),
     connect_timeout: duration(100, DAY_MS).prefault('10s').meta({
       description: 'Time allowed for a new connection to send CONNECT.',
     }),
@@ -138,6 +142,7 @@ export function resolveMqtt(mqtt: z.output<typeof mqttSchema>) {
     packetBytesMax: Math.min(mqtt.max_packet_size, MQTT_PACKET_BYTES_MAX),
     copiedHeaders: mqtt.copied_headers,
     deniedAction: mqtt.denied_action,
+    delayedPublish: mqtt.delayed_publish,
     connectTimeoutMs: mqtt.connect_timeout,
     keepaliveMaxSeconds: Math.ceil(mqtt.keepalive_max / 1000),
     receiveMaximum: mqtt.receive_maximum,

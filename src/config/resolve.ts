@@ -5,6 +5,7 @@ import { resolveAccess } from './access.ts';
 import { resolveBridge } from './bridges.ts';
 import type { BrokerConfig, DeclaredOrigin, DeclaredTopic, ListenerConfig } from './broker-config.ts';
 import { resolveCluster } from './cluster.ts';
+import { resolveDelayed } from './delayed-schema.ts';
 import { resolveKafka } from './kafka-schema.ts';
 import { resolveListenerSecurity } from './listener-security.ts';
 import { resolveMapping } from './mappings.ts';
@@ -78,6 +79,7 @@ export function resolveBroker(
     publicMetrics: config.metrics.public,
     detailedTopics: config.metrics.detailed_topics,
     ...(config.sink.length > 0 && { sinks: config.sink.map((sink) => resolveSink(sink, workingDirectory)) }),
+    delayed: resolveDelayed(config.delayed),
     kafka: resolveKafka(kafka, memory),
     mqtt: {
       ...resolveMqtt(mqtt),

@@ -5,6 +5,7 @@ import * as z from 'zod';
 import { accessListSchema } from './access.ts';
 import { bridgeSchema } from './bridges.ts';
 import { clusterSchema } from './cluster.ts';
+import { delayedSchema } from './delayed-schema.ts';
 import { ioThreadsSchema } from './io-threads.ts';
 import { kafkaSchema } from './kafka-schema.ts';
 import { listenerSecuritySchema } from './listener-security.ts';
@@ -183,6 +184,8 @@ export const configSchema = z.strictObject({
   kafka: kafkaSchema,
 
   mqtt: mqttSchema,
+
+  delayed: delayedSchema,
 
   metrics: z
     .strictObject({

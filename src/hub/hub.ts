@@ -265,7 +265,7 @@ export class LocalHub implements Hub {
   }
 
   async stateTable(options: StateTableOptions): Promise<StateTable> {
-    const topic = await this.#ensureStateTopic(options.topic);
+    const topic = await this.#ensureStateTopic(options.topic, options.partitions);
     const table =
       options.isMirrored && this.cluster.multiNode !== undefined
         ? new MirroredStateTable(topic, options, this)
@@ -275,10 +275,10 @@ export class LocalHub implements Hub {
   }
 
   /** In a cluster, repeats a creation that an etcd election interrupts, because a failure would stop the node. */
-  async #ensureStateTopic(name: string): Promise<HubTopic> {
+  async #ensureStateTopic(name: string, partitions = this.settings.statePartitions): Promise<HubTopic> {
     let deadlineMs: number | undefined;
     for (;;) {
-      const topic = await this.topics.ensureInternal(name, this.settings.statePartitions, STATE_TOPIC_CONFIG);
+      const topic = await this.topics.ensureInternal(name, partitions, STATE_TOPIC_CONFIG);
       if (!('error' in topic)) return topic;
       deadlineMs ??= this.clock.monotonic() + STATE_TOPIC_TIMEOUT_MS;
       const isRetriable = topic.error === 'unknown-outcome' && this.cluster.multiNode !== undefined;

@@ -1,6 +1,7 @@
 // Implements `Partition` on a storage log: maintains the high watermark, notifies readers and maps errors. With a
 // single replica, the high watermark is the flushed offset, or the written offset if `flush.messages` is above 1. In a
 // cluster, replication owns the log and its high watermark.
+import { DELAY_TOPIC } from '../../protocols/delay-topic.ts';
 import type {
   Appended,
   AppendRejected,
@@ -88,7 +89,7 @@ export class HubPartition implements Partition {
     this.topicId = options.topicId;
     this.partition = options.partition;
     this.#leaderEpoch = options.leaderEpoch;
-    this.#isInternal = options.internal;
+    this.#isInternal = options.internal && options.topic !== DELAY_TOPIC;
     this.#clock = options.clock;
     this.#advanceListeners = new AdvanceListeners((error) =>
       options.log.error('listener-failed', { partition: this.name, error }),

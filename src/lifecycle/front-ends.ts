@@ -1,14 +1,23 @@
 // Opens, changes and closes listeners at startup and on reload. A front end (the server for one protocol) is created
 // when its first listener opens.
+
 import type { SocketSource } from '../../protocols/net/socket-source.ts';
 import type { IoThreads } from '../../protocols/net/threads/io-threads.ts';
 import { readClientTlsFiles, readTlsFiles } from '../../protocols/net/tls-files.ts';
-import type { FrontEnd, Hub, ListenerView, Logger, MetricSink } from '../../protocols/port/index.ts';
+import type {
+  DelayQueue,
+  FrontEnd,
+  Hub,
+  ListenerView,
+  Logger,
+  MetricSink,
+} from '../../protocols/port/index.ts';
 import { settledWithin } from '../../storage/base/timeout.ts';
 import type { BrokerConfig, ListenerConfig } from '../config/broker-config.ts';
 import { automaticIoThreads, type IoThreadsSetting } from '../config/io-threads.ts';
 import { probeListen } from '../config/listen-probe.ts';
 import { availableMemory } from '../config/memory.ts';
+import { LazyDelays } from './delays.ts';
 
 export interface OpenFrontEnd {
   readonly frontEnd: FrontEnd;
@@ -113,6 +122,8 @@ export class FrontEnds {
       const { IoThreads } = await import('../../protocols/net/threads/io-threads.ts');
       this.#ioThreads = new IoThreads(threadCount, hub.clock, hub.log);
     }
+    const delays = new LazyDelays(hub, () => this.#openDelayQueue(hub));
+    hub.delays = delays;
     for (const protocol of alwaysOpen) {
       const { frontEnd } = await this.#create({ name: 'embedded', protocol }, hub, config);
       await frontEnd.open?.();
@@ -127,6 +138,8 @@ export class FrontEnds {
     if (hub.cluster.multiNode !== undefined) await this.#joinMqttCluster(hub);
     // Even without a listener, because the latest retained messages may be only in logs that retention will delete.
     else if (hub.topics.get(MQTT_STATE_TOPIC) !== undefined) await this.#openMqtt(hub, config);
+    // After the MQTT front end, which appends the messages that are overdue.
+    await delays.openIfUsed();
     // A cluster node also answers the admin requests of other nodes.
     if (admin.length > 0 || hub.cluster.multiNode !== undefined)
       this.#admin = await this.#options.startAdmin?.(admin);
@@ -220,6 +233,18 @@ export class FrontEnds {
     const { frontEnd } = await this.#create({ name: 'sink', protocol: 'sinks' }, hub, running);
     await frontEnd.open?.();
     await this.#closeIfStopping(frontEnd);
+  }
+
+  async #openDelayQueue(hub: Hub): Promise<DelayQueue> {
+    this.#throwIfStopping();
+    const { frontEnd, reconfigure } = await this.#create(
+      { name: 'delayed', protocol: 'delayed' },
+      hub,
+      this.#config,
+    );
+    // A reload may have happened meanwhile.
+    reconfigure?.(this.#config);
+    return frontEnd.delayQueue!;
   }
 
   async #listen(listener: ListenerConfig, hub: Hub, config: BrokerConfig): Promise<void> {

@@ -130,6 +130,9 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'leaders-elected': 'The controller elected partition leaders.',
     'node-changed': 'An operator drained, undrained or removed a node.',
     'reassignment-started': 'An operator started or cancelled reassignments.',
+    'delayed-delivery-failed': 'Delayed messages could not be read or appended. The attempt is repeated.',
+    'delayed-message-dropped':
+      'A delayed message was refused when it was due, as after a change of access rules. Logged at most once a second.',
     'sink-cursor-beyond-end':
       "A sink's cursor was beyond the end of its partition, as after a restore, and was moved back.",
     'sink-failed': 'A sink could not start, read, write or store its cursors. It retries with backoff.',

@@ -86,6 +86,15 @@ export const METRICS = {
   ),
   mqtt_refused_total: counter('Rejected MQTT operations, by reason', 'reason'),
 
+  delayed_pending: gauge('Pending delayed messages; 0 on nodes that do not lead the delay topic'),
+  delayed_pending_bytes: gauge('Stored size of the pending delayed messages'),
+  delayed_overdue_seconds: gauge('Time since the earliest pending message became due, or 0'),
+  delayed_messages_total: counter('Delayed messages that were delivered, cancelled or dropped', 'result'),
+  delayed_failures_total: counter('Failed attempts to deliver delayed messages, which are retried'),
+  delayed_lateness_seconds: histogram(
+    'Time from the due time of a delayed message until its append is committed',
+  ),
+
   sink_up: gauge('1 if this node runs the sink and its last attempts succeeded', 'sink'),
   sink_lag: gauge('Offsets that the sink has yet to read; 0 on nodes that do not run it', 'sink'),
   sink_records_total: counter('Records that were written, dead-lettered, skipped or lost', 'sink', 'result'),

@@ -5,6 +5,7 @@ import { clusterScenarios } from './cluster-scenarios.ts';
 import { compressionScenarios } from './compression-scenarios.ts';
 import { dashboardScenarios } from './dashboard-scenarios.ts';
 import { deadSinkScenarios } from './dead-sink.ts';
+import { delayedScenarios } from './delayed-scenarios.ts';
 import { forwardingScenarios } from './forwarding-scenarios.ts';
 import { journalScenarios } from './journal-scenarios.ts';
 import { kafkaScenarios } from './kafka-scenarios.ts';
@@ -34,6 +35,7 @@ export const SUITES = {
   cluster: { scenarios: clusterScenarios, hasBrokers: false },
   forwarding: { scenarios: forwardingScenarios, hasBrokers: false },
   bridge: { scenarios: bridgeScenarios, hasBrokers: true },
+  delayed: { scenarios: delayedScenarios, hasBrokers: false },
   sinks: { scenarios: sinkScenarios, hasBrokers: false },
   security: { scenarios: securityScenarios, hasBrokers: false },
   'dead-sink': { scenarios: deadSinkScenarios, hasBrokers: false },

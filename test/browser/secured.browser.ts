@@ -73,7 +73,7 @@ it('hides changes from a viewer, and the hub refuses them', async () => {
 it('shows an operator changes but not Security', async () => {
   await switchTo('operator');
   await ui.sees('Delete topic');
-  await ui.sees('MQTT Sinks Publish Cluster API', navigation());
+  await ui.sees('MQTT Delayed Sinks Publish Cluster API', navigation());
 });
 
 it('revokes a token, and edits and deletes a user and a rule', async () => {

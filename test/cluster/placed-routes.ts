@@ -36,6 +36,8 @@ const PATHS: Readonly<Record<string, string>> = {
   listMqttSubscriptions: 'mqtt/subscriptions',
   listMqttBridges: 'mqtt/bridges',
   listSinks: 'sinks',
+  getDelayQueue: 'delayed',
+  listDelayedMessages: 'delayed/messages',
 };
 
 /** Creates the Kafka resources that the paths name. */
@@ -77,8 +79,8 @@ export async function checkPlacedRoutes(
         await until(`node ${hub.nodeId} answers ${operation}`, async () => {
           const body = await hub.request<{ items?: unknown[] }>('GET', `/api/v1/${path}`);
           if (!isNew) expect(body).not.toHaveProperty('unavailableNodes');
-          // The last release rejects a configuration with a sink.
-          if (operation === 'listSinks') return;
+          // The last release rejects a configuration with a sink or delayed messages.
+          if (operation === 'listSinks' || operation === 'listDelayedMessages') return;
           // A new operation lacks the items of the nodes that do not have it.
           if (!('unavailableNodes' in body)) expect(body.items).not.toEqual([]);
         });

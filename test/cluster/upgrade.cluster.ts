@@ -20,6 +20,8 @@ const NEW_OPERATIONS = [
   'listSinks',
   'listProblems',
   'listMqttDevices',
+  'getDelayQueue',
+  'listDelayedMessages',
 ];
 
 /** Gives a bridge an error to report. */

@@ -2,6 +2,7 @@
 // in the same response. Supports authorized operations (KIP-430) and topic ids (KIP-516). Never requests a rebootstrap
 // (KIP-1102).
 
+import { DELAY_TOPIC } from '../../delay-topic.ts';
 import { ownerOf } from '../../owners.ts';
 import type { TopicView } from '../../port/index.ts';
 import {
@@ -114,6 +115,20 @@ function distinctTopics(topics: readonly TopicRequest[]): Iterable<TopicRequest>
   return new Map(topics.map((topic) => [`${topic.topicId}/${topic.name ?? ''}`, topic])).values();
 }
 
+/** The delay topic is internal, so neither the settings of auto-creation nor the right to create topics apply. */
+async function createDelayTopic(call: Call, topic: TopicRequest): Promise<TopicResult> {
+  const { delays, topics } = call.kafka.hub;
+  const refusal = await delays?.open();
+  const view = topics.get(DELAY_TOPIC);
+  if (view !== undefined) return topicMetadata(call, view);
+  const isTransient = refusal?.refused === 'unavailable';
+  return failure(
+    call,
+    topic,
+    isTransient ? ERROR_CODES.LEADER_NOT_AVAILABLE : ERROR_CODES.INVALID_TOPIC_EXCEPTION,
+  );
+}
+
 async function describeTopic(
   request: MetadataRequest,
   call: Call,
@@ -131,6 +146,8 @@ async function describeTopic(
     return failure(call, topic, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED);
   const view = topics.get(topic.name);
   if (view !== undefined) return topicMetadata(call, view);
+  if (topic.name === DELAY_TOPIC && allows(call, 'write', 'topic', DELAY_TOPIC))
+    return createDelayTopic(call, topic);
   if (topics.illegalName(topic.name) !== undefined)
     return failure(call, topic, ERROR_CODES.INVALID_TOPIC_EXCEPTION);
   if (!request.allowAutoTopicCreation || !settings.autoCreate)

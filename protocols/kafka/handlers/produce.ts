@@ -9,12 +9,14 @@
 // `timeoutMs` limits the wait for other replicas. The store's watchdog fails stalled local writes.
 
 import assert from 'node:assert/strict';
+import { DELAY_TOPIC } from '../../delay-topic.ts';
 import { PRODUCER_QUOTAS } from '../../net/quota-wait.ts';
 import type {
   Acks,
   Appended,
   AppendRejected,
   BatchOptions,
+  DelayAdmission,
   Partition,
   Published,
   TopicConfig,
@@ -36,6 +38,7 @@ import { checkLeadership, leaderHint } from '../leadership.ts';
 import { ProduceRequest, ProduceResponse } from '../messages/produce.ts';
 import { COMPRESSION } from '../records/compression.ts';
 import { DecompressionLease } from '../records/decompression-lease.ts';
+import { writeDelayedRecords } from '../records/delayed-records.ts';
 import { invalidRecord, RecordsError } from '../records/errors.ts';
 import {
   ATTRIBUTES_AT,
@@ -383,7 +386,8 @@ function checkItem(
   if (!isTransactionAuthorized(state, item)) return ERROR_CODES.TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
   if (item.topic === undefined) return ERROR_CODES.UNKNOWN_TOPIC_ID;
   if (!authorize(state.call, 'write', 'topic', item.topic)) return ERROR_CODES.TOPIC_AUTHORIZATION_FAILED;
-  if (topic?.internal === true || item.topic === state.call.kafka.hub.settings.clientEventsTopic)
+  const isInternal = topic?.internal === true && item.topic !== DELAY_TOPIC;
+  if (isInternal || item.topic === state.call.kafka.hub.settings.clientEventsTopic)
     return ERROR_CODES.INVALID_TOPIC_EXCEPTION;
   if (topic === undefined || partition === undefined) return ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION;
   return checkLeadership(state.call.kafka.hub.cluster, partition);
@@ -398,6 +402,8 @@ function checkRecordAccess(
   if (!access.enforced) return undefined;
   const code = ERROR_CODES.TOPIC_AUTHORIZATION_FAILED;
   if (!authorize(call, 'write', 'topic', partition.topic)) return failure(item, code, null);
+  // The delay queue checks each record against its target.
+  if (partition.topic === DELAY_TOPIC) return undefined;
   const guard = access.recordGuard(call.principal, partition.topic);
   const verdict = guard && applyGuard(guard, batch, recordBytes);
   if (verdict?.forbiddenTopic === undefined) return verdict;
@@ -440,9 +446,10 @@ function append(checkedItem: CheckedItem, recordBytes: Buffer): void {
     state.call.owner,
   );
   if (hub.cluster.multiNode !== undefined) options = withReplication(options, state.request);
-  const appended = partition.append(options, (writer) =>
-    writeRecords(writer, batch, recordBytes, writeOptions),
-  );
+  const appended =
+    partition.topic === DELAY_TOPIC
+      ? appendDelayed(checkedItem, recordBytes, options)
+      : partition.append(options, (writer) => writeRecords(writer, batch, recordBytes, writeOptions));
   if (appended.refused !== undefined) {
     reject(checkedItem, appended);
     return;
@@ -460,6 +467,25 @@ function append(checkedItem: CheckedItem, recordBytes: Buffer): void {
   item.logAppendTimeMs = appended.duplicate === true ? appended.logAppendTimeMs : logAppendTimeMs;
   item.acknowledgementIndex = pushUnlessLast(state.acknowledgements, appended.acknowledged);
   if (appended.settled !== undefined) pushUnlessLast(state.visibilityWaits, appended.settled);
+}
+
+/** The checks run inside the append, so that the retry of a stored batch cannot be refused. */
+function appendDelayed(
+  { state: { call }, partition, batch }: CheckedItem,
+  recordBytes: Buffer,
+  options: BatchOptions,
+): Appended | AppendRejected {
+  let admission: DelayAdmission | undefined;
+  const appended = partition.append(options, (writer) => {
+    admission = writeDelayedRecords(
+      writer,
+      { hub: call.kafka.hub, principal: call.principal },
+      batch,
+      recordBytes,
+    );
+  });
+  if (appended.refused === undefined) admission?.holdUntil(appended.settled ?? appended.acknowledged);
+  return appended;
 }
 
 /** A sequence gap can be fatal to a producer, and a deposed leader sees gaps where its successor has the batches. */

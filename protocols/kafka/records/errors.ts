@@ -10,7 +10,11 @@ export type RecordsErrorCode =
   | 'unsupported-compression'
   | 'invalid-timestamp'
   /** Larger than allowed, as sent or after decompression. */
-  | 'too-large';
+  | 'too-large'
+  /** The delay queue's refusals: of a record's target, at a limit, and while it loads. */
+  | 'forbidden'
+  | 'limit'
+  | 'unavailable';
 
 /** A record that caused its batch to be rejected (KIP-467). */
 export interface InvalidRecord {

@@ -33,15 +33,15 @@ export function createMappingAdmin(context: Context): MqttMappingAdmin {
   function resolveTopic(topic: string, clientId: string): TopicMapping | string {
     const bytes = Buffer.from(topic);
     try {
-      const topicRoute = routes.find(bytes, 0, bytes.length);
+      const topicRoute = routes.find(bytes, 0, bytes.length).target;
       const route = topicRoute.usesClientId ? topicRoute.forClient(new Map(), clientId) : topicRoute;
-      const { rule } = mappings.map(topic);
+      const { rule } = mappings.map(route.mqttTopic);
       const storageTopic = route.storageTopic();
       return {
         rule: ruleIndex(rule),
         topic: storageTopic,
         partition: route.partition()?.partition ?? -1,
-        key: storageTopic === OVERFLOW_TOPIC ? topic : route.recordKey.toString('utf8'),
+        key: storageTopic === OVERFLOW_TOPIC ? route.mqttTopic : route.recordKey.toString('utf8'),
         publishes: route.rejectionCode === 0,
         delivers: rule?.rule.direction !== 'in',
       };

@@ -2,6 +2,7 @@
 
 import type { MessagingDirectory } from '../../port/index.ts';
 import type { Context } from '../client.ts';
+import { resolveDelayed } from '../system/direct-publish.ts';
 import { createClientAdmin } from './clients.ts';
 import { createDeviceAdmin } from './devices.ts';
 import { createMappingAdmin } from './mappings.ts';
@@ -29,6 +30,7 @@ export function createMqttAdmin(
     mappings,
     subscribers: createSubscriberAdmin(context, mappings, sizes),
     records: createRecordReader(context, mappings),
+    resolveDelayed: (message) => resolveDelayed(context, message),
     subscribe,
   };
 }

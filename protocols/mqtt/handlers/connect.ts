@@ -245,7 +245,7 @@ function withoutForbiddenWill(connect: ConnectAttempt): ConnectAttempt {
   const { hub, routes, options } = client.context;
   if (packet.will === undefined || !hub.access.enforced) return connect;
   const topic = Buffer.from(packet.will.topic);
-  if (authorizePublish(hub, principal, routes.find(topic, 0, topic.length))) return connect;
+  if (authorizePublish(hub, principal, routes.find(topic, 0, topic.length).target)) return connect;
   // A bridge sets its state as a will by default, and must be able to connect without access to it.
   if (options.deniedAction === 'disconnect' && !isBridgeStateTopic(packet.will.topic))
     throw notAuthorized('Not authorized to publish to the will topic');

@@ -3,8 +3,9 @@
 // The append is synchronous. If it has to wait, for example for topic creation, the packet is deferred and the
 // connection stops reading, so a client's publishes are never reordered.
 
+import { DELAY_TOPIC } from '../../delay-topic.ts';
 import { OVERFLOW_TOPIC } from '../../overflow-topic.ts';
-import type { AppendRejected, Partition, Published } from '../../port/index.ts';
+import type { AppendRejected, DelayedPublish, Partition, Published } from '../../port/index.ts';
 import { isBridgeStateTopic } from '../bridge-names.ts';
 import { keyEquals } from '../byte-keyed-cache.ts';
 import type { ConnectedClient, HandlerResult, PacketHandler } from '../client.ts';
@@ -22,6 +23,7 @@ import { REASON } from '../reason-codes.ts';
 import { PublishRecordWriter } from '../records/publish-record-writer.ts';
 import { encodeAttributes, patchPacketId } from '../records/record-mapping.ts';
 import type { RetainedPublish } from '../retained/retained-messages.ts';
+import { storeDelayed } from '../system/delayed-publish.ts';
 import { checkSize, checkTopic, createTopic } from '../system/publish-checks.ts';
 
 /** The attributes include the client ID, so those of a longer one are not cached. */
@@ -43,15 +45,18 @@ export const publishHandler: PacketHandler = {
     readPublish(bounds, firstByte, bytes, start, end, version);
     if (version === 5)
       properties.read(bytes, bounds.propertiesStart, bounds.propertiesEnd, PROPERTY_SCOPE.PUBLISH);
-    const route =
+    const namedRoute =
       version === 5 && properties.topicAlias >= 0 ? resolveAlias(client, bytes) : resolveRoute(client, bytes);
     if (bounds.qos === 2 && isDuplicate(client)) return undefined;
+    const { delay } = namedRoute;
+    const route = delay === undefined ? namedRoute : namedRoute.target;
     if (route.rejectionCode !== 0) client.context.counters.topicsRefused++;
     const refused = checkTopic(client.context.hub, client.session.principal, route);
     if (refused !== undefined) return reject(client, route, refused);
     if (version === 5 && properties.userPropertyCount > 0 && hasTooManyProperties(client, route))
       return undefined;
     if (client.context.hooks.authorizePublish !== undefined && !isAuthorized(client, route)) return undefined;
+    if (typeof delay === 'object') return publishDelayed(client, route, delay.seconds, bytes);
     const partition = route.partition(client.session.owner);
     if (partition === undefined) return awaitTopic(client, route);
     if (partition.reopening !== undefined) return partition.reopening;
@@ -93,6 +98,51 @@ export const publishHandler: PacketHandler = {
     return undefined;
   },
 };
+
+/** Appends to the delay topic instead. QoS 2 duplicates are detected there, like in any other partition. */
+function publishDelayed(
+  client: ConnectedClient,
+  target: Route,
+  seconds: number,
+  bytes: Buffer,
+): HandlerResult {
+  const { session, context, topicError } = client;
+  const { hub, counters } = context;
+  const { qos, retain, packetId } = bounds;
+  client.topicError = undefined;
+  if (topicError !== undefined) return reject(client, target, topicError);
+  const queue = hub.delays?.queue;
+  const checkpointWrite = qos === 2 && queue ? session.durable?.received.prepare(queue.partition) : undefined;
+  if (checkpointWrite !== undefined) return checkpointWrite;
+  const message: DelayedPublish = {
+    protocol: 'mqtt',
+    topic: target.mqttTopic,
+    dueMs: hub.clock.now() + seconds * 1000,
+    principal: session.principal,
+    clientId: session.clientId,
+    qos,
+    retain,
+    properties: bytes.subarray(bounds.propertiesStart, bounds.propertiesEnd),
+    value: bytes.subarray(bounds.payloadStart, bounds.payloadEnd),
+  };
+  const stored = storeDelayed(hub, target, message, qos === 2 ? publishAttributes(client, target) : null);
+  if (stored instanceof Promise)
+    return stored.then((failure) => {
+      client.topicError = failure;
+    });
+  if (stored.reasonCode !== undefined) return reject(client, target, stored);
+  counters.publishesReceived++;
+  session.published++;
+  counters.publishBytesReceived += message.value.length;
+  if (qos === 2) session.durable?.recordQos2Append(packetId, stored.partition, stored.offset);
+  client.publishes.add(
+    stored.logWritten,
+    qos,
+    packetId,
+    context.unstored.sizeOf(stored.bytes, target.key.length),
+  );
+  return undefined;
+}
 
 function toRetainedPublish({ session }: ConnectedClient, route: Route): RetainedPublish {
   return {
@@ -189,7 +239,9 @@ function isDuplicate({ session, publishes, context, announced }: ConnectedClient
       original && context.hub.topics.getById(original.topicId)?.partitions[original.partition];
     publishes.acknowledgeDuplicate(
       bounds.packetId,
-      partition && (() => context.retained.confirmCopied(partition)),
+      partition && partition.topic !== DELAY_TOPIC
+        ? () => context.retained.confirmCopied(partition)
+        : undefined,
     );
     return true;
   }

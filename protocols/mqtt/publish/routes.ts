@@ -16,6 +16,8 @@ import { isTopicName, levelCount } from '../topic-filter.ts';
 
 const CACHE_SLOTS = 16_384;
 const CACHED_TOPIC_BYTES_MAX = 512;
+const DELAYED_PREFIX = '$delayed/';
+const DELAYED_TOPIC = /^\$delayed\/(\d{1,10})\/(?!\$delayed\/)(?=.)/s;
 
 /** Per-client variants of routes whose record key includes the client ID. */
 export type ClientRoutes = Map<Route, Route>;
@@ -46,6 +48,8 @@ export class Route {
   readonly usesClientId: boolean;
   /** The mapping rule has `retain = "ignore"`. */
   readonly ignoresRetain: boolean;
+  /** Set for a `$delayed/` topic, which itself takes no publishes. `invalid` if the seconds or the target are missing. */
+  delay: { readonly seconds: number; readonly target: Route } | 'invalid' | undefined = undefined;
   readonly #hub: Hub;
   readonly #mappedKey: Buffer;
   readonly #mapping: MappedTopic;
@@ -64,6 +68,11 @@ export class Route {
     const recordKey = mapping.keyOf(clientId ?? '');
     this.#mappedKey = recordKey === this.mqttTopic ? key : Buffer.from(recordKey);
     this.recordKey = this.#mappedKey;
+  }
+
+  /** The route whose rules apply to a publish. */
+  get target(): Route {
+    return typeof this.delay === 'object' ? this.delay.target : this;
   }
 
   /** Returns this route with the record key for one client. */
@@ -121,7 +130,7 @@ export class Route {
   }
 }
 
-type TopicLimits = Pick<MqttOptions, 'topicLevelsMax' | 'topicBytesMax'>;
+type TopicLimits = Pick<MqttOptions, 'topicLevelsMax' | 'topicBytesMax' | 'delayedPublish'>;
 
 export class Routes {
   readonly #hub: Hub;
@@ -143,7 +152,7 @@ export class Routes {
     hub.topics.onChange(({ kind, topic }) => {
       if (kind !== 'deleted') return;
       this.#lastRoute = undefined;
-      for (const route of this.#cache.values()) route.invalidate(topic.topicId);
+      for (const route of this.#cache.values()) route.target.invalidate(topic.topicId);
     });
   }
 
@@ -195,6 +204,8 @@ export class Routes {
         'Topic name must not contain wildcards [MQTT-3.3.2-2]',
       );
     }
+    if (this.#limits.delayedPublish && topic.startsWith(DELAYED_PREFIX))
+      return this.#createDelayed(key, topic);
     const mapping = this.#mappings.map(topic);
     const isAllowed =
       !isReservedTopic(topic) &&
@@ -204,6 +215,17 @@ export class Routes {
       key.length <= this.#limits.topicBytesMax &&
       mapping.rule?.rule.direction !== 'out';
     return new Route(this.#hub, key, mapping, isAllowed ? 0 : REASON.TOPIC_NAME_INVALID);
+  }
+
+  #createDelayed(key: Buffer, topic: string): Route {
+    const unmapped: MappedTopic = { rule: undefined, kafkaTopic: OVERFLOW_TOPIC, keyOf: () => topic };
+    const route = new Route(this.#hub, key, unmapped, REASON.TOPIC_NAME_INVALID);
+    const match = DELAYED_TOPIC.exec(topic);
+    route.delay =
+      match === null
+        ? 'invalid'
+        : { seconds: Number(match[1]), target: this.#create(key.subarray(match[0].length)) };
+    return route;
   }
 }
 

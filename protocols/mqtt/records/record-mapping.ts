@@ -2,6 +2,7 @@
 // See message-view.ts for the inverse.
 
 import { createHash } from 'node:crypto';
+import { DELAY_ID_ATTRIBUTE } from '../../delay-topic.ts';
 import type { Owner } from '../../owners.ts';
 import type { RecordCursor } from '../../port/index.ts';
 import { isBridgeStateTopic } from '../bridge-names.ts';
@@ -94,6 +95,8 @@ interface PublishAttributes {
   readonly packetId: number;
   /** Set for persistent sessions. */
   readonly sessionNumber?: number | undefined;
+  /** Set for a delayed message that is due. */
+  readonly delayId?: string | undefined;
 }
 
 /** Encodes source attributes. The topic is first, for fast lookup; the packet ID is last, for {@link patchPacketId}. */
@@ -109,6 +112,7 @@ export function encodeAttributes(
   if (publish.retain) pairs.push([ATTRIBUTE.RETAIN, DIGITS[1]!]);
   if (publish.retain && publish.owner !== undefined) pairs.push([ATTRIBUTE.USER, Buffer.from(publish.owner)]);
   if (properties) pushProperties(pairs, properties.bytes, properties.values);
+  if (publish.delayId !== undefined) pairs.push([DELAY_ID_ATTRIBUTE, Buffer.from(publish.delayId)]);
   const keepsPacketId = publish.qos === 2 && publish.packetId > 0;
   if (keepsPacketId) pairs.push([ATTRIBUTE.PACKET_ID, packetIdBytes(publish.sessionNumber)]);
   const encoded = encodePairs(pairs);

@@ -1,15 +1,26 @@
-// Publishes a will or an admin API message, with the same routing, access rules and limits as a client's PUBLISH.
+// Publishes a will, an admin API message or a delayed message, with the same routing, access rules and limits as a client's PUBLISH.
 
 import { OVERFLOW_TOPIC } from '../../overflow-topic.ts';
 import { ownerOf } from '../../owners.ts';
-import type { AppendRejected, Hub, Partition, Principal, Published } from '../../port/index.ts';
+import type {
+  AppendRejected,
+  DelayedPublish,
+  DelayResolution,
+  Hub,
+  Partition,
+  Principal,
+  Published,
+} from '../../port/index.ts';
 import type { PublishOrder } from '../order/publish-order.ts';
 import type { WillPacket } from '../packets/connect.ts';
+import { MessageProperties } from '../packets/message-properties.ts';
+import { PROPERTY_SCOPE } from '../packets/properties.ts';
 import type { PublishRejection, Route, Routes } from '../publish/routes.ts';
 import { REASON, REASON_BY_ERROR } from '../reason-codes.ts';
 import { PublishRecordWriter } from '../records/publish-record-writer.ts';
 import { encodeAttributes } from '../records/record-mapping.ts';
 import type { RetainedMessages } from '../retained/retained-messages.ts';
+import { storeDelayed, toDelayRefusal } from './delayed-publish.ts';
 import { checkSize, checkTopic, createTopic } from './publish-checks.ts';
 
 export interface DirectPublishContext {
@@ -48,8 +59,9 @@ export function publishDirectly(
 ): Outcome | Promise<Outcome> {
   const { hub } = context;
   const route = resolveRoute(context, author, message.topic);
-  const refused = checkTopic(hub, author.principal, route, true);
+  const refused = checkTopic(hub, author.principal, route.target, true);
   if (refused !== undefined) return refused;
+  if (typeof route.delay === 'object') return publishDelayed(hub, author, message, route.delay);
   const partition = route.partition(ownerOf(hub.access, author.principal));
   if (partition?.reopening) return partition.reopening.then(() => publishTo(context, author, message, route));
   if (partition !== undefined) return publishTo(context, author, message, route);
@@ -58,11 +70,68 @@ export function publishDirectly(
   );
 }
 
+function publishDelayed(
+  hub: Hub,
+  author: Author,
+  message: WillPacket,
+  delay: { readonly seconds: number; readonly target: Route },
+): Outcome | Promise<Outcome> {
+  const { qos, retain, bytes: properties, payload: value } = message;
+  const { principal, clientId } = author;
+  const dueMs = hub.clock.now() + delay.seconds * 1000;
+  const topic = delay.target.mqttTopic;
+  const delayed = {
+    protocol: 'mqtt',
+    topic,
+    dueMs,
+    principal,
+    clientId,
+    qos,
+    retain,
+    properties,
+    value,
+  } as const;
+  const stored = storeDelayed(hub, delay.target, delayed, null);
+  if (stored instanceof Promise)
+    return stored.then((failure) => failure ?? publishDelayed(hub, author, message, delay));
+  return stored.reasonCode === undefined ? { ...stored, allWritten: stored.logWritten } : stored;
+}
+
+/** Routes and checks a delayed message that is due, with the current mapping and access rules. */
+export function resolveDelayed(context: DirectPublishContext, delayed: DelayedPublish): DelayResolution {
+  const { hub } = context;
+  const { topic, principal, qos, retain, properties: bytes, value: payload } = delayed;
+  const route = resolveRoute(context, delayed, topic);
+  const refused = checkTopic(hub, principal, route, true);
+  if (refused !== undefined) return toDelayRefusal(refused);
+  const partition = route.partition(ownerOf(hub.access, principal));
+  if (partition === undefined)
+    return Promise.resolve(createTopic(hub, principal, route)).then(
+      (failure) => failure && toDelayRefusal(failure),
+    );
+  return {
+    partition,
+    append(id) {
+      const properties = new MessageProperties();
+      properties.read(bytes, 0, bytes.length, PROPERTY_SCOPE.PUBLISH | PROPERTY_SCOPE.WILL);
+      const outcome = publishTo(
+        context,
+        delayed,
+        { topic, payload, qos, retain, bytes, properties },
+        route,
+        id,
+      );
+      return outcome.reasonCode === undefined ? outcome.logWritten : toDelayRefusal(outcome);
+    },
+  };
+}
+
 function publishTo(
   { hub, order, retained, routes }: DirectPublishContext,
   author: Author,
   message: WillPacket,
   route: Route,
+  delayId?: string,
 ): Outcome {
   const { payload, bytes } = message;
   const owner = ownerOf(hub.access, author.principal);
@@ -75,7 +144,7 @@ function publishTo(
   const oversized = checkSize(route, partition, bytes.length + payload.length);
   if (oversized !== undefined) return oversized;
   if (partition.topic === OVERFLOW_TOPIC) routes.reportOverflow(route, owner);
-  const record = buildRecord(hub, author, message, route);
+  const record = buildRecord(hub, author, message, route, delayId);
   record.attributes = order.withAttribute(record.attributes);
   order.stamp(record.attributes, partition, undefined);
   if (!message.retain || route.ignoresRetain) {
@@ -103,7 +172,13 @@ function resolveRoute({ routes }: DirectPublishContext, { clientId }: Author, na
   return route.usesClientId ? route.forClient(new Map(), clientId) : route;
 }
 
-function buildRecord(hub: Hub, author: Author, message: WillPacket, route: Route): PublishRecordWriter {
+function buildRecord(
+  hub: Hub,
+  author: Author,
+  message: WillPacket,
+  route: Route,
+  delayId: string | undefined,
+): PublishRecordWriter {
   const record = new PublishRecordWriter();
   record.key = route.recordKey;
   record.timestampMs = hub.clock.now();
@@ -120,6 +195,7 @@ function buildRecord(hub: Hub, author: Author, message: WillPacket, route: Route
       retain: message.retain && !route.ignoresRetain,
       owner: ownerOf(hub.access, author.principal),
       packetId: 0,
+      delayId,
     },
     { bytes: message.bytes, values: message.properties },
   );

@@ -10,7 +10,10 @@ type Verdict = PublishRejection | undefined;
 /** Checks the topic name and the access rules. With `namesUser`, a denial says who was denied. */
 export function checkTopic(hub: Hub, principal: Principal, route: Route, namesUser = false): Verdict {
   if (route.rejectionCode !== 0) {
-    const message = `Topic "${route.key}" is reserved, too long or has no inbound mapping`;
+    const message =
+      route.delay === undefined
+        ? `Topic "${route.key}" is reserved, too long or has no inbound mapping`
+        : `Topic "${route.key}" must have the form $delayed/<seconds>/<topic>`;
     return { reasonCode: route.rejectionCode, message };
   }
   if (authorizePublish(hub, principal, route)) return undefined;

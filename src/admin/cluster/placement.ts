@@ -1,4 +1,5 @@
 // Where each operation runs in a cluster. An operation that is not listed runs on the node that receives it.
+import { DELAY_TOPIC } from '../../../protocols/delay-topic.ts';
 import type {
   BridgeView,
   ClientView,
@@ -56,6 +57,9 @@ const CONSUMER: OnOwner = {
 const LEADER: OnOwner = {
   ownerOf: ({ hub: { topics, cluster } }, { topic, partition }: { topic: string; partition: number }) =>
     topics.partition(topic, partition) === undefined ? cluster.nodeId : cluster.leaderOf(topic, partition),
+};
+const DELAY_LEADER: OnOwner = {
+  ownerOf: (target) => LEADER.ownerOf(target, { topic: DELAY_TOPIC, partition: 0 }),
 };
 
 const BY_NODE: OnAllNodes = {
@@ -132,6 +136,10 @@ export const PLACEMENTS: Readonly<Record<string, OnOwner | OnAllNodes>> = {
     keyOf: ({ name }) => name,
     priorityOf: ({ nodeId }) => Number(nodeId !== undefined),
   }),
+
+  getDelayQueue: DELAY_LEADER,
+  listDelayedMessages: DELAY_LEADER,
+  cancelDelayedMessage: DELAY_LEADER,
 
   listSinks: list<SinkView>({
     keyOf: ({ name }) => name,

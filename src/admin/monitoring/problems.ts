@@ -12,8 +12,8 @@ const LONG_TRANSACTION_MS = 60_000;
 export const IDLE_GROUP_MS = 15_000;
 /** Fewer failures per minute are probably typing errors. */
 const FAILED_LOGINS_MIN = 3;
-/** How long a sink's rejected or lost record is reported. */
-const RECENT_SINK_DROP_MS = 15 * 60_000;
+/** How long a record that a sink or the delay queue has dropped is reported. */
+const RECENT_DROP_MS = 15 * 60_000;
 /** Further problems of a check are only counted. */
 const PROBLEMS_PER_CHECK_MAX = 10;
 
@@ -44,6 +44,7 @@ const NODE_CHECKS: readonly Check[] = [
   volumes,
   bridges,
   sinks,
+  delayedMessages,
   idleGroups,
   failedLogins,
   loginService,
@@ -146,10 +147,24 @@ async function* sinks({ target }: CheckContext): AsyncGenerator<Problem> {
     if (state === 'retrying' || (state === 'waiting' && !(await target.sinks!.mayRunElsewhere(name))))
       yield error('sink-down', `sink "${name}" is not copying: ${reason}`, link);
     const dropAtMs = target.sinks!.lastDropAtMs(name);
-    if (dropAtMs === undefined || dropAtMs < target.hub.clock.now() - RECENT_SINK_DROP_MS) continue;
+    if (dropAtMs === undefined || dropAtMs < target.hub.clock.now() - RECENT_DROP_MS) continue;
     const counts = `${deadLettered} dead-lettered, ${skipped} skipped, ${lost} lost to retention`;
     yield warning('sink-dropping', `sink "${name}" has not delivered some records: ${counts}`, link);
   }
+}
+
+function* delayedMessages({ target: { hub } }: CheckContext): Generator<Problem> {
+  const summary = hub.delays?.queue?.summary();
+  if (summary === undefined) return;
+  const link = pageLink('delayed');
+  if (summary.overdueReason !== null)
+    yield error('delayed-overdue', `delayed messages are overdue: ${summary.overdueReason}`, link);
+  if (summary.lastDropAtMs !== null && summary.lastDropAtMs >= hub.clock.now() - RECENT_DROP_MS)
+    yield warning(
+      'delayed-dropped',
+      `delayed messages were refused when due: ${summary.dropped} dropped`,
+      link,
+    );
 }
 
 function* idleGroups({ target, principal }: CheckContext): Generator<Problem> {

@@ -38,6 +38,7 @@ const TAGS = [
   { name: 'transactions', description: 'Transactional IDs and open transactions.' },
   { name: 'mqtt', description: 'MQTT clients, sessions, subscriptions, retained messages; publishing.' },
   { name: 'mappings', description: 'Mapping between MQTT and Kafka topics.' },
+  { name: 'delayed', description: 'Messages that wait for their due time.' },
   { name: 'sinks', description: 'Sinks that copy topics to other systems.' },
   { name: 'auth', description: 'Cookie logins.' },
   { name: 'users', description: 'Users and API tokens.' },

@@ -90,6 +90,7 @@ auth = ["plain"]
 
 [mqtt]
 copied_headers = "ignore"
+delayed_publish = true
 denied_action = "drop"
 
 [[user]]

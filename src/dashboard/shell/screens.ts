@@ -1,6 +1,7 @@
 import { useRole } from '../api/hooks.ts';
 import { Cluster } from '../cluster/cluster.tsx';
 import { Consumers } from '../consumers/consumers.tsx';
+import { Delayed } from '../delayed/delayed.tsx';
 import { Devices } from '../devices/devices.tsx';
 import { Mqtt } from '../mqtt/mqtt.tsx';
 import { Overview } from '../overview/overview.tsx';
@@ -47,6 +48,13 @@ const SCREENS = [
     Screen: Mqtt,
     role: 'viewer',
     icon: 'M5 4a15 15 0 0 1 15 15M5 11a8 8 0 0 1 8 8m-8-1v1h1',
+  },
+  {
+    id: 'delayed',
+    title: 'Delayed',
+    Screen: Delayed,
+    role: 'viewer',
+    icon: 'M12 3a9 9 0 1 0 0 18 9 9 0 0 0 0-18m0 4v5l3 3',
   },
   { id: 'sinks', title: 'Sinks', Screen: Sinks, role: 'viewer', icon: 'M10 4H4v16h6m5-13 5 5-5 5M9 12h11' },
   { id: 'publish', title: 'Publish', Screen: Publish, role: 'none', icon: 'M21 3 3 10l7 4 4 7zM10 14l5-5' },

@@ -8,6 +8,7 @@ import { SinkEndpoint } from '../../helpers/sink-endpoint.ts';
 import { type AdminFixture, type AdminResponse, openAdmin } from './admin-fixture.ts';
 import type { Area, ValidCall } from './contract/area.ts';
 import { configArea } from './contract/config-area.ts';
+import { delayedArea } from './contract/delayed-area.ts';
 import { groupsArea } from './contract/groups-area.ts';
 import { hubArea } from './contract/hub-area.ts';
 import { metricsArea } from './contract/metrics-area.ts';
@@ -33,6 +34,7 @@ const AREAS: readonly Area[] = [
   monitoringArea,
   quotasArea,
   sinksArea,
+  delayedArea,
   securityArea,
 ];
 const ROUTES = Object.fromEntries(AREAS.flatMap(({ routes }) => Object.entries(routes)));

@@ -75,6 +75,7 @@ const HELP_ONLY_PAGES = [
   'docs/access-control.md',
   'docs/backup.md',
   'docs/compression.md',
+  'docs/delayed.md',
   'docs/deployment.md',
   'docs/sinks.md',
 ];

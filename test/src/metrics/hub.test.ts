@@ -40,6 +40,7 @@ describe('/metrics', () => {
         ([name]) => !GROUP_METRICS.has(name) && !SECURITY_METRIC.test(name) && !CLUSTER_METRIC.test(name),
       )
       .filter(([, { labels }]) => !['bridge', 'sink', 'volume'].some((label) => labels.includes(label)))
+      .filter(([name]) => !name.startsWith('delayed_'))
       .filter(([name, { type }]) => !lines.includes(`# TYPE ${PREFIX}${name} ${type}`));
     expect(missing.map(([name]) => name)).toEqual([]);
   });

@@ -17,6 +17,7 @@ import {
   reasonOf,
 } from './probe.ts';
 
+const NOT_AUTHORIZED = 0x87;
 const QUOTA_EXCEEDED = 0x97;
 const TOPIC_NAME_INVALID = 0x90;
 const FILTER_INVALID = 0x8f;
@@ -36,6 +37,9 @@ const subscribing = (prefix: string, suffix = '') =>
   withClient(
     async (client, _topic, hub) => (await subscribe(client, `${prefix}${hub.newName()}${suffix}`))[0],
   );
+
+const delaying = withClient((client, topic) => publish(client, `$delayed/86400/${topic}`));
+const DELAYS_ON = { 'mqtt.delayed_publish': true };
 
 const USER_PROPERTIES = { properties: { userProperties: { a: ['1', '2'] } } };
 
@@ -150,6 +154,15 @@ export const MQTT_PROBES: Probes = {
       return (await subscriber.expect('publish')).topic;
     };
   }),
+  // No access rule covers the name as an ordinary topic.
+  'mqtt.delayed_publish': probe(
+    [false, true],
+    [NOT_AUTHORIZED, TOPIC_NAME_INVALID],
+    withClient((client, topic) => publish(client, `$delayed/soon/${topic}`)),
+  ),
+  'delayed.delay_max': probe(['2d', '1h'], [0, TOPIC_NAME_INVALID], delaying, DELAYS_ON),
+  'delayed.user_size_max': probe(['1MiB', '1B'], [0, QUOTA_EXCEEDED], delaying, DELAYS_ON),
+  'delayed.count_max': probe([100, 0], [0, QUOTA_EXCEEDED], delaying, DELAYS_ON),
   // These are read when a client connects, or by a timer.
   ...each(
     [

@@ -1,0 +1,77 @@
+// Stores a publish to `$delayed/<seconds>/<topic>` in the delay queue, for a client's PUBLISH and a direct publish.
+import { writeDelayRecord } from '../../delay-topic.ts';
+import { ownerOf } from '../../owners.ts';
+import type {
+  AppendRejected,
+  DelayedPublish,
+  DelayRefusal,
+  Hub,
+  Partition,
+  Published,
+  SourceAttributes,
+} from '../../port/index.ts';
+import type { PublishRejection, Route } from '../publish/routes.ts';
+import { REASON } from '../reason-codes.ts';
+import { checkSize, createTopic } from './publish-checks.ts';
+
+const REASON_BY_REFUSAL: Readonly<Record<DelayRefusal['refused'], number>> = {
+  invalid: REASON.TOPIC_NAME_INVALID,
+  forbidden: REASON.NOT_AUTHORIZED,
+  'too-large': REASON.QUOTA_EXCEEDED,
+  limit: REASON.QUOTA_EXCEEDED,
+  unavailable: REASON.IMPLEMENTATION_SPECIFIC_ERROR,
+};
+const NO_QUEUE: DelayRefusal = { refused: 'invalid', message: 'This hub has no delay queue' };
+
+export interface StoredDelayed {
+  readonly reasonCode?: undefined;
+  readonly partition: Partition;
+  /** In a cluster, relative to the `baseOffset` of the write's result. */
+  readonly offset: number;
+  readonly bytes: number;
+  readonly logWritten: Promise<Published | AppendRejected>;
+}
+
+/**
+ * Call once the sender may publish to `target`. A promise means that nothing was stored; unless it resolves with a
+ * rejection, call again.
+ */
+export function storeDelayed(
+  hub: Hub,
+  target: Route,
+  message: DelayedPublish,
+  attributes: SourceAttributes | null,
+): StoredDelayed | PublishRejection | Promise<PublishRejection | undefined> {
+  // The target is created now, so that the sender learns if that is impossible.
+  const targetPartition = target.partition(ownerOf(hub.access, message.principal));
+  if (targetPartition === undefined) return createTopic(hub, message.principal, target);
+  const oversized = checkSize(target, targetPartition, message.properties.length + message.value.length);
+  if (oversized !== undefined) return oversized;
+  const queue = hub.delays?.queue;
+  if (queue === undefined) return hub.delays?.open().then(toVerdict) ?? toRejection(NO_QUEUE);
+  if (queue.partition.reopening) return queue.partition.reopening.then(() => undefined);
+  const admission = queue.admit([message]);
+  if (admission.refused === 'unavailable') return queue.requestRoom(message).then(toVerdict);
+  if (admission.refused !== undefined) return toRejection(admission);
+  const record = admission.records[0]!;
+  let offset = -1;
+  const logWritten = hub.publish(queue.partition, (writer) => {
+    offset = writer.nextOffset;
+    writeDelayRecord(writer, hub.clock.now(), record, attributes);
+  });
+  admission.holdUntil(logWritten);
+  return { partition: queue.partition, offset, bytes: record.key.length + record.value.length, logWritten };
+}
+
+function toVerdict(refusal: DelayRefusal | undefined): PublishRejection | undefined {
+  return refusal && toRejection(refusal);
+}
+
+function toRejection({ refused, message }: DelayRefusal): PublishRejection {
+  return { reasonCode: REASON_BY_REFUSAL[refused], message, isRetriable: refused === 'unavailable' };
+}
+
+export function toDelayRefusal({ reasonCode, message, isRetriable }: PublishRejection): DelayRefusal {
+  if (isRetriable && reasonCode !== REASON.QUOTA_EXCEEDED) return { refused: 'unavailable', message };
+  return { refused: reasonCode === REASON.NOT_AUTHORIZED ? 'forbidden' : 'invalid', message };
+}

@@ -1,0 +1,90 @@
+import { path, send } from '../api/client.ts';
+import { useApi } from '../api/hooks.ts';
+import { formatBytes, formatCount, formatTime } from '../format/numbers.ts';
+import { Confirm } from '../ui/dialog.tsx';
+import { Badge, Card, PageHeader } from '../ui/layout.tsx';
+import { PagedTable, SearchBox } from '../ui/paged-table.tsx';
+import { Empty } from '../ui/states.tsx';
+import type { Column } from '../ui/table.tsx';
+
+interface Summary {
+  pending: number;
+  bytes: number;
+  delivered: number;
+  cancelled: number;
+  dropped: number;
+  overdueReason: string | null;
+}
+
+interface Message {
+  id: string;
+  protocol: 'mqtt' | 'kafka';
+  topic: string;
+  user: string;
+  dueMs: number;
+  bytes: number;
+}
+
+const COLUMNS: Column<Message>[] = [
+  { title: 'Topic', class: 'fill', cell: ({ topic }) => <div class="wrap">{topic}</div> },
+  { title: 'Due', cell: ({ dueMs }) => formatTime(dueMs) },
+  { title: 'Protocol', class: 'optional', cell: ({ protocol }) => (protocol === 'mqtt' ? 'MQTT' : 'Kafka') },
+  { title: 'User', class: 'optional', cell: ({ user }) => user },
+  { title: 'Size', class: 'number optional', cell: ({ bytes }) => formatBytes(bytes) },
+  {
+    title: '',
+    cell: ({ id, topic }) => (
+      <Confirm
+        label="Discard"
+        title="Cancel the delivery"
+        kind="quiet"
+        onConfirm={() => send('DELETE', path`delayed/messages/${id}`)}
+      >
+        The message to {topic} is deleted without being delivered.
+      </Confirm>
+    ),
+  },
+];
+
+function State() {
+  const summary = useApi<Summary>('delayed').data;
+  if (summary === undefined) return null;
+  const { pending, bytes, delivered, cancelled, dropped, overdueReason } = summary;
+  return (
+    <>
+      <p class="muted">
+        {formatCount(pending)} pending ({formatBytes(bytes)}). Since the node started:{' '}
+        {formatCount(delivered)} delivered, {formatCount(cancelled)} cancelled, {formatCount(dropped)}{' '}
+        dropped.
+      </p>
+      {overdueReason !== null && (
+        <p class="wrap">
+          <Badge tone="bad">overdue</Badge> {overdueReason}
+        </p>
+      )}
+    </>
+  );
+}
+
+export function Delayed() {
+  return (
+    <>
+      <PageHeader title="Delayed" note="Messages that are appended to their topic when they are due.">
+        <SearchBox placeholder="Search topics" />
+      </PageHeader>
+      <State />
+      <Card title="Pending messages">
+        <PagedTable
+          url="delayed/messages"
+          columns={COLUMNS}
+          keyOf={({ id }) => id}
+          empty={
+            <Empty title="No messages are pending">
+              Publish to $delayed/60/a/b to reach a/b in a minute.
+            </Empty>
+          }
+        />
+      </Card>
+    </>
+  );
+}

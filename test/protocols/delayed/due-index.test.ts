@@ -1,0 +1,34 @@
+import { expect, it } from 'vitest';
+import { compareIds, DueIndex, type Entry } from '../../../protocols/delayed/due-index.ts';
+import { formatId, parseId } from '../../../protocols/delayed/records.ts';
+
+const ALL = Number.POSITIVE_INFINITY;
+
+it('agrees with a sorted array through seeded additions and deletions', () => {
+  let seed = 1;
+  const below = (bound: number) => {
+    seed = (seed * 48_271) % 2_147_483_647;
+    return seed % bound;
+  };
+  const index = new DueIndex();
+  const model: Entry[] = [];
+  for (let step = 0; step < 12_000; step++) {
+    if (below(10) < (step < 6000 ? 2 : 8) && model.length > 0) {
+      const [entry] = model.splice(below(model.length), 1);
+      expect(index.delete(entry!)?.offset).toBe(entry!.offset);
+    } else {
+      const [instance, bytes] = [below(2 ** 24), below(2 ** 29)];
+      model.push({ dueMs: below(40), sequence: 2 ** 52 + (step >> 1), instance, bytes, offset: step });
+      index.add(model.at(-1)!);
+    }
+    if (step % 3000 !== 2000) continue;
+    const sorted = model.toSorted(compareIds);
+    expect(index.range(undefined, ALL, ALL, ALL)).toEqual(sorted);
+    expect(index.range(sorted[300], 30, ALL, ALL)).toEqual(
+      sorted.slice(301).filter(({ dueMs }) => dueMs <= 30),
+    );
+    expect(index.add(sorted[7]!)).toBe(false);
+    expect(index.get(parseId(formatId(sorted[7]!)))).toEqual(sorted[7]);
+    expect(index.size).toBe(model.length);
+  }
+});
