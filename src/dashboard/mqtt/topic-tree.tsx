@@ -163,7 +163,7 @@ function Branch({ node, isSearch }: { node: TreeNode; isSearch: boolean }) {
 }
 
 function previewText(preview: Preview): string {
-  // The value may be cut, which gzip tolerates only if it is told the full size.
+  // Pass the full size, so that the gzip decoder accepts a truncated preview.
   return previewValue({ ...preview, valueBytes: preview.bytes });
 }
 
