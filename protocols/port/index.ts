@@ -34,6 +34,7 @@ export type * from './mqtt-admin.ts';
 export type * from './mqtt-inspector.ts';
 export type * from './partition.ts';
 export type * from './peers.ts';
+export type * from './queues.ts';
 export type * from './quotas.ts';
 export type * from './records.ts';
 export type * from './schemas.ts';

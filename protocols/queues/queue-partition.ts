@@ -1,0 +1,186 @@
+// One partition of a queue on its coordinator. Feeds the state machine from the log.
+import { nextTurn } from '../../storage/base/event-loop.ts';
+import type {
+  Hub,
+  Partition,
+  QueueCounts,
+  QueuePartitionId,
+  QueuePartitionView,
+  RecordCursor,
+  RecordTest,
+} from '../port/index.ts';
+import { Deliveries } from './deliveries.ts';
+import type { Lane } from './lane.ts';
+import { scanLog, visitRecords } from './log-reads.ts';
+import type { Settings } from './settings.ts';
+import { parsePartitionKey, type StoredProgress } from './state-records.ts';
+
+/** The next scan starts while this many records are still upcoming. */
+const SCAN_AHEAD_RECORDS = 500;
+
+export interface PartitionHost {
+  readonly hub: Hub;
+  readonly cursor: RecordCursor;
+  readonly settings: Settings;
+  readonly counts: QueueCounts;
+  /** Undefined until the MQTT front end is open. */
+  recordTest(topic: string): RecordTest | undefined;
+  /** Records may have become available, or a scan has ended. */
+  offer(partition: QueuePartition): void;
+  markChanged(partition: QueuePartition): void;
+}
+
+export class QueuePartition {
+  readonly key: string;
+  readonly id: QueuePartitionId;
+  readonly deliveries: Deliveries;
+  isWhole: boolean;
+  /** Nothing is delivered until the start offset is durable, or a crash could choose a later one. */
+  isStored = false;
+  /** The last failure to read the log. Scans pause until the next {@link maintain}. */
+  readFailure: string | undefined;
+  /** The pending records that count towards the coordinator's limit. */
+  chargedCount = 0;
+  readonly #host: PartitionHost;
+  #log: Partition | undefined;
+  #stopListening: (() => void) | undefined;
+  #scanning: Promise<void> | undefined;
+  #isPaused = false;
+  #hasSkipped = false;
+  #isClosed = false;
+  #logStartOffset = 0;
+  #oldest: { readonly offset: number; readonly timestampMs: number } | undefined;
+
+  constructor(host: PartitionHost, key: string, stored: StoredProgress) {
+    this.#host = host;
+    this.key = key;
+    this.id = parsePartitionKey(key);
+    this.isWhole = stored.isWhole;
+    this.deliveries = new Deliveries(stored.lanes, host.counts);
+    const { log } = this;
+    const isCurrent = log?.isLeader && log.isEpochCommitted && log.openError === undefined;
+    if (isCurrent) this.deliveries.dropFrom(log.logEndOffset);
+  }
+
+  /** Undefined if this node does not know the topic. */
+  get log(): Partition | undefined {
+    if (this.#log === undefined && !this.#isClosed) {
+      this.#log = this.#host.hub.topics.getById(this.id.topicId)?.partitions[this.id.partition];
+      this.#stopListening = this.#log?.onAdvance(() => this.#host.offer(this));
+    }
+    return this.#log?.deleted ? undefined : this.#log;
+  }
+
+  get isScanning(): boolean {
+    return this.#scanning !== undefined;
+  }
+
+  toStored(): StoredProgress {
+    return { lanes: this.deliveries.toStored(), isWhole: this.isWhole };
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#stopListening?.();
+  }
+
+  /** Follows retention, retries a failed read and stores progress over skipped records. */
+  maintain(): void {
+    this.#isPaused = false;
+    if (this.#hasSkipped) this.#host.markChanged(this);
+    this.#hasSkipped = false;
+    this.#followLogStart();
+  }
+
+  /** Starts a scan if a lane is about to run out of records. Resolves when that scan has ended. */
+  scan(): Promise<void> | undefined {
+    const { log } = this;
+    if (this.#scanning !== undefined || log === undefined || this.#isPaused || this.#isClosed) return this.#scanning;
+    this.#followLogStart();
+    const endOffset = this.#endOffset(log);
+    const [lane] = this.#activeLanes()
+      .filter(({ upcomingCount, scannedOffset }) => upcomingCount < SCAN_AHEAD_RECORDS && scannedOffset < endOffset)
+      .sort((left, right) => right.scannedOffset - left.scannedOffset);
+    if (lane === undefined) return undefined;
+    this.#scanning = this.#scan(log, lane)
+      .catch((error: unknown) => this.#pause(String(error)))
+      .then(() => {
+        this.#scanning = undefined;
+        if (!this.#isClosed) this.#host.offer(this);
+      });
+    return this.#scanning;
+  }
+
+  async #scan(log: Partition, lane: Lane): Promise<void> {
+    const { lanes } = this.deliveries;
+    const laneCount = lanes.length;
+    const matches = laneCount > 1 ? this.#host.recordTest(log.topic) : undefined;
+    if (laneCount > 1 && matches === undefined) return this.#pause('the MQTT front end is not open');
+    const test = matches && lane !== lanes[0] ? (record: RecordCursor) => !matches(record) : matches;
+    const offset = lane.scannedOffset;
+    const { isReadCommitted } = this.#host.settings;
+    const scan = await scanLog(this.#host.cursor, log, offset, { isReadCommitted, test });
+    if (typeof scan === 'string') return this.#pause(scan);
+    this.readFailure = undefined;
+    const isOutdated = lanes.length !== laneCount || isReadCommitted !== this.#host.settings.isReadCommitted;
+    if (isOutdated || lane.scannedOffset !== offset) return;
+    this.#isPaused = scan.endOffset === offset;
+    lane.extend(scan.runs, scan.endOffset);
+    if (scan.runs.length > 0) return;
+    this.#hasSkipped = true;
+    // Cached reads resolve at once, so a long run of skipped records would otherwise block the event loop.
+    if (scan.endOffset < this.#endOffset(log)) await nextTurn();
+  }
+
+  #pause(reason: string): void {
+    this.readFailure = reason;
+    this.#isPaused = true;
+  }
+
+  #followLogStart(): void {
+    const logStartOffset = this.log?.logStartOffset ?? 0;
+    if (logStartOffset <= this.#logStartOffset) return;
+    this.#logStartOffset = logStartOffset;
+    if (this.deliveries.dropBelow(logStartOffset)) this.#host.markChanged(this);
+  }
+
+  #endOffset(log: Partition): number {
+    return this.#host.settings.isReadCommitted ? log.lastStableOffset : log.highWatermark;
+  }
+
+  #activeLanes(): readonly Lane[] {
+    return this.deliveries.lanes.slice(0, this.isWhole ? 2 : 1);
+  }
+
+  view(): QueuePartitionView | undefined {
+    const { log } = this;
+    if (log === undefined) return undefined;
+    const lanes = this.#activeLanes();
+    const unscanned = this.#endOffset(log) - Math.min(...lanes.map((lane) => lane.scannedOffset));
+    const known = lanes.reduce((sum, lane) => sum + lane.pending.size + lane.upcomingCount, 0);
+    const backlog = known + Math.max(0, unscanned);
+    return {
+      ...this.id,
+      topic: log.topic,
+      startOffset: Math.min(...lanes.map((lane) => lane.startOffset)),
+      backlog,
+      inFlight: this.deliveries.heldCount,
+      oldestTimestampMs: backlog === 0 ? null : (this.#oldest?.timestampMs ?? null),
+    };
+  }
+
+  /** Brings the backlog and the oldest record of {@link view} up to date. */
+  async refresh(): Promise<void> {
+    for (let lane = 0; lane < this.#activeLanes().length; lane++) await this.scan();
+    const { log } = this;
+    const view = this.view();
+    if (log === undefined || !view?.backlog) this.#oldest = undefined;
+    else if (this.#oldest?.offset !== view.startOffset) {
+      const offset = view.startOffset;
+      await visitRecords(this.#host.cursor, log, { offset, maxBytes: 1 }, ({ timestampMs }) => {
+        this.#oldest = timestampMs < 0 ? undefined : { offset, timestampMs };
+        return false;
+      });
+    }
+  }
+}

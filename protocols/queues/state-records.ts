@@ -1,0 +1,57 @@
+// The records of `__share_group_state`; see docs/storage-format.md. Keys and values are JSON.
+import type { QueuePartitionId, StateRecord } from '../port/index.ts';
+import type { StoredLane } from './lane.ts';
+import type { Overrides } from './settings.ts';
+
+export interface Definition {
+  /** False if there are only settings. */
+  readonly exists: boolean;
+  readonly settings: Overrides;
+  readonly owner?: string | undefined;
+  readonly filter?: string | undefined;
+  /** By partition of the dead-letter topic, the first offset that has not been sent back. */
+  readonly redriven?: Readonly<Record<string, number>> | undefined;
+}
+
+export interface StoredProgress {
+  readonly lanes: readonly StoredLane[];
+  /** Whether a member has subscribed to the whole topic, so that excluded records count as backlog. */
+  readonly isWhole: boolean;
+}
+
+export interface StoredQueue {
+  definition: Definition | undefined;
+  readonly progress: Map<string, StoredProgress>;
+}
+
+export function partitionKey({ topicId, partition }: QueuePartitionId): string {
+  return `${topicId}/${partition}`;
+}
+
+export function parsePartitionKey(key: string): QueuePartitionId {
+  const at = key.lastIndexOf('/');
+  return { topicId: key.slice(0, at), partition: Number(key.slice(at + 1)) };
+}
+
+const json = (value: unknown): Buffer => Buffer.from(JSON.stringify(value));
+
+export function definitionRecord(queue: string, definition: Definition | undefined): StateRecord {
+  return { key: json(['queue', queue]), value: definition === undefined ? null : json(definition) };
+}
+
+export function progressRecord(queue: string, key: string, progress: StoredProgress | undefined): StateRecord {
+  return { key: json(['progress', queue, key]), value: progress === undefined ? null : json(progress) };
+}
+
+/** Ignores the record kinds of later releases. */
+export function replayRecord(queues: Map<string, StoredQueue>, key: Buffer, value: Buffer | null): void {
+  const [kind, name, partition] = JSON.parse(key.toString()) as [string, string, string];
+  const queue = queues.get(name) ?? { definition: undefined, progress: new Map() };
+  const parsed: unknown = value === null ? undefined : JSON.parse(value.toString());
+  if (kind === 'queue') queue.definition = parsed as Definition | undefined;
+  else if (kind !== 'progress') return;
+  else if (parsed === undefined) queue.progress.delete(partition);
+  else queue.progress.set(partition, parsed as StoredProgress);
+  if (queue.definition === undefined && queue.progress.size === 0) queues.delete(name);
+  else queues.set(name, queue);
+}

@@ -1,0 +1,83 @@
+// A queue as the admin interfaces and the metrics show it.
+import type { MetricSink, QueueMemberView, QueueSummary, QueueView } from '../port/index.ts';
+import type { Dispatcher } from './dispatcher.ts';
+
+export function summarize(dispatcher: Dispatcher): QueueSummary {
+  const { queue } = dispatcher;
+  let backlog = 0;
+  let inFlight = 0;
+  let oldestTimestampMs: number | null = null;
+  for (const partition of queue.partitions.values()) {
+    const view = partition.view();
+    backlog += view?.backlog ?? 0;
+    inFlight += view?.inFlight ?? 0;
+    const timestampMs = view?.oldestTimestampMs ?? null;
+    if (timestampMs !== null) oldestTimestampMs = Math.min(timestampMs, oldestTimestampMs ?? timestampMs);
+  }
+  return {
+    name: queue.name,
+    filter: queue.definition.filter ?? null,
+    backlog,
+    inFlight,
+    oldestTimestampMs,
+    kafkaMembers: queue.membership.members.size,
+    mqttMembers: queue.workers.filterMembers().length,
+    deadLetterTopic: queue.settings.deadLetterTopic ?? null,
+    counts: { ...queue.counts },
+    problem: problemOf(dispatcher),
+  };
+}
+
+function problemOf({ queue, deadLetters, coverageFailure }: Dispatcher): string | null {
+  if (queue.writer.failure !== undefined) return `The state cannot be stored: ${queue.writer.failure}`;
+  if (deadLetters.failure !== undefined) return `Dead letters cannot be written: ${deadLetters.failure}`;
+  for (const { log, readFailure } of queue.partitions.values())
+    if (log !== undefined && readFailure !== undefined)
+      return `Partition ${log.topic}-${log.partition} cannot be read: ${readFailure}`;
+  return coverageFailure ?? null;
+}
+
+export function describe(dispatcher: Dispatcher): QueueView {
+  const { membership, workers, partitions } = dispatcher.queue;
+  const heldByWorker = new Map<string, number>();
+  for (const { deliveries } of partitions.values()) deliveries.countHeld(heldByWorker);
+  const heldByMember = new Map<string, number>();
+  for (const { id, member } of workers.all.values())
+    if (typeof member === 'string')
+      heldByMember.set(member, (heldByMember.get(member) ?? 0) + (heldByWorker.get(id) ?? 0));
+  const members: QueueMemberView[] = [
+    ...[...membership.members.values()].map(({ previousEpoch: _, expiresAtMs: __, ...member }) => ({
+      ...member,
+      protocol: 'kafka' as const,
+      inFlight: heldByMember.get(member.memberId) ?? 0,
+    })),
+    ...workers.filterMembers().map(({ id, member: { clientId, host } }) => ({
+      memberId: id,
+      protocol: 'mqtt' as const,
+      clientId,
+      host,
+      rack: null,
+      memberEpoch: membership.epoch,
+      topics: [],
+      assignment: [],
+      inFlight: heldByWorker.get(id) ?? 0,
+    })),
+  ];
+  const views = [...partitions.values()]
+    .flatMap((partition) => partition.view() ?? [])
+    .sort((a, b) => (a.topic === b.topic ? a.partition - b.partition : a.topic < b.topic ? -1 : 1));
+  return { ...summarize(dispatcher), epoch: membership.epoch, members, partitions: views };
+}
+
+export function collectQueue(summary: QueueSummary, nowMs: number, sink: MetricSink): void {
+  const labels = { queue: summary.name };
+  sink.add('queue_backlog_records', summary.backlog, labels);
+  sink.add('queue_in_flight_records', summary.inFlight, labels);
+  sink.add('queue_oldest_record_seconds', Math.max(0, nowMs - (summary.oldestTimestampMs ?? nowMs)) / 1000, labels);
+  sink.add('queue_members', summary.kafkaMembers, { ...labels, protocol: 'kafka' });
+  sink.add('queue_members', summary.mqttMembers, { ...labels, protocol: 'mqtt' });
+  sink.add('queue_failing', summary.problem === null ? 0 : 1, labels);
+  const { deadLettered, ...counts } = summary.counts;
+  for (const [outcome, count] of Object.entries({ ...counts, dead_lettered: deadLettered }))
+    sink.add('queue_records_total', count, { ...labels, outcome });
+}

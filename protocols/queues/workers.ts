@@ -1,0 +1,74 @@
+// The workers of one queue, as its coordinator knows them.
+import type { FilterMember, PeerIdentity, QueueError } from '../port/index.ts';
+import { queueError, UNAVAILABLE } from './errors.ts';
+import { WORKERS_MAX } from './limits.ts';
+import type { WorkerIdentity } from './messages.ts';
+
+const WORKER_BYTES = 1024;
+
+export class Worker {
+  readonly id: string;
+  readonly member: FilterMember | string;
+  /** Undefined on a single node. */
+  readonly node: PeerIdentity | undefined;
+  heardAtMs = 0;
+  /** Whether a filter member has been admitted. */
+  hasJoined = false;
+  isClosed = false;
+  readonly #latest = new Map<string, { readonly sequence: number; readonly reply: Promise<unknown> }>();
+
+  constructor({ id, member }: WorkerIdentity, node: PeerIdentity | undefined) {
+    this.id = id;
+    this.member = member;
+    this.node = node;
+  }
+
+  get byteLength(): number {
+    const { member } = this;
+    return WORKER_BYTES + 2 * (typeof member === 'string' ? member : member.clientId + member.filter).length;
+  }
+
+  /** Runs a request once. A repetition gets the same reply, and one that a later request has overtaken is refused. */
+  once<Reply>(kind: string, sequence: number, run: () => Promise<Reply>): Promise<Reply | QueueError> {
+    const latest = this.#latest.get(kind);
+    if (latest?.sequence === sequence) return latest.reply as Promise<Reply>;
+    if (this.isClosed || sequence < (latest?.sequence ?? 0)) return Promise.resolve(UNAVAILABLE);
+    const reply = run();
+    this.#latest.set(kind, { sequence, reply });
+    return reply;
+  }
+
+  close(): void {
+    this.isClosed = true;
+    this.#latest.clear();
+  }
+}
+
+export class Workers {
+  /** In a cluster, a closed worker stays for a while, to refuse its delayed requests. */
+  readonly all = new Map<string, Worker>();
+
+  /** Returns the worker, which its first request adds. */
+  hear(
+    identity: WorkerIdentity,
+    node: PeerIdentity | undefined,
+    nowMs: number,
+    takeMemory: (bytes: number) => boolean,
+  ): Worker | QueueError {
+    let worker = this.all.get(identity.id);
+    if (worker === undefined) {
+      worker = new Worker(identity, node);
+      if (this.all.size >= WORKERS_MAX || !takeMemory(worker.byteLength))
+        return queueError('member-limit', 'The queue or its owner has reached the limit on workers.');
+      this.all.set(worker.id, worker);
+    }
+    worker.heardAtMs = nowMs;
+    return worker;
+  }
+
+  filterMembers(): (Worker & { readonly member: FilterMember })[] {
+    return [...this.all.values()].filter(
+      (worker): worker is Worker & { readonly member: FilterMember } => worker.hasJoined && !worker.isClosed,
+    );
+  }
+}
