@@ -11,15 +11,15 @@ const LAYERS = {
   '': 'test src protocols storage',
   'storage/':
     'backup inspect replica repair volume log-dirs state compression compaction partition recovery read write journal producers indexes cache segments compressed leveldb files format base',
-  'protocols/': 'delayed sinks kafka mqtt net port',
+  'protocols/': 'delayed sinks kafka mqtt queues net port',
   'protocols/kafka/':
-    'client network handlers requests quotas security configs fetch groups transactions records messages wire',
+    'client network handlers requests quotas security configs shares fetch groups transactions records messages wire',
   'protocols/mqtt/':
-    'admin bridge handlers transports cluster standalone system security share retained persistence devices delivery backlog order publish session state-records subscriptions output mapping records limits packets',
+    'admin bridge handlers transports cluster standalone system security queue share retained persistence devices delivery backlog order publish session state-records subscriptions output mapping records limits packets',
   'protocols/mqtt/cluster/': 'shares sessions devices retained',
   'src/': 'dashboard aedes cli embedded admin lifecycle cluster backup security hub metrics logging config',
   'src/admin/':
-    'dashboard cluster monitoring openapi node delayed sinks mqtt transactions groups tail records topics security auth http',
+    'dashboard cluster monitoring openapi node delayed sinks mqtt queues transactions groups tail records topics security auth http',
   'src/cluster/':
     'offline operations topics forwarding volume replication controller membership metadata peers etcd',
   'src/cli/': 'backup bench log messages admin init server credentials terminal',

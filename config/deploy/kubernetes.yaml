@@ -50,6 +50,7 @@ data:
     [mqtt]
     copied_headers = "ignore"
     delayed_publish = true
+    queues = true
     denied_action = "drop"
 
     [log]

@@ -14,6 +14,7 @@ import type { RefusedBatches } from './refused-batches.ts';
 import { CLUSTER_NAME } from './security/acls.ts';
 import type { Authentication } from './security/authentication.ts';
 import type { KafkaSettings } from './settings.ts';
+import type { ShareSessions } from './shares/sessions.ts';
 import type { TransactionCoordinator } from './transactions/coordinator.ts';
 import { finishRequestHeader, writeResponseFrame } from './wire/headers.ts';
 import type { Message } from './wire/message.ts';
@@ -31,6 +32,7 @@ export interface KafkaContext extends FetchContext {
   readonly transactions: TransactionCoordinator;
   readonly refusedBatches: RefusedBatches;
   readonly fetchSessions: FetchSessions;
+  readonly shareSessions: ShareSessions;
   readonly apis: readonly Api[];
   listeners(): readonly ListenerView[];
   readonly counters: KafkaCounters;

@@ -38,6 +38,7 @@ import { Connection } from './network/connection.ts';
 import { BatchEncoder } from './records/batch-encoder.ts';
 import { RefusedBatches } from './refused-batches.ts';
 import { changeSettings, type KafkaOptions, kafkaSettings } from './settings.ts';
+import { ShareSessions } from './shares/sessions.ts';
 import { TransactionCoordinator } from './transactions/coordinator.ts';
 import { type TransactionStatistics, transactionStatistics } from './transactions/statistics.ts';
 import { createTransactionAdmin } from './transactions/transaction-admin.ts';
@@ -62,6 +63,7 @@ export async function openKafkaContext(
 ): Promise<Omit<KafkaContext, 'listeners'>> {
   const settings = kafkaSettings(options, hub.access.enforced);
   const groups = await GroupCoordinator.open(hub, settings.groups);
+  hub.queues.serveGroupIds((id) => groups.store.get(id) !== undefined);
   const offsets = new GroupOffsets(hub, groups, settings.offsets);
   const transactionalOffsets = new TransactionalOffsets(hub, groups, offsets, settings.pendingOffsets);
   const transactions = await TransactionCoordinator.open(hub, settings.transactions, transactionalOffsets);
@@ -75,6 +77,7 @@ export async function openKafkaContext(
     groupAdministration: new GroupAdministration(groups),
     refusedBatches: new RefusedBatches(hub.clock),
     fetchSessions: new FetchSessions(settings.fetchSessions, hub.clock, hub.random),
+    shareSessions: new ShareSessions(),
     apis: APIS,
     encoder: new BatchEncoder(),
     rangeCache: new EncodedRangeCache(hub.clock, undefined, (bytes) => hub.keepElsewhere(bytes)),

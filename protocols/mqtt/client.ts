@@ -20,6 +20,7 @@ import type { Attachment, SessionClient, Sessions } from './persistence/sessions
 import type { SubscriptionLimits } from './persistence/subscription-limits.ts';
 import type { PublishFlow, UnstoredBytes } from './publish/publish-flow.ts';
 import type { ClientRoutes, PublishRejection, Route, Routes } from './publish/routes.ts';
+import type { QueueSubscriptions } from './queue/queue-subscriptions.ts';
 import type { RetainedMessages } from './retained/retained-messages.ts';
 import type { Authentication } from './security/authentication.ts';
 import type { Session, SessionSubscription } from './session/session.ts';
@@ -51,6 +52,7 @@ export interface Context {
   readonly clients: Map<string, Client>;
   readonly sessions: Sessions;
   readonly shared: Shares;
+  readonly queues: QueueSubscriptions;
   readonly willLimits: WillLimits;
   readonly subscriptionLimits: SubscriptionLimits;
 }

@@ -44,6 +44,8 @@ import type { SessionsOptions } from './persistence/sessions.ts';
 import { SubscriptionLimits } from './persistence/subscription-limits.ts';
 import { UnstoredBytes } from './publish/publish-flow.ts';
 import { Routes, reroute } from './publish/routes.ts';
+import { createQueueFilters } from './queue/queue-filters.ts';
+import { QueueSubscriptions } from './queue/queue-subscriptions.ts';
 import type { IndexingOptions, RetainedIndexing } from './retained/indexing.ts';
 import { RetainedMessages } from './retained/retained-messages.ts';
 import type { Session, SessionSubscription } from './session/session.ts';
@@ -97,6 +99,7 @@ const ROUTING_OPTIONS = [
   'mappings',
   'copiedHeaders',
   'delayedPublish',
+  'queues',
   'topicLevelsMax',
   'topicBytesMax',
 ] as const;
@@ -322,6 +325,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     const topics = new RecordTopics(matches, topicLevelsMax, mappings, hub.log);
     const createReader = () => new RecordReader({ cursor: hub.cursor(), clock: hub.clock, topics, counters });
     const routes = new Routes(hub, options, mappings);
+    hub.queues.serveFilters(createQueueFilters(mappings, topics));
     mappings.onReplaced(() => {
       for (const connection of this.#connections) reroute(connection, routes);
     });
@@ -407,6 +411,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       hub,
       options,
       shared,
+      queues: new QueueSubscriptions({ hub, dispatchers, counters, reader: createReader() }, options),
       counters,
       routes,
       retained,

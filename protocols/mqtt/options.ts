@@ -12,6 +12,8 @@ export const DEFAULT_OPTIONS = {
   /** Mapping rules in priority order, already validated by mapping/conflicts.ts. */
   mappings: [] as readonly MappingRule[],
   bridges: [] as readonly BridgeOptions[],
+  /** Whether `$queue/` filters join work queues. */
+  queues: false,
   copiedHeaders: 'follow' as CopiedHeaders,
   /** Whether `$delayed/<seconds>/<topic>` delays a publish. */
   delayedPublish: false,

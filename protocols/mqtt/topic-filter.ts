@@ -4,6 +4,8 @@ import { REASON } from './reason-codes.ts';
 
 /** `$share/{name}/{filter}` (section 4.8.2). */
 export const SHARE_PREFIX = '$share/';
+/** `$queue/{group}/{filter}`, if `mqtt.queues` is set. */
+export const QUEUE_PREFIX = '$queue/';
 
 export function levelCount(topic: string): number {
   let count = 1;
@@ -57,6 +59,17 @@ export function isValidSharedFilter(filter: string): boolean {
   if (nameEnd <= SHARE_PREFIX.length) return false;
   const name = filter.slice(SHARE_PREFIX.length, nameEnd);
   return isTopicName(name) && isTopicFilter(filter.slice(nameEnd + 1));
+}
+
+/** Splits a valid topic filter that starts with {@link QUEUE_PREFIX}. Undefined if it lacks a group or a filter. */
+export function parseQueueFilter(
+  text: string,
+): { readonly queue: string; readonly filter: string } | undefined {
+  const nameEnd = text.indexOf('/', QUEUE_PREFIX.length);
+  const queue = text.slice(QUEUE_PREFIX.length, nameEnd);
+  const filter = text.slice(nameEnd + 1);
+  const isValid = nameEnd > 0 && isTopicName(queue) && isTopicFilter(filter) && !isSystemTopic(filter);
+  return isValid ? { queue, filter } : undefined;
 }
 
 /** Throws on invalid syntax, which closes the connection instead of failing one subscription (section 4.13). */

@@ -18,6 +18,7 @@ import type {
   ReadResult,
   TailerHandle,
 } from './partition.ts';
+import type { Queues } from './queues.ts';
 import type { Quotas } from './quotas.ts';
 import type { RecordCursor, RecordWriter } from './records.ts';
 import type { Access, RuleAdmin } from './security.ts';
@@ -54,6 +55,7 @@ export interface Hub extends Security {
   readonly settings: HubSettings;
   readonly cluster: Cluster;
   readonly logDirs: LogDirs;
+  readonly queues: Queues;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Logger;

@@ -91,7 +91,10 @@ export class Coordinator {
     if (entry === undefined) {
       const creator = creatorOf(request);
       if (creator !== undefined && this.#context.shares.queues.refusal(creator.owner) !== undefined)
-        return queueError('limit', `The limit of ${QUEUES_MAX} queues, or this user's share of it, has been reached.`);
+        return queueError(
+          'limit',
+          `The limit of ${QUEUES_MAX} queues, or this user's share of it, has been reached.`,
+        );
       const definition = { ...NO_DEFINITION, owner: creator?.owner };
       entry = this.#load(statePartition, name, { definition, progress: new Map() });
     }
@@ -105,7 +108,10 @@ export class Coordinator {
     const isConsumerGroup = () => this.#options.isConsumerGroup(name);
     entry.callCount++;
     try {
-      const reply = await OPERATIONS[method]({ dispatcher, queue, from, exclusive, isConsumerGroup }, request);
+      const reply = await OPERATIONS[method](
+        { dispatcher, queue, from, exclusive, isConsumerGroup },
+        request,
+      );
       return queue.isClosed ? undefined : reply;
     } catch (error) {
       this.#hub.log.error('queue-failed', { queue: name, error });
@@ -173,7 +179,13 @@ export class Coordinator {
     };
     const queue: Queue = new Queue(this.#context, storage, name, stored);
     const dispatcher = new Dispatcher(queue);
-    const entry = { dispatcher, statePartition, callCount: 0, lastExclusive: Promise.resolve(), reportedDiscards: 0 };
+    const entry = {
+      dispatcher,
+      statePartition,
+      callCount: 0,
+      lastExclusive: Promise.resolve(),
+      reportedDiscards: 0,
+    };
     this.#entries.set(name, entry);
     return entry;
   }
@@ -223,7 +235,9 @@ export class Coordinator {
 }
 
 /** The client whose request may create a queue, if it is such a request. */
-export function creatorOf(request: Request<keyof Methods>): { readonly owner: string | undefined } | undefined {
+export function creatorOf(
+  request: Request<keyof Methods>,
+): { readonly owner: string | undefined } | undefined {
   if ('worker' in request) {
     const { member } = request.worker;
     return typeof member === 'string' || !('recordsMax' in request) ? undefined : member;

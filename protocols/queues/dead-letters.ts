@@ -1,7 +1,14 @@
 // Writes a queue's dead letters (KIP-1191), and sends them back. A record stays pending until its dead letter is
 // durable, so a crash can repeat a dead letter but not lose one.
 import { CONFINED_COPY } from '../confined-copy.ts';
-import type { Partition, QueueError, RecordCursor, RecordWriter, Redriven, TopicView } from '../port/index.ts';
+import type {
+  Partition,
+  QueueError,
+  RecordCursor,
+  RecordWriter,
+  Redriven,
+  TopicView,
+} from '../port/index.ts';
 import { queueError } from './errors.ts';
 import type { PendingRecord } from './lane.ts';
 import { visitRecords } from './log-reads.ts';
@@ -105,7 +112,9 @@ export class DeadLetters {
         queue.hub.publish(target, (writer) => this.#encode(writer, source, record, content)),
       ),
     );
-    const written = writes.filter((_write, at) => results[at]!.refused === undefined).map(({ record }) => record);
+    const written = writes
+      .filter((_write, at) => results[at]!.refused === undefined)
+      .map(({ record }) => record);
     const finishFailure = await this.#finish(partition, written, 'deadLettered');
     return results.find((result) => result.refused !== undefined)?.message ?? finishFailure;
   }
@@ -129,7 +138,9 @@ export class DeadLetters {
     const topic = hub.topics.get(name);
     if (topic === undefined) return `topic "${name}" does not exist; create it with ${ENABLING_CONFIG}=true`;
     const enabling = hub.topics.describeConfig(name)?.find((entry) => entry.name === ENABLING_CONFIG);
-    return enabling?.value.toLowerCase() === 'true' ? topic : `topic "${name}" must set ${ENABLING_CONFIG}=true`;
+    return enabling?.value.toLowerCase() === 'true'
+      ? topic
+      : `topic "${name}" must set ${ENABLING_CONFIG}=true`;
   }
 
   /** A record that retention or compaction has removed gets a dead letter without content. */
@@ -163,7 +174,13 @@ export class DeadLetters {
     writer.startRecord(this.#queue.hub.clock.now(), key, Math.min(0, keyEnd), keyEnd, headers.length);
     for (const [name, value] of headers) {
       const bytes = Buffer.concat([name, value ?? EMPTY]);
-      writer.header(bytes, 0, name.length, value === null ? -1 : name.length, value === null ? -1 : bytes.length);
+      writer.header(
+        bytes,
+        0,
+        name.length,
+        value === null ? -1 : name.length,
+        value === null ? -1 : bytes.length,
+      );
     }
     const valueEnd = content.value?.length ?? -1;
     // A copied `mqtt.topic` header must not send the dead letter to the subscribers of the original.
@@ -174,7 +191,8 @@ export class DeadLetters {
   async redrive(countMax: number): Promise<Redriven | QueueError> {
     const queue = this.#queue;
     const { hub, name, settings } = queue;
-    const topic = settings.deadLetterTopic === undefined ? undefined : hub.topics.get(settings.deadLetterTopic);
+    const topic =
+      settings.deadLetterTopic === undefined ? undefined : hub.topics.get(settings.deadLetterTopic);
     if (topic === undefined) return queueError('invalid', `Queue "${name}" has no dead-letter topic.`);
     const unanswered = await hub.cluster.multiNode?.dataPlane.refreshOffsets(topic.name);
     const result = { count: 0, missing: 0, isComplete: !unanswered?.length };
@@ -191,7 +209,10 @@ export class DeadLetters {
           letter.offset < endOffset && result.count < countMax && this.#revive(letter, result);
         const next = await visitRecords(queue.cursor, log, { offset, maxBytes: REDRIVE_READ_BYTES }, visit);
         if (typeof next === 'string') return queueError('unavailable', `Cannot read ${topic.name}: ${next}`);
-        const positions = topic.partitions.map((each) => [partitionKey(each), each === log ? next : positionOf(each)]);
+        const positions = topic.partitions.map((each) => [
+          partitionKey(each),
+          each === log ? next : positionOf(each),
+        ]);
         queue.define({ redriven: Object.fromEntries(positions) });
         if (next > offset && ++reads < REDRIVE_READS_MAX) continue;
         result.isComplete = false;
@@ -217,7 +238,12 @@ export class DeadLetters {
     const log = queue.hub.topics.partition(fields.get('topic') ?? '', Number(fields.get('partition')));
     const partition = log && queue.partitions.get(partitionKey(log));
     const offset = Number(fields.get('offset'));
-    if (log === undefined || partition === undefined || !Number.isSafeInteger(offset) || offset < log.logStartOffset) {
+    if (
+      log === undefined ||
+      partition === undefined ||
+      !Number.isSafeInteger(offset) ||
+      offset < log.logStartOffset
+    ) {
       result.missing++;
       return true;
     }
@@ -232,12 +258,20 @@ const EMPTY = Buffer.alloc(0);
 
 /** Public source attributes become headers, as they do for a Kafka consumer. */
 function copyContent(record: RecordCursor): Content {
-  const copy = (start: number, end: number) => (end < 0 ? null : Buffer.from(record.bytes.subarray(start, end)));
-  const field = (): Header => [copy(record.nameStart, record.nameEnd)!, copy(record.itemStart, record.itemEnd)];
+  const copy = (start: number, end: number) =>
+    end < 0 ? null : Buffer.from(record.bytes.subarray(start, end));
+  const field = (): Header => [
+    copy(record.nameStart, record.nameEnd)!,
+    copy(record.itemStart, record.itemEnd),
+  ];
   const headers: Header[] = [];
   while (record.nextHeader()) headers.push(field());
   while (record.nextAttribute()) if (record.bytes[record.nameStart] !== 0x5f) headers.push(field());
-  return { key: copy(record.keyStart, record.keyEnd), value: copy(record.valueStart, record.valueEnd), headers };
+  return {
+    key: copy(record.keyStart, record.keyEnd),
+    value: copy(record.valueStart, record.valueEnd),
+    headers,
+  };
 }
 
 function byteLengthOf({ key, value, headers }: Content): number {

@@ -64,7 +64,8 @@ export class Deliveries {
   /** False if no worker could acquire anything. */
   mayHaveAvailable({ spanMax }: DeliveryRules): boolean {
     return (
-      this.pendingCount > this.#heldCount + this.#dyingCount || this.#lanes.some((lane) => lane.room(spanMax) > 0)
+      this.pendingCount > this.#heldCount + this.#dyingCount ||
+      this.#lanes.some((lane) => lane.room(spanMax) > 0)
     );
   }
 
@@ -236,7 +237,8 @@ export class Deliveries {
       this.#lock(record, nowMs + rules.lockMs);
       return;
     }
-    if (outcome === 'decline') record.declinedBy = (record.declinedBy ?? new Set<string>()).add(record.holder!);
+    if (outcome === 'decline')
+      record.declinedBy = (record.declinedBy ?? new Set<string>()).add(record.holder!);
     this.#unlock(record);
     switch (outcome) {
       case 'accept':

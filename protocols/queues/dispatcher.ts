@@ -176,7 +176,11 @@ export class Dispatcher {
 
   #giveBack(worker: Worker, grants: readonly Grant[]): void {
     for (const { runs, ...id } of grants)
-      this.#apply(worker, { ...id, acknowledgements: runs.map((run) => ({ ...run, outcome: 'return' })) }, 'each');
+      this.#apply(
+        worker,
+        { ...id, acknowledgements: runs.map((run) => ({ ...run, outcome: 'return' })) },
+        'each',
+      );
   }
 
   async acknowledge(
@@ -187,11 +191,16 @@ export class Dispatcher {
     const { queue } = this;
     const errors = partitions.map((partition) => this.#apply(worker, partition, mode) ?? null);
     // A renewal writes nothing, so only a confirmation shows that this node still coordinates the queue.
-    const failure = queue.writer.isIdle && !(await queue.storage.confirm()) ? UNAVAILABLE : await queue.flush();
+    const failure =
+      queue.writer.isIdle && !(await queue.storage.confirm()) ? UNAVAILABLE : await queue.flush();
     return { errors: errors.map((error) => error ?? failure ?? null), lockMs: queue.settings.lockMs };
   }
 
-  #apply(worker: Worker, request: PartitionAcknowledgements, mode: 'atomic' | 'each'): QueueError | undefined {
+  #apply(
+    worker: Worker,
+    request: PartitionAcknowledgements,
+    mode: 'atomic' | 'each',
+  ): QueueError | undefined {
     const { queue } = this;
     const { acknowledgements } = request;
     const partition = queue.partitions.get(partitionKey(request));
@@ -202,7 +211,12 @@ export class Dispatcher {
     if (problem === 'unacquired') return queueError('invalid', 'The offsets are past the acquired records.');
     if (problem === 'not-held')
       return queueError('not-held', 'The member does not hold the record. Its lock may have expired.');
-    partition.deliveries.acknowledge(worker.id, acknowledgements, queue.settings, queue.hub.clock.monotonic());
+    partition.deliveries.acknowledge(
+      worker.id,
+      acknowledgements,
+      queue.settings,
+      queue.hub.clock.monotonic(),
+    );
     if (acknowledgements.some(({ outcome }) => outcome !== 'renew')) this.#onSettled(partition);
     return undefined;
   }

@@ -50,7 +50,8 @@ export class Membership {
     }
     const topics = request.topics ?? known?.topics ?? [];
     const assignment = assign(topics);
-    const hasChanged = JSON.stringify([topics, assignment]) !== JSON.stringify([known?.topics, known?.assignment]);
+    const hasChanged =
+      JSON.stringify([topics, assignment]) !== JSON.stringify([known?.topics, known?.assignment]);
     if (hasChanged) this.epoch++;
     this.members.set(memberId, {
       memberId,
@@ -63,19 +64,30 @@ export class Membership {
       previousEpoch: request.memberEpoch,
       expiresAtMs: nowMs + sessionTimeoutMs,
     });
-    const mayLackAssignment = hasChanged || request.topics !== null || request.memberEpoch !== known?.memberEpoch;
-    return { memberEpoch: this.epoch, heartbeatIntervalMs, assignment: mayLackAssignment ? assignment : null };
+    const mayLackAssignment =
+      hasChanged || request.topics !== null || request.memberEpoch !== known?.memberEpoch;
+    return {
+      memberEpoch: this.epoch,
+      heartbeatIntervalMs,
+      assignment: mayLackAssignment ? assignment : null,
+    };
   }
 
   #check({ memberId, memberEpoch }: QueueHeartbeat, known: Member | undefined): QueueError | undefined {
     if (known === undefined) {
       if (memberEpoch !== 0) return queueError('unknown-member', `Member ${memberId} is not in the group.`);
       if (this.members.size < KAFKA_MEMBERS_MAX) return undefined;
-      return queueError('member-limit', `The group has reached its limit of ${KAFKA_MEMBERS_MAX} Kafka members.`);
+      return queueError(
+        'member-limit',
+        `The group has reached its limit of ${KAFKA_MEMBERS_MAX} Kafka members.`,
+      );
     }
     if (memberEpoch <= 0 || memberEpoch === known.memberEpoch || memberEpoch === known.previousEpoch)
       return undefined;
-    return queueError('fenced-member', `Member epoch ${memberEpoch} is not ${known.memberEpoch}. Join again.`);
+    return queueError(
+      'fenced-member',
+      `Member epoch ${memberEpoch} is not ${known.memberEpoch}. Join again.`,
+    );
   }
 
   expire(nowMs: number): void {

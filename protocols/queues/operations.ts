@@ -37,7 +37,11 @@ export const OPERATIONS: Operations = {
     const assign = (names: readonly string[]): QueueAssignment[] =>
       names
         .flatMap((name) => queue.hub.topics.get(name) ?? [])
-        .map(({ name, topicId, partitions }) => ({ topic: name, topicId, partitionCount: partitions.length }));
+        .map(({ name, topicId, partitions }) => ({
+          topic: name,
+          topicId,
+          partitionCount: partitions.length,
+        }));
     return queue.membership.heartbeat(request, assign, queue.settings, queue.hub.clock.monotonic());
   },
 
@@ -146,7 +150,9 @@ function checkEmpty({ name, hasMembers }: Queue): QueueError | undefined {
 }
 
 function hear({ queue, from }: Call, identity: WorkerIdentity): Worker | QueueError {
-  return queue.workers.hear(identity, from, queue.hub.clock.monotonic(), (bytes) => queue.takeMemberBytes(bytes));
+  return queue.workers.hear(identity, from, queue.hub.clock.monotonic(), (bytes) =>
+    queue.takeMemberBytes(bytes),
+  );
 }
 
 async function checkName({ queue, isConsumerGroup }: Call): Promise<QueueError | undefined> {
@@ -168,7 +174,10 @@ async function join(call: Call, worker: Worker, { filter }: FilterMember): Promi
     return queueError('invalid', `A queue's filter can have at most ${FILTER_BYTES_MAX} bytes.`);
   const current = queue.definition.filter;
   if (current !== undefined && current !== filter)
-    return queueError('filter-conflict', `Queue "${queue.name}" has another filter. Use that, or delete the queue.`);
+    return queueError(
+      'filter-conflict',
+      `Queue "${queue.name}" has another filter. Use that, or delete the queue.`,
+    );
   if (current === undefined) {
     const refusal = await checkName(call);
     if (refusal !== undefined) return refusal;

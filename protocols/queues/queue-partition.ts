@@ -95,11 +95,14 @@ export class QueuePartition {
   /** Starts a scan if a lane is about to run out of records. Resolves when that scan has ended. */
   scan(): Promise<void> | undefined {
     const { log } = this;
-    if (this.#scanning !== undefined || log === undefined || this.#isPaused || this.#isClosed) return this.#scanning;
+    if (this.#scanning !== undefined || log === undefined || this.#isPaused || this.#isClosed)
+      return this.#scanning;
     this.#followLogStart();
     const endOffset = this.#endOffset(log);
     const [lane] = this.#activeLanes()
-      .filter(({ upcomingCount, scannedOffset }) => upcomingCount < SCAN_AHEAD_RECORDS && scannedOffset < endOffset)
+      .filter(
+        ({ upcomingCount, scannedOffset }) => upcomingCount < SCAN_AHEAD_RECORDS && scannedOffset < endOffset,
+      )
       .sort((left, right) => right.scannedOffset - left.scannedOffset);
     if (lane === undefined) return undefined;
     this.#scanning = this.#scan(log, lane)

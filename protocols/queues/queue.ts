@@ -148,7 +148,9 @@ export class Queue implements PartitionHost {
       const previous = this.partitions.get(key);
       if (previous !== undefined && existing === 'kept') continue;
       if (previous !== undefined) this.remove(previous);
-      this.markChanged(this.#add(key, { lanes: [{ next, pending: [] }], isWhole: previous?.isWhole ?? false }));
+      this.markChanged(
+        this.#add(key, { lanes: [{ next, pending: [] }], isWhole: previous?.isWhole ?? false }),
+      );
     }
     void this.storeStarts();
     return undefined;

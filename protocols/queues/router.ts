@@ -1,6 +1,6 @@
 // Passes each request to its queue's coordinator, on this node or another.
 import { nextTurn } from '../../storage/base/event-loop.ts';
-import { delay } from '../../storage/base/timeout.ts';
+import { delay, settledWithin } from '../../storage/base/timeout.ts';
 import type {
   FilterMember,
   Hub,
@@ -19,6 +19,7 @@ import { LocalWorker } from './worker.ts';
 
 const REQUEST_TIMEOUT_MS = 10_000;
 const GROUP_CHECK_TIMEOUT_MS = 2_000;
+const SETTLE_MS = 300;
 const LIST_ATTEMPTS = 4;
 const LIST_RETRY_MS = 250;
 
@@ -85,7 +86,11 @@ export class Router {
     return reply;
   };
 
-  async #route<Name extends keyof Methods>(method: Name, queue: string, request: Request<Name>): Promise<Reply<Name>> {
+  async #route<Name extends keyof Methods>(
+    method: Name,
+    queue: string,
+    request: Request<Name>,
+  ): Promise<Reply<Name>> {
     const { cluster, topics } = this.#hub;
     const isCreating = creatorOf(request) !== undefined;
     if (isCreating && (queue === '' || Buffer.byteLength(queue) > NAME_BYTES_MAX))
@@ -96,7 +101,8 @@ export class Router {
     }
     const coordinator = this.#coordinator ?? (await this.open());
     if (coordinator === undefined) return UNAVAILABLE;
-    if (cluster.multiNode === undefined) return (await coordinator.serve(method, queue, request)) ?? UNAVAILABLE;
+    if (cluster.multiNode === undefined)
+      return (await coordinator.serve(method, queue, request)) ?? UNAVAILABLE;
     const partition = topics.partition(STATE_TOPIC, coordinator.table.partitionOf(queue))!;
     const waitMs = 'waitMs' in request ? Math.min(request.waitMs, WAIT_MS_MAX) : 0;
     const reply = await cluster.multiNode.dataPlane.askLeader<Envelope, Reply<Name>>(
@@ -127,7 +133,10 @@ export class Router {
     }
     // An older node could be elected to lead a state partition, which it cannot serve.
     if (!cluster.multiNode?.awaitsLevel3()) return undefined;
-    return queueError('awaits-upgrade', 'Queues need feature level 3. Upgrade all nodes, then run "polylog cluster upgrade".');
+    return queueError(
+      'awaits-upgrade',
+      'Queues need feature level 3. Upgrade all nodes, then run "polylog cluster upgrade".',
+    );
   }
 
   worker(queue: string, member: FilterMember | string): QueueWorker {
@@ -138,7 +147,9 @@ export class Router {
     for (let attempt = 1; ; attempt++) {
       const lists = await this.#listByNode(scope);
       if (!lists.includes(undefined))
-        return { queues: [...new Map(lists.flatMap((list) => list!.map((queue) => [queue.name, queue]))).values()] };
+        return {
+          queues: [...new Map(lists.flatMap((list) => list!.map((queue) => [queue.name, queue]))).values()],
+        };
       if (attempt === LIST_ATTEMPTS || scope === 'node') return UNAVAILABLE;
       await delay(this.#hub.clock, LIST_RETRY_MS);
     }
@@ -148,8 +159,11 @@ export class Router {
     const { cluster } = this.#hub;
     const { multiNode } = cluster;
     const coordinator = await this.open();
-    if (coordinator === undefined || multiNode === undefined || scope === 'node') return [await coordinator?.list()];
-    const leaders = Array.from({ length: coordinator.table.partitions }, (_, at) => cluster.leaderOf(STATE_TOPIC, at));
+    if (coordinator === undefined || multiNode === undefined || scope === 'node')
+      return [await coordinator?.list()];
+    const leaders = Array.from({ length: coordinator.table.partitions }, (_, at) =>
+      cluster.leaderOf(STATE_TOPIC, at),
+    );
     return Promise.all(
       [...new Set(leaders)].map(async (nodeId) => {
         if (nodeId < 0) return undefined;
@@ -171,7 +185,12 @@ export class Router {
     const nodeId = cluster.coordinatorOf('group', id);
     if (nodeId < 0) return false;
     const { peers } = cluster.multiNode;
-    const result = await peers.request<string, boolean>(nodeId, 'queue.is-consumer-group', id, GROUP_CHECK_TIMEOUT_MS);
+    const result = await peers.request<string, boolean>(
+      nodeId,
+      'queue.is-consumer-group',
+      id,
+      GROUP_CHECK_TIMEOUT_MS,
+    );
     return result.failed === undefined && result.reply;
   }
 
@@ -182,7 +201,11 @@ export class Router {
   /** Waits for the acknowledgements of the clients that have just been disconnected. */
   async close(): Promise<void> {
     this.#isClosed = true;
-    while (this.#settlements.size > 0) await Promise.all(this.#settlements).then(nextTurn);
+    const settling = (async () => {
+      do await Promise.all(this.#settlements).then(nextTurn);
+      while (this.#settlements.size > 0);
+    })();
+    await settledWithin(settling, SETTLE_MS);
     for (const stop of this.#stopServing) stop();
     await (await this.#opening)?.close();
   }

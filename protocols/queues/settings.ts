@@ -85,14 +85,18 @@ const DEFINITIONS = new Map<string, Definition>([
   ['share.session.timeout.ms', int(45_000, 45_000, 60_000, 'When a silent Kafka member is removed.')],
 ]);
 
-const DURATION = /^by_duration:P(?=.)(?:(\d{1,9})D)?(?:T(?=.)(?:(\d{1,9})H)?(?:(\d{1,9})M)?(?:(\d{1,12}(?:\.\d{1,9})?)S)?)?$/i;
+const DURATION =
+  /^by_duration:P(?=.)(?:(\d{1,9})D)?(?:T(?=.)(?:(\d{1,9})H)?(?:(\d{1,9})M)?(?:(\d{1,12}(?:\.\d{1,9})?)S)?)?$/i;
 
 function parseStartAgeMs(value: string): number | undefined {
   if (value === 'latest') return 0;
   if (value === 'earliest') return Number.POSITIVE_INFINITY;
   const match = DURATION.exec(value);
   if (match === null) return undefined;
-  return [86_400_000, 3_600_000, 60_000, 1000].reduce((sum, ms, at) => sum + ms * Number(match[at + 1] ?? 0), 0);
+  return [86_400_000, 3_600_000, 60_000, 1000].reduce(
+    (sum, ms, at) => sum + ms * Number(match[at + 1] ?? 0),
+    0,
+  );
 }
 
 export function changeOverrides(
@@ -103,9 +107,14 @@ export function changeOverrides(
   for (const { name, value } of changes) {
     const definition = DEFINITIONS.get(name);
     if (value === null) overrides.delete(name);
-    else if (definition === undefined) return queueError('invalid-config', `Unknown queue setting "${name}".`);
+    else if (definition === undefined)
+      return queueError('invalid-config', `Unknown queue setting "${name}".`);
     else if (definition.isValid(value.trim())) overrides.set(name, value.trim());
-    else return queueError('invalid-config', `Setting "${name}" must be ${definition.expected}, not "${value}".`);
+    else
+      return queueError(
+        'invalid-config',
+        `Setting "${name}" must be ${definition.expected}, not "${value}".`,
+      );
   }
   return { overrides: Object.fromEntries(overrides) };
 }

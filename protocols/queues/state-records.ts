@@ -39,7 +39,11 @@ export function definitionRecord(queue: string, definition: Definition | undefin
   return { key: json(['queue', queue]), value: definition === undefined ? null : json(definition) };
 }
 
-export function progressRecord(queue: string, key: string, progress: StoredProgress | undefined): StateRecord {
+export function progressRecord(
+  queue: string,
+  key: string,
+  progress: StoredProgress | undefined,
+): StateRecord {
   return { key: json(['progress', queue, key]), value: progress === undefined ? null : json(progress) };
 }
 

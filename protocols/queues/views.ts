@@ -73,7 +73,11 @@ export function collectQueue(summary: QueueSummary, nowMs: number, sink: MetricS
   const labels = { queue: summary.name };
   sink.add('queue_backlog_records', summary.backlog, labels);
   sink.add('queue_in_flight_records', summary.inFlight, labels);
-  sink.add('queue_oldest_record_seconds', Math.max(0, nowMs - (summary.oldestTimestampMs ?? nowMs)) / 1000, labels);
+  sink.add(
+    'queue_oldest_record_seconds',
+    Math.max(0, nowMs - (summary.oldestTimestampMs ?? nowMs)) / 1000,
+    labels,
+  );
   sink.add('queue_members', summary.kafkaMembers, { ...labels, protocol: 'kafka' });
   sink.add('queue_members', summary.mqttMembers, { ...labels, protocol: 'mqtt' });
   sink.add('queue_failing', summary.problem === null ? 0 : 1, labels);

@@ -51,7 +51,9 @@ export class LocalWorker implements QueueWorker {
     mode: 'atomic' | 'each',
   ): Promise<Acknowledged | QueueError> {
     if (this.#closing !== undefined) return UNAVAILABLE;
-    return this.#settle(() => this.#ask('acknowledge', this.#queue, { partitions, mode, ...this.#nextRequest() }));
+    return this.#settle(() =>
+      this.#ask('acknowledge', this.#queue, { partitions, mode, ...this.#nextRequest() }),
+    );
   }
 
   async release(partitions?: readonly QueuePartitionId[]): Promise<void> {
@@ -89,7 +91,8 @@ export class LocalWorker implements QueueWorker {
     }
     progress.settleBelow(Number.POSITIVE_INFINITY, 'return');
     const acknowledgements = progress.unsent;
-    if (acknowledgements.length > 0) void this.acknowledge([{ topicId, partition, acknowledgements }], 'each');
+    if (acknowledgements.length > 0)
+      void this.acknowledge([{ topicId, partition, acknowledgements }], 'each');
     return isReadable;
   }
 

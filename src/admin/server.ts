@@ -58,6 +58,7 @@ import { replicaRoutes } from './node/replicas.ts';
 import { scrubRoutes } from './node/scrub.ts';
 import { volumeRoutes } from './node/volumes.ts';
 import { openApiRoute } from './openapi/routes.ts';
+import { queueRoutes } from './queues/routes.ts';
 import { recordRoute } from './records/get-route.ts';
 import { recordRoutes } from './records/list-route.ts';
 import { produceRoutes } from './records/produce-route.ts';
@@ -175,6 +176,7 @@ function addRoutes(server: HttpServer, options: HttpServerOptions, auth: HttpAut
   groupRoutes(server, target);
   groupOffsetRoutes(server, target);
   transactionRoutes(server, target);
+  queueRoutes(server, target);
   mqttClientRoutes(server, target);
   mqttDeviceRoutes(server, target);
   deviceMessagesRoute(server, target, limits);

@@ -13,6 +13,7 @@ import { addHealthCommand } from './admin/health.ts';
 import { addMappingCommands } from './admin/mapping.ts';
 import { addNodeCommands } from './admin/nodes.ts';
 import { addPartitionCommands } from './admin/partitions.ts';
+import { addQueueCommands } from './admin/queues.ts';
 import { addQuotaCommands } from './admin/quotas.ts';
 import { addReloadCommand } from './admin/reload.ts';
 import { addRetainedCommands } from './admin/retained.ts';
@@ -170,6 +171,7 @@ function buildProgram(io: CliIo, finish: (exitCode: number) => void): Command {
   addAccessCommands(cli);
   addBackupCommands(cli);
   addLogCommands(cli);
+  addQueueCommands(cli);
   addTransactionCommands(cli);
   addQuotaCommands(cli);
   addBenchCommands(cli);

@@ -27,6 +27,10 @@ export const mqttSchema = z
       description:
         'Routing of an MQTT message that was copied to another Kafka topic with its headers. "follow": to its original MQTT topic again. "ignore" (recommended): as a non-retained record of the new topic.',
     }),
+    queues: z.boolean().prefault(false).meta({
+      description:
+        'Whether `$queue/<group>/<filter>` joins a work queue (recommended). Otherwise it is an ordinary topic filter.',
+    }),
     denied_action: z.enum(['disconnect', 'drop']).prefault('disconnect').meta({
       description:
         'Handling of a forbidden MQTT 3 publish, and of a forbidden will in any version. "disconnect": closes the connection or refuses the CONNECT. "drop" (recommended): accepts it, discards the message and audits the denial, as Mosquitto does.',
@@ -141,6 +145,7 @@ export function resolveMqtt(mqtt: z.output<typeof mqttSchema>) {
   return {
     packetBytesMax: Math.min(mqtt.max_packet_size, MQTT_PACKET_BYTES_MAX),
     copiedHeaders: mqtt.copied_headers,
+    queues: mqtt.queues,
     deniedAction: mqtt.denied_action,
     delayedPublish: mqtt.delayed_publish,
     connectTimeoutMs: mqtt.connect_timeout,

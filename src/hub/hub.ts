@@ -1,5 +1,6 @@
 // Implements `Hub`, the interface that the protocol front ends use, on the local stores. The hub owns the log tailers
 // and state tables; the broker owns the stores.
+
 import type {
   AppendRejected,
   Clock,
@@ -19,6 +20,7 @@ import type {
   StateTableOptions,
   TailerHandle,
 } from '../../protocols/port/index.ts';
+import { LazyQueues } from '../../protocols/queues/queues.ts';
 import type { RemovalGuard } from '../../storage/base/log-types.ts';
 import { createMemoryBudget, type MemoryBudget } from '../../storage/base/memory-budget.ts';
 import { partitionOfKey } from '../../storage/base/murmur2.ts';
@@ -185,6 +187,7 @@ export class LocalHub implements Hub {
   readonly random: Random;
   readonly log: Logger;
   readonly memory: MemoryBudget;
+  readonly queues = new LazyQueues(this);
   readonly #declaredTopics: DeclaredTopics;
   readonly #liveSettings: LiveSettings;
   readonly #store: LogStore;

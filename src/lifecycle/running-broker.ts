@@ -173,6 +173,7 @@ class RunningBroker implements Broker {
       await this.#openNode();
       const { node } = this.#components;
       this.#requireNotHalted();
+      await node.hub.queues.start();
       await this.#frontEnds.start(node.hub, this.#config, this.#options.alwaysOpen);
       await node.onListening(this.listeners());
       this.#requireNotHalted();
@@ -243,6 +244,7 @@ class RunningBroker implements Broker {
 
   collect(sink: MetricSink): void {
     this.#frontEnds.collect(sink);
+    this.#node?.hub.queues.collect(sink);
     this.#node?.security.collect(sink);
     this.#node?.collect?.(sink);
     for (const { use, bytes, bytesMax } of this.#components.node.store.buffers) {
@@ -410,6 +412,8 @@ class RunningBroker implements Broker {
     );
     const closeMs = this.#config.cluster === undefined ? CLOSE_MS : CLUSTER_FRONT_END_CLOSE_MS;
     await Promise.all(frontEnds.map((frontEnd) => close(frontEnd.protocol, closeMs, () => frontEnd.close())));
+    const queues = this.#node?.hub.queues;
+    if (queues !== undefined) await close('queues', closeMs, () => queues.close());
     // The admin API closes after the front ends, so health checks report "not ready" during the drain.
     const { admin } = this.#frontEnds;
     if (admin !== undefined) await close('admin', CLOSE_MS, () => admin.close());

@@ -80,6 +80,7 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'mqtt-publish-refused': 'A publish was rejected.',
     'mqtt-queue-limit': 'Queued messages were skipped because a queue limit was exceeded.',
     'mqtt-queue-not-read': "A client's queued messages could not be read.",
+    'mqtt-queue-refused': 'A client could not join a queue. `reason` says why.',
     'mqtt-replay-failed': 'The replay start position could not be found. Only new messages are delivered.',
     'mqtt-replay-zone-assumed': "A replay start time had no zone and was read in the hub's time zone.",
     'mqtt-resumption-failed': 'The in-flight messages of a resumed session could not be resent.',
@@ -113,6 +114,10 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'log-level-changed': 'A log level was changed, or a temporary level expired.',
   },
   hub: {
+    'queue-dead-letter-failed':
+      'Dead letters could not be written. Their records wait, and the write is retried.',
+    'queue-failed': 'A queue met an unexpected error. Its records stay pending.',
+    'queue-records-discarded': 'A queue without a dead-letter topic gave up rejected or exhausted records.',
     'backup-completed': 'A backup was sent completely.',
     'backup-failed': 'A backup was refused or ended early.',
     'backup-started': 'A snapshot was taken and is being sent to the named user.',

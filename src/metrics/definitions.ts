@@ -210,6 +210,16 @@ export const METRICS = {
   ),
 
   config_reload_total: counter('Configuration reloads', 'result'),
+
+  queue_backlog_records: gauge('Unfinished records of a queue, including those in flight', 'queue'),
+  queue_in_flight_records: gauge('Records that members of a queue hold', 'queue'),
+  queue_oldest_record_seconds: gauge("Age of a queue's oldest unfinished record", 'queue'),
+  queue_members: gauge('Members of a queue', 'queue', 'protocol'),
+  queue_failing: gauge(
+    '1 if a queue cannot read its records, store its state or write dead letters',
+    'queue',
+  ),
+  queue_records_total: counter('Outcomes of the records of a queue', 'queue', 'outcome'),
 } as const satisfies Readonly<Record<string, MetricDefinition>>;
 
 export type MetricName = keyof typeof METRICS;

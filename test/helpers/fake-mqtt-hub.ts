@@ -22,6 +22,7 @@ import type {
   Topics,
   TopicView,
 } from '../../protocols/port/index.ts';
+import { LazyQueues } from '../../protocols/queues/queues.ts';
 import { illegalTopicName, isReservedTopicName } from '../../src/config/definitions/topic-names.ts';
 import type { HubPartition } from '../../src/hub/partition.ts';
 import { ReadyTailers } from '../../src/hub/ready-tailers.ts';
@@ -221,6 +222,7 @@ export class FakePartition implements Partition {
 }
 
 export class FakeHub implements Hub {
+  readonly queues = new LazyQueues(this);
   readonly clock = new TestClock(1_700_000_000_000);
   readonly log = new TestLog();
   readonly memory = createMemoryBudget(this.clock);

@@ -37,6 +37,7 @@ import { readmeTryIt } from './readme.ts';
 import { restarts } from './restarts.ts';
 import { reusedSequenceCase } from './reused-sequence.ts';
 import { sinkFaults } from './sink-faults.ts';
+import { shareGroupCases } from './share-groups.ts';
 import { streamsCases, streamsExactlyOnce } from './streams.ts';
 import { supervisionCases } from './supervision.ts';
 import { topicTools } from './topic-tools.ts';
@@ -66,6 +67,7 @@ const cases: readonly InteropCase[] = [
   ...goClients,
   ...javaClients,
   ...kafkaSecurity,
+  ...shareGroupCases,
   ...streamsCases,
   ...connectCases,
   ...transactionCases,

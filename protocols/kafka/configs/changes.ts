@@ -1,10 +1,18 @@
-// Logic shared by AlterConfigs and IncrementalAlterConfigs. Only topic configs and the reassignment throttle can be altered.
+// Logic shared by AlterConfigs and IncrementalAlterConfigs. Topic configs, share group configs and the reassignment
+// throttle can be altered.
 
+import { ownerOf } from '../../owners.ts';
 import type { ClusterOperations, TopicConfigChange } from '../../port/index.ts';
 import { authorize, authorizeCluster, type Call } from '../api.ts';
 import { ERROR_CODES, type ErrorCode, TOPIC_ERROR_CODES } from '../error-codes.ts';
 import { reportInternalError } from '../internal-errors.ts';
-import { checkBrokerResource, checkTopicResource, RESOURCE_TYPES, type ResourceError } from './resources.ts';
+import {
+  checkBrokerResource,
+  checkTopicResource,
+  queueResourceError,
+  RESOURCE_TYPES,
+  type ResourceError,
+} from './resources.ts';
 
 /** The broker configs that Kafka's reassignment tool sets for `--throttle`. */
 const THROTTLE_CONFIGS = ['leader.replication.throttled.rate', 'follower.replication.throttled.rate'];
@@ -72,6 +80,7 @@ async function alterResource<R extends Resource>(
   const { hub } = call.kafka;
   if (resourceType === RESOURCE_TYPES.broker && hub.cluster.multiNode !== undefined)
     return alterThrottle(hub.cluster.multiNode.operations, changes, options.validateOnly);
+  if (resourceType === RESOURCE_TYPES.group) return alterGroup(call, resourceName, changes, options);
   if (resourceType !== RESOURCE_TYPES.topic) return checkReadOnly(changes);
   try {
     const error = await hub.topics.alterConfig(resourceName, changes, options);
@@ -85,6 +94,28 @@ async function alterResource<R extends Resource>(
       message: 'Unexpected server error. See the broker log.',
     };
   }
+}
+
+async function alterGroup(
+  { kafka: { hub }, principal }: Call,
+  groupId: string,
+  changes: readonly TopicConfigChange[],
+  { others, validateOnly }: { readonly others: 'kept' | 'reset'; readonly validateOnly: boolean },
+): Promise<ResourceError | undefined> {
+  const rejection = checkReadOnly(changes.filter(({ name }) => name.startsWith('consumer.')));
+  if (rejection !== undefined) return rejection;
+  if (changes.some(({ operation }) => operation === 'append' || operation === 'subtract'))
+    return { code: ERROR_CODES.INVALID_CONFIG, message: 'No group config is a list.' };
+  const reply = await hub.queues.ask('configure', groupId, {
+    changes: changes.map(({ name, operation, value }) => ({
+      name,
+      value: operation === 'set' ? value : null,
+    })),
+    others,
+    validateOnly,
+    owner: ownerOf(hub.access, principal),
+  });
+  return 'error' in reply ? queueResourceError(reply) : undefined;
 }
 
 /** The cluster has one rate limit for reassignments, which either config on any broker replaces. */

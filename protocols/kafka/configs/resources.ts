@@ -1,8 +1,9 @@
 // Constants and resource checks shared by the config APIs.
 
-import type { TopicConfigEntry } from '../../port/index.ts';
+import type { QueueError, TopicConfigEntry } from '../../port/index.ts';
 import { authorize, type Call } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
+import { queueFailure } from '../shares/errors.ts';
 
 export const RESOURCE_TYPES = {
   topic: 2,
@@ -12,8 +13,8 @@ export const RESOURCE_TYPES = {
   group: 32,
 } as const;
 
-/** Kafka's DYNAMIC_TOPIC_CONFIG, STATIC_BROKER_CONFIG and DEFAULT_CONFIG. */
-export const CONFIG_SOURCES = { topic: 1, hub: 4, default: 5 } as const;
+/** Kafka's DYNAMIC_TOPIC_CONFIG, STATIC_BROKER_CONFIG, DEFAULT_CONFIG and DYNAMIC_GROUP_CONFIG. */
+export const CONFIG_SOURCES = { topic: 1, hub: 4, default: 5, group: 8 } as const;
 
 export const CONFIG_TYPES = {
   boolean: 1,
@@ -54,4 +55,12 @@ export function checkBrokerResource(call: Call, name: string): ResourceError | u
     ? `Unexpected broker id, expected ${nodeId}, but received ${name}.`
     : `Broker id must be an integer, but it is '${name}'.`;
   return { code: ERROR_CODES.INVALID_REQUEST, message };
+}
+
+export function queueResourceError(error: QueueError): ResourceError {
+  const isRetriable = error.error === 'unavailable';
+  return {
+    code: isRetriable ? ERROR_CODES.REQUEST_TIMED_OUT : queueFailure(error).errorCode,
+    message: error.message,
+  };
 }

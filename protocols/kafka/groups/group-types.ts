@@ -3,7 +3,7 @@
 import type { GroupState } from './classic/group.ts';
 import type { ConsumerGroupState } from './consumer/consumer-group.ts';
 
-export type GroupType = 'classic' | 'consumer';
+export type GroupType = 'classic' | 'consumer' | 'share';
 
 export const CLASSIC_STATE_NAMES: Readonly<Record<GroupState, string>> = {
   empty: 'Empty',

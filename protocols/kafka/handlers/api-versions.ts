@@ -42,9 +42,10 @@ function handleUnsupportedVersion({ kafka }: Call): WritableOutcome {
   };
 }
 
-/** Clients need these finalized features to use the consumer protocol (KIP-848) and transactions v2 (KIP-890). */
+/** Clients need these finalized features for the consumer protocol (KIP-848), share groups (KIP-932) and KIP-890. */
 const FEATURES: readonly { readonly name: string; readonly level: number }[] = [
   { name: 'group.version', level: 1 },
+  { name: 'share.version', level: 2 },
   { name: 'transaction.version', level: 2 },
 ];
 const FEATURES_EPOCH = 1;

@@ -11,6 +11,7 @@ import {
   ConsumerGroupHeartbeatRequest,
   ConsumerGroupHeartbeatResponse,
 } from '../messages/consumer-group-heartbeat.ts';
+import { unlessShareGroup } from '../requests/share-requests.ts';
 
 const CLIENT_MEMBER_ID_VERSION_MIN = 1;
 const LEAVE_EPOCH = -1;
@@ -40,7 +41,12 @@ export const consumerGroupHeartbeat = defineApi({
       if ('errorCode' in leaveResult) return failure(leaveResult);
       return { errorCode: ERROR_CODES.NONE, memberId, memberEpoch, heartbeatIntervalMs: 0 };
     }
-    const result = await consumers.heartbeat(groupId, toHeartbeatRequest(request, call), call.principal);
+    const result = await unlessShareGroup(
+      call,
+      groupId,
+      () => groupFailure('GROUP_ID_NOT_FOUND', `Group ${groupId} is a share group.`),
+      () => consumers.heartbeat(groupId, toHeartbeatRequest(request, call), call.principal),
+    );
     if ('errorCode' in result) {
       const isUnconfirmed = await call.kafka.groups.isUnconfirmedRejection(groupId, [result.errorCode]);
       return failure(

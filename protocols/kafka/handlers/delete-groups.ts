@@ -4,6 +4,7 @@ import { authorize, type Call, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { DeleteGroupsRequest, DeleteGroupsResponse } from '../messages/delete-groups.ts';
 import { auditItem } from '../security/audit.ts';
+import { queueFailure } from '../shares/errors.ts';
 
 export const deleteGroups = defineApi({
   key: 42,
@@ -26,5 +27,9 @@ export const deleteGroups = defineApi({
 
 async function deleteGroup(call: Call, groupId: string): Promise<ErrorCode> {
   if (!authorize(call, 'delete', 'group', groupId)) return ERROR_CODES.GROUP_AUTHORIZATION_FAILED;
-  return call.kafka.groupAdministration.deleteGroup(groupId);
+  const { groupAdministration, hub } = call.kafka;
+  const code = await groupAdministration.deleteGroup(groupId);
+  if (code !== ERROR_CODES.GROUP_ID_NOT_FOUND || !hub.queues.isInUse) return code;
+  const reply = await hub.queues.ask('delete', groupId, { keepsSettings: true });
+  return 'error' in reply ? queueFailure(reply).errorCode : ERROR_CODES.NONE;
 }

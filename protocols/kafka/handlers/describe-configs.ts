@@ -15,6 +15,7 @@ import {
   CONFIG_TYPES,
   checkBrokerResource,
   checkTopicResource,
+  queueResourceError,
   RESOURCE_TYPES,
   type ResourceError,
 } from '../configs/resources.ts';
@@ -37,7 +38,7 @@ export const describeConfigs = defineApi({
   request: DescribeConfigsRequest,
   response: DescribeConfigsResponse,
   needsSync: () => true,
-  handle(request, call): DescribeConfigsResponse {
+  async handle(request, call): Promise<DescribeConfigsResponse> {
     const distinctResources = new Map(
       request.resources.map((resource) => [`${resource.resourceType}/${resource.resourceName}`, resource]),
     );
@@ -45,7 +46,7 @@ export const describeConfigs = defineApi({
     for (const resource of distinctResources.values()) {
       results.push(
         results.length < RESOURCES_MAX
-          ? describeResource(request, call, resource)
+          ? await describeResource(request, call, resource)
           : failure(resource, {
               code: ERROR_CODES.INVALID_REQUEST,
               message: `A request can describe at most ${RESOURCES_MAX} resources.`,
@@ -56,13 +57,13 @@ export const describeConfigs = defineApi({
   },
 });
 
-function describeResource(
+async function describeResource(
   request: DescribeConfigsRequest,
   call: Call,
   resource: ResourceRequest,
-): ResourceResult {
+): Promise<ResourceResult> {
   const { resourceType, resourceName } = resource;
-  const allConfigs = readResourceConfigs(call, resourceType, resourceName);
+  const allConfigs = await readResourceConfigs(call, resourceType, resourceName);
   if ('code' in allConfigs) return failure(resource, allConfigs);
   const keys = resource.configurationKeys ?? [];
   const requestedConfigs =
@@ -91,7 +92,7 @@ function readResourceConfigs(
   call: Call,
   resourceType: number,
   name: string,
-): readonly ConfigResult[] | ResourceError {
+): readonly ConfigResult[] | ResourceError | Promise<readonly ConfigResult[] | ResourceError> {
   switch (resourceType) {
     case RESOURCE_TYPES.topic:
       return (
@@ -115,10 +116,27 @@ function readResourceConfigs(
       if (!authorize(call, 'describe-configs', 'group', name))
         return authorizationError(`group ${name}`, 'group');
       if (name === '') return emptyNameError('Group');
-      return groupConfigs(call).map((config) => brokerConfigResult(config, false));
+      return readGroupConfigs(call, name);
     default:
       return { code: ERROR_CODES.INVALID_REQUEST, message: `Unknown resource type ${resourceType}.` };
   }
+}
+
+async function readGroupConfigs(call: Call, name: string): Promise<readonly ConfigResult[] | ResourceError> {
+  const reply = await call.kafka.hub.queues.ask('settings', name, {});
+  if ('error' in reply) return queueResourceError(reply);
+  const shareConfigs = reply.settings.map((setting) => {
+    const config = brokerConfigResult({ ...setting, value: setting.defaultValue }, false);
+    if (!setting.isSet) return config;
+    const synonym = { name: setting.name, value: setting.value, source: CONFIG_SOURCES.group };
+    return {
+      ...config,
+      value: setting.value,
+      configSource: synonym.source,
+      synonyms: [synonym, ...config.synonyms],
+    };
+  });
+  return [...groupConfigs(call).map((config) => brokerConfigResult(config, false)), ...shareConfigs];
 }
 
 function mayDescribeCluster(call: Call): boolean {

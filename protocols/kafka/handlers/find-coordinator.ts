@@ -1,4 +1,4 @@
-// FindCoordinator for groups and transactions, batched from version 4 (KIP-699). Share groups are not supported.
+// FindCoordinator for groups and transactions, batched from version 4 (KIP-699).
 
 import { authorize, type Call, CLOSE_CONNECTION, defineApi, type Reply } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';

@@ -1,4 +1,4 @@
-// IncrementalAlterConfigs (KIP-339), for topics only. Atomic per resource.
+// IncrementalAlterConfigs (KIP-339), for topics and share groups. Atomic per resource.
 
 import type { TopicConfigChange } from '../../port/index.ts';
 import { defineApi } from '../api.ts';

@@ -6,6 +6,7 @@ import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import type { JoinRequest } from '../groups/classic/group.ts';
 import type { JoinResult } from '../groups/effects.ts';
 import { JoinGroupRequest, JoinGroupResponse } from '../messages/join-group.ts';
+import { unlessShareGroup } from '../requests/share-requests.ts';
 
 const KNOWN_MEMBER_VERSION_MIN = 4;
 const NULL_PROTOCOL_VERSION_MIN = 7;
@@ -18,13 +19,21 @@ export const joinGroup = defineApi({
   max: 9,
   request: JoinGroupRequest,
   response: JoinGroupResponse,
-  handle(request, call): JoinGroupResponse | DeferredResponse<JoinGroupResponse> {
+  handle(request, call) {
     const { groupId, memberId } = request;
     if (groupId === '') return failure(call, ERROR_CODES.INVALID_GROUP_ID, memberId);
     if (!authorize(call, 'read', 'group', groupId))
       return failure(call, ERROR_CODES.GROUP_AUTHORIZATION_FAILED, memberId);
-    const result = call.kafka.groups.join(groupId, toJoinRequest(request, call), call.owner);
-    return DeferredResponse.of(result, (joinResult) => toResponse(call, joinResult));
+    const refuse = () => failure(call, ERROR_CODES.INCONSISTENT_GROUP_PROTOCOL, memberId);
+    return unlessShareGroup<JoinGroupResponse | DeferredResponse<JoinGroupResponse>>(
+      call,
+      groupId,
+      refuse,
+      () => {
+        const result = call.kafka.groups.join(groupId, toJoinRequest(request, call), call.owner);
+        return DeferredResponse.of(result, (joinResult) => toResponse(call, joinResult));
+      },
+    );
   },
 });
 

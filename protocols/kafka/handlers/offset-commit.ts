@@ -8,6 +8,7 @@ import { COMMIT_CHUNK_ITEMS } from '../groups/offsets.ts';
 import { OffsetCommitRequest, OffsetCommitResponse } from '../messages/offset-commit.ts';
 import { namesUnknownPartition } from '../metadata-sync.ts';
 import { commitOffsets, rejectCommit } from '../requests/offset-commits.ts';
+import { unlessShareGroup } from '../requests/share-requests.ts';
 import { auditPartitions, isFirstCommit } from '../security/audit.ts';
 
 /** Estimated memory per partition while the commit is in flight, excluding metadata. */
@@ -26,27 +27,36 @@ export const offsetCommit = defineApi({
     const { groupId } = request;
     if (!authorize(call, 'read', 'group', groupId))
       return rejectCommit(request, ERROR_CODES.GROUP_AUTHORIZATION_FAILED);
-    const isAudited =
-      request.generationIdOrMemberEpoch < 0 && (isFirstCommit(call, groupId) || movesBack(request, call));
-    const pendingResponse = commitOffsets(request, call, (identity, items) =>
-      call.kafka.offsets.commit(groupId, identity, items),
-    );
-    if (isAudited)
-      void pendingResponse.then(
-        (response) => auditReset(request, response, call),
-        () => {},
-      );
-    const items = request.topics.flatMap(({ partitions }) => partitions);
-    // A chunked commit blocks the connection, so that the next request cannot overtake a chunk.
-    if (items.length > COMMIT_CHUNK_ITEMS) return pendingResponse;
-    const metadataBytes = items.reduce(
-      (sum, { committedMetadata }) => sum + (committedMetadata?.length ?? 0),
-      0,
-    );
-    const heldBytes = items.length * ITEM_BYTES + metadataBytes;
-    return DeferredResponse.of(pendingResponse, (response) => response, { heldBytes });
+    const refuse = () => rejectCommit(request, ERROR_CODES.GROUP_ID_NOT_FOUND);
+    return unlessShareGroup(call, groupId, refuse, () => commit(request, call));
   },
 });
+
+function commit(
+  request: OffsetCommitRequest,
+  call: Call,
+): Outcome<OffsetCommitResponse> | Promise<OffsetCommitResponse> {
+  const { groupId } = request;
+  const isAudited =
+    request.generationIdOrMemberEpoch < 0 && (isFirstCommit(call, groupId) || movesBack(request, call));
+  const pendingResponse = commitOffsets(request, call, (identity, items) =>
+    call.kafka.offsets.commit(groupId, identity, items),
+  );
+  if (isAudited)
+    void pendingResponse.then(
+      (response) => auditReset(request, response, call),
+      () => {},
+    );
+  const items = request.topics.flatMap(({ partitions }) => partitions);
+  // A chunked commit blocks the connection, so that the next request cannot overtake a chunk.
+  if (items.length > COMMIT_CHUNK_ITEMS) return pendingResponse;
+  const metadataBytes = items.reduce(
+    (sum, { committedMetadata }) => sum + (committedMetadata?.length ?? 0),
+    0,
+  );
+  const heldBytes = items.length * ITEM_BYTES + metadataBytes;
+  return DeferredResponse.of(pendingResponse, (response) => response, { heldBytes });
+}
 
 function movesBack({ groupId, topics }: OffsetCommitRequest, { kafka }: Call): boolean {
   return topics.some(({ name, partitions }) =>

@@ -8,7 +8,7 @@ import type { Session } from '../session/session.ts';
 const fields = { packetId: 0, reasonCode: 0 };
 
 export const pubackHandler = createAckHandler(PACKET_TYPE.PUBACK, 'PUBACK', (session) =>
-  session.puback(fields.packetId),
+  session.puback(fields.packetId, fields.reasonCode),
 );
 
 export const pubrecHandler = createAckHandler(PACKET_TYPE.PUBREC, 'PUBREC', (session) =>

@@ -311,6 +311,7 @@ function completeConnect(connect: ConnectAttempt, { attachment, records, isResum
   attachment.restore(accepted.session, records);
   if (records === undefined) return;
   rejoinGroups(client.context.shared, accepted.session);
+  client.context.queues.rejoin(accepted.session);
   resumeRetained(accepted.session, records.subscriptions, toRetainedContext(client.context));
 }
 
@@ -362,7 +363,12 @@ function newSession(connect: ConnectAttempt, attachment: Attachment): AcceptedCo
     clientId,
     version: packet.version,
     principal,
-    connectInfo: { atMs: hub.clock.now(), keepAliveSeconds, clean: packet.clean },
+    connectInfo: {
+      receiveMaximum: packet.receiveMaximum,
+      atMs: hub.clock.now(),
+      keepAliveSeconds,
+      clean: packet.clean,
+    },
     access: hub.access,
     log: hub.log,
     metering: hub,

@@ -2,7 +2,7 @@
 // readable after this packet is handled.
 
 import type { Partition } from '../../port/index.ts';
-import type { ConnectedClient, PacketHandler } from '../client.ts';
+import type { ConnectedClient, Context, PacketHandler } from '../client.ts';
 import { toHookClient, toRetainedContext } from '../client.ts';
 import type { NewSubscription } from '../delivery/dispatchers.ts';
 import { protocolError } from '../errors.ts';
@@ -12,6 +12,7 @@ import { encodeSuback } from '../packets/cold-packets.ts';
 import { PACKET_TYPE } from '../packets/framing.ts';
 import type { SubscribePacket, SubscriptionRequest } from '../packets/subscribe.ts';
 import { readSubscribe } from '../packets/subscribe.ts';
+import type { QueueRefusal } from '../queue/queue-subscriptions.ts';
 import { isFailure, REASON, REASON_BY_ERROR, SUBACK_FAILURE_3 } from '../reason-codes.ts';
 import type { ReplayStart } from '../replay.ts';
 import { parseReplayStart, replayOffsets, splitReplayFilter } from '../replay.ts';
@@ -19,7 +20,7 @@ import { ensureRetainedDelivery } from '../retained/retained-delivery.ts';
 import type { RetainedRequest, Session } from '../session/session.ts';
 import type { JoinRefusal } from '../share/shares.ts';
 import { subscriptionBytesMax } from '../subscriptions/subscription-tree.ts';
-import { checkTopicFilter, isShared, levelCount, wildcardCount } from '../topic-filter.ts';
+import { checkTopicFilter, isShared, levelCount, parseQueueFilter, wildcardCount } from '../topic-filter.ts';
 
 export const subscribeHandler: PacketHandler = {
   type: PACKET_TYPE.SUBSCRIBE,
@@ -32,7 +33,7 @@ export const subscribeHandler: PacketHandler = {
       progressByClient.get(client) ?? begin(client, readSubscribe(bytes, start, end, session.version));
     const { requests: all, packetId } = progress.packet;
     const portion = { ...progress.packet, requests: nextPortion(all, progress.codes.length) };
-    const limited = parseRequests(portion, client.context.shared.qosMax);
+    const limited = parseRequests(portion, client.context);
     const packet = client.isBridge ? withBridgeOptions(limited) : limited;
     // A message that this client has just retained must reach the subscription as retained, not as live.
     if (client.publishes.hasRetained) return client.publishes.settled();
@@ -49,6 +50,7 @@ export const subscribeHandler: PacketHandler = {
     client.context.dispatchers.subscribe(subscriptions);
     client.context.subscriptionLimits.noteChanged(session);
     joinGroups(client, packet, codes);
+    progress.reason ??= settleQueues(client, packet);
     preparationByClient.delete(client);
     refreshedClients.delete(client);
     if (subscriptions.length > 0)
@@ -57,7 +59,7 @@ export const subscribeHandler: PacketHandler = {
     const isComplete = progress.codes.length === all.length;
     if (isComplete) {
       progressByClient.delete(client);
-      session.sendDurably(buildSuback(session, packetId, progress.codes));
+      session.sendDurably(buildSuback(session, packetId, progress));
     }
     if (requests.length > 0) {
       client.context.sys.sendCurrent(session, requests);
@@ -74,6 +76,8 @@ export const subscribeHandler: PacketHandler = {
 interface Progress {
   readonly packet: SubscribePacket;
   readonly codes: number[];
+  /** Why the first queue was refused. */
+  reason?: string | undefined;
 }
 const progressByClient = new WeakMap<ConnectedClient, Progress>();
 
@@ -94,10 +98,11 @@ interface ReplayablePacket extends SubscribePacket {
   readonly requests: readonly ReplayableRequest[];
 }
 
-function parseRequests(packet: SubscribePacket, sharedQosMax: 1 | 2): ReplayablePacket {
+function parseRequests(packet: SubscribePacket, { shared, queues }: Context): ReplayablePacket {
   const requests = packet.requests.map((request) => {
     const { filter, from } = splitReplayFilter(request.filter);
-    const qos = request.qos > sharedQosMax && isShared(filter) ? sharedQosMax : request.qos;
+    const qosMax = queues.isQueue(filter) ? 1 : isShared(filter) ? shared.qosMax : 2;
+    const qos = Math.min(request.qos, qosMax) as SubscriptionRequest['qos'];
     return { ...request, filter, qos, from: from ?? packet.from };
   });
   return { ...packet, requests };
@@ -127,6 +132,7 @@ interface PreparationResult {
   readonly offsets: ReadonlyMap<string, ReadonlyMap<Partition, number> | undefined>;
   /** Refusals by shared filter. */
   readonly refused: ReadonlyMap<string, JoinRefusal>;
+  readonly queueRefusals: ReadonlyMap<string, QueueRefusal | undefined>;
 }
 const preparationByClient = new WeakMap<ConnectedClient, PreparationResult>();
 
@@ -139,8 +145,18 @@ function prepare(client: ConnectedClient, { requests }: ReplayablePacket): undef
   const { hub, options, shared } = client.context;
   const starts = new Map<string, ReplayStart>();
   const groupWrites: Promise<readonly [string, JoinRefusal | undefined]>[] = [];
-  for (const { filter, from } of requests) {
+  const queueJoins = new Map<string, Promise<readonly [string, QueueRefusal | undefined]>>();
+  for (const request of requests) {
+    const { filter, from } = request;
     if (!maySubscribe(client, filter)) continue;
+    if (client.context.queues.isQueue(filter)) {
+      if (!queueJoins.has(filter))
+        queueJoins.set(
+          filter,
+          joinQueue(client, request).then((refusal) => [filter, refusal]),
+        );
+      continue;
+    }
     const isGroup =
       isShared(filter) &&
       from === undefined &&
@@ -151,7 +167,7 @@ function prepare(client: ConnectedClient, { requests }: ReplayablePacket): undef
     const start = from === undefined ? undefined : parseReplayStart(from, client.receivedAtMs);
     if (from !== undefined && start !== undefined && starts.size < REPLAY_STARTS_MAX) starts.set(from, start);
   }
-  if (starts.size === 0 && groupWrites.length === 0) return undefined;
+  if (starts.size === 0 && groupWrites.length === 0 && queueJoins.size === 0) return undefined;
   const offsetLookups = [...starts].map(async ([from, start]) => {
     const offsets = await replayOffsets(hub, start).catch((error: unknown) => {
       hub.log.error('mqtt-replay-failed', { clientId: client.session.clientId, error });
@@ -159,23 +175,61 @@ function prepare(client: ConnectedClient, { requests }: ReplayablePacket): undef
     });
     return [from, offsets] as const;
   });
-  return Promise.all([Promise.all(offsetLookups), Promise.all(groupWrites)]).then(
-    ([offsetEntries, writeResults]) => {
-      const refused = writeResults.flatMap(([filter, error]) =>
-        error === undefined ? [] : [[filter, error] as const],
-      );
-      preparationByClient.set(client, { offsets: new Map(offsetEntries), refused: new Map(refused) });
-    },
-  );
+  return Promise.all([
+    Promise.all(offsetLookups),
+    Promise.all(groupWrites),
+    Promise.all(queueJoins.values()),
+  ]).then(([offsetEntries, writeResults, queueResults]) => {
+    const refused = writeResults.flatMap(([filter, error]) =>
+      error === undefined ? [] : [[filter, error] as const],
+    );
+    preparationByClient.set(client, {
+      offsets: new Map(offsetEntries),
+      refused: new Map(refused),
+      queueRefusals: new Map(queueResults),
+    });
+  });
+}
+
+async function joinQueue(
+  client: ConnectedClient,
+  request: ReplayableRequest,
+): Promise<QueueRefusal | undefined> {
+  const { session, context } = client;
+  const { filter, qos, from } = request;
+  if (from !== undefined || exceedsLimits(filter, context.options)) return undefined; // refused by the later checks
+  if (parseQueueFilter(filter) === undefined)
+    return { reasonCode: REASON.TOPIC_FILTER_INVALID, message: 'Expected $queue/<group>/<filter>' };
+  if (qos === 0)
+    return { reasonCode: REASON.IMPLEMENTATION_SPECIFIC_ERROR, message: 'A queue requires QoS 1' };
+  // Before the join, so that a refused client cannot set the queue's filter.
+  const reasonCode = checkHook(client, request);
+  if (reasonCode !== REASON.SUCCESS) return { reasonCode, message: 'Subscription refused' };
+  return context.queues.prepare(session, filter);
+}
+
+/** Starts the granted queue subscriptions and undoes the others. Returns the reason of the first refusal. */
+function settleQueues(client: ConnectedClient, { requests }: ReplayablePacket): string | undefined {
+  const { session, context } = client;
+  let firstReason: string | undefined;
+  for (const { filter } of requests) {
+    if (session.queues !== undefined) context.queues.settle(session, filter);
+    const reason = preparationByClient.get(client)?.queueRefusals.get(filter)?.message;
+    if (reason !== undefined)
+      context.hub.log.warn('mqtt-queue-refused', { clientId: session.clientId, filter, reason });
+    firstReason ??= reason;
+  }
+  return firstReason;
 }
 
 /** The closest reason code in section 3.9.3 to "unsupported kind of subscription". */
 const REPLAY_FORBIDDEN = REASON.SHARED_SUBSCRIPTIONS_NOT_SUPPORTED;
 
 /** Adds a reason string if the client wants one and it fits the Maximum Packet Size [MQTT-3.9.2-1]. */
-function buildSuback(session: Session, packetId: number, codes: readonly number[]): Buffer {
+function buildSuback(session: Session, packetId: number, { codes, reason: queueReason }: Progress): Buffer {
   const failure = codes.find(isFailure);
-  const reason = failure === undefined || !session.wantsReasons ? undefined : REASON_STRINGS[failure];
+  const reason =
+    failure === undefined || !session.wantsReasons ? undefined : (queueReason ?? REASON_STRINGS[failure]);
   const packet = encodeSuback(session.version, packetId, codes, reason);
   return packet.length <= session.packetBytesMax ? packet : encodeSuback(session.version, packetId, codes);
 }
@@ -208,7 +262,7 @@ function decideSubackCode(client: ConnectedClient, request: ReplayableRequest, a
     checkGroup(client, request) ||
     checkReplay(client, request) ||
     checkLimits(client, request, added) ||
-    checkHook(client, request);
+    (client.context.queues.isQueue(request.filter) ? REASON.SUCCESS : checkHook(client, request));
   if (!isFailure(reasonCode)) return request.qos;
   client.context.counters.subscriptionsRefused++;
   return client.session.version === 5 ? reasonCode : SUBACK_FAILURE_3;
@@ -218,6 +272,12 @@ function maySubscribe({ session, context }: ConnectedClient, filter: string): bo
   const { access } = context.hub;
   // `checkLimits` rejects an oversized filter, so it is never matched against the rules.
   if (!access.enforced || exceedsLimits(filter, context.options)) return true;
+  const target = context.queues.isQueue(filter) ? parseQueueFilter(filter) : undefined;
+  if (target !== undefined)
+    return (
+      access.allows(session.principal, 'read', 'group', target.queue) &&
+      access.allowsSubscription(session.principal, target.filter)
+    );
   if (isShared(filter) && !context.shared.names.createMembershipCheck(filter)(session.principal))
     return false;
   return access.allowsSubscription(session.principal, filter);
@@ -230,6 +290,13 @@ function checkAccess(client: ConnectedClient, { filter }: ReplayableRequest): nu
 }
 
 function checkGroup(client: ConnectedClient, { filter }: ReplayableRequest): number {
+  if (client.context.queues.isQueue(filter)) {
+    const refusals = preparationByClient.get(client)?.queueRefusals;
+    // The rules or the settings may have changed since the preparation.
+    return refusals?.has(filter)
+      ? (refusals.get(filter)?.reasonCode ?? REASON.SUCCESS)
+      : REASON.IMPLEMENTATION_SPECIFIC_ERROR;
+  }
   const rejection = preparationByClient.get(client)?.refused.get(filter);
   if (rejection === 'full') return REASON.QUOTA_EXCEEDED;
   return rejection === undefined ? REASON.SUCCESS : REASON_BY_ERROR[rejection.refused];
@@ -252,7 +319,8 @@ function joinGroups(
 function checkReplay(client: ConnectedClient, { filter, from }: ReplayableRequest): number {
   if (from === undefined) return REASON.SUCCESS;
   // One member cannot rewind a shared subscription, because all members use the same cursor.
-  if (isShared(filter) || !client.context.mappings.allowsReplay(filter)) return REPLAY_FORBIDDEN;
+  const { mappings, queues } = client.context;
+  if (isShared(filter) || queues.isQueue(filter) || !mappings.allowsReplay(filter)) return REPLAY_FORBIDDEN;
   const hasOffsets = preparationByClient.get(client)?.offsets.get(from) !== undefined;
   return hasOffsets ? REASON.SUCCESS : REASON.IMPLEMENTATION_SPECIFIC_ERROR;
 }
@@ -285,7 +353,7 @@ function grantedSubscriptions(
 
 /** Applies Retain Handling (section 3.8.3.1), which is always 0 in MQTT 3. */
 function retainedRequests(
-  { session }: ConnectedClient,
+  { session, context }: ConnectedClient,
   { requests, identifier }: SubscribePacket,
   codes: readonly number[],
 ): RetainedRequest[] {
@@ -293,6 +361,7 @@ function retainedRequests(
     .filter(({ filter, retainHandling }, index) => {
       // Shared subscriptions receive no retained messages [MQTT-4.8.2].
       if (isFailure(codes[index]!) || retainHandling === 2 || isShared(filter)) return false;
+      if (context.queues.isQueue(filter)) return false;
       return retainHandling === 0 || !session.subscriptions.has(filter);
     })
     .map(({ filter, qos, noLocal }) => ({ filter, qos, noLocal, identifier }));

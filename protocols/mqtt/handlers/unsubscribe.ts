@@ -27,6 +27,7 @@ export const unsubscribeHandler: PacketHandler = {
       .unsubscribe(session, filters)
       .map((existed) => (existed ? REASON.SUCCESS : REASON.NO_SUBSCRIPTION_EXISTED));
     for (const filter of filters) if (isShared(filter)) context.shared.leave(session, filter);
+    if (session.queues !== undefined) for (const filter of filters) context.queues.settle(session, filter);
     context.subscriptionLimits.noteChanged(session);
     session.durable?.recordUnsubscribed(filters);
     session.sendDurably(encodeUnsuback(session.version, packet.packetId, codes));

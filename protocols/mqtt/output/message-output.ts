@@ -11,6 +11,7 @@ import { TopicAliases } from './topic-aliases.ts';
 
 /** User property that reports how many offsets were skipped because of retention or a queue limit. */
 const SKIPPED_PROPERTY = 'polylog.skipped';
+const DELIVERY_COUNT_PROPERTY = 'polylog.delivery-count';
 
 /** Reused across packets. */
 const SCRATCH = new PerClientProperties();
@@ -18,6 +19,8 @@ const SCRATCH = new PerClientProperties();
 export class PerClientState {
   /** Skipped offsets not yet reported to the client. */
   skippedOffsets = 0;
+  /** Set while a queue's record is sent. */
+  deliveryCount = 0;
   readonly #version: Version;
   readonly #aliases: TopicAliases | undefined;
 
@@ -29,7 +32,7 @@ export class PerClientState {
 
   /** The result is valid until the next call. Call {@link noteSent} if the packet is sent. */
   buildProperties(message: MessageView): PerClientProperties {
-    if (this.#aliases === undefined && (this.skippedOffsets === 0 || this.#version < 5))
+    if (this.#aliases === undefined && (this.skippedOffsets + this.deliveryCount === 0 || this.#version < 5))
       return NO_CLIENT_PROPERTIES;
     SCRATCH.clear();
     if (this.#aliases !== undefined && mayHaveAlias(message)) {
@@ -38,6 +41,7 @@ export class PerClientState {
       if (alias > 0) SCRATCH.topicAlias(alias, existingAlias > 0);
     }
     if (this.skippedOffsets > 0) SCRATCH.userProperty(SKIPPED_PROPERTY, String(this.skippedOffsets));
+    if (this.deliveryCount > 0) SCRATCH.userProperty(DELIVERY_COUNT_PROPERTY, String(this.deliveryCount));
     return SCRATCH;
   }
 

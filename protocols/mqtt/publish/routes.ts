@@ -12,7 +12,7 @@ import type { MqttOptions } from '../options.ts';
 import { isMqttUtf8 } from '../packets/utf8.ts';
 import { REASON } from '../reason-codes.ts';
 import { isReservedTopic } from '../records/record-mapping.ts';
-import { isTopicName, levelCount } from '../topic-filter.ts';
+import { isTopicName, levelCount, QUEUE_PREFIX } from '../topic-filter.ts';
 
 const CACHE_SLOTS = 16_384;
 const CACHED_TOPIC_BYTES_MAX = 512;
@@ -130,7 +130,7 @@ export class Route {
   }
 }
 
-type TopicLimits = Pick<MqttOptions, 'topicLevelsMax' | 'topicBytesMax' | 'delayedPublish'>;
+type TopicLimits = Pick<MqttOptions, 'topicLevelsMax' | 'topicBytesMax' | 'delayedPublish' | 'queues'>;
 
 export class Routes {
   readonly #hub: Hub;
@@ -211,6 +211,7 @@ export class Routes {
       !isReservedTopic(topic) &&
       !this.#mappings.isClientEvent(topic) &&
       mapping.kafkaTopic !== this.#mappings.clientEventsTopic &&
+      !(this.#limits.queues && topic.startsWith(QUEUE_PREFIX)) &&
       levelCount(topic) <= this.#limits.topicLevelsMax &&
       key.length <= this.#limits.topicBytesMax &&
       mapping.rule?.rule.direction !== 'out';

@@ -33,6 +33,7 @@ interface ConnectInfo {
   readonly atMs: number;
   readonly keepAliveSeconds: number;
   readonly clean: boolean;
+  readonly receiveMaximum?: number;
 }
 
 interface OutputAllowance {
@@ -72,6 +73,13 @@ export interface SharedListener {
   readonly groups: Map<string, unknown>;
   /** An in-flight message has completed. */
   onDeliveryCompleted(packetId: number): void;
+  onCapacity(): void;
+  onDisconnect(): void;
+}
+
+/** Notifies a session's queue members; see queue/queue-subscriptions.ts. */
+export interface QueueListener {
+  onPuback(packetId: number, reasonCode: number): void;
   onCapacity(): void;
   onDisconnect(): void;
 }
@@ -159,6 +167,7 @@ export class Session {
   lastPublishedTo: Partition | undefined;
   retained: RetainedSender | undefined;
   shared: SharedListener | undefined;
+  queues: QueueListener | undefined;
   /** Undefined for a session that ends with its connection. */
   durable: SessionPersistence | undefined;
   readonly perClient: PerClientState;
@@ -259,6 +268,7 @@ export class Session {
     this.lag?.close();
     this.#wakeCapacityWaiters();
     this.shared?.onDisconnect();
+    this.queues?.onDisconnect();
   }
 
   /**
@@ -318,6 +328,31 @@ export class Session {
       encodePublish(firstByte, message, length, this.version, packetId, delivery.identifiers, perClient),
     );
     return true;
+  }
+
+  /** Sends a queue's record at QoS 1, and returns its packet ID. The session does not resend it after a reconnect. */
+  deliverFromQueue(
+    message: MessageView,
+    { identifier }: SessionSubscription,
+    deliveryCount: number,
+  ): number | 'blocked' | 'refused' {
+    const previousCount = this.inFlight.size;
+    const identifiers = identifier > 0 ? [identifier] : [];
+    const { qos } = message;
+    message.qos = 1;
+    this.perClient.deliveryCount = deliveryCount;
+    const delivery = {
+      subscriber: this,
+      qos: 1,
+      retainAsPublished: false,
+      identifiers,
+      noLocalOverride: undefined,
+    } as const;
+    const isHandled = !this.#closed && this.deliver(message, delivery);
+    this.perClient.deliveryCount = 0;
+    message.qos = qos;
+    if (!isHandled) return 'blocked';
+    return this.inFlight.size === previousCount ? 'refused' : this.inFlight.lastPacketId;
   }
 
   /** A message that is in the log can wait there. Returns whether it was dropped instead. */
@@ -438,11 +473,12 @@ export class Session {
   }
 
   /** Completes a QoS 1 delivery. An unknown packet ID is ignored. */
-  puback(packetId: number): void {
+  puback(packetId: number, reasonCode = 0): void {
     const expectedAck = this.inFlight.get(packetId);
     if (expectedAck === undefined) return;
     if (expectedAck !== AWAIT.PUBACK) throw protocolError(`Unexpected PUBACK for QoS 2 packet ${packetId}`);
     this.#freePacketId(packetId);
+    this.queues?.onPuback(packetId, reasonCode);
   }
 
   /** Responds with PUBREL, unless an error reason code ends the delivery (section 4.3.3). */
@@ -563,6 +599,7 @@ export class Session {
     this.#capacityFreed = false;
     this.lag?.resume();
     this.shared?.onCapacity();
+    this.queues?.onCapacity();
   }
 
   #wakeCapacityWaiters(): void {

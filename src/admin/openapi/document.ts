@@ -35,6 +35,7 @@ const TAGS = [
   { name: 'topics', description: 'Topics, partitions and offsets.' },
   { name: 'records', description: 'Reading, tailing and producing records.' },
   { name: 'groups', description: 'Consumer groups and their offsets.' },
+  { name: 'queues', description: 'Work queues: Kafka share groups and MQTT `$queue/` subscriptions.' },
   { name: 'transactions', description: 'Transactional IDs and open transactions.' },
   { name: 'mqtt', description: 'MQTT clients, sessions, subscriptions, retained messages; publishing.' },
   { name: 'mappings', description: 'Mapping between MQTT and Kafka topics.' },

@@ -91,6 +91,7 @@ auth = ["plain"]
 [mqtt]
 copied_headers = "ignore"
 delayed_publish = true
+queues = true
 denied_action = "drop"
 
 [[user]]

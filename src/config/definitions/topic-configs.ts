@@ -46,7 +46,7 @@ export const DEFINITIONS: readonly ConfigDefinition[] = [
   honoured('delete.retention.ms', long(0n, LONG_MAX), '86400000', [
     'How long a compacted topic keeps tombstones.',
   ]),
-  ignored('errors.deadletterqueue.group.enable', boolean(), 'false', [
+  honoured('errors.deadletterqueue.group.enable', boolean(), 'false', [
     'Whether share groups may use the topic as a dead-letter queue.',
   ]),
   ignored(

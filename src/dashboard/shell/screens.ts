@@ -6,6 +6,7 @@ import { Devices } from '../devices/devices.tsx';
 import { Mqtt } from '../mqtt/mqtt.tsx';
 import { Overview } from '../overview/overview.tsx';
 import { Publish } from '../publish/publish.tsx';
+import { Queues } from '../queues/queues.tsx';
 import { Records } from '../records/records.tsx';
 import { Security } from '../security/security.tsx';
 import { Sinks } from '../sinks/sinks.tsx';
@@ -34,6 +35,13 @@ const SCREENS = [
     Screen: Consumers,
     role: 'viewer',
     icon: 'M12 3v11m-4-4 4 4 4-4M4 14v6h16v-6',
+  },
+  {
+    id: 'queues',
+    title: 'Queues',
+    Screen: Queues,
+    role: 'viewer',
+    icon: 'M4 7v10M9 7v10m5-5h7m-3-3 3 3-3 3',
   },
   {
     id: 'devices',

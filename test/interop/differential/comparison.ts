@@ -14,6 +14,7 @@ export interface Difference {
 const IGNORED_FIELDS: ReadonlySet<string> = new Set([
   'throttleTimeMs',
   'errorMessage',
+  'acknowledgeErrorMessage',
   'host',
   'port',
   'clusterId',

@@ -1,5 +1,6 @@
 // Sends the same requests to Apache Kafka and to the hub, and compares the responses. Unlisted differences and unused
 // exceptions both fail.
+import { sharePrograms } from './share-programs.ts';
 import type { InteropCase } from '../case.ts';
 import { withDedicatedHub } from '../dedicated-hub.ts';
 import { startKafkaBroker } from '../kafka-broker.ts';
@@ -16,15 +17,17 @@ const KAFKA_SETTINGS = {
   'transaction.state.log.num.partitions': 1,
   'group.initial.rebalance.delay.ms': 0,
   'group.consumer.assignment.interval.ms': 0,
+  'group.share.assignment.interval.ms': 0,
+  'share.coordinator.state.topic.num.partitions': 1,
 };
 const HUB_SETTINGS = '[kafka]\ngroup_initial_rebalance_delay = "0s"\n';
 
 export const differential: readonly InteropCase[] = [
   {
-    name: 'responses to valid and invalid group, admin and transaction requests match Apache Kafka field by field',
+    name: 'responses to valid and invalid group, share, admin and transaction requests match Apache Kafka field by field',
     needs: ['kafka-broker'],
     timeoutMs: 300_000,
-    run: () => compareAll([...groupPrograms, ...adminPrograms, ...transactionPrograms]),
+    run: () => compareAll([...groupPrograms, ...adminPrograms, ...transactionPrograms, ...sharePrograms]),
   },
 ];
 

@@ -1,5 +1,12 @@
 // Message schemas by API, and builders for single-partition requests.
 
+import * as deleteShareGroupOffsets from '../../../protocols/kafka/messages/delete-share-group-offsets.ts';
+import * as alterShareGroupOffsets from '../../../protocols/kafka/messages/alter-share-group-offsets.ts';
+import * as describeShareGroupOffsets from '../../../protocols/kafka/messages/describe-share-group-offsets.ts';
+import * as shareAcknowledge from '../../../protocols/kafka/messages/share-acknowledge.ts';
+import * as shareFetch from '../../../protocols/kafka/messages/share-fetch.ts';
+import * as shareGroupDescribe from '../../../protocols/kafka/messages/share-group-describe.ts';
+import * as shareGroupHeartbeat from '../../../protocols/kafka/messages/share-group-heartbeat.ts';
 import * as addOffsetsToTxn from '../../../protocols/kafka/messages/add-offsets-to-txn.ts';
 import * as addPartitionsToTxn from '../../../protocols/kafka/messages/add-partitions-to-txn.ts';
 import * as alterClientQuotas from '../../../protocols/kafka/messages/alter-client-quotas.ts';
@@ -265,6 +272,13 @@ export const api = {
     request: describeCluster.DescribeClusterRequest,
     response: describeCluster.DescribeClusterResponse,
   },
+  shareGroupHeartbeat: { key: 76, request: shareGroupHeartbeat.ShareGroupHeartbeatRequest, response: shareGroupHeartbeat.ShareGroupHeartbeatResponse },
+  shareGroupDescribe: { key: 77, request: shareGroupDescribe.ShareGroupDescribeRequest, response: shareGroupDescribe.ShareGroupDescribeResponse },
+  shareFetch: { key: 78, request: shareFetch.ShareFetchRequest, response: shareFetch.ShareFetchResponse },
+  shareAcknowledge: { key: 79, request: shareAcknowledge.ShareAcknowledgeRequest, response: shareAcknowledge.ShareAcknowledgeResponse },
+  describeShareGroupOffsets: { key: 90, request: describeShareGroupOffsets.DescribeShareGroupOffsetsRequest, response: describeShareGroupOffsets.DescribeShareGroupOffsetsResponse },
+  alterShareGroupOffsets: { key: 91, request: alterShareGroupOffsets.AlterShareGroupOffsetsRequest, response: alterShareGroupOffsets.AlterShareGroupOffsetsResponse },
+  deleteShareGroupOffsets: { key: 92, request: deleteShareGroupOffsets.DeleteShareGroupOffsetsRequest, response: deleteShareGroupOffsets.DeleteShareGroupOffsetsResponse },
   saslHandshake: {
     key: 17,
     request: saslHandshake.SaslHandshakeRequest,

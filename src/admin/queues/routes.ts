@@ -1,0 +1,161 @@
+// Routes for work queues. They run on any node, which asks the queue's coordinator.
+import * as z from 'zod';
+import { ownerOf } from '../../../protocols/owners.ts';
+import type { QueueError } from '../../../protocols/port/index.ts';
+import { requireAccess } from '../http/access.ts';
+import { AdminError, type ErrorCode } from '../http/errors.ts';
+import type { HttpServer } from '../http/http-server.ts';
+import { pageQuery, paginate } from '../http/paging.ts';
+import { errorResponses, integerQuery } from '../http/schemas.ts';
+import type { AdminTarget } from '../http/target.ts';
+import { queuePage, queueSchema, redrivenSchema, settingsSchema } from './schemas.ts';
+
+const REDRIVE_COUNT_MAX = 1_000_000;
+const params = z.strictObject({ queue: z.string().min(1) });
+const tags = ['queues'];
+
+const ERROR_CODES: Partial<Record<QueueError['error'], ErrorCode>> = {
+  unavailable: 'not_ready',
+  'awaits-upgrade': 'conflict',
+  'unknown-queue': 'not_found',
+  'not-empty': 'group_not_empty',
+  limit: 'limit_reached',
+};
+
+/** @throws AdminError */
+function unwrap<Reply extends object>(reply: Reply | QueueError): Reply {
+  if ('error' in reply) throw new AdminError(ERROR_CODES[reply.error] ?? 'invalid_request', reply.message);
+  return reply;
+}
+
+export function queueRoutes(server: HttpServer, { hub }: AdminTarget): void {
+  const readSettings = async (queue: string) => ({
+    settings: [...unwrap(await hub.queues.ask('settings', queue, {})).settings],
+  });
+
+  server.get('/api/v1/queues', {
+    config: { role: 'viewer', errorCodes: ['not_ready'] },
+    schema: {
+      operationId: 'listQueues',
+      summary: 'List work queues with their backlog and member counts.',
+      tags,
+      querystring: pageQuery,
+      response: { 200: queuePage, ...errorResponses },
+    },
+    handler: async ({ principal, query }) => {
+      const queues = unwrap(await hub.queues.list('hub'))
+        .queues.filter(({ name }) => hub.access.allows(principal, 'describe', 'group', name))
+        .sort((left, right) => (left.name < right.name ? -1 : 1));
+      return paginate(queues, ({ name }) => name, query);
+    },
+  });
+
+  server.get('/api/v1/queues/:queue', {
+    config: { role: 'viewer', errorCodes: ['not_found', 'not_ready'] },
+    schema: {
+      operationId: 'getQueue',
+      summary: 'Get a queue with its members and partitions.',
+      tags,
+      params,
+      response: { 200: queueSchema, ...errorResponses },
+    },
+    handler: async ({ principal, params: { queue } }) => {
+      requireAccess(hub.access, principal, 'describe', 'group', queue);
+      const {
+        epoch: _epoch,
+        members,
+        partitions,
+        ...summary
+      } = unwrap(await hub.queues.ask('describe', queue, {}));
+      return {
+        ...summary,
+        members: members.map(({ memberId, protocol, clientId, host, inFlight }) => ({
+          memberId,
+          protocol,
+          clientId,
+          host: host.replace(/^\//, ''),
+          inFlight,
+        })),
+        partitions: partitions
+          .filter(({ topic }) => hub.access.allows(principal, 'describe', 'topic', topic))
+          .map(({ topicId: _topicId, ...partition }) => partition),
+      };
+    },
+  });
+
+  server.delete('/api/v1/queues/:queue', {
+    config: { role: 'operator', errorCodes: ['not_found', 'group_not_empty', 'not_ready'] },
+    schema: {
+      operationId: 'deleteQueue',
+      summary: 'Delete a queue without members, with its progress, filter and settings.',
+      tags,
+      params,
+      response: { 204: z.null().meta({ description: 'The queue was deleted.' }), ...errorResponses },
+    },
+    handler: async ({ principal, params: { queue } }, reply) => {
+      requireAccess(hub.access, principal, 'delete', 'group', queue);
+      unwrap(await hub.queues.ask('delete', queue, { keepsSettings: false }));
+      reply.code(204);
+      return null;
+    },
+  });
+
+  server.get('/api/v1/queues/:queue/settings', {
+    config: { role: 'viewer', errorCodes: ['not_ready'] },
+    schema: {
+      operationId: 'getQueueSettings',
+      summary: 'Get the settings of a queue, which need not exist yet.',
+      tags,
+      params,
+      response: { 200: settingsSchema, ...errorResponses },
+    },
+    handler: ({ principal, params: { queue } }) => {
+      requireAccess(hub.access, principal, 'describe-configs', 'group', queue);
+      return readSettings(queue);
+    },
+  });
+
+  server.patch('/api/v1/queues/:queue/settings', {
+    config: { role: 'operator', errorCodes: ['conflict', 'limit_reached', 'not_ready'] },
+    schema: {
+      operationId: 'alterQueueSettings',
+      summary: 'Change the settings of a queue, which need not exist yet.',
+      tags,
+      params,
+      body: z.strictObject({
+        settings: z
+          .record(z.string().max(256), z.string().max(1024).nullable())
+          .meta({ description: 'Values by name. Null restores the default.' }),
+      }),
+      response: { 200: settingsSchema, ...errorResponses },
+    },
+    handler: async ({ principal, params: { queue }, body }) => {
+      requireAccess(hub.access, principal, 'alter-configs', 'group', queue);
+      const changes = Object.entries(body.settings).map(([name, value]) => ({ name, value }));
+      const owner = ownerOf(hub.access, principal);
+      unwrap(
+        await hub.queues.ask('configure', queue, { changes, others: 'kept', validateOnly: false, owner }),
+      );
+      return readSettings(queue);
+    },
+  });
+
+  // The name may contain colons, so only the last one separates the action.
+  server.post('/api/v1/queues/:queue(^.+)::redrive', {
+    config: { role: 'operator', errorCodes: ['not_found', 'not_ready'] },
+    schema: {
+      operationId: 'redriveQueue',
+      summary: 'Send dead letters back: make their records pending again, in this queue only.',
+      tags,
+      params,
+      querystring: z.strictObject({
+        limit: integerQuery(1, REDRIVE_COUNT_MAX, 'The most records to send back.').optional(),
+      }),
+      response: { 200: redrivenSchema, ...errorResponses },
+    },
+    handler: async ({ principal, params: { queue }, query }) => {
+      requireAccess(hub.access, principal, 'read', 'group', queue);
+      return unwrap(await hub.queues.ask('redrive', queue, { countMax: query.limit ?? REDRIVE_COUNT_MAX }));
+    },
+  });
+}

@@ -1,0 +1,80 @@
+// The responses of the queue routes.
+import * as z from 'zod';
+import { pageSchema } from '../http/paging.ts';
+import { count, milliseconds } from '../http/schemas.ts';
+
+const progress = {
+  backlog: count.meta({
+    description:
+      'Unfinished records, including those in flight. Offsets that have not been examined count as records.',
+  }),
+  inFlight: count.meta({ description: 'Records that members hold.' }),
+  oldestTimestampMs: milliseconds
+    .nullable()
+    .meta({ description: 'Timestamp of the oldest unfinished record.' }),
+};
+
+const summary = z
+  .strictObject({
+    name: z.string(),
+    filter: z.string().nullable().meta({ description: 'The topic filter of its MQTT members.' }),
+    ...progress,
+    kafkaMembers: count,
+    mqttMembers: count,
+    deadLetterTopic: z.string().nullable(),
+    counts: z
+      .strictObject({
+        accepted: count,
+        released: count,
+        expired: count.meta({ description: 'Locks that expired.' }),
+        deadLettered: count,
+        discarded: count.meta({ description: 'Given up without a dead-letter topic.' }),
+        removed: count.meta({ description: 'Offsets that retention deleted before they were finished.' }),
+      })
+      .meta({ description: 'Since the coordinator loaded the queue.' }),
+    problem: z.string().nullable().meta({ description: 'Why the queue cannot make progress.' }),
+  })
+  .meta({ id: 'QueueSummary', description: 'A work queue, which Kafka clients know as a share group.' });
+
+export const queuePage = pageSchema(summary, 'QueuePage', 'A page of queues.');
+
+export const queueSchema = z
+  .strictObject({
+    ...summary.shape,
+    members: z.array(
+      z.strictObject({
+        memberId: z.string(),
+        protocol: z.enum(['kafka', 'mqtt']),
+        clientId: z.string(),
+        host: z.string(),
+        inFlight: count,
+      }),
+    ),
+    partitions: z.array(
+      z.strictObject({ topic: z.string(), partition: count, startOffset: count, ...progress }),
+    ),
+  })
+  .meta({ id: 'Queue', description: 'A work queue with its members and partitions.' });
+
+export const settingsSchema = z
+  .strictObject({
+    settings: z.array(
+      z.strictObject({
+        name: z.string(),
+        value: z.string(),
+        defaultValue: z.string(),
+        isSet: z.boolean(),
+        type: z.enum(['int', 'boolean', 'string']),
+        documentation: z.string(),
+      }),
+    ),
+  })
+  .meta({ id: 'QueueSettings', description: 'The settings of a queue.' });
+
+export const redrivenSchema = z
+  .strictObject({
+    count: count.meta({ description: 'Records that are pending again.' }),
+    missing: count.meta({ description: 'Dead letters whose record is no longer in its topic.' }),
+    isComplete: z.boolean().meta({ description: 'False if dead letters remain for a later request.' }),
+  })
+  .meta({ id: 'QueueRedrive', description: 'The result of sending dead letters back.' });

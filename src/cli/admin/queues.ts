@@ -1,0 +1,163 @@
+import { InvalidArgumentError } from 'commander';
+import type { QueueSetting, QueueSummary, QueueView, Redriven } from '../../../protocols/port/index.ts';
+import type { AdminOptions } from '../admin-client.ts';
+import { parsePositiveInteger } from '../arguments.ts';
+import {
+  addAdminCommand,
+  addCommandGroup,
+  adminAction,
+  type CommandLine,
+  formatTimestamp,
+  print,
+  printItems,
+} from '../subcommands.ts';
+import { table } from '../terminal/table.ts';
+
+const EXAMPLES = `
+Examples:
+  polylog queues list
+  polylog queues describe resize
+  polylog queues settings resize errors.deadletterqueue.topic.name=dlq.resize
+  polylog queues redrive resize
+
+A queue is created by its first member: a Kafka share consumer, or an MQTT subscriber of $queue/<name>/<filter>.
+`;
+
+export function addQueueCommands(cli: CommandLine): void {
+  const { io } = cli;
+  const queues = addCommandGroup(cli, 'queues', 'manage work queues (share groups)', EXAMPLES);
+
+  addAdminCommand(queues, 'list', 'list queues with their backlog and members', ['queues list']).action(
+    adminAction(cli, (admin, options: AdminOptions) =>
+      printItems(io, options, admin.items<QueueSummary>('/api/v1/queues'), HEADINGS, queueCells),
+    ),
+  );
+
+  addAdminCommand(queues, 'describe', 'show the members and partitions of a queue', [
+    'queues describe resize',
+  ])
+    .argument('<queue>', 'queue name')
+    .action(
+      adminAction(cli, async (admin, options: AdminOptions, name: string) =>
+        print(io, options, await admin.request<QueueView>('GET', queuePath(name)), formatQueue),
+      ),
+    );
+
+  addAdminCommand(queues, 'settings', 'show or change the settings of a queue, which need not exist yet', [
+    'queues settings resize',
+    'queues settings resize share.auto.offset.reset=earliest share.delivery.count.limit=3',
+  ])
+    .argument('<queue>', 'queue name')
+    .argument('[name=value...]', 'settings to change; "name=" restores the default', parseSetting)
+    .action(
+      adminAction(cli, async (admin, options: AdminOptions, name: string, changes: Changes) => {
+        const path = `${queuePath(name)}/settings`;
+        const reply = await (changes.length === 0
+          ? admin.request<Settings>('GET', path)
+          : admin.request<Settings>('PATCH', path, { body: { settings: Object.fromEntries(changes) } }));
+        print(io, options, reply, ({ settings }, columns) =>
+          table(
+            ['SETTING', 'VALUE', 'SOURCE'],
+            settings.map((setting) => [setting.name, setting.value, setting.isSet ? 'queue' : 'default']),
+            columns,
+          ),
+        );
+      }),
+    );
+
+  addAdminCommand(queues, 'redrive', 'send dead letters back to their queue', [
+    'queues redrive resize',
+    'queues redrive resize --limit 10',
+  ])
+    .argument('<queue>', 'queue name')
+    .option('--limit <count>', 'the most records to send back', parsePositiveInteger)
+    .action(
+      adminAction(cli, async (admin, options: AdminOptions & { limit?: number }, name: string) => {
+        const query = options.limit === undefined ? '' : `?limit=${options.limit}`;
+        print(
+          io,
+          options,
+          await admin.request<Redriven>('POST', `${queuePath(name)}:redrive${query}`),
+          formatRedriven,
+        );
+      }),
+    );
+
+  addAdminCommand(queues, 'delete', 'delete a queue without members, with its progress and settings', [
+    'queues delete resize',
+  ])
+    .argument('<queue>', 'queue name')
+    .action(
+      adminAction(cli, async (admin, options: AdminOptions, name: string) => {
+        await admin.request('DELETE', queuePath(name));
+        print(io, options, { deleted: name }, () => 'Deleted the queue.\n');
+      }),
+    );
+}
+
+type Changes = readonly (readonly [name: string, value: string | null])[];
+
+interface Settings {
+  readonly settings: readonly QueueSetting[];
+}
+
+function parseSetting(text: string, previous: Changes = []): Changes {
+  const at = text.indexOf('=');
+  if (at < 1) throw new InvalidArgumentError('Use name=value.');
+  return [...previous, [text.slice(0, at), text.slice(at + 1) || null]];
+}
+
+const queuePath = (name: string): string => `/api/v1/queues/${encodeURIComponent(name)}`;
+
+const HEADINGS = ['QUEUE', 'FILTER', 'BACKLOG', 'IN FLIGHT', 'OLDEST', 'KAFKA', 'MQTT', 'PROBLEM'];
+
+function queueCells(queue: QueueSummary) {
+  const { name, filter, backlog, inFlight, oldestTimestampMs, kafkaMembers, mqttMembers, problem } = queue;
+  return [
+    name,
+    filter,
+    backlog,
+    inFlight,
+    formatTimestamp(oldestTimestampMs),
+    kafkaMembers,
+    mqttMembers,
+    problem,
+  ];
+}
+
+function formatQueue(queue: QueueView, columns?: number): string {
+  const { accepted, released, expired, deadLettered, discarded, removed } = queue.counts;
+  return [
+    table(HEADINGS, [queueCells(queue)], columns),
+    table(
+      ['ACCEPTED', 'RELEASED', 'EXPIRED', 'DEAD LETTERS', 'DISCARDED', 'REMOVED', 'DEAD-LETTER TOPIC'],
+      [[accepted, released, expired, deadLettered, discarded, removed, queue.deadLetterTopic]],
+      columns,
+    ),
+    table(
+      ['CLIENT ID', 'PROTOCOL', 'HOST', 'IN FLIGHT'],
+      queue.members.map(({ clientId, protocol, host, inFlight }) => [clientId, protocol, host, inFlight]),
+      columns,
+    ),
+    table(
+      ['TOPIC', 'PARTITION', 'START OFFSET', 'BACKLOG', 'IN FLIGHT'],
+      queue.partitions.map((each) => [
+        each.topic,
+        each.partition,
+        each.startOffset,
+        each.backlog,
+        each.inFlight,
+      ]),
+      columns,
+    ),
+  ].join('\n');
+}
+
+function formatRedriven({ count, missing, isComplete }: Redriven): string {
+  const notes = [
+    `Records sent back: ${count}.`,
+    ...(missing > 0 ? [`No longer in their topic: ${missing}.`] : []),
+    ...(isComplete ? [] : ['More dead letters remain; repeat the command to continue.']),
+  ];
+  return `${notes.join(' ')}\n`;
+}

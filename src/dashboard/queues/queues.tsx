@@ -1,0 +1,54 @@
+import { formatCount, formatTime } from '../format/numbers.ts';
+import { link, useParams } from '../state/route.ts';
+import { Badge, Card, PageHeader } from '../ui/layout.tsx';
+import { PagedTable, SearchBox } from '../ui/paged-table.tsx';
+import { Empty } from '../ui/states.tsx';
+import type { Column } from '../ui/table.tsx';
+import { QueueDetail, type QueueSummary } from './queue-detail.tsx';
+
+const COLUMNS: Column<QueueSummary>[] = [
+  {
+    title: 'Queue',
+    class: 'fill',
+    cell: ({ name, problem }) => (
+      <>
+        <a href={link('queues', { queue: name })}>{name}</a>{' '}
+        {problem !== null && <Badge tone="bad">failing</Badge>}
+      </>
+    ),
+  },
+  { title: 'Backlog', class: 'number', cell: ({ backlog }) => formatCount(backlog) },
+  { title: 'In flight', class: 'number', cell: ({ inFlight }) => formatCount(inFlight) },
+  {
+    title: 'Oldest record',
+    class: 'optional',
+    cell: ({ oldestTimestampMs }) => formatTime(oldestTimestampMs),
+  },
+  { title: 'Kafka members', class: 'number optional', cell: ({ kafkaMembers }) => formatCount(kafkaMembers) },
+  { title: 'MQTT members', class: 'number optional', cell: ({ mqttMembers }) => formatCount(mqttMembers) },
+];
+
+export function Queues() {
+  const { queue } = useParams<'queue'>();
+  if (queue !== undefined) return <QueueDetail key={queue} name={queue} />;
+  return (
+    <>
+      <PageHeader
+        title="Queues"
+        note="Work queues that Kafka share consumers and MQTT workers take records from."
+      />
+      <Card title="All queues" actions={<SearchBox />}>
+        <PagedTable
+          url="queues"
+          columns={COLUMNS}
+          keyOf={({ name }) => name}
+          empty={
+            <Empty title="No queues">
+              Start a Kafka share consumer, or subscribe to <code>$queue/name/filter</code> at QoS 1.
+            </Empty>
+          }
+        />
+      </Card>
+    </>
+  );
+}

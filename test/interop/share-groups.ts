@@ -1,0 +1,95 @@
+// Share consumers of the Java client, librdkafka and franz-go, and Kafka's tools for share groups.
+import assert from 'node:assert/strict';
+import { join } from 'node:path';
+import { run } from '../helpers/child.ts';
+import { RawKafka, recordBatch } from '../helpers/raw-kafka.ts';
+import type { InteropCase, ProgramName } from './case.ts';
+import { withDedicatedHub } from './dedicated-hub.ts';
+import { goProgram } from './go-clients.ts';
+import { runJava } from './java.ts';
+import { kafkaTool } from './kafka-tools.ts';
+import { pythonWithKafka } from './python.ts';
+
+const NAME = 'jobs';
+const JOBS = ['good', 'bad', 'retry', 'slow'];
+const CONFIG = `
+[[topic]]
+name = "${NAME}"
+partitions = 2
+[[topic]]
+name = "dlq.jobs"
+config = { "errors.deadletterqueue.group.enable" = "true" }
+`;
+const SETTINGS = {
+  'share.auto.offset.reset': 'earliest',
+  'errors.deadletterqueue.topic.name': 'dlq.jobs',
+  'errors.deadletterqueue.copy.record.enable': 'true',
+};
+
+const CLIENTS: readonly [string, ProgramName, (args: string[]) => Promise<Buffer>][] = [
+  ['the Java client', 'java-clients', (args) => runJava('ShareProgram', args)],
+  ['librdkafka', 'python-kafka', (args) => pythonWithKafka(join(import.meta.dirname, 'clients', 'python-share.py'), args)],
+  ['franz-go', 'go', (args) => run(goProgram('share'), args)],
+];
+
+async function produce(port: number, values: readonly string[]): Promise<void> {
+  const client = await RawKafka.connect(port);
+  for (const [index, value] of values.entries()) {
+    const batch = recordBatch([{ key: null, value: Buffer.from(value), headers: [] }], { timestampsMs: [Date.now()] });
+    assert.equal((await client.produce(NAME, index % 2, batch)).error, 0);
+  }
+  client.close();
+}
+
+const lines = (output: Buffer): string[] => `${output}`.trim().split('\n').sort();
+
+const clientCases = CLIENTS.map(
+  ([client, program, consume]): InteropCase => ({
+    name: `share groups with ${client}: accept, release, dead letters and kill -9`,
+    needs: [program],
+    timeoutMs: 120_000,
+    run: () =>
+      withDedicatedHub(CONFIG, async (hub) => {
+        const { ok } = await fetch(`http://127.0.0.1:${hub.adminPort}/api/v1/queues/${NAME}/settings`, {
+          method: 'PATCH',
+          headers: { 'content-type': 'application/json' },
+          body: JSON.stringify({ settings: SETTINGS }),
+        });
+        assert(ok);
+        await produce(hub.kafkaPort, JOBS);
+        const expected = ['bad 1', 'good 1', 'retry 2', 'slow 1'];
+        assert.deepEqual(lines(await consume([`${hub.kafkaPort}`, NAME, '4'])), expected);
+        await hub.killAndStart();
+        await produce(hub.kafkaPort, ['a', 'b']);
+        assert.deepEqual(lines(await consume([`${hub.kafkaPort}`, NAME, '2'])), ['a 1', 'b 1']);
+        const reader = await RawKafka.connect(hub.kafkaPort);
+        const [letter] = (await reader.fetch('dlq.jobs', 0, 0, 10_000)).records;
+        reader.close();
+        assert.equal(`${letter?.value}`, 'bad');
+      }),
+  }),
+);
+
+const toolCase: InteropCase = {
+  name: 'share groups with kafka-share-groups: reset, list, describe and delete',
+  needs: ['kafka-tools'],
+  timeoutMs: 120_000,
+  run: () =>
+    withDedicatedHub(CONFIG, async ({ kafkaPort }) => {
+      const tool = async (className: string, args: string) => {
+        const all = ['--bootstrap-server', `127.0.0.1:${kafkaPort}`, ...args.split(' ')];
+        return `${await kafkaTool(`org.apache.kafka.tools.consumer.${className}`, all)}`;
+      };
+      const groups = (args: string) => tool('group.ShareGroupCommand', args);
+      await produce(kafkaPort, JOBS);
+      await groups('--group g --topic jobs --reset-offsets --to-earliest --execute');
+      assert.match(await groups('--group g --describe'), /g +jobs +1 +0 +2\b/);
+      const consumed = await tool('ConsoleShareConsumer', '--group g --topic jobs --max-messages 4');
+      assert.deepEqual(consumed.trim().split('\n').sort(), JOBS.toSorted());
+      assert.match(await groups('--list --state'), /g +Empty/);
+      assert.match(await groups('--group g --topic jobs --delete-offsets'), /jobs +Successful/);
+      assert.match(await groups('--group g --delete'), /was successful/);
+    }),
+};
+
+export const shareGroupCases: readonly InteropCase[] = [...clientCases, toolCase];
