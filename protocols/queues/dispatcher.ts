@@ -28,8 +28,6 @@ interface Waiter {
 
 /** How long a request that may not wait still waits for the log to be examined. */
 const SCAN_WAIT_MS = 250;
-/** How long a worker's node may be missing from the cached metadata, which can lag behind its registration. */
-const NODE_GRACE_MS = 2_000;
 
 export class Dispatcher {
   readonly queue: Queue;
@@ -252,10 +250,7 @@ export class Dispatcher {
       const { node } = worker;
       const isIdle = nowMs - worker.heardAtMs > WORKER_IDLE_MS + WAIT_MS_MAX;
       const nodeEpoch = node && cluster.multiNode?.dataPlane.brokerEpochOf(node.nodeId);
-      const hasLostNode =
-        node !== undefined &&
-        (nodeEpoch === undefined ? nowMs - worker.heardAtMs > NODE_GRACE_MS : nodeEpoch > node.brokerEpoch);
-      if (!isIdle && !hasLostNode) continue;
+      if (!isIdle && !worker.hasLostNode(nodeEpoch)) continue;
       this.release(worker);
       queue.workers.all.delete(worker.id);
     }

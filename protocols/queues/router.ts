@@ -1,6 +1,6 @@
 // Passes each request to its queue's coordinator, on this node or another.
 import { nextTurn } from '../../storage/base/event-loop.ts';
-import { delay, settledWithin } from '../../storage/base/timeout.ts';
+import { delay, withDeadline } from '../../storage/base/timeout.ts';
 import type {
   FilterMember,
   Hub,
@@ -205,7 +205,7 @@ export class Router {
       do await Promise.all(this.#settlements).then(nextTurn);
       while (this.#settlements.size > 0);
     })();
-    await settledWithin(settling, SETTLE_MS);
+    await withDeadline(this.#hub.clock, SETTLE_MS, settling);
     for (const stop of this.#stopServing) stop();
     await (await this.#opening)?.close();
   }

@@ -15,6 +15,7 @@ export class Worker {
   /** Whether a filter member has been admitted. */
   hasJoined = false;
   isClosed = false;
+  #hasSeenNode = false;
   readonly #latest = new Map<string, { readonly sequence: number; readonly reply: Promise<unknown> }>();
 
   constructor({ id, member }: WorkerIdentity, node: PeerIdentity | undefined) {
@@ -26,6 +27,13 @@ export class Worker {
   get byteLength(): number {
     const { member } = this;
     return WORKER_BYTES + 2 * (typeof member === 'string' ? member : member.clientId + member.filter).length;
+  }
+
+  /** @param cachedEpoch the broker epoch of its node in the cached metadata, which can lag behind a registration */
+  hasLostNode(cachedEpoch: number | undefined): boolean {
+    if (this.node === undefined) return false;
+    this.#hasSeenNode ||= cachedEpoch === this.node.brokerEpoch;
+    return cachedEpoch === undefined ? this.#hasSeenNode : cachedEpoch > this.node.brokerEpoch;
   }
 
   /** Runs a request once. A repetition gets the same reply, and one that a later request has overtaken is refused. */

@@ -5,7 +5,7 @@ import type { Logger } from '../../protocols/port/index.ts';
 import { startAdmin } from '../../src/admin/start-admin.ts';
 import { startBroker } from '../../src/broker.ts';
 import { readConfig } from '../../src/config/load.ts';
-import type { Broker } from '../../src/lifecycle/running-broker.ts';
+import type { Broker, BrokerOptions } from '../../src/lifecycle/running-broker.ts';
 import { hubConfigText } from './hub-process.ts';
 import { TEST_IO_THREADS } from './io-threads.ts';
 
@@ -21,7 +21,11 @@ export interface TestHub {
 }
 
 /** Starts a hub with its data in `<directory>/data`. The directory must exist. */
-export async function startHub(directory: string, extraToml = ''): Promise<TestHub> {
+export async function startHub(
+  directory: string,
+  extraToml = '',
+  options: BrokerOptions = {},
+): Promise<TestHub> {
   const { config, issues } = readConfig(hubConfigText(join(directory, 'data'), extraToml), {
     file: 'test.toml',
     environment: {},
@@ -33,6 +37,7 @@ export async function startHub(directory: string, extraToml = ''): Promise<TestH
   const logged: string[] = [];
   const log = recordingLogger(logged);
   const broker = await startBroker(config.broker, log, {
+    ...options,
     defaultIoThreads: TEST_IO_THREADS,
     startAdmin: (target, listeners) => startAdmin({ target, listeners, version: 'test', log }),
   });

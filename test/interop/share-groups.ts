@@ -28,14 +28,20 @@ const SETTINGS = {
 
 const CLIENTS: readonly [string, ProgramName, (args: string[]) => Promise<Buffer>][] = [
   ['the Java client', 'java-clients', (args) => runJava('ShareProgram', args)],
-  ['librdkafka', 'python-kafka', (args) => pythonWithKafka(join(import.meta.dirname, 'clients', 'python-share.py'), args)],
+  [
+    'librdkafka',
+    'python-kafka',
+    (args) => pythonWithKafka(join(import.meta.dirname, 'clients', 'python-share.py'), args),
+  ],
   ['franz-go', 'go', (args) => run(goProgram('share'), args)],
 ];
 
 async function produce(port: number, values: readonly string[]): Promise<void> {
   const client = await RawKafka.connect(port);
   for (const [index, value] of values.entries()) {
-    const batch = recordBatch([{ key: null, value: Buffer.from(value), headers: [] }], { timestampsMs: [Date.now()] });
+    const batch = recordBatch([{ key: null, value: Buffer.from(value), headers: [] }], {
+      timestampsMs: [Date.now()],
+    });
     assert.equal((await client.produce(NAME, index % 2, batch)).error, 0);
   }
   client.close();

@@ -128,6 +128,7 @@ export class SimulatedNode {
       const frontEnd = new KafkaFrontEnd(kafka);
       await Promise.all([frontEnd.drain(), process.mqtt?.drain()]);
       await Promise.all([frontEnd.close(), process.mqtt?.close()]);
+      await member.hub.queues.close();
       await member.close();
       await member.context.metadata.close();
       await store
@@ -178,6 +179,7 @@ export class SimulatedNode {
     const transport = world.network.transport(this.id, actor);
     const bootId = `boot-${this.#bootCount}`;
     const member = await openClusterNode({ config, store, metadata, transport, bootId, ...environment });
+    await member.hub.queues.start();
     const kafka = await openKafkaContext(member.hub, {
       groupInitialRebalanceDelayMs: 0,
       groupConsumerSessionTimeoutMs: 300_000,

@@ -32,7 +32,7 @@ export class World {
   /** Run in every starting process, before it serves. */
   readonly processHooks: ((process: NodeProcess, node: SimulatedNode) => void | Promise<void>)[] = [];
   /** Applies to the MQTT front ends that open later. */
-  mqttOptions: { readonly retainedCacheBytesMax?: number } = {};
+  mqttOptions: { readonly retainedCacheBytesMax?: number; readonly queues?: boolean } = {};
   /** Any other event that is logged as an error fails the history. */
   readonly expectedErrors = new Set(['transaction-not-ended']);
   config = BASE_CONFIG;

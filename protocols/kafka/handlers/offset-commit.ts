@@ -14,6 +14,8 @@ import { auditPartitions, isFirstCommit } from '../security/audit.ts';
 /** Estimated memory per partition while the commit is in flight, excluding metadata. */
 const ITEM_BYTES = 512;
 
+type Commit = Outcome<OffsetCommitResponse>;
+
 export const offsetCommit = defineApi({
   key: 8,
   name: 'OffsetCommit',
@@ -23,19 +25,16 @@ export const offsetCommit = defineApi({
   request: OffsetCommitRequest,
   response: OffsetCommitResponse,
   needsSync: namesUnknownPartition,
-  handle(request, call): Outcome<OffsetCommitResponse> | Promise<OffsetCommitResponse> {
+  handle(request, call): Commit | Promise<Commit> {
     const { groupId } = request;
     if (!authorize(call, 'read', 'group', groupId))
       return rejectCommit(request, ERROR_CODES.GROUP_AUTHORIZATION_FAILED);
     const refuse = () => rejectCommit(request, ERROR_CODES.GROUP_ID_NOT_FOUND);
-    return unlessShareGroup(call, groupId, refuse, () => commit(request, call));
+    return unlessShareGroup<Commit>(call, groupId, refuse, () => commit(request, call));
   },
 });
 
-function commit(
-  request: OffsetCommitRequest,
-  call: Call,
-): Outcome<OffsetCommitResponse> | Promise<OffsetCommitResponse> {
+function commit(request: OffsetCommitRequest, call: Call): Commit | Promise<Commit> {
   const { groupId } = request;
   const isAudited =
     request.generationIdOrMemberEpoch < 0 && (isFirstCommit(call, groupId) || movesBack(request, call));

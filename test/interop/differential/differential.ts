@@ -1,6 +1,6 @@
 // Sends the same requests to Apache Kafka and to the hub, and compares the responses. Unlisted differences and unused
 // exceptions both fail.
-import { sharePrograms } from './share-programs.ts';
+
 import type { InteropCase } from '../case.ts';
 import { withDedicatedHub } from '../dedicated-hub.ts';
 import { startKafkaBroker } from '../kafka-broker.ts';
@@ -9,6 +9,7 @@ import { type Difference, differences, Normalizer } from './comparison.ts';
 import { EXCEPTIONS, type Exception } from './exceptions.ts';
 import { groupPrograms } from './group-programs.ts';
 import { type Program, runProgram } from './program.ts';
+import { sharePrograms } from './share-programs.ts';
 import { transactionPrograms } from './transaction-programs.ts';
 
 /** Makes Kafka load its state topics quickly and compute assignments immediately. */

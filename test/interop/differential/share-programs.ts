@@ -2,7 +2,17 @@
 import { recordBatch } from '../../helpers/raw-kafka.ts';
 import { produceOf } from '../../protocols/kafka/kafka-requests.ts';
 import type { Program, Step } from './program.ts';
-import { commit, consumer, type Extra, join, joining, ready, send, topic, topicForGroups } from './requests.ts';
+import {
+  commit,
+  consumer,
+  type Extra,
+  join,
+  joining,
+  ready,
+  send,
+  topic,
+  topicForGroups,
+} from './requests.ts';
 
 type Fields = Readonly<Record<string, unknown>>;
 type Batch = readonly [firstOffset: number, lastOffset: number, ...types: number[]];
@@ -31,17 +41,28 @@ function configured(group: string, settings: Readonly<Record<string, string>>): 
   const [name, value] = Object.entries(settings)[0]!;
   const resources = [{ resourceType: GROUP_RESOURCE, resourceName: group, configurationKeys: [name] }];
   const request = { resources, includeSynonyms: false, includeDocumentation: false };
-  return [configure(group, settings), send('describeConfigs', 4, request, { until: ['results.0.configs.0.value', value] })];
+  return [
+    configure(group, settings),
+    send('describeConfigs', 4, request, { until: ['results.0.configs.0.value', value] }),
+  ];
 }
 
 /** A group and a topic of the same name, with five records and a member that has its assignment. */
 function queue(name: string, settings: Readonly<Record<string, string>> = {}): Step[] {
-  const records = Array.from({ length: 5 }, (_, at) => ({ key: null, value: Buffer.from(`${at}`), headers: [] }));
+  const records = Array.from({ length: 5 }, (_, at) => ({
+    key: null,
+    value: Buffer.from(`${at}`),
+    headers: [],
+  }));
   return [
     ...topicForGroups(name),
     ...configured(name, { 'share.auto.offset.reset': 'earliest', ...settings }),
     send('produce', 9, produceOf(name, recordBatch(records)), { retryUntilReady: true }),
-    heartbeat(name, { subscribedTopicNames: [name] }, { setupOnly: true, until: ['assignment.topicPartitions.length', 1] }),
+    heartbeat(
+      name,
+      { subscribedTopicNames: [name] },
+      { setupOnly: true, until: ['assignment.topicPartitions.length', 1] },
+    ),
   ];
 }
 
@@ -58,8 +79,19 @@ function session(groupId: string, shareSessionEpoch: number, batches: readonly B
 const LIMITS = { maxWaitMs: 5000, minBytes: 1, maxBytes: 1 << 20, maxRecords: 500, batchSize: 500 };
 const NO_LIMITS = { maxWaitMs: 0, minBytes: 0, maxBytes: 0, maxRecords: 0, batchSize: 0 };
 
-const fetch = (group: string, epoch: number, batches: readonly Batch[] = [], fields: Fields = {}, extra?: Extra) =>
-  send('shareFetch', 2, { ...session(group, epoch, batches), ...LIMITS, forgottenTopicsData: [], ...fields }, extra);
+const fetch = (
+  group: string,
+  epoch: number,
+  batches: readonly Batch[] = [],
+  fields: Fields = {},
+  extra?: Extra,
+) =>
+  send(
+    'shareFetch',
+    2,
+    { ...session(group, epoch, batches), ...LIMITS, forgottenTopicsData: [], ...fields },
+    extra,
+  );
 
 const open = (group: string, fields: Fields = {}, on = 'first') =>
   fetch(group, 0, [], fields, { on, until: [`${PARTITION}.acquiredRecords.length`, 1] });
@@ -76,7 +108,10 @@ const offsets = (groupId: string, topics: unknown, startOffset?: number) =>
   );
 
 const alter = (groupId: string, topicName: string, partitionIndex: number, startOffset: number) =>
-  send('alterShareGroupOffsets', 0, { groupId, topics: [{ topicName, partitions: [{ partitionIndex, startOffset }] }] });
+  send('alterShareGroupOffsets', 0, {
+    groupId,
+    topics: [{ topicName, partitions: [{ partitionIndex, startOffset }] }],
+  });
 
 const forget = (groupId: string, topicName: string) =>
   send('deleteShareGroupOffsets', 0, { groupId, topics: [{ topicName }] });
@@ -105,7 +140,11 @@ export const sharePrograms: readonly Program[] = [
       heartbeat('watch-members', { subscribedTopicNames: ['members'] }),
       consumer('members', 'c', joining('members')),
       join(3, { groupId: 'members' }),
-      commit(8, 'members', { topics: [{ name: 'members', partitions: [{ partitionIndex: 0, committedOffset: 1, committedMetadata: '' }] }] }),
+      commit(8, 'members', {
+        topics: [
+          { name: 'members', partitions: [{ partitionIndex: 0, committedOffset: 1, committedMetadata: '' }] },
+        ],
+      }),
       send('deleteGroups', 2, { groupsNames: ['members'] }),
       heartbeat('members', { memberEpoch: -1 }),
       describe('members'),
@@ -132,8 +171,30 @@ export const sharePrograms: readonly Program[] = [
       acknowledge('sessions', -1, [[2, 2, ACCEPT]]),
       acknowledge('sessions', 3, []),
       open('sessions', { memberId: 'b' }, 'second'),
-      fetch('sessions', 0, [], { memberId: 'c', maxWaitMs: 0, topics: [{ topicId: UNKNOWN_ID, partitions: [{ partitionIndex: 0, acknowledgementBatches: [] }] }] }, { on: 'third' }),
-      fetch('sessions', 0, [], { memberId: 'c', maxWaitMs: 0, topics: [{ topicId: '$id:sessions', partitions: [{ partitionIndex: 7, acknowledgementBatches: [] }] }] }, { on: 'third' }),
+      fetch(
+        'sessions',
+        0,
+        [],
+        {
+          memberId: 'c',
+          maxWaitMs: 0,
+          topics: [{ topicId: UNKNOWN_ID, partitions: [{ partitionIndex: 0, acknowledgementBatches: [] }] }],
+        },
+        { on: 'third' },
+      ),
+      fetch(
+        'sessions',
+        0,
+        [],
+        {
+          memberId: 'c',
+          maxWaitMs: 0,
+          topics: [
+            { topicId: '$id:sessions', partitions: [{ partitionIndex: 7, acknowledgementBatches: [] }] },
+          ],
+        },
+        { on: 'third' },
+      ),
       fetch('sessions', 1, [], { memberId: 'c', isRenewAck: true }, { on: 'third' }),
     ],
   },
@@ -141,12 +202,18 @@ export const sharePrograms: readonly Program[] = [
     name: 'share acknowledgements',
     steps: [
       ...topic('dlq.acks', 1, [['errors.deadletterqueue.group.enable', 'true']]),
-      ...queue('acks', { 'share.delivery.count.limit': '2', 'errors.deadletterqueue.topic.name': 'dlq.acks' }),
+      ...queue('acks', {
+        'share.delivery.count.limit': '2',
+        'errors.deadletterqueue.topic.name': 'dlq.acks',
+      }),
       open('acks'),
       acknowledge('acks', 1, [[1, 0, ACCEPT]]),
       acknowledge('acks', 2, [[0, 2, ACCEPT, ACCEPT]]),
       acknowledge('acks', 3, [[0, 0, 9]]),
-      acknowledge('acks', 4, [[2, 3, ACCEPT], [0, 1, ACCEPT]]),
+      acknowledge('acks', 4, [
+        [2, 3, ACCEPT],
+        [0, 1, ACCEPT],
+      ]),
       acknowledge('acks', 5, [[0, 0, RENEW]]),
       acknowledge('acks', 6, [[50, 60, ACCEPT]]),
       acknowledge('acks', 7, [[0, 4, RENEW]], { isRenewAck: true }),
@@ -155,9 +222,21 @@ export const sharePrograms: readonly Program[] = [
       acknowledge('acks', 10, [[1, 1, ACCEPT]]),
       offsets('acks', null, 1),
       fetch('acks', 11),
-      acknowledge('acks', 12, [[1, 1, RELEASE], [4, 4, REJECT]]),
+      acknowledge('acks', 12, [
+        [1, 1, RELEASE],
+        [4, 4, REJECT],
+      ]),
       offsets('acks', null, 5),
-      send('listOffsets', 7, { replicaId: -1, isolationLevel: 0, topics: [{ name: 'dlq.acks', partitions: [{ partitionIndex: 0, timestamp: -1 }] }] }, { until: ['topics.0.partitions.0.offset', 2] }),
+      send(
+        'listOffsets',
+        7,
+        {
+          replicaId: -1,
+          isolationLevel: 0,
+          topics: [{ name: 'dlq.acks', partitions: [{ partitionIndex: 0, timestamp: -1 }] }],
+        },
+        { until: ['topics.0.partitions.0.offset', 2] },
+      ),
     ],
   },
   {

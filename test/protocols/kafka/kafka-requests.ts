@@ -1,18 +1,12 @@
 // Message schemas by API, and builders for single-partition requests.
 
-import * as deleteShareGroupOffsets from '../../../protocols/kafka/messages/delete-share-group-offsets.ts';
-import * as alterShareGroupOffsets from '../../../protocols/kafka/messages/alter-share-group-offsets.ts';
-import * as describeShareGroupOffsets from '../../../protocols/kafka/messages/describe-share-group-offsets.ts';
-import * as shareAcknowledge from '../../../protocols/kafka/messages/share-acknowledge.ts';
-import * as shareFetch from '../../../protocols/kafka/messages/share-fetch.ts';
-import * as shareGroupDescribe from '../../../protocols/kafka/messages/share-group-describe.ts';
-import * as shareGroupHeartbeat from '../../../protocols/kafka/messages/share-group-heartbeat.ts';
 import * as addOffsetsToTxn from '../../../protocols/kafka/messages/add-offsets-to-txn.ts';
 import * as addPartitionsToTxn from '../../../protocols/kafka/messages/add-partitions-to-txn.ts';
 import * as alterClientQuotas from '../../../protocols/kafka/messages/alter-client-quotas.ts';
 import * as alterConfigs from '../../../protocols/kafka/messages/alter-configs.ts';
 import * as alterPartitionReassignments from '../../../protocols/kafka/messages/alter-partition-reassignments.ts';
 import * as alterReplicaLogDirs from '../../../protocols/kafka/messages/alter-replica-log-dirs.ts';
+import * as alterShareGroupOffsets from '../../../protocols/kafka/messages/alter-share-group-offsets.ts';
 import * as alterUserScramCredentials from '../../../protocols/kafka/messages/alter-user-scram-credentials.ts';
 import * as apiVersions from '../../../protocols/kafka/messages/api-versions.ts';
 import * as consumerGroupDescribe from '../../../protocols/kafka/messages/consumer-group-describe.ts';
@@ -23,6 +17,7 @@ import * as createTopics from '../../../protocols/kafka/messages/create-topics.t
 import * as deleteAcls from '../../../protocols/kafka/messages/delete-acls.ts';
 import * as deleteGroups from '../../../protocols/kafka/messages/delete-groups.ts';
 import * as deleteRecords from '../../../protocols/kafka/messages/delete-records.ts';
+import * as deleteShareGroupOffsets from '../../../protocols/kafka/messages/delete-share-group-offsets.ts';
 import * as deleteTopics from '../../../protocols/kafka/messages/delete-topics.ts';
 import * as describeAcls from '../../../protocols/kafka/messages/describe-acls.ts';
 import * as describeClientQuotas from '../../../protocols/kafka/messages/describe-client-quotas.ts';
@@ -31,6 +26,7 @@ import * as describeConfigs from '../../../protocols/kafka/messages/describe-con
 import * as describeGroups from '../../../protocols/kafka/messages/describe-groups.ts';
 import * as describeLogDirs from '../../../protocols/kafka/messages/describe-log-dirs.ts';
 import * as describeProducers from '../../../protocols/kafka/messages/describe-producers.ts';
+import * as describeShareGroupOffsets from '../../../protocols/kafka/messages/describe-share-group-offsets.ts';
 import * as describeTopicPartitions from '../../../protocols/kafka/messages/describe-topic-partitions.ts';
 import * as describeTransactions from '../../../protocols/kafka/messages/describe-transactions.ts';
 import * as describeUserScramCredentials from '../../../protocols/kafka/messages/describe-user-scram-credentials.ts';
@@ -56,6 +52,10 @@ import * as offsetForLeaderEpoch from '../../../protocols/kafka/messages/offset-
 import * as produce from '../../../protocols/kafka/messages/produce.ts';
 import * as saslAuthenticate from '../../../protocols/kafka/messages/sasl-authenticate.ts';
 import * as saslHandshake from '../../../protocols/kafka/messages/sasl-handshake.ts';
+import * as shareAcknowledge from '../../../protocols/kafka/messages/share-acknowledge.ts';
+import * as shareFetch from '../../../protocols/kafka/messages/share-fetch.ts';
+import * as shareGroupDescribe from '../../../protocols/kafka/messages/share-group-describe.ts';
+import * as shareGroupHeartbeat from '../../../protocols/kafka/messages/share-group-heartbeat.ts';
 import * as syncGroup from '../../../protocols/kafka/messages/sync-group.ts';
 import * as txnOffsetCommit from '../../../protocols/kafka/messages/txn-offset-commit.ts';
 import * as writeTxnMarkers from '../../../protocols/kafka/messages/write-txn-markers.ts';
@@ -272,13 +272,37 @@ export const api = {
     request: describeCluster.DescribeClusterRequest,
     response: describeCluster.DescribeClusterResponse,
   },
-  shareGroupHeartbeat: { key: 76, request: shareGroupHeartbeat.ShareGroupHeartbeatRequest, response: shareGroupHeartbeat.ShareGroupHeartbeatResponse },
-  shareGroupDescribe: { key: 77, request: shareGroupDescribe.ShareGroupDescribeRequest, response: shareGroupDescribe.ShareGroupDescribeResponse },
+  shareGroupHeartbeat: {
+    key: 76,
+    request: shareGroupHeartbeat.ShareGroupHeartbeatRequest,
+    response: shareGroupHeartbeat.ShareGroupHeartbeatResponse,
+  },
+  shareGroupDescribe: {
+    key: 77,
+    request: shareGroupDescribe.ShareGroupDescribeRequest,
+    response: shareGroupDescribe.ShareGroupDescribeResponse,
+  },
   shareFetch: { key: 78, request: shareFetch.ShareFetchRequest, response: shareFetch.ShareFetchResponse },
-  shareAcknowledge: { key: 79, request: shareAcknowledge.ShareAcknowledgeRequest, response: shareAcknowledge.ShareAcknowledgeResponse },
-  describeShareGroupOffsets: { key: 90, request: describeShareGroupOffsets.DescribeShareGroupOffsetsRequest, response: describeShareGroupOffsets.DescribeShareGroupOffsetsResponse },
-  alterShareGroupOffsets: { key: 91, request: alterShareGroupOffsets.AlterShareGroupOffsetsRequest, response: alterShareGroupOffsets.AlterShareGroupOffsetsResponse },
-  deleteShareGroupOffsets: { key: 92, request: deleteShareGroupOffsets.DeleteShareGroupOffsetsRequest, response: deleteShareGroupOffsets.DeleteShareGroupOffsetsResponse },
+  shareAcknowledge: {
+    key: 79,
+    request: shareAcknowledge.ShareAcknowledgeRequest,
+    response: shareAcknowledge.ShareAcknowledgeResponse,
+  },
+  describeShareGroupOffsets: {
+    key: 90,
+    request: describeShareGroupOffsets.DescribeShareGroupOffsetsRequest,
+    response: describeShareGroupOffsets.DescribeShareGroupOffsetsResponse,
+  },
+  alterShareGroupOffsets: {
+    key: 91,
+    request: alterShareGroupOffsets.AlterShareGroupOffsetsRequest,
+    response: alterShareGroupOffsets.AlterShareGroupOffsetsResponse,
+  },
+  deleteShareGroupOffsets: {
+    key: 92,
+    request: deleteShareGroupOffsets.DeleteShareGroupOffsetsRequest,
+    response: deleteShareGroupOffsets.DeleteShareGroupOffsetsResponse,
+  },
   saslHandshake: {
     key: 17,
     request: saslHandshake.SaslHandshakeRequest,

@@ -7,6 +7,7 @@ import { filteredReads } from './filtered-reads.ts';
 import { groups } from './groups.ts';
 import { MQTT_WORKLOADS, subscribedTransactions } from './mqtt.ts';
 import { producers } from './producers.ts';
+import { queues } from './queues.ts';
 import { reassignments } from './reassignments.ts';
 import { topics } from './topics.ts';
 import { transactions } from './transactions.ts';
@@ -27,6 +28,7 @@ export const WORKLOADS: Readonly<Record<string, Workload>> = {
   'mqtt-transactions': subscribedTransactions,
   reassignments,
   'mqtt-filters': filteredReads,
+  queues,
 };
 
 /** One MQTT workload, and one or two Kafka workloads. `mqtt-transactions` counts as both. */

@@ -24,6 +24,9 @@ import {
   AlterReplicaLogDirsRequest,
   AlterReplicaLogDirsResponse,
 } from '../../../../protocols/kafka/messages/alter-replica-log-dirs.ts';
+  AlterShareGroupOffsetsRequest,
+  AlterShareGroupOffsetsResponse,
+} from '../../../../protocols/kafka/messages/alter-share-group-offsets.ts';
 import {
   AlterUserScramCredentialsRequest,
   AlterUserScramCredentialsResponse,
@@ -59,6 +62,10 @@ import {
   DeleteRecordsResponse,
 } from '../../../../protocols/kafka/messages/delete-records.ts';
 import {
+  DeleteShareGroupOffsetsRequest,
+  DeleteShareGroupOffsetsResponse,
+} from '../../../../protocols/kafka/messages/delete-share-group-offsets.ts';
+import {
   DeleteTopicsRequest,
   DeleteTopicsResponse,
 } from '../../../../protocols/kafka/messages/delete-topics.ts';
@@ -90,6 +97,10 @@ import {
   DescribeProducersRequest,
   DescribeProducersResponse,
 } from '../../../../protocols/kafka/messages/describe-producers.ts';
+import {
+  DescribeShareGroupOffsetsRequest,
+  DescribeShareGroupOffsetsResponse,
+} from '../../../../protocols/kafka/messages/describe-share-group-offsets.ts';
 import {
   DescribeTopicPartitionsRequest,
   DescribeTopicPartitionsResponse,
@@ -166,6 +177,19 @@ import {
   SaslHandshakeRequest,
   SaslHandshakeResponse,
 } from '../../../../protocols/kafka/messages/sasl-handshake.ts';
+import {
+  ShareAcknowledgeRequest,
+  ShareAcknowledgeResponse,
+} from '../../../../protocols/kafka/messages/share-acknowledge.ts';
+import { ShareFetchRequest, ShareFetchResponse } from '../../../../protocols/kafka/messages/share-fetch.ts';
+import {
+  ShareGroupDescribeRequest,
+  ShareGroupDescribeResponse,
+} from '../../../../protocols/kafka/messages/share-group-describe.ts';
+import {
+  ShareGroupHeartbeatRequest,
+  ShareGroupHeartbeatResponse,
+} from '../../../../protocols/kafka/messages/share-group-heartbeat.ts';
 import { SyncGroupRequest, SyncGroupResponse } from '../../../../protocols/kafka/messages/sync-group.ts';
 import {
   TxnOffsetCommitRequest,
@@ -275,6 +299,20 @@ export const ALL_MESSAGES = {
   SaslAuthenticateResponse,
   SaslHandshakeRequest,
   SaslHandshakeResponse,
+  ShareGroupHeartbeatRequest,
+  ShareGroupHeartbeatResponse,
+  ShareGroupDescribeRequest,
+  ShareGroupDescribeResponse,
+  ShareFetchRequest,
+  ShareFetchResponse,
+  ShareAcknowledgeRequest,
+  ShareAcknowledgeResponse,
+  DescribeShareGroupOffsetsRequest,
+  DescribeShareGroupOffsetsResponse,
+  AlterShareGroupOffsetsRequest,
+  AlterShareGroupOffsetsResponse,
+  DeleteShareGroupOffsetsRequest,
+  DeleteShareGroupOffsetsResponse,
   SyncGroupRequest,
   SyncGroupResponse,
   TxnOffsetCommitRequest,

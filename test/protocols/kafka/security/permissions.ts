@@ -32,6 +32,7 @@ export const NAMES = {
 const { topic, topic: name, group: groupId, 'transactional-id': transactionalId } = NAMES;
 const timeoutMs = 10_000;
 const member = { groupId, memberId: 'unknown', generationId: 1 };
+const shareSession = { groupId, memberId: 'unknown', shareSessionEpoch: 1, topics: [] };
 const producer = { transactionalId, producerId: 999_999, producerEpoch: 0 };
 const partitions = [{ name, partitions: [0] }];
 const indexes = [{ name, partitionIndexes: [0] }];
@@ -85,6 +86,30 @@ export const PROBES: readonly Probe[] = [
     memberEpoch: 1,
     subscribedTopicNames: [topic],
   }),
+  probe('ShareGroupHeartbeat', ['read group', 'describe topic'], {
+    ...member,
+    memberEpoch: 1,
+    subscribedTopicNames: [topic],
+  }),
+  probe('ShareGroupDescribe', ['describe group'], { groupIds: [groupId], includeAuthorizedOperations: true }),
+  // These name topics by ID, so test/end-to-end/queues.test.ts checks their topic permission.
+  probe('ShareFetch', ['read group'], {
+    ...shareSession,
+    maxWaitMs: 0,
+    minBytes: 0,
+    maxRecords: 1,
+    batchSize: 1,
+    forgottenTopicsData: [],
+  }),
+  probe('ShareAcknowledge', ['read group'], shareSession),
+  probe('DescribeShareGroupOffsets', ['describe group', 'describe topic'], {
+    groups: [{ groupId, topics: [{ topicName: topic, partitions: [0] }] }],
+  }),
+  probe('AlterShareGroupOffsets', ['read group', 'read topic'], {
+    groupId,
+    topics: [{ topicName: topic, partitions: [{ partitionIndex: 99, startOffset: 0 }] }],
+  }),
+  probe('DeleteShareGroupOffsets', ['delete group'], { groupId, topics: [] }),
   probe('ConsumerGroupDescribe', ['describe group'], {
     groupIds: [groupId],
     includeAuthorizedOperations: true,

@@ -1,0 +1,240 @@
+// Kafka and MQTT workers on one queue, over sockets, with the admin API.
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { decodeBatches } from '../crash/record-batches.ts';
+import { SkippingClock } from '../helpers/clocks.ts';
+import { startHub } from '../helpers/hub.ts';
+import { temporaryDirectory } from '../helpers/hub-process.ts';
+import { KafkaSocket } from '../helpers/kafka-socket.ts';
+import { type RawMqtt, rawMqtt } from '../helpers/raw-mqtt.ts';
+import { api, produceOf } from '../protocols/kafka/kafka-requests.ts';
+import { rawBatch, simpleRecord } from '../protocols/kafka/records/raw-batch.ts';
+
+const CONFIG = '[mqtt]\nqueues = true\n';
+const ACCEPT = 1;
+const WAIT = { timeout: 20_000, interval: 10 };
+
+async function start(config = CONFIG) {
+  const directory = temporaryDirectory();
+  const clock = new SkippingClock();
+  let hub = await startHub(directory.path, config, { clock });
+  onTestFinished(async () => {
+    await hub.stop();
+    directory.remove();
+  });
+  const http = async (method: string, path: string, body?: object) => {
+    const json = body && { headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) };
+    const response = await fetch(`${hub.adminUrl}/api/v1/${path}`, { method, ...json });
+    return { status: response.status, ...(response.status === 204 ? {} : await response.json()) };
+  };
+  const connect = async (clientId: string, properties = {}) => {
+    const client = await rawMqtt(hub.mqttPort, 5);
+    client.send({ cmd: 'connect', protocolVersion: 5, clientId, clean: false, keepalive: 0, properties });
+    await client.expect('connack');
+    return client;
+  };
+  return {
+    clock,
+    http,
+    connect,
+    current: () => hub,
+    async restart() {
+      await hub.stop();
+      hub = await startHub(directory.path, config, { clock });
+    },
+    until: (expected: object) =>
+      vi.waitFor(async () => expect(await http('GET', 'queues/g')).toMatchObject(expected), WAIT),
+    async publish(topic: string, ...payloads: string[]) {
+      const client = await connect('publisher');
+      for (const payload of payloads) {
+        client.send({ cmd: 'publish', topic, payload, qos: 1, messageId: 1, dup: false, retain: false });
+        await client.expect('puback');
+      }
+    },
+    /** Joins as a Kafka member, and returns a function that accepts the last records and fetches more. */
+    async shareConsumer() {
+      const socket = await KafkaSocket.connect(hub.kafkaPort);
+      const member = { groupId: 'g', memberId: 'm' };
+      await socket.request(api.shareGroupHeartbeat, 1, {
+        ...member,
+        memberEpoch: 0,
+        subscribedTopicNames: ['jobs'],
+      });
+      const { topicId } = hub.broker.hub.topics.get('jobs')!;
+      let acknowledgementBatches: { firstOffset: number; lastOffset: number; acknowledgeTypes: number[] }[] =
+        [];
+      let epoch = 0;
+      return async (maxWaitMs = 20_000, maxBytes = 1 << 20) => {
+        const { responses } = await socket.request(api.shareFetch, 2, {
+          ...{
+            ...member,
+            shareSessionEpoch: epoch++,
+            maxWaitMs,
+            minBytes: 1,
+            maxBytes,
+            maxRecords: 100,
+            batchSize: 1,
+          },
+          topics: [{ topicId, partitions: [{ partitionIndex: 0, acknowledgementBatches }] }],
+          forgottenTopicsData: [],
+        });
+        const result = responses[0]?.partitions[0];
+        if (result?.errorCode || result?.acknowledgeErrorCode) throw new Error(JSON.stringify(result));
+        acknowledgementBatches = (result?.acquiredRecords ?? []).map((run) => ({
+          ...run,
+          acknowledgeTypes: [ACCEPT],
+        }));
+        const records = decodeBatches(result?.records ?? Buffer.alloc(0)).flatMap((batch) => batch.records);
+        return records.map(({ value }) => value);
+      };
+    },
+  };
+}
+
+async function subscribe(client: RawMqtt, topic: string, qos: 0 | 1 | 2 = 1): Promise<unknown> {
+  client.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic, qos }] });
+  return (await client.expect('suback')).granted[0];
+}
+
+/** Receives a job as "payload deliveryCount", and sends a PUBACK if given a reason code. */
+async function take(client: RawMqtt, reasonCode?: number): Promise<string> {
+  const { payload, messageId, properties } = await client.expect('publish');
+  if (reasonCode !== undefined) client.send({ cmd: 'puback', messageId, reasonCode });
+  return `${payload} ${properties?.userProperties?.['polylog.delivery-count']}`;
+}
+
+test('a failing PUBACK, a disconnect and an expired lock each release the record', async () => {
+  const hub = await start();
+  const first = await hub.connect('first', { receiveMaximum: 1 });
+  expect(await subscribe(first, '$queue/g/jobs/#', 2)).toBe(1);
+  await hub.publish('jobs/a', 'one');
+  expect([await take(first, 0x80), await take(first)]).toEqual(['one 1', 'one 2']);
+  const second = await hub.connect('second', { receiveMaximum: 1 });
+  await subscribe(second, '$queue/g/jobs/#');
+  first.socket.destroy();
+  expect(await take(second)).toBe('one 3');
+  await hub.publish('jobs/a', 'two');
+  await hub.until({
+    backlog: 2,
+    inFlight: 1,
+    members: [{ clientId: 'second', protocol: 'mqtt', inFlight: 1 }],
+  });
+  hub.clock.skip(31_000);
+  await hub.until({ inFlight: 0, counts: { expired: 1 } });
+  const third = await hub.connect('third');
+  await subscribe(third, '$queue/g/jobs/#');
+  expect([await take(third, 0), await take(third, 0)]).toEqual(['one 4', 'two 1']);
+  await hub.until({ backlog: 0, oldestTimestampMs: null, counts: { accepted: 2 } });
+});
+
+test('records that the filter excludes wait for a Kafka member, also through a restart', async () => {
+  const hub = await start();
+  const worker = await hub.connect('worker', { sessionExpiryInterval: 600 });
+  await subscribe(worker, '$queue/g/jobs/small');
+  await hub.publish('jobs/large', 'excluded');
+  await hub.publish('jobs/small', 'done', 'held');
+  expect([await take(worker, 0), await take(worker)]).toEqual(['done 1', 'held 1']);
+  await hub.until({ backlog: 1 });
+  await hub.restart();
+  const resumed = await hub.connect('worker', { sessionExpiryInterval: 600 });
+  expect(await take(resumed, 0)).toBe('held 2');
+  const poll = await hub.shareConsumer();
+  expect(await poll()).toEqual(['excluded']);
+  expect(await poll(0)).toEqual([]);
+  await hub.until({ backlog: 0, kafkaMembers: 1, mqttMembers: 1 });
+});
+
+test('refuses a conflicting filter, a malformed one, QoS 0, a replay and publishes to the prefix', async () => {
+  const hub = await start();
+  const client = await hub.connect('worker');
+  expect(await subscribe(client, '$queue/g/jobs/#', 0)).toBe(0x83);
+  expect(await subscribe(client, '$queue/g')).toBe(0x8f);
+  expect(await subscribe(client, '$queue/+/jobs')).toBe(0x8f);
+  expect(await subscribe(client, '$replay/earliest/$queue/g/jobs')).toBe(0x9e);
+  expect(hub.current().broker.hub.queues.isInUse).toBe(false);
+  expect(await subscribe(client, '$queue/g/jobs/#')).toBe(1);
+  expect(await subscribe(client, '$queue/g/jobs/a')).toBe(0x8f);
+  client.send({
+    cmd: 'publish',
+    topic: '$queue/g/jobs/a',
+    payload: '',
+    qos: 1,
+    messageId: 1,
+    dup: false,
+    retain: false,
+  });
+  expect((await client.expect('puback')).reasonCode).toBe(0x90);
+  expect(await hub.http('DELETE', 'queues/g')).toMatchObject({ status: 409 });
+  client.send({ cmd: 'unsubscribe', messageId: 2, unsubscriptions: ['$queue/g/jobs/#'] });
+  await client.expect('unsuback');
+  await hub.until({ mqttMembers: 0 });
+  expect(await hub.http('DELETE', 'queues/g')).toEqual({ status: 204 });
+  expect(await subscribe(client, '$queue/g/jobs/a')).toBe(1);
+});
+
+test('without mqtt.queues the prefix is an ordinary topic, and reading about queues stores nothing', async () => {
+  const hub = await start('');
+  const client = await hub.connect('subscriber');
+  await subscribe(client, '$queue/g/jobs');
+  await hub.publish('$queue/g/jobs', 'plain');
+  expect(await take(client)).toBe('plain undefined');
+  expect(await hub.http('GET', 'queues')).toMatchObject({ items: [] });
+  expect(await hub.http('GET', 'queues/g/settings')).toMatchObject({ status: 200 });
+  expect(await hub.http('PATCH', 'queues/g/settings', { settings: { nope: '1' } })).toMatchObject({
+    status: 400,
+  });
+  expect(hub.current().broker.hub.queues.isInUse).toBe(false);
+});
+
+test('an exhausted record waits for its dead-letter topic without blocking others, and is sent back once', async () => {
+  const hub = await start();
+  const settings = { 'share.delivery.count.limit': '2', 'errors.deadletterqueue.topic.name': 'dlq.jobs' };
+  await hub.http('PATCH', 'queues/g/settings', { settings });
+  const worker = await hub.connect('worker', { receiveMaximum: 1 });
+  await subscribe(worker, '$queue/g/jobs/#');
+  await hub.publish('jobs/a', 'bad', 'good');
+  expect([await take(worker, 0x80), await take(worker, 0x80), await take(worker, 0)]).toEqual([
+    'bad 1',
+    'bad 2',
+    'good 1',
+  ]);
+  await hub.until({ backlog: 1, problem: expect.stringContaining('"dlq.jobs" does not exist') });
+  const config = { 'errors.deadletterqueue.group.enable': 'true' };
+  await hub
+    .current()
+    .broker.hub.topics.create({ name: 'dlq.jobs', partitions: 1, replicationFactor: 1, config });
+  hub.clock.skip(1000);
+  await hub.until({ backlog: 0, problem: null, counts: { deadLettered: 1 } });
+  const metrics = await (await fetch(`${hub.current().adminUrl}/metrics`)).text();
+  expect(metrics).toContain('polylog_queue_records_total{queue="g",outcome="dead_lettered"} 1');
+  expect(await hub.http('POST', 'queues/g:redrive')).toMatchObject({
+    count: 1,
+    missing: 0,
+    isComplete: true,
+  });
+  expect(await take(worker, 0)).toBe('bad 1');
+  expect(await hub.http('POST', 'queues/g:redrive')).toMatchObject({ count: 0 });
+});
+
+test('read_committed skips aborted records, and records beyond MaxBytes keep their delivery count', async () => {
+  const hub = await start();
+  const settings = { 'share.isolation.level': 'read_committed', 'share.auto.offset.reset': 'earliest' };
+  await hub.http('PATCH', 'queues/g/settings', { settings });
+  await hub.publish('jobs/a', 'before');
+  const socket = await KafkaSocket.connect(hub.current().kafkaPort);
+  const transactionalId = 't';
+  const { producerId, producerEpoch } = await socket.request(api.initProducerId, 1, {
+    transactionalId,
+    transactionTimeoutMs: 60_000,
+  });
+  const options = { attributes: 0x10, producerId: BigInt(producerId), producerEpoch, baseSequence: 0 };
+  const batch = rawBatch([simpleRecord(0, null, Buffer.from('aborted'))], options);
+  await socket.request(api.produce, 12, { ...produceOf('jobs', batch), transactionalId });
+  await hub.publish('jobs/a', 'after 1', 'after 2', 'after 3');
+  const poll = await hub.shareConsumer();
+  expect(await poll()).toEqual(['before']);
+  await socket.request(api.endTxn, 3, { transactionalId, producerId, producerEpoch, committed: false });
+  expect(await poll(20_000, 1)).toEqual(['after 1']);
+  const worker = await hub.connect('worker');
+  await subscribe(worker, '$queue/g/jobs/#');
+  expect([await take(worker), await take(worker)]).toEqual(['after 2 1', 'after 3 1']);
+});
