@@ -17,6 +17,7 @@ import { productionScenarios } from './production-scenarios.ts';
 import { roamingScenarios } from './roaming-scenarios.ts';
 import { securityScenarios } from './security-scenarios.ts';
 import { sinkScenarios } from './sink-scenarios.ts';
+import { shareScenarios } from './share-scenarios.ts';
 import { startUpScenarios } from './start-up-scenarios.ts';
 import { storageScenarios } from './storage-scenarios.ts';
 
@@ -32,6 +33,7 @@ export const SUITES = {
   compression: { scenarios: compressionScenarios, hasBrokers: false },
   kafka: { scenarios: kafkaScenarios, hasBrokers: true },
   mqtt: { scenarios: [...mqttScenarios, ...catchUpScenarios], hasBrokers: true },
+  share: { scenarios: shareScenarios, hasBrokers: false },
   cluster: { scenarios: clusterScenarios, hasBrokers: false },
   forwarding: { scenarios: forwardingScenarios, hasBrokers: false },
   bridge: { scenarios: bridgeScenarios, hasBrokers: true },

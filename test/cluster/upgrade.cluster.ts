@@ -58,7 +58,13 @@ test.each([
         await awaitProgress(workloads);
         await checkPlacedRoutes(cluster, hub, NEW_OPERATIONS);
       }
+      const configureQueue = () =>
+        cluster.hubs[1]!.request('PATCH', '/api/v1/queues/g/settings', {
+          settings: { 'share.delivery.count.limit': '3' },
+        });
+      await expect(configureQueue()).rejects.toThrow('polylog cluster upgrade');
       await cluster.hubs[0]!.admin('cluster upgrade');
+      await configureQueue();
     },
     NO_FALSE_EVICTIONS,
     { program, isSharedVolume, toml },

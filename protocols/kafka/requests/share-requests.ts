@@ -93,7 +93,7 @@ export async function acknowledge(
       }
     }
   }
-  if (valid.size === 0) return { partitions, lockMs: undefined };
+  if (partitions.size === 0) return { partitions, lockMs: undefined };
   const reply = await worker.acknowledge([...valid.values()], 'atomic');
   for (const [index, key] of [...valid.keys()].entries()) {
     const error = 'error' in reply ? reply : reply.errors[index];

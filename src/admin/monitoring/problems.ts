@@ -45,6 +45,7 @@ const NODE_CHECKS: readonly Check[] = [
   bridges,
   sinks,
   delayedMessages,
+  queues,
   idleGroups,
   failedLogins,
   loginService,
@@ -219,6 +220,13 @@ function* droppedMessages({ lastMinute }: CheckContext): Generator<Problem> {
   if (dropped === 0) return;
   const message = `MQTT messages dropped in the last minute: ${dropped}`;
   yield warning('messages-dropped', message, pageLink('devices', { sort: 'dropped' }));
+}
+
+async function* queues({ target: { hub }, principal }: CheckContext): AsyncGenerator<Problem> {
+  const listed = await hub.queues.list('node');
+  for (const { name, problem } of 'error' in listed ? [] : listed.queues)
+    if (problem !== null && hub.access.allows(principal, 'describe', 'group', name))
+      yield error('queue-failing', `queue ${name}: ${problem}`, pageLink('queues', { queue: name }));
 }
 
 function* stalledTransactions({ target }: CheckContext): Generator<Problem> {

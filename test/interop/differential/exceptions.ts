@@ -10,6 +10,26 @@ export interface Exception {
 
 export const EXCEPTIONS: readonly Exception[] = [
   {
+    request: /share(Fetch|Acknowledge) v/,
+    path: /currentLeader\.leader(Id|Epoch)$/,
+    reason: 'No leader hint is -1 and -1. Kafka sends 0 and 0, which could name a node',
+  },
+  {
+    request: /^share (sessions|acknowledgements) #21 shareFetch v/,
+    path: /\.records$/,
+    reason: 'A redelivery has only the acquired records; Kafka sends their whole batch',
+  },
+  {
+    request: /shareGroupDescribe v/,
+    path: /Epoch$/,
+    reason: 'The first assignment needs no further epoch, because no share state is initialized first',
+  },
+  {
+    request: /^share acknowledgements #\d+ describeShareGroupOffsets v/,
+    path: /startOffset$/,
+    reason: "The start offset is current; Kafka's trails the acknowledgements",
+  },
+  {
     request: /(createTopics|describeConfigs) v/,
     path: /configs\[flush\.(ms|messages)\]/,
     reason: '`flush.messages` is 1 and `flush.ms` 1000 by default',

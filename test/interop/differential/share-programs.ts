@@ -99,12 +99,12 @@ const open = (group: string, fields: Fields = {}, on = 'first') =>
 const acknowledge = (group: string, epoch: number, batches: readonly Batch[], fields: Fields = {}) =>
   send('shareAcknowledge', 2, { ...session(group, epoch, batches), ...fields });
 
-const offsets = (groupId: string, topics: unknown, startOffset?: number) =>
+const offsets = (groupId: string, topics: unknown, lag?: number) =>
   send(
     'describeShareGroupOffsets',
     1,
     { groups: [{ groupId, topics }] },
-    startOffset === undefined ? {} : { until: ['groups.0.topics.0.partitions.0.startOffset', startOffset] },
+    lag === undefined ? {} : { until: ['groups.0.topics.0.partitions.0.lag', lag] },
   );
 
 const alter = (groupId: string, topicName: string, partitionIndex: number, startOffset: number) =>
@@ -220,13 +220,13 @@ export const sharePrograms: readonly Program[] = [
       acknowledge('acks', 8, [[0, 3, ACCEPT, RELEASE, ACCEPT, GAP]]),
       acknowledge('acks', 9, [[2, 2, ACCEPT]]),
       acknowledge('acks', 10, [[1, 1, ACCEPT]]),
-      offsets('acks', null, 1),
+      offsets('acks', null, 2),
       fetch('acks', 11),
       acknowledge('acks', 12, [
         [1, 1, RELEASE],
         [4, 4, REJECT],
       ]),
-      offsets('acks', null, 5),
+      offsets('acks', null, 0),
       send(
         'listOffsets',
         7,
@@ -256,20 +256,20 @@ export const sharePrograms: readonly Program[] = [
   {
     name: 'share offsets',
     steps: [
-      ...queue('moved'),
+      ...queue('rewound'),
       offsets('absent', null),
-      offsets('moved', [{ topicName: 'absent', partitions: [0] }]),
-      alter('moved', 'moved', 0, 3),
-      forget('moved', 'moved'),
-      heartbeat('moved', { memberEpoch: -1 }),
-      alter('moved', 'absent', 0, 3),
-      alter('moved', 'moved', 7, 3),
-      alter('moved', 'moved', 0, 3),
-      offsets('moved', [{ topicName: 'moved', partitions: [0] }], 3),
-      forget('absent', 'moved'),
-      forget('moved', 'absent'),
-      forget('moved', 'moved'),
-      offsets('moved', null),
+      offsets('rewound', [{ topicName: 'absent', partitions: [0] }]),
+      alter('rewound', 'rewound', 0, 3),
+      forget('rewound', 'rewound'),
+      heartbeat('rewound', { memberEpoch: -1 }),
+      alter('rewound', 'absent', 0, 3),
+      alter('rewound', 'rewound', 7, 3),
+      alter('rewound', 'rewound', 0, 3),
+      offsets('rewound', [{ topicName: 'rewound', partitions: [0] }], 2),
+      forget('absent', 'rewound'),
+      forget('rewound', 'absent'),
+      forget('rewound', 'rewound'),
+      offsets('rewound', null),
     ],
   },
 ];

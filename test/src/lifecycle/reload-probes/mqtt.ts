@@ -163,6 +163,13 @@ export const MQTT_PROBES: Probes = {
   'delayed.delay_max': probe(['2d', '1h'], [0, TOPIC_NAME_INVALID], delaying, DELAYS_ON),
   'delayed.user_size_max': probe(['1MiB', '1B'], [0, QUOTA_EXCEEDED], delaying, DELAYS_ON),
   'delayed.count_max': probe([100, 0], [0, QUOTA_EXCEEDED], delaying, DELAYS_ON),
+  'mqtt.queues': probe([false, true], [0, 0x90], async (hub) => {
+    const client = await hub.mqtt();
+    return async () => {
+      client.send(...messages('$queue/g/jobs', 1));
+      return (await client.expect('puback')).reasonCode;
+    };
+  }),
   // These are read when a client connects, or by a timer.
   ...each(
     [
