@@ -16,8 +16,8 @@ import type { Scenario } from './probe.ts';
 import { productionScenarios } from './production-scenarios.ts';
 import { roamingScenarios } from './roaming-scenarios.ts';
 import { securityScenarios } from './security-scenarios.ts';
-import { sinkScenarios } from './sink-scenarios.ts';
 import { shareScenarios } from './share-scenarios.ts';
+import { sinkScenarios } from './sink-scenarios.ts';
 import { startUpScenarios } from './start-up-scenarios.ts';
 import { storageScenarios } from './storage-scenarios.ts';
 

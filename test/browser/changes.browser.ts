@@ -1,6 +1,8 @@
 // Edge cases: state that changes behind the screen, and unusual records and addresses.
 import type { Route } from 'playwright-core';
 import { beforeAll, expect, it } from 'vitest';
+import { KafkaSocket } from '../helpers/kafka-socket.ts';
+import { api } from '../protocols/kafka/kafka-requests.ts';
 import { Dashboard } from './dashboard.ts';
 import { Site } from './site.ts';
 
@@ -93,4 +95,44 @@ it('quotes an IPv6 address in the kcat command', async () => {
   await ui.page.route(/v1\/overview/, (route) => route.fulfill({ json: { ...overview, records: 0 } }));
   await ui.open('overview');
   await ui.sees("kcat -P -b '[::1]:9092'");
+});
+
+it('shows the state of a queue and sends its dead letters back', async () => {
+  await site.api('topics', { topic: 'dlq.jobs', config: { 'errors.deadletterqueue.group.enable': 'true' } });
+  await site.api('topics', { topic: 'jobs' });
+  await site.api('topics/jobs/records', { value: 'bad' });
+  const settings = { 'share.auto.offset.reset': 'earliest', 'errors.deadletterqueue.topic.name': 'dlq.jobs' };
+  const headers = { 'content-type': 'application/json' };
+  await fetch(`${site.hub.adminUrl}/api/v1/queues/g/settings`, {
+    method: 'PATCH',
+    headers,
+    body: JSON.stringify({ settings }),
+  });
+  const socket = await KafkaSocket.connect(site.hub.kafkaPort);
+  const member = { groupId: 'g', memberId: 'm' };
+  const { assignment } = await socket.request(api.shareGroupHeartbeat, 1, {
+    ...member,
+    memberEpoch: 0,
+    subscribedTopicNames: ['jobs'],
+  });
+  const { topicId } = assignment!.topicPartitions[0]!;
+  const session = (shareSessionEpoch: number, acknowledgementBatches: object[]) => ({
+    ...{ ...member, shareSessionEpoch },
+    topics: [{ topicId, partitions: [{ partitionIndex: 0, acknowledgementBatches }] }],
+  });
+  const limits = { maxWaitMs: 20_000, minBytes: 1, maxRecords: 1, batchSize: 1, forgottenTopicsData: [] };
+  await socket.request(api.shareFetch, 2, { ...session(0, []), ...limits });
+  await ui.open('queues');
+  await ui.click('g');
+  await ui.sees('test Kafka 127.0.0.1 1');
+  await socket.request(
+    api.shareAcknowledge,
+    2,
+    session(1, [{ firstOffset: 0, lastOffset: 0, acknowledgeTypes: [3] }]),
+  );
+  await ui.sees('Dead letters 1');
+  await ui.click('Send dead letters back');
+  await ui.confirm('Send dead letters back');
+  await ui.sees('Sent 1 record back');
+  expect(await site.api('queues/g')).toMatchObject({ backlog: 1 });
 });

@@ -24,9 +24,11 @@ import {
   AlterReplicaLogDirsRequest,
   AlterReplicaLogDirsResponse,
 } from '../../../../protocols/kafka/messages/alter-replica-log-dirs.ts';
+
   AlterShareGroupOffsetsRequest,
   AlterShareGroupOffsetsResponse,
 } from '../../../../protocols/kafka/messages/alter-share-group-offsets.ts';
+
 import {
   AlterUserScramCredentialsRequest,
   AlterUserScramCredentialsResponse,
