@@ -11,7 +11,7 @@ import type {
   Timer,
 } from '../port/index.ts';
 import { DeadLetters } from './dead-letters.ts';
-import { queueError, UNAVAILABLE } from './errors.ts';
+import { queueError, UNAVAILABLE, unknownQueue } from './errors.ts';
 import { WAIT_MS_MAX, WORKER_IDLE_MS } from './limits.ts';
 import type { Queue } from './queue.ts';
 import type { QueuePartition } from './queue-partition.ts';
@@ -98,7 +98,9 @@ export class Dispatcher {
     const logs = ids
       .filter((id) => !queue.partitions.has(partitionKey(id)))
       .flatMap(({ topicId, partition }) => queue.hub.topics.getById(topicId)?.partitions[partition] ?? []);
-    const refusal = logs.length === 0 ? undefined : queue.start(await queue.findStarts(logs), 'kept');
+    const starts = logs.length === 0 ? undefined : await queue.findStarts(logs);
+    if (!queue.definition.exists) return unknownQueue(queue.name);
+    const refusal = starts && queue.start(starts, 'kept');
     for (const id of ids) {
       const partition = queue.partitions.get(partitionKey(id));
       if (partition === undefined || partition.isWhole) continue;

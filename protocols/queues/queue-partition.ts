@@ -104,7 +104,10 @@ export class QueuePartition {
         ({ upcomingCount, scannedOffset }) => upcomingCount < SCAN_AHEAD_RECORDS && scannedOffset < endOffset,
       )
       .sort((left, right) => right.scannedOffset - left.scannedOffset);
-    if (lane === undefined) return undefined;
+    if (lane === undefined) {
+      this.readFailure = undefined;
+      return undefined;
+    }
     this.#scanning = this.#scan(log, lane)
       .catch((error: unknown) => this.#pause(String(error)))
       .then(() => {

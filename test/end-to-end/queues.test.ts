@@ -206,13 +206,13 @@ test('an exhausted record waits for its dead-letter topic without blocking other
   await hub.until({ backlog: 0, problem: null, counts: { deadLettered: 1 } });
   const metrics = await (await fetch(`${hub.current().adminUrl}/metrics`)).text();
   expect(metrics).toContain('polylog_queue_records_total{queue="g",outcome="dead_lettered"} 1');
-  expect(await hub.http('POST', 'queues/g:redrive')).toMatchObject({
+  expect(await hub.http('POST', 'queues/g/dead-letters:redrive')).toMatchObject({
     count: 1,
     missing: 0,
     isComplete: true,
   });
   expect(await take(worker, 0)).toBe('bad 1');
-  expect(await hub.http('POST', 'queues/g:redrive')).toMatchObject({ count: 0 });
+  expect(await hub.http('POST', 'queues/g/dead-letters:redrive')).toMatchObject({ count: 0 });
 });
 
 test('read_committed skips aborted records, and records beyond MaxBytes keep their delivery count', async () => {

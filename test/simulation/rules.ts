@@ -11,6 +11,17 @@ export interface SafetyRule extends HistoryOptions {
 export const RULES: Readonly<Record<string, SafetyRule>> = {
   ...MQTT_RULES,
   ...LIVENESS_RULES,
+  // Queues
+  'queue-acknowledgement-waits-for-flush': {
+    workload: 'queues',
+    edits: [
+      [
+        'protocols/queues/dispatcher.ts',
+        '? UNAVAILABLE : await queue.flush();',
+        '? UNAVAILABLE : undefined;',
+      ],
+    ],
+  },
   // Commit
   'commit-waits-for-isr': {
     workload: 'producers',

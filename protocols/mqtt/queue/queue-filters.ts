@@ -1,4 +1,5 @@
 // Applies a queue's filter to records, with the topics that subscribers would see.
+import { OVERFLOW_TOPIC } from '../../overflow-topic.ts';
 import type { QueueFilters, RecordTest } from '../../port/index.ts';
 import type { Mappings } from '../mapping/mappings.ts';
 import { filterPattern, reachPrefilter, rulesReaching } from '../mapping/reach.ts';
@@ -16,7 +17,10 @@ export function createQueueFilters<Subscriber>(
     topicTest(filter) {
       const pattern = filterPattern(filter);
       const mayReach = reachPrefilter(pattern, mappings.rules);
-      return (topic) => mayReach(topic) && rulesReaching(pattern, topic, mappings.rules).length > 0;
+      // Any message overflows if its own topic cannot be created.
+      return (topic) =>
+        topic === OVERFLOW_TOPIC ||
+        (mayReach(topic) && rulesReaching(pattern, topic, mappings.rules).length > 0);
     },
     recordTest(filter, kafkaTopic): RecordTest {
       const name = topics.nameOf(kafkaTopic);

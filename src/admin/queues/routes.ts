@@ -140,8 +140,7 @@ export function queueRoutes(server: HttpServer, { hub }: AdminTarget): void {
     },
   });
 
-  // The name may contain colons, so only the last one separates the action.
-  server.post('/api/v1/queues/:queue(^.+)::redrive', {
+  server.post('/api/v1/queues/:queue/dead-letters::redrive', {
     config: { role: 'operator', errorCodes: ['not_found', 'not_ready'] },
     schema: {
       operationId: 'redriveQueue',

@@ -77,7 +77,7 @@ export function addQueueCommands(cli: CommandLine): void {
         print(
           io,
           options,
-          await admin.request<Redriven>('POST', `${queuePath(name)}:redrive${query}`),
+          await admin.request<Redriven>('POST', `${queuePath(name)}/dead-letters:redrive${query}`),
           formatRedriven,
         );
       }),

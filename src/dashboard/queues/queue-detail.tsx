@@ -73,7 +73,7 @@ export function QueueDetail({ name }: { name: string }) {
           <Confirm
             label="Send dead letters back"
             kind="primary"
-            onConfirm={() => send<Redriven>('POST', `${url}:redrive`).then(setRedriven)}
+            onConfirm={() => send<Redriven>('POST', `${url}/dead-letters:redrive`).then(setRedriven)}
           >
             Deliver the records in <b>{resource.data.deadLetterTopic}</b> to this queue's members again?
           </Confirm>

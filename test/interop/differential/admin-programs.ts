@@ -187,7 +187,12 @@ const partitions: Program = {
     extend([]),
     ...[0, 1, 2].map((version) => extend([partitionsOf('grown', 3)], true, version)),
     extend([partitionsOf('grown', 3)], false),
-    send('describeTopicPartitions', 0, { topics: [{ name: 'grown' }] }, { retryUntilReady: true }),
+    send(
+      'describeTopicPartitions',
+      0,
+      { topics: [{ name: 'grown' }] },
+      { retryUntilReady: true, until: ['topics.0.partitions.length', 3] },
+    ),
     extend([partitionsOf('grown', 3)], false),
   ],
 };

@@ -14,6 +14,7 @@ import { hubArea } from './contract/hub-area.ts';
 import { metricsArea } from './contract/metrics-area.ts';
 import { monitoringArea } from './contract/monitoring-area.ts';
 import { MQTT_TOML, mqttArea } from './contract/mqtt-area.ts';
+import { queuesArea } from './contract/queues-area.ts';
 import { quotasArea } from './contract/quotas-area.ts';
 import { recordsArea } from './contract/records-area.ts';
 import { securityArea } from './contract/security-area.ts';
@@ -32,6 +33,7 @@ const AREAS: readonly Area[] = [
   mqttArea,
   metricsArea,
   monitoringArea,
+  queuesArea,
   quotasArea,
   sinksArea,
   delayedArea,

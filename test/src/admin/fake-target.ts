@@ -173,6 +173,7 @@ function fakeHub(fake: FakeHub, log: Logger): Hub {
         topics().find((topic) => topic.name === name)?.partitions[number],
     },
     cluster: { clusterId: 'cluster', nodeId: 7 },
+    queues: { list: async () => ({ queues: [] }) },
     ...SECURITY_DISABLED,
     access: {
       ...SECURITY_DISABLED.access,

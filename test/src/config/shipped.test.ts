@@ -40,7 +40,7 @@ it('the default file is equivalent to the built-in defaults, except for the reco
   const { config: bareConfig, ...bareTopics } = bare.broker.topics;
   expect({ ...broker, dataDirectory, topics, listeners: [] }).toEqual({
     ...bare.broker,
-    mqtt: { ...bare.broker.mqtt, copiedHeaders: 'ignore', delayedPublish: true },
+    mqtt: { ...bare.broker.mqtt, copiedHeaders: 'ignore', delayedPublish: true, queues: true },
     topics: bareTopics,
     listeners: [],
   });
@@ -49,6 +49,7 @@ it('the default file is equivalent to the built-in defaults, except for the reco
   const recommended: Record<string, unknown> = {
     'mqtt.copied_headers': 'ignore',
     'mqtt.delayed_publish': true,
+    'mqtt.queues': true,
   };
   for (const { path, node } of schemaValues(schemaTree(configSchema))) {
     const shown = valueAt(raw.values, path);

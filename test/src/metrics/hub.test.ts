@@ -39,7 +39,9 @@ describe('/metrics', () => {
       .filter(
         ([name]) => !GROUP_METRICS.has(name) && !SECURITY_METRIC.test(name) && !CLUSTER_METRIC.test(name),
       )
-      .filter(([, { labels }]) => !['bridge', 'sink', 'volume'].some((label) => labels.includes(label)))
+      .filter(
+        ([, { labels }]) => !['bridge', 'queue', 'sink', 'volume'].some((label) => labels.includes(label)),
+      )
       .filter(([name]) => !name.startsWith('delayed_'))
       .filter(([name, { type }]) => !lines.includes(`# TYPE ${PREFIX}${name} ${type}`));
     expect(missing.map(([name]) => name)).toEqual([]);

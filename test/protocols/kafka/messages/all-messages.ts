@@ -25,6 +25,7 @@ import {
   AlterReplicaLogDirsResponse,
 } from '../../../../protocols/kafka/messages/alter-replica-log-dirs.ts';
 
+import {
   AlterShareGroupOffsetsRequest,
   AlterShareGroupOffsetsResponse,
 } from '../../../../protocols/kafka/messages/alter-share-group-offsets.ts';

@@ -1,0 +1,47 @@
+// MQTT workers in a cluster of real processes. The simulation covers mixed workers under faults.
+import { afterAll, expect, test } from 'vitest';
+import { rawMqtt } from '../helpers/raw-mqtt.ts';
+import type { HubNode } from './harness/hub-node.ts';
+import { NO_FALSE_EVICTIONS, ProcessCluster } from './harness/process-cluster.ts';
+import { settleLeaders } from './harness/settle-leaders.ts';
+
+const cluster = await ProcessCluster.start({
+  nodes: 3,
+  etcdMembers: 1,
+  cluster: NO_FALSE_EVICTIONS,
+  listeners: { mqtt: {} },
+  toml: '[topics]\nstate_partitions = 1\n[mqtt]\nqueues = true',
+});
+afterAll(() => cluster.stop({ keepFiles: false }));
+
+async function connect(hub: HubNode, clientId: string) {
+  const client = await rawMqtt(hub.port('mqtt'), 5);
+  client.send({ cmd: 'connect', protocolVersion: 5, clientId, keepalive: 0 });
+  expect(await client.expect('connack')).toMatchObject({ reasonCode: 0 });
+  return client;
+}
+
+test('workers on every node receive records that neither their node nor the coordinator stores', async () => {
+  await cluster.hubs[0]!.request('POST', '/api/v1/topics', {
+    topic: 'jobs',
+    partitions: 3,
+    replicationFactor: 1,
+  });
+  await settleLeaders(cluster);
+  for (const hub of cluster.hubs) {
+    const worker = await connect(hub, `worker-${hub.nodeId}`);
+    worker.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: '$queue/g/jobs/#', qos: 1 }] });
+    expect((await worker.expect('suback')).granted).toEqual([1]);
+    for (const partition of [0, 1, 2]) {
+      const value = `${hub.nodeId} ${partition}`;
+      await hub.request('POST', '/api/v1/topics/jobs/records', { value, partition });
+      const { payload, messageId } = await worker.expect('publish');
+      expect(`${payload}`).toBe(value);
+      worker.send({ cmd: 'puback', messageId });
+    }
+    worker.send({ cmd: 'disconnect' });
+    await expect
+      .poll(() => hub.request('GET', '/api/v1/queues'), { timeout: 20_000 })
+      .toMatchObject({ items: [{ name: 'g', backlog: 0, mqttMembers: 0 }] });
+  }
+});

@@ -1,0 +1,59 @@
+// Contract cases: work queues.
+import { type Area, invalidPaging, rejected } from './area.ts';
+
+const PATH = '/api/v1/queues';
+const DEAD_LETTERS = { settings: { 'errors.deadletterqueue.topic.name': 'dlq.contract' } };
+
+export const queuesArea: Area = {
+  async prepare({ hub }) {
+    await hub.topics.ensure('dlq.contract');
+    const member = {
+      memberId: 'm',
+      rack: null,
+      topics: [],
+      clientId: 'c',
+      host: '/127.0.0.1',
+      owner: undefined,
+    };
+    for (const queue of ['working', 'a/b:c ü'])
+      await hub.queues.ask('heartbeat', queue, { ...member, memberEpoch: 0 });
+    await hub.queues.ask('heartbeat', 'a/b:c ü', { ...member, memberEpoch: -1 });
+  },
+  routes: {
+    [`GET ${PATH}`]: { valid: [PATH, `${PATH}?limit=1`], invalid: invalidPaging(PATH) },
+    [`GET ${PATH}/{queue}`]: {
+      valid: [`${PATH}/working`, `${PATH}/a%2Fb%3Ac%20%C3%BC`],
+      invalid: [rejected(`${PATH}/none`, 404, 'not_found'), rejected(`${PATH}/hidden`, 403, 'forbidden')],
+    },
+    [`GET ${PATH}/{queue}/settings`]: {
+      valid: [`${PATH}/none/settings`],
+      invalid: [rejected(`${PATH}/hidden/settings`, 403, 'forbidden')],
+    },
+    [`PATCH ${PATH}/{queue}/settings`]: {
+      valid: [{ path: `${PATH}/working/settings`, body: DEAD_LETTERS }],
+      invalid: [
+        {
+          ...rejected(`${PATH}/working/settings`, 400, 'invalid_request'),
+          body: { settings: { unknown: '1' } },
+        },
+        { ...rejected(`${PATH}/hidden/settings`, 403, 'forbidden'), body: DEAD_LETTERS },
+      ],
+    },
+    [`POST ${PATH}/{queue}/dead-letters:redrive`]: {
+      valid: [`${PATH}/working/dead-letters:redrive`, `${PATH}/working/dead-letters:redrive?limit=1`],
+      invalid: [
+        rejected(`${PATH}/none/dead-letters:redrive`, 404, 'not_found'),
+        rejected(`${PATH}/hidden/dead-letters:redrive`, 403, 'forbidden'),
+        rejected(`${PATH}/working/dead-letters:redrive?limit=0`, 400, 'invalid_request', 'limit'),
+      ],
+    },
+    [`DELETE ${PATH}/{queue}`]: {
+      valid: [{ path: `${PATH}/a%2Fb%3Ac%20%C3%BC`, status: 204 }],
+      invalid: [
+        rejected(`${PATH}/none`, 404, 'not_found'),
+        rejected(`${PATH}/hidden`, 403, 'forbidden'),
+        rejected(`${PATH}/working`, 409, 'group_not_empty'),
+      ],
+    },
+  },
+};
