@@ -21,6 +21,7 @@ import { UNAVAILABLE } from './errors.ts';
 import type { Ask, WorkerIdentity } from './messages.ts';
 
 const READ_BYTES_MAX = 1024 * 1024;
+const CATCH_UP_MS = 1000;
 
 export class LocalWorker implements QueueWorker {
   readonly #hub: Hub;
@@ -96,10 +97,26 @@ export class LocalWorker implements QueueWorker {
     return isReadable;
   }
 
+  /** The coordinator's node can learn of a commit before this one. */
+  #waitForOffset(log: Partition, offset: number): Promise<void> {
+    return new Promise((resolve) => {
+      const end = (): void => {
+        timer.cancel();
+        stopListening();
+        resolve();
+      };
+      const timer = this.#hub.clock.setTimer(CATCH_UP_MS, end);
+      const stopListening = log.onAdvance(() => {
+        if (offset < log.highWatermark) end();
+      });
+    });
+  }
+
   async #read(log: Partition, progress: GrantProgress, outlet: RecordOutlet): Promise<boolean> {
     progress.settleBelow(log.logStartOffset, 'gap');
     if (progress.isDone) return true;
     const { offset } = progress;
+    if (offset >= log.highWatermark) await this.#waitForOffset(log, offset);
     const maxBytes = Math.min(READ_BYTES_MAX, Math.ceil(progress.span * this.#bytesPerOffset));
     const range = await log.read({ offset, maxBytes, upTo: 'highWatermark' });
     if (range.refused !== undefined) return offset < log.logStartOffset;

@@ -22,12 +22,12 @@ async function connect(hub: HubNode, clientId: string) {
 }
 
 test('workers on every node receive records that neither their node nor the coordinator stores', async () => {
+  await settleLeaders(cluster);
   await cluster.hubs[0]!.request('POST', '/api/v1/topics', {
     topic: 'jobs',
     partitions: 3,
     replicationFactor: 1,
   });
-  await settleLeaders(cluster);
   for (const hub of cluster.hubs) {
     const worker = await connect(hub, `worker-${hub.nodeId}`);
     worker.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: '$queue/g/jobs/#', qos: 1 }] });
