@@ -39,11 +39,12 @@ async function fill(admin: KafkaSocket, batchCount: number): Promise<string> {
     validateOnly: false,
   });
   const batch = batchOf(BATCH_RECORDS, 0, 100);
-  for (let index = 0; index < batchCount; index++)
-    await until(
+  const append = (_: unknown, index: number) =>
+    until(
       () => admin.request(api.produce, 9, produceOf(TOPIC, batch, { partition: index % PARTITIONS })),
       ({ responses }) => responses[0]!.partitionResponses[0]!.errorCode === 0,
     );
+  await Promise.all(Array.from({ length: batchCount }, append));
   return topics[0]!.topicId;
 }
 
