@@ -12,6 +12,9 @@ const TOPIC = 'jobs';
 const PARTITIONS = 4;
 const RECORDS = 200_000;
 const BATCH_RECORDS = 100;
+/** The last records are left out, because a single lost lock would hold them back until it expires. */
+const MEASURED_SHARE = 0.9;
+const ROUND_MS_MAX = 15_000;
 const ACCEPT = 1;
 const LIMITS = { maxWaitMs: 500, minBytes: 1, maxBytes: 50 << 20, maxRecords: 500, batchSize: 500 };
 
@@ -76,9 +79,7 @@ async function drain(
   recordCount: number,
 ) {
   const sockets = await Promise.all(Array.from({ length: memberCount }, () => KafkaSocket.open(port)));
-  let receivedCount = 0;
   let acceptedCount = 0;
-  let endedAtMs = 0;
   const consume = async (socket: KafkaSocket, index: number): Promise<void> => {
     let partitions = Array.from({ length: PARTITIONS }, (_, partitionIndex) => ({
       partitionIndex,
@@ -86,13 +87,11 @@ async function drain(
     }));
     for (
       let shareSessionEpoch = 0, heldCount = 0;
-      heldCount > 0 || receivedCount < recordCount;
+      acceptedCount < MEASURED_SHARE * recordCount;
       shareSessionEpoch++
     ) {
       const { errorCode, responses } = await socket.request(api.shareFetch, 2, {
         ...{ groupId, memberId: `member-${index}`, shareSessionEpoch, ...LIMITS, forgottenTopicsData: [] },
-        // Near the end, an acknowledgement must not wait for records that will never come.
-        maxWaitMs: heldCount > 0 && recordCount - receivedCount < PARTITIONS * 2000 ? 0 : LIMITS.maxWaitMs,
         topics: partitions.length === 0 ? [] : [{ topicId, partitions }],
       });
       const results = responses[0]?.partitions ?? [];
@@ -101,10 +100,8 @@ async function drain(
           `ShareFetch failed: ${errorCode} ${results.map((each) => [each.errorCode, each.acknowledgeErrorCode])}`,
         );
       acceptedCount += heldCount;
-      if (acceptedCount >= recordCount) endedAtMs ||= performance.now();
       const runs = results.flatMap(({ acquiredRecords }) => acquiredRecords);
       heldCount = runs.reduce((sum, { firstOffset, lastOffset }) => sum + lastOffset - firstOffset + 1, 0);
-      receivedCount += heldCount;
       partitions = results.map(({ partitionIndex, acquiredRecords }) => ({
         partitionIndex,
         acknowledgementBatches: acquiredRecords.map((run) => ({ ...run, acknowledgeTypes: [ACCEPT] })),
@@ -113,11 +110,14 @@ async function drain(
   };
   const beganAtMs = performance.now();
   try {
-    await Promise.all(sockets.map(consume));
+    await Promise.race([...sockets.map(consume), sleep(ROUND_MS_MAX, undefined, { ref: false })]);
+    return {
+      records: acceptedCount,
+      recordsPerSecond: (1000 * acceptedCount) / (performance.now() - beganAtMs),
+    };
   } finally {
     for (const { socket } of sockets) socket.destroy();
   }
-  return { records: recordCount, recordsPerSecond: (1000 * recordCount) / (endedAtMs - beganAtMs) };
 }
 
 function shareConsumers(memberCount: number): Probe {

@@ -15,11 +15,7 @@ export const RULES: Readonly<Record<string, SafetyRule>> = {
   'queue-acknowledgement-waits-for-flush': {
     workload: 'queues',
     edits: [
-      [
-        'protocols/queues/dispatcher.ts',
-        '? UNAVAILABLE : await queue.flush();',
-        '? UNAVAILABLE : undefined;',
-      ],
+      ['protocols/queues/queue.ts', 'if (await this.writer.flush()) return undefined;', 'return undefined;'],
     ],
   },
   // Commit
