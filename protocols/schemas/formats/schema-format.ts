@@ -15,5 +15,6 @@ export {
 } from './parsed-schema.ts';
 
 export async function loadFormat(type: SchemaType): Promise<SchemaFormat> {
+  if (type === 'JSON') return import('./json/format.ts');
   throw new SchemaError('INVALID_SCHEMA', `Schemas of type ${type} are not supported.`);
 }

@@ -1,0 +1,83 @@
+// JSON Schema, drafts 4 to 2020-12. A schema without `$schema` is draft 7.
+
+import { isUtf8 } from 'node:buffer';
+import {
+  isNestedTooDeeply,
+  type Json,
+  parseSchemaJson,
+  withExactIntegers,
+  writeJson,
+} from '../exact-json.ts';
+import { DEPTH_MAX, flattenReferences } from '../limits.ts';
+import type { DecodedValue, ParsedSchema, ResolvedReference, Violation } from '../parsed-schema.ts';
+import { asBuffer, decodeErrorOf, failPayload, violationOf } from '../payload-error.ts';
+import { jsonIncompatibilities } from './compatibility.ts';
+import { Documents } from './documents.ts';
+import type { Node } from './node.ts';
+import { readSchema } from './read-schema.ts';
+import { compileValidator, type Validator } from './validator.ts';
+
+export function parse(text: string, references: readonly ResolvedReference[] = []): ParsedSchema {
+  const referenced = flattenReferences(text, references).map((reference) => ({
+    name: reference.name,
+    schema: parseSchemaJson(reference.text),
+  }));
+  const schema = parseSchemaJson(text);
+  return new JsonSchema(schema, readSchema(new Documents(schema, referenced)));
+}
+
+class JsonSchema implements ParsedSchema {
+  readonly type = 'JSON';
+  readonly canonical: string;
+  readonly normalized: string;
+  readonly serialized = undefined;
+  readonly #root: Node;
+  /** Compiled on first use, because most versions are only compared and served. */
+  #validator: Validator | undefined;
+
+  constructor(schema: Json, root: Node) {
+    this.canonical = writeJson(schema);
+    this.normalized = writeJson(schema, true);
+    this.#root = root;
+  }
+
+  incompatibilities(writer: ParsedSchema): string[] {
+    if (!(writer instanceof JsonSchema)) return [`A JSON schema cannot read ${writer.type} data.`];
+    return jsonIncompatibilities(this.#root, writer.#root);
+  }
+
+  validate(payload: Uint8Array): Violation | undefined {
+    let value: Json;
+    try {
+      value = parsePayload(textOf(payload));
+    } catch (failure) {
+      return violationOf(failure);
+    }
+    this.#validator ??= compileValidator(this.#root);
+    return this.#validator(value, payload.length);
+  }
+
+  decode(payload: Uint8Array): DecodedValue {
+    try {
+      const text = textOf(payload);
+      return withExactIntegers(text, parsePayload(text));
+    } catch (failure) {
+      throw decodeErrorOf(failure);
+    }
+  }
+}
+
+function textOf(payload: Uint8Array): string {
+  const text = asBuffer(payload).toString();
+  if (text.includes('\ufffd') && !isUtf8(payload)) failPayload('is not valid UTF-8');
+  return text;
+}
+
+function parsePayload(text: string): Json {
+  if (isNestedTooDeeply(text)) failPayload(`is nested more than ${DEPTH_MAX} levels deep`);
+  try {
+    return JSON.parse(text);
+  } catch {
+    return failPayload('is not valid JSON');
+  }
+}

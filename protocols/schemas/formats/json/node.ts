@@ -1,0 +1,74 @@
+// A JSON Schema of any draft as a graph with the keywords of 2020-12. A `$ref` is a member of `allOf`.
+
+import { type Json, writeJson } from '../exact-json.ts';
+import type { Pattern } from './patterns.ts';
+
+export const TYPES = ['null', 'boolean', 'integer', 'number', 'string', 'array', 'object'] as const;
+export const BOUNDS = ['minimum', 'maximum', 'exclusiveMinimum', 'exclusiveMaximum', 'multipleOf'] as const;
+export const COUNTS = [
+  'minLength',
+  'maxLength',
+  'minItems',
+  'maxItems',
+  'minContains',
+  'maxContains',
+  'minProperties',
+  'maxProperties',
+] as const;
+export const CHILDREN = [
+  'not',
+  'if',
+  'then',
+  'else',
+  'items',
+  'contains',
+  'additionalProperties',
+  'propertyNames',
+  'unevaluatedItems',
+  'unevaluatedProperties',
+] as const;
+export const CHILD_LISTS = ['allOf', 'anyOf', 'oneOf', 'prefixItems'] as const;
+export const CHILD_MAPS = ['properties', 'dependentSchemas'] as const;
+
+export type TypeName = (typeof TYPES)[number];
+
+export interface Node
+  extends Partial<Record<(typeof BOUNDS | typeof COUNTS)[number], number>>,
+    Partial<Record<(typeof CHILDREN)[number], Node>>,
+    Partial<Record<(typeof CHILD_LISTS)[number], Node[]>>,
+    Partial<Record<(typeof CHILD_MAPS)[number], Map<string, Node>>> {
+  /** Empty in the schema `false`. */
+  type?: readonly TypeName[];
+  /** `enum` and `const`, by `valueKey`. */
+  values?: Map<string, Json>;
+  pattern?: Pattern;
+  patternProperties?: Map<Pattern, Node>;
+  uniqueItems?: true;
+  required?: Set<string>;
+  dependentRequired?: Map<string, string[]>;
+}
+
+export const valueKey = (value: Json): string => writeJson(value, true);
+
+/** The subschemas that apply to the same value as the node. */
+export function inPlaceChildren(node: Node): Node[] {
+  const { allOf = [], anyOf = [], oneOf = [], dependentSchemas } = node;
+  const children = [...allOf, ...anyOf, ...oneOf, ...(dependentSchemas?.values() ?? [])];
+  return children.concat([node.not, node.if, node.then, node.else].filter((child) => child !== undefined));
+}
+
+export function childrenOf(node: Node): Node[] {
+  return [
+    ...CHILDREN.flatMap((keyword) => node[keyword] ?? []),
+    ...CHILD_LISTS.flatMap((keyword) => node[keyword] ?? []),
+    ...CHILD_MAPS.flatMap((keyword) => [...(node[keyword]?.values() ?? [])]),
+    ...(node.patternProperties?.values() ?? []),
+  ];
+}
+
+/** Tolerates the rounding of decimal fractions, so that 19.99 is a multiple of 0.01. */
+export function isMultiple(value: number, divisor: number): boolean {
+  if (Number.isInteger(divisor)) return value % divisor === 0;
+  const quotient = value / divisor;
+  return Math.abs(quotient - Math.round(quotient)) <= Math.abs(quotient) * 4 * Number.EPSILON;
+}

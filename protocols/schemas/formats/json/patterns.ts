@@ -1,0 +1,70 @@
+// The regular expressions of one JSON Schema, compiled with RE2, which matches in linear time.
+
+import { RE2JS } from 're2js';
+import { type Budget, invalidSchema, quote } from '../limits.ts';
+
+const LENGTH_MAX = 2_000;
+const PATTERNS_MAX = 200;
+/** Compiled instructions of all patterns together. */
+const PROGRAM_SIZE_MAX = 20_000;
+
+export interface Pattern {
+  readonly source: string;
+  test(text: string, budget: Budget): boolean;
+}
+
+export class Patterns {
+  readonly #compiled = new Map<string, Pattern>();
+  #programSize = 0;
+
+  compile(source: string): Pattern {
+    const known = this.#compiled.get(source);
+    if (known !== undefined) return known;
+    const refuse = (problem: string): never => invalidSchema(`Pattern ${quote(source)} ${problem}.`);
+    if (this.#compiled.size >= PATTERNS_MAX) refuse(`exceeds the limit of ${PATTERNS_MAX} patterns`);
+    if (source.length > LENGTH_MAX) refuse(`is longer than ${LENGTH_MAX} characters`);
+    if (expandedSize(source) > PROGRAM_SIZE_MAX) refuse('has too many repetitions');
+    let regex: RE2JS;
+    try {
+      regex = RE2JS.compile(RE2JS.translateRegExp(source));
+    } catch (error) {
+      return refuse(
+        `is not valid in RE2, which has no lookaround or backreferences: ${(error as Error).message}`,
+      );
+    }
+    const size = regex.programSize();
+    this.#programSize += size;
+    if (this.#programSize > PROGRAM_SIZE_MAX) refuse('makes the patterns of the schema too complex');
+    const pattern: Pattern = {
+      source,
+      test(text, budget) {
+        budget.spend(50 + text.length * size);
+        return regex.test(text);
+      },
+    };
+    this.#compiled.set(source, pattern);
+    return pattern;
+  }
+}
+
+/** Estimates the atoms after counted repeats are expanded, so that a huge program is refused before it is built. */
+function expandedSize(source: string): number {
+  const outer: number[] = [];
+  let size = 0;
+  let last = 0;
+  for (const [token, min, max] of source.matchAll(
+    /\\.|\[\^?\]?(?:\\.|[^\]\\])*\]|\{(\d+)(?:,(\d*))?\}|./gs,
+  )) {
+    if (token === '(') {
+      outer.push(size);
+      size = 0;
+    } else if (token === ')') {
+      last = size;
+      size += outer.pop() ?? 0;
+    } else if (min === undefined) {
+      last = 1;
+      size += 1;
+    } else size += last * Math.max(0, Number(min) - 1, Number(max ?? 0) - 1);
+  }
+  return outer.reduce((sum, part) => sum + part, size);
+}

@@ -1,0 +1,119 @@
+// Conclusions about the values that satisfy several schemas at once. Every answer errs towards more values.
+
+import type { Json } from '../exact-json.ts';
+import type { Budget } from '../limits.ts';
+import { BOUNDS, CHILD_LISTS, CHILD_MAPS, CHILDREN, COUNTS, type Node, type TypeName } from './node.ts';
+
+/** Schemas that all hold for a value, with `allOf` flattened. */
+export type Facts = readonly Node[];
+
+/** Disjoint kinds of value. Here `number` means a number that is not an integer. */
+const KINDS: readonly TypeName[] = ['null', 'boolean', 'integer', 'number', 'string', 'array', 'object'];
+/** Levels of required properties that are searched for a contradiction. */
+const CONTRADICTION_DEPTH = 3;
+
+export function flatten(nodes: readonly (Node | undefined)[], budget: Budget): Facts {
+  const facts = new Set(nodes.filter((node) => node !== undefined));
+  for (const node of facts) for (const member of node.allOf ?? []) facts.add(member);
+  budget.spend(1 + facts.size);
+  return [...facts];
+}
+
+export function allowsKind({ type }: Node, kind: TypeName): boolean {
+  return type === undefined || type.includes(kind) || (kind === 'integer' && type.includes('number'));
+}
+
+export function kindOf(value: Json): TypeName {
+  if (typeof value === 'number') return Number.isInteger(value) ? 'integer' : 'number';
+  if (value === null) return 'null';
+  return Array.isArray(value) ? 'array' : (typeof value as TypeName);
+}
+
+/** The possible values with their keys, if the facts list them. */
+export function listedValues(facts: Facts, budget: Budget): [string, Json][] | undefined {
+  const lists = facts.flatMap(({ values }) => values ?? []).sort((a, b) => a.size - b.size);
+  if (lists[0] === undefined) return undefined;
+  budget.spend((lists[0].size * facts.length) >> 2);
+  return [...lists[0]].filter(([key, value]) =>
+    facts.every((fact) => allowsKind(fact, kindOf(value)) && (fact.values?.has(key) ?? true)),
+  );
+}
+
+export function possibleKinds(facts: Facts, budget: Budget, depth = CONTRADICTION_DEPTH): TypeName[] {
+  budget.spend(facts.length);
+  const values = listedValues(facts, budget);
+  const kinds = values ? [...new Set(values.map(([, value]) => kindOf(value)))] : KINDS;
+  return kinds.filter((kind) => {
+    if (!facts.every((fact) => allowsKind(fact, kind))) return false;
+    if (kind === 'integer' || kind === 'number') {
+      const low = Math.max(highest(facts, 'minimum'), highest(facts, 'exclusiveMinimum'));
+      const high = Math.min(lowest(facts, 'maximum'), lowest(facts, 'exclusiveMaximum'));
+      return (
+        low <= high && highest(facts, 'exclusiveMinimum') < high && low < lowest(facts, 'exclusiveMaximum')
+      );
+    }
+    if (kind !== 'object' || depth === 0) return true;
+    const isPossible = (name: string): boolean =>
+      possibleKinds(propertyFacts(facts, name, budget), budget, depth - 1).length > 0;
+    return facts.every(({ required = [] }) => [...required].every(isPossible));
+  });
+}
+
+type Limit = (typeof BOUNDS | typeof COUNTS)[number];
+
+export const highest = (facts: Facts, keyword: Limit): number =>
+  facts.reduce((bound, fact) => Math.max(bound, fact[keyword] ?? -Infinity), -Infinity);
+export const lowest = (facts: Facts, keyword: Limit): number =>
+  facts.reduce((bound, fact) => Math.min(bound, fact[keyword] ?? Infinity), Infinity);
+
+/** The subschemas that apply to a property. */
+export function propertyFacts(facts: Facts, name: string, budget: Budget): Facts {
+  budget.spend(facts.length);
+  const nodes = facts.flatMap(({ properties, patternProperties = [], additionalProperties }) => {
+    const matched = [...patternProperties].filter(([pattern]) => pattern.test(name, budget));
+    const declared = matched.map(([, node]) => node).concat(properties?.get(name) ?? []);
+    return declared.length > 0 ? declared : [additionalProperties];
+  });
+  return flatten(nodes, budget);
+}
+
+/** Whether two subschemas have the same keywords at every level. */
+export function isSame(first: Node, second: Node, budget: Budget): boolean {
+  const seen = new Map<Node, Set<Node>>();
+  const pending: [Node | undefined, Node | undefined][] = [[first, second]];
+  for (const [a, b] of pending) {
+    if (a === b) continue;
+    if (a === undefined || b === undefined) return false;
+    const partners = seen.get(a) ?? new Set();
+    if (partners.has(b)) continue;
+    seen.set(a, partners.add(b));
+    const [left, right] = [outline(a), outline(b)];
+    budget.spend(1 + (left.children.length >> 2) + (left.text.length >> 12));
+    if (left.text !== right.text) return false;
+    for (const [index, child] of left.children.entries()) pending.push([child, right.children[index]]);
+  }
+  return true;
+}
+
+const outlines = new WeakMap<Node, { text: string; children: Node[] }>();
+
+/** A node's own keywords as text, and its children in the order in which the text names them. */
+function outline(node: Node): { text: string; children: Node[] } {
+  const known = outlines.get(node);
+  if (known !== undefined) return known;
+  const edges = new Map<string, Node>();
+  for (const keyword of CHILDREN) if (node[keyword]) edges.set(keyword, node[keyword]);
+  for (const keyword of [...CHILD_LISTS, ...CHILD_MAPS])
+    for (const [key, child] of node[keyword]?.entries() ?? []) edges.set(`${keyword}/${key}`, child);
+  for (const [{ source }, child] of node.patternProperties ?? []) edges.set(`pattern/${source}`, child);
+  const names = [...edges.keys()].sort();
+  const text = JSON.stringify([
+    names,
+    [...BOUNDS, ...COUNTS].map((keyword) => node[keyword]),
+    [node.type, node.pattern?.source, node.uniqueItems, node.values && [...node.values.keys()].sort()],
+    [[...(node.required ?? [])].sort(), [...(node.dependentRequired ?? [])]],
+  ]);
+  const result = { text, children: names.flatMap((name) => edges.get(name) ?? []) };
+  outlines.set(node, result);
+  return result;
+}
