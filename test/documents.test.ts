@@ -64,9 +64,9 @@ it('README.md links to every page of the manual', () => {
   expect(pages.filter((page) => page.startsWith('docs/') && !linked.includes(page))).toEqual([]);
 });
 
-it('docs/architecture.md names only existing source paths', () => {
+it('src/README.md names only existing source paths', () => {
   // A file name without a folder is in the folder of the path before it.
-  const names = readProse('docs/architecture.md').matchAll(
+  const names = readProse('src/README.md').matchAll(
     /`((?:src|protocols|storage|test)\/[^`]*|[^`]+\.ts)`/g,
   );
   let folder = '';

@@ -30,6 +30,7 @@ import { outputOption } from './arguments.ts';
 import { addBackupCommands } from './backup/commands.ts';
 import { addBenchCommands } from './bench/command.ts';
 import { addCompletionCommand } from './completion.ts';
+import { addExplainCommand } from './explain.ts';
 import { addInitCommand } from './init/command.ts';
 import { addLogCommands } from './log/commands.ts';
 import { addConsumeCommands } from './messages/consume.ts';
@@ -175,6 +176,7 @@ function buildProgram(io: CliIo, finish: (exitCode: number) => void): Command {
   addTransactionCommands(cli);
   addQuotaCommands(cli);
   addBenchCommands(cli);
+  addExplainCommand(cli);
   addCompletionCommand(cli);
   program
     .command('version')

@@ -1,5 +1,5 @@
-// The catalogue of log events by logger, from which the table in docs/logging.md is generated. Event names are a public
-// interface and must not change.
+// The catalogue of log events by logger, which `polylog explain` prints. Event names are a public interface and must
+// not change.
 
 export const LOGGERS = ['kafka', 'mqtt', 'admin', 'hub', 'storage', 'audit'] as const;
 

@@ -1,4 +1,4 @@
-// A sparse index from offsets and timestamps to batch positions (docs/storage-format.md). A database row costs about 20
+// A sparse index from offsets and timestamps to batch positions (README.md). A database row costs about 20
 // µs, so each row holds a run of entries. Entries are hints: a reader checks that the expected batch is at the
 // position, and otherwise scans from the start of the segment.
 

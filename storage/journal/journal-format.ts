@@ -1,4 +1,4 @@
-// Encodes and decodes journal files (docs/storage-format.md). A file is a sequence of blocks, one per flush. Each entry
+// Encodes and decodes journal files (README.md). A file is a sequence of blocks, one per flush. Each entry
 // of a block holds bytes that belong at one position of one segment file.
 import { crc32c } from '../base/crc32c.ts';
 import { RangeChecksums } from '../base/range-checksums.ts';

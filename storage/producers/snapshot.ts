@@ -1,5 +1,5 @@
 // Encodes producer-state.snapshot: a CRC-32C and one MessagePack value, with all numbers as int64
-// (docs/storage-format.md). Without a usable snapshot, recovery rebuilds producer state from batch headers.
+// (README.md). Without a usable snapshot, recovery rebuilds producer state from batch headers.
 import { join } from 'node:path';
 import { Packr, Unpackr } from 'msgpackr/pack';
 import { crc32c } from '../base/crc32c.ts';

@@ -1,5 +1,5 @@
 // The in-memory sparse index of one segment. Entries are grouped into runs, each encoded as one database row
-// (docs/storage-format.md).
+// (../indexes/README.md).
 import { type ControlRecord, decodeControlRecord } from '../format/control-record.ts';
 import {
   ATTRIBUTE_ABORTS,

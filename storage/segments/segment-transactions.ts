@@ -1,5 +1,5 @@
 // The in-memory aborted transaction index of a segment that is active or being reindexed. Entries are in marker order,
-// in runs that are each encoded as one database row (docs/storage-format.md).
+// in runs that are each encoded as one database row (../indexes/README.md).
 import type { AbortedTransaction } from '../base/log-types.ts';
 import type { ControlRecord } from '../format/control-record.ts';
 import { readInt64, viewOf, writeInt64 } from '../format/frame.ts';

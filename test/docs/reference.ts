@@ -1,27 +1,22 @@
 // Renders the manual's reference tables from the code. Each goes between `<!-- name -->` and `<!-- /name -->`.
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import type { OpenAPIV3 } from 'openapi-types';
+import { readFileSync } from 'node:fs';
 import { APIS } from '../../protocols/kafka/apis.ts';
 import { ERROR_STATUS } from '../../src/admin/http/errors.ts';
 import { DEFINITIONS } from '../../src/config/definitions/topic-configs.ts';
 import { configSchema } from '../../src/config/schema.ts';
 import { type SchemaNode, schemaTree } from '../../src/config/schema-tree.ts';
-import { EVENTS, LOGGERS } from '../../src/logging/events.ts';
 import { DETAILED_METRICS, METRICS, type MetricDefinition, PREFIX } from '../../src/metrics/definitions.ts';
-import { startPolylog } from '../../src/polylog.ts';
 import { renderApiTable } from '../protocols/kafka/api-table.ts';
 import { differences, packetTable, propertyTable, reasonTable } from '../protocols/mqtt/coverage-tables.ts';
 
 const IGNORED_TOPIC_CONFIGS = DEFINITIONS.filter(({ honoured }) => !honoured).map(({ name }) => name);
 
 const SECTIONS: Record<string, Record<string, () => string | Promise<string>>> = {
-  'docs/admin-api.md': { routes: routeTable, errors: errorTable },
+  'docs/admin-api.md': { errors: errorTable },
   'docs/configuration.md': { keys: keyTable, 'ignored topic configs': ignoredTopicConfigs },
   'docs/kafka.md': { apis: () => renderApiTable(APIS) },
-  'docs/logging.md': { events: eventTables },
-  'docs/mqtt.md': { packets: packetTable, properties: propertyTable, reasons: reasonTable, differences },
+  'docs/mqtt.md': { properties: propertyTable, reasons: reasonTable },
+  'protocols/mqtt/EDGE-CASES.md': { packets: packetTable, differences },
   'docs/metrics.md': {
     metrics: () => metricTable(METRICS),
     'detailed metrics': () => metricTable(DETAILED_METRICS),
@@ -86,13 +81,6 @@ function ignoredTopicConfigs(): string {
   return codeList(IGNORED_TOPIC_CONFIGS);
 }
 
-function eventTables(): string {
-  return LOGGERS.map((logger) => {
-    const rows = Object.entries(EVENTS[logger]).map(([event, meaning]) => [code(event), meaning]);
-    return `### ${logger}\n\n${table(['Event', 'Meaning'], rows)}`;
-  }).join('\n\n');
-}
-
 function metricTable(metrics: Readonly<Record<string, MetricDefinition>>): string {
   return table(
     ['Metric', 'Type', 'Labels', 'Description'],
@@ -113,30 +101,4 @@ function errorTable(): string {
     ['Status', 'Codes'],
     [...codes].map(([status, names]) => [String(status), codeList(names)]),
   );
-}
-
-async function routeTable(): Promise<string> {
-  const document = await fetchOpenApi();
-  const rows = Object.entries(document.paths).flatMap(([path, operations]) =>
-    Object.entries(operations as Record<string, OpenAPIV3.OperationObject>).map(([method, { summary }]) => [
-      code(`${method.toUpperCase()} ${path}`),
-      summary ?? '',
-    ]),
-  );
-  return table(['Route', 'Purpose'], rows);
-}
-
-async function fetchOpenApi(): Promise<OpenAPIV3.Document> {
-  const workingDirectory = mkdtempSync(join(tmpdir(), 'polylog-docs-'));
-  const polylog = await startPolylog({
-    workingDirectory,
-    config: { listener: [{ name: 'admin', protocol: 'http', bind: '127.0.0.1:0' }] },
-  });
-  try {
-    const response = await fetch(`http://${polylog.address('admin')}/api/v1/openapi.json`);
-    return (await response.json()) as OpenAPIV3.Document;
-  } finally {
-    await polylog.close();
-    rmSync(workingDirectory, { recursive: true });
-  }
 }

@@ -1,10 +1,9 @@
-// Checks the reference tables of docs/mqtt.md against the source.
+// Checks the reference tables of MQTT against the source. test/docs/reference.test.ts checks that the pages hold them.
 import { readdirSync, readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { PACKET_TYPE } from '../../../protocols/mqtt/packets/framing.ts';
 import { REASON } from '../../../protocols/mqtt/reason-codes.ts';
 import {
-  differences,
   handledPackets,
   hookOnlyReasons,
   PACKETS,
@@ -12,18 +11,6 @@ import {
   propertyTable,
   reasonTable,
 } from './coverage-tables.ts';
-
-const page = readFileSync('docs/mqtt.md', 'utf8');
-
-it.each([
-  ['packets', packetTable],
-  ['properties', propertyTable],
-  ['reasons', reasonTable],
-  ['differences', differences],
-])('the documented %s match the source', (name, render) => {
-  const table = new RegExp(`<!-- ${name} -->\\s([\\s\\S]*?)\\s<!-- /${name} -->`).exec(page)?.[1];
-  expect(table?.trim()).toBe(render());
-});
 
 describe('packets', () => {
   it('are all documented', () => {

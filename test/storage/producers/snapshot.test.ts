@@ -1,4 +1,4 @@
-// The producer snapshot encoding, checked against docs/storage-format.md and a reference encoder.
+// The producer snapshot encoding, checked against storage/producers/README.md and a reference encoder.
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { crc32c } from '@node-rs/crc32';
@@ -11,7 +11,7 @@ import { ProducerStates } from '../../../storage/producers/producer-states.ts';
 import { encodeProducerSnapshot, readProducerSnapshot } from '../../../storage/producers/snapshot.ts';
 import { FaultyFileSystem, seededRandom } from '../../helpers/faulty-file-system.ts';
 
-const page = readFileSync(join(import.meta.dirname, '../../../docs/storage-format.md'), 'utf8');
+const page = readFileSync(join(import.meta.dirname, '../../../storage/producers/README.md'), 'utf8');
 const example = exampleAfter('### producer-state.snapshot');
 
 function exampleAfter(title: string): Buffer {
