@@ -23,7 +23,9 @@ import {
   withDirectory,
 } from '../../helpers/store-fixture.ts';
 
-const page = readFileSync(join(import.meta.dirname, '../../../docs/storage-format.md'), 'utf8');
+const page = ['docs/storage-format.md', 'storage/indexes/README.md', 'storage/state/README.md']
+  .map((file) => readFileSync(join(import.meta.dirname, '../../..', file), 'utf8'))
+  .join('\n');
 
 /** The example's lines: bytes and their annotation. */
 const lines = /```hex\n([\s\S]*?)```/
@@ -290,7 +292,7 @@ describe('the documented format', () => {
           (sum, [, bits]) => sum + Number(bits) / 8,
           0,
         );
-      const table = tableOf('## Index', 'key');
+      const table = tableOf('# Offset and time index', 'key');
       const spaces = table.map(([key = '']) => Number(key.charAt(0)));
       expect(spaces).toEqual([SPACE_OFFSETS, SPACE_TIMES, SPACE_SUMMARIES]);
       for (const [key = '', value = ''] of table) {

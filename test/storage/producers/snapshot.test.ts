@@ -12,7 +12,7 @@ import { encodeProducerSnapshot, readProducerSnapshot } from '../../../storage/p
 import { FaultyFileSystem, seededRandom } from '../../helpers/faulty-file-system.ts';
 
 const page = readFileSync(join(import.meta.dirname, '../../../storage/producers/README.md'), 'utf8');
-const example = exampleAfter('### producer-state.snapshot');
+const example = exampleAfter('## producer-state.snapshot');
 
 function exampleAfter(title: string): Buffer {
   const [, hex = ''] = /```hex\n([\s\S]*?)```/.exec(page.slice(page.indexOf(title))) ?? [];
