@@ -66,9 +66,7 @@ it('README.md links to every page of the manual', () => {
 
 it('src/README.md names only existing source paths', () => {
   // A file name without a folder is in the folder of the path before it.
-  const names = readProse('src/README.md').matchAll(
-    /`((?:src|protocols|storage|test)\/[^`]*|[^`]+\.ts)`/g,
-  );
+  const names = readProse('src/README.md').matchAll(/`((?:src|protocols|storage|test)\/[^`]*|[^`]+\.ts)`/g);
   let folder = '';
   const paths = [...names].map(([, name]) => {
     const path = name!.includes('/') ? name! : `${folder}${name}`;
