@@ -42,7 +42,7 @@ export function asBuffer(bytes: Uint8Array): Buffer {
 }
 
 /** Sets an own property, even if it is named `__proto__`. */
-export function setField<T>(object: Record<string, T>, name: string, value: T): void {
+export function setField<T>(object: Record<string, T>, name: string, value: NoInfer<T>): void {
   if (name !== '__proto__') object[name] = value;
   else Object.defineProperty(object, name, { value, enumerable: true, writable: true, configurable: true });
 }

@@ -1,6 +1,6 @@
 // The entry to the schema formats. They do no I/O, and each loads its libraries on first use.
 
-import { SchemaError, type SchemaFormat, type SchemaType } from './parsed-schema.ts';
+import type { SchemaFormat, SchemaType } from './parsed-schema.ts';
 
 export {
   type DecodedValue,
@@ -16,5 +16,5 @@ export {
 
 export async function loadFormat(type: SchemaType): Promise<SchemaFormat> {
   if (type === 'JSON') return import('./json/format.ts');
-  throw new SchemaError('INVALID_SCHEMA', `Schemas of type ${type} are not supported.`);
+  return type === 'AVRO' ? import('./avro/format.ts') : import('./protobuf/format.ts');
 }

@@ -2,6 +2,7 @@
 // proof is incompatible.
 
 import type { Json } from '../exact-json.ts';
+import { Goals } from '../goals.ts';
 import { type Budget, boundedCheck, clip, quote } from '../limits.ts';
 import { isMultiple, type Node, type TypeName } from './node.ts';
 import {
@@ -49,34 +50,17 @@ const stricter = (path: string, keyword: string): Problem => ({
 
 class Prover {
   readonly #budget: Budget;
-  readonly #ids = new Map<Node, number>();
-  /** Goals that are proved or in progress, oldest first. Assuming the latter is an induction over the value's depth. */
-  readonly #assumed: string[] = [];
-  readonly #verdicts = new Map<string, Verdict>();
+  readonly #goals = new Goals<Problem>();
 
   constructor(budget: Budget) {
     this.#budget = budget;
   }
 
-  /** Checks the root, a property or an item. */
+  /** Checks the root, a property or an item. Assuming a goal in progress is an induction over the value's depth. */
   member(reader: Node | undefined, writers: readonly (Node | undefined)[], path: string): Verdict {
     if (reader === undefined) return undefined;
     const facts = flatten(writers, this.#budget);
-    const goal = [reader, ...facts].map((node) => this.#id(node)).join();
-    if (this.#verdicts.has(goal)) return this.#verdicts.get(goal);
-    this.#verdicts.set(goal, undefined);
-    const position = this.#assumed.push(goal) - 1;
-    const problem = this.#includes(reader, facts, path);
-    if (problem === undefined) return undefined;
-    // Later proofs may have relied on this goal.
-    for (const dependent of this.#assumed.splice(position)) this.#verdicts.delete(dependent);
-    this.#verdicts.set(goal, problem);
-    return problem;
-  }
-
-  #id(node: Node): number {
-    if (!this.#ids.has(node)) this.#ids.set(node, this.#ids.size);
-    return this.#ids.get(node) ?? 0;
+    return this.#goals.prove([reader, ...facts], () => this.#includes(reader, facts, path));
   }
 
   #with(facts: Facts, ...more: (Node | undefined)[]): Facts {

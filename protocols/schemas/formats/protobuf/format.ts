@@ -1,0 +1,105 @@
+// Protobuf schemas, as .proto text or as a base64 FileDescriptorProto.
+
+import { toBinary } from '@bufbuild/protobuf';
+import { type DescriptorProto, FileDescriptorProtoSchema } from '@bufbuild/protobuf/wkt';
+import { clip, flattenReferences, invalidSchema } from '../limits.ts';
+import {
+  type DecodedValue,
+  type ParsedSchema,
+  type ResolvedReference,
+  SchemaError,
+  type Violation,
+} from '../parsed-schema.ts';
+import { decodeErrorOf, failPayload, violationOf } from '../payload-error.ts';
+import { type ComparedFile, protobufIncompatibilities } from './compatibility.ts';
+import { join } from './descriptors.ts';
+import { isSerialized, type LinkedFile, link } from './link.ts';
+import { type MessageType, messageTypesOf } from './messages.ts';
+import { printText } from './print-text.ts';
+import { readProtobuf } from './read-value.ts';
+
+export function parse(text: string, references: readonly ResolvedReference[] = []): ParsedSchema {
+  const imports = flattenReferences(text, references);
+  try {
+    const { file, registry } = link(text, imports);
+    if (!isSerialized(text)) return new ProtobufSchema({ file, registry }, references);
+    // The text form is stored, so a descriptor must mean what its text means.
+    return new ProtobufSchema(link(printText(file, registry, false), imports), references);
+  } catch (error) {
+    if (error instanceof SchemaError) throw error;
+    return invalidSchema(`The Protobuf schema is invalid: ${clip((error as Error).message)}`);
+  }
+}
+
+/** A message at an index. A map entry has no type. */
+interface Indexed {
+  readonly type: MessageType | undefined;
+  readonly nested: readonly Indexed[];
+}
+
+class ProtobufSchema implements ParsedSchema {
+  readonly type = 'PROTOBUF';
+  readonly canonical: string;
+  readonly normalized: string;
+  readonly serialized: string;
+  readonly #file: ComparedFile;
+  readonly #messages: readonly Indexed[];
+
+  constructor({ file, registry }: LinkedFile, references: readonly ResolvedReference[]) {
+    if (
+      file.messageType.length +
+        file.enumType.length +
+        file.service.length +
+        file.extension.length +
+        file.dependency.length ===
+      0
+    )
+      invalidSchema('The Protobuf schema declares nothing.');
+    this.canonical = printText(file, registry, false);
+    // Qualified names make the text longer, and it must stay within the limit to be parsed again.
+    flattenReferences(this.canonical, references);
+    this.normalized = printText(file, registry, true);
+    this.serialized = Buffer.from(toBinary(FileDescriptorProtoSchema, file)).toString('base64');
+    const types = messageTypesOf(registry);
+    const declared: string[] = [];
+    const index = (messages: readonly DescriptorProto[], scope: string): Indexed[] =>
+      messages.map((message) => {
+        const name = join(scope, message.name);
+        if (types.has(name)) declared.push(name);
+        return { type: types.get(name), nested: index(message.nestedType, name) };
+      });
+    this.#messages = index(file.messageType, file.package);
+    this.#file = { package: file.package, types, declared };
+  }
+
+  incompatibilities(writer: ParsedSchema): string[] {
+    if (!(writer instanceof ProtobufSchema)) return [`A Protobuf schema cannot read ${writer.type} data.`];
+    return protobufIncompatibilities(this.#file, writer.#file);
+  }
+
+  validate(payload: Uint8Array, messageIndexes?: readonly number[]): Violation | undefined {
+    try {
+      readProtobuf(this.#select(messageIndexes), payload, false);
+      return undefined;
+    } catch (failure) {
+      return violationOf(failure);
+    }
+  }
+
+  decode(payload: Uint8Array, messageIndexes?: readonly number[]): DecodedValue {
+    try {
+      return readProtobuf(this.#select(messageIndexes), payload, true);
+    } catch (failure) {
+      throw decodeErrorOf(failure);
+    }
+  }
+
+  #select(indexes: readonly number[] = []): MessageType {
+    let selected = this.#messages[indexes[0] ?? 0];
+    for (let level = 1; level < indexes.length; level++) selected = selected?.nested[indexes[level] ?? 0];
+    return (
+      selected?.type ??
+      failPayload(`has the message indexes [${indexes.join(', ')}], which are not in the schema`)
+    );
+  }
+}

@@ -1,0 +1,183 @@
+// Validates or decodes Protobuf's binary encoding. Unknown fields are skipped. An absent field without presence decodes to
+// its zero value, and an enum to the name of its value if it has one.
+
+import { FieldDescriptorProto_Type as Type } from '@bufbuild/protobuf/wkt';
+import type { DecodedValue } from '../parsed-schema.ts';
+import { PayloadCursor } from '../payload-cursor.ts';
+import { failPayload, PayloadFailure, setField, within } from '../payload-error.ts';
+import { typeNameOf } from './descriptors.ts';
+import type { Field, MessageType } from './messages.ts';
+
+const VARINT = 0;
+const FIXED64 = 1;
+const LENGTH = 2;
+const GROUP_START = 3;
+const GROUP_END = 4;
+const FIXED32 = 5;
+const WIRE_TYPES: Partial<Record<Type, number>> = {
+  [Type.DOUBLE]: FIXED64,
+  [Type.FIXED64]: FIXED64,
+  [Type.SFIXED64]: FIXED64,
+  [Type.FLOAT]: FIXED32,
+  [Type.FIXED32]: FIXED32,
+  [Type.SFIXED32]: FIXED32,
+  [Type.STRING]: LENGTH,
+  [Type.BYTES]: LENGTH,
+  [Type.MESSAGE]: LENGTH,
+  [Type.GROUP]: GROUP_START,
+};
+const UNKNOWN_GROUP: MessageType = { name: '', fields: new Map(), required: [] };
+/** Reads as the zero value of every scalar type. */
+const ZEROS = Buffer.alloc(8);
+
+type Fields = Record<string, DecodedValue>;
+
+export function readProtobuf(type: MessageType, payload: Uint8Array, isDecoding: boolean): DecodedValue {
+  return readMessage(type, new PayloadCursor(payload, isDecoding), undefined);
+}
+
+function readUint32(cursor: PayloadCursor): number {
+  cursor.varint();
+  return cursor.high === 0 ? cursor.low >>> 0 : failPayload('has a tag or length of more than 32 bits');
+}
+
+/** Narrows the cursor to a length-delimited value, and returns the end to restore. */
+function narrow(cursor: PayloadCursor): number {
+  const length = readUint32(cursor);
+  const { end } = cursor;
+  cursor.at = cursor.take(length);
+  cursor.end = cursor.at + length;
+  return end;
+}
+
+function zeroValues(type: MessageType, cursor: PayloadCursor): Fields {
+  const fields: Fields = {};
+  cursor.count(type.fields.size);
+  const zeros = new PayloadCursor(ZEROS, true);
+  for (const field of type.fields.values()) {
+    zeros.at = 0;
+    if (field.shape !== 'single') setField(fields, field.name, field.shape === 'list' ? [] : {});
+    else if (!field.hasPresence) setField(fields, field.name, readScalar(field, zeros));
+  }
+  return fields;
+}
+
+/** Reads to the cursor's end, or to the end of a group. A repeated occurrence of a message merges into `earlier`. */
+function readMessage(
+  type: MessageType,
+  cursor: PayloadCursor,
+  earlier: Fields | undefined,
+  group?: number,
+): Fields {
+  const fields = earlier ?? (cursor.isDecoding ? zeroValues(type, cursor) : {});
+  const missing = type.required.length > 0 && earlier === undefined ? new Set(type.required) : undefined;
+  let chosen: Map<string, string> | undefined;
+  cursor.enter();
+  while (group !== undefined || cursor.at < cursor.end) {
+    const tag = readUint32(cursor);
+    const number = tag >>> 3;
+    const wireType = tag & 7;
+    if (wireType === GROUP_END && number === group) break;
+    if (number === 0 || wireType === GROUP_END || wireType > FIXED32) failPayload('has an invalid field tag');
+    const field = type.fields.get(number);
+    if (field === undefined) {
+      skip(cursor, number, wireType);
+      continue;
+    }
+    missing?.delete(field);
+    if (cursor.isDecoding && field.oneof !== undefined) {
+      chosen ??= new Map();
+      const replaced = chosen.get(field.oneof);
+      if (replaced !== undefined && replaced !== field.name) delete fields[replaced];
+      chosen.set(field.oneof, field.name);
+    }
+    try {
+      readField(field, wireType, cursor, fields);
+    } catch (failure) {
+      throw within(failure, field.name);
+    }
+  }
+  cursor.leave();
+  for (const field of missing ?? []) throw within(new PayloadFailure('is required'), field.name);
+  return fields;
+}
+
+function skip(cursor: PayloadCursor, number: number, wireType: number): void {
+  if (wireType === VARINT) cursor.varint();
+  else if (wireType === GROUP_START) readMessage(UNKNOWN_GROUP, cursor, {}, number);
+  else cursor.take(wireType === LENGTH ? readUint32(cursor) : wireType === FIXED64 ? 8 : 4);
+}
+
+function readField(field: Field, wireType: number, cursor: PayloadCursor, fields: Fields): void {
+  const expected = WIRE_TYPES[field.type] ?? VARINT;
+  const current = cursor.isDecoding && Object.hasOwn(fields, field.name) ? fields[field.name] : undefined;
+  const list = field.shape === 'list' ? (current as DecodedValue[] | undefined) : undefined;
+  if (wireType !== expected) {
+    if (wireType !== LENGTH || field.shape !== 'list' || field.message)
+      failPayload(`must be ${typeNameOf(field.type)}, but has wire type ${wireType}`);
+    const end = narrow(cursor);
+    while (cursor.at < cursor.end) {
+      const item = readScalar(field, cursor);
+      list?.push(item);
+    }
+    cursor.end = end;
+    return;
+  }
+  const earlier = field.shape === 'single' ? (current as Fields | undefined) : undefined;
+  let value: DecodedValue;
+  if (field.message === undefined) value = readScalar(field, cursor);
+  else if (field.type === Type.GROUP) value = readMessage(field.message, cursor, earlier, field.number);
+  else {
+    const end = narrow(cursor);
+    value = readMessage(field.message, cursor, earlier);
+    cursor.end = end;
+  }
+  if (!cursor.isDecoding) return;
+  if (field.shape === 'single') setField(fields, field.name, value);
+  else if (list) list.push(value);
+  else setField(current as Fields, String((value as Fields)['key']), (value as Fields)['value'] ?? {});
+}
+
+function readScalar(field: Field, cursor: PayloadCursor): DecodedValue {
+  const { bytes } = cursor;
+  switch (field.type) {
+    case Type.DOUBLE:
+      return cursor.double();
+    case Type.FLOAT:
+      return cursor.float();
+    case Type.FIXED32:
+      return bytes.readUInt32LE(cursor.take(4));
+    case Type.SFIXED32:
+      return bytes.readInt32LE(cursor.take(4));
+    case Type.FIXED64:
+      return bytes.readBigUInt64LE(cursor.take(8));
+    case Type.SFIXED64:
+      return bytes.readBigInt64LE(cursor.take(8));
+    case Type.STRING:
+      return cursor.text(readUint32(cursor));
+    case Type.BYTES:
+      return cursor.slice(readUint32(cursor));
+    default:
+      cursor.varint();
+      return cursor.isDecoding ? varintValue(field, cursor) : null;
+  }
+}
+
+function varintValue(field: Field, cursor: PayloadCursor): DecodedValue {
+  switch (field.type) {
+    case Type.BOOL:
+      return (cursor.low | cursor.high) !== 0;
+    case Type.UINT32:
+      return cursor.low >>> 0;
+    case Type.SINT32:
+      return cursor.zigzag32();
+    case Type.INT64:
+      return BigInt.asIntN(64, cursor.unsigned64());
+    case Type.UINT64:
+      return cursor.unsigned64();
+    case Type.SINT64:
+      return cursor.zigzag64();
+    default:
+      return field.enum?.value[cursor.low]?.name ?? cursor.low;
+  }
+}
