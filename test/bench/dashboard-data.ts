@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { SessionStore } from '../../protocols/mqtt/persistence/session-store.ts';
 import { hubConfigText } from '../helpers/hub-process.ts';
 import { startSecureHub } from '../helpers/secure-hub.ts';
-import { inParallel } from './scale/mqtt-work.ts';
+import { inParallel } from './mqtt-work.ts';
 
 const VALUE = Buffer.from('21.5');
 

@@ -8,8 +8,8 @@ import { gzipSync } from 'node:zlib';
 import { launchChromium } from '../browser/chromium.ts';
 import { type HubProcess, startHubProcess } from '../helpers/hub-process.ts';
 import { openTail } from './dashboard-tail.ts';
+import { cpuMicroseconds } from './measured-hub.ts';
 import type { Bench, Probe, ProbeRun, Runner } from './probe.ts';
-import { cpuMicroseconds } from './scale/measured-hub.ts';
 
 const BUNDLE = join(import.meta.dirname, '..', '..', 'dist', 'dashboard');
 const TOPICS = 10_000;

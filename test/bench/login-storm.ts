@@ -7,6 +7,7 @@ import { generate } from 'mqtt-packet';
 import { formatScramHashes, SCRAM_ITERATIONS_MIN } from '../../src/config/definitions/password-hashes.ts';
 import { deriveScramHash } from '../../src/security/users/hashing.ts';
 import { mqttJsOn } from '../helpers/mqtt-clients.ts';
+import { sampleLatency } from './latency-samples.ts';
 import type { Probe } from './probe.ts';
 import type { Result } from './scenario.ts';
 import { ANONYMOUS_LISTENER, BENCH_RULE, startSecuredHub } from './secured-hub.ts';
@@ -16,8 +17,6 @@ const DEVICES = 5000;
 const DEVICES_PER_STEP = 20;
 const RETRY_MS = 1000;
 const GIVE_UP_MS = 90_000;
-const SAMPLE_INTERVAL_MS = 10;
-const TOPIC = 'bench/latency';
 
 const passwordOf = (name: string): string => `password-of-${name}`;
 
@@ -52,36 +51,20 @@ async function userSection(name: string): Promise<string> {
 }
 
 async function measure(port: number, names: readonly string[]): Promise<Result> {
-  const client = await mqttJsOn(port, 5);
-  (client.stream as Socket).setNoDelay(true);
-  await client.publishAsync(TOPIC, 'creates the topic', { qos: 1 });
-  await client.subscribeAsync(TOPIC, { qos: 1 });
-  const latencies: number[] = [];
-  client.on('message', (_topic, sentAtMs) => latencies.push(performance.now() - Number(sentAtMs)));
-  let sent = 0;
-  const sampler = setInterval(() => {
-    sent++;
-    client.publish(TOPIC, `${performance.now()}`, { qos: 1 });
-  }, SAMPLE_INTERVAL_MS);
-  const startMs = performance.now();
-  const deadlineMs = startMs + GIVE_UP_MS;
-  const logins: Promise<Socket | undefined>[] = [];
-  for (const name of names) {
-    logins.push(logIn(port, name, deadlineMs));
-    if (logins.length % DEVICES_PER_STEP === 0) await delay(1);
-  }
-  const sockets = (await Promise.all(logins)).filter((socket) => socket !== undefined);
-  const ms = Math.round(performance.now() - startMs);
-  clearInterval(sampler);
-  while (latencies.length < sent && performance.now() < deadlineMs) await delay(SAMPLE_INTERVAL_MS);
+  let sockets: Socket[] = [];
+  const result = await sampleLatency(await mqttJsOn(port, 5), async () => {
+    const deadlineMs = performance.now() + GIVE_UP_MS;
+    const logins: Promise<Socket | undefined>[] = [];
+    for (const name of names) {
+      logins.push(logIn(port, name, deadlineMs));
+      if (logins.length % DEVICES_PER_STEP === 0) await delay(1);
+    }
+    sockets = (await Promise.all(logins)).filter((socket) => socket !== undefined);
+  });
   for (const socket of sockets) socket.destroy();
-  await client.endAsync(true);
-  if (sockets.length < names.length || latencies.length < sent)
-    throw new Error(
-      `${sockets.length} of ${names.length} devices connected; ${latencies.length} of ${sent} messages arrived`,
-    );
-  latencies.sort((left, right) => left - right);
-  return { ms, p99Ms: latencies[Math.floor(latencies.length * 0.99)] ?? 0 };
+  if (sockets.length < names.length)
+    throw new Error(`${sockets.length} of ${names.length} devices connected`);
+  return result;
 }
 
 /** Retries as a device would. Resolves to undefined at the deadline. */

@@ -2,9 +2,9 @@
 // traffic in the same partition.
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
+import { MeasuredHub } from './measured-hub.ts';
+import { inParallel, MqttConnection, type Publishes, publishAll, publishesOf } from './mqtt-work.ts';
 import type { Probe } from './probe.ts';
-import { MeasuredHub } from './scale/measured-hub.ts';
-import { inParallel, MqttConnection, type Publishes, publishAll, publishesOf } from './scale/mqtt-work.ts';
 import type { Result } from './scenario.ts';
 
 const SESSIONS = 50;
@@ -37,8 +37,8 @@ async function measure(directory: string, messages: number): Promise<Result> {
     for (let sent = 0; sent < messages; sent += MESSAGES_PER_BURST) await publish(burst);
     await publish(commands);
     publisher.close();
-    await hub.restart('stopped');
-    const { cpuMicroseconds } = await hub.sample(async () => {
+    await hub.restart();
+    const cpuMicroseconds = await hub.sample(async () => {
       await inParallel(SESSIONS, SESSIONS, async (index) => {
         const device = await connect(index);
         while (device.received < 2) {
@@ -48,7 +48,6 @@ async function measure(directory: string, messages: number): Promise<Result> {
         }
         await device.disconnect();
       });
-      return SESSIONS;
     });
     return { cpuMs: cpuMicroseconds / 1000 };
   } finally {

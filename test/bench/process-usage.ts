@@ -3,9 +3,13 @@ import { existsSync, readFileSync } from 'node:fs';
 import type { HubNode } from '../cluster/harness/hub-node.ts';
 
 /** User plus system time, with 10 ms resolution. */
-export function processCpuSeconds(pid: number): number {
+export const processCpuSeconds = (pid: number): number => cpuSeconds(read(pid, 'stat'));
+
+export const mainThreadCpuSeconds = (pid: number): number => cpuSeconds(read(pid, `task/${pid}/stat`));
+
+function cpuSeconds(stat: string): number {
   // The command name in parentheses may contain any character, so count fields from its end.
-  const fields = read(pid, 'stat').split(') ').at(-1)?.split(' ') ?? [];
+  const fields = stat.split(') ').at(-1)?.split(' ') ?? [];
   return (Number(fields[11] ?? 0) + Number(fields[12] ?? 0)) / 100;
 }
 

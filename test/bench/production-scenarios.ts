@@ -5,7 +5,7 @@ import { run } from '../helpers/child.ts';
 import { createTopic } from './kafka-requests.ts';
 import { type Broker, startHub } from './peers.ts';
 import type { Bench, Probe, Runner } from './probe.ts';
-import { peakResidentMiB } from './process-usage.ts';
+import { mainThreadCpuSeconds, peakResidentMiB, processCpuSeconds } from './process-usage.ts';
 import type { Generator, PerformanceTarget } from './scenario.ts';
 
 const TOPIC = 'production';
@@ -26,8 +26,6 @@ interface Shape {
   readonly backlog?: Shape;
   /** Minimum throughput, relative to the peer. */
   readonly ratioMin?: number;
-  /** The row with a tenth of the partitions or devices. CPU time per record may be at most twice as high here. */
-  readonly scalesFrom?: string;
 }
 
 const produce = (partitions: number, size: number, batch: number, connections: number): Shape => ({
@@ -37,15 +35,13 @@ const produce = (partitions: number, size: number, batch: number, connections: n
   partitions,
 });
 
-const publish = (name: string, args: string): Shape => ({
+const publish = (name: string, args: string, inFlight = 1): Shape => ({
   name: `MQTT, ${name}`,
   generator: 'mqtt-load',
-  args: `--qos 1 --in-flight 1 ${args}`,
+  args: `--qos 1 --in-flight ${inFlight} ${args}`,
 });
 
 const BULK = produce(1, 100, 100, 4);
-const HUNDRED_PARTITIONS = produce(100, 100, 10, 16);
-const HUNDRED_DEVICES = publish('100 devices, 100 first levels', '--publishers 100 --first-levels 100');
 const FLEET = '--publishers 1000 --first-levels 1';
 const SPREAD_FLEET = publish('1,000 devices, 1,000 first levels', '--publishers 1000 --first-levels 1000');
 const RETAINED_FLEET = publish('1,000 devices, retained', `${FLEET} --retain 1`);
@@ -54,15 +50,8 @@ const SHAPES: readonly Shape[] = [
   { ...BULK, ratioMin: 1 },
   { ...produce(1, 100, 10, 16), ratioMin: 1.2 },
   { ...produce(12, 1000, 16, 4), ratioMin: 0.9 },
-  { ...HUNDRED_PARTITIONS, ratioMin: 1.2 },
-  { ...produce(1000, 100, 10, 16), ratioMin: 1, scalesFrom: HUNDRED_PARTITIONS.name },
-  {
-    name: 'Java producer, keyed, 100 partitions, 100 B',
-    generator: 'producer-perf',
-    args: '--record-size 100 --key-distribution random --record-key-range 10000',
-    partitions: 100,
-    records: 500_000,
-  },
+  { ...produce(100, 100, 10, 16), ratioMin: 1.2 },
+  { ...produce(1000, 100, 10, 16), ratioMin: 1 },
   {
     // Six times the size of the tail cache.
     name: 'Kafka, backlog fetch, 1 connection',
@@ -75,12 +64,10 @@ const SHAPES: readonly Shape[] = [
   },
   { ...publish('1,000 devices, one first level', FLEET), ratioMin: 1.2 },
   { ...RETAINED_FLEET, ratioMin: 0.9 },
-  HUNDRED_DEVICES,
-  { ...SPREAD_FLEET, ratioMin: 0.7, scalesFrom: HUNDRED_DEVICES.name },
-  // The topologies of the Open MQTT Benchmark Suite's basic set, run at the highest rate instead of a fixed one.
-  publish('1,000 point-to-point pairs', `${FLEET} --size 16 --subscribers 1000 --subscribe pairs`),
+  { ...SPREAD_FLEET, ratioMin: 0.7 },
+  { ...publish('50 pipelining devices', '--publishers 50 --window 100', 100), ratioMin: 3 },
+  { ...publish('one device, 20 in flight', '--publishers 1', 20), ratioMin: 1 },
   publish('fan-out to 1,000', '--size 16 --subscribers 1000 --window 1'),
-  publish('shared fan-in, 1,000 → 5', `${FLEET} --size 16 --subscribers 5 --subscribe shared`),
 ];
 
 export const productionScenarios: readonly Probe[] = [
@@ -104,13 +91,11 @@ function toSustainedProbe(shape: Shape): Probe {
 }
 
 function toProbe(shape: Shape): Probe {
-  const { name, generator, partitions, backlog, ratioMin, scalesFrom } = shape;
+  const { name, generator, partitions, backlog, ratioMin } = shape;
   const peerName = generator === 'mqtt-load' ? 'mosquitto' : 'kafka-page-cache';
   const metric = generator === 'mqtt-load' ? 'deliveredPerSecond' : 'recordsPerSecond';
   const targets = [MEMORY_TARGET];
   if (ratioMin !== undefined) targets.unshift({ against: peerName, metric, atLeast: ratioMin });
-  if (scalesFrom !== undefined)
-    targets.push({ againstRow: scalesFrom, metric: 'cpuMicrosecondsPerRecord', atMost: 2 });
   return {
     name,
     metric,
@@ -146,11 +131,16 @@ function runnerOf(
 ): Runner {
   return async () => {
     const loadRun = { broker, topic: TOPIC, records: Math.round(records * bench.scale) };
+    const [mainBefore, allBefore] = [mainThreadCpuSeconds(broker.pid), processCpuSeconds(broker.pid)];
     const result = await bench.generators.run({ generator, args: args.split(' ') }, loadRun);
+    // The generator times only the load, without its set-up, so apply the main thread's share to its figure.
+    const mainShare =
+      (mainThreadCpuSeconds(broker.pid) - mainBefore) / (processCpuSeconds(broker.pid) - allBefore);
     // Otherwise the next broker would pay for writing back this one's dirty pages.
     await run('sync', []);
     const measured = { ...result, peakResidentMiB: peakResidentMiB(broker.pid) };
     if (result.brokerCpuSeconds === undefined || result.records === undefined) return measured;
-    return { ...measured, cpuMicrosecondsPerRecord: (result.brokerCpuSeconds * 1e6) / result.records };
+    const cpuMicrosecondsPerRecord = (result.brokerCpuSeconds * 1e6) / result.records;
+    return { ...measured, mainThreadMicrosecondsPerRecord: cpuMicrosecondsPerRecord * mainShare };
   };
 }

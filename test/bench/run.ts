@@ -14,10 +14,9 @@ import { type Broker, Peers, startHub } from './peers.ts';
 import { type Bench, isProbe, type Scenario } from './probe.ts';
 import { printLine, printRow, printSummary, type Row, type Run } from './report.ts';
 import { measureScenario } from './rounds.ts';
-import { runScale } from './scale/run.ts';
 import { isSuite, SUITES, type SuiteName } from './suites.ts';
 
-const USAGE = `usage: npm run bench [-- ${Object.keys(SUITES).join('|')}|guard|limits|scale …] [options]
+const USAGE = `usage: npm run bench [-- ${Object.keys(SUITES).join('|')}|guard|limits …] [options]
   --peers NAME,…   kafka, mosquitto, aedes or none (default: all available)
   --only TEXT      run only rows whose name contains TEXT
   --rounds N       measured rounds (default: 5)
@@ -25,8 +24,6 @@ const USAGE = `usage: npm run bench [-- ${Object.keys(SUITES).join('|')}|guard|l
   --gib N          size of the large log in GiB (default: 1; the targets assume 10)
   --json FILE      write the results to FILE instead of stdout
   --compare FILE   compare with the results of an earlier run
-  --to N           scale: skip points above N
-  --write          scale: update measured.json, docs/benchmarks.md and its plots
 
 usage: npm run bench -- compare CHECKOUT [--only REGEX] [--pairs N]
   Compares this build with the build in CHECKOUT. Each row starts N pairs of hubs (default: 12), warms them up and
@@ -46,8 +43,6 @@ const { values: options, positionals } = parseArgs({
     gib: { type: 'string', default: '1' },
     json: { type: 'string' },
     compare: { type: 'string' },
-    to: { type: 'string', default: 'Infinity' },
-    write: { type: 'boolean', default: false },
     help: { type: 'boolean', default: false },
   },
 });
@@ -61,10 +56,6 @@ await main();
 async function main(): Promise<void> {
   if (positionals[0] === 'guard') return guard();
   if (positionals[0] === 'limits') return measureLimits({ only: options.only, json: options.json, scale });
-  if (positionals[0] === 'scale') {
-    const { only, json, write } = options;
-    return runScale({ only, json, rounds, pointMax: Number(options.to), savesResults: write });
-  }
   const [command, checkout] = positionals;
   const pairs = Number(options.pairs);
   if (command === 'compare' && checkout !== undefined && Number.isInteger(pairs) && pairs >= 2)

@@ -28,7 +28,7 @@ export const METRICS = {
   openFiles: 'files',
   megabytes: 'MB',
   cpuPercent: '% CPU',
-  cpuMicrosecondsPerRecord: 'µs CPU/record',
+  mainThreadMicrosecondsPerRecord: 'µs of the main thread/record',
   evictions: 'evictions',
   kilobytes: 'kB',
   heapGrowthMiB: 'MiB heap growth',

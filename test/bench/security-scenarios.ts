@@ -3,6 +3,7 @@
 import { join } from 'node:path';
 import { createCertificates } from '../helpers/certificates.ts';
 import { Generators } from './generators.ts';
+import { handshakeStorm } from './handshake-storm.ts';
 import { loginStorm } from './login-storm.ts';
 import type { Bench, Probe, ProbeRun, Runner } from './probe.ts';
 import type { Load, Metric } from './scenario.ts';
@@ -106,4 +107,5 @@ export const securityScenarios: readonly Probe[] = [
   ...WORKLOADS.map(tlsCost),
   ...WORKLOADS.map(ruleCost),
   loginStorm,
+  handshakeStorm,
 ];

@@ -16,9 +16,9 @@ import {
   temporaryDirectory,
 } from '../../helpers/hub-process.ts';
 import { Generators } from '../generators.ts';
+import { cpuMicroseconds } from '../measured-hub.ts';
 import type { Broker } from '../peers.ts';
 import { printLine } from '../report.ts';
-import { cpuMicroseconds } from '../scale/measured-hub.ts';
 import { formatNumber, median, ratioInterval } from '../statistics.ts';
 import { PAIRED_ROWS, type PairedRow } from './rows.ts';
 

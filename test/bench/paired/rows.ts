@@ -1,7 +1,7 @@
 // The loads of `npm run bench -- compare`.
 import type { Generators } from '../generators.ts';
+import { inParallel, MqttConnection } from '../mqtt-work.ts';
 import type { Broker } from '../peers.ts';
-import { inParallel, MqttConnection } from '../scale/mqtt-work.ts';
 import type { Generator } from '../scenario.ts';
 
 /** Performs `operations` and returns their rate per second. */

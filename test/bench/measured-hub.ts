@@ -1,8 +1,7 @@
 // Runs the built hub in a child process and measures its CPU time.
 import { readdirSync, readFileSync } from 'node:fs';
 import { setTimeout } from 'node:timers/promises';
-import { type HubProcess, startHubProcess } from '../../helpers/hub-process.ts';
-import type { Sample } from './curve.ts';
+import { type HubProcess, startHubProcess } from '../helpers/hub-process.ts';
 
 /** Raises limits that would interfere with the measurements. */
 const CONFIG = `
@@ -46,38 +45,21 @@ export class MeasuredHub {
     return new MeasuredHub(directory, await startHubProcess(directory, CONFIG, []));
   }
 
-  get kafkaPort(): number {
-    return this.#process.kafkaPort;
-  }
-
   get mqttPort(): number {
     return this.#process.mqttPort;
   }
 
-  /** Waits until the hub is idle, then measures `work`, which returns the number of units done. */
-  async sample(work: () => Promise<number>): Promise<Sample> {
+  /** Waits until the hub is idle, then returns the CPU time in microseconds that `work` costs it. */
+  async sample(work: () => Promise<void>): Promise<number> {
     await this.whenQuiet();
     const cpuBefore = cpuMicroseconds(this.#process.pid);
-    const startMs = performance.now();
-    const units = await work();
-    return {
-      cpuMicroseconds: cpuMicroseconds(this.#process.pid) - cpuBefore,
-      wallMicroseconds: (performance.now() - startMs) * 1000,
-      units,
-    };
+    await work();
+    return cpuMicroseconds(this.#process.pid) - cpuBefore;
   }
 
-  /** Stops or kills the hub, then measures its next start. */
-  async restart(how: 'stopped' | 'killed'): Promise<Sample> {
-    if (how === 'killed') await this.#process.kill();
-    else await this.#process.stop();
-    const startMs = performance.now();
+  async restart(): Promise<void> {
+    await this.#process.stop();
     this.#process = await startHubProcess(this.#directory, CONFIG, []);
-    return {
-      cpuMicroseconds: cpuMicroseconds(this.#process.pid),
-      wallMicroseconds: (performance.now() - startMs) * 1000,
-      units: 1,
-    };
   }
 
   /** Waits for background work to finish, for at most QUIET_WAIT_MS. */

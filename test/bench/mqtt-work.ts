@@ -1,8 +1,7 @@
 // MQTT 5 clients that perform a fixed amount of work with pre-encoded packets.
 import { connect, type Socket } from 'node:net';
 import mqttPacket, { type Packet } from 'mqtt-packet';
-import { FRAME, type FrameBounds, findFrame, PACKET_TYPE } from '../../../protocols/mqtt/packets/framing.ts';
-import { addressOf } from './kafka-work.ts';
+import { FRAME, type FrameBounds, findFrame, PACKET_TYPE } from '../../protocols/mqtt/packets/framing.ts';
 
 const PACKET_BYTES_MAX = 1 << 28;
 /** Packet identifiers wrap to 1 after this value. */
@@ -15,8 +14,6 @@ export interface MqttClientOptions {
   readonly expirySeconds?: number;
   /** Connects with Clean Start = 0. */
   readonly resumesSession?: boolean;
-  /** Selects a loopback source address, to avoid exhausting ephemeral ports. */
-  readonly number?: number;
 }
 
 export class MqttConnection {
@@ -41,9 +38,7 @@ export class MqttConnection {
 
   /** Resolves on CONNACK. */
   static async open(port: number, options: MqttClientOptions): Promise<MqttConnection> {
-    // Binding a source address becomes slow once many of its ports are in TIME_WAIT.
-    const source = options.number === undefined ? {} : { localAddress: addressOf(options.number) };
-    const socket = connect({ port, host: '127.0.0.1', noDelay: true, ...source });
+    const socket = connect({ port, host: '127.0.0.1', noDelay: true });
     await new Promise<void>((resolve, reject) => socket.once('connect', resolve).once('error', reject));
     const connection = new MqttConnection(socket);
     await connection.#request({

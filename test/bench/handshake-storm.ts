@@ -1,0 +1,63 @@
+// The latency of a connected client while 5,000 devices open TLS connections. The devices run in a child process, so
+// that their handshakes do not delay the samples.
+import { execFile } from 'node:child_process';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { connect, createSecureContext } from 'node:tls';
+import { promisify } from 'node:util';
+import { connectAsync } from 'mqtt';
+import { generate } from 'mqtt-packet';
+import { createCertificates } from '../helpers/certificates.ts';
+import { sampleLatency } from './latency-samples.ts';
+import type { Probe } from './probe.ts';
+import { startSecuredHub } from './secured-hub.ts';
+
+const DEVICES = 5000;
+const RETRY_MS = 1000;
+const GIVE_UP_MS = 90_000;
+
+export const handshakeStorm: Probe = {
+  name: 'a connected client during 5,000 TLS handshakes',
+  metric: 'p99Ms',
+  targets: [{ metric: 'p99Ms', atMost: 50 }],
+  skipsWarmUp: true,
+  async open({ directory, scale }) {
+    const { toml, ca, caFile } = await createCertificates(directory);
+    const runner = (threads: number) => async () => {
+      const hub = await startSecuredHub(join(directory, 'hub'), toml, '', `io_threads = ${threads}`);
+      try {
+        const client = await connectAsync(`mqtts://127.0.0.1:${hub.mqttPort}`, { ca, reconnectPeriod: 0 });
+        const argv = [import.meta.filename, `${hub.mqttPort}`, `${Math.ceil(DEVICES * scale)}`, caFile];
+        return await sampleLatency(client, async () => {
+          await promisify(execFile)(process.execPath, [...process.execArgv, ...argv], {
+            timeout: GIVE_UP_MS,
+          });
+        });
+      } finally {
+        await hub.stop();
+      }
+    };
+    return { runners: { 'no threads': runner(0), hub: runner(1) }, close: async () => undefined };
+  },
+};
+
+if (process.argv[1] === import.meta.filename) {
+  const [port, devices, caFile] = process.argv.slice(2);
+  const secureContext = createSecureContext({ ca: readFileSync(caFile!) });
+  const connectDevice = async (_: unknown, index: number): Promise<void> => {
+    for (;;) {
+      const socket = connect({ port: Number(port), host: '127.0.0.1', secureContext });
+      socket.write(generate({ cmd: 'connect', clientId: `device-${index}`, keepalive: 0 }));
+      const returnCode = await new Promise((resolve) => {
+        socket.once('data', (connack) => resolve(connack[3]));
+        for (const event of ['error', 'close']) socket.on(event, () => resolve(undefined));
+      });
+      if (returnCode === 0) return;
+      socket.destroy();
+      await delay(RETRY_MS);
+    }
+  };
+  await Promise.all(Array.from({ length: Number(devices) }, connectDevice));
+  process.exit(0);
+}
