@@ -4,6 +4,8 @@ import { freeBuffer } from './free-buffer.ts';
 
 /** Approximate memory of an entry besides its bytes. */
 const ENTRY_OVERHEAD_BYTES = 256;
+/** The number of recent reads whose last blocks are remembered. */
+const READ_ENDS_MAX = 256;
 
 class SizedLru<Value> {
   readonly #bytesMax: number;
@@ -44,6 +46,8 @@ export class BlockCache {
   readonly tables: SizedLru<BlockTable>;
   /** Eviction frees a block, so a caller must not keep one across an `await` or an `add`. */
   readonly blocks: SizedLru<Buffer>;
+  /** The keys of the blocks in which recent reads ended, cached or not. */
+  readonly readEnds = new SizedLru<true>(READ_ENDS_MAX * ENTRY_OVERHEAD_BYTES, () => 0);
 
   /** Tables and blocks get half of `bytesMax` each, so that a scan does not evict the tables. */
   constructor(bytesMax: number) {

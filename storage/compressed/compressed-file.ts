@@ -125,13 +125,19 @@ export class CompressedFile implements OpenFile {
     return content === undefined && end - first > 1 ? this.#load(first, first + 1) : content;
   }
 
-  /** Frees loaded blocks, but caches the one in which a read has ended, because a sequential reader continues there. */
+  /**
+   * Frees loaded blocks, but caches the one in which a sequential read has ended, because its reader continues there.
+   * Caching a random read's block would double the next decompression's time, whose output would go to cold memory.
+   */
   #retire(content: Buffer, first: number, readBytes: number): void {
     const { blockBytes } = this.header;
     const last = Math.floor(readBytes / blockBytes);
-    if (readBytes < content.length) {
+    const { blocks, readEnds } = this.#cache;
+    const isSequential = readEnds.get(`${this.key}:${first}`) ?? readEnds.get(`${this.key}:${first - 1}`);
+    readEnds.add(`${this.key}:${first + last}`, true);
+    if (isSequential && readBytes < content.length) {
       const block = last === 0 ? content : Buffer.from(content.subarray(last * blockBytes));
-      this.#cache.blocks.add(`${this.key}:${first + last}`, block);
+      blocks.add(`${this.key}:${first + last}`, block);
       if (block === content) return;
     }
     freeBuffer(content);
