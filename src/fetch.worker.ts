@@ -1,11 +1,27 @@
 // The entry of a fetch thread. It connects the store's reader to the Kafka encoder, which may not import each other.
 import { parentPort } from 'node:worker_threads';
 import { type EncodeJob, type EncodeReply, encodeSpan } from '../protocols/kafka/fetch/span-encoding.ts';
-import { BatchCursor, SpanReader } from '../storage/read/index.ts';
+import { BatchCursor, prepareSpan, SpanReader } from '../storage/read/index.ts';
 
 const cursor = new BatchCursor();
 
-parentPort?.on('message', ({ span, memory, bytesMax }: EncodeJob) => {
+/** Jobs are answered in order. After a failure, none is answered. */
+let lastJob = Promise.resolve();
+
+parentPort?.on('message', (job: EncodeJob) => {
+  lastJob = lastJob.then(() => run(job));
+  lastJob.catch(endThread);
+});
+
+async function run({ span, memory, bytesMax }: EncodeJob): Promise<void> {
+  await prepareSpan(span);
   const encoded = encodeSpan(new SpanReader(span), cursor, Buffer.from(memory, 0, bytesMax));
   parentPort?.postMessage({ memory, encoded } satisfies EncodeReply, [memory]);
-});
+}
+
+/** Throws outside the promise, because `--unhandled-rejections` could otherwise keep the thread running. */
+function endThread(error: unknown): void {
+  process.nextTick(() => {
+    throw error;
+  });
+}

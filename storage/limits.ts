@@ -228,6 +228,8 @@ export const SEGMENT_PROBES_MAX = 4;
 
 /** Most bytes that one call decompresses. */
 export const DECOMPRESSION_RUN_BYTES_MAX = 1024 * 1024;
+/** Longest span that a fetch thread has decompressed in advance. It holds at most about twice as much. */
+export const DECOMPRESSION_AHEAD_BYTES_MAX = 3 * 1024 * 1024;
 /** Size limit of the store-wide cache of block tables and decompressed blocks, and of a scan's own cache. */
 export const BLOCK_CACHE_BYTES_MAX = 8 * 1024 * 1024;
 export const SCAN_BLOCK_CACHE_BYTES_MAX = 1024 * 1024 + 1024;
