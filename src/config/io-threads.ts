@@ -32,11 +32,11 @@ export function automaticIoThreads(memoryBytes: number, cores = availableCores()
 }
 
 /** Node 20 ignores a container's CPU quota, which cgroup v2 gives as "QUOTA PERIOD" or "max PERIOD". */
-export function availableCores(): number {
+export function availableCores(hostCores = availableParallelism()): number {
   try {
     const [quota, period] = readFileSync('/sys/fs/cgroup/cpu.max', 'utf8').split(' ');
-    return Math.min(availableParallelism(), Number(quota) / Number(period) || Number.POSITIVE_INFINITY);
+    return Math.min(hostCores, Number(quota) / Number(period) || Number.POSITIVE_INFINITY);
   } catch {
-    return availableParallelism();
+    return hostCores;
   }
 }

@@ -125,7 +125,7 @@ export const configSchema = z.strictObject({
         restart: true,
         form: 'integer or "auto"',
         description:
-          '[Threads](deployment.md#io-threads) that serve the sockets of the Kafka and MQTT listeners; 0, or unset, leaves them on the main thread.',
+          '[Threads](deployment.md#io-threads) that serve the sockets of the Kafka and MQTT listeners; 0 leaves them on the main thread. Unset: `"auto"` for `polylog start`, and 0 when embedded.',
       }),
     })
     .prefault({}),

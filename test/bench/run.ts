@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { takeUnexpectedExits, temporaryDirectory } from '../helpers/hub-process.ts';
+import { keepDefaultIoThreads } from '../helpers/io-threads.ts';
 import { printComparison } from './compare.ts';
 import { Generators } from './generators.ts';
 import { runGuard } from './guard/guard.ts';
@@ -51,6 +52,7 @@ const scale = Number(options.scale);
 const gib = Number(options.gib);
 const missing: string[] = [];
 
+keepDefaultIoThreads();
 await main();
 
 async function main(): Promise<void> {

@@ -5,11 +5,16 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Child, type Finished } from './child.ts';
-import { TEST_IO_THREADS } from './io-threads.ts';
+import { ioThreadsArguments } from './io-threads.ts';
 
 export const programOf = (checkout: string): string => join(checkout, 'dist', 'command', 'main.cjs');
 
 export const OWN_PROGRAM = programOf(join(import.meta.dirname, '..', '..'));
+
+/** Node's arguments to start a hub. Another checkout may not have `server.io_threads`, and keeps its default. */
+export function startArguments(program: string, config: string): string[] {
+  return [program, 'start', '--config', config, ...(program === OWN_PROGRAM ? ioThreadsArguments() : [])];
+}
 
 /** Long enough to open 10,000 partitions on a busy machine. */
 const START_TIMEOUT_MS = 180_000;
@@ -81,11 +86,8 @@ export async function startConfiguredHub(
   nodeOptions: readonly string[] = [],
   program = OWN_PROGRAM,
 ): Promise<HubProcess> {
-  const child = new Child(process.execPath, [...nodeOptions, program, 'start', '--config', config], {
+  const child = new Child(process.execPath, [...nodeOptions, ...startArguments(program, config)], {
     workingDirectory: directory,
-    // Another checkout may not have the setting.
-    ...(TEST_IO_THREADS > 0 &&
-      program === OWN_PROGRAM && { environment: { POLYLOG__SERVER__IO_THREADS: String(TEST_IO_THREADS) } }),
     // Allows for half-hour benchmarks.
     timeoutMs: 3_600_000,
   });

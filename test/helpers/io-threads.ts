@@ -8,3 +8,15 @@ export const TEST_IO_THREADS = Number(process.env['POLYLOG_TEST_IO_THREADS'] ?? 
 export function testSocketSource({ clock, log }: Pick<Hub, 'clock' | 'log'>): IoThreads | undefined {
   return TEST_IO_THREADS > 0 ? new IoThreads(TEST_IO_THREADS, clock, log) : undefined;
 }
+
+let keepsDefault = false;
+
+/** Leaves the thread count of hub processes to `polylog start`, whose defaults the benchmarks measure. */
+export function keepDefaultIoThreads(): void {
+  keepsDefault = TEST_IO_THREADS === 0;
+}
+
+/** Arguments for this checkout's `polylog start`, which make its thread count independent of the machine. */
+export function ioThreadsArguments(): string[] {
+  return keepsDefault ? [] : ['--set', `server.io_threads=${TEST_IO_THREADS}`];
+}

@@ -5,6 +5,7 @@ import { stringify } from 'smol-toml';
 import type { HubNode } from '../cluster/harness/hub-node.ts';
 import { type ClusterOptions, NO_FALSE_EVICTIONS } from '../cluster/harness/process-cluster.ts';
 import { Child } from '../helpers/child.ts';
+import { startArguments } from '../helpers/hub-process.ts';
 import { addressOf } from '../helpers/ports.ts';
 import { ADMIN_LOGIN, type Addresses, SECURED_CONFIG, SECURED_LISTENERS } from './secured-data.ts';
 
@@ -39,7 +40,7 @@ export async function startSecuredNode(program: string, directory: string) {
   const config = join(directory, 'polylog.toml');
   mkdirSync(directory, { recursive: true });
   writeFileSync(config, `${stringify(settings)}\n${SECURED_CONFIG}`);
-  const child = new Child(process.execPath, [program, 'start', '--config', config]);
+  const child = new Child(process.execPath, startArguments(program, config));
   const [line] = await child.waitFor(/^\{.*"event":"ready".*\}$/m);
   const { listeners } = JSON.parse(line) as { listeners: { name: string; port: number }[] };
   const addresses = Object.fromEntries(listeners.map(({ name, port }) => [name, addressOf(port)]));

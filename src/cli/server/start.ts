@@ -73,6 +73,7 @@ async function openBroker(
   try {
     return await startBroker(config.broker, log, {
       hasFetchThreads: true,
+      defaultIoThreads: 'auto',
       imports: config.broker.listeners.some(({ protocol }) => protocol === 'http') ? [importServer] : [],
       onStopProgress,
       startAdmin: async (target, listeners) => {

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { stringify } from 'smol-toml';
 import type { ClusterStatus } from '../../../src/admin/node/cluster.ts';
 import { Child, type Finished, run } from '../../helpers/child.ts';
+import { startArguments } from '../../helpers/hub-process.ts';
 import { addressOf, freePort } from '../../helpers/ports.ts';
 import { type Links, type Route, TcpProxy } from './proxy.ts';
 import { type Command, Service } from './service.ts';
@@ -134,10 +135,7 @@ export class HubNode {
     return [
       process.execPath,
       ...(this.#options.nodeOptions ?? []),
-      this.#program,
-      'start',
-      '--config',
-      this.configFile,
+      ...startArguments(this.#program, this.configFile),
     ];
   }
 

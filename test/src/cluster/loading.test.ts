@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { Child } from '../../helpers/child.ts';
 import { hubConfigText, temporaryDirectory } from '../../helpers/hub-process.ts';
+import { ioThreadsArguments } from '../../helpers/io-threads.ts';
 
 /** Enabling the debugger reports every script that the process has loaded. */
 const LIST_SCRIPTS = `process.on('exit', () => {
@@ -25,7 +26,7 @@ it('loads no cluster code or gRPC without [cluster]', async () => {
   const program = join(import.meta.dirname, '../../../dist/src/main.js');
   const hub = new Child(
     process.execPath,
-    ['--require', './list-scripts.cjs', program, 'start', '--config', 'hub.toml'],
+    ['--require', './list-scripts.cjs', program, 'start', '--config', 'hub.toml', ...ioThreadsArguments()],
     { workingDirectory: directory.path, timeoutMs: 20_000 },
   );
   await hub.waitFor(/"event":"ready"/, 20_000).finally(() => hub.kill('SIGTERM'));

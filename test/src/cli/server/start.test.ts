@@ -6,7 +6,10 @@ import { connect, createServer, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { afterEach, beforeEach, describe, expect, inject, it, vi } from 'vitest';
+import { automaticIoThreads, availableCores } from '../../../../src/config/io-threads.ts';
+import { availableMemory } from '../../../../src/config/memory.ts';
 import { Child } from '../../../helpers/child.ts';
+import { startArguments } from '../../../helpers/hub-process.ts';
 
 // Process startup can be slow on a busy machine.
 vi.setConfig({ testTimeout: 60_000 });
@@ -37,7 +40,7 @@ function start(...argv: string[]): Child {
 }
 
 function run(nodeArgv: readonly string[], argv: readonly string[]): Child {
-  const child = new Child(process.execPath, [...nodeArgv, PROGRAM, 'start', '--config', EPHEMERAL, ...argv], {
+  const child = new Child(process.execPath, [...nodeArgv, ...startArguments(PROGRAM, EPHEMERAL), ...argv], {
     workingDirectory: directory,
     environment: { POLYLOG_DATA: data },
   });
@@ -104,6 +107,25 @@ describe('a hub', () => {
     expect(second.output).toContain('nothing to replay');
     second.kill('SIGINT');
     expect((await second.finished).code).toBe(0);
+  });
+
+  it('starts I/O threads by default if the machine has enough cores', async () => {
+    const preload = path.join(directory, 'cores.cjs');
+    await writeFile(preload, "require('node:os').availableParallelism = () => 3;");
+    const child = new Child(
+      process.execPath,
+      ['--require', preload, PROGRAM, 'start', '--config', EPHEMERAL],
+      {
+        environment: { POLYLOG_DATA: data },
+      },
+    );
+    children.push(child);
+    const metrics = await (await fetch(`${await ready(child)}/metrics`)).text();
+    // A container's limits still apply.
+    const expected = automaticIoThreads(availableMemory().totalBytes, availableCores(3));
+    expect(metrics).toContain(`\npolylog_io_threads ${expected}\n`);
+    child.kill('SIGTERM');
+    expect((await child.finished).code).toBe(0);
   });
 
   it('logs only JSON if configured, reloads on SIGHUP, and locks its data directory', async () => {
