@@ -30,6 +30,8 @@ export interface BindOptions {
   readonly socketOptions: ServerOpts;
   /** Shares the port with other threads. */
   readonly reusePort?: boolean;
+  /** Fails if the port is in use, even by another process with `reusePort`, which the kernel would allow. */
+  readonly claimsPort?: boolean;
 }
 
 export interface AcceptHandler<S> {
@@ -55,7 +57,16 @@ export interface SocketSource<S extends ClientSocket = ClientSocket> {
 
 /** The sockets of the calling thread. */
 export const LOCAL_SOCKETS: SocketSource<Socket> = {
-  async bind({ socketOptions, ...address }, handler) {
+  async bind({ socketOptions, claimsPort, ...address }, handler) {
+    // For port 0, the kernel selects an unused one.
+    if (claimsPort && address.port !== 0) {
+      const exclusive = { ...address, socketOptions, reusePort: false };
+      const probe = await LOCAL_SOCKETS.bind(exclusive, {
+        ...handler,
+        onSocket: (socket) => socket.destroy(),
+      });
+      await probe.close();
+    }
     const server = createServer(socketOptions, (socket) => handler.onSocket(socket));
     await new Promise<void>((resolve, reject) =>
       server.once('error', reject).listen({ ...address, backlog: ACCEPT_BACKLOG }, resolve),

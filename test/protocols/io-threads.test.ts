@@ -148,6 +148,11 @@ describe('an I/O thread', () => {
     await expect(listen(() => undefined, other.port)).rejects.toMatchObject({ code: 'EADDRINUSE' });
     expect([threads.failures, threads.runningCount]).toEqual([0, 0]);
   });
+
+  it("does not share a port with another hub's threads", async () => {
+    const port = await startThreads(2).listen(() => undefined);
+    await expect(startThreads(2).listen(() => undefined, port)).rejects.toMatchObject({ code: 'EADDRINUSE' });
+  });
 });
 
 describe('server.io_threads', () => {

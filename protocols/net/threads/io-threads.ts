@@ -1,13 +1,6 @@
 // Assigns listeners to I/O threads, and replaces a thread that fails. A thread runs only while it has a listener.
 import type { Clock, Logger, Timer } from '../../port/index.ts';
-import {
-  type AcceptHandler,
-  type BindOptions,
-  type BoundPort,
-  LOCAL_SOCKETS,
-  type ProxyResult,
-  type SocketSource,
-} from '../socket-source.ts';
+import type { AcceptHandler, BindOptions, BoundPort, ProxyResult, SocketSource } from '../socket-source.ts';
 import type { HandshakeHandler, TlsHandshaker } from '../tls-handshaker.ts';
 import { IoThread } from './io-thread.ts';
 import type { ThreadSocket } from './thread-socket.ts';
@@ -52,26 +45,30 @@ export class IoThreads implements SocketSource<ThreadSocket> {
       const leastUsed = this.#slots.reduce((a, b) => (b.bindings.size < a.bindings.size ? b : a));
       return this.#bindOn(leastUsed, options, handler);
     }
-    // An exclusive bind selects the port, and fails if another process listens on it, which `reusePort` would allow.
-    const probe = await LOCAL_SOCKETS.bind(options, { ...handler, onSocket: (socket) => socket.destroy() });
-    await probe.close();
-    const shared = { ...options, port: probe.port, reusePort: true };
     // The first thread accepts clients while the others are starting. A failure must not wait for them to leave.
     let earlySockets: ThreadSocket[] | undefined = [];
     const onSocket = (socket: ThreadSocket): void => {
       earlySockets?.push(socket);
       handler.onSocket(socket);
     };
+    // One thread claims the port and holds it, so that no other socket can take it while the others start.
+    const [firstSlot, ...otherSlots] = this.#slots;
+    const claim = { ...options, reusePort: true, claimsPort: true };
+    const first = await this.#bindOn(firstSlot!, claim, { ...handler, onSocket });
+    const shared = { ...options, port: first.port, reusePort: true };
     const results = await Promise.allSettled(
-      this.#slots.map((slot) => this.#bindOn(slot, shared, { ...handler, onSocket })),
+      otherSlots.map((slot) => this.#bindOn(slot, shared, { ...handler, onSocket })),
     );
     const close = async (): Promise<void> => {
-      await Promise.all(results.map((result) => result.status === 'fulfilled' && result.value.close()));
+      await Promise.all([
+        first.close(),
+        ...results.map((result) => result.status === 'fulfilled' && result.value.close()),
+      ]);
     };
     const failure = results.find((result) => result.status === 'rejected');
     if (failure === undefined) {
       earlySockets = undefined;
-      return { port: probe.port, close };
+      return { port: first.port, close };
     }
     const closed = close();
     for (const socket of earlySockets) socket.destroy();
@@ -99,7 +96,7 @@ export class IoThreads implements SocketSource<ThreadSocket> {
       slot.bindings.delete(binding);
       throw error;
     });
-    binding.options = { ...options, port };
+    binding.options = { ...options, port, claimsPort: false };
     binding.isBound = true;
     const close = async (): Promise<void> => {
       slot.bindings.delete(binding);
