@@ -21,6 +21,15 @@ const TOPIC_DELETED: DelayRefusal = {
 type Address = Pick<Intent, 'topicId' | 'partition'>;
 type Drop = readonly [LoadedMessage, DelayRefusal];
 
+/** The result of an intent's appends, and when it became known. */
+interface Outcome {
+  readonly delivered: readonly LoadedMessage[];
+  readonly drops: readonly Drop[];
+  readonly atMs: number;
+}
+
+const NO_OUTCOME: Outcome = { delivered: [], drops: [], atMs: 0 };
+
 interface LaneEvents {
   /** The message no longer belongs to this partition. */
   onMoved(entry: Entry): void;
@@ -83,36 +92,43 @@ export class Lane {
       try {
         this.#round = isSettling ? this.#settle() : this.#term.lanePermits.run(() => this.#deliver());
         await this.#round;
-        if (isSettling) continue;
-        this.error = undefined;
-        retryMs = RETRY_MIN_MS;
+        if (!isSettling) this.error = undefined;
       } catch (error) {
         if (!this.#isActive) break;
         const name = `${this.#partition?.topic ?? this.#address.topicId}/${this.#address.partition}`;
         const reason = `Cannot append to ${name}: ${(error as Error).message}`;
         statistics.onFailure(reason, this.error);
+        retryMs = this.error === undefined ? RETRY_MIN_MS : Math.min(2 * retryMs, RETRY_MAX_MS);
         this.error = reason;
         await delay(hub.clock, retryMs);
-        retryMs = Math.min(2 * retryMs, RETRY_MAX_MS);
       }
     }
     this.#isRunning = false;
     this.#events.onIdle();
   }
 
+  /** Runs rounds until no message is queued, or another lane needs the permit. */
   async #deliver(): Promise<void> {
     if (!this.#isActive) return;
+    const { lanePermits, services } = this.#term;
+    const partition = this.#partition;
+    if (partition === undefined) return this.#move(this.#take());
+    // While the partition is offline, its messages can still be cancelled.
+    if (services.hub.cluster.leaderOf(partition.topic, partition.partition) < 0)
+      throw new Error('the partition has no leader');
+    let outcome: Outcome | undefined;
+    for (let entries = this.#take(); entries.length > 0; ) {
+      outcome = await this.#runRound(partition, entries, outcome);
+      this.error = undefined;
+      entries = this.#isActive && !lanePermits.hasWaiters ? this.#take() : [];
+    }
+    if (outcome !== undefined) this.#move(await this.#commit(outcome, null));
+  }
+
+  /** The intent is stored in one batch with the outcome of the previous round, which saves a flush. */
+  async #runRound(partition: Partition, entries: readonly Entry[], previous = NO_OUTCOME): Promise<Outcome> {
     const term = this.#term;
     const { cluster } = term.services.hub;
-    const partition = this.#partition;
-    // While the partition is offline, its messages can still be cancelled.
-    if (partition !== undefined && cluster.leaderOf(partition.topic, partition.partition) < 0)
-      throw new Error('the partition has no leader');
-    const entries = this.#queue
-      .take(ROUND_COUNT_MAX, ROUND_BYTES_MAX)
-      .filter((entry) => term.isAvailable(entry));
-    if (partition === undefined) for (const entry of entries) this.#events.onMoved(entry);
-    if (partition === undefined || entries.length === 0) return;
     const intent: Intent = {
       ...this.#address,
       fromOffset: partition.highWatermark,
@@ -124,19 +140,19 @@ export class Lane {
     let messages: LoadedMessage[];
     try {
       messages = await term.reader.load(entries, { caches: false });
-      await this.#write([], intent);
+      this.#move(await this.#commit(previous, intent));
       if (term.isStopped || !term.services.barrier.allows(intent, term.epoch))
         throw new Error('this node may no longer lead the delay topic');
     } catch (error) {
-      this.#requeue(entries);
+      for (const entry of term.release(entries)) this.#queue.add(entry);
       throw error;
     }
     this.#open = { intent, entries };
-    await this.#append(partition, messages);
+    return this.#append(partition, messages);
   }
 
   /** The appends are made in the caller's tick. */
-  async #append(partition: Partition, messages: readonly LoadedMessage[]): Promise<void> {
+  async #append(partition: Partition, messages: readonly LoadedMessage[]): Promise<Outcome> {
     const term = this.#term;
     const appended: LoadedMessage[] = [];
     const drops: Drop[] = [];
@@ -159,7 +175,7 @@ export class Lane {
       await results;
     }
     for (const result of await results) if (result.refused !== undefined) throw new Error(result.message);
-    for (const entry of await this.#finish(appended, drops)) this.#events.onMoved(entry);
+    return { delivered: appended, drops, atMs: term.services.hub.clock.now() };
   }
 
   async #settle(): Promise<void> {
@@ -172,37 +188,44 @@ export class Lane {
     const messages = await term.reader.load(entries, { caches: false });
     if (partition === undefined) {
       const drops = messages.map((loaded): Drop => [loaded, TOPIC_DELETED]);
-      await this.#finish([], drops);
+      await this.#commit({ ...NO_OUTCOME, drops }, null);
       return;
     }
     const endOffset = await barrier.endOffset(partition, intent, term.epoch);
     if (endOffset === undefined) throw new Error('the outcome of an earlier append is not known yet');
     const found = await findDelivered(hub, partition, intent, endOffset);
     const delivered = messages.filter(({ entry }) => found.has(formatId(entry)));
-    for (const entry of await this.#finish(delivered, [])) this.#queue.add(entry);
+    const outcome = { delivered, drops: [], atMs: hub.clock.now() };
+    for (const entry of await this.#commit(outcome, null)) this.#queue.add(entry);
   }
 
-  /** Closes the open intent. Returns its messages that are still pending. */
-  async #finish(delivered: readonly LoadedMessage[], drops: readonly Drop[]): Promise<Entry[]> {
-    const { hub, statistics } = this.#term.services;
-    const atMs = hub.clock.now();
-    await this.#write([...delivered, ...drops.map(([loaded]) => loaded)], null);
-    for (const loaded of delivered) statistics.onDelivered(loaded, atMs);
-    for (const drop of drops) statistics.onDropped(...drop);
-    const { entries } = this.#open!;
-    this.#open = undefined;
-    return this.#term.release(entries);
-  }
-
-  /** Deletes messages, and stores or deletes the intent, atomically. */
-  async #write(deleted: readonly LoadedMessage[], intent: Intent | null): Promise<void> {
+  /**
+   * Atomically deletes the outcome's messages, and replaces or deletes the open intent. Returns the messages of that
+   * intent that are still pending.
+   */
+  async #commit({ delivered, drops, atMs }: Outcome, next: Intent | null): Promise<Entry[]> {
+    const term = this.#term;
+    const tombstones = [...delivered, ...drops.map(([loaded]) => loaded)].map(tombstoneOf);
     const key = intentKey(laneName(this.#address));
-    const value = intent && Buffer.from(JSON.stringify(intent));
-    const rejection = await this.#term.write([...deleted.map(tombstoneOf), { key, value }]);
+    const rejection = await term.write([
+      ...tombstones,
+      { key, value: next && Buffer.from(JSON.stringify(next)) },
+    ]);
     if (rejection !== undefined) throw new Error(rejection.message);
+    for (const loaded of delivered) term.services.statistics.onDelivered(loaded, atMs);
+    for (const drop of drops) term.services.statistics.onDropped(...drop);
+    const entries = this.#open?.entries ?? [];
+    this.#open = undefined;
+    return term.release(entries);
   }
 
-  #requeue(entries: readonly Entry[]): void {
-    for (const entry of this.#term.release(entries)) this.#queue.add(entry);
+  #take(): Entry[] {
+    return this.#queue
+      .take(ROUND_COUNT_MAX, ROUND_BYTES_MAX)
+      .filter((entry) => this.#term.isAvailable(entry));
+  }
+
+  #move(entries: readonly Entry[]): void {
+    for (const entry of entries) this.#events.onMoved(entry);
   }
 }

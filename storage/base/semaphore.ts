@@ -13,6 +13,10 @@ export class Semaphore {
     this.#availablePermits = permits;
   }
 
+  get hasWaiters(): boolean {
+    return this.#head < this.#waiters.length;
+  }
+
   async run<Result>(work: () => Promise<Result>): Promise<Result> {
     await this.acquire();
     try {
