@@ -16,7 +16,9 @@ import { resetRecordReader } from './record-mapping.ts';
 /** The records of a batch are decoded together, without yielding. */
 const BATCH_RECORDS_MAX = 50_000;
 const BATCH_HEADERS_MAX = 500_000;
-const ISO_TIME = /^\d{4}-\d\d-\d\dT\d\d:\d\d(:\d\d(\.\d{1,9})?)?(Z|[+-]\d\d:\d\d)$/;
+const ISO_TIME = /^\d{4}-\d\d-\d\dT\d\d:\d\d(:\d\d(\.\d{1,9})?)?(Z|[+-]\d\d:?\d\d)$/;
+/** Unix seconds from 2001 to 2286. As milliseconds they are in 1970, so the record would be delivered at once. */
+const UNIX_SECONDS = /^\d{10}$/;
 const CONTROL_HEADERS: ReadonlySet<string> = new Set(Object.values(DELAY_HEADER));
 const ERROR_CODES: Readonly<Record<DelayRefusal['refused'], RecordsErrorCode>> = {
   invalid: 'invalid-record',
@@ -83,6 +85,8 @@ function readTarget(
   const topic = controls.get(DELAY_HEADER.TOPIC);
   if (topic === undefined) return `A delayed record needs the header ${DELAY_HEADER.TOPIC}.`;
   const due = controls.get(DELAY_HEADER.DUE) ?? '';
+  if (UNIX_SECONDS.test(due))
+    return `The header ${DELAY_HEADER.DUE} is ${due}, which looks like seconds; use Unix milliseconds.`;
   const dueMs = /^\d{1,16}$/.test(due) ? Number(due) : ISO_TIME.test(due) ? Date.parse(due) : Number.NaN;
   if (Number.isNaN(dueMs))
     return `The header ${DELAY_HEADER.DUE} must be text: Unix milliseconds, or an ISO 8601 time with a zone.`;
