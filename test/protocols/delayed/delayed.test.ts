@@ -1,10 +1,13 @@
 // Delayed delivery on one node, over sockets. The clock is skipped to make messages due.
 
+import { join } from 'node:path';
+import { Readable } from 'node:stream';
 import kafkajs from 'kafkajs';
 import { afterAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { DELAY_TOPIC } from '../../../protocols/delay-topic.ts';
 import { ERROR_CODES } from '../../../protocols/kafka/error-codes.ts';
 import type { DelayedView } from '../../../protocols/port/index.ts';
+import { restoreBackup } from '../../../src/backup/restore.ts';
 import { SkippingClock } from '../../helpers/clocks.ts';
 import { temporaryDirectory } from '../../helpers/hub-process.ts';
 import { connect, publish, publishPacket, subscribe } from '../../helpers/mqtt-operations.ts';
@@ -34,7 +37,7 @@ function delayed(value: string, headers: Record<string, string | number>, key: s
 
 describe('an open hub', async () => {
   const clock = new SkippingClock();
-  const running = await startSecureHub(configOf(), { clock });
+  const running = await startSecureHub(configOf('', 'client_events_topic = "events"'), { clock });
   afterAll(() => running.stop());
   const { hub } = running;
   const api = (path: string, method = 'GET') =>
@@ -71,7 +74,8 @@ describe('an open hub', async () => {
 
   it('refuses malformed prefixes and targets, and keeps the connection', async () => {
     const client = await connect(running.port('mqtt'));
-    for (const rest of ['', '5', '5/', '-1/a', '1.5/a', '99999999/a', '1/$SYS/a', '1/__a', '1/$delayed/1/a'])
+    const reserved = ['$SYS/a', '__a', DELAY_TOPIC, 'events/a', '$delayed/1/a'].map((topic) => `1/${topic}`);
+    for (const rest of ['', '5', '5/', '-1/a', '1.5/a', '99999999/a', ...reserved])
       expect([rest, await publish(client, `$delayed/${rest}`)]).toEqual([rest, 0x90]);
   });
 
@@ -86,17 +90,19 @@ describe('an open hub', async () => {
     await untilSummary(hub, { pending: 1 });
     clock.skip(HOUR_MS);
     await eventually(async () => expect(await valuesOf(hub, 'wills')).toEqual(['gone']));
+    await untilSummary(hub, { pending: 0 });
   });
 
   it("stores an idempotent producer's retry once, and delivers keys and headers", async () => {
     await hub.topics.create({ name: 'orders', partitions: 2, replicationFactor: 1, config: {} });
     const producer = await RawKafka.connect(running.port('kafka'));
-    const due = new Date(clock.now() + HOUR_MS).toISOString();
+    const due = new Date(clock.now() + HOUR_MS).toISOString().replace('Z', '+0000');
     const batch = recordBatch([delayed('v', { topic: 'orders', due, partition: 1, x: 'y' }, 'k')], {
       producer: { id: 7, epoch: 0, sequence: 0 },
     });
     const first = await producer.produce(DELAY_TOPIC, 0, batch);
     expect([first.error, await producer.produce(DELAY_TOPIC, 0, batch)]).toEqual([0, first]);
+    await untilSummary(hub, { pending: 1 });
     const { items } = await list('topic=orders');
     expect(items).toMatchObject([{ protocol: 'kafka', dueMs: Date.parse(due) }]);
     producer.close();
@@ -119,9 +125,10 @@ describe('an open hub', async () => {
       { topic: 'orders' },
       { ...valid, due: '2030-01-01' },
       { ...valid, due: '9'.repeat(16) },
+      { ...valid, due: Math.floor(valid.due / 1000) },
       { ...valid, partition: 2 },
       { ...valid, topic: 'a b' },
-      { ...valid, topic: DELAY_TOPIC },
+      ...[DELAY_TOPIC, '__consumer_offsets', '__mqtt_unused', 'events'].map((topic) => ({ ...valid, topic })),
     ]) {
       const batch = recordBatch([delayed('', valid), delayed('', headers)]);
       expect((await producer.produce(DELAY_TOPIC, 0, batch)).error).toBe(ERROR_CODES.INVALID_RECORD);
@@ -132,6 +139,7 @@ describe('an open hub', async () => {
 
   it('lists by page, cancels, and creates a missing target when it is due', async () => {
     const ids = await delayRecords(hub, 'jobs', clock.now() + HOUR_MS, ['a', 'b', 'c']);
+    await untilSummary(hub, { pending: 3 });
     const page = await list('limit=2');
     const rest = await list(`cursor=${page.next}`);
     expect([[...page.items, ...rest.items].map(({ id }) => id), rest.next]).toEqual([ids, null]);
@@ -158,6 +166,25 @@ describe('an open hub', async () => {
     await untilSummary(hub, { pending: 0 });
     expect([await valuesOf(hub, 'stuck'), await valuesOf(hub, 'free')]).toEqual([['a', 'b'], ['c']]);
   });
+
+  it('appends each message once when a round fails directly after another', async () => {
+    await hub.topics.ensure('rounds');
+    // More than one round takes.
+    const values = Array.from({ length: 12 }, (_, index) => `${index}`.padEnd(70_000));
+    await delayRecords(hub, 'rounds', clock.now() + HOUR_MS, values);
+    await untilSummary(hub, { pending: values.length });
+    const original = hub.publish.bind(hub);
+    let count = 0;
+    const failing = vi.spyOn(hub, 'publish').mockImplementation(async (partition, fill) => {
+      const isLost = partition.topic === 'rounds' && ++count === 10;
+      const result = await original(partition, fill);
+      return isLost ? { refused: 'timeout', message: 'unknown' } : result;
+    });
+    onTestFinished(() => failing.mockRestore());
+    clock.skip(HOUR_MS);
+    await untilSummary(hub, { pending: 0, overdueReason: null });
+    expect((await valuesOf(hub, 'rounds')).map(Number)).toEqual(values.map(Number));
+  });
 });
 
 it('settles an interrupted append and a QoS 2 flow after a restart', async () => {
@@ -176,6 +203,7 @@ it('settles an interrupted append and a QoS 2 flow after a restart', async () =>
   };
   await send('appended', 1);
   await send('lost', 2);
+  await untilSummary(running.hub, { pending: 2 });
   // Only the first message reaches the log, and the scheduler never learns the outcome.
   const { hub } = running;
   const original = hub.publish.bind(hub);
@@ -194,6 +222,25 @@ it('settles an interrupted append and a QoS 2 flow after a restart', async () =>
   await send('lost', 2);
   await untilSummary(running.hub, { pending: 0, delivered: 2 });
   expect(await valuesOf(running.hub, 'plant')).toEqual(['appended', 'lost']);
+});
+
+it('delivers the pending messages of a backup on the restored hub', async () => {
+  const directory = temporaryDirectory();
+  const clock = new SkippingClock();
+  let running = await startSecureHub(configOf(), { clock });
+  onTestFinished(() => running.stop().then(directory.remove));
+  const client = await connect(running.port('mqtt'));
+  for (const payload of ['0', '3600']) await publish(client, `$delayed/${payload}/plant/a`, { payload });
+  const response = await fetch(`http://127.0.0.1:${running.port('http')}/api/v1/backup`, { method: 'POST' });
+  const archive = Readable.from(Buffer.from(await response.arrayBuffer()));
+  await restoreBackup(archive, join(directory.path, 'data'), { onCorruptLog: () => expect.unreachable() });
+  await running.stop();
+
+  running = await startSecureHub(configOf(), { clock, directory: directory.path });
+  await untilSummary(running.hub, { pending: 1 });
+  clock.skip(HOUR_MS);
+  await untilSummary(running.hub, { pending: 0 });
+  expect(await valuesOf(running.hub, 'plant')).toEqual(['0', '3600']);
 });
 
 it("checks rights when a message is sent and when it is due, and bounds each user's bytes", async () => {
