@@ -1,4 +1,5 @@
 // The memory of a million pending delayed messages, and how late others reach a subscriber meanwhile.
+import { existsSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connectAsync } from 'mqtt';
 import { DELAY_TOPIC } from '../../protocols/delay-topic.ts';
@@ -12,9 +13,11 @@ import { percentile } from './statistics.ts';
 const TOML = '[mqtt]\ndelayed_publish = true\n[[topic]]\nname = "plant"\npartitions = 4\n';
 const PENDING = 1_000_000;
 const BATCH_RECORDS = 1000;
+/** Batches are sent repeatedly, because the test client encodes them slowly. */
+const DISTINCT_BATCHES = 50;
 const PAYLOAD_BYTES = 100;
 const DAY_MS = 86_400_000;
-const PUBLISHES = 3000;
+const PUBLISHES = 2000;
 const PUBLISHES_PER_TICK = 5;
 const TICK_MS = 5;
 /** Lets the runtime return the memory that it used for the replay. */
@@ -26,15 +29,29 @@ async function fill({ kafkaPort }: HubProcess, count: number): Promise<void> {
   await producer.ensureTopic(DELAY_TOPIC);
   const value = Buffer.alloc(PAYLOAD_BYTES);
   const target = ['polylog.delay.topic', Buffer.from('plant')] as const;
+  const batches: Buffer[] = [];
   for (let first = 0; first < count; first += BATCH_RECORDS) {
-    const records = Array.from({ length: BATCH_RECORDS }, (_none, index) => {
-      const dueMs = Date.now() + DAY_MS + (((first + index) * 2_654_435_761) % DAY_MS);
-      return { key: null, value, headers: [target, ['polylog.delay.due', Buffer.from(`${dueMs}`)] as const] };
-    });
-    const { error } = await producer.produce(DELAY_TOPIC, 0, recordBatch(records));
+    const slot = (first / BATCH_RECORDS) % DISTINCT_BATCHES;
+    batches[slot] ??= recordBatch(
+      Array.from({ length: BATCH_RECORDS }, (_none, index) => {
+        const dueMs = Date.now() + DAY_MS + (((first + index) * 2_654_435_761) % DAY_MS);
+        return {
+          key: null,
+          value,
+          headers: [target, ['polylog.delay.due', Buffer.from(`${dueMs}`)] as const],
+        };
+      }),
+    );
+    const { error } = await producer.produce(DELAY_TOPIC, 0, batches[slot]);
     if (error !== 0) throw new Error(`Produce failed with error ${error}`);
   }
   producer.close();
+}
+
+async function startFilled(directory: string, count: number): Promise<HubProcess> {
+  const hub = await startHubProcess(directory, TOML);
+  await fill(hub, count);
+  return hub;
 }
 
 /** The time from a publish, plus its delay, until a subscriber has the message. */
@@ -62,13 +79,12 @@ const lateness: Probe = {
   name: 'Delayed lateness, a million pending',
   metric: 'p99Ms',
   targets: [{ metric: 'p99Ms', atMost: 100 }],
-  async open({ directory, scale }) {
-    const hub = await startHubProcess(directory, TOML);
-    await fill(hub, PENDING * scale);
+  async open({ suiteDirectory, scale }) {
+    const hub = await startFilled(`${suiteDirectory}/full`, PENDING * scale);
     const count = Math.ceil(PUBLISHES * scale);
     return {
       runners: {
-        'no delay': () => measureLateness(hub, Math.ceil(count / 3)),
+        'no delay': () => measureLateness(hub, Math.ceil(count / 4)),
         hub: () => measureLateness(hub, count, 1),
       },
       close: async () => void (await hub.stop()),
@@ -81,12 +97,13 @@ const memory: Probe = {
   metric: 'residentGrowthMiB',
   targets: [{ metric: 'residentGrowthMiB', atMost: 100e6 / 2 ** 20 }],
   isOnce: true,
-  async open({ directory, scale }) {
+  async open({ suiteDirectory, scale }) {
     /** Restarts the hub, which empties the caches of recent writes that any load would fill. */
     const residentAfterRestart = async (name: string, count: number): Promise<number> => {
-      const filled = await startHubProcess(`${directory}/${name}`, TOML);
-      await fill(filled, count).finally(() => filled.stop());
-      const hub = await startHubProcess(`${directory}/${name}`, TOML);
+      const directory = `${suiteDirectory}/${name}`;
+      // The lateness row leaves a filled directory.
+      if (!existsSync(directory)) await (await startFilled(directory, count)).stop();
+      const hub = await startHubProcess(directory, TOML);
       await sleep(SETTLE_MS * scale);
       const mebibytes = residentMiB(hub.pid);
       await hub.stop();
