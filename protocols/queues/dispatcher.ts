@@ -86,7 +86,7 @@ export class Dispatcher {
     const grants = request.recordsMax > 0 ? await this.#takeOrWait(worker, keys, request) : [];
     // A deposed coordinator must not hand out a record that its successor has finished.
     if (queue.isClosed || (grants.length > 0 && !(await queue.storage.confirm()))) {
-      this.#giveBack(worker, grants);
+      this.giveBack(worker, grants);
       return UNAVAILABLE;
     }
     return { grants, lockMs: queue.settings.lockMs };
@@ -152,7 +152,9 @@ export class Dispatcher {
     const runs = partition.deliveries.acquire(demand, queue.settings, queue.hub.clock.monotonic());
     if (runs.length === 0) return undefined;
     queue.chargeRecords(partition);
-    return { ...partition.id, runs };
+    const grant = { ...partition.id, runs };
+    worker.latestGrants.grants.push(grant);
+    return grant;
   }
 
   #offer(partition: QueuePartition): void {
@@ -174,7 +176,8 @@ export class Dispatcher {
     waiter.resolve(grants);
   }
 
-  #giveBack(worker: Worker, grants: readonly Grant[]): void {
+  /** Unlocks records that were not sent, without counting the delivery. */
+  giveBack(worker: Worker, grants: readonly Grant[]): void {
     for (const { runs, ...id } of grants)
       this.#apply(
         worker,

@@ -31,8 +31,15 @@ export interface Methods extends QueueOperations {
     },
     Acknowledged,
   ];
-  /** Without `partitions`, it closes the worker. */
-  release: [WorkerRequest & { readonly partitions?: readonly QueuePartitionId[] | undefined }, object];
+  release: [
+    WorkerRequest & {
+      /** Omitted to close the worker. */
+      readonly partitions?: readonly QueuePartitionId[] | undefined;
+      /** The sequence of an `acquire` whose reply the worker will ignore. */
+      readonly abandoned?: number | undefined;
+    },
+    object,
+  ];
 }
 
 export type Request<Name extends keyof Methods> = Methods[Name][0];

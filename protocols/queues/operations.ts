@@ -51,6 +51,7 @@ export const OPERATIONS: Operations = {
     const worker = missing ?? hear(call, request.worker);
     if ('error' in worker) return worker;
     return worker.once('acquire', request.sequence, async () => {
+      worker.latestGrants = { sequence: request.sequence, grants: [] };
       const isJoining = typeof member !== 'string' && !worker.hasJoined;
       const refusal = isJoining ? await call.exclusive(() => join(call, worker, member)) : undefined;
       return refusal ?? call.dispatcher.acquire(worker, request);
@@ -63,10 +64,14 @@ export const OPERATIONS: Operations = {
     return worker.once('settle', sequence, () => call.dispatcher.acknowledge(worker, partitions, mode));
   },
 
-  async release(call, { worker: identity, sequence, partitions }) {
+  async release(call, { worker: identity, sequence, partitions, abandoned }) {
     const worker = hear(call, identity);
     if ('error' in worker) return {};
-    await worker.once('settle', sequence, async () => call.dispatcher.release(worker, partitions));
+    await worker.once('settle', sequence, async () => {
+      const { latestGrants } = worker;
+      if (latestGrants.sequence === abandoned) call.dispatcher.giveBack(worker, latestGrants.grants);
+      call.dispatcher.release(worker, partitions);
+    });
     return (await call.queue.flush()) ?? {};
   },
 
@@ -176,7 +181,7 @@ async function join(call: Call, worker: Worker, { filter }: FilterMember): Promi
   if (current !== undefined && current !== filter)
     return queueError(
       'filter-conflict',
-      `Queue "${queue.name}" has another filter. Use that, or delete the queue.`,
+      `Queue "${queue.name}" has the filter "${current}". Use that, or delete the queue.`,
     );
   if (current === undefined) {
     const refusal = await checkName(call);

@@ -28,7 +28,11 @@ export class LocalWorker implements QueueWorker {
   readonly #ask: Ask;
   readonly #queue: string;
   readonly #identity: WorkerIdentity;
+  /** The grants of the latest `acquire` whose delivery has not ended. */
+  readonly #undelivered = new Map<Grant, GrantProgress>();
   #sequence = 0;
+  /** The sequence of the `acquire` that awaits its reply. */
+  #acquiring: number | undefined;
   /** The last acknowledgement or release in progress. They are sent one at a time, so that retries keep their order. */
   #settling: Promise<unknown> | undefined;
   #closing: Promise<void> | undefined;
@@ -44,7 +48,15 @@ export class LocalWorker implements QueueWorker {
 
   async acquire(request: AcquireRequest): Promise<Acquired | QueueError> {
     if (this.#closing !== undefined) return UNAVAILABLE;
-    return this.#ask('acquire', this.#queue, { ...request, ...this.#nextRequest() });
+    const next = this.#nextRequest();
+    this.#acquiring = next.sequence;
+    const reply = await this.#ask('acquire', this.#queue, { ...request, ...next });
+    if (this.#acquiring === next.sequence) this.#acquiring = undefined;
+    if (this.#closing !== undefined) return 'error' in reply ? reply : { ...reply, grants: [] };
+    this.#undelivered.clear();
+    for (const grant of 'error' in reply ? [] : reply.grants)
+      this.#undelivered.set(grant, new GrantProgress(grant.runs));
+    return reply;
   }
 
   async acknowledge(
@@ -57,13 +69,17 @@ export class LocalWorker implements QueueWorker {
     );
   }
 
-  async release(partitions?: readonly QueuePartitionId[]): Promise<void> {
+  async release(partitions?: readonly QueuePartitionId[], abandoned?: number): Promise<void> {
     if (this.#sequence === 0 || this.#closing !== undefined) return;
-    await this.#settle(() => this.#ask('release', this.#queue, { partitions, ...this.#nextRequest() }));
+    await this.#settle(() =>
+      this.#ask('release', this.#queue, { partitions, abandoned, ...this.#nextRequest() }),
+    );
   }
 
   close(): Promise<void> {
-    this.#closing ??= this.release();
+    // A record that was never sent must not be given up, or copied to a dead letter, for this worker.
+    for (const [grant, progress] of this.#undelivered) this.#endDelivery(grant, progress);
+    this.#closing ??= this.release(undefined, this.#acquiring);
     return this.#closing;
   }
 
@@ -79,9 +95,9 @@ export class LocalWorker implements QueueWorker {
     return settling;
   }
 
-  async deliver({ topicId, partition, runs }: Grant, outlet: RecordOutlet): Promise<boolean> {
-    const log = this.#hub.topics.getById(topicId)?.partitions[partition];
-    const progress = new GrantProgress(runs);
+  async deliver(grant: Grant, outlet: RecordOutlet): Promise<boolean> {
+    const log = this.#hub.topics.getById(grant.topicId)?.partitions[grant.partition];
+    const progress = this.#undelivered.get(grant) ?? new GrantProgress(grant.runs);
     let isReadable = log !== undefined;
     try {
       while (log !== undefined && isReadable && !progress.isDone && this.#closing === undefined)
@@ -90,11 +106,17 @@ export class LocalWorker implements QueueWorker {
       this.#hub.log.error('queue-failed', { queue: this.#queue, error });
       isReadable = false;
     }
+    this.#endDelivery(grant, progress);
+    return isReadable;
+  }
+
+  #endDelivery(grant: Grant, progress: GrantProgress): void {
+    const { topicId, partition } = grant;
+    this.#undelivered.delete(grant);
     progress.settleBelow(Number.POSITIVE_INFINITY, 'return');
     const acknowledgements = progress.unsent;
     if (acknowledgements.length > 0)
       void this.acknowledge([{ topicId, partition, acknowledgements }], 'each');
-    return isReadable;
   }
 
   /** The coordinator's node can learn of a commit before this one. */

@@ -1,5 +1,5 @@
 // The workers of one queue, as its coordinator knows them.
-import type { FilterMember, PeerIdentity, QueueError } from '../port/index.ts';
+import type { FilterMember, Grant, PeerIdentity, QueueError } from '../port/index.ts';
 import { queueError, UNAVAILABLE } from './errors.ts';
 import { WORKERS_MAX } from './limits.ts';
 import type { WorkerIdentity } from './messages.ts';
@@ -15,6 +15,8 @@ export class Worker {
   /** Whether a filter member has been admitted. */
   hasJoined = false;
   isClosed = false;
+  /** The result of the latest `acquire`, which the worker may abandon when it closes. */
+  latestGrants = { sequence: 0, grants: [] as Grant[] };
   #hasSeenNode = false;
   readonly #latest = new Map<string, { readonly sequence: number; readonly reply: Promise<unknown> }>();
 
