@@ -137,6 +137,8 @@ export class QueueMember implements RecordOutlet {
     let lastError: string | undefined;
     while (!this.#isLeaving) {
       if (this.#credit() === 0) await this.#waitForCredit();
+      // Even an empty request joins the queue, and can create it and set its filter.
+      if (!this.#isAllowed()) continue;
       // Without credit, the request only keeps the membership alive.
       const reply = await worker.acquire({ recordsMax: this.#credit(), waitMs: POLL_WAIT_MS });
       let isHealthy = !('error' in reply);

@@ -7,7 +7,7 @@ import { api } from '../kafka/kafka-requests.ts';
 
 const listener = (protocol: string) =>
   `[[listener]]\nname = "${protocol}"\nprotocol = "${protocol}"\nbind = "127.0.0.1:0"\nauth = ["plain"]\nanonymous = true\n`;
-const CONFIG = `[server]\ndata_dir = "data"\n[mqtt]\nqueues = true\n[[topic]]\nname = "jobs"\n${listener('kafka')}${listener('mqtt')}`;
+const CONFIG = `[server]\ndata_dir = "data"\n[topics]\nstate_partitions = 1\n[mqtt]\nqueues = true\n[[topic]]\nname = "jobs"\n${listener('kafka')}${listener('mqtt')}`;
 
 test('a worker needs the group and the topic, and records that it may not read wait uncounted', async () => {
   const { hub, port, stop } = await startSecureHub(
@@ -56,4 +56,36 @@ test('a worker needs the group and the topic, and records that it may not read w
   expect(await fetch(1)).toMatchObject({
     acquiredRecords: [{ firstOffset: 0, lastOffset: 0, deliveryCount: 1 }],
   });
+});
+
+test('a resumed session that has lost its permission does not create the queue again', async () => {
+  const { hub, port, stop } = await startSecureHub(
+    `${CONFIG}[[user]]\nname = "alice"\npassword = "correct horse"\n`,
+  );
+  onTestFinished(stop);
+  const rule = { user: 'ANONYMOUS', effect: 'allow', operations: ['read'], prefixed: false } as const;
+  await hub.rules.add(TEST_ACTOR, [
+    { ...rule, kind: 'mqtt', name: 'jobs/#' },
+    { ...rule, kind: 'group', name: 'lost' },
+    { ...rule, kind: 'group', name: 'new' },
+  ]);
+  const joinAndLeave = async (queue: string) => {
+    const client = await rawMqtt(port('mqtt'), 4);
+    client.send({ cmd: 'connect', protocolVersion: 4, clientId: 'worker', clean: false });
+    await client.expect('connack');
+    client.send({
+      cmd: 'subscribe',
+      messageId: 1,
+      subscriptions: [{ topic: `$queue/${queue}/jobs/#`, qos: 1 }],
+    });
+    expect((await client.expect('suback')).granted).toEqual([1]);
+    client.socket.destroy();
+    await expect
+      .poll(() => hub.queues.ask('delete', queue, { keepsSettings: false }), { timeout: 20_000 })
+      .toEqual({});
+  };
+  await joinAndLeave('lost');
+  await hub.rules.add(TEST_ACTOR, [{ ...rule, effect: 'deny', kind: 'group', name: 'lost' }]);
+  await joinAndLeave('new');
+  expect(await hub.queues.list('hub')).toEqual({ queues: [] });
 });
