@@ -74,6 +74,8 @@ export class Coordinator {
     coordinator.#stopListening = hub.topics.onChange(() => {
       for (const { dispatcher } of coordinator.#entries.values()) dispatcher.uncover();
     });
+    // Loading changes a queue that is ahead of its logs, for example after a restore.
+    for (const { dispatcher } of coordinator.#entries.values()) void dispatcher.queue.flush();
     coordinator.#schedule();
     return coordinator;
   }

@@ -191,9 +191,18 @@ export class DeadLetters {
   async redrive(countMax: number): Promise<Redriven | QueueError> {
     const queue = this.#queue;
     const { hub, name, settings } = queue;
-    const topic =
-      settings.deadLetterTopic === undefined ? undefined : hub.topics.get(settings.deadLetterTopic);
-    if (topic === undefined) return queueError('invalid', `Queue "${name}" has no dead-letter topic.`);
+    const { deadLetterTopic } = settings;
+    if (deadLetterTopic === undefined)
+      return queueError(
+        'invalid',
+        `Queue "${name}" has no dead-letter topic. Set errors.deadletterqueue.topic.name.`,
+      );
+    const topic = hub.topics.get(deadLetterTopic);
+    if (topic === undefined)
+      return queueError(
+        'invalid',
+        `The dead-letter topic "${deadLetterTopic}" does not exist. Create it with ${ENABLING_CONFIG}=true.`,
+      );
     const unanswered = await hub.cluster.multiNode?.dataPlane.refreshOffsets(topic.name);
     const result = { count: 0, missing: 0, isComplete: !unanswered?.length };
     const positionOf = (log: Partition) =>

@@ -74,8 +74,11 @@ export class Deliveries {
     const lanes = demand.takesExcluded ? this.#lanes.toReversed() : this.#lanes.slice(0, 1);
     const { records, recordsMax } = this.#redeliveries(lanes, demand, rules);
     for (const lane of demand.mayAdmit ? lanes : []) {
-      for (let room = lane.room(rules.spanMax); room > 0 && records.length < recordsMax; room--)
-        records.push(lane.admit());
+      for (let room = lane.room(rules.spanMax); room > 0 && records.length < recordsMax; room--) {
+        // After a reset, a dead letter can be sent back before its own lane has reached it.
+        if (this.#find(lane.nextOffset) === undefined) records.push(lane.admit());
+        else lane.skip();
+      }
     }
     if (records.length === 0) return [];
     records.sort((left, right) => left.offset - right.offset);
@@ -119,7 +122,7 @@ export class Deliveries {
     for (const { firstOffset, lastOffset, outcome } of acknowledgements) {
       for (let offset = firstOffset; offset <= lastOffset; offset++) {
         if (this.#find(offset)?.holder === holder) continue;
-        startOffset ??= Math.min(...this.#lanes.map((lane) => lane.startOffset));
+        startOffset ??= this.#startOffset();
         if (offset < startOffset && outcome !== 'renew') offset = startOffset - 1;
         else {
           const isAhead = this.pendingCount > 0 && this.#lanes.every((lane) => lastOffset >= lane.nextOffset);
@@ -137,7 +140,10 @@ export class Deliveries {
     rules: DeliveryRules,
     nowMs: number,
   ): void {
-    for (const { firstOffset, lastOffset, outcome } of acknowledgements) {
+    const startOffset = this.#startOffset();
+    for (const { firstOffset: requestedOffset, lastOffset, outcome } of acknowledgements) {
+      // `check` passes any number of finished offsets, and visiting them would block the event loop.
+      const firstOffset = Math.max(requestedOffset, startOffset);
       const settle = (record: PendingRecord | undefined): void => {
         if (record?.holder === holder) this.#settle(record, outcome, rules, nowMs);
       };
@@ -195,10 +201,12 @@ export class Deliveries {
     return hasChanged;
   }
 
-  /** Forgets the offsets that a truncated log will assign again. Call it before any record is acquired. */
-  dropFrom(logEndOffset: number): void {
+  /** Forgets the offsets that a truncated log will assign again, before any is acquired. False if there are none. */
+  dropFrom(logEndOffset: number): boolean {
+    if (this.#lanes.every((lane) => lane.scannedOffset <= logEndOffset)) return false;
     for (const lane of this.#lanes) if (lane.scannedOffset > logEndOffset) lane.rescan(logEndOffset);
     for (const record of this.#records()) if (record.offset >= logEndOffset) this.#finish(record);
+    return true;
   }
 
   /** The records that wait for their dead letter. */
@@ -283,6 +291,10 @@ export class Deliveries {
   #finish({ offset, cause }: PendingRecord): void {
     if (cause !== undefined) this.#dyingCount--;
     if (!this.#lanes[0]!.pending.delete(offset)) this.#lanes[1]?.pending.delete(offset);
+  }
+
+  #startOffset(): number {
+    return Math.min(...this.#lanes.map((lane) => lane.startOffset));
   }
 
   #find(offset: number): PendingRecord | undefined {

@@ -101,11 +101,16 @@ export class Lane {
 
   /** Makes the first upcoming record pending. */
   admit(): PendingRecord {
+    return this.add(this.skip(), 0, undefined);
+  }
+
+  /** Removes the first upcoming record, and returns its offset. */
+  skip(): number {
     const run = this.#upcoming[0]!;
     const offset = run[0]++;
     if (offset === run[1]) this.#upcoming.shift();
     this.#upcomingCount--;
-    return this.add(offset, 0, undefined);
+    return offset;
   }
 
   add(offset: number, deliveryCount: number, cause: DeadLetterCause | undefined): PendingRecord {

@@ -59,7 +59,8 @@ export class QueuePartition {
     this.deliveries = new Deliveries(stored.lanes, host.counts);
     const { log } = this;
     const isCurrent = log?.isLeader && log.isEpochCommitted && log.openError === undefined;
-    if (isCurrent) this.deliveries.dropFrom(log.logEndOffset);
+    // Stored, or the next load would take the records that reuse these offsets for finished ones.
+    if (isCurrent && this.deliveries.dropFrom(log.logEndOffset)) host.markChanged(this);
   }
 
   /** Undefined if this node does not know the topic. */

@@ -9,7 +9,8 @@ import { type RawMqtt, rawMqtt } from '../helpers/raw-mqtt.ts';
 import { api, produceOf } from '../protocols/kafka/kafka-requests.ts';
 import { rawBatch, simpleRecord } from '../protocols/kafka/records/raw-batch.ts';
 
-const CONFIG = '[mqtt]\nqueues = true\n';
+const SMALL = '[topics]\nstate_partitions = 1\n';
+const CONFIG = `${SMALL}[mqtt]\nqueues = true\n`;
 const ACCEPT = 1;
 const WAIT = { timeout: 20_000, interval: 10 };
 
@@ -172,7 +173,7 @@ test('refuses a conflicting filter, a malformed one, QoS 0, a replay and publish
 });
 
 test('without mqtt.queues the prefix is an ordinary topic, and reading about queues stores nothing', async () => {
-  const hub = await start('');
+  const hub = await start(SMALL);
   const client = await hub.connect('subscriber');
   await subscribe(client, '$queue/g/jobs');
   await hub.publish('$queue/g/jobs', 'plain');
@@ -198,6 +199,7 @@ test('an exhausted record waits for its dead-letter topic without blocking other
     'good 1',
   ]);
   await hub.until({ backlog: 1, problem: expect.stringContaining('"dlq.jobs" does not exist') });
+  expect(JSON.stringify(await hub.http('POST', 'queues/g/dead-letters:redrive'))).toContain('does not exist');
   const config = { 'errors.deadletterqueue.group.enable': 'true' };
   await hub
     .current()
@@ -237,4 +239,22 @@ test('read_committed skips aborted records, and records beyond MaxBytes keep the
   const worker = await hub.connect('worker');
   await subscribe(worker, '$queue/g/jobs/#');
   expect([await take(worker), await take(worker)]).toEqual(['after 2 1', 'after 3 1']);
+});
+
+test('a queue that is ahead of its log loses no later record, and a closing worker uses up no unsent delivery', async () => {
+  const hub = await start();
+  await hub.publish('jobs/a', 'old');
+  const partition = { topicId: hub.current().broker.hub.topics.get('jobs')!.topicId, partition: 0 };
+  const queues = () => hub.current().broker.hub.queues;
+  await queues().ask('reset', 'g', { offsets: [{ ...partition, offset: 2 }], owner: undefined });
+  await hub.restart();
+  await hub.publish('jobs/a', 'new');
+  await hub.restart();
+  for (const awaitsReply of [true, false, true]) {
+    const worker = await queues().worker('g', 'm');
+    const reply = worker.acquire({ partitions: [partition], recordsMax: 9, waitMs: 10_000 });
+    if (awaitsReply)
+      expect(await reply).toMatchObject({ grants: [{ runs: [{ firstOffset: 1, deliveryCount: 1 }] }] });
+    await worker.close();
+  }
 });

@@ -1,5 +1,5 @@
 import fc from 'fast-check';
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import type { Outcome } from '../../../protocols/port/index.ts';
 import { Deliveries } from '../../../protocols/queues/deliveries.ts';
 
@@ -184,4 +184,36 @@ test('a held record stops new deliveries at the span, but not redeliveries withi
   expect(harness.acquire('kafka-2', 10)).toEqual([5]);
   harness.acknowledge('kafka-1', 0, 'accept');
   expect(harness.acquire('kafka-2', 10)).toEqual([6, 7, 8, 9]);
+});
+
+const demandOf = (holder: string) => ({ holder, recordsMax: 9, takesExcluded: true, mayAdmit: true });
+
+test('a record that is sent back before its lane reaches it has one holder', () => {
+  const deliveries = new Deliveries(
+    [
+      { next: 1, pending: [] },
+      { next: 0, pending: [] },
+    ],
+    newCounts(),
+  );
+  expect(deliveries.revive(0, RULES)).toBe('revived');
+  expect(deliveries.acquire(demandOf('a'), RULES, 0)).toMatchObject([{ firstOffset: 0 }]);
+  deliveries.lanes[1]!.extend([[0, 1]], 2);
+  expect(deliveries.acquire(demandOf('b'), RULES, 0)).toEqual([
+    { firstOffset: 1, lastOffset: 1, deliveryCount: 1 },
+  ]);
+});
+
+test('acknowledging finished offsets does not look them up', () => {
+  const deliveries = new Deliveries([{ next: 104, pending: [[100, 103, 0]] }], newCounts());
+  deliveries.acquire(demandOf('a'), RULES, 0);
+  const lookUp = vi.spyOn(deliveries.lanes[0]!.pending, 'get');
+  const runs = [0, 50, 98].map((firstOffset) => ({
+    firstOffset,
+    lastOffset: firstOffset + 2,
+    outcome: 'accept' as const,
+  }));
+  deliveries.acknowledge('a', runs, RULES, 0);
+  expect(lookUp.mock.calls).toEqual([[100]]);
+  expect(deliveries.heldCount).toBe(3);
 });
