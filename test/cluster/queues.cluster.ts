@@ -28,6 +28,8 @@ test('workers on every node receive records that neither their node nor the coor
     partitions: 3,
     replicationFactor: 1,
   });
+  // A subscription is refused until every partition has a leader.
+  await settleLeaders(cluster);
   for (const hub of cluster.hubs) {
     const worker = await connect(hub, `worker-${hub.nodeId}`);
     worker.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: '$queue/g/jobs/#', qos: 1 }] });
