@@ -21,6 +21,7 @@ import type {
 import type { Queues } from './queues.ts';
 import type { Quotas } from './quotas.ts';
 import type { RecordCursor, RecordWriter } from './records.ts';
+import type { Schemas } from './schemas.ts';
 import type { Access, RuleAdmin } from './security.ts';
 import type { StateTable, StateTableOptions } from './state.ts';
 import type { Topics } from './topics.ts';
@@ -55,6 +56,7 @@ export interface Hub extends Security {
   readonly settings: HubSettings;
   readonly cluster: Cluster;
   readonly logDirs: LogDirs;
+  readonly schemas: Schemas;
   readonly queues: Queues;
   readonly clock: Clock;
   readonly random: Random;

@@ -1,5 +1,6 @@
 // The schema registry. Every node holds all of it in memory, so lookups are synchronous once it is loaded.
 
+import type { MetricSink } from './metrics.ts';
 import type { Principal } from './security.ts';
 
 export type SchemaType = 'AVRO' | 'JSON' | 'PROTOBUF';
@@ -11,7 +12,7 @@ export interface SchemaReference {
   readonly version: number;
 }
 
-/** Immutable. Equal schemas share one ID across subjects, and an ID never passes to another schema. */
+/** Immutable. Equal schemas share one ID across subjects, and only an import can reuse a deleted schema's ID. */
 export interface RegisteredSchema {
   readonly id: number;
   /** A UUID in lower case, with hyphens. */
@@ -40,9 +41,27 @@ export interface SchemaReader {
   decode(payload: Buffer, messageIndexes?: readonly number[]): unknown;
 }
 
+/** An authenticated request of Confluent's REST API. */
+export interface RegistryRequest {
+  readonly principal: Principal;
+  readonly method: string;
+  /** The decoded segments. */
+  readonly path: readonly string[];
+  readonly query: URLSearchParams;
+  readonly body: unknown;
+  /** Whether the client has disconnected. */
+  isAbandoned(): boolean;
+}
+
+export interface RegistryResponse {
+  readonly status: number;
+  /** A JSON value, or a Buffer to send as it is. */
+  readonly body: unknown;
+}
+
 /**
  * `Hub.schemas`. Lookups find nothing until `isReady`. Reading never creates the registry's topic: a hub without one has
- * an empty registry. No promise rejects.
+ * an empty registry.
  */
 export interface Schemas {
   readonly isReady: boolean;
@@ -71,4 +90,7 @@ export interface Schemas {
   mayRead(principal: Principal, id: number): boolean;
   /** Calls `listener` after `revision` has increased. Returns a function that unsubscribes. */
   onChange(listener: () => void): () => void;
+  /** Applies the access rules, and audits changes. Rejects only for an internal error. */
+  serve(request: RegistryRequest): Promise<RegistryResponse>;
+  collect(sink: MetricSink): void;
 }

@@ -62,6 +62,7 @@ import { queueRoutes } from './queues/routes.ts';
 import { recordRoute } from './records/get-route.ts';
 import { recordRoutes } from './records/list-route.ts';
 import { produceRoutes } from './records/produce-route.ts';
+import { registryErrorBody, schemaRegistryRoutes } from './schemas/routes.ts';
 import { quotaRoutes } from './security/quotas.ts';
 import { ruleRoutes } from './security/rules.ts';
 import { userRoutes } from './security/users.ts';
@@ -138,6 +139,7 @@ export async function buildHttpServer(options: HttpServerOptions): Promise<HttpS
   });
   addRoutes(server, options, auth);
   dashboardRoutes(server);
+  schemaRegistryRoutes(server, options.target);
   server.setNotFoundHandler({ preHandler: [] }, (request) => {
     const hint = 'see /api/v1/openapi.json for the available routes';
     throw new AdminError('not_found', `no route matches ${displayPath(request)}`, { hint });
@@ -325,7 +327,7 @@ function sendError(log: Logger, error: unknown, request: FastifyRequest, reply: 
     .code(adminError.status)
     .type('application/json; charset=utf-8')
     .serializer(JSON.stringify)
-    .send(errorBody(adminError));
+    .send(registryErrorBody(request.url, adminError) ?? errorBody(adminError));
 }
 
 function displayPath(request: { readonly url: string }): string {

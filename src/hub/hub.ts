@@ -21,6 +21,7 @@ import type {
   TailerHandle,
 } from '../../protocols/port/index.ts';
 import { LazyQueues } from '../../protocols/queues/queues.ts';
+import { LazySchemas } from '../../protocols/schemas/registry/lazy-schemas.ts';
 import type { RemovalGuard } from '../../storage/base/log-types.ts';
 import { createMemoryBudget, type MemoryBudget } from '../../storage/base/memory-budget.ts';
 import { partitionOfKey } from '../../storage/base/murmur2.ts';
@@ -176,6 +177,7 @@ export class LocalHub implements Hub {
   readonly topics: HubTopics;
   readonly cluster: Cluster;
   readonly logDirs: HubLogDirs;
+  readonly schemas: LazySchemas;
   readonly settings: HubSettings;
   readonly access: Security['access'];
   readonly authenticator: Security['authenticator'];
@@ -226,6 +228,7 @@ export class LocalHub implements Hub {
     this.random = options.random;
     this.log = options.log;
     this.memory = createMemoryBudget(options.clock, options.memory?.totalBytes);
+    this.schemas = new LazySchemas(this);
   }
 
   histogram(): Histogram {
@@ -358,6 +361,7 @@ export class LocalHub implements Hub {
   close(): void {
     this.#reopener.close();
     this.logDirs.close();
+    this.schemas.close();
     for (const tailer of this.#tailers) tailer.close();
     for (const table of this.#tables) table.close();
     this.#tables.length = 0;

@@ -246,6 +246,7 @@ class RunningBroker implements Broker {
     this.#frontEnds.collect(sink);
     this.#node?.hub.queues.collect(sink);
     this.#node?.security.collect(sink);
+    this.#node?.hub.schemas.collect(sink);
     this.#node?.collect?.(sink);
     for (const { use, bytes, bytesMax } of this.#components.node.store.buffers) {
       sink.add('buffer_bytes', bytes, { use });

@@ -138,6 +138,7 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'delayed-delivery-failed': 'Delayed messages could not be read or appended. The attempt is repeated.',
     'delayed-message-dropped':
       'A delayed message was refused when it was due, as after a change of access rules. Logged at most once a second.',
+    'schema-request-failed': 'The schema registry could not store a change or reach its leader.',
     'sink-cursor-beyond-end':
       "A sink's cursor was beyond the end of its partition, as after a restore, and was moved back.",
     'sink-failed': 'A sink could not start, read, write or store its cursors. It retries with backoff.',
@@ -215,6 +216,7 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'replication-failed': 'A partition could not be copied to a follower, which will retry.',
     'start-failed': 'Startup failed with an internal error.',
     started: 'The hub started. Includes recovery statistics.',
+    'schema-not-parsed': 'A stored schema could not be parsed, so its values cannot be validated or decoded.',
     'state-not-loaded': 'An internal topic could not be loaded. Features that depend on it are unavailable.',
     'stop-incomplete': 'A component did not stop in time.',
     'stop-took-too-long': 'Shutdown timed out and the process is exiting.',

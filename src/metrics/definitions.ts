@@ -95,6 +95,11 @@ export const METRICS = {
     'Time from the due time of a delayed message until its append is committed',
   ),
 
+  schema_registry_schemas: gauge('Distinct schemas, once this node has opened the registry'),
+  schema_registry_used: gauge('Subjects, versions, settings and bytes in the schema registry', 'resource'),
+  schema_registry_limit: gauge('The limit of each resource of the schema registry', 'resource'),
+  schema_registry_errors_total: counter('Schema registry requests that got an error', 'reason'),
+
   sink_up: gauge('1 if this node runs the sink and its last attempts succeeded', 'sink'),
   sink_lag: gauge('Offsets that the sink has yet to read; 0 on nodes that do not run it', 'sink'),
   sink_records_total: counter('Records that were written, dead-lettered, skipped or lost', 'sink', 'result'),

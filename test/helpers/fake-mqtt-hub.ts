@@ -311,6 +311,8 @@ export class FakeHub implements Hub {
 
   readonly settings = {} as Hub['settings'];
 
+  readonly schemas = {} as Hub['schemas'];
+
   keepElsewhere(): never {
     throw new Error('not implemented in FakeHub');
   }

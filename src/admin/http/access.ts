@@ -17,6 +17,8 @@ declare module 'fastify' {
     isOpen?(): boolean;
     /** Route-specific error codes, for the OpenAPI document. */
     errorCodes?: readonly ErrorCode[];
+    /** The handler audits its own changes. */
+    isSelfAudited?: boolean;
     /** Passes the body to the handler as a Buffer. */
     rawBody?: boolean;
   }

@@ -43,7 +43,7 @@ const ACTIONS: Readonly<Record<string, string>> = {
 export function auditRoute(route: RouteOptions, log: Logger): void {
   const operationId = route.schema?.operationId ?? '';
   const isRead = [route.method].flat().every((method) => method === 'GET' || method === 'HEAD');
-  if (isRead || EXEMPT_OPERATIONS.has(operationId)) return;
+  if (isRead || route.config?.isSelfAudited || EXEMPT_OPERATIONS.has(operationId)) return;
   const action =
     ACTIONS[operationId] ?? operationId.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
   const { handler } = route;

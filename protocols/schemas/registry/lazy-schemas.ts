@@ -1,0 +1,115 @@
+// `Hub.schemas`. It imports and opens the registry on first use.
+
+import type {
+  Hub,
+  MetricSink,
+  Principal,
+  RegisteredSchema,
+  RegistryRequest,
+  RegistryResponse,
+  SchemaReader,
+  Schemas,
+  SubjectVersion,
+} from '../../port/index.ts';
+import type { Registry } from './registry.ts';
+import type { AppendRequest } from './store.ts';
+
+const APPEND_METHOD = 'schemas/append';
+
+export class LazySchemas implements Schemas {
+  readonly #hub: Hub;
+  readonly #listeners = new Set<() => void>();
+  readonly #stopHandling: (() => void) | undefined;
+  #opening: Promise<Registry> | undefined;
+  #registry: Registry | undefined;
+  #revision = 0;
+  #isClosed = false;
+
+  constructor(hub: Hub) {
+    this.#hub = hub;
+    // Any node can become the leader of the registry's topic.
+    this.#stopHandling = hub.cluster.multiNode?.peers.handle(APPEND_METHOD, async (request: AppendRequest) =>
+      (await this.#open()).store.append(request),
+    );
+  }
+
+  get isReady(): boolean {
+    return this.#registry?.store.hasLoaded === true;
+  }
+
+  get revision(): number {
+    return this.#revision;
+  }
+
+  async ready(): Promise<boolean> {
+    return this.isReady || (await this.catchUp()) || this.isReady;
+  }
+
+  async catchUp(): Promise<boolean> {
+    return (await this.#open()).store.catchUp();
+  }
+
+  byId(id: number): RegisteredSchema | undefined {
+    return this.#registry?.store.state.byId(id);
+  }
+
+  byGuid(guid: string): RegisteredSchema | undefined {
+    return this.#registry?.store.state.byGuid(guid)[0];
+  }
+
+  versions(subject: string): readonly SubjectVersion[] {
+    return this.#registry?.store.state.versions(subject) ?? [];
+  }
+
+  latest(subject: string): SubjectVersion | undefined {
+    return this.#registry?.store.state.latest(subject);
+  }
+
+  usesOf(id: number): readonly SubjectVersion[] {
+    return this.#registry?.store.state.usesOf(id) ?? [];
+  }
+
+  reader(id: number): SchemaReader | undefined {
+    const schema = this.#registry?.store.state.byId(id);
+    return schema && this.#registry?.cache.get(schema);
+  }
+
+  async loadReader(id: number): Promise<SchemaReader | undefined> {
+    return this.#registry?.loadReader(id);
+  }
+
+  mayRead(principal: Principal, id: number): boolean {
+    return this.#registry?.mayRead(principal, id) === true;
+  }
+
+  onChange(listener: () => void): () => void {
+    this.#listeners.add(listener);
+    return () => this.#listeners.delete(listener);
+  }
+
+  async serve(request: RegistryRequest): Promise<RegistryResponse> {
+    return (await this.#open()).serve(request);
+  }
+
+  collect(sink: MetricSink): void {
+    this.#registry?.collect(sink);
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#stopHandling?.();
+    this.#registry?.store.close();
+  }
+
+  #open(): Promise<Registry> {
+    this.#opening ??= import('./registry.ts').then(({ Registry }) => {
+      this.#registry = new Registry(this.#hub, APPEND_METHOD, () => {
+        this.#revision++;
+        for (const listener of this.#listeners) listener();
+      });
+      if (this.#isClosed) this.close();
+      return this.#registry;
+    });
+    return this.#opening;
+  }
+}

@@ -1,0 +1,25 @@
+// The registry's bounds. Users share the totals by the rule of `FairShare`.
+
+/** The text, references and metadata of one schema. */
+export const SCHEMA_BYTES_MAX = 1024 * 1024;
+/** Direct or not. */
+export const REFERENCES_MAX = 100;
+export const SUBJECT_LENGTH_MAX = 512;
+/** Includes soft-deleted versions. A subject is deleted in one batch. */
+export const SUBJECT_VERSIONS_MAX = 1000;
+export const ID_MAX = 2 ** 31 - 1;
+
+export const TOTAL_LIMITS = {
+  subjects: 20_000,
+  versions: 100_000,
+  settings: 40_000,
+  bytes: 64 * 1024 * 1024,
+};
+export type Resource = keyof typeof TOTAL_LIMITS;
+
+/** The cache of parsed schemas, in characters of resolved text. A parsed schema takes many times that in memory. */
+export const PARSED_CACHE_SIZE_MAX = 16 * 1024 * 1024;
+/** The least that a parsed schema counts for. */
+export const PARSED_SIZE_MIN = 4096;
+export const LISTED_SCHEMAS_MAX = 1000;
+export const LISTED_BYTES_MAX = 16 * 1024 * 1024;

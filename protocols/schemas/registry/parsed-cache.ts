@@ -1,0 +1,104 @@
+// Resolves references, parses schemas and caches the results.
+
+import type { SchemaReference } from '../../port/index.ts';
+import {
+  loadFormat,
+  type ParsedSchema,
+  type ResolvedReference,
+  SchemaError,
+} from '../formats/schema-format.ts';
+import { RegistryError } from './errors.ts';
+import { PARSED_CACHE_SIZE_MAX, PARSED_SIZE_MIN, REFERENCES_MAX } from './limits.ts';
+import type { SchemaContent } from './records.ts';
+import type { RegistryState, StoredSchema } from './state.ts';
+
+interface Entry {
+  readonly parsed: ParsedSchema;
+  readonly size: number;
+  /** Spares the entry from the next eviction. */
+  isUsed: boolean;
+}
+
+/** A stored schema and its references never change, so entries need no invalidation. */
+export class ParsedCache {
+  readonly #entries = new Map<StoredSchema, Entry>();
+  #size = 0;
+
+  get(schema: StoredSchema): ParsedSchema | undefined {
+    const entry = this.#entries.get(schema);
+    if (entry !== undefined) entry.isUsed = true;
+    return entry?.parsed;
+  }
+
+  /** @throws RegistryError `invalid-schema` */
+  async load(state: RegistryState, schema: StoredSchema): Promise<ParsedSchema> {
+    // Concurrent callers wait here, so that only the first parses.
+    const format = await loadFormat(schema.type);
+    const cached = this.get(schema);
+    if (cached !== undefined) return cached;
+    const { references, size } = resolveReferences(state, schema);
+    const entry = {
+      parsed: reportingErrors(() => format.parse(schema.text, references)),
+      size: Math.max(size, PARSED_SIZE_MIN),
+      isUsed: true,
+    };
+    this.#makeRoom(entry.size);
+    this.#entries.set(schema, entry);
+    this.#size += entry.size;
+    return entry.parsed;
+  }
+
+  #makeRoom(size: number): void {
+    for (const [schema, entry] of this.#entries) {
+      if (this.#size + size <= PARSED_CACHE_SIZE_MAX) return;
+      this.#entries.delete(schema);
+      if (entry.isUsed) this.#entries.set(schema, { ...entry, isUsed: false });
+      else this.#size -= entry.size;
+    }
+  }
+}
+
+/** Parses a schema that is not stored. @throws RegistryError `invalid-schema` */
+export async function parseContent(state: RegistryState, content: SchemaContent): Promise<ParsedSchema> {
+  const { references } = resolveReferences(state, content);
+  const format = await loadFormat(content.type);
+  return reportingErrors(() => format.parse(content.text, references));
+}
+
+function reportingErrors(parse: () => ParsedSchema): ParsedSchema {
+  try {
+    return parse();
+  } catch (error) {
+    throw error instanceof SchemaError ? invalid(error.message) : error;
+  }
+}
+
+/** A schema that is reached by several paths is resolved and counted once. The formats limit the total size. */
+function resolveReferences(
+  state: RegistryState,
+  root: SchemaContent,
+): { references: ResolvedReference[]; size: number } {
+  const resolved = new Map<StoredSchema, ResolvedReference[]>();
+  let size = root.text.length;
+  let count = 0;
+  const resolve = (references: readonly SchemaReference[]): ResolvedReference[] =>
+    references.map(({ name, subject, version }) => {
+      const schema = state.version(subject, version)?.schema;
+      const target = `version ${version} of subject ${JSON.stringify(subject)}`;
+      if (schema === undefined) throw invalid(`It refers to ${target}, which does not exist.`);
+      if (schema.type !== root.type)
+        throw invalid(`It refers to ${target}, which has the type ${schema.type}.`);
+      if (!resolved.has(schema)) {
+        if (++count > REFERENCES_MAX) throw invalid(`It has more than ${REFERENCES_MAX} references.`);
+        size += schema.text.length;
+        resolved.set(schema, resolve(schema.references));
+      }
+      return { name, text: schema.text, references: resolved.get(schema)! };
+    });
+  const references = resolve(root.references);
+  return { references, size };
+}
+
+function invalid(reason: string): RegistryError {
+  return new RegistryError('invalid-schema', `Invalid schema: ${reason}`);
+}

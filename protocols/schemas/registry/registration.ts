@@ -1,0 +1,180 @@
+// Looks up, checks and registers the schema in a request. Parsing and comparing happen before the write is planned, so
+// that one user's slow schemas do not hold up the changes of others.
+
+import { nextTurn } from '../../../storage/base/event-loop.ts';
+import type { Owner } from '../../owners.ts';
+import type { ParsedSchema } from '../formats/schema-format.ts';
+import { RegistryError } from './errors.ts';
+import { SCHEMA_BYTES_MAX } from './limits.ts';
+import { type ParsedCache, parseContent } from './parsed-cache.ts';
+import {
+  describeExisting,
+  type Imported,
+  planVersion,
+  type Registered,
+  requireRegistrationMode,
+} from './plans.ts';
+import { type CompatibilityLevel, identify, type SchemaContent } from './records.ts';
+import type { RegistryState, StoredSchema, StoredVersion } from './state.ts';
+import type { RegistryStore } from './store.ts';
+import type { SubjectAccess } from './subject-access.ts';
+
+const REASONS_MAX = 20;
+const ATTEMPTS_MAX = 20;
+
+export interface Context {
+  readonly store: RegistryStore;
+  readonly cache: ParsedCache;
+  readonly access: SubjectAccess;
+  readonly owner: Owner;
+}
+
+export interface Candidate {
+  /** In the form to store. */
+  readonly content: SchemaContent;
+  readonly parsed: ParsedSchema;
+  /** The schemas that the references named when it was parsed. */
+  readonly referenced: readonly (StoredSchema | undefined)[];
+}
+
+export async function prepare(
+  { store: { state }, access }: Context,
+  submitted: SchemaContent,
+  isNormalized: boolean,
+): Promise<Candidate> {
+  const referenced = submitted.references.map(({ subject, version }) => {
+    const target = state.version(subject, version);
+    if (target === undefined || !access.mayReadVersion(state, target)) access.requireRead(subject);
+    return target?.schema;
+  });
+  const parsed = await parseContent(state, submitted);
+  const references = isNormalized
+    ? submitted.references.toSorted((a, b) => Number(a.name > b.name) - Number(a.name < b.name))
+    : submitted.references;
+  const content = { ...submitted, references, text: isNormalized ? parsed.normalized : parsed.canonical };
+  const { bytes } = identify(content);
+  if (bytes > SCHEMA_BYTES_MAX)
+    throw new RegistryError('too-large', `The schema has ${bytes} bytes; the limit is ${SCHEMA_BYTES_MAX}.`);
+  return {
+    content,
+    parsed,
+    referenced: references.map((one) => referenced[submitted.references.indexOf(one)]),
+  };
+}
+
+/** The highest version with this schema. Metadata and rules are compared only if the request has them. */
+export function findVersion(
+  versions: readonly StoredVersion[],
+  { content, parsed }: Candidate,
+): StoredVersion | undefined {
+  const matches = (asked: unknown, stored: unknown) =>
+    asked === undefined || JSON.stringify(asked) === JSON.stringify(stored);
+  const referencesOf = ({ references }: SchemaContent) => references.map((one) => JSON.stringify(one)).sort();
+  return versions.findLast(
+    ({ schema }) =>
+      schema.type === content.type &&
+      (schema.text === content.text || schema.text === parsed.canonical) &&
+      matches(referencesOf(content), referencesOf(schema)) &&
+      matches(content.metadata, schema.metadata) &&
+      matches(content.ruleSet, schema.ruleSet),
+  );
+}
+
+/** The versions that a new one must be compatible with, latest first. */
+export function versionsToCheck(state: RegistryState, subject: string): readonly StoredVersion[] {
+  const level = state.levelOf(subject);
+  if (level === 'NONE') return [];
+  const versions = state.versions(subject, false).toReversed();
+  return level.endsWith('_TRANSITIVE') ? versions : versions.slice(0, 1);
+}
+
+/** The reasons against the first of `versions` that is incompatible; empty if none is. */
+export async function findIncompatibilities(
+  { store, cache }: Context,
+  { parsed }: Candidate,
+  level: CompatibilityLevel,
+  versions: readonly StoredVersion[],
+): Promise<string[]> {
+  if (level === 'NONE') return [];
+  for (const { version, schema } of versions) {
+    if (schema.type !== parsed.type)
+      return [`Version ${version} has the type ${schema.type}, not ${parsed.type}.`];
+    await nextTurn();
+    const old = await cache.load(store.state, schema);
+    const backward = level.startsWith('FORWARD') ? [] : parsed.incompatibilities(old);
+    const forward = level.startsWith('BACKWARD') ? [] : old.incompatibilities(parsed);
+    const reasons = [
+      ...backward.map((reason) => `The new schema cannot read data of version ${version}: ${reason}`),
+      ...forward.map((reason) => `Version ${version} cannot read data of the new schema: ${reason}`),
+    ];
+    if (reasons.length > 0) return reasons.slice(0, REASONS_MAX);
+  }
+  return [];
+}
+
+export async function register(
+  context: Context,
+  subject: string,
+  candidate: Candidate,
+  imported: Imported | undefined,
+): Promise<Registered> {
+  const { store, owner } = context;
+  const passed = new Set<string>();
+  const checkKey = (state: RegistryState, { schema }: StoredVersion) =>
+    `${state.levelOf(subject)} ${schema.fingerprint}`;
+  const unchecked = (state: RegistryState) =>
+    imported
+      ? []
+      : versionsToCheck(state, subject).filter((version) => !passed.has(checkKey(state, version)));
+  const existingIn = (state: RegistryState) =>
+    imported ? undefined : findVersion(state.versions(subject, false), candidate);
+
+  for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+    // Serializers register on every start, which must work in read-only mode and without a leader.
+    const existing = existingIn(store.state);
+    if (existing !== undefined) return describeExisting(existing);
+    const registered = await store.change((state) => {
+      if (existingIn(state) !== undefined) return { changes: [], result: undefined };
+      requireAdmissible(context, state, subject, candidate, imported !== undefined);
+      if (unchecked(state).length > 0) return { changes: [], result: undefined };
+      return planVersion(state, subject, candidate.content, owner, imported);
+    });
+    if (registered !== undefined) return registered;
+    if (existingIn(store.state) !== undefined) continue;
+
+    const level = store.state.levelOf(subject);
+    const versions = unchecked(store.state);
+    const keys = versions.map((version) => checkKey(store.state, version));
+    const reasons = await findIncompatibilities(context, candidate, level, versions);
+    if (reasons.length > 0)
+      throw new RegistryError(
+        'incompatible',
+        `The schema is incompatible with subject ${JSON.stringify(subject)} at level ${level}. ${reasons.join('; ')}`,
+      );
+    for (const key of keys) passed.add(key);
+  }
+  throw new RegistryError(
+    'timeout',
+    `Subject ${JSON.stringify(subject)} kept changing during the check; retry.`,
+  );
+}
+
+function requireAdmissible(
+  { access, owner }: Context,
+  state: RegistryState,
+  subject: string,
+  { content, referenced }: Candidate,
+  isImport: boolean,
+): void {
+  const [first] = state.versions(subject);
+  if (first !== undefined && first.owner !== owner) access.require('write', subject);
+  requireRegistrationMode(state, subject, isImport);
+  for (const [index, reference] of content.references.entries()) {
+    const target = state.version(reference.subject, reference.version);
+    if (target === undefined || target.schema !== referenced[index] || (target.isDeleted && !isImport))
+      throw new RegistryError(
+        'invalid-schema',
+        `Invalid schema: It refers to version ${reference.version} of subject ${JSON.stringify(reference.subject)}, which was deleted.`,
+      );
+  }
+}

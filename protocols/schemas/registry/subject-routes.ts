@@ -1,0 +1,157 @@
+// The routes under /subjects and /compatibility.
+
+import { type Call, type Routes, schemaText, versionBody } from './call.ts';
+import { RegistryError } from './errors.ts';
+import { planSubjectDeletion, planVersionDeletion, requireVersion, requireVersions } from './plans.ts';
+import { GLOBAL } from './records.ts';
+import {
+  type Candidate,
+  findIncompatibilities,
+  findVersion,
+  prepare,
+  register,
+  versionsToCheck,
+} from './registration.ts';
+import { flag, page, readContent, readFields, readImported, readVersion, subjectPrefix } from './request.ts';
+import type { StoredVersion } from './state.ts';
+
+export const SUBJECT_ROUTES: Routes = {
+  'GET subjects': listSubjects,
+  'POST subjects/:subject': lookUp,
+  'DELETE subjects/:subject': deleteSubject,
+  'GET subjects/:subject/versions': listVersions,
+  'POST subjects/:subject/versions': registerVersion,
+  'GET subjects/:subject/versions/:version': async (call, subject, version) => {
+    const found = readableVersion(call, subject, version);
+    return versionBody(found, await schemaText(call, found.schema));
+  },
+  'GET subjects/:subject/versions/:version/schema': async (call, subject, version) =>
+    Buffer.from(await schemaText(call, readableVersion(call, subject, version).schema)),
+  'GET subjects/:subject/versions/:version/referencedby': listReferrers,
+  'DELETE subjects/:subject/versions/:version': deleteVersion,
+  'POST compatibility/subjects/:subject/versions': checkCompatibility,
+  'POST compatibility/subjects/:subject/versions/:version': checkCompatibility,
+};
+
+function listSubjects({ request, store: { state }, access }: Call): string[] {
+  const prefix = subjectPrefix(request);
+  const subjects = state
+    .subjects()
+    .filter((subject) => subject.startsWith(prefix) && access.mayRead(subject))
+    .filter((subject) => isListed({ request }, state.latest(subject) === undefined));
+  return page(request, subjects);
+}
+
+function listVersions({ request, store, access }: Call, subject: string): number[] {
+  access.requireRead(subject);
+  const versions = requireVersions(store.state, subject, isListed({ request }, true));
+  return page(
+    request,
+    versions.filter(({ isDeleted }) => isListed({ request }, isDeleted)).map(({ version }) => version),
+  );
+}
+
+function isListed({ request }: Pick<Call, 'request'>, isDeleted: boolean): boolean {
+  return flag(request, 'deletedOnly') ? isDeleted : !isDeleted || flag(request, 'deleted');
+}
+
+function readableVersion(
+  { request, store: { state }, access }: Call,
+  subject: string,
+  text: string,
+): StoredVersion {
+  const version = readVersion(text);
+  const exact = version === 'latest' ? undefined : state.version(subject, version);
+  if (exact === undefined || !access.mayReadVersion(state, exact)) access.requireRead(subject);
+  return requireVersion(state, subject, version, flag(request, 'deleted'));
+}
+
+function listReferrers(call: Call, subject: string, version: string): number[] {
+  const { request, store, access } = call;
+  const referrers = store.state
+    .referrersOf(readableVersion(call, subject, version))
+    .filter(({ id }) => store.state.usesOf(id).some((use) => isListed(call, use.isDeleted)))
+    .filter((schema) => access.mayReadSchema(store.state, schema));
+  return page(
+    request,
+    referrers.map(({ id }) => id).sort((a, b) => a - b),
+  );
+}
+
+function readCandidate(call: Call, subject: string): Promise<Candidate> {
+  const { request, store, access } = call;
+  const content = readContent(readFields(request), (target) => {
+    access.requireRead(target);
+    return store.state.latest(target)?.version ?? 1;
+  });
+  return prepare(call, content, flag(request, 'normalize') || store.state.normalizes(subject));
+}
+
+async function lookUp(call: Call, subject: string): Promise<object> {
+  call.access.requireRead(subject);
+  const versions = requireVersions(call.store.state, subject, flag(call.request, 'deleted'));
+  const found = findVersion(versions, await readCandidate(call, subject));
+  if (found === undefined)
+    throw new RegistryError(
+      'schema-not-found',
+      `Subject ${JSON.stringify(subject)} does not have this schema.`,
+    );
+  return versionBody(found, await schemaText(call, found.schema));
+}
+
+async function registerVersion(call: Call, subject: string): Promise<object> {
+  const { request, access, store } = call;
+  if (!access.mayRegister(subject)) throw access.denial('write', subject);
+  const imported = readImported(readFields(request));
+  // IDs are common to all subjects, and the highest one would leave none for others.
+  if (imported !== undefined) access.require('alter-configs', GLOBAL);
+  const candidate = await readCandidate(call, subject);
+  const isImport = store.state.modeOf(subject) === 'IMPORT';
+  const existing = isImport ? undefined : findVersion(store.state.versions(subject, false), candidate);
+  const isRepeated = existing !== undefined && existing.schema.id === imported?.id;
+  const { id, guid, version, isNew } = await register(
+    call,
+    subject,
+    candidate,
+    isRepeated ? undefined : imported,
+  );
+  if (isNew) call.audit(imported ? 'schema-imported' : 'schema-registered', { subject, version, id });
+  return { id, guid, version };
+}
+
+async function checkCompatibility(call: Call, subject: string, versionText?: string): Promise<object> {
+  const { request, store, access } = call;
+  access.requireRead(subject);
+  const version = versionText === undefined ? undefined : readVersion(versionText);
+  const candidate = await readCandidate(call, subject);
+  const { state } = store;
+  const isFirst = version === 'latest' && state.latest(subject) === undefined;
+  const versions =
+    version === undefined || isFirst
+      ? versionsToCheck(state, subject)
+      : [requireVersion(state, subject, version, false)];
+  const messages = await findIncompatibilities(call, candidate, state.levelOf(subject), versions);
+  return { is_compatible: messages.length === 0, ...(flag(request, 'verbose') && { messages }) };
+}
+
+async function deleteSubject({ request, store, access, audit }: Call, subject: string): Promise<number[]> {
+  access.require('delete', subject);
+  const isPermanent = flag(request, 'permanent');
+  const versions = await store.change((state) => planSubjectDeletion(state, subject, isPermanent));
+  audit('schema-deleted', { subject, versions, isPermanent });
+  return versions;
+}
+
+async function deleteVersion(
+  { request, store, access, audit }: Call,
+  subject: string,
+  text: string,
+): Promise<number> {
+  access.require('delete', subject);
+  const isPermanent = flag(request, 'permanent');
+  const version = await store.change((state) =>
+    planVersionDeletion(state, subject, readVersion(text), isPermanent),
+  );
+  audit('schema-deleted', { subject, versions: [version], isPermanent });
+  return version;
+}
