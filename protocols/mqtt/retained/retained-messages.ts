@@ -27,7 +27,7 @@ import type { RetainedSnapshot } from './snapshots.ts';
 import type { TableScan } from './table-scan.ts';
 import type { RetainedTailer } from './tailer.ts';
 import { TimeSlicer } from './time-slicer.ts';
-import { TopicCounts } from './topic-counts.ts';
+import { type TopicCount, TopicCounts } from './topic-counts.ts';
 import type { RetainedEntry, RetainedTopic, TopicWalk } from './topic-index.ts';
 
 /** Interval and batch size for deleting expired messages. */
@@ -57,7 +57,7 @@ export interface RetainedPublish {
 /** Publishes that share a flush, and therefore a promise. */
 interface PublishBatch {
   readonly stored: Promise<Published | AppendRejected>;
-  readonly topics: string[];
+  readonly topics: TopicCount[];
   /** Held until the index has the messages. */
   readonly charges: RetainedCharge[];
   lastOffset: number;
@@ -163,9 +163,8 @@ export class RetainedMessages {
       writer.isMarked = true;
       fill(writer);
     });
-    this.#pendingByTopic.add(publish.topic);
     const batch = this.#batch?.stored === stored ? this.#batch : this.#startBatch(partition, stored);
-    batch.topics.push(publish.topic);
+    batch.topics.push(this.#pendingByTopic.add(publish.topic));
     batch.lastOffset = offset;
     if (charge !== undefined) {
       this.#table.index.usage.add(charge);
@@ -205,7 +204,7 @@ export class RetainedMessages {
   }
 
   #startBatch(partition: Partition, stored: Promise<Published | AppendRejected>): PublishBatch {
-    const topics: string[] = [];
+    const topics: TopicCount[] = [];
     const charges: RetainedCharge[] = [];
     const retained = stored.then(async (result) => {
       if (this.#batch === batch) this.#batch = undefined;
@@ -293,7 +292,7 @@ export class RetainedMessages {
   }
 
   #isKnown(topic: string): boolean {
-    return this.#pendingByTopic.has(topic) || this.#table.hasMessageOrWrite(topic);
+    return this.#table.hasMessageOrWrite(topic) || this.#pendingByTopic.has(topic);
   }
 
   /** The node of an MQTT publisher has checked its user's share. Other records name no user, and share one. */

@@ -53,9 +53,20 @@ export function retainedLength(clientIdBytes: number, propertyBytes: number, pay
   return FIXED_BYTES + clientIdBytes + propertyBytes + payloadBytes;
 }
 
+const topicIdBytes = new WeakMap<SourcePartition, Uint8Array>();
+
+function topicIdBytesOf(source: SourcePartition): Uint8Array {
+  let bytes = topicIdBytes.get(source);
+  if (bytes === undefined) {
+    bytes = new TextEncoder().encode(source.topicId);
+    topicIdBytes.set(source, bytes);
+  }
+  return bytes;
+}
+
 export function encodeRetained(fields: RetainedFields): Buffer {
   const { source, clientId, properties, payload } = fields;
-  const topicId = Buffer.from(source.topicId);
+  const topicId = topicIdBytesOf(source);
   const length = retainedLength(clientId?.length ?? 0, properties.length, payload.length) + topicId.length;
   // An unwritten value is kept until the next checkpoint. A pooled one would keep its whole 8 KiB slab alive.
   const value = Buffer.allocUnsafeSlow(length);

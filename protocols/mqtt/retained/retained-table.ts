@@ -279,12 +279,12 @@ export class RetainedTable {
     topics: readonly string[],
     writes: readonly Promise<undefined | AppendRejected>[],
   ): Promise<undefined | AppendRejected> {
-    for (const topic of topics) this.#writesInFlight.add(topic);
+    const counts = topics.map((topic) => this.#writesInFlight.add(topic));
     const pending = Promise.all(writes);
     this.#pendingWrites.add(pending);
     const failures = await pending;
     this.#pendingWrites.delete(pending);
-    this.#writesInFlight.remove(topics);
+    this.#writesInFlight.remove(counts);
     return failures.find((failure) => failure !== undefined);
   }
 

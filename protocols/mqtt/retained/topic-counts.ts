@@ -4,8 +4,13 @@
 const IDLE_TOPICS_MAX = 4096;
 const IDLE_TOPIC_LENGTH_MAX = 256;
 
+export interface TopicCount {
+  readonly topic: string;
+  count: number;
+}
+
 export class TopicCounts {
-  readonly #counts = new Map<string, number>();
+  readonly #counts = new Map<string, TopicCount>();
   #size = 0;
 
   /** The number of topics with an operation in flight. */
@@ -14,23 +19,28 @@ export class TopicCounts {
   }
 
   has(topic: string): boolean {
-    return (this.#counts.get(topic) ?? 0) > 0;
+    return this.#size > 0 && (this.#counts.get(topic)?.count ?? 0) > 0;
   }
 
-  add(topic: string): void {
-    const count = this.#counts.get(topic) ?? 0;
-    if (count === 0) this.#size++;
-    this.#counts.set(topic, count + 1);
+  /** Returns the handle for {@link remove}, which spares it a lookup. */
+  add(topic: string): TopicCount {
+    let counter = this.#counts.get(topic);
+    if (counter === undefined) {
+      counter = { topic, count: 0 };
+      this.#counts.set(topic, counter);
+    }
+    if (counter.count++ === 0) this.#size++;
+    return counter;
   }
 
   /** Reverses one {@link add} for each element. */
-  remove(topics: readonly string[]): void {
-    for (const topic of topics) {
-      const count = this.#counts.get(topic)! - 1;
-      if (count === 0) this.#size--;
-      const mayKeep = this.#counts.size <= IDLE_TOPICS_MAX && topic.length <= IDLE_TOPIC_LENGTH_MAX;
-      if (count > 0 || mayKeep) this.#counts.set(topic, count);
-      else this.#counts.delete(topic);
+  remove(counters: readonly TopicCount[]): void {
+    for (const counter of counters) {
+      if (--counter.count > 0) continue;
+      this.#size--;
+      const { topic } = counter;
+      if (this.#counts.size > IDLE_TOPICS_MAX || topic.length > IDLE_TOPIC_LENGTH_MAX)
+        this.#counts.delete(topic);
     }
   }
 }

@@ -5,6 +5,9 @@ import type { Owner } from '../../owners.ts';
 import { detached } from '../limits/strings.ts';
 import { indexBytesOf, RetainedUsage } from './retained-usage.ts';
 
+/** The size of the cache that spares `find` its walk. A publish looks its topic up before and after its flush. */
+const FOUND_NODES_MAX = 16_384;
+
 /** The topic-partition that a retained message was published to. */
 export interface SourcePartition {
   readonly topicId: string;
@@ -58,6 +61,8 @@ export class TopicIndex {
   readonly usage = new RetainedUsage();
   readonly #root = new Node(undefined, '');
   readonly #expiringNodes = new Set<Node>();
+  /** Recent results of `find`. Every node here has an entry, and is therefore in the tree. */
+  readonly #foundNodes = new Map<string, Node>();
   #size = 0;
   #version = 0;
   #retainedBytes = 0;
@@ -82,10 +87,17 @@ export class TopicIndex {
   }
 
   find(topic: string): RetainedTopic | undefined {
+    return this.#foundNodes.get(topic) ?? this.#findInTree(topic);
+  }
+
+  #findInTree(topic: string): Node | undefined {
     let node: Node | undefined = this.#root;
     do node = node.children?.get(levelAt(topic, node.childrenStart));
     while (node !== undefined && node.name.length < topic.length);
-    return node?.entry !== undefined && node.name === topic ? node : undefined;
+    if (node?.entry === undefined || node.name !== topic) return undefined;
+    if (this.#foundNodes.size === FOUND_NODES_MAX) this.#foundNodes.clear();
+    this.#foundNodes.set(node.name, node);
+    return node;
   }
 
   /** `topic` is kept, so it should not be a substring of a longer string. */
@@ -110,8 +122,8 @@ export class TopicIndex {
     }
     node.entry = entry;
     node.version = ++this.#version;
-    if (entry.expiresAtMs === Number.POSITIVE_INFINITY) this.#expiringNodes.delete(node);
-    else this.#expiringNodes.add(node);
+    if (entry.expiresAtMs !== Number.POSITIVE_INFINITY) this.#expiringNodes.add(node);
+    else if (previous?.expiresAtMs !== entry.expiresAtMs) this.#expiringNodes.delete(node);
   }
 
   /** Attributes a topic's message to another user. The version stays, because the message is the same. */
@@ -170,6 +182,7 @@ export class TopicIndex {
     node.entry = undefined;
     node.version = ++this.#version;
     this.#expiringNodes.delete(node);
+    this.#foundNodes.delete(node.name);
     this.#count(node, entry, -1);
     prune(node);
     return entry;

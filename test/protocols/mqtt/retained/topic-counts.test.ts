@@ -6,10 +6,10 @@ test.each([3, 5000])('each of %i topics counts until its last operation ends', (
   const topics = Array.from({ length }, (_, index) => `device/${index}`);
   const state = () => [counts.size, topics.filter((topic) => counts.has(topic)).length];
   for (let round = 0; round < 2; round++) {
-    for (const topic of [...topics, ...topics]) counts.add(topic);
-    counts.remove(topics);
+    const [first, second] = [0, 1].map(() => topics.map((topic) => counts.add(topic)));
+    counts.remove(first!);
     expect(state()).toEqual([length, length]);
-    counts.remove(topics);
+    counts.remove(second!);
     expect(state()).toEqual([0, 0]);
   }
 });
