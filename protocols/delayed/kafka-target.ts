@@ -1,5 +1,5 @@
 // Checks a delayed Kafka record against its target topic, when it is accepted and when it is due, and appends it.
-import { CONFINED_COPY } from '../confined-copy.ts';
+
 import { DELAY_HEADER } from '../delay-topic.ts';
 import { ownerOf } from '../owners.ts';
 import type {
@@ -8,9 +8,11 @@ import type {
   DelayResolution,
   Hub,
   RecordWriter,
+  SourceAttributes,
   TopicError,
   TopicView,
 } from '../port/index.ts';
+import { recordAttributes } from '../schema-attribute.ts';
 
 const ID_HEADER = Buffer.from(DELAY_HEADER.ID);
 const EMPTY = Buffer.alloc(0);
@@ -54,15 +56,27 @@ export function checkRecord(hub: Hub, record: DelayedRecord): Accepted | DelayRe
 export function resolveRecord(hub: Hub, record: DelayedRecord, spread: number): DelayResolution {
   const checked = checkRecord(hub, record);
   if (checked.refused !== undefined) return checked;
-  if (checked.topic === undefined) return createTopic(hub, record);
-  const { partitions } = checked.topic;
+  const { topic } = checked;
+  if (topic === undefined) return createTopic(hub, record);
+  const { partitions } = topic;
   const { key } = record;
   const index = key === null ? spread % partitions.length : hub.partitionFor(key, partitions.length);
   const partition = partitions[record.partition ?? index]!;
+  const verdict =
+    topic.config.validation && hub.validation.check(topic, record.value, record.headers, record.dueMs);
+  if (verdict instanceof Promise) return verdict.then(() => undefined);
+  if (verdict?.refused === 'unavailable') return verdict;
   return {
     partition,
-    append: (id) =>
-      hub.publish(partition, (writer) => write(writer, hub.clock.now(), record, id, checked.isConfined)),
+    append(id) {
+      if (verdict?.refused === 'invalid') {
+        void hub.validation.reject(topic, record, verdict);
+        return invalid(verdict.message);
+      }
+      if (verdict !== undefined) hub.validation.count(topic, 'valid', 1);
+      const attributes = recordAttributes(verdict?.schemaId, checked.isConfined);
+      return hub.publish(partition, (writer) => write(writer, hub.clock.now(), record, id, attributes));
+    },
   };
 }
 
@@ -126,14 +140,14 @@ function write(
   timestampMs: number,
   { key, value, headers }: DelayedRecord,
   id: string,
-  isConfined: boolean,
+  attributes: SourceAttributes | null,
 ): void {
   writer.startRecord(timestampMs, key ?? EMPTY, ...byteRange(key), headers.length + 1);
   for (const header of [...headers, { name: ID_HEADER, value: Buffer.from(id) }]) {
     const bytes = Buffer.concat([header.name, header.value ?? EMPTY]);
     writer.header(bytes, 0, header.name.length, ...byteRange(header.value, header.name.length));
   }
-  writer.endRecord(value ?? EMPTY, ...byteRange(value), isConfined ? CONFINED_COPY : null);
+  writer.endRecord(value ?? EMPTY, ...byteRange(value), attributes);
 }
 
 function byteRange(bytes: Buffer | null, start = 0): [start: number, end: number] {

@@ -167,9 +167,12 @@ export class Scheduler {
     resolutions: readonly DelayResolution[],
   ): Promise<DelayResolution[]> {
     const results = [...resolutions];
-    const creations = resolutions.map(async (resolution, index) => {
-      if (resolution instanceof Promise)
-        results[index] = (await resolution) ?? this.term.resolve(messages[index]!);
+    const creations = resolutions.map(async (first, index) => {
+      // Validation can take several waits: for the registry, and then for each schema.
+      for (let resolution = first; resolution instanceof Promise && this.#isActive; ) {
+        resolution = (await resolution) ?? this.term.resolve(messages[index]!);
+        results[index] = resolution;
+      }
     });
     await withDeadline(this.term.services.hub.clock, CREATION_WAIT_MS, Promise.all(creations));
     return results;

@@ -66,7 +66,7 @@ export interface DelayTarget {
   append(id: string): Promise<Published | AppendRejected> | DelayRefusal;
 }
 
-/** A promise means that the topic is being created. Unless it resolves with a refusal, ask again. Never rejects. */
+/** A promise means that the topic is being created or a schema loaded. Unless it resolves with a refusal, ask again. Never rejects. */
 export type DelayResolution = DelayTarget | DelayRefusal | Promise<DelayRefusal | undefined>;
 
 export interface DelayedView {

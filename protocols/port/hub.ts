@@ -25,6 +25,7 @@ import type { Schemas } from './schemas.ts';
 import type { Access, RuleAdmin } from './security.ts';
 import type { StateTable, StateTableOptions } from './state.ts';
 import type { Topics } from './topics.ts';
+import type { Validation } from './validation.ts';
 
 export interface Random extends BaseRandom {
   /** A uniformly distributed integer in [0, bound). */
@@ -58,6 +59,7 @@ export interface Hub extends Security {
   readonly logDirs: LogDirs;
   readonly schemas: Schemas;
   readonly queues: Queues;
+  readonly validation: Validation;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Logger;

@@ -42,3 +42,4 @@ export type * from './security.ts';
 export type * from './sinks.ts';
 export type * from './state.ts';
 export type * from './topics.ts';
+export type * from './validation.ts';

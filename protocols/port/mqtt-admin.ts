@@ -268,9 +268,11 @@ export interface MessagePublished {
 }
 
 export interface MessageNotPublished {
-  /** `invalid`: the message breaks a protocol rule. `limit`: a quota is exhausted. */
-  readonly refused: 'invalid' | 'forbidden' | 'limit' | 'too-large' | 'storage' | 'unavailable';
+  /** `invalid`: the message breaks a protocol rule. `limit`: a quota is exhausted. `schema`: validation failed. */
+  readonly refused: 'invalid' | 'forbidden' | 'limit' | 'too-large' | 'storage' | 'unavailable' | 'schema';
   readonly message: string;
+  /** With `schema`; see `InvalidValue.field`. */
+  readonly field?: string;
 }
 
 /** Explains the mapping between MQTT topics and Kafka topics. */

@@ -58,7 +58,7 @@ export interface RecordWriter {
 /**
  * Protocol-specific record metadata, stored as `protocol_data`. Encoded like headers: a MessagePack array `[name,
  * value, …]` with str names and bin or nil values, or zero bytes if empty. Other protocols expose attributes as headers
- * (`mqtt.topic`, `mqtt.qos`), except for private ones, whose names start with `_`.
+ * (`mqtt.topic`, `mqtt.qos`), except for private ones, whose names start with a single `_`.
  */
 export type SourceAttributes = Uint8Array;
 

@@ -21,6 +21,8 @@ export interface TopicConfig {
   readonly messageTimestampAfterMaxMs: number;
   /** `min.insync.replicas`, capped at the replica count as in Kafka. */
   readonly minInsyncReplicas: number;
+  /** Set by `polylog.schema.validation`. Every writer must then check its values with `Hub.validation`. */
+  readonly validation?: { readonly rejectsTopic: string | undefined } | undefined;
 }
 
 export type TopicErrorCode =

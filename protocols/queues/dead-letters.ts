@@ -1,5 +1,6 @@
 // Writes a queue's dead letters (KIP-1191), and sends them back. A record stays pending until its dead letter is
 // durable, so a crash can repeat a dead letter but not lose one.
+
 import { CONFINED_COPY } from '../confined-copy.ts';
 import type {
   Partition,
@@ -9,6 +10,7 @@ import type {
   Redriven,
   TopicView,
 } from '../port/index.ts';
+import { isPrivateAttribute } from '../private-attributes.ts';
 import { queueError } from './errors.ts';
 import type { PendingRecord } from './lane.ts';
 import { visitRecords } from './log-reads.ts';
@@ -137,6 +139,8 @@ export class DeadLetters {
     const name = settings.deadLetterTopic!;
     const topic = hub.topics.get(name);
     if (topic === undefined) return `topic "${name}" does not exist; create it with ${ENABLING_CONFIG}=true`;
+    if (topic.config.validation !== undefined)
+      return `topic "${name}" must not set polylog.schema.validation=true`;
     const enabling = hub.topics.describeConfig(name)?.find((entry) => entry.name === ENABLING_CONFIG);
     return enabling?.value.toLowerCase() === 'true'
       ? topic
@@ -275,7 +279,7 @@ function copyContent(record: RecordCursor): Content {
   ];
   const headers: Header[] = [];
   while (record.nextHeader()) headers.push(field());
-  while (record.nextAttribute()) if (record.bytes[record.nameStart] !== 0x5f) headers.push(field());
+  while (record.nextAttribute()) if (!isPrivateAttribute(record)) headers.push(field());
   return {
     key: copy(record.keyStart, record.keyEnd),
     value: copy(record.valueStart, record.valueEnd),

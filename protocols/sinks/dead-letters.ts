@@ -17,6 +17,7 @@ const EMPTY = Buffer.alloc(0);
 export async function writeDeadLetter(hub: Hub, topicName: string, rejected: Rejected): Promise<void> {
   const { sink, source, record, reason } = rejected;
   const { partitions, config } = await ensureTopic(hub, topicName);
+  if (config.validation !== undefined) throw unavailable(topicName, 'it has polylog.schema.validation=true');
   // The added headers may exceed the limit. Otherwise no record near the default limit could be kept.
   const fits = storedSizeOf(record) <= config.maxMessageBytes;
   const origin = {

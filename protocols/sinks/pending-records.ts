@@ -1,6 +1,8 @@
 // Decodes one range of the log into batches for a writer. Records are decoded on demand, because a range can hold
 // far more of them than a batch.
+
 import type { RecordCursor, RecordRange } from '../port/index.ts';
+import { isPrivateAttribute } from '../private-attributes.ts';
 import type { SinkBatch, SinkHeader, SinkRecord } from './writer.ts';
 
 export interface Decoding {
@@ -11,7 +13,6 @@ export interface Decoding {
 }
 
 const NO_HEADERS: readonly SinkHeader[] = [];
-const UNDERSCORE = 0x5f;
 /** Counted for each record and header, so that empty ones fill a batch too. */
 const OVERHEAD_BYTES = 16;
 
@@ -113,8 +114,7 @@ function attributesOf(cursor: RecordCursor): readonly SinkHeader[] {
   const attributes: SinkHeader[] = [];
   cursor.rewindAttributes();
   while (cursor.nextAttribute()) {
-    // Attributes with a leading underscore are private.
-    if (cursor.bytes[cursor.nameStart] !== UNDERSCORE) attributes.push(currentItem(cursor));
+    if (!isPrivateAttribute(cursor)) attributes.push(currentItem(cursor));
   }
   return attributes;
 }

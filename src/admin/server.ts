@@ -71,6 +71,7 @@ import { tailRoute } from './tail/routes.ts';
 import { topicOffsetRoutes } from './topics/offset-routes.ts';
 import { topicPartitionRoutes } from './topics/partition-routes.ts';
 import { topicRoutes } from './topics/routes.ts';
+import { validationRoutes } from './topics/validation-routes.ts';
 import { transactionRoutes } from './transactions/routes.ts';
 
 export interface HttpServerOptions {
@@ -167,6 +168,7 @@ function addRoutes(server: HttpServer, options: HttpServerOptions, auth: HttpAut
   backupRoute(server, target, auth);
   loggerRoutes(server, target, operations);
   topicRoutes(server, target);
+  validationRoutes(server, target);
   topicOffsetRoutes(server, target);
   topicPartitionRoutes(server, target);
   recordRoutes(server, target, limits, auth);

@@ -13,7 +13,13 @@ import { Heartbeats } from './membership/heartbeats.ts';
 import { NodeHealth } from './membership/node-health.ts';
 import { Registration } from './membership/registration.ts';
 import { RevisionFloor } from './membership/revision-floor.ts';
-import { ClusterError, cachedMoveRate, FEATURE_LEVEL, type NodeRecord } from './metadata/cluster-records.ts';
+import {
+  awaitsLevel3,
+  ClusterError,
+  cachedMoveRate,
+  FEATURE_LEVEL,
+  type NodeRecord,
+} from './metadata/cluster-records.ts';
 import { type NodeContext, waitForMetadata } from './metadata/context.ts';
 import { conditionsOf, unreachableLeaders } from './metadata/impairment.ts';
 import type { MemberConfig } from './metadata/initialize.ts';
@@ -244,10 +250,16 @@ class ClusterNode {
     this.#closeSteps.push(() => this.replicas.close());
     const mirror = new TopicMirror(context, store, this.replicas, live);
     this.#closeSteps.push(() => mirror.close());
-    const topics = createTopics(new Catalog(context, mirror, live, store), declared, live, {
-      ...this.#parts,
-      memory: this.config.memory,
-    });
+    const topics = createTopics(
+      new Catalog(context, mirror, live, store),
+      declared,
+      live,
+      {
+        ...this.#parts,
+        memory: this.config.memory,
+      },
+      () => !awaitsLevel3(context.metadata),
+    );
     const dataPlane = new ClusterDataPlane(context, this.#network, topics, forwardingIds);
     this.#dataPlane = dataPlane;
     this.#closeSteps.push(() => dataPlane.close());

@@ -38,12 +38,13 @@ const MQTT_ERROR_CODES: Readonly<Record<MessageNotPublished['refused'], PolylogE
   limit: 'limit_reached',
   unavailable: 'not_ready',
   'too-large': 'payload_too_large',
+  schema: 'schema_mismatch',
   storage: 'storage',
 };
 
 /** `close` ends all iterators and rejects later calls; it does not stop the hub. */
 export function createClient(hub: Hub, messaging: MessagingDirectory): PolylogClient & { close(): void } {
-  const producer = new Producer(hub);
+  const producer = new Producer(hub, PRINCIPAL);
   const readers = new Readers();
   let pendingBytes = 0;
 

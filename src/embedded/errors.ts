@@ -12,6 +12,7 @@ const CODES = [
   'not_found',
   'not_ready',
   'payload_too_large',
+  'schema_mismatch',
   'storage',
 ] as const;
 

@@ -1,5 +1,5 @@
 // Appends an application's records through the same code as the HTTP API.
-import type { Hub, TopicError, TopicView } from '../../protocols/port/index.ts';
+import type { Hub, Principal, TopicError, TopicView } from '../../protocols/port/index.ts';
 import { AdminError } from '../admin/http/errors.ts';
 import { appendRecords } from '../admin/records/append.ts';
 import type { HeaderInput, RecordInput } from '../admin/records/input.ts';
@@ -9,14 +9,16 @@ import { fromAdminError, PolylogError, parseArgument, type RecordPosition } from
 
 export class Producer {
   readonly #hub: Hub;
+  readonly #principal: Principal;
   /**
    * Topic lookups in progress. Appends to one topic await the same lookup, so none overtakes an earlier append that is
    * creating the topic.
    */
   readonly #lookups = new Map<string, Promise<TopicView | TopicError>>();
 
-  constructor(hub: Hub) {
+  constructor(hub: Hub, principal: Principal) {
     this.#hub = hub;
+    this.#principal = principal;
   }
 
   async append(topic: string, records: readonly RecordInput[]): Promise<RecordPosition[]> {
@@ -25,9 +27,11 @@ export class Producer {
     this.#lookups.set(topic, lookup);
     const view = await lookup;
     if ('error' in view) throw fromAdminError(topicError(view));
-    const outcomes = await appendRecords(this.#hub, view, records).catch((error: unknown) => {
-      throw error instanceof AdminError ? fromAdminError(error) : error;
-    });
+    const outcomes = await appendRecords(this.#hub, view, records, this.#principal).catch(
+      (error: unknown) => {
+        throw error instanceof AdminError ? fromAdminError(error) : error;
+      },
+    );
     const positions = outcomes.map((outcome) => ('error' in outcome ? undefined : { topic, ...outcome }));
     const failure = outcomes.find((outcome) => 'error' in outcome);
     if (failure !== undefined) throw fromAdminError(failure.error, positions);

@@ -22,6 +22,7 @@ import type {
 } from '../../protocols/port/index.ts';
 import { LazyQueues } from '../../protocols/queues/queues.ts';
 import { LazySchemas } from '../../protocols/schemas/registry/lazy-schemas.ts';
+import { SchemaValidation } from '../../protocols/schemas/validation/validation.ts';
 import type { RemovalGuard } from '../../storage/base/log-types.ts';
 import { createMemoryBudget, type MemoryBudget } from '../../storage/base/memory-budget.ts';
 import { partitionOfKey } from '../../storage/base/murmur2.ts';
@@ -145,6 +146,7 @@ export function createTopics(
   declared: DeclaredTopics,
   live: LiveSettings,
   { store, clock, random, log, memory }: Pick<HubOptions, 'store' | 'clock' | 'random' | 'log' | 'memory'>,
+  canValidate: () => boolean = () => true,
 ): HubTopics {
   const heapBytes = memory?.heapBytes ?? Number.POSITIVE_INFINITY;
   return new HubTopics({
@@ -154,6 +156,7 @@ export function createTopics(
     random,
     clock,
     log,
+    canValidate,
     isDiskShort: () => store.isDiskSpaceLow,
     checkVolumes: (names, isPlacing) => checkVolumes(store, names, isPlacing),
     get defaults() {
@@ -179,6 +182,7 @@ export class LocalHub implements Hub {
   readonly logDirs: HubLogDirs;
   readonly schemas: LazySchemas;
   readonly settings: HubSettings;
+  readonly validation: SchemaValidation;
   readonly access: Security['access'];
   readonly authenticator: Security['authenticator'];
   readonly users: Security['users'];
@@ -229,6 +233,7 @@ export class LocalHub implements Hub {
     this.log = options.log;
     this.memory = createMemoryBudget(options.clock, options.memory?.totalBytes);
     this.schemas = new LazySchemas(this);
+    this.validation = new SchemaValidation(this);
   }
 
   histogram(): Histogram {

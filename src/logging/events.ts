@@ -135,6 +135,8 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'leaders-elected': 'The controller elected partition leaders.',
     'node-changed': 'An operator drained, undrained or removed a node.',
     'reassignment-started': 'An operator started or cancelled reassignments.',
+    'schema-reject-not-kept':
+      'An invalid message could not be written to its rejects topic. Logged at most once a minute.',
     'delayed-delivery-failed': 'Delayed messages could not be read or appended. The attempt is repeated.',
     'delayed-message-dropped':
       'A delayed message was refused when it was due, as after a change of access rules. Logged at most once a second.',

@@ -86,6 +86,17 @@ export const METRICS = {
   ),
   mqtt_refused_total: counter('Rejected MQTT operations, by reason', 'reason'),
 
+  schema_validations_total: counter(
+    'Values written to a validated topic: valid, invalid, or refused because the registry was unavailable',
+    'topic',
+    'result',
+  ),
+  schema_rejects_total: counter(
+    'Invalid messages that the rejects topic kept or did not keep',
+    'topic',
+    'result',
+  ),
+
   delayed_pending: gauge('Pending delayed messages; 0 on nodes that do not lead the delay topic'),
   delayed_pending_bytes: gauge('Stored size of the pending delayed messages'),
   delayed_overdue_seconds: gauge('Time since the earliest pending message became due, or 0'),

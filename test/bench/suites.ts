@@ -15,6 +15,7 @@ import { mqttScenarios } from './mqtt-scenarios.ts';
 import type { Scenario } from './probe.ts';
 import { productionScenarios } from './production-scenarios.ts';
 import { roamingScenarios } from './roaming-scenarios.ts';
+import { schemaScenarios } from './schema-scenarios.ts';
 import { securityScenarios } from './security-scenarios.ts';
 import { shareScenarios } from './share-scenarios.ts';
 import { sinkScenarios } from './sink-scenarios.ts';
@@ -39,6 +40,7 @@ export const SUITES = {
   bridge: { scenarios: bridgeScenarios, hasBrokers: true },
   delayed: { scenarios: delayedScenarios, hasBrokers: false },
   sinks: { scenarios: sinkScenarios, hasBrokers: false },
+  schemas: { scenarios: schemaScenarios, hasBrokers: false },
   security: { scenarios: securityScenarios, hasBrokers: false },
   'dead-sink': { scenarios: deadSinkScenarios, hasBrokers: false },
   memory: { scenarios: memoryScenarios, hasBrokers: false },

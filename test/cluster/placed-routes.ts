@@ -35,6 +35,7 @@ const PATHS: Readonly<Record<string, string>> = {
   getMqttSession: `mqtt/sessions/${NAME}`,
   listMqttSubscriptions: 'mqtt/subscriptions',
   listMqttBridges: 'mqtt/bridges',
+  listValidatedTopics: 'validation',
   listSinks: 'sinks',
   getDelayQueue: 'delayed',
   listDelayedMessages: 'delayed/messages',
@@ -81,6 +82,7 @@ export async function checkPlacedRoutes(
           if (!isNew) expect(body).not.toHaveProperty('unavailableNodes');
           // The last release rejects a configuration with a sink or delayed messages.
           if (operation === 'listSinks' || operation === 'listDelayedMessages') return;
+          if (operation === 'listValidatedTopics') return;
           // A new operation lacks the items of the nodes that do not have it.
           if (!('unavailableNodes' in body)) expect(body.items).not.toEqual([]);
         });

@@ -5,6 +5,7 @@ import { LAST_RELEASE, releasedProgram } from '../release/released-program.ts';
 import type { HubNode } from './harness/hub-node.ts';
 import { NO_FALSE_EVICTIONS } from './harness/process-cluster.ts';
 import { settleLeaders } from './harness/settle-leaders.ts';
+import { until } from './harness/until.ts';
 import { underLoad } from './operations-load.ts';
 import { checkPlacedRoutes, createPlacedResources } from './placed-routes.ts';
 import { awaitProgress, HUB_CONFIG } from './rounds/rounds.ts';
@@ -20,6 +21,7 @@ const NEW_OPERATIONS = [
   'listSinks',
   'listProblems',
   'listMqttDevices',
+  'listValidatedTopics',
   'getDelayQueue',
   'listDelayedMessages',
 ];
@@ -63,7 +65,12 @@ test.each([
           settings: { 'share.delivery.count.limit': '3' },
         });
       await expect(configureQueue()).rejects.toThrow('polylog cluster upgrade');
+      const config = { 'polylog.schema.validation': true };
+      const validate = () =>
+        cluster.hubs[0]!.request('POST', '/api/v1/topics', { topic: 'validated', config });
+      await expect(validate()).rejects.toThrow('polylog cluster upgrade');
       await cluster.hubs[0]!.admin('cluster upgrade');
+      await until('validation can be enabled', validate);
       await configureQueue();
     },
     NO_FALSE_EVICTIONS,

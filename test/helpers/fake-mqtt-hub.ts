@@ -312,6 +312,7 @@ export class FakeHub implements Hub {
   readonly settings = {} as Hub['settings'];
 
   readonly schemas = {} as Hub['schemas'];
+  readonly validation = {} as Hub['validation'];
 
   keepElsewhere(): never {
     throw new Error('not implemented in FakeHub');

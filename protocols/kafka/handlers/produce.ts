@@ -58,6 +58,7 @@ import {
   type WriteOptions,
   writeRecords,
 } from '../records/record-mapping.ts';
+import { SchemaCheck } from '../records/schema-check.ts';
 import type { Gap } from '../refused-batches.ts';
 import { brokers } from '../requests/nodes.ts';
 import { applyGuard, type GuardVerdict } from '../security/record-guard.ts';
@@ -115,9 +116,12 @@ interface Producer {
 interface CheckedItem {
   readonly state: ProduceState;
   readonly item: ProduceItem;
+  readonly topic: TopicView;
   readonly config: TopicConfig;
   readonly partition: Partition;
   readonly batch: RecordBatch;
+  /** Set once the values have been validated. */
+  readonly schemaCheck?: SchemaCheck;
 }
 
 /** State shared by the items of one request. */
@@ -300,16 +304,41 @@ function processItem(state: ProduceState, item: ProduceItem): Promise<void> | un
       throw new RecordsError('unsupported-compression', 'zstd requires Produce version 7 or later');
     if (hub.cluster.multiNode?.dataPlane.isReservedProducerId(batch.producerId))
       throw invalidRecord(`Producer id ${batch.producerId} is reserved; request one with InitProducerId`);
-    const checkedItem: CheckedItem = { state, item, config, partition, batch };
+    const checkedItem: CheckedItem = { state, item, topic, config, partition, batch };
     const pending =
       batch.compression === COMPRESSION.none
-        ? verifyAndAppend(checkedItem, batch.bytes)
+        ? validateAndAppend(checkedItem, batch.bytes)
         : decompressAndAppend(checkedItem);
     return pending?.catch((error: unknown) => failItem(state, item, error));
   } catch (error) {
     failItem(state, item, error);
     return undefined;
   }
+}
+
+function validateAndAppend(checkedItem: CheckedItem, recordBytes: Buffer): Promise<void> | undefined {
+  if (checkedItem.config.validation === undefined && checkedItem.partition.topic !== DELAY_TOPIC)
+    return verifyAndAppend(checkedItem, recordBytes);
+  return appendValidated(checkedItem, recordBytes);
+}
+
+function appendValidated(checkedItem: CheckedItem, recordBytes: Buffer): Promise<void> | undefined {
+  const { state, topic, batch } = checkedItem;
+  const { kafka, principal, clientId, resources } = state.call;
+  const producer = { hub: kafka.hub, principal, clientId: clientId ?? undefined, resources };
+  const schemaCheck = new SchemaCheck(producer, topic, batch, recordBytes);
+  const fail = (error: unknown): never => {
+    state.acknowledgements.push(...schemaCheck.reject());
+    throw error;
+  };
+  const store = (): Promise<void> | undefined => {
+    try {
+      return verifyAndAppend({ ...checkedItem, schemaCheck }, recordBytes)?.catch(fail);
+    } catch (error) {
+      return fail(error);
+    }
+  };
+  return schemaCheck.run()?.then(store) ?? store();
 }
 
 function verifyAndAppend(checkedItem: CheckedItem, recordBytes: Buffer): Promise<void> | undefined {
@@ -331,7 +360,7 @@ function decompressAndAppend(checkedItem: CheckedItem): Promise<void> | undefine
     }
     const keep = (): void =>
       item.appended ? lease.keepUntil(item.appended.acknowledged, recordBytes.length) : lease.release();
-    const pending = verifyAndAppend(checkedItem, recordBytes);
+    const pending = validateAndAppend(checkedItem, recordBytes);
     if (pending === undefined) keep();
     return pending?.then(keep);
   };
@@ -417,7 +446,7 @@ function checkRecordAccess(
 
 /** Throws RecordsError, and appends nothing, if a record is invalid. */
 function append(checkedItem: CheckedItem, recordBytes: Buffer): void {
-  const { state, item, config, partition, batch } = checkedItem;
+  const { state, item, config, partition, batch, schemaCheck } = checkedItem;
   const verdict = checkRecordAccess(checkedItem, recordBytes);
   if (verdict !== undefined && 'errorCode' in verdict) {
     item.result = verdict;
@@ -437,6 +466,7 @@ function append(checkedItem: CheckedItem, recordBytes: Buffer): void {
     latestTimestampMs: nowMs + config.messageTimestampAfterMaxMs,
     requireKeys: config.cleanupPolicy.startsWith('compact'),
     confinedIndexes: verdict?.confinedIndexes,
+    schemaIds: schemaCheck?.schemaIds,
   };
   let options = toBatchOptions(
     batch,
@@ -449,7 +479,10 @@ function append(checkedItem: CheckedItem, recordBytes: Buffer): void {
   const appended =
     partition.topic === DELAY_TOPIC
       ? appendDelayed(checkedItem, recordBytes, options)
-      : partition.append(options, (writer) => writeRecords(writer, batch, recordBytes, writeOptions));
+      : partition.append(options, (writer) => {
+          writeRecords(writer, batch, recordBytes, writeOptions);
+          schemaCheck?.enforce();
+        });
   if (appended.refused !== undefined) {
     reject(checkedItem, appended);
     return;
@@ -471,7 +504,7 @@ function append(checkedItem: CheckedItem, recordBytes: Buffer): void {
 
 /** The checks run inside the append, so that the retry of a stored batch cannot be refused. */
 function appendDelayed(
-  { state: { call }, partition, batch }: CheckedItem,
+  { state: { call }, partition, batch, schemaCheck }: CheckedItem,
   recordBytes: Buffer,
   options: BatchOptions,
 ): Appended | AppendRejected {
@@ -483,6 +516,7 @@ function appendDelayed(
       batch,
       recordBytes,
     );
+    schemaCheck?.enforce();
   });
   if (appended.refused === undefined) admission?.holdUntil(appended.settled ?? appended.acknowledged);
   return appended;

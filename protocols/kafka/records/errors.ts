@@ -11,7 +11,7 @@ export type RecordsErrorCode =
   | 'invalid-timestamp'
   /** Larger than allowed, as sent or after decompression. */
   | 'too-large'
-  /** The delay queue's refusals: of a record's target, at a limit, and while it loads. */
+  /** The delay queue's refusals: of a record's target, at a limit, and while it or the schema registry loads. */
   | 'forbidden'
   | 'limit'
   | 'unavailable';

@@ -1,10 +1,9 @@
 // Encodes a record's headers for Fetch: its own headers, followed by its source attributes. These are name-value pairs
 // stored by the protocol that received the record, such as the MQTT topic.
-import type { RecordCursor } from '../../port/index.ts';
-import { type BatchEncoder, headerByteLength } from './batch-encoder.ts';
 
-/** Source attributes with this prefix are hidden from Kafka consumers. */
-const PRIVATE_NAME_PREFIX = 0x5f; // '_'
+import type { RecordCursor } from '../../port/index.ts';
+import { isPrivateAttribute } from '../../private-attributes.ts';
+import { type BatchEncoder, headerByteLength } from './batch-encoder.ts';
 
 /**
  * A record's length precedes it, so the headers take two passes: one to measure and one to write.
@@ -25,7 +24,7 @@ export function encodeRecordWithHeaders(
   let headersByteLength = 0;
   while (cursor.nextHeader()) headersByteLength += currentHeaderByteLength(cursor);
   while (cursor.nextAttribute()) {
-    if (isPrivate(cursor)) continue;
+    if (isPrivateAttribute(cursor)) continue;
     headerCount++;
     headersByteLength += currentHeaderByteLength(cursor);
   }
@@ -35,7 +34,7 @@ export function encodeRecordWithHeaders(
   while (cursor.nextHeader()) encodeCurrentHeader(encoder, cursor);
   cursor.rewindAttributes();
   while (cursor.nextAttribute()) {
-    if (!isPrivate(cursor)) encodeCurrentHeader(encoder, cursor);
+    if (!isPrivateAttribute(cursor)) encodeCurrentHeader(encoder, cursor);
   }
   return true;
 }
@@ -80,8 +79,4 @@ function currentHeaderByteLength(cursor: RecordCursor): number {
 
 function encodeCurrentHeader(encoder: BatchEncoder, cursor: RecordCursor): void {
   encoder.header(cursor.nameStart, cursor.nameEnd, cursor.itemStart, cursor.itemEnd);
-}
-
-function isPrivate(cursor: RecordCursor): boolean {
-  return cursor.nameEnd > cursor.nameStart && cursor.bytes[cursor.nameStart] === PRIVATE_NAME_PREFIX;
 }

@@ -3,8 +3,8 @@
 // Produce: validateBatch → decompressBatch (may go to the thread pool) → writeRecords inside `Partition.append`.
 // Fetch: encodeBatches, from a range of stored batches to uncompressed v2 batches.
 
-import { CONFINED_COPY } from '../../confined-copy.ts';
 import type { Acks, BatchOptions, RecordCursor, RecordRange, RecordWriter } from '../../port/index.ts';
+import { recordAttributes } from '../../schema-attribute.ts';
 import type { BatchEncoder } from './batch-encoder.ts';
 import { COMPRESSION, decompress } from './compression.ts';
 import type { DecompressionGate } from './decompression-limits.ts';
@@ -18,7 +18,7 @@ import { RecordReader } from './record-reader.ts';
 const STORED_RECORD_BYTES = 48;
 const STORED_BATCH_BYTES = 256;
 /** Limit on record errors reported per batch. */
-const RECORD_ERRORS_MAX = 100;
+export const RECORD_ERRORS_MAX = 100;
 
 /**
  * Validates the bounds, size, checksum and header of a produced batch, as Kafka does. `writeRecords` validates its
@@ -96,10 +96,9 @@ export function toBatchOptions(
 const recordReader = new RecordReader();
 const NO_ERRORS: readonly InvalidRecord[] = [];
 
-/** Positions the shared reader before the first record of `section`, the result of {@link decompressBatch}. */
-export function resetRecordReader(batch: RecordBatch, section: Buffer): RecordReader {
+/** Positions a reader, by default the shared one, before the first record of `section`, the result of {@link decompressBatch}. */
+export function resetRecordReader(batch: RecordBatch, section: Buffer, reader = recordReader): RecordReader {
   const isWholeBatch = section === batch.bytes;
-  const reader = recordReader;
   if (isWholeBatch) reader.reset(section, batch.start + BATCH_HEADER_BYTES, batch.end, batch.recordCount);
   else reader.reset(section, 0, section.length, batch.recordCount);
   return reader;
@@ -114,8 +113,10 @@ export interface WriteOptions {
   readonly latestTimestampMs?: number;
   /** Set for compacted topics. */
   readonly requireKeys?: boolean;
-  /** Indexes of the records that get the attributes {@link CONFINED_COPY}. */
+  /** Indexes of the records that get the attribute `CONFINED_COPY`. */
   readonly confinedIndexes?: ReadonlySet<number> | undefined;
+  /** By record index; see `ValidValue.schemaId`. */
+  readonly schemaIds?: readonly (Buffer | undefined)[] | undefined;
 }
 
 /** Validates and writes a batch's records inside `Partition.append`. A RecordsError cancels the whole append. */
@@ -129,7 +130,8 @@ export function writeRecords(
   const logAppendTimeMs = options.logAppendTimeMs ?? -1;
   const earliestTimestampMs = options.earliestTimestampMs ?? Number.NEGATIVE_INFINITY;
   const latestTimestampMs = options.latestTimestampMs ?? Number.MAX_SAFE_INTEGER;
-  const { requireKeys = false, confinedIndexes } = options;
+  const { requireKeys = false, confinedIndexes, schemaIds } = options;
+  const hasAttributes = confinedIndexes !== undefined || schemaIds !== undefined;
   // As in Kafka, a producer's LogAppendTime flag is an error on a LogAppendTime topic and is otherwise ignored.
   const hasIllegalTimestampType = batch.isLogAppendTime && logAppendTimeMs >= 0;
   const reader = resetRecordReader(batch, section);
@@ -175,7 +177,9 @@ export function writeRecords(
         );
       }
     }
-    const attributes = confinedIndexes?.has(index) ? CONFINED_COPY : null;
+    const attributes = hasAttributes
+      ? recordAttributes(schemaIds?.[index], confinedIndexes?.has(index))
+      : null;
     if (valueStart < 0) writer.endRecord(source, -1, -1, attributes);
     else writer.endRecord(source, valueStart + sourceBase, reader.valueEnd + sourceBase, attributes);
   }

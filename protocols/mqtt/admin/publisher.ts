@@ -30,6 +30,10 @@ export function messagePublisher(context: Context): MessagePublisher {
         const appendResult = publishing instanceof Promise ? await publishing : publishing;
         if (appendResult.reasonCode !== undefined) {
           counters.publishesRefused++;
+          const { field, kept } = appendResult;
+          await kept;
+          if (field !== undefined) return { refused: 'schema', message: appendResult.message, field };
+          if (appendResult.isUnchecked) return { refused: 'unavailable', message: appendResult.message };
           const refused =
             appendResult.isTooLarge === true ? 'too-large' : ERROR_BY_REASON[appendResult.reasonCode];
           return { refused: refused ?? 'storage', message: appendResult.message };

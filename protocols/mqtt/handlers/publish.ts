@@ -25,17 +25,22 @@ import { encodeAttributes, patchPacketId } from '../records/record-mapping.ts';
 import type { RetainedPublish } from '../retained/retained-messages.ts';
 import { storeDelayed } from '../system/delayed-publish.ts';
 import { checkSize, checkTopic, createTopic } from '../system/publish-checks.ts';
+import { checkSchema, refuseBySchema } from '../system/schema-check.ts';
 
 /** The attributes include the client ID, so those of a longer one are not cached. */
 const CACHED_CLIENT_ID_BYTES_MAX = 256;
 /** Approximate memory of a route, apart from up to three copies of its topic. */
 const ROUTE_BYTES = 512;
+/** The slot of a route's cached attributes that holds the schema ID which they include. */
+const SCHEMA_SLOT = 6;
 
 // Reused across packets, which is safe because handling is synchronous.
 const bounds: PublishBounds = publishBounds();
 const properties = new MessageProperties();
 const record = new PublishRecordWriter();
 record.isPayloadStable = true; // InputBuffer never overwrites received bytes
+/** The schema that the payload matched. */
+let schemaId: Buffer | undefined;
 
 export const publishHandler: PacketHandler = {
   type: PACKET_TYPE.PUBLISH,
@@ -66,6 +71,11 @@ export const publishHandler: PacketHandler = {
     if (bounds.qos === 2 && client.session.durable !== undefined) {
       const checkpointWrite = client.session.durable.received.prepare(partition);
       if (checkpointWrite !== undefined) return checkpointWrite;
+    }
+    schemaId = undefined;
+    if (route.validatedTopic !== undefined) {
+      const isValid = validatePayload(client, route, bytes);
+      if (isValid !== true) return isValid;
     }
     const payloadLength = bounds.payloadEnd - bounds.payloadStart;
     bounds.retain = bounds.retain && !route.ignoresRetain;
@@ -99,6 +109,24 @@ export const publishHandler: PacketHandler = {
   },
 };
 
+/** Sets `schemaId` and returns true, or else the result of the handler. */
+function validatePayload(client: ConnectedClient, route: Route, bytes: Buffer): true | HandlerResult {
+  const { session, context } = client;
+  const message = {
+    payload: bytes.subarray(bounds.payloadStart, bounds.payloadEnd),
+    retain: bounds.retain,
+    properties: session.version === 5 ? properties : undefined,
+    bytes,
+  };
+  const verdict = checkSchema(context.hub, route, message, client.receivedAtMs);
+  if (verdict instanceof Promise) return verdict;
+  if (verdict.refused !== undefined)
+    return reject(client, route, refuseBySchema(context.hub, route, session, message, verdict));
+  context.hub.validation.count(route.validatedTopic!, 'valid', 1);
+  schemaId = verdict.schemaId;
+  return true;
+}
+
 /** Appends to the delay topic instead. QoS 2 duplicates are detected there, like in any other partition. */
 function publishDelayed(
   client: ConnectedClient,
@@ -125,7 +153,9 @@ function publishDelayed(
     properties: bytes.subarray(bounds.propertiesStart, bounds.propertiesEnd),
     value: bytes.subarray(bounds.payloadStart, bounds.payloadEnd),
   };
-  const stored = storeDelayed(hub, target, message, qos === 2 ? publishAttributes(client, target) : null);
+  schemaId = undefined;
+  const attributes = qos === 2 ? publishAttributes(client, target) : null;
+  const stored = storeDelayed(hub, target, message, attributes, client.receivedAtMs);
   if (stored instanceof Promise)
     return stored.then((failure) => {
       client.topicError = failure;
@@ -256,7 +286,13 @@ function isDuplicate({ session, publishes, context, announced }: ConnectedClient
   return false;
 }
 
-function reject(client: ConnectedClient, route: Route, { reasonCode, message }: PublishRejection): undefined {
+function reject(
+  client: ConnectedClient,
+  route: Route,
+  { reasonCode, message, kept }: PublishRejection,
+): undefined {
+  // Queued like a QoS 0 publish, so that the response follows it and the client is subject to backpressure.
+  if (kept !== undefined) client.publishes.add(kept, 0, 0, bounds.payloadEnd - bounds.topicStart);
   if (client.session.version < 5 && bounds.qos > 0 && isDropped(client, route, reasonCode)) {
     // Rejected like a QoS 0 message, and then acknowledged.
     client.publishes.reject(reasonCode, message, 0, 0);
@@ -268,6 +304,7 @@ function reject(client: ConnectedClient, route: Route, { reasonCode, message }: 
 
 /** A client that is disconnected resends the message, and never gets past it. That includes a bridge's state. */
 function isDropped({ context }: ConnectedClient, route: Route, reasonCode: number): boolean {
+  if (reasonCode === REASON.PAYLOAD_FORMAT_INVALID) return true;
   if (reasonCode === REASON.NOT_AUTHORIZED && context.options.deniedAction === 'drop') return true;
   return bounds.qos === 1 && isBridgeStateTopic(route.mqttTopic);
 }
@@ -310,7 +347,7 @@ function publishAttributes(
   const { qos, retain, packetId } = bounds;
   const sessionNumber = session.durable?.received.nextNumber;
   const { clientIdBytes: clientId, owner } = session;
-  const publish = { topic: route.key, clientId, qos, retain, owner, packetId, sessionNumber };
+  const publish = { topic: route.key, clientId, qos, retain, owner, packetId, sessionNumber, schemaId };
   const attributes = encodeAttributes(publish, messageProperties);
   return context.order.withAttribute(attributes);
 }
@@ -330,6 +367,7 @@ function cachedAttributes(client: ConnectedClient, route: Route): Uint8Array {
     client.lastRoute = route;
   }
   const variants = client.lastAttributes!; // set with `lastRoute`
+  if (variants[SCHEMA_SLOT] !== schemaId) variants.fill(undefined)[SCHEMA_SLOT] = schemaId;
   const cached = variants[variant] ?? publishAttributes(client, route);
   variants[variant] = cached;
   if (bounds.qos === 2) patchPacketId(cached, bounds.packetId, client.context.order.attributeBytes);
@@ -338,7 +376,7 @@ function cachedAttributes(client: ConnectedClient, route: Route): Uint8Array {
 
 function addCacheEntry({ attributes, context }: ConnectedClient, route: Route): (Uint8Array | undefined)[] {
   if (attributes.size >= cacheEntriesPerClient(context.options, context.clients.size)) attributes.clear();
-  const variants: (Uint8Array | undefined)[] = [];
+  const variants: (Uint8Array | undefined)[] = new Array(SCHEMA_SLOT + 1).fill(undefined);
   attributes.set(route, variants);
   return variants;
 }

@@ -2,7 +2,7 @@
 
 import { OVERFLOW_TOPIC } from '../../overflow-topic.ts';
 import { type Owner, ownerOf } from '../../owners.ts';
-import type { Hub, Partition, Principal, TopicError, TopicView } from '../../port/index.ts';
+import type { Hub, Partition, Principal, Published, TopicError, TopicView } from '../../port/index.ts';
 import { isBridgeStateTopic } from '../bridge-names.ts';
 import { ByteKeyedCache, keyEquals } from '../byte-keyed-cache.ts';
 import { MqttError, malformed } from '../errors.ts';
@@ -29,6 +29,12 @@ export interface PublishRejection {
   readonly isTooLarge?: boolean;
   /** The Kafka topic could not be created for a reason that may pass, such as a full disk. */
   readonly isRetriable?: boolean;
+  /** The schema registry is unavailable. */
+  readonly isUnchecked?: boolean;
+  /** The part of the payload that does not match the topic's schema. */
+  readonly field?: string;
+  /** The write to the rejects topic, which the response waits for. */
+  readonly kept?: Promise<Published> | undefined;
 }
 
 export class Route {
@@ -50,6 +56,8 @@ export class Route {
   readonly ignoresRetain: boolean;
   /** Set for a `$delayed/` topic, which itself takes no publishes. `invalid` if the seconds or the target are missing. */
   delay: { readonly seconds: number; readonly target: Route } | 'invalid' | undefined = undefined;
+  /** The Kafka topic, if its values must match a schema. Valid after {@link partition}. */
+  validatedTopic: TopicView | undefined = undefined;
   readonly #hub: Hub;
   readonly #mappedKey: Buffer;
   readonly #mapping: MappedTopic;
@@ -111,6 +119,7 @@ export class Route {
     const topic = topics.get(this.kafkaTopic) ?? topics.get(this.storageTopic(owner));
     if (topic !== this.#topic) {
       this.#topic = topic;
+      this.validatedTopic = topic?.config.validation === undefined ? undefined : topic;
       this.recordKey = topic?.name === OVERFLOW_TOPIC ? this.key : this.#mappedKey;
       this.#partition = topic?.partitions[this.#hub.partitionFor(this.recordKey, topic.partitions.length)];
     }
@@ -121,6 +130,7 @@ export class Route {
   invalidate(topicId: string): void {
     if (this.#topic?.topicId !== topicId) return;
     this.#topic = undefined;
+    this.validatedTopic = undefined;
     this.#partition = undefined;
   }
 

@@ -5,6 +5,7 @@ import { createHash } from 'node:crypto';
 import { DELAY_ID_ATTRIBUTE } from '../../delay-topic.ts';
 import type { Owner } from '../../owners.ts';
 import type { RecordCursor } from '../../port/index.ts';
+import { SCHEMA_ATTRIBUTE } from '../../schema-attribute.ts';
 import { isBridgeStateTopic } from '../bridge-names.ts';
 import { keyEquals } from '../byte-keyed-cache.ts';
 import type { MessageProperties } from '../packets/message-properties.ts';
@@ -97,6 +98,8 @@ interface PublishAttributes {
   readonly sessionNumber?: number | undefined;
   /** Set for a delayed message that is due. */
   readonly delayId?: string | undefined;
+  /** See `ValidValue.schemaId`. */
+  readonly schemaId?: Uint8Array | undefined;
 }
 
 /** Encodes source attributes. The topic is first, for fast lookup; the packet ID is last, for {@link patchPacketId}. */
@@ -113,6 +116,7 @@ export function encodeAttributes(
   if (publish.retain && publish.owner !== undefined) pairs.push([ATTRIBUTE.USER, Buffer.from(publish.owner)]);
   if (properties) pushProperties(pairs, properties.bytes, properties.values);
   if (publish.delayId !== undefined) pairs.push([DELAY_ID_ATTRIBUTE, Buffer.from(publish.delayId)]);
+  if (publish.schemaId !== undefined) pairs.push([SCHEMA_ATTRIBUTE, publish.schemaId]);
   const keepsPacketId = publish.qos === 2 && publish.packetId > 0;
   if (keepsPacketId) pairs.push([ATTRIBUTE.PACKET_ID, packetIdBytes(publish.sessionNumber)]);
   const encoded = encodePairs(pairs);

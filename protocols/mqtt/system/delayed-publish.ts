@@ -1,4 +1,5 @@
 // Stores a publish to `$delayed/<seconds>/<topic>` in the delay queue, for a client's PUBLISH and a direct publish.
+
 import { writeDelayRecord } from '../../delay-topic.ts';
 import { ownerOf } from '../../owners.ts';
 import type {
@@ -10,9 +11,13 @@ import type {
   Published,
   SourceAttributes,
 } from '../../port/index.ts';
+import type { WillPacket } from '../packets/connect.ts';
+import { MessageProperties } from '../packets/message-properties.ts';
+import { PROPERTY_SCOPE } from '../packets/properties.ts';
 import type { PublishRejection, Route } from '../publish/routes.ts';
 import { REASON } from '../reason-codes.ts';
 import { checkSize, createTopic } from './publish-checks.ts';
+import { checkSchema, refuseBySchema } from './schema-check.ts';
 
 const REASON_BY_REFUSAL: Readonly<Record<DelayRefusal['refused'], number>> = {
   invalid: REASON.TOPIC_NAME_INVALID,
@@ -41,12 +46,19 @@ export function storeDelayed(
   target: Route,
   message: DelayedPublish,
   attributes: SourceAttributes | null,
+  receivedAtMs: number,
 ): StoredDelayed | PublishRejection | Promise<PublishRejection | undefined> {
   // The target is created now, so that the sender learns if that is impossible.
   const targetPartition = target.partition(ownerOf(hub.access, message.principal));
   if (targetPartition === undefined) return createTopic(hub, message.principal, target);
   const oversized = checkSize(target, targetPartition, message.properties.length + message.value.length);
   if (oversized !== undefined) return oversized;
+  if (target.validatedTopic !== undefined) {
+    const packet = toPacket(message);
+    const verdict = checkSchema(hub, target, packet, receivedAtMs);
+    if (verdict instanceof Promise) return verdict.then(() => undefined);
+    if (verdict.refused !== undefined) return refuseBySchema(hub, target, message, packet, verdict);
+  }
   const queue = hub.delays?.queue;
   if (queue === undefined) return hub.delays?.open().then(toVerdict) ?? toRejection(NO_QUEUE);
   if (queue.partition.reopening) return queue.partition.reopening.then(() => undefined);
@@ -61,6 +73,18 @@ export function storeDelayed(
   });
   admission.holdUntil(logWritten);
   return { partition: queue.partition, offset, bytes: record.key.length + record.value.length, logWritten };
+}
+
+export function toPacket({
+  topic,
+  qos,
+  retain,
+  properties: bytes,
+  value: payload,
+}: DelayedPublish): WillPacket {
+  const properties = new MessageProperties();
+  properties.read(bytes, 0, bytes.length, PROPERTY_SCOPE.PUBLISH | PROPERTY_SCOPE.WILL);
+  return { topic, payload, qos, retain, bytes, properties };
 }
 
 function toVerdict(refusal: DelayRefusal | undefined): PublishRejection | undefined {

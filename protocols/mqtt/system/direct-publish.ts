@@ -1,5 +1,6 @@
 // Publishes a will, an admin API message or a delayed message, with the same routing, access rules and limits as a client's PUBLISH.
 
+import { OrderedCalls } from '../../ordered-calls.ts';
 import { OVERFLOW_TOPIC } from '../../overflow-topic.ts';
 import { ownerOf } from '../../owners.ts';
 import type {
@@ -10,18 +11,18 @@ import type {
   Partition,
   Principal,
   Published,
+  ValueVerdict,
 } from '../../port/index.ts';
 import type { PublishOrder } from '../order/publish-order.ts';
 import type { WillPacket } from '../packets/connect.ts';
-import { MessageProperties } from '../packets/message-properties.ts';
-import { PROPERTY_SCOPE } from '../packets/properties.ts';
 import type { PublishRejection, Route, Routes } from '../publish/routes.ts';
 import { REASON, REASON_BY_ERROR } from '../reason-codes.ts';
 import { PublishRecordWriter } from '../records/publish-record-writer.ts';
 import { encodeAttributes } from '../records/record-mapping.ts';
 import type { RetainedMessages } from '../retained/retained-messages.ts';
-import { storeDelayed, toDelayRefusal } from './delayed-publish.ts';
+import { storeDelayed, toDelayRefusal, toPacket } from './delayed-publish.ts';
 import { checkSize, checkTopic, createTopic } from './publish-checks.ts';
+import { checkSchema, refuseBySchema } from './schema-check.ts';
 
 export interface DirectPublishContext {
   readonly hub: Hub;
@@ -48,8 +49,10 @@ interface DirectlyPublished {
 
 type Outcome = DirectlyPublished | PublishRejection;
 
+const validatedPublishes = new OrderedCalls();
+
 /**
- * Appends synchronously, preserving call order, unless the Kafka topic has to be created first.
+ * Appends synchronously, preserving call order, unless the Kafka topic has to be created or a schema loaded first.
  * @throws MqttError if the topic name is invalid.
  */
 export function publishDirectly(
@@ -63,10 +66,11 @@ export function publishDirectly(
   if (refused !== undefined) return refused;
   if (typeof route.delay === 'object') return publishDelayed(hub, author, message, route.delay);
   const partition = route.partition(ownerOf(hub.access, author.principal));
-  if (partition?.reopening) return partition.reopening.then(() => publishTo(context, author, message, route));
-  if (partition !== undefined) return publishTo(context, author, message, route);
+  if (partition?.reopening)
+    return partition.reopening.then(() => validateAndPublish(context, author, message, route));
+  if (partition !== undefined) return validateAndPublish(context, author, message, route);
   return Promise.resolve(createTopic(hub, author.principal, route)).then(
-    (failure) => failure ?? publishTo(context, author, message, route),
+    (failure) => failure ?? validateAndPublish(context, author, message, route),
   );
 }
 
@@ -75,6 +79,7 @@ function publishDelayed(
   author: Author,
   message: WillPacket,
   delay: { readonly seconds: number; readonly target: Route },
+  receivedAtMs = hub.clock.now(),
 ): Outcome | Promise<Outcome> {
   const { qos, retain, bytes: properties, payload: value } = message;
   const { principal, clientId } = author;
@@ -91,16 +96,16 @@ function publishDelayed(
     properties,
     value,
   } as const;
-  const stored = storeDelayed(hub, delay.target, delayed, null);
+  const stored = storeDelayed(hub, delay.target, delayed, null, receivedAtMs);
   if (stored instanceof Promise)
-    return stored.then((failure) => failure ?? publishDelayed(hub, author, message, delay));
+    return stored.then((failure) => failure ?? publishDelayed(hub, author, message, delay, receivedAtMs));
   return stored.reasonCode === undefined ? { ...stored, allWritten: stored.logWritten } : stored;
 }
 
 /** Routes and checks a delayed message that is due, with the current mapping and access rules. */
 export function resolveDelayed(context: DirectPublishContext, delayed: DelayedPublish): DelayResolution {
   const { hub } = context;
-  const { topic, principal, qos, retain, properties: bytes, value: payload } = delayed;
+  const { topic, principal } = delayed;
   const route = resolveRoute(context, delayed, topic);
   const refused = checkTopic(hub, principal, route, true);
   if (refused !== undefined) return toDelayRefusal(refused);
@@ -109,28 +114,49 @@ export function resolveDelayed(context: DirectPublishContext, delayed: DelayedPu
     return Promise.resolve(createTopic(hub, principal, route)).then(
       (failure) => failure && toDelayRefusal(failure),
     );
+  const message = toPacket(delayed);
+  const verdict = route.validatedTopic && checkSchema(hub, route, message, delayed.dueMs);
+  if (verdict instanceof Promise) return verdict.then(() => undefined);
+  if (verdict?.refused === 'unavailable') return verdict;
   return {
     partition,
     append(id) {
-      const properties = new MessageProperties();
-      properties.read(bytes, 0, bytes.length, PROPERTY_SCOPE.PUBLISH | PROPERTY_SCOPE.WILL);
-      const outcome = publishTo(
-        context,
-        delayed,
-        { topic, payload, qos, retain, bytes, properties },
-        route,
-        id,
-      );
+      const outcome = publishTo(context, delayed, message, route, verdict, id);
       return outcome.reasonCode === undefined ? outcome.logWritten : toDelayRefusal(outcome);
     },
   };
 }
 
+/** A message that waits for a schema holds back its author's later ones. */
+function validateAndPublish(
+  context: DirectPublishContext,
+  author: Author,
+  message: WillPacket,
+  route: Route,
+): Outcome | Promise<Outcome> {
+  const { hub } = context;
+  const owner = ownerOf(hub.access, author.principal);
+  const receivedAtMs = hub.clock.now();
+  const attempt = (): Outcome | Promise<Outcome> => {
+    route.partition(owner);
+    const verdict = route.validatedTopic && checkSchema(hub, route, message, receivedAtMs);
+    return verdict instanceof Promise
+      ? verdict.then(attempt)
+      : publishTo(context, author, message, route, verdict);
+  };
+  route.partition(owner);
+  const topic = route.validatedTopic;
+  if (topic === undefined) return publishTo(context, author, message, route, undefined);
+  return validatedPublishes.run(`${topic.topicId}/${author.principal.name}/${author.clientId}`, attempt);
+}
+
+/** @param verdict undefined if the topic is not validated */
 function publishTo(
   { hub, order, retained, routes }: DirectPublishContext,
   author: Author,
   message: WillPacket,
   route: Route,
+  verdict: ValueVerdict | undefined,
   delayId?: string,
 ): Outcome {
   const { payload, bytes } = message;
@@ -143,8 +169,10 @@ function publishTo(
     };
   const oversized = checkSize(route, partition, bytes.length + payload.length);
   if (oversized !== undefined) return oversized;
+  if (verdict?.refused !== undefined) return refuseBySchema(hub, route, author, message, verdict);
+  if (verdict !== undefined) hub.validation.count(route.validatedTopic!, 'valid', 1);
   if (partition.topic === OVERFLOW_TOPIC) routes.reportOverflow(route, owner);
-  const record = buildRecord(hub, author, message, route, delayId);
+  const record = buildRecord(hub, author, message, route, { delayId, schemaId: verdict?.schemaId });
   record.attributes = order.withAttribute(record.attributes);
   order.stamp(record.attributes, partition, undefined);
   if (!message.retain || route.ignoresRetain) {
@@ -177,7 +205,7 @@ function buildRecord(
   author: Author,
   message: WillPacket,
   route: Route,
-  delayId: string | undefined,
+  ids: { readonly delayId: string | undefined; readonly schemaId: Buffer | undefined },
 ): PublishRecordWriter {
   const record = new PublishRecordWriter();
   record.key = route.recordKey;
@@ -195,7 +223,7 @@ function buildRecord(
       retain: message.retain && !route.ignoresRetain,
       owner: ownerOf(hub.access, author.principal),
       packetId: 0,
-      delayId,
+      ...ids,
     },
     { bytes: message.bytes, values: message.properties },
   );

@@ -1,4 +1,5 @@
 // Where each operation runs in a cluster. An operation that is not listed runs on the node that receives it.
+
 import { DELAY_TOPIC } from '../../../protocols/delay-topic.ts';
 import type {
   BridgeView,
@@ -19,6 +20,7 @@ import { unread } from '../monitoring/lag.ts';
 import { mergeDevices } from './merge-devices.ts';
 import { mergeHistories, mergeOverviews, mergeProblems } from './merge-overviews.ts';
 import { mergePages, type PageOrder } from './merge-pages.ts';
+import { mergeValidation } from './merge-validation.ts';
 
 /** Runs on the node that owns the resource. */
 export interface OnOwner {
@@ -90,6 +92,7 @@ export const PLACEMENTS: Readonly<Record<string, OnOwner | OnAllNodes>> = {
   listVolumes: BY_NODE,
   getTopicVolumes: BY_NODE,
   moveToVolume: BY_NODE,
+  listValidatedTopics: { merge: mergeValidation },
   listSegments: LEADER,
   getBatchPosition: LEADER,
 

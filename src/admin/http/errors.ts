@@ -21,6 +21,7 @@ export const ERROR_STATUS = {
   uri_too_long: 414,
   unsupported_media_type: 415,
   misdirected_request: 421,
+  schema_mismatch: 422,
   too_many_requests: 429,
   quota_exceeded: 429,
   headers_too_large: 431,

@@ -1,8 +1,10 @@
 // Finds the problems that the dashboard's Overview and `polylog status` list. Each check reads this node's state.
+
 import * as z from 'zod';
 import type { Principal } from '../../../protocols/port/index.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { partitionHealth } from '../node/cluster.ts';
+import { validatedTopics } from '../topics/validation-routes.ts';
 import type { Sample } from './history.ts';
 import { groupLags } from './lag.ts';
 
@@ -46,6 +48,7 @@ const NODE_CHECKS: readonly Check[] = [
   sinks,
   delayedMessages,
   queues,
+  invalidValues,
   idleGroups,
   failedLogins,
   loginService,
@@ -166,6 +169,15 @@ function* delayedMessages({ target: { hub } }: CheckContext): Generator<Problem>
       `delayed messages were refused when due: ${summary.dropped} dropped`,
       link,
     );
+}
+
+function* invalidValues({ target: { hub }, principal }: CheckContext): Generator<Problem> {
+  for (const topic of validatedTopics(hub, principal)) {
+    const { invalid, lastFailure } = hub.validation.status(topic);
+    if (lastFailure === null || lastFailure.atMs < hub.clock.now() - RECENT_DROP_MS) continue;
+    const message = `topic "${topic.name}" has refused values that do not match its schema: ${invalid}`;
+    yield warning('schema-mismatch', message, pageLink('topics', { topic: topic.name }));
+  }
 }
 
 function* idleGroups({ target, principal }: CheckContext): Generator<Problem> {

@@ -10,6 +10,7 @@ import type { HttpServer } from '../http/http-server.ts';
 import { count, errorResponses } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { chargeWrite } from '../http/write-quota.ts';
+import { mismatchError } from '../records/schema-check.ts';
 import { requireMessaging } from './mqtt-admin.ts';
 
 /** Fits a base64-encoded message of the default `max.message.bytes`. */
@@ -70,6 +71,7 @@ const REJECTION_CODES: Readonly<Record<MessageNotPublished['refused'], ErrorCode
   limit: 'limit_reached',
   unavailable: 'not_ready',
   'too-large': 'payload_too_large',
+  schema: 'schema_mismatch',
   storage: 'storage',
 };
 
@@ -86,7 +88,7 @@ export function mqttPublishRoutes(server: HttpServer, target: AdminTarget): void
   server.post('/api/v1/mqtt/publish', {
     config: {
       role: 'user',
-      errorCodes: ['not_found', 'limit_reached', 'quota_exceeded', 'storage', 'not_ready'],
+      errorCodes: ['not_found', 'limit_reached', 'schema_mismatch', 'quota_exceeded', 'storage', 'not_ready'],
     },
     bodyLimit: BODY_BYTES_MAX,
     // The topic is in the body, so only a caller who may publish nowhere can be refused before the upload.
@@ -131,6 +133,7 @@ export function mqttPublishRoutes(server: HttpServer, target: AdminTarget): void
         expirySeconds: options.expirySeconds,
         isText: payloadFormat === undefined ? undefined : payloadFormat === 'utf8',
       });
+      if (result.refused === 'schema') throw mismatchError('payload', result);
       if (result.refused !== undefined) throw new AdminError(REJECTION_CODES[result.refused], result.message);
       const { topic: kafkaTopic, partition, offset } = result;
       return { topic: kafkaTopic, partition, offset };

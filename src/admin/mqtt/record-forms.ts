@@ -2,6 +2,7 @@
 
 import * as z from 'zod';
 import type { MessagingDirectory, RecordCursor } from '../../../protocols/port/index.ts';
+import { isPrivateAttribute } from '../../../protocols/private-attributes.ts';
 import { requireAccess } from '../http/access.ts';
 import { bytesToText } from '../http/byte-text.ts';
 import type { HttpServer } from '../http/http-server.ts';
@@ -87,17 +88,14 @@ function mqttForm({ records, mappings }: MessagingDirectory, cursor: RecordCurso
 
 /**
  * Returns the headers that a Kafka consumer receives: the record's own, then its source attributes (protocol metadata
- * such as `mqtt.qos`). Attributes that start with `_` are private and are omitted.
+ * such as `mqtt.qos`). Private attributes are omitted.
  */
 function kafkaHeaders(cursor: RecordCursor) {
   const headers = [];
   cursor.rewindHeaders();
   while (headers.length < HEADERS_SHOWN_MAX && cursor.nextHeader()) headers.push(currentHeader(cursor));
   cursor.rewindAttributes();
-  while (cursor.nextAttribute()) {
-    const attribute = currentHeader(cursor);
-    if (!attribute.name.startsWith('_')) headers.push(attribute);
-  }
+  while (cursor.nextAttribute()) if (!isPrivateAttribute(cursor)) headers.push(currentHeader(cursor));
   return headers;
 }
 

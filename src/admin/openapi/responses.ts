@@ -32,6 +32,7 @@ const ERROR_DESCRIPTIONS: Readonly<Record<ErrorCode, string>> = {
   uri_too_long: 'a path segment is too long',
   unsupported_media_type: 'the content type is not supported',
   misdirected_request: 'the Host header is not allowed on this listener',
+  schema_mismatch: "a value does not match its topic's schema, and nothing was written",
   quota_exceeded: 'a producer quota is exceeded and nothing was written; retry after Retry-After seconds',
   too_many_requests: 'a concurrency or login limit was reached; retry after Retry-After seconds',
   headers_too_large: 'request line and headers are too large',

@@ -1,18 +1,21 @@
 // Appends records for the HTTP and embedded APIs. Each partition's records keep their order and form one atomic batch,
 // or several if they exceed `max.message.bytes`.
-import { CONFINED_COPY } from '../../../protocols/confined-copy.ts';
+
 import type {
   AppendRejected,
   DataPlane,
   Hub,
   Partition,
+  Principal,
   Published,
   RecordWriter,
   TopicView,
 } from '../../../protocols/port/index.ts';
+import { recordAttributes } from '../../../protocols/schema-attribute.ts';
 import { AdminError, type ErrorCode } from '../http/errors.ts';
 import { rejectionError, requirePartition } from '../topics/errors.ts';
 import type { RecordInput } from './input.ts';
+import { checkSchemas } from './schema-check.ts';
 
 export type RecordOutcome =
   | { readonly partition: number; readonly offset: number }
@@ -37,6 +40,7 @@ export async function appendRecords(
   hub: Hub,
   topic: TopicView,
   inputs: readonly RecordInput[],
+  principal: Principal,
 ): Promise<RecordOutcome[]> {
   if (topic.name === hub.settings.clientEventsTopic)
     throw new AdminError('internal_topic', `only the hub writes to topic "${topic.name}"`, {
@@ -45,6 +49,13 @@ export async function appendRecords(
   const nowMs = hub.clock.now();
   checkRecords(topic, inputs, nowMs);
   const byPartition = groupByPartition(hub, topic, inputs);
+  if (topic.config.validation !== undefined) {
+    const mismatch = await checkSchemas(hub, topic, principal, inputs);
+    if (mismatch !== undefined) {
+      await mismatch.kept;
+      throw mismatch.error;
+    }
+  }
   const outcomes = new Array<RecordOutcome>(inputs.length);
   const acknowledgements: Promise<void>[] = [];
   for (const [partition, records] of byPartition) {
@@ -183,7 +194,7 @@ function writeRecord(writer: RecordWriter, input: RecordInput, timestampMs: numb
     if (isNull) writer.header(bytes, 0, nameEnd, -1, -1);
     else writer.header(bytes, 0, nameEnd, nameEnd, bytes.length);
   }
-  writer.endRecord(value ?? EMPTY, ...byteRange(value), input.isConfined ? CONFINED_COPY : null);
+  writer.endRecord(value ?? EMPTY, ...byteRange(value), recordAttributes(input.schemaId, input.isConfined));
 }
 
 function byteRange(bytes: Buffer | null): [start: number, end: number] {

@@ -1,5 +1,7 @@
 // Filters records by key, substring and further conditions. Regular expressions are not offered, which bounds the cost.
+
 import type { RecordCursor } from '../../../protocols/port/index.ts';
+import { isPrivateAttribute } from '../../../protocols/private-attributes.ts';
 
 export type RecordCondition = (cursor: RecordCursor) => boolean;
 
@@ -14,10 +16,8 @@ export function headerCondition(text: string): RecordCondition {
   return (cursor) => {
     cursor.rewindHeaders();
     while (cursor.nextHeader()) if (isMatch(cursor)) return true;
-    // Attributes with a leading underscore are private.
-    if (text.startsWith('_')) return false;
     cursor.rewindAttributes();
-    while (cursor.nextAttribute()) if (isMatch(cursor)) return true;
+    while (cursor.nextAttribute()) if (isMatch(cursor) && !isPrivateAttribute(cursor)) return true;
     return false;
   };
 }

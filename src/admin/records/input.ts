@@ -89,6 +89,8 @@ export interface RecordInput {
   readonly timestampMs: number | undefined;
   /** Set by the access check; see `RecordGuard.confines`. */
   isConfined?: boolean;
+  /** Set by validation; see `ValidValue.schemaId`. */
+  schemaId?: Buffer | undefined;
 }
 
 /** The memory that parsing and appending a body may take, besides the body itself. */

@@ -52,6 +52,7 @@ export function produceRoutes(server: HttpServer, { hub }: AdminTarget): void {
         'not_found',
         'conflict',
         'limit_reached',
+        'schema_mismatch',
         'too_many_requests',
         'quota_exceeded',
         'storage',
@@ -90,7 +91,7 @@ export function produceRoutes(server: HttpServer, { hub }: AdminTarget): void {
           requireAccess(hub.access, principal, 'write', 'topic', topic.name);
           checkMqttTopics(principal, topic, records);
           chargeWrite(hub.quotas, principal, body.length, records.length);
-          const outcomes = await appendRecords(hub, topic, records);
+          const outcomes = await appendRecords(hub, topic, records, principal);
           server.counters.recordsAppended += outcomes.filter((outcome) => 'offset' in outcome).length;
           server.counters.bytesAppended += body.length;
           return toResponse(outcomes);

@@ -1,6 +1,7 @@
 // `polylog topics` and `polylog offsets`.
 
 import { InvalidArgumentError } from 'commander';
+import type { ValidationStatus } from '../../../protocols/port/index.ts';
 import { DURATION_EXAMPLES, parseDuration, parseSize, SIZE_EXAMPLES } from '../../config/units.ts';
 import type { AdminOptions } from '../admin-client.ts';
 import { parseInteger } from '../arguments.ts';
@@ -15,6 +16,7 @@ import {
   formatByteCount,
   formatTimestamp,
   print,
+  printItems,
   queryString,
 } from '../subcommands.ts';
 import { EXIT } from '../terminal/cli-io.ts';
@@ -129,6 +131,25 @@ export function addTopicCommands(cli: CommandLine): void {
       }),
     );
 
+  addAdminCommand(
+    topics,
+    'validation',
+    'show the counters and latest failure of topics with schema validation',
+    ['topics validation', 'topics validation orders --output json'],
+  )
+    .argument('[topic]')
+    .action(
+      adminAction(cli, (admin, options: AdminOptions, topic: string | undefined) =>
+        printItems(
+          io,
+          options,
+          admin.items<TopicValidation>(`/api/v1/validation${queryString({ topic })}`),
+          ['TOPIC', 'VALID', 'INVALID', 'UNAVAILABLE', 'KEPT', 'NOT KEPT', 'LATEST FAILURE'],
+          validationCells,
+        ),
+      ),
+    );
+
   addDeleteCommand(cli, topics, {
     verb: 'delete',
     description: 'delete a topic and its records',
@@ -138,6 +159,19 @@ export function addTopicCommands(cli: CommandLine): void {
     resourcePath: topicPath,
     format: (topic) => `Deleted topic ${topic}.`,
   });
+}
+
+interface TopicValidation extends ValidationStatus {
+  readonly topic: string;
+}
+
+function validationCells(row: TopicValidation): string[] {
+  const { lastFailure, lastNotKept } = row;
+  const counts = [row.valid, row.invalid, row.unavailable, row.kept, row.notKept].map(String);
+  if (lastFailure === null) return [row.topic, ...counts, '-'];
+  const { atMs, clientId, user, message } = lastFailure;
+  const notKept = lastNotKept !== null && lastNotKept.atMs >= atMs ? `; not kept: ${lastNotKept.reason}` : '';
+  return [row.topic, ...counts, `${formatTimestamp(atMs)} ${clientId ?? user}: ${message}${notKept}`];
 }
 
 interface CreateOptions extends AdminOptions {

@@ -1,6 +1,8 @@
 // The topic configs of Kafka 4.4. A config that has no effect here is still validated and stored, because applications
 // set such configs at startup.
+
 import type { TopicConfigEntry } from '../../../protocols/port/index.ts';
+import { illegalTopicName, isReservedTopicName } from './topic-names.ts';
 
 export interface ConfigDefinition {
   readonly name: string;
@@ -29,6 +31,8 @@ export const COMPRESSIONS = ['uncompressed', 'zstd', 'lz4', 'snappy', 'gzip', 'p
 
 export const VOLUME_NAME = /^[a-z0-9](?:[a-z0-9-]{0,62}[a-z0-9])?$/;
 export const VOLUMES_CONFIG = 'polylog.volumes';
+export const VALIDATION_CONFIG = 'polylog.schema.validation';
+export const REJECTS_TOPIC_CONFIG = 'polylog.schema.rejects.topic';
 
 /** Sorted by name. */
 export const DEFINITIONS: readonly ConfigDefinition[] = [
@@ -135,6 +139,13 @@ export const HIDDEN_DEFINITIONS: readonly ConfigDefinition[] = [
   ignored('internal.segment.bytes', int(-INT_MAX - 1n, INT_MAX), '', [
     "Kafka's override for small segments in tests. Use segment.bytes, which accepts values from 1024.",
   ]),
+  honoured(REJECTS_TOPIC_CONFIG, topicName(), '', [
+    'An existing topic that keeps the messages which validation refuses, with the reason. Their writers need write',
+    'access to it.',
+  ]),
+  honoured(VALIDATION_CONFIG, boolean(), 'false', [
+    'Whether values must match a schema of the subject "<topic>-value".',
+  ]),
   honoured(VOLUMES_CONFIG, volumeList(), '', [
     'Pool volumes among which new partitions are placed, round-robin. Existing partitions do not move.',
   ]),
@@ -211,6 +222,18 @@ function volumeList(): ConfigType {
       const names = splitConfigList(value);
       const isValid = names.every((name) => VOLUME_NAME.test(name)) && new Set(names).size === names.length;
       return isValid ? undefined : 'a list of distinct volume names';
+    },
+  };
+}
+
+/** An empty value means no topic. */
+function topicName(): ConfigType {
+  return {
+    type: 'string',
+    check: (value) => {
+      const name = value.trim();
+      const isValid = name === '' || (illegalTopicName(name) === undefined && !isReservedTopicName(name));
+      return isValid ? undefined : 'the name of a topic that is not internal';
     },
   };
 }

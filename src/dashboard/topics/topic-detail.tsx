@@ -10,6 +10,10 @@ import { Loaded } from '../ui/states.tsx';
 import { Partitions } from './partitions.tsx';
 import type { ConfigEntry } from './settings.ts';
 import { TopicConfig } from './topic-config.tsx';
+import { Validation } from './validation.tsx';
+
+const isValidationOn = ({ name, value }: ConfigEntry) =>
+  name === 'polylog.schema.validation' && value.toLowerCase() === 'true';
 
 export function TopicDetail({ topic }: { topic: string }) {
   const url = path`topics/${topic}`;
@@ -50,6 +54,7 @@ export function TopicDetail({ topic }: { topic: string }) {
               <Stat label="Partition count" value={formatCount(data.partitions)} />
               <Stat label="Cleanup policy" value={data.cleanupPolicy} />
             </div>
+            {data.config.some(isValidationOn) && <Validation topic={topic} />}
             <TopicConfig url={url} entries={data.config} isEditable={isEditable} />
             <Partitions topic={data} isEditable={isEditable} />
             <Card title="Readers" actions={<ConsumerOrder />}>

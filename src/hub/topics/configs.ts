@@ -8,7 +8,9 @@ import {
   DEFINITIONS,
   HIDDEN_DEFINITIONS,
   LONG_MAX_NUMBER,
+  REJECTS_TOPIC_CONFIG,
   splitConfigList,
+  VALIDATION_CONFIG,
   VOLUMES_CONFIG,
 } from '../../config/definitions/topic-configs.ts';
 
@@ -133,7 +135,25 @@ export function effectiveTopicConfig(topic: ConfigValues, defaults: ConfigValues
     messageTimestampBeforeMaxMs: parseLimit(effectiveValue('message.timestamp.before.max.ms')),
     messageTimestampAfterMaxMs: parseLimit(effectiveValue('message.timestamp.after.max.ms')),
     minInsyncReplicas: Math.min(Number(effectiveValue('min.insync.replicas')), replicas),
+    validation: isValidated(topic, defaults)
+      ? { rejectsTopic: effectiveValue(REJECTS_TOPIC_CONFIG) || undefined }
+      : undefined,
   };
+}
+
+function isValidated(topic: ConfigValues, defaults: ConfigValues): boolean {
+  return valueInEffect(VALIDATION_CONFIG, topic, defaults).toLowerCase() === 'true';
+}
+
+/** Returns an error message if the configs are unknown to nodes below feature level 3, which would not validate. */
+export function checkWithoutValidation(config: ConfigValues): string | undefined {
+  const name = [VALIDATION_CONFIG, REJECTS_TOPIC_CONFIG].find((candidate) =>
+    Object.hasOwn(config, candidate),
+  );
+  return (
+    name &&
+    `topic config "${name}" can be set after every node is upgraded and \`polylog cluster upgrade\` has run`
+  );
 }
 
 /** Like {@link effectiveTopicConfig}, for the storage layer's settings. */

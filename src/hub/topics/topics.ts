@@ -23,6 +23,7 @@ import {
   applyConfigChanges,
   checkConfigConflicts,
   checkTopicConfig,
+  checkWithoutValidation,
   describeTopicConfig,
   volumesOf,
 } from './configs.ts';
@@ -47,6 +48,8 @@ interface TopicsOptions extends HubTopicContext {
   readonly random: Random;
   /** Maximum partitions across all topics. */
   readonly totalPartitionsMax: number;
+  /** Whether every node enforces `polylog.schema.validation`. */
+  readonly canValidate: () => boolean;
   /** Whether free disk space is below the reserve. */
   readonly isDiskShort: () => boolean;
   /** Returns an error message for a value of `polylog.volumes`. @param isPlacing whether partitions are being created */
@@ -230,7 +233,9 @@ export class HubTopics implements Topics {
       const volumes = volumesOf(changed.config, {});
       const isRebound = !isDeepStrictEqual(volumes, volumesOf(topic.record.config, {}));
       const rejection =
-        checkDeclared(changed.config) ?? (isRebound ? this.#checkVolumes(volumes, false) : undefined);
+        checkDeclared(changed.config) ??
+        this.#checkUpgraded(changed.config) ??
+        (isRebound ? this.#checkVolumes(volumes, false) : undefined);
       if (rejection !== undefined || validateOnly) return rejection;
       return this.#options.backend.setConfig(topic, changed.config);
     });
@@ -353,9 +358,15 @@ export class HubTopics implements Topics {
     }
     if (internal || name === OVERFLOW_TOPIC) return undefined;
     return (
+      this.#checkUpgraded(config) ??
       this.#checkPartitionsFit(partitions, creator) ??
       this.#checkVolumes(volumesOf(config, this.#options.defaultConfig), true)
     );
+  }
+
+  #checkUpgraded(config: TopicRecord['config']): TopicError | undefined {
+    const message = this.#options.canValidate() ? undefined : checkWithoutValidation(config);
+    return message === undefined ? undefined : { error: 'invalid-config', message };
   }
 
   #checkVolumes(names: readonly string[], isPlacing: boolean): TopicError | undefined {

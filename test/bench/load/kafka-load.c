@@ -1,7 +1,7 @@
 // Kafka load generator (Produce v7, Fetch v11). Prints the result as one line of JSON.
 //
 //   kafka-load --port N --topic T --mode produce|fetch|latency|once|paced|arrivals [--records N] [--seconds N]
-//              [--size BYTES] [--batch RECORDS] [--connections N] [--in-flight N] [--acks -1|0|1]
+//              [--size BYTES | --value TEXT] [--batch RECORDS] [--connections N] [--in-flight N] [--acks -1|0|1]
 //              [--rate RECORDS_PER_SECOND] [--laps N] [--max-bytes N] [--partitions N] [--pid BROKER]
 //
 // produce   closed loop: each connection keeps --in-flight requests of --batch records outstanding
@@ -22,7 +22,7 @@
 
 enum { API_PRODUCE = 0, API_FETCH = 1, API_METADATA = 3 };
 
-static const char *topic = "bench", *mode = "produce";
+static const char *topic = "bench", *mode = "produce", *value = NULL;
 static long port = 9092, records = 100000, size = 100, batch = 100, connections = 1, in_flight = 5, acks = -1,
             rate = 1000, laps = 1, max_bytes = 1 << 20, seconds_max = 100, partitions = 1, broker_pid = 0;
 static double stop_at;
@@ -82,7 +82,7 @@ static void encode_produce(void) {
     write_varint(writer, -1);
     write_varint(writer, size);
     if (i == 0) first_value_start = writer->length;
-    for (long k = 0; k < size; k++) write_u8(writer, (uint32_t)('a' + (i * 7 + k * 13) % 26));
+    for (long k = 0; k < size; k++) write_u8(writer, (uint32_t)(value ? value[k] : 'a' + (i * 7 + k * 13) % 26));
     write_varint(writer, 0);
   }
   size_t batch_length = writer->length - batch_start;
@@ -350,9 +350,10 @@ int main(int count, char **arguments) {
       {"--connections", &connections, NULL}, {"--in-flight", &in_flight, NULL}, {"--acks", &acks, NULL},
       {"--rate", &rate, NULL},           {"--max-bytes", &max_bytes, NULL}, {"--pid", &broker_pid, NULL},
       {"--seconds", &seconds_max, NULL}, {"--laps", &laps, NULL},       {"--partitions", &partitions, NULL},
-      {NULL, NULL, NULL},
+      {"--value", NULL, &value},         {NULL, NULL, NULL},
   };
   read_options(count, arguments, options);
+  if (value) size = (long)strlen(value);
   bool produces = strcmp(mode, "produce") == 0, fetches = strcmp(mode, "fetch") == 0;
   bool once = strcmp(mode, "once") == 0, latency = strcmp(mode, "latency") == 0;
   bool paced = strcmp(mode, "paced") == 0, arrivals = strcmp(mode, "arrivals") == 0;

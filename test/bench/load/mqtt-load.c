@@ -1,6 +1,6 @@
 // MQTT 3.1.1 and 5 load generator. Prints the result as one line of JSON.
 //
-//   mqtt-load --port N [--publishers N] [--subscribers N] [--qos 0|1|2] [--version 4|5] [--size BYTES]
+//   mqtt-load --port N [--publishers N] [--subscribers N] [--qos 0|1|2] [--version 4|5] [--size BYTES | --value TEXT]
 //             [--messages N (of all publishers)] [--seconds N] [--window N] [--topic T] [--rate PER_SECOND]
 //             [--idle CONNECTIONS] [--filters N] [--pid BROKER]
 //             [--first-levels N] [--in-flight N] [--retain 0|1] [--subscribe all|pairs|shared]
@@ -25,7 +25,7 @@ enum {
   CONNECT = 1, CONNACK = 2, PUBLISH = 3, PUBACK = 4, PUBREC = 5, PUBREL = 6, PUBCOMP = 7, SUBSCRIBE = 8, SUBACK = 9
 };
 
-static const char *topic = "bench/device/0001/telemetry", *subscribe = "all";
+static const char *topic = "bench/device/0001/telemetry", *subscribe = "all", *value = NULL;
 static long port = 1883, publishers = 1, subscribers = 1, qos = 0, version = 4, size = 64, messages = 100000,
             window = 1000, rate = 0, seconds_max = 100, idle = 0, filters = 0, broker_pid = 0, first_levels = 0,
             in_flight = 60000, retain = 0;
@@ -141,7 +141,8 @@ static uint8_t *encode_publish(const char *name) {
   if (qos > 0) length += 2;
   if (version == 5) publish_packet[length++] = 0;
   payload_at = length;
-  memset(publish_packet + length, 'x', (size_t)size);
+  if (value) memcpy(publish_packet + length, value, (size_t)size);
+  else memset(publish_packet + length, 'x', (size_t)size);
   publish_length = length + (size_t)size;
   return publish_packet;
 }
@@ -152,7 +153,7 @@ static void send_publish(Client *client) {
     client->packet_id = client->packet_id == 65535 ? 1 : client->packet_id + 1;
     store_u16(publish_packet + packet_id_at, client->packet_id);
   }
-  if (size >= 8) {
+  if (size >= 8 && !value) {
     double time = now_seconds();
     memcpy(publish_packet + payload_at, &time, sizeof time);
   }
@@ -334,9 +335,10 @@ int main(int count, char **arguments) {
       {"--rate", &rate, NULL},         {"--pid", &broker_pid, NULL},        {"--seconds", &seconds_max, NULL},
       {"--idle", &idle, NULL},         {"--filters", &filters, NULL},       {"--first-levels", &first_levels, NULL},
       {"--retain", &retain, NULL},     {"--in-flight", &in_flight, NULL},   {"--subscribe", NULL, &subscribe},
-      {NULL, NULL, NULL},
+      {"--value", NULL, &value},       {NULL, NULL, NULL},
   };
   read_options(count, arguments, options);
+  if (value) size = (long)strlen(value);
   if (qos < 0 || qos > 2 || (version != 4 && version != 5) || publishers < 0 || subscribers < 0 || size < 0 ||
       size > 1 << 20 || window < 1 || window > 60000 || messages < publishers || strlen(topic) > 400 || idle < 0 ||
       idle > 60000 || filters < 0 || filters > 1000000 || publishers + subscribers < 1)

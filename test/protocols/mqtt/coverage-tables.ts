@@ -177,6 +177,7 @@ const REASONS: Record<keyof typeof REASON, Description> = {
     sentIn: 'DISCONNECT',
     notes: '`polylog clients kick` or `polylog sessions delete`',
   },
+  PAYLOAD_FORMAT_INVALID: { sentIn: 'PUBACK, PUBREC', notes: '[Schema validation](schemas.md#validation)' },
   RETAIN_NOT_SUPPORTED: { notes: HOOK_ONLY },
   SHARED_SUBSCRIPTIONS_NOT_SUPPORTED: {
     sentIn: 'SUBACK',

@@ -1,7 +1,7 @@
 // The least role that may call each operation of the OpenAPI document. A new route must be added here.
 export const ROUTE_ROLES: Readonly<Record<string, string>> = {
   anyone: 'getLiveness getReadiness getSession logIn logOut',
-  user: `getOpenApi listTopics getTopic getTopicOffsets readRecords getRecord tailRecords appendRecords
+  user: `getOpenApi listTopics listValidatedTopics getTopic getTopicOffsets readRecords getRecord tailRecords appendRecords
     getGroupOffsets resetGroupOffsets publishMqttMessage listRetainedMessages getRecordForms`,
   viewer: `getReassignments getInfo getClusterStatus listListeners getMetrics getDetailedMetrics getConfig listLoggers getLogger listSegments
     getBatchPosition listGroups getGroup listTransactions getTransaction listMqttClients getMqttClient

@@ -43,6 +43,7 @@ describe('/metrics', () => {
         ([, { labels }]) => !['bridge', 'queue', 'sink', 'volume'].some((label) => labels.includes(label)),
       )
       .filter(([name]) => !name.startsWith('delayed_'))
+      .filter(([name]) => !/^schema_(validations|rejects)_/.test(name))
       .filter(([name, { type }]) => !lines.includes(`# TYPE ${PREFIX}${name} ${type}`));
     expect(missing.map(([name]) => name)).toEqual([]);
   });

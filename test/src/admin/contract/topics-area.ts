@@ -21,10 +21,16 @@ export const topicsArea: Area = {
   prepare: async ({ hub, append }) => {
     for (const name of ['a', 'empty', 'hidden', 'gone'])
       await hub.topics.create({ name, partitions: 2, replicationFactor: 1, config: {} });
+    const config = { 'polylog.schema.validation': 'true' };
+    await hub.topics.create({ name: 'validated', partitions: 1, replicationFactor: 1, config });
     await append('a', 0, [{ value: '1', timestampMs: 1_764_000_000_000 }, { value: '2' }]);
     await append('a', 0, [{ value: '3' }]);
   },
   routes: {
+    'GET /api/v1/validation': {
+      valid: ['/api/v1/validation', '/api/v1/validation?topic=validated&limit=1'],
+      invalid: invalidPaging('/api/v1/validation'),
+    },
     [`GET ${PATH}`]: {
       valid: [PATH, `${PATH}?limit=1000&search=A`, `${PATH}?limit=1`],
       invalid: invalidPaging(PATH),

@@ -83,6 +83,8 @@ export const TOPIC_CONFIGS = {
   'segment.index.bytes': 100_000,
   'cleanup.policy': 'compact,delete',
   'polylog.volumes': 'default',
+  'polylog.schema.validation': true,
+  'polylog.schema.rejects.topic': 'rejects',
   'min.cleanable.dirty.ratio': 0.25,
   'min.compaction.lag.ms': 1000,
   'max.compaction.lag.ms': 100_000,

@@ -1,0 +1,136 @@
+// Checks values against the versions that one subject had at one revision of the registry.
+
+import type {
+  InvalidValue,
+  SchemaReader,
+  Schemas,
+  SubjectVersion,
+  ValidValue,
+  ValueHeader,
+} from '../../port/index.ts';
+import { isSchemaHeader } from '../../schema-attribute.ts';
+import { describeViolation, type Violation } from '../formats/parsed-schema.ts';
+import { readMessageIndexes, readSchemaId, VALUE_SCHEMA_HEADER, writeSchemaId } from '../formats/wire.ts';
+
+/** Plain JSON is tried against this many versions, each of which costs a validation of an invalid value. */
+const PLAIN_VERSIONS_MAX = 8;
+/** Limit on each part of a message that can quote the value. */
+const QUOTED_LENGTH_MAX = 300;
+/** The highest first byte of a wire prefix. No JSON text starts with such a byte. */
+const MAGIC_MAX = 1;
+
+export const ACCEPTED: ValidValue = { schemaId: undefined };
+
+/** A version that is not deleted. It holds its reader, so that eviction from the registry's cache cannot stall a writer. */
+export class LiveVersion {
+  readonly refused = 'unloaded';
+  readonly number: number;
+  readonly schema: SubjectVersion['schema'];
+  /** The verdict on plain JSON that matches this version. */
+  readonly matched: ValidValue;
+  reader: SchemaReader | undefined;
+
+  constructor({ version, schema }: SubjectVersion) {
+    this.number = version;
+    this.schema = schema;
+    this.matched = { schemaId: writeSchemaId({ id: schema.id }) };
+  }
+}
+
+/** A {@link LiveVersion} means that its reader must be loaded first. */
+type Result = ValidValue | InvalidValue | LiveVersion;
+
+export class SubjectValidator {
+  readonly revision: number;
+  readonly #subject: string;
+  readonly #byId = new Map<number | string, LiveVersion>();
+  /** Newest first. */
+  readonly #plainVersions: readonly LiveVersion[];
+
+  /** @param previous passes on its readers */
+  constructor(schemas: Schemas, subject: string, previous: SubjectValidator | undefined) {
+    this.revision = schemas.revision;
+    this.#subject = subject;
+    const versions = schemas
+      .versions(subject)
+      .filter(({ isDeleted }) => !isDeleted)
+      .map((version) => new LiveVersion(version));
+    for (const version of versions) {
+      const { id, guid } = version.schema;
+      if (previous !== undefined) version.reader = previous.#byId.get(guid)?.reader;
+      this.#byId.set(id, version).set(guid, version);
+    }
+    this.#plainVersions = versions
+      .filter(({ schema }) => schema.type === 'JSON')
+      .slice(-PLAIN_VERSIONS_MAX)
+      .reverse();
+  }
+
+  check(value: Buffer, headers: readonly ValueHeader[] | undefined): Result {
+    if (this.#byId.size === 0)
+      return invalid(`Subject "${this.#subject}" has no schema; register one before writing to its topic.`);
+    let named: Buffer | undefined;
+    for (const { name, value: header } of headers ?? NO_HEADERS) {
+      if (!isSchemaHeader(name, 0, name.length)) continue;
+      // Deserializers disagree on whether the first or the last header counts.
+      if (header === null || named?.equals(header) === false)
+        return invalid(`The header ${VALUE_SCHEMA_HEADER} is null, or repeated with different values.`);
+      named = header;
+    }
+    if (named !== undefined) return this.#checkFramed(value, named);
+    return value.length > 0 && value[0]! <= MAGIC_MAX ? this.#checkFramed(value) : this.#checkPlain(value);
+  }
+
+  #checkPlain(value: Buffer): Result {
+    let first: InvalidValue | undefined;
+    for (const version of this.#plainVersions) {
+      if (version.reader === undefined) return version;
+      const violation = version.reader.validate(value);
+      if (violation === undefined) return version.matched;
+      first ??= this.#mismatch(version, violation);
+    }
+    return (
+      first ??
+      invalid(
+        `The value has no schema ID, and subject "${this.#subject}" has no JSON Schema for plain values.`,
+      )
+    );
+  }
+
+  #checkFramed(value: Buffer, header?: Buffer): Result {
+    const frame = header ?? value;
+    const place = header === undefined ? "The value's prefix" : `The header ${VALUE_SCHEMA_HEADER}`;
+    const named = readSchemaId(frame);
+    if (named === undefined) return invalid(`${place} is not a schema ID.`);
+    const id = named.id ?? named.guid;
+    const version = this.#byId.get(id);
+    if (version === undefined)
+      return invalid(`${place} names schema ${id}, which is not a version of subject "${this.#subject}".`);
+    const path = version.schema.type === 'PROTOBUF' ? readMessageIndexes(frame, named.end) : NO_PATH;
+    if (path === undefined) return invalid(`${place} lacks valid Protobuf message indexes.`);
+    if (version.reader === undefined) return version;
+    const payload = header === undefined ? value.subarray(path.end ?? named.end) : value;
+    const violation = version.reader.validate(payload, path.indexes);
+    return violation === undefined ? ACCEPTED : this.#mismatch(version, violation);
+  }
+
+  #mismatch({ number }: LiveVersion, violation: Violation): InvalidValue {
+    const field = printable(violation.field);
+    const reason = describeViolation({ field, message: printable(violation.message) });
+    const message = `The value does not match version ${number} of subject "${this.#subject}": ${reason}`;
+    return { refused: 'invalid', field, message };
+  }
+}
+
+const NO_HEADERS: readonly ValueHeader[] = [];
+const NO_PATH = { indexes: undefined, end: undefined };
+
+function invalid(message: string): InvalidValue {
+  return { refused: 'invalid', field: '', message };
+}
+
+/** A field name comes from the value, and ends up in terminals and in MQTT strings, which forbid some code points. */
+function printable(text: string): string {
+  const shortened = text.length > QUOTED_LENGTH_MAX ? `${text.slice(0, QUOTED_LENGTH_MAX)}…` : text;
+  return shortened.replaceAll(/[\p{Cc}\p{Cs}\p{Noncharacter_Code_Point}]/gu, '\ufffd');
+}

@@ -1,0 +1,121 @@
+// Implements `Hub.validation`: keeps the counters, and loads the checks when a validated topic is first written to.
+import type {
+  Hub,
+  InvalidMessage,
+  InvalidValue,
+  MetricSink,
+  Published,
+  TopicView,
+  Validation,
+  ValidationStatus,
+  ValueHeader,
+  ValueVerdict,
+} from '../../port/index.ts';
+import { Rejects } from './rejects.ts';
+import type { ValueChecker } from './value-checker.ts';
+
+const CLIENT_ID_LENGTH_MAX = 256;
+
+const WARNING_INTERVAL_MS = 60_000;
+
+type Counters = { -readonly [Name in keyof ValidationStatus]: ValidationStatus[Name] };
+
+const UNUSED: ValidationStatus = {
+  valid: 0,
+  invalid: 0,
+  unavailable: 0,
+  kept: 0,
+  notKept: 0,
+  lastFailure: null,
+  lastNotKept: null,
+};
+
+export class SchemaValidation implements Validation {
+  readonly #hub: Hub;
+  readonly #rejects: Rejects;
+  /** By topic ID. */
+  readonly #counters = new Map<string, Counters>();
+  #checker: ValueChecker | undefined;
+  #loading: Promise<void> | undefined;
+  #warnedAtMs = Number.NEGATIVE_INFINITY;
+
+  constructor(hub: Hub) {
+    this.#hub = hub;
+    this.#rejects = new Rejects(hub);
+    hub.topics.onChange(({ kind, topic }) => {
+      if (kind === 'deleted') this.#counters.delete(topic.topicId);
+    });
+  }
+
+  check(
+    topic: TopicView,
+    value: Buffer | null,
+    headers: readonly ValueHeader[] | undefined,
+    receivedAtMs: number,
+  ): ValueVerdict | Promise<void> {
+    return this.#checker?.check(topic, value, headers, receivedAtMs) ?? this.#load();
+  }
+
+  #load(): Promise<void> {
+    this.#loading ??= import('./value-checker.ts').then(({ ValueChecker }) => {
+      this.#checker = new ValueChecker(this.#hub);
+    });
+    return this.#loading;
+  }
+
+  count(topic: TopicView, result: 'valid' | 'unavailable', values: number): void {
+    this.#countersOf(topic)[result] += values;
+  }
+
+  reject(topic: TopicView, message: InvalidMessage, verdict: InvalidValue): Promise<Published> | undefined {
+    const counters = this.#countersOf(topic);
+    counters.invalid++;
+    counters.lastFailure = {
+      atMs: Math.floor(this.#hub.clock.now()),
+      protocol: message.protocol,
+      user: message.principal.name,
+      clientId: message.clientId?.slice(0, CLIENT_ID_LENGTH_MAX) ?? null,
+      field: verdict.field,
+      message: verdict.message,
+    };
+    const rejectsTopic = topic.config.validation?.rejectsTopic;
+    if (rejectsTopic === undefined) return undefined;
+    return this.#rejects.keep(topic, rejectsTopic, message, verdict, (failure) => {
+      if (failure === undefined) counters.kept++;
+      else this.#onNotKept(topic, counters, failure);
+    });
+  }
+
+  #onNotKept(topic: TopicView, counters: Counters, reason: string): void {
+    const { clock, log } = this.#hub;
+    counters.notKept++;
+    counters.lastNotKept = { atMs: Math.floor(clock.now()), reason };
+    if (clock.monotonic() - this.#warnedAtMs < WARNING_INTERVAL_MS) return;
+    this.#warnedAtMs = clock.monotonic();
+    log.warn('schema-reject-not-kept', { topic: topic.name, reason });
+  }
+
+  status({ topicId }: TopicView): ValidationStatus {
+    return this.#counters.get(topicId) ?? UNUSED;
+  }
+
+  collectMetrics(sink: MetricSink): void {
+    for (const [topicId, counters] of this.#counters) {
+      const topic = this.#hub.topics.getById(topicId)?.name;
+      if (topic === undefined) continue;
+      for (const result of ['valid', 'invalid', 'unavailable'] as const)
+        sink.add('schema_validations_total', counters[result], { topic, result });
+      sink.add('schema_rejects_total', counters.kept, { topic, result: 'kept' });
+      sink.add('schema_rejects_total', counters.notKept, { topic, result: 'not_kept' });
+    }
+  }
+
+  #countersOf({ topicId }: TopicView): Counters {
+    let counters = this.#counters.get(topicId);
+    if (counters === undefined) {
+      counters = { ...UNUSED };
+      this.#counters.set(topicId, counters);
+    }
+    return counters;
+  }
+}

@@ -1,0 +1,83 @@
+// Decides on values, and loads what a decision needs: the registry, a parsed schema, or the changes of other nodes.
+import type { Hub, TopicView, UncheckedValue, Validation, ValueVerdict } from '../../port/index.ts';
+import { ACCEPTED, type LiveVersion, SubjectValidator } from './subject-validator.ts';
+
+/** After a load has failed, values that need it are refused for this long instead of waiting for another attempt. */
+const FAILURE_MS = 1000;
+const UNAVAILABLE: UncheckedValue = {
+  refused: 'unavailable',
+  message: 'The value cannot be validated because the schema registry is unavailable; retry.',
+};
+
+/** `registry`, or the ID of a schema. */
+type LoadKey = 'registry' | number;
+
+export class ValueChecker {
+  readonly #hub: Hub;
+  /** Keyed by view, so that the entry of a deleted topic is collected. */
+  readonly #validators = new WeakMap<TopicView, SubjectValidator>();
+  /** Loads in progress, and those that failed within {@link FAILURE_MS}. */
+  readonly #loads = new Map<LoadKey, Promise<void> | UncheckedValue>();
+  /** This node has every change that was acknowledged before this time. */
+  #currentAtMs = Number.NEGATIVE_INFINITY;
+
+  constructor(hub: Hub) {
+    this.#hub = hub;
+  }
+
+  readonly check: Validation['check'] = (topic, value, headers, receivedAtMs) => {
+    if (value === null) return ACCEPTED;
+    const { schemas } = this.#hub;
+    if (!schemas.isReady) return this.#catchUp(receivedAtMs);
+    let validator = this.#validators.get(topic);
+    if (validator === undefined || validator.revision !== schemas.revision) {
+      validator = new SubjectValidator(schemas, `${topic.name}-value`, validator);
+      this.#validators.set(topic, validator);
+    }
+    const result = validator.check(value, headers);
+    if (result.refused === undefined) return result;
+    if (result.refused === 'invalid')
+      return this.#isCurrent(receivedAtMs) ? result : this.#catchUp(receivedAtMs);
+    result.reader = schemas.reader(result.schema.id);
+    return result.reader === undefined
+      ? this.#loadReader(result)
+      : this.check(topic, value, headers, receivedAtMs);
+  };
+
+  /** A matching version may have just been registered through another node. */
+  #isCurrent(receivedAtMs: number): boolean {
+    const { cluster, clock } = this.#hub;
+    if (cluster.multiNode === undefined) return true;
+    // A time in the future is left over from before the clock was set back.
+    return this.#currentAtMs >= receivedAtMs && this.#currentAtMs <= Math.max(clock.now(), receivedAtMs);
+  }
+
+  #catchUp(receivedAtMs: number): ValueVerdict | Promise<void> {
+    return this.#load('registry', async () => {
+      const startedAtMs = Math.max(this.#hub.clock.now(), receivedAtMs);
+      const isCurrent = await this.#hub.schemas.catchUp();
+      if (isCurrent) this.#currentAtMs = startedAtMs;
+      return isCurrent && this.#hub.schemas.isReady;
+    });
+  }
+
+  #loadReader(version: LiveVersion): ValueVerdict | Promise<void> {
+    return this.#load(version.schema.id, async () => {
+      version.reader = await this.#hub.schemas.loadReader(version.schema.id);
+      return version.reader !== undefined;
+    });
+  }
+
+  #load(key: LoadKey, attempt: () => Promise<boolean>): UncheckedValue | Promise<void> {
+    const loads = this.#loads;
+    const load =
+      loads.get(key) ??
+      attempt().then((isLoaded) => {
+        if (isLoaded) return void loads.delete(key);
+        loads.set(key, UNAVAILABLE);
+        this.#hub.clock.setTimer(FAILURE_MS, () => loads.delete(key));
+      });
+    loads.set(key, load);
+    return load;
+  }
+}

@@ -1,0 +1,89 @@
+// Validates the values that the HTTP and embedded APIs append to a validated topic.
+
+import { OrderedCalls } from '../../../protocols/ordered-calls.ts';
+import type { Hub, Principal, TopicView, ValueHeader } from '../../../protocols/port/index.ts';
+import { nextTurn } from '../../../storage/base/event-loop.ts';
+import { AdminError } from '../http/errors.ts';
+import type { RecordInput } from './input.ts';
+
+const BYTES_PER_YIELD = 256 * 1024;
+/** The cost of a record apart from its value, in bytes of value. */
+const RECORD_COST_BYTES = 32;
+
+interface Mismatch {
+  /** Names the first invalid record and its field. */
+  readonly error: AdminError;
+  /** The writes of all invalid records to the rejects topic. */
+  readonly kept: Promise<unknown>;
+}
+
+const checks = new OrderedCalls();
+
+/**
+ * Sets the `schemaId` of each record with plain JSON. One user's calls for a topic finish in order.
+ * @throws AdminError if the registry is unavailable
+ */
+export function checkSchemas(
+  hub: Hub,
+  topic: TopicView,
+  principal: Principal,
+  inputs: readonly RecordInput[],
+): Mismatch | undefined | Promise<Mismatch | undefined> {
+  const receivedAtMs = hub.clock.now();
+  return checks.run(`${topic.topicId}/${principal.name}`, () =>
+    checkEach(hub, topic, principal, inputs, receivedAtMs),
+  );
+}
+
+async function checkEach(
+  { validation }: Hub,
+  topic: TopicView,
+  principal: Principal,
+  inputs: readonly RecordInput[],
+  receivedAtMs: number,
+): Promise<Mismatch | undefined> {
+  const kept = new Set<Promise<unknown> | undefined>();
+  let first: AdminError | undefined;
+  let costBytes = 0;
+  for (const [index, input] of inputs.entries()) {
+    const { key, value } = input;
+    const headers = headersOf(input);
+    let verdict = validation.check(topic, value, headers, receivedAtMs);
+    while (verdict instanceof Promise) {
+      await verdict;
+      verdict = validation.check(topic, value, headers, receivedAtMs);
+    }
+    if (verdict.refused === undefined) input.schemaId = verdict.schemaId;
+    else if (verdict.refused === 'invalid') {
+      first ??= mismatchError(inputs.length === 1 ? 'value' : `records.${index}.value`, verdict);
+      kept.add(validation.reject(topic, { protocol: 'http', principal, key, value, headers }, verdict));
+    } else {
+      validation.count(topic, 'unavailable', inputs.length);
+      throw new AdminError('not_ready', verdict.message, { hint: 'retry' });
+    }
+    costBytes += RECORD_COST_BYTES + (value?.length ?? 0);
+    if (costBytes < BYTES_PER_YIELD) continue;
+    costBytes = 0;
+    await nextTurn();
+  }
+  if (first !== undefined) return { error: first, kept: Promise.all(kept) };
+  validation.count(topic, 'valid', inputs.length);
+  return undefined;
+}
+
+/** @param parameter the part of the request that holds the value */
+export function mismatchError(
+  parameter: string,
+  { field = '', message }: { readonly field?: string; readonly message: string },
+): AdminError {
+  return new AdminError('schema_mismatch', `${parameter}: ${message}`, {
+    field: field === '' ? parameter : `${parameter}${field.startsWith('[') ? '' : '.'}${field}`,
+  });
+}
+
+function headersOf({ headers }: RecordInput): ValueHeader[] {
+  return headers.map(({ bytes, nameEnd, isNull }) => ({
+    name: bytes.subarray(0, nameEnd),
+    value: isNull ? null : bytes.subarray(nameEnd),
+  }));
+}

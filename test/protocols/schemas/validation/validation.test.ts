@@ -1,0 +1,409 @@
+// Schema validation on one node, through every write path.
+import kafkajs from 'kafkajs';
+import { afterAll, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { DELAY_TOPIC } from '../../../../protocols/delay-topic.ts';
+import { ERROR_CODES } from '../../../../protocols/kafka/error-codes.ts';
+import { writeSchemaId } from '../../../../protocols/schemas/formats/wire.ts';
+import { createClient } from '../../../../src/embedded/client.ts';
+import { SkippingClock } from '../../../helpers/clocks.ts';
+import { KafkaSocket } from '../../../helpers/kafka-socket.ts';
+import { connect, publish, publishPacket, subscribe } from '../../../helpers/mqtt-operations.ts';
+import { RawKafka, recordBatch } from '../../../helpers/raw-kafka.ts';
+import { type SecureHub, startSecureHub, TEST_ACTOR } from '../../../helpers/secure-hub.ts';
+import { eventually, untilSummary, valuesOf } from '../../delayed/fixture.ts';
+import { api, produceOf } from '../../kafka/kafka-requests.ts';
+import { passwordOf } from '../../mqtt/security/credentials.ts';
+import {
+  credentials,
+  disconnect,
+  expectIdle,
+  listener,
+  USERS_AND_RULES,
+} from '../../mqtt/security/fixture.ts';
+
+const HEADER = '__value_schema_id';
+const HOUR_MS = 3_600_000;
+const GOOD = '{"temp":21.5}';
+const BAD = '{"temp":"hot"}';
+const schemaOf = (field: string) => ({
+  type: 'object',
+  properties: { [field]: { type: 'number' } },
+  required: [field],
+  additionalProperties: false,
+});
+const configOf = (settings = '', rest = '') => `
+${['mqtt', 'kafka', 'http'].map((name) => listener(name, settings, name)).join('')}
+[storage]
+flush_timeout = "1d"
+[topics]
+state_partitions = 1
+[mqtt]
+delayed_publish = true
+${rest}`;
+
+type Headers = readonly (readonly [string, Buffer | null])[];
+const record = (value: string | Buffer | null, headers: Headers = []) => ({
+  key: null,
+  value: value === null ? null : Buffer.from(value),
+  headers,
+});
+
+function fixtureOf(running: SecureHub, login?: string) {
+  const { hub } = running;
+  const request = async (method: string, path: string, body?: unknown, user = login) => {
+    const response = await fetch(`http://127.0.0.1:${running.port('http')}${path}`, {
+      method,
+      headers: {
+        ...(body !== undefined && { 'content-type': 'application/json' }),
+        ...(user && { authorization: `Basic ${btoa(`${user}:${passwordOf(user)}`)}` }),
+      },
+      body: body === undefined ? null : JSON.stringify(body),
+    });
+    return { status: response.status, body: JSON.parse(await response.text()) };
+  };
+  const register = async (topic: string, schema: object, schemaType = 'JSON'): Promise<number> => {
+    await request('PUT', `/config/${topic}-value`, { compatibility: 'NONE' });
+    const body = { schemaType, schema: JSON.stringify(schema) };
+    const response = await request('POST', `/subjects/${topic}-value/versions`, body);
+    expect(response).toMatchObject({ status: 200 });
+    return response.body.id;
+  };
+  /** Creates a validated topic, and its rejects topic `<name>-rejects`. */
+  const create = async (name: string, rejectsTopic = `${name}-rejects`) => {
+    const config = { 'polylog.schema.validation': 'true', 'polylog.schema.rejects.topic': rejectsTopic };
+    await hub.topics.create({ name, partitions: 1, replicationFactor: 1, config });
+    await hub.topics.create({ name: `${name}-rejects`, partitions: 1, replicationFactor: 1, config: {} });
+  };
+  const prepare = (name: string) => create(name).then(() => register(name, schemaOf('temp')));
+  const status = async (topic: string, user?: string) =>
+    (await request('GET', `/api/v1/validation?topic=${topic}`, undefined, user)).body.items[0];
+  return { request, register, create, prepare, status };
+}
+
+describe('an open hub', async () => {
+  const clock = new SkippingClock();
+  const running = await startSecureHub(configOf(), { clock });
+  afterAll(() => running.stop());
+  const { hub } = running;
+  const { request, register, create, prepare, status } = fixtureOf(running);
+  const mqtt = (version: 4 | 5 = 5, options = {}) => connect(running.port('mqtt'), options, version);
+  const fetchAll = async (topic: string) => {
+    const consumer = await RawKafka.connect(running.port('kafka'));
+    const records = await consumer.fetchAll(topic, 0).finally(() => consumer.close());
+    return records.map(({ value, headers }) => ({
+      value: value?.toString(),
+      ...Object.fromEntries(headers),
+    }));
+  };
+  const produce = async (topic: string, ...batches: Buffer[]) => {
+    const socket = await KafkaSocket.connect(running.port('kafka'));
+    const responses = await socket.pipeline(
+      batches.map((batch) => [api.produce, 9, produceOf(topic, batch)]),
+    );
+    return responses.map(({ responses }) => responses[0]!.partitionResponses[0]!);
+  };
+  const errorOf = async (topic: string, ...records: ReturnType<typeof record>[]) =>
+    (await produce(topic, recordBatch(records)))[0]!.errorMessage;
+
+  it('refuses values until the subject has a schema, but never a tombstone', async () => {
+    await create('empty');
+    expect(await errorOf('empty', record(GOOD))).toContain('"empty-value" has no schema');
+    expect(await errorOf('empty', record(null))).toBeNull();
+    await register('empty', schemaOf('temp'));
+    expect(await errorOf('empty', record(GOOD))).toBeNull();
+  });
+
+  it('gives Kafka consumers the schema ID of MQTT messages, and leaves subscribers unaffected', async () => {
+    const id = await prepare('plant');
+    const [client, subscriber] = [await mqtt(), await mqtt()];
+    await subscribe(subscriber, 'plant/#');
+    const properties = { userProperties: { unit: 'C' } };
+    await publish(client, 'plant/7', { payload: GOOD, properties });
+    const received = await subscriber.expect('publish');
+    expect([received.payload.toString(), received.properties]).toEqual([GOOD, properties]);
+
+    const newer = await register('plant', schemaOf('celsius'));
+    for (const qos of [1, 2] as const)
+      for (const payload of ['{"celsius":1}', GOOD]) await publish(client, 'plant/7', { payload, qos });
+    await hub.topics.alterConfig('plant', [
+      { name: 'polylog.schema.validation', operation: 'delete', value: '' },
+    ]);
+    await publish(client, 'plant/7', { payload: BAD });
+    expect((await fetchAll('plant')).map((each) => each[HEADER])).toEqual([
+      ...[id, newer, id, newer, id].map((each) => writeSchemaId({ id: each })),
+      undefined,
+    ]);
+  });
+
+  it('answers MQTT 5 with 0x99 and the field, and keeps the message with the reason', async () => {
+    await prepare('five');
+    const client = await mqtt();
+    for (const qos of [1, 2] as const) {
+      client.send(publishPacket('five/7', { payload: BAD, qos, properties: { userProperties: { a: 'b' } } }));
+      expect(await client.expect(qos === 1 ? 'puback' : 'pubrec')).toMatchObject({
+        reasonCode: 0x99,
+        properties: { reasonString: expect.stringMatching(/subject "five-value": field "temp" must be/) },
+      });
+    }
+    const forged = { userProperties: { [HEADER]: `\x01${'a'.repeat(16)}` } };
+    expect(await publish(client, 'five/7', { payload: GOOD, properties: forged })).toBe(0x99);
+    expect(await publish(client, 'five/7', { payload: '{"temp":1,"\\u0000\\uffff":1}' })).toBe(0x99);
+    expect(await valuesOf(hub, 'five')).toEqual([]);
+    expect((await fetchAll('five-rejects'))[0]).toMatchObject({
+      value: BAD,
+      a: Buffer.from('b'),
+      'polylog.reject.field': Buffer.from('temp'),
+      'polylog.reject.mqtt-topic': Buffer.from('five/7'),
+    });
+    expect(await status('five')).toMatchObject({ invalid: 4, kept: 4, lastFailure: { protocol: 'mqtt' } });
+    const metrics = await (await fetch(`http://127.0.0.1:${running.port('http')}/metrics`)).text();
+    expect(metrics).toContain('polylog_schema_validations_total{topic="five",result="invalid"} 4');
+    expect((await request('GET', '/api/v1/problems')).body.items).toContainEqual(
+      expect.objectContaining({ kind: 'schema-mismatch' }),
+    );
+  });
+
+  it('acknowledges an invalid MQTT 3 publish without delivering or retaining it', async () => {
+    await prepare('three');
+    const [client, subscriber] = [await mqtt(4), await mqtt()];
+    await publish(client, 'three/a', { payload: GOOD, retain: true });
+    for (const qos of [0, 1, 2] as const)
+      await publish(client, 'three/a', { payload: BAD, qos, retain: true });
+    await subscribe(subscriber, 'three/#');
+    expect((await subscriber.expect('publish')).payload.toString()).toBe(GOOD);
+    await publish(client, 'three/a', { payload: '' });
+    await publish(client, 'three/a', { payload: '', retain: true });
+    expect(await valuesOf(hub, 'three')).toEqual([GOOD, '']);
+    expect(await valuesOf(hub, 'three-rejects')).toEqual([BAD, BAD, BAD, '']);
+    await expectIdle(client);
+  });
+
+  it('validates wills', async () => {
+    await prepare('wills');
+    for (const payload of [BAD, GOOD]) {
+      const will = { topic: 'wills/a', payload: Buffer.from(payload), qos: 1, retain: false };
+      await disconnect(await mqtt(5, { will }), 0x04);
+    }
+    await eventually(async () => expect(await status('wills')).toMatchObject({ valid: 1, kept: 1 }));
+    await eventually(async () => expect(await valuesOf(hub, 'wills')).toEqual([GOOD]));
+  });
+
+  it('drops an invalid message from a bridge, and continues', async () => {
+    await prepare('far');
+    const remote = await startSecureHub(configOf());
+    onTestFinished(() => remote.stop());
+    const bridge = `[[bridge]]\nname = "far"\nurl = "mqtt://127.0.0.1:${remote.port('mqtt')}"\nin = ["far/#"]\n`;
+    const client = await connect(remote.port('mqtt'));
+    await publish(client, 'far/a', { payload: BAD, retain: true });
+    await running.reload(configOf('', bridge));
+    onTestFinished(async () => void (await running.reload(configOf())));
+    await eventually(async () => expect(await valuesOf(hub, 'far-rejects')).toContain(BAD));
+    await publish(client, 'far/a', { payload: GOOD });
+    await eventually(async () => expect(await valuesOf(hub, 'far')).toEqual([GOOD]));
+  });
+
+  it('refuses a whole Kafka batch with the indexes of its invalid records', async () => {
+    const id = await prepare('orders');
+    const records = [GOOD, BAD, GOOD, 'text'].map((value) =>
+      record(value, [['mqtt.topic', Buffer.from('x/y')]]),
+    );
+    const subscriber = await mqtt();
+    await subscribe(subscriber, 'x/y');
+    expect(await produce('orders', recordBatch(records), recordBatch([record(GOOD)]))).toMatchObject([
+      {
+        errorCode: ERROR_CODES.INVALID_RECORD,
+        recordErrors: [
+          { batchIndex: 1, batchIndexErrorMessage: expect.stringContaining('"temp"') },
+          { batchIndex: 3 },
+        ],
+      },
+      { errorCode: 0, baseOffset: 0 },
+    ]);
+    expect(await fetchAll('orders')).toEqual([{ value: GOOD, [HEADER]: writeSchemaId({ id }) }]);
+    expect(await valuesOf(hub, 'orders-rejects')).toEqual([BAD, 'text']);
+    await expectIdle(subscriber);
+  });
+
+  it('checks a framed value against the version that it names', async () => {
+    const id = await prepare('framed');
+    const foreign = writeSchemaId({ id: await register('elsewhere', {}) });
+    const own = writeSchemaId({ id });
+    const guid = writeSchemaId({ guid: hub.schemas.byId(id)!.guid });
+    const prefixed = (prefix: Buffer, text: string) => record(Buffer.concat([prefix, Buffer.from(text)]));
+    expect(await errorOf('framed', prefixed(own, GOOD), record(GOOD, [[HEADER, guid]]))).toBeNull();
+    expect((await fetchAll('framed')).map((each) => each[HEADER])).toEqual([undefined, guid]);
+    expect(await errorOf('framed', prefixed(own, BAD))).toContain('"temp"');
+    expect(await errorOf('framed', prefixed(foreign, GOOD))).toContain('not a version of subject');
+    expect(await errorOf('framed', record(GOOD, [[HEADER, foreign]]))).toContain('not a version of subject');
+    const both = [foreign, own].map((value) => [HEADER, value] as const);
+    expect(await errorOf('framed', record(GOOD, both))).toContain('repeated');
+    expect(await errorOf('framed', record('\0\0'))).toContain('not a schema ID');
+
+    const fields = [{ name: 'n', type: 'int' }];
+    const avro = writeSchemaId({
+      id: await register('framed', { type: 'record', name: 'R', fields }, 'AVRO'),
+    });
+    await request('DELETE', '/subjects/framed-value/versions/1');
+    expect(await errorOf('framed', prefixed(avro, '\x02'))).toBeNull();
+    expect(await errorOf('framed', prefixed(avro, ''))).toContain('does not match version 2');
+    expect(await errorOf('framed', prefixed(own, GOOD))).toContain('not a version of subject');
+    expect(await errorOf('framed', record(GOOD))).toContain('no JSON Schema');
+  });
+
+  it('accepts the retry of a stored batch after the schema has changed', async () => {
+    await prepare('retried');
+    const batch = recordBatch([record(GOOD)], { producer: { id: 7, epoch: 0, sequence: 0 } });
+    const first = await produce('retried', batch);
+    await request('DELETE', '/subjects/retried-value');
+    expect(await produce('retried', batch)).toEqual(first);
+    expect(await status('retried')).toMatchObject({ valid: 1, invalid: 0 });
+  });
+
+  it('validates compressed batches in a transaction', async () => {
+    await prepare('bank');
+    const brokers = [`127.0.0.1:${running.port('kafka')}`];
+    const producer = new kafkajs.Kafka({ brokers, logLevel: 0 }).producer({ transactionalId: 'bank' });
+    await producer.connect();
+    onTestFinished(() => producer.disconnect());
+    const transaction = await producer.transaction();
+    const send = (value: string) =>
+      transaction.send({ topic: 'bank', compression: kafkajs.CompressionTypes.GZIP, messages: [{ value }] });
+    await send(GOOD);
+    await expect(send(BAD)).rejects.toMatchObject({ type: 'INVALID_RECORD' });
+    await transaction.abort();
+    expect(await valuesOf(hub, 'bank-rejects')).toEqual([BAD]);
+    expect(await status('bank')).toMatchObject({ valid: 1, invalid: 1 });
+  });
+
+  it('answers HTTP with 422 and the field', async () => {
+    const id = await prepare('web');
+    const post = (value: object) => request('POST', '/api/v1/topics/web/records', { value });
+    expect(await post({ temp: 'hot' })).toMatchObject({
+      status: 422,
+      body: { error: { code: 'schema_mismatch', field: 'value.temp' } },
+    });
+    expect(await request('POST', '/api/v1/mqtt/publish', { topic: 'web/a', payload: BAD })).toMatchObject({
+      status: 422,
+      body: { error: { field: 'payload.temp' } },
+    });
+    expect((await post({ temp: 1 })).status).toBe(200);
+    expect(await fetchAll('web')).toEqual([{ value: '{"temp":1}', [HEADER]: writeSchemaId({ id }) }]);
+  });
+
+  it('keeps the order of embedded calls while a schema loads', async () => {
+    await prepare('app');
+    const client = createClient(hub, running.broker.messaging!);
+    let open = (): void => {};
+    const gate = new Promise<void>((resolve) => {
+      open = resolve;
+    });
+    const { loadReader } = hub.schemas;
+    const spies = [
+      vi.spyOn(hub.schemas, 'reader').mockReturnValue(undefined),
+      vi.spyOn(hub.schemas, 'loadReader').mockImplementation(async (id) => {
+        await gate;
+        for (const spy of spies) spy.mockRestore();
+        return loadReader.call(hub.schemas, id);
+      }),
+    ];
+    const calls = Promise.all([
+      client.publish('app/a', '{"temp":1}'),
+      client.publish('app/a', '', { retain: true }),
+      client.produce('app', { value: '{"temp":2}' }),
+      client.produce('app', { value: null }),
+    ]);
+    await eventually(() => expect(spies[1]).toHaveBeenCalled());
+    open();
+    const [published, cleared, [produced], [tombstone]] = await calls;
+    expect(published.offset).toBeLessThan(cleared.offset);
+    expect(produced!.offset).toBeLessThan(tombstone!.offset);
+    await expect(client.produce('app', { value: BAD })).rejects.toMatchObject({ code: 'schema_mismatch' });
+    await expect(client.publish('app/a', BAD)).rejects.toMatchObject({ code: 'schema_mismatch' });
+  });
+
+  it('validates delayed messages when they are accepted and when they are due', async () => {
+    await prepare('later');
+    const client = await mqtt();
+    expect(await publish(client, '$delayed/3600/later/a', { payload: BAD })).toBe(0x99);
+    const headers = Object.entries({ topic: 'later', due: `${clock.now() + HOUR_MS}` }).map(
+      ([name, value]) => [`polylog.delay.${name}`, Buffer.from(value)] as const,
+    );
+    const newer = await register('later', schemaOf('celsius'));
+    for (const payload of [GOOD, '{"celsius":1}']) {
+      expect(await publish(client, '$delayed/3600/later/a', { payload })).toBe(0);
+      expect(await errorOf(DELAY_TOPIC, record(payload, headers))).toBeNull();
+    }
+    expect(await errorOf(DELAY_TOPIC, record(BAD, headers))).toContain('does not match');
+    await request('DELETE', '/subjects/later-value/versions/1');
+    clock.skip(HOUR_MS);
+    await untilSummary(hub, { pending: 0, delivered: 2, dropped: 2 });
+    const delivered = { value: '{"celsius":1}', [HEADER]: writeSchemaId({ id: newer }) };
+    expect(await fetchAll('later')).toMatchObject([delivered, delivered]);
+    await eventually(async () =>
+      expect(await valuesOf(hub, 'later-rejects')).toEqual([BAD, BAD, GOOD, GOOD]),
+    );
+  });
+
+  it('keeps no message twice, and none in a validated topic', async () => {
+    await prepare('again');
+    await errorOf('again', record(BAD, [['polylog.reject.reason', Buffer.from('earlier')]]));
+    await create('loop', 'loop');
+    await errorOf('loop', record(BAD));
+    expect([await status('again'), await status('loop')]).toMatchObject([
+      { kept: 0, notKept: 1, lastNotKept: { reason: 'the message comes from a rejects topic' } },
+      { kept: 0, notKept: 1, lastNotKept: { reason: 'topic "loop" is validated itself' } },
+    ]);
+  });
+
+  it('gives retriable errors while the registry is unavailable', async () => {
+    await prepare('outage');
+    const spies = [
+      vi.spyOn(hub.schemas, 'isReady', 'get').mockReturnValue(false),
+      vi.spyOn(hub.schemas, 'catchUp').mockResolvedValue(false),
+    ];
+    const batches = [0, 1].map((sequence) =>
+      recordBatch([record(`{"temp":${sequence}}`)], { producer: { id: 8, epoch: 0, sequence } }),
+    );
+    const codesOf = async (...sent: Buffer[]) =>
+      (await produce('outage', ...sent)).map((each) => each.errorCode);
+    try {
+      expect(await codesOf(batches[0]!)).toEqual([ERROR_CODES.NOT_ENOUGH_REPLICAS]);
+      expect(await publish(await mqtt(), 'outage/a', { payload: GOOD })).toBe(0x83);
+      const old = await mqtt(4);
+      old.send(publishPacket('outage/a', { payload: GOOD }));
+      await old.closed;
+      expect((await request('POST', '/api/v1/topics/outage/records', { value: 1 })).status).toBe(503);
+      expect(
+        (await request('POST', '/api/v1/mqtt/publish', { topic: 'outage/a', payload: '1' })).status,
+      ).toBe(503);
+    } finally {
+      for (const spy of spies) spy.mockRestore();
+    }
+    expect(await codesOf(batches[1]!, ...batches)).toEqual([ERROR_CODES.NOT_ENOUGH_REPLICAS, 0, 0]);
+    expect(await valuesOf(hub, 'outage')).toEqual(['{"temp":0}', '{"temp":1}']);
+    expect(await status('outage')).toMatchObject({ invalid: 0, unavailable: 5 });
+  });
+});
+
+it('keeps a message only if its writer may write to the rejects topic, and shows failures only to readers', async () => {
+  const running = await startSecureHub(configOf('auth = ["plain"]', USERS_AND_RULES));
+  onTestFinished(() => running.stop());
+  const { prepare, status } = fixtureOf(running, 'root');
+  await prepare('plant');
+  const client = await connect(running.port('mqtt'), credentials('alice'));
+  expect(await publish(client, 'plant/bob/a', { payload: BAD })).toBe(0x87);
+  expect(await publish(client, 'plant/alice/a', { payload: BAD })).toBe(0x99);
+  expect(await status('plant')).toMatchObject({
+    invalid: 1,
+    lastFailure: { user: 'alice' },
+    lastNotKept: { reason: 'user "alice" may not write to topic "plant-rejects"' },
+  });
+  const rule = { effect: 'allow', kind: 'topic', prefixed: false } as const;
+  await running.hub.rules.add(TEST_ACTOR, [
+    { ...rule, user: 'alice', operations: ['write'], name: 'plant-rejects' },
+    { ...rule, user: 'bob', operations: ['describe'], name: 'plant' },
+  ]);
+  await publish(client, 'plant/alice/a', { payload: 'second' });
+  expect(await valuesOf(running.hub, 'plant-rejects')).toEqual(['second']);
+  expect(await status('plant', 'bob')).toMatchObject({ invalid: 2, lastFailure: null });
+});
