@@ -12,7 +12,7 @@ const REQUEST_BYTES = 8 * 1024;
 export const SMALL_BODY_BYTES = 64 * 1024;
 
 /** `reserved` is memory set aside for the response, so only the larger of the two counts. */
-type Use = 'head' | 'body' | 'response' | 'reserved';
+type Use = 'head' | 'body' | 'response' | 'reserved' | 'decoding';
 
 class ConnectionMemory {
   readonly account: BufferAccount;
@@ -80,7 +80,7 @@ class ConnectionMemory {
 
 export class RequestMemory {
   readonly #connection: ConnectionMemory;
-  readonly #bytes: Record<Use, number> = { head: 0, body: 0, response: 0, reserved: 0 };
+  readonly #bytes: Record<Use, number> = { head: 0, body: 0, response: 0, reserved: 0, decoding: 0 };
   #isEnded = false;
   #isInUse = false;
 
@@ -102,8 +102,8 @@ export class RequestMemory {
   }
 
   get #totalBytes(): number {
-    const { head, body, response, reserved } = this.#bytes;
-    return head + body + Math.max(response, reserved);
+    const { head, body, response, reserved, decoding } = this.#bytes;
+    return head + body + decoding + Math.max(response, reserved);
   }
 
   /** Whether the owner may take more memory. While it may not, its stalled connections are closed. */

@@ -1,7 +1,9 @@
-// Filters records by the fields of their JSON value, with an expression such as `battery < 20 and site.name = "Lyon"`.
+// Filters records by the fields of their JSON or decoded value, with an expression such as `battery < 20 and site.name = "Lyon"`.
+import { jsonScalar } from '../decoding/decoded-json.ts';
+import type { Decoder } from '../decoding/decoding.ts';
 import { AdminError } from '../http/errors.ts';
 import { countJsonValues } from '../http/json-limits.ts';
-import type { RecordCondition } from './filter.ts';
+import type { DecodingCondition, RecordCondition } from './filter.ts';
 
 const COMPARISONS_MAX = 16;
 /** Larger values never match, because parsing them would stall other clients. */
@@ -13,24 +15,74 @@ const COMPARISON = String.raw`\s*((?:${NAME})(?:\.(?:${NAME}))*)(?:\s*(==?|!=|<=
 const NUMBER = /^-?\d+(\.\d+)?(e[+-]?\d+)?$/i;
 const JSON_CONTAINER = /^\s*[{[]/;
 
-/** @param text the whole JSON text, which has the digits that parsing rounds away */
+const INTEGER = /^-?\d+$/;
+/** With decoding, a path that starts with this unquoted name refers to the key. */
+const KEY_PATH = /^\$key(\.|$)/;
+
+/** @param text the whole JSON text, which has the digits that parsing rounds away; empty for a decoded value */
 type FieldTest = (field: unknown, text: string) => boolean;
+
+interface Comparison {
+  readonly path: readonly string[];
+  readonly isKeyPath: boolean;
+  readonly test: FieldTest;
+}
+
+interface Document {
+  readonly root: unknown;
+  readonly text: string;
+}
 
 /** @throws AdminError `invalid_request` */
 export function fieldCondition(expression: string): RecordCondition {
   const comparisons = parse(expression);
   return ({ bytes, valueStart, valueEnd }) => {
-    if (valueStart < 0 || valueEnd - valueStart > VALUE_BYTES_MAX) return false;
-    const text = bytes.toString('utf8', valueStart, valueEnd);
-    const value = parseContainer(text);
-    return comparisons.every(({ path, test }) => {
-      const field = path.reduce(memberOf, value);
-      return field !== undefined && test(field, text);
-    });
+    const value = storedDocument(storedText(bytes, valueStart, valueEnd));
+    return comparisons.every((comparison) => holds(comparison, value));
   };
 }
 
-function parse(expression: string): { path: string[]; test: FieldTest }[] {
+/** Like {@link fieldCondition}, on the decoded key and value. A part that is not decoded is read as JSON. */
+export function decodedFieldCondition(expression: string, decoder: Decoder): DecodingCondition {
+  const comparisons = parse(expression);
+  const onValue = comparisons.filter(({ isKeyPath }) => !isKeyPath);
+  const onKey = comparisons
+    .filter(({ isKeyPath }) => isKeyPath)
+    .map((comparison) => ({ ...comparison, path: comparison.path.slice(1) }));
+  const allHold = (selected: readonly Comparison[], data: unknown, text: string): boolean => {
+    if (selected.length === 0) return true;
+    const document = data === undefined ? storedDocument(text) : { root: data, text: '' };
+    return selected.every((comparison) => holds(comparison, document));
+  };
+  return {
+    get isExhausted() {
+      return decoder.isExhausted;
+    },
+    test(cursor, partition) {
+      const keyText = onKey.length > 0 ? storedText(cursor.bytes, cursor.keyStart, cursor.keyEnd) : '';
+      const valueText = storedText(cursor.bytes, cursor.valueStart, cursor.valueEnd);
+      const isMatch = (key?: unknown, value?: unknown): boolean =>
+        allHold(onKey, key, keyText) && allHold(onValue, value, valueText);
+      const decoding = decoder.decode(cursor, partition);
+      return decoding?.then(({ key, value }) => isMatch(key?.data, value?.data)) ?? isMatch();
+    },
+  };
+}
+
+function storedText(bytes: Buffer, start: number, end: number): string {
+  return start < 0 || end - start > VALUE_BYTES_MAX ? '' : bytes.toString('utf8', start, end);
+}
+
+function storedDocument(text: string): Document {
+  return { root: parseContainer(text), text };
+}
+
+function holds({ path, test }: Comparison, { root, text }: Document): boolean {
+  const field = path.reduce(memberOf, root);
+  return field !== undefined && test(text === '' ? jsonScalar(field) : field, text);
+}
+
+function parse(expression: string): Comparison[] {
   const pattern = new RegExp(COMPARISON, 'iy');
   const comparisons = [];
   do {
@@ -40,6 +92,7 @@ function parse(expression: string): { path: string[]; test: FieldTest }[] {
     if (comparisons.length === COMPARISONS_MAX) throw invalid(`has more than ${COMPARISONS_MAX} comparisons`);
     comparisons.push({
       path: path.match(new RegExp(NAME, 'g'))!.map(unquote),
+      isKeyPath: KEY_PATH.test(path),
       test: operator === undefined ? () => true : fieldTest(operator, literal!),
     });
   } while (pattern.lastIndex < expression.length);
@@ -50,14 +103,20 @@ function parse(expression: string): { path: string[]; test: FieldTest }[] {
 function fieldTest(operator: string, literal: string): FieldTest {
   const string = unquote(literal);
   const number = NUMBER.test(literal) ? Number(literal) : undefined;
-  const isRounded = /^-?\d+$/.test(literal) && !Number.isSafeInteger(number);
+  const isRounded = INTEGER.test(literal) && !Number.isSafeInteger(number);
+  /** Comparisons between a bigint and a number are exact. */
+  const exact = isRounded ? BigInt(literal) : number;
   const equals: FieldTest = (field, text) => {
     if (typeof field === 'string') return field === string;
-    if (typeof field === 'number') return field === number && (!isRounded || text.includes(literal));
+    if (typeof field === 'bigint') return order(field) === 0;
+    if (typeof field === 'number')
+      return field === number && (!isRounded || text === '' || text.includes(literal));
     return (field === null || typeof field === 'boolean') && String(field) === literal;
   };
   /** NaN if the field and the literal have different types. */
   const order = (field: unknown): number => {
+    if (exact !== undefined && typeof field === 'bigint')
+      return Number(field > exact) - Number(field < exact);
     if (number !== undefined) return typeof field === 'number' ? field - number : Number.NaN;
     return typeof field === 'string' ? Number(field > string) - Number(field < string) : Number.NaN;
   };
@@ -97,7 +156,11 @@ function parseContainer(text: string): unknown {
 }
 
 function memberOf(value: unknown, name: string): unknown {
-  const hasMember = typeof value === 'object' && value !== null && Object.hasOwn(value, name);
+  const hasMember =
+    typeof value === 'object' &&
+    value !== null &&
+    !(value instanceof Uint8Array) &&
+    Object.hasOwn(value, name);
   return hasMember ? (value as Record<string, unknown>)[name] : undefined;
 }
 

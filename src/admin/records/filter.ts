@@ -5,6 +5,13 @@ import { isPrivateAttribute } from '../../../protocols/private-attributes.ts';
 
 export type RecordCondition = (cursor: RecordCursor) => boolean;
 
+/** A condition that may have to decode the record. Its promise does not depend on the cursor, and does not reject. */
+export interface DecodingCondition {
+  /** Whether the request has used up its decoding time. */
+  readonly isExhausted: boolean;
+  test(cursor: RecordCursor, partition: number): boolean | Promise<boolean>;
+}
+
 /** Matches `name` or `name=value` among the headers that a Kafka consumer receives, which include `mqtt.*`. */
 export function headerCondition(text: string): RecordCondition {
   const equalsIndex = text.indexOf('=');
@@ -26,12 +33,15 @@ export class RecordFilter {
   readonly #key: Buffer | undefined;
   readonly #substring: Buffer | undefined;
   readonly #conditions: readonly RecordCondition[];
+  readonly #decoding: DecodingCondition | undefined;
 
   constructor(
     key: Buffer | undefined,
     substring: Buffer | undefined,
     conditions: readonly RecordCondition[] = [],
+    decoding?: DecodingCondition,
   ) {
+    this.#decoding = decoding;
     this.#conditions = conditions;
     this.#key = key;
     this.#substring = substring?.length === 0 ? undefined : substring;
@@ -45,8 +55,17 @@ export class RecordFilter {
     return this.#substring === undefined || storedBytes.includes(this.#substring);
   }
 
-  /** Tests the cursor's current record. */
-  matches(cursor: RecordCursor): boolean {
+  /** Whether a search should stop, because the request has used up its decoding time. */
+  get isExhausted(): boolean {
+    return this.#decoding?.isExhausted === true;
+  }
+
+  /** Tests the cursor's current record. Returns a promise only if the record has to be decoded. */
+  matches(cursor: RecordCursor, partition: number): boolean | Promise<boolean> {
+    return this.#matchesStored(cursor) && (this.#decoding?.test(cursor, partition) ?? true);
+  }
+
+  #matchesStored(cursor: RecordCursor): boolean {
     const { bytes, keyStart, keyEnd, valueStart, valueEnd } = cursor;
     const key = this.#key;
     if (key !== undefined) {

@@ -2,6 +2,7 @@
 
 import * as z from 'zod';
 import type { Partition, RecordCursor, RecordRange } from '../../../protocols/port/index.ts';
+import { openDecoder } from '../decoding/open-decoder.ts';
 import { requireAccess } from '../http/access.ts';
 import { AdminError } from '../http/errors.ts';
 import { type HttpServer, sendStream } from '../http/http-server.ts';
@@ -20,7 +21,8 @@ const recordWithBatchSchema = z
   })
   .meta({ id: 'RecordInBatch', description: 'A record and its batch.' });
 
-export function recordRoute(server: HttpServer, { hub }: AdminTarget, limits: RequestLimits): void {
+export function recordRoute(server: HttpServer, target: AdminTarget, limits: RequestLimits): void {
+  const { hub } = target;
   server.get('/api/v1/topics/:topic/records/:partition/:offset', {
     config: {
       role: 'user',
@@ -60,6 +62,7 @@ export function recordRoute(server: HttpServer, { hub }: AdminTarget, limits: Re
         await requireCurrentTopic(hub, params.topic, params.partition),
         params.partition,
       );
+      const decoder = await openDecoder(target, limits, request, params.topic, query);
       const reader = new RecordReader(hub, limits, request, reply.raw);
       const range = await readRangeAt(reader, partition, params.offset);
       try {
@@ -71,10 +74,12 @@ export function recordRoute(server: HttpServer, { hub }: AdminTarget, limits: Re
           if (bytes === undefined) return reply.code(204).send(null);
           return sendStream(reply, 'application/octet-stream', bytes);
         }
+        const members = (await decoder?.members(cursor, params.partition)) ?? '';
+        quota.charge(members.length);
         return sendStream(
           reply,
           'application/json; charset=utf-8',
-          Buffer.from(recordWithBatchJson(cursor, partition, query)),
+          Buffer.from(recordWithBatchJson(cursor, partition, query, members)),
         );
       } finally {
         range.release?.();
@@ -125,12 +130,19 @@ function recordWithBatchJson(
   cursor: RecordCursor,
   { topic, partition }: Partition,
   { keyEncoding = 'base64', valueEncoding = 'base64', valueBytesMax }: Parameters<typeof recordJson>[3],
+  members: string,
 ): string {
-  const record = recordJson(cursor, JSON.stringify(topic), partition, {
-    keyEncoding,
-    valueEncoding,
-    valueBytesMax,
-  });
+  const record = recordJson(
+    cursor,
+    JSON.stringify(topic),
+    partition,
+    {
+      keyEncoding,
+      valueEncoding,
+      valueBytesMax,
+    },
+    members,
+  );
   const batch = {
     baseOffset: cursor.batchBaseOffset,
     lastOffset: cursor.batchLastOffset,

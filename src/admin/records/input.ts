@@ -36,6 +36,8 @@ const OUTPUT_FIELDS = {
   sequence: ignoredField,
   transactional: ignoredField,
   mqtt: ignoredField,
+  decodedKey: ignoredField,
+  decodedValue: ignoredField,
 };
 
 export const recordInputSchema = z

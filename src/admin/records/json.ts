@@ -4,6 +4,7 @@
 import { isUtf8 } from 'node:buffer';
 import * as z from 'zod';
 import type { RecordCursor } from '../../../protocols/port/index.ts';
+import { decodedSchema, decodeQuery } from '../decoding/decoding.ts';
 import { truncatedEnd } from '../http/byte-text.ts';
 import { jsonLine } from '../http/json-text.ts';
 import { count, integerQuery, milliseconds } from '../http/schemas.ts';
@@ -17,6 +18,7 @@ export const encodingQueries = {
   }),
   valueEncoding: byteEncoding.optional().meta({ description: 'Preferred value encoding; see keyEncoding.' }),
   valueBytesMax: integerQuery(0, 2 ** 31, 'Truncates longer values, and reports their size in `valueBytes`.'),
+  decode: decodeQuery,
 };
 
 const outputEncoding = byteEncoding
@@ -65,6 +67,8 @@ export const recordSchema = z
       })
       .optional()
       .meta({ description: 'Present if the record was published over MQTT.' }),
+    decodedKey: decodedSchema.optional(),
+    decodedValue: decodedSchema.optional(),
   })
   .meta({
     id: 'Record',
@@ -117,12 +121,16 @@ export interface RecordEncodings {
   readonly valueBytesMax?: number | undefined;
 }
 
-/** Serializes the cursor's current record. `topicJson` is the topic name as a JSON string. */
+/**
+ * Serializes the cursor's current record. `topicJson` is the topic name as a JSON string.
+ * @param members further members, each preceded by a comma
+ */
 export function recordJson(
   cursor: RecordCursor,
   topicJson: string,
   partition: number,
   { keyEncoding, valueEncoding, valueBytesMax = Number.POSITIVE_INFINITY }: RecordEncodings,
+  members = '',
 ): string {
   const { bytes, valueStart, valueEnd } = cursor;
   const outputEnd = truncatedEnd(bytes, valueStart, valueEnd, valueBytesMax);
@@ -134,7 +142,7 @@ export function recordJson(
     `"timestampMs":${cursor.timestampMs},"timestampType":"${timestampType}",` +
     `${bytesJson('key', bytes, cursor.keyStart, cursor.keyEnd, keyEncoding)},` +
     `${bytesJson('value', bytes, valueStart, outputEnd, valueEncoding)},${valueBytes}${headerCount}` +
-    `"headers":[${headersJson(cursor)}]${producerJson(cursor)}${attributesJson(cursor)}}`
+    `"headers":[${headersJson(cursor)}]${producerJson(cursor)}${attributesJson(cursor)}${members}}`
   );
 }
 

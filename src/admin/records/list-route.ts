@@ -7,6 +7,8 @@ import type { Hub, Partition, TopicView, Visibility } from '../../../protocols/p
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
 import type { HttpAuthenticator } from '../auth/authenticator.ts';
 import { isStillAdmitted } from '../auth/guard.ts';
+import type { Decoder } from '../decoding/decoding.ts';
+import { openDecoder } from '../decoding/open-decoder.ts';
 import { requireAccess } from '../http/access.ts';
 import { textToBytes } from '../http/byte-text.ts';
 import { AdminError } from '../http/errors.ts';
@@ -18,7 +20,7 @@ import { errorResponses, integerQuery, partitionsQuery, topicParam } from '../ht
 import type { AdminTarget } from '../http/target.ts';
 import { requireCurrentTopic, requirePartition, selectPartitions } from '../topics/errors.ts';
 import { type PartitionSpan, readRecordCursor } from './cursor.ts';
-import { fieldCondition } from './field-condition.ts';
+import { decodedFieldCondition, fieldCondition } from './field-condition.ts';
 import { headerCondition, type RecordCondition, RecordFilter } from './filter.ts';
 import { encodingQueries } from './json.ts';
 import { RecordMerge } from './merge.ts';
@@ -58,7 +60,8 @@ export const filterQueries = {
     .optional()
     .meta({ description: "Filters by the record's MQTT topic." }),
   where: z.string().min(1).max(FILTER_LENGTH_MAX).optional().meta({
-    description: 'Filters by the fields of a JSON value, such as `battery < 20 and site.name = Lyon`.',
+    description:
+      'Filters by the fields of a JSON or decoded value, such as `battery < 20 and site.name = Lyon`.',
   }),
   isolation: z
     .enum(['read_committed', 'read_uncommitted'])
@@ -150,7 +153,8 @@ export function recordRoutes(
         release();
       });
       const topic = await requireCurrentTopic(hub, request.params.topic, request.query.partition);
-      const filter = createRecordFilter(query, topic.name, target);
+      const decoder = await openDecoder(target, limits, request, topic.name, query);
+      const filter = createRecordFilter(query, topic.name, target, decoder);
       const bounds = parseBounds(query, hub.clock.now());
       const spans = await resolveSpans(topic, query, bounds);
       const bytesMax = scanBudget(query, topic, spans.length);
@@ -173,6 +177,7 @@ export function recordRoutes(
         limit: query.limit ?? Number.POSITIVE_INFINITY,
         counters: server.counters,
         encodings: query,
+        decoder,
         onChunk: reportHeld,
         isAuthorized: () =>
           isStillAdmitted(auth, request) && hub.access.allows(principal, 'read', 'topic', topic.name),
@@ -191,14 +196,17 @@ export function createRecordFilter(
   query: Pick<RecordsQuery, 'key' | 'contains' | 'keyEncoding' | 'header' | 'mqttFilter' | 'where'>,
   topic: string,
   target: AdminTarget,
+  decoder: Decoder | undefined,
 ): RecordFilter {
   const { key, contains, keyEncoding, header, mqttFilter, where } = query;
   const keyBytes =
     key === undefined ? undefined : textToBytes(key, keyEncoding === 'base64' ? 'base64' : 'utf8', 'key');
   const conditions = header === undefined ? [] : [headerCondition(header)];
   if (mqttFilter !== undefined) conditions.push(mqttCondition(mqttFilter, topic, target));
-  if (where !== undefined) conditions.push(fieldCondition(where));
-  return new RecordFilter(keyBytes, contains === undefined ? undefined : Buffer.from(contains), conditions);
+  if (where !== undefined && decoder === undefined) conditions.push(fieldCondition(where));
+  const decoding = where === undefined ? undefined : decoder && decodedFieldCondition(where, decoder);
+  const substring = contains === undefined ? undefined : Buffer.from(contains);
+  return new RecordFilter(keyBytes, substring, conditions, decoding);
 }
 
 function mqttCondition(filter: string, topic: string, { messaging }: AdminTarget): RecordCondition {

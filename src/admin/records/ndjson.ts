@@ -2,6 +2,7 @@
 
 import * as z from 'zod';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
+import type { Decoder } from '../decoding/decoding.ts';
 import type { HttpCounters } from '../http/counters.ts';
 import { AdminError } from '../http/errors.ts';
 import { count } from '../http/schemas.ts';
@@ -53,6 +54,7 @@ export interface RecordLinesOptions {
   /** Maximum records to return. */
   readonly limit: number;
   readonly encodings: RecordEncodings;
+  readonly decoder?: Decoder | undefined;
   /** Checked before each chunk, because a slow client can keep a read open indefinitely. */
   isAuthorized(): boolean;
   /** Called with the length of each chunk, before it is sent. */
@@ -62,7 +64,7 @@ export interface RecordLinesOptions {
 
 /** Yields chunks of lines. */
 export async function* recordLines(options: RecordLinesOptions): AsyncGenerator<string, void> {
-  const { merge, budget, limit } = options;
+  const { merge, budget, limit, decoder } = options;
   const topicJson = JSON.stringify(options.topic);
   let records = 0;
   let chunk = '';
@@ -73,10 +75,13 @@ export async function* recordLines(options: RecordLinesOptions): AsyncGenerator<
         error = new AdminError('forbidden', 'access was revoked');
         break;
       }
-      chunk += `${recordJson(source.cursor, topicJson, source.partition.partition, options.encodings)}\n`;
+      const { partition } = source.partition;
+      const decoding = decoder?.members(source.cursor, partition);
+      const members = decoding === undefined ? '' : await decoding;
+      chunk += `${recordJson(source.cursor, topicJson, partition, options.encodings, members)}\n`;
       records++;
       options.counters.recordsDelivered++;
-      if (records === limit) {
+      if (records === limit || decoder?.isExhausted) {
         merge.stop();
         break;
       }

@@ -37,6 +37,8 @@ export class RecordSource {
   readonly #reader: Pick<RecordReader, 'readToBuffer'>;
   #range: RecordRange | undefined;
   #isInBatch = false;
+  /** The filter's result for the record at `offset`, while it is being decoded. */
+  #pendingMatch: Promise<boolean> | undefined;
 
   constructor(
     partition: Partition,
@@ -92,6 +94,7 @@ export class RecordSource {
     const budget = this.#budget;
     const isReload = this.state === 'record';
     this.state = 'searching';
+    if (this.#pendingMatch !== undefined && (await this.#awaitMatches())) return;
     for (let reads = 1; this.offset < this.end; reads++) {
       // Cached reads resolve without I/O and would starve the event loop.
       if (reads % READS_PER_YIELD === 0) await nextTurn();
@@ -111,6 +114,7 @@ export class RecordSource {
         this.cursor.reset(range);
         this.#isInBatch = false;
         if (this.#nextInRange() || this.hasEnded) return;
+        if (this.#pendingMatch !== undefined && (await this.#awaitMatches())) return;
       } else {
         range.release?.();
         this.offset = nextOffset;
@@ -130,6 +134,24 @@ export class RecordSource {
     range.release?.();
   }
 
+  /** Continues the search in the buffer. Returns false if it needs another read. */
+  async #awaitMatches(): Promise<boolean> {
+    while (this.#pendingMatch !== undefined) {
+      const isMatch = await this.#pendingMatch;
+      this.#pendingMatch = undefined;
+      if (isMatch) {
+        this.state = 'record';
+        return true;
+      }
+      if (++this.offset >= this.end) this.#end();
+      // Checked only after a record is passed, so that every response makes progress.
+      if (this.hasEnded || this.#filter.isExhausted || this.#budget.isCancelled) return true;
+      // The merge may have evicted the buffer meanwhile.
+      if (this.isLoaded && this.#nextInRange()) return true;
+    }
+    return this.hasEnded;
+  }
+
   #nextInRange(): boolean {
     const { cursor } = this;
     while (this.#isInBatch || cursor.nextBatch()) {
@@ -141,11 +163,13 @@ export class RecordSource {
           this.#end();
           return false;
         }
-        if (!this.#filter.matches(cursor)) continue;
+        const match = this.#filter.matches(cursor, this.partition.partition);
+        if (match === false) continue;
         this.offset = offset;
         this.timestampMs = cursor.timestampMs;
-        this.state = 'record';
-        return true;
+        if (match === true) this.state = 'record';
+        else this.#pendingMatch = match;
+        return match === true;
       }
       this.#isInBatch = false;
     }

@@ -6,6 +6,7 @@ import type { TopicView } from '../../../protocols/port/index.ts';
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
 import type { HttpAuthenticator } from '../auth/authenticator.ts';
 import { isStillAdmitted } from '../auth/guard.ts';
+import { openDecoder } from '../decoding/open-decoder.ts';
 import { requireAccess } from '../http/access.ts';
 import { AdminError } from '../http/errors.ts';
 import { type HttpServer, sendStream } from '../http/http-server.ts';
@@ -103,7 +104,8 @@ export function tailRoute(
       const quota = admitRead(hub, principal, reply.raw);
       reply.raw.once('close', limits.tails.acquire(principal));
       const topic = await requireCurrentTopic(hub, request.params.topic, request.query.partition);
-      const filter = createRecordFilter(query, topic.name, target);
+      const decoder = await openDecoder(target, limits, request, topic.name, query);
+      const filter = createRecordFilter(query, topic.name, target, decoder);
       const position = await startPosition(topic, query, headers['last-event-id']);
       const currentTopic = refreshTopic(topic, position, query.partition === undefined);
       const output = new PassThrough();
@@ -120,6 +122,7 @@ export function tailRoute(
           isAuthorized: () =>
             isStillAdmitted(auth, request) && hub.access.allows(principal, 'read', 'topic', topic.name),
           encodings: query,
+          decoder,
           quota,
           onHeld: (bytes) => memoryOf(request).hold('response', bytes + reply.raw.writableLength),
           counters: server.counters,

@@ -11,6 +11,7 @@ import type {
   Timer,
   TopicView,
 } from '../../../protocols/port/index.ts';
+import type { Decoder } from '../decoding/decoding.ts';
 import type { HttpCounters } from '../http/counters.ts';
 import type { RecordFilter } from '../records/filter.ts';
 import { type RecordEncodings, recordJson } from '../records/json.ts';
@@ -29,6 +30,7 @@ export interface TailOptions {
   readonly visibility: 'lastStable' | 'highWatermark';
   readonly filter: RecordFilter;
   readonly encodings: RecordEncodings;
+  readonly decoder?: Decoder | undefined;
   readonly overflow: 'drop' | 'wait';
   readonly rateLimit: TailRateLimiter;
   readonly quota: ReadQuota;
@@ -128,7 +130,7 @@ export class Tail {
     this.#tailers.set(partitionIndex, tailer);
   }
 
-  /** Returns a promise to apply backpressure in `wait` mode. */
+  /** Returns a promise to apply backpressure in `wait` mode, and while decoding. */
   #sendRange(partition: number, cursor: RecordCursor, range: RecordRange): void | Promise<void> {
     // The next tick ends the tail. The position stays, so that a client can resume from it.
     if (!this.#checkAccess()) return range.release?.();
@@ -138,7 +140,7 @@ export class Tail {
       cursor.reset(NO_RECORDS);
       range.release?.();
     };
-    if (this.#options.overflow === 'wait')
+    if (this.#options.overflow === 'wait' || this.#options.decoder !== undefined)
       return this.#sendWithBackpressure(partition, cursor, range).finally(release);
     try {
       this.#sendOrDrop(partition, cursor, range);
@@ -161,14 +163,31 @@ export class Tail {
     let text = '';
     this.#waitingBytes += range.end - range.start;
     this.reportHeld();
-    while (this.#nextMatch(partition, cursor)) {
-      while (!this.#isEnded && !this.#canSend(text.length)) {
-        this.#write(text);
-        text = '';
+    const { overflow, decoder } = this.#options;
+    // Other partitions send events during a wait, and their event IDs must not cover unsent records.
+    const flush = (): void => {
+      this.#write(text);
+      text = '';
+    };
+    while (!this.#isEnded) {
+      const match = this.#nextMatch(partition, cursor);
+      if (match === false) break;
+      if (match !== true) {
+        flush();
+        if (!(await match)) continue;
+      }
+      if (overflow === 'drop' && !this.#canSend(text.length)) {
+        this.#dropRecord(partition, cursor);
+        continue;
+      }
+      const decoding = decoder?.members(cursor, partition);
+      if (decoding !== undefined) flush();
+      const members = decoding === undefined ? '' : await decoding;
+      while (overflow === 'wait' && !this.#isEnded && !this.#canSend(text.length)) {
+        flush();
         await this.#waitForCapacity();
       }
-      if (this.#isEnded) break;
-      text += this.#recordEvent(partition, cursor);
+      if (!this.#isEnded) text += this.#recordEvent(partition, cursor, members);
     }
     this.#waitingBytes -= range.end - range.start;
     if (!this.#isEnded) {
@@ -184,12 +203,14 @@ export class Tail {
     onHeld(this.#waitingBytes + 2 * (output.writableLength + output.readableLength));
   }
 
-  #nextMatch(partition: number, cursor: RecordCursor): boolean {
+  /** Returns a promise if the filter has to decode the record at which the cursor stopped. */
+  #nextMatch(partition: number, cursor: RecordCursor): boolean | Promise<boolean> {
     const { position, filter } = this.#options;
     const from = position.get(partition) ?? 0;
     for (;;) {
       while (cursor.nextRecord()) {
-        if (cursor.offset >= from && filter.matches(cursor)) return true;
+        const match = cursor.offset >= from && filter.matches(cursor, partition);
+        if (match !== false) return match;
       }
       if (!cursor.nextBatch()) return false;
     }
@@ -204,12 +225,12 @@ export class Tail {
     );
   }
 
-  #recordEvent(partition: number, cursor: RecordCursor): string {
+  #recordEvent(partition: number, cursor: RecordCursor, members = ''): string {
     const { position, encodings, rateLimit, counters } = this.#options;
     const droppedEvent = this.#droppedEvent();
     position.set(partition, cursor.offset + 1);
     counters.recordsDelivered++;
-    const data = recordJson(cursor, this.#topicJson, partition, encodings);
+    const data = recordJson(cursor, this.#topicJson, partition, encodings, members);
     rateLimit.spend(data.length);
     // A waiting tail polls the quota.
     this.#options.quota.charge(data.length, () => {});

@@ -19,10 +19,13 @@ Examples:
   polylog consume orders end --follow           new records, until Ctrl-C
   polylog consume 'plant/+/temp' -n 5           the first five records that match an MQTT filter
   polylog consume orders --value json | jq .value.price
+  polylog consume orders --decode | jq .decodedValue.data
+  polylog consume 'spBv1.0/#' --where 'values.Temperature > 20' --format '%k %v'
   polylog consume orders --group billing        resume from the group's offsets and commit the printed records
   polylog consume orders --format '%p %o %k %v'
 
 Prints one JSON object per line. In --format: %t topic, %p partition, %o offset, %T timestamp, %k key, %v value, %h headers, %%.
+With --decode, %k and %v are the decoded JSON.
 `;
 
 const TAIL_EXAMPLES = [
@@ -90,6 +93,13 @@ function addReadCommand(
     .option('-c, --limit <records>', 'maximum number of records', parsePositiveInteger)
     .option('--match <key>', 'only records with exactly this key')
     .option('--contains <text>', 'only records with this text in key or value')
+    .addOption(
+      new Option(
+        '--where <condition>',
+        'only records whose fields match, such as "battery < 20"; implies --decode',
+      ).implies({ decode: true }),
+    )
+    .option('--decode', 'decode registered schemas and Sparkplug B')
     .option('--uncommitted', 'include records of open and aborted transactions')
     .addOption(new Option('--key <encoding>', 'key encoding').choices(FORMATS).default('text'))
     .addOption(new Option('--value <encoding>', 'value encoding').choices(FORMATS).default('text'))

@@ -7,7 +7,7 @@ import { queryString } from '../subcommands.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { Progress } from '../terminal/progress.ts';
 import type { Range } from './range.ts';
-import { recordPrinter } from './record-printer.ts';
+import { decodedForm, recordPrinter } from './record-printer.ts';
 
 export interface ConsumeOptions extends AdminOptions {
   readonly partition?: number;
@@ -21,6 +21,8 @@ export interface ConsumeOptions extends AdminOptions {
   readonly format?: string;
   readonly match?: string;
   readonly contains?: string;
+  readonly where?: string;
+  readonly decode?: boolean;
   readonly uncommitted?: boolean;
 }
 
@@ -63,7 +65,7 @@ export class Consumer {
     this.#options = options;
     this.#io = io;
     this.#selection = selection;
-    this.#formatLine = recordPrinter(options);
+    this.#formatLine = recordPrinter(options, (text) => io.err(text));
     // Show progress only when the output is redirected.
     this.#progress = new Progress(io.columns === undefined ? io : {});
     this.#remainingRecords = options.limit ?? Number.POSITIVE_INFINITY;
@@ -227,12 +229,14 @@ export class Consumer {
   }
 
   get #filterParameters(): Readonly<Record<string, string | undefined>> {
-    const { match, contains, uncommitted, key, value } = this.#options;
+    const { match, contains, where, uncommitted, key, value } = this.#options;
     const keyEncoding = ENCODINGS[key];
     return {
       // The API applies keyEncoding to the key filter too.
       key: match !== undefined && keyEncoding === 'base64' ? Buffer.from(match).toString('base64') : match,
       contains,
+      where,
+      decode: this.#options.decode === true ? decodedForm(this.#options) : undefined,
       mqttFilter: this.#selection.mqttFilter,
       isolation: uncommitted === true ? 'read_uncommitted' : undefined,
       keyEncoding,

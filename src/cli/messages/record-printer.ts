@@ -7,7 +7,14 @@ interface PrintOptions {
   readonly format?: string;
 }
 
+interface Decoded {
+  readonly text?: string;
+  readonly error?: string;
+}
+
 interface PrintedRecord {
+  readonly decodedKey?: Decoded;
+  readonly decodedValue?: Decoded;
   readonly topic: string;
   readonly partition: number;
   readonly offset: number;
@@ -23,10 +30,25 @@ interface PrintedRecord {
   }[];
 }
 
-/** Returns a function that converts an API line to a newline-terminated output line. */
-export function recordPrinter({ key, value, format }: PrintOptions): (line: string) => string | Buffer {
-  const isHex = key === 'hex' || value === 'hex';
-  if (!isHex && format === undefined) return (line) => `${line}\n`;
+function isPassedThrough({ key, value, format }: PrintOptions): boolean {
+  return key !== 'hex' && value !== 'hex' && format === undefined;
+}
+
+/** The API's `decode` parameter. Lines that are parsed here need text, because parsing would round large integers. */
+export function decodedForm(options: PrintOptions): 'json' | 'text' {
+  return isPassedThrough(options) ? 'json' : 'text';
+}
+
+/**
+ * Returns a function that converts an API line to a newline-terminated output line.
+ * @param warn receives the decoding errors that a template cannot show
+ */
+export function recordPrinter(
+  options: PrintOptions,
+  warn: (text: string) => void,
+): (line: string) => string | Buffer {
+  if (isPassedThrough(options)) return (line) => `${line}\n`;
+  const { key, value, format } = options;
   return (line) => {
     const record = JSON.parse(line) as PrintedRecord;
     if (key === 'hex') {
@@ -37,10 +59,24 @@ export function recordPrinter({ key, value, format }: PrintOptions): (line: stri
       record.value = toHex(record.value, record.valueEncoding);
       record.valueEncoding = record.value === null ? null : 'hex';
     }
-    return format === undefined
-      ? `${JSON.stringify(record)}\n`
-      : renderTemplate(record, format, { key, value });
+    if (format === undefined) return `${recordJson(record)}\n`;
+    const { topic, partition, offset, decodedKey, decodedValue } = record;
+    for (const [part, decoded] of Object.entries({ key: decodedKey, value: decodedValue }))
+      if (decoded?.error !== undefined)
+        warn(`Cannot decode the ${part} at offset ${offset} of ${topic}:${partition}: ${decoded.error}\n`);
+    return renderTemplate(record, format, { key, value });
   };
+}
+
+/** Embeds each decoded text as `data`, as in a line that is passed through. */
+function recordJson({ decodedKey, decodedValue, ...record }: PrintedRecord): string {
+  let json = JSON.stringify(record).slice(0, -1);
+  for (const [name, decoded] of Object.entries({ decodedKey, decodedValue })) {
+    if (decoded === undefined) continue;
+    const { text, ...description } = decoded;
+    json += `,"${name}":${JSON.stringify(description).slice(0, -1)}${text === undefined ? '' : `,"data":${text}`}}`;
+  }
+  return `${json}}`;
 }
 
 function toHex(value: unknown, encoding: string | null): string | null {
@@ -58,10 +94,10 @@ const PLACEHOLDERS: Readonly<
   '%p': ({ partition }) => String(partition),
   '%o': ({ offset }) => String(offset),
   '%T': ({ timestampMs }) => String(timestampMs),
-  '%k': ({ key, keyEncoding }, options) =>
-    options.key === 'base64' ? toText(key) : toBytes(key, keyEncoding),
-  '%v': ({ value, valueEncoding }, options) =>
-    options.value === 'base64' ? toText(value) : toBytes(value, valueEncoding),
+  '%k': ({ key, keyEncoding, decodedKey }, options) =>
+    decodedKey?.text ?? (options.key === 'base64' ? toText(key) : toBytes(key, keyEncoding)),
+  '%v': ({ value, valueEncoding, decodedValue }, options) =>
+    decodedValue?.text ?? (options.value === 'base64' ? toText(value) : toBytes(value, valueEncoding)),
   '%h': ({ headers }) =>
     concat(
       headers.flatMap(({ name, value, valueEncoding }, index) => [

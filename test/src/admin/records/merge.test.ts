@@ -5,7 +5,7 @@ import { Readable } from 'node:stream';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { ATTRIBUTE, encodeAttributes } from '../../../../protocols/mqtt/records/record-mapping.ts';
 import type { Partition, ReadOptions } from '../../../../protocols/port/index.ts';
-import { RecordFilter } from '../../../../src/admin/records/filter.ts';
+import { type DecodingCondition, RecordFilter } from '../../../../src/admin/records/filter.ts';
 import { RecordMerge } from '../../../../src/admin/records/merge.ts';
 import { recordLines } from '../../../../src/admin/records/ndjson.ts';
 import { type ReadBudget, RecordSource } from '../../../../src/admin/records/source.ts';
@@ -40,6 +40,7 @@ async function readAll(
   name: string,
   bounds: { readonly heldBytesMax: number; readonly bytesMax: number },
   contains?: string,
+  decoding?: DecodingCondition,
 ): Promise<{ readonly records: string[]; readonly heldBytes: number; readonly pages: number }> {
   const { partitions } = admin.hub.topics.get(name)!;
   const records: string[] = [];
@@ -49,7 +50,12 @@ async function readAll(
   while (spans.length > 0) {
     pages++;
     const budget: ReadBudget = { bytesLeft: bounds.bytesMax, heldBytes: 0, isCancelled: false };
-    const filter = new RecordFilter(undefined, contains === undefined ? undefined : Buffer.from(contains));
+    const filter = new RecordFilter(
+      undefined,
+      contains === undefined ? undefined : Buffer.from(contains),
+      [],
+      decoding,
+    );
     const shared = { upTo: 'highWatermark', filter, readBytes: 1, budget, reader } as const;
     const sources = spans.map(
       (span) =>
@@ -103,6 +109,20 @@ describe('many partitions with large batches', () => {
     expect(search.records).toEqual(['7:2', '7:3']);
     expect(search.pages).toBeGreaterThan(2);
   });
+
+  it.each([false, true])(
+    'waits for a filter that decodes, with its time used up: %s',
+    async (isExhausted) => {
+      const { records } = await readAll('large', UNLIMITED);
+      const decoding: DecodingCondition = {
+        isExhausted,
+        test: ({ offset }) => Promise.resolve(offset % 3 === 1),
+      };
+      const search = await readAll('large', { ...UNLIMITED, heldBytesMax: 100_000 }, undefined, decoding);
+      expect(search.records).toEqual(records.filter((position) => /:[14]$/.test(position)));
+      expect(search.pages > 1).toBe(isExhausted);
+    },
+  );
 });
 
 describe('transactions', () => {

@@ -1,0 +1,199 @@
+// Finds Sparkplug birth messages in one partition. The index covers one contiguous range of offsets, which it extends on
+// demand, so a birth that it returns is the latest one before the record. Calls must not overlap.
+import type { Hub, Partition, RecordCursor } from '../../../protocols/port/index.ts';
+import { nextTurn } from '../../../storage/base/event-loop.ts';
+
+/** Limits the backward search in one partition. */
+const SEARCHED_BYTES_MAX = 64 * 1024 * 1024;
+/** Across a larger gap between two records, the index starts again at the later one. */
+const GAP_BYTES_MAX = 16 * 1024 * 1024;
+/** The backward search reads windows of offsets, which grow until they have about this size. */
+const WINDOW_BYTES = 2 * 1024 * 1024;
+const FIRST_WINDOW_OFFSETS = 16;
+const READ_BYTES = 256 * 1024;
+/** The search ends at a larger batch. */
+const BATCH_BYTES_MAX = 2 * 1024 * 1024;
+/** Estimated memory of an entry, without its topic. */
+const ENTRY_BYTES = 100;
+const BIRTH_LEVEL = Buffer.from('BIRTH');
+const BIRTH_TOPIC = /^spBv1\.0\/[^/]+\/[ND]BIRTH\//;
+
+export interface LogPosition {
+  readonly partition: number;
+  readonly offset: number;
+  readonly timestampMs: number;
+}
+
+/** Shared by the indexes of one request. */
+export interface SearchBudget {
+  /** Stored bytes that backward searches may still read. */
+  bytesLeft: number;
+  /** Memory that entries may still take. */
+  memoryBytesLeft: number;
+}
+
+interface Scan {
+  readonly births: [mqttTopic: string, position: LogPosition][];
+  nextOffset: number;
+  bytes: number;
+  maxTimestampMs: number;
+}
+
+export class BirthIndex {
+  readonly #partition: Partition;
+  readonly #hub: Pick<Hub, 'cursor'>;
+  readonly #topicOf: (cursor: RecordCursor) => string;
+  readonly #budget: SearchBudget;
+  /** By MQTT topic, in offset order. Complete for `#from <= offset < #to`. */
+  readonly #births = new Map<string, LogPosition[]>();
+  #from = 0;
+  #to = -1;
+  /** The record at `#to` is assumed to be newer than any time up to this one. */
+  #coveredMs = Number.NEGATIVE_INFINITY;
+  #memoryBytes = 0;
+  #searchedBytes = 0;
+  #windowOffsets = FIRST_WINDOW_OFFSETS;
+  #isBlocked = false;
+
+  constructor(
+    hub: Pick<Hub, 'cursor'>,
+    partition: Partition,
+    topicOf: (cursor: RecordCursor) => string,
+    budget: SearchBudget,
+  ) {
+    this.#partition = partition;
+    this.#hub = hub;
+    this.#topicOf = topicOf;
+    this.#budget = budget;
+  }
+
+  /** Returns the latest birth before the record: by offset in the record's own partition, otherwise by time. */
+  async find(mqttTopic: string, record: LogPosition): Promise<LogPosition | undefined> {
+    const isOwn = record.partition === this.#partition.partition;
+    if (this.#to < 0 || !(await this.#extendForward(record, isOwn))) await this.#restart(record, isOwn);
+    const precedes = ({ offset, timestampMs }: LogPosition): boolean =>
+      isOwn ? offset < record.offset : timestampMs <= record.timestampMs;
+    for (;;) {
+      const birth = this.#births.get(mqttTopic)?.findLast(precedes);
+      if (birth !== undefined || !(await this.#extendBackward())) return birth;
+    }
+  }
+
+  /** Returns a copy of the record's value, or undefined if it cannot be read. */
+  async valueAt(offset: number): Promise<Buffer | undefined> {
+    let value: Buffer | undefined;
+    await this.#visitBatches(offset, 1, (cursor) => {
+      while (cursor.nextRecord())
+        if (cursor.offset === offset && cursor.valueStart >= 0)
+          value = Buffer.from(cursor.bytes.subarray(cursor.valueStart, cursor.valueEnd));
+    });
+    return value;
+  }
+
+  async #restart({ offset, timestampMs }: LogPosition, isOwn: boolean): Promise<void> {
+    const end = this.#partition.lastStableOffset;
+    const next = isOwn ? { offset } : await this.#partition.offsetForTime(timestampMs + 1, 'lastStable');
+    this.#births.clear();
+    this.#budget.memoryBytesLeft += this.#memoryBytes;
+    this.#memoryBytes = 0;
+    this.#isBlocked = false;
+    this.#from = next?.offset ?? end;
+    this.#to = this.#from;
+    this.#coveredMs = !isOwn && next !== undefined ? timestampMs : Number.NEGATIVE_INFINITY;
+  }
+
+  /** Returns false if the index cannot reach the record. */
+  async #extendForward({ offset, timestampMs }: LogPosition, isOwn: boolean): Promise<boolean> {
+    const end = isOwn ? offset : this.#partition.lastStableOffset;
+    for (let bytes = 0; this.#to < end && (isOwn || this.#coveredMs < timestampMs); ) {
+      if (bytes > GAP_BYTES_MAX) return false;
+      const scan = await this.#scan(this.#to, Number.POSITIVE_INFINITY);
+      if (scan === undefined || !this.#reserve(scan.births)) return false;
+      for (const [topic, position] of scan.births) this.#birthsOf(topic).push(position);
+      bytes += scan.bytes;
+      this.#to = scan.nextOffset;
+      this.#coveredMs = Math.max(this.#coveredMs, scan.maxTimestampMs - 1);
+    }
+    return true;
+  }
+
+  /** Adds one window. Returns false at the log start or a limit. */
+  async #extendBackward(): Promise<boolean> {
+    const from = Math.max(this.#partition.logStartOffset, this.#from - this.#windowOffsets);
+    if (this.#isBlocked || from >= this.#from) return false;
+    // Stays set unless the whole window is indexed.
+    this.#isBlocked = true;
+    const births: Scan['births'] = [];
+    let bytes = 0;
+    for (let offset = from; offset < this.#from; ) {
+      if (this.#searchedBytes >= SEARCHED_BYTES_MAX || this.#budget.bytesLeft <= 0) return false;
+      const scan = await this.#scan(offset, this.#from);
+      if (scan === undefined) return false;
+      this.#searchedBytes += scan.bytes;
+      this.#budget.bytesLeft -= scan.bytes;
+      if (!this.#reserve(scan.births)) return false;
+      for (const birth of scan.births) births.push(birth);
+      bytes += scan.bytes;
+      offset = scan.nextOffset;
+    }
+    for (const [topic, position] of births.reverse()) this.#birthsOf(topic).unshift(position);
+    if (bytes < WINDOW_BYTES) this.#windowOffsets *= 2;
+    this.#from = from;
+    this.#isBlocked = false;
+    return true;
+  }
+
+  #birthsOf(mqttTopic: string): LogPosition[] {
+    const births = this.#births.get(mqttTopic) ?? [];
+    this.#births.set(mqttTopic, births);
+    return births;
+  }
+
+  #reserve(births: Scan['births']): boolean {
+    const bytes = births.reduce((sum, [topic]) => sum + ENTRY_BYTES + topic.length, 0);
+    if (bytes > this.#budget.memoryBytesLeft) return false;
+    this.#budget.memoryBytesLeft -= bytes;
+    this.#memoryBytes += bytes;
+    return true;
+  }
+
+  /** Makes one read. Returns undefined if it makes no progress. */
+  async #scan(from: number, to: number): Promise<Scan | undefined> {
+    // Cached reads resolve without I/O and would starve the event loop.
+    await nextTurn();
+    const { partition } = this.#partition;
+    const scan: Scan = { births: [], nextOffset: from, bytes: 0, maxTimestampMs: Number.NEGATIVE_INFINITY };
+    const read = await this.#visitBatches(from, READ_BYTES, (cursor, mayHaveBirth) => {
+      scan.maxTimestampMs = Math.max(scan.maxTimestampMs, cursor.batchMaxTimestampMs);
+      while (mayHaveBirth && cursor.nextRecord()) {
+        const { offset, timestampMs } = cursor;
+        const topic = offset >= from && offset < to ? this.#topicOf(cursor) : '';
+        if (BIRTH_TOPIC.test(topic)) scan.births.push([topic, { partition, offset, timestampMs }]);
+      }
+    });
+    return read !== undefined && read.nextOffset > from ? { ...scan, ...read } : undefined;
+  }
+
+  async #visitBatches(
+    offset: number,
+    maxBytes: number,
+    visit: (cursor: RecordCursor, mayHaveBirth: boolean) => void,
+  ): Promise<{ nextOffset: number; bytes: number } | undefined> {
+    const options = { offset, maxBytes, batchBytesMax: BATCH_BYTES_MAX, upTo: 'lastStable' } as const;
+    const range = await this.#partition.read(options);
+    if (range.refused !== undefined) return undefined;
+    const cursor = this.#hub.cursor();
+    try {
+      const { bytes, start, end, nextOffset } = range;
+      if (range.withheldBytes !== undefined || end - start > BATCH_BYTES_MAX) return undefined;
+      const mayHaveBirth = bytes.subarray(start, end).includes(BIRTH_LEVEL);
+      // The range object is not shared, so it can be mutated.
+      (range as { committedOnly?: boolean }).committedOnly = true;
+      cursor.reset(range);
+      while (cursor.nextBatch()) visit(cursor, mayHaveBirth);
+      return { nextOffset, bytes: end - start };
+    } finally {
+      range.release?.();
+    }
+  }
+}

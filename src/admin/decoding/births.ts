@@ -1,0 +1,95 @@
+// Looks up the metric definitions of Sparkplug messages for one request, in the birth messages of the same Kafka topic.
+import type { Hub, RecordCursor } from '../../../protocols/port/index.ts';
+import { Semaphore } from '../../../storage/base/semaphore.ts';
+import { BirthIndex, type LogPosition, type SearchBudget } from './birth-index.ts';
+import { Definitions } from './sparkplug-payload.ts';
+import { readPayload } from './sparkplug-wire.ts';
+
+const SEARCHED_BYTES_MAX = 256 * 1024 * 1024;
+const INDEX_BYTES_MAX = 4 * 1024 * 1024;
+/** The oldest definitions are dropped beyond this size, and read again on demand. */
+const DEFINITIONS_BYTES_MAX = 8 * 1024 * 1024;
+
+export interface SparkplugMessage extends LogPosition {
+  readonly mqttTopic: string;
+  readonly key: Buffer | undefined;
+}
+
+export class Births {
+  readonly #hub: Hub;
+  readonly #topic: string;
+  readonly #topicOf: (cursor: RecordCursor) => string;
+  readonly #onHeld: (bytes: number) => void;
+  readonly #budget: SearchBudget = { bytesLeft: SEARCHED_BYTES_MAX, memoryBytesLeft: INDEX_BYTES_MAX };
+  readonly #indexes = new Map<number, BirthIndex>();
+  /** By `partition:offset` of the birth message. */
+  readonly #definitions = new Map<string, Definitions>();
+  #definitionsBytes = 0;
+  readonly #turn = new Semaphore(1);
+
+  /** @param onHeld called with the memory in use */
+  constructor(
+    hub: Hub,
+    topic: string,
+    topicOf: (cursor: RecordCursor) => string,
+    onHeld: (bytes: number) => void,
+  ) {
+    this.#hub = hub;
+    this.#topic = topic;
+    this.#topicOf = topicOf;
+    this.#onHeld = onHeld;
+  }
+
+  /** Returns undefined if no valid birth message is found. */
+  definitionsFor(message: SparkplugMessage): Promise<Definitions | undefined> {
+    // An unreadable partition or a malformed birth leaves the metrics without names.
+    return this.#turn.run(() => this.#lookUp(message)).catch(() => undefined);
+  }
+
+  async #lookUp(message: SparkplugMessage): Promise<Definitions | undefined> {
+    const levels = message.mqttTopic.split('/');
+    const type = levels[2]!;
+    if (type.endsWith('BIRTH')) return undefined;
+    const birthType = `${type[0]}BIRTH`;
+    const birthTopic = levels.with(2, birthType).join('/');
+    const index = this.#indexFor(message, type, birthType, birthTopic);
+    const birth = await index?.find(birthTopic, message);
+    const definitions = index && birth && (await this.#load(index, birth));
+    this.#onHeld(this.#definitionsBytes + INDEX_BYTES_MAX - this.#budget.memoryBytesLeft);
+    return definitions;
+  }
+
+  /** A key that contains the message type, such as the default one, can put the birth in another partition. */
+  #indexFor(message: SparkplugMessage, type: string, birthType: string, birthTopic: string) {
+    const partitions = this.#hub.topics.get(this.#topic)?.partitions ?? [];
+    const key = message.key?.toString();
+    // Without a key, the birth can be in any partition.
+    if (key === undefined && partitions.length > 1) return undefined;
+    const birthKey = key === message.mqttTopic ? birthTopic : key?.replace(type, birthType);
+    const number =
+      birthKey === undefined || birthKey === key
+        ? message.partition
+        : this.#hub.partitionFor(Buffer.from(birthKey), partitions.length);
+    const partition = partitions[number];
+    if (partition !== undefined && !this.#indexes.has(number))
+      this.#indexes.set(number, new BirthIndex(this.#hub, partition, this.#topicOf, this.#budget));
+    return this.#indexes.get(number);
+  }
+
+  async #load(index: BirthIndex, { partition, offset }: LogPosition): Promise<Definitions | undefined> {
+    const id = `${partition}:${offset}`;
+    const cached = this.#definitions.get(id);
+    if (cached !== undefined) return cached;
+    const value = await index.valueAt(offset);
+    if (value === undefined) return undefined;
+    const definitions = new Definitions(readPayload(value).metrics);
+    this.#definitionsBytes += definitions.bytes;
+    for (const [oldestId, { bytes }] of this.#definitions) {
+      if (this.#definitionsBytes <= DEFINITIONS_BYTES_MAX) break;
+      this.#definitions.delete(oldestId);
+      this.#definitionsBytes -= bytes;
+    }
+    this.#definitions.set(id, definitions);
+    return definitions;
+  }
+}
