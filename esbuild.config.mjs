@@ -110,7 +110,7 @@ const command = await build({
 });
 
 /** The bundled browser libraries have licences that require their notices in every copy. */
-const notices = ['preact', 'uplot', 'msgpackr', 'cborg', 'fflate'].map((name) => {
+const notices = ['preact', 'uplot', 'msgpackr', 'cborg', 'fflate', 'diff'].map((name) => {
   const license = fs.readFileSync(path.join(import.meta.dirname, 'node_modules', name, 'LICENSE'), 'utf8');
   return `/*! ${name}\n${license}*/`;
 });

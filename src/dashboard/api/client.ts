@@ -28,21 +28,27 @@ export function reloadAll(): void {
   revision.set(revision.value + 1);
 }
 
-/** @throws ApiError unless the response is successful */
+/**
+ * @param url relative to the API's root, or with a leading slash to the listener's root, where the schema registry is
+ * @throws ApiError unless the response is successful
+ */
 export async function request(url: string, init: RequestInit = {}): Promise<Response> {
   // The browser would resolve a dot segment, even if percent-encoded, and address a different resource.
   if (/^[^?]*\/\.\.?([/?]|$)/.test(url))
     throw new ApiError(400, 'A browser cannot address the names "." and "..".');
-  const response = await fetch(API_ROOT + url, init).catch((error: unknown) => {
-    throw init.signal?.aborted ? error : unreachable();
-  });
+  const response = await fetch(url.startsWith('/') ? `.${url}` : API_ROOT + url, init).catch(
+    (error: unknown) => {
+      throw init.signal?.aborted ? error : unreachable();
+    },
+  );
   if (response.ok) {
     if (!isReachable.value) reloadAll();
     isReachable.set(true);
     return response;
   }
   const { status } = response;
-  const { error } = await response.json().catch(() => ({}));
+  const body = await response.json().catch(() => ({}));
+  const error = body.error_code === undefined ? body.error : body;
   // A response without the API's error body comes from a proxy.
   if (error?.message === undefined)
     throw status >= 502 ? unreachable() : new ApiError(status, `HTTP ${status}`);

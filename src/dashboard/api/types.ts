@@ -28,11 +28,23 @@ export interface Topic {
   records: number;
 }
 
+/** A key or value that the hub has decoded, as `decode=text` returns it. */
+export interface Decoded {
+  format?: 'avro' | 'json-schema' | 'protobuf' | 'sparkplug-b';
+  schemaId?: number;
+  text?: string;
+  /** The full size, present if `text` is truncated. */
+  textBytes?: number;
+  warning?: string;
+  error?: string;
+}
+
 export interface EncodedValue {
   value: string | null;
   valueEncoding: Encoding;
   /** The full size, present if `value` is truncated. */
   valueBytes?: number;
+  decodedValue?: Decoded | undefined;
 }
 
 export interface Header extends EncodedValue {
@@ -49,6 +61,7 @@ export interface LogRecord extends Position, EncodedValue {
   timestampMs: number;
   key: string | null;
   keyEncoding: Encoding;
+  decodedKey?: Decoded;
   headers: Header[];
   producerId?: number;
   transactional?: true;

@@ -1,5 +1,5 @@
 // Renders bytes as text, JSON, hex, MessagePack or CBOR. Integers never pass through a double, so they stay exact.
-import type { EncodedValue } from '../api/types.ts';
+import type { Decoded, EncodedValue, LogRecord } from '../api/types.ts';
 import { binaryToJson, detectBinary, gunzip, hex } from './binary.ts';
 
 export const VIEWS = {
@@ -12,6 +12,13 @@ export const VIEWS = {
 };
 export type View = keyof typeof VIEWS;
 
+export const DECODED_FORMATS: Readonly<Record<NonNullable<Decoded['format']>, string>> = {
+  avro: 'Avro',
+  'json-schema': 'JSON Schema',
+  protobuf: 'Protobuf',
+  'sparkplug-b': 'Sparkplug B',
+};
+
 /** Limits on decompressed values: when one is opened, and for each one in a list or plot. */
 export const EXPANDED_BYTES_MAX = 4 * 1024 * 1024;
 const LISTED_EXPANDED_BYTES_MAX = 64 * 1024;
@@ -19,9 +26,14 @@ const PREVIEW_CHARACTERS = 200;
 /** Without a limit, deeply nested input would grow quadratically. */
 const INDENT_MAX = 32;
 const JSON_TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|\{\s*\}|\[\s*\]|[{}[\],:]|\s+/g;
+const PATH_NAME = /"(?:[^"\\]|\\.)*"(?=\.|$)|[^.]+/g;
 
 export function parseView(text: string | undefined): View {
   return text !== undefined && Object.hasOwn(VIEWS, text) ? (text as View) : 'auto';
+}
+
+export function keyOf({ key, keyEncoding, decodedKey }: LogRecord): EncodedValue {
+  return { value: key, valueEncoding: keyEncoding, decodedValue: decodedKey };
 }
 
 export function bytesOf({ value, valueEncoding }: EncodedValue): Uint8Array {
@@ -47,11 +59,16 @@ interface Content {
   formats: string[];
   /** Whether only the start of the value was decompressed. */
   exceedsLimit?: boolean;
+  /** Whether `text` is the hub's decoding. */
+  isFromHub?: boolean;
 }
 
-/** Every view but Hex decompresses gzip first. */
+/** The Auto and JSON views prefer the hub's decoding. Every view but Hex decompresses gzip first. */
 export function decodeValue(value: EncodedValue, view: View, bytesMax = EXPANDED_BYTES_MAX): Content {
   const stored = bytesOf(value);
+  const { format, text } = value.decodedValue ?? {};
+  if (format && text !== undefined && (view === 'auto' || view === 'json'))
+    return { text, bytes: stored, formats: [DECODED_FORMATS[format]], isFromHub: true };
   const expanded = view === 'hex' ? undefined : gunzip(stored, bytesMax, value.valueBytes !== undefined);
   const content = { bytes: stored, ...expanded, formats: expanded ? ['gzip'] : [] };
   const { bytes, formats } = content;
@@ -98,11 +115,18 @@ export function jsonOf(value: EncodedValue, view: View): unknown {
   return parseJson(decodeValue(value, format, LISTED_EXPANDED_BYTES_MAX).text ?? '');
 }
 
-/** Returns the number at a dotted path such as `sensors.0.temp`. An empty path selects the whole value. */
+/** Joins names with dots, and quotes those that would be ambiguous. */
+export function formatPath(names: readonly string[]): string {
+  return names.map((name) => (/^$|^"|\./.test(name) ? JSON.stringify(name) : name)).join('.');
+}
+
+/** Returns the number at a path such as `sensors.0.temp` or `values."a.b"`. An empty path selects the whole value. */
 export function numberAt(value: EncodedValue, field: string, view: View): number | undefined {
   let member = jsonOf(value, view);
-  for (const name of field === '' ? [] : field.split('.'))
+  for (const token of field.match(PATH_NAME) ?? []) {
+    const name = token.startsWith('"') ? String(parseJson(token) ?? token) : token;
     member = (member as Record<string, unknown> | null)?.[name];
+  }
   return typeof member === 'number' && Number.isFinite(member) ? member : undefined;
 }
 
@@ -125,7 +149,7 @@ function parseJson(text: string): unknown {
 }
 
 /** Changes only whitespace, which preserves digits, member order and duplicate names. */
-function indentJson(text: string): string | undefined {
+export function indentJson(text: string): string | undefined {
   if (parseJson(text) === undefined) return undefined;
   let depth = 0;
   const newline = (level: number) => `\n${'  '.repeat(Math.min(level, INDENT_MAX))}`;

@@ -1,7 +1,7 @@
 // A record as Kafka consumers and MQTT subscribers receive it, with the mapping rule in between.
 import type { LogRecord, MqttForm, RecordForms, TopicSource } from '../api/types.ts';
 import { formatTime } from '../format/numbers.ts';
-import { previewValue } from '../format/payload.ts';
+import { keyOf, previewValue } from '../format/payload.ts';
 import { Badge, Card, Facts } from '../ui/layout.tsx';
 import { Empty } from '../ui/states.tsx';
 
@@ -20,7 +20,7 @@ export function BothForms({ record, forms: { kafka, mqtt } }: { record: LogRecor
         <Facts
           rows={[
             ['Topic', record.topic],
-            ['Key', previewValue({ value: record.key, valueEncoding: record.keyEncoding })],
+            ['Key', previewValue(keyOf(record))],
             ['Partition', record.partition],
             ['Offset', record.offset],
             ['Timestamp', formatTime(record.timestampMs, 'ms')],

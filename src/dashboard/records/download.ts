@@ -14,7 +14,7 @@ export async function downloadRecords(records: readonly LogRecord[]): Promise<vo
     );
   }
   const lines: string[] = [];
-  for (const { valueBytes, ...record } of records.toSorted(
+  for (const { valueBytes, decodedKey, decodedValue, ...record } of records.toSorted(
     (a, b) => a.partition - b.partition || a.offset - b.offset,
   )) {
     const url = `${recordUrl(record.topic, recordId(record))}?valueEncoding=utf8`;

@@ -1,6 +1,6 @@
 // Chooses the field to plot and divides records into series.
 import type { LogRecord } from '../api/types.ts';
-import { jsonOf, previewValue, type View } from '../format/payload.ts';
+import { formatPath, jsonOf, previewValue, type View } from '../format/payload.ts';
 
 export const LINES_MAX = 10;
 const SEARCHED_RECORDS = 50;
@@ -22,14 +22,20 @@ export interface Point {
 export function numericFields(records: readonly LogRecord[], view: View): string[] {
   const ranks = new Map<string, number>();
   const visit = (value: unknown, path: string[]): void => {
-    if (typeof value === 'number') ranks.set(path.join('.'), rankOf(path.at(-1) ?? '', value));
+    if (typeof value === 'number') ranks.set(formatPath(path), rankOf(path.at(-1) ?? '', value));
     if (typeof value !== 'object' || value === null || path.length === FIELD_DEPTH_MAX) return;
     for (const [name, member] of Object.entries(
       Array.isArray(value) ? value.slice(0, LISTED_ITEMS_MAX) : value,
     ))
-      if (name !== '' && !name.includes('.')) visit(member, [...path, name]);
+      visit(member, [...path, name]);
   };
-  for (const record of records.slice(0, SEARCHED_RECORDS)) visit(jsonOf(record, view), []);
+  for (const record of records.slice(0, SEARCHED_RECORDS)) {
+    const json = jsonOf(record, view);
+    // Sparkplug's list of metrics repeats `values`, in an order that differs between messages.
+    if (record.decodedValue?.format === 'sparkplug-b')
+      visit((json as { values?: object } | undefined)?.values, ['values']);
+    else visit(json, []);
+  }
   return [...ranks.keys()].sort((a, b) => ranks.get(a)! - ranks.get(b)!).slice(0, FIELDS_MAX);
 }
 
@@ -53,7 +59,8 @@ export function lineKeys(points: readonly Point[]): (string | null)[] {
     .sort();
 }
 
-export function keyText({ key, keyEncoding }: LogRecord): string | null {
+export function keyText({ key, keyEncoding, decodedKey }: LogRecord): string | null {
   if (key === null) return null;
+  if (decodedKey?.text !== undefined) return decodedKey.text;
   return keyEncoding === 'base64' ? previewValue({ value: key, valueEncoding: keyEncoding }, 'hex') : key;
 }

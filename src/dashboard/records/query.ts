@@ -35,7 +35,7 @@ export function hasFilter(query: RecordQuery): boolean {
 export function queryUrl(query: RecordQuery, route: 'records' | 'tail', extra: Query): string {
   const names = ['partition', ...FILTERS] as const;
   const filters = Object.fromEntries(names.map((name) => [name, query[name] || undefined]));
-  return withQuery(path`topics/${query.topic}/${route}`, { ...filters, ...extra });
+  return withQuery(path`topics/${query.topic}/${route}`, { ...filters, decode: 'text', ...extra });
 }
 
 /** Identifies a record within its topic, in the `record` parameter. */

@@ -3,6 +3,7 @@ import { API_ROOT } from '../api/client.ts';
 import { useApi, useMayPublish } from '../api/hooks.ts';
 import type { LogRecord, RecordForms } from '../api/types.ts';
 import { formatBytes } from '../format/numbers.ts';
+import { keyOf } from '../format/payload.ts';
 import { link, setParams, withQuery } from '../state/route.ts';
 import { Button } from '../ui/controls.tsx';
 import { Dialog } from '../ui/dialog.tsx';
@@ -19,24 +20,25 @@ export function RecordDetail({ topic, id }: { topic: string; id: string }) {
   const url = recordUrl(topic, id);
   const [valueBytesMax, setValueBytesMax] = useState(INITIAL_BYTES);
   const resource = useApi<LogRecord>(
-    withQuery(url, { keyEncoding: 'utf8', valueEncoding: 'utf8', valueBytesMax }),
+    withQuery(url, { keyEncoding: 'utf8', valueEncoding: 'utf8', valueBytesMax, decode: 'text' }),
     0,
   );
   const forms = useApi<RecordForms>(`${url}/forms`, 0);
   const mayPublish = useMayPublish();
+  const loadAll = (bytes: number) =>
+    bytes <= DISPLAYED_BYTES_MAX && (
+      <Button onClick={() => setValueBytesMax(DISPLAYED_BYTES_MAX)}>Load all {formatBytes(bytes)}</Button>
+    );
   return (
     <Dialog wide title={`Record ${id} of ${topic}`} onClose={() => setParams({ record: '' })}>
       <Loaded resource={resource}>
         {(record) => (
           <>
             <Loaded resource={forms}>{(data) => <BothForms record={record} forms={data} />}</Loaded>
-            <ValueViewer title="Value" value={record}>
-              {record.valueBytes !== undefined && record.valueBytes <= DISPLAYED_BYTES_MAX && (
-                <Button onClick={() => setValueBytesMax(DISPLAYED_BYTES_MAX)}>
-                  Load all {formatBytes(record.valueBytes)}
-                </Button>
-              )}
-            </ValueViewer>
+            {record.decodedKey && (
+              <ValueViewer title="Key" topic={topic} value={keyOf(record)} loadAll={loadAll} />
+            )}
+            <ValueViewer title="Value" topic={topic} value={record} loadAll={loadAll} />
             <div class="row form-actions">
               {(['key', 'value'] as const)
                 .filter((part) => record[part] !== null)

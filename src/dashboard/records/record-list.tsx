@@ -93,6 +93,11 @@ function ValueCell({ record, view }: { record: LogRecord; view: View }) {
   const labels = record.valueBytes ? [formatBytes(record.valueBytes), ...formats] : formats;
   return (
     <>
+      {record.decodedValue?.error && (
+        <>
+          <Badge tone="warning">Not decoded</Badge>{' '}
+        </>
+      )}
       {labels.length > 0 && <Badge>{labels.join(' · ')}</Badge>} {line}
     </>
   );

@@ -8,6 +8,7 @@ import { Overview } from '../overview/overview.tsx';
 import { Publish } from '../publish/publish.tsx';
 import { Queues } from '../queues/queues.tsx';
 import { Records } from '../records/records.tsx';
+import { Schemas } from '../schemas/schemas.tsx';
 import { Security } from '../security/security.tsx';
 import { Sinks } from '../sinks/sinks.tsx';
 import { Topics } from '../topics/topics.tsx';
@@ -28,6 +29,13 @@ const SCREENS = [
     Screen: Topics,
     role: 'viewer',
     icon: 'm3 8 9-5 9 5-9 5zm0 5 9 5 9-5M3 17l9 5 9-5',
+  },
+  {
+    id: 'schemas',
+    title: 'Schemas',
+    Screen: Schemas,
+    role: 'none',
+    icon: 'M6 3h8l5 5v13H6zm8 0v5h5M9 13h7m-7 4h7',
   },
   {
     id: 'consumers',

@@ -30,6 +30,11 @@ export function TopicDetail({ topic }: { topic: string }) {
             Delete <b>{topic}</b> and all its records? This cannot be undone.
           </Confirm>
         )}
+        {resource.data?.internal === false && (
+          <a class="button" href={link('schemas', { topic })}>
+            View schemas
+          </a>
+        )}
         {!resource.error && (
           <a class="button primary" href={link('records', { topic })}>
             Browse records
