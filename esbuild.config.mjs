@@ -12,14 +12,11 @@ const EXTERNAL = [
   '@grpc/proto-loader',
   '@node-rs/crc32',
   '@toondepauw/node-zstd',
-  'ajv',
-  'avsc',
   'lz4-napi',
   'msgpackr-extract',
   'snappy',
   'mqtt',
   'pg',
-  'protobufjs',
   'tar',
 ];
 

@@ -27,6 +27,7 @@ export type ProgramName =
   | 'etcd'
   | 'java-clients'
   | 'java-mqtt'
+  | 'java-avro'
   | 'python3'
   | 'python-kafka'
   | 'python-mqtt'

@@ -1,4 +1,4 @@
-// Fetches jars with Maven, compiles clients/java and clients/java-mqtt into node_modules/.cache, and starts JVMs.
+// Fetches jars with Maven, compiles the programs in clients/java* into node_modules/.cache, and starts JVMs.
 import { createHash } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
@@ -26,6 +26,7 @@ const programsOf = (folder: string, jarsDirectory: string): Programs => {
 /** Kafka clients, Streams and Connect. POLYLOG_JAVA_LIBS may name a directory that already contains the jars. */
 const kafka = programsOf('java', process.env['POLYLOG_JAVA_LIBS'] ?? join(cacheDirectory, 'kafka-java'));
 const mqtt = programsOf('java-mqtt', join(cacheDirectory, 'mqtt-java'));
+const avro = programsOf('java-avro', join(cacheDirectory, 'avro-java'));
 
 /** Fetches the jars unless cached. Returns the reason if they are unavailable. */
 export async function prepareJars({ pom, directory }: JarSet): Promise<string | undefined> {
@@ -43,6 +44,8 @@ export async function prepareJars({ pom, directory }: JarSet): Promise<string | 
 export const prepareJavaClients = (): Promise<string | undefined> => preparePrograms(kafka);
 /** Compiles clients/java-mqtt. Returns the reason if a prerequisite is missing. */
 export const prepareMqttJava = (): Promise<string | undefined> => preparePrograms(mqtt);
+/** Compiles clients/java-avro. Returns the reason if a prerequisite is missing. */
+export const prepareAvroJava = (): Promise<string | undefined> => preparePrograms(avro);
 
 async function preparePrograms(programs: Programs): Promise<string | undefined> {
   const problem = await prepareJars(programs.jars);
@@ -103,3 +106,7 @@ export const startJava = (className: string, args: readonly string[], timeoutMs:
 /** Starts a class from clients/java-mqtt. */
 export const startMqttJava = (className: string, args: readonly string[], timeoutMs: number): Child =>
   new Child('java', programArguments(mqtt, className, args), { timeoutMs });
+
+/** Runs a class from clients/java-avro and returns its stdout. */
+export const runAvroJava = (className: string, args: readonly string[]): Promise<Buffer> =>
+  run('java', programArguments(avro, className, args));

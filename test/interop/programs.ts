@@ -2,7 +2,7 @@
 import { isInstalled } from '../helpers/child.ts';
 import type { ProgramName } from './case.ts';
 import { prepareGo } from './go-clients.ts';
-import { prepareJavaClients, prepareMqttJava } from './java.ts';
+import { prepareAvroJava, prepareJavaClients, prepareMqttJava } from './java.ts';
 import { prepareKafkaBroker } from './kafka-broker.ts';
 import { prepareKafkaTools } from './kafka-tools.ts';
 import { prepareSequences } from './mqtt-sequences/mqtt-sequences.ts';
@@ -16,6 +16,7 @@ type PreparedName =
   | 'postgres'
   | 'java-clients'
   | 'java-mqtt'
+  | 'java-avro'
   | 'python3'
   | 'python-kafka'
   | 'python-mqtt'
@@ -41,6 +42,7 @@ const PREPARED_BY: Readonly<Record<PreparedName, () => Promise<string | undefine
   postgres: preparePostgres,
   'java-clients': prepareJavaClients,
   'java-mqtt': prepareMqttJava,
+  'java-avro': prepareAvroJava,
   python3: preparePython,
   'python-kafka': preparePythonWithKafka,
   'python-mqtt': preparePythonWithMqtt,

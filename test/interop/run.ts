@@ -2,6 +2,7 @@
 // reason. The last line is `N passed, N failed`; the run fails if no case could run.
 import { describeRunning, killChildrenExcept, runningChildren } from '../helpers/child.ts';
 import { startHubProcess, temporaryDirectory } from '../helpers/hub-process.ts';
+import { avroCompatibility } from './avro-compatibility.ts';
 import { bankTransfer } from './bank.ts';
 import { bridgeLimits } from './bridge-limits.ts';
 import { bridges } from './bridges.ts';
@@ -66,6 +67,7 @@ const cases: readonly InteropCase[] = [
   ...pythonClients,
   ...goClients,
   ...javaClients,
+  avroCompatibility,
   ...kafkaSecurity,
   ...shareGroupCases,
   ...streamsCases,

@@ -17,7 +17,7 @@ import {
   propertyFacts,
 } from './value-sets.ts';
 
-const STEPS_MAX = 1_000_000;
+const STEPS_MAX = 300_000;
 
 export function jsonIncompatibilities(reader: Node, writer: Node): string[] {
   return boundedCheck(STEPS_MAX, (budget) => {
@@ -128,7 +128,12 @@ class Prover {
     const isUnchanged = ({ [keyword]: old }: Node): boolean =>
       old?.length === branches.length && isSame({ [keyword]: branches }, { [keyword]: old }, this.#budget);
     if (facts.some(isUnchanged)) return undefined;
-    const candidates = branches.filter((branch) => !this.#excludes(branch, facts));
+    // A long list of constants is common, so those are ruled out by key first.
+    const [only, another] = listedValues(facts, this.#budget) ?? [];
+    this.#budget.spend(branches.length >> 4);
+    const candidates = branches
+      .filter(({ values }) => !only || another || (values?.has(only[0]) ?? true))
+      .filter((branch) => !this.#excludes(branch, facts));
     if (keyword === 'oneOf' && candidates.length > 1)
       return {
         path,

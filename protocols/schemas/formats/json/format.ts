@@ -32,13 +32,13 @@ class JsonSchema implements ParsedSchema {
   readonly normalized: string;
   readonly serialized = undefined;
   readonly #root: Node;
-  /** Compiled on first use, because most versions are only compared and served. */
-  #validator: Validator | undefined;
+  readonly #validator: Validator;
 
   constructor(schema: Json, root: Node) {
     this.canonical = writeJson(schema);
     this.normalized = writeJson(schema, true);
     this.#root = root;
+    this.#validator = compileValidator(root);
   }
 
   incompatibilities(writer: ParsedSchema): string[] {
@@ -53,7 +53,6 @@ class JsonSchema implements ParsedSchema {
     } catch (failure) {
       return violationOf(failure);
     }
-    this.#validator ??= compileValidator(this.#root);
     return this.#validator(value, payload.length);
   }
 

@@ -57,15 +57,6 @@ export function inPlaceChildren(node: Node): Node[] {
   return children.concat([node.not, node.if, node.then, node.else].filter((child) => child !== undefined));
 }
 
-export function childrenOf(node: Node): Node[] {
-  return [
-    ...CHILDREN.flatMap((keyword) => node[keyword] ?? []),
-    ...CHILD_LISTS.flatMap((keyword) => node[keyword] ?? []),
-    ...CHILD_MAPS.flatMap((keyword) => [...(node[keyword]?.values() ?? [])]),
-    ...(node.patternProperties?.values() ?? []),
-  ];
-}
-
 /** Tolerates the rounding of decimal fractions, so that 19.99 is a multiple of 0.01. */
 export function isMultiple(value: number, divisor: number): boolean {
   if (Number.isInteger(divisor)) return value % divisor === 0;

@@ -5,8 +5,13 @@ import { type Budget, invalidSchema, quote } from '../limits.ts';
 
 const LENGTH_MAX = 2_000;
 const PATTERNS_MAX = 200;
-/** Compiled instructions of all patterns together. */
-const PROGRAM_SIZE_MAX = 20_000;
+/** Atoms of all patterns together, after repeats are expanded. */
+const SIZE_MAX = 20_000;
+/** A class such as `\p{L}` has hundreds of ranges. */
+const UNICODE_CLASS_SIZE = 100;
+/** RE2 folds the case of a range one character at a time. */
+const IGNORES_CASE = /\(\?[a-zA-Z]*i/;
+const WIDE_RANGE = /-(\\x\{|\\u|\\?[^ -~])/;
 
 export interface Pattern {
   readonly source: string;
@@ -15,7 +20,7 @@ export interface Pattern {
 
 export class Patterns {
   readonly #compiled = new Map<string, Pattern>();
-  #programSize = 0;
+  #size = 0;
 
   compile(source: string): Pattern {
     const known = this.#compiled.get(source);
@@ -23,7 +28,12 @@ export class Patterns {
     const refuse = (problem: string): never => invalidSchema(`Pattern ${quote(source)} ${problem}.`);
     if (this.#compiled.size >= PATTERNS_MAX) refuse(`exceeds the limit of ${PATTERNS_MAX} patterns`);
     if (source.length > LENGTH_MAX) refuse(`is longer than ${LENGTH_MAX} characters`);
-    if (expandedSize(source) > PROGRAM_SIZE_MAX) refuse('has too many repetitions');
+    this.#size += Math.max(
+      expandedSize(source),
+      source.length + UNICODE_CLASS_SIZE * (source.split(/\\p/i).length - 1),
+    );
+    if (this.#size > SIZE_MAX) refuse('makes the patterns of the schema too complex');
+    if (IGNORES_CASE.test(source) && WIDE_RANGE.test(source)) refuse('ignores case in a range beyond ASCII');
     let regex: RE2JS;
     try {
       regex = RE2JS.compile(RE2JS.translateRegExp(source));
@@ -33,13 +43,12 @@ export class Patterns {
       );
     }
     const size = regex.programSize();
-    this.#programSize += size;
-    if (this.#programSize > PROGRAM_SIZE_MAX) refuse('makes the patterns of the schema too complex');
     const pattern: Pattern = {
       source,
       test(text, budget) {
         budget.spend(50 + text.length * size);
-        return regex.test(text);
+        // Unlike regex.test, this builds no DFA, which would keep up to 8 MB for each pattern.
+        return regex.matcher(text).find();
       },
     };
     this.#compiled.set(source, pattern);

@@ -15,8 +15,7 @@ import {
 } from './node.ts';
 import { Patterns } from './patterns.ts';
 
-/** Bounds the time that Ajv takes to compile a validator. */
-const SUBSCHEMAS_MAX = 2_000;
+const SUBSCHEMAS_MAX = 10_000;
 
 export function readSchema(documents: Documents): Node {
   const reader = new SchemaReader(documents);
@@ -36,7 +35,7 @@ class SchemaReader {
     this.documents = documents;
   }
 
-  /** Counts a subschema, or another item for which code is generated. */
+  /** Counts a subschema, or the names in a dependency. */
   count(items = 1): void {
     this.#count += items;
     if (this.#count > SUBSCHEMAS_MAX) invalidSchema(`The schema has more than ${SUBSCHEMAS_MAX} subschemas.`);

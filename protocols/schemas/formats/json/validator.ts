@@ -1,255 +1,343 @@
-// Compiles a schema graph with Ajv. Ajv sees only checked keywords and local references, and its code spends a budget.
+// Validates a value against a schema graph within a budget of steps. It builds closures and generates no code, so its
+// preparation takes linear time and names from the schema stay data.
 
-import { _, Ajv2020, type ErrorObject, type KeywordCxt, Name, type SchemaObject } from 'ajv/dist/2020.js';
-import { isJsonObject, type Json } from '../exact-json.ts';
+import { isJsonObject, type Json, type JsonObject } from '../exact-json.ts';
 import { Budget, BudgetExceeded, clip } from '../limits.ts';
 import type { Violation } from '../parsed-schema.ts';
-import { fieldPath } from '../payload-error.ts';
-import {
-  BOUNDS,
-  CHILD_LISTS,
-  CHILDREN,
-  COUNTS,
-  childrenOf,
-  inPlaceChildren,
-  isMultiple,
-  type Node,
-  valueKey,
-} from './node.ts';
-import type { Pattern } from './patterns.ts';
+import { PayloadFailure, violationOf } from '../payload-error.ts';
+import { isMultiple, type Node, TYPES, type TypeName, valueKey } from './node.ts';
 
-/** Steps for applying one subschema. A step takes a few nanoseconds. */
+/** Steps for applying one subschema or visiting one property. */
 const NODE_STEPS = 10;
-const stepsFor = (bytes: number): number => Math.min(50_000 + 2_000 * bytes, 4_000_000 + 16 * bytes);
-
-const PROTO = '__proto__';
-/** Ajv skips a property with that name, so it is matched as a pattern. */
-const PROTO_PATTERN: Pattern = { source: '^(?:__proto__)$', test: (text) => text === PROTO };
+const stepsFor = (bytes: number): number => Math.min(100_000 + 2_000 * bytes, 4_000_000 + 8 * bytes);
 
 export type Validator = (value: Json, bytes: number) => Violation | undefined;
 
-export function compileValidator(root: Node): Validator {
-  const budget = new Budget(0);
-  const translation = new Translation(root, budget);
-  const regExp = (source: string) => ({
-    test: translation.matcher(source),
-    // Ajv tells patterns apart by their string form.
-    toString: () => source,
-  });
-  const ajv = new Ajv2020({
-    meta: false,
-    validateSchema: false,
-    strict: false,
-    strictNumbers: true,
-    logger: false,
-    inlineRefs: false,
-    loopRequired: 16,
-    ownProperties: translation.namesInheritedProperty,
-    code: { optimize: false, regExp: Object.assign(regExp, { code: 're2' }) },
-  });
-  ajv.addKeyword({
-    keyword: 'meter',
-    before: '$ref',
-    code: (cxt) => emitMeter(cxt, translation.meters, budget),
-  });
-  ajv.addKeyword({
-    keyword: 'checks',
-    error: { message: ({ params }) => _`${params['message']}` },
-    code(cxt) {
-      const check = cxt.gen.scopeValue('keyword', { ref: translation.checks[cxt.schema] });
-      const message = cxt.gen.const('message', _`${check}(${cxt.data})`);
-      cxt.setParams({ message });
-      cxt.fail(_`${message} !== undefined`);
-    },
-  });
-  const validate = ajv.compile(translation.schema);
-  return (value, bytes) => {
-    budget.steps = stepsFor(bytes);
-    try {
-      if (validate(value)) return undefined;
-    } catch (error) {
-      if (!(error instanceof BudgetExceeded || error instanceof RangeError)) throw error;
-      return { field: '', message: 'takes too many steps to validate against this schema' };
+type Result = PayloadFailure | undefined;
+/** The properties or items that have been evaluated. Present only below an `unevaluated` keyword. */
+type Seen = Set<string | number> | undefined;
+type Check<T = Json> = (value: T, seen: Seen) => Result;
+
+const TYPE_BITS: Readonly<Record<TypeName, number>> = {
+  null: 1,
+  boolean: 2,
+  integer: 4,
+  number: 4 | 8,
+  string: 16,
+  array: 32,
+  object: 64,
+};
+
+function typeBitOf(value: Json): number {
+  if (typeof value === 'string') return TYPE_BITS.string;
+  if (typeof value === 'number') return Number.isInteger(value) ? TYPE_BITS.integer : 8;
+  if (typeof value === 'boolean') return TYPE_BITS.boolean;
+  if (value === null) return TYPE_BITS.null;
+  return Array.isArray(value) ? TYPE_BITS.array : TYPE_BITS.object;
+}
+
+const failure = (message: string): PayloadFailure => new PayloadFailure(message);
+
+function at(segment: string | number, result: Result): Result {
+  result?.path.unshift(segment);
+  return result;
+}
+
+function all<T>(checks: readonly Check<T>[]): Check<T> {
+  if (checks.length === 1 && checks[0]) return checks[0];
+  return (value, seen) => {
+    for (const check of checks) {
+      const result = check(value, seen);
+      if (result !== undefined) return result;
     }
-    const errors = validate.errors ?? [];
-    validate.errors = null;
-    return violationOf(errors, value);
-  };
-}
-
-type Meter = (value: Json) => number;
-type Check = (value: Json) => string | undefined;
-
-function emitMeter({ gen, schema, data }: KeywordCxt, meters: readonly Meter[], budget: Budget): void {
-  const meter = gen.scopeValue('keyword', { ref: meters[schema] });
-  // Ajv copies the errors of failed alternatives at every `$ref`, so they cost steps too.
-  gen.code(
-    _`${gen.scopeValue('obj', { ref: budget })}.spend(${meter}(${data}) + (${new Name('errors')} >> 3))`,
-  );
-}
-
-/** The schema that Ajv compiles, and the functions that its keywords `meter` and `checks` refer to by index. */
-class Translation {
-  readonly schema: SchemaObject;
-  readonly meters: Meter[] = [];
-  readonly checks: Check[] = [];
-  /** Whether a name such as `constructor` needs the slower test for own properties. */
-  namesInheritedProperty = false;
-  readonly #budget: Budget;
-  readonly #patterns = new Map<string, Pattern>();
-  readonly #uses = new Map<Node, number>();
-  readonly #shared = new Map<Node, number>();
-
-  constructor(root: Node, budget: Budget) {
-    this.#budget = budget;
-    this.#uses.set(root, 1);
-    for (const node of this.#uses.keys())
-      for (const child of childrenOf(node)) this.#uses.set(child, (this.#uses.get(child) ?? 0) + 1);
-    const schema = this.#use(root);
-    const definitions: Record<number, SchemaObject | false> = {};
-    for (const [node, index] of this.#shared) definitions[index] = this.#translate(node);
-    this.schema = { ...(schema || { allOf: [false] }), $defs: definitions };
-  }
-
-  matcher(source: string): (text: string) => boolean {
-    const pattern = this.#patterns.get(source) ?? PROTO_PATTERN;
-    return (text) => pattern.test(text, this.#budget);
-  }
-
-  #use(node: Node): SchemaObject | false {
-    if (this.#uses.get(node) === 1) return this.#translate(node);
-    if (!this.#shared.has(node)) this.#shared.set(node, this.#shared.size);
-    return { $ref: `#/$defs/${this.#shared.get(node)}` };
-  }
-
-  #translate(node: Node): SchemaObject | false {
-    if (node.type?.length === 0) return false;
-    const schema: SchemaObject = {};
-    if (node.type) schema['type'] = [...node.type];
-    for (const keyword of [...BOUNDS, ...COUNTS])
-      if (keyword !== 'multipleOf' && node[keyword] !== undefined) schema[keyword] = node[keyword];
-    for (const keyword of CHILDREN) if (node[keyword]) schema[keyword] = this.#use(node[keyword]);
-    for (const keyword of CHILD_LISTS)
-      if (node[keyword]) schema[keyword] = node[keyword].map((child) => this.#use(child));
-    // The double negation discards the errors of items that do not match.
-    if (node.contains) schema['contains'] = { not: { not: schema['contains'] } };
-    if (node.pattern) schema['pattern'] = this.#source(node.pattern);
-    this.#translateProperties(node, schema);
-    const meter = meterOf(node);
-    if (meter) schema['meter'] = this.meters.push(meter) - 1;
-    const check = checkOf(node, this.#budget);
-    if (check) schema['checks'] = this.checks.push(check) - 1;
-    return schema;
-  }
-
-  #translateProperties(node: Node, schema: SchemaObject): void {
-    const { properties = [], required = [], dependentRequired = [], dependentSchemas = [] } = node;
-    const named: [string, unknown][] = [];
-    const matched = [...(node.patternProperties ?? [])];
-    for (const [name, child] of properties) {
-      if (name === PROTO) matched.push([PROTO_PATTERN, child]);
-      else named.push([name, this.#use(child)]);
-    }
-    const maps = {
-      properties: named,
-      patternProperties: matched.map(
-        ([pattern, child]) => [this.#source(pattern), this.#use(child)] as const,
-      ),
-      dependentRequired: [...dependentRequired],
-      dependentSchemas: [...dependentSchemas]
-        .filter(([name]) => name !== PROTO)
-        .map(([name, child]) => [name, this.#use(child)] as const),
-    };
-    for (const [keyword, entries] of Object.entries(maps))
-      if (entries.length > 0) schema[keyword] = Object.fromEntries(entries);
-    const onProto = node.dependentSchemas?.get(PROTO);
-    if (onProto) {
-      const isAbsent = { not: { type: 'object', required: [PROTO] } };
-      schema['allOf'] = [...(schema['allOf'] ?? []), { anyOf: [isAbsent, this.#use(onProto)] }];
-    }
-    if (node.required) schema['required'] = [...required];
-    const keys = [...named, ...dependentSchemas].map(([name]) => name);
-    const names = [...keys, ...required, ...maps.dependentRequired.flat(2)];
-    if (names.some((name) => name in Object.prototype)) this.namesInheritedProperty = true;
-  }
-
-  /** The prefix keeps the pattern `__proto__` usable as a key. */
-  #source(pattern: Pattern): string {
-    const source = pattern === PROTO_PATTERN ? PROTO_PATTERN.source : `/${pattern.source}`;
-    this.#patterns.set(source, pattern);
-    return source;
-  }
-}
-
-/** A node pays for its children, so a leaf with constant cost needs no meter. */
-function meterOf(node: Node): Meter | undefined {
-  const has = (...keywords: (keyof Node)[]): number =>
-    keywords.filter((name) => node[name] !== undefined).length;
-  const names = (node.required?.size ?? 0) + [...(node.dependentRequired ?? [])].flat(2).length;
-  const children = inPlaceChildren(node).length + (node.prefixItems?.length ?? 0);
-  const fixed = NODE_STEPS * children + 3 * ((node.properties?.size ?? 0) + names);
-  const perCharacter = has('minLength', 'maxLength');
-  const perItem = NODE_STEPS * has('items', 'contains', 'unevaluatedItems');
-  const loops = has(
-    'additionalProperties',
-    'propertyNames',
-    'unevaluatedProperties',
-    'minProperties',
-    'maxProperties',
-  );
-  const keyLoops = loops + (node.patternProperties?.size ?? 0) + Number(node.properties?.has(PROTO) ?? 0);
-  // Ajv compares each key with every declared name.
-  const perKey = 4 * NODE_STEPS * keyLoops + (loops > 0 ? (node.properties?.size ?? 0) >> 2 : 0);
-  if (perCharacter + perItem + perKey === 0) return fixed === 0 ? undefined : () => fixed;
-  return (value) => {
-    if (typeof value === 'string') return fixed + perCharacter * value.length;
-    if (Array.isArray(value)) return fixed + perItem * value.length;
-    return perKey > 0 && isJsonObject(value) ? fixed + perKey * Object.keys(value).length : fixed;
-  };
-}
-
-/** Replaces Ajv's `enum`, `const` and `uniqueItems`, which compare pairwise, and its `multipleOf`, which is inexact. */
-function checkOf({ values, multipleOf, uniqueItems }: Node, budget: Budget): Check | undefined {
-  if (values === undefined && multipleOf === undefined && !uniqueItems) return undefined;
-  const keyOf = (value: Json): string => {
-    const key = valueKey(value);
-    budget.spend(2 * NODE_STEPS + (typeof value === 'object' ? 12 : 1) * key.length);
-    return key;
-  };
-  const choices = new Set(values?.values());
-  const hasComposite = [...choices].some((value) => typeof value === 'object' && value !== null);
-  const notListed = `must be ${choices.size === 1 ? '' : 'one of '}${clip([...(values?.keys() ?? [])].join(', '))}`;
-  return (value) => {
-    if (values && !choices.has(value) && !(hasComposite && values.has(keyOf(value)))) return notListed;
-    if (multipleOf !== undefined && typeof value === 'number' && !isMultiple(value, multipleOf))
-      return `must be a multiple of ${multipleOf}`;
-    if (uniqueItems && Array.isArray(value) && new Set(value.map(keyOf)).size < value.length)
-      return 'must not have duplicate items';
     return undefined;
   };
 }
 
-/** Of the errors of several alternatives, the deepest is the most likely to be the one that the sender meant. */
-function violationOf(errors: readonly ErrorObject[], root: Json): Violation {
-  let deepest: { path: string[]; message: string } | undefined;
-  for (const error of errors.slice(-100)) {
-    const { instancePath, params, propertyName, keyword } = error;
-    const path = instancePath.split('/').slice(1);
-    const extra = params['additionalProperty'] ?? params['unevaluatedProperty'] ?? params['propertyName'];
-    const name: string | undefined = params['missingProperty'] ?? extra ?? propertyName;
-    const names = path.map((token) => token.replaceAll('~1', '/').replaceAll('~0', '~')).concat(name ?? []);
-    let message = clip(error.message ?? 'is invalid');
-    if (keyword === 'pattern') message = `must match the pattern ${clip(params['pattern'].slice(1))}`;
-    else if (keyword === 'type') message = `must be ${[params['type']].flat().join(' or ')}`;
-    else if (keyword === 'false schema' || extra !== undefined) message = 'is not allowed';
-    else if (params['missingProperty'] !== undefined) message = 'is required';
-    if (deepest === undefined || names.length >= deepest.path.length) deepest = { path: names, message };
+function rule<T>(holds: (value: T) => boolean, message: string): Check<T> {
+  return (value) => (holds(value) ? undefined : failure(message));
+}
+
+function sizeRules<T>(
+  min: number | undefined,
+  max: number | undefined,
+  unit: string,
+  sizeOf: (value: T) => number,
+) {
+  const rules: Check<T>[] = [];
+  if (min !== undefined)
+    rules.push(rule((value) => sizeOf(value) >= min, `must have at least ${min} ${unit}`));
+  if (max !== undefined)
+    rules.push(rule((value) => sizeOf(value) <= max, `must have at most ${max} ${unit}`));
+  return rules;
+}
+
+export function compileValidator(root: Node): Validator {
+  const budget = new Budget(0);
+  const check = new Compiler(budget).compile(root);
+  return (value, bytes) => {
+    budget.steps = stepsFor(bytes);
+    try {
+      const result = check(value, undefined);
+      return result && violationOf(result);
+    } catch (error) {
+      if (!(error instanceof BudgetExceeded || error instanceof RangeError)) throw error;
+      return { field: '', message: 'takes too many steps to validate against this schema' };
+    }
+  };
+}
+
+class Compiler {
+  readonly #budget: Budget;
+  readonly #compiled = new Map<Node, Check>();
+
+  constructor(budget: Budget) {
+    this.#budget = budget;
   }
-  let value: Json | undefined = root;
-  const path = (deepest?.path ?? []).map((name) => {
-    const segment = Array.isArray(value) ? Number(name) : name;
-    value = (value as Record<string, Json> | null | undefined)?.[name];
-    return segment;
-  });
-  return { field: fieldPath(path), message: deepest?.message ?? 'is invalid' };
+
+  /** A node's keywords are compiled when it is first applied, which also allows cycles. */
+  compile(node: Node): Check {
+    const known = this.#compiled.get(node);
+    if (known) return known;
+    const budget = this.#budget;
+    const { type = TYPES } = node;
+    const allowed = type.reduce((bits, name) => bits | TYPE_BITS[name], 0);
+    const message = allowed === 0 ? 'is not allowed' : `must be ${type.join(' or ')}`;
+    const hasOnlyType = Object.keys(node).every((keyword) => keyword === 'type');
+    let body: Check | undefined;
+    const check: Check = (value, seen) => {
+      budget.spend(NODE_STEPS);
+      if ((typeBitOf(value) & allowed) === 0) return failure(message);
+      if (hasOnlyType) return undefined;
+      body ??= this.#keywords(node);
+      return body(value, seen);
+    };
+    this.#compiled.set(node, check);
+    return check;
+  }
+
+  #optional(node: Node | undefined): Check | undefined {
+    return node && this.compile(node);
+  }
+
+  #keywords(node: Node): Check {
+    const only = <T extends Json>(type: TypeName, parts: Check<T>[]): Check[] => {
+      if (parts.length === 0 || (node.type?.length === 1 && node.type[0] === type)) return parts as Check[];
+      const [bits, check] = [TYPE_BITS[type], all(parts)];
+      return [(value, seen) => ((typeBitOf(value) & bits) === 0 ? undefined : check(value as T, seen))];
+    };
+    const check = all([
+      ...this.#values(node),
+      ...only('number', numberRules(node)),
+      ...only('string', this.#strings(node)),
+      ...only('array', this.#arrays(node)),
+      ...only('object', this.#objects(node)),
+      ...this.#applicators(node),
+    ]);
+    return node.unevaluatedItems || node.unevaluatedProperties ? this.#unevaluated(node, check) : check;
+  }
+
+  #keyOf(value: Json): string {
+    const key = valueKey(value);
+    this.#budget.spend(2 * NODE_STEPS + (typeof value === 'object' ? 8 : 1) * key.length);
+    return key;
+  }
+
+  #namesOf(object: JsonObject): string[] {
+    const names = Object.keys(object);
+    this.#budget.spend(4 * NODE_STEPS * names.length);
+    return names;
+  }
+
+  #values({ values }: Node): Check[] {
+    if (values === undefined) return [];
+    const choices = new Set(values.values());
+    const hasComposite = [...choices].some((value) => typeof value === 'object' && value !== null);
+    const message = `must be ${values.size === 1 ? '' : 'one of '}${clip([...values.keys()].join(', '))}`;
+    return [rule((value) => choices.has(value) || (hasComposite && values.has(this.#keyOf(value))), message)];
+  }
+
+  #strings({ minLength, maxLength, pattern }: Node): Check<string>[] {
+    const checks = sizeRules(minLength, maxLength, 'characters', (text: string) => {
+      this.#budget.spend(text.length);
+      let length = text.length;
+      for (let index = 0; index < text.length; index++) if ((text.codePointAt(index) ?? 0) > 0xffff) length--;
+      return length;
+    });
+    if (pattern)
+      checks.push(
+        rule((text) => pattern.test(text, this.#budget), `must match the pattern ${clip(pattern.source)}`),
+      );
+    return checks;
+  }
+
+  #arrays(node: Node): Check<Json[]>[] {
+    const checks = sizeRules(node.minItems, node.maxItems, 'items', (array: Json[]) => array.length);
+    const prefix = node.prefixItems?.map((child) => this.compile(child)) ?? [];
+    const rest = this.#optional(node.items);
+    if (rest || prefix.length > 0)
+      checks.push((array, seen) => {
+        for (let index = 0; index < array.length; index++) {
+          const check = index < prefix.length ? prefix[index] : rest;
+          if (check === undefined) break;
+          const result = check(array[index] ?? null, undefined);
+          if (result) return at(index, result);
+          this.#mark(seen, index);
+        }
+        return undefined;
+      });
+    const contains = this.#optional(node.contains);
+    if (contains) {
+      const { minContains = 1, maxContains } = node;
+      const limits = all(
+        sizeRules(minContains, maxContains, 'items that match "contains"', (count: number) => count),
+      );
+      checks.push((array, seen) => {
+        const matching = [...array.keys()].filter((index) => !contains(array[index] ?? null, undefined));
+        for (const index of matching) this.#mark(seen, index);
+        return limits(matching.length, undefined);
+      });
+    }
+    const isUnique = (array: Json[]): boolean =>
+      new Set(array.map((item) => this.#keyOf(item))).size === array.length;
+    if (node.uniqueItems) checks.push(rule(isUnique, 'must not have duplicate items'));
+    return checks;
+  }
+
+  #objects(node: Node): Check<JsonObject>[] {
+    const count = (object: JsonObject): number => this.#namesOf(object).length;
+    const checks = sizeRules(node.minProperties, node.maxProperties, 'properties', count);
+    const requires =
+      (names: readonly string[]): Check<JsonObject> =>
+      (object) => {
+        this.#budget.spend(4 * names.length);
+        for (const name of names) if (!Object.hasOwn(object, name)) return at(name, failure('is required'));
+        return undefined;
+      };
+    const when =
+      (name: string, check: Check<JsonObject>): Check<JsonObject> =>
+      (object, seen) => {
+        this.#budget.spend(NODE_STEPS);
+        return Object.hasOwn(object, name) ? check(object, seen) : undefined;
+      };
+    if (node.required) checks.push(requires([...node.required]));
+    if (node.properties || node.patternProperties || node.additionalProperties || node.propertyNames)
+      checks.push(this.#properties(node));
+    for (const [name, names] of node.dependentRequired ?? []) checks.push(when(name, requires(names)));
+    for (const [name, child] of node.dependentSchemas ?? []) checks.push(when(name, this.compile(child)));
+    return checks;
+  }
+
+  #properties(node: Node): Check<JsonObject> {
+    const named = new Map([...(node.properties ?? [])].map(([name, child]) => [name, this.compile(child)]));
+    const matched = [...(node.patternProperties ?? [])].map(([pattern, child]) => ({
+      pattern,
+      check: this.compile(child),
+    }));
+    const additional = this.#optional(node.additionalProperties);
+    const checkName = this.#optional(node.propertyNames);
+    return (object, seen) => {
+      for (const name of this.#namesOf(object)) {
+        const value = object[name] ?? null;
+        if (checkName?.(name, undefined)) return at(name, failure('has a name that is not allowed'));
+        const declared = named.get(name);
+        let isCovered = declared !== undefined;
+        let result = declared?.(value, undefined);
+        for (const { pattern, check } of matched) {
+          if (result || !pattern.test(name, this.#budget)) continue;
+          isCovered = true;
+          result = check(value, undefined);
+        }
+        if (!isCovered) result = additional?.(value, undefined);
+        if (result) return at(name, result);
+        if (isCovered || additional) this.#mark(seen, name);
+      }
+      return undefined;
+    };
+  }
+
+  #applicators(node: Node): Check[] {
+    const checks = node.allOf?.map((child) => this.compile(child)) ?? [];
+    if (node.anyOf) checks.push(this.#alternatives(node.anyOf, 'anyOf'));
+    if (node.oneOf) checks.push(this.#alternatives(node.oneOf, 'oneOf'));
+    const [not, condition, ifTrue, ifFalse] = [node.not, node.if, node.then, node.else].map((child) =>
+      this.#optional(child),
+    );
+    if (not)
+      checks.push(rule((value) => not(value, undefined) !== undefined, 'must not match the schema in "not"'));
+    if (condition)
+      checks.push((value, seen) => (this.#attempt(condition, value, seen) ? ifFalse : ifTrue)?.(value, seen));
+    return checks;
+  }
+
+  #alternatives(nodes: readonly Node[], keyword: 'anyOf' | 'oneOf'): Check {
+    const branches = nodes.map((child) => this.compile(child));
+    return (value, seen) => {
+      let matches = 0;
+      // The failure with the longest path most likely belongs to the alternative that the sender meant.
+      let deepest: Result;
+      for (const branch of branches) {
+        const result = this.#attempt(branch, value, seen);
+        if (result === undefined) matches++;
+        else if (result.path.length > (deepest?.path.length ?? 0)) deepest = result;
+        if (matches > 0 && keyword === 'anyOf' && seen === undefined) break;
+      }
+      if (matches === 0) return deepest ?? failure(`must match an alternative of "${keyword}"`);
+      return matches > 1 && keyword === 'oneOf'
+        ? failure('must match only one alternative of "oneOf"')
+        : undefined;
+    };
+  }
+
+  /** Applies a subschema that may fail without failing its parent. Only a success marks anything as evaluated. */
+  #attempt(check: Check, value: Json, seen: Seen): Result {
+    const own: Seen = seen && new Set();
+    const result = check(value, own);
+    if (result) this.#budget.spend(NODE_STEPS);
+    else if (own) for (const key of own) this.#mark(seen, key);
+    return result;
+  }
+
+  #mark(seen: Seen, key: string | number): void {
+    if (seen === undefined) return;
+    this.#budget.spend(NODE_STEPS);
+    seen.add(key);
+  }
+
+  #unevaluated(node: Node, others: Check): Check {
+    const [items, properties] = [
+      this.#optional(node.unevaluatedItems),
+      this.#optional(node.unevaluatedProperties),
+    ];
+    return (value, seen) => {
+      const check = Array.isArray(value) ? items : isJsonObject(value) ? properties : undefined;
+      if (check === undefined) return others(value, seen);
+      const evaluated = new Set<string | number>();
+      const earlier = others(value, evaluated);
+      if (earlier) return earlier;
+      for (const key of Array.isArray(value) ? value.keys() : this.#namesOf(value as JsonObject)) {
+        const result = evaluated.has(key) ? undefined : check((value as JsonObject)[key] ?? null, undefined);
+        if (result) return at(key, result);
+        this.#mark(seen, key);
+      }
+      return undefined;
+    };
+  }
+}
+
+function numberRules({
+  minimum,
+  maximum,
+  exclusiveMinimum: above,
+  exclusiveMaximum: below,
+  multipleOf,
+}: Node) {
+  const rules: Check<number>[] = [];
+  if (minimum !== undefined) rules.push(rule((value) => value >= minimum, `must be >= ${minimum}`));
+  if (maximum !== undefined) rules.push(rule((value) => value <= maximum, `must be <= ${maximum}`));
+  if (above !== undefined) rules.push(rule((value) => value > above, `must be > ${above}`));
+  if (below !== undefined) rules.push(rule((value) => value < below, `must be < ${below}`));
+  if (multipleOf !== undefined)
+    rules.push(rule((value) => isMultiple(value, multipleOf), `must be a multiple of ${multipleOf}`));
+  return rules;
 }

@@ -40,7 +40,8 @@ export function listedValues(facts: Facts, budget: Budget): [string, Json][] | u
 }
 
 export function possibleKinds(facts: Facts, budget: Budget, depth = CONTRADICTION_DEPTH): TypeName[] {
-  budget.spend(facts.length);
+  // Long lists of facts arise only from nested alternatives, where each step does more work.
+  budget.spend(facts.length * (1 + (facts.length >> 2)));
   const values = listedValues(facts, budget);
   const kinds = values ? [...new Set(values.map(([, value]) => kindOf(value)))] : KINDS;
   return kinds.filter((kind) => {

@@ -14,7 +14,9 @@ import { has, join, type PendingOption, SCALARS } from './descriptors.ts';
 import { parseText } from './parse-text.ts';
 
 /** Messages, fields, enums, values and options, in a file and its imports. */
-const DECLARATIONS_MAX = 20_000;
+const DECLARATIONS_MAX = 10_000;
+/** Characters of options. An option also counts the earlier ones of its declaration, which are merged again. */
+const OPTION_LENGTH_MAX = 300_000;
 const IMPORTS_MAX = 200;
 const FULL_NAME_LENGTH_MAX = 500;
 const RANGES_MAX = 1_000;
@@ -54,6 +56,7 @@ class Linker {
     const file = this.#load(ROOT_NAME, text);
     const build = () => createFileRegistry(create(pb.FileDescriptorSetSchema, { file: this.#files }));
     const registry = build();
+    checkOptionLength(this.#options);
     for (const option of this.#options) this.#interpret(option, registry);
     // Options such as `packed` and `features` change the descriptors.
     const linked = this.#options.length > 0 ? build() : registry;
@@ -204,6 +207,17 @@ class Linker {
       invalidSchema(`Option ${quote(path.join('.'))} is invalid: ${clip((error as Error).message)}`);
     }
   }
+}
+
+function checkOptionLength(options: readonly PendingOption[]): void {
+  const lengths = new Map<object, number>();
+  let total = 0;
+  for (const { owner, path, value } of options) {
+    const length = (lengths.get(owner) ?? 0) + path.join().length + value.length;
+    lengths.set(owner, length);
+    total += length;
+  }
+  if (total > OPTION_LENGTH_MAX) invalidSchema('The options of the schema are too many or too long.');
 }
 
 function checkEnum({ name, value: [first] }: pb.EnumDescriptorProto, file: pb.FileDescriptorProto): void {

@@ -1,0 +1,97 @@
+import avsc from 'avsc';
+import { describe, expect, it } from 'vitest';
+import { loadFormat } from '../../../../protocols/schemas/formats/schema-format.ts';
+
+const avro = await loadFormat('AVRO');
+const parse = (schema: unknown) => avro.parse(JSON.stringify(schema));
+const hex = (text: string): Buffer => Buffer.from(text, 'hex');
+const record = (name: string, fields: Record<string, unknown>) => ({
+  type: 'record',
+  name,
+  fields: Object.entries(fields).map(([field, type]) => ({ name: field, type })),
+});
+
+describe('an Avro schema', () => {
+  const reading = record('a.Reading', {
+    on: 'boolean',
+    count: 'int',
+    level: 'float',
+    raw: { type: 'fixed', name: 'Raw', size: 2 },
+    tags: { type: 'map', values: ['null', 'string'] },
+    parts: {
+      type: 'array',
+      items: record('Part', { unit: { type: 'enum', name: 'Unit', symbols: ['C', 'F'] } }),
+    },
+  });
+  const value = {
+    on: true,
+    count: -70_000,
+    level: 21.3,
+    raw: hex('0102'),
+    tags: { a: 'é', b: null },
+    parts: [{ unit: 'F' }],
+  };
+  const bytes = avsc.Type.forSchema(reading as avsc.Schema).toBuffer(value);
+
+  it('decodes the bytes of avsc, and refuses every shorter or longer payload', () => {
+    const schema = parse(reading);
+    expect(schema.decode(bytes)).toEqual(value);
+    expect(schema.validate(bytes)).toBeUndefined();
+    for (let end = 0; end < bytes.length; end++)
+      expect(schema.validate(bytes.subarray(0, end))).toBeDefined();
+    expect(schema.validate(Buffer.concat([bytes, hex('00')]))?.message).toMatch(/trailing/);
+    expect(schema.validate(Buffer.concat([bytes.subarray(0, -2), hex('0400')]))?.field).toBe('parts[0].unit');
+  });
+
+  it('keeps longs and decimals exact, and hostile names as data', () => {
+    expect(parse('long').decode(hex('ffffffffffffffffff01'))).toBe(-(2n ** 63n));
+    expect(parse({ type: 'bytes', logicalType: 'decimal', precision: 4, scale: 2 }).decode(hex('02fb'))).toBe(
+      '-0.05',
+    );
+    expect(Object.entries(parse(record('A', { ['__proto__']: 'int' })).decode(hex('02')) as object)).toEqual([
+      ['__proto__', 1],
+    ]);
+    const text =
+      '{"type":"record","name":"A","fields":[{"name":"n","type":"long","default":9223372036854775807}]}';
+    expect(avro.parse(text).canonical).toBe(text);
+  });
+
+  it('has one canonical text for different spellings', () => {
+    const other = {
+      fields: [{ type: { type: 'int' }, name: 'n' }],
+      namespace: 'a',
+      name: 'B',
+      type: 'record',
+    };
+    expect(parse(other).canonical).toBe(parse(record('a.B', { n: 'int' })).canonical);
+    expect(avro.parse(parse(reading).normalized).normalized).toBe(parse(reading).normalized);
+  });
+
+  it('uses the types of its references', () => {
+    const references = [{ name: 'a.B', text: JSON.stringify(record('a.B', { n: 'int' })), references: [] }];
+    expect(avro.parse('["null","a.B"]', references).decode(hex('0202'))).toEqual({ n: 1 });
+    expect(() => avro.parse('["null","a.B"]')).toThrow(/not defined/);
+  });
+
+  it.each([
+    [['int', 'int'], /twice/],
+    [record('a"b', {}), /not a valid Avro name/],
+    [{ type: 'record', name: 'A', fields: [{ name: 'n', type: 'int', default: 'x' }] }, /default/],
+  ])('refuses %j', (schema, message) => expect(() => parse(schema)).toThrow(message));
+
+  it('bounds values that take no bytes, and recursion', () => {
+    expect(parse({ type: 'array', items: 'null' }).validate(hex('feffffff0f00'))?.message).toMatch(
+      /too many/,
+    );
+    expect(parse(record('A', { next: 'A' })).validate(hex(''))?.message).toMatch(/nested/);
+  });
+
+  it('names the field that makes it incompatible', () => {
+    const [before, after] = [
+      parse(record('a.A', { n: 'int' })),
+      parse(record('b.A', { n: 'long', added: 'int' })),
+    ];
+    expect(after.incompatibilities(before)).toEqual([expect.stringMatching(/"added".*default/)]);
+    expect(before.incompatibilities(after)).toEqual([expect.stringMatching(/"n".*int.*long/)]);
+  });
+});

@@ -1,0 +1,197 @@
+import { create, createFileRegistry, fromBinary, toBinary } from '@bufbuild/protobuf';
+import * as pb from '@bufbuild/protobuf/wkt';
+import protobufjs from 'protobufjs';
+import { describe, expect, it } from 'vitest';
+import { loadFormat } from '../../../../protocols/schemas/formats/schema-format.ts';
+import { type Choose, changedPair, chooser } from './choices.ts';
+
+const protobuf = await loadFormat('PROTOBUF');
+const proto3 = (body: string) => protobuf.parse(`syntax = "proto3"; ${body}`);
+const hex = (text: string): Buffer => Buffer.from(text, 'hex');
+const typeOf = (text: string) => protobufjs.parse(text, { keepCase: true }).root.lookupType('M');
+const descriptorOf = (serialized = '') =>
+  fromBinary(pb.FileDescriptorProtoSchema, Buffer.from(serialized, 'base64'));
+
+describe('a Protobuf schema', () => {
+  it.each([pb.file_google_protobuf_struct, pb.file_google_protobuf_api, pb.file_google_protobuf_descriptor])(
+    "converts protoc's descriptor of $name to text and back",
+    ({ proto }) => {
+      const schema = protobuf.parse(
+        Buffer.from(toBinary(pb.FileDescriptorProtoSchema, proto)).toString('base64'),
+      );
+      const outline = ({ name, field, nestedType, enumType, oneofDecl }: pb.DescriptorProto): unknown => [
+        [name, nestedType.map(outline), enumType, oneofDecl],
+        field.map((f) => [
+          f.name,
+          f.number,
+          f.type,
+          f.typeName,
+          f.label,
+          f.oneofIndex,
+          f.defaultValue,
+          f.options,
+        ]),
+      ];
+      expect(descriptorOf(schema.serialized).messageType.map(outline)).toEqual(
+        proto.messageType.map(outline),
+      );
+      expect(protobuf.parse(schema.canonical).canonical).toBe(schema.canonical);
+    },
+  );
+
+  it.each([
+    `syntax = "proto3"; package a.b; import "confluent/meta.proto"; import "google/type/money.proto"; // comment
+     message M { message A {} map<string, B> m = 2; message B {} optional int32 n = 1 [(confluent.field_meta).doc = "é\\n"];
+       oneof o { google.type.Money price = 3 [json_name = "p"]; } reserved 9 to max; }
+     service S { rpc Get (M) returns (stream M.A); }`,
+    `message M { required int64 n = 1 [default = 9223372036854775807]; optional bytes b = 2 [default = "\\xff\\""];
+       repeated group G = 3 { optional float f = 4 [default = -inf]; } extensions 10 to 20; } extend M { optional bool x = 10; }`,
+    'edition = "2023"; message M { int32 n = 1 [features.field_presence = IMPLICIT]; reserved old; }',
+  ])('has the same canonical text in both forms (%#)', (text) => {
+    const { canonical, serialized = '', normalized } = protobuf.parse(text);
+    expect(protobuf.parse(serialized).canonical).toBe(canonical);
+    expect(protobuf.parse(canonical).serialized).toBe(serialized);
+    expect(protobuf.parse(normalized).normalized).toBe(normalized);
+  });
+
+  it('counts map entries in message indexes, as protoc does', () => {
+    const schema = proto3('message M { map<int32, bool> m = 1; message N { sint32 n = 1; } }');
+    const files = create(pb.FileDescriptorSetSchema, { file: [descriptorOf(schema.serialized)] });
+    expect(createFileRegistry(files).getMessage('M')?.fields[0]?.fieldKind).toBe('map');
+    expect(schema.decode(hex('0801'), [0, 1])).toEqual({ n: -1 });
+    expect(schema.validate(hex(''), [3])?.message).toMatch(/indexes/);
+  });
+
+  it('decodes the bytes of protobufjs, with 64-bit integers exact', () => {
+    const text = `syntax = "proto3"; enum E { A = 0; B = 1; }
+      message M { uint64 u = 1; sint64 s = 2; repeated int32 list = 3; map<string, M> map = 4; E e = 5; float f = 6; }`;
+    const type = typeOf(text);
+    const value = {
+      u: '18446744073709551615',
+      s: '-9007199254740993',
+      list: [-1, 2],
+      map: { k: {} },
+      e: 1,
+      f: 21.3,
+    };
+    const empty = { u: 0n, s: 0n, list: [], map: {}, e: 'A', f: 0 };
+    const decoded = protobuf.parse(text).decode(type.encode(type.fromObject(value)).finish());
+    expect(decoded).toEqual({ ...value, u: 2n ** 64n - 1n, s: -(2n ** 53n) - 1n, map: { k: empty }, e: 'B' });
+  });
+
+  it('names the invalid field, and keeps hostile names as data', () => {
+    const schema = protobuf.parse('message M { optional M __proto__ = 1; required string s = 2; }');
+    expect(schema.validate(hex('12000a00'))).toEqual({ field: '__proto__.s', message: 'is required' });
+    for (const bytes of ['1001', '1205', '1201ff']) expect(schema.validate(hex(bytes))?.field).toBe('s');
+    for (const bytes of ['120000', '1200ff', '1b'.repeat(200)])
+      expect(schema.validate(hex(bytes))).toBeDefined();
+    expect(Object.keys(schema.decode(hex('12000a021200')) as object)).toEqual(['s', '__proto__']);
+  });
+
+  it('imports references in either form, and compares their messages', () => {
+    const text = 'syntax = "proto3"; import "n.proto"; message M { N n = 1; }';
+    const using = (imported = '') =>
+      protobuf.parse(text, [{ name: 'n.proto', text: imported, references: [] }]);
+    const before = using(proto3('message N { int32 v = 1; }').serialized);
+    expect(before.decode(hex('0a020805'))).toEqual({ n: { v: 5 } });
+    expect(using('message N { optional string v = 1; }').incompatibilities(before)).toEqual([
+      expect.stringMatching(/N\.v/),
+    ]);
+    expect(() => protobuf.parse(text)).toThrow(/needs a reference/);
+  });
+
+  it.each([
+    ['message M { int32 a = 1; int32 b = 1; }', /repeats the number/],
+    ['message M { N n = 1; }', /not defined/],
+    ['message M {\n int32 a }', /Line 2/],
+    ['message M { '.repeat(40), /nested/],
+  ])('refuses invalid text (%#)', (body, message) => expect(() => proto3(body)).toThrow(message));
+
+  it.each([
+    ['a removed message', 'message M {} message N {}', 'message M {}'],
+    ['another package', 'message M {}', 'package p; message M {}'],
+    [
+      'a removed oneof member',
+      'message M { oneof o { bool a = 1; bool b = 2; } }',
+      'message M { oneof o { bool a = 1; } }',
+    ],
+  ])('is incompatible after %s', (_, before, after) => {
+    expect(proto3(after).incompatibilities(proto3(before))).toHaveLength(1);
+  });
+
+  const SAMPLES = {
+    int32: 5,
+    int64: 5,
+    uint32: 5,
+    sint32: 5,
+    sint64: 5,
+    fixed32: 5,
+    sfixed32: 5,
+    double: 5,
+    string: '5',
+    N: { v: 5 },
+  };
+  const fieldsOf = (choose: Choose) =>
+    [1, 2, 3].flatMap((number) => {
+      const label = choose(`${number}.label`, [
+        'optional',
+        'optional',
+        'required',
+        'repeated',
+        'packed',
+        'oneof',
+        'oneof',
+        'absent',
+      ]);
+      const type = choose(`${number}.type`, Object.keys(SAMPLES) as (keyof typeof SAMPLES)[]);
+      return label === 'absent'
+        ? []
+        : { number, label, type, name: choose(`${number}.name`, ['a', 'b']) + number };
+    });
+  const textOf = (fields: ReturnType<typeof fieldsOf>): string => {
+    const declare = ({ label, type, name, number }: (typeof fields)[number]): string => {
+      const option = label === 'packed' && !/string|N/.test(type) ? '[packed = true]' : '';
+      return `${label.replace('packed', 'repeated').replace('oneof', '')} ${type} ${name} = ${number} ${option};`;
+    };
+    const members = fields
+      .filter(({ label }) => label === 'oneof')
+      .map(declare)
+      .join('');
+    const others = fields
+      .filter(({ label }) => label !== 'oneof')
+      .map(declare)
+      .join('');
+    return `syntax = "proto2"; message M { ${others} ${members && `oneof o { ${members} }`} } message N { optional int32 v = 1; }`;
+  };
+
+  it('accepts a change only if the new schema reads every value that both declare', () => {
+    const pairs = 200;
+    let accepted = 0;
+    for (let seed = 0; seed < pairs; seed++) {
+      const [oldFields, newFields] = changedPair(seed, fieldsOf);
+      const [before, after] = [protobuf.parse(textOf(oldFields)), protobuf.parse(textOf(newFields))];
+      if (after.incompatibilities(before).length > 0) continue;
+      accepted++;
+      const member = chooser(`${seed}`)(
+        'member',
+        oldFields.filter(({ label }) => label === 'oneof'),
+      );
+      const written = oldFields.filter((field) => field.label !== 'oneof' || field === member);
+      const entries = written.map(({ name, type, label }) => [
+        name,
+        /repeated|packed/.test(label) ? [SAMPLES[type]] : SAMPLES[type],
+      ]);
+      const payload = typeOf(textOf(oldFields)).encode(Object.fromEntries(entries)).finish();
+      const context = `${before.canonical}${after.canonical}`;
+      expect([before.validate(payload), after.validate(payload)], context).toEqual([undefined, undefined]);
+      const decoded = after.decode(payload) as Record<string, unknown>;
+      for (const { number, type } of written) {
+        const kept = newFields.find((field) => field.number === number);
+        const [read] = kept ? [decoded[kept.name]].flat() : [SAMPLES[type]];
+        expect(typeof read === 'bigint' ? Number(read) : read, context).toEqual(SAMPLES[type]);
+      }
+    }
+    console.log('PROTO accepted', accepted);
+    expect(accepted).toBeGreaterThan(pairs / 5);
+  });
+});
