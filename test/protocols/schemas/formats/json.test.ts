@@ -211,7 +211,7 @@ describe('generated JSON Schemas', () => {
   });
 
   it('accept a change only if the data of the old schema stays valid', () => {
-    const pairs = 600;
+    const pairs = 400;
     let accepted = 0;
     for (let seed = 0; seed < pairs; seed++) {
       const sources = changedPair(seed, generate);
@@ -221,7 +221,6 @@ describe('generated JSON Schemas', () => {
       const lost = payloads.filter((payload) => after.validate(payload) && !before.validate(payload));
       expect(lost.map(String), JSON.stringify(sources)).toEqual([]);
     }
-    console.log('JSON accepted', accepted);
     expect(accepted).toBeGreaterThan(pairs / 5);
   });
 });

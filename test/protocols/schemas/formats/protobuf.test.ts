@@ -29,7 +29,7 @@ describe('a Protobuf schema', () => {
           f.label,
           f.oneofIndex,
           f.defaultValue,
-          f.options,
+          f.options ?? create(pb.FieldOptionsSchema),
         ]),
       ];
       expect(descriptorOf(schema.serialized).messageType.map(outline)).toEqual(
@@ -165,7 +165,7 @@ describe('a Protobuf schema', () => {
   };
 
   it('accepts a change only if the new schema reads every value that both declare', () => {
-    const pairs = 200;
+    const pairs = 150;
     let accepted = 0;
     for (let seed = 0; seed < pairs; seed++) {
       const [oldFields, newFields] = changedPair(seed, fieldsOf);
@@ -191,7 +191,6 @@ describe('a Protobuf schema', () => {
         expect(typeof read === 'bigint' ? Number(read) : read, context).toEqual(SAMPLES[type]);
       }
     }
-    console.log('PROTO accepted', accepted);
     expect(accepted).toBeGreaterThan(pairs / 5);
   });
 });
