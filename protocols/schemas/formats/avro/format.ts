@@ -13,7 +13,10 @@ export function parse(text: string, references: readonly ResolvedReference[] = [
   const reader = new AvroSchemaReader();
   for (const reference of flattenReferences(text, references)) reader.read(parseSchemaJson(reference.text));
   const { type, json } = reader.read(parseSchemaJson(text));
-  return new AvroSchema(type, json);
+  const parsed = new AvroSchema(type, json);
+  // The canonical text can be longer, and it must stay within the limit to be parsed again.
+  flattenReferences(parsed.canonical, references);
+  return parsed;
 }
 
 class AvroSchema implements ParsedSchema {

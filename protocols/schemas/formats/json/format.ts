@@ -23,7 +23,10 @@ export function parse(text: string, references: readonly ResolvedReference[] = [
     schema: parseSchemaJson(reference.text),
   }));
   const schema = parseSchemaJson(text);
-  return new JsonSchema(schema, readSchema(new Documents(schema, referenced)));
+  const parsed = new JsonSchema(schema, readSchema(new Documents(schema, referenced)));
+  // The canonical text can be longer, and it must stay within the limit to be parsed again.
+  flattenReferences(parsed.canonical, references);
+  return parsed;
 }
 
 class JsonSchema implements ParsedSchema {
