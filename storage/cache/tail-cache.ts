@@ -37,6 +37,8 @@ export class Chunk implements LruNode<Chunk> {
   older: Chunk | undefined = undefined;
   newer: Chunk | undefined = undefined;
   isCached = false;
+  /** The cache's list that holds this chunk. Undefined while it is set aside until its flush. */
+  list: LruList<Chunk> | undefined = undefined;
   /** Receives the buffer when the last lease ends. Undefined while the chunk is cached or may still be written. */
   releasePool: BufferPool | undefined = undefined;
   readonly #owner: ChunkOwner;
@@ -104,11 +106,17 @@ export interface ChunkOwner {
 /** Fraction of the limit reserved for chunks. */
 const CHUNK_FRACTION_MIN = 1 / 4;
 
-/** The chunks of all partitions, oldest first. */
+/**
+ * The chunks of all partitions. Each partition's chunks must be evicted oldest first, because appends continue in its
+ * last remaining chunk.
+ */
 export class TailCache {
   readonly bytesMax: number;
   readonly #pool: BufferPool;
+  /** In order of creation. */
   readonly #chunks = new LruList<Chunk>();
+  /** Chunks that were unflushed when their turn came, in order of flushing. They are evicted first. */
+  readonly #overdueChunks = new LruList<Chunk>();
   #bytes = 0;
   #externalBytes = 0;
 
@@ -134,16 +142,21 @@ export class TailCache {
 
   add(chunk: Chunk): void {
     chunk.isCached = true;
-    this.#chunks.add(chunk);
+    link(chunk, this.#chunks);
     this.#bytes += chunk.bytes.length;
     this.trim();
+  }
+
+  /** Must be called when a chunk's `flushedBytes` has advanced, in the order of the partition's chunks. */
+  onFlushed(chunk: Chunk): void {
+    if (chunk.isCached && chunk.list === undefined) link(chunk, this.#overdueChunks);
   }
 
   /** Removes a chunk from the cache. Its owner must already have dropped it. */
   remove(chunk: Chunk): void {
     if (!chunk.isCached) return;
     chunk.isCached = false;
-    this.#chunks.remove(chunk);
+    unlink(chunk);
     this.#bytes -= chunk.bytes.length;
     // A write may still be using the buffer.
     if (!chunk.isEvictable) return;
@@ -160,14 +173,31 @@ export class TailCache {
   trim(): void {
     const { bytesMax } = this;
     const limitBytes = Math.max(bytesMax * CHUNK_FRACTION_MIN, bytesMax - this.#externalBytes);
-    for (let next = this.#chunks.oldest; next !== undefined && this.#bytes > limitBytes; ) {
+    this.#evictFrom(this.#overdueChunks, limitBytes);
+    this.#evictFrom(this.#chunks, limitBytes);
+  }
+
+  #evictFrom(list: LruList<Chunk>, limitBytes: number): void {
+    for (let next = list.oldest; next !== undefined && this.#bytes > limitBytes; ) {
       const chunk = next;
       next = chunk.newer;
+      // The journal leaves thousands of chunks unflushed, which every trim would otherwise pass again.
+      if (chunk.flushedBytes < chunk.filledBytes) unlink(chunk);
       if (!chunk.isEvictable) continue;
       chunk.evict();
       this.remove(chunk);
     }
   }
+}
+
+function link(chunk: Chunk, list: LruList<Chunk>): void {
+  list.add(chunk);
+  chunk.list = list;
+}
+
+function unlink(chunk: Chunk): void {
+  chunk.list?.remove(chunk);
+  chunk.list = undefined;
 }
 
 /** The chunks of one partition, oldest first. */

@@ -303,6 +303,7 @@ export class LogAppender {
     for (const { chunk, end } of ranges) {
       bytes += end - chunk.flushedBytes;
       chunk.flushedBytes = end;
+      this.#store.cache.onFlushed(chunk);
       chunk.segment!.flushedBytes = chunk.filePosition + end; // set with the chunk's first finished batch
     }
     this.#unflushedBytes -= bytes;

@@ -49,3 +49,25 @@ it('never returns an unflushed chunk to the pool', () => {
   range.release();
   expect(pool.bytes).toBe(0);
 });
+
+it('evicts chunks that were unflushed at their turn once they are flushed, oldest first', () => {
+  const cache = new TailCache(2 * CHUNK_BYTES_MIN, new BufferPool(1 << 20));
+  const evicted: number[] = [];
+  const tail = new PartitionTail(cache, (chunk) => evicted.push(chunks.indexOf(chunk)));
+  tail.chunkBytesMax = CHUNK_BYTES_MIN;
+  const chunks: Chunk[] = Array.from({ length: 5 }, () =>
+    Object.assign(tail.addChunk(1), { hasOpenBatch: false, filledBytes: 100 }),
+  );
+  const flush = (chunk: Chunk, bytes: number): void => {
+    chunk.flushedBytes = bytes;
+    cache.onFlushed(chunk);
+  };
+  flush(chunks[0]!, 50);
+  cache.trim();
+  expect([evicted, cache.isOverfull]).toEqual([[], true]);
+  for (const chunk of chunks.slice(0, 4)) flush(chunk, 100);
+  cache.trim();
+  expect([evicted, cache.isOverfull]).toEqual([[0, 1, 2], false]);
+  tail.release();
+  expect(cache.bytes).toBe(0);
+});
