@@ -64,7 +64,7 @@ export interface LogStoreOptions {
   readonly compressionBlockBytes?: number;
   /** Smaller segments are not compressed, because they occupy one disk block anyway. */
   readonly compressionSegmentBytesMin?: number;
-  /** Limit on the uncompressed bytes that compression reads. `Infinity` disables it. */
+  /** Limit on the uncompressed bytes that compression reads, including its read-back. `Infinity` disables it. */
   readonly compressionBytesPerSecond?: number;
   /** Time between the starts of two verifications of all logs. 0 disables them. */
   readonly scrubIntervalMs?: number;

@@ -11,7 +11,7 @@ import { SegmentCompressor } from './segment-compressor.ts';
 export interface CompressionOptions {
   readonly blockBytes: number;
   readonly segmentBytesMin: number;
-  /** Limit on the uncompressed bytes read. */
+  /** Limit on the uncompressed bytes read. Each is read twice: to compress it and to verify the result. */
   readonly bytesPerSecond: number;
 }
 

@@ -203,7 +203,7 @@ export class SegmentCompressor {
     let checksum = 0;
     for (let position = 0; file !== undefined && position < byteSize; position += bytes.length) {
       checksum = checksumOf(bytes.subarray(0, await file.read(bytes, 0, bytes.length, position)), checksum);
-      await this.#spend(0);
+      await this.#spend(bytes.length);
     }
     if (file === undefined || file.hasReadDamage || checksum !== this.#checksum)
       throw new StorageError('io', `${this.#temporaryPath} does not read back as it was written`);
