@@ -19,7 +19,7 @@ const LAYERS = {
   'protocols/mqtt/cluster/': 'shares sessions devices retained',
   'src/': 'dashboard aedes cli embedded admin lifecycle cluster backup security hub metrics logging config',
   'src/admin/':
-    'dashboard cluster monitoring openapi node delayed sinks mqtt queues transactions groups tail records decoding topics security auth http',
+    'dashboard cluster monitoring openapi node schemas delayed sinks mqtt queues transactions groups tail records decoding topics security auth http',
   'src/cluster/':
     'offline operations topics forwarding volume replication controller membership metadata peers etcd',
   'src/cli/': 'backup bench log messages admin init server credentials terminal',

@@ -17,6 +17,7 @@ import { addQueueCommands } from './admin/queues.ts';
 import { addQuotaCommands } from './admin/quotas.ts';
 import { addReloadCommand } from './admin/reload.ts';
 import { addRetainedCommands } from './admin/retained.ts';
+import { addSchemaCommands } from './admin/schemas.ts';
 import { addScrubCommand } from './admin/scrub.ts';
 import { addSessionCommands } from './admin/sessions.ts';
 import { addSinkCommands } from './admin/sinks.ts';
@@ -164,6 +165,7 @@ function buildProgram(io: CliIo, finish: (exitCode: number) => void): Command {
   addSessionCommands(cli);
   addBridgeCommands(cli);
   addSinkCommands(cli);
+  addSchemaCommands(cli);
   addDelayedCommands(cli);
   addRetainedCommands(cli);
   addMappingCommands(cli);

@@ -31,6 +31,8 @@ export type ProgramName =
   | 'python3'
   | 'python-kafka'
   | 'python-mqtt'
+  | 'python-serializers'
+  | 'js-serializers'
   | 'go'
   | 'mqtt-sequences';
 

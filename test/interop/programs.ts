@@ -7,7 +7,13 @@ import { prepareKafkaBroker } from './kafka-broker.ts';
 import { prepareKafkaTools } from './kafka-tools.ts';
 import { prepareSequences } from './mqtt-sequences/mqtt-sequences.ts';
 import { preparePostgres } from './postgres-server.ts';
-import { preparePython, preparePythonWithKafka, preparePythonWithMqtt } from './python.ts';
+import {
+  preparePython,
+  preparePythonWithKafka,
+  preparePythonWithMqtt,
+  preparePythonWithSerializers,
+} from './python.ts';
+import { prepareJsSerializers } from './serializers.ts';
 
 /** Programs that must be fetched or built first. */
 type PreparedName =
@@ -20,6 +26,8 @@ type PreparedName =
   | 'python3'
   | 'python-kafka'
   | 'python-mqtt'
+  | 'python-serializers'
+  | 'js-serializers'
   | 'go'
   | 'mqtt-sequences';
 
@@ -46,6 +54,8 @@ const PREPARED_BY: Readonly<Record<PreparedName, () => Promise<string | undefine
   python3: preparePython,
   'python-kafka': preparePythonWithKafka,
   'python-mqtt': preparePythonWithMqtt,
+  'python-serializers': preparePythonWithSerializers,
+  'js-serializers': prepareJsSerializers,
   go: prepareGo,
   'mqtt-sequences': prepareSequences,
 };

@@ -26,11 +26,17 @@ const kafka: Environment = {
   ],
 };
 
+const serializers: Environment = {
+  directory: join(cacheDirectory, 'python-serializers'),
+  packages: ['confluent-kafka[avro,json,protobuf]==2.16.2', 'protobuf==7.37.1'],
+};
+
 const mqtt: Environment = { directory: join(cacheDirectory, 'python-mqtt'), packages: ['paho-mqtt==2.2.0'] };
 
 /** Returns the reason if Python is unavailable. */
 export const preparePython = (): Promise<string | undefined> => prepare(msgpack);
 export const preparePythonWithKafka = (): Promise<string | undefined> => prepare(kafka);
+export const preparePythonWithSerializers = (): Promise<string | undefined> => prepare(serializers);
 export const preparePythonWithMqtt = (): Promise<string | undefined> => prepare(mqtt);
 
 /** Runs a script and returns its stdout. Uses the interpreter directly, because renaming a venv breaks its scripts. */
@@ -38,6 +44,8 @@ export const python = (script: string, args: readonly string[]): Promise<Buffer>
   run(interpreterOf(msgpack.directory), [script, ...args]);
 export const pythonWithKafka = (script: string, args: readonly string[]): Promise<Buffer> =>
   run(interpreterOf(kafka.directory), [script, ...args]);
+export const pythonWithSerializers = (script: string, args: readonly string[]): Promise<Buffer> =>
+  run(interpreterOf(serializers.directory), [script, ...args]);
 export const kafkaPythonInterpreter = (): string => interpreterOf(kafka.directory);
 
 export const startPythonWithMqtt = (script: string, args: readonly string[], timeoutMs: number): Child =>

@@ -37,6 +37,7 @@ import { pythonClients } from './python-clients.ts';
 import { readmeTryIt } from './readme.ts';
 import { restarts } from './restarts.ts';
 import { reusedSequenceCase } from './reused-sequence.ts';
+import { serializerCases } from './serializers.ts';
 import { shareGroupCases } from './share-groups.ts';
 import { sinkFaults } from './sink-faults.ts';
 import { streamsCases, streamsExactlyOnce } from './streams.ts';
@@ -65,6 +66,7 @@ const cases: readonly InteropCase[] = [
   secureInit,
   ...supervisionCases,
   ...pythonClients,
+  ...serializerCases,
   ...goClients,
   ...javaClients,
   avroCompatibility,

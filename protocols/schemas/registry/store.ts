@@ -100,6 +100,7 @@ export class RegistryStore {
         const reply = await this.#sendToLeader(request, remainingMs());
         if (typeof reply === 'object')
           throw new RegistryError('storage', `The change could not be stored: ${reply.failure}`);
+        if (reply === undefined) await delay(this.#hub.clock, RETRY_MS);
         isCurrent = await this.catchUp(remainingMs());
         if (reply === 'appended' || pending.isApplied) return result;
       }

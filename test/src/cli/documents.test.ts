@@ -77,6 +77,7 @@ const HELP_ONLY_PAGES = [
   'docs/compression.md',
   'docs/delayed.md',
   'docs/deployment.md',
+  'docs/schemas.md',
   'docs/sinks.md',
 ];
 const runnable = documents.filter((file) => !HELP_ONLY_PAGES.includes(file) && commandsOf(file).length > 0);

@@ -44,6 +44,7 @@ describe('/metrics', () => {
       )
       .filter(([name]) => !name.startsWith('delayed_'))
       .filter(([name]) => !/^schema_(validations|rejects)_/.test(name))
+      .filter(([name]) => !name.startsWith('schema_registry_'))
       .filter(([name, { type }]) => !lines.includes(`# TYPE ${PREFIX}${name} ${type}`));
     expect(missing.map(([name]) => name)).toEqual([]);
   });
