@@ -15,8 +15,8 @@ const SECTIONS: Record<string, Record<string, () => string | Promise<string>>> =
   'docs/admin-api.md': { errors: errorTable },
   'docs/configuration.md': { keys: keyTable, 'ignored topic configs': ignoredTopicConfigs },
   'docs/kafka.md': { apis: () => renderApiTable(APIS) },
-  'docs/mqtt.md': { properties: propertyTable, reasons: reasonTable },
-  'protocols/mqtt/EDGE-CASES.md': { packets: packetTable, differences },
+  'docs/mqtt.md': { reasons: reasonTable },
+  'protocols/mqtt/EDGE-CASES.md': { packets: packetTable, properties: propertyTable, differences },
   'docs/metrics.md': {
     metrics: () => metricTable(METRICS),
     'detailed metrics': () => metricTable(DETAILED_METRICS),
