@@ -33,7 +33,7 @@ const WORKLOADS: readonly Workload[] = [
   {
     name: 'Kafka produce',
     metric: 'recordsPerSecond',
-    records: 500_000,
+    records: 2_000_000,
     load: {
       generator: 'kafka-load',
       args: [
