@@ -1,5 +1,6 @@
 // `npm run test:interop` tests the built hub with third-party clients and tools. Skipped cases are listed with a
 // reason. The last line is `N passed, N failed`; the run fails if no case could run.
+
 import { describeRunning, killChildrenExcept, runningChildren } from '../helpers/child.ts';
 import { startHubProcess, temporaryDirectory } from '../helpers/hub-process.ts';
 import { avroCompatibility } from './avro-compatibility.ts';
@@ -44,6 +45,7 @@ import { streamsCases, streamsExactlyOnce } from './streams.ts';
 import { supervisionCases } from './supervision.ts';
 import { topicTools } from './topic-tools.ts';
 import { transactionCases } from './transactions.ts';
+import { validatedJson } from './validation.ts';
 
 /** The README case runs first because it needs an empty hub. */
 const cases: readonly InteropCase[] = [
@@ -67,6 +69,7 @@ const cases: readonly InteropCase[] = [
   ...supervisionCases,
   ...pythonClients,
   ...serializerCases,
+  validatedJson,
   ...goClients,
   ...javaClients,
   avroCompatibility,
