@@ -233,6 +233,20 @@ export class Deliveries {
     return 'revived';
   }
 
+  /** Counts the records that every one of these workers has declined. */
+  countDeclined(holders: readonly string[]): number {
+    let count = 0;
+    for (const { holder, cause, declinedBy } of this.#lanes[0]!.pending.values())
+      if (
+        holder === undefined &&
+        cause === undefined &&
+        declinedBy &&
+        holders.every((id) => declinedBy.has(id))
+      )
+        count++;
+    return count;
+  }
+
   /** Adds the held records to `counts`, by holder. */
   countHeld(counts: Map<string, number>): void {
     if (this.#heldCount === 0) return;

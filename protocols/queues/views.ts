@@ -1,6 +1,7 @@
 // A queue as the admin interfaces and the metrics show it.
 import type { MetricSink, QueueMemberView, QueueSummary, QueueView } from '../port/index.ts';
 import type { Dispatcher } from './dispatcher.ts';
+import type { Queue } from './queue.ts';
 
 export function summarize(dispatcher: Dispatcher): QueueSummary {
   const { queue } = dispatcher;
@@ -34,7 +35,23 @@ function problemOf({ queue, deadLetters, coverageFailure }: Dispatcher): string 
   for (const { log, readFailure } of queue.partitions.values())
     if (log !== undefined && readFailure !== undefined)
       return `Partition ${log.topic}-${log.partition} cannot be read: ${readFailure}`;
-  return coverageFailure ?? null;
+  return coverageFailure ?? declinedProblem(queue) ?? null;
+}
+
+/** From `spanMax` on, declined records reduce the locks that are left for others; see `Lane.room`. */
+function declinedProblem({ partitions, settings: { spanMax }, workers }: Queue): string | undefined {
+  let members: string[] | undefined;
+  for (const { log, deliveries } of partitions.values()) {
+    if (log === undefined || deliveries.pendingCount < spanMax) continue;
+    members ??= workers.filterMembers().map(({ id }) => id);
+    const count = deliveries.countDeclined(members);
+    if (count >= spanMax)
+      return (
+        `Partition ${log.topic}-${log.partition} has ${count} records that no MQTT member can receive, and delivers ` +
+        `no new ones at ${2 * spanMax}. Check the members' read permissions and Maximum Packet Size, or add a Kafka member.`
+      );
+  }
+  return undefined;
 }
 
 export function describe(dispatcher: Dispatcher): QueueView {
