@@ -325,7 +325,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     const topics = new RecordTopics(matches, topicLevelsMax, mappings, hub.log);
     const createReader = () => new RecordReader({ cursor: hub.cursor(), clock: hub.clock, topics, counters });
     const routes = new Routes(hub, options, mappings);
-    hub.queues.serveFilters(createQueueFilters(mappings, topics));
+    hub.queues.serveFilters(createQueueFilters(mappings, topics, topicLevelsMax));
     mappings.onReplaced(() => {
       for (const connection of this.#connections) reroute(connection, routes);
     });

@@ -246,6 +246,8 @@ export interface QueueFilters {
   /** Returns a test for the topics that can hold matching records. */
   topicTest(filter: string): (topic: string) => boolean;
   recordTest(filter: string, topic: string): RecordTest;
+  /** Equal fingerprints mean that {@link recordTest} selects the same records, on any node. It is stored. */
+  fingerprint(filter: string, topic: string): string;
 }
 
 export interface Queues {

@@ -9,6 +9,7 @@ import type {
   QueueError,
   QueuePartitionId,
   Timer,
+  TopicView,
 } from '../port/index.ts';
 import { DeadLetters } from './dead-letters.ts';
 import { queueError, UNAVAILABLE, unknownQueue } from './errors.ts';
@@ -36,7 +37,8 @@ export class Dispatcher {
   coverageFailure: string | undefined;
   /** The longest waiting worker is served first. */
   readonly #waiters = new Map<Worker, Waiter>();
-  #covered: { readonly filtersVersion: number; readonly logs: readonly Partition[] } | undefined;
+  /** The version of the filters for which all partitions have been started. */
+  #coveredVersion: number | undefined;
   /** Rotates the partition that a request tries first. */
   #turn = 0;
 
@@ -48,41 +50,52 @@ export class Dispatcher {
 
   /** The partitions that can hold records matching the filter. Undefined until the MQTT front end is open. */
   logsMatching(filter: string): readonly Partition[] | undefined {
-    const { hub, context, settings } = this.queue;
+    const { hub, context } = this.queue;
     const covers = context.filters()?.topicTest(filter);
     if (covers === undefined) return undefined;
     return hub.topics
       .list()
-      .filter(({ name, internal }) => !internal && name !== settings.deadLetterTopic && covers(name))
+      .filter((topic) => this.#isFilterable(topic) && covers(topic.name))
       .flatMap(({ partitions }) => partitions);
   }
 
-  /** Returns the filter's partitions. Those that appeared after the filter was set start at their first record. */
-  cover(): readonly Partition[] {
+  /** Starts the filter's partitions that appeared after the filter was set, at their first record. */
+  cover(): void {
     const { queue } = this;
     const { filter } = queue.definition;
     const filtersVersion = queue.context.filters()?.version;
-    if (filter === undefined || filtersVersion === undefined) return [];
-    if (this.#covered?.filtersVersion === filtersVersion) return this.#covered.logs;
+    if (filter === undefined || filtersVersion === undefined || filtersVersion === this.#coveredVersion)
+      return;
     const logs = this.logsMatching(filter)!;
     const starts = new Map(logs.map((log) => [log, log.logStartOffset]));
     this.coverageFailure = queue.start(starts, 'kept')?.message;
-    this.#covered = this.coverageFailure === undefined ? { filtersVersion, logs } : undefined;
-    return logs;
+    this.#coveredVersion = this.coverageFailure === undefined ? filtersVersion : undefined;
+  }
+
+  /** Includes the topics that the mapping no longer selects, since they can still hold matching records. */
+  #filterKeys(): string[] {
+    const { hub, partitions } = this.queue;
+    return [...partitions.values()]
+      .filter(({ id }) => this.#isFilterable(hub.topics.getById(id.topicId)))
+      .map(({ key }) => key);
+  }
+
+  #isFilterable(topic: TopicView | undefined): boolean {
+    return topic !== undefined && !topic.internal && topic.name !== this.queue.settings.deadLetterTopic;
   }
 
   /** Makes the filter members ask again, because topics or partitions have changed. */
   uncover(): void {
-    this.#covered = undefined;
+    this.#coveredVersion = undefined;
     for (const waiter of this.#waiters.values()) if (waiter.worker.hasJoined) this.#answer(waiter, []);
   }
 
   async acquire(worker: Worker, request: AcquireRequest): Promise<Acquired | QueueError> {
     const { queue } = this;
-    const covered = this.cover();
+    this.cover();
     const refusal = request.partitions && (await this.#prepare(request.partitions));
     if (refusal !== undefined) return refusal;
-    const keys = (request.partitions ?? covered).map(partitionKey);
+    const keys = request.partitions?.map(partitionKey) ?? this.#filterKeys();
     const grants = request.recordsMax > 0 ? await this.#takeOrWait(worker, keys, request) : [];
     // A deposed coordinator must not hand out a record that its successor has finished.
     if (queue.isClosed || (grants.length > 0 && !(await queue.storage.confirm()))) {

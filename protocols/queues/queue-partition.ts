@@ -18,13 +18,20 @@ import { parsePartitionKey, type StoredProgress } from './state-records.ts';
 /** The next scan starts while this many records are still upcoming. */
 const SCAN_AHEAD_RECORDS = 500;
 
+/** Selects the records of the main lane, under one version of the mapping. */
+export interface Selector {
+  readonly version: number;
+  readonly fingerprint: string;
+  createTest(): RecordTest;
+}
+
 export interface PartitionHost {
   readonly hub: Hub;
   readonly cursor: RecordCursor;
   readonly settings: Settings;
   readonly counts: QueueCounts;
-  /** Undefined until the MQTT front end is open. */
-  recordTest(topic: string): RecordTest | undefined;
+  /** Returns `previous` while it is current, and undefined until the MQTT front end is open. */
+  selector(topic: string, previous: Selector | undefined): Selector | undefined;
   /** Records may have become available, or a scan has ended. */
   offer(partition: QueuePartition): void;
   markChanged(partition: QueuePartition): void;
@@ -49,6 +56,9 @@ export class QueuePartition {
   #hasSkipped = false;
   #isClosed = false;
   #logStartOffset = 0;
+  #selector: Selector | undefined;
+  #fingerprint: string | undefined;
+  #unfilteredBelow: number | undefined;
   #oldest: { readonly offset: number; readonly timestampMs: number } | undefined;
 
   constructor(host: PartitionHost, key: string, stored: StoredProgress) {
@@ -56,11 +66,15 @@ export class QueuePartition {
     this.key = key;
     this.id = parsePartitionKey(key);
     this.isWhole = stored.isWhole;
+    this.#fingerprint = stored.fingerprint;
+    this.#unfilteredBelow = stored.unfilteredBelow;
     this.deliveries = new Deliveries(stored.lanes, host.counts);
     const { log } = this;
     const isCurrent = log?.isLeader && log.isEpochCommitted && log.openError === undefined;
+    if (!isCurrent || !this.deliveries.dropFrom(log.logEndOffset)) return;
+    this.#unfilteredBelow &&= Math.min(this.#unfilteredBelow, log.logEndOffset);
     // Stored, or the next load would take the records that reuse these offsets for finished ones.
-    if (isCurrent && this.deliveries.dropFrom(log.logEndOffset)) host.markChanged(this);
+    host.markChanged(this);
   }
 
   /** Undefined if this node does not know the topic. */
@@ -77,7 +91,12 @@ export class QueuePartition {
   }
 
   toStored(): StoredProgress {
-    return { lanes: this.deliveries.toStored(), isWhole: this.isWhole };
+    return {
+      lanes: this.deliveries.toStored(),
+      isWhole: this.isWhole,
+      fingerprint: this.#fingerprint,
+      unfilteredBelow: this.#unfilteredBelow,
+    };
   }
 
   close(): void {
@@ -99,6 +118,7 @@ export class QueuePartition {
     if (this.#scanning !== undefined || log === undefined || this.#isPaused || this.#isClosed)
       return this.#scanning;
     this.#followLogStart();
+    this.#followMapping(log);
     const endOffset = this.#endOffset(log);
     const [lane] = this.#activeLanes()
       .filter(
@@ -121,22 +141,54 @@ export class QueuePartition {
   async #scan(log: Partition, lane: Lane): Promise<void> {
     const { lanes } = this.deliveries;
     const laneCount = lanes.length;
-    const matches = laneCount > 1 ? this.#host.recordTest(log.topic) : undefined;
-    if (laneCount > 1 && matches === undefined) return this.#pause('the MQTT front end is not open');
-    const test = matches && lane !== lanes[0] ? (record: RecordCursor) => !matches(record) : matches;
+    const selector = this.#selector;
+    if (laneCount > 1 && selector === undefined) return this.#pause('the MQTT front end is not open');
+    const matches = selector?.createTest();
+    const isMain = lane === lanes[0];
+    const unfilteredBelow = this.#unfilteredBelow ?? 0;
+    let firstExcluded = Number.POSITIVE_INFINITY;
+    const test =
+      matches &&
+      ((record: RecordCursor): boolean => {
+        const isMatch = matches(record);
+        if (!isMatch) firstExcluded = Math.min(firstExcluded, record.offset);
+        return isMatch === isMain || record.offset < unfilteredBelow;
+      });
     const offset = lane.scannedOffset;
     const { isReadCommitted } = this.#host.settings;
     const scan = await scanLog(this.#host.cursor, log, offset, { isReadCommitted, test });
     if (typeof scan === 'string') return this.#pause(scan);
     this.readFailure = undefined;
-    const isOutdated = lanes.length !== laneCount || isReadCommitted !== this.#host.settings.isReadCommitted;
-    if (isOutdated || lane.scannedOffset !== offset) return;
+    this.#followMapping(log);
+    const isOutdated = selector !== this.#selector || isReadCommitted !== this.#host.settings.isReadCommitted;
+    if (isOutdated || lanes.length !== laneCount || lane.scannedOffset !== offset) return;
     this.#isPaused = scan.endOffset === offset;
     lane.extend(scan.runs, scan.endOffset);
+    // Keeps the lanes close even without Kafka members, so that a change of the mapping repeats little.
+    const excluded = isMain ? lanes[1] : undefined;
+    if (excluded !== undefined && excluded.scannedOffset >= offset)
+      excluded.extend([], Math.max(excluded.scannedOffset, Math.min(firstExcluded, scan.endOffset)));
     if (scan.runs.length > 0) return;
     this.#hasSkipped = true;
     // Cached reads resolve at once, so a long run of skipped records would otherwise block the event loop.
     if (scan.endOffset < this.#endOffset(log)) await nextTurn();
+  }
+
+  /**
+   * The leading lane has passed over records that the mapping of that time gave to the other lane. They cannot be
+   * identified under a new mapping, so the other lane takes every record up to there, finished or not.
+   */
+  #followMapping(log: Partition): void {
+    const { lanes } = this.deliveries;
+    if (lanes.length === 1) return;
+    this.#selector = this.#host.selector(log.topic, this.#selector);
+    const fingerprint = this.#selector?.fingerprint;
+    this.#fingerprint ??= fingerprint;
+    if (fingerprint === undefined || fingerprint === this.#fingerprint) return;
+    this.#fingerprint = fingerprint;
+    for (const lane of lanes) lane.rescan();
+    this.#unfilteredBelow = Math.max(...lanes.map((lane) => lane.nextOffset));
+    this.#host.markChanged(this);
   }
 
   #pause(reason: string): void {

@@ -8,13 +8,12 @@ import type {
   QueueError,
   QueueFilters,
   RecordCursor,
-  RecordTest,
   StateRecord,
 } from '../port/index.ts';
 import { queueError } from './errors.ts';
 import { startOffsetOf } from './log-reads.ts';
 import { Membership, memberBytes } from './membership.ts';
-import { type PartitionHost, QueuePartition } from './queue-partition.ts';
+import { type PartitionHost, QueuePartition, type Selector } from './queue-partition.ts';
 import { resolveSettings, type Settings } from './settings.ts';
 import {
   type Definition,
@@ -42,6 +41,9 @@ export interface QueueStorage {
 }
 
 export const NO_DEFINITION: Definition = { exists: false, settings: {} };
+
+/** Without a filter, the main lane has every record. */
+const SELECT_ALL: Selector = { version: -1, fingerprint: '', createTest: () => () => true };
 
 export class Queue implements PartitionHost {
   readonly name: string;
@@ -113,10 +115,15 @@ export class Queue implements PartitionHost {
     this.writer.change('', () => definitionRecord(this.name, this.isVoid ? undefined : this.#definition));
   }
 
-  recordTest(topic: string): RecordTest | undefined {
+  selector(topic: string, previous: Selector | undefined): Selector | undefined {
     const { filter } = this.#definition;
-    // Without a filter, the main lane has every record.
-    return filter === undefined ? () => true : this.context.filters()?.recordTest(filter, topic);
+    if (filter === undefined) return SELECT_ALL;
+    const filters = this.context.filters();
+    if (filters === undefined) return undefined;
+    const { version } = filters;
+    if (previous?.version === version) return previous;
+    const fingerprint = filters.fingerprint(filter, topic);
+    return { version, fingerprint, createTest: () => filters.recordTest(filter, topic) };
   }
 
   markChanged(partition: QueuePartition): void {

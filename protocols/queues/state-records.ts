@@ -17,6 +17,10 @@ export interface StoredProgress {
   readonly lanes: readonly StoredLane[];
   /** Whether a member has subscribed to the whole topic, so that excluded records count as backlog. */
   readonly isWhole: boolean;
+  /** Of the filter and the mapping that have divided the records between the lanes. */
+  readonly fingerprint?: string | undefined;
+  /** Below this offset, one lane has used an earlier mapping, so the other takes every record. */
+  readonly unfilteredBelow?: number | undefined;
 }
 
 export interface StoredQueue {

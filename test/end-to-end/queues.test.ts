@@ -38,9 +38,9 @@ async function start(config = CONFIG) {
     http,
     connect,
     current: () => hub,
-    async restart() {
+    async restart(newConfig = config) {
       await hub.stop();
-      hub = await startHub(directory.path, config, { clock });
+      hub = await startHub(directory.path, newConfig, { clock });
     },
     until: (expected: object) =>
       vi.waitFor(async () => expect(await http('GET', 'queues/g')).toMatchObject(expected), WAIT),
@@ -142,6 +142,47 @@ test('records that the filter excludes wait for a Kafka member, also through a r
   expect(await poll()).toEqual(['excluded']);
   expect(await poll(0)).toEqual([]);
   await hub.until({ backlog: 0, kafkaMembers: 1, mqttMembers: 1 });
+});
+
+test('a changed mapping loses no record for members of either protocol', async () => {
+  const hub = await start();
+  const rule = (match: string, setting: string) => `${CONFIG}[[mapping]]\nmatch = "${match}"\n${setting}\n`;
+  const join = async () => {
+    const worker = await hub.connect('worker');
+    await subscribe(worker, '$queue/g/jobs/#');
+    return worker;
+  };
+  await hub.restart(rule('jobs/hidden', 'direction = "in"'));
+  const worker = await join();
+  await hub.publish('jobs/a', 'early');
+  expect(await take(worker, 0)).toBe('early 1');
+  await hub.publish('jobs/hidden', 'excluded');
+  await hub.publish('jobs/a', 'accepted', 'held');
+  expect([await take(worker, 0), await take(worker)]).toEqual(['accepted 1', 'held 1']);
+  await hub.until({ backlog: 1 });
+  // The filter now matches the excluded record, and no longer selects the topic "jobs".
+  await hub.restart(rule('jobs/#', 'topic = "work"'));
+  expect(await take(await join(), 0)).toMatch(/^held/);
+  await hub.until({ backlog: 0 });
+  await hub.restart(rule('jobs/#', 'topic = "work"'));
+  expect(await (await hub.shareConsumer())()).toEqual(['excluded', 'accepted', 'held']);
+});
+
+test('reports a partition that fills with records that no member can receive, until one takes them', async () => {
+  const hub = await start();
+  await hub.http('PATCH', 'queues/g/settings', { settings: { 'share.partition.max.record.locks': '100' } });
+  const small = await hub.connect('small', { maximumPacketSize: 200 });
+  await subscribe(small, '$queue/g/jobs/#');
+  await hub.publish('jobs/a', 'first');
+  const record = (index: number) => simpleRecord(index, null, Buffer.alloc(200));
+  const socket = await KafkaSocket.connect(hub.current().kafkaPort);
+  await socket.request(api.produce, 12, produceOf('jobs', rawBatch([...Array(100).keys()].map(record))));
+  await hub.publish('jobs/a', 'behind');
+  expect([await take(small, 0), await take(small, 0)]).toEqual(['first 1', 'behind 1']);
+  await hub.until({ backlog: 100, problem: expect.stringContaining('jobs-0 has 100 records that no MQTT') });
+  expect(JSON.stringify(await hub.http('GET', 'problems'))).toContain('queue-failing');
+  await subscribe(await hub.connect('large'), '$queue/g/jobs/#');
+  await hub.until({ problem: null, inFlight: 20 });
 });
 
 test('refuses a conflicting filter, a malformed one, QoS 0, a replay and publishes to the prefix', async () => {

@@ -1,5 +1,5 @@
 // Finds the Kafka topics that can hold messages matching a filter. Used by the admin API, not by delivery.
-import { kafkaTopicOf } from '../records/record-mapping.ts';
+import { kafkaTopicOf, NAME_BYTES_MAX } from '../records/record-mapping.ts';
 import type { Pattern, PatternLevel } from './pattern.ts';
 import { covers, intersects } from './pattern.ts';
 import type { CompiledRule } from './rule.ts';
@@ -37,6 +37,24 @@ export function reachPrefilter(
   const overlappingRules = rules.filter(({ pattern }) => intersects(pattern, filter));
   return (name) =>
     name === defaultTopic || overlappingRules.some((rule) => rule.readKafkaTopic(name) !== undefined);
+}
+
+/** Returns at least the rules that can decide whether a record of `kafkaTopic` is delivered to the filter. */
+export function rulesAffecting(
+  filter: Pattern,
+  kafkaTopic: string,
+  rules: readonly CompiledRule[],
+): readonly CompiledRule[] {
+  // A truncated name does not show which rules produce it.
+  if (kafkaTopic.length === NAME_BYTES_MAX) return rules;
+  const storing = rules.filter((rule) => rule.readKafkaTopic(kafkaTopic) !== undefined);
+  const patterns = [filter, ...storing.map(({ pattern }) => pattern)];
+  return rules.filter(({ pattern }) => {
+    const [first] = pattern.levels;
+    const mayOverrideDefault =
+      first?.kind !== 'literal' || first.text === '' || kafkaTopicOf(first.text) === kafkaTopic;
+    return mayOverrideDefault || patterns.some((other) => intersects(pattern, other));
+  });
 }
 
 /** Returns the pattern of MQTT topics that a rule maps to `kafkaTopic`, if any. */
