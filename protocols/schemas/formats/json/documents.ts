@@ -20,7 +20,7 @@ export interface Located {
 
 const DEFAULT_BASE = 'schema://registry/';
 const URI_LENGTH_MAX = 2_000;
-const RESOURCES_MAX = 2_000;
+const IDS_MAX = 2_000;
 const DRAFTS: readonly [RegExp, Draft][] = [
   [/draft-04/, 4],
   [/draft-06/, 6],
@@ -42,6 +42,7 @@ export class Documents {
   readonly #byUri = new Map<string, Resource>();
   readonly #byName = new Map<string, Resource>();
   readonly #byRoot = new Map<Json, Resource>();
+  #ids = 0;
 
   constructor(schema: Json, references: readonly { name: string; schema: Json }[]) {
     const resource = this.#addDocument(schema, DEFAULT_BASE, 7);
@@ -111,11 +112,11 @@ export class Documents {
     let resource = parent;
     const id = schema[parent.draft === 4 ? 'id' : '$id'];
     const [address = '', idAnchor] = typeof id === 'string' ? id.split('#', 2) : [];
+    if (address !== '' && ++this.#ids > IDS_MAX) invalidSchema(`The schema has more than ${IDS_MAX} ids.`);
     const uri = address === '' ? undefined : absolute(address, parent.uri);
     if (uri !== undefined && (uri !== parent.uri || schema === parent.root)) {
       resource = { uri, draft: draftOf(schema, parent.draft), root: schema, anchors: new Map() };
       this.#byRoot.set(schema, resource);
-      if (this.#byRoot.size > RESOURCES_MAX) invalidSchema(`The schema has more than ${RESOURCES_MAX} ids.`);
       if (!this.#byUri.has(uri)) this.#byUri.set(uri, resource);
     }
     for (const anchor of [idAnchor, schema['$anchor'], schema['$dynamicAnchor']])

@@ -12,6 +12,11 @@ const UNICODE_CLASS_SIZE = 100;
 /** RE2 folds the case of a range one character at a time. */
 const IGNORES_CASE = /\(\?[a-zA-Z]*i/;
 const WIDE_RANGE = /-(\\x\{|\\u|\\?[^ -~])/;
+const TOKEN = /\\[xpP]\{\w*\}|\\.|\[\^?\]?(?:\[:\^?[a-z]+:\]|\\.|[^\]\\])*\]|\{(\d+)(?:,(\d*))?\}|./gs;
+/** RE2 syntax that can hide the operand of a repeat from TOKEN: quoted text, a range up to `[`, and flags after the start. */
+const HIDES_OPERAND = /\\Q|-\[:|.\(\?[a-zA-Z-]*\)/s;
+/** RE2 refuses a higher count, also as the product of nested repeats. */
+const REPEAT_MAX = 1_000;
 
 export interface Pattern {
   readonly source: string;
@@ -28,15 +33,16 @@ export class Patterns {
     const refuse = (problem: string): never => invalidSchema(`Pattern ${quote(source)} ${problem}.`);
     if (this.#compiled.size >= PATTERNS_MAX) refuse(`exceeds the limit of ${PATTERNS_MAX} patterns`);
     if (source.length > LENGTH_MAX) refuse(`is longer than ${LENGTH_MAX} characters`);
+    const translated = RE2JS.translateRegExp(source);
     this.#size += Math.max(
-      expandedSize(source),
+      expandedSize(translated),
       source.length + UNICODE_CLASS_SIZE * (source.split(/\\p/i).length - 1),
     );
     if (this.#size > SIZE_MAX) refuse('makes the patterns of the schema too complex');
     if (IGNORES_CASE.test(source) && WIDE_RANGE.test(source)) refuse('ignores case in a range beyond ASCII');
     let regex: RE2JS;
     try {
-      regex = RE2JS.compile(RE2JS.translateRegExp(source));
+      regex = RE2JS.compile(translated);
     } catch (error) {
       return refuse(
         `is not valid in RE2, which has no lookaround or backreferences: ${(error as Error).message}`,
@@ -58,12 +64,15 @@ export class Patterns {
 
 /** Estimates the atoms after counted repeats are expanded, so that a huge program is refused before it is built. */
 function expandedSize(source: string): number {
+  if (HIDES_OPERAND.test(source)) {
+    const counts = [...source.matchAll(/\{(?:\d+,)?(\d+),?\}/g)].map(([, count]) => Number(count) || 1);
+    const repeats = counts.reduce((product, count) => product * count, 1);
+    return source.length * Math.min(repeats, REPEAT_MAX);
+  }
   const outer: number[] = [];
   let size = 0;
   let last = 0;
-  for (const [token, min, max] of source.matchAll(
-    /\\.|\[\^?\]?(?:\\.|[^\]\\])*\]|\{(\d+)(?:,(\d*))?\}|./gs,
-  )) {
+  for (const [token, min, max] of source.matchAll(TOKEN)) {
     if (token === '(') {
       outer.push(size);
       size = 0;

@@ -1,7 +1,7 @@
 // Checks the keywords of a JSON Schema and builds its graph. Annotations, `format` and unknown keywords are left out.
 
 import { isJsonObject, type Json, type JsonObject, writeJson } from '../exact-json.ts';
-import { CHAIN_MAX, invalidSchema, quote } from '../limits.ts';
+import { CHAIN_MAX, invalidSchema, quote, SCHEMA_LENGTH_MAX } from '../limits.ts';
 import type { Documents, Located, Resource } from './documents.ts';
 import {
   BOUNDS,
@@ -20,7 +20,7 @@ const SUBSCHEMAS_MAX = 10_000;
 export function readSchema(documents: Documents): Node {
   const reader = new SchemaReader(documents);
   const root = reader.read(documents.root, '#');
-  refuseEndlessLoops(reader.nodes.values());
+  checkInPlaceChains(reader.nodes.values());
   return root;
 }
 
@@ -30,6 +30,7 @@ class SchemaReader {
   readonly documents: Documents;
   #count = 0;
   #depth = 0;
+  #valuesLength = 0;
 
   constructor(documents: Documents) {
     this.documents = documents;
@@ -41,6 +42,19 @@ class SchemaReader {
     if (this.#count > SUBSCHEMAS_MAX) invalidSchema(`The schema has more than ${SUBSCHEMAS_MAX} subschemas.`);
   }
 
+  /** Rounds large integers as JSON.parse does in a payload. */
+  valuesOf(choices: Json[]): Map<string, Json> {
+    const text = writeJson(choices);
+    // A `$ref` into a listed value makes the same text count again.
+    this.#valuesLength += text.length;
+    if (this.#valuesLength > SCHEMA_LENGTH_MAX)
+      invalidSchema(
+        `The values of "enum" and "const" are longer than ${SCHEMA_LENGTH_MAX} characters in total.`,
+      );
+    const rounded: Json[] = JSON.parse(text);
+    return new Map(rounded.map((value) => [valueKey(value), value]));
+  }
+
   read({ schema, resource }: Located, path: string): Node {
     if (typeof schema === 'boolean') {
       this.count();
@@ -50,8 +64,7 @@ class SchemaReader {
     const known = this.nodes.get(schema);
     if (known !== undefined) return known;
     this.count();
-    if (++this.#depth > CHAIN_MAX)
-      invalidSchema(`The schema has a chain of more than ${CHAIN_MAX} subschemas.`);
+    if (++this.#depth > CHAIN_MAX) refuseLongChain();
     const node: Node = {};
     this.nodes.set(schema, node);
     new KeywordReader(this, schema, this.documents.resourceOf(schema, resource), path, node).read();
@@ -129,10 +142,12 @@ class KeywordReader {
     }
     if (choices !== undefined) {
       if (!Array.isArray(choices)) this.#refuse('enum', 'an array');
-      node.values = valuesOf(choices);
+      node.values = this.#reader.valuesOf(choices);
     }
     if (constant !== undefined && this.#resource.draft > 4)
-      node.values = new Map([...valuesOf([constant])].filter(([key]) => node.values?.has(key) ?? true));
+      node.values = new Map(
+        [...this.#reader.valuesOf([constant])].filter(([key]) => node.values?.has(key) ?? true),
+      );
     for (const keyword of BOUNDS) {
       const value = schema[keyword];
       if (typeof value === 'boolean' && keyword.startsWith('exclusive')) {
@@ -234,21 +249,25 @@ class KeywordReader {
   }
 }
 
-/** Rounds large integers as JSON.parse does in a payload. */
-function valuesOf(choices: Json[]): Map<string, Json> {
-  const rounded: Json[] = JSON.parse(writeJson(choices));
-  return new Map(rounded.map((value) => [valueKey(value), value]));
+function refuseLongChain(): never {
+  return invalidSchema(`The schema has a chain of more than ${CHAIN_MAX} subschemas.`);
 }
 
-function refuseEndlessLoops(nodes: Iterable<Node>): void {
-  const isFinished = new Map<Node, boolean>();
-  const visit = (node: Node): void => {
-    if (isFinished.get(node) === false)
+/** Bounds the subschemas that apply to one value in a chain. Reading misses a chain whose end it reaches first. */
+function checkInPlaceChains(nodes: Iterable<Node>): void {
+  /** The longest chain that starts at each node; 0 while the node is being visited. */
+  const lengths = new Map<Node, number>();
+  const visit = (node: Node, depth: number): number => {
+    const known = lengths.get(node);
+    if (known === 0)
       invalidSchema('A $ref leads back to itself without passing through a property or an item.');
-    if (isFinished.has(node)) return;
-    isFinished.set(node, false);
-    inPlaceChildren(node).forEach(visit);
-    isFinished.set(node, true);
+    if (depth + (known ?? 1) > CHAIN_MAX) refuseLongChain();
+    if (known !== undefined) return known;
+    lengths.set(node, 0);
+    let longest = 0;
+    for (const child of inPlaceChildren(node)) longest = Math.max(longest, visit(child, depth + 1));
+    lengths.set(node, longest + 1);
+    return longest + 1;
   };
-  for (const node of nodes) visit(node);
+  for (const node of nodes) visit(node, 0);
 }

@@ -1,5 +1,10 @@
 // Validates a value against a schema graph within a budget of steps. It builds closures and generates no code, so its
 // preparation takes linear time and names from the schema stay data.
+//
+// Ajv 8.20 cannot replace it. Its compiler blocks the event loop some 40 times longer, for seconds at 10,000 subschemas,
+// even without optimization or with the schema split up. It also ignores a property named `__proto__`, takes quadratic
+// time for `uniqueItems`, and has wrong verdicts for `const`, `multipleOf`, `contains`, `prefixItems` and `unevaluated*`.
+// The tests list those cases, and compare the two validators on generated schemas.
 
 import { isJsonObject, type Json, type JsonObject } from '../exact-json.ts';
 import { Budget, BudgetExceeded, clip } from '../limits.ts';

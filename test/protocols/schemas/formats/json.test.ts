@@ -45,6 +45,31 @@ describe('a JSON Schema', () => {
       [1, 2],
       '[1]',
     ],
+    [{ items: { contains: { const: 1 } } }, [[1]], [[1], []], '[1]'],
+    [
+      { ...draft('draft/2020-12'), prefixItems: [true, true, { type: 'null' }], uniqueItems: true },
+      [1, 2],
+      [1, 1],
+      '',
+    ],
+    [{ ...draft('draft/2020-12'), contains: { const: 1 }, unevaluatedItems: false }, [1], [1, 2], '[1]'],
+    [
+      {
+        ...draft('draft/2020-12'),
+        anyOf: [{ properties: { a: true } }, { properties: { b: true } }],
+        unevaluatedProperties: false,
+      },
+      { a: 1 },
+      { constructor: 1 },
+      'constructor',
+    ],
+    [
+      { pattern: '(?i)^[[:xdigit:]]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$' },
+      '0123ABCD-0000-0000-0000-0123456789ab',
+      '0',
+      '',
+    ],
+    [{ pattern: '^[\\u2000-\\u9000]\\u9000{1,9}\\u9001\\u9002$' }, '\u2001\u9000\u9001\u9002', 'a', ''],
     [{ pattern: '^(a+)+$' }, 'aa', `${'a'.repeat(100)}!`, ''],
   ])('%j accepts %j and names the field of %j', (source, valid, invalid, field) => {
     expect(parse(source).validate(bytesOf(valid))).toBeUndefined();
@@ -85,6 +110,27 @@ describe('a JSON Schema', () => {
     [{ pattern: '(?=a)' }, /RE2/],
     [{ pattern: `(${'a'.repeat(100)}){1000}` }, /too complex/],
   ])('refuses %j', (schema, message) => expect(() => parse(schema)).toThrow(message));
+
+  it.each([
+    '(A\\Q(\\E){1000}',
+    '(A[[:alpha:](]){1000}',
+    '[+-[:alpha:](A){1000}]',
+    '(A)(?s){1000}',
+    '[^](A){1000}]',
+  ])('counts the whole operand of the repeat in %s', (form) =>
+    expect(() => parse({ pattern: form.replace('A', 'a'.repeat(100)) })).toThrow(/too complex/),
+  );
+
+  it('refuses a long chain of references that is declared from its end', () => {
+    const links = Array.from({ length: 300 }, (_, n) => (n === 0 ? {} : { $ref: `#/items/${n - 1}` }));
+    expect(() => parse({ items: links })).toThrow(/chain of more than/);
+  });
+
+  it('counts repeated ids, and listed values that are also read as schemas', () => {
+    expect(() => parse({ $id: 'a', list: Array(2_000).fill({ $id: 'a' }) })).toThrow(/2000 ids/);
+    const inner = { const: 'a'.repeat(600_000) };
+    expect(() => parse({ const: inner, not: { $ref: '#/const' } })).toThrow(/in total/);
+  });
 
   it('bounds exponential alternatives, but not a long unique array', () => {
     const levels = Array.from({ length: 40 }, (_, n) => ({
