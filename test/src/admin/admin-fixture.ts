@@ -68,6 +68,8 @@ export interface AdminFixtureOptions {
   wrap?(target: AdminTarget): AdminTarget;
 }
 
+const DAY_MS = 86_400_000;
+
 export async function openAdmin(options: AdminFixtureOptions = {}): Promise<AdminFixture> {
   const directory = await mkdtemp(path.join(tmpdir(), 'polylog-admin-'));
   const listener = '[[listener]]\nname = "admin"\nprotocol = "http"\nbind = "127.0.0.1:0"\n';
@@ -82,7 +84,10 @@ export async function openAdmin(options: AdminFixtureOptions = {}): Promise<Admi
   };
   const broker = await startBroker(config.broker, SILENT, {
     startAdmin: async (target, listeners) => {
-      kafka = await openKafkaContext(target.hub, { groupInitialRebalanceDelayMs: 0 });
+      kafka = await openKafkaContext(target.hub, {
+        groupInitialRebalanceDelayMs: 0,
+        groupMaxSessionTimeoutMs: DAY_MS,
+      });
       const stubbed = withOverrides<AdminTarget>(target, {
         hub: () => denyAccess(target.hub, options.hidden ?? []),
         groups: groupAdmin,
@@ -208,8 +213,9 @@ async function joinGroup(groups: GroupCoordinator, groupId: string, topic: strin
     clientHost: '/127.0.0.1',
     protocolType: 'consumer',
     protocols: [{ name: 'range', metadata: subscription }],
-    sessionTimeoutMs: 30_000,
-    rebalanceTimeoutMs: 30_000,
+    // The member neither syncs nor sends heartbeats, so both timeouts must outlast the test file.
+    sessionTimeoutMs: DAY_MS,
+    rebalanceTimeoutMs: DAY_MS,
     requiresKnownMemberId: false,
     supportsSkippingAssignment: false,
   });

@@ -2,7 +2,7 @@
 // document.
 
 import { Validator } from '@seriousme/openapi-schema-validator';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import * as z from 'zod';
 import { SinkEndpoint } from '../../helpers/sink-endpoint.ts';
 import { type AdminFixture, type AdminResponse, openAdmin } from './admin-fixture.ts';
@@ -184,10 +184,13 @@ it('detects responses that violate the document', () => {
 for (const [route, { valid, invalid }] of Object.entries(ROUTES)) {
   describe(route, () => {
     const method = methodOf(route);
-    const hub = () => (AREAS.some(({ isSecured, routes }) => isSecured && route in routes) ? secured : admin);
+    const area = AREAS.find(({ routes }) => route in routes)!;
+    const hub = () => (area.isSecured ? secured : admin);
     const calls: readonly ValidCall[] = valid.map((call) =>
       typeof call === 'string' ? { path: call } : call,
     );
+
+    beforeEach(() => area.renew?.(hub()));
 
     it.each(calls)('$path', async ({ status = 200, type = 'application/json', ...call }) => {
       const response = await hub().call({ method, ...call });

@@ -23,6 +23,8 @@ export interface Area {
   /** Runs as an admin of a hub with security enabled. */
   readonly isSecured?: boolean;
   prepare?(admin: AdminFixture): Promise<void>;
+  /** Runs before each case of the area, to renew state that expires. */
+  renew?(admin: AdminFixture): Promise<void>;
   readonly routes: Readonly<Record<string, RouteCalls>>;
 }
 

@@ -3,21 +3,17 @@ import { type Area, invalidPaging, rejected } from './area.ts';
 
 const PATH = '/api/v1/queues';
 const DEAD_LETTERS = { settings: { 'errors.deadletterqueue.topic.name': 'dlq.contract' } };
+const MEMBER = { memberId: 'm', rack: null, topics: [], clientId: 'c', host: '/127.0.0.1', owner: undefined };
 
 export const queuesArea: Area = {
   async prepare({ hub }) {
     await hub.topics.ensure('dlq.contract');
-    const member = {
-      memberId: 'm',
-      rack: null,
-      topics: [],
-      clientId: 'c',
-      host: '/127.0.0.1',
-      owner: undefined,
-    };
-    for (const queue of ['working', 'a/b:c ü'])
-      await hub.queues.ask('heartbeat', queue, { ...member, memberEpoch: 0 });
-    await hub.queues.ask('heartbeat', 'a/b:c ü', { ...member, memberEpoch: -1 });
+    for (const memberEpoch of [0, -1])
+      await hub.queues.ask('heartbeat', 'a/b:c ü', { ...MEMBER, memberEpoch });
+  },
+  // A queue member's session lasts 45 s: longer than a case may take, but not longer than the whole file.
+  async renew({ hub }) {
+    await hub.queues.ask('heartbeat', 'working', { ...MEMBER, memberEpoch: 0 });
   },
   routes: {
     [`GET ${PATH}`]: { valid: [PATH, `${PATH}?limit=1`], invalid: invalidPaging(PATH) },
