@@ -55,7 +55,7 @@ it('waits for `cluster upgrade`, then serialises the writes of all nodes through
     error_code: 42205,
     message: expect.stringContaining('cluster upgrade'),
   });
-  expect(first.broker.hub.topics.get('__schemas')).toBeUndefined();
+  expect(first.broker.hub.topics.get('__mqtt_schemas')).toBeUndefined();
   await fetch(`${first.adminUrl}/api/v1/cluster:upgrade`, {
     method: 'POST',
     headers: { 'content-type': 'application/json' },
@@ -84,7 +84,7 @@ it('waits for `cluster upgrade`, then serialises the writes of all nodes through
   await cluster.settled();
   for (const query of ['', '?permanent=true']) await ok(first, `DELETE /subjects/s/versions/12${query}`);
 
-  const leader = cluster.leaderOf('__schemas');
+  const leader = cluster.leaderOf('__mqtt_schemas');
   const during = registerOn(
     cluster.nodes.filter((node) => node !== leader),
     'after',

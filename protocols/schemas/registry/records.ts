@@ -1,10 +1,11 @@
-// The records of `__schemas`. Keys and values are JSON, and every batch ends with a `head` record.
+// The records of `__mqtt_schemas`. Keys and values are JSON, and every batch ends with a `head` record.
 
 import { createHash } from 'node:crypto';
 import type { Owner } from '../../owners.ts';
 import type { SchemaReference, SchemaType, StateRecord } from '../../port/index.ts';
 
-export const SCHEMA_TOPIC = '__schemas';
+/** Every release reserves the prefix, so no user has a topic of this name and no older node creates one. */
+export const SCHEMA_TOPIC = '__mqtt_schemas';
 
 export const COMPATIBILITY_LEVELS = [
   'NONE',

@@ -1,4 +1,4 @@
-// Keeps the registry's state in step with `__schemas`, which has one partition that every node applies.
+// Keeps the registry's state in step with `__mqtt_schemas`, which has one partition that every node applies.
 //
 // Any node plans a change from its own copy. The partition's leader appends the batch only if no other came first, and
 // otherwise the node catches up and plans again. Changes are therefore serial, and a repeated request appends nothing.
@@ -137,16 +137,11 @@ export class RegistryStore {
 
   async #create(): Promise<void> {
     if (this.#table !== undefined) return;
-    const { cluster, topics } = this.#hub;
+    const { cluster } = this.#hub;
     if ((cluster.multiNode?.featureLevel() ?? FEATURE_LEVEL) < FEATURE_LEVEL)
       throw new RegistryError(
         'not-permitted',
         'The registry accepts changes after every node is upgraded and `polylog cluster upgrade` has run.',
-      );
-    if (topics.get(SCHEMA_TOPIC)?.internal === false)
-      throw new RegistryError(
-        'not-permitted',
-        `Topic "${SCHEMA_TOPIC}" is reserved for the registry. Delete it.`,
       );
     try {
       await this.#open();
@@ -192,7 +187,7 @@ export class RegistryStore {
 
   async #readToEnd(): Promise<boolean> {
     const { cluster, topics, log } = this.#hub;
-    const exists = () => topics.get(SCHEMA_TOPIC)?.internal === true;
+    const exists = () => topics.get(SCHEMA_TOPIC) !== undefined;
     const isSynced = exists() || (await cluster.sync());
     if (this.#isClosed) return false;
     if (!exists()) {

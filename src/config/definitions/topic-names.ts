@@ -10,7 +10,6 @@ const NAME_LENGTH_MAX = 249;
 const RESERVED_NAMES: ReadonlySet<string> = new Set([
   '__cluster_metadata',
   '__consumer_offsets',
-  '__schemas',
   '__share_group_state',
   '__sink_cursors',
   '__transaction_state',

@@ -38,7 +38,12 @@ describe('the schema registry', () => {
     expect(await ok('GET /mode')).toEqual({ mode: 'READWRITE' });
     expect(await ok('GET /schemas/types')).toEqual(['AVRO', 'JSON', 'PROTOBUF']);
     await fails(40401, 'DELETE /subjects/none');
-    expect(hub.broker.hub.topics.get('__schemas')).toBeUndefined();
+    expect(hub.broker.hub.topics.get('__mqtt_schemas')).toBeUndefined();
+  });
+
+  it('leaves the names `_schemas` and `__schemas` to users', async () => {
+    for (const name of ['_schemas', '__schemas'])
+      expect(await hub.broker.hub.topics.create({ name })).toMatchObject({ name, internal: false });
   });
 
   it('gives equal schemas one ID across subjects, whatever their whitespace', async () => {
