@@ -57,6 +57,14 @@ export interface RegistryResponse {
   readonly status: number;
   /** A JSON value, or a Buffer to send as it is. */
   readonly body: unknown;
+  readonly retryAfterSeconds?: number | undefined;
+}
+
+export interface RegistryProblem {
+  /** `full` means that a change was refused at a limit that all users share. */
+  readonly kind: 'failing' | 'full';
+  /** Names no subject. */
+  readonly message: string;
 }
 
 /**
@@ -92,5 +100,7 @@ export interface Schemas {
   onChange(listener: () => void): () => void;
   /** Applies the access rules, and audits changes. Rejects only for an internal error. */
   serve(request: RegistryRequest): Promise<RegistryResponse>;
+  /** This node's failures in the last minute. Does not open the registry. */
+  problems(): readonly RegistryProblem[];
   collect(sink: MetricSink): void;
 }

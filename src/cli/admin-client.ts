@@ -1,6 +1,7 @@
 // The CLI's client for the admin API.
 import type { IncomingMessage } from 'node:http';
 import { json, text as readText } from 'node:stream/consumers';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
 import { outputOption } from './arguments.ts';
 import { CommandError } from './command-error.ts';
@@ -22,6 +23,7 @@ const DEFAULT_ADDRESS = '127.0.0.1:9640';
 const DEFAULT_URL = `http://${DEFAULT_ADDRESS}`;
 const TIMEOUT_MS = 60_000;
 const DOWNLOAD_IDLE_MS = 600_000;
+const REGISTRY_QUOTA_EXCEEDED = '42901';
 const PAGE_SIZE = 1_000;
 
 export function addAdminOptions(command: Command): Command {
@@ -196,6 +198,13 @@ export class AdminClient {
     const { statusCode = 0 } = response;
     if (statusCode >= 200 && statusCode < 300) return response;
     const apiError = parseApiError(await json(response).catch(() => undefined));
+    // The registry has changed nothing, and an import must not stop between its steps.
+    if (apiError.code === REGISTRY_QUOTA_EXCEEDED) {
+      const seconds = Math.min(Math.max(1, Number(response.headers['retry-after']) || 0), TIMEOUT_MS / 1000);
+      this.#io.err(`warning: a quota is exceeded; retrying in ${seconds} s.\n`);
+      await sleep(seconds * 1000);
+      return this.#send(method, path, { body, contentType, ...(signal && { signal }) });
+    }
     const message = apiError.message ?? `${url.origin}${url.pathname} returned HTTP ${statusCode}`;
     const hint =
       statusCode === 401 && !('authorization' in headers) ? ' (use --user, --cert or POLYLOG_TOKEN)' : '';

@@ -16,9 +16,12 @@ export interface Call extends Context {
  */
 export type Routes = Readonly<Record<string, (call: Call, ...parameters: string[]) => unknown>>;
 
-export async function schemaText({ request, store, cache }: Call, schema: StoredSchema): Promise<string> {
+export async function schemaText(
+  { request, store, cache, pace }: Call,
+  schema: StoredSchema,
+): Promise<string> {
   if (schema.type !== 'PROTOBUF' || request.query.get('format') !== 'serialized') return schema.text;
-  return (await cache.load(store.state, schema)).serialized ?? schema.text;
+  return (await cache.load(store.state, schema, pace)).serialized ?? schema.text;
 }
 
 export function schemaBody(

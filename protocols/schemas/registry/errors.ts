@@ -20,9 +20,11 @@ const ERROR_NUMBERS = {
   'invalid-level': 42203,
   'invalid-mode': 42204,
   'not-permitted': 42205,
+  'limit-reached': 42205,
   referenced: 42206,
   'invalid-subject': 42208,
   'too-large': 42209,
+  'quota-exceeded': 42901,
   storage: 50001,
   timeout: 50002,
 } as const;
@@ -30,10 +32,12 @@ const ERROR_NUMBERS = {
 export class RegistryError extends Error {
   override readonly name = 'RegistryError';
   readonly code: keyof typeof ERROR_NUMBERS;
+  readonly retryAfterSeconds: number | undefined;
 
-  constructor(code: RegistryError['code'], message: string) {
+  constructor(code: RegistryError['code'], message: string, retryAfterSeconds?: number) {
     super(message);
     this.code = code;
+    this.retryAfterSeconds = retryAfterSeconds;
   }
 
   get number(): number {

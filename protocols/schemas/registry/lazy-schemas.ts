@@ -5,6 +5,7 @@ import type {
   MetricSink,
   Principal,
   RegisteredSchema,
+  RegistryProblem,
   RegistryRequest,
   RegistryResponse,
   SchemaReader,
@@ -46,7 +47,7 @@ export class LazySchemas implements Schemas {
   }
 
   async catchUp(): Promise<boolean> {
-    return (await this.#open()).store.catchUp();
+    return (await this.#open()).catchUp();
   }
 
   byId(id: number): RegisteredSchema | undefined {
@@ -89,6 +90,10 @@ export class LazySchemas implements Schemas {
 
   async serve(request: RegistryRequest): Promise<RegistryResponse> {
     return (await this.#open()).serve(request);
+  }
+
+  problems(): readonly RegistryProblem[] {
+    return this.#registry?.problems() ?? [];
   }
 
   collect(sink: MetricSink): void {

@@ -6,9 +6,11 @@ import {
   type ParsedSchema,
   type ResolvedReference,
   SchemaError,
+  type SchemaFormat,
 } from '../formats/schema-format.ts';
 import { RegistryError } from './errors.ts';
 import { PARSED_CACHE_SIZE_MAX, PARSED_SIZE_MIN, REFERENCES_MAX } from './limits.ts';
+import type { Pace } from './pacer.ts';
 import type { SchemaContent } from './records.ts';
 import type { RegistryState, StoredSchema } from './state.ts';
 
@@ -31,9 +33,14 @@ export class ParsedCache {
   }
 
   /** @throws RegistryError `invalid-schema` */
-  async load(state: RegistryState, schema: StoredSchema): Promise<ParsedSchema> {
-    // Concurrent callers wait here, so that only the first parses.
+  async load(state: RegistryState, schema: StoredSchema, pace?: Pace): Promise<ParsedSchema> {
     const format = await loadFormat(schema.type);
+    const parse = () => this.#parse(state, schema, format);
+    return this.get(schema) ?? (pace === undefined ? parse() : pace(parse));
+  }
+
+  #parse(state: RegistryState, schema: StoredSchema, format: SchemaFormat): ParsedSchema {
+    // Another caller may have parsed it while this one waited.
     const cached = this.get(schema);
     if (cached !== undefined) return cached;
     const { references, size } = resolveReferences(state, schema);
@@ -59,10 +66,14 @@ export class ParsedCache {
 }
 
 /** Parses a schema that is not stored. @throws RegistryError `invalid-schema` */
-export async function parseContent(state: RegistryState, content: SchemaContent): Promise<ParsedSchema> {
+export async function parseContent(
+  state: RegistryState,
+  content: SchemaContent,
+  pace: Pace,
+): Promise<ParsedSchema> {
   const { references } = resolveReferences(state, content);
   const format = await loadFormat(content.type);
-  return reportingErrors(() => format.parse(content.text, references));
+  return pace(() => reportingErrors(() => format.parse(content.text, references)));
 }
 
 function reportingErrors(parse: () => ParsedSchema): ParsedSchema {

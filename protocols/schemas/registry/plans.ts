@@ -225,7 +225,7 @@ function requireRoom(state: RegistryState, resource: Resource, owner: Owner, amo
   const limit = `the registry's limit of ${share.limit} ${resource}`;
   const problem =
     refusal === 'full' ? `This would exceed ${limit}` : `The rest of ${limit} is reserved for other users`;
-  throw notPermitted(`${problem}. Delete unused subjects permanently.`);
+  throw new RegistryError('limit-reached', `${problem}. Delete unused subjects permanently.`);
 }
 
 function notPermitted(message: string): RegistryError {

@@ -1,11 +1,11 @@
 // Looks up, checks and registers the schema in a request. Parsing and comparing happen before the write is planned, so
 // that one user's slow schemas do not hold up the changes of others.
 
-import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { Owner } from '../../owners.ts';
 import type { ParsedSchema } from '../formats/schema-format.ts';
 import { RegistryError } from './errors.ts';
 import { SCHEMA_BYTES_MAX } from './limits.ts';
+import type { Pace } from './pacer.ts';
 import { type ParsedCache, parseContent } from './parsed-cache.ts';
 import {
   describeExisting,
@@ -23,7 +23,10 @@ const REASONS_MAX = 20;
 const ATTEMPTS_MAX = 20;
 
 export interface Context {
-  readonly store: RegistryStore;
+  readonly store: Pick<RegistryStore, 'state'>;
+  /** {@link RegistryStore.change} within the caller's quota. */
+  readonly change: RegistryStore['change'];
+  readonly pace: Pace;
   readonly cache: ParsedCache;
   readonly access: SubjectAccess;
   readonly owner: Owner;
@@ -38,7 +41,7 @@ export interface Candidate {
 }
 
 export async function prepare(
-  { store: { state }, access }: Context,
+  { store: { state }, access, pace }: Context,
   submitted: SchemaContent,
   isNormalized: boolean,
 ): Promise<Candidate> {
@@ -47,7 +50,7 @@ export async function prepare(
     if (target === undefined || !access.mayReadVersion(state, target)) access.requireRead(subject);
     return target?.schema;
   });
-  const parsed = await parseContent(state, submitted);
+  const parsed = await parseContent(state, submitted, pace);
   const references = isNormalized
     ? submitted.references.toSorted((a, b) => Number(a.name > b.name) - Number(a.name < b.name))
     : submitted.references;
@@ -67,16 +70,22 @@ export function findVersion(
   versions: readonly StoredVersion[],
   { content, parsed }: Candidate,
 ): StoredVersion | undefined {
-  const matches = (asked: unknown, stored: unknown) =>
-    asked === undefined || JSON.stringify(asked) === JSON.stringify(stored);
+  // The request's parts can be large, so they are serialised once.
+  const matcher = (asked: unknown) => {
+    const json = JSON.stringify(asked);
+    return (stored: unknown) => asked === undefined || json === JSON.stringify(stored);
+  };
   const referencesOf = ({ references }: SchemaContent) => references.map((one) => JSON.stringify(one)).sort();
+  const hasReferences = matcher(referencesOf(content));
+  const hasMetadata = matcher(content.metadata);
+  const hasRuleSet = matcher(content.ruleSet);
   return versions.findLast(
     ({ schema }) =>
       schema.type === content.type &&
       (schema.text === content.text || schema.text === parsed.canonical) &&
-      matches(referencesOf(content), referencesOf(schema)) &&
-      matches(content.metadata, schema.metadata) &&
-      matches(content.ruleSet, schema.ruleSet),
+      hasReferences(referencesOf(schema)) &&
+      hasMetadata(schema.metadata) &&
+      hasRuleSet(schema.ruleSet),
   );
 }
 
@@ -90,7 +99,7 @@ export function versionsToCheck(state: RegistryState, subject: string): readonly
 
 /** The reasons against the first of `versions` that is incompatible; empty if none is. */
 export async function findIncompatibilities(
-  { store, cache }: Context,
+  { store, cache, pace }: Context,
   { parsed }: Candidate,
   level: CompatibilityLevel,
   versions: readonly StoredVersion[],
@@ -99,10 +108,9 @@ export async function findIncompatibilities(
   for (const { version, schema } of versions) {
     if (schema.type !== parsed.type)
       return [`Version ${version} has the type ${schema.type}, not ${parsed.type}.`];
-    await nextTurn();
-    const old = await cache.load(store.state, schema);
-    const backward = level.startsWith('FORWARD') ? [] : parsed.incompatibilities(old);
-    const forward = level.startsWith('BACKWARD') ? [] : old.incompatibilities(parsed);
+    const old = await cache.load(store.state, schema, pace);
+    const backward = level.startsWith('FORWARD') ? [] : await pace(() => parsed.incompatibilities(old));
+    const forward = level.startsWith('BACKWARD') ? [] : await pace(() => old.incompatibilities(parsed));
     const reasons = [
       ...backward.map((reason) => `The new schema cannot read data of version ${version}: ${reason}`),
       ...forward.map((reason) => `Version ${version} cannot read data of the new schema: ${reason}`),
@@ -118,7 +126,7 @@ export async function register(
   candidate: Candidate,
   imported: Imported | undefined,
 ): Promise<Registered> {
-  const { store, owner } = context;
+  const { store, change, owner } = context;
   const passed = new Set<string>();
   const checkKey = (state: RegistryState, { schema }: StoredVersion) =>
     `${state.levelOf(subject)} ${schema.fingerprint}`;
@@ -133,7 +141,7 @@ export async function register(
     // Serializers register on every start, which must work in read-only mode and without a leader.
     const existing = existingIn(store.state);
     if (existing !== undefined) return describeExisting(existing);
-    const registered = await store.change((state) => {
+    const registered = await change((state) => {
       if (existingIn(state) !== undefined) return { changes: [], result: undefined };
       requireAdmissible(context, state, subject, candidate, imported !== undefined);
       if (unchecked(state).length > 0) return { changes: [], result: undefined };
@@ -153,10 +161,8 @@ export async function register(
       );
     for (const key of keys) passed.add(key);
   }
-  throw new RegistryError(
-    'timeout',
-    `Subject ${JSON.stringify(subject)} kept changing during the check; retry.`,
-  );
+  // The message is also listed as a problem, to users who may not see the subject.
+  throw new RegistryError('timeout', 'The subject kept changing during the check; retry.');
 }
 
 function requireAdmissible(

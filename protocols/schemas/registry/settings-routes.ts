@@ -84,13 +84,13 @@ function deleteMode(call: Call, subject = GLOBAL): Promise<object> {
 
 /** @param respond returns the response from the state before the change, or throws to refuse it */
 async function changeSettings(
-  { store, access, owner, audit }: Call,
+  { change, access, owner, audit }: Call,
   subject: string,
   update: Settings,
   respond: (state: RegistryState) => object,
 ): Promise<object> {
   access.require('alter-configs', subject);
-  const response = await store.change((state) => ({
+  const response = await change((state) => ({
     result: respond(state),
     changes: planSettings(state, subject, update, owner),
   }));

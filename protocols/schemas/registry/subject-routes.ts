@@ -134,22 +134,22 @@ async function checkCompatibility(call: Call, subject: string, versionText?: str
   return { is_compatible: messages.length === 0, ...(flag(request, 'verbose') && { messages }) };
 }
 
-async function deleteSubject({ request, store, access, audit }: Call, subject: string): Promise<number[]> {
+async function deleteSubject({ request, change, access, audit }: Call, subject: string): Promise<number[]> {
   access.require('delete', subject);
   const isPermanent = flag(request, 'permanent');
-  const versions = await store.change((state) => planSubjectDeletion(state, subject, isPermanent));
+  const versions = await change((state) => planSubjectDeletion(state, subject, isPermanent));
   audit('schema-deleted', { subject, versions, isPermanent });
   return versions;
 }
 
 async function deleteVersion(
-  { request, store, access, audit }: Call,
+  { request, change, access, audit }: Call,
   subject: string,
   text: string,
 ): Promise<number> {
   access.require('delete', subject);
   const isPermanent = flag(request, 'permanent');
-  const version = await store.change((state) =>
+  const version = await change((state) =>
     planVersionDeletion(state, subject, readVersion(text), isPermanent),
   );
   audit('schema-deleted', { subject, versions: [version], isPermanent });

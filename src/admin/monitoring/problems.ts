@@ -48,6 +48,7 @@ const NODE_CHECKS: readonly Check[] = [
   sinks,
   delayedMessages,
   queues,
+  schemaRegistry,
   invalidValues,
   idleGroups,
   failedLogins,
@@ -169,6 +170,14 @@ function* delayedMessages({ target: { hub } }: CheckContext): Generator<Problem>
       `delayed messages were refused when due: ${summary.dropped} dropped`,
       link,
     );
+}
+
+function* schemaRegistry({ target: { hub } }: CheckContext): Generator<Problem> {
+  const link = pageLink('schemas');
+  for (const { kind, message } of hub.schemas.problems())
+    yield kind === 'failing'
+      ? error('schema-registry-failing', `the schema registry failed in the last minute: ${message}`, link)
+      : warning('schema-registry-full', `the schema registry refused a change: ${message}`, link);
 }
 
 function* invalidValues({ target: { hub }, principal }: CheckContext): Generator<Problem> {

@@ -24,7 +24,7 @@ const BODY_BYTES_MAX = 4 * 1024 * 1024;
 export function schemaRegistryRoutes(server: HttpServer, { hub }: AdminTarget): void {
   async function handler(request: FastifyRequest, reply: FastifyReply): Promise<FastifyReply> {
     const [, path = '', query] = /^\/([^?]*?)\/?(?:\?(.*))?$/s.exec(request.url) ?? [];
-    const { status, body } = await memoryOf(request).during(() =>
+    const { status, body, retryAfterSeconds } = await memoryOf(request).during(() =>
       hub.schemas.serve({
         principal: request.principal,
         method: request.method === 'HEAD' ? 'GET' : request.method,
@@ -34,6 +34,7 @@ export function schemaRegistryRoutes(server: HttpServer, { hub }: AdminTarget): 
         isAbandoned: () => request.socket.destroyed,
       }),
     );
+    if (retryAfterSeconds !== undefined) reply.header('retry-after', retryAfterSeconds);
     return reply
       .code(status)
       .type(MEDIA_TYPE)

@@ -23,6 +23,8 @@ beforeAll(async () => {
       allowed('producer', 'write', 'orders'),
       allowed('consumer', 'read', 'orders'),
       allowed('other', 'write', 'other'),
+      allowed('slow', 'write', 'slow'),
+      '[[quota]]\nuser = "slow"\nproducer_byte_rate = 100\n',
     ].join(''),
   );
   url = `http://127.0.0.1:${hub.port('http')}`;
@@ -69,6 +71,29 @@ it('lets any producer create and use a shared subject, but not change that of an
   expect(await outcome('other', route, avro('Money', 'a?'))).toBe(40301);
   expect(await outcome('producer', route, avro('Money', 'a?'))).toBe(200);
   expect(await outcome('consumer', 'GET /subjects/common-types.avsc/versions/latest')).toBe(200);
+});
+
+it('charges a stored change to the producer quota, but not a known schema', async () => {
+  const route = 'POST /subjects/slow-value/versions';
+  const large = {
+    schema: JSON.stringify({ type: 'record', name: 'S', doc: 'x'.repeat(50_000), fields: [] }),
+  };
+  expect(await outcome('slow', route, large)).toBe(200);
+  expect(await outcome('slow', route, avro('S', 'a?'))).toBe(42901);
+  expect(await outcome('slow', route, large)).toBe(200);
+  expect((await as('slow')('GET /subjects/slow-value/versions')).body).toEqual([1]);
+});
+
+it('accepts an API token', async () => {
+  const created = await fetch(`${url}/api/v1/users/consumer/tokens`, {
+    method: 'POST',
+    headers: { authorization: `Basic ${btoa('root:root-password')}`, 'content-type': 'application/json' },
+    body: '{}',
+  });
+  const { token } = (await created.json()) as { token: string };
+  const call = registryAt(url, `Bearer ${token}`);
+  expect((await call('GET /subjects/orders-key/versions')).body).toEqual([1]);
+  expect((await call('GET /subjects/slow-value/versions')).status).toBe(403);
 });
 
 it.each(['subjects', 'versions', 'bytes'])('keeps part of the %s for other users', (resource) => {

@@ -1,4 +1,7 @@
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { RegistryStore } from '../../../../protocols/schemas/registry/store.ts';
+import { METRICS } from '../../../../src/metrics/definitions.ts';
+import { FairShare } from '../../../../storage/base/fair-share.ts';
 import { startHub, type TestHub } from '../../../helpers/hub.ts';
 import { temporaryDirectory } from '../../../helpers/hub-process.ts';
 import { avro, avroReferringTo, type RegistryCall, registryAt } from '../../../helpers/schema-registry.ts';
@@ -190,5 +193,23 @@ describe('the schema registry', () => {
     expect(hub.broker.hub.schemas.byId(id)?.text.length).toBe(schema.length);
     const metrics = await (await fetch(`${hub.adminUrl}/metrics`)).text();
     expect(metrics).toMatch(/schema_registry_used\{resource="bytes"\} 10\d{5}\n/);
+  });
+
+  it('reports failures as problems, and has all its metrics', async () => {
+    const problems = async () => JSON.stringify(await ok('GET /api/v1/problems'));
+    expect(await problems()).not.toContain('schema-registry');
+    onTestFinished(() => void vi.restoreAllMocks());
+    vi.spyOn(RegistryStore.prototype, 'append').mockResolvedValue({ failure: 'the disk failed' });
+    await fails(50001, 'POST /subjects/lost/versions', avro('Lost'));
+    expect(await problems()).toMatch(/schema-registry-failing[^}]*the disk failed/);
+    vi.spyOn(FairShare.prototype, 'refusal').mockReturnValue('full');
+    await fails(42205, 'POST /subjects/lost/versions', avro('Lost'));
+    vi.restoreAllMocks();
+    expect(await problems()).toContain('schema-registry-full');
+
+    const metrics = await (await fetch(`${hub.adminUrl}/metrics`)).text();
+    for (const name of Object.keys(METRICS).filter((name) => name.startsWith('schema_registry_')))
+      expect(metrics).toContain(`\npolylog_${name}`);
+    expect(metrics).toContain('schema_registry_errors_total{reason="storage"} 1\n');
   });
 });
