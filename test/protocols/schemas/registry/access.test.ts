@@ -24,7 +24,7 @@ beforeAll(async () => {
       allowed('consumer', 'read', 'orders'),
       allowed('other', 'write', 'other'),
       allowed('slow', 'write', 'slow'),
-      '[[quota]]\nuser = "slow"\nproducer_byte_rate = 100\n',
+      '[[quota]]\nuser = "slow"\nproducer_byte_rate = "100B"\n',
     ].join(''),
   );
   url = `http://127.0.0.1:${hub.port('http')}`;

@@ -46,7 +46,10 @@ describe('the schema registry', () => {
 
   it('leaves the names `_schemas` and `__schemas` to users', async () => {
     for (const name of ['_schemas', '__schemas'])
-      expect(await hub.broker.hub.topics.create({ name })).toMatchObject({ name, internal: false });
+      expect(await hub.broker.hub.topics.create({ name, partitions: 1, config: {} })).toMatchObject({
+        name,
+        internal: false,
+      });
   });
 
   it('gives equal schemas one ID across subjects, whatever their whitespace', async () => {
