@@ -62,7 +62,7 @@ import { queueRoutes } from './queues/routes.ts';
 import { recordRoute } from './records/get-route.ts';
 import { recordRoutes } from './records/list-route.ts';
 import { produceRoutes } from './records/produce-route.ts';
-import { registryErrorBody, schemaRegistryRoutes } from './schemas/routes.ts';
+import { errorBodyForBothApis, registryErrorBody, schemaRegistryRoutes } from './schemas/routes.ts';
 import { quotaRoutes } from './security/quotas.ts';
 import { ruleRoutes } from './security/rules.ts';
 import { userRoutes } from './security/users.ts';
@@ -112,7 +112,7 @@ export async function buildHttpServer(options: HttpServerOptions): Promise<HttpS
     clientErrorHandler: (error, socket) => {
       if (!socket.writable) return;
       const rejection = parserError(error.code);
-      const body = JSON.stringify(errorBody(rejection));
+      const body = JSON.stringify(errorBodyForBothApis(rejection));
       const head = `HTTP/1.1 ${rejection.status} ${rejection.code}\r\nContent-Type: application/json; charset=utf-8\r\n`;
       socket.end(`${head}Content-Length: ${Buffer.byteLength(body)}\r\nConnection: close\r\n\r\n${body}`);
     },
@@ -325,11 +325,12 @@ function sendError(log: Logger, error: unknown, request: FastifyRequest, reply: 
   }
   const adminError = expectedError ?? new AdminError('internal', "internal error; see the hub's log");
   if (adminError.status === 429) reply.header('retry-after', adminError.retryAfterSeconds);
+  const bodyOf = request.is404 && adminError.status !== 405 ? errorBodyForBothApis : errorBody;
   return reply
     .code(adminError.status)
     .type('application/json; charset=utf-8')
     .serializer(JSON.stringify)
-    .send(registryErrorBody(request.url, adminError) ?? errorBody(adminError));
+    .send(registryErrorBody(request.url, adminError) ?? bodyOf(adminError));
 }
 
 function displayPath(request: { readonly url: string }): string {

@@ -261,7 +261,7 @@ interface ErrorResponse {
 function parseApiError(body: unknown): ApiError {
   if (typeof body !== 'object' || body === null) return {};
   // The schema registry has Confluent's error format.
-  if ('error_code' in body)
+  if ('error_code' in body && !('error' in body))
     return { code: String(body.error_code), ...('message' in body && { message: String(body.message) }) };
   const { code, field, message, hint } = (body as ErrorResponse).error ?? {};
   if (typeof message !== 'string') return {};

@@ -33,6 +33,14 @@ const errorSchema = z
       field: z.string().optional().meta({ description: 'The invalid parameter.' }),
       hint: z.string().optional().meta({ description: 'A suggested fix.' }),
     }),
+    error_code: z
+      .int()
+      .optional()
+      .meta({ description: 'If no route matches: the code for schema registry clients.' }),
+    message: z
+      .string()
+      .optional()
+      .meta({ description: 'If no route matches: the message, for the same clients.' }),
   })
   .meta({
     id: 'Error',

@@ -1,7 +1,7 @@
 // Passes the requests of Confluent's schema registry API to the registry, which has its own routes and error bodies.
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { decodeBody } from '../http/body-text.ts';
-import { AdminError } from '../http/errors.ts';
+import { AdminError, errorBody } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { JSON_VALUE_BYTES, requireJsonWithinLimits } from '../http/json-limits.ts';
 import { memoryOf } from '../http/request-memory.ts';
@@ -56,9 +56,17 @@ export function schemaRegistryRoutes(server: HttpServer, { hub }: AdminTarget): 
 }
 
 /** Converts an error of the HTTP server to the registry's form, if the path is the registry's. */
-export function registryErrorBody(url: string, { status, message }: AdminError): object | undefined {
+export function registryErrorBody(url: string, error: AdminError): object | undefined {
   const root = url.split(/[/?]/, 2)[1] ?? '';
-  if (!ROOTS.includes(root) && !UNSUPPORTED_ROOTS.includes(root)) return undefined;
+  return ROOTS.includes(root) || UNSUPPORTED_ROOTS.includes(root) ? registryFields(error) : undefined;
+}
+
+/** For a request that matches no route, whose client may expect either API's form. */
+export function errorBodyForBothApis(error: AdminError): object {
+  return { ...errorBody(error), ...registryFields(error) };
+}
+
+function registryFields({ status, message }: AdminError): object {
   return { error_code: status === 401 || status === 403 ? status * 100 + 1 : status, message };
 }
 

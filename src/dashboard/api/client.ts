@@ -48,7 +48,7 @@ export async function request(url: string, init: RequestInit = {}): Promise<Resp
   }
   const { status } = response;
   const body = await response.json().catch(() => ({}));
-  const error = body.error_code === undefined ? body.error : body;
+  const error = body.error ?? (body.error_code === undefined ? undefined : body);
   // A response without the API's error body comes from a proxy.
   if (error?.message === undefined)
     throw status >= 502 ? unreachable() : new ApiError(status, `HTTP ${status}`);

@@ -102,7 +102,12 @@ describe('the schema registry', () => {
     await fails(42208, 'GET /subjects/a%0Ab/versions');
     await fails(42208, 'GET /subjects/:.context:a/versions');
     await fails(42209, 'POST /subjects/b/versions', { ...avro('A'), metadata: { a: 'x'.repeat(1 << 20) } });
-    expect((await call('GET /api/v1/nothing')).body).toMatchObject({ error: { code: 'not_found' } });
+    for (const path of ['/api/v1/nothing', '/api/v1/subjects', '//subjects', '/registry/subjects'])
+      expect((await call(`GET ${path}`)).body).toMatchObject({
+        error: { code: 'not_found' },
+        error_code: 404,
+        message: expect.stringContaining(path),
+      });
   });
 
   it.each([
