@@ -1,4 +1,8 @@
 // Checks an Avro schema, and builds its graph and its canonical JSON.
+//
+// avsc 5.7 is not used. It expands nested defaults in exponential time, refuses schemas that Java accepts (a hyphen in a
+// namespace, letters outside ASCII, the symbol `valueOf`, a recursive default), and drops the custom attributes that
+// Kafka Connect reads back. Hiding names and defaults from it would leave it almost nothing to check.
 
 import { isJsonObject, type Json, type JsonObject } from '../exact-json.ts';
 import { Budget, BudgetExceeded, invalidSchema, quote } from '../limits.ts';
@@ -8,6 +12,8 @@ const NAME = /^[\p{L}_][\p{L}\p{Nd}_]*$/u;
 /** Java before 1.12 did not check namespaces, so registries contain some with hyphens and leading digits. */
 const NAMESPACE = /^[\p{L}\p{Nd}_.-]*$/u;
 const NAME_LENGTH_MAX = 500;
+/** Of named types, in a schema and its references. Each one is stored with its namespace. */
+const ALIASES_MAX = 10_000;
 const DEFAULT_STEPS_MAX = 1_000_000;
 
 interface Parsed {
@@ -23,6 +29,7 @@ export class AvroSchemaReader {
   readonly #defined = new Set<string>();
   /** Checked last, because a default may have the type of a record that is still being read. */
   readonly #defaults: { field: string; type: AvroType; value: Json }[] = [];
+  #aliases = 0;
 
   read(schema: Json): Parsed {
     this.#defined.clear();
@@ -79,14 +86,15 @@ export class AvroSchemaReader {
   }
 
   #use(name: string, namespace: string): Parsed {
-    const kind = PRIMITIVES.find((primitive) => primitive === name);
-    if (kind !== undefined) return { type: { kind }, json: kind };
+    if (isPrimitive(name)) return { type: { kind: name }, json: name };
     const type = this.#named.get(qualify(name, namespace)) ?? this.#named.get(name);
     if (type === undefined)
       invalidSchema(
         `Type ${quote(name)} is not defined. Define it before its first use, or add a reference.`,
       );
-    const isLocal = 'name' in type && qualify(type.name, namespace) === type.fullName;
+    // The short form of a name such as `a.int` would mean the primitive.
+    const isLocal =
+      'name' in type && !isPrimitive(type.name) && qualify(type.name, namespace) === type.fullName;
     return { type, json: isLocal ? type.name : name.startsWith('.') ? name : labelOf(type) };
   }
 
@@ -154,7 +162,11 @@ export class AvroSchemaReader {
     if (!NAMESPACE.test(namespace) || namespace.length > NAME_LENGTH_MAX)
       invalidSchema(`${quote(namespace)} is not a valid Avro namespace.`);
     const name = checkName(given.slice(dot + 1));
-    const aliases = new Set(strings(schema, 'aliases').map((alias) => qualify(alias, namespace)));
+    const listed = strings(schema, 'aliases');
+    this.#aliases += listed.length;
+    if (this.#aliases > ALIASES_MAX)
+      invalidSchema(`The schema has more than ${ALIASES_MAX} aliases of types.`);
+    const aliases = new Set(listed.map((alias) => qualify(alias, namespace)));
     const named: Named = { name, fullName: qualify(name, namespace), aliases };
     return {
       named,
@@ -165,7 +177,7 @@ export class AvroSchemaReader {
 
   #define(type: AvroType & Named): AvroType {
     const { fullName } = type;
-    if (this.#defined.has(fullName) || PRIMITIVES.some((name) => name === fullName))
+    if (this.#defined.has(fullName) || isPrimitive(fullName))
       invalidSchema(`Type ${quote(fullName)} is already defined.`);
     this.#defined.add(fullName);
     this.#named.set(fullName, type);
@@ -214,6 +226,10 @@ export class AvroSchemaReader {
         );
     }
   }
+}
+
+function isPrimitive(name: string): name is (typeof PRIMITIVES)[number] {
+  return PRIMITIVES.some((primitive) => primitive === name);
 }
 
 function qualify(name: string, namespace: string): string {

@@ -1,4 +1,7 @@
 // Validates or decodes Avro's binary encoding. A union gives its branch's value, and a decimal gives exact text.
+//
+// avsc 5.7 is not used. It allocates and loops for whatever count an array claims, accepts malformed booleans, integers and
+// UTF-8, and does not name the field that failed.
 
 import type { DecodedValue } from '../parsed-schema.ts';
 import { PayloadCursor } from '../payload-cursor.ts';
@@ -11,6 +14,8 @@ const DECIMAL_SCALE_MAX = 200;
 
 export function readAvro(type: AvroType, payload: Uint8Array, isDecoding: boolean): DecodedValue {
   const cursor = new PayloadCursor(payload, isDecoding);
+  // Confluent's serializers write a top-level `bytes` without its length.
+  if (type.kind === 'bytes') return readBytes(payload.length, type.decimal, cursor);
   const value = readValue(type, cursor);
   if (cursor.at < cursor.end) failPayload(`has ${cursor.end - cursor.at} trailing bytes`);
   return value;
@@ -42,10 +47,9 @@ function readValue(type: AvroType, cursor: PayloadCursor): DecodedValue {
     case 'string':
       return cursor.text(readInt(cursor));
     case 'bytes':
-    case 'fixed': {
-      const bytes = cursor.slice(type.kind === 'fixed' ? type.size : readInt(cursor));
-      return cursor.isDecoding && type.decimal ? decimalText(bytes, type.decimal) : bytes;
-    }
+      return readBytes(readInt(cursor), type.decimal, cursor);
+    case 'fixed':
+      return readBytes(type.size, type.decimal, cursor);
     case 'enum':
       return type.symbols[readInt(cursor)] ?? failPayload(`must be a symbol of ${type.name}`);
     case 'union':
@@ -59,6 +63,11 @@ function readValue(type: AvroType, cursor: PayloadCursor): DecodedValue {
     case 'map':
       return readBlocks(type.element, type.kind === 'map', cursor);
   }
+}
+
+function readBytes(length: number, decimal: Decimal | undefined, cursor: PayloadCursor): DecodedValue {
+  const bytes = cursor.slice(length);
+  return cursor.isDecoding && decimal ? decimalText(bytes, decimal) : bytes;
 }
 
 function readRecord(type: RecordType, cursor: PayloadCursor): DecodedValue {

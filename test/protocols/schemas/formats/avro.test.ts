@@ -45,9 +45,8 @@ describe('an Avro schema', () => {
 
   it('keeps longs and decimals exact, and hostile names as data', () => {
     expect(parse('long').decode(hex('ffffffffffffffffff01'))).toBe(-(2n ** 63n));
-    expect(parse({ type: 'bytes', logicalType: 'decimal', precision: 4, scale: 2 }).decode(hex('02fb'))).toBe(
-      '-0.05',
-    );
+    const price = { type: 'bytes', logicalType: 'decimal', precision: 4, scale: 2 };
+    expect(parse(record('A', { price })).decode(hex('02fb'))).toEqual({ price: '-0.05' });
     expect(Object.entries(parse(record('A', { ['__proto__']: 'int' })).decode(hex('02')) as object)).toEqual([
       ['__proto__', 1],
     ]);
@@ -67,6 +66,27 @@ describe('an Avro schema', () => {
     expect(avro.parse(parse(reading).normalized).normalized).toBe(parse(reading).normalized);
   });
 
+  it("reads top-level bytes without a length, as Confluent's serializers write them", () => {
+    expect(parse('bytes').validate(Buffer.from('raw'))).toBeUndefined();
+    expect(parse('bytes').decode(hex('0261'))).toEqual(hex('0261'));
+  });
+
+  it('keeps the namespace of a type that is named like a primitive', () => {
+    const { canonical } = parse(record('a.int', { next: ['null', 'a.int'] }));
+    expect(avro.parse(canonical).decode(hex('0200'))).toEqual({ next: { next: null } });
+  });
+
+  it('keeps the names, attributes and defaults of a Kafka Connect schema', () => {
+    const state = { type: 'enum', name: 'State', symbols: ['valueOf'], 'connect.version': 1 };
+    const fields = [
+      { name: 'größe', type: ['null', { type: 'int', 'connect.type': 'int16' }], default: 1 },
+      { name: 'state', type: state },
+      { name: 'parts', type: { type: 'array', items: 'Value' }, default: [{ state: 'valueOf' }] },
+    ];
+    const schema = { type: 'record', name: 'Value', namespace: 'my-db.orders', fields };
+    expect(parse(schema).canonical).toBe(JSON.stringify(schema));
+  });
+
   it('uses the types of its references', () => {
     const references = [{ name: 'a.B', text: JSON.stringify(record('a.B', { n: 'int' })), references: [] }];
     expect(avro.parse('["null","a.B"]', references).decode(hex('0202'))).toEqual({ n: 1 });
@@ -78,6 +98,11 @@ describe('an Avro schema', () => {
     [record('a"b', {}), /not a valid Avro name/],
     [{ type: 'record', name: 'A', fields: [{ name: 'n', type: 'int', default: 'x' }] }, /default/],
   ])('refuses %j', (schema, message) => expect(() => parse(schema)).toThrow(message));
+
+  it('limits the aliases of types', () => {
+    const aliases = Array.from({ length: 10_001 }, (_, index) => `A${index}`);
+    expect(() => parse({ ...record('A', {}), aliases })).toThrow(/10000 aliases/);
+  });
 
   it('bounds values that take no bytes, and recursion', () => {
     expect(parse({ type: 'array', items: 'null' }).validate(hex('feffffff0f00'))?.message).toMatch(
