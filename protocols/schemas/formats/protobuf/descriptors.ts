@@ -9,6 +9,8 @@ import {
 
 export const FIELD_NUMBER_MAX = 2 ** 29 - 1;
 export const INT32_MAX = 2 ** 31 - 1;
+/** Messages, fields, enums, values, options and reservations, in a file and its imports. */
+export const DECLARATIONS_MAX = 10_000;
 
 const SCALAR_NAMES =
   'double float int64 uint64 int32 fixed64 fixed32 bool string bytes uint32 sfixed32 sfixed64 sint32 sint64';

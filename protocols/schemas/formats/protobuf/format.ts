@@ -13,7 +13,7 @@ import {
 import { decodeErrorOf, failPayload, violationOf } from '../payload-error.ts';
 import { type ComparedFile, protobufIncompatibilities } from './compatibility.ts';
 import { join } from './descriptors.ts';
-import { isSerialized, type LinkedFile, link } from './link.ts';
+import { type LinkedFile, link } from './link.ts';
 import { type MessageType, messageTypesOf } from './messages.ts';
 import { printText } from './print-text.ts';
 import { readProtobuf } from './read-value.ts';
@@ -21,13 +21,20 @@ import { readProtobuf } from './read-value.ts';
 export function parse(text: string, references: readonly ResolvedReference[] = []): ParsedSchema {
   const imports = flattenReferences(text, references);
   try {
-    const { file, registry } = link(text, imports);
-    if (!isSerialized(text)) return new ProtobufSchema({ file, registry }, references);
-    // The text form is stored, so a descriptor must mean what its text means.
-    return new ProtobufSchema(link(printText(file, registry, false), imports), references);
+    const given = link(text, imports);
+    const printed = printText(given.file, given.registry, false);
+    if (printed === text) return new ProtobufSchema(given, text);
+    // The printed text is what gets stored, so it must parse, and it gives the meaning. Qualified names make it longer.
+    const stored = link(printed, flattenReferences(printed, references));
+    const canonical = printText(stored.file, stored.registry, false);
+    // Parsing respells what a descriptor holds as free text, such as a default.
+    if (canonical !== printed) link(canonical, flattenReferences(canonical, references));
+    return new ProtobufSchema(stored, canonical);
   } catch (error) {
     if (error instanceof SchemaError) throw error;
-    return invalidSchema(`The Protobuf schema is invalid: ${clip((error as Error).message)}`);
+    // Some of the library's assertions have no message.
+    const reason = (error as Error).message || 'a declaration, such as a map entry, is malformed.';
+    return invalidSchema(`The Protobuf schema is invalid: ${clip(reason)}`);
   }
 }
 
@@ -45,7 +52,7 @@ class ProtobufSchema implements ParsedSchema {
   readonly #file: ComparedFile;
   readonly #messages: readonly Indexed[];
 
-  constructor({ file, registry }: LinkedFile, references: readonly ResolvedReference[]) {
+  constructor({ file, registry }: LinkedFile, canonical: string) {
     if (
       file.messageType.length +
         file.enumType.length +
@@ -55,9 +62,7 @@ class ProtobufSchema implements ParsedSchema {
       0
     )
       invalidSchema('The Protobuf schema declares nothing.');
-    this.canonical = printText(file, registry, false);
-    // Qualified names make the text longer, and it must stay within the limit to be parsed again.
-    flattenReferences(this.canonical, references);
+    this.canonical = canonical;
     this.normalized = printText(file, registry, true);
     this.serialized = Buffer.from(toBinary(FileDescriptorProtoSchema, file)).toString('base64');
     const types = messageTypesOf(registry);

@@ -10,15 +10,15 @@ import {
 import { clip, DEPTH_MAX, invalidSchema, quote } from '../limits.ts';
 import type { ResolvedReference } from '../parsed-schema.ts';
 import { BUILT_IN_TEXTS, WELL_KNOWN } from './built-in-files.ts';
-import { has, join, type PendingOption, SCALARS } from './descriptors.ts';
+import { DECLARATIONS_MAX, has, join, type PendingOption, SCALARS } from './descriptors.ts';
 import { parseText } from './parse-text.ts';
 
-/** Messages, fields, enums, values and options, in a file and its imports. */
-const DECLARATIONS_MAX = 10_000;
 /** Characters of options. An option also counts the earlier ones of its declaration, which are merged again. */
 const OPTION_LENGTH_MAX = 300_000;
 const IMPORTS_MAX = 200;
 const FULL_NAME_LENGTH_MAX = 500;
+/** Every use of a type may search each level. */
+const PACKAGE_DEPTH_MAX = 32;
 const RANGES_MAX = 1_000;
 const ROOT_NAME = 'default';
 const KEY_TYPES = new Set(
@@ -33,7 +33,7 @@ export interface LinkedFile {
 }
 
 /** Text always contains a character that base64 lacks. */
-export const isSerialized = (text: string): boolean => /^[\w+/=-]+$/.test(text.trim());
+const isSerialized = (text: string): boolean => /^[\w+/=-]+$/.test(text.trim());
 
 export function link(text: string, references: readonly ResolvedReference[]): LinkedFile {
   return new Linker(references).link(text);
@@ -128,16 +128,22 @@ class Linker {
       for (const message of 'messageType' in owner ? owner.messageType : owner.nestedType) {
         const inner = this.#declare(scope, message.name, 'message');
         for (const { name } of [...message.field, ...message.oneofDecl]) this.#declare(inner, name, 'member');
+        this.#count(
+          message.reservedRange.length + message.reservedName.length + message.extensionRange.length,
+        );
         declare(message, inner);
       }
       for (const type of owner.enumType) {
         const inner = this.#declare(scope, type.name, 'enum');
+        this.#count(type.reservedRange.length + type.reservedName.length);
         for (const { name } of type.value) this.#declare(inner, name, 'member');
       }
       for (const { name } of owner.extension) this.#declare(scope, name, 'extension');
     };
-    if (file.package !== '')
-      file.package.split('.').reduce((scope, name) => this.#declare(scope, name, 'package'), '');
+    const levels = file.package === '' ? [] : file.package.split('.');
+    if (levels.length > PACKAGE_DEPTH_MAX)
+      invalidSchema(`Package ${quote(file.package)} has more than ${PACKAGE_DEPTH_MAX} levels.`);
+    levels.reduce((scope, name) => this.#declare(scope, name, 'package'), '');
     declare(file, file.package);
     for (const service of file.service) {
       const inner = this.#declare(file.package, service.name, 'member');

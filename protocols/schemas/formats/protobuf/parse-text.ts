@@ -1,5 +1,8 @@
 // Parses .proto text into the descriptor that protoc would build, before type names are resolved. Map entries and groups
 // keep their places among the nested messages, because message indexes count them.
+//
+// protobufjs 8 is not used. Its parser loses those places and public imports, rounds 64-bit defaults, misreads escapes
+// outside ASCII, drops a field named `__proto__`, refuses a group in a oneof, and takes quadratic time in a message's fields.
 
 import { create, type DescMessage } from '@bufbuild/protobuf';
 import * as pb from '@bufbuild/protobuf/wkt';
@@ -9,6 +12,7 @@ import {
 } from '@bufbuild/protobuf/wkt';
 import { DEPTH_MAX, quote } from '../limits.ts';
 import {
+  DECLARATIONS_MAX,
   entryNameOf,
   FIELD_NUMBER_MAX,
   INT32_MAX,
@@ -42,6 +46,7 @@ class Parser {
   readonly options: PendingOption[] = [];
   readonly #tokens: Tokens;
   #scope = '';
+  #declarations = 0;
 
   constructor(text: string) {
     this.#tokens = new Tokens(text);
@@ -53,6 +58,7 @@ class Parser {
     if (tokens.next === 'syntax' || tokens.next === 'edition') this.#syntax();
     while (tokens.next !== '') {
       if (tokens.accept(';')) continue;
+      this.#startStatement();
       if (tokens.accept('package')) {
         if (file.package !== '') tokens.fail('the package is declared twice');
         file.package = tokens.dottedName();
@@ -86,7 +92,24 @@ class Parser {
 
   #block(statement: () => void): void {
     this.#tokens.expect('{');
-    while (!this.#tokens.accept('}')) if (!this.#tokens.accept(';')) statement();
+    while (!this.#tokens.accept('}')) {
+      if (this.#tokens.accept(';')) continue;
+      this.#startStatement();
+      statement();
+    }
+  }
+
+  #startStatement(): void {
+    this.#count();
+    // Visibility concerns only the compiler.
+    if (this.file.edition === pb.Edition.EDITION_2024 && /^(export|local)$/.test(this.#tokens.next))
+      this.#tokens.take();
+  }
+
+  /** Stops early on a file that is far above the limit. The linker makes the exact count. */
+  #count(): void {
+    if (++this.#declarations > 2 * DECLARATIONS_MAX)
+      this.#tokens.fail(`the file has more than ${DECLARATIONS_MAX} declarations`);
   }
 
   #message(name: string): pb.DescriptorProto {
@@ -112,7 +135,12 @@ class Parser {
     });
     this.#scope = outer;
     // Each proto3 `optional` field has a oneof of its own, after the declared ones.
-    const names = new Set([...message.field, ...message.oneofDecl].map((member) => member.name));
+    const names = new Set<string>();
+    for (const member of [...message.field, ...message.oneofDecl]) {
+      // The search for an unused name would take cubic time with duplicates.
+      if (names.has(member.name)) tokens.fail(`${quote(join(name, member.name))} is defined twice`);
+      names.add(member.name);
+    }
     for (const field of message.field.filter(({ proto3Optional }) => proto3Optional)) {
       let oneof = field.name.startsWith('_') ? field.name : `_${field.name}`;
       while (names.has(oneof)) oneof = `X${oneof}`;
@@ -192,6 +220,7 @@ class Parser {
     const tokens = this.#tokens;
     const ranges: [number, number][] = [];
     do {
+      this.#count();
       const start = tokens.integer(min, max);
       if (!tokens.accept('to')) ranges.push([start, start]);
       else ranges.push([start, tokens.accept('max') ? max : tokens.integer(start, max)]);
@@ -304,6 +333,7 @@ class Parser {
 
   #option(owner: PendingOption['owner'], schema: DescMessage): void {
     const tokens = this.#tokens;
+    this.#count();
     let name = '';
     while (!tokens.accept('='))
       name += /^[\w.()]+$/.test(tokens.next) ? tokens.take() : tokens.unexpected('"="');

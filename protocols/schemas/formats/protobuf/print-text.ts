@@ -80,14 +80,20 @@ class Printer {
     const positions = new Map(nestedType.map(({ name }, index) => [`.${scope}.${name}`, index]));
     /** The map entries and groups, which are declared by their fields. */
     const implied = new Map<Field, pb.DescriptorProto>();
+    let last = -1;
     for (const field of message.field) {
-      const nested = nestedType[positions.get(field.typeName) ?? -1];
+      const position = positions.get(field.typeName) ?? -1;
+      const nested = nestedType[position];
+      // An entry that is out of order stays an explicit message, because `map<>` would change the message indexes.
       const isMap =
+        position > last &&
         nested?.options?.mapEntry &&
         field.label === Label.REPEATED &&
         nested.name === entryNameOf(field.name);
       const isGroup = field.type === Type.GROUP && nested?.name.toLowerCase() === field.name;
-      if (nested && (isMap || isGroup)) implied.set(field, nested);
+      if (!nested || !(isMap || isGroup)) continue;
+      implied.set(field, nested);
+      last = position;
     }
     const impliedTypes = new Set(implied.values());
     let printed = 0;

@@ -1,5 +1,8 @@
 // Validates or decodes Protobuf's binary encoding. Unknown fields are skipped. An absent field without presence decodes to
 // its zero value, and an enum to the name of its value if it has one.
+//
+// `fromBinary` of @bufbuild/protobuf is not used. It checks neither wire types nor required fields, does not name the field
+// that failed, and builds every list of every message, so a small payload can take seconds under a wide schema.
 
 import { FieldDescriptorProto_Type as Type } from '@bufbuild/protobuf/wkt';
 import type { DecodedValue } from '../parsed-schema.ts';

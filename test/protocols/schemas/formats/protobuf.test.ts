@@ -47,6 +47,10 @@ describe('a Protobuf schema', () => {
     `message M { required int64 n = 1 [default = 9223372036854775807]; optional bytes b = 2 [default = "\\xff\\""];
        repeated group G = 3 { optional float f = 4 [default = -inf]; } extensions 10 to 20; } extend M { optional bool x = 10; }`,
     'edition = "2023"; message M { int32 n = 1 [features.field_presence = IMPLICIT]; reserved old; }',
+    `edition = "2024"; import "google/protobuf/java_features.proto"; option features.(pb.java).legacy_closed_enum = true;
+     export message M { local enum E { A = 0; } }`,
+    `syntax = "proto3"; import "confluent/meta.proto"; message Envelope { Value before = 1; message Value {
+       int32 n = 1 [(confluent.field_meta) = { params: [{ value: "int16", key: "connect.type" }] }]; } }`,
   ])('has the same canonical text in both forms (%#)', (text) => {
     const { canonical, serialized = '', normalized } = protobuf.parse(text);
     expect(protobuf.parse(serialized).canonical).toBe(canonical);
@@ -60,6 +64,16 @@ describe('a Protobuf schema', () => {
     expect(createFileRegistry(files).getMessage('M')?.fields[0]?.fieldKind).toBe('map');
     expect(schema.decode(hex('0801'), [0, 1])).toEqual({ n: -1 });
     expect(schema.validate(hex(''), [3])?.message).toMatch(/indexes/);
+  });
+
+  const entry = (name: string, more = '') =>
+    `message ${name} { option map_entry = true; int32 key = 1; int32 value = 2; ${more} }`;
+
+  it('keeps the message indexes around explicit map entries in any order', () => {
+    const { canonical } = proto3(`message M { repeated AEntry a = 1; repeated BEntry b = 2;
+      ${entry('BEntry')} message N { sint32 n = 1; } ${entry('AEntry')} }`);
+    expect(protobuf.parse(canonical).decode(hex('0801'), [0, 1])).toEqual({ n: -1 });
+    expect(protobuf.parse(canonical).decode(hex('120408011002'))).toEqual({ a: {}, b: { 1: 2 } });
   });
 
   it('decodes the bytes of protobufjs, with 64-bit integers exact', () => {
@@ -105,6 +119,10 @@ describe('a Protobuf schema', () => {
     ['message M { N n = 1; }', /not defined/],
     ['message M {\n int32 a }', /Line 2/],
     ['message M { '.repeat(40), /nested/],
+    [`message M { ${'optional int32 a = 1;'.repeat(10_000)} }`, /defined twice/],
+    [`enum E { A = 0; reserved ${'1, '.repeat(10_000)} 1; }`, /10000 declarations/],
+    [`package ${'a.'.repeat(32)}a; message M {}`, /32 levels/],
+    [`message M { repeated AEntry a = 1; ${entry('AEntry', 'int32 third = 3;')} }`, /expected ">"/],
   ])('refuses invalid text (%#)', (body, message) => expect(() => proto3(body)).toThrow(message));
 
   it.each([
