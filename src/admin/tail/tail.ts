@@ -11,6 +11,7 @@ import type {
   Timer,
   TopicView,
 } from '../../../protocols/port/index.ts';
+import { Semaphore } from '../../../storage/base/semaphore.ts';
 import type { Decoder } from '../decoding/decoding.ts';
 import type { HttpCounters } from '../http/counters.ts';
 import type { RecordFilter } from '../records/filter.ts';
@@ -60,6 +61,8 @@ export class Tail {
   readonly #tailers = new Map<number, TailerHandle>();
   readonly #onEnded: () => void;
   readonly #stopWatching: () => void;
+  /** A small record can decode to megabytes, so only one partition at a time may decode and hold its output. */
+  readonly #decoding = new Semaphore(1);
   #droppedRecords = 0;
   #waitingBytes = 0;
   #timer: Timer | undefined;
@@ -141,7 +144,7 @@ export class Tail {
       range.release?.();
     };
     if (this.#options.overflow === 'wait' || this.#options.decoder !== undefined)
-      return this.#sendWithBackpressure(partition, cursor, range).finally(release);
+      return this.#queueRange(partition, cursor, range).finally(release);
     try {
       this.#sendOrDrop(partition, cursor, range);
     } finally {
@@ -159,10 +162,15 @@ export class Tail {
     this.#write(text);
   }
 
-  async #sendWithBackpressure(partition: number, cursor: RecordCursor, range: RecordRange): Promise<void> {
-    let text = '';
+  async #queueRange(partition: number, cursor: RecordCursor, range: RecordRange): Promise<void> {
+    const send = (): Promise<void> => this.#sendWithBackpressure(partition, cursor, range);
     this.#waitingBytes += range.end - range.start;
     this.reportHeld();
+    await (this.#options.decoder === undefined ? send() : this.#decoding.run(send));
+  }
+
+  async #sendWithBackpressure(partition: number, cursor: RecordCursor, range: RecordRange): Promise<void> {
+    let text = '';
     const { overflow, decoder } = this.#options;
     // Other partitions send events during a wait, and their event IDs must not cover unsent records.
     const flush = (): void => {
