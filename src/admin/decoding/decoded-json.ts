@@ -4,7 +4,7 @@ import { JSON_DEPTH_MAX } from '../http/json-limits.ts';
 import type { Decoded, DecodedForm } from './decoding.ts';
 
 /** Field names repeat in JSON, so a small payload can expand greatly. */
-const CHARACTERS_MAX = 8 * 1024 * 1024;
+const BYTES_MAX = 8 * 1024 * 1024;
 
 /** A value above `bytesMax` is truncated, and therefore sent as text. */
 export function decodedJson(
@@ -15,7 +15,7 @@ export function decodedJson(
   if (data === undefined) return JSON.stringify(description);
   let json: string;
   try {
-    json = toJson(data, 0, { characters: CHARACTERS_MAX });
+    json = toJson(data, 0, { bytes: BYTES_MAX });
   } catch (error) {
     return JSON.stringify({ ...description, error: (error as RangeError).message });
   }
@@ -35,12 +35,12 @@ export function jsonScalar(value: unknown): unknown {
   return typeof value === 'number' && !Number.isFinite(value) ? String(value) : value;
 }
 
-function toJson(source: unknown, depth: number, budget: { characters: number }): string {
+function toJson(source: unknown, depth: number, budget: { bytes: number }): string {
   if (depth > JSON_DEPTH_MAX)
     throw new RangeError(`the decoded value is nested more than ${JSON_DEPTH_MAX} levels deep`);
   const spend = (text: string): string => {
-    budget.characters -= text.length + 1;
-    if (budget.characters < 0) throw new RangeError('the decoded value exceeds 8 MiB');
+    budget.bytes -= Buffer.byteLength(text) + 1;
+    if (budget.bytes < 0) throw new RangeError('the decoded value exceeds 8 MiB');
     return text;
   };
   const value = jsonScalar(source);

@@ -54,7 +54,13 @@ export class RecordDecoder implements Decoder {
     this.#options = options;
     this.#owner = resourceOwner(target.hub.access, principal);
     this.#schemas = new SchemaLookup(target.hub, principal);
-    this.#births = new Births(target.hub, topic, (cursor) => this.#mqttTopicOf(cursor), onHeld);
+    this.#births = new Births({
+      hub: target.hub,
+      topic,
+      topicOf: (cursor) => this.#mqttTopicOf(cursor),
+      run: (work) => this.#run(work),
+      onHeld,
+    });
   }
 
   get isExhausted(): boolean {
@@ -195,6 +201,8 @@ function schemaHeader(cursor: RecordCursor, name: Buffer): Buffer | undefined {
   return value && Buffer.from(value.subarray(0, SCHEMA_HEADER_BYTES_MAX));
 }
 
+/** Returns a clause, which the CLI and the dashboard put into a sentence of their own. */
 function reasonOf(error: unknown): string {
-  return (error instanceof Error ? error.message : String(error)).slice(0, ERROR_CHARACTERS_MAX);
+  const message = error instanceof Error ? error.message : String(error);
+  return message.replace(/^Cannot decode: |\.$/g, '').slice(0, ERROR_CHARACTERS_MAX);
 }
