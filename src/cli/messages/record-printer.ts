@@ -9,6 +9,7 @@ interface PrintOptions {
 
 interface Decoded {
   readonly text?: string;
+  readonly warning?: string;
   readonly error?: string;
 }
 
@@ -41,7 +42,7 @@ export function decodedForm(options: PrintOptions): 'json' | 'text' {
 
 /**
  * Returns a function that converts an API line to a newline-terminated output line.
- * @param warn receives the decoding errors that a template cannot show
+ * @param warn receives the decoding errors that a template cannot show, and the first occurrence of each warning
  */
 export function recordPrinter(
   options: PrintOptions,
@@ -49,6 +50,7 @@ export function recordPrinter(
 ): (line: string) => string | Buffer {
   if (isPassedThrough(options)) return (line) => `${line}\n`;
   const { key, value, format } = options;
+  const warnings = new Set<string>();
   return (line) => {
     const record = JSON.parse(line) as PrintedRecord;
     if (key === 'hex') {
@@ -64,6 +66,11 @@ export function recordPrinter(
     for (const [part, decoded] of Object.entries({ key: decodedKey, value: decodedValue }))
       if (decoded?.error !== undefined)
         warn(`Cannot decode the ${part} at offset ${offset} of ${topic}:${partition}: ${decoded.error}\n`);
+    const warning = decodedValue?.warning;
+    if (warning !== undefined && !warnings.has(warning)) {
+      warnings.add(warning);
+      warn(`Warning, first at offset ${offset} of ${topic}:${partition}: ${warning}\n`);
+    }
     return renderTemplate(record, format, { key, value });
   };
 }

@@ -85,7 +85,7 @@ describe('registered schemas', () => {
     const text = `{"id":${BIG}}`;
     expect(records.map(({ decodedValue }) => decodedValue)).toEqual([
       { format: 'avro', schemaId: ids.avro, text },
-      { format: 'avro', schemaId: ids.avro, error: expect.any(String) },
+      { format: 'avro', schemaId: ids.avro, error: 'field "id" is truncated' },
       { error: 'schema 999 is not registered, or you may not read it' },
       { format: 'protobuf', schemaId: ids.protobuf, text },
       undefined,
@@ -212,6 +212,19 @@ describe('Sparkplug B', () => {
     expect(await values({ where: 'values.level <= 0' })).toEqual([{ level: 0 }, { level: -3 }]);
     const [state] = await read('spBv1.0', { where: 'online = true' });
     expect(state).not.toHaveProperty('decodedValue');
+  });
+
+  it('warns once about missing births in a template of consume', async () => {
+    const environment = { POLYLOG_ADMIN: admin.url, POLYLOG_USER: 'admin', POLYLOG_PASSWORD: PASSWORD };
+    await admin.hub.topics.ensure('unborn');
+    const headers: FixtureRecord['headers'] = [['mqtt.topic', DATA]];
+    await admin.append(
+      'unborn',
+      0,
+      Array(2).fill({ key: DATA, headers, value: sparkplug({ alias: 1, value: 1 }) }),
+    );
+    const { out, err } = await captureCommand('consume unborn --decode --format %o', '', { environment });
+    expect([out, err.match(/no birth message/g)?.length]).toEqual(['0\n1\n', 1]);
   });
 
   it('orders by offset if the birth is in the same partition', async () => {
