@@ -32,10 +32,14 @@ export interface SubjectVersion {
 
 /** The part of a parsed schema that reads values. `payload` excludes the wire prefix. */
 export interface SchemaReader {
-  /** Returns the first violation, or undefined if the payload is valid. */
+  /**
+   * Returns the first violation, or undefined if the payload is valid.
+   * @param trial see `Trial` in `schemas/formats/parsed-schema.ts`
+   */
   validate(
     payload: Buffer,
     messageIndexes?: readonly number[],
+    trial?: { value: unknown; workLeft: number },
   ): { readonly field: string; readonly message: string } | undefined;
   /** Returns plain values, with 64-bit integers as bigint. Throws if the payload is malformed. */
   decode(payload: Buffer, messageIndexes?: readonly number[]): unknown;

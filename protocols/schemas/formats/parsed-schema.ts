@@ -37,6 +37,14 @@ export type DecodedValue =
   | DecodedValue[]
   | { [field: string]: DecodedValue };
 
+/** Shared by the validations of one payload against several JSON Schemas. */
+export interface Trial {
+  /** The parsed payload. Initially undefined. */
+  value: unknown;
+  /** The unused fraction of one validation's budget. Initially 1; try no further schema unless it is positive. */
+  workLeft: number;
+}
+
 /** Payloads exclude the wire prefix. `messageIndexes` selects a Protobuf message and defaults to the first. */
 export interface ParsedSchema {
   readonly type: SchemaType;
@@ -49,7 +57,7 @@ export interface ParsedSchema {
   /** The reasons why this schema cannot read data written with `writer`. Empty if it can. */
   incompatibilities(writer: ParsedSchema): string[];
   /** Returns the first violation, if any. Never throws. */
-  validate(payload: Uint8Array, messageIndexes?: readonly number[]): Violation | undefined;
+  validate(payload: Uint8Array, messageIndexes?: readonly number[], trial?: Trial): Violation | undefined;
   /** @throws SchemaError with the code `INVALID_PAYLOAD`. JSON is only parsed, not validated. */
   decode(payload: Uint8Array, messageIndexes?: readonly number[]): DecodedValue;
 }

@@ -9,10 +9,10 @@ import type {
   ValueHeader,
 } from '../../port/index.ts';
 import { isSchemaHeader } from '../../schema-attribute.ts';
-import { describeViolation, type Violation } from '../formats/parsed-schema.ts';
+import { describeViolation, type Trial, type Violation } from '../formats/parsed-schema.ts';
 import { readMessageIndexes, readSchemaId, VALUE_SCHEMA_HEADER, writeSchemaId } from '../formats/wire.ts';
 
-/** Plain JSON is tried against this many versions, each of which costs a validation of an invalid value. */
+/** Plain JSON is tried against this many versions, but only until they have used one validation's budget together. */
 const PLAIN_VERSIONS_MAX = 8;
 /** Limit on each part of a message that can quote the value. */
 const QUOTED_LENGTH_MAX = 300;
@@ -82,18 +82,19 @@ export class SubjectValidator {
   }
 
   #checkPlain(value: Buffer): Result {
-    let first: InvalidValue | undefined;
-    for (const version of this.#plainVersions) {
+    const versions = this.#plainVersions;
+    const trial: Trial | undefined = versions.length > 1 ? { value: undefined, workLeft: 1 } : undefined;
+    let first: Violation | undefined;
+    for (const version of versions) {
       if (version.reader === undefined) return version;
-      const violation = version.reader.validate(value);
+      const violation = version.reader.validate(value, undefined, trial);
       if (violation === undefined) return version.matched;
-      first ??= this.#mismatch(version, violation);
+      first ??= violation;
+      if (trial !== undefined && trial.workLeft <= 0) break;
     }
-    return (
-      first ??
-      invalid(
-        `The value has no schema ID, and subject "${this.#subject}" has no JSON Schema for plain values.`,
-      )
+    if (first !== undefined) return this.#mismatch(versions[0]!, first);
+    return invalid(
+      `The value has no schema ID, and subject "${this.#subject}" has no JSON Schema for plain values.`,
     );
   }
 

@@ -9,7 +9,7 @@ import {
   writeJson,
 } from '../exact-json.ts';
 import { DEPTH_MAX, flattenReferences } from '../limits.ts';
-import type { DecodedValue, ParsedSchema, ResolvedReference, Violation } from '../parsed-schema.ts';
+import type { DecodedValue, ParsedSchema, ResolvedReference, Trial, Violation } from '../parsed-schema.ts';
 import { asBuffer, decodeErrorOf, failPayload, violationOf } from '../payload-error.ts';
 import { jsonIncompatibilities } from './compatibility.ts';
 import { Documents } from './documents.ts';
@@ -49,14 +49,16 @@ class JsonSchema implements ParsedSchema {
     return jsonIncompatibilities(this.#root, writer.#root);
   }
 
-  validate(payload: Uint8Array): Violation | undefined {
-    let value: Json;
+  validate(payload: Uint8Array, _messageIndexes?: readonly number[], trial?: Trial): Violation | undefined {
+    let value = trial?.value as Json | undefined;
     try {
-      value = parsePayload(textOf(payload));
+      if (value === undefined) value = parsePayload(textOf(payload));
     } catch (failure) {
+      if (trial !== undefined) trial.workLeft = 0;
       return violationOf(failure);
     }
-    return this.#validator(value, payload.length);
+    if (trial !== undefined) trial.value = value;
+    return this.#validator(value, payload.length, trial);
   }
 
   decode(payload: Uint8Array): DecodedValue {

@@ -8,7 +8,7 @@
 
 import { isJsonObject, type Json, type JsonObject } from '../exact-json.ts';
 import { Budget, BudgetExceeded, clip } from '../limits.ts';
-import type { Violation } from '../parsed-schema.ts';
+import type { Trial, Violation } from '../parsed-schema.ts';
 import { PayloadFailure, violationOf } from '../payload-error.ts';
 import { isMultiple, type Node, TYPES, type TypeName, valueKey } from './node.ts';
 
@@ -16,7 +16,7 @@ import { isMultiple, type Node, TYPES, type TypeName, valueKey } from './node.ts
 const NODE_STEPS = 10;
 const stepsFor = (bytes: number): number => Math.min(100_000 + 2_000 * bytes, 4_000_000 + 8 * bytes);
 
-export type Validator = (value: Json, bytes: number) => Violation | undefined;
+export type Validator = (value: Json, bytes: number, trial?: Trial) => Violation | undefined;
 
 type Result = PayloadFailure | undefined;
 /** The properties or items that have been evaluated. Present only below an `unevaluated` keyword. */
@@ -80,14 +80,17 @@ function sizeRules<T>(
 export function compileValidator(root: Node): Validator {
   const budget = new Budget(0);
   const check = new Compiler(budget).compile(root);
-  return (value, bytes) => {
-    budget.steps = stepsFor(bytes);
+  return (value, bytes, trial) => {
+    const steps = stepsFor(bytes);
+    budget.steps = steps;
     try {
       const result = check(value, undefined);
       return result && violationOf(result);
     } catch (error) {
       if (!(error instanceof BudgetExceeded || error instanceof RangeError)) throw error;
       return { field: '', message: 'takes too many steps to validate against this schema' };
+    } finally {
+      if (trial !== undefined) trial.workLeft -= 1 - budget.steps / steps;
     }
   };
 }
