@@ -241,10 +241,14 @@ test('an exhausted record waits for its dead-letter topic without blocking other
   ]);
   await hub.until({ backlog: 1, problem: expect.stringContaining('"dlq.jobs" does not exist') });
   expect(JSON.stringify(await hub.http('POST', 'queues/g/dead-letters:redrive'))).toContain('does not exist');
-  const config = { 'errors.deadletterqueue.group.enable': 'true' };
-  await hub
-    .current()
-    .broker.hub.topics.create({ name: 'dlq.jobs', partitions: 1, replicationFactor: 1, config });
+  const config = { 'errors.deadletterqueue.group.enable': 'true', 'polylog.schema.validation': 'true' };
+  const { topics } = hub.current().broker.hub;
+  await topics.create({ name: 'dlq.jobs', partitions: 1, replicationFactor: 1, config });
+  hub.clock.skip(1000);
+  await hub.until({ backlog: 1, problem: expect.stringContaining('must not set polylog.schema.validation') });
+  await topics.alterConfig('dlq.jobs', [
+    { name: 'polylog.schema.validation', operation: 'delete', value: '' },
+  ]);
   hub.clock.skip(1000);
   await hub.until({ backlog: 0, problem: null, counts: { deadLettered: 1 } });
   const metrics = await (await fetch(`${hub.current().adminUrl}/metrics`)).text();

@@ -199,6 +199,15 @@ it('isolates rejected records, and copies neither its own dead letters nor their
   expect(await get('/api/v1/problems')).toContain('sink-dropping');
 });
 
+it('writes no dead letter to a validated topic', async () => {
+  const config = { 'polylog.schema.validation': 'true' };
+  await node.broker.hub.topics.create({ name: 'strict-dead', partitions: 1, replicationFactor: 1, config });
+  endpoint.answer = ({ body }) => (body.includes('bad') ? 422 : 200);
+  await write('strict', 'a', 'bad', 'b');
+  await run('strict', 'dead_letter_topic = "strict-dead"');
+  await until('strict', { error: expect.stringContaining('polylog.schema.validation'), deadLettered: 0 });
+});
+
 it('skips nothing while the endpoint answers 400 to everything', async () => {
   endpoint.answer = () => ({ status: 400, body: 'wrong key' });
   await write('denied', 'a', 'b', 'c');
