@@ -62,17 +62,15 @@ export function resolveRecord(hub: Hub, record: DelayedRecord, spread: number): 
   const { key } = record;
   const index = key === null ? spread % partitions.length : hub.partitionFor(key, partitions.length);
   const partition = partitions[record.partition ?? index]!;
-  const verdict =
-    topic.config.validation && hub.validation.check(topic, record.value, record.headers, record.dueMs);
-  if (verdict instanceof Promise) return verdict.then(() => undefined);
-  if (verdict?.refused === 'unavailable') return verdict;
   return {
     partition,
-    append(id) {
-      if (verdict?.refused === 'invalid') {
-        void hub.validation.reject(topic, record, verdict);
-        return invalid(verdict.message);
-      }
+    check:
+      topic.config.validation &&
+      (() => hub.validation.check(topic, record.value, record.headers, record.dueMs)),
+    append(id, verdict) {
+      if (verdict?.refused === 'invalid')
+        return { ...invalid(verdict.message), kept: hub.validation.reject(topic, record, verdict) };
+      if (verdict?.refused !== undefined) return verdict;
       if (verdict !== undefined) hub.validation.count(topic, 'valid', 1);
       const attributes = recordAttributes(verdict?.schemaId, checked.isConfined);
       return hub.publish(partition, (writer) => write(writer, hub.clock.now(), record, id, attributes));

@@ -2,7 +2,14 @@
 // the messages with their IDs, and then deletes the messages and the intent in one batch. If a round is interrupted, a
 // scan of the target from the intent's offset decides which messages remain.
 import { delay } from '../../storage/base/timeout.ts';
-import type { AppendRejected, DelayRefusal, Partition, Published } from '../port/index.ts';
+import type {
+  AppendRejected,
+  DelayRefusal,
+  DelayTarget,
+  Partition,
+  Published,
+  ValueVerdict,
+} from '../port/index.ts';
 import { DueIndex, type Entry } from './due-index.ts';
 import { findDelivered } from './find-delivered.ts';
 import type { LoadedMessage } from './message-reader.ts';
@@ -20,6 +27,7 @@ const TOPIC_DELETED: DelayRefusal = {
 
 type Address = Pick<Intent, 'topicId' | 'partition'>;
 type Drop = readonly [LoadedMessage, DelayRefusal];
+type Verdicts = ReadonlyMap<LoadedMessage, ValueVerdict>;
 
 /** The result of an intent's appends, and when it became known. */
 interface Outcome {
@@ -128,7 +136,7 @@ export class Lane {
   /** The intent is stored in one batch with the outcome of the previous round, which saves a flush. */
   async #runRound(partition: Partition, entries: readonly Entry[], previous = NO_OUTCOME): Promise<Outcome> {
     const term = this.#term;
-    const { cluster } = term.services.hub;
+    const { cluster, topics } = term.services.hub;
     const intent: Intent = {
       ...this.#address,
       fromOffset: partition.highWatermark,
@@ -138,8 +146,11 @@ export class Lane {
     };
     term.hold(entries);
     let messages: LoadedMessage[];
+    let verdicts: Verdicts | undefined;
     try {
       messages = await term.reader.load(entries, { caches: false });
+      if (topics.getById(intent.topicId)?.config.validation !== undefined)
+        verdicts = await this.#validate(partition, messages);
       this.#move(await this.#commit(previous, intent));
       if (term.isStopped || !term.services.barrier.allows(intent, term.epoch))
         throw new Error('this node may no longer lead the delay topic');
@@ -148,11 +159,38 @@ export class Lane {
       throw error;
     }
     this.#open = { intent, entries };
-    return this.#append(partition, messages);
+    return this.#append(partition, messages, verdicts);
+  }
+
+  /** Validation can wait, so it precedes the appends. Rejects if the registry is unavailable. */
+  async #validate(partition: Partition, messages: readonly LoadedMessage[]): Promise<Verdicts> {
+    const verdicts = new Map<LoadedMessage, ValueVerdict>();
+    for (const loaded of messages) {
+      let verdict = this.#targetOf(loaded, partition)?.check?.();
+      while (verdict instanceof Promise) {
+        await verdict;
+        if (!this.#isActive) throw new Error('delivery has stopped');
+        verdict = this.#targetOf(loaded, partition)?.check?.();
+      }
+      if (verdict?.refused === 'unavailable') throw new Error(verdict.message);
+      if (verdict !== undefined) verdicts.set(loaded, verdict);
+    }
+    return verdicts;
+  }
+
+  /** Undefined if the message must be routed again. */
+  #targetOf(loaded: LoadedMessage, partition: Partition): DelayTarget | undefined {
+    const target = this.#term.resolve(loaded);
+    if (target instanceof Promise || target.refused !== undefined) return undefined;
+    return target.partition === partition ? target : undefined;
   }
 
   /** The appends are made in the caller's tick. */
-  async #append(partition: Partition, messages: readonly LoadedMessage[]): Promise<Outcome> {
+  async #append(
+    partition: Partition,
+    messages: readonly LoadedMessage[],
+    verdicts: Verdicts | undefined,
+  ): Promise<Outcome> {
     const term = this.#term;
     const appended: LoadedMessage[] = [];
     const drops: Drop[] = [];
@@ -160,10 +198,11 @@ export class Lane {
     let results: Promise<(Published | AppendRejected)[]>;
     try {
       for (const loaded of messages) {
-        const target = term.resolve(loaded);
-        if (target instanceof Promise || target.refused !== undefined || target.partition !== partition)
-          continue;
-        const write = target.append(formatId(loaded.entry));
+        const target = this.#targetOf(loaded, partition);
+        const verdict = target?.check && verdicts?.get(loaded);
+        // Validation may have been turned on since the round began.
+        if (target === undefined || (target.check !== undefined && verdict === undefined)) continue;
+        const write = target.append(formatId(loaded.entry), verdict);
         if (write instanceof Promise) {
           writes.add(write);
           appended.push(loaded);
@@ -175,7 +214,9 @@ export class Lane {
       await results;
     }
     for (const result of await results) if (result.refused !== undefined) throw new Error(result.message);
-    return { delivered: appended, drops, atMs: term.services.hub.clock.now() };
+    const atMs = term.services.hub.clock.now();
+    if (drops.length > 0) await Promise.all(drops.map(([, { kept }]) => kept));
+    return { delivered: appended, drops, atMs };
   }
 
   async #settle(): Promise<void> {

@@ -168,7 +168,6 @@ export class Scheduler {
   ): Promise<DelayResolution[]> {
     const results = [...resolutions];
     const creations = resolutions.map(async (first, index) => {
-      // Validation can take several waits: for the registry, and then for each schema.
       for (let resolution = first; resolution instanceof Promise && this.#isActive; ) {
         resolution = (await resolution) ?? this.term.resolve(messages[index]!);
         results[index] = resolution;

@@ -430,6 +430,8 @@ export class Connection implements Client, AuthChannel {
     }
     const deferral = this.#handle(firstByte, bytes, bodyStart, bodyEnd);
     if (deferral !== undefined) {
+      // The retry counts the packet.
+      this.context.counters.received[firstByte >> 4]!--;
       this.#pauseUntil(deferral);
       return false;
     }

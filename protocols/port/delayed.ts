@@ -1,6 +1,7 @@
 // Messages that are stored now and appended to their topic when they are due.
 import type { AppendRejected, Partition, Published } from './partition.ts';
 import type { Principal } from './security.ts';
+import type { ValueVerdict } from './validation.ts';
 
 export interface DelayLimits {
   readonly delayMaxMs: number;
@@ -42,6 +43,8 @@ export interface DelayRefusal {
   /** Only `unavailable` may pass by itself. */
   readonly refused: 'invalid' | 'forbidden' | 'too-large' | 'limit' | 'unavailable';
   readonly message: string;
+  /** The write to the rejects topic. The message must stay stored until it resolves. */
+  readonly kept?: Promise<Published> | undefined;
 }
 
 /** A record of the delay topic. */
@@ -62,11 +65,16 @@ export interface DelayAdmission {
 export interface DelayTarget {
   readonly refused?: undefined;
   readonly partition: Partition;
-  /** Appends the message with its ID, by which a scan of the log recognises it. */
-  append(id: string): Promise<Published | AppendRejected> | DelayRefusal;
+  /** Set if the topic is validated; see `Validation.check`. */
+  readonly check: (() => ValueVerdict | Promise<void>) | undefined;
+  /**
+   * Appends the message with its ID, by which a scan of the log recognises it.
+   * @param verdict the result of {@link check}, which may come from an earlier resolution to the same partition
+   */
+  append(id: string, verdict: ValueVerdict | undefined): Promise<Published | AppendRejected> | DelayRefusal;
 }
 
-/** A promise means that the topic is being created or a schema loaded. Unless it resolves with a refusal, ask again. Never rejects. */
+/** A promise means that the topic is being created. Unless it resolves with a refusal, ask again. Never rejects. */
 export type DelayResolution = DelayTarget | DelayRefusal | Promise<DelayRefusal | undefined>;
 
 export interface DelayedView {

@@ -65,8 +65,8 @@ export interface ValidationStatus {
 
 export interface Validation {
   /**
-   * Counts nothing, so it can be repeated. A promise means that a schema is being loaded: hold back the writer's later
-   * values, and call again when it resolves. It never rejects.
+   * Counts nothing, so it can be repeated. A promise means that a schema is being loaded, or that other clients must be
+   * served first: hold back the writer's later values, and call again when it resolves. It never rejects.
    * @param value null for a tombstone
    * @param headers may be limited to those named `__value_schema_id`
    * @param receivedAtMs the same in each repetition. A value is invalid only according to a registry at least this recent.

@@ -20,6 +20,8 @@ interface InboundOptions {
 
 interface Appended {
   readonly allWritten: Promise<Published | AppendRejected>;
+  /** The write is that of a copy in the rejects topic. */
+  readonly isRefused?: boolean;
 }
 
 export class Inbound {
@@ -65,7 +67,7 @@ export class Inbound {
     if (this.#unstoredCount >= receiveMaximum || this.#unstoredBytes >= unstoredBytesMax) await acknowledged;
   }
 
-  /** Returns undefined if the message is dropped. Rejects with MqttError if it is invalid. */
+  /** Returns undefined if the message is dropped without a copy. Rejects with MqttError if it is invalid. */
   async #append(packet: Message, oversizeBytes: number | undefined): Promise<Appended | undefined> {
     const { context, author, crossing } = this.#options;
     if (oversizeBytes !== undefined)
@@ -82,7 +84,8 @@ export class Inbound {
     const outcome = await publishDirectly(context, author, message);
     if (outcome.reasonCode === undefined) return outcome;
     if (outcome.isRetriable === true) throw new Error(`Cannot store a message: ${outcome.message}`);
-    return crossing.refuse(packet, outcome.message);
+    crossing.refuse(packet, outcome.message);
+    return outcome.kept && { allWritten: outcome.kept, isRefused: true };
   }
 
   async #acknowledge(packet: Message, appended: Appended | undefined): Promise<void> {
@@ -90,7 +93,7 @@ export class Inbound {
     const result = await appended?.allWritten;
     if (result?.refused === 'too-large') crossing.refuse(packet, result.message);
     else if (result?.refused !== undefined) throw new Error(`Cannot store a message: ${result.message}`);
-    else if (result !== undefined) {
+    else if (result !== undefined && !appended?.isRefused) {
       crossing.forwarded++;
       context.counters.publishesReceived++;
       context.counters.publishBytesReceived += packet.payload.length;

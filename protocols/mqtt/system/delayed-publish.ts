@@ -95,7 +95,7 @@ function toRejection({ refused, message }: DelayRefusal): PublishRejection {
   return { reasonCode: REASON_BY_REFUSAL[refused], message, isRetriable: refused === 'unavailable' };
 }
 
-export function toDelayRefusal({ reasonCode, message, isRetriable }: PublishRejection): DelayRefusal {
+export function toDelayRefusal({ reasonCode, message, isRetriable, kept }: PublishRejection): DelayRefusal {
   if (isRetriable && reasonCode !== REASON.QUOTA_EXCEEDED) return { refused: 'unavailable', message };
-  return { refused: reasonCode === REASON.NOT_AUTHORIZED ? 'forbidden' : 'invalid', message };
+  return { refused: reasonCode === REASON.NOT_AUTHORIZED ? 'forbidden' : 'invalid', message, kept };
 }

@@ -52,7 +52,7 @@ type Outcome = DirectlyPublished | PublishRejection;
 const validatedPublishes = new OrderedCalls();
 
 /**
- * Appends synchronously, preserving call order, unless the Kafka topic has to be created or a schema loaded first.
+ * Appends synchronously, preserving call order, unless the Kafka topic has to be created or validation has to wait.
  * @throws MqttError if the topic name is invalid.
  */
 export function publishDirectly(
@@ -115,19 +115,17 @@ export function resolveDelayed(context: DirectPublishContext, delayed: DelayedPu
       (failure) => failure && toDelayRefusal(failure),
     );
   const message = toPacket(delayed);
-  const verdict = route.validatedTopic && checkSchema(hub, route, message, delayed.dueMs);
-  if (verdict instanceof Promise) return verdict.then(() => undefined);
-  if (verdict?.refused === 'unavailable') return verdict;
   return {
     partition,
-    append(id) {
+    check: route.validatedTopic && (() => checkSchema(hub, route, message, delayed.dueMs)),
+    append(id, verdict) {
       const outcome = publishTo(context, delayed, message, route, verdict, id);
       return outcome.reasonCode === undefined ? outcome.logWritten : toDelayRefusal(outcome);
     },
   };
 }
 
-/** A message that waits for a schema holds back its author's later ones. */
+/** A message that waits for validation holds back its author's later ones. */
 function validateAndPublish(
   context: DirectPublishContext,
   author: Author,

@@ -75,6 +75,8 @@ async function publishWill(context: WillContext, clientId: string, stored: Store
   if (reasonCode !== undefined) return { reasonCode };
   const appendResult = await publishDirectly(context, author, will);
   if (appendResult.reasonCode !== undefined) {
+    // The stored will is the only copy until then.
+    await appendResult.kept;
     // A limit on topics does not pass by itself.
     const isLimit = appendResult.reasonCode === REASON.QUOTA_EXCEEDED;
     return {

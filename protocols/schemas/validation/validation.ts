@@ -12,6 +12,7 @@ import type {
   ValueVerdict,
 } from '../../port/index.ts';
 import { Rejects } from './rejects.ts';
+import { TimeSlices } from './time-slices.ts';
 import type { ValueChecker } from './value-checker.ts';
 
 const CLIENT_ID_LENGTH_MAX = 256;
@@ -33,6 +34,7 @@ const UNUSED: ValidationStatus = {
 export class SchemaValidation implements Validation {
   readonly #hub: Hub;
   readonly #rejects: Rejects;
+  readonly #slices: TimeSlices;
   /** By topic ID. */
   readonly #counters = new Map<string, Counters>();
   #checker: ValueChecker | undefined;
@@ -42,6 +44,7 @@ export class SchemaValidation implements Validation {
   constructor(hub: Hub) {
     this.#hub = hub;
     this.#rejects = new Rejects(hub);
+    this.#slices = new TimeSlices(hub.clock);
     hub.topics.onChange(({ kind, topic }) => {
       if (kind === 'deleted') this.#counters.delete(topic.topicId);
     });
@@ -53,7 +56,8 @@ export class SchemaValidation implements Validation {
     headers: readonly ValueHeader[] | undefined,
     receivedAtMs: number,
   ): ValueVerdict | Promise<void> {
-    return this.#checker?.check(topic, value, headers, receivedAtMs) ?? this.#load();
+    if (this.#checker === undefined) return this.#load();
+    return this.#slices.wait(topic.topicId) ?? this.#checker.check(topic, value, headers, receivedAtMs);
   }
 
   #load(): Promise<void> {

@@ -2,13 +2,8 @@
 
 import { OrderedCalls } from '../../../protocols/ordered-calls.ts';
 import type { Hub, Principal, TopicView, ValueHeader } from '../../../protocols/port/index.ts';
-import { nextTurn } from '../../../storage/base/event-loop.ts';
 import { AdminError } from '../http/errors.ts';
 import type { RecordInput } from './input.ts';
-
-const BYTES_PER_YIELD = 256 * 1024;
-/** The cost of a record apart from its value, in bytes of value. */
-const RECORD_COST_BYTES = 32;
 
 interface Mismatch {
   /** Names the first invalid record and its field. */
@@ -44,7 +39,6 @@ async function checkEach(
 ): Promise<Mismatch | undefined> {
   const kept = new Set<Promise<unknown> | undefined>();
   let first: AdminError | undefined;
-  let costBytes = 0;
   for (const [index, input] of inputs.entries()) {
     const { key, value } = input;
     const headers = headersOf(input);
@@ -61,10 +55,6 @@ async function checkEach(
       validation.count(topic, 'unavailable', inputs.length);
       throw new AdminError('not_ready', verdict.message, { hint: 'retry' });
     }
-    costBytes += RECORD_COST_BYTES + (value?.length ?? 0);
-    if (costBytes < BYTES_PER_YIELD) continue;
-    costBytes = 0;
-    await nextTurn();
   }
   if (first !== undefined) return { error: first, kept: Promise.all(kept) };
   validation.count(topic, 'valid', inputs.length);

@@ -61,9 +61,9 @@ function fixtureOf(running: SecureHub, login?: string) {
     });
     return { status: response.status, body: JSON.parse(await response.text()) };
   };
-  const register = async (topic: string, schema: object, schemaType = 'JSON'): Promise<number> => {
+  const register = async (topic: string, schema: object | string, schemaType = 'JSON'): Promise<number> => {
     await request('PUT', `/config/${topic}-value`, { compatibility: 'NONE' });
-    const body = { schemaType, schema: JSON.stringify(schema) };
+    const body = { schemaType, schema: typeof schema === 'string' ? schema : JSON.stringify(schema) };
     const response = await request('POST', `/subjects/${topic}-value/versions`, body);
     expect(response).toMatchObject({ status: 200 });
     return response.body.id;
@@ -104,6 +104,30 @@ describe('an open hub', async () => {
   };
   const errorOf = async (topic: string, ...records: ReturnType<typeof record>[]) =>
     (await produce(topic, recordBatch(records)))[0]!.errorMessage;
+
+  /** Holds back the completion of the writes to rejects topics, and counts them. */
+  const holdRejects = () => {
+    const { reject } = hub.validation;
+    const held = { count: 0, release: (): void => {} };
+    const gate = new Promise<void>((resolve) => {
+      held.release = resolve;
+    });
+    const spy = vi.spyOn(hub.validation, 'reject').mockImplementation(async (...call) => {
+      const kept = await reject.apply(hub.validation, call);
+      held.count++;
+      await gate;
+      return kept!;
+    });
+    onTestFinished(() => {
+      held.release();
+      spy.mockRestore();
+    });
+    return held;
+  };
+  const delayHeaders = (topic: string, dueMs: number) =>
+    Object.entries({ topic, due: `${dueMs}` }).map(
+      ([name, value]) => [`polylog.delay.${name}`, Buffer.from(value)] as const,
+    );
 
   it('refuses values until the subject has a schema, but never a tombstone', async () => {
     await create('empty');
@@ -178,6 +202,17 @@ describe('an open hub', async () => {
     await expectIdle(client);
   });
 
+  it('acknowledges an invalid MQTT 3 publish only after its copy is stored', async () => {
+    await prepare('held');
+    const client = await mqtt(4);
+    const held = holdRejects();
+    client.send(publishPacket('held/a', { payload: BAD }));
+    await eventually(() => expect(held.count).toBe(1));
+    await expectIdle(client);
+    held.release();
+    await client.expect('puback');
+  });
+
   it('validates wills', async () => {
     await prepare('wills');
     for (const payload of [BAD, GOOD]) {
@@ -248,6 +283,41 @@ describe('an open hub', async () => {
     expect(await errorOf('framed', prefixed(avro, ''))).toContain('does not match version 2');
     expect(await errorOf('framed', prefixed(own, GOOD))).toContain('not a version of subject');
     expect(await errorOf('framed', record(GOOD))).toContain('no JSON Schema');
+  });
+
+  it('checks framed Protobuf against the message that its indexes select', async () => {
+    await create('proto');
+    const text =
+      'syntax = "proto2"; message A { required int32 n = 1; } message B { required string s = 2; }';
+    const id = await register('proto', text, 'PROTOBUF');
+    const [a, b] = [Buffer.from([0x08, 7]), Buffer.from([0x12, 1, 0x78])];
+    const frame = (...indexes: number[]) => writeSchemaId({ id }, indexes);
+    const prefixed = (prefix: Buffer, payload: Buffer) => record(Buffer.concat([prefix, payload]));
+    const valid = [prefixed(frame(0), a), prefixed(frame(1), b), record(b, [[HEADER, frame(1)]])];
+    expect(await errorOf('proto', ...valid)).toBeNull();
+    expect(await errorOf('proto', prefixed(frame(1), a))).toContain('field "s"');
+    expect(await errorOf('proto', prefixed(frame(1), b.subarray(0, 2)))).toContain('does not match');
+    expect(await errorOf('proto', prefixed(frame(2), a))).toContain('does not match');
+    expect(await errorOf('proto', record(a, [[HEADER, writeSchemaId({ id })]]))).toContain('message indexes');
+  });
+
+  it('parses plain JSON once, and limits the work of all versions together', async () => {
+    await prepare('versions');
+    await register('versions', schemaOf('celsius'));
+    const value = '{"temp":12345}';
+    expect(await errorOf('versions', record(value))).toBeNull();
+    const parse = vi.spyOn(JSON, 'parse');
+    onTestFinished(() => parse.mockRestore());
+    expect(await errorOf('versions', record(value))).toBeNull();
+    expect(parse.mock.calls.filter(([text]) => text === value)).toHaveLength(1);
+
+    const levels = Array.from({ length: 30 }, (_, level) => {
+      const next = { $ref: `#/definitions/${level + 1}` };
+      return [level, { allOf: [next, next] }];
+    });
+    const definitions = { ...Object.fromEntries(levels), 30: { type: 'object' } };
+    await register('versions', { allOf: [{ $ref: '#/definitions/0' }], definitions });
+    expect(await errorOf('versions', record(value))).toContain('too many steps');
   });
 
   it('accepts the retry of a stored batch after the schema has changed', async () => {
@@ -325,9 +395,7 @@ describe('an open hub', async () => {
     await prepare('later');
     const client = await mqtt();
     expect(await publish(client, '$delayed/3600/later/a', { payload: BAD })).toBe(0x99);
-    const headers = Object.entries({ topic: 'later', due: `${clock.now() + HOUR_MS}` }).map(
-      ([name, value]) => [`polylog.delay.${name}`, Buffer.from(value)] as const,
-    );
+    const headers = delayHeaders('later', clock.now() + HOUR_MS);
     const newer = await register('later', schemaOf('celsius'));
     for (const payload of [GOOD, '{"celsius":1}']) {
       expect(await publish(client, '$delayed/3600/later/a', { payload })).toBe(0);
@@ -335,13 +403,54 @@ describe('an open hub', async () => {
     }
     expect(await errorOf(DELAY_TOPIC, record(BAD, headers))).toContain('does not match');
     await request('DELETE', '/subjects/later-value/versions/1');
+    const held = holdRejects();
     clock.skip(HOUR_MS);
-    await untilSummary(hub, { pending: 0, delivered: 2, dropped: 2 });
+    await eventually(() => expect(held.count).toBeGreaterThan(0));
+    // Had the deletion been appended, it would be applied before this later write to the delay topic is acknowledged.
+    expect(await publish(client, '$delayed/3600/later/a', { payload: '{"celsius":1}' })).toBe(0);
+    expect(hub.delays!.queue!.summary()).toMatchObject({ dropped: 0 });
+    held.release();
+    await untilSummary(hub, { pending: 1, delivered: 2, dropped: 2 });
     const delivered = { value: '{"celsius":1}', [HEADER]: writeSchemaId({ id: newer }) };
     expect(await fetchAll('later')).toMatchObject([delivered, delivered]);
     await eventually(async () =>
       expect(await valuesOf(hub, 'later-rejects')).toEqual([BAD, BAD, GOOD, GOOD]),
     );
+  });
+
+  it('serves other clients between costly values, and keeps the order of each writer', async () => {
+    await create('costly');
+    const id = await register('costly', { type: 'number' });
+    const client = await mqtt();
+    await publish(client, 'costly/a', { payload: '0' });
+    const reader = hub.schemas.reader(id)!;
+    const { validate } = reader;
+    let isSameTurn = false;
+    let stalls = 0;
+    const spy = vi.spyOn(reader, 'validate').mockImplementation((...call) => {
+      if (isSameTurn) stalls++;
+      isSameTurn = true;
+      clock.skip(20);
+      return validate.apply(reader, call);
+    });
+    // One immediate runs in each iteration of the event loop.
+    let ticker = setImmediate(function tick() {
+      isSameTurn = false;
+      ticker = setImmediate(tick);
+    });
+    onTestFinished(() => clearImmediate(ticker));
+    const values = Array.from({ length: 8 }, (_, index) => `${index}`);
+    await errorOf('costly', ...values.map((value) => record(value)));
+    for (const payload of values) client.send(publishPacket('costly/a', { payload, qos: 0 }));
+    await expectIdle(client);
+    const embedded = createClient(hub, running.broker.messaging!);
+    await Promise.all(values.map((value) => embedded.produce('costly', { value })));
+    await errorOf(DELAY_TOPIC, ...values.map((value) => record(value, delayHeaders('costly', 0))));
+    const expected = ['0', ...values, ...values, ...values, ...values];
+    await eventually(async () => expect(await valuesOf(hub, 'costly')).toEqual(expected));
+    // A delayed record is validated when it is accepted and when it is due.
+    expect(spy).toHaveBeenCalledTimes(5 * values.length);
+    expect(stalls).toBe(0);
   });
 
   it('keeps no message twice, and none in a validated topic', async () => {
