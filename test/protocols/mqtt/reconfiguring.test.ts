@@ -27,11 +27,19 @@ async function resumeWithBacklog(broker: Serving): Promise<Connected> {
   return broker.client(5, { clientId: 'kept', ...PERSISTENT });
 }
 
+/** The topic is refused, and is an ordinary one again with the default options. */
+async function expectReserved(broker: Serving, topic: string): Promise<void> {
+  const client = await broker.client(5);
+  expect(await publish(client, topic)).toBe(0x90);
+  broker.frontEnd.reconfigure({});
+  expect(await publish(client, topic)).toBe(0);
+}
+
 type Key = Exclude<keyof MqttOptions, 'mappings'>;
 
 /** For each option, a new value and a check that would fail with the default. */
 const EFFECTS: Readonly<
-  Partial<Record<Key, readonly [number | string, (broker: Serving) => Promise<void>]>>
+  Partial<Record<Key, readonly [number | string | boolean, (broker: Serving) => Promise<void>]>>
 > = {
   deniedAction: [
     'drop',
@@ -59,6 +67,8 @@ const EFFECTS: Readonly<
       expect((await client.expect('publish')).topic).toBe('dead');
     },
   ],
+  queues: [true, (broker) => expectReserved(broker, '$queue/g/t')],
+  delayedPublish: [true, (broker) => expectReserved(broker, '$delayed/soon/t')],
   packetBytesMax: [
     9_999,
     async (broker) => expect(await connack(broker)).toMatchObject({ maximumPacketSize: 9_999 }),

@@ -226,7 +226,7 @@ describe('IncrementalAlterConfigs', () => {
     [BROKER, '4711', ERROR_CODES.INVALID_REQUEST],
     [8, NODE, ERROR_CODES.INVALID_REQUEST],
     [16, 'x', ERROR_CODES.INVALID_REQUEST],
-    [32, 'g', ERROR_CODES.INVALID_REQUEST],
+    [32, 'g', ERROR_CODES.INVALID_CONFIG],
     [77, 'x', ERROR_CODES.INVALID_REQUEST],
   ])('resource type %i "%s" is rejected with %i', async (resourceType, name, code) => {
     const response = await alter(await kafka.connect(), resourceType, name, [['retention.ms', SET, '5']]);

@@ -63,7 +63,7 @@ async function described(client: KafkaSocket, groupId: string) {
   ).groups[0]!;
 }
 
-test('group.version 1 and transaction.version 2 are features, at a level that old clients can read', async () => {
+test('the group, share and transaction versions are features, at a level that old clients can read', async () => {
   const client = await kafka.connect();
   const reported = { clientSoftwareName: 'test', clientSoftwareVersion: '1' };
   for (const [version, minVersion] of [
@@ -73,10 +73,12 @@ test('group.version 1 and transaction.version 2 are features, at a level that ol
     expect(await client.request(api.apiVersions, version, reported)).toMatchObject({
       supportedFeatures: [
         { name: 'group.version', minVersion, maxVersion: 1 },
+        { name: 'share.version', minVersion, maxVersion: 2 },
         { name: 'transaction.version', minVersion, maxVersion: 2 },
       ],
       finalizedFeatures: [
         { name: 'group.version', minVersionLevel: 1, maxVersionLevel: 1 },
+        { name: 'share.version', minVersionLevel: 2, maxVersionLevel: 2 },
         { name: 'transaction.version', minVersionLevel: 2, maxVersionLevel: 2 },
       ],
       finalizedFeaturesEpoch: 1,
