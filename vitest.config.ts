@@ -1,12 +1,23 @@
-// Runs every *.test.ts under test/, except the suites that need external programs.
+// Runs every *.test.ts under test/, except the suites that need external programs. POLYLOG_TESTS=quick or slow selects a part.
 import { defineConfig } from 'vitest/config';
 import { CountReporter } from './test/count-reporter.ts';
 import { LongestFirst } from './test/longest-first.ts';
 
+/** The files of `npm run test:slow`: simulated clusters, crashes and fuzzing. They need only Node too. */
+const SLOW = [
+  'test/{fuzz,simulation,src/cluster,protocols/mqtt/roaming}/**/*.test.ts',
+  'test/crash/!(kill).test.ts',
+  'test/end-to-end/{bridge-refusals,volume-pool}.test.ts',
+  'test/protocols/kafka/fetch/threads.test.ts',
+  'test/src/cli/server/start.test.ts',
+  'test/storage/{compaction/crash,inspect/inspection}.test.ts',
+];
+const part = process.env['POLYLOG_TESTS'];
+
 export default defineConfig({
   test: {
-    include: ['test/**/*.test.ts'],
-    exclude: ['test/interop/**', 'test/bench/**', 'node_modules/**'],
+    include: part === 'slow' ? SLOW : ['test/**/*.test.ts'],
+    exclude: ['test/interop/**', 'test/bench/**', 'node_modules/**', ...(part === 'quick' ? SLOW : [])],
     globalSetup: ['test/build-once.ts'],
     setupFiles: ['test/property-seed.ts', 'test/buffer-transfer.ts'],
     reporters: ['default', new CountReporter()],
