@@ -272,14 +272,20 @@ export class TrackedLog {
       return;
     const hasExpiredTimestamp = ({ timestampMs }: AppendedRecord): boolean =>
       timestampMs >= 0 && nowMs - timestampMs > retentionMs;
+    // A record that compaction has removed no longer keeps its segment from expiring.
+    const outcomes = this.isCompacted ? outcomesOf(this.batches) : new Map();
     const isRetained = (record: AppendedRecord, offset: number): boolean => {
-      if (nowMs - record.appendedAtMs > retentionMs) return false;
+      if (nowMs - record.appendedAtMs > retentionMs || this.#mayBeCompacted(offset, outcomes)) return false;
       if (record.timestampMs >= 0) return !hasExpiredTimestamp(record);
       // A segment ages by its largest timestamp, so a record without one expires with the rest of its segment.
       const start = segmentOffsets.findLast((baseOffset) => baseOffset <= offset) ?? offset;
       const end = segmentOffsets.find((baseOffset) => baseOffset > offset) ?? log.highWatermark;
-      const timestamped = this.records.slice(start, end).filter(({ timestampMs }) => timestampMs >= 0);
-      return timestamped.length === 0 || !timestamped.every(hasExpiredTimestamp);
+      const segment = this.records.slice(start, end);
+      const keepsSegment = (other: AppendedRecord, index: number): boolean =>
+        other.timestampMs >= 0 &&
+        !hasExpiredTimestamp(other) &&
+        !this.#mayBeCompacted(start + index, outcomes);
+      return !segment.some(hasExpiredTimestamp) || segment.some(keepsSegment);
     };
     const firstRetained = this.records.findIndex(
       (entry, offset) => offset >= log.logStartOffset && isRetained(entry, offset),
