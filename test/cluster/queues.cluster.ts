@@ -4,6 +4,7 @@ import { rawMqtt } from '../helpers/raw-mqtt.ts';
 import type { HubNode } from './harness/hub-node.ts';
 import { NO_FALSE_EVICTIONS, ProcessCluster } from './harness/process-cluster.ts';
 import { settleLeaders } from './harness/settle-leaders.ts';
+import { until } from './harness/until.ts';
 
 const cluster = await ProcessCluster.start({
   nodes: 3,
@@ -29,7 +30,10 @@ test('workers on every node receive records that neither their node nor the coor
     replicationFactor: 1,
   });
   // A subscription is refused until every partition has a leader.
-  await settleLeaders(cluster);
+  for (const hub of cluster.hubs)
+    await until(`node ${hub.nodeId} reaches the leaders`, () =>
+      hub.request('GET', '/api/v1/topics/jobs/offsets'),
+    );
   for (const hub of cluster.hubs) {
     const worker = await connect(hub, `worker-${hub.nodeId}`);
     worker.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: '$queue/g/jobs/#', qos: 1 }] });

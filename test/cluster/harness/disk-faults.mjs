@@ -4,7 +4,7 @@ import fs from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
 import { dirname, join } from 'node:path';
 
-const directory = dirname(process.argv.at(-1));
+const directory = dirname(process.argv[process.argv.indexOf('--config') + 1]);
 const isSet = (flag) => fs.existsSync(join(directory, flag));
 
 const { statfs } = fs.promises;
