@@ -7,6 +7,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.locks.LockSupport;
 import org.apache.kafka.clients.consumer.CommitFailedException;
+import org.apache.kafka.clients.consumer.ConsumerRecords;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.clients.producer.KafkaProducer;
@@ -58,10 +59,11 @@ public final class SequenceProgram {
         "auto.offset.reset", "earliest", "enable.auto.commit", false));
     if (protocol.equals("classic")) config.putAll(Map.of("session.timeout.ms", 10_000, "heartbeat.interval.ms", 1000));
     Map<TopicPartition, OffsetAndMetadata> uncommitted = new HashMap<>();
+    Map<TopicPartition, OffsetAndMetadata> positions = new HashMap<>();
     try (var consumer = new KafkaConsumer<>(config, new StringDeserializer(), new StringDeserializer())) {
       consumer.subscribe(List.of(topic));
       for (;; LockSupport.parkNanos(200_000_000)) {
-        var records = consumer.poll(Duration.ofMillis(200));
+        var records = poll(consumer, positions);
         for (var record : records)
           Report.printLine("read " + protocol + " " + record.partition() + " " + record.offset() + " " + record.value());
         uncommitted.putAll(records.nextOffsets());
@@ -78,6 +80,25 @@ public final class SequenceProgram {
           System.err.println("commit postponed: " + problem);
         }
       }
+    }
+  }
+
+  /**
+   * The KIP-848 consumer has a race of its own: its background thread can invalidate a position for a leader change while
+   * poll() advances it. poll() then throws, and drops what it has collected, so return to the last delivered positions.
+   */
+  private static ConsumerRecords<String, String> poll(
+      KafkaConsumer<String, String> consumer, Map<TopicPartition, OffsetAndMetadata> positions) {
+    try {
+      var records = consumer.poll(Duration.ofMillis(200));
+      positions.putAll(records.nextOffsets());
+      return records;
+    } catch (IllegalStateException problem) {
+      if (!"Cannot set a new position without a valid current position".equals(problem.getMessage())) throw problem;
+      System.err.println("poll rewound: " + problem);
+      for (var partition : consumer.assignment())
+        consumer.seek(partition, positions.getOrDefault(partition, new OffsetAndMetadata(0)));
+      return ConsumerRecords.empty();
     }
   }
 
