@@ -111,6 +111,9 @@ async function drain(
   const beganAtMs = performance.now();
   try {
     await Promise.race([...sockets.map(consume), sleep(ROUND_MS_MAX, undefined, { ref: false })]);
+    // A stalled peer would otherwise make any target look met.
+    if (acceptedCount < MEASURED_SHARE * recordCount)
+      throw new Error(`only ${acceptedCount} of ${recordCount} records were accepted in ${ROUND_MS_MAX} ms`);
     return {
       records: acceptedCount,
       recordsPerSecond: (1000 * acceptedCount) / (performance.now() - beganAtMs),
