@@ -162,7 +162,7 @@ export interface QueuePartitionView extends QueuePartitionId {
   readonly oldestTimestampMs: number | null;
 }
 
-/** Records by what became of them, since the coordinator loaded the queue. */
+/** Record counts by outcome, since the coordinator loaded the queue. */
 export type QueueCounts = Record<
   'accepted' | 'released' | 'expired' | 'deadLettered' | 'discarded' | 'removed',
   number
@@ -210,7 +210,7 @@ export interface Redriven {
   readonly count: number;
   /** Dead letters whose record is no longer in its topic. */
   readonly missing: number;
-  /** False if there are more dead letters, which a later call can send back. */
+  /** False if there are more dead letters, which a later call can redrive. */
   readonly isComplete: boolean;
 }
 
@@ -235,7 +235,7 @@ export interface QueueOperations {
   /** Deletes the progress in these topics, and returns those that had any. The queue must have no members. */
   forget: [{ readonly topicIds: readonly string[] }, { readonly topicIds: readonly string[] }];
   delete: [{ readonly keepsSettings: boolean }, Done];
-  /** Makes the records of dead letters pending again, in this queue only. Each dead letter is sent back once. */
+  /** Makes the records of dead letters pending again, in this queue only. Each dead letter is redriven once. */
   redrive: [{ readonly countMax: number }, Redriven];
 }
 

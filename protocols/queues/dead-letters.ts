@@ -1,4 +1,4 @@
-// Writes a queue's dead letters (KIP-1191), and sends them back. A record stays pending until its dead letter is
+// Writes a queue's dead letters (KIP-1191), and redrives them. A record stays pending until its dead letter is
 // durable, so a crash can repeat a dead letter but not lose one.
 
 import { CONFINED_COPY } from '../confined-copy.ts';

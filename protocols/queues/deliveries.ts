@@ -75,7 +75,7 @@ export class Deliveries {
     const { records, recordsMax } = this.#redeliveries(lanes, demand, rules);
     for (const lane of demand.mayAdmit ? lanes : []) {
       for (let room = lane.room(rules.spanMax); room > 0 && records.length < recordsMax; room--) {
-        // After a reset, a dead letter can be sent back before its own lane has reached it.
+        // After a reset, a dead letter can be redriven before its own lane has reached it.
         if (this.#find(lane.nextOffset) === undefined) records.push(lane.admit());
         else lane.skip();
       }

@@ -258,7 +258,7 @@ export class Dispatcher {
     this.#offer(partition);
   }
 
-  /** Expires locks and members, and retries what has failed. Called every second. */
+  /** Expires locks and members, and retries failed reads and writes. Called every second. */
   maintain(): void {
     const { queue } = this;
     const { clock, cluster } = queue.hub;

@@ -32,7 +32,7 @@ export interface PartitionHost {
   readonly counts: QueueCounts;
   /** Returns `previous` while it is current, and undefined until the MQTT front end is open. */
   selector(topic: string, previous: Selector | undefined): Selector | undefined;
-  /** Records may have become available, or a scan has ended. */
+  /** Called when records may have become available or a scan has ended. */
   offer(partition: QueuePartition): void;
   markChanged(partition: QueuePartition): void;
 }
@@ -73,11 +73,11 @@ export class QueuePartition {
     const isCurrent = log?.isLeader && log.isEpochCommitted && log.openError === undefined;
     if (!isCurrent || !this.deliveries.dropFrom(log.logEndOffset)) return;
     this.#unfilteredBelow &&= Math.min(this.#unfilteredBelow, log.logEndOffset);
-    // Stored, or the next load would take the records that reuse these offsets for finished ones.
+    // Stores the truncation; otherwise the next load would treat new records at these offsets as finished.
     host.markChanged(this);
   }
 
-  /** Undefined if this node does not know the topic. */
+  /** Undefined if the topic is deleted or missing from this node's metadata. */
   get log(): Partition | undefined {
     if (this.#log === undefined && !this.#isClosed) {
       this.#log = this.#host.hub.topics.getById(this.id.topicId)?.partitions[this.id.partition];
@@ -164,7 +164,7 @@ export class QueuePartition {
     if (isOutdated || lanes.length !== laneCount || lane.scannedOffset !== offset) return;
     this.#isPaused = scan.endOffset === offset;
     lane.extend(scan.runs, scan.endOffset);
-    // Keeps the lanes close even without Kafka members, so that a change of the mapping repeats little.
+    // Advances the excluded lane even without Kafka members, so that a mapping change redelivers few records.
     const excluded = isMain ? lanes[1] : undefined;
     if (excluded !== undefined && excluded.scannedOffset >= offset)
       excluded.extend([], Math.max(excluded.scannedOffset, Math.min(firstExcluded, scan.endOffset)));
@@ -175,8 +175,9 @@ export class QueuePartition {
   }
 
   /**
-   * The leading lane has passed over records that the mapping of that time gave to the other lane. They cannot be
-   * identified under a new mapping, so the other lane takes every record up to there, finished or not.
+   * Rescans both lanes after a mapping change. The leading lane has skipped records that the previous mapping assigned
+   * to the lagging lane. The new mapping cannot identify them, so the lagging lane delivers every record below the
+   * leading lane's `nextOffset`, including those that the leading lane has finished.
    */
   #followMapping(log: Partition): void {
     const { lanes } = this.deliveries;

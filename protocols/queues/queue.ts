@@ -26,7 +26,7 @@ import {
 import { StateWriter } from './state-writer.ts';
 import { Workers } from './workers.ts';
 
-/** What the queues of one coordinator share. */
+/** Dependencies and limits shared by all queues of one coordinator. */
 export interface QueueContext {
   readonly hub: Hub;
   readonly cursor: RecordCursor;
@@ -98,7 +98,7 @@ export class Queue implements PartitionHost {
     return this.membership.members.size > 0 || this.workers.filterMembers().length > 0;
   }
 
-  /** Whether there is nothing to store. */
+  /** True if the queue does not exist and has no settings, so it needs no definition record. */
   get isVoid(): boolean {
     return !this.#definition.exists && Object.keys(this.#definition.settings).length === 0;
   }

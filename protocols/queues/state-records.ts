@@ -1,15 +1,15 @@
-// The records of `__share_group_state`; see docs/storage-format.md. Keys and values are JSON.
+// The records of `__share_group_state`; see storage/state/README.md. Keys and values are JSON.
 import type { QueuePartitionId, StateRecord } from '../port/index.ts';
 import type { StoredLane } from './lane.ts';
 import type { Overrides } from './settings.ts';
 
 export interface Definition {
-  /** False if there are only settings. */
+  /** False if settings are stored for a queue that has not been created, or has been deleted. */
   readonly exists: boolean;
   readonly settings: Overrides;
   readonly owner?: string | undefined;
   readonly filter?: string | undefined;
-  /** By partition of the dead-letter topic, the first offset that has not been sent back. */
+  /** The next offset to redrive in each partition of the dead-letter topic, by {@link partitionKey}. */
   readonly redriven?: Readonly<Record<string, number>> | undefined;
 }
 
@@ -17,9 +17,9 @@ export interface StoredProgress {
   readonly lanes: readonly StoredLane[];
   /** Whether a member has subscribed to the whole topic, so that excluded records count as backlog. */
   readonly isWhole: boolean;
-  /** Of the filter and the mapping that have divided the records between the lanes. */
+  /** A hash of the filter and the mapping that assigned the records to the lanes. */
   readonly fingerprint?: string | undefined;
-  /** Below this offset, one lane has used an earlier mapping, so the other takes every record. */
+  /** Below this offset, the leading lane used an earlier mapping, so the lagging lane delivers every record. */
   readonly unfilteredBelow?: number | undefined;
 }
 
