@@ -86,10 +86,6 @@ export class QueuePartition {
     return this.#log?.deleted ? undefined : this.#log;
   }
 
-  get isScanning(): boolean {
-    return this.#scanning !== undefined;
-  }
-
   toStored(): StoredProgress {
     return {
       lanes: this.deliveries.toStored(),
