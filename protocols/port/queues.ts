@@ -63,7 +63,7 @@ export interface PartitionAcknowledgements extends QueuePartitionId {
 export interface QueueClient {
   readonly clientId: string;
   readonly host: string;
-  /** The user or address whose share of the limits a new queue uses. */
+  /** The user whose share of the limits a new queue uses. Undefined on a hub without logins. */
   readonly owner: string | undefined;
 }
 
