@@ -12,7 +12,7 @@ const NAME = /^[\p{L}_][\p{L}\p{Nd}_]*$/u;
 /** Java before 1.12 did not check namespaces, so registries contain some with hyphens and leading digits. */
 const NAMESPACE = /^[\p{L}\p{Nd}_.-]*$/u;
 const NAME_LENGTH_MAX = 500;
-/** Of named types, in a schema and its references. Each one is stored with its namespace. */
+/** Limit on the aliases of named types in a schema and its references, because each is stored with its namespace. */
 const ALIASES_MAX = 10_000;
 const DEFAULT_STEPS_MAX = 1_000_000;
 
