@@ -23,7 +23,7 @@ export function within(failure: unknown, segment: string | number): unknown {
   return failure;
 }
 
-export function fieldPath(path: readonly (string | number)[]): string {
+function fieldPath(path: readonly (string | number)[]): string {
   const parts = path.map((part, at) => (typeof part === 'number' ? `[${part}]` : at > 0 ? `.${part}` : part));
   return clip(parts.join(''));
 }

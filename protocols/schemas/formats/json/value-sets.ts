@@ -23,7 +23,7 @@ export function allowsKind({ type }: Node, kind: TypeName): boolean {
   return type === undefined || type.includes(kind) || (kind === 'integer' && type.includes('number'));
 }
 
-export function kindOf(value: Json): TypeName {
+function kindOf(value: Json): TypeName {
   if (typeof value === 'number') return Number.isInteger(value) ? 'integer' : 'number';
   if (value === null) return 'null';
   return Array.isArray(value) ? 'array' : (typeof value as TypeName);
