@@ -5,6 +5,7 @@ import { parsePositiveInteger } from '../arguments.ts';
 import {
   addAdminCommand,
   addCommandGroup,
+  addDeleteCommand,
   adminAction,
   type CommandLine,
   formatTimestamp,
@@ -83,16 +84,15 @@ export function addQueueCommands(cli: CommandLine): void {
       }),
     );
 
-  addAdminCommand(queues, 'delete', 'delete a queue without members, with its progress and settings', [
-    'queues delete resize',
-  ])
-    .argument('<queue>', 'queue name')
-    .action(
-      adminAction(cli, async (admin, options: AdminOptions, name: string) => {
-        await admin.request('DELETE', queuePath(name));
-        print(io, options, { deleted: name }, () => 'Deleted the queue.\n');
-      }),
-    );
+  addDeleteCommand(cli, queues, {
+    verb: 'delete',
+    description: 'delete a queue without members, with its progress and settings',
+    argument: '<queue>',
+    example: 'resize',
+    resultKey: 'deleted',
+    resourcePath: queuePath,
+    format: () => 'Deleted the queue.',
+  });
 }
 
 type Changes = readonly (readonly [name: string, value: string | null])[];
