@@ -11,6 +11,7 @@ import {
   formatTimestamp,
   print,
   printItems,
+  queryString,
 } from '../subcommands.ts';
 import { table } from '../terminal/table.ts';
 
@@ -74,7 +75,7 @@ export function addQueueCommands(cli: CommandLine): void {
     .option('--limit <count>', 'the most records to send back', parsePositiveInteger)
     .action(
       adminAction(cli, async (admin, options: AdminOptions & { limit?: number }, name: string) => {
-        const query = options.limit === undefined ? '' : `?limit=${options.limit}`;
+        const query = queryString({ limit: options.limit });
         print(
           io,
           options,
