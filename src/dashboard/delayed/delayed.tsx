@@ -2,7 +2,7 @@ import { path, send } from '../api/client.ts';
 import { useApi } from '../api/hooks.ts';
 import { formatBytes, formatCount, formatTime } from '../format/numbers.ts';
 import { Confirm } from '../ui/dialog.tsx';
-import { Badge, Card, PageHeader } from '../ui/layout.tsx';
+import { Badge, Card, PageHeader, PROTOCOL_NAMES } from '../ui/layout.tsx';
 import { PagedTable, SearchBox } from '../ui/paged-table.tsx';
 import { Empty } from '../ui/states.tsx';
 import type { Column } from '../ui/table.tsx';
@@ -28,7 +28,7 @@ interface Message {
 const COLUMNS: Column<Message>[] = [
   { title: 'Topic', class: 'fill', cell: ({ topic }) => <div class="wrap">{topic}</div> },
   { title: 'Due', cell: ({ dueMs }) => formatTime(dueMs) },
-  { title: 'Protocol', class: 'optional', cell: ({ protocol }) => (protocol === 'mqtt' ? 'MQTT' : 'Kafka') },
+  { title: 'Protocol', class: 'optional', cell: ({ protocol }) => PROTOCOL_NAMES[protocol] },
   { title: 'User', class: 'optional', cell: ({ user }) => user },
   { title: 'Size', class: 'number optional', cell: ({ bytes }) => formatBytes(bytes) },
   {
