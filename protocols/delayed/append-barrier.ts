@@ -1,4 +1,4 @@
-// Establishes that the appends of an intent have ended, so that a scan of the target shows their outcome for good.
+// Establishes that the appends of an intent have ended, so that a scan of the target shows their final outcome.
 import type { Hub, Partition } from '../port/index.ts';
 import { type Intent, laneName } from './records.ts';
 

@@ -16,7 +16,7 @@ import { type LoadedMessage, MessageReader } from './message-reader.ts';
 import type { Pending } from './pending.ts';
 import type { Statistics } from './statistics.ts';
 
-/** Lanes that may hold messages in memory at a time. */
+/** Maximum number of lanes with messages loaded in memory. */
 const ACTIVE_LANES_MAX = 64;
 
 export interface TermServices {
@@ -34,7 +34,7 @@ export class Term {
   readonly reader: MessageReader;
   readonly lanePermits = new Semaphore(ACTIVE_LANES_MAX);
   isStopped = false;
-  /** By offset, how many appends and deletions of a message have an open outcome. No other may begin. */
+  /** Unresolved appends and deletions per message offset. No new one may start while a message is held. */
   readonly #holds = new Map<number, number>();
 
   constructor(services: TermServices, pending: Pending) {
@@ -44,7 +44,7 @@ export class Term {
     this.reader = new MessageReader(services.table);
   }
 
-  /** Whether the message is pending and not held. Whoever releases a hold must schedule the message again. */
+  /** Whether the message is pending and not held. The caller of {@link release} must reschedule the returned entries. */
   isAvailable(entry: Entry): boolean {
     return !this.#holds.has(entry.offset) && this.pending.index.get(entry) !== undefined;
   }
@@ -63,7 +63,7 @@ export class Term {
     return entries.filter((entry) => this.pending.index.get(entry) !== undefined);
   }
 
-  /** Checks the sender's rights and the target as they are now. */
+  /** Checks the sender's current permissions and resolves the target partition. */
   resolve({ entry, message }: LoadedMessage): DelayResolution {
     const { hub, resolvePublish } = this.services;
     if (hub.access.enforced && hub.cluster.multiNode?.hasStaleMetadata())

@@ -40,7 +40,7 @@ export interface DelayedRecord extends DelayedBase {
 export type DelayedMessage = DelayedPublish | DelayedRecord;
 
 export interface DelayRefusal {
-  /** Only `unavailable` may pass by itself. */
+  /** Only `unavailable` is transient. */
   readonly refused: 'invalid' | 'forbidden' | 'too-large' | 'limit' | 'unavailable';
   readonly message: string;
   /** The write to the rejects topic. The message must stay stored until it resolves. */
@@ -113,7 +113,7 @@ export interface DelayQueue {
   readonly partition: Partition;
   /** Checks the messages of one principal against the limits, and Kafka records against their targets. All or none pass. */
   admit(messages: readonly DelayedMessage[]): DelayAdmission | DelayRefusal;
-  /** After `unavailable`, asks the leader for the user's room. Unless that fails, call `admit` again. Never rejects. */
+  /** After `unavailable`, requests a capacity grant from the leader. On success, call `admit` again. Never rejects. */
   requestRoom(message: DelayedMessage): Promise<DelayRefusal | undefined>;
   /** Undefined unless this node is the leader and has loaded the queue. The other methods require that too. */
   summary(): DelaySummary | undefined;

@@ -2,7 +2,7 @@
 
 /** The text, references and metadata of one schema. */
 export const SCHEMA_BYTES_MAX = 1024 * 1024;
-/** Direct or not. */
+/** Direct and transitive references of one schema. */
 export const REFERENCES_MAX = 100;
 export const SUBJECT_LENGTH_MAX = 512;
 /** Includes soft-deleted versions. A subject is deleted in one batch. */
@@ -19,7 +19,7 @@ export type Resource = keyof typeof TOTAL_LIMITS;
 
 /** The cache of parsed schemas, in characters of resolved text. A parsed schema takes many times that in memory. */
 export const PARSED_CACHE_SIZE_MAX = 16 * 1024 * 1024;
-/** The least that a parsed schema counts for. */
+/** Minimum size charged for a cache entry. */
 export const PARSED_SIZE_MIN = 4096;
 export const LISTED_SCHEMAS_MAX = 1000;
 export const LISTED_BYTES_MAX = 16 * 1024 * 1024;

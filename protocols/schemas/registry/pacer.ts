@@ -12,7 +12,7 @@ const SHORT_STEP_MS = 4;
 /** A step also seems long if the process was suspended. */
 const PAUSE_MAX_MS = 5000;
 
-/** Runs one synchronous step, such as parsing a schema, when its caller's turn has come. */
+/** Runs one synchronous step, such as parsing a schema, after the caller's previous step and its pause. */
 export type Pace = <Result>(step: () => Result) => Promise<Result>;
 
 export class Pacer {

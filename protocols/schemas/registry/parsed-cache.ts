@@ -17,7 +17,7 @@ import type { RegistryState, StoredSchema } from './state.ts';
 interface Entry {
   readonly parsed: ParsedSchema;
   readonly size: number;
-  /** Spares the entry from the next eviction. */
+  /** The reference bit of second-chance eviction. */
   isUsed: boolean;
 }
 

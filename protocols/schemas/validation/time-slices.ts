@@ -1,5 +1,5 @@
-// Limits the time that validation takes per event-loop iteration, across all writers. Counting bytes would not do,
-// because the schema determines the cost of a value. Topics take turns, so a costly one cannot starve the others.
+// Limits the time that validation takes per event-loop iteration, across all writers. A byte limit is insufficient,
+// because the schema determines the cost of a value. Topics are served round-robin, so none can starve the others.
 import { nextTick } from 'node:process';
 import { FairQueue } from '../../../storage/base/fair-queue.ts';
 import { timers } from '../../../storage/base/timers.ts';

@@ -1,4 +1,4 @@
-// Decides on values, and loads what a decision needs: the registry, a parsed schema, or the changes of other nodes.
+// Validates values. Loads the registry, parsed schemas and the changes of other nodes on demand.
 import type { Hub, TopicView, UncheckedValue, Validation, ValueVerdict } from '../../port/index.ts';
 import { ACCEPTED, type LiveVersion, SubjectValidator } from './subject-validator.ts';
 
