@@ -1,4 +1,4 @@
-// The records of the delay topic; docs/storage-format.md describes them. A null value deletes a key.
+// The records of the delay topic; storage/state/README.md describes them. A null value deletes a key.
 import type { Owner } from '../owners.ts';
 import type { DelayedMessage, DelayedRecord } from '../port/index.ts';
 
