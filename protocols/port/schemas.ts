@@ -79,29 +79,22 @@ export interface Schemas {
   readonly isReady: boolean;
   /** Increases with every change, and when the registry becomes ready. A cached lookup is valid for one revision. */
   readonly revision: number;
-  /** Loads the registry on first use. False if it cannot be read within a few seconds; the call can be repeated. */
-  ready(): Promise<boolean>;
   /**
-   * Like {@link ready}, and also waits for every change that any node acknowledged before the call. Use it before
-   * reporting that an ID or subject does not exist. Concurrent calls share their requests.
+   * Loads the registry on first use, and waits for every change that any node acknowledged before the call. False if
+   * that takes more than a few seconds; the call can be repeated. Use it before reporting that an ID or subject does not
+   * exist. Concurrent calls share their requests.
    */
   catchUp(): Promise<boolean>;
   byId(id: number): RegisteredSchema | undefined;
   byGuid(guid: string): RegisteredSchema | undefined;
   /** In ascending order, including soft-deleted versions. */
   versions(subject: string): readonly SubjectVersion[];
-  /** The highest version that is not deleted. */
-  latest(subject: string): SubjectVersion | undefined;
-  /** The versions of all subjects that have this schema, including soft-deleted ones. */
-  usesOf(id: number): readonly SubjectVersion[];
   /** The parsed schema, if it is cached. Otherwise call {@link loadReader}. The cache is bounded. */
   reader(id: number): SchemaReader | undefined;
   /** Loads the format's library and parses the schema. Undefined if the ID is unknown or its schema does not parse. */
   loadReader(id: number): Promise<SchemaReader | undefined>;
   /** Whether the principal may read a subject that has this schema, or that refers to it. */
   mayRead(principal: Principal, id: number): boolean;
-  /** Calls `listener` after `revision` has increased. Returns a function that unsubscribes. */
-  onChange(listener: () => void): () => void;
   /** Applies the access rules, and audits changes. Rejects only for an internal error. */
   serve(request: RegistryRequest): Promise<RegistryResponse>;
   /** This node's failures in the last minute. Does not open the registry. */

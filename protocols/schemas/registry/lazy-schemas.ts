@@ -19,7 +19,6 @@ const APPEND_METHOD = 'schemas/append';
 
 export class LazySchemas implements Schemas {
   readonly #hub: Hub;
-  readonly #listeners = new Set<() => void>();
   readonly #stopHandling: (() => void) | undefined;
   #opening: Promise<Registry> | undefined;
   #registry: Registry | undefined;
@@ -42,10 +41,6 @@ export class LazySchemas implements Schemas {
     return this.#revision;
   }
 
-  async ready(): Promise<boolean> {
-    return this.isReady || (await this.catchUp()) || this.isReady;
-  }
-
   async catchUp(): Promise<boolean> {
     return (await this.#open()).catchUp();
   }
@@ -62,14 +57,6 @@ export class LazySchemas implements Schemas {
     return this.#registry?.store.state.versions(subject) ?? [];
   }
 
-  latest(subject: string): SubjectVersion | undefined {
-    return this.#registry?.store.state.latest(subject);
-  }
-
-  usesOf(id: number): readonly SubjectVersion[] {
-    return this.#registry?.store.state.usesOf(id) ?? [];
-  }
-
   reader(id: number): SchemaReader | undefined {
     const schema = this.#registry?.store.state.byId(id);
     return schema && this.#registry?.cache.get(schema);
@@ -81,11 +68,6 @@ export class LazySchemas implements Schemas {
 
   mayRead(principal: Principal, id: number): boolean {
     return this.#registry?.mayRead(principal, id) === true;
-  }
-
-  onChange(listener: () => void): () => void {
-    this.#listeners.add(listener);
-    return () => this.#listeners.delete(listener);
   }
 
   async serve(request: RegistryRequest): Promise<RegistryResponse> {
@@ -110,7 +92,6 @@ export class LazySchemas implements Schemas {
     this.#opening ??= import('./registry.ts').then(({ Registry }) => {
       this.#registry = new Registry(this.#hub, APPEND_METHOD, () => {
         this.#revision++;
-        for (const listener of this.#listeners) listener();
       });
       if (this.#isClosed) this.close();
       return this.#registry;
