@@ -49,3 +49,7 @@ export class RegistryError extends Error {
     return Number(String(this.number).slice(0, 3));
   }
 }
+
+export function invalidSchema(reason: string): RegistryError {
+  return new RegistryError('invalid-schema', `Invalid schema: ${reason}`);
+}

@@ -8,7 +8,7 @@ import {
   SchemaError,
   type SchemaFormat,
 } from '../formats/schema-format.ts';
-import { RegistryError } from './errors.ts';
+import { invalidSchema } from './errors.ts';
 import { PARSED_CACHE_SIZE_MAX, PARSED_SIZE_MIN, REFERENCES_MAX } from './limits.ts';
 import type { Pace } from './pacer.ts';
 import type { SchemaContent } from './records.ts';
@@ -80,7 +80,7 @@ function reportingErrors(parse: () => ParsedSchema): ParsedSchema {
   try {
     return parse();
   } catch (error) {
-    throw error instanceof SchemaError ? invalid(error.message) : error;
+    throw error instanceof SchemaError ? invalidSchema(error.message) : error;
   }
 }
 
@@ -96,11 +96,11 @@ function resolveReferences(
     references.map(({ name, subject, version }) => {
       const schema = state.version(subject, version)?.schema;
       const target = `version ${version} of subject ${JSON.stringify(subject)}`;
-      if (schema === undefined) throw invalid(`It refers to ${target}, which does not exist.`);
+      if (schema === undefined) throw invalidSchema(`It refers to ${target}, which does not exist.`);
       if (schema.type !== root.type)
-        throw invalid(`It refers to ${target}, which has the type ${schema.type}.`);
+        throw invalidSchema(`It refers to ${target}, which has the type ${schema.type}.`);
       if (!resolved.has(schema)) {
-        if (++count > REFERENCES_MAX) throw invalid(`It has more than ${REFERENCES_MAX} references.`);
+        if (++count > REFERENCES_MAX) throw invalidSchema(`It has more than ${REFERENCES_MAX} references.`);
         size += schema.text.length;
         resolved.set(schema, resolve(schema.references));
       }
@@ -108,8 +108,4 @@ function resolveReferences(
     });
   const references = resolve(root.references);
   return { references, size };
-}
-
-function invalid(reason: string): RegistryError {
-  return new RegistryError('invalid-schema', `Invalid schema: ${reason}`);
 }

@@ -3,7 +3,7 @@
 
 import type { Owner } from '../../owners.ts';
 import type { ParsedSchema } from '../formats/schema-format.ts';
-import { RegistryError } from './errors.ts';
+import { invalidSchema, RegistryError } from './errors.ts';
 import { SCHEMA_BYTES_MAX } from './limits.ts';
 import type { Pace } from './pacer.ts';
 import { type ParsedCache, parseContent } from './parsed-cache.ts';
@@ -178,9 +178,8 @@ function requireAdmissible(
   for (const [index, reference] of content.references.entries()) {
     const target = state.version(reference.subject, reference.version);
     if (target === undefined || target.schema !== referenced[index] || (target.isDeleted && !isImport))
-      throw new RegistryError(
-        'invalid-schema',
-        `Invalid schema: It refers to version ${reference.version} of subject ${JSON.stringify(reference.subject)}, which was deleted.`,
+      throw invalidSchema(
+        `It refers to version ${reference.version} of subject ${JSON.stringify(reference.subject)}, which was deleted.`,
       );
   }
 }

@@ -3,7 +3,7 @@
 import { truncate } from '../../audit.ts';
 import type { RegistryRequest, SchemaReference } from '../../port/index.ts';
 import { SCHEMA_TYPES } from '../formats/schema-format.ts';
-import { RegistryError } from './errors.ts';
+import { invalidSchema, RegistryError } from './errors.ts';
 import { ID_MAX, REFERENCES_MAX, SCHEMA_BYTES_MAX, SUBJECT_LENGTH_MAX } from './limits.ts';
 import type { Imported } from './plans.ts';
 import type { SchemaContent } from './records.ts';
@@ -129,8 +129,4 @@ function isPositive(value: unknown): value is number {
 
 export function quote(value: unknown): string {
   return truncate(JSON.stringify(value) ?? 'null', 100);
-}
-
-function invalidSchema(reason: string): RegistryError {
-  return new RegistryError('invalid-schema', `Invalid schema: ${reason}`);
 }
