@@ -134,6 +134,9 @@ function validateAndPublish(
 ): Outcome | Promise<Outcome> {
   const { hub } = context;
   const owner = ownerOf(hub.access, author.principal);
+  route.partition(owner);
+  const topic = route.validatedTopic;
+  if (topic === undefined) return publishTo(context, author, message, route, undefined);
   const receivedAtMs = hub.clock.now();
   const attempt = (): Outcome | Promise<Outcome> => {
     route.partition(owner);
@@ -142,9 +145,6 @@ function validateAndPublish(
       ? verdict.then(attempt)
       : publishTo(context, author, message, route, verdict);
   };
-  route.partition(owner);
-  const topic = route.validatedTopic;
-  if (topic === undefined) return publishTo(context, author, message, route, undefined);
   return validatedPublishes.run(`${topic.topicId}/${author.principal.name}/${author.clientId}`, attempt);
 }
 
