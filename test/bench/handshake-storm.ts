@@ -3,18 +3,17 @@
 import { execFile } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as delay } from 'node:timers/promises';
 import { connect, createSecureContext } from 'node:tls';
 import { promisify } from 'node:util';
 import { connectAsync } from 'mqtt';
 import { generate } from 'mqtt-packet';
 import { createCertificates } from '../helpers/certificates.ts';
+import { connectDevice } from './device-connection.ts';
 import { sampleLatency } from './latency-samples.ts';
 import type { Probe } from './probe.ts';
 import { startSecuredHub } from './secured-hub.ts';
 
 const DEVICES = 5000;
-const RETRY_MS = 1000;
 const GIVE_UP_MS = 90_000;
 
 export const handshakeStorm: Probe = {
@@ -45,19 +44,11 @@ export const handshakeStorm: Probe = {
 if (process.argv[1] === import.meta.filename) {
   const [port, devices, caFile] = process.argv.slice(2);
   const secureContext = createSecureContext({ ca: readFileSync(caFile!) });
-  const connectDevice = async (_: unknown, index: number): Promise<void> => {
-    for (;;) {
-      const socket = connect({ port: Number(port), host: '127.0.0.1', secureContext });
-      socket.write(generate({ cmd: 'connect', clientId: `device-${index}`, keepalive: 0 }));
-      const returnCode = await new Promise((resolve) => {
-        socket.once('data', (connack) => resolve(connack[3]));
-        for (const event of ['error', 'close']) socket.on(event, () => resolve(undefined));
-      });
-      if (returnCode === 0) return;
-      socket.destroy();
-      await delay(RETRY_MS);
-    }
-  };
-  await Promise.all(Array.from({ length: Number(devices) }, connectDevice));
+  const open = () => connect({ port: Number(port), host: '127.0.0.1', secureContext });
+  await Promise.all(
+    Array.from({ length: Number(devices) }, (_, index) =>
+      connectDevice(open, generate({ cmd: 'connect', clientId: `device-${index}`, keepalive: 0 })),
+    ),
+  );
   process.exit(0);
 }

@@ -7,6 +7,7 @@ import { generate } from 'mqtt-packet';
 import { formatScramHashes, SCRAM_ITERATIONS_MIN } from '../../src/config/definitions/password-hashes.ts';
 import { deriveScramHash } from '../../src/security/users/hashing.ts';
 import { mqttJsOn } from '../helpers/mqtt-clients.ts';
+import { connectDevice } from './device-connection.ts';
 import { sampleLatency } from './latency-samples.ts';
 import type { Probe } from './probe.ts';
 import type { Result } from './scenario.ts';
@@ -15,7 +16,6 @@ import { ANONYMOUS_LISTENER, BENCH_RULE, startSecuredHub } from './secured-hub.t
 const DEVICES = 5000;
 /** Devices started per event-loop iteration, so that starting them does not delay the latency samples. */
 const DEVICES_PER_STEP = 20;
-const RETRY_MS = 1000;
 const GIVE_UP_MS = 90_000;
 
 const passwordOf = (name: string): string => `password-of-${name}`;
@@ -67,24 +67,12 @@ async function measure(port: number, names: readonly string[]): Promise<Result> 
   return result;
 }
 
-/** Retries as a device would. Resolves to undefined at the deadline. */
-async function logIn(port: number, name: string, deadlineMs: number): Promise<Socket | undefined> {
+function logIn(port: number, name: string, deadlineMs: number): Promise<Socket | undefined> {
   const packet = generate({
     cmd: 'connect',
     clientId: name,
     username: name,
     password: Buffer.from(passwordOf(name)),
   });
-  while (performance.now() < deadlineMs) {
-    const socket = connect({ port, host: '127.0.0.1', timeout: GIVE_UP_MS });
-    socket.write(packet);
-    const returnCode = await new Promise((resolve) => {
-      socket.once('data', (connack) => resolve(connack[3]));
-      for (const event of ['error', 'close', 'timeout']) socket.on(event, () => resolve(undefined));
-    });
-    if (returnCode === 0) return socket;
-    socket.destroy();
-    await delay(RETRY_MS);
-  }
-  return undefined;
+  return connectDevice(() => connect({ port, host: '127.0.0.1', timeout: GIVE_UP_MS }), packet, deadlineMs);
 }
