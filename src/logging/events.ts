@@ -116,8 +116,8 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
   hub: {
     'queue-dead-letter-failed':
       'Dead letters could not be written. Their records wait, and the write is retried.',
-    'queue-failed': 'A queue met an unexpected error. Its records stay pending.',
-    'queue-records-discarded': 'A queue without a dead-letter topic gave up rejected or exhausted records.',
+    'queue-failed': 'A queue operation failed with an internal error. Its records stay pending.',
+    'queue-records-discarded': 'A queue without a dead-letter topic discarded rejected or exhausted records.',
     'backup-completed': 'A backup was sent completely.',
     'backup-failed': 'A backup was refused or ended early.',
     'backup-started': 'A snapshot was taken and is being sent to the named user.',

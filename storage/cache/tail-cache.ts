@@ -115,7 +115,7 @@ export class TailCache {
   readonly #pool: BufferPool;
   /** In order of creation. */
   readonly #chunks = new LruList<Chunk>();
-  /** Chunks that were unflushed when their turn came, in order of flushing. They are evicted first. */
+  /** Chunks that eviction skipped because they were unflushed, in order of flushing. They are evicted first. */
   readonly #overdueChunks = new LruList<Chunk>();
   #bytes = 0;
   #externalBytes = 0;

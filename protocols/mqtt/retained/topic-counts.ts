@@ -22,7 +22,7 @@ export class TopicCounts {
     return this.#size > 0 && (this.#counts.get(topic)?.count ?? 0) > 0;
   }
 
-  /** Returns the handle for {@link remove}, which spares it a lookup. */
+  /** Returns the counter to pass to {@link remove}, which then needs no lookup. */
   add(topic: string): TopicCount {
     let counter = this.#counts.get(topic);
     if (counter === undefined) {

@@ -5,7 +5,7 @@ import type { Owner } from '../../owners.ts';
 import { detached } from '../limits/strings.ts';
 import { indexBytesOf, RetainedUsage } from './retained-usage.ts';
 
-/** The size of the cache that spares `find` its walk. A publish looks its topic up before and after its flush. */
+/** Maximum cached results of `find`. A publish looks its topic up before and after its flush. */
 const FOUND_NODES_MAX = 16_384;
 
 /** The topic-partition that a retained message was published to. */
