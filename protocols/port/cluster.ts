@@ -46,8 +46,6 @@ export interface MultiNode {
   isIsolated(): boolean;
   /** The level of formats and features that every member supports. `cluster upgrade` raises it. */
   featureLevel(): number;
-  /** Whether features of level 3 must wait for `polylog cluster upgrade`. */
-  awaitsLevel3(): boolean;
   /** Whether etcd refuses writes because it has reached its quota. */
   isMetadataFull(): boolean;
   /** Whether the cluster may have evicted this node and changed users or rules without its knowledge. */

@@ -1,6 +1,8 @@
 // Passes each request to its queue's coordinator, on this node or another.
+
 import { nextTurn } from '../../storage/base/event-loop.ts';
 import { delay, withDeadline } from '../../storage/base/timeout.ts';
+import { awaitsUpgrade } from '../feature-level.ts';
 import type {
   FilterMember,
   Hub,
@@ -132,7 +134,7 @@ export class Router {
       if (request.validateOnly || Object.keys(changed.overrides).length === 0) return {};
     }
     // An older node could be elected to lead a state partition, which it cannot serve.
-    if (!cluster.multiNode?.awaitsLevel3()) return undefined;
+    if (!awaitsUpgrade(cluster)) return undefined;
     return queueError(
       'awaits-upgrade',
       'Queues need feature level 3. Upgrade all nodes, then run "polylog cluster upgrade".',

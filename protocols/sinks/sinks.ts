@@ -1,6 +1,8 @@
 // The configured sinks of one node. Runs those that the node owns, and serves the admin API and the metrics.
+
 import { isDeepStrictEqual } from 'node:util';
 import { KeyedMutex } from '../../storage/base/keyed-mutex.ts';
+import { awaitsUpgrade } from '../feature-level.ts';
 import type {
   Hub,
   MetricSink,
@@ -17,8 +19,6 @@ import { RunningSink, type SinkServices } from './running-sink.ts';
 import { SinkStatus } from './sink-status.ts';
 import { sourcePartitions } from './sources.ts';
 
-/** Nodes below this level could lead a partition of the cursor table without running its sinks. */
-const FEATURE_LEVEL = 3;
 const IS_DECLARED_METHOD = 'sinks/is-declared';
 const PEER_TIMEOUT_MS = 1000;
 const OPEN_RETRY_MS = 500;
@@ -48,7 +48,8 @@ export class Sinks implements SinkAdmin {
   async open(): Promise<void> {
     const { cluster, clock } = this.#hub;
     try {
-      if ((cluster.multiNode?.featureLevel() ?? FEATURE_LEVEL) < FEATURE_LEVEL)
+      // An older node could lead a partition of the cursor table without running its sinks.
+      if (awaitsUpgrade(cluster))
         throw new Error('Sinks start after every node is upgraded and `polylog cluster upgrade` has run.');
       // The table is in the middle of a change when it reports one.
       this.#table = await CursorTable.open(this.#hub, () => queueMicrotask(() => void this.#reconcileAll()));

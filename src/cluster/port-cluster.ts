@@ -4,7 +4,7 @@ import type { Cluster, MultiNode } from '../../protocols/port/index.ts';
 import { findCoordinator } from '../hub/cluster.ts';
 import type { HubTopics } from '../hub/topics/topics.ts';
 import { awaitsTakeover } from './health.ts';
-import { awaitsLevel3, cachedFeatureLevel } from './metadata/cluster-records.ts';
+import { cachedFeatureLevel } from './metadata/cluster-records.ts';
 import type { NodeContext } from './metadata/context.ts';
 import { conditionsOf, cutLinksOf } from './metadata/impairment.ts';
 import { divergedReplicas, NO_LEADER } from './metadata/records.ts';
@@ -26,7 +26,6 @@ export function createPortCluster(context: NodeContext, options: PortClusterPart
     ...parts,
     operations: createOperations(context, parts.peers, topics),
     featureLevel: () => cachedFeatureLevel(metadata),
-    awaitsLevel3: () => awaitsLevel3(metadata),
     isMetadataFull: () => metadata.isOutOfSpace,
     isReplicated: !view.isSharedVolume,
     members: () =>

@@ -1,9 +1,10 @@
 // Opens the delay queue on first use, so that a hub without delayed messages loads none of its code.
+
 import { DELAY_TOPIC } from '../../protocols/delay-topic.ts';
+import { awaitsUpgrade } from '../../protocols/feature-level.ts';
 import type { DelayQueue, DelayRefusal, Delays, Hub } from '../../protocols/port/index.ts';
 
-/** A node below this level could lead the delay topic without delivering its messages. */
-const FEATURE_LEVEL = 3;
+/** An older node could lead the delay topic without delivering its messages. */
 const NEEDS_UPGRADE: DelayRefusal = {
   refused: 'invalid',
   message: 'Delayed delivery starts after every node is upgraded and `polylog cluster upgrade` has run.',
@@ -22,8 +23,7 @@ export class LazyDelays implements Delays {
 
   async open(): Promise<DelayRefusal | undefined> {
     const { cluster, topics } = this.#hub;
-    const isAllowed = (cluster.multiNode?.featureLevel() ?? FEATURE_LEVEL) >= FEATURE_LEVEL;
-    if (!isAllowed && topics.get(DELAY_TOPIC) === undefined) return NEEDS_UPGRADE;
+    if (awaitsUpgrade(cluster) && topics.get(DELAY_TOPIC) === undefined) return NEEDS_UPGRADE;
     this.#opening ??= this.#create().then(
       (queue) => {
         this.queue = queue;

@@ -6,12 +6,12 @@
 import { CoalescedWork } from '../../../storage/base/coalesced-work.ts';
 import { Semaphore } from '../../../storage/base/semaphore.ts';
 import { delay, withDeadline } from '../../../storage/base/timeout.ts';
+import { awaitsUpgrade } from '../../feature-level.ts';
 import type { Hub, StateRecord, StateTable } from '../../port/index.ts';
 import { RegistryError } from './errors.ts';
 import { type Change, decodeChange, encodeChange, isKind, SCHEMA_TOPIC } from './records.ts';
 import { RegistryState } from './state.ts';
 
-const FEATURE_LEVEL = 3;
 const CATCH_UP_TIMEOUT_MS = 3000;
 const WRITE_TIMEOUT_MS = 15_000;
 const RETRY_MS = 100;
@@ -138,7 +138,7 @@ export class RegistryStore {
   async #create(): Promise<void> {
     if (this.#table !== undefined) return;
     const { cluster } = this.#hub;
-    if ((cluster.multiNode?.featureLevel() ?? FEATURE_LEVEL) < FEATURE_LEVEL)
+    if (awaitsUpgrade(cluster))
       throw new RegistryError(
         'not-permitted',
         'The registry accepts changes after every node is upgraded and `polylog cluster upgrade` has run.',
