@@ -35,6 +35,9 @@ import {
   TRANSACTIONAL_BIT,
 } from './record-batch.ts';
 
+/** A record's offset relative to its batch is an int32. */
+export const OFFSET_DELTA_MAX = 0x7fff_ffff;
+
 const ARENA_BYTES = 256 * 1024;
 /** A larger arena is freed on `reset`, so that one large response does not pin memory. */
 const RETAINED_ARENA_BYTES_MAX = 8 * 1024 * 1024;

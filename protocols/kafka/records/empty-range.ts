@@ -1,11 +1,10 @@
 // Offset ranges emptied by compaction. Fetch skips ahead to the next record where possible, because kafkajs does not
 // advance on a response with only empty batches and would refetch immediately.
 import type { RecordCursor, RecordRange } from '../../port/index.ts';
-import type { BatchEncoder } from './batch-encoder.ts';
+import { type BatchEncoder, OFFSET_DELTA_MAX } from './batch-encoder.ts';
 
 /** Stored bytes to read at a time while looking for the next record. */
 export const EMPTY_RANGE_SCAN_BYTES = 256 * 1024;
-const OFFSET_DELTA_MAX = 0x7fff_ffff;
 
 const EMPTY_BATCH_ATTRIBUTES = {
   leaderEpoch: -1,

@@ -5,7 +5,7 @@
 
 import type { Acks, BatchOptions, RecordCursor, RecordRange, RecordWriter } from '../../port/index.ts';
 import { recordAttributes } from '../../schema-attribute.ts';
-import type { BatchEncoder } from './batch-encoder.ts';
+import { type BatchEncoder, OFFSET_DELTA_MAX } from './batch-encoder.ts';
 import { COMPRESSION, decompress } from './compression.ts';
 import type { DecompressionGate } from './decompression-limits.ts';
 import { encodeEmptyRange } from './empty-range.ts';
@@ -195,7 +195,6 @@ export function writeRecords(
 
 /** Batches without a producer id are merged up to this encoded size. */
 const MERGED_BYTES_MAX = 256 * 1024;
-const OFFSET_DELTA_MAX = 0x7fff_ffff;
 /** Producer sequence numbers wrap to 0 after the largest int32. */
 const SEQUENCE_MODULUS = 2 ** 31;
 const UNLIMITED = Number.POSITIVE_INFINITY;

@@ -1,9 +1,8 @@
 // Encodes exactly the acquired records of one partition, so a share consumer receives no record that it must skip.
 import type { AcquiredRun, RecordCursor, RecordOutlet, RecordRange } from '../../port/index.ts';
-import type { BatchEncoder } from '../records/batch-encoder.ts';
+import { type BatchEncoder, OFFSET_DELTA_MAX } from '../records/batch-encoder.ts';
 import { encodeRecordWithHeaders, PreviousHeaders } from '../records/record-headers.ts';
 
-const OFFSET_DELTA_MAX = 0x7fff_ffff;
 const NO_PRODUCER = {
   isTransactional: false,
   isControl: false,
