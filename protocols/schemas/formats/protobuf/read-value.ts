@@ -32,11 +32,52 @@ const WIRE_TYPES: Partial<Record<Type, number>> = {
 const UNKNOWN_GROUP: MessageType = { name: '', fields: new Map(), required: [] };
 /** Reads as the zero value of every scalar type. */
 const ZEROS = Buffer.alloc(8);
+const NO_FIELDS: Fields = Object.freeze({});
 
 type Fields = Record<string, DecodedValue>;
 
+/** A message that is being read. Later occurrences of its field merge into it. */
+interface Message {
+  readonly type: MessageType;
+  /** Empty while validating. */
+  readonly fields: Fields;
+  /** The required fields that have occurred. */
+  required: Set<Field> | undefined;
+  /** The first required field that an item of a list or map lacks. It is void if a oneof drops this message. */
+  missingInItem: PayloadFailure | undefined;
+  /** The fields that a later one can merge into or replace, by oneof name or else by field number. */
+  members: Map<string | number, { readonly field: Field; readonly nested: Message | undefined }> | undefined;
+}
+
 export function readProtobuf(type: MessageType, payload: Uint8Array, isDecoding: boolean): DecodedValue {
-  return readMessage(type, new PayloadCursor(payload, isDecoding), undefined);
+  const cursor = new PayloadCursor(payload, isDecoding);
+  const message = emptyMessage(type, cursor);
+  readMessage(message, cursor);
+  const missing = findMissing(message);
+  if (missing !== undefined) throw missing;
+  return message.fields;
+}
+
+function emptyMessage(type: MessageType, cursor: PayloadCursor): Message {
+  const fields = cursor.isDecoding ? zeroValues(type, cursor) : NO_FIELDS;
+  return { type, fields, required: undefined, members: undefined, missingInItem: undefined };
+}
+
+/** Call once nothing more can merge into the message, because any occurrence may supply a required field. */
+function findMissing({ type, required, members, missingInItem }: Message): PayloadFailure | undefined {
+  for (const field of type.required)
+    if (!required?.has(field)) return at(field, new PayloadFailure('is required'));
+  if (missingInItem !== undefined || members === undefined) return missingInItem;
+  for (const { field, nested } of members.values()) {
+    const missing = nested && findMissing(nested);
+    if (missing !== undefined) return at(field, missing);
+  }
+  return undefined;
+}
+
+function at(field: Field, failure: PayloadFailure | undefined): PayloadFailure | undefined {
+  failure?.path.unshift(field.name);
+  return failure;
 }
 
 function readUint32(cursor: PayloadCursor): number {
@@ -65,16 +106,8 @@ function zeroValues(type: MessageType, cursor: PayloadCursor): Fields {
   return fields;
 }
 
-/** Reads to the cursor's end, or to the end of a group. A repeated occurrence of a message merges into `earlier`. */
-function readMessage(
-  type: MessageType,
-  cursor: PayloadCursor,
-  earlier: Fields | undefined,
-  group?: number,
-): Fields {
-  const fields = earlier ?? (cursor.isDecoding ? zeroValues(type, cursor) : {});
-  const missing = type.required.length > 0 && earlier === undefined ? new Set(type.required) : undefined;
-  let chosen: Map<string, string> | undefined;
+/** Reads to the cursor's end, or to the end of a group. */
+function readMessage(message: Message, cursor: PayloadCursor, group?: number): void {
   cursor.enter();
   while (group !== undefined || cursor.at < cursor.end) {
     const tag = readUint32(cursor);
@@ -82,36 +115,32 @@ function readMessage(
     const wireType = tag & 7;
     if (wireType === GROUP_END && number === group) break;
     if (number === 0 || wireType === GROUP_END || wireType > FIXED32) failPayload('has an invalid field tag');
-    const field = type.fields.get(number);
+    const field = message.type.fields.get(number);
     if (field === undefined) {
       skip(cursor, number, wireType);
       continue;
     }
-    missing?.delete(field);
-    if (cursor.isDecoding && field.oneof !== undefined) {
-      chosen ??= new Map();
-      const replaced = chosen.get(field.oneof);
-      if (replaced !== undefined && replaced !== field.name) delete fields[replaced];
-      chosen.set(field.oneof, field.name);
+    if (field.isRequired) {
+      message.required ??= new Set();
+      message.required.add(field);
     }
     try {
-      readField(field, wireType, cursor, fields);
+      readField(field, wireType, cursor, message);
     } catch (failure) {
       throw within(failure, field.name);
     }
   }
   cursor.leave();
-  for (const field of missing ?? []) throw within(new PayloadFailure('is required'), field.name);
-  return fields;
 }
 
 function skip(cursor: PayloadCursor, number: number, wireType: number): void {
   if (wireType === VARINT) cursor.varint();
-  else if (wireType === GROUP_START) readMessage(UNKNOWN_GROUP, cursor, {}, number);
+  else if (wireType === GROUP_START) readMessage(emptyMessage(UNKNOWN_GROUP, cursor), cursor, number);
   else cursor.take(wireType === LENGTH ? readUint32(cursor) : wireType === FIXED64 ? 8 : 4);
 }
 
-function readField(field: Field, wireType: number, cursor: PayloadCursor, fields: Fields): void {
+function readField(field: Field, wireType: number, cursor: PayloadCursor, message: Message): void {
+  const { fields } = message;
   const expected = WIRE_TYPES[field.type] ?? VARINT;
   const current = cursor.isDecoding && Object.hasOwn(fields, field.name) ? fields[field.name] : undefined;
   const list = field.shape === 'list' ? (current as DecodedValue[] | undefined) : undefined;
@@ -126,19 +155,49 @@ function readField(field: Field, wireType: number, cursor: PayloadCursor, fields
     cursor.end = end;
     return;
   }
-  const earlier = field.shape === 'single' ? (current as Fields | undefined) : undefined;
-  let value: DecodedValue;
-  if (field.message === undefined) value = readScalar(field, cursor);
-  else if (field.type === Type.GROUP) value = readMessage(field.message, cursor, earlier, field.number);
+  if (field.shape === 'single') {
+    readSingular(field, cursor, message);
+    return;
+  }
+  const nested = field.message && readNested(field, cursor, emptyMessage(field.message, cursor));
+  if (nested !== undefined) message.missingInItem ??= at(field, findMissing(nested));
+  const value = nested?.fields ?? readScalar(field, cursor);
+  if (!cursor.isDecoding) return;
+  if (list) list.push(value);
+  else setField(current as Fields, String((value as Fields)['key']), (value as Fields)['value'] ?? {});
+}
+
+/** A message merges into its earlier occurrences, and a member of a oneof replaces any other member. */
+function readSingular(field: Field, cursor: PayloadCursor, message: Message): void {
+  const slot = field.oneof ?? field.number;
+  let earlier = message.members?.get(slot);
+  if (earlier !== undefined && earlier.field !== field) {
+    message.members?.delete(slot);
+    if (cursor.isDecoding) delete message.fields[earlier.field.name];
+    earlier = undefined;
+  }
+  const nested =
+    field.message && readNested(field, cursor, earlier?.nested ?? emptyMessage(field.message, cursor));
+  const value = nested?.fields ?? readScalar(field, cursor);
+  if (cursor.isDecoding) setField(message.fields, field.name, value);
+  // Validation keeps only the messages that `findMissing` must visit, and so nothing under proto3.
+  const isKept = cursor.isDecoding
+    ? nested !== undefined || field.oneof !== undefined
+    : nested !== undefined &&
+      (nested.type.required.length > 0 || nested.members !== undefined || nested.missingInItem !== undefined);
+  if (!isKept || earlier !== undefined) return;
+  message.members ??= new Map();
+  message.members.set(slot, { field, nested });
+}
+
+function readNested(field: Field, cursor: PayloadCursor, nested: Message): Message {
+  if (field.type === Type.GROUP) readMessage(nested, cursor, field.number);
   else {
     const end = narrow(cursor);
-    value = readMessage(field.message, cursor, earlier);
+    readMessage(nested, cursor);
     cursor.end = end;
   }
-  if (!cursor.isDecoding) return;
-  if (field.shape === 'single') setField(fields, field.name, value);
-  else if (list) list.push(value);
-  else setField(current as Fields, String((value as Fields)['key']), (value as Fields)['value'] ?? {});
+  return nested;
 }
 
 function readScalar(field: Field, cursor: PayloadCursor): DecodedValue {

@@ -1,4 +1,4 @@
-import { create, createFileRegistry, fromBinary, toBinary } from '@bufbuild/protobuf';
+import { create, createFileRegistry, fromBinary, toBinary, toJson } from '@bufbuild/protobuf';
 import * as pb from '@bufbuild/protobuf/wkt';
 import protobufjs from 'protobufjs';
 import { describe, expect, it } from 'vitest';
@@ -100,6 +100,69 @@ describe('a Protobuf schema', () => {
     for (const bytes of ['120000', '1200ff', '1b'.repeat(200)])
       expect(schema.validate(hex(bytes))).toBeDefined();
     expect(Object.keys(schema.decode(hex('12000a021200')) as object)).toEqual(['s', '__proto__']);
+  });
+
+  describe('with a field that occurs more than once', () => {
+    const schema = protobuf.parse(`
+      message M { optional N n = 1; oneof o { int32 x = 2; N y = 3; M m = 4; }
+        repeated N list = 5; optional group G = 6 { required int32 a = 1; required int32 b = 2; } }
+      message N { required int32 a = 1; required int32 b = 2; oneof o { int32 c = 3; int32 d = 4; } }`);
+    const files = create(pb.FileDescriptorSetSchema, { file: [descriptorOf(schema.serialized)] });
+    const type = createFileRegistry(files).getMessage('M')!;
+
+    it.each([
+      ['merges a message', '0a0208010a021002', { n: { a: 1, b: 2 } }],
+      ['merges a group', '3308013433100234', { g: { a: 1, b: 2 } }],
+      ['merges at every level', '22040a02080122040a021002', { m: { n: { a: 1, b: 2 }, list: [] } }],
+      ["keeps a oneof's last member", '0a060801100218030a022004', { n: { a: 1, b: 2, d: 4 } }],
+      ['requires nothing of a replaced member', '1a001007', { x: 7 }],
+    ])('%s', (_, bytes, value) => {
+      expect(schema.validate(hex(bytes))).toBeUndefined();
+      expect(schema.decode(hex(bytes))).toEqual({ list: [], ...value });
+    });
+
+    it.each([
+      ['a message that stays incomplete', '0a0208010a020802', 'n.b'],
+      ['a member that was replaced in between', '1a02080110071a021002', 'y.a'],
+      ['the items of a list', '2a0208012a021002', 'list.b'],
+    ])('reports the required field of %s', (_, bytes, field) => {
+      expect(schema.validate(hex(bytes))).toEqual({ field, message: 'is required' });
+    });
+
+    it('validates and decodes generated payloads as @bufbuild/protobuf does', () => {
+      const delimited = (tag: string, body: string) =>
+        tag + (body.length / 2).toString(16).padStart(2, '0') + body;
+      const payloadOf = (choose: Choose, path: string): string =>
+        Array.from({ length: choose(path, [1, 2, 3]) }, (_, index) => {
+          const place = `${path}/${index}`;
+          const pair = choose(`${place}.pair`, ['0801', '1002', '08031004', '08051006']);
+          const n = pair + choose(`${place}.oneof`, ['', '1807', '2008']);
+          const m = path.length < 3 ? delimited('22', payloadOf(choose, place)) : '1001';
+          const fields = ['0a', '0a', '1a', '2a'].map((tag) => delimited(tag, n));
+          return choose(`${place}.field`, [...fields, '1009', `33${pair}34`, m, m]);
+        }).join('');
+      // The library checks required fields when it writes a message, and omits empty lists.
+      const attempt = (read: () => unknown): unknown => {
+        try {
+          return JSON.parse(JSON.stringify(read(), (_, value) => (value.length === 0 ? undefined : value)));
+        } catch (error) {
+          expect(String(error)).toMatch(/required/);
+          return undefined;
+        }
+      };
+      let valid = 0;
+      for (let seed = 0; seed < 300; seed++) {
+        const bytes = payloadOf(chooser(`${seed}`), '');
+        const expected = attempt(() => toJson(type, fromBinary(type, hex(bytes))));
+        expect(
+          attempt(() => schema.decode(hex(bytes))),
+          bytes,
+        ).toEqual(expected);
+        expect(schema.validate(hex(bytes)) === undefined, bytes).toBe(expected !== undefined);
+        if (expected !== undefined) valid++;
+      }
+      expect(Math.min(valid, 300 - valid)).toBeGreaterThan(50);
+    });
   });
 
   it('imports references in either form, and compares their messages', () => {
