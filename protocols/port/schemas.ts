@@ -32,6 +32,8 @@ export interface SubjectVersion {
 
 /** The part of a parsed schema that reads values. `payload` excludes the wire prefix. */
 export interface SchemaReader {
+  /** A fast path in linear time. True means that `validate` would accept `bytes[start, end)`; false means unknown. */
+  accepts?(bytes: Buffer, start: number, end: number): boolean;
   /**
    * Returns the first violation, or undefined if the payload is valid.
    * @param trial see `Trial` in `schemas/formats/parsed-schema.ts`

@@ -70,12 +70,15 @@ export interface Validation {
    * @param value null for a tombstone
    * @param headers may be limited to those named `__value_schema_id`
    * @param receivedAtMs the same in each repetition. A value is invalid only according to a registry at least this recent.
+   * @param start with `end`, selects a range of `value`, which saves allocating a view for each record of a batch
    */
   check(
     topic: TopicView,
     value: Buffer | null,
     headers: readonly ValueHeader[] | undefined,
     receivedAtMs: number,
+    start?: number,
+    end?: number,
   ): ValueVerdict | Promise<void>;
   /** Counts values that passed {@link check} and are being appended, or that were refused as `unavailable`. */
   count(topic: TopicView, result: 'valid' | 'unavailable', values: number): void;

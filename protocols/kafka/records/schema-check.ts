@@ -53,7 +53,6 @@ export class SchemaCheck {
   #isRefused = false;
   /** The current record. Its topic is undefined if it needs no check. */
   #target: TopicView | undefined;
-  #value: Buffer | null = null;
   #headers: ValueHeader[] | undefined;
 
   /**
@@ -75,7 +74,10 @@ export class SchemaCheck {
     let costBytes = 0;
     while (this.#invalid.size < INVALID_RECORDS_MAX && (this.#target !== undefined || this.#next())) {
       const topic = this.#target;
-      const verdict = topic && validation.check(topic, this.#value, this.#headers, this.#receivedAtMs);
+      const { valueStart, valueEnd } = this.#reader;
+      const bytes = valueStart < 0 ? null : this.#section;
+      const verdict =
+        topic && validation.check(topic, bytes, this.#headers, this.#receivedAtMs, valueStart, valueEnd);
       if (verdict instanceof Promise) return verdict.then(() => this.run());
       this.#target = undefined;
       if (verdict?.refused === 'unavailable') {
@@ -85,7 +87,7 @@ export class SchemaCheck {
       if (verdict?.refused === 'invalid')
         this.#invalid.set(this.schemaIds.length, { topic: topic!, verdict });
       this.schemaIds.push(verdict?.refused === undefined ? verdict?.schemaId : undefined);
-      costBytes += RECORD_COST_BYTES + (this.#value?.length ?? 0);
+      costBytes += RECORD_COST_BYTES + valueEnd - valueStart;
       if (costBytes < BYTES_PER_YIELD_CHECK) continue;
       costBytes = 0;
       const turn = this.#producer.resources.yieldIfDue();
@@ -100,7 +102,6 @@ export class SchemaCheck {
     const section = this.#section;
     const isDelayed = this.#topic.name === DELAY_TOPIC;
     this.#target = isDelayed ? undefined : this.#topic;
-    this.#value = slice(section, reader.valueStart, reader.valueEnd);
     this.#headers = undefined;
     while (reader.nextHeader()) {
       if (isSchemaHeader(section, reader.nameStart, reader.nameEnd)) {

@@ -56,6 +56,8 @@ export interface ParsedSchema {
   readonly serialized: string | undefined;
   /** The reasons why this schema cannot read data written with `writer`. Empty if it can. */
   incompatibilities(writer: ParsedSchema): string[];
+  /** A fast path in linear time. True means that `validate` would accept `bytes[start, end)`; false means unknown. */
+  accepts?(bytes: Uint8Array, start: number, end: number): boolean;
   /** Returns the first violation, if any. Never throws. */
   validate(payload: Uint8Array, messageIndexes?: readonly number[], trial?: Trial): Violation | undefined;
   /** @throws SchemaError with the code `INVALID_PAYLOAD`. JSON is only parsed, not validated. */

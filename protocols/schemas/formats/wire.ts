@@ -4,9 +4,9 @@
 export const VALUE_SCHEMA_HEADER = '__value_schema_id';
 export const KEY_SCHEMA_HEADER = '__key_schema_id';
 
-const MAGIC_ID = 0;
+export const MAGIC_ID = 0;
 const MAGIC_GUID = 1;
-const ID_END = 5;
+export const ID_END = 5;
 const GUID_END = 17;
 const MESSAGE_INDEXES_MAX = 100;
 const FIRST_MESSAGE: readonly number[] = [0];

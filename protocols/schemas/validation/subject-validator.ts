@@ -10,7 +10,14 @@ import type {
 } from '../../port/index.ts';
 import { isSchemaHeader } from '../../schema-attribute.ts';
 import { describeViolation, type Trial, type Violation } from '../formats/parsed-schema.ts';
-import { readMessageIndexes, readSchemaId, VALUE_SCHEMA_HEADER, writeSchemaId } from '../formats/wire.ts';
+import {
+  ID_END,
+  MAGIC_ID,
+  readMessageIndexes,
+  readSchemaId,
+  VALUE_SCHEMA_HEADER,
+  writeSchemaId,
+} from '../formats/wire.ts';
 
 /** Plain JSON is tried against this many versions, but only until they have used one validation's budget together. */
 const PLAIN_VERSIONS_MAX = 8;
@@ -66,6 +73,25 @@ export class SubjectValidator {
       .reverse();
   }
 
+  /**
+   * The fast path, for a value with a numeric ID in its prefix, or a plain value of the newest version. Returns the
+   * verdict that {@link check} would, or undefined.
+   */
+  accept(
+    bytes: Buffer,
+    start: number,
+    end: number,
+    headers: readonly ValueHeader[] | undefined,
+  ): ValidValue | undefined {
+    if (headers?.some(namesSchema)) return undefined;
+    if (end - start > ID_END && bytes[start] === MAGIC_ID) {
+      const reader = this.#byId.get(bytes.readInt32BE(start + 1))?.reader;
+      return reader?.accepts?.(bytes, start + ID_END, end) ? ACCEPTED : undefined;
+    }
+    const newest = this.#plainVersions[0];
+    return newest?.reader?.accepts?.(bytes, start, end) ? newest.matched : undefined;
+  }
+
   check(value: Buffer, headers: readonly ValueHeader[] | undefined): Result {
     if (this.#byId.size === 0)
       return invalid(`Subject "${this.#subject}" has no schema; register one before writing to its topic.`);
@@ -111,6 +137,7 @@ export class SubjectValidator {
     if (path === undefined) return invalid(`${place} lacks valid Protobuf message indexes.`);
     if (version.reader === undefined) return version;
     const payload = header === undefined ? value.subarray(path.end ?? named.end) : value;
+    if (header !== undefined && version.reader.accepts?.(value, 0, value.length)) return ACCEPTED;
     const violation = version.reader.validate(payload, path.indexes);
     return violation === undefined ? ACCEPTED : this.#mismatch(version, violation);
   }
@@ -125,6 +152,10 @@ export class SubjectValidator {
 
 const NO_HEADERS: readonly ValueHeader[] = [];
 const NO_PATH = { indexes: undefined, end: undefined };
+
+function namesSchema({ name }: ValueHeader): boolean {
+  return isSchemaHeader(name, 0, name.length);
+}
 
 function invalid(message: string): InvalidValue {
   return { refused: 'invalid', field: '', message };

@@ -55,9 +55,17 @@ export class SchemaValidation implements Validation {
     value: Buffer | null,
     headers: readonly ValueHeader[] | undefined,
     receivedAtMs: number,
+    start = 0,
+    end = value?.length ?? 0,
   ): ValueVerdict | Promise<void> {
-    if (this.#checker === undefined) return this.#load();
-    return this.#slices.wait(topic.topicId) ?? this.#checker.check(topic, value, headers, receivedAtMs);
+    const checker = this.#checker;
+    if (checker === undefined) return this.#load();
+    // The fast path needs no time slice: its cost is linear in the bytes, like that of any other write.
+    return (
+      (value && checker.accept(topic, value, start, end, headers)) ??
+      this.#slices.wait(topic.topicId) ??
+      checker.check(topic, value?.subarray(start, end) ?? null, headers, receivedAtMs)
+    );
   }
 
   #load(): Promise<void> {

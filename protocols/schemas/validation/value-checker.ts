@@ -1,5 +1,12 @@
 // Validates values. Loads the registry, parsed schemas and the changes of other nodes on demand.
-import type { Hub, TopicView, UncheckedValue, Validation, ValueVerdict } from '../../port/index.ts';
+import type {
+  Hub,
+  TopicView,
+  UncheckedValue,
+  ValidValue,
+  ValueHeader,
+  ValueVerdict,
+} from '../../port/index.ts';
 import { ACCEPTED, type LiveVersion, SubjectValidator } from './subject-validator.ts';
 
 /** After a load has failed, values that need it are refused for this long instead of waiting for another attempt. */
@@ -25,7 +32,26 @@ export class ValueChecker {
     this.#hub = hub;
   }
 
-  readonly check: Validation['check'] = (topic, value, headers, receivedAtMs) => {
+  /** The fast path. Undefined means that {@link check} must decide. */
+  accept(
+    topic: TopicView,
+    bytes: Buffer,
+    start: number,
+    end: number,
+    headers: readonly ValueHeader[] | undefined,
+  ): ValidValue | undefined {
+    const { schemas } = this.#hub;
+    const validator = this.#validators.get(topic);
+    if (validator?.revision !== schemas.revision || !schemas.isReady) return undefined;
+    return validator.accept(bytes, start, end, headers);
+  }
+
+  check(
+    topic: TopicView,
+    value: Buffer | null,
+    headers: readonly ValueHeader[] | undefined,
+    receivedAtMs: number,
+  ): ValueVerdict | Promise<void> {
     if (value === null) return ACCEPTED;
     const { schemas } = this.#hub;
     if (!schemas.isReady) return this.#catchUp(receivedAtMs);
@@ -42,7 +68,7 @@ export class ValueChecker {
     return result.reader === undefined
       ? this.#loadReader(result)
       : this.check(topic, value, headers, receivedAtMs);
-  };
+  }
 
   /** A matching version may have just been registered through another node. */
   #isCurrent(receivedAtMs: number): boolean {

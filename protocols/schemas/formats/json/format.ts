@@ -15,6 +15,8 @@ import { jsonIncompatibilities } from './compatibility.ts';
 import { Documents } from './documents.ts';
 import type { Node } from './node.ts';
 import { readSchema } from './read-schema.ts';
+import { compileRules, type Rule } from './scan-rules.ts';
+import { scan } from './scanner.ts';
 import { compileValidator, type Validator } from './validator.ts';
 
 export function parse(text: string, references: readonly ResolvedReference[] = []): ParsedSchema {
@@ -36,6 +38,7 @@ class JsonSchema implements ParsedSchema {
   readonly serialized = undefined;
   readonly #root: Node;
   readonly #validator: Validator;
+  #rule: Rule | undefined;
 
   constructor(schema: Json, root: Node) {
     this.canonical = writeJson(schema);
@@ -47,6 +50,11 @@ class JsonSchema implements ParsedSchema {
   incompatibilities(writer: ParsedSchema): string[] {
     if (!(writer instanceof JsonSchema)) return [`A JSON schema cannot read ${writer.type} data.`];
     return jsonIncompatibilities(this.#root, writer.#root);
+  }
+
+  accepts(bytes: Uint8Array, start: number, end: number): boolean {
+    this.#rule ??= compileRules(this.#root);
+    return scan(this.#rule, bytes, start, end);
   }
 
   validate(payload: Uint8Array, _messageIndexes?: readonly number[], trial?: Trial): Violation | undefined {

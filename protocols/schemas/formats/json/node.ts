@@ -32,6 +32,17 @@ export const CHILD_MAPS = ['properties', 'dependentSchemas'] as const;
 
 export type TypeName = (typeof TYPES)[number];
 
+/** Bit 8 stands for the numbers that are not integers. */
+export const TYPE_BITS: Readonly<Record<TypeName, number>> = {
+  null: 1,
+  boolean: 2,
+  integer: 4,
+  number: 4 | 8,
+  string: 16,
+  array: 32,
+  object: 64,
+};
+
 export interface Node
   extends Partial<Record<(typeof BOUNDS | typeof COUNTS)[number], number>>,
     Partial<Record<(typeof CHILDREN)[number], Node>>,
@@ -47,6 +58,9 @@ export interface Node
   required?: Set<string>;
   dependentRequired?: Map<string, string[]>;
 }
+
+export const typeBitsOf = ({ type = TYPES }: Node): number =>
+  type.reduce((bits, name) => bits | TYPE_BITS[name], 0);
 
 export const valueKey = (value: Json): string => writeJson(value, true);
 

@@ -10,7 +10,7 @@ import { isJsonObject, type Json, type JsonObject } from '../exact-json.ts';
 import { Budget, BudgetExceeded, clip } from '../limits.ts';
 import type { Trial, Violation } from '../parsed-schema.ts';
 import { PayloadFailure, violationOf } from '../payload-error.ts';
-import { isMultiple, type Node, TYPES, type TypeName, valueKey } from './node.ts';
+import { isMultiple, type Node, TYPE_BITS, TYPES, type TypeName, typeBitsOf, valueKey } from './node.ts';
 
 /** Steps for applying one subschema or visiting one property. */
 const NODE_STEPS = 10;
@@ -22,16 +22,6 @@ type Result = PayloadFailure | undefined;
 /** The properties or items that have been evaluated. Present only below an `unevaluated` keyword. */
 type Seen = Set<string | number> | undefined;
 type Check<T = Json> = (value: T, seen: Seen) => Result;
-
-const TYPE_BITS: Readonly<Record<TypeName, number>> = {
-  null: 1,
-  boolean: 2,
-  integer: 4,
-  number: 4 | 8,
-  string: 16,
-  array: 32,
-  object: 64,
-};
 
 function typeBitOf(value: Json): number {
   if (typeof value === 'string') return TYPE_BITS.string;
@@ -109,7 +99,7 @@ class Compiler {
     if (known) return known;
     const budget = this.#budget;
     const { type = TYPES } = node;
-    const allowed = type.reduce((bits, name) => bits | TYPE_BITS[name], 0);
+    const allowed = typeBitsOf(node);
     const message = allowed === 0 ? 'is not allowed' : `must be ${type.join(' or ')}`;
     const hasOnlyType = Object.keys(node).every((keyword) => keyword === 'type');
     let body: Check | undefined;

@@ -320,6 +320,22 @@ describe('an open hub', async () => {
     expect(await errorOf('versions', record(value))).toContain('too many steps');
   });
 
+  it('accepts simple JSON in every framing without parsing it, until the schema changes', async () => {
+    const id = await prepare('scanned');
+    await errorOf('scanned', record(GOOD));
+    const spy = vi.spyOn(hub.schemas.reader(id)!, 'validate');
+    const frame = writeSchemaId({ id });
+    const framed = (text: string) => record(Buffer.concat([frame, Buffer.from(text)]));
+    expect(await errorOf('scanned', record(GOOD), framed(GOOD), record(GOOD, [[HEADER, frame]]))).toBeNull();
+    expect(await publish(await mqtt(), 'scanned/a', { payload: GOOD })).toBeLessThan(0x80);
+    expect(spy).not.toHaveBeenCalled();
+    expect(await errorOf('scanned', framed(BAD))).toMatch(/must be number/);
+    expect(await errorOf('scanned', record(GOOD, [[HEADER, writeSchemaId({ id: 9999 })]]))).toMatch(/9999/);
+    await register('scanned', schemaOf('rpm'));
+    await request('DELETE', '/subjects/scanned-value/versions/1');
+    expect(await errorOf('scanned', record(GOOD))).toMatch(/version 2/);
+  });
+
   it('accepts the retry of a stored batch after the schema has changed', async () => {
     await prepare('retried');
     const batch = recordBatch([record(GOOD)], { producer: { id: 7, epoch: 0, sequence: 0 } });
@@ -420,7 +436,8 @@ describe('an open hub', async () => {
 
   it('serves other clients between costly values, and keeps the order of each writer', async () => {
     await create('costly');
-    const id = await register('costly', { type: 'number' });
+    // `multipleOf` keeps the values off the fast path.
+    const id = await register('costly', { type: 'number', multipleOf: 1 });
     const client = await mqtt();
     await publish(client, 'costly/a', { payload: '0' });
     const reader = hub.schemas.reader(id)!;
