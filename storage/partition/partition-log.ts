@@ -15,6 +15,7 @@ import { clampLogConfig, type LogConfig } from '../log-config.ts';
 import type { ProducerStates } from '../producers/producer-states.ts';
 import { emptyRange, type Isolation } from '../read/log-reader.ts';
 import type { LogFailure, RecoveredLog } from '../recovery/recovery.ts';
+import { repeatTruncation } from '../recovery/tail-recovery.ts';
 import { endOfEpoch } from '../segments/leader-epochs.ts';
 import { type Segment, SegmentList } from '../segments/segment.ts';
 import type { StoreContext } from '../store-context.ts';
@@ -461,13 +462,17 @@ export class PartitionLog implements FlusherHost {
     return this.#appender.segmentBytes;
   }
 
-  async flushRecoveredSegment(): Promise<void> {
+  async flushRecoveredSegment(hasFailed: () => boolean): Promise<void> {
     const segment = this.#recoveredSegment;
     this.#recoveredSegment = undefined;
     if (segment === undefined || segment.isRemoved) return;
-    const { files } = this.#store;
+    const { files, fileSystem, volume } = this.#store;
     try {
-      await files.with(segment.path, (file) => file.datasync());
+      await files.with(segment.path, async (file) => {
+        // Another epoch's segment is never written on a shared volume, where a manifest gives its size.
+        if (volume === undefined) await repeatTruncation(fileSystem, file, segment, hasFailed);
+        await file.datasync();
+      });
     } catch (error) {
       // Retention or compaction may have removed the file in the meantime.
       if (errorCodeOf(error) !== 'ENOENT') throw error;

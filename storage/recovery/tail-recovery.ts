@@ -4,7 +4,7 @@
 import { join } from 'node:path';
 import { errorCodeOf, StorageError } from '../errors.ts';
 import { cutFileName, segmentFileName } from '../files/file-names.ts';
-import type { OpenFile } from '../files/file-system.ts';
+import type { FileSystem, OpenFile } from '../files/file-system.ts';
 import type { RecoveryCheckpoint } from '../files/manifest.ts';
 import {
   BATCH_LEADER_EPOCH_AT,
@@ -277,6 +277,26 @@ async function rewrite(
     if (errorCodeOf(error) !== 'ENOSPC') throw error;
     store.log.warn('log.not-written-again', { path, position: from, error });
   }
+}
+
+/**
+ * Truncates a recovered segment to the size that it already has, so that the next flush includes the size. If the flush
+ * of an earlier truncation failed, the file looks truncated, but a power loss could restore its tail.
+ * @param file the segment's file, opened before this call
+ * @param isCancelled whether the log has failed, after which the path may name a new file
+ */
+export async function repeatTruncation(
+  fileSystem: FileSystem,
+  file: OpenFile,
+  { path, byteSize }: Segment,
+  isCancelled: () => boolean,
+): Promise<void> {
+  const { size, mtimeMs } = await fileSystem.stat(path);
+  // Another size means that compression or compaction has replaced the file with a flushed one.
+  if (size !== byteSize || isCancelled()) return;
+  await file.truncate(size);
+  // Retention and producer expiry fall back on this time. Only the file's owner may set it.
+  await fileSystem.setModifiedAt?.(path, mtimeMs).catch(() => {});
 }
 
 /** Copies a byte range to a new file and flushes it. The caller syncs the directory. */

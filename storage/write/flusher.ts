@@ -36,10 +36,10 @@ export interface FlusherHost {
   takeDirty(): DirtyRange[];
   segmentBytes(): number;
   /**
-   * Flushes the newest segment found at recovery, once, before it gets a successor. A killed process may have truncated
-   * it without flushing, and a power loss would then restore a tail that recovery no longer checks.
+   * Flushes the newest segment found at recovery and its size, once, before it gets a successor. The flush of a
+   * truncation may have failed or never run, and a power loss would then restore a tail that recovery no longer checks.
    */
-  flushRecoveredSegment(): Promise<void>;
+  flushRecoveredSegment(hasFailed: () => boolean): Promise<void>;
   /** Creates the file and syncs its directory. */
   createSegment(segment: Segment, synchronous: boolean): Promise<void>;
   /** The segment is complete and flushed. */
@@ -489,7 +489,7 @@ export class Flusher implements JournalClient {
       if (this.#failure !== undefined) return;
       this.#onBytesFlushed();
     } else {
-      await this.#host.flushRecoveredSegment();
+      await this.#host.flushRecoveredSegment(() => this.#failure !== undefined);
       if (this.#failure !== undefined) return;
     }
     await this.#host.createSegment(segment, synchronous);

@@ -1,4 +1,5 @@
 // Recovery from torn tails, bad checkpoints, corruption and newer formats.
+import { stat, utimes } from 'node:fs/promises';
 import { describe, expect, it } from 'vitest';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
 import { encodeJsonFile } from '../../../storage/files/metadata-file.ts';
@@ -17,6 +18,7 @@ import {
   record,
   type StoreFixture,
   valuesOf,
+  withDirectory,
 } from '../../helpers/store-fixture.ts';
 import { turns } from '../../helpers/turns.ts';
 
@@ -228,7 +230,59 @@ describe('a process killed after a failed flush', () => {
   );
 });
 
+describe('a rollback whose flush failed', () => {
+  it.each(['reopening', 'a kill', 'a stop'] as const)(
+    'is durable before the segment gets a successor, after %s',
+    async (restart) => {
+      const machine = new Machine();
+      machine.files.hasSynchronousFiles = false;
+      const { partition, store } = await machine.open(300);
+      await append(partition, [record('kept')]).flushed;
+      // Let the metadata writes finish.
+      await turns(50);
+      const kept = machine.files.bytesOf(FIRST);
+      // The roll flushes the first batch of the group, and then cannot create a segment for the second.
+      machine.files.arm(
+        { kind: 'open-fails', code: 'EIO', files: /2\.log$/ },
+        { kind: 'datasync-fails', after: 1 },
+      );
+      append(partition, [record('lost')]);
+      expect((await append(partition, [record('x'.repeat(300))]).flushed)?.code).toBe('io');
+      while (!partition.failure!.isSettled()) await nextTurn();
+      expect(machine.files.bytesOf(FIRST)).toEqual(kept);
+      expect(machine.files.durableImage().get(FIRST)!.length).toBeGreaterThan(kept.length);
+
+      if (restart === 'reopening') await store.closePartition(partition);
+      else if (restart === 'a kill') machine.files.kill();
+      else await store.close();
+      const reopened =
+        restart === 'reopening'
+          ? await store.openPartition({ ...PARTITION, leaderEpoch: 2 })
+          : (await machine.open()).partition;
+      expect(await append(reopened, [record('anew')]).flushed).toBeUndefined();
+      machine.files.crash('nothing', Math.random);
+      expect(valuesOf(await readAll((await machine.open()).partition))).toEqual(['kept', 'anew']);
+      expect(machine.files.bytesOf(FIRST)).toEqual(kept);
+    },
+  );
+});
+
 describe('a clean stop', () => {
+  it("keeps the newest segment's modification time when it gets a successor", () =>
+    withDirectory(async (directory) => {
+      const appendInEpoch = async (leaderEpoch: number): Promise<string> => {
+        const { store } = await openStore({ directory });
+        const partition = await store.openPartition({ ...PARTITION, leaderEpoch });
+        expect(await append(partition, [record('a')]).flushed).toBeUndefined();
+        await store.close();
+        return partition.segments[0]!.path;
+      };
+      const path = await appendInEpoch(1);
+      await utimes(path, 1000, 1000);
+      await appendInEpoch(2);
+      expect((await stat(path)).mtimeMs).toBe(1_000_000);
+    }));
+
   it('needs no recovery scan', async () => {
     const machine = new Machine();
     await machine.stoppedAfterSix(300);

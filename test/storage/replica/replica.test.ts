@@ -244,3 +244,21 @@ describe('a power failure at any step', () => {
     }
   });
 });
+
+it('makes a truncation whose flush failed durable before the segment gets a successor', async () => {
+  const machine = new Machine();
+  const { store, log } = await machine.open(1);
+  await append(log, [record('kept')]).flushed;
+  const { path, byteSize } = log.segments[0]!;
+  await append(log, [record('diverged')]).flushed;
+  await log.flushSegments();
+  machine.disk.arm({ kind: 'datasync-fails' });
+  expect(await codeOf(truncateReplica(store, PARTITION, log, 1))).toBe('EIO');
+  // The checkpoint is at the end of the file, so recovery has nothing to scan.
+  const reopened = await store.openPartition({ ...PARTITION, leaderEpoch: 2, replica: { highWatermark: 0 } });
+  expect([reopened.logEndOffset, store.counters.recoveredBytes]).toEqual([1, 0]);
+  expect(await append(reopened, [record('anew')]).flushed).toBeUndefined();
+  machine.disk.crash('nothing', seededRandom(1));
+  expect(valuesOf(await readAll((await machine.open(2)).log))).toEqual(['kept', 'anew']);
+  expect(machine.disk.bytesOf(path).length).toBe(byteSize);
+});
