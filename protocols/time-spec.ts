@@ -93,7 +93,8 @@ function parseRelativeTime(text: string, nowMs: number): Instant | InvalidTime {
   return { message: `${text} is not a relative time`, hint: 'write a unit, such as -90s, -15m, -1h or -7d' };
 }
 
-function parseDateTime(text: string): Instant | InvalidTime {
+/** Parses a date (midnight UTC) or a date and time. Rejects days that the calendar does not have. */
+export function parseDateTime(text: string): Instant | InvalidTime {
   const match = DATE_TIME.exec(text);
   if (match === null) return { message: `"${text}" is not a time` };
   const [, date = '', timeOfDay, seconds = '00', fraction = '', zone] = match;

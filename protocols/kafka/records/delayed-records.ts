@@ -9,6 +9,7 @@ import type {
   Principal,
   RecordWriter,
 } from '../../port/index.ts';
+import { parseDateTime } from '../../time-spec.ts';
 import { invalidRecord, RecordsError, type RecordsErrorCode } from './errors.ts';
 import type { RecordBatch } from './record-batch.ts';
 import { resetRecordReader } from './record-mapping.ts';
@@ -84,14 +85,21 @@ function readTarget(
 ): Pick<DelayedRecord, 'topic' | 'dueMs' | 'partition'> | string {
   const topic = controls.get(DELAY_HEADER.TOPIC);
   if (topic === undefined) return `A delayed record needs the header ${DELAY_HEADER.TOPIC}.`;
-  const due = controls.get(DELAY_HEADER.DUE) ?? '';
-  if (UNIX_SECONDS.test(due))
-    return `The header ${DELAY_HEADER.DUE} is ${due}, which looks like seconds; use Unix milliseconds.`;
-  const dueMs = /^\d{1,16}$/.test(due) ? Number(due) : ISO_TIME.test(due) ? Date.parse(due) : Number.NaN;
-  if (Number.isNaN(dueMs))
-    return `The header ${DELAY_HEADER.DUE} must be text: Unix milliseconds, or an ISO 8601 time with a zone.`;
+  const dueMs = readDueMs(controls.get(DELAY_HEADER.DUE) ?? '');
+  if (typeof dueMs === 'string') return dueMs;
   const partition = controls.get(DELAY_HEADER.PARTITION);
   if (partition !== undefined && !/^\d{1,9}$/.test(partition))
     return `The header ${DELAY_HEADER.PARTITION} must be a partition number as text.`;
   return { topic, dueMs, partition: partition === undefined ? undefined : Number(partition) };
+}
+
+/** Returns an error message if the time is invalid. */
+function readDueMs(due: string): number | string {
+  if (UNIX_SECONDS.test(due))
+    return `The header ${DELAY_HEADER.DUE} is ${due}, which looks like seconds; use Unix milliseconds.`;
+  if (/^\d{1,16}$/.test(due)) return Number(due);
+  if (!ISO_TIME.test(due))
+    return `The header ${DELAY_HEADER.DUE} must be text: Unix milliseconds, or an ISO 8601 time with a zone.`;
+  const time = parseDateTime(due);
+  return 'message' in time ? `The header ${DELAY_HEADER.DUE} is invalid: ${time.message}.` : time.timestampMs;
 }

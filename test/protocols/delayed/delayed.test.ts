@@ -243,6 +243,26 @@ it('delivers the pending messages of a backup on the restored hub', async () => 
   expect(await valuesOf(running.hub, 'plant')).toEqual(['0', '3600']);
 });
 
+it('refuses a due date that the calendar does not have', async () => {
+  const running = await startSecureHub(configOf('', '[[topic]]\nname = "jobs"\n'));
+  onTestFinished(() => running.stop());
+  const producer = new kafkajs.Kafka({
+    brokers: [`127.0.0.1:${running.port('kafka')}`],
+    logLevel: kafkajs.logLevel.NOTHING,
+  }).producer({ createPartitioner: kafkajs.Partitioners.DefaultPartitioner });
+  await producer.connect();
+  const produce = (due: string) => {
+    const headers = { 'polylog.delay.topic': 'jobs', 'polylog.delay.due': due };
+    return producer.send({ topic: DELAY_TOPIC, messages: [{ value: due, headers }] });
+  };
+  for (const due of ['2023-02-31T12:00Z', '2023-02-29T12:00:00+01:00', '2024-02-29T12:00'])
+    await expect(produce(due)).rejects.toMatchObject({ type: 'INVALID_RECORD' });
+  await produce('2024-02-29T12:00:00.123456+0100');
+  await producer.disconnect();
+  await untilSummary(running.hub, { pending: 0, delivered: 1 });
+  expect(await valuesOf(running.hub, 'jobs')).toEqual(['2024-02-29T12:00:00.123456+0100']);
+});
+
 it("checks rights when a message is sent and when it is due, and bounds each user's bytes", async () => {
   const clock = new SkippingClock();
   const rule = (topic: string) => `[[access]]\nuser = "bob"\nallow = ["write"]\ntopic = "${topic}"\n`;
