@@ -23,7 +23,8 @@ const DEFAULT_ADDRESS = '127.0.0.1:9640';
 const DEFAULT_URL = `http://${DEFAULT_ADDRESS}`;
 const TIMEOUT_MS = 60_000;
 const DOWNLOAD_IDLE_MS = 600_000;
-const REGISTRY_QUOTA_EXCEEDED = '42901';
+export const REGISTRY_QUOTA_EXCEEDED = '42901';
+const QUOTA_RETRIES_MAX = 10;
 const PAGE_SIZE = 1_000;
 
 export function addAdminOptions(command: Command): Command {
@@ -170,6 +171,7 @@ export class AdminClient {
     method: Method,
     path: string,
     { body, contentType = 'application/json', signal }: Request,
+    retries = 0,
   ): Promise<IncomingMessage> {
     const url = new URL(`.${path}`, this.#baseUrl);
     const headers = {
@@ -198,12 +200,18 @@ export class AdminClient {
     const { statusCode = 0 } = response;
     if (statusCode >= 200 && statusCode < 300) return response;
     const apiError = parseApiError(await json(response).catch(() => undefined));
-    // The registry has changed nothing, and an import must not stop between its steps.
+    // A retry is safe, because the registry has changed nothing.
     if (apiError.code === REGISTRY_QUOTA_EXCEEDED) {
+      if (retries === QUOTA_RETRIES_MAX)
+        throw new CommandError(
+          `${method} ${url.origin}${url.pathname} still exceeds a quota after ${retries} retries. Raise the quota or wait, then run the command again.`,
+          EXIT.failed,
+          apiError,
+        );
       const seconds = Math.min(Math.max(1, Number(response.headers['retry-after']) || 0), TIMEOUT_MS / 1000);
       this.#io.err(`warning: a quota is exceeded; retrying in ${seconds} s.\n`);
       await sleep(seconds * 1000);
-      return this.#send(method, path, { body, contentType, ...(signal && { signal }) });
+      return this.#send(method, path, { body, contentType, ...(signal && { signal }) }, retries + 1);
     }
     const message = apiError.message ?? `${url.origin}${url.pathname} returned HTTP ${statusCode}`;
     const hint =

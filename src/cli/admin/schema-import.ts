@@ -1,6 +1,6 @@
 // `polylog schemas import`: copies another registry's versions with their IDs, so that existing records stay readable.
 import * as z from 'zod';
-import { AdminClient } from '../admin-client.ts';
+import { AdminClient, REGISTRY_QUOTA_EXCEEDED } from '../admin-client.ts';
 import { CommandError } from '../command-error.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { readImportFile } from './import-file.ts';
@@ -40,8 +40,9 @@ export async function importSchemas(admin: AdminClient, source: string, io: CliI
       await action();
       return true;
     } catch (error) {
-      if (!(error instanceof CommandError) || error.exitCode === EXIT.unreachable || error.code === '40101')
-        throw error;
+      if (!(error instanceof CommandError) || error.exitCode === EXIT.unreachable) throw error;
+      // These would refuse every other item too.
+      if (error.code === '40101' || error.code === REGISTRY_QUOTA_EXCEEDED) throw error;
       failures.push(`${name}: ${error.message}`);
       return false;
     }
