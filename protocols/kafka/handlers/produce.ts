@@ -121,7 +121,7 @@ interface CheckedItem {
   readonly partition: Partition;
   readonly batch: RecordBatch;
   /** Set once the values have been validated. */
-  readonly schemaCheck?: SchemaCheck;
+  schemaCheck: SchemaCheck | undefined;
 }
 
 /** State shared by the items of one request. */
@@ -304,7 +304,7 @@ function processItem(state: ProduceState, item: ProduceItem): Promise<void> | un
       throw new RecordsError('unsupported-compression', 'zstd requires Produce version 7 or later');
     if (hub.cluster.multiNode?.dataPlane.isReservedProducerId(batch.producerId))
       throw invalidRecord(`Producer id ${batch.producerId} is reserved; request one with InitProducerId`);
-    const checkedItem: CheckedItem = { state, item, topic, config, partition, batch };
+    const checkedItem: CheckedItem = { state, item, topic, config, partition, batch, schemaCheck: undefined };
     const pending =
       batch.compression === COMPRESSION.none
         ? validateAndAppend(checkedItem, batch.bytes)
@@ -332,8 +332,9 @@ function appendValidated(checkedItem: CheckedItem, recordBytes: Buffer): Promise
     throw error;
   };
   const store = (): Promise<void> | undefined => {
+    checkedItem.schemaCheck = schemaCheck;
     try {
-      return verifyAndAppend({ ...checkedItem, schemaCheck }, recordBytes)?.catch(fail);
+      return verifyAndAppend(checkedItem, recordBytes)?.catch(fail);
     } catch (error) {
       return fail(error);
     }

@@ -113,7 +113,9 @@ export const publishHandler: PacketHandler = {
 function validatePayload(client: ConnectedClient, route: Route, bytes: Buffer): true | HandlerResult {
   const { session, context } = client;
   const message = {
-    payload: bytes.subarray(bounds.payloadStart, bounds.payloadEnd),
+    payload: bytes,
+    payloadStart: bounds.payloadStart,
+    payloadEnd: bounds.payloadEnd,
     retain: bounds.retain,
     properties: session.version === 5 ? properties : undefined,
     bytes,

@@ -13,6 +13,9 @@ const FORGED: InvalidValue = {
 
 export interface CheckedPublish {
   readonly payload: Buffer;
+  /** Set if the payload is only a range of `payload`. */
+  readonly payloadStart?: number;
+  readonly payloadEnd?: number;
   readonly retain: boolean;
   /** Positions in `bytes`. Undefined for MQTT 3. */
   readonly properties: MessageProperties | undefined;
@@ -26,17 +29,19 @@ export function checkSchema(
   message: CheckedPublish,
   receivedAtMs: number,
 ): ValueVerdict | Promise<void> {
-  const { payload, properties, bytes } = message;
+  const { payload, payloadStart = 0, payloadEnd = payload.length, properties, bytes } = message;
   // Kafka consumers would see the property as the header that selects their schema.
   const positions = properties?.userProperties;
   for (let at = 0; positions !== undefined && at < positions.length; at += 4)
     if (isSchemaHeader(bytes, positions[at]!, positions[at + 1]!)) return FORGED;
-  const clearsRetained = payload.length === 0 && message.retain && !route.ignoresRetain;
+  const clearsRetained = payloadStart === payloadEnd && message.retain && !route.ignoresRetain;
   return hub.validation.check(
     route.validatedTopic!,
     clearsRetained ? null : payload,
     undefined,
     receivedAtMs,
+    payloadStart,
+    payloadEnd,
   );
 }
 
@@ -59,7 +64,8 @@ export function refuseBySchema(
     };
   }
   const { mqttTopic, recordKey: key } = route;
-  const content = { key, value: message.payload, headers: userProperties(message) };
+  const value = message.payload.subarray(message.payloadStart, message.payloadEnd);
+  const content = { key, value, headers: userProperties(message) };
   const kept = hub.validation.reject(
     topic,
     { protocol: 'mqtt', principal, clientId, mqttTopic, ...content },

@@ -30,6 +30,14 @@ describe('the JSON fast path', () => {
   });
 
   const many = Array.from({ length: 33 }, (_, n) => `p${n}`);
+  const wide = Object.fromEntries(many.map((name) => [name, { type: 'null' }]));
+
+  it('finds the names of a wide object in any order', () => {
+    const schema = { properties: wide, additionalProperties: { type: 'number' } };
+    expect(accepts(schema, '{"p32":null,"other":1,"p7":null}')).toBe(true);
+    expect(accepts(schema, '{"p32":1}')).toBe(false);
+  });
+
   it.each([
     ['deep arrays', true, `${'['.repeat(101)}${']'.repeat(101)}`],
     ['deep objects', true, `${'{"a":'.repeat(101)}1${'}'.repeat(101)}`],
@@ -41,10 +49,10 @@ describe('the JSON fast path', () => {
       { required: many },
       `{${many.slice(0, 32).map((name) => `"${name}":1`)}}`,
     ],
-    ['a name with the hash of another', { required: ['lw4w49k'] }, '{"2r63iht":1}'],
+    ['a name with the hash of another', { required: ['lw4w49k'], properties: wide }, '{"2r63iht":1}'],
     [
       'declared names with the same hash',
-      { properties: { lw4w49k: true, '2r63iht': false } },
+      { properties: { ...wide, lw4w49k: true, '2r63iht': false } },
       '{"2r63iht":1}',
     ],
     ['a number that rounds to its bound', { exclusiveMaximum: 0.3 }, '0.29999999999999999'],
